@@ -1,19 +1,19 @@
 // Package explain holds a paragraph for each id that gitopsd gives as a reason, and for each rule that a problem of a file names: what it
 // means and what a person can do. Rules of policy are not here, they tell of themselves ([github.com/gitopsd/gitopsd/policy.Rule]).
 //
-// The texts are in reasons.md: a heading `## id: title`, then the text. A test reads the whole program for ids and fails on one without a
+// The texts are in the Markdown files: a heading `## id: title`, then the text. A test reads the whole program for ids and fails on one without a
 // text, and on a text without an id.
 package explain
 
 import (
-	_ "embed"
+	"embed"
 	"slices"
 	"strings"
 	"sync"
 )
 
-//go:embed reasons.md
-var source string
+//go:embed *.md
+var pages embed.FS
 
 // Entry is what there is to say of an id.
 type Entry struct {
@@ -22,7 +22,17 @@ type Entry struct {
 	Text  string `json:"text"`  // paragraphs: what it means, and the way out
 }
 
-var entries = sync.OnceValue(func() []Entry { return parse(source) })
+var entries = sync.OnceValue(func() []Entry {
+	var text strings.Builder
+	files, _ := pages.ReadDir(".") // reading embedded files cannot fail
+	for _, file := range files {
+		page, _ := pages.ReadFile(file.Name())
+		if _, body, found := strings.Cut("\n"+string(page), "\n## "); found {
+			text.WriteString("\n## " + body)
+		}
+	}
+	return parse(text.String())
+})
 
 // All lists the entries by id.
 func All() []Entry { return slices.Clone(entries()) }
