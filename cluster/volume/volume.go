@@ -14,8 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -112,8 +111,8 @@ func Remove(root string, vol state.Volume) (kept bool, err error) {
 		err = os.Remove(filepath.Join(root, madeDir, rel))
 	case manifest.MountAnonymous: // the slot's directory and the stack's, where this was the last in it
 		slot := filepath.Dir(filepath.Join(base, rel))
-		if unix.Rmdir(slot) == nil {
-			_ = unix.Rmdir(filepath.Dir(slot))
+		if syscall.Rmdir(slot) == nil {
+			_ = syscall.Rmdir(filepath.Dir(slot))
 		}
 	}
 	return false, err
