@@ -83,6 +83,7 @@ type ImageConfig struct {
 	User       string
 	Entrypoint []string
 	Cmd        []string
+	Shell      []string // SHELL, which runs CMD-SHELL health checks; nil = /bin/sh -c
 	Env        []string
 	WorkingDir string
 	Volumes    []string // sorted
