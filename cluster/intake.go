@@ -194,6 +194,9 @@ func (n *Node) relation(ctx context.Context, s state.Source, commit string) (rec
 // blobBatch is how many bytes of files are read before they are written, with one sync for all.
 const blobBatch = 8 << 20
 
+// streamThreshold is the size above which a file is streamed to disk instead of being batched in memory.
+const streamThreshold = 1 << 20
+
 // storeBlobs keeps the files that the revision mounts, before anything that names them is proposed.
 func (n *Node) storeBlobs(loaded *Loaded) error {
 	blobs := loaded.Bundle.Blobs
@@ -207,6 +210,16 @@ func (n *Node) storeBlobs(loaded *Loaded) error {
 		return nil
 	}
 	for _, digest := range n.cfg.Blobs.Missing(slices.Sorted(maps.Keys(blobs))) {
+		if ref := blobs[digest]; loaded.Open != nil && ref.Size > streamThreshold {
+			r, err := loaded.Open(ref)
+			if err == nil {
+				err = errors.Join(n.cfg.Blobs.PutAs(digest, r), r.Close())
+			}
+			if err != nil {
+				return fmt.Errorf("store file %s of %s: %w", ref.Path, loaded.Bundle.Revision, err)
+			}
+			continue
+		}
 		b, err := loaded.Read(blobs[digest])
 		if err != nil {
 			return fmt.Errorf("read a file of %s: %w", loaded.Bundle.Revision, err)

@@ -15,6 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -65,6 +66,8 @@ type Loaded struct {
 	Unsigned *state.Reason // its signature is missing or not of an allowed signer
 	// Read returns the bytes of a blob of the bundle.
 	Read func(ref manifest.BlobRef) ([]byte, error)
+	// Open streams a blob of the bundle. If it is nil, large files are read with Read too.
+	Open func(ref manifest.BlobRef) (io.ReadCloser, error)
 }
 
 // Sources brings revisions of Git repositories and renders them. All methods are safe for concurrent use.
