@@ -56,6 +56,8 @@ type Options struct {
 	CredentialFiles []string
 	// PlainHTTP names registries (host or host:port) that speak HTTP without TLS. Those on a loopback address always may.
 	PlainHTTP []string
+	// Registries holds certificates, mirrors and deadlines.
+	Registries RegistryOptions
 	// Pulls is how many images are pulled at once; default 3.
 	Pulls  int
 	Logger *slog.Logger // default: nothing is logged
@@ -107,6 +109,8 @@ type Runtime struct {
 	reserve uint64   // of the disk there, in bytes
 	filling sync.Map // a mutex for each volume that is filled from an image
 	groups  sync.Map // the [cgroup] of each container that Stats was asked of: asking containerd for it each time costs more than all else at rest
+
+	transfers transfers
 
 	mu     sync.Mutex
 	images map[imageKey]*imageFacts
