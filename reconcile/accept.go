@@ -46,6 +46,9 @@ type Intake struct {
 	Platforms map[string][]string
 	// Format is the newest of the log that every node reads; 0 = that of this build. What an older node could not read must not be written.
 	Format int
+	// Unchanged names stacks whose rendering, problems and review equal those already accepted and
+	// applied. Accept skips them.
+	Unchanged map[string]bool
 
 	approved bool // as if a person had said so
 }

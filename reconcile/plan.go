@@ -79,6 +79,8 @@ type Step struct {
 	Fields   []manifest.Change `json:"fields,omitempty"`
 	// Places are where the tasks of a service that are made or replaced would go; only dry runs have them, and only where there is more than one node.
 	Places []Placement `json:"places,omitempty"`
+	// Warnings lists the risks of this step. Only dry runs have them.
+	Warnings []state.Reason `json:"warnings,omitempty"`
 }
 
 // Placement is a task of a service with its node.

@@ -92,6 +92,8 @@ type Cluster struct {
 	Overlay string `json:"overlay,omitempty"`
 	// OverlayKeys counts how often all nodes were told to make new keys for it.
 	OverlayKeys uint64 `json:"overlayKeys,omitempty"`
+	// VIPRange is the CIDR for new virtual IPs. Empty selects the default. Format 5.
+	VIPRange string `json:"vipRange,omitempty"`
 }
 
 // Role is what a node was declared to be when it joined, never what raft makes of it at the moment.
@@ -148,6 +150,10 @@ type Node struct {
 	Stuck       string       `json:"stuck,omitempty"`
 	Certificate *Certificate `json:"certificate,omitempty"` // nil while it is alone
 	Gone        *Gone        `json:"gone,omitempty"`        // nil = gossip hears it
+	// Restricted marks a worker that may only report on its own tasks and read status. Format 5.
+	Restricted bool `json:"restricted,omitempty"`
+	// Unreachable lists the IDs of the nodes that this node cannot reach over the overlay, sorted. Format 5.
+	Unreachable []string `json:"unreachable,omitempty"`
 }
 
 // Joining says whether the node was let in, and has not told of itself with the log in its hands yet.
@@ -260,6 +266,11 @@ type Stack struct {
 	WithVolumes bool    `json:"withVolumes,omitempty"`
 	Back        *Reason `json:"back,omitempty"`   // one service failed and the stack asks to go back as a whole
 	Banned      *Reason `json:"banned,omitempty"` // policy denies Stable today: nothing may be rolled back to it
+	// Unlisted marks a stack that is no longer in Git but keeps running. Format 5.
+	Unlisted bool `json:"unlisted,omitempty"`
+	// Successors lists the undeployable stacks that may be this stack under a new name. Its
+	// removal waits for them. Format 5.
+	Successors []string `json:"successors,omitempty"`
 }
 
 // KeepHistory is the number of earlier outcomes that a stack remembers.
@@ -354,6 +365,15 @@ type Service struct {
 	Ticks   *Ticks            `json:"ticks,omitempty"` // nil = it never had a schedule
 	Asked   *Asked            `json:"asked,omitempty"` // a run that a person asked for, and that did not begin yet
 	Scale   *Scale            `json:"scale,omitempty"` // nil = its number of tasks is that of its spec
+	// Balanced enables virtual IPs, the routing mesh and Docker's DNS names. It is false for a
+	// service deployed before format 5 until an operator enables it.
+	Balanced bool `json:"balanced,omitempty"`
+	// VIPs maps each network to the service's virtual IP. Format 5.
+	VIPs map[string]string `json:"vips,omitempty"`
+	// Migrated records that an image other than the stable one has run on local data. Format 5.
+	Migrated bool `json:"migrated,omitempty"`
+	// BadReason is the failure that caused the rollback from Bad. Format 5.
+	BadReason Reason `json:"badReason,omitzero"`
 }
 
 // Equal says whether two are the same. Each service is compared whenever it is decided: with [reflect.DeepEqual] that was a tenth of the whole decision.
@@ -363,7 +383,8 @@ func (s *Service) Equal(o *Service) bool {
 		slices.Equal(s.Aside, o.Aside) && s.Instead == o.Instead && s.Stage == o.Stage && s.StageAt.Equal(o.StageAt) &&
 		(len(s.Metrics)+len(o.Metrics) == 0 || reflect.DeepEqual(s.Metrics, o.Metrics)) && same(s.Halted, o.Halted) && s.Reason == o.Reason &&
 		s.Restart == o.Restart && maps.Equal(s.After, o.After) && s.Removing == o.Removing && s.Watches == o.Watches && s.Gen == o.Gen &&
-		maps.Equal(s.Ports, o.Ports) && same(s.Ticks, o.Ticks) && same(s.Asked, o.Asked) && same(s.Scale, o.Scale)
+		maps.Equal(s.Ports, o.Ports) && same(s.Ticks, o.Ticks) && same(s.Asked, o.Asked) && same(s.Scale, o.Scale) &&
+		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason
 }
 
 // Kept is a spec that slots keep while others get the target, with the revision that it is of.
@@ -551,6 +572,9 @@ type Report struct {
 	Images   map[string]string `json:"images,omitempty"`   // container -> digest that it was created from
 	Drift    []Drift           `json:"drift,omitempty"`    // found now and not healed
 	Retry    bool              `json:"retry,omitempty"`    // it will be tried again by itself
+	// Volumes maps a container to the clean, sorted paths that its image declares as VOLUME.
+	// Containers without any are omitted. Format 5.
+	Volumes map[string][]string `json:"volumes,omitempty"`
 }
 
 // Running says whether the task's containers run.
@@ -598,11 +622,16 @@ type Network struct {
 	Subnets  map[string]string `json:"subnets,omitempty"` // node -> CIDR, since a task was placed there; kept as long as one is
 	Subnet   string            `json:"subnet,omitempty"`  // the file's (ipam), for every node; empty = a part of each node's block
 	Gateway  string            `json:"gateway,omitempty"` // of the file's subnet
+	// Cursor maps each node to the task address allocated last. Format 5.
+	Cursor map[string]string `json:"cursor,omitempty"`
+	// Released lists the addresses of recently replaced tasks, oldest first. Format 5.
+	Released []string `json:"released,omitempty"`
 }
 
 // Equal says whether two are the same. Networks are compared for each new task.
 func (n *Network) Equal(o *Network) bool {
-	return n.Stack == o.Stack && n.Internal == o.Internal && maps.Equal(n.Subnets, o.Subnets) && n.Subnet == o.Subnet && n.Gateway == o.Gateway
+	return n.Stack == o.Stack && n.Internal == o.Internal && maps.Equal(n.Subnets, o.Subnets) && n.Subnet == o.Subnet && n.Gateway == o.Gateway &&
+		maps.Equal(n.Cursor, o.Cursor) && slices.Equal(n.Released, o.Released)
 }
 
 // Image is the digest that a spec's image reference was resolved to, once, by "spec/container".
@@ -618,6 +647,8 @@ type Secret struct {
 	Sealed []byte            `json:"sealed"`          // the value, encrypted with a data key
 	Keys   map[string][]byte `json:"keys"`            // node -> the data key, sealed to that node
 	Stack  string            `json:"stack,omitempty"` // the stack whose release brought it; empty = set by a person
+	// SetAt is the log time when the value was set. If it is zero, use [Entry.At]. Format 5.
+	SetAt time.Time `json:"setAt,omitzero"`
 }
 
 // Event is one line of history. Keys grow with time.
@@ -644,6 +675,8 @@ type Token struct {
 	UsedBy  string    `json:"usedBy,omitempty"`  // the node that joined with it
 	UsedKey string    `json:"usedKey,omitempty"` // fingerprint of that node's first key, which may present it again
 	UsedAt  time.Time `json:"usedAt,omitzero"`   // wall time
+	// Restricted makes the joining node a restricted worker. Format 5.
+	Restricted bool `json:"restricted,omitempty"`
 }
 
 // Removed is a node that was taken out of the cluster, by its id. Its certificate is refused until it can't be renewed any more.

@@ -30,7 +30,8 @@ import (
 //	2  clusters
 //	3  rollouts, jobs, schedules, autoscaling
 //	4  partitions, dependencies between the containers of one task, autoscaling by requests
-const Format = 4
+//	5  virtual IPs, image volumes, data safety, restricted workers
+const Format = 5
 
 // MaxEntry is the largest command that may be proposed, in bytes.
 const MaxEntry = 256 << 10

@@ -44,6 +44,10 @@ func (w writer) service(s *Service) writer {
 	w = w.rare("halted", s.Halted != nil, s.Halted).reasonIfSet("reason", s.Reason).rare("restart", s.Restart != 0, s.Restart).rare("after", len(s.After) > 0, s.After)
 	w = w.rare("removing", s.Removing, true).rare("watches", s.Watches, true).numberIfSet("gen", s.Gen).rare("ports", len(s.Ports) > 0, s.Ports)
 	w = w.rare("ticks", s.Ticks != nil, s.Ticks).rare("asked", s.Asked != nil, s.Asked).rare("scale", s.Scale != nil, s.Scale)
+	if s.Balanced {
+		w = append(w.key("balanced"), "true"...)
+	}
+	w = w.textsIfSet("vips", s.VIPs).rare("migrated", s.Migrated, true).reasonIfSet("badReason", s.BadReason)
 	return append(w, '}')
 }
 
