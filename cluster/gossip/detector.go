@@ -30,6 +30,12 @@ type Timing struct {
 // LAN tells of a node that died 3.0 to 3.4 s later. With a fifth of all packets lost, of 400,000 heartbeats one is followed by a suspicion.
 var LAN = Timing{Beat: 200 * time.Millisecond, Suspect: 1600 * time.Millisecond, Gone: 3 * time.Second}
 
+// TimingFor returns the timing that declares a node gone after timeout, which must be at least 2 s.
+// The heartbeat interval is that of LAN, so nodes with different timeouts can share a cluster.
+func TimingFor(timeout time.Duration) Timing {
+	return Timing{Beat: LAN.Beat, Suspect: min(LAN.Suspect, timeout-4*LAN.Beat), Gone: timeout}
+}
+
 const (
 	// askedPeers is how many others are asked at a time, each time others where there are more. As many as memberlist asks to probe.
 	askedPeers = 3
@@ -74,6 +80,7 @@ type peer struct {
 
 	direct, relayed uint64        // the highest sequence number that arrived, from itself and as told by others
 	heard, told     time.Duration // when these were heard, in attended time
+	vouched         uint64        // the highest sequence number of a voucher
 
 	rounds int // of asking, since it was suspected
 	nextAt time.Duration
@@ -253,6 +260,14 @@ func (d *detector) takeRelay(now, at time.Duration, m message) {
 	if p.state == Gone {
 		p.rounds, p.nextAt = 0, at
 		d.enter(now, m.about, p, Suspected)
+	}
+}
+
+// takeVoucher records that the machine of a crashed agent is still up. The node stays suspected
+// instead of becoming gone. A voucher never brings back a node that is gone or has left.
+func (d *detector) takeVoucher(now time.Duration, m message) {
+	if p := d.peers[m.from]; p != nil && m.incarnation == p.incarnation && m.seq > p.vouched {
+		p.vouched, p.told = m.seq, d.attend(now)
 	}
 }
 

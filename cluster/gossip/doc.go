@@ -17,6 +17,8 @@
 // that one of them heard counts from the time when it was heard there. One that has not heard it lately probes it and passes the answer on. So a link that is
 // cut, in one direction or both, alarms nobody while another node hears both ends. Time in which this process itself did not run counts against nobody.
 //
+// After an agent crash, a [Standby] sends vouchers for a limited time, which keep the node suspected instead of gone.
+//
 // Trust: packets and streams are encrypted and authenticated by the key ring (AES-256-GCM), so whoever has the key can speak for any node. What was
 // recorded and is sent again changes nothing: each message carries its sender's incarnation and a sequence number, and only newer ones count.
 //

@@ -30,8 +30,9 @@ type Config struct {
 	Seeds []string // host:port of nodes of the cluster; that of this node itself does no harm
 	Meta  Meta
 
-	Timing Timing       // zero = LAN
-	Logger *slog.Logger // nil = none
+	Timing  Timing       // zero = LAN
+	Standby Standby      // nil = an agent crash counts as a machine failure
+	Logger  *slog.Logger // nil = none
 }
 
 const keySize = 32
@@ -199,7 +200,7 @@ func (g *Gossip) run(ctx context.Context) error {
 	g.mu.Lock()
 	g.address = advertise
 	g.mu.Unlock()
-	carrier := carry(transport, advertise, g.log)
+	carrier := carry(voucherFilter{transport, g}, advertise, g.log)
 	m, err := memberlist.Create(g.memberlistConfig(carrier))
 	if err != nil {
 		return errors.Join(err, carrier.Shutdown())
@@ -292,12 +293,14 @@ func (g *Gossip) now() time.Duration {
 func (g *Gossip) beat(ctx context.Context) {
 	ticker := time.NewTicker(g.conf.Timing.Beat)
 	defer ticker.Stop()
+	var standby armed
 	for {
 		g.mu.Lock()
 		out := g.detector.tick(g.now())
 		g.publish(false)
 		g.mu.Unlock()
 		g.send(out)
+		g.armStandby(&standby)
 		select {
 		case <-ctx.Done():
 			return
@@ -410,6 +413,8 @@ func (g *Gossip) Changed() <-chan struct{} {
 }
 
 // SetMeta changes what this node says of itself, all but its role. The others know within a second or two.
+//
+// Deprecated: The metadata does not change while an agent runs. Set Config.Meta instead.
 func (g *Gossip) SetMeta(meta Meta) error {
 	if err := meta.check(); err != nil {
 		return fmt.Errorf("tell the cluster of this node: %w", err)

@@ -1,0 +1,124 @@
+package gossip
+
+import (
+	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
+)
+
+// Standby vouches for this machine after the process has died. See package vouch.
+type Standby interface {
+	// Grace is how long the standby vouches.
+	Grace() time.Duration
+	// Arm replaces the plan. It must not block or modify the plan.
+	Arm(vouch.Plan)
+}
+
+// voucherPrefix starts every voucher and is authenticated with it. No memberlist packet starts with
+// these bytes, and older versions drop a voucher as a packet that they cannot decrypt.
+var voucherPrefix = []byte{0xf7, 'v', 1}
+
+// armed records the inputs of the plan that the standby holds.
+type armed struct {
+	key     []byte
+	servers []netip.AddrPort
+}
+
+// armStandby gives the standby a new plan if the servers or the primary key have changed.
+func (g *Gossip) armStandby(last *armed) {
+	if g.conf.Standby == nil {
+		return
+	}
+	key := g.ring.GetPrimaryKey()
+	self, servers := g.heartbeatAddresses()
+	if bytes.Equal(key, last.key) && slices.Equal(servers, last.servers) {
+		return
+	}
+	*last = armed{key, servers}
+	aead, err := voucherCipher(key)
+	if err != nil {
+		g.log.Error("failed to prepare vouchers; an agent crash will move this node's tasks", "error", err)
+		return
+	}
+	plan := vouch.Plan{Servers: servers, Interval: g.conf.Timing.Beat}
+	if bind, err := netip.ParseAddrPort(g.conf.Bind); err == nil {
+		plan.From = bind.Addr()
+	}
+	m := message{kind: beat, from: g.conf.ID, address: self, incarnation: g.conf.Incarnation}
+	for range g.conf.Standby.Grace() / plan.Interval {
+		m.seq++
+		plan.Packets = append(plan.Packets, aead.Seal(slices.Clone(voucherPrefix), nil, m.encode(), voucherPrefix))
+	}
+	g.conf.Standby.Arm(plan)
+}
+
+// heartbeatAddresses returns the gossip addresses of this node and of all other servers.
+func (g *Gossip) heartbeatAddresses() (self netip.AddrPort, servers []netip.AddrPort) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, id := range g.detector.order {
+		if e := g.entries[id]; e != nil && e.meta.Role == Server {
+			if address, err := netip.ParseAddrPort(e.address); err == nil {
+				servers = append(servers, address)
+			}
+		}
+	}
+	return g.address, servers
+}
+
+// voucherFilter is a Transport that takes vouchers out of the packets meant for memberlist.
+type voucherFilter struct {
+	Transport
+	gossip *Gossip
+}
+
+func (f voucherFilter) Receive() ([]byte, net.Addr, error) {
+	for {
+		packet, from, err := f.Transport.Receive()
+		if err != nil || !f.gossip.receiveVoucher(packet) {
+			return packet, from, err
+		}
+	}
+}
+
+// receiveVoucher reports whether a packet is a voucher, and passes an authentic one to the detector.
+func (g *Gossip) receiveVoucher(packet []byte) bool {
+	sealed, isVoucher := bytes.CutPrefix(packet, voucherPrefix)
+	if !isVoucher {
+		return false
+	}
+	if m, err := decodeMessage(g.openVoucher(sealed)); err == nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.detector.takeVoucher(g.now(), m)
+	}
+	return true
+}
+
+// openVoucher decrypts a voucher. It returns nil if no key of the ring fits.
+func (g *Gossip) openVoucher(sealed []byte) []byte {
+	for _, key := range g.ring.GetKeys() {
+		aead, err := voucherCipher(key)
+		if err != nil {
+			continue
+		}
+		if text, err := aead.Open(nil, nil, sealed, voucherPrefix); err == nil {
+			return text
+		}
+	}
+	return nil
+}
+
+func voucherCipher(key []byte) (cipher.AEAD, error) {
+	block, err := aes.NewCipher(key)
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
