@@ -99,6 +99,9 @@ type Input struct {
 	ImageTroubles map[string]string
 	// Sets are switched on for this review at level enforce, beside those that the policy source names: `policy check --set restricted`.
 	Sets []string
+	// Deployed returns the stack as it is deployed now, if it is. A check that was added to a built-in
+	// rule after the rule's release only warns about what the deployed stack already does. May be nil.
+	Deployed func() (manifest.Stack, bool)
 }
 
 // Decision is the outcome of a review.

@@ -346,6 +346,7 @@ func (c *converter) service(in types.ServiceConfig) *part {
 		s.StopGrace = max(c.span(name, "stop_grace_period", *in.StopGracePeriod), 1) // 0 is the default; the least there is kills as soon
 	}
 	s.Exclusive, s.Stateful, s.Partition = x.Exclusive, x.Stateful.On, x.Stateful.Partition
+	s.ShareData, s.KeepUnhealthy = x.ShareData, x.RestartUnhealthy != nil && !*x.RestartUnhealthy
 	if x.Disconnect == string(manifest.KeepOriginal) {
 		s.Disconnect = manifest.KeepOriginal
 	}

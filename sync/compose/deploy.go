@@ -48,11 +48,9 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 		}
 	}
 	switch d.EndpointMode {
-	case "":
-	case "vip":
-		c.notice(in.Name, "deploy.endpoint_mode", "endpoint_mode: vip is taken as dnsrr: the service's name leads to the addresses of its healthy tasks")
-	case "dnsrr":
-		s.Endpoint = "dnsrr"
+	case "", "vip":
+	case manifest.EndpointDNSRR:
+		s.Endpoint = manifest.EndpointDNSRR
 	default:
 		c.refuse(in.Name, "deploy.endpoint_mode", "%q is not known; want vip or dnsrr", d.EndpointMode)
 	}

@@ -62,6 +62,9 @@ type serviceExtension struct {
 	Preempt   bool   `yaml:"preempt"`
 	Placement string `yaml:"placement" enum:"spread binpack"`
 	Rebalance *bool  `yaml:"rebalance"`
+
+	ShareData        bool  `yaml:"shareData"`
+	RestartUnhealthy *bool `yaml:"restartUnhealthy"`
 }
 
 const binpack = "binpack"

@@ -38,20 +38,29 @@ type Options struct {
 	Hash  func(path string) (string, bool)
 	Cache *Cache // keeps what was rendered for the next Load; may be nil
 
+	// Omitted describes the entries of the commit that the checkout lacks, with rules that begin with
+	// manifest.RuleTree. They are reported for each stack that mounts them.
+	Omitted []manifest.Problem
+
 	Limits Limits // zero fields have their defaults
 }
 
 // Limits bound what a tree may ask for. A thing over its limit is a Problem, or an error of Load where no stack could be named.
 type Limits struct {
-	FileSize     int64 // bytes of any one file; default 1 MiB
+	FileSize     int64 // bytes of a file that is parsed; default 1 MiB
 	ContentFiles int   // files of one mounted directory; default 5,000
-	ContentSize  int64 // bytes of one mounted directory; default 64 MiB
+	ContentSize  int64 // bytes of one mounted directory; default 1 GiB, or MountedFileSize if that is larger
 	Stacks       int   // default 5,000
 	Services     int   // of one stack; default 500
 	Ports        int   // published by one stack, each of a range; default 32,768: half of what a machine has
 	Units        int   // YAML files of one stack, with those it includes and extends; default 200
 	Directories  int   // of the tree; default 50,000
+
+	MountedFileSize int64 // bytes of one mounted file or config; default DefaultMountedFileSize
 }
+
+// DefaultMountedFileSize is the default size limit of a mounted repository file.
+const DefaultMountedFileSize = 100 << 20
 
 func (l Limits) withDefaults() Limits {
 	set := func(v *int, d int) {
@@ -62,9 +71,8 @@ func (l Limits) withDefaults() Limits {
 	if l.FileSize == 0 {
 		l.FileSize = 1 << 20
 	}
-	if l.ContentSize == 0 {
-		l.ContentSize = 64 << 20
-	}
+	l.MountedFileSize = cmp.Or(l.MountedFileSize, DefaultMountedFileSize)
+	l.ContentSize = cmp.Or(l.ContentSize, max(1<<30, l.MountedFileSize))
 	set(&l.ContentFiles, 5000)
 	set(&l.Stacks, 5000)
 	set(&l.Services, 500)

@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,7 +57,7 @@ type Change struct {
 // less memory than they use: see lessMemory. A cpuset may name cores that a node has not, and no shares are not what a running cgroup can be given.
 var inPlace = []string{
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn", "ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain", "rolloutDeadline",
-	"networks[].aliases",
+	"shareData", "keepUnhealthy", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod", "containers[].health.startInterval", "containers[].health.retries",
 	"containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy", "containers[].dependsOn",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
@@ -66,13 +66,19 @@ var inPlace = []string{
 }
 
 // Compare says field by field what changed from old to new, in the order of the paths, and the greatest effect among them. The replicas of what is scaled by itself are not among
-// the fields: they are only the number to begin with.
+// the fields: they are only the number to begin with. Values that either spec marks as sensitive are masked.
 func Compare(old, new *Service) (Effect, []Change) {
 	a, b := Canonical(old), Canonical(new)
 	if bytes.Equal(a, b) {
 		return Same, nil
 	}
-	changes := Fields(a, b)
+	var changes []Change
+	walk(&changes, "", decodeHidden(a, old, new), decodeHidden(b, old, new))
+	seeds := map[string]bool{}
+	for container, target := range ChangedSeeds(old, new) {
+		mount := "containers[" + container + "].mounts[" + target + "]"
+		seeds[mount+".digest"], seeds[mount+".mode"] = true, true
+	}
 	if c, ok := reordered(old.Networks, new.Networks); ok {
 		at := slices.IndexFunc(changes, func(d Change) bool { return d.Path > c.Path })
 		if at < 0 {
@@ -84,6 +90,8 @@ func Compare(old, new *Service) (Effect, []Change) {
 	for i := range changes {
 		changes[i].Effect = effectAt(changes[i].Path)
 		switch job := new.Job(); {
+		case seeds[changes[i].Path]: // a seed is copied only once
+			changes[i].Effect = InPlace
 		case lessMemory(changes[i]) && !job:
 			changes[i].Effect = Replace
 		case job && (strings.HasSuffix(changes[i].Path, ".resources.cpuShares") || strings.HasSuffix(changes[i].Path, ".resources.cpuset")): // no job runs again for a limit
@@ -96,7 +104,31 @@ func Compare(old, new *Service) (Effect, []Change) {
 	if new.Autoscale != nil {
 		changes = slices.DeleteFunc(changes, func(c Change) bool { return c.Path == "replicas" })
 	}
-	return effect, changes
+	return effect, slices.DeleteFunc(changes, func(c Change) bool { return strings.HasPrefix(c.Path, "sensitive") })
+}
+
+// ChangedSeeds yields the container and target of each seeded mount whose files differ between two specs.
+func ChangedSeeds(old, new *Service) iter.Seq2[string, string] {
+	return func(yield func(container, target string) bool) {
+		seeds := map[[3]string]Mount{}
+		for i := range old.Containers {
+			for _, m := range old.Containers[i].Mounts {
+				if m.Seed {
+					seeds[[3]string{old.Containers[i].Name, m.Source, m.Target}] = m
+				}
+			}
+		}
+		for i := range new.Containers {
+			c := &new.Containers[i]
+			for _, m := range c.Mounts {
+				was, seeded := seeds[[3]string{c.Name, m.Source, m.Target}]
+				differs := was.Digest != m.Digest || was.Mode != m.Mode
+				if changed := seeded && m.Seed && differs; changed && !yield(c.Name, m.Target) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // endsOnce says whether the tasks of a service may end for good, be it called a job or not.
@@ -222,7 +254,8 @@ func walk(out *[]Change, path string, a, b any) {
 			return
 		}
 	}
-	if as, bs := text(a), text(b); as != bs {
+	secret, isHidden := a.(hidden)
+	if as, bs := text(a), text(b); as != bs || (isHidden && b != secret) {
 		*out = append(*out, Change{Path: path, Old: as, New: bs})
 	}
 }
@@ -233,7 +266,7 @@ func SecretArguments(list []any) []int {
 	for i := 1; i < len(list); i++ {
 		flag, _ := list[i-1].(string)
 		value, _ := list[i].(string)
-		if strings.HasPrefix(flag, "-") && !strings.HasPrefix(value, "-") && sensitiveFlag(flag) {
+		if strings.HasPrefix(flag, "-") && !strings.HasPrefix(value, "-") && isSecretName(flag) {
 			out = append(out, i)
 		}
 	}
@@ -306,82 +339,4 @@ func text(v any) string {
 		return ""
 	}
 	return string(Canonical(v))
-}
-
-// Masked is what stands for a secret value in anything that a person or a log gets to see.
-const Masked = `"***"`
-
-// Mask hides the values of a change whose path looks like a secret's: an environment variable, label or option named like a password, token or key. Of all others it hides what
-// MaskText finds.
-func (c Change) Mask() Change {
-	if !Sensitive(c.Path) {
-		c.Old, c.New = MaskText(c.Old), MaskText(c.New)
-		return c
-	}
-	return c.hide()
-}
-
-func (c Change) hide() Change {
-	if c.Old != "" {
-		c.Old = Masked
-	}
-	if c.New != "" {
-		c.New = Masked
-	}
-	return c
-}
-
-// Secrets that a text shows whatever its field is called: the password of an address, and the value of a flag or variable with a secret's name.
-var (
-	inAddress = regexp.MustCompile(`(://[^/@\s"]*:)[^/@\s"]+@`)
-	assigned  = regexp.MustCompile(`([\w-]+)=([^\s"\\]+)`)
-	flagged   = regexp.MustCompile(`(--?[\w-]+)(\s+|"\s*,\s*")([^-\s"\\][^\s"\\]*)`)
-)
-
-// MaskText hides the secrets that a text shows by itself: passwords in addresses, as redis://:PASSWORD@db, and values after a name like a secret's, as --password=VALUE or
-// --password VALUE.
-func MaskText(text string) string {
-	if strings.Contains(text, "://") { // most texts have none of this, and some are long
-		text = inAddress.ReplaceAllString(text, "${1}***@")
-	}
-	if strings.Contains(text, "=") {
-		text = assigned.ReplaceAllStringFunc(text, func(s string) string {
-			if name, _, _ := strings.Cut(s, "="); sensitiveFlag(name) {
-				return name + "=***"
-			}
-			return s
-		})
-	}
-	if strings.Contains(text, "-") {
-		text = flagged.ReplaceAllStringFunc(text, func(s string) string {
-			if part := flagged.FindStringSubmatch(s); sensitiveFlag(part[1]) {
-				return part[1] + part[2] + "***"
-			}
-			return s
-		})
-	}
-	return text
-}
-
-func sensitiveFlag(name string) bool {
-	return Sensitive("env." + strings.ReplaceAll(strings.TrimLeft(name, "-"), "-", "_"))
-}
-
-var sensitiveWords = []string{"password", "passwd", "passphrase", "secret", "token", "apikey", "api_key", "credential", "private_key", "privatekey", "access_key", "auth", "_dsn", "database_url"}
-
-// Sensitive says whether the field at the path may hold a secret value, judged by its name. A name that ends in _FILE holds a path, not a secret.
-func Sensitive(path string) bool {
-	p := strings.ToLower(path)
-	if i := strings.Index(p, "env."); i >= 0 {
-		p = p[i+len("env."):]
-	} else if !strings.Contains(p, "options") && !strings.Contains(p, "labels") {
-		return false
-	}
-	if strings.HasSuffix(p, "_file") {
-		return false
-	}
-	if p == "key" || strings.HasSuffix(p, "_key") || strings.HasSuffix(p, "pass") {
-		return true
-	}
-	return slices.ContainsFunc(sensitiveWords, func(w string) bool { return strings.Contains(p, w) })
 }

@@ -26,6 +26,8 @@ type Bundle struct {
 	Settings Settings `json:"settings,omitzero"`
 	// Blobs maps the digest of each file that the stacks mount to its place in the checkout. Not part of any hash.
 	Blobs map[string]BlobRef `json:"-"`
+	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.
+	FormerMounts map[string][]FormerMount `json:"formerMounts,omitempty"`
 }
 
 // FoundStack names a stack of the revision and the directory it lives in.
@@ -223,7 +225,24 @@ type Service struct {
 	JobLimit JobLimit  `json:"jobLimit,omitzero"`  // x-gitops: job
 	// Release is that of a hook's stack, so that it runs once for each. See [Stack.MarkHooks].
 	Release string `json:"release,omitempty"`
+
+	// ShareData lets an old and a new task use the same local data during an update
+	// (x-gitops: shareData).
+	ShareData bool `json:"shareData,omitzero"`
+	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
+	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
+	// Sensitive lists, sorted, the fields whose value came from a secret variable.
+	// See [Service.MarkSensitive].
+	Sensitive []string `json:"sensitive,omitempty"`
 }
+
+// Values of string fields whose default is the empty string.
+const (
+	EndpointDNSRR = "dnsrr"  // Service.Endpoint; the default is a virtual IP
+	PortModeHost  = "host"   // Port.Mode; the default is ingress
+	PullAlways    = "always" // Container.PullPolicy; the default is missing
+	PullNever     = "never"  // Container.PullPolicy
+)
 
 // Drain is a command that is run in a task before it is stopped, once no name and no port leads to it: it has the program take no new work, and returns when the last is done. Kubernetes'
 // preStop hook is used for that.
