@@ -26,6 +26,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/reference"
 	"github.com/gitopsd/gitopsd/cmd/internal/usage"
 )
 
@@ -225,7 +226,7 @@ Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands tha
 		{groupOperate, []*cobra.Command{c.syncCmd(), c.approveCmd(), c.suspendCmd(), c.resumeCmd(), c.promoteCmd(), c.pauseCmd(), c.abortCmd(), c.retryCmd(), c.rollbackCmd(), c.unpinCmd(),
 			c.restartCmd(), c.jobCmd(), c.sourceCmd(), c.secretCmd(), c.registryCmd(), c.volumeCmd(), c.nodeCmd(), c.tokenCmd(), c.accessCmd(), c.rotateCmd(), c.backupCmd()}},
 		{groupTask, []*cobra.Command{c.logsCmd(), c.execCmd(), c.inspectCmd()}},
-		{"", []*cobra.Command{c.contextCmd(), c.versionCmd(), c.completionCmd()}},
+		{"", []*cobra.Command{c.contextCmd(), c.versionCmd(), c.completionCmd(), reference.ManCommand()}},
 	} {
 		for _, cmd := range g.cmds {
 			cmd.GroupID = g.id
