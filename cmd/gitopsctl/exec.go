@@ -5,9 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -144,8 +142,8 @@ func (c *cli) rawTerminal(ctx context.Context, req *api.ExecRequest) (restore fu
 		return api.Size{Columns: uint16(w), Rows: uint16(h)}, err == nil
 	}
 	req.Size, _ = size()
-	changed := make(chan os.Signal, 1)
-	signal.Notify(changed, syscall.SIGWINCH)
+	changed, stop := watchResize()
+	last := req.Size
 	resize := make(chan api.Size)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -158,7 +156,8 @@ func (c *cli) rawTerminal(ctx context.Context, req *api.ExecRequest) (restore fu
 				return
 			case <-changed:
 			}
-			if s, ok := size(); ok {
+			if s, ok := size(); ok && s != last {
+				last = s
 				select {
 				case resize <- s:
 				case <-ctx.Done():
@@ -168,11 +167,9 @@ func (c *cli) rawTerminal(ctx context.Context, req *api.ExecRequest) (restore fu
 		}
 	}()
 	return func() {
-		signal.Stop(changed)
+		stop()
 		cancel()
 		<-done
 		_ = term.Restore(fd, before)
 	}, resize, nil
 }
-
-var _ io.Writer = direct{}
