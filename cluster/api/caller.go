@@ -5,13 +5,8 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
-	"os/user"
 	"slices"
-	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -70,47 +65,15 @@ func Remote(c net.Conn) Caller {
 	return Caller{From: from}
 }
 
-// local is the caller on the server's own socket, as the kernel tells it. Only root may open that.
-func (s *Server) local(c net.Conn) Caller {
-	caller := Caller{Name: "unknown", From: s.cfg.Node, Role: RoleAdmin}
-	conn, ok := c.(*net.UnixConn)
-	if !ok {
-		return caller
-	}
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return caller
-	}
-	var cred *unix.Ucred
-	ask := func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }
-	if cerr := raw.Control(ask); cerr != nil || err != nil {
-		return caller
-	}
-	id := strconv.FormatUint(uint64(cred.Uid), 10)
-	caller.Name = "uid " + id
-	if u, err := user.LookupId(id); err == nil {
-		caller.Name = u.Username
-	}
-	return caller
-}
-
-// route is one thing that a server answers to, and who may ask for it.
-type route struct {
-	pattern string // method and path
-	least   Role
-	scoped  bool // callers that are for some stacks may, too; the handler looks for which
-	handle  func(http.ResponseWriter, *http.Request) error
-}
-
-// admits says why a caller may not use the route; nil if it may.
-func (rt route) admits(c Caller) error {
+// authorize returns an error unless the caller has the role and scope that an action requires.
+func (c Caller) authorize(action string, least Role, scoped bool) error {
 	switch {
-	case rt.least == roleNode && c.Node == "":
-		return mayNot("%s is for nodes of the cluster", rt.pattern)
-	case !c.Role.may(rt.least):
-		return mayNot("%s needs the role %s: %s has the role %s", rt.pattern, rt.least, c.Name, c.Role)
-	case !rt.scoped && len(c.Stacks) > 0:
-		return mayNot("%s is about the whole cluster: %s is for %s only", rt.pattern, c.Name, c.stacks())
+	case least == roleNode && c.Node == "":
+		return mayNot("%s is reserved for cluster nodes", action)
+	case !c.Role.may(least):
+		return mayNot("%s needs the role %s: %s has the role %s", action, least, c.Name, c.Role)
+	case !scoped && len(c.Stacks) > 0:
+		return mayNot("%s needs cluster-wide access: %s is limited to %s", action, c.Name, c.stacks())
 	}
 	return nil
 }

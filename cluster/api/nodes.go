@@ -32,20 +32,22 @@ const (
 	VoteYes   = "votes"
 )
 
-// nodes lists the nodes, with what they are in the log where that is known.
-func (s *Server) nodes() []NodeInfo {
-	all := nodesOf(s.cfg.Backend.View())
-	if fresh, ok := s.cfg.Backend.(Fresh); ok {
-		leader, voters := fresh.Voters()
-		silent := fresh.Silent()
-		for i := range all {
-			all[i].Silent = slices.Contains(silent, all[i].ID)
-			switch {
-			case all[i].ID == leader:
-				all[i].Vote = VoteLeads
-			case slices.Contains(voters, all[i].ID):
-				all[i].Vote = VoteYes
-			}
+// nodesWithVotes lists the nodes, with their Raft roles if the backend knows them.
+func nodesWithVotes(v *state.View, backend Backend) []NodeInfo {
+	all := nodesOf(v)
+	fresh, ok := backend.(Fresh)
+	if !ok {
+		return all
+	}
+	leader, voters := fresh.Voters()
+	silent := fresh.Silent()
+	for i := range all {
+		all[i].Silent = slices.Contains(silent, all[i].ID)
+		switch {
+		case all[i].ID == leader:
+			all[i].Vote = VoteLeads
+		case slices.Contains(voters, all[i].ID):
+			all[i].Vote = VoteYes
 		}
 	}
 	return all

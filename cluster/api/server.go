@@ -7,19 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -48,6 +43,8 @@ type Config struct {
 	Rendered func() int
 	Now      func() time.Time // wall clock, for the ends of access tokens; nil = time.Now
 	Log      *slog.Logger     // nil = nothing is logged
+	// Routes are served in addition to the built-in routes.
+	Routes []Route
 }
 
 // Server answers on a unix socket of mode 0600, and on what listeners it is given.
@@ -61,7 +58,8 @@ type Server struct {
 	writeTimeout time.Duration
 }
 
-// NewServer makes a server. It listens only in Run and Serve.
+// NewServer makes a server. It listens only in Run and Serve. It panics if one of Config.Routes
+// is invalid or conflicts with another route.
 func NewServer(c Config) *Server {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -75,53 +73,6 @@ func NewServer(c Config) *Server {
 		s.handle(rt)
 	}
 	return s
-}
-
-// table is all that the server answers to, with the least role that it takes, and whether callers that are for some stacks may, too.
-func (s *Server) table() []route {
-	view := s.cfg.Backend.View
-	const everybody, whole = true, false
-	list := []route{
-		{"GET /v1/version", RoleViewer, everybody, get(s.version)},
-		{"GET /v1/status", RoleViewer, everybody, get(func(r *http.Request) (any, error) {
-			return statusOf(view(), CallerOf(r.Context()), r.FormValue("stack"))
-		})},
-		{"GET /v1/history", RoleViewer, everybody, get(func(r *http.Request) (any, error) {
-			return historyOf(view(), CallerOf(r.Context()), r.FormValue("stack"))
-		})},
-		{"GET /v1/volumes", RoleViewer, everybody, get(func(r *http.Request) (any, error) { return volumesOf(view(), CallerOf(r.Context())), nil })},
-		{"GET /v1/nodes", RoleViewer, whole, get(func(*http.Request) (any, error) { return s.nodes(), nil })},
-		{"GET /v1/node", RoleViewer, whole, get(func(r *http.Request) (any, error) { return nodeOf(view(), s.nodes(), r.FormValue("node")) })},
-		{"GET /v1/secrets", RoleViewer, whole, get(func(*http.Request) (any, error) { return secretsOf(view()), nil })},
-		{"GET /v1/registries", RoleViewer, whole, get(func(*http.Request) (any, error) { return Registries(view()), nil })},
-		{"GET /v1/tokens", RoleAdmin, whole, get(func(*http.Request) (any, error) { return tokensOf(view()), nil })},
-		{"GET /v1/access", RoleAdmin, whole, get(func(*http.Request) (any, error) { return accessOf(view()), nil })},
-		{"GET /v1/drift", RoleViewer, everybody, get(s.drift)},
-		{"GET /v1/usage", RoleViewer, everybody, get(s.usage)},
-		{"GET /v1/inspect", RoleViewer, everybody, get(s.inspect)},
-		{"GET /v1/events", RoleViewer, everybody, s.events},
-		{"GET /v1/changes", RoleViewer, everybody, s.changes},
-		{"GET /v1/progress", RoleViewer, everybody, s.progress},
-		{"GET /v1/logs", RoleViewer, everybody, s.logs},
-		{"GET /metrics", RoleViewer, whole, func(w http.ResponseWriter, r *http.Request) error {
-			s.metrics.ServeHTTP(w, r)
-			return nil
-		}},
-		{"POST /v1/operations", RoleOperator, everybody, post(s, maxBody, s.operate)}, // and as each operation has it
-		{"POST /v1/plan", RoleViewer, everybody, post(s, maxBundle, s.planBundle)},
-		{"POST /v1/plan/revision", RoleViewer, everybody, post(s, maxBody, s.planRevision)},
-		{"POST /v1/sources/test", RoleAdmin, whole, post(s, maxBody, s.testSource)},
-		{"POST /v1/exec", RoleOperator, everybody, s.exec},
-		{"POST /v1/backup", RoleAdmin, whole, s.backup},
-		{"/", RoleViewer, everybody, s.unknown},
-	}
-	if s.cfg.Peers != nil {
-		list = append(list, route{"POST /v1/node/propose", roleNode, whole, s.propose}, route{"GET /v1/node/blob", roleNode, whole, s.blob},
-			route{"POST /v1/node/keep", roleNode, whole, post(s, maxBody, s.keep)},
-			route{"GET /v1/node/image", roleNode, whole, s.image}, route{"GET /v1/node/content", roleNode, whole, s.content}, route{"POST /v1/node/lease", roleNode, whole, post(s, maxBody, s.lease)},
-			route{"POST /v1/node/measure", roleNode, whole, post(s, maxBody, s.measure)})
-	}
-	return list
 }
 
 func (s *Server) unknown(_ http.ResponseWriter, r *http.Request) error {
@@ -153,6 +104,20 @@ const (
 // Serve answers on one more listener until ctx ends, and closes it; then it closes feeds and sessions, and returns when all have ended. who says who is at the other
 // end of a connection, as [Remote] does; a caller without a role must show an access token with each request.
 func (s *Server) Serve(ctx context.Context, l net.Listener, who func(net.Conn) Caller) error {
+	return s.serve(ctx, l, who, s.mux)
+}
+
+// ServeMetrics serves GET /metrics, and no other route, over plain HTTP without authentication.
+// It closes the listener and returns when ctx ends.
+func (s *Server) ServeMetrics(ctx context.Context, l net.Listener) error {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
+		s.metrics.ServeHTTP(&recorder{ResponseWriter: w, patience: s.writeTimeout}, r)
+	})
+	return s.serve(ctx, l, func(net.Conn) Caller { return Caller{} }, mux)
+}
+
+func (s *Server) serve(ctx context.Context, l net.Listener, who func(net.Conn) Caller, mux *http.ServeMux) error {
 	// Feeds and sessions, which have no end of their own, end with ctx. Other requests get a moment to be answered.
 	closing, stop := context.WithCancel(ctx)
 	defer stop()
@@ -160,7 +125,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, who func(net.Conn) C
 	base, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), servingKey{}, now))
 	defer cancel()
 	srv := &http.Server{
-		Handler:           s.mux,
+		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
@@ -240,53 +205,6 @@ func (s *Server) untilClosing(r *http.Request) (context.Context, func()) {
 	}
 }
 
-// listen opens the socket. A lock beside it tells a daemon that lives from a socket that a killed one left.
-func listen(ctx context.Context, path string) (net.Listener, func(), error) {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, nil, err
-	}
-	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, nil, err
-	}
-	unlock := func() { _ = lock.Close() }
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		unlock()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, nil, errors.New("another gitopsd answers there; stop it first, or give this one a socket and a data directory of its own")
-		}
-		return nil, nil, fmt.Errorf("lock %s: %w", lock.Name(), err)
-	}
-	switch info, err := os.Lstat(path); {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
-		unlock()
-		return nil, nil, err
-	case info.Mode()&fs.ModeSocket == 0:
-		unlock()
-		return nil, nil, errors.New("there is a file that is no socket; remove it, or set another path")
-	default:
-		if err := os.Remove(path); err != nil {
-			unlock()
-			return nil, nil, fmt.Errorf("remove the socket that an earlier gitopsd left: %w", err)
-		}
-	}
-	// The mode is set before the socket has a name, so that there is no moment in which others could open it.
-	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		var set error
-		if err := c.Control(func(fd uintptr) { set = unix.Fchmod(int(fd), 0o600) }); err != nil {
-			return err
-		}
-		return set
-	}}
-	l, err := lc.Listen(ctx, "unix", path)
-	if err != nil {
-		unlock()
-		return nil, nil, err
-	}
-	return l, unlock, nil
-}
-
 // handle puts a route in place: who may not use it is refused before anything of the request's body is read.
 func (s *Server) handle(rt route) {
 	s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
@@ -309,7 +227,7 @@ func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) error 
 		}
 		r = r.WithContext(withCaller(r.Context(), caller))
 	}
-	if err := rt.admits(caller); err != nil {
+	if err := caller.authorize(rt.pattern, rt.least, rt.scoped); err != nil {
 		return err
 	}
 	if err := s.tellAge(w, r); err != nil {
@@ -471,79 +389,12 @@ func (s *Server) version(*http.Request) (any, error) {
 	return out, nil
 }
 
-// asked are the stacks that a request is about: the one that it names, or all that its caller may see.
-func (s *Server) asked(r *http.Request) ([]string, error) {
-	v, c, stack := s.cfg.Backend.View(), CallerOf(r.Context()), r.FormValue("stack")
-	if stack == "" {
-		return c.within(names(v.Stacks)), nil
-	}
-	if err := c.reach(stack); err != nil {
-		return nil, err
-	}
-	if _, ok := v.Stacks.Get(stack); !ok {
-		return nil, c.noStack(v, stack)
-	}
-	return []string{stack}, nil
-}
-
-func (s *Server) drift(r *http.Request) (any, error) {
-	stacks, err := s.asked(r)
-	if err != nil {
-		return nil, err
-	}
-	out := []TaskDrift{}
-	for _, name := range stacks {
-		d, err := s.cfg.Live.Drift(r.Context(), name)
-		if err != nil {
-			return nil, fmt.Errorf("look at what runs of stack %s: %w", name, err)
-		}
-		out = append(out, d...)
-	}
-	v := s.cfg.Backend.View()
-	for i := range out {
-		out[i].NodeName = nodeName(v, out[i].Node)
-	}
-	maskDrift(out)
-	return out, nil
-}
-
-func (s *Server) usage(r *http.Request) (any, error) {
-	stacks, err := s.asked(r)
-	if err != nil {
-		return nil, err
-	}
-	out := []ContainerUse{}
-	for _, name := range stacks {
-		u, err := s.cfg.Live.Usage(r.Context(), name)
-		if err != nil {
-			return nil, fmt.Errorf("ask what stack %s used: %w", name, err)
-		}
-		out = append(out, u...)
-	}
-	return out, nil
-}
-
-func (s *Server) inspect(r *http.Request) (any, error) {
-	v, c, id := s.cfg.Backend.View(), CallerOf(r.Context()), r.FormValue("task")
-	if err := c.reach(stackOf(id)); err != nil {
-		return nil, err
-	}
-	if _, ok := v.Tasks.Get(id); !ok {
-		return nil, c.noTask(v, id)
-	}
-	raw, err := s.cfg.Live.Inspect(r.Context(), id)
-	if err != nil {
-		return nil, fmt.Errorf("inspect %s: %w", id, err)
-	}
-	return maskRecord(raw)
-}
-
 func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 	if err := op.Check(); err != nil {
 		return nil, err
 	}
 	v, c := s.cfg.Backend.View(), CallerOf(ctx)
-	if err := op.Kind.admits(c, op.Stack); err != nil {
+	if err := op.Kind.authorize(c, op.Stack); err != nil {
 		return nil, err
 	}
 	if op.Stack != "" {

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/policy"
@@ -55,42 +54,9 @@ const (
 	OpRotate          OperationKind = "rotate"            // What: new keys for authority, gossip or overlay
 	OpAccessCreate    OperationKind = "access.create"     // Access
 	OpAccessRemove    OperationKind = "access.remove"     // Token: the name or id of an access token
+	OpRefresh         OperationKind = "refresh"           // Stack, Service (empty = all): resolve image tags again
+	OpNetworkEnable   OperationKind = "network.enable"    // Stack (empty = all): enable virtual IPs and the routing mesh
 )
-
-type operation struct {
-	kind   OperationKind
-	least  Role // that may ask for it
-	scoped bool // callers that are for some stacks may, too, for those
-}
-
-// operations are those that there are. Approving is about all stacks of a source.
-var operations = []operation{
-	{OpSync, RoleOperator, true}, {OpSuspend, RoleOperator, true}, {OpResume, RoleOperator, true}, {OpApprove, RoleOperator, false},
-	{OpRollback, RoleOperator, true}, {OpUnpin, RoleOperator, true}, {OpRestart, RoleOperator, true},
-	{OpPromote, RoleOperator, true}, {OpPause, RoleOperator, true}, {OpAbort, RoleOperator, true}, {OpRetry, RoleOperator, true},
-	{OpJobRun, RoleOperator, true}, {OpExec, RoleOperator, true},
-	{OpSourceAdd, RoleAdmin, false}, {OpSourceRemove, RoleAdmin, false}, {OpSecretSet, RoleAdmin, false}, {OpSecretRemove, RoleAdmin, false},
-	{OpRegistryLogin, RoleAdmin, false}, {OpRegistryLogout, RoleAdmin, false}, {OpVolumeForget, RoleAdmin, false}, {OpVolumeRemove, RoleAdmin, false},
-	{OpNodeDrain, RoleAdmin, false}, {OpNodePause, RoleAdmin, false}, {OpNodeResume, RoleAdmin, false}, {OpNodeLabel, RoleAdmin, false},
-	{OpNodeRemove, RoleAdmin, false}, {OpNodeConfirmGone, RoleAdmin, false}, {OpTokenCreate, RoleAdmin, false}, {OpTokenRemove, RoleAdmin, false},
-	{OpRotate, RoleAdmin, false}, {OpAccessCreate, RoleAdmin, false}, {OpAccessRemove, RoleAdmin, false},
-}
-
-// admits says why a caller may not ask for the operation, on a stack where that is not empty; nil if it may.
-func (k OperationKind) admits(c Caller, stack string) error {
-	for _, o := range operations {
-		switch {
-		case o.kind != k:
-		case !c.Role.may(o.least):
-			return mayNot("%s needs the role %s: %s has the role %s", k, o.least, c.Name, c.Role)
-		case !o.scoped && len(c.Stacks) > 0:
-			return mayNot("%s is about the whole cluster: %s is for %s only", k, c.Name, c.stacks())
-		default:
-			return c.reach(stack)
-		}
-	}
-	return nil
-}
 
 // Operation is one write: a person's word. What runs is only changed by Git and by these.
 type Operation struct {
@@ -119,6 +85,8 @@ type Operation struct {
 	What    string            `json:"what,omitempty"`   // RotateAuthority …
 	Access  *AccessSpec       `json:"access,omitempty"` // who is let in
 	User    string            `json:"user,omitempty"`   // of a registry; empty = the password is an identity token
+	// Restricted limits the worker that joins with the token to its own tasks and to reading status.
+	Restricted bool `json:"restricted,omitempty"`
 }
 
 // What can be rotated.
@@ -136,89 +104,6 @@ const (
 	minTokenTTL = manifest.Duration(time.Minute)
 	maxTokenTTL = manifest.Duration(7 * 24 * time.Hour)
 )
-
-// Check says what is missing in an operation, before anything is asked of a Backend.
-func (op Operation) Check() error {
-	need := func(ok bool, what string) error {
-		if ok {
-			return nil
-		}
-		return Invalidf("%s needs %s", op.Kind, what)
-	}
-	if !slices.ContainsFunc(operations, func(o operation) bool { return o.kind == op.Kind }) {
-		var kinds []OperationKind
-		for _, o := range operations {
-			kinds = append(kinds, o.kind)
-		}
-		return Invalidf("%q is no operation; those are %v", op.Kind, kinds)
-	}
-	if op.ID == "" || len(op.ID) > 128 {
-		return Invalidf("%s needs an id of 1 to 128 characters, so that it may be sent again", op.Kind)
-	}
-	if len(op.Reason) > maxReason {
-		return Invalidf("the reason for %s has %d bytes: say it in %d at most", op.Kind, len(op.Reason), maxReason)
-	}
-	switch op.Kind {
-	case OpSync:
-		return need(op.Source == "" || op.Stack == "", "a source or a stack, not both")
-	case OpSuspend, OpResume, OpRollback, OpUnpin, OpRestart, OpPromote, OpPause, OpAbort, OpRetry:
-		return need(op.Stack != "", "a stack")
-	case OpJobRun:
-		return need(op.Stack != "" && op.Service != "", "a service, written STACK/SERVICE")
-	case OpExec:
-		return need(op.Stack != "" && state.IsTaskOf(op.Task, state.ServiceKey(op.Stack, op.Service)), "a task of its stack and service")
-	case OpApprove:
-		return need((op.Source == "") != (op.Stack == ""), "a source or a stack")
-	case OpSourceAdd:
-		if err := need(op.SourceSpec != nil, "a source"); err != nil {
-			return err
-		}
-		return op.SourceSpec.Check()
-	case OpSourceRemove:
-		return need(op.Source != "", "a source")
-	case OpVolumeForget, OpVolumeRemove:
-		return need(op.Volume != "", "a volume")
-	case OpNodeDrain, OpNodePause, OpNodeResume, OpNodeRemove, OpNodeConfirmGone:
-		return need(op.Node != "", "a node")
-	case OpTokenCreate:
-		switch {
-		case op.Role != "" && op.Role != state.RoleServer && op.Role != state.RoleWorker:
-			return Invalidf("%q is no role of a node: there are %s and %s", clip(string(op.Role), 100), state.RoleServer, state.RoleWorker)
-		case op.TTL != 0 && (op.TTL < minTokenTTL || op.TTL > maxTokenTTL):
-			return Invalidf("a join token is good for %s to %s, not for %s", minTokenTTL, maxTokenTTL, op.TTL)
-		}
-	case OpTokenRemove, OpAccessRemove:
-		return need(op.Token != "", "a token")
-	case OpRotate:
-		if op.Force && op.What != RotateAuthority {
-			return Invalidf("only the trust in an old authority can be ended at once (--now)")
-		}
-		return need(slices.Contains(rotations, op.What), "to know what: "+strings.Join(rotations, ", "))
-	case OpAccessCreate:
-		if err := need(op.Access != nil, "to know who is let in"); err != nil {
-			return err
-		}
-		return op.Access.Check()
-	case OpNodeLabel:
-		if err := need(op.Node != "", "a node"); err != nil {
-			return err
-		}
-		return checkLabels(op)
-	case OpSecretSet, OpSecretRemove:
-		return need(op.Secret != nil && secretName.MatchString(op.Secret.Name), "a secret with a name of letters, digits, ., - and _, or STACK/NAME for one of a stack")
-	case OpRegistryLogin, OpRegistryLogout:
-		if err := need(op.Secret != nil && registryName.MatchString(op.Secret.Name), "a registry as HOST or HOST:PORT, without https://"); err != nil || op.Kind == OpRegistryLogout {
-			return err
-		}
-		switch {
-		case len(op.Secret.Value) == 0 || len(op.Secret.Value) > maxLogin:
-			return Invalidf("%s needs a password of 1 to %d bytes", op.Kind, maxLogin)
-		case len(op.User) > maxLogin || strings.ContainsAny(op.User, ":\x00\n"):
-			return Invalidf("%s needs a user name without : and line ends", op.Kind)
-		}
-	}
-	return nil
-}
 
 // maxReason is how long a person's reason may be, in bytes. What it is given for has it from then on, in each entry of the log: with one that nearly fills an entry, that could
 // not be written any more.
@@ -249,6 +134,7 @@ type Result struct {
 	Again    bool              `json:"again,omitempty"`   // the same id had been done before
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
+	Overlay  string            `json:"overlay,omitempty"` // token.create: the --overlay value, unless it is the default
 }
 
 // Word is a secret that a person is told once. Only JSON has it in clear.

@@ -1,0 +1,87 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// local is the caller on the server's own socket, as the kernel tells it. Only root may open that.
+func (s *Server) local(c net.Conn) Caller {
+	caller := Caller{Name: "unknown", From: s.cfg.Node, Role: RoleAdmin}
+	conn, ok := c.(*net.UnixConn)
+	if !ok {
+		return caller
+	}
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return caller
+	}
+	var cred *unix.Ucred
+	ask := func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }
+	if cerr := raw.Control(ask); cerr != nil || err != nil {
+		return caller
+	}
+	id := strconv.FormatUint(uint64(cred.Uid), 10)
+	caller.Name = "uid " + id
+	if u, err := user.LookupId(id); err == nil {
+		caller.Name = u.Username
+	}
+	return caller
+}
+
+// listen opens the socket. A lock beside it tells a daemon that lives from a socket that a killed one left.
+func listen(ctx context.Context, path string) (net.Listener, func(), error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, nil, err
+	}
+	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	unlock := func() { _ = lock.Close() }
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		unlock()
+		if errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, nil, errors.New("another gitopsd answers there; stop it first, or give this one a socket and a data directory of its own")
+		}
+		return nil, nil, fmt.Errorf("lock %s: %w", lock.Name(), err)
+	}
+	switch info, err := os.Lstat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		unlock()
+		return nil, nil, err
+	case info.Mode()&fs.ModeSocket == 0:
+		unlock()
+		return nil, nil, errors.New("there is a file that is no socket; remove it, or set another path")
+	default:
+		if err := os.Remove(path); err != nil {
+			unlock()
+			return nil, nil, fmt.Errorf("remove the socket that an earlier gitopsd left: %w", err)
+		}
+	}
+	// The mode is set before the socket has a name, so that there is no moment in which others could open it.
+	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		var set error
+		if err := c.Control(func(fd uintptr) { set = unix.Fchmod(int(fd), 0o600) }); err != nil {
+			return err
+		}
+		return set
+	}}
+	l, err := lc.Listen(ctx, "unix", path)
+	if err != nil {
+		unlock()
+		return nil, nil, err
+	}
+	return l, unlock, nil
+}
