@@ -21,6 +21,7 @@ type TokenInfo struct {
 	UsedBy     string     `json:"usedBy,omitempty"`     // id of the node that joined with it
 	UsedByName string     `json:"usedByName,omitempty"` // what people call that
 	UsedAt     time.Time  `json:"usedAt,omitzero"`
+	Restricted bool       `json:"restricted,omitempty"`
 }
 
 // tokensOf lists the join tokens, oldest first.
@@ -28,7 +29,10 @@ func tokensOf(v *state.View) []TokenInfo {
 	out := []TokenInfo{}
 	for id, e := range v.Tokens.All() {
 		t := e.Value
-		out = append(out, TokenInfo{ID: id, Role: t.Role, Made: t.Made, By: t.By, Expires: t.Expires, UsedBy: t.UsedBy, UsedByName: nodeName(v, t.UsedBy), UsedAt: t.UsedAt})
+		out = append(out, TokenInfo{
+			ID: id, Role: t.Role, Restricted: t.Restricted, Made: t.Made, By: t.By, Expires: t.Expires,
+			UsedBy: t.UsedBy, UsedByName: nodeName(v, t.UsedBy), UsedAt: t.UsedAt,
+		})
 	}
 	slices.SortStableFunc(out, func(a, b TokenInfo) int { return a.Made.Compare(b.Made) })
 	return out

@@ -35,6 +35,18 @@ type Fresh interface {
 	Silent() []string
 }
 
+// NodeAuthorizer is a Backend that limits which routes another node may call.
+type NodeAuthorizer interface {
+	// AuthorizeNode returns an error unless the node may call the route with this pattern.
+	AuthorizeNode(node, pattern string) error
+}
+
+// ConditionReporter is a Backend that knows of problems that keep the node or cluster from working.
+type ConditionReporter interface {
+	// Conditions returns the current problems. It never blocks.
+	Conditions() []state.Reason
+}
+
 // Peers is what a node does for the other nodes of its cluster. All methods are safe for concurrent use.
 type Peers interface {
 	// Propose puts a command of the node from (an id) into the log, if this node leads and the node may write that. Errors of kinds NotLeader, NoQuorum, Unknown and

@@ -222,7 +222,7 @@ func secretsOf(v *state.View) []SecretInfo {
 		if ownSecret(k) {
 			continue
 		}
-		out = append(out, SecretInfo{Name: k, Stack: e.Value.Stack, Since: clocks.wall(e.At), Nodes: len(e.Value.Keys)})
+		out = append(out, SecretInfo{Name: k, Stack: e.Value.Stack, Since: clocks.setAt(e), Nodes: len(e.Value.Keys)})
 	}
 	return out
 }
@@ -231,9 +231,17 @@ func secretsOf(v *state.View) []SecretInfo {
 func Registries(v *state.View) []RegistryInfo {
 	out, clocks := []RegistryInfo{}, calendarOf(v)
 	for name, e := range v.Secrets.Below(LoginPrefix) {
-		out = append(out, RegistryInfo{Name: strings.TrimPrefix(name, LoginPrefix), Since: clocks.wall(e.At), Nodes: len(e.Value.Keys)})
+		out = append(out, RegistryInfo{Name: strings.TrimPrefix(name, LoginPrefix), Since: clocks.setAt(e), Nodes: len(e.Value.Keys)})
 	}
 	return out
+}
+
+// setAt returns when the value of a secret was set. Resealing it for a new node does not count.
+func (c calendar) setAt(e state.Entry[state.Secret]) time.Time {
+	if e.Value.SetAt.IsZero() { // written before log format 5
+		return c.wall(e.At)
+	}
+	return c.wall(e.Value.SetAt)
 }
 
 // ownSecret says that a secret is the cluster's own, and none of a person's.

@@ -60,7 +60,9 @@ var operations = []operation{
 	{OpRotate, RoleAdmin, clusterScope, validators{validateRotate}},
 	{OpAccessCreate, RoleAdmin, clusterScope, validators{validateAccessCreate}},
 	{OpAccessRemove, RoleAdmin, clusterScope, validators{requireToken}},
-	{OpNetworkEnable, RoleAdmin, clusterScope, nil},
+	{OpNetworkEnable, RoleAdmin, clusterScope, validators{validateNetwork}},
+	{OpNetworkDisable, RoleAdmin, clusterScope, validators{validateNetwork}},
+	{OpRestoreApprove, RoleAdmin, clusterScope, nil},
 }
 
 // OperationKinds lists every kind of operation that a [Backend] has to handle.
@@ -188,4 +190,8 @@ func validateRotate(op Operation) error {
 		return Invalidf("--now applies only to `rotate authority`")
 	}
 	return op.require(slices.Contains(rotations, op.What), "one of: "+strings.Join(rotations, ", "))
+}
+
+func validateNetwork(op Operation) error {
+	return op.require(op.Service == "" || op.Stack != "", "the stack of the service, written STACK/SERVICE")
 }

@@ -230,6 +230,11 @@ func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) error 
 	if err := caller.authorize(rt.pattern, rt.least, rt.scoped); err != nil {
 		return err
 	}
+	if a, ok := s.cfg.Backend.(NodeAuthorizer); ok && caller.Node != "" {
+		if err := a.AuthorizeNode(caller.Node, rt.pattern); err != nil {
+			return err
+		}
+	}
 	if err := s.tellAge(w, r); err != nil {
 		return err
 	}

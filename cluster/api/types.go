@@ -55,7 +55,9 @@ const (
 	OpAccessCreate    OperationKind = "access.create"     // Access
 	OpAccessRemove    OperationKind = "access.remove"     // Token: the name or id of an access token
 	OpRefresh         OperationKind = "refresh"           // Stack, Service (empty = all): resolve image tags again
-	OpNetworkEnable   OperationKind = "network.enable"    // Stack (empty = all): enable virtual IPs and the routing mesh
+	OpNetworkEnable   OperationKind = "network.enable"    // Stack, Service (empty = all), Network
+	OpNetworkDisable  OperationKind = "network.disable"   // Stack, Service (empty = all)
+	OpRestoreApprove  OperationKind = "restore.approve"   // Node (optional): a restricted worker to trust
 )
 
 // Operation is one write: a person's word. What runs is only changed by Git and by these.
@@ -87,6 +89,13 @@ type Operation struct {
 	User    string            `json:"user,omitempty"`   // of a registry; empty = the password is an identity token
 	// Restricted limits the worker that joins with the token to its own tasks and to reading status.
 	Restricted bool `json:"restricted,omitempty"`
+	// Network is the payload of network.enable.
+	Network NetworkSpec `json:"network,omitzero"`
+}
+
+// NetworkSpec configures virtual IPs.
+type NetworkSpec struct {
+	VIPRange string `json:"vipRange,omitempty"` // CIDR to allocate from; empty = the current or default range
 }
 
 // What can be rotated.
@@ -134,7 +143,7 @@ type Result struct {
 	Again    bool              `json:"again,omitempty"`   // the same id had been done before
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
-	Overlay  string            `json:"overlay,omitempty"` // token.create: the --overlay value, unless it is the default
+	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
 }
 
 // Word is a secret that a person is told once. Only JSON has it in clear.
