@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,21 +14,25 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file chooses where networks and tasks live in a node's block of addresses.
+// This file allocates subnets and task addresses in a node's address block.
 //
-// A network gets a subnet of a node when its first task is placed there: the first free part of the block that has room for its services, unless the file names one
-// (ipam). It stays as it is while a task is on it, as a bridge has one subnet. What no task is on is given up by Collect, or when a larger one is needed.
+// A network gets a subnet on a node when its first task is placed there: the one from ipam, or
+// else the first free part of the block that fits its services. The subnet cannot change while a
+// task uses it. An unused one is released by Collect, or replaced when a larger one is needed.
 
-// The least part of a node's block that a network gets: 61 tasks, and 253 where it has a name of its own, which it has to be shared with stacks that come later.
+// maxReleased bounds the addresses of replaced tasks that a network remembers.
+const maxReleased = 16
+
+// The smallest subnets: 61 tasks, or 253 for a named network, which other stacks may join later.
 const (
 	subnetBits = 26
 	sharedBits = 24
 )
 
-// place is a network on a node, or on all of them: with no node.
+// place identifies a network on one node, or on all nodes if node is empty.
 type place struct{ node, network string }
 
-// scope is where addresses of a network differ from each other: a subnet that the file names is that of each node, so they differ everywhere.
+// scope returns where addresses must be unique. An ipam subnet spans all nodes.
 func scope(node, network string, n state.Network) place {
 	if n.Subnet != "" {
 		node = ""
@@ -35,17 +40,18 @@ func scope(node, network string, n state.Network) place {
 	return place{node, network}
 }
 
-// part is a subnet of a node with the network that has it.
+// part is the subnet that a network has on a node.
 type part struct {
 	netip.Prefix
 	network string
 }
 
-// addresses gives a new task an address on each of its networks.
+// addresses allocates an address for a new task on each of its networks.
 func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Move) (map[string]string, state.Reason) {
 	if len(target.Networks) == 0 || target.NetworkMode != "" {
 		return nil, state.Reason{}
 	}
+	key := state.ServiceKey(s.name, target.Name)
 	out := make(map[string]string, len(target.Networks))
 	var nets []state.Network
 	var chosen []part
@@ -53,46 +59,82 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 		where := place{node, at.Network}
 		n := s.network(at.Network)
 		prefix, why := s.subnet(where, &n, chosen)
-		nets, chosen = append(nets, n), append(chosen, part{prefix, at.Network})
-		addr, used := at.IPv4, s.index().addresses().holders[scope(node, at.Network, n)]
-		holder := used[addr].other(s.key)
+		addr := at.IPv4
 		switch {
 		case why != "":
 		case addr == "":
-			fixed := map[string]int(nil)
-			if n.Subnet != "" { // else nobody knows what to ask for
-				fixed = s.index().wants().fixed[at.Network]
-			}
-			if addr = free(prefix, n.Gateway, used, fixed); addr == "" && m.Ready {
-				addr = s.inherited(where, state.SlotKey(s.key, m.Slot), prefix, fixed)
-			}
-			if addr == "" {
-				why = fmt.Sprintf("network %s (%s) has no free address left on %s", at.Network, prefix, nodeName(s.v, node))
-				if n.Subnet != "" {
-					why += ": give it a larger subnet under ipam.config"
-				}
-				why += "; it gets a larger one when no task is on it there: set the replicas of its services to 0 and back, or move some of them to another network"
-			}
-		case holder != "" && !s.goes(holder):
-			why = fmt.Sprintf("the fixed address %s of network %s is that of a task of %s, which was there first: it is free when that task is replaced", addr, at.Network, holder)
-		case !contains(prefix, addr):
-			why = fmt.Sprintf("the fixed address %s is not in the subnet %s of network %s on %s; a network gets another subnet when no task is on it: "+
-				"set the replicas of its services to 0 and back", addr, prefix, at.Network, nodeName(s.v, node))
+			addr, why = s.allocateAddress(where, &n, prefix, state.SlotKey(key, m.Slot), m.Ready)
+		default:
+			why = s.checkFixedAddress(where, n, prefix, key, addr)
 		}
 		if why != "" {
 			return nil, state.Reason{ID: ReasonNoAddress, Message: why}
 		}
+		nets, chosen = append(nets, n), append(chosen, part{prefix, at.Network})
 		out[at.Network] = addr
 	}
 	for i, at := range target.Networks {
-		s.attach(place{node, at.Network}, nets[i], out[at.Network])
+		s.attach(place{node, at.Network}, nets[i], key, out[at.Network])
 	}
 	return out, state.Reason{}
 }
 
-// inherited is the address of a task that a new one of its slot replaces, and that is gone when the new one runs: so a network that is full can be updated. It is empty where
-// there is none, or where a service asks for it by name and waits for it.
-func (s *stackRun) inherited(where place, slot string, in netip.Prefix, fixed map[string]int) string {
+// allocateAddress picks the address of a slot's next task and advances the cursor in n.
+func (s *stackRun) allocateAddress(
+	where place, n *state.Network, prefix netip.Prefix, slot string, stopFirst bool,
+) (addr, why string) {
+	var fixed map[string]int
+	if n.Subnet != "" { // fixed addresses require ipam
+		fixed = s.index().wants().fixed[where.network]
+	}
+	in := scope(where.node, where.network, *n)
+	used := s.index().addresses().holders[in]
+	addr = nextFreeAddress(prefix, n, n.Cursor[in.node], used, fixed)
+	replaced := s.replacedAddress(where, slot, prefix, fixed)
+	if addr == "" && stopFirst { // lets a full network be updated
+		addr = replaced
+	}
+	if addr == "" {
+		fix := "scale its services to 0 and back to get a larger subnet, or move some to another network"
+		if n.Subnet != "" {
+			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
+		}
+		return "", fmt.Sprintf("network %s (%s) has no free address left on %s; %s",
+			where.network, prefix, nodeName(s.v, where.node), fix)
+	}
+	if s.v.Format < balancingFormat {
+		return addr, ""
+	}
+	cursor := map[string]string{}
+	maps.Copy(cursor, n.Cursor)
+	maps.DeleteFunc(cursor, func(node, _ string) bool { return n.Subnets[node] == "" })
+	cursor[in.node] = addr
+	released := slices.DeleteFunc(slices.Clone(n.Released), func(a string) bool { return a == addr || a == replaced })
+	if replaced != "" {
+		released = append(released, replaced)
+	}
+	n.Cursor, n.Released = cursor, released[max(0, len(released)-maxReleased):]
+	return addr, ""
+}
+
+// checkFixedAddress returns why a service cannot have the address that it asks for, or "".
+func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) string {
+	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].other(service)
+	switch {
+	case holder != "" && !s.goes(holder):
+		return fmt.Sprintf("fixed address %s on network %s is in use by %s; restart that service or choose another address",
+			addr, where.network, holder)
+	case !contains(prefix, addr):
+		return fmt.Sprintf("fixed address %s is outside subnet %s of network %s on %s; "+
+			"scale the network's services to 0 and back to apply a new subnet",
+			addr, prefix, where.network, nodeName(s.v, where.node))
+	}
+	return ""
+}
+
+// replacedAddress returns the address of the slot's current task on the node. It returns "" if
+// there is none, or if a service is waiting for it as its fixed address.
+func (s *stackRun) replacedAddress(where place, slot string, in netip.Prefix, fixed map[string]int) string {
 	for _, t := range s.v.TasksIn(slot) {
 		if addr := t.Value.Addrs[where.network]; t.Value.Node == where.node && contains(in, addr) && fixed[addr] == 0 {
 			return addr
@@ -101,21 +143,25 @@ func (s *stackRun) inherited(where place, slot string, in netip.Prefix, fixed ma
 	return ""
 }
 
-// attach records that a task has an address of a network, and what the network has become for it.
-func (s *stackRun) attach(where place, n state.Network, addr string) {
-	s.use(holding{where, n.Subnet != "", addr, s.key, 1})
-	if old, known := s.recorded(where.network); known && old.Equal(&n) {
+// attach records a task's address and the resulting state of the network.
+func (s *stackRun) attach(where place, n state.Network, service, addr string) {
+	s.use(holding{where, n.Subnet != "", addr, service, 1})
+	old, known := s.recorded(where.network)
+	if known && old.Equal(&n) {
 		return
 	}
 	changed := n // so that only a network that changes is copied to the heap
 	s.nets[where.network] = &changed
+	if old.Subnets[where.node] == n.Subnets[where.node] {
+		return
+	}
 	parts := slices.DeleteFunc(slices.Clone(s.parts(where.node)), func(p part) bool { return p.network == where.network })
 	p := part{netip.MustParsePrefix(n.Subnets[where.node]), where.network}
 	at, _ := slices.BinarySearchFunc(parts, p, byAddress)
 	s.taken[where.node] = slices.Insert(parts, at, p)
 }
 
-// recorded is a network as it is when this plan is in.
+// recorded returns a network with the changes of this plan applied.
 func (d *decision) recorded(name string) (state.Network, bool) {
 	if n, made := d.nets[name]; made {
 		if n == nil {
@@ -127,7 +173,7 @@ func (d *decision) recorded(name string) (state.Network, bool) {
 	return e.Value, known
 }
 
-// network is a network as it is for the next task. One that no task is on is as the stack that has it declares it.
+// network returns the network that the next task joins. An unused one follows its declaration.
 func (s *stackRun) network(name string) state.Network {
 	n, known := s.recorded(name)
 	at := slices.IndexFunc(s.release.Stack.Networks, func(n manifest.Network) bool { return n.Name == name })
@@ -137,20 +183,21 @@ func (s *stackRun) network(name string) state.Network {
 	case at < 0 || s.release.Stack.Networks[at].External:
 		return n
 	}
-	says := asDeclared(s.name, s.release.Stack.Networks[at])
-	if known && (n.Subnet == says.Subnet && n.Gateway == says.Gateway && n.Internal == says.Internal || s.index().addresses().busy[name] > 0) {
+	declared := asDeclared(s.name, s.release.Stack.Networks[at])
+	unchanged := n.Subnet == declared.Subnet && n.Gateway == declared.Gateway && n.Internal == declared.Internal
+	if known && (unchanged || s.index().addresses().busy[name] > 0) {
 		return n
 	}
-	return says
+	return declared
 }
 
-// asDeclared is a network of a stack that no task is on yet.
+// asDeclared returns the initial state of a declared network.
 func asDeclared(stack string, n manifest.Network) state.Network {
 	return state.Network{Stack: stack, Internal: n.Internal, Subnet: n.Subnet, Gateway: n.Gateway}
 }
 
-// subnet is the part of a node's block that a network has, or from now on has: n is changed then. chosen are those of the task's other networks. why says what is in
-// the way.
+// subnet returns the network's subnet on a node, and allocates it in n if necessary. chosen lists
+// the subnets of the task's other networks. why explains a failure.
 func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip.Prefix, why string) {
 	have, err := netip.ParsePrefix(n.Subnets[where.node])
 	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
@@ -160,23 +207,24 @@ func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip
 	slices.SortFunc(others, byAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
-			return p, fmt.Sprintf("network %s: read its subnet: %v", where.network, err)
+			return p, fmt.Sprintf("network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o part) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, fmt.Sprintf("the subnet %s of network %s overlaps %s, which network %s has on %s: give it another one under ipam.config",
+			return p, fmt.Sprintf("subnet %s of network %s overlaps %s of network %s on %s; change it under ipam.config",
 				p, where.network, others[at].Prefix, others[at].network, nodeName(d.v, where.node))
 		}
 	} else {
 		e, _ := d.v.Nodes.Get(where.node)
 		block, _ := netip.ParsePrefix(e.Value.Block)
-		for bits := d.wanted(where.network, n.Stack); bits <= subnetBits && !p.IsValid(); bits++ {
+		for bits := d.subnetSize(where.network, n.Stack); bits <= subnetBits && !p.IsValid(); bits++ {
 			p = firstFit(block, others, bits)
 		}
 		switch {
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
 			return have, ""
 		case !p.IsValid():
-			return p, fmt.Sprintf("network %s has no subnet on %s: the node's block %s is used up by %s; remove some, or give a new node a larger block with --block-bits",
+			return p, fmt.Sprintf("network %s has no subnet on %s: the node's block %s is used up by %s; "+
+				"remove unused networks, or add a node with a larger block (--block-bits)",
 				where.network, nodeName(d.v, where.node), block, state.Count(len(others), "network"))
 		}
 	}
@@ -190,7 +238,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip
 	return p.Masked(), ""
 }
 
-// declared is a network as the stack declares it whose own it is; of several the last.
+// declared returns a network as its owning stack declares it. Of several owners, the last one wins.
 func (d *decision) declared(name string) state.Network {
 	stacks := d.index().wants().declared[name]
 	if len(stacks) == 0 {
@@ -206,8 +254,8 @@ func (d *decision) declared(name string) state.Network {
 	return state.Network{}
 }
 
-// wanted is the size of a subnet that has room for all tasks of a network, and for as many that replace them. stack is the one whose own it is.
-func (d *decision) wanted(network, stack string) int {
+// subnetSize returns the prefix length that fits all tasks of a network and their replacements.
+func (d *decision) subnetSize(network, stack string) int {
 	bits := subnetBits
 	if !strings.HasPrefix(network, stack+"_") {
 		bits = sharedBits
@@ -218,7 +266,7 @@ func (d *decision) wanted(network, stack string) int {
 	return bits
 }
 
-// parts are the subnets of a node, by address.
+// parts returns the subnets of a node, sorted by address.
 func (d *decision) parts(node string) []part {
 	if own, ok := d.taken[node]; ok {
 		return own
@@ -230,13 +278,14 @@ func byAddress(a, b part) int {
 	return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()), cmp.Compare(a.network, b.network))
 }
 
-// use counts an address in or out for this plan.
+// use reserves or releases an address for the rest of this plan.
 func (d *decision) use(h holding) {
 	d.index().addresses().use(h)
 	d.used = append(d.used, h)
 }
 
-// firstFit is the lowest part of a block with that many bits that overlaps none of the others, which are in order of their addresses. It is not valid where there is none.
+// firstFit returns the lowest prefix of that length in the block that overlaps none of the others,
+// which must be sorted. The result is invalid if nothing fits.
 func firstFit(block netip.Prefix, others []part, bits int) netip.Prefix {
 	if !block.IsValid() || !block.Addr().Is4() || bits < block.Bits() {
 		return netip.Prefix{}
@@ -256,40 +305,65 @@ func firstFit(block netip.Prefix, others []part, bits int) netip.Prefix {
 	if at+size > end {
 		return netip.Prefix{}
 	}
-	var a [4]byte
-	binary.BigEndian.PutUint32(a[:], uint32(at))
-	return netip.PrefixFrom(netip.AddrFrom4(a), bits)
+	return netip.PrefixFrom(addrFromNumber(at), bits)
 }
 
-// span is the first address of an IPv4 prefix, and the one behind its last.
+// span returns the addresses of an IPv4 prefix as a half-open range.
 func span(p netip.Prefix) (from, to uint64) {
 	a := p.Masked().Addr().As4()
 	from = uint64(binary.BigEndian.Uint32(a[:]))
 	return from, from + 1<<(32-p.Bits())
 }
 
-// contains says whether an address lies in a prefix.
+// contains reports whether an address is in a prefix.
 func contains(p netip.Prefix, addr string) bool {
 	a, err := netip.ParseAddr(addr)
 	return err == nil && p.Contains(a)
 }
 
-// free is the lowest usable address of the prefix that is not in use, and that no service asks for: not the network's own, the gateway's or the broadcast one.
-func free(p netip.Prefix, gateway string, used map[string]tally, fixed map[string]int) string {
-	a := p.Masked().Addr().Next()
-	if gateway == "" { // it is the first one
-		a = a.Next()
+// nextFreeAddress returns the first unused host address after the cursor, wrapping around, or "".
+// Clients may have cached the address of a replaced task, so those come last, oldest first.
+func nextFreeAddress(p netip.Prefix, n *state.Network, cursor string, used map[string]tally, fixed map[string]int) string {
+	first, end := span(p)
+	first, end = first+1, end-1 // the network and broadcast addresses
+	if n.Gateway == "" {
+		first++
 	}
-	var s []byte // most are in use: only the one that is found becomes a string
-	for ; p.Contains(a) && p.Contains(a.Next()); a = a.Next() {
-		if s = a.AppendTo(s[:0]); string(s) != gateway && len(used[string(s)]) == 0 && fixed[string(s)] == 0 {
-			return string(s)
+	if first >= end {
+		return ""
+	}
+	start := first
+	if last, err := netip.ParseAddr(cursor); err == nil && p.Contains(last) {
+		_, next := span(netip.PrefixFrom(last, last.BitLen()))
+		start = max(first, next)
+	}
+	oldest := len(n.Released)
+	var text []byte // avoids a string for each address that is in use
+	for i := range end - first {
+		text = addrFromNumber(first + (start-first+i)%(end-first)).AppendTo(text[:0])
+		if string(text) == n.Gateway || len(used[string(text)]) > 0 || fixed[string(text)] > 0 {
+			continue
 		}
+		at := slices.Index(n.Released, string(text))
+		if at < 0 {
+			return string(text)
+		}
+		oldest = min(oldest, at)
+	}
+	if oldest < len(n.Released) {
+		return n.Released[oldest]
 	}
 	return ""
 }
 
-// changedNetworks are the changes of the networks that this plan gives subnets, or leaves. They go first, so that no node is told of a task before its network.
+func addrFromNumber(n uint64) netip.Addr {
+	var a [4]byte
+	binary.BigEndian.PutUint32(a[:], uint32(n))
+	return netip.AddrFrom4(a)
+}
+
+// changedNetworks returns the network changes of this plan. They are applied first, so that no node
+// sees a task before its network.
 func (d *decision) changedNetworks() []state.Item {
 	var out []state.Item
 	for _, name := range state.Keys(d.nets) {
@@ -303,7 +377,7 @@ func (d *decision) changedNetworks() []state.Item {
 	return out
 }
 
-// leaveNetworks gives up the networks of a stack of which all is gone. One that tasks of other stacks are on is theirs from now on.
+// leaveNetworks deletes the networks of a removed stack. One that other stacks use loses its owner.
 func (s *stackRun) leaveNetworks() {
 	for _, t := range s.v.Tasks.Below(s.name + "/") { // forgotten with this plan
 		for _, network := range state.Keys(t.Value.Addrs) {

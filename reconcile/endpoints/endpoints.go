@@ -1,0 +1,186 @@
+// Package endpoints selects the tasks that receive traffic. DNS, virtual IPs and published ports
+// all use it, so they agree with each other.
+//
+// [Services] combines the replicated state with what one node observes itself. [Ready] and
+// [Resolve] choose among the tasks of a service, and [Publish] decides which host ports the node
+// opens. The package is pure.
+package endpoints
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Observer is the node that backends are selected for.
+type Observer struct {
+	Node string
+	// Reports are the node's current reports by task ID. They may be ahead of the Raft log.
+	Reports map[string]state.Report
+	// Avoid lists the nodes that it cannot reach. Their tasks are used only if no other is left.
+	Avoid []string
+}
+
+// fitness orders tasks by how likely they are to answer.
+type fitness int
+
+const (
+	excluded fitness = iota
+	created          // about to start or restart
+	unhealthy
+	starting
+	ready
+)
+
+// Task is a candidate for traffic. It points into the view and must not be modified.
+type Task struct {
+	*state.Task
+	Manifest *manifest.Service
+
+	fitness fitness
+	avoided bool
+}
+
+// Addr returns the task's address on a network, or the zero Addr if it has none.
+func (t Task) Addr(network string) netip.Addr {
+	addr, _ := netip.ParseAddr(t.Addrs[network])
+	return addr
+}
+
+// Service is a service with its tasks on all nodes. It points into the view and must not be modified.
+type Service struct {
+	*state.Service
+	Key      string
+	Manifest *manifest.Service // the target spec
+	Tasks    []Task            // sorted by ID
+}
+
+// Services returns all services as the observer sees them, sorted by key.
+func Services(v *state.View, o Observer) []Service {
+	keys := make(map[string]bool, v.Services.Len())
+	for key := range v.Services.All() {
+		keys[key] = true
+	}
+	for _, t := range v.Tasks.All() {
+		keys[t.Value.Key()] = true
+	}
+	out := make([]Service, 0, len(keys))
+	for _, key := range state.Keys(keys) {
+		if s := Find(v, o, key); s.Manifest != nil {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// Find returns one service. Its Manifest is nil if the service does not exist.
+func Find(v *state.View, o Observer, key string) Service {
+	s := Service{Key: key}
+	if e := v.Services.Ref(key); e != nil {
+		s.Service, s.Manifest = &e.Value, specOf(v, e.Value.Target)
+	} else {
+		s.Service = &state.Service{}
+	}
+	for id, e := range v.TasksOf(key) {
+		spec := specOf(v, e.Value.Spec)
+		if spec == nil {
+			continue
+		}
+		if s.Manifest == nil {
+			s.Manifest = spec
+		}
+		t := &v.Tasks.Ref(id).Value
+		s.Tasks = append(s.Tasks, Task{
+			Task:     t,
+			Manifest: spec,
+			fitness:  o.rate(v, s.Service, t),
+			avoided:  slices.Contains(o.Avoid, t.Node),
+		})
+	}
+	return s
+}
+
+func specOf(v *state.View, hash string) *manifest.Service {
+	if e := v.Specs.Ref(hash); e != nil {
+		return &e.Value.Service
+	}
+	return nil
+}
+
+// rate returns the fitness of a task. A local task is ready only if the Raft log and the node agree.
+func (o Observer) rate(v *state.View, svc *state.Service, t *state.Task) fitness {
+	if t.Desired != state.DesiredRun || slices.Contains(svc.Aside, t.Spec) {
+		return excluded
+	}
+	logged, _ := v.Reports.Get(t.ID)
+	report := logged.Value
+	if t.Node == o.Node {
+		report = o.Reports[t.ID]
+	} else if n := v.Nodes.Ref(t.Node); n == nil || n.Value.Gone != nil {
+		return excluded
+	}
+	switch {
+	case svc.Balanced && report.Phase == state.PhaseComplete:
+		return excluded
+	case report.Ready() && logged.Value.Ready():
+		return ready
+	case !svc.Balanced:
+		return excluded
+	case report.Phase == state.PhaseCreated, report.Phase == state.PhaseWaiting:
+		return created
+	case !report.Running():
+		return excluded
+	case report.Health == state.HealthUnhealthy:
+		return unhealthy
+	case report.Health == state.HealthUnready && !t.Done.IsZero():
+		return excluded // it was ready before and now asks for no traffic
+	}
+	return starting
+}
+
+// Ready returns the ready tasks.
+func Ready(tasks []Task) []Task { return fittest(tasks, ready) }
+
+// Resolve returns the tasks behind a name or virtual IP: the ready ones, or else those that are
+// starting, then unhealthy ones, then those about to start. A service that is not
+// [state.Service.Balanced] resolves to ready tasks only.
+func Resolve(tasks []Task) []Task { return fittest(tasks, created) }
+
+func fittest(tasks []Task, least fitness) []Task {
+	var out []Task
+	best := excluded
+	for _, t := range tasks {
+		if t.fitness < least {
+			continue
+		}
+		score := t.fitness
+		if !t.avoided {
+			score += ready
+		}
+		if score > best {
+			out, best = out[:0], score
+		}
+		if score == best {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// Filter returns the tasks that keep accepts.
+func Filter(tasks []Task, keep func(Task) bool) []Task {
+	return slices.DeleteFunc(slices.Clone(tasks), func(t Task) bool { return !keep(t) })
+}
+
+// Addrs returns the addresses that the tasks have on a network.
+func Addrs(tasks []Task, network string) []netip.Addr {
+	var out []netip.Addr
+	for _, t := range tasks {
+		if addr := t.Addr(network); addr.IsValid() {
+			out = append(out, addr)
+		}
+	}
+	return out
+}

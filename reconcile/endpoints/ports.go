@@ -1,0 +1,212 @@
+package endpoints
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Publication is a group of host ports that a node opens for a service.
+type Publication struct {
+	Service string
+	Ports   []manifest.Port // with Published filled in
+	// Mesh reports whether the ports are open on every node.
+	Mesh bool
+	// Backends are the ready tasks on this node. If there are none, mesh ports use those on other
+	// nodes. Local tasks come first because they see the client's address.
+	Backends []netip.Addr
+	// Local are the service's tasks on this node, ready or not.
+	Local []netip.Addr
+
+	priority int
+}
+
+// Priorities of publications that claim the same port, as during the rename of a service.
+const (
+	remoteIdle = iota
+	localIdle
+	remoteServing
+	localServing
+)
+
+// Ports returns the ports of a spec, with the host ports that were allocated for the service.
+func Ports(svc *state.Service, spec *manifest.Service) []manifest.Port {
+	out := slices.Clone(spec.Ports)
+	for i, p := range out {
+		if p.Published == 0 {
+			out[i].Published = svc.Ports[converge.PortName(p)]
+		}
+	}
+	return out
+}
+
+// Publish returns the ports that a node opens. Each port is in at most one publication.
+func Publish(v *state.View, services []Service, node string) []Publication {
+	claims := claimPorts(v, services)
+	var out []Publication
+	for _, s := range services {
+		if !s.isPublishing() {
+			continue
+		}
+		var mesh, nodeLocal []manifest.Port
+		for _, p := range Ports(s.Service, s.Manifest) {
+			if s.wantsMesh(p) && claims.allowsMesh(p) {
+				mesh = append(mesh, p)
+			} else {
+				nodeLocal = append(nodeLocal, p)
+			}
+		}
+		tasks := Filter(s.Tasks, isBackend)
+		here := Filter(tasks, func(t Task) bool { return t.Node == node })
+		pub := Publication{Service: s.Key, Backends: backendAddrs(v, Ready(here)), Local: backendAddrs(v, here)}
+		if len(here) > 0 {
+			pub.Ports, pub.priority = nodeLocal, localIdle
+			if len(pub.Backends) > 0 {
+				pub.priority = localServing
+			}
+			out = append(out, pub)
+		}
+		pub.Ports, pub.Mesh = mesh, true
+		if len(pub.Backends) == 0 {
+			if pub.Backends = backendAddrs(v, Ready(tasks)); len(pub.Backends) > 0 {
+				pub.priority = remoteServing
+			}
+		}
+		if len(tasks) > 0 {
+			out = append(out, pub)
+		}
+	}
+	return dropDuplicatePorts(out)
+}
+
+// dropDuplicatePorts leaves each port to the publication with the highest priority.
+func dropDuplicatePorts(all []Publication) []Publication {
+	taken := map[manifest.Port]bool{}
+	for priority := localServing; priority >= remoteIdle; priority-- {
+		for i, pub := range all {
+			if pub.priority != priority {
+				continue
+			}
+			all[i].Ports = slices.DeleteFunc(pub.Ports, func(p manifest.Port) bool {
+				key := manifest.Port{HostIP: p.HostIP, Published: p.Published, Protocol: p.Proto()}
+				if key.HostIP == "0.0.0.0" {
+					key.HostIP = ""
+				}
+				duplicate := taken[key]
+				taken[key] = true
+				return duplicate
+			})
+		}
+	}
+	return slices.DeleteFunc(all, func(p Publication) bool { return len(p.Ports) == 0 })
+}
+
+// isBackend reports whether published ports may lead to a task once it is ready.
+func isBackend(t Task) bool {
+	return len(t.Manifest.Ports) > 0 && t.Manifest.NetworkMode == "" && t.Ended.IsZero()
+}
+
+// backendAddrs returns each task's address on its first network that is not internal.
+func backendAddrs(v *state.View, tasks []Task) []netip.Addr {
+	var out []netip.Addr
+	for _, t := range tasks {
+		for _, at := range t.Manifest.Networks {
+			n, addr := v.Networks.Ref(at.Network), t.Addr(at.Network)
+			if n != nil && !n.Value.Internal && addr.IsValid() {
+				out = append(out, addr)
+				break
+			}
+		}
+	}
+	return out
+}
+
+// isPublishing reports whether the service has ports, and tasks now or soon.
+func (s Service) isPublishing() bool {
+	if len(s.Manifest.Ports) == 0 {
+		return false
+	}
+	expectsTasks := !s.Manifest.Job() && s.Replicas(s.Manifest) > 0
+	return expectsTasks || slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.Ended.IsZero() })
+}
+
+func (s Service) wantsMesh(p manifest.Port) bool {
+	addr, err := netip.ParseAddr(p.HostIP)
+	staysLocal := p.Mode == "host" || (err == nil && !addr.IsUnspecified())
+	return s.Balanced && s.Manifest.NetworkMode == "" && !staysLocal
+}
+
+// isLeaving reports whether the service was removed from Git.
+func (s Service) isLeaving(v *state.View) bool {
+	stack, name, _ := strings.Cut(s.Key, "/")
+	e := v.Stacks.Ref(stack)
+	if s.Removing || e == nil || e.Value.Applied == nil {
+		return s.Removing
+	}
+	release := v.Releases.Ref(e.Value.Applied.Release)
+	return e.Value.Removing || (release != nil && release.Value.Services[name] == "")
+}
+
+type hostPort struct {
+	number   uint16
+	protocol string
+}
+
+// claim lists the services that publish a port. Those that are being removed do not count, so that
+// a renamed service stays on the mesh.
+type claim struct {
+	services  []string
+	wantsMesh bool
+}
+
+type portClaims map[hostPort]claim
+
+func claimPorts(v *state.View, services []Service) portClaims {
+	out := portClaims{}
+	for _, s := range services {
+		if !s.isPublishing() || s.isLeaving(v) {
+			continue
+		}
+		for _, p := range Ports(s.Service, s.Manifest) {
+			key := hostPort{p.Published, p.Proto()}
+			c := out[key]
+			out[key] = claim{slices.Compact(append(c.services, s.Key)), c.wantsMesh || s.wantsMesh(p)}
+		}
+	}
+	return out
+}
+
+func (claims portClaims) allowsMesh(p manifest.Port) bool {
+	c := claims[hostPort{p.Published, p.Proto()}]
+	return len(c.services) == 0 || (len(c.services) == 1 && c.wantsMesh)
+}
+
+// SharedPort is a port that stays off the routing mesh because several services publish it.
+type SharedPort struct {
+	Port     uint16
+	Protocol string
+	Services []string // sorted
+}
+
+// SharedPorts returns the ports that stay node-local because of a conflict, sorted by number.
+func SharedPorts(v *state.View) []SharedPort {
+	services := Services(v, Observer{})
+	claims := claimPorts(v, services)
+	var out []SharedPort
+	for _, s := range services {
+		for _, p := range Ports(s.Service, s.Manifest) {
+			key := hostPort{p.Published, p.Proto()}
+			if c := claims[key]; len(c.services) > 1 && c.wantsMesh {
+				out = append(out, SharedPort{key.number, key.protocol, c.services})
+				delete(claims, key)
+			}
+		}
+	}
+	slices.SortStableFunc(out, func(a, b SharedPort) int { return cmp.Compare(a.Port, b.Port) })
+	return out
+}
