@@ -33,16 +33,40 @@ func (m *Manager) Established(ctx context.Context, backend netip.Addr, ports ...
 	return n, nil
 }
 
+// Flow is a current or recently closed connection to a task.
+type Flow struct {
+	Client netip.AddrPort
+	Open   bool // it is a TCP connection that may still carry data
+}
+
+// Flows lists the connections to the addresses, whether direct, published or through a virtual IP.
+func (m *Manager) Flows(ctx context.Context, addrs ...netip.Addr) ([]Flow, error) {
+	var out []Flow
+	for _, addr := range addrs {
+		flows, err := flowsTo(addr)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return nil, fmt.Errorf("list connections to %s: %w", addr, err)
+		}
+		for _, f := range flows {
+			if f.src == addr {
+				out = append(out, Flow{Client: f.client, Open: f.proto == unix.IPPROTO_TCP && liveState(f.state)})
+			}
+		}
+	}
+	return out, nil
+}
+
 // liveState tells that data may still come, from the kernel's enum tcp_conntrack: SYN_SENT 1, SYN_RECV 2, ESTABLISHED 3, FIN_WAIT 4,
 // CLOSE_WAIT 5; behind them are LAST_ACK, TIME_WAIT and CLOSE.
 func liveState(state uint8) bool { return state >= 1 && state <= 5 }
 
 // flow is what we read of a connection: where its answers come from, which is the backend behind the port that the client saw.
 type flow struct {
-	src   netip.Addr
-	port  uint16
-	proto uint8
-	state uint8 // of TCP
+	src    netip.Addr
+	port   uint16
+	client netip.AddrPort
+	proto  uint8
+	state  uint8 // of TCP
 }
 
 // Attributes of conntrack's netlink messages that the netlink library does not name, from nfnetlink_conntrack.h. A filter gives flags for
@@ -97,6 +121,10 @@ func parseFlow(msg []byte) (flow, bool) {
 	if p := proto[nl.CTA_PROTO_SRC_PORT]; len(p) == 2 {
 		f.port = binary.BigEndian.Uint16(p)
 	}
+	if p := proto[nl.CTA_PROTO_DST_PORT]; len(p) == 2 {
+		client, _ := netip.AddrFromSlice(ip[nl.CTA_IP_V4_DST])
+		f.client = netip.AddrPortFrom(client, binary.BigEndian.Uint16(p))
+	}
 	tcp := attributes(attributes(top[nl.CTA_PROTOINFO])[nl.CTA_PROTOINFO_TCP])
 	if s := tcp[nl.CTA_PROTOINFO_TCP_STATE]; len(s) == 1 {
 		f.state = s[0]
@@ -147,8 +175,13 @@ func (m *Manager) forget(before, after []Service) error {
 	if len(f.gone) == 0 && len(f.published) == 0 {
 		return nil
 	}
-	if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, f); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return fmt.Errorf("delete conntrack entries of changed ports: %w", err)
+	return deleteFlows(f)
+}
+
+func deleteFlows(f netlink.CustomConntrackFilter) error {
+	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, f)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("delete stale conntrack entries: %w", err)
 	}
 	return nil
 }

@@ -216,6 +216,11 @@ func (m *Manager) wire(e Endpoint, plans []wiring, host, ns *os.File) error {
 			return fmt.Errorf("interface %s on network %s: %w", p.Name, p.Network, err)
 		}
 	}
+	if len(plans) > 0 {
+		if err := redirectResolver(ns, lo, plans[0]); err != nil {
+			return fmt.Errorf("set up DNS at %s: %w", dockerResolver.Addr(), err)
+		}
+	}
 	return setSysctls(e.Sysctls)
 }
 

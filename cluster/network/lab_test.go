@@ -44,6 +44,9 @@ func inLab(t *testing.T) bool {
 		}
 		return true
 	}
+	if testing.Short() {
+		t.Skip("needs root and waits for packets that must not arrive")
+	}
 	if os.Getuid() != 0 {
 		t.Skip("needs root: it makes network namespaces, links and nftables rules")
 	}

@@ -21,7 +21,7 @@ type Neighbours struct {
 }
 
 // EnsureForwarding lets our traffic through the firewalls of others: every base chain on the path has to accept a packet, so an accept in
-// our own table does not help against a drop in theirs. Two rules, from and to our bridges, go to the top of
+// our own table does not help against a drop in theirs. Rules for our bridges and the overlay go to the top of
 //   - ip filter DOCKER-USER, which Docker keeps for such rules and walks before its own, where that chain exists;
 //   - else ip filter FORWARD (iptables, ufw), when it drops by policy or has rules;
 //   - every other forward chain, of families ip and inet, that drops by policy, and firewalld's.
@@ -144,6 +144,12 @@ func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, hasRules bo
 	through := []ruleSpec{
 		{text: tag + "from our networks", exprs: join(iif(ours), []expr.Any{&expr.Counter{}}, accept())},
 		{text: tag + "to our networks", exprs: join(oif(ours), []expr.Any{&expr.Counter{}}, accept())},
+	}
+	if m.cfg.Overlay != Routes { // the routing mesh forwards between the outside and the overlay
+		overlay, count := m.overlayLink()+"\x00", []expr.Any{&expr.Counter{}}
+		through = append(through,
+			ruleSpec{text: tag + "from our overlay", exprs: join(iif(overlay), count, accept())},
+			ruleSpec{text: tag + "to our overlay", exprs: join(oif(overlay), count, accept())})
 	}
 	if isDockerUser(c) {
 		return through

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/vishvananda/netlink"
 
@@ -46,7 +47,7 @@ func (c Config) check() error {
 	if !filepath.IsAbs(c.RunDir) || !filepath.IsAbs(c.StateDir) {
 		return fmt.Errorf("network directories %q and %q must be absolute", c.RunDir, c.StateDir)
 	}
-	if c.MTU != 0 && (c.MTU < 576 || c.MTU > 65535) {
+	if c.MTU != 0 && (c.MTU < minMTU || c.MTU > 65535) {
 		return fmt.Errorf("network MTU %d: it must be between 576 and 65535", c.MTU)
 	}
 	if _, ok := overhead[c.Overlay]; !ok {
@@ -84,6 +85,14 @@ type Manager struct {
 	met      bool                // peers were told at least once since New
 	joined   bool                // all that follows from peers was done
 
+	balancing        Balancing   // last passed to SetBalancing
+	balancingSet     atomic.Bool // SetBalancing was called since New
+	balancingApplied bool        // its last call succeeded
+	bridgeNetfilter  bool        // br_netfilter is loaded
+	loadModule       sync.Once
+	recheckRemote    bool               // the next SetPublished looks for host programs on remote services' ports
+	paths            map[string]pathMTU // by node
+
 	deleting sync.WaitGroup
 	failMu   sync.Mutex
 	failed   error // of deletions in the background
@@ -120,8 +129,10 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	if err := m.enableForwarding(); err != nil {
 		return Neighbours{}, err
 	}
+	m.loadModule.Do(func() { m.loadBridgeNetfilter(ctx) })
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.bridgeNetfilter, m.recheckRemote = hasBridgeNetfilter(), true
 	links, err := whole(netlink.LinkList)
 	if err != nil {
 		return Neighbours{}, fmt.Errorf("list the host's links: %w", err)
@@ -171,6 +182,9 @@ func (m *Manager) adopt(links []netlink.Link) error {
 			}
 			if !gw.IsValid() {
 				continue // half made; EnsureNetwork completes it
+			}
+			if err := filterBridge(a.Index); err != nil { // older versions did not set it
+				return fmt.Errorf("adopt network %s: %w", id, err)
 			}
 			m.networks[id] = bridge{
 				Network: Network{ID: id, Subnet: gw.Masked(), Gateway: gw.Addr(), Internal: m.internal(a.Name)},
@@ -261,6 +275,9 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 	// 127.0.0.1:port is rewritten to a container's address; without this the kernel takes such packets for martians. The rules drop
 	// 127/8 that comes in from a bridge. It goes with the bridge.
 	if err := writeSysctl("net.ipv4.conf."+name+".route_localnet", "1"); err != nil {
+		return fmt.Errorf("make network %s: %w", n.ID, err)
+	}
+	if err := filterBridge(l.Attrs().Index); err != nil {
 		return fmt.Errorf("make network %s: %w", n.ID, err)
 	}
 	want := netip.PrefixFrom(n.Gateway, n.Subnet.Bits())
@@ -527,7 +544,7 @@ func (m *Manager) mtu() int {
 			return
 		}
 		for _, r := range routes {
-			if l, err := netlink.LinkByIndex(r.LinkIndex); err == nil && l.Attrs().MTU >= 576 {
+			if l, err := netlink.LinkByIndex(r.LinkIndex); err == nil && l.Attrs().MTU >= minMTU {
 				mtu = min(mtu, l.Attrs().MTU)
 			}
 		}
@@ -538,7 +555,7 @@ func (m *Manager) mtu() int {
 	for _, p := range m.peers {
 		through(netlink.RouteGet(p.Addr.AsSlice()))
 	}
-	return max(576, mtu-overhead[m.cfg.Overlay])
+	return max(minMTU, mtu-overhead[m.cfg.Overlay])
 }
 
 // Sync waits until the deletions that Detach left to the background are done, and returns what failed of them since the last call.

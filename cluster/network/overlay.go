@@ -237,13 +237,17 @@ func inside(p, whole netip.Prefix) bool {
 	return p.IsValid() && p.Masked() == p && p.Bits() >= whole.Bits() && whole.Contains(p.Addr())
 }
 
-// parts are the subnets that networks have on the other nodes, sorted.
+// parts returns what tasks reach through each network's gateway, sorted: its subnets on other
+// nodes and its virtual IPs.
 func (m *Manager) parts() map[string][]netip.Prefix {
 	out := map[string][]netip.Prefix{}
 	for _, p := range m.peers {
 		for id, s := range p.Subnets {
 			out[id] = append(out[id], s)
 		}
+	}
+	for _, vip := range m.balancing.VirtualIPs {
+		out[vip.Network] = append(out[vip.Network], netip.PrefixFrom(vip.Addr, vip.Addr.BitLen()))
 	}
 	for _, parts := range out {
 		slices.SortFunc(parts, netip.Prefix.Compare)
@@ -256,7 +260,7 @@ func (m *Manager) overlayLink() string { return m.cfg.Name + "-overlay" }
 // join brings the overlay's link and routes to what the peers ask for. changed says that they are not those of the last time.
 func (m *Manager) join(changed bool) error {
 	if len(m.peers) == 0 || m.cfg.Overlay == Routes {
-		return errors.Join(m.routeBlocks(0), m.unlink())
+		return errors.Join(m.routeBlocks(0, 0), m.unlink())
 	}
 	l, fresh, err := m.ensureOverlay()
 	if err == nil && (changed || fresh) {
@@ -265,7 +269,7 @@ func (m *Manager) join(changed bool) error {
 	if err != nil {
 		return err
 	}
-	return m.routeBlocks(l.Attrs().Index)
+	return m.routeBlocks(l.Attrs().Index, l.Attrs().MTU)
 }
 
 // unlink removes the overlay's link, and the keeper's part of it.
@@ -317,8 +321,13 @@ func (m *Manager) ensureOverlay() (l netlink.Link, fresh bool, err error) {
 		if err := netlink.LinkSetMTU(l, mtu); err != nil {
 			return nil, false, fmt.Errorf("set the MTU of %s to %d: %w", name, mtu, err)
 		}
+		l.Attrs().MTU = mtu
 	}
 	if err := writeSysctl("net.ipv6.conf."+name+".disable_ipv6", "1"); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, false, err
+	}
+	// The mesh forwards 127.0.0.1 too. overlayGuard drops what peers send to local addresses.
+	if err := writeSysctl("net.ipv4.conf."+name+".route_localnet", "1"); err != nil {
 		return nil, false, err
 	}
 	if l.Attrs().Flags&net.FlagUp == 0 {
@@ -428,11 +437,11 @@ func (m *Manager) metric() int {
 }
 
 // routeBlocks makes the routes to the peers' blocks, and to what tasks they have elsewhere, be right: through the link, or through the peers' own addresses when there is none.
-func (m *Manager) routeBlocks(link int) error {
+func (m *Manager) routeBlocks(link, linkMTU int) error {
 	var want []netlink.Route
 	for _, p := range m.peers {
 		for _, to := range p.ranges() {
-			r := netlink.Route{Dst: ipNet(to), LinkIndex: link}
+			r := netlink.Route{Dst: ipNet(to), LinkIndex: link, MTU: m.routeMTU(p.Node, linkMTU)}
 			switch m.cfg.Overlay {
 			case Routes:
 				r.Gw = p.Addr.AsSlice()
@@ -472,7 +481,8 @@ func (m *Manager) setRoutes(h *netlink.Handle, link int, want []netlink.Route) e
 		return err
 	}
 	same := func(a, b netlink.Route) bool {
-		return prefixOf(a.Dst) == prefixOf(b.Dst) && a.Gw.Equal(b.Gw) && (b.LinkIndex == 0 || a.LinkIndex == b.LinkIndex)
+		sameHop := a.Gw.Equal(b.Gw) && (b.LinkIndex == 0 || a.LinkIndex == b.LinkIndex)
+		return sameHop && a.MTU == b.MTU && prefixOf(a.Dst) == prefixOf(b.Dst)
 	}
 	var errs []error
 	for _, w := range want {
@@ -509,6 +519,12 @@ func (m *Manager) routeTask(h *netlink.Handle, l netlink.Link, gateway netip.Add
 	var want []netlink.Route
 	for _, p := range parts {
 		want = append(want, netlink.Route{Dst: ipNet(p), Gw: gateway.AsSlice(), LinkIndex: index})
+	}
+	for _, r := range all {
+		isVIP := r.Protocol == routeProtocol && prefixOf(r.Dst).IsSingleIP()
+		if isVIP && !m.balancingSet.Load() { // left by an earlier run
+			want = append(want, r)
+		}
 	}
 	return m.setRoutes(h, index, want)
 }

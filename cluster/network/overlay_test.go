@@ -101,7 +101,7 @@ func TestPeersAreElements(t *testing.T) {
 		}
 	}
 	m.peers, m.met = []Peer{peer("n2", "192.0.2.2", "10.2.0.0/16", map[string]string{"shop": "10.2.1.0/24", "blog": "10.2.2.0/24"})}, true
-	expect("a peer", "+blocks", "+parts")
+	expect("a peer", "+blocks", "+parts", "+meshpeers")
 	if n := len(m.have.sets[partSet]); n != 1 {
 		t.Errorf("%d parts, want that of the one network that is here", n)
 	}
@@ -114,7 +114,7 @@ func TestPeersAreElements(t *testing.T) {
 	m.peers = []Peer{peer("n2", "192.0.2.2", "10.2.0.0/16", map[string]string{"shop": "10.2.1.0/24"})}
 	m.sent()
 	m.peers = nil
-	expect("no peer", "-blocks", "-parts")
+	expect("no peer", "-blocks", "-parts", "-meshpeers")
 }
 
 func TestKey(t *testing.T) {

@@ -64,6 +64,9 @@ type Service struct {
 	Key      string // as shop/web; for error messages
 	Ports    []Port
 	Backends []netip.Addr // tasks that may take new connections, on a network that is not internal
+	// Remote marks a service without a task on this node. It yields its ports to programs on the host
+	// even after they were published; this is checked once after each [Manager.Prepare].
+	Remote bool
 }
 
 // SetPublished makes the whole table of published ports be as given: in one transaction, sending only what changed, nothing at all when nothing
@@ -101,7 +104,7 @@ func admit(services []Service) ([]Service, error) {
 	var problems []error
 	owner := map[Port]string{}
 	for _, s := range services {
-		ok := Service{Key: s.Key, Backends: slices.Compact(slices.SortedFunc(slices.Values(s.Backends), netip.Addr.Compare))}
+		ok := Service{Key: s.Key, Remote: s.Remote, Backends: slices.Compact(slices.SortedFunc(slices.Values(s.Backends), netip.Addr.Compare))}
 		for _, b := range ok.Backends {
 			if !b.Is4() {
 				problems = append(problems, fmt.Errorf("publish %s: backend %s is not an IPv4 address", s.Key, b))
@@ -162,9 +165,14 @@ func (m *Manager) leaveHeld(ctx context.Context, services []Service) ([]PortTake
 			published[key] = true
 		}
 	}
+	recheck := map[string]bool{}
+	for _, s := range services {
+		recheck[s.Key] = s.Remote && m.recheckRemote
+	}
+	m.recheckRemote = false
 	var fresh []Port
 	for _, e := range entries(services) {
-		if key, _, _ := e.key(); !published[hex.EncodeToString(key)] {
+		if key, _, _ := e.key(); recheck[e.service] || !published[hex.EncodeToString(key)] {
 			fresh = append(fresh, e.Port)
 		}
 	}

@@ -72,7 +72,9 @@ func isPortChain(name string) bool {
 func isPortSet(name string) bool {
 	return slices.Contains([]string{portSet, hostPortSet, targetSet, hostTargetSet}, name)
 }
-func isPeerSet(name string) bool { return name == blockSet || name == partSet || name == senderSet }
+func isPeerSet(name string) bool {
+	return slices.Contains([]string{blockSet, partSet, senderSet, meshPeerSet}, name)
+}
 
 // spec describes our table.
 //
@@ -95,7 +97,9 @@ func (m *Manager) spec() tableSpec {
 				{text: "from a bridge to 127.0.0.0/8: drop", exprs: join(iif(ours), toPrefix("127.0.0.0/8"), drop())},
 			}},
 			{name: "overlay-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookPrerouting, -300), rules: m.overlayGuard(overlay)},
-			{name: "incoming", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPrerouting, -110), rules: []ruleSpec{toPublished}},
+			{name: "incoming", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPrerouting, -110),
+				rules: append(m.vipIncomingRules(), jumpRule(meshIncomingChain), toPublished)},
+			{name: "internal-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookInput, 0), rules: m.internalGuard()},
 			{name: "local", base: hook(nftables.ChainTypeNAT, nftables.ChainHookOutput, -110), rules: []ruleSpec{toPublished}},
 			{name: publishChain, rules: []ruleSpec{
 				// A gateway's port 53 is the keeper's DNS, whatever a stack publishes.
@@ -112,6 +116,7 @@ func (m *Manager) spec() tableSpec {
 				{text: "within one network: accept", exprs: join([]expr.Any{
 					&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 2},
 					&expr.Lookup{SourceRegister: 1, SetName: pairSet}}, accept())},
+				jumpRule(meshForwardChain),
 				{text: "to another node: chain of the network that has it", exprs: toPart(netDst)},
 				{text: "from another node: chain of the network that has it", exprs: toPart(netSrc)},
 				{text: "from the overlay: drop", exprs: join(iif(overlay), drop())},
@@ -126,9 +131,11 @@ func (m *Manager) spec() tableSpec {
 			}},
 			{name: "outgoing", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 90), rules: []ruleSpec{
 				{text: "from 127.0.0.0/8 to a network: masquerade", exprs: join(oif(ours), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), masquerade())},
+				m.vipOutgoingRule(),
 				{text: "to a network: its chain", exprs: []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
 					&expr.Lookup{SourceRegister: 1, SetName: networkSet, IsDestRegSet: true}}},
-				{text: "to another node's tasks: as it is", exprs: join(payload(netDst), inSet(blockSet), []expr.Any{verdict(expr.VerdictReturn, "")})},
+				{text: "to another node's tasks: chain of the mesh", exprs: join(payload(netDst), inSet(blockSet),
+					[]expr.Any{verdict(expr.VerdictGoto, meshOutgoingChain)})},
 				// What the host sends to its own gateway address leaves by lo, and keeps its source.
 				{text: "from a network to the outside: masquerade", exprs: join(notOif(ours), []expr.Any{compare(expr.CmpOpNeq, ifname("lo"))},
 					payload(netSrc), inSet(subnetSet), masquerade())},
@@ -151,6 +158,8 @@ func (m *Manager) spec() tableSpec {
 	m.specNetworks(&spec)
 	m.specPeers(&spec)
 	m.specPorts(&spec)
+	m.specVirtualIPs(&spec)
+	m.specMesh(&spec)
 	return spec
 }
 
@@ -185,10 +194,28 @@ func (m *Manager) specNetworks(spec *tableSpec) {
 	}
 }
 
+// internalGuard keeps tasks on internal networks away from the node's own ports. DNS, ICMP and
+// replies to the node's health probes pass.
+func (m *Manager) internalGuard() []ruleSpec {
+	return []ruleSpec{
+		{text: "not from an internal network: accept", exprs: join([]expr.Any{
+			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, compare(expr.CmpOpNeq, []byte(m.internalPrefix())),
+		}, accept())},
+		{text: "established or related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctEstablished|ctRelated), accept())},
+		{text: "dns of a gateway: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())},
+		{text: "icmp: accept", exprs: join(protocol(unix.IPPROTO_ICMP), accept())},
+		{text: "from an internal network to the host: drop", exprs: drop()},
+	}
+}
+
 // overlayGuard is what the overlay's link may bring in, whatever else is accepted.
 func (m *Manager) overlayGuard(overlay string) []ruleSpec {
 	// Peers have no business with this machine itself over the overlay, only with its tasks.
 	out := []ruleSpec{{text: "from the overlay to the host: drop", exprs: join(iif(overlay), toLocalAddress(), drop())}}
+	out = append(out, ruleSpec{
+		text:  "from the overlay with a loopback source: drop",
+		exprs: join(iif(overlay), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), drop()),
+	})
 	if m.cfg.Overlay == VXLAN { // WireGuard does it itself
 		out = append(out, ruleSpec{text: "from a peer with an address that is not of its block: drop", exprs: join(iif(overlay), []expr.Any{
 			payloadTo(linkSrc, 1), payloadTo(netSrc, secondWord+1), &expr.Lookup{SourceRegister: 1, SetName: senderSet, Invert: true}}, drop())})
@@ -258,37 +285,39 @@ func (m *Manager) specPorts(spec *tableSpec) {
 	}
 }
 
-// rules say what becomes of a new connection to a port of the service. The kernel swaps rules at once, but not what is in a map: a packet that is on its way through the old rule
-// finds the old map empty (nft_map_deactivate). One backend is in a rule of its own for it.
+// rules handle a new connection to a published port of the service.
 func (e entry) rules() []ruleSpec {
 	if len(e.backends) == 0 {
-		reject := &expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: icmpPortUnreachable}
-		if e.Protocol == TCP {
-			reject = &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}
-		}
-		return []ruleSpec{{text: "no backends: refuse", exprs: []expr.Any{reject}}}
+		return []ruleSpec{{text: "no backends: refuse", exprs: refuse(e.Protocol)}}
 	}
 	targets := targetSet
 	if e.HostIP.IsValid() {
 		targets = hostTargetSet
 	}
+	return balanceRules(e.backends, ", target of the port", append(lookupPort(targets, e.HostIP.IsValid(), secondWord),
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: secondWord}))
+}
+
+// balanceRules load the backends into register 1 in turn and then run translate.
+//
+// The kernel swaps rules atomically but not map contents: a packet passing through the old rule
+// finds the old map empty (nft_map_deactivate). A final rule with one backend catches that packet.
+func balanceRules(backends []netip.Addr, suffix string, translate []expr.Any) []ruleSpec {
 	to := func(text string, address ...expr.Any) ruleSpec {
-		return ruleSpec{text: text + ", target of the port", exprs: join(address, lookupPort(targets, e.HostIP.IsValid(), secondWord), []expr.Any{
-			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: secondWord},
-		})}
+		return ruleSpec{text: text + suffix, exprs: join(address, translate)}
 	}
-	first := to("to "+e.backends[0].String(), &expr.Immediate{Register: 1, Data: e.backends[0].AsSlice()})
-	if len(e.backends) == 1 {
+	first := to("to "+backends[0].String(), &expr.Immediate{Register: 1, Data: backends[0].AsSlice()})
+	if len(backends) == 1 {
 		return []ruleSpec{first}
 	}
 	sum := sha256.New()
-	for _, b := range e.backends {
+	for _, b := range backends {
 		fmt.Fprintln(sum, b)
 	}
-	all := to(fmt.Sprintf("to %d backends in turn (%s)", len(e.backends), hex.EncodeToString(sum.Sum(nil)[:12])),
-		&expr.Numgen{Register: 1, Modulus: uint32(len(e.backends)), Type: unix.NFT_NG_INCREMENTAL},
+	all := to(fmt.Sprintf("to %d backends in turn (%s)", len(backends), hex.EncodeToString(sum.Sum(nil)[:12])),
+		&expr.Numgen{Register: 1, Modulus: uint32(len(backends)), Type: unix.NFT_NG_INCREMENTAL},
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true}) // the map of spread; table.go names it
-	all.spread = e.backends
+	all.spread = backends
 	return []ruleSpec{all, first}
 }
 
@@ -398,6 +427,22 @@ func ctBits(key expr.CtKey, bits uint32) []expr.Any {
 
 func verdict(kind expr.VerdictKind, chain string) *expr.Verdict {
 	return &expr.Verdict{Kind: kind, Chain: chain}
+}
+
+func jumpRule(chain string) ruleSpec {
+	return ruleSpec{text: "see " + chain, exprs: []expr.Any{verdict(expr.VerdictJump, chain)}}
+}
+
+func protocol(number byte) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, compare(expr.CmpOpEq, []byte{number})}
+}
+
+// refuse answers as a closed port does.
+func refuse(p Protocol) []expr.Any {
+	if p == TCP {
+		return []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}
+	}
+	return []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: icmpPortUnreachable}}
 }
 
 func accept() []expr.Any     { return []expr.Any{verdict(expr.VerdictAccept, "")} }

@@ -211,6 +211,8 @@ func (m *Manager) differ(spec tableSpec) *difference {
 		have, ok := m.have.chains[c.name]
 		if !ok {
 			d.newChains = append(d.newChains, c)
+		} else if m.isInheritedChain(c.name) {
+			texts = have
 		}
 		if !slices.Equal(have, texts) {
 			d.fill = append(d.fill, c)
@@ -221,7 +223,7 @@ func (m *Manager) differ(spec tableSpec) *difference {
 		if _, ok := d.result.chains[name]; ok {
 			continue
 		}
-		if isPortChain(name) && !m.known {
+		if m.isInheritedChain(name) {
 			d.result.chains[name] = m.have.chains[name]
 			continue
 		}
@@ -238,6 +240,25 @@ func (m *Manager) differ(spec tableSpec) *difference {
 	return d
 }
 
+// isInheritedChain reports whether a chain keeps what an earlier run left, because its input is not set yet.
+func (m *Manager) isInheritedChain(name string) bool {
+	if isPortChain(name) {
+		return !m.known
+	}
+	return isBalancingChain(name) && !m.balancingSet.Load()
+}
+
+// isInheritedSet is the same for a set.
+func (m *Manager) isInheritedSet(name string) bool {
+	switch {
+	case isPortSet(name):
+		return !m.known
+	case isPeerSet(name):
+		return !m.met
+	}
+	return isBalancingSet(name) && !m.balancingSet.Load()
+}
+
 func (m *Manager) differSet(d *difference, s setSpec) {
 	have, ok := m.have.sets[s.name]
 	if !ok {
@@ -245,7 +266,7 @@ func (m *Manager) differSet(d *difference, s setSpec) {
 	}
 	want := map[string]bool{}
 	var add, del []nftables.SetElement
-	if ok && (isPortSet(s.name) && !m.known || isPeerSet(s.name) && !m.met) {
+	if ok && m.isInheritedSet(s.name) {
 		s.elements = nil
 		for key := range have {
 			_, to, _ := strings.Cut(key, "=")
@@ -255,10 +276,11 @@ func (m *Manager) differSet(d *difference, s setSpec) {
 		maps.DeleteFunc(want, func(_ string, stays bool) bool { return !stays })
 	}
 	for _, e := range s.elements {
-		want[elementKey(e)] = true
-		if !have[elementKey(e)] {
+		key := elementKey(e)
+		if !have[key] && !want[key] {
 			add = append(add, e)
 		}
+		want[key] = true
 	}
 	for _, key := range sortedKeys(have) {
 		if !want[key] {

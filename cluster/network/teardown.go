@@ -41,6 +41,8 @@ func (m *Manager) Teardown(ctx context.Context) error {
 		note(fmt.Errorf("remove pinned network namespaces: %w", err))
 	}
 	m.networks, m.veths, m.services, m.known, m.have = map[string]bridge{}, map[string][]string{}, nil, false, nil
+	m.balancing, m.balancingApplied, m.paths = Balancing{}, false, nil
+	m.balancingSet.Store(false)
 	m.names, m.named, m.written = Names{}, false, nil
 	return errors.Join(errs...)
 }

@@ -24,6 +24,7 @@ type directory struct {
 type zone struct {
 	*Network
 	records map[string][]*Record
+	derived map[string][]*Record
 	byAddr  map[netip.Addr]*Record
 }
 
@@ -32,13 +33,18 @@ func newDirectory(t Table) *directory {
 	d := &directory{table: t, networks: map[string]*zone{}, gateways: map[netip.Addr]*zone{}, clients: map[netip.Addr]*Client{}}
 	for i := range t.Networks {
 		n := &t.Networks[i]
-		z := &zone{Network: n, records: map[string][]*Record{}, byAddr: map[netip.Addr]*Record{}}
+		z := &zone{
+			Network: n,
+			records: map[string][]*Record{},
+			derived: map[string][]*Record{},
+			byAddr:  map[netip.Addr]*Record{},
+		}
 		for j := range n.Records {
 			r := &n.Records[j]
-			for _, name := range r.Names {
-				if name = normal(name); name != "" && !slices.Contains(z.records[name], r) {
-					z.records[name] = append(z.records[name], r)
-				}
+			addRecord(z.records, r.Names, r)
+			addRecord(z.derived, r.Derived, r)
+			if r.VIP.IsValid() {
+				z.byAddr[r.VIP] = r
 			}
 			for _, a := range r.Addrs {
 				// A record of one address is a task's own: its name says more.
@@ -55,6 +61,14 @@ func newDirectory(t Table) *directory {
 		}
 	}
 	return d
+}
+
+func addRecord(index map[string][]*Record, names []string, r *Record) {
+	for _, name := range names {
+		if name = normal(name); name != "" && !slices.Contains(index[name], r) {
+			index[name] = append(index[name], r)
+		}
+	}
 }
 
 func normal(name string) string { return strings.ToLower(strings.Trim(name, ".")) }
@@ -76,8 +90,9 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 		return result{rcode: dns.RcodeRefused}
 	}
 	zones, stack, resolvers := []*zone{z}, "", []string(nil)
+	self := []netip.Addr{source}
 	if c := d.clients[source]; c != nil {
-		stack, resolvers = c.Stack, c.Resolvers
+		stack, resolvers, self = c.Stack, c.Resolvers, c.Addrs
 		for _, id := range c.Networks {
 			if other := d.networks[id]; other != nil && other != z {
 				zones = append(zones, other)
@@ -100,7 +115,7 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	if d.table.Domain == "" {
 		rest, below = name, false
 	}
-	if addrs, known := lookup(zones, stack, rest); known {
+	if addrs, known := lookup(zones, stack, self, rest); known {
 		return result{answers: addressRecords(q, addrs, turn)}
 	}
 	switch {
@@ -112,28 +127,61 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	return up
 }
 
-// lookup finds the addresses of a name. Networks count in the order in which the task has them; in a network that stacks share, the
-// asker's own stack has the first word, else a foreign "db" would mix with one's own.
-func lookup(zones []*zone, stack, name string) (addrs []netip.Addr, known bool) {
-	for _, own := range []bool{true, false} {
-		found := false
-		for _, z := range zones {
-			for _, r := range z.records[name] {
-				if own && (stack == "" || r.Stack != stack) {
-					continue
+// lookup returns the addresses of a name for a task of the stack that has the addresses self.
+// Declared names win over derived ones, then the task's own stack over others on a shared network,
+// then earlier networks over later ones.
+func lookup(zones []*zone, stack string, self []netip.Addr, name string) (addrs []netip.Addr, known bool) {
+	for _, find := range []func(*zone, string) []*Record{(*zone).findDeclared, (*zone).findDerived} {
+		for _, ownStack := range []bool{true, false} {
+			var idle []netip.Addr // virtual IPs without backends
+			for _, z := range zones {
+				for _, r := range find(z, name) {
+					if ownStack && (stack == "" || r.Stack != stack) {
+						continue
+					}
+					known, addrs = true, append(addrs, r.addrsFor(self)...)
+					if r.VIP.IsValid() && idle == nil {
+						idle = []netip.Addr{r.VIP}
+					}
 				}
-				found = true
-				addrs = append(addrs, r.Addrs...)
+				if len(addrs) > 0 {
+					return addrs, true
+				}
 			}
-			if len(addrs) > 0 {
-				return addrs, true
+			if known {
+				return idle, true
 			}
-		}
-		if found {
-			return nil, true
 		}
 	}
 	return nil, false
+}
+
+func (z *zone) findDeclared(name string) []*Record { return z.records[name] }
+
+func (z *zone) findDerived(name string) []*Record {
+	short, qualified := strings.CutSuffix(name, "."+normal(z.ID))
+	if !qualified || len(z.derived[name]) > 0 {
+		return z.derived[name]
+	}
+	found := z.records[short]
+	if len(found) == 0 {
+		found = z.derived[short]
+	}
+	return slices.DeleteFunc(slices.Clone(found), func(r *Record) bool { return !r.Qualified })
+}
+
+// addrsFor returns the addresses that answer now for the task with the addresses self.
+func (r *Record) addrsFor(self []netip.Addr) []netip.Addr {
+	i := slices.IndexFunc(self, func(a netip.Addr) bool { return slices.Contains(r.Members, a) })
+	switch {
+	case i >= 0 && r.VIP.IsValid():
+		return self[i : i+1]
+	case i >= 0 && !slices.Contains(r.Addrs, self[i]):
+		return slices.Concat(self[i:i+1], r.Addrs)
+	case r.VIP.IsValid() && len(r.Addrs) > 0:
+		return []netip.Addr{r.VIP}
+	}
+	return r.Addrs
 }
 
 func addressRecords(q dns.Question, addrs []netip.Addr, turn int) []dns.RR {
@@ -155,13 +203,14 @@ func addressRecords(q dns.Question, addrs []netip.Addr, turn int) []dns.RR {
 func (d *directory) pointer(zones []*zone, addr netip.Addr, q dns.Question, up result) result {
 	for _, z := range zones {
 		r := z.byAddr[addr]
-		if r == nil || len(r.Names) == 0 {
+		if r == nil || len(r.Names)+len(r.Derived) == 0 {
 			continue
 		}
 		if q.Qtype != dns.TypePTR && q.Qtype != dns.TypeANY {
 			return result{}
 		}
-		return result{answers: []dns.RR{&dns.PTR{Hdr: header(q.Name, dns.TypePTR), Ptr: dns.Fqdn(join(normal(r.Names[0]), d.table.Domain))}}}
+		name := join(normal(slices.Concat(r.Names, r.Derived)[0]), d.table.Domain)
+		return result{answers: []dns.RR{&dns.PTR{Hdr: header(q.Name, dns.TypePTR), Ptr: dns.Fqdn(name)}}}
 	}
 	for _, n := range d.table.Networks {
 		if n.Subnet.Contains(addr) {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,9 @@ const (
 	// upstreamTimeout is for one server, forwardTimeout for all: a client's own timeout is 5 s by default.
 	upstreamTimeout = 2 * time.Second
 	forwardTimeout  = 4500 * time.Millisecond
+	// Tasks wait 2 s for a response. These delays let a third server answer within that time.
+	staggerDelay = 500 * time.Millisecond
+	negativeHold = 1500 * time.Millisecond
 )
 
 // forwarder asks upstream servers.
@@ -73,7 +77,7 @@ func (f *forwarder) leave(client netip.Addr) {
 
 var errBusy = errors.New("too many queries are under way")
 
-// forward asks the servers one after the other until one gives an answer. Answers that say no are answers. own are our gateways,
+// forward queries the servers until one gives an answer. Answers that say no are answers. own are our gateways,
 // which are never asked: that would be a loop.
 func (f *forwarder) forward(ctx context.Context, client netip.Addr, req *dns.Msg, servers []string, own func(netip.Addr) bool) (*dns.Msg, error) {
 	if !f.enter(client) {
@@ -88,27 +92,89 @@ func (f *forwarder) forward(ctx context.Context, client netip.Addr, req *dns.Msg
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	errs := []error{errors.New("no upstream server could be asked")}
+	var upstreams []string
 	for _, s := range servers {
-		at := withPort(s)
-		if host, _, err := net.SplitHostPort(at); err == nil {
-			if a, err := netip.ParseAddr(host); err == nil && own(a) {
-				continue
+		if at, err := netip.ParseAddrPort(withPort(s)); err != nil || !own(at.Addr()) {
+			upstreams = append(upstreams, withPort(s))
+		}
+	}
+	if len(upstreams) == 0 {
+		return nil, errors.New("no usable upstream DNS server; check the host's resolv.conf and the service's dns key")
+	}
+	return queryStaggered(ctx, upstreams, func(ctx context.Context, server string) (*dns.Msg, error) {
+		m, err := exchange(ctx, req, server)
+		failures := []int{dns.RcodeServerFailure, dns.RcodeRefused, dns.RcodeNotImplemented}
+		if err == nil && slices.Contains(failures, m.Rcode) {
+			return nil, fmt.Errorf("query %s: %s", server, dns.RcodeToString[m.Rcode])
+		}
+		return m, err
+	})
+}
+
+// queryStaggered queries the servers in order. It starts the next query when one fails or is slow,
+// and keeps waiting for the earlier ones. NXDOMAIN from a later server is held back for a while,
+// because the slow server may be the only one that knows a private zone.
+func queryStaggered(
+	ctx context.Context, servers []string, query func(context.Context, string) (*dns.Msg, error),
+) (*dns.Msg, error) {
+	type response struct {
+		server int
+		msg    *dns.Msg
+		err    error
+	}
+	responses := make(chan response, len(servers))
+	next := time.NewTimer(0)
+	defer next.Stop()
+	release := time.After(negativeHold)
+	var pending []int
+	var held response
+	var errs []error
+	for started := 0; len(errs) < len(servers); {
+		select {
+		case <-ctx.Done():
+			return nil, errors.Join(append(errs, ctx.Err())...)
+		case <-release:
+			release = nil
+		case <-next.C:
+			if i := started; i < len(servers) && held.msg == nil {
+				started, pending = i+1, append(pending, i)
+				next.Reset(staggerDelay)
+				go func() {
+					m, err := query(ctx, servers[i])
+					responses <- response{i, m, err}
+				}()
+			}
+		case r := <-responses:
+			pending = slices.DeleteFunc(pending, func(i int) bool { return i == r.server })
+			switch {
+			case r.err != nil:
+				errs = append(errs, r.err)
+				next.Reset(0)
+			case r.msg.Rcode != dns.RcodeNameError:
+				return r.msg, nil
+			default:
+				held = r
 			}
 		}
-		m, err := exchange(ctx, req, at)
-		if err == nil && (m.Rcode == dns.RcodeServerFailure || m.Rcode == dns.RcodeRefused || m.Rcode == dns.RcodeNotImplemented) {
-			err = fmt.Errorf("%s: %s", at, dns.RcodeToString[m.Rcode])
-		}
-		if err == nil {
-			return m, nil
-		}
-		errs = append(errs, err)
-		if ctx.Err() != nil {
-			break
+		awaitsEarlier := release != nil && len(pending) > 0 && pending[0] < held.server
+		if held.msg != nil && !awaitsEarlier {
+			return held.msg, nil
 		}
 	}
 	return nil, errors.Join(errs...)
+}
+
+// roundTrip sends one query. Unlike the library's ExchangeContext, it returns when ctx is canceled.
+func roundTrip(ctx context.Context, protocol string, query *dns.Msg, server string) (*dns.Msg, error) {
+	client := &dns.Client{Net: protocol, Timeout: upstreamTimeout, UDPSize: ednsSize}
+	conn, err := client.DialContext(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	m, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	return m, err
 }
 
 // exchange asks one server over UDP, and over TCP when the answer did not fit. Many routers have no TCP: then what did fit is the answer, as it is for who asks them himself.
@@ -121,13 +187,13 @@ func exchange(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error
 	if opt != nil { // not by ourselves: some routers are silent to it, and who asks without it gets on with them
 		ask.SetEdns0(ednsSize, opt.Do())
 	}
-	m, _, err := (&dns.Client{Net: "udp", Timeout: upstreamTimeout, UDPSize: ednsSize}).ExchangeContext(ctx, ask, server)
+	m, err := roundTrip(ctx, "udp", ask, server)
 	if err == nil && m.Rcode == dns.RcodeFormatError { // a server that knows no EDNS
 		ask.Extra = nil
-		m, _, err = (&dns.Client{Net: "udp", Timeout: upstreamTimeout}).ExchangeContext(ctx, ask, server)
+		m, err = roundTrip(ctx, "udp", ask, server)
 	}
 	if err == nil && m.Truncated {
-		whole, _, failed := (&dns.Client{Net: "tcp", Timeout: upstreamTimeout}).ExchangeContext(ctx, ask, server)
+		whole, failed := roundTrip(ctx, "tcp", ask, server)
 		if failed == nil {
 			m = whole
 		} else if len(m.Answer) == 0 {

@@ -15,8 +15,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
+
+	"github.com/google/renameio/v2"
 )
 
 // format of the file; a keeper that meets another one keeps what it has.
@@ -47,6 +48,15 @@ type Record struct {
 	Names []string `json:"names"` // relative to the search domain; the first is the one that PTR answers
 	// Addrs are those of the tasks that are to be reached now. A record without any is a name that exists and has no address.
 	Addrs []netip.Addr `json:"addrs"`
+	// VIP, if valid, is returned instead of Addrs.
+	VIP netip.Addr `json:"vip,omitzero"`
+	// Members are the service's tasks on this node. A member gets its own address instead of VIP, or
+	// in addition to Addrs, even before it is ready.
+	Members []netip.Addr `json:"members,omitempty"`
+	// Derived are generated names, such as shop-web-1. They never hide a name in any record's Names.
+	Derived []string `json:"derived,omitempty"`
+	// Qualified makes every name also resolve with the network as a suffix, as in web.shop_default.
+	Qualified bool `json:"qualified,omitzero"`
 }
 
 // Client says more of a task than the network its query comes from: needed for a task on several networks, or with own resolvers, and to
@@ -113,19 +123,7 @@ func Decode(data []byte) (Table, error) {
 
 // WriteFile replaces the file in one step: a reader meets the old or the new table, never half of one.
 func WriteFile(path string, data []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".names-*")
-	if err != nil {
-		return fmt.Errorf("write the names file: %w", err)
-	}
-	defer os.Remove(tmp.Name())
-	_, err = tmp.Write(data)
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err != nil {
+	if err := renameio.WriteFile(path, data, 0o600, renameio.WithTempDir(filepath.Dir(path))); err != nil {
 		return fmt.Errorf("write the names file: %w", err)
 	}
 	return nil

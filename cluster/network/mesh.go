@@ -1,0 +1,90 @@
+package network
+
+import (
+	"encoding/binary"
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// This file implements the routing mesh. A node forwards a published port to a task on another
+// node from its mesh address, so that replies come back the same way. The mesh address is the first
+// address of the node's block, which no task or link has. The receiving node accepts it only for
+// the ports that it exposes.
+
+const (
+	meshChain         = "mesh-"
+	meshForwardChain  = meshChain + "forward"
+	meshIncomingChain = meshChain + "incoming"
+	meshOutgoingChain = meshChain + "outgoing"
+
+	meshPeerSet = "meshpeers" // mesh addresses of the other nodes
+	exposedSet  = "exposed"   // task address . protocol . port
+)
+
+func (m *Manager) specMesh(spec *tableSpec) {
+	key := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService)
+	peers := setSpec{name: meshPeerSet, set: nftables.Set{KeyType: nftables.TypeIPAddr}}
+	exposed := setSpec{name: exposedSet, set: nftables.Set{KeyType: key}}
+	for _, p := range m.peers {
+		peers.elements = append(peers.elements, nftables.SetElement{Key: p.Block.Addr().AsSlice()})
+	}
+	for _, s := range m.balancing.Exposed {
+		for _, p := range s.Ports {
+			for _, task := range s.Backends {
+				key, _, _ := Port{HostIP: task, HostPort: p.Target, Protocol: p.Protocol}.key()
+				exposed.elements = append(exposed.elements, nftables.SetElement{Key: key})
+			}
+		}
+	}
+	spec.sets = append(spec.sets, peers, exposed)
+
+	var incoming, forward, outgoing []ruleSpec
+	if own := m.balancing.Block.Addr(); own.Is4() {
+		incoming, forward, outgoing = probeRules(own), m.meshForwardRules(), meshOutgoingRules(own)
+	}
+	spec.chains = append(spec.chains,
+		chainSpec{name: meshIncomingChain, rules: incoming},
+		chainSpec{name: meshForwardChain, rules: forward},
+		chainSpec{name: meshOutgoingChain, rules: outgoing})
+}
+
+func (m *Manager) meshForwardRules() []ruleSpec {
+	fromPeer := join(payload(netSrc), inSet(meshPeerSet))
+	toExposed := join([]expr.Any{
+		payloadTo(netDst, 1),
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: secondWord},
+		payloadTo(transportDst, secondWord+1),
+	}, inSet(exposedSet))
+	toPeer := join(ctBits(expr.CtKeySTATUS, ctDNAT), payload(netDst), inSet(blockSet))
+	if m.cfg.Overlay != Routes {
+		toPeer = join(toPeer, oif(m.overlayLink()+"\x00"))
+	}
+	return []ruleSpec{
+		{text: "from a peer to an exposed port: accept", exprs: join(fromPeer, toExposed, reverseRoute(), accept())},
+		{text: "from a peer to any other port: drop", exprs: join(fromPeer, drop())},
+		{
+			text:  "from an internal network: not forwarded",
+			exprs: append(iif(m.internalPrefix()), verdict(expr.VerdictReturn, "")),
+		},
+		{text: "published, to another node by " + string(m.cfg.Overlay) + ": accept", exprs: join(toPeer, accept())},
+	}
+}
+
+// meshOutgoingRules apply to packets for other nodes' blocks.
+func meshOutgoingRules(own netip.Addr) []ruleSpec {
+	translate := []expr.Any{
+		&expr.Immediate{Register: 1, Data: own.AsSlice()},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, FullyRandom: true},
+	}
+	fromHost := []expr.Any{ // probes and the IPv6 proxy
+		&expr.Fib{Register: 1, FlagSADDR: true, ResultADDRTYPE: true},
+		compare(expr.CmpOpEq, binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)),
+	}
+	return []ruleSpec{
+		{text: "published: from " + own.String(), exprs: join(ctBits(expr.CtKeySTATUS, ctDNAT), translate)},
+		{text: "sent by the host: from " + own.String(), exprs: join(fromHost, translate)},
+	}
+}
