@@ -1,9 +1,11 @@
 package containerd
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -22,19 +24,45 @@ import (
 // maxDocument is the most that a manifest, index or configuration may have, in bytes: what the distribution specification has registries take.
 const maxDocument = 4 << 20
 
-// documents is a content store that reads no document into memory that is too large. Layers are read by containerd itself.
+// documents is a content store that refuses to read a large blob into memory. Layers can be streamed.
 type documents struct{ content.Store }
 
 func (d *documents) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
 	r, err := d.Store.ReaderAt(ctx, desc)
-	if err != nil || desc.MediaType != "" && !isDocument(desc.MediaType) {
-		return r, err
-	}
-	if err := checkDocument(desc.Digest.String(), r.Size()); err != nil {
-		r.Close()
+	if err != nil {
 		return nil, err
 	}
-	return r, nil
+	tooLarge := checkDocument(desc.Digest.String(), r.Size())
+	switch {
+	case tooLarge == nil:
+		return r, nil
+	case isDocument(desc.MediaType):
+		r.Close()
+		return nil, tooLarge
+	}
+	return streamOnly{r, tooLarge}, nil
+}
+
+// streamOnly is a large blob that content.NewReader can stream and content.ReadBlob cannot load. The media
+// type cannot decide this: an image may claim any type, and layers of a classic archive have none.
+type streamOnly struct {
+	content.ReaderAt
+	tooLarge error
+}
+
+// Size bounds the buffer that content.ReadBlob allocates before its ReadAt fails.
+func (s streamOnly) Size() int64 { return maxDocument + 1 }
+
+func (s streamOnly) ReadAt(p []byte, offset int64) (int, error) {
+	if len(p) > maxDocument {
+		return 0, s.tooLarge
+	}
+	return s.ReaderAt.ReadAt(p, offset)
+}
+
+// Reader streams the whole blob. It is buffered because each ReadAt is a call to containerd.
+func (s streamOnly) Reader() io.Reader {
+	return bufio.NewReaderSize(content.NewReader(s.ReaderAt), 1<<20)
 }
 
 func isDocument(mediaType string) bool {
@@ -45,7 +73,8 @@ func checkDocument(digest string, size int64) error {
 	if size <= maxDocument {
 		return nil
 	}
-	return permanent("the image's manifest or configuration %s has %s; %s are the limit", digest, units.BytesSize(float64(size)), units.BytesSize(maxDocument))
+	return permanent("image manifest or configuration %s is %s; the limit is %s",
+		digest, units.BytesSize(float64(size)), units.BytesSize(maxDocument))
 }
 
 // bounds refuses the documents of a pull that are too large before they are fetched. Those who wait for one may be the first to fail, with another
@@ -101,7 +130,8 @@ func (r *Runtime) withRoom(ctx context.Context, tried string, do func(context.Co
 	defer tick.Stop()
 	for {
 		if _, left, err := room(r.root); err == nil && left < r.reserve {
-			cancel(&fullError{fmt.Sprintf("%s: it was stopped because the disk with %s has only %s left: make room there, or use a smaller image",
+			cancel(&fullError{fmt.Sprintf("%s: stopped because the disk of %s has only %s left; "+
+				"free some space or use a smaller image",
 				tried, r.root, units.BytesSize(float64(left)))})
 		}
 		select {
@@ -121,7 +151,8 @@ func diskFull(err error, tried string) error {
 	if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		return nil
 	}
-	return &fullError{tried + ": the disk of containerd is full: " + plain(err) + "; make room there, or use a smaller image"}
+	return &fullError{tried + ": containerd's disk is full: " + plain(err) +
+		"; free some space or use a smaller image"}
 }
 
 type fullError struct{ text string }

@@ -167,16 +167,16 @@ func TestHugeManifestIsRefused(t *testing.T) {
 	layer := layerOf(t, tar.Header{Name: "file", Typeflag: tar.TypeReg})
 	for _, h := range []*hostile{{layer: layer, padding: 100 << 20}, {layer: layer, config: 100 << 20}} {
 		_, err := n.Import(n.ctx, h.archive(t, "docker.io/hostile/image:1"))
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "100MiB; 4MiB are the limit") {
+		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "100MiB; the limit is 4MiB") {
 			t.Errorf("import: %v", err)
 		}
 		h.padding, h.config = 2*h.padding, 2*h.config // content of its own, not what the import brought
 		ref, d := h.registry(t)
-		if _, err = n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "4MiB are the limit") {
+		if _, err = n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
 			t.Errorf("describe: %v", err)
 		}
 		_, err = n.Ensure(n.ctx, ref, d, "")
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "4MiB are the limit") {
+		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
 			t.Errorf("pull: %v", err)
 		}
 	}
@@ -263,7 +263,7 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 		_, left, err := room(n.root)
 		n.must(err)
 		n.reserve = left - some
-		if err := bring(); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(fmt.Sprint(err), "it was stopped because the disk") {
+		if err := bring(); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(fmt.Sprint(err), "stopped because the disk") {
 			t.Errorf("%s: %v", what, err)
 		}
 		n.until("what it wrote to go", func() bool { return unpacked() < before+some/2 })
@@ -273,7 +273,7 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 // A full disk is told as that, also where containerd tells it in words only: the worker has a reason of its own for it.
 func TestFullDiskIsToldAsSuch(t *testing.T) {
 	err := wrap(errors.New("rpc error: code = Unknown desc = failed to extract layer: write /x/y: no space left on device"), "pull image big")
-	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "pull image big: the disk of containerd is full") || !strings.Contains(err.Error(), "make room") {
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "pull image big: containerd's disk is full") || !strings.Contains(err.Error(), "free some space") {
 		t.Errorf("got %v", err)
 	}
 	if err := wrap(errors.New("no such space"), "pull"); errors.Is(err, syscall.ENOSPC) {

@@ -490,6 +490,7 @@ type imageFile struct {
 	RootFS ocispec.RootFS `json:"rootfs"`
 	Config struct {
 		ocispec.ImageConfig
+		Shell       []string
 		Healthcheck *struct {
 			Test          []string
 			Interval      time.Duration // nanoseconds in the file
@@ -533,6 +534,7 @@ func (f *imageFile) facts() worker.ImageConfig {
 	c := worker.ImageConfig{
 		User: f.Config.User, Entrypoint: f.Config.Entrypoint, Cmd: f.Config.Cmd, Env: f.Config.Env, WorkingDir: f.Config.WorkingDir,
 		StopSignal: f.Config.StopSignal,
+		Shell:      f.Config.Shell,
 		Volumes:    slices.Sorted(maps.Keys(f.Config.Volumes)),
 		Ports:      slices.Sorted(maps.Keys(f.Config.ExposedPorts)),
 	}

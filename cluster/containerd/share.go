@@ -31,12 +31,16 @@ func (r *Runtime) Content(ctx context.Context, dgst string) (piece io.ReadCloser
 		return nil, 0, fmt.Errorf("%s is not on this node: %w", d, fs.ErrNotExist)
 	}
 	if err != nil {
-		return nil, 0, wrap(err, "read %s of an image", d)
+		return nil, 0, wrap(err, "read image blob %s", d)
+	}
+	size = at.Size()
+	if large, ok := at.(streamOnly); ok {
+		size = large.ReaderAt.Size()
 	}
 	return struct {
 		io.Reader
 		io.Closer
-	}{content.NewReader(at), at}, at.Size(), nil
+	}{content.NewReader(at), at}, size, nil
 }
 
 // Take is Ensure with the image's pieces from where open finds them, and not from a registry. They are checked against their digests.
@@ -76,7 +80,8 @@ func (e elsewhere) Resolve(ctx context.Context, ref string) (string, ocispec.Des
 		return "", ocispec.Descriptor{}, err
 	}
 	if by.Digest().Algorithm().FromBytes(raw) != by.Digest() {
-		return "", ocispec.Descriptor{}, fmt.Errorf("%s has other content, or more than %d bytes", by.Digest(), maxManifest)
+		return "", ocispec.Descriptor{}, fmt.Errorf("manifest %s does not match its digest or exceeds %d bytes",
+			by.Digest(), maxManifest)
 	}
 	desc := ocispec.Descriptor{Digest: by.Digest(), Size: size}
 	desc.MediaType, err = mediaType(raw)
