@@ -161,13 +161,13 @@ func layerOf(t *testing.T, entries ...tar.Header) []byte {
 	return out.Bytes()
 }
 
-// A manifest or configuration of 100 MiB is refused by its size, on a pull or a look before it is fetched, and read into no memory.
+// A manifest or configuration of 10 MiB is refused by its size, on a pull or a look before it is fetched, and read into no memory.
 func TestHugeManifestIsRefused(t *testing.T) {
 	n := newNode(t)
 	layer := layerOf(t, tar.Header{Name: "file", Typeflag: tar.TypeReg})
-	for _, h := range []*hostile{{layer: layer, padding: 100 << 20}, {layer: layer, config: 100 << 20}} {
+	for _, h := range []*hostile{{layer: layer, padding: 10 << 20}, {layer: layer, config: 10 << 20}} {
 		_, err := n.Import(n.ctx, h.archive(t, "docker.io/hostile/image:1"))
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "100MiB; the limit is 4MiB") {
+		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "10MiB; the limit is 4MiB") {
 			t.Errorf("import: %v", err)
 		}
 		h.padding, h.config = 2*h.padding, 2*h.config // content of its own, not what the import brought

@@ -3,6 +3,8 @@ package containerd
 import (
 	"context"
 	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 // flights lets several callers share one long work of the same key. The work goes on as long as one of them waits for it.
@@ -13,6 +15,7 @@ type flights struct {
 
 type flight struct {
 	waiting int
+	callers []context.Context // of everyone who joined, for progress reports
 	cancel  context.CancelFunc
 	done    chan struct{}
 	err     error
@@ -41,6 +44,7 @@ func (f *flights) do(ctx context.Context, key string, work func(context.Context)
 		}()
 	}
 	fl.waiting++
+	fl.callers = append(fl.callers, ctx)
 	f.mu.Unlock()
 	select {
 	case <-fl.done:
@@ -58,4 +62,17 @@ func (f *flights) do(ctx context.Context, key string, work func(context.Context)
 		fl.cancel()
 	}
 	return ctx.Err()
+}
+
+// report passes the progress of the work under key to the callers that still wait for it.
+func (f *flights) report(key string, done, total int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if fl := f.active[key]; fl != nil {
+		for _, ctx := range fl.callers {
+			if ctx.Err() == nil {
+				worker.ReportProgress(ctx, done, total)
+			}
+		}
+	}
 }

@@ -63,7 +63,7 @@ func matcher(platform string) (platforms.MatchComparer, error) {
 	}
 	p, err := platforms.Parse(platform)
 	if err != nil {
-		return nil, permanent("platform %q: want a form such as linux/arm64", platform)
+		return nil, permanent("invalid platform %q; use a form such as linux/arm64", platform)
 	}
 	return platforms.Only(p), nil
 }
@@ -100,6 +100,7 @@ func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (worke
 // origin is where an image comes from.
 type origin struct {
 	resolver remotes.Resolver
+	report   func(done, total int64) // receives the progress in bytes
 	// failed makes an error of what did not come.
 	failed func(ctx context.Context, err error, tried string, n reference.Named) error
 }
@@ -121,7 +122,9 @@ func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from o
 		}
 	}
 	if errors.Is(err, worker.ErrNotFound) {
-		err = r.flights.do(ctx, dgst+" "+platformName(platform), func(ctx context.Context) error { return r.pull(r.in(ctx), n, d, platform, from) })
+		key := dgst + " " + platformName(platform)
+		from.report = func(done, total int64) { r.flights.report(key, done, total) }
+		err = r.flights.do(ctx, key, func(ctx context.Context) error { return r.pull(r.in(ctx), n, d, platform, from) })
 		if err == nil {
 			img, err = r.facts(ctx, ref, dgst, platform)
 		}
@@ -138,12 +141,6 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 	if err != nil {
 		return err
 	}
-	select {
-	case r.pulls <- struct{}{}:
-		defer func() { <-r.pulls }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 	// What a pull that fails has brought must live until it is looked at.
 	ctx, done, err := r.client.WithLease(ctx)
 	if err != nil {
@@ -152,12 +149,19 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 	defer r.release(ctx, done)
 	start := time.Now()
 	var bound bounds
-	err = r.withRoom(ctx, "pull image "+reference.FamiliarString(n), func(ctx context.Context) error {
-		_, err := r.client.Pull(ctx, pinned(n, d), client.WithPullUnpack, client.WithPullSnapshotter(r.o.Snapshotter),
-			client.WithPlatformMatcher(match), client.WithResolver(from.resolver), client.WithPullLabel(managedLabel, "true"),
+	for attempt := 1; ; attempt++ {
+		meter := &meteredResolver{Resolver: from.resolver, report: from.report}
+		err = r.download(ctx, n, d, client.WithPlatformMatcher(match), client.WithResolver(meter),
 			client.WithImageHandlerWrapper(bound.wrap))
-		return err
-	})
+		stalled := meter.stall()
+		if err == nil || stalled == nil {
+			break
+		}
+		if err = stalled; attempt == pullAttempts {
+			break
+		}
+		r.o.Logger.Warn("image download stalled; resuming", "image", reference.FamiliarString(n), "error", err)
+	}
 	if err != nil {
 		if refused := bound.refused.Load(); refused != nil {
 			return fmt.Errorf("pull image %s: %w", reference.FamiliarString(n), *refused)
@@ -180,8 +184,27 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		}
 		return from.failed(ctx, err, "pull image "+reference.FamiliarString(n), n)
 	}
-	r.o.Logger.Info("pulled an image", "image", reference.FamiliarString(n), "digest", d.String(), "took", time.Since(start))
+	r.o.Logger.Info("pulled image", "image", reference.FamiliarString(n), "digest", d.String(), "took", time.Since(start))
 	return nil
+}
+
+// pullAttempts is how many times one pull starts or resumes a download that stalls.
+const pullAttempts = 3
+
+// download makes one attempt. It holds a download slot only that long, so other images get a turn after a stall.
+func (r *Runtime) download(ctx context.Context, n reference.Named, d digest.Digest, opts ...client.RemoteOpt) error {
+	select {
+	case r.pulls <- struct{}{}:
+		defer func() { <-r.pulls }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	opts = append(opts, client.WithPullUnpack, client.WithPullSnapshotter(r.o.Snapshotter),
+		client.WithPullLabel(managedLabel, "true"))
+	return r.withRoom(ctx, "pull image "+reference.FamiliarString(n), func(ctx context.Context) error {
+		_, err := r.client.Pull(ctx, pinned(n, d), opts...)
+		return err
+	})
 }
 
 // abandon removes the downloads that err names: with their wrong bytes kept, every later pull would fail as this one did.
@@ -221,7 +244,8 @@ func noPlatform(ctx context.Context, from content.Provider, desc ocispec.Descrip
 			have = append(have, platforms.Format(*m.Platform))
 		}
 	}
-	return permanent("image %s has no platform %s, it has: %s", reference.FamiliarString(n), platformName(platform), strings.Join(have, ", "))
+	return permanent("image %s is not available for %s (available platforms: %s)",
+		reference.FamiliarString(n), platformName(platform), strings.Join(have, ", "))
 }
 
 // descriptor describes content that is on the node by its digest. The media type is read from the content itself.
@@ -267,7 +291,7 @@ func (r *Runtime) Local(ctx context.Context, ref, platform string) (worker.Image
 	} else {
 		rec, err := r.client.ImageService().Get(ctx, n.String())
 		if err != nil {
-			return worker.Image{}, wrap(err, "look for image %s on this node", reference.FamiliarString(n))
+			return worker.Image{}, wrap(err, "find image %s on this node", reference.FamiliarString(n))
 		}
 		dgst, imported = rec.Target.Digest.String(), rec.Labels[importedLabel] != ""
 	}
@@ -309,7 +333,8 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 		if isKind(err) {
 			return nil, fmt.Errorf("import images: %w", err)
 		}
-		return nil, fmt.Errorf("import images: the archive cannot be read: %s", plain(err))
+		return nil, fmt.Errorf("import images: cannot read the archive: %s; create it with `docker save`",
+			plain(err))
 	}
 	var refs []string
 	for _, rec := range loaded {
@@ -317,7 +342,7 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 		if err != nil {
 			return refs, err
 		}
-		tried := fmt.Sprintf("import image %s: unpack it", reference.FamiliarString(n))
+		tried := fmt.Sprintf("unpack image %s", reference.FamiliarString(n))
 		if err := r.withRoom(ctx, tried, func(ctx context.Context) error { return wrap(r.unpack(ctx, rec), "%s", tried) }); err != nil {
 			return refs, err
 		}
@@ -327,7 +352,7 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 		refs = append(refs, n.String())
 	}
 	if len(refs) == 0 {
-		return nil, permanent("import images: the archive names no image: give it a name and tag when it is saved")
+		return nil, permanent("import images: the archive has no tagged image; create it with `docker save NAME:TAG`")
 	}
 	slices.Sort(refs)
 	return slices.Compact(refs), nil
@@ -338,7 +363,7 @@ func (r *Runtime) release(ctx context.Context, done func(context.Context) error)
 	ctx, cancel := cleanup(ctx)
 	defer cancel()
 	if err := done(ctx); err != nil {
-		r.o.Logger.Warn("a lease on images was left behind; it expires within a day", "error", err)
+		r.o.Logger.Warn("failed to release an image lease; it expires within a day", "error", err)
 	}
 }
 
@@ -424,7 +449,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 		if errdefs.IsNotFound(err) {
 			return withKind(worker.ErrNotFound, "image %s (%s, %s) is not on this node", reference.FamiliarString(n), dgst, platformName(platform))
 		}
-		return wrap(err, "look into image %s", reference.FamiliarString(n))
+		return wrap(err, "inspect image %s", reference.FamiliarString(n))
 	}
 	desc, err := r.descriptor(ctx, d)
 	if err != nil {
@@ -514,7 +539,7 @@ func readConfig(ctx context.Context, from content.Provider, desc ocispec.Descrip
 	}
 	var f imageFile
 	if err := json.Unmarshal(raw, &f); err != nil {
-		return nil, "", permanent("the image's configuration cannot be read: %v", err)
+		return nil, "", permanent("invalid image configuration: %v", err)
 	}
 	if len(f.RootFS.DiffIDs) == 0 {
 		return nil, "", permanent("the image has no layers")

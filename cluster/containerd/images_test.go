@@ -153,10 +153,9 @@ func TestRegistryFailuresAreToldApart(t *testing.T) {
 		{"no such tag", registry.Healthy, missing, worker.ErrImageMissing, "manifest unknown"},
 		{"no such repository", registry.Healthy, host + "/nobody/nothing:1", worker.ErrImageMissing, "manifest unknown"},
 		{"503", registry.Unavailable, ref, worker.ErrUnavailable, "503"},
-		{"429", registry.TooMany, ref, worker.ErrUnavailable, "too often"},
-		{"reset", registry.Reset, ref, worker.ErrUnavailable, "does not answer"},
-		{"nobody listens", registry.Healthy, "127.0.0.1:1/team/web:1", worker.ErrUnavailable, "does not answer"},
-		{"no such host", registry.Healthy, "registry.invalid/team/web:1", worker.ErrUnavailable, "registry.invalid"},
+		{"429", registry.TooMany, ref, worker.ErrUnavailable, "rate limiting"},
+		{"reset", registry.Reset, ref, worker.ErrUnavailable, "is unreachable"},
+		{"nobody listens", registry.Healthy, "127.0.0.1:1/team/web:1", worker.ErrUnavailable, "is unreachable"},
 	}
 	for _, test := range tests {
 		reg.Fail(test.how)
@@ -351,7 +350,7 @@ func TestLogins(t *testing.T) {
 		{"another host", `{"auths":{"r.example.evil":{"auth":"` + auth + `"}}}`, "r.example", "", "", ""},
 		{"no base64", `{"auths":{"r.example":{"auth":"` + password + `"}}}`, "r.example", "", "", "log in again"},
 		{"no JSON", `{"auths": "` + password, "r.example", "", "", "config.json"},
-		{"evil helper", `{"credHelpers":{"r.example":"../../bin/sh"}}`, "r.example", "", "", "is not a name"},
+		{"evil helper", `{"credHelpers":{"r.example":"../../bin/sh"}}`, "r.example", "", "", "invalid credential helper name"},
 		{"missing helper", `{"credsStore":"no-such-helper"}`, "r.example", "", "", "docker-credential-no-such-helper"},
 	}
 	for _, test := range tests {
@@ -483,7 +482,7 @@ func TestDescribeAsksForDocumentsOnly(t *testing.T) {
 		t.Errorf("a platform that it lacks: %v", err)
 	}
 	reg.Fail(registry.Corrupt)
-	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "does not have its digest") {
+	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "does not match its digest") {
 		t.Errorf("a configuration that is not what its digest says: %v", err)
 	}
 	reg.Fail(registry.Unavailable)

@@ -1,7 +1,9 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -12,13 +14,13 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	remoteerrors "github.com/containerd/containerd/v2/core/remotes/errors"
 	"github.com/containerd/errdefs"
@@ -27,32 +29,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
-
-// registryTransport gives up on a registry that does not answer; a blob itself may take as long as it takes.
-var registryTransport = &http.Transport{
-	Proxy:                 http.ProxyFromEnvironment,
-	DialContext:           (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 30 * time.Second}).DialContext,
-	TLSHandshakeTimeout:   10 * time.Second,
-	ResponseHeaderTimeout: 30 * time.Second,
-	ExpectContinueTimeout: 5 * time.Second,
-	MaxIdleConns:          10,
-	IdleConnTimeout:       30 * time.Second,
-}
-
-// resolver asks registries with our credentials. It is made for each use, so that changed credentials count at once.
-func (r *Runtime) resolver() remotes.Resolver {
-	httpClient := &http.Client{Transport: registryTransport}
-	return docker.NewResolver(docker.ResolverOptions{Hosts: docker.ConfigureDefaultRegistries(
-		docker.WithClient(httpClient),
-		docker.WithPlainHTTP(func(host string) (bool, error) {
-			if slices.Contains(r.o.PlainHTTP, host) {
-				return true, nil
-			}
-			return docker.MatchLocalhost(host)
-		}),
-		docker.WithAuthorizer(docker.NewDockerAuthorizer(docker.WithAuthClient(httpClient), docker.WithAuthCreds(r.creds.get))),
-	)})
-}
 
 // credentials looks logins up in files of docker's form. Helpers that such a file names are run: the file is the administrator's.
 type credentials struct {
@@ -102,7 +78,7 @@ func (c *credentials) get(host string) (string, string, error) {
 	for _, key := range registryKeys(host) {
 		raw, err := logins(key)
 		if err != nil {
-			return "", "", fmt.Errorf("read the cluster's login of %s: %w", key, err)
+			return "", "", fmt.Errorf("read the cluster's login for %s: %w", key, err)
 		}
 		if raw == nil {
 			continue
@@ -154,7 +130,7 @@ func registryKeys(host string) []string {
 func lookupLogin(raw []byte, host string) (user, password string, err error) {
 	var f configFile
 	if err := json.Unmarshal(raw, &f); err != nil {
-		return "", "", errors.New("it is not JSON in the form of docker's config.json") // the parser's words could quote a secret
+		return "", "", errors.New("not a valid Docker config.json") // the parser's words could quote a secret
 	}
 	for _, key := range registryKeys(host) {
 		if helper := f.CredHelpers[key]; helper != "" {
@@ -176,11 +152,11 @@ func lookupLogin(raw []byte, host string) (user, password string, err error) {
 		}
 		decoded, err := base64.StdEncoding.DecodeString(a.Auth)
 		if err != nil {
-			return "", "", fmt.Errorf("the login of %s is not base64: log in again", host)
+			return "", "", fmt.Errorf("the login for %s is not valid base64; log in again", host)
 		}
 		user, password, ok := strings.Cut(strings.TrimRight(string(decoded), "\x00"), ":")
 		if !ok {
-			return "", "", fmt.Errorf("the login of %s has no password: log in again", host)
+			return "", "", fmt.Errorf("the login for %s has no password; log in again", host)
 		}
 		return user, password, nil
 	}
@@ -205,11 +181,12 @@ var helperName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 // askHelper runs docker-credential-NAME, as docker does.
 func askHelper(name, host string) (string, string, error) {
 	if !helperName.MatchString(name) {
-		return "", "", fmt.Errorf("credential helper %q is not a name", name)
+		return "", "", fmt.Errorf("invalid credential helper name %q", name)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "docker-credential-"+name, "get")
+	cmd.WaitDelay = time.Second // a child of the helper may keep its output open
 	cmd.Stdin = strings.NewReader(host)
 	out, err := cmd.Output()
 	if err != nil {
@@ -220,7 +197,7 @@ func askHelper(name, host string) (string, string, error) {
 	}
 	var login struct{ Username, Secret string }
 	if json.Unmarshal(out, &login) != nil {
-		return "", "", fmt.Errorf("credential helper docker-credential-%s gave no login for %s", name, host)
+		return "", "", fmt.Errorf("credential helper docker-credential-%s returned no login for %s", name, host)
 	}
 	if login.Username == "<token>" {
 		login.Username = ""
@@ -230,7 +207,8 @@ func askHelper(name, host string) (string, string, error) {
 
 // wrongContent says that a registry can't be believed.
 func wrongContent(tried string, n reference.Named) error {
-	return withKind(worker.ErrUnavailable, "%s: registry %s sends content that does not have its digest", tried, reference.Domain(n))
+	return withKind(worker.ErrUnavailable, "%s: registry %s sent content that does not match its digest",
+		tried, reference.Domain(n))
 }
 
 // registryError says in words, and with a kind, why a registry did not give what was asked for.
@@ -243,7 +221,7 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 	}
 	host := reference.Domain(n)
 	if strings.Contains(err.Error(), "byte manifest for ") { // the library calls it not found
-		return permanent("%s: the image's manifest is too large: %s are the limit", tried, units.BytesSize(maxDocument))
+		return permanent("%s: the image manifest is too large; the limit is %s", tried, units.BytesSize(maxDocument))
 	}
 	var status remoteerrors.ErrUnexpectedStatus
 	code := 0
@@ -253,23 +231,47 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 	var timeout net.Error
 	var broken *net.OpError
 	var name *net.DNSError
+	var hold *holdError
+	var stalled *stallError
+	var untrusted *tls.CertificateVerificationError
+	var notTLS tls.RecordHeaderError
+	unavailable := func(format string, args ...any) error {
+		return withKind(worker.ErrUnavailable, "%s: %s", tried, fmt.Sprintf(format, args...))
+	}
 	switch {
-	case code == http.StatusUnauthorized || code == http.StatusForbidden || errors.Is(err, docker.ErrInvalidAuthorization) ||
+	case errors.As(err, &hold) && hold.status == http.StatusTooManyRequests:
+		return unavailable("%v. For a higher limit, run `gitopsctl registry login %s` or use --registry-mirror", hold, host)
+	case hold != nil:
+		return unavailable("%v", hold)
+	case errors.As(err, &stalled):
+		return unavailable("%v; check the registry and any proxy, or raise --pull-stall-timeout", stalled)
+	case errors.As(err, &untrusted):
+		dir := "a --registry-certs-dir"
+		if dirs := r.o.Registries.CertDirs; len(dirs) > 0 {
+			own, _ := r.o.Registries.hostDir(host)
+			dir = cmp.Or(own, filepath.Join(dirs[0], host))
+		}
+		return unavailable("cannot verify registry %s: %v; if it uses a private CA, put ca.crt in %s on each node",
+			host, untrusted.Err, dir)
+	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &notTLS):
+		return unavailable("registry %s does not use TLS; enable TLS there, or start gitopsd with --plain-http %[1]s", host)
+	case code == http.StatusUnauthorized, code == http.StatusForbidden, errors.Is(err, docker.ErrInvalidAuthorization),
 		strings.Contains(err.Error(), "authorization failed"):
-		return withKind(worker.ErrImageDenied,
-			"%s: registry %s does not let us: the image does not exist or needs a login (or another one): `gitopsctl registry login %s` for all nodes, `docker login %s` for this one", tried, host, host, host)
+		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: the image does not exist or needs a login; "+
+			"run `gitopsctl registry login %[2]s` for all nodes, or `docker login %[2]s` on this one", tried, host)
 	case errdefs.IsNotFound(err) || code == http.StatusNotFound:
 		return withKind(worker.ErrImageMissing, "%s: manifest unknown: registry %s has no such image or tag", tried, host)
-	case code == http.StatusTooManyRequests:
-		return withKind(worker.ErrUnavailable, "%s: registry %s says that we ask too often", tried, host)
 	case code >= 500:
-		return withKind(worker.ErrUnavailable, "%s: registry %s answers with status %d", tried, host, code)
+		return unavailable("registry %s returned status %d", host, code)
 	case errors.As(err, &name):
-		return withKind(worker.ErrUnavailable, "%s: registry %s: its name cannot be resolved: %s", tried, host, name.Err)
+		return unavailable("cannot resolve the name of registry %s: %s; check the image name and DNS", host, name.Err)
 	case errors.As(err, &broken):
-		return withKind(worker.ErrUnavailable, "%s: registry %s does not answer: %s", tried, host, broken.Err)
+		return unavailable("registry %s is unreachable: %s", host, broken.Err)
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return withKind(worker.ErrUnavailable, "%s: registry %s does not answer in time or broke off", tried, host)
+		return unavailable("registry %s is unreachable: the connection timed out or was closed", host)
 	}
-	return fmt.Errorf("%s: %s", tried, r.creds.hidden(plain(err)))
+	// Registries redirect to URLs whose query is a temporary credential.
+	return fmt.Errorf("%s: %s", tried, urlQuery.ReplaceAllString(r.creds.hidden(plain(err)), "$1"))
 }
+
+var urlQuery = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]*`)

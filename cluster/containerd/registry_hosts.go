@@ -1,6 +1,31 @@
 package containerd
 
-import "time"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/remotes"
+	"github.com/containerd/containerd/v2/core/remotes/docker"
+	"github.com/containerd/containerd/v2/core/remotes/docker/config"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/log"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/sirupsen/logrus"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
+)
 
 // RegistryOptions configures how registries are reached. The zero value uses no mirror and only the
 // system's certificate authorities.
@@ -14,5 +39,153 @@ type RegistryOptions struct {
 	StallTimeout time.Duration
 }
 
-// transfers is the state that all image downloads of a runtime share.
-type transfers struct{}
+// Check reports an invalid option.
+func (o RegistryOptions) Check() error {
+	for _, mirror := range o.Mirrors {
+		if _, _, err := parseMirror(mirror); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func parseMirror(text string) (registry string, mirror *url.URL, err error) {
+	registry, address, ok := strings.Cut(text, "=")
+	if !ok {
+		registry, address = "docker.io", text
+	}
+	mirror, err = url.Parse(address)
+	hasHost := err == nil && mirror.Host != "" && registry != ""
+	if !hasHost || (mirror.Scheme != "https" && mirror.Scheme != "http") {
+		return "", nil, errors.New("invalid registry mirror; use https://HOST for Docker Hub, or REGISTRY=https://HOST")
+	}
+	if mirror.User != nil {
+		return "", nil, fmt.Errorf("registry mirror %s has credentials in its URL; "+
+			"remove them and run `gitopsctl registry login %[1]s`", mirror.Host)
+	}
+	return registry, mirror, nil
+}
+
+// hostDir returns the configuration directory of a registry, or "" if it has none. A directory for the registry
+// itself takes precedence over a _default directory in any root.
+func (o RegistryOptions) hostDir(host string) (string, error) {
+	fallback := ""
+	for _, root := range o.CertDirs {
+		switch dir, err := config.HostDirFromRoot(root)(host); {
+		case errdefs.IsNotFound(err):
+		case err != nil:
+			return "", err
+		case filepath.Base(dir) != "_default":
+			return dir, nil
+		default:
+			fallback = cmp.Or(fallback, dir)
+		}
+	}
+	return fallback, nil
+}
+
+// registrySession is a resolver for one lookup or pull. Changed credentials and files apply to the next session.
+type registrySession struct {
+	remotes.Resolver
+	runtime *Runtime
+	lastErr atomic.Pointer[error] // the result of the latest request
+
+	mu    sync.Mutex
+	hosts map[string][]docker.RegistryHost // cached so that the requests of a session share their tokens
+}
+
+func (r *Runtime) resolver() remotes.Resolver {
+	s := &registrySession{runtime: r, hosts: map[string][]docker.RegistryHost{}}
+	s.Resolver = docker.NewResolver(docker.ResolverOptions{Hosts: s.endpoints})
+	return s
+}
+
+// Resolve reports a registry that could not be queried as such, even if its mirror answered "not found".
+func (s *registrySession) Resolve(ctx context.Context, ref string) (string, ocispec.Descriptor, error) {
+	name, desc, err := s.Resolver.Resolve(ctx, ref)
+	if last := s.lastErr.Load(); errdefs.IsNotFound(err) && last != nil {
+		err = cmp.Or(*last, err)
+	}
+	return name, desc, err
+}
+
+// endpoints lists the servers to try for a registry, mirrors first.
+func (s *registrySession) endpoints(registry string) ([]docker.RegistryHost, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if hosts, ok := s.hosts[registry]; ok {
+		return hosts, nil
+	}
+	var hosts []docker.RegistryHost
+	for _, text := range s.runtime.o.Registries.Mirrors {
+		of, mirror, err := parseMirror(text)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(registryKeys(registry), of) {
+			continue
+		}
+		configured, err := s.configure(mirror.Host, mirror.Scheme)
+		if err != nil {
+			return nil, err
+		}
+		host := configured[len(configured)-1] // the mirror itself, without mirrors of its own
+		host.Path = strings.TrimSuffix(mirror.Path, "/")
+		if !strings.Contains(host.Path+"/", "/v2/") {
+			host.Path += "/v2"
+		}
+		hosts = append(hosts, host)
+	}
+	scheme := "" // HTTPS; a loopback address with a port falls back to HTTP
+	_, port, _ := net.SplitHostPort(registry)
+	if slices.Contains(s.runtime.o.PlainHTTP, registry) || (port == "" && docker.IsLocalhost(registry)) {
+		scheme = "http"
+	}
+	configured, err := s.configure(registry, scheme)
+	if err != nil {
+		return nil, err
+	}
+	hosts = append(hosts, configured...)
+	s.hosts[registry] = hosts
+	return hosts, nil
+}
+
+// configure reads the configuration directory of a host. The host itself is last in the result.
+func (s *registrySession) configure(host, scheme string) ([]docker.RegistryHost, error) {
+	// The library only logs an invalid hosts.toml, and would then bypass the mirrors that it names.
+	var invalid loggedError
+	logger := logrus.New()
+	logger.SetOutput(io.Discard)
+	logger.AddHook(&invalid)
+	isDefault := true // the first client serves all hosts without settings of their own
+	hosts, err := config.ConfigureHosts(log.WithLogger(context.Background(), logrus.NewEntry(logger)), config.HostOptions{
+		HostDir:       s.runtime.o.Registries.hostDir,
+		Credentials:   s.runtime.creds.get,
+		DefaultScheme: scheme,
+		UpdateClient: func(c *http.Client) error {
+			next := sharedTransport
+			if own, ok := c.Transport.(*http.Transport); ok && !isDefault {
+				own.IdleConnTimeout = 2 * time.Second // no later session reuses its connections
+				own.ResponseHeaderTimeout = 0
+				next = own
+			}
+			isDefault = false
+			c.Transport = &registryTransport{next: next, session: s}
+			return nil
+		},
+	})(host)
+	if err = cmp.Or(err, invalid.err); err != nil {
+		return nil, withKind(worker.ErrUnavailable, "invalid configuration of registry %s: %v; fix the file", host, err)
+	}
+	return hosts, nil
+}
+
+// loggedError is a logrus hook that keeps the last logged error.
+type loggedError struct{ err error }
+
+func (*loggedError) Levels() []logrus.Level { return []logrus.Level{logrus.ErrorLevel} }
+
+func (l *loggedError) Fire(e *logrus.Entry) error {
+	l.err = fmt.Errorf("%s: %v", e.Message, e.Data[logrus.ErrorKey])
+	return nil
+}
