@@ -18,7 +18,7 @@ const (
 	DriftPaused  = "paused"
 	DriftLimits  = "limits"
 	DriftImage   = "image"
-	// DriftStranger is a link on a network of ours that we did not make. It is left alone: what is behind it is not known.
+	// DriftStranger is a link that another program attached to a managed network. It is never removed.
 	DriftStranger = "stranger"
 )
 
@@ -30,29 +30,31 @@ const (
 	ReasonDriftImage   = "drift.image"
 )
 
-// drift compares what runs with what should, field by field. Paused comes first: nothing else can be set on a frozen container. late says that a commit changed limits since
-// they were set: that is no drift, which may be ignored or only told.
-func (n *node) drift() (out []state.Drift, late bool) {
+// findDrift compares the containers with their spec. A pause is listed first, because nothing else can
+// be changed on a frozen container. specChanged reports that a commit changed the limits, which must
+// be applied even if drift is ignored.
+func (p *taskPlanner) findDrift() (out []state.Drift, specChanged bool) {
 	add := func(kind, path, want, have string) {
-		if !slices.ContainsFunc(n.a.Ignore, func(i string) bool { return path == i || strings.HasSuffix(path, "."+i) }) {
+		if !slices.ContainsFunc(p.a.Ignore, func(i string) bool { return path == i || strings.HasSuffix(path, "."+i) }) {
 			out = append(out, state.Drift{Kind: kind, Path: path, Want: want, Have: have})
 		}
 	}
-	for _, c := range n.cur {
+	for _, c := range p.cur {
 		if c.Phase == Paused {
 			add(DriftPaused, c.Name, "running", "paused")
 		}
 	}
-	for _, c := range n.cur {
-		at := slices.IndexFunc(n.a.Spec.Containers, func(s manifest.Container) bool { return s.Name == c.Name })
+	for _, c := range p.cur {
+		at := slices.IndexFunc(p.a.Spec.Containers, func(s manifest.Container) bool { return s.Name == c.Name })
 		if at < 0 {
 			continue
 		}
-		want, have, before := n.a.Spec.Containers[at].Resources, c.Limits, len(out)
+		want, have, before := p.a.Spec.Containers[at].Resources, c.Limits, len(out)
 		asked := want.Live()
 		changed := c.Asked != "" && c.Asked != asked
-		if changed && n.a.Spec.Job() && want.Memory > 0 && (have.Memory < 0 || want.Memory < have.Memory) {
-			continue // it is not begun anew for less memory, nor killed for it: the next attempt gets that
+		lowersMemory := want.Memory > 0 && (have.Memory < 0 || want.Memory < have.Memory)
+		if changed && p.a.Spec.Job() && lowersMemory {
+			continue // a lower limit could kill the job, so it applies from the next attempt
 		}
 		if differs(int64(want.Memory), int64(have.Memory), memoryGrain) {
 			add(DriftLimits, c.Name+".resources.memory", limit(want.Memory), limit(have.Memory))
@@ -69,18 +71,18 @@ func (n *node) drift() (out []state.Drift, late bool) {
 		if changed && len(out) == before {
 			add(DriftLimits, c.Name+".resources", asked, c.Asked)
 		}
-		late = late || changed
+		specChanged = specChanged || changed
 	}
-	for _, c := range n.cur {
-		if want := n.images()[c.Name]; want != "" && c.Digest != "" && want != c.Digest {
+	for _, c := range p.cur {
+		if want := p.images()[c.Name]; want != "" && c.Digest != "" && want != c.Digest {
 			add(DriftImage, c.Name+".image", want, c.Digest)
 		}
 	}
-	return out, late
+	return out, specChanged
 }
 
-// What the kernel makes of a limit: memory is counted in whole pages, of at most 64 KiB; quotas are set in microseconds of a tenth of a second, and none is less than a
-// thousand of them.
+// The kernel rounds limits: memory to pages of up to 64 KiB, and CPU quotas to microseconds per 100 ms
+// period, with a minimum of 1,000.
 const (
 	memoryGrain = 64<<10 - 1
 	cpuGrain    = 1e9 / 1e5
@@ -113,8 +115,8 @@ func limit[T interface {
 	return v.String()
 }
 
-// Drifts compares everything that is assigned and should run with what is there now: for people who ask. What the node would set right within moments is
-// told all the same.
+// Drifts returns the current drift of every task that should be running, including drift that the node
+// is about to correct.
 func Drifts(in Input) map[string][]state.Drift {
 	out := map[string][]state.Drift{}
 	byTask := map[string][]Container{}
@@ -128,9 +130,9 @@ func Drifts(in Input) map[string][]state.Drift {
 		if a.Desired != state.DesiredRun || a.Last.Phase != state.PhaseRunning {
 			continue
 		}
-		n := node{in: &in, a: a, mem: in.Memory[a.ID], all: byTask[a.ID]}
-		n.look()
-		if d := n.compare(); len(d) > 0 {
+		p := taskPlanner{in: &in, a: a, mem: in.Memory[a.ID], all: byTask[a.ID]}
+		p.findAttempt()
+		if d := p.findAllDrift(); len(d) > 0 {
 			out[a.ID] = d
 		}
 	}
@@ -142,18 +144,19 @@ func Drifts(in Input) map[string][]state.Drift {
 	return out
 }
 
-func (n *node) compare() []state.Drift {
+// findAllDrift is findDrift plus missing and stopped containers.
+func (p *taskPlanner) findAllDrift() []state.Drift {
 	var out []state.Drift
-	for _, c := range n.a.Spec.Containers {
-		at := slices.IndexFunc(n.cur, func(o Container) bool { return o.Name == c.Name })
+	for _, c := range p.a.Spec.Containers {
+		at := slices.IndexFunc(p.cur, func(o Container) bool { return o.Name == c.Name })
 		switch {
-		case c.InitContainer || slices.ContainsFunc(n.all, func(o Container) bool { return o.Name == c.Name && n.done(o) }):
+		case c.InitContainer || slices.ContainsFunc(p.all, func(o Container) bool { return o.Name == c.Name && p.isFinished(o) }):
 		case at < 0:
 			out = append(out, state.Drift{Kind: DriftMissing, Path: c.Name, Want: "running", Have: "none"})
-		case n.cur[at].Phase != Running && n.cur[at].Phase != Paused:
-			out = append(out, state.Drift{Kind: DriftStopped, Path: c.Name, Want: "running", Have: string(n.cur[at].Phase)})
+		case p.cur[at].Phase != Running && p.cur[at].Phase != Paused:
+			out = append(out, state.Drift{Kind: DriftStopped, Path: c.Name, Want: "running", Have: string(p.cur[at].Phase)})
 		}
 	}
-	drift, _ := n.drift()
+	drift, _ := p.findDrift()
 	return append(out, drift...)
 }

@@ -7,55 +7,61 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// The kinds of events that nodes tell of.
+// The kinds of events that nodes report.
 const (
 	EventRestart   = "restart"   // an attempt ended and the next one began
 	EventFail      = "fail"      // a task ended and will not start again
 	EventUnhealthy = "unhealthy" // a health check fails
-	EventRecovered = "recovered" // it does its work again
-	EventDrift     = "drift"     // what runs is not what should
+	EventRecovered = "recovered" // the task is ready again
+	EventDrift     = "drift"     // a container differs from its spec
 	EventHeal      = "heal"      // drift is gone
-	EventTrouble   = "trouble"   // something about it failed and is tried again: its image, its volumes
+	EventTrouble   = "trouble"   // an action, such as a pull, failed and will be retried
 )
 
-// Events tells of what is worth remembering between two reports of a task.
+// Events returns the events between two consecutive reports of a task.
 func Events(t state.Task, old, now state.Report) []state.Event {
 	var out []state.Event
-	tell := func(kind string, why state.Reason) {
-		out = append(out, state.Event{Kind: kind, Stack: t.Stack, Service: t.Service, Task: t.ID, Revision: t.Revision, Reason: why})
+	record := func(kind string, why state.Reason) {
+		out = append(out, state.Event{
+			Kind: kind, Stack: t.Stack, Service: t.Service, Task: t.ID, Revision: t.Revision, Reason: why,
+		})
 	}
-	if now.Attempt > old.Attempt && old.Attempt > 0 && t.Desired != state.DesiredStop { // else its container was made a moment too soon, and does not begin
-		tell(EventRestart, now.Ended)
+	// A stopping task may have a new container that will never start.
+	if now.Attempt > old.Attempt && old.Attempt > 0 && t.Desired != state.DesiredStop {
+		record(EventRestart, now.Ended)
 	}
 	if now.Phase == state.PhaseFailed && old.Phase != state.PhaseFailed {
-		tell(EventFail, now.Reason)
+		record(EventFail, now.Reason)
 	}
 	if now.Health == state.HealthUnhealthy && old.Health != state.HealthUnhealthy {
-		tell(EventUnhealthy, now.Reason)
+		record(EventUnhealthy, now.Reason)
 	}
-	if now.Running() && now.Ready() && !old.Ready() && old.Health != state.HealthUnready && (now.Attempt > 1 || old.Health == state.HealthUnhealthy) {
+	becameReady := now.Running() && now.Ready() && !old.Ready()
+	hadFailed := now.Attempt > 1 || old.Health == state.HealthUnhealthy
+	if becameReady && hadFailed && old.Health != state.HealthUnready {
 		why := state.Reason{ID: ReasonRecovered, Message: "healthy again"}
-		if old.Health != state.HealthUnhealthy { // whether it goes well now is not known, as of a job that is tried again
+		if old.Health != state.HealthUnhealthy { // a retried job may still fail
 			why.Message = "runs again"
 		}
 		if now.Ended.Message != "" {
 			why.Message += ", after it " + now.Ended.Message
 		}
-		tell(EventRecovered, why)
+		record(EventRecovered, why)
 	}
-	if now.Retry && now.Attempt == old.Attempt && now.Reason.ID != old.Reason.ID && now.Reason.ID != now.Ended.ID {
-		tell(EventTrouble, now.Reason)
+	isNewError := now.Reason.ID != old.Reason.ID && now.Reason.ID != now.Ended.ID
+	if now.Retry && now.Attempt == old.Attempt && isNewError {
+		record(EventTrouble, now.Reason)
 	}
 	switch was, is := describe(old.Drift), describe(now.Drift); {
 	case is != "" && is != was:
-		tell(EventDrift, DriftReason(now.Drift))
+		record(EventDrift, DriftReason(now.Drift))
 	case is == "" && was != "" && now.Running():
-		tell(EventHeal, state.Reason{ID: DriftReason(old.Drift).ID, Message: "set right: " + was})
+		record(EventHeal, state.Reason{ID: DriftReason(old.Drift).ID, Message: "set right: " + was})
 	}
 	return out
 }
 
-// DriftReason is the reason that drift gives for a task not to be as it should.
+// DriftReason summarizes a non-empty list of drift as a reason.
 func DriftReason(drift []state.Drift) state.Reason {
 	id := ReasonDriftMissing
 	switch drift[0].Kind {

@@ -1,0 +1,158 @@
+package converge
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// planRestart handles an attempt that has ended: the task is either finished or restarted after a
+// backoff.
+func (p *taskPlanner) planRestart(rep state.Report) state.Report {
+	c := p.firstExited()
+	if slices.ContainsFunc(p.cur, func(c Container) bool { return c.Fenced }) { // not counted as a failure
+		rep.Phase, rep.Retry = state.PhaseWaiting, true
+		rep.Reason = reasonf(ReasonLease, "it is exclusive, and was killed when its lease was over: the leader was not reached, or gave it to another node")
+		rep.Ended = rep.Reason
+		return p.planCreate(rep, c.Attempt+1, c.Streak, c.Failures)
+	}
+	killed := p.wasKilled(c.Attempt)
+	failure := c.ExitCode != 0 || c.OOM || killed
+	rep.ExitCode, rep.Reason = c.ExitCode, p.exitReason(c, killed)
+	rep.Ended = rep.Reason
+	if failure {
+		rep.Failures = max(rep.Failures, c.Failures+1)
+	}
+	again := false
+	switch p.a.Spec.Restart.Condition {
+	case manifest.RestartAny:
+		again = !p.a.Spec.Job() || failure
+	case manifest.RestartOnFailure:
+		again = failure
+	}
+	if !again {
+		rep.Phase = state.PhaseComplete
+		if failure {
+			rep.Phase = state.PhaseFailed
+		} else {
+			rep.Reason, rep.Health = state.Reason{}, state.HealthHealthy
+		}
+		if p.stopRemaining() && !failure { // dependents may need the sidecars' final work
+			rep.Phase = state.PhaseRunning
+		}
+		return rep
+	}
+	if used, of := p.countRestarts(), p.a.Spec.Restart.MaxAttempts; of > 0 && used >= of {
+		rep.Phase = state.PhaseFailed
+		rep.Reason = reasonf(ReasonAttempts, "%s; restarted %s, as many as restart_policy.max_attempts allows", rep.Reason.Message, state.Count(of, "time"))
+		p.stopRemaining()
+		return rep
+	}
+	streak := c.Streak + 1
+	if !c.Started.IsZero() && c.Exited.Sub(c.Started) >= StreakEnds {
+		streak = 1
+	}
+	if p.mem.Killed == c.Attempt && p.mem.Failed != hashChecks(&p.a.Spec) { // the check has changed since
+		streak = 1
+	}
+	rep.Phase, rep.Retry = state.PhaseWaiting, true
+	// If the main container is down, its restart does not wait for the sidecars to stop.
+	if main := p.container(p.a.Spec.Main().Name); main != nil && main.isLive() && p.stopRemaining() {
+		return rep
+	}
+	if wait := backoff(p.a.ID, streak-1, p.a.Spec.Restart.Delay.Std()); streak > 1 && !p.isInFuture(c.Exited) {
+		if at := c.Exited.Add(wait); p.in.Now.Before(at) {
+			rep.Reason.Message += fmt.Sprintf("; restart %d waits %s", streak, wait.Round(time.Second/10))
+			p.wake(at)
+			return rep
+		}
+	}
+	return p.planCreate(rep, c.Attempt+1, streak, rep.Failures)
+}
+
+// isInFuture reports whether an exit time is in the future, which means that the clock was set back.
+func (p *taskPlanner) isInFuture(end time.Time) bool { return end.After(p.in.Now.Add(time.Second)) }
+
+// stopRemaining gracefully stops the running containers of an ended attempt and reports whether there
+// were any.
+func (p *taskPlanner) stopRemaining() bool {
+	if p.isAnyRunning() {
+		p.emit(Stop, Action{Attempt: p.cur[0].Attempt, Containers: ids(p.cur)})
+		return true
+	}
+	return false
+}
+
+// Unwell records that an attempt is being stopped for failing its health check.
+func (m *Memory) Unwell(attempt int, spec *manifest.Service) {
+	m.Killed, m.Failed = attempt, hashChecks(spec)
+}
+
+// hashChecks returns a hash of the health checks and probes of a service.
+func hashChecks(spec *manifest.Service) string {
+	var all []any
+	for i := range spec.Containers {
+		all = append(all, spec.Containers[i].Health, spec.Containers[i].Probe)
+	}
+	return manifest.Hash(all)
+}
+
+// wasKilled reports whether an attempt was stopped for being unhealthy. The exit code does not show
+// this, because many programs exit with 0 on a stop signal. After an agent restart the last report
+// does.
+func (p *taskPlanner) wasKilled(attempt int) bool {
+	last := &p.a.Last
+	reported := last.Attempt == attempt && last.Reason.ID == ReasonUnhealthy && RestartsUnhealthy(&p.a.Spec)
+	return attempt > 0 && (p.mem.Killed == attempt || reported)
+}
+
+// firstExited returns the container that exited first, which is the one that ended the attempt.
+func (p *taskPlanner) firstExited() Container {
+	var first Container
+	for _, c := range p.cur {
+		if c.Phase == Exited && (first.ID == "" || c.Exited.Before(first.Exited)) {
+			first = c
+		}
+	}
+	return first
+}
+
+// countRestarts returns the number of restarts that count toward max_attempts. Restarts after a
+// reboot, drift or manual removal do not count.
+func (p *taskPlanner) countRestarts() int {
+	w := p.a.Spec.Restart.Window.Std()
+	if w == 0 {
+		return max(p.cur[0].Failures, p.cur[0].Streak)
+	}
+	used := 0
+	for _, end := range p.mem.Ends {
+		if p.in.Now.Sub(end) < w && !p.isInFuture(end) {
+			used++
+		}
+	}
+	return max(used-1, 0)
+}
+
+// exitReason describes the exit of the container that ended an attempt.
+func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
+	which := ""
+	if c.Init {
+		which = " in its init container " + c.Name
+	} else if c.Name != p.a.Spec.Main().Name {
+		which = " in its container " + c.Name
+	}
+	switch {
+	case c.OOM:
+		return state.Reason{ID: ReasonOOM, Message: "ran out of memory" + which + ": raise deploy.resources.limits.memory, or find the leak"}
+	case killed:
+		msg := "was stopped for failing its health check"
+		if p.mem.Why != "" {
+			msg += ": " + p.mem.Why
+		}
+		return state.Reason{ID: ReasonUnhealthy, Message: msg}
+	}
+	return reasonf(ReasonExit, "exited with code %d%s", c.ExitCode, which)
+}

@@ -1,0 +1,99 @@
+package converge
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// planRunning handles an attempt whose containers are all running.
+func (p *taskPlanner) planRunning(rep state.Report) state.Report {
+	rep.Phase, rep.Health = state.PhaseRunning, p.mem.Health
+	if rep.Health == state.HealthUnknown {
+		rep.Health = state.HealthStarting
+	}
+	if rep.Health == state.HealthHealthy && p.a.Spec.Main().Readiness != nil && p.mem.Takes != state.HealthHealthy {
+		rep.Health = state.HealthStarting
+		if p.mem.Takes == state.HealthUnhealthy { // it was ready before
+			rep.Health = state.HealthUnready
+		}
+		if p.mem.TakeWhy != "" {
+			rep.Reason = state.Reason{ID: ReasonUnready, Message: "takes no requests: " + p.mem.TakeWhy}
+		}
+	}
+	if rep.Health == state.HealthHealthy && p.hasPhase(Paused) {
+		rep.Health = state.HealthUnready
+		rep.Reason = reasonf(ReasonDriftPaused, "takes no requests: somebody paused it")
+	}
+	drift, specChanged := p.findDrift()
+	if specChanged && p.mem.Trouble == nil { // a committed change is not drift
+		drift = slices.DeleteFunc(drift, func(d state.Drift) bool { return d.Kind == DriftLimits })
+	}
+	rep.Drift = drift
+	if rep.Health == state.HealthUnhealthy && p.planUnhealthy(&rep) {
+		return rep
+	}
+	switch {
+	case specChanged && !p.hasPhase(Paused):
+		if !p.isBackingOff() {
+			p.applyLimits()
+		}
+	case len(rep.Drift) > 0 && !p.a.Report && !p.isBackingOff():
+		p.correctDrift(&rep)
+	}
+	return rep
+}
+
+// RestartsUnhealthy reports whether a task of the service is restarted when it fails its health check.
+func RestartsUnhealthy(spec *manifest.Service) bool {
+	return spec.Restart.Condition != manifest.RestartNever
+}
+
+// planUnhealthy handles an attempt that fails its health check and reports whether it is being
+// stopped.
+func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
+	rep.Reason = reasonf(ReasonUnhealthy, "fails its health check")
+	if p.mem.Why != "" {
+		rep.Reason.Message += ": " + p.mem.Why
+	}
+	// A paused container cannot pass a check. It is handled as drift instead.
+	if !RestartsUnhealthy(&p.a.Spec) || p.hasPhase(Paused) || p.isBackingOff() {
+		return false
+	}
+	p.emit(Kill, Action{Attempt: p.cur[0].Attempt, Containers: ids(p.cur)})
+	return true
+}
+
+// isBackingOff reports whether the last action on a running task failed too recently to be retried.
+func (p *taskPlanner) isBackingOff() bool {
+	t := p.mem.Trouble
+	if t == nil {
+		return false
+	}
+	at := t.At.Add(backoff(p.a.ID, t.Count, time.Second))
+	if p.in.Now.Before(at) {
+		p.wake(at)
+		return true
+	}
+	return false
+}
+
+// correctDrift corrects one kind of drift per call.
+func (p *taskPlanner) correctDrift(rep *state.Report) {
+	c := p.cur[0]
+	switch rep.Drift[0].Kind {
+	case DriftPaused:
+		p.emit(Resume, Action{Containers: ids(p.cur)})
+	case DriftLimits:
+		p.applyLimits()
+	case DriftImage:
+		rep.Ended = reasonf(ReasonDriftImage, "had another image than it should")
+		p.planCreate(state.Report{}, c.Attempt+1, 0, c.Failures)
+	}
+}
+
+func (p *taskPlanner) applyLimits() {
+	p.emit(Limit, Action{Attempt: p.cur[0].Attempt, Containers: ids(p.cur)})
+}

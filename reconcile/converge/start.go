@@ -1,0 +1,161 @@
+package converge
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// planMissing handles a task that has no container.
+func (p *taskPlanner) planMissing(rep state.Report) state.Report {
+	if p.keepTerminalPhase(&rep) {
+		return rep
+	}
+	if p.a.Report && p.a.Last.Phase == state.PhaseRunning {
+		rep.Phase = state.PhaseRunning
+		rep.Health = state.HealthUnhealthy
+		rep.Reason = reasonf(ReasonDriftMissing, "its container was removed by somebody")
+		rep.Drift = p.findAllDrift()
+		return rep
+	}
+	if len(p.images()) < len(p.a.Spec.Containers) {
+		if rep.Reason.ID == "" {
+			rep.Phase = state.PhasePulling
+		}
+		p.emit(Pull, Action{})
+		return rep
+	}
+	if p.a.Last.Phase == state.PhaseRunning {
+		rep.Ended = reasonf(ReasonDriftMissing, "had its container removed by somebody")
+	}
+	return p.planCreate(rep, p.a.Last.Attempt+1, 0, p.a.Last.Failures)
+}
+
+// planCreate creates an attempt. Containers are created ahead of their start, to shorten it.
+func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int) state.Report {
+	if rep.Phase == "" {
+		rep.Phase = state.PhasePulling
+		if p.a.Last.Phase == state.PhaseCreated {
+			rep.Phase = state.PhaseCreated // already reported as prepared
+		}
+	}
+	if len(p.images()) < len(p.a.Spec.Containers) {
+		p.emit(Pull, Action{})
+		return rep
+	}
+	if p.a.Desired != state.DesiredRun && p.sharesAddress() {
+		rep.Phase = state.PhaseCreated // the old task holds the address until it is gone
+		return rep
+	}
+	p.emit(Create, Action{Attempt: attempt, Streak: streak, Failures: failures, Containers: ids(p.all)})
+	return rep
+}
+
+// sharesAddress reports whether another task may hold this task's address: either the address is
+// fixed, or it is inherited from the replaced task because the network is full.
+func (p *taskPlanner) sharesAddress() bool {
+	if p.a.Spec.FixedAddress() {
+		return true
+	}
+	for i := range p.in.Assigned {
+		t := &p.in.Assigned[i].Task
+		if t.ID != p.a.ID && t.Key() == p.a.Key() && slices.ContainsFunc(p.a.Spec.Networks, func(at manifest.Attachment) bool {
+			addr := t.Addrs[at.Network]
+			return addr != "" && addr == p.a.Addrs[at.Network]
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// planStart handles an attempt whose containers exist but have not all started.
+func (p *taskPlanner) planStart(rep state.Report) state.Report {
+	if !p.complete { // the create was interrupted
+		return p.planCreate(rep, p.cur[0].Attempt, p.cur[0].Streak, p.cur[0].Failures)
+	}
+	rep.Phase = state.PhaseCreated
+	if p.a.Desired != state.DesiredRun {
+		return rep
+	}
+	if p.a.Gate.ID != "" {
+		rep.Phase, rep.Reason = state.PhaseWaiting, p.a.Gate
+		return rep
+	}
+	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
+		rep.Phase = state.PhaseWaiting
+		rep.Reason = reasonf(ReasonLease, "it is exclusive, and waits for its lease: the leader has to say that it may run here")
+		return rep
+	}
+	begin, why := p.startable()
+	if len(begin) > 0 {
+		p.emit(Start, Action{Attempt: p.cur[0].Attempt, Containers: begin})
+		return rep
+	}
+	rep.Phase, rep.Reason = state.PhaseWaiting, why
+	isUnhealthy := func(c Container) bool { return c.Phase == Running && p.health(c.Name) == state.HealthUnhealthy }
+	if slices.ContainsFunc(p.cur, isUnhealthy) {
+		p.planUnhealthy(&rep)
+	}
+	return rep
+}
+
+// container returns the named container of the newest attempt, or nil if it has finished.
+func (p *taskPlanner) container(name string) *Container {
+	at := slices.IndexFunc(p.cur, func(c Container) bool { return c.Name == name })
+	if at < 0 {
+		return nil
+	}
+	return &p.cur[at]
+}
+
+// health returns the result of a container's health check.
+func (p *taskPlanner) health(name string) state.Health {
+	if name == p.a.Spec.Main().Name {
+		return p.mem.Health
+	}
+	return p.mem.Beside[name]
+}
+
+// startable returns the IDs of the containers that can start now, in order. If there are none, why is
+// the reason.
+func (p *taskPlanner) startable() (begin []string, why state.Reason) {
+	for _, c := range p.a.Spec.StartOrder() {
+		o := p.container(c.Name)
+		switch {
+		case o == nil: // finished
+			continue
+		case o.Phase == Created:
+			if r := p.blockedBy(c, begin); r.ID == "" {
+				begin = append(begin, o.ID)
+			} else if why.ID == "" {
+				why = r
+			}
+		case o.Init:
+			why = state.Reason{ID: ReasonInit, Message: "its init container " + c.Name + " runs"}
+		}
+		if o.Init { // the others come after it
+			break
+		}
+	}
+	return begin, why
+}
+
+// blockedBy names the container of the same task that c waits for. Containers in begin count as
+// started.
+func (p *taskPlanner) blockedBy(c *manifest.Container, begin []string) state.Reason {
+	for _, d := range c.DependsOn {
+		o := p.container(d.Service)
+		switch {
+		case o == nil:
+			continue
+		case d.Condition == manifest.Started && (o.Phase != Created || slices.Contains(begin, o.ID)):
+			continue
+		case d.Condition == manifest.Healthy && o.Phase != Created && p.health(o.Name) == state.HealthHealthy:
+			continue
+		}
+		return reasonf(ReasonOrder, "its container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
+	}
+	return state.Reason{}
+}
