@@ -165,6 +165,7 @@ const (
 	ReasonExit      = "task.exited"
 	ReasonOOM       = "task.oom"
 	ReasonUnhealthy = "task.unhealthy"
+	ReasonStarting  = "task.starting"
 	ReasonUnready   = "task.unready"
 	ReasonInit      = "task.init"
 	ReasonOrder     = "task.order"

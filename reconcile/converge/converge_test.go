@@ -17,7 +17,7 @@ import (
 
 // Each file is one situation of one task on its node. Its commands:
 //
-//	task [init] [restart=C] [delay=D] [max-attempts=N] [window=D] [containers=(a,b)] [waits=(a,b,CONDITION)] [memory=N] [cpu=N] [address] [drift=report] [ignore=PATH] [check] [job] [exclusive] [fate=D/CODE …]
+//	task [init] [restart=C] [delay=D] [max-attempts=N] [window=D] [containers=(a,b)] [waits=(a,b,CONDITION)] [memory=N] [cpu=N] [address] [drift=report] [ignore=PATH] [check] [keep-unhealthy] [job] [exclusive] [fate=D/CODE …]
 //	desired run|ready|stop          what the node is told
 //	late                            its run took too long, and is to end
 //	gate WHY… / open                a dependency is not there yet / is there
@@ -138,7 +138,7 @@ func (h *host) run(t *testing.T, d *datadriven.TestData) string {
 		} else {
 			h.mem.Health = state.Health(arg())
 		}
-		if arg() == string(state.HealthUnhealthy) {
+		if arg() != string(state.HealthHealthy) {
 			h.mem.Why = "connection refused"
 		}
 	case "unchecked":
@@ -260,6 +260,8 @@ func (h *host) task(t *testing.T, d *datadriven.TestData) {
 			h.a.Ignore = a.Vals
 		case "check":
 			h.check = true
+		case "keep-unhealthy":
+			spec.KeepUnhealthy = true
 		case "job":
 			spec.Mode = manifest.ReplicatedJob
 		case "exclusive":

@@ -41,7 +41,7 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 	if becameReady && hadFailed && old.Health != state.HealthUnready {
 		why := state.Reason{ID: ReasonRecovered, Message: "healthy again"}
 		if old.Health != state.HealthUnhealthy { // a retried job may still fail
-			why.Message = "runs again"
+			why.Message = "running again"
 		}
 		if now.Ended.Message != "" {
 			why.Message += ", after it " + now.Ended.Message
@@ -56,7 +56,7 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 	case is != "" && is != was:
 		record(EventDrift, DriftReason(now.Drift))
 	case is == "" && was != "" && now.Running():
-		record(EventHeal, state.Reason{ID: DriftReason(old.Drift).ID, Message: "set right: " + was})
+		record(EventHeal, state.Reason{ID: DriftReason(old.Drift).ID, Message: "corrected: " + was})
 	}
 	return out
 }

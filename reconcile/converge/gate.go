@@ -69,7 +69,7 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 	for _, other := range rel.Value.Stack.DependsOn {
 		o, ok := v.Stacks.Get(other)
 		if !ok {
-			return reasonf(ReasonStackOrder, "waits for stack %s, which there is none of", other)
+			return reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)
 		}
 		r := reasonf(ReasonStackOrder, "waits for stack %s to be deployed", other)
 		if o.Value.Stable != nil {
@@ -107,7 +107,7 @@ func waitsForStack(v *state.View, stack, release, node string, report reportFunc
 		}
 		dep := manifest.Dependency{Service: name, Condition: manifest.Healthy, Optional: true}
 		if r := waitsFor(v, stack, dep, node, report); r.ID != "" {
-			return reasonf(ReasonStackOrder, "waits for stack %s: %s does not do its work yet", stack, name)
+			return reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, name)
 		}
 	}
 	return state.Reason{}
@@ -122,7 +122,7 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	case !ok && dep.Optional:
 		return state.Reason{}
 	case !ok:
-		return reasonf(ReasonDependedOn, "%s, which it depends on, is not there", dep.Service)
+		return reasonf(ReasonDependedOn, "%s, which it depends on, does not exist", dep.Service)
 	case spec.Value.Service.Schedule != nil: // scheduled jobs are not waited for
 		return state.Reason{}
 	case scaledToZero && spec.Value.Service.Mode == manifest.Replicated: // as in Compose: there is nothing to wait for

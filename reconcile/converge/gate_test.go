@@ -31,7 +31,7 @@ func TestGate(t *testing.T) {
 		{name: "stalled", db: state.Service{Step: state.StepPaused, Reason: why}, task: state.Report{Phase: state.PhaseWaiting},
 			want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, stalled: exited with code 1"}},
 		{name: "stalled, but one task of it is healthy", db: state.Service{Step: state.StepPaused, Reason: why}, task: state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}},
-		{name: "not there", gone: true, want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, is not there"}},
+		{name: "not there", gone: true, want: state.Reason{ID: converge.ReasonDependedOn, Message: "db, which it depends on, does not exist"}},
 		{name: "without replicas", db: state.Service{Target: "none"}, task: state.Report{Phase: state.PhaseGone}},
 		{name: "a job whose tasks went with their node", idle: true, db: state.Service{Target: "job"}},
 		{name: "no job, and its task is to be made yet", idle: true, want: state.Reason{ID: converge.ReasonDependency, Message: "waits for db (service_healthy)"}},

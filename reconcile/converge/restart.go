@@ -15,7 +15,8 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	c := p.firstExited()
 	if slices.ContainsFunc(p.cur, func(c Container) bool { return c.Fenced }) { // not counted as a failure
 		rep.Phase, rep.Retry = state.PhaseWaiting, true
-		rep.Reason = reasonf(ReasonLease, "it is exclusive, and was killed when its lease was over: the leader was not reached, or gave it to another node")
+		rep.Reason = reasonf(ReasonLease, "was killed when its exclusive lease expired: "+
+			"the leader was unreachable or moved the task")
 		rep.Ended = rep.Reason
 		return p.planCreate(rep, c.Attempt+1, c.Streak, c.Failures)
 	}
@@ -47,7 +48,8 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	}
 	if used, of := p.countRestarts(), p.a.Spec.Restart.MaxAttempts; of > 0 && used >= of {
 		rep.Phase = state.PhaseFailed
-		rep.Reason = reasonf(ReasonAttempts, "%s; restarted %s, as many as restart_policy.max_attempts allows", rep.Reason.Message, state.Count(of, "time"))
+		rep.Reason = reasonf(ReasonAttempts, "%s; restarted %s, the limit set by restart_policy.max_attempts",
+			rep.Reason.Message, state.Count(of, "time"))
 		p.stopRemaining()
 		return rep
 	}
@@ -65,7 +67,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	}
 	if wait := backoff(p.a.ID, streak-1, p.a.Spec.Restart.Delay.Std()); streak > 1 && !p.isInFuture(c.Exited) {
 		if at := c.Exited.Add(wait); p.in.Now.Before(at) {
-			rep.Reason.Message += fmt.Sprintf("; restart %d waits %s", streak, wait.Round(time.Second/10))
+			rep.Reason.Message += fmt.Sprintf("; restart %d is delayed by %s", streak, wait.Round(time.Second/10))
 			p.wake(at)
 			return rep
 		}
@@ -146,7 +148,7 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	}
 	switch {
 	case c.OOM:
-		return state.Reason{ID: ReasonOOM, Message: "ran out of memory" + which + ": raise deploy.resources.limits.memory, or find the leak"}
+		return reasonf(ReasonOOM, "ran out of memory%s: raise deploy.resources.limits.memory, or find the leak", which)
 	case killed:
 		msg := "was stopped for failing its health check"
 		if p.mem.Why != "" {

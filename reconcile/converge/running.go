@@ -14,18 +14,21 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	if rep.Health == state.HealthUnknown {
 		rep.Health = state.HealthStarting
 	}
+	if rep.Health == state.HealthStarting && p.mem.Why != "" {
+		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
+	}
 	if rep.Health == state.HealthHealthy && p.a.Spec.Main().Readiness != nil && p.mem.Takes != state.HealthHealthy {
 		rep.Health = state.HealthStarting
 		if p.mem.Takes == state.HealthUnhealthy { // it was ready before
 			rep.Health = state.HealthUnready
 		}
 		if p.mem.TakeWhy != "" {
-			rep.Reason = state.Reason{ID: ReasonUnready, Message: "takes no requests: " + p.mem.TakeWhy}
+			rep.Reason = state.Reason{ID: ReasonUnready, Message: "fails its readiness probe: " + p.mem.TakeWhy}
 		}
 	}
 	if rep.Health == state.HealthHealthy && p.hasPhase(Paused) {
 		rep.Health = state.HealthUnready
-		rep.Reason = reasonf(ReasonDriftPaused, "takes no requests: somebody paused it")
+		rep.Reason = reasonf(ReasonDriftPaused, "is not ready: its container was paused outside gitopsd")
 	}
 	drift, specChanged := p.findDrift()
 	if specChanged && p.mem.Trouble == nil { // a committed change is not drift
@@ -48,7 +51,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 
 // RestartsUnhealthy reports whether a task of the service is restarted when it fails its health check.
 func RestartsUnhealthy(spec *manifest.Service) bool {
-	return spec.Restart.Condition != manifest.RestartNever
+	return spec.Restart.Condition != manifest.RestartNever && !spec.KeepUnhealthy
 }
 
 // planUnhealthy handles an attempt that fails its health check and reports whether it is being
@@ -89,7 +92,7 @@ func (p *taskPlanner) correctDrift(rep *state.Report) {
 	case DriftLimits:
 		p.applyLimits()
 	case DriftImage:
-		rep.Ended = reasonf(ReasonDriftImage, "had another image than it should")
+		rep.Ended = reasonf(ReasonDriftImage, "was running the wrong image")
 		p.planCreate(state.Report{}, c.Attempt+1, 0, c.Failures)
 	}
 }

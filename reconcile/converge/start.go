@@ -15,7 +15,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 	if p.a.Report && p.a.Last.Phase == state.PhaseRunning {
 		rep.Phase = state.PhaseRunning
 		rep.Health = state.HealthUnhealthy
-		rep.Reason = reasonf(ReasonDriftMissing, "its container was removed by somebody")
+		rep.Reason = reasonf(ReasonDriftMissing, "its container was removed outside gitopsd")
 		rep.Drift = p.findAllDrift()
 		return rep
 	}
@@ -27,7 +27,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 		return rep
 	}
 	if p.a.Last.Phase == state.PhaseRunning {
-		rep.Ended = reasonf(ReasonDriftMissing, "had its container removed by somebody")
+		rep.Ended = reasonf(ReasonDriftMissing, "had its container removed outside gitopsd")
 	}
 	return p.planCreate(rep, p.a.Last.Attempt+1, 0, p.a.Last.Failures)
 }
@@ -85,7 +85,7 @@ func (p *taskPlanner) planStart(rep state.Report) state.Report {
 	}
 	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = reasonf(ReasonLease, "it is exclusive, and waits for its lease: the leader has to say that it may run here")
+		rep.Reason = reasonf(ReasonLease, "waits for the leader to grant its exclusive lease")
 		return rep
 	}
 	begin, why := p.startable()
@@ -133,7 +133,7 @@ func (p *taskPlanner) startable() (begin []string, why state.Reason) {
 				why = r
 			}
 		case o.Init:
-			why = state.Reason{ID: ReasonInit, Message: "its init container " + c.Name + " runs"}
+			why = state.Reason{ID: ReasonInit, Message: "waits for init container " + c.Name}
 		}
 		if o.Init { // the others come after it
 			break
@@ -155,7 +155,7 @@ func (p *taskPlanner) blockedBy(c *manifest.Container, begin []string) state.Rea
 		case d.Condition == manifest.Healthy && o.Phase != Created && p.health(o.Name) == state.HealthHealthy:
 			continue
 		}
-		return reasonf(ReasonOrder, "its container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
+		return reasonf(ReasonOrder, "container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
 	}
 	return state.Reason{}
 }

@@ -99,7 +99,7 @@ func (p *taskPlanner) plan() state.Report {
 		return p.planMissing(rep)
 	case p.hasPhase(Lost):
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = reasonf(ReasonLost, "was not running any more when the node came up")
+		rep.Reason = reasonf(ReasonLost, "was no longer running when the node started")
 		if p.keepTerminalPhase(&rep) {
 			return rep
 		}
