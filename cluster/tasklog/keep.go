@@ -29,27 +29,27 @@ func Keep(ctx context.Context, dir string, log *slog.Logger) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("keep logs: %w", err)
+		return fmt.Errorf("collect logs: %w", err)
 	}
 	defer lock.Close()
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return fmt.Errorf("keep the logs of %s: another keeper does: %w", dir, err)
+		return fmt.Errorf("collect logs from %s: another keeper is already running: %w", dir, err)
 	}
 	watch, err := fsnotify.NewWatcher()
 	if err != nil {
-		return fmt.Errorf("keep logs: %w", err)
+		return fmt.Errorf("collect logs: %w", err)
 	}
 	defer watch.Close()
 	if err := watch.Add(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("keep logs: watch %s: %w", dir, err)
+		return fmt.Errorf("collect logs: watch %s: %w", dir, err)
 	}
 	k := &keeper{dir: dir, log: log, reads: map[string]bool{}, ended: make(chan string)}
 	if err := k.look(); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("keep logs: %w", err)
+		return fmt.Errorf("collect logs: %w", err)
 	}
 	end := ctx.Done()
 	for end != nil || len(k.reads) > 0 {
@@ -66,9 +66,9 @@ func Keep(ctx context.Context, dir string, log *slog.Logger) error {
 				end = nil
 			}
 		case err := <-watch.Errors: // events were lost
-			log.Warn("watch the outputs of containers", "error", err)
+			log.Warn("failed to watch container output", "error", err)
 			if err := k.look(); err != nil {
-				log.Error("find the outputs of containers", "error", err)
+				log.Error("failed to list container output", "error", err)
 			}
 		}
 	}
@@ -99,10 +99,10 @@ func (k *keeper) read(name string) {
 	go func() {
 		at := filepath.Join(k.dir, name)
 		if err := keep(at); err != nil {
-			k.log.Error("the output of a container is not kept", "output", name, "error", err)
+			k.log.Error("failed to store container output", "output", name, "error", err)
 		}
 		if err := os.RemoveAll(at); err != nil {
-			k.log.Error("remove the pipes of a container", "output", name, "error", err)
+			k.log.Error("failed to remove the pipes of a container", "output", name, "error", err)
 		}
 		k.ended <- name
 	}()

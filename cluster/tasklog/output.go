@@ -27,7 +27,7 @@ const hidden = "."
 const keeperTime = 10 * time.Second
 
 // ErrNoKeeper says that nobody would read what a container writes.
-var ErrNoKeeper = errors.New("gitops-keeper, which would write its log, does not run")
+var ErrNoKeeper = errors.New("the log collector (gitops-keeper) is not running")
 
 // setting tells the keeper what to do with an output.
 type setting struct {
@@ -59,12 +59,12 @@ func Offer(ctx context.Context, at, name, dir string, o Options, terminal bool) 
 		}
 		s.Attempt = w.now.attempt
 		if err := w.Close(); err != nil {
-			return nil, fmt.Errorf("begin a log: %w", err)
+			return nil, fmt.Errorf("create a log: %w", err)
 		}
 	}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("make the pipes of a container's output: %w", err)
+			err = fmt.Errorf("create container output pipes: %w", err)
 		}
 	}()
 	if err := os.MkdirAll(at, 0o700); err != nil {

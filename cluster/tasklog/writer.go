@@ -51,7 +51,7 @@ const flushAt = 32 << 10
 func Create(dir string, o Options) (*Writer, error) {
 	w := &Writer{dir: dir, o: o.withDefaults()}
 	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return nil, fmt.Errorf("make the log directory: %w", err)
+		return nil, fmt.Errorf("create the log directory: %w", err)
 	}
 	list, err := segments(dir)
 	if err != nil {

@@ -84,7 +84,7 @@ func Remove(root string, vol state.Volume) (kept bool, err error) {
 	case manifest.MountVolume:
 		base, rel = filepath.Join(base, volumesDir), vol.Name
 		if !ValidName(rel) {
-			return false, fmt.Errorf("%q is not the name of a directory of a volume", vol.Name)
+			return false, fmt.Errorf("invalid volume name %q", vol.Name)
 		}
 		if _, err := os.Lstat(filepath.Join(root, madeDir, rel)); errors.Is(err, fs.ErrNotExist) {
 			_, err := os.Lstat(filepath.Join(base, rel))
@@ -93,15 +93,15 @@ func Remove(root string, vol state.Volume) (kept bool, err error) {
 	case manifest.MountAnonymous:
 		rel = anonymousDir(vol.Name)
 		if strings.Count(rel, "/") != 3 || !strings.HasPrefix(vol.Name, vol.Stack+"/") {
-			return false, fmt.Errorf("%q is not the name of a volume of a slot", vol.Name)
+			return false, fmt.Errorf("invalid anonymous volume name %q", vol.Name)
 		}
 	case manifest.MountData, manifest.MountContent:
 		base = filepath.Join(base, dataDir)
 		if rel = filepath.Clean(vol.Name); !strings.HasPrefix(rel, vol.Stack+"/") {
-			return false, fmt.Errorf("%q is not a path below the data of stack %s", vol.Name, vol.Stack)
+			return false, fmt.Errorf("path %q is outside the data directory of stack %s", vol.Name, vol.Stack)
 		}
 	default:
-		return false, fmt.Errorf("a %s is not removed", vol.Kind)
+		return false, fmt.Errorf("cannot remove a mount of type %s", vol.Kind)
 	}
 	if err := removeTree(base, rel); err != nil {
 		return false, err
@@ -140,7 +140,7 @@ func removeTree(base, rel string) error {
 		return err
 	}
 	if len(mounted) > 0 {
-		return fmt.Errorf("something is mounted at %s: unmount it, or `gitopsctl volume forget` leaves all of it as it is", mounted[0])
+		return fmt.Errorf("a file system is mounted at %s; unmount it, or run `gitopsctl volume forget` to keep the files", mounted[0])
 	}
 	return root.RemoveAll(rel)
 }

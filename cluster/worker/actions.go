@@ -4,18 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/singleflight"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -106,16 +102,23 @@ func (w *Worker) act(ctx context.Context, group *sync.WaitGroup, view *state.Vie
 	for _, c := range j.task.Spec.Containers {
 		touched = append(touched, containerID(j.task.ID, c.Name, j.task.Spec.Name, action.Attempt))
 	}
+	actionCtx := ctx
+	if action.Verb == converge.Pull || action.Verb == converge.Create {
+		actionCtx, m.preparing = newPreparation(ctx, w.last[action.Task].Reason)
+	}
 	group.Go(func() {
-		out := j.perform(ctx)
+		out := j.perform(actionCtx)
+		if actionCtx.Err() != nil {
+			out.err = nil // a canceled action is not a failure of the task
+		}
 		if ctx.Err() != nil {
 			return
 		}
 		w.post(ctx, func() {
-			w.performed(action, m, out)
+			w.performed(action, &j.task.Spec, m, out)
 			if t := &j.task; out.undrained != nil {
 				w.untold = append(w.untold, state.Event{Kind: converge.EventTrouble, Stack: t.Stack, Service: t.Service, Task: t.ID, Revision: t.Revision,
-					Reason: state.Reason{ID: ReasonUndrained, Message: fmt.Sprintf("it was stopped, and may have had work left: %v", out.undrained)}})
+					Reason: state.Reason{ID: ReasonUndrained, Message: "was stopped before draining finished: " + t.Spec.MaskValues(out.undrained.Error())}})
 			}
 			w.note(j.found)
 			w.touch(touched...)
@@ -124,8 +127,12 @@ func (w *Worker) act(ctx context.Context, group *sync.WaitGroup, view *state.Vie
 }
 
 // performed takes in how an action went.
-func (w *Worker) performed(a converge.Action, m *memory, out outcome) {
+func (w *Worker) performed(a converge.Action, spec *manifest.Service, m *memory, out outcome) {
 	m.Busy = false
+	if m.preparing != nil {
+		m.preparing.cancel()
+		m.preparing = nil
+	}
 	for name, img := range out.images {
 		m.images[name] = img
 		if m.Images == nil {
@@ -146,13 +153,14 @@ func (w *Worker) performed(a converge.Action, m *memory, out outcome) {
 		return
 	}
 	t := classify(a.Verb, out.err)
+	t.Reason.Message = spec.MaskValues(t.Reason.Message)
 	if m.Trouble != nil {
 		t.Count = m.Trouble.Count
 	}
 	t.Count++
 	t.At = time.Now()
 	m.Trouble = &t
-	w.log.Warn("task action failed", "task", a.Task, "action", string(a.Verb), "err", out.err)
+	w.log.Warn("task action failed", "task", a.Task, "action", string(a.Verb), "err", t.Reason.Message)
 }
 
 // classify turns an action's error into what converge and people need to know of it.
@@ -216,7 +224,7 @@ func (j *job) perform(ctx context.Context) outcome {
 	case converge.Resume:
 		return outcome{err: j.each(j.action.Containers, func(id string) error { return j.cfg.Inspector.Resume(ctx, id) })}
 	case converge.Reap:
-		return outcome{err: errors.Join(j.each(j.action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) }), j.cfg.Network.Detach(ctx, j.action.Task))}
+		return outcome{err: j.reap(ctx)}
 	}
 	return outcome{err: fmt.Errorf("unknown action %s", j.action.Verb)}
 }
@@ -229,90 +237,11 @@ func (j *job) each(ids []string, f func(string) error) error {
 	return errors.Join(errs...)
 }
 
-// pull brings the images of the task. A tag that has no digest yet is resolved now, once.
-func (j *job) pull(ctx context.Context) outcome {
-	out := outcome{images: map[string]Image{}}
-	for i := range j.task.Spec.Containers {
-		c := &j.task.Spec.Containers[i]
-		img, err := j.image(ctx, c)
-		if err != nil {
-			out.err = fmt.Errorf("image %s: %w", c.Image, err)
-			return out
-		}
-		out.images[c.Name] = img
-	}
-	return out
-}
-
-func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
-	digest := j.digest[c.Name]
-	if digest == "" {
-		here, missing := j.cfg.Images.Local(ctx, c.Image, c.Platform)
-		switch {
-		case c.PullPolicy == "never" && errors.Is(missing, ErrNotFound):
-			return here, fmt.Errorf("pull_policy is never and it is not on this node: import it, or change the policy: %w", missing)
-		case c.PullPolicy == "never", c.PullPolicy != "always" && missing == nil && here.Imported: // a registry may have a stranger's by that name
-			return here, missing
-		}
-		var err error
-		key := j.task.Task.Spec + "/" + c.Name
-		if digest, err = j.tags.resolve(key, func() (string, error) { return j.cfg.Images.Resolve(ctx, c.Image, c.Platform) }); err != nil {
-			// Without an answer from the registry, what is here will do: a reboot without network starts from local images.
-			if c.PullPolicy == "always" {
-				return Image{}, err
-			}
-			if missing == nil {
-				return here, nil
-			}
-			if j.cfg.Peers == nil {
-				return Image{}, err
-			}
-			var perr error
-			if digest, perr = j.tags.resolve(key, func() (string, error) { return j.cfg.Peers.Resolve(ctx, c.Image, c.Platform) }); perr != nil {
-				return Image{}, err
-			}
-		}
-	}
-	img, err := j.cfg.Images.Ensure(ctx, c.Image, digest, c.Platform)
-	if err == nil || j.cfg.Peers == nil || errors.Is(err, ErrPermanent) || ctx.Err() != nil {
-		return img, err
-	}
-	img, perr := j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
-	switch {
-	case perr == nil:
-		return img, nil
-	case errors.Is(perr, ErrNotFound):
-		return img, err
-	}
-	return img, fmt.Errorf("%w; nor does it come from another node: %w", err, perr)
-}
-
-// tags remembers what the references of specs were resolved to, so that the tasks of a service that start together ask a registry once and run
-// the same bytes. The leader records the answer in the log for all later ones.
-type tags struct {
-	asking singleflight.Group
-	known  sync.Map // spec/container -> digest
-}
-
-func (t *tags) resolve(key string, ask func() (string, error)) (string, error) {
-	v, err, _ := t.asking.Do(key, func() (any, error) {
-		if d, ok := t.known.Load(key); ok {
-			return d, nil
-		}
-		d, err := ask()
-		if err == nil {
-			t.known.Store(key, d)
-		}
-		return d, err
-	})
-	return v.(string), err
-}
-
 // create makes all containers of the next attempt.
 func (j *job) create(ctx context.Context) (out outcome) {
 	t := &j.task
 	if err := j.each(j.action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) }); err != nil {
-		out.err = fmt.Errorf("remove the last attempt: %w", err)
+		out.err = fmt.Errorf("remove the previous attempt: %w", err)
 		return out
 	}
 	var gateways []netip.Addr
@@ -320,12 +249,12 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.ports, gateways); len(taken) > 0 {
-		out.err = &toldError{ReasonPortTaken, true, fmt.Errorf("port %s is held by another program of this machine (%s): free it, or publish another one", taken[0].Port, taken[0].Reason)}
+		out.err = &toldError{ReasonPortTaken, true, fmt.Errorf("port %s is in use by another program on this node (%s); stop that program or publish a different port", taken[0].Port, taken[0].Reason)}
 		return out
 	}
 	ns, err := j.attach(ctx)
 	if err != nil {
-		out.err = fmt.Errorf("connect it: %w", err)
+		out.err = fmt.Errorf("attach networks: %w", err)
 		return out
 	}
 	for i := range t.Spec.Containers {
@@ -341,13 +270,14 @@ func (j *job) create(ctx context.Context) (out outcome) {
 			}
 			out.images[c.Name] = img
 		}
-		mounts, err := j.mounts(c, img)
+		mounts, err := j.mounts(ctx, c, img)
 		if err != nil {
 			out.err = err
 			return out
 		}
 		var profile string
 		if digest := c.SeccompDigest(); digest != "" {
+			beginCall(ctx, ReasonPreparing, "fetching the seccomp profile of %s", c.Name)
 			if profile, err = j.cfg.Content.Materialise(ctx, digest, false, false); err != nil {
 				out.err = fmt.Errorf("seccomp profile of %s: %w", c.Name, err)
 				return out
@@ -372,6 +302,7 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		if replaceable(&t.Spec, c, img) {
 			spec.Stack, spec.Service = t.Stack, t.Service
 		}
+		beginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
 		err = j.cfg.Runtime.Create(ctx, spec)
 		if errors.Is(err, ErrNotFound) { // a person removed the image, or the node did for want of room
 			if _, err = j.image(ctx, c); err == nil {
@@ -430,7 +361,7 @@ func (j *job) attach(ctx context.Context) (string, error) {
 func (j *job) start(ctx context.Context) error {
 	if j.task.Spec.Exclusive {
 		if err := j.guarded(ctx); err != nil {
-			return &toldError{converge.ReasonLease, false, fmt.Errorf("it is exclusive: %w", err)}
+			return &toldError{converge.ReasonLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}
 		}
 	}
 	for _, c := range j.task.Spec.StartOrder() {
@@ -474,10 +405,24 @@ func (j *job) remove(ctx context.Context) error {
 	}
 	if j.task.Spec.NetworkMode != "host" {
 		if err := j.cfg.Network.Detach(ctx, j.task.ID); err != nil {
-			return fmt.Errorf("disconnect: %w", err)
+			return fmt.Errorf("detach networks: %w", err)
 		}
 	}
-	return errors.Join(os.RemoveAll(j.taskDir()), os.RemoveAll(j.secretDir()))
+	return j.removeFiles()
+}
+
+// reap removes what is left of a task that is not assigned to this node.
+func (j *job) reap(ctx context.Context) error {
+	j.task.ID = j.action.Task
+	err := j.each(j.action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) })
+	if err == nil && j.task.ID != "" {
+		err = j.removeFiles()
+	}
+	return errors.Join(err, j.cfg.Network.Detach(ctx, j.task.ID))
+}
+
+func (j *job) removeFiles() error {
+	return errors.Join(os.RemoveAll(j.taskDir()), os.RemoveAll(j.secretDir()), os.RemoveAll(j.contentDir()))
 }
 
 // drain waits until nobody is connected to the task through a published port, or the time for that is over. It looks after a pause: a connection that was begun just before the
@@ -531,11 +476,11 @@ func (j *job) finishWork(ctx context.Context) error {
 	case err == nil && (code == 0 || code == killed), errors.Is(err, ErrNotFound): // a task that ends by itself when it is done takes the command with it
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("its drain command was not over after %s (deadline)", drain.Deadline)
+		return fmt.Errorf("drain command timed out after %s; raise `x-gitops: drain: deadline`", drain.Deadline)
 	case err != nil:
-		return fmt.Errorf("its drain command: %w", err)
+		return fmt.Errorf("drain command: %w", err)
 	}
-	return fmt.Errorf("its drain command exited with %d%s", code, out.said())
+	return fmt.Errorf("drain command exited with %d%s", code, out.said())
 }
 
 // drainMark is a file among those of the task that tells when its drain command was begun, maybe by an agent that ended since, and whether it is over.
@@ -552,7 +497,7 @@ func (j *job) workLeft() (left time.Duration, over bool) {
 		err = os.WriteFile(j.drainMark(), nil, 0o600)
 	}
 	if err != nil { // it has all of its time again after a restart
-		j.log.Warn("note when a drain command began", "task", j.task.ID, "err", err)
+		j.log.Warn("failed to record the start of a drain command", "task", j.task.ID, "err", err)
 	}
 	return limit, false
 }
@@ -580,109 +525,4 @@ func (j *job) limit(ctx context.Context) error {
 
 func (w *Worker) logDir(task, container string) string {
 	return filepath.Join(w.cfg.LogDir, filepath.FromSlash(task), container)
-}
-
-// imageAge is how long an image stays at least, used or not, and how often is looked for older ones: what was pulled for a task is not in the log yet.
-const imageAge = time.Hour
-
-// tidyImages removes the images that no task, no kept release and no person asks for any more.
-func (w *Worker) tidyImages(ctx context.Context, group *sync.WaitGroup, view *state.View) {
-	now := time.Now()
-	if now.Sub(w.tidied) < imageAge || !w.cfg.Log.Settled() {
-		return
-	}
-	w.tidied = now
-	var keep []string
-	for _, img := range view.Images.All() {
-		keep = append(keep, img.Value.Digest)
-	}
-	for _, r := range view.Reports.All() {
-		keep = slices.AppendSeq(keep, maps.Values(r.Value.Images))
-	}
-	group.Go(func() {
-		gone, err := w.cfg.Images.Prune(ctx, keep, now.Add(-imageAge))
-		if err != nil && ctx.Err() == nil {
-			w.log.Warn("remove unused images", "err", err)
-		}
-		if len(gone) > 0 {
-			w.log.Info("removed unused images", "images", gone)
-		}
-	})
-}
-
-// keepLogs is for how many tasks of a slot that are gone the logs stay, beside those of [state.KeepFailures]. Those of a stack that was removed stay for keepRemoved after the
-// last line.
-const (
-	keepLogs    = 2
-	keepRemoved = 7 * 24 * time.Hour
-)
-
-// failures are the tasks that the newest failures in the history of a stack name.
-func failures(s state.Stack) []string {
-	var out []string
-	for _, o := range append([]state.Outcome{s.Outcome}, s.History...) {
-		if id := o.Reason.Task(s.Name); id != "" && len(out) < state.KeepFailures {
-			out = append(out, id)
-		}
-	}
-	return out
-}
-
-// written is when anything below a directory changed last; now where that can't be told.
-func written(dir string) time.Time {
-	var last time.Time
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err == nil && info.ModTime().After(last) {
-			last = info.ModTime()
-		}
-		return err
-	})
-	if err != nil {
-		return time.Now()
-	}
-	return last
-}
-
-// tidyLogs removes the logs of tasks that are long gone.
-func (w *Worker) tidyLogs(view *state.View) {
-	stacks, err := os.ReadDir(w.cfg.LogDir)
-	if err != nil {
-		return
-	}
-	for _, stack := range stacks {
-		tasks, err := os.ReadDir(filepath.Join(w.cfg.LogDir, stack.Name()))
-		if err != nil {
-			continue
-		}
-		of, known := view.Stacks.Get(stack.Name())
-		if dir := filepath.Join(w.cfg.LogDir, stack.Name()); !known && time.Since(written(dir)) > keepRemoved {
-			if err := os.RemoveAll(dir); err != nil {
-				w.log.Warn("remove the logs of a stack that was removed", "err", err)
-			}
-			continue
-		}
-		failed := failures(of.Value)
-		gone := map[string][]int{} // slot -> generations
-		for _, t := range tasks {
-			i, id := strings.LastIndexByte(t.Name(), '.'), stack.Name()+"/"+t.Name()
-			if _, ok := view.Tasks.Get(id); ok || i < 0 || slices.Contains(failed, id) {
-				continue
-			}
-			if gen, err := strconv.Atoi(t.Name()[i+1:]); err == nil {
-				gone[t.Name()[:i]] = append(gone[t.Name()[:i]], gen)
-			}
-		}
-		for slot, gens := range gone {
-			slices.Sort(gens)
-			for _, gen := range gens[:max(0, len(gens)-keepLogs)] {
-				if err := os.RemoveAll(filepath.Join(w.cfg.LogDir, stack.Name(), fmt.Sprintf("%s.%d", slot, gen))); err != nil {
-					w.log.Warn("remove an old log", "err", err)
-				}
-			}
-		}
-	}
 }

@@ -24,6 +24,9 @@ import (
 // maxProbeBody bounds what is read of a probe's answer or a check's output.
 const maxProbeBody = 4096
 
+// slowStartHint follows the error of a check that has used up its retries without ever passing.
+const slowStartHint = "; it has never passed: fix the check, or raise start_period and progressDeadline"
+
 // checking is a check that runs for one attempt of a task.
 type checking struct {
 	attempt int
@@ -131,6 +134,8 @@ func (w *Worker) keepCheck(ctx context.Context, group *sync.WaitGroup, a *conver
 	case last.Attempt == c.Attempt && (last.Ready() || k == alive && last.Health == state.HealthUnready): // an adopted task stays what it was until a check says otherwise
 	case last.Attempt == c.Attempt && last.Health == state.HealthUnready:
 		from = state.HealthUnhealthy
+	case last.Attempt == c.Attempt && last.Health == state.HealthUnhealthy && !converge.RestartsUnhealthy(&a.Spec):
+		from = state.HealthUnhealthy
 	default:
 		from = state.HealthStarting
 	}
@@ -139,12 +144,16 @@ func (w *Worker) keepCheck(ctx context.Context, group *sync.WaitGroup, a *conver
 		return
 	}
 	id := containerID(a.ID, name, a.Spec.Name, c.Attempt)
-	first := converge.NewCheck(spec, steady(c.Started), from)
-	ask := w.asker(a, id, spec, probe)
+	first := converge.NewStartupCheck(spec, steady(c.Started), from, a.Spec.Update.Deadline.Std())
+	image, pid := m.images[name].Config, w.runtime[id].PID
+	ask := w.asker(a, id, spec, probe, image.Shell)
+	canProbeEarly := func() bool {
+		return probe != nil || isListening(fmt.Sprintf("/proc/%d/net", pid), image.Ports, a.Spec.NetworkMode == "host")
+	}
 	group.Go(func() {
-		w.check(cctx, first, ask, func(h state.Health, why string) {
+		w.check(cctx, first, ask, canProbeEarly, func(h state.Health, why string) {
 			if m := w.memory[a.ID]; m != nil && m.check[k] == check {
-				m.learn(k, h, why)
+				m.learn(k, h, a.Spec.MaskValues(why))
 			}
 		})
 	})
@@ -192,14 +201,23 @@ func (w *Worker) checkOf(a *converge.Assignment, m *memory, name string) (spec m
 }
 
 // check asks again and again until ctx ends, and has the loop learn of changes and failures.
-func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.Context) error, learn func(state.Health, string)) {
+func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.Context) error,
+	canProbeEarly func() bool, learn func(state.Health, string),
+) {
 	timer := time.NewTimer(time.Until(c.Next))
 	defer timer.Stop()
+	neverHealthy := c.Health == state.HealthStarting
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
+		}
+		early := c.IsEarly()
+		if early && !canProbeEarly() {
+			c = c.Result(false, time.Now())
+			timer.Reset(time.Until(c.Next))
+			continue
 		}
 		actx, cancel := context.WithTimeout(ctx, c.Spec.Timeout.Std())
 		err := ask(actx)
@@ -213,10 +231,14 @@ func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.C
 		}
 		was := c.Health
 		c = c.Result(err == nil, time.Now())
-		if c.Health != was || err != nil {
+		neverHealthy = neverHealthy && err != nil
+		if c.Health != was || (err != nil && !early) {
 			said := ""
 			if err != nil {
 				said = err.Error()
+			}
+			if neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, ErrPermanent) {
+				said += slowStartHint
 			}
 			h := c.Health
 			w.post(ctx, func() { learn(h, said) })
@@ -226,11 +248,16 @@ func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.C
 }
 
 // asker makes the function that asks once.
-func (w *Worker) asker(a *converge.Assignment, id string, spec manifest.Health, probe *manifest.Probe) func(context.Context) error {
+func (w *Worker) asker(a *converge.Assignment, id string, spec manifest.Health, probe *manifest.Probe,
+	shell []string,
+) func(context.Context) error {
 	if probe == nil {
 		command := spec.Test[1:]
 		if spec.Test[0] == "CMD-SHELL" {
-			command = append([]string{"/bin/sh", "-c"}, command...)
+			if len(shell) == 0 {
+				shell = []string{"/bin/sh", "-c"}
+			}
+			command = slices.Concat(shell, command)
 		}
 		return func(ctx context.Context) error { return w.checkExec(ctx, id, command, spec.Timeout.Std()) }
 	}
@@ -259,7 +286,9 @@ func (w *Worker) checkExec(ctx context.Context, id string, command []string, tim
 	code, err := w.cfg.Inspector.Exec(ctx, id, ExecRequest{Command: command, Stdout: &out, Stderr: &out, Timeout: timeout})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("the health check took longer than %s", timeout)
+		return fmt.Errorf("the health check timed out after %s", timeout)
+	case errors.Is(err, ErrPermanent):
+		return fmt.Errorf("%w; fix `healthcheck:`, or turn it off with `healthcheck: {disable: true}`", err)
 	case err != nil:
 		return err
 	case code != 0:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -76,5 +78,40 @@ func TestSteady(t *testing.T) {
 	began := time.Now().Add(-time.Minute).Round(0)
 	if at := steady(began); !at.Round(0).Equal(began) || !strings.Contains(at.String(), " m=") {
 		t.Errorf("%s became %s", began, at)
+	}
+}
+
+func TestHealthCheckUsesTheImageShell(t *testing.T) {
+	for shell, want := range map[string]string{"": "/bin/sh -c check -U", "bash -ec": "bash -ec check -U"} {
+		r := &answering{}
+		health := manifest.Health{Test: []string{"CMD-SHELL", "check", "-U"}}
+		err := New(Config{Inspector: r}).asker(nil, "id", health, nil, strings.Fields(shell))(t.Context())
+		if got := strings.Join(r.asked[0].Command, " "); err != nil || got != want {
+			t.Errorf("ran %q, want %q: %v", got, want, err)
+		}
+	}
+}
+
+func TestEarlyProbesWaitForAReachableListener(t *testing.T) {
+	for _, test := range []struct {
+		socket, exposed   string
+		hostNetwork, want bool
+	}{
+		{"", "53/udp", false, true},
+		{"", "80/tcp", false, false},
+		{"0100007F:0050", "80/tcp", false, false},
+		{"00000000000000000000000001000000:0050", "80/tcp", false, false},
+		{"00000000000000000000000000000000:0050", "80/tcp", true, true},
+		{"00000000:1F90", "80/tcp", false, true},
+		{"00000000:1F90", "80/tcp", true, false},
+	} {
+		dir := t.TempDir()
+		table := "header\n0: " + test.socket + " 00000000:0000 0A\n1: 0200000A:0050 0300000A:9000 01\n"
+		if err := os.WriteFile(filepath.Join(dir, "tcp"), []byte(table), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if isListening(dir, []string{test.exposed}, test.hostNetwork) != test.want {
+			t.Errorf("wrong result for %+v", test)
+		}
 	}
 }

@@ -57,7 +57,7 @@ func TestDrainCommandThatFails(t *testing.T) {
 		{killed, nil, ""}, // with the task, which ended by itself
 		{0, ErrNotFound, ""},
 		{3, nil, "exited with 3: 2 jobs are left"},
-		{0, context.DeadlineExceeded, "was not over after 1h"},
+		{0, context.DeadlineExceeded, "timed out after 1h"},
 		{0, ErrPermanent, "run it"},
 	} {
 		r := &answering{code: c.code, err: c.err}
@@ -114,7 +114,7 @@ func TestDrainCommandOutlivesTheAgent(t *testing.T) {
 		w.removeDrained(ctx)
 		switch {
 		case c.most == 0:
-			if told := w.toldOf(); len(r.asked) > 0 || !strings.Contains(told, "was not over after 1h") || r.stopped != 1 {
+			if told := w.toldOf(); len(r.asked) > 0 || !strings.Contains(told, "timed out after 1h") || r.stopped != 1 {
 				t.Errorf("after %s: asked for %v, told %q, stopped %d times", c.since, r.asked, told, r.stopped)
 			}
 		case r.stopped > 0 || len(r.asked) != 1 || r.asked[0].Once == "" || r.asked[0].Timeout > c.most || r.asked[0].Timeout <= 0:

@@ -77,10 +77,13 @@ func TestWhereAnImageComesFrom(t *testing.T) {
 		"the log knows the digest, another node has it": {market: market{pull: "!silent", take: "d1"}, known: "d1", want: "d1", asked: "pull take"},
 		"nobody has it":                                 {market: market{registry: "!missing", local: "!missing", peers: "!missing"}, want: "registry says missing", asked: "local registry peers"},
 		"nobody has what the log knows":                 {market: market{pull: "!silent", take: "!missing"}, known: "d1", want: "pull says silent", asked: "pull take"},
-		"it breaks off":                                 {market: market{pull: "!silent", take: "!torn"}, known: "d1", want: "nor does it come from another node: take says torn", asked: "pull take"},
+		"it breaks off":                                 {market: market{pull: "!silent", take: "!torn"}, known: "d1", want: "from another node also failed: take says torn", asked: "pull take"},
 		"it can never run here":                         {market: market{pull: "!permanent"}, known: "d1", want: "pull says permanent", asked: "pull"},
 		"always asks the registry":                      {market: market{registry: "!silent"}, policy: "always", want: "registry says silent", asked: "local registry"},
-		"never asks nobody":                             {market: market{local: "!missing"}, policy: "never", want: "import it, or change the policy", asked: "local"},
+		"never asks no registry":                        {market: market{peers: "!missing"}, policy: "never", want: "gitopsd import", asked: "local peers"},
+		"never, pinned and missing":                     {market: market{take: "!missing"}, known: "d1", policy: "never", want: "gitopsd import", asked: "local take"},
+		"never, pinned and here":                        {market: market{local: "d1"}, known: "d1", policy: "never", want: "d1", asked: "local"},
+		"never, on another node":                        {market: market{peers: "d1", take: "d1"}, policy: "never", want: "d1", asked: "local peers take"},
 		"a node that is alone":                          {market: market{registry: "!silent", local: "!missing"}, alone: true, want: "registry says silent", asked: "local registry"},
 	} {
 		m := c.market

@@ -29,7 +29,7 @@ func (w *Worker) guard(assigned []converge.Assignment, now time.Time) {
 		return
 	}
 	if err := w.cfg.Leases.Keep(func(id string) bool { _, there := w.runtime[id]; return there }); err != nil {
-		w.log.Error("forget leases", "err", err)
+		w.log.Error("failed to remove old leases", "err", err)
 	}
 	exclusive := map[string]bool{}
 	for i := range assigned {
@@ -44,7 +44,7 @@ func (w *Worker) guard(assigned []converge.Assignment, now time.Time) {
 		case !exclusive[c.Task]:
 		case c.Phase == converge.Running || c.Phase == converge.Paused:
 			if err := w.cfg.Leases.Guard(c.Task, map[string]string{c.ID: w.cgroup(c.ID)}); err != nil {
-				w.log.Debug("an exclusive task runs that may not be started now", "task", c.Task, "err", err)
+				w.log.Debug("failed to guard a running exclusive task", "task", c.Task, "err", err)
 			}
 		case c.Phase == converge.Exited:
 			c.Fenced = w.cfg.Leases.Killed(c.ID)
@@ -58,7 +58,7 @@ const keeperTime = 5 * time.Second
 // guarded has all containers of the task guarded, and says why they may not be started.
 func (j *job) guarded(ctx context.Context) error {
 	if j.cfg.Leases == nil {
-		return errors.New("this agent has no leases")
+		return errors.New("leases are not enabled on this agent")
 	}
 	groups := map[string]string{}
 	for _, c := range j.task.Spec.Containers {
@@ -73,7 +73,7 @@ func (j *job) guarded(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		err = fmt.Errorf("it may not start now: %w", err)
+		err = fmt.Errorf("lease is not active: %w", err)
 		if j.cfg.Leases.Left(j.task.ID) <= 0 {
 			return err
 		}

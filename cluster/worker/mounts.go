@@ -1,9 +1,12 @@
 package worker
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/netip"
@@ -13,7 +16,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -62,15 +64,23 @@ func (j *job) taskDir() string   { return filepath.Join(j.cfg.RunDir, "tasks", f
 
 // mounts resolves everything that a container mounts to places on this node, making what has to be made. They are in the order of their targets, so that
 // a mount below another one comes after it.
-func (j *job) mounts(c *manifest.Container, img Image) ([]HostMount, error) {
+func (j *job) mounts(ctx context.Context, c *manifest.Container, img Image) ([]HostMount, error) {
 	out, err := j.etc(c.ReadOnly)
 	if err != nil {
-		return nil, fmt.Errorf("write its /etc files: %w", err)
+		return nil, fmt.Errorf("write /etc files: %w", err)
+	}
+	// Seeds come first: a data path below one would create its directory, and it would count as seeded.
+	for _, m := range c.Mounts {
+		if m.Kind == manifest.MountContent && m.Seed {
+			if err := j.ensureSeeded(ctx, c, img, m); err != nil {
+				return nil, fmt.Errorf("mount %s: %w", m.Target, err)
+			}
+		}
 	}
 	taken := map[string]bool{}
 	for _, m := range c.Mounts {
 		taken[m.Target] = true
-		h, err := j.mount(c, m)
+		h, err := j.mount(ctx, c, m)
 		if err != nil {
 			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
 		}
@@ -81,7 +91,7 @@ func (j *job) mounts(c *manifest.Container, img Image) ([]HostMount, error) {
 			continue
 		}
 		m := manifest.Mount{Kind: manifest.MountAnonymous, Target: target}
-		h, err := j.mount(c, m)
+		h, err := j.mount(ctx, c, m)
 		if err != nil {
 			return nil, fmt.Errorf("mount the image's volume %s: %w", target, err)
 		}
@@ -97,7 +107,7 @@ func (j *job) mounts(c *manifest.Container, img Image) ([]HostMount, error) {
 		out = append(out, h)
 	}
 	slices.SortStableFunc(out, func(a, b HostMount) int { return strings.Compare(a.Target, b.Target) })
-	return out, nil
+	return out, j.createMountPoints(c, cmp.Or(c.WorkingDir, img.Config.WorkingDir), out)
 }
 
 func access(readOnly bool) string {
@@ -107,7 +117,7 @@ func access(readOnly bool) string {
 	return "rw"
 }
 
-func (j *job) mount(c *manifest.Container, m manifest.Mount) (HostMount, error) {
+func (j *job) mount(ctx context.Context, c *manifest.Container, m manifest.Mount) (HostMount, error) {
 	h := HostMount{Type: "bind", Target: m.Target, Options: []string{"rbind", access(m.ReadOnly)}, ReadOnlyBelow: m.ReadOnly && m.Recursive == ""}
 	switch m.Recursive {
 	case "disabled":
@@ -122,7 +132,7 @@ func (j *job) mount(c *manifest.Container, m manifest.Mount) (HostMount, error) 
 	case manifest.MountTmpfs:
 		return tmpfs(m), nil
 	case manifest.MountVolume:
-		return j.volume(c, m, h)
+		return j.volume(ctx, c, m, h)
 	case manifest.MountAnonymous:
 		h.Source = j.volumeDir(c, m)
 		h.CopyUp = !m.NoCopy
@@ -143,13 +153,13 @@ func (j *job) mount(c *manifest.Container, m manifest.Mount) (HostMount, error) 
 		_, err = os.Stat(h.Source)
 		if errors.Is(err, os.ErrNotExist) {
 			if m.MustExist {
-				return h, &toldError{ReasonVolume, true, fmt.Errorf("%s is not on this node: make it, or write the volume in its short form, which does", m.Source)}
+				return h, &toldError{ReasonVolume, true, fmt.Errorf("host path %s does not exist on this node; create it, or use the short volume syntax, which creates it", m.Source)}
 			}
 			err = os.MkdirAll(h.Source, 0o755)
 		}
 		return h, err
 	case manifest.MountContent:
-		return j.content(c, m, h)
+		return j.content(ctx, c, m, h)
 	}
 	return h, fmt.Errorf("unknown kind of mount %q", m.Kind)
 }
@@ -163,7 +173,7 @@ func (j *job) volumeDir(c *manifest.Container, m manifest.Mount) string {
 // dataDir is where data and seeds of the stack are, behind all links. In its own directory a stack may have any; those that lead out of it are judged.
 func (j *job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
 	if !filepath.IsLocal(m.Source) {
-		return "", &toldError{ReasonLink, true, fmt.Errorf("%s leads out of the directory of the stack's data", m.Source)}
+		return "", &toldError{ReasonLink, true, fmt.Errorf("path %s is outside the stack's data directory; use a path inside it", m.Source)}
 	}
 	dir := j.volumeDir(c, m)
 	if j.stack.DataRoot != "" {
@@ -195,7 +205,7 @@ func (j *job) judge(reviewed, path, real string, readOnly bool) error {
 		return nil
 	}
 	if err := j.cfg.Behind(&j.stack, reviewed, real, readOnly); err != nil {
-		return &toldError{ReasonLink, true, fmt.Errorf("%s leads to %s by a link, and policy did not see that: %w Remove the link, or write %s in the file", path, real, err, real)}
+		return &toldError{ReasonLink, true, fmt.Errorf("%s is a symbolic link to %s, which policy denies: %w Remove the link, or mount %s directly", path, real, err, real)}
 	}
 	return nil
 }
@@ -228,7 +238,7 @@ func tmpfs(m manifest.Mount) HostMount {
 }
 
 // volume resolves a named volume: a directory of ours, or what its driver options name.
-func (j *job) volume(c *manifest.Container, m manifest.Mount, h HostMount) (HostMount, error) {
+func (j *job) volume(ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount) (HostMount, error) {
 	at := slices.IndexFunc(j.stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source })
 	var v manifest.Volume
 	if at >= 0 {
@@ -247,7 +257,7 @@ func (j *job) volume(c *manifest.Container, m manifest.Mount, h HostMount) (Host
 		h.Real = true
 		info, err := os.Stat(h.Source)
 		if err != nil {
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %s: its device: %w; make the directory on this node", v.Name, err)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %s: device: %w; create the directory on this node", v.Name, err)}
 		}
 		h.CopyUp = !m.NoCopy && m.Subpath == "" && !m.ReadOnly && info.IsDir()
 		if m.Subpath != "" {
@@ -257,18 +267,19 @@ func (j *job) volume(c *manifest.Container, m manifest.Mount, h HostMount) (Host
 	case kind == "tmpfs":
 		h = HostMount{Type: "tmpfs", Source: "tmpfs", Target: m.Target, Options: append([]string{access(m.ReadOnly)}, nonEmpty(opts)...)}
 	case kind != "" && kind != "none": // never filled from the image: file servers seldom let root give files away
-		opts, err := resolved(nonEmpty(opts))
+		beginCall(ctx, ReasonPreparing, "looking up the server of volume %s", v.Name)
+		opts, err := resolved(ctx, withServer(kind, v.Options["device"], nonEmpty(opts)))
 		if err != nil {
 			return h, fmt.Errorf("volume %s: %w", v.Name, err)
 		}
 		h.From, h.Source = &FileSystem{Type: kind, Device: v.Options["device"], Options: opts}, m.Subpath
 	default:
 		if !volume.ValidName(m.Source) { // the log's words are not the last line of defence for the host's files
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %q: its name leads out of the volumes' directory", m.Source)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %q: invalid name; use a name that is not a path", m.Source)}
 		}
 		h.Source = j.volumeDir(c, m)
 		if _, err := os.Stat(h.Source); v.External && errors.Is(err, os.ErrNotExist) {
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("external volume %s is not on this node: `mkdir -p %s` makes an empty one; or take `external: true` away", v.Name, h.Source)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf("external volume %s does not exist on this node; create it with `mkdir -p %s`, or remove `external: true`", v.Name, h.Source)}
 		}
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err
@@ -296,13 +307,13 @@ func below(dir string, m manifest.Mount, create bool) (string, error) {
 	}
 	rel, err := filepath.Rel(own, real)
 	if err != nil || !filepath.IsLocal(rel) {
-		return "", &toldError{ReasonLink, true, fmt.Errorf("subpath %s leads out of volume %s by a link", m.Subpath, m.Source)}
+		return "", &toldError{ReasonLink, true, fmt.Errorf("subpath %s resolves outside volume %s; remove the symbolic link", m.Subpath, m.Source)}
 	}
 	if _, err := os.Stat(real); !errors.Is(err, fs.ErrNotExist) {
 		return real, err
 	}
 	if !create {
-		return "", &toldError{ReasonVolume, true, fmt.Errorf("subpath %s is not in volume %s, which is only read here: make the directory %s on this node", m.Subpath, m.Source, real)}
+		return "", &toldError{ReasonVolume, true, fmt.Errorf("subpath %s does not exist in read-only volume %s; create the directory %s on this node", m.Subpath, m.Source, real)}
 	}
 	root, err := openRoot(own)
 	if err == nil {
@@ -329,8 +340,8 @@ func openRoot(dir string) (*os.Root, error) {
 const resolveTime = 5 * time.Second
 
 // resolved replaces the name of a file server by its address: the kernel, which is given the options, knows no names.
-func resolved(opts []string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), resolveTime)
+func resolved(ctx context.Context, opts []string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTime)
 	defer cancel()
 	for i, o := range opts {
 		name, ok := strings.CutPrefix(o, "addr=")
@@ -339,100 +350,40 @@ func resolved(opts []string) ([]string, error) {
 		}
 		addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 		if err != nil {
-			return nil, fmt.Errorf("find its server: %w", err)
+			return nil, fmt.Errorf("resolve the file server: %w", err)
 		}
 		opts[i] = "addr=" + addrs[0].Unmap().String()
 	}
 	return opts, nil
 }
 
+// withServer adds the host of a CIFS device such as //nas/share as addr=, unless the options name one.
+func withServer(kind, device string, opts []string) []string {
+	hasAddress := slices.ContainsFunc(opts, func(o string) bool {
+		return strings.HasPrefix(o, "addr=") || strings.HasPrefix(o, "ip=")
+	})
+	share, isUNC := strings.CutPrefix(strings.ReplaceAll(device, `\`, "/"), "//")
+	isCIFS := kind == "cifs" || kind == "smb3"
+	if !isCIFS || !isUNC || hasAddress {
+		return opts
+	}
+	host, _, _ := strings.Cut(share, "/")
+	return append(opts, "addr="+strings.Trim(host, "[]"))
+}
+
+// describeDevices names the file systems that creating a container mounts, for its progress message.
+func describeDevices(mounts []HostMount) string {
+	var text string
+	for _, m := range mounts {
+		if m.From != nil {
+			text += fmt.Sprintf(", mounting %s volume at %s", m.From.Type, m.Target)
+		}
+	}
+	return text
+}
+
 func nonEmpty(list []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == "" })
-}
-
-// content mounts files of the commit: as they are, or copied once into a writable directory (x-gitops: seed).
-func (j *job) content(c *manifest.Container, m manifest.Mount, h HostMount) (HostMount, error) {
-	src, err := j.cfg.Content.Materialise(context.Background(), m.Digest, m.Dir, m.Mode&0o111 != 0)
-	if err != nil {
-		return h, err
-	}
-	if !m.Seed {
-		h.Source, h.Options = src, []string{"rbind", "ro"}
-		if m.Mode != 0 || m.UID != "" || m.GID != "" {
-			h.Source, err = j.owned(c, src, m)
-		}
-		return h, err
-	}
-	if h.Source, err = j.dataDir(c, m); err != nil {
-		return h, err
-	}
-	h.Real = true
-	seeding.Lock()
-	defer seeding.Unlock()
-	if _, err := os.Lstat(h.Source); err == nil {
-		return h, nil
-	}
-	return h, seed(src, h.Source, m.Dir)
-}
-
-// seeding lets the tasks that share a new place fill it one after another: the second finds it filled. What is copied are files of a commit, so it takes no time.
-var seeding sync.Mutex
-
-// seed copies content to a new place, whole or not at all. A container may write where that is: a link that it puts in the way meanwhile is not followed.
-func seed(src, dst string, dir bool) error {
-	if err := os.MkdirAll(filepath.Dir(dst), 0o755); err != nil {
-		return err
-	}
-	root, err := openRoot(filepath.Dir(dst))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	name := filepath.Base(dst)
-	tmp := name + ".seed"
-	if err := root.RemoveAll(tmp); err != nil {
-		return err
-	}
-	if dir {
-		err = copyTree(root, tmp, os.DirFS(src))
-	} else {
-		var b []byte
-		if b, err = os.ReadFile(src); err == nil {
-			err = root.WriteFile(tmp, b, 0o644)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("seed %s: %w", dst, err)
-	}
-	return root.Rename(tmp, name)
-}
-
-// copyTree copies a directory of the repository, as it was checked out: directories, files and links in it.
-func copyTree(to *os.Root, dir string, from fs.FS) error {
-	return fs.WalkDir(from, ".", func(name string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		switch {
-		case e.IsDir():
-			return to.Mkdir(filepath.Join(dir, name), 0o755)
-		case e.Type() == fs.ModeSymlink:
-			target, err := fs.ReadLink(from, name)
-			if err != nil {
-				return err
-			}
-			return to.Symlink(target, filepath.Join(dir, name))
-		}
-		info, err := e.Info()
-		if err != nil {
-			return err
-		}
-		b, err := fs.ReadFile(from, name)
-		if err != nil {
-			return err
-		}
-		return to.WriteFile(filepath.Join(dir, name), b, 0o644|info.Mode().Perm())
-	})
 }
 
 // OpenReal opens what is at a path that has no link in it. Where it has one all the same, a container put it there since the path was judged.
@@ -445,7 +396,7 @@ func OpenReal(path string) (*os.File, error) {
 		fd, err = unix.Openat2(unix.AT_FDCWD, path, &how)
 	}
 	if errors.Is(err, unix.ELOOP) {
-		return nil, fmt.Errorf("%s: a link was put there just now", path)
+		return nil, fmt.Errorf("%s: path was replaced by a symbolic link after validation", path)
 	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
@@ -453,21 +404,16 @@ func OpenReal(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// owned copies a config file to a place of the task's own, with the owner and mode that the config asks for.
-func (j *job) owned(c *manifest.Container, src string, m manifest.Mount) (string, error) {
-	b, err := os.ReadFile(src)
-	if err != nil {
-		return "", err
-	}
-	dst := filepath.Join(j.taskDir(), "configs", c.Name, url.PathEscape(m.Target))
-	return dst, writeOwned(dst, b, m.UID, m.GID, m.Mode)
-}
-
-func writeOwned(path string, data []byte, uid, gid string, mode uint32) error {
+func writeOwned(path string, data io.Reader, uid, gid string, mode uint32) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
 		return err
 	}
-	if err := os.WriteFile(path, data, 0o400); err != nil {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o400)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, data)
+	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	id := func(s string) (int, error) {
@@ -497,7 +443,7 @@ func writeOwned(path string, data []byte, uid, gid string, mode uint32) error {
 func (j *job) secretMount(c *manifest.Container, s manifest.SecretUse) (HostMount, error) {
 	sec, ok := j.secret(s)
 	if !ok {
-		return HostMount{}, fmt.Errorf("it is not set: `gitopsctl secret set %s` reads its value from standard input", s.Secret)
+		return HostMount{}, fmt.Errorf("value is not set; run `gitopsctl secret set %s`", s.Secret)
 	}
 	value, err := j.cfg.OpenSecret(sec)
 	if err != nil {
@@ -505,139 +451,10 @@ func (j *job) secretMount(c *manifest.Container, s manifest.SecretUse) (HostMoun
 	}
 	defer clear(value)
 	path := filepath.Join(j.secretDir(), c.Name, url.PathEscape(s.Target))
-	if err := writeOwned(path, value, s.UID, s.GID, s.Mode); err != nil {
+	if err := writeOwned(path, bytes.NewReader(value), s.UID, s.GID, s.Mode); err != nil {
 		return HostMount{}, err
 	}
 	return HostMount{Type: "bind", Source: path, Target: s.Target, Options: []string{"rbind", "ro"}}, nil
-}
-
-// etc writes the files that tell a container its name and its resolver, and returns their mounts. As in Docker, they are as writable as the root file
-// system is: some images change them.
-func (j *job) etc(readOnly bool) ([]HostMount, error) {
-	files := map[string]string{"hostname": j.hostname() + "\n", "hosts": j.hosts(), "resolv.conf": j.resolvConf()}
-	var out []HostMount
-	for _, name := range []string{"hostname", "hosts", "resolv.conf"} {
-		path := filepath.Join(j.taskDir(), "etc", name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return nil, err
-		}
-		if err := os.WriteFile(path, []byte(files[name]), 0o644); err != nil {
-			return nil, err
-		}
-		out = append(out, HostMount{Type: "bind", Source: path, Target: "/etc/" + name, Options: []string{"rbind", access(readOnly)}})
-	}
-	return out, nil
-}
-
-func (j *job) hosts() string {
-	t := &j.task
-	var b strings.Builder
-	b.WriteString("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n")
-	if t.Spec.NetworkMode == "host" && len(t.Spec.ExtraHosts) == 0 { // with them, Docker makes a file of its own
-		if host, err := os.ReadFile(filepath.Join(hostEtc, "hosts")); err == nil {
-			return string(host)
-		}
-	}
-	for _, at := range t.Spec.Networks {
-		if a := t.Addrs[at.Network]; a != "" {
-			name := j.hostname()
-			if t.Spec.Domainname != "" {
-				name = name + "." + t.Spec.Domainname + " " + name
-			}
-			fmt.Fprintf(&b, "%s\t%s\n", a, name)
-			break
-		}
-	}
-	for _, e := range t.Spec.ExtraHosts {
-		name, addr, ok := strings.Cut(e, "=")
-		if !ok {
-			continue
-		}
-		if addr == "host-gateway" {
-			addr = j.gateway()
-		}
-		fmt.Fprintf(&b, "%s\t%s\n", addr, name)
-	}
-	return b.String()
-}
-
-// gateway is the address at which the task reaches the node.
-func (j *job) gateway() string {
-	for _, at := range j.task.Spec.Networks {
-		if n, ok := j.nets[at.Network]; ok {
-			return n.Gateway.String()
-		}
-	}
-	return "127.0.0.1"
-}
-
-func (j *job) resolvConf() string {
-	var b strings.Builder
-	dns := j.task.Spec.DNS
-	var servers []string
-	for _, at := range j.task.Spec.Networks {
-		if n, ok := j.nets[at.Network]; ok {
-			servers = append(servers, n.Gateway.String())
-			break
-		}
-	}
-	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." }) // Docker's word for none of the host's
-	options := dns.Options
-	if j.task.Spec.NetworkMode == "" {
-		search = append(search, j.cfg.Domain)
-		if len(dns.Search) == 0 { // as in Docker, a machine of the LAN has its short name here, too
-			file, _ := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
-			search = append(search, searched(string(file))...)
-		}
-		if len(options) == 0 {
-			options = []string{"ndots:1", "timeout:2", "attempts:2"}
-		}
-	}
-	if len(servers) == 0 { // host or none: no DNS of ours is reachable there
-		servers = dns.Servers
-		b.WriteString(hostResolver(len(servers) > 0, len(dns.Search) > 0, len(options) > 0))
-	}
-	for _, s := range servers {
-		fmt.Fprintf(&b, "nameserver %s\n", s)
-	}
-	if len(search) > 0 {
-		fmt.Fprintf(&b, "search %s\n", strings.Join(search, " "))
-	}
-	if len(options) > 0 {
-		fmt.Fprintf(&b, "options %s\n", strings.Join(options, " "))
-	}
-	return b.String()
-}
-
-// hostEtc is where the host's own hosts and resolv.conf are.
-const hostEtc = "/etc"
-
-// hostResolver is the host's resolv.conf without the lines that the service has words of its own for.
-func hostResolver(servers, search, options bool) string {
-	file, err := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
-	if err != nil {
-		return ""
-	}
-	var b strings.Builder
-	for line := range strings.Lines(string(file)) {
-		switch f := strings.Fields(line); {
-		case len(f) == 0, servers && f[0] == "nameserver", search && (f[0] == "search" || f[0] == "domain"), options && f[0] == "options":
-		default:
-			b.WriteString(strings.TrimRight(line, "\n") + "\n")
-		}
-	}
-	return b.String()
-}
-
-// searched are the domains in which a resolv.conf has short names looked up: its last line about them counts.
-func searched(file string) []string {
-	var domains []string
-	for line := range strings.Lines(file) {
-		if f := strings.Fields(line); len(f) > 0 && (f[0] == "search" || f[0] == "domain") {
-			domains = f[1:]
-		}
-	}
-	return slices.DeleteFunc(domains, func(s string) bool { return s == "." })
 }
 
 // netSysctls are those that belong to the network namespace; the others are the runtime's.

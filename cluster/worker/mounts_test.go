@@ -67,7 +67,7 @@ func TestResolverOfATask(t *testing.T) {
 	has := func(text, line string) bool { return slices.Contains(strings.Split(text, "\n"), line) }
 
 	own := mounter(t, attached(manifest.Service{DNS: manifest.DNS{Servers: []string{"9.9.9.9"}, Search: []string{".", "example.com"}}})).resolvConf()
-	if want := "nameserver 10.5.0.1\nsearch example.com svc.internal\noptions ndots:1 timeout:2 attempts:2\n"; own != want {
+	if want := "nameserver 10.5.0.1\nsearch svc.internal example.com\noptions ndots:1 timeout:2 attempts:2\n"; own != want {
 		t.Errorf("on a network of ours: got\n%swant\n%s", own, want)
 	}
 	short := mounter(t, attached(manifest.Service{})).resolvConf()
@@ -122,7 +122,7 @@ func TestMountsOfATask(t *testing.T) {
 	}
 	for _, test := range tests {
 		test.m.Kind, test.m.Source, test.m.Target = manifest.MountBind, source, "/x"
-		h, err := j.mount(&manifest.Container{}, test.m)
+		h, err := j.mount(t.Context(), &manifest.Container{}, test.m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -144,7 +144,7 @@ func TestMountsOfATask(t *testing.T) {
 func TestTheDataRootOfAStack(t *testing.T) {
 	j := mounter(t, manifest.Service{})
 	j.stack.DataRoot = filepath.Join(t.TempDir(), "srv")
-	h, err := j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountData, Source: "db", Target: "/db"})
+	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountData, Source: "db", Target: "/db"})
 	if err != nil || h.Source != filepath.Join(j.stack.DataRoot, "db") {
 		t.Errorf("data: %v %v", h, err)
 	}
@@ -153,7 +153,7 @@ func TestTheDataRootOfAStack(t *testing.T) {
 		t.Fatal(err)
 	}
 	j.cfg.Content = oneFile(src)
-	h, err = j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountContent, Source: "seed.txt", Target: "/seed", Seed: true})
+	h, err = j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountContent, Source: "seed.txt", Target: "/seed", Seed: true})
 	if err != nil || h.Source != filepath.Join(j.stack.DataRoot, "seed.txt") {
 		t.Errorf("seed: %v %v", h, err)
 	}
@@ -213,7 +213,7 @@ func TestLinksInMounts(t *testing.T) {
 		{manifest.Mount{Kind: manifest.MountContent, Seed: true, Source: "../../../new-by-test"}, ""},
 	} {
 		test.m.Target = "/x"
-		h, err := j.mount(&manifest.Container{}, test.m)
+		h, err := j.mount(t.Context(), &manifest.Container{}, test.m)
 		var told *toldError
 		switch {
 		case test.want == "" && (!errors.As(err, &told) || told.id != ReasonLink):
@@ -264,7 +264,7 @@ func TestFilesOfATaskAreApart(t *testing.T) {
 				t.Fatal(err)
 			}
 			j.cfg.Content = oneFile(file)
-			config, err := j.mount(&manifest.Container{Name: c}, manifest.Mount{Kind: manifest.MountContent, Target: target, Mode: 0o440})
+			config, err := j.mount(t.Context(), &manifest.Container{Name: c}, manifest.Mount{Kind: manifest.MountContent, Target: target, Mode: 0o440})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -294,7 +294,7 @@ func TestSeedStaysInItsPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := seed(src, filepath.Join(dst, "new", "app"), true); err != nil {
+	if err := seed(src, filepath.Join(dst, "new", "app"), -1, -1); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(filepath.Join(dst, "new", "app", "link")); err != nil || info.Mode().Perm()&0o111 == 0 {
@@ -303,7 +303,7 @@ func TestSeedStaysInItsPlace(t *testing.T) {
 	if err := os.Symlink(outside, filepath.Join(dst, "way")); err != nil {
 		t.Fatal(err)
 	}
-	if err := seed(src, filepath.Join(dst, "way", "app"), true); err == nil {
+	if err := seed(src, filepath.Join(dst, "way", "app"), -1, -1); err == nil {
 		t.Error("a link was followed")
 	}
 	if left, _ := os.ReadDir(outside); len(left) > 0 {
@@ -319,7 +319,7 @@ func (f oneFile) Materialise(context.Context, string, bool, bool) (string, error
 }
 
 func TestAFileServerIsGivenByAddress(t *testing.T) {
-	got, err := resolved([]string{"rw", "addr=localhost", "nfsvers=4"})
+	got, err := resolved(t.Context(), []string{"rw", "addr=localhost", "nfsvers=4"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -343,7 +343,7 @@ func TestVolumeThatIsAReadOnlyBind(t *testing.T) {
 		return nil
 	}
 	j.stack.Volumes = []manifest.Volume{{Name: "release", Options: map[string]string{"type": "none", "o": "bind,ro", "device": link}}}
-	h, err := j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "release", Target: "/release"})
+	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "release", Target: "/release"})
 	if err != nil || h.Source != dir || !slices.Equal(h.Options, []string{"rbind", "ro"}) || !judged {
 		t.Errorf("binds %+v, judged as read-only: %v, %v", h, judged, err)
 	}
@@ -376,7 +376,7 @@ func TestVolumesThatAreFilled(t *testing.T) {
 		{manifest.Mount{Source: "file"}, false},
 	} {
 		test.m.Kind, test.m.Target = manifest.MountVolume, "/x"
-		if h, err := j.mount(&manifest.Container{}, test.m); err != nil || h.CopyUp != test.want {
+		if h, err := j.mount(t.Context(), &manifest.Container{}, test.m); err != nil || h.CopyUp != test.want {
 			t.Errorf("%+v: filled %v, want %v (%v)", test.m, h.CopyUp, test.want, err)
 		}
 	}
@@ -390,7 +390,7 @@ func TestSubpathsOfAVolume(t *testing.T) {
 	j.stack.Volumes = []manifest.Volume{{Name: "nas", Options: map[string]string{"type": "none", "o": "bind", "device": nas}}}
 	for _, test := range []struct{ volume, dir string }{{"nas", nas}, {"own", filepath.Join(j.cfg.DataRoot, "volumes", "own")}} {
 		at := func(subpath string, readOnly bool) (HostMount, error) {
-			return j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: test.volume, Target: "/x", Subpath: subpath, ReadOnly: readOnly})
+			return j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: test.volume, Target: "/x", Subpath: subpath, ReadOnly: readOnly})
 		}
 		h, err := at("app/data", false)
 		if info, missing := os.Stat(h.Source); err != nil || h.Source != filepath.Join(test.dir, "app", "data") || !h.Real || missing != nil || !info.IsDir() {
@@ -410,7 +410,7 @@ func TestSubpathsOfAVolume(t *testing.T) {
 		}
 	}
 	var told *toldError
-	_, err := j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "nas", Target: "/x", Subpath: "new", ReadOnly: true})
+	_, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "nas", Target: "/x", Subpath: "new", ReadOnly: true})
 	if !errors.As(err, &told) || told.id != ReasonVolume {
 		t.Errorf("a subpath that is not there, only read: %v", err)
 	}
@@ -425,7 +425,7 @@ func TestSubpathsOfAVolume(t *testing.T) {
 func TestVolumeOfAFileServer(t *testing.T) {
 	j := mounter(t, manifest.Service{})
 	j.stack.Volumes = []manifest.Volume{{Name: "films", Options: map[string]string{"type": "nfs", "device": ":/films", "o": "addr=localhost,nfsvers=4,rw"}}}
-	h, err := j.mount(&manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "films", Target: "/films", Subpath: "new", ReadOnly: true})
+	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "films", Target: "/films", Subpath: "new", ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,6 +29,12 @@ type Runtime interface {
 	Remove(ctx context.Context, id string) error
 }
 
+// UserResolver is an optional interface of a [Runtime]. Without it, seeded files belong to the agent's user.
+type UserResolver interface {
+	// ResolveUser returns the IDs that a container runs as. The image with that digest must be on the node.
+	ResolveUser(ctx context.Context, c *manifest.Container, digest string) (uid, gid int, err error)
+}
+
 // Images brings images to this node.
 type Images interface {
 	// Resolve turns a reference into a digest by asking the registry, or, where the policy allows, from what is on the node.

@@ -65,7 +65,7 @@ func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view 
 				delete(w.volumes.going, key)
 				if err != nil {
 					w.volumes.again[key] = time.Now().Add(volumeRetry)
-					w.log.Warn("remove a volume; trying again", "stack", e.Value.Stack, "volume", e.Value.Name, "err", err)
+					w.log.Warn("failed to remove a volume; retrying", "stack", e.Value.Stack, "volume", e.Value.Name, "err", err)
 				}
 			})
 		})
@@ -102,7 +102,7 @@ func (w *Worker) emptying(view *state.View, task string) bool {
 // removeVolume removes a volume and tells the log what became of it.
 func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[state.Volume]) error {
 	if _, tasks := reconcile.VolumeUsers(w.cfg.Log.View(), key); len(tasks) > 0 { // nobody should have let that happen; the data matter more than the order
-		return fmt.Errorf("%s uses it", tasks[0])
+		return fmt.Errorf("volume is in use by task %s", tasks[0])
 	}
 	vol := e.Value
 	told := func(id, format string, args ...any) state.Event {
@@ -110,16 +110,16 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 	}
 	kept, err := volume.Remove(w.cfg.DataRoot, vol)
 	if err != nil {
-		why := state.Reason{ID: ReasonVolumeStuck, Message: fmt.Sprintf("%s could not be removed: %v; it is tried again", vol.Name, err)}
+		why := state.Reason{ID: ReasonVolumeStuck, Message: fmt.Sprintf("volume %s could not be removed (will retry): %v", vol.Name, err)}
 		if vol.Stuck == nil || *vol.Stuck != why {
 			vol.Stuck = &why
 			err = errors.Join(err, w.cfg.Log.Report(ctx, []state.Item{{state.Put(key, e.Version, vol)}}, []state.Event{told(why.ID, "%s", why.Message)}))
 		}
 		return err
 	}
-	event := told(ReasonVolumeRemoved, "volume %s is removed with its data", vol.Name)
+	event := told(ReasonVolumeRemoved, "volume %s and its data were removed", vol.Name)
 	if kept {
-		event = told(ReasonVolumeKept, "the directory of volume %s was there before gitopsd used it: it is kept, and not known any more", vol.Name)
+		event = told(ReasonVolumeKept, "volume %s is no longer tracked; its directory is kept because gitopsd did not create it", vol.Name)
 	}
 	return w.cfg.Log.Report(ctx, []state.Item{{state.Delete[state.Volume](key, e.Version)}}, []state.Event{event})
 }

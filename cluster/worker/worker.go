@@ -150,6 +150,9 @@ type memory struct {
 	check  map[kind]*checking
 	images map[string]Image
 	ended  int // newest attempt whose end is among Ends
+
+	preparing       *preparation // nil unless a pull or create is in progress
+	stopPlanVersion [2]string    // spec and release of the stop plan on disk
 }
 
 // New makes a worker. Nothing is touched until Run.
@@ -185,7 +188,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		return fmt.Errorf("prepare the node's network: %w", err)
 	}
 	for _, p := range near.Problems {
-		w.log.Warn("another firewall stands in the way", "problem", p)
+		w.log.Warn("another firewall may block task traffic", "problem", p)
 	}
 	if err := w.adoptNetworks(ctx); err != nil {
 		return err
@@ -219,6 +222,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		case <-relist.C:
 			w.dirty = true
 			w.tidyLogs(view)
+			w.removeStaleContent()
 			w.tidyImages(ctx, group, view)
 			w.checkNetwork(ctx)
 			w.checkBridges(ctx)
@@ -233,7 +237,7 @@ func (w *Worker) Run(ctx context.Context) error {
 
 func (w *Worker) checkNetwork(ctx context.Context) {
 	if _, err := w.cfg.Network.Prepare(ctx); err != nil && ctx.Err() == nil {
-		w.log.Error("check the node's network", "err", err)
+		w.log.Error("failed to check the node's network", "err", err)
 	}
 }
 
@@ -241,7 +245,7 @@ func (w *Worker) checkNetwork(ctx context.Context) {
 func (w *Worker) checkBridges(ctx context.Context) {
 	for _, id := range slices.Sorted(maps.Keys(w.networks)) {
 		if err := w.cfg.Network.EnsureNetwork(ctx, w.networks[id]); err != nil && ctx.Err() == nil {
-			w.log.Error("set a network right", "network", id, "err", err)
+			w.log.Error("failed to repair a network", "network", id, "err", err)
 		}
 	}
 }
@@ -259,7 +263,7 @@ func (w *Worker) watchFirewall(ctx context.Context, changed chan<- struct{}) {
 			}
 		})
 		if err != nil {
-			w.log.Warn("changes of the firewall by others are only seen now and then", "err", err)
+			w.log.Warn("failed to watch the firewall; falling back to periodic checks", "err", err)
 		}
 	}()
 	for range signs {
@@ -295,7 +299,7 @@ func (w *Worker) watch(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		w.log.Warn("the container runtime stopped answering; trying again", "err", err)
+		w.log.Warn("lost the connection to the container runtime; reconnecting", "err", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Second):
@@ -310,7 +314,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	if err := w.observe(ctx); err != nil {
 		w.dirty = true
 		if ctx.Err() == nil {
-			w.log.Error("look at the containers", "err", err)
+			w.log.Error("failed to list containers", "err", err)
 		}
 		return now.Add(time.Second) // without a complete picture nothing may be decided
 	}
@@ -329,6 +333,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.noteEnds(byID)
 	w.adoptImages(ctx, byID)
+	w.writeStopPlans(view, byID)
 	w.guard(assigned, now)
 	w.ensureNetworks(ctx, view, assigned)
 	w.checks(ctx, group, assigned)
@@ -353,11 +358,9 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	for _, a := range out.Actions {
 		w.act(ctx, group, view, byID[a.Task], a)
 	}
-	w.report(ctx, group, view, out.Reports)
-	if again := w.removeVolumes(ctx, group, view, now); !again.IsZero() && (out.Wake.IsZero() || again.Before(out.Wake)) {
-		return again
-	}
-	return out.Wake
+	wake := earliest(out.Wake, w.trackPreparations(byID, now))
+	w.report(ctx, group, view, w.last)
+	return earliest(wake, w.removeVolumes(ctx, group, view, now))
 }
 
 // blindAfter is how long the runtime may not answer before the node counts as one that can run nothing new. A restart of containerd takes less.
@@ -366,7 +369,7 @@ const blindAfter = 10 * time.Second
 // Fault is why this node can run nothing new, as the runtime does not answer; nil = it can. It may be called from any goroutine.
 func (w *Worker) Fault() error {
 	if since := w.looks.Load(); since != nil && time.Since(*since) > blindAfter {
-		return errors.New("its containerd does not answer")
+		return errors.New("containerd is not responding")
 	}
 	return nil
 }
@@ -546,7 +549,7 @@ func (w *Worker) report(ctx context.Context, group *sync.WaitGroup, view *state.
 			if err != nil {
 				w.untold = append(events, w.untold...)
 				w.volumes.found = append(found, w.volumes.found...)
-				w.log.Warn("report to the log; trying again", "err", err)
+				w.log.Warn("failed to report task status; retrying", "err", err)
 			}
 		})
 	})
@@ -620,7 +623,7 @@ func (w *Worker) Container(ctx context.Context, task, name string) (Container, e
 		}
 	}
 	if attempt < 0 {
-		return best, fmt.Errorf("task %s has no container now: %w", task, ErrNotFound)
+		return best, fmt.Errorf("task %s has no container: %w", task, ErrNotFound)
 	}
 	return best, nil
 }

@@ -1,0 +1,192 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// contentRoot holds the per-task copies of repository files. It is on disk, because the run directory is
+// usually in memory and mounted noexec.
+func (w *Worker) contentRoot() string { return filepath.Join(w.cfg.DataRoot, "task-content") }
+
+func (j *job) contentDir() string { return filepath.Join(j.contentRoot(), fileName(j.task.ID)) }
+
+// privateCopy is the path of a container's own copy of a content mount.
+func (j *job) privateCopy(c *manifest.Container, m manifest.Mount) string {
+	return filepath.Join(j.contentDir(), c.Name, url.PathEscape(m.Target))
+}
+
+// removeStaleContent removes the copies of tasks that disappeared while no worker was running.
+func (w *Worker) removeStaleContent() {
+	entries, err := os.ReadDir(w.contentRoot())
+	if err != nil || !w.cfg.Log.Settled() || w.looks.Load() != nil {
+		return
+	}
+	known := map[string]bool{}
+	for task := range w.memory {
+		known[fileName(task)] = true
+	}
+	for _, c := range w.containers {
+		known[fileName(c.Task)] = true
+	}
+	for _, e := range entries {
+		if known[e.Name()] {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(w.contentRoot(), e.Name())); err != nil {
+			w.log.Warn("failed to remove the files of a removed task", "err", err)
+		}
+	}
+}
+
+func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {
+	beginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
+	return j.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
+}
+
+// content resolves a mount of repository files: read-only, or the writable copy of a seed.
+func (j *job) content(ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount) (HostMount, error) {
+	var err error
+	if m.Seed {
+		h.Real = true
+		h.Source, err = j.dataDir(c, m)
+		return h, err
+	}
+	h.Options = []string{"rbind", "ro"}
+	h.Source, err = j.fetchContent(ctx, m)
+	if hasAttributes := m.Mode != 0 || m.UID != "" || m.GID != ""; err != nil || !hasAttributes {
+		return h, err
+	}
+	f, err := os.Open(h.Source)
+	if err != nil {
+		return h, err
+	}
+	defer f.Close()
+	h.Source = j.privateCopy(c, m)
+	return h, writeOwned(h.Source, f, m.UID, m.GID, m.Mode)
+}
+
+// ensureSeeded copies a seed to its data path, owned by the container's user, unless the path exists.
+func (j *job) ensureSeeded(ctx context.Context, c *manifest.Container, img Image, m manifest.Mount) error {
+	dst, err := j.dataDir(c, m)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Lstat(dst); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	src, err := j.fetchContent(ctx, m)
+	if err != nil {
+		return err
+	}
+	uid, gid := -1, -1
+	if users, ok := j.cfg.Runtime.(UserResolver); ok {
+		if uid, gid, err = users.ResolveUser(ctx, c, img.Digest); err != nil {
+			return err
+		}
+	}
+	return seed(src, dst, uid, gid)
+}
+
+// seeding serializes seeds, so that tasks that share a new data path fill it once.
+var seeding sync.Mutex
+
+// seed atomically copies a file or directory to dst, unless dst exists. A container may be able to write
+// next to dst, so symbolic links on the way are not followed.
+func seed(src, dst string, uid, gid int) error {
+	seeding.Lock()
+	defer seeding.Unlock()
+	if err := os.MkdirAll(filepath.Dir(dst), 0o755); err != nil {
+		return err
+	}
+	root, err := openRoot(filepath.Dir(dst))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	name := filepath.Base(dst)
+	if _, err := root.Lstat(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	tmp := name + ".seed"
+	if err := root.RemoveAll(tmp); err != nil {
+		return err
+	}
+	err = filepath.WalkDir(src, func(from string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if isPlaceholder := e.Name() == ".gitkeep" || e.Name() == ".keep"; isPlaceholder && !e.IsDir() {
+			return nil // programs such as initdb require an empty directory
+		}
+		to := tmp + strings.TrimPrefix(from, src)
+		if err := copyEntry(root, to, from, e); err != nil {
+			return err
+		}
+		err = root.Lchown(to, uid, gid)
+		if errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+			return nil // a file server may not let root change owners
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("seed %s: %w", dst, err)
+	}
+	return root.Rename(tmp, name)
+}
+
+// copyEntry copies one directory (without its entries), symbolic link or file. Files are streamed.
+func copyEntry(root *os.Root, to, from string, e fs.DirEntry) error {
+	switch e.Type() {
+	case fs.ModeDir:
+		return mkdirReadable(root, to)
+	case fs.ModeSymlink:
+		target, err := os.Readlink(from)
+		if err != nil {
+			return err
+		}
+		return root.Symlink(target, to)
+	}
+	info, err := e.Info()
+	if err != nil {
+		return err
+	}
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	mode := 0o644 | info.Mode().Perm()
+	out, err := root.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	_ = out.Chmod(mode) // undo the umask, if the file system has modes
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Close())
+}
+
+// mkdirReadable creates a directory and its missing parents with mode 0755, regardless of the umask.
+func mkdirReadable(root *os.Root, dir string) error {
+	if _, err := root.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == "." {
+		return err
+	}
+	if err := mkdirReadable(root, filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := root.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	_ = root.Chmod(dir, 0o755) // some file systems have no modes
+	return nil
+}

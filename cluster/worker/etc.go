@@ -1,0 +1,144 @@
+package worker
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// etc writes the files that tell a container its name and its resolver, and returns their mounts. As in Docker, they are as writable as the root file
+// system is: some images change them.
+func (j *job) etc(readOnly bool) ([]HostMount, error) {
+	files := map[string]string{"hostname": j.hostname() + "\n", "hosts": j.hosts(), "resolv.conf": j.resolvConf()}
+	var out []HostMount
+	for _, name := range []string{"hostname", "hosts", "resolv.conf"} {
+		path := filepath.Join(j.taskDir(), "etc", name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return nil, err
+		}
+		if err := os.WriteFile(path, []byte(files[name]), 0o644); err != nil {
+			return nil, err
+		}
+		out = append(out, HostMount{Type: "bind", Source: path, Target: "/etc/" + name, Options: []string{"rbind", access(readOnly)}})
+	}
+	return out, nil
+}
+
+func (j *job) hosts() string {
+	t := &j.task
+	var b strings.Builder
+	b.WriteString("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n")
+	b.WriteString("fe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n")
+	if t.Spec.NetworkMode == "host" && len(t.Spec.ExtraHosts) == 0 { // with them, Docker makes a file of its own
+		if host, err := os.ReadFile(filepath.Join(hostEtc, "hosts")); err == nil {
+			return string(host)
+		}
+	}
+	for _, at := range t.Spec.Networks {
+		if a := t.Addrs[at.Network]; a != "" {
+			name := j.hostname()
+			if t.Spec.Domainname != "" {
+				name = name + "." + t.Spec.Domainname + " " + name
+			}
+			fmt.Fprintf(&b, "%s\t%s\n", a, name)
+			break
+		}
+	}
+	for _, e := range t.Spec.ExtraHosts {
+		name, addr, ok := strings.Cut(e, "=")
+		if !ok {
+			continue
+		}
+		if addr == "host-gateway" {
+			addr = j.gateway()
+		}
+		fmt.Fprintf(&b, "%s\t%s\n", addr, name)
+	}
+	return b.String()
+}
+
+// gateway is the address at which the task reaches the node.
+func (j *job) gateway() string {
+	for _, at := range j.task.Spec.Networks { // an internal network does not reach the node's ports
+		if n, ok := j.nets[at.Network]; ok && !n.Internal {
+			return n.Gateway.String()
+		}
+	}
+	for _, at := range j.task.Spec.Networks {
+		if n, ok := j.nets[at.Network]; ok {
+			return n.Gateway.String()
+		}
+	}
+	return "127.0.0.1"
+}
+
+func (j *job) resolvConf() string {
+	var b strings.Builder
+	dns := j.task.Spec.DNS
+	var servers []string
+	for _, at := range j.task.Spec.Networks {
+		if n, ok := j.nets[at.Network]; ok {
+			servers = append(servers, n.Gateway.String())
+			break
+		}
+	}
+	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." }) // Docker's word for none of the host's
+	options := dns.Options
+	if j.task.Spec.NetworkMode == "" {
+		search = slices.Insert(search, 0, j.cfg.Domain) // service names win over dns_search
+		if len(dns.Search) == 0 {                       // as in Docker, a machine of the LAN has its short name here, too
+			file, _ := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
+			search = append(search, searched(string(file))...)
+		}
+		if len(options) == 0 {
+			options = []string{"ndots:1", "timeout:2", "attempts:2"}
+		}
+	}
+	if len(servers) == 0 { // host or none: no DNS of ours is reachable there
+		servers = dns.Servers
+		b.WriteString(hostResolver(len(servers) > 0, len(dns.Search) > 0, len(options) > 0))
+	}
+	for _, s := range servers {
+		fmt.Fprintf(&b, "nameserver %s\n", s)
+	}
+	if len(search) > 0 {
+		fmt.Fprintf(&b, "search %s\n", strings.Join(search, " "))
+	}
+	if len(options) > 0 {
+		fmt.Fprintf(&b, "options %s\n", strings.Join(options, " "))
+	}
+	return b.String()
+}
+
+// hostEtc is where the host's own hosts and resolv.conf are.
+const hostEtc = "/etc"
+
+// hostResolver is the host's resolv.conf without the lines that the service has words of its own for.
+func hostResolver(servers, search, options bool) string {
+	file, err := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
+	if err != nil {
+		return ""
+	}
+	var b strings.Builder
+	for line := range strings.Lines(string(file)) {
+		switch f := strings.Fields(line); {
+		case len(f) == 0, servers && f[0] == "nameserver", search && (f[0] == "search" || f[0] == "domain"), options && f[0] == "options":
+		default:
+			b.WriteString(strings.TrimRight(line, "\n") + "\n")
+		}
+	}
+	return b.String()
+}
+
+// searched are the domains in which a resolv.conf has short names looked up: its last line about them counts.
+func searched(file string) []string {
+	var domains []string
+	for line := range strings.Lines(file) {
+		if f := strings.Fields(line); len(f) > 0 && (f[0] == "search" || f[0] == "domain") {
+			domains = f[1:]
+		}
+	}
+	return slices.DeleteFunc(domains, func(s string) bool { return s == "." })
+}

@@ -1,0 +1,138 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// pull brings the images of the task. A tag that has no digest yet is resolved now, once.
+func (j *job) pull(ctx context.Context) outcome {
+	out := outcome{images: map[string]Image{}}
+	for i := range j.task.Spec.Containers {
+		c := &j.task.Spec.Containers[i]
+		img, err := j.image(ctx, c)
+		if err != nil {
+			out.err = fmt.Errorf("image %s: %w", c.Image, err)
+			return out
+		}
+		out.images[c.Name] = img
+	}
+	return out
+}
+
+func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
+	if c.PullPolicy == manifest.PullNever {
+		return j.imageWithoutRegistry(ctx, c)
+	}
+	digest := j.digest[c.Name]
+	if digest == "" {
+		here, missing := j.cfg.Images.Local(ctx, c.Image, c.Platform)
+		if c.PullPolicy != manifest.PullAlways && missing == nil && here.Imported {
+			return here, nil // a registry may have an unrelated image of that name
+		}
+		beginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
+		var err error
+		if digest, err = j.resolveTag(ctx, c, j.cfg.Images.Resolve); err != nil {
+			// Without an answer from the registry, what is here will do: a reboot without network starts from local images.
+			if c.PullPolicy == manifest.PullAlways || ctx.Err() != nil {
+				return Image{}, err
+			}
+			if missing == nil {
+				return here, nil
+			}
+			if j.cfg.Peers == nil {
+				return Image{}, err
+			}
+			beginCall(ctx, ReasonPulling, "looking up image %s on other nodes", c.Image)
+			var perr error
+			if digest, perr = j.resolveTag(ctx, c, j.cfg.Peers.Resolve); perr != nil {
+				return Image{}, err
+			}
+		}
+	}
+	beginCall(ctx, ReasonPulling, "pulling image %s", c.Image)
+	img, err := j.cfg.Images.Ensure(ctx, c.Image, digest, c.Platform)
+	if err == nil || j.cfg.Peers == nil || errors.Is(err, ErrPermanent) || ctx.Err() != nil {
+		return img, err
+	}
+	beginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+	img, perr := j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
+	switch {
+	case perr == nil:
+		return img, nil
+	case errors.Is(perr, ErrNotFound):
+		return img, err
+	}
+	return img, fmt.Errorf("%w; copying it from another node also failed: %w", err, perr)
+}
+
+// tags remembers what the references of specs were resolved to, so that the tasks of a service that start together ask a registry once and run
+// the same bytes. The leader records the answer in the log for all later ones.
+type tags struct {
+	asking singleflight.Group
+	known  sync.Map // spec/commit/container -> digest
+}
+
+// resolveTag returns the digest of a container's image. Concurrent tasks share one lookup.
+func (j *job) resolveTag(ctx context.Context, c *manifest.Container,
+	resolve func(ctx context.Context, ref, platform string) (string, error),
+) (string, error) {
+	key := j.task.Task.Spec + "/" + j.task.Revision.Commit + "/" + c.Name
+	lookUp := func() (any, error) {
+		if digest, ok := j.tags.known.Load(key); ok {
+			return digest, nil
+		}
+		digest, err := resolve(ctx, c.Image, c.Platform)
+		if err == nil {
+			j.tags.known.Store(key, digest)
+		} else if ctx.Err() != nil {
+			err = errLookupCanceled
+		}
+		return digest, err
+	}
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case result := <-j.tags.asking.DoChan(key, lookUp):
+			if !errors.Is(result.Err, errLookupCanceled) {
+				return result.Val.(string), result.Err
+			}
+		}
+	}
+	return "", ctx.Err()
+}
+
+// errLookupCanceled means that the task that started a shared lookup is no longer wanted.
+var errLookupCanceled = errors.New("image lookup canceled")
+
+// imageWithoutRegistry implements pull_policy: never. The image must be on this node or on another one.
+func (j *job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (Image, error) {
+	ref, digest := c.Image, j.digest[c.Name]
+	hint := "load it with `gitopsd import`, or change the policy"
+	if digest != "" {
+		name, _, _ := strings.Cut(ref, "@")
+		ref = name + "@" + digest
+		hint += "; to use a different build of the tag, run `gitopsctl refresh " + j.task.Stack + "`"
+	}
+	img, err := j.cfg.Images.Local(ctx, ref, c.Platform)
+	if errors.Is(err, ErrNotFound) && j.cfg.Peers != nil {
+		beginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+		if digest == "" {
+			digest, err = j.resolveTag(ctx, c, j.cfg.Peers.Resolve)
+		}
+		if digest != "" {
+			img, err = j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
+		}
+	}
+	if errors.Is(err, ErrNotFound) {
+		err = &toldError{ReasonImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", ErrNotFound, hint)}
+	}
+	return img, err
+}

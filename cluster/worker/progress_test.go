@@ -1,0 +1,71 @@
+package worker
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// stalledRegistry sends the start of an image and then nothing.
+type stalledRegistry struct{ Images }
+
+func (stalledRegistry) Ensure(ctx context.Context, _, _, _ string) (Image, error) {
+	ReportProgress(ctx, 1<<20, 4<<20)
+	<-ctx.Done()
+	return Image{}, ctx.Err()
+}
+
+func TestStalledPullIsReportedAndCanceled(t *testing.T) {
+	const progress = "pulling image web:1: 1.0 of 4.0 MiB"
+	for cause, want := range map[state.Reason]state.Reason{
+		{}:                                       {ID: ReasonPulling, Message: progress},
+		{ID: ReasonRegistry, Message: "timeout"}: {ID: ReasonRegistry, Message: "timeout; now " + progress},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := New(Config{Log: &oneLog{state: state.New()}, Images: stalledRegistry{}})
+			a := &converge.Assignment{Task: state.Task{ID: "shop/web.1.1", Desired: state.DesiredRun}}
+			a.Spec.Containers = []manifest.Container{{Name: "web", Image: "web:1"}}
+			assigned := map[string]*converge.Assignment{a.ID: a}
+			w.last[a.ID] = state.Report{Reason: cause, Images: map[string]string{"web": "d1"}}
+			var group sync.WaitGroup
+			w.act(t.Context(), &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Pull, Task: a.ID})
+			synctest.Wait()
+			for _, want := range []state.Reason{cause, want, want} {
+				time.Sleep(time.Until(w.trackPreparations(assigned, time.Now())))
+				if got := w.last[a.ID].Reason; got != want {
+					t.Errorf("got %v, want %v", got, want)
+				}
+			}
+			a.Desired = state.DesiredStop
+			w.trackPreparations(assigned, time.Now())
+			group.Wait()
+			w.drain()
+			if m := w.memory[a.ID]; m.Busy || m.Trouble != nil {
+				t.Errorf("after cancellation: %+v", m.Memory)
+			}
+		})
+	}
+}
+
+func TestCanceledLookupDoesNotFailOtherTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, c := &job{Worker: New(Config{})}, &manifest.Container{}
+		resolve := func(ctx context.Context, _, _ string) (string, error) {
+			time.Sleep(time.Minute)
+			return "d1", ctx.Err()
+		}
+		unwanted, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		go func() { _, _ = j.resolveTag(unwanted, c, resolve) }()
+		synctest.Wait()
+		if digest, err := j.resolveTag(t.Context(), c, resolve); err != nil || digest != "d1" {
+			t.Errorf("got %q, %v", digest, err)
+		}
+	})
+}
