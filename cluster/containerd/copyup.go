@@ -116,7 +116,7 @@ func begin(volume *os.Root) (mark *os.File, half bool, err error) {
 		}
 	}
 	mark.Close() // nil does no harm
-	return nil, false, withKind(worker.ErrUnavailable, "another machine is filling it")
+	return nil, false, withKind(worker.ErrUnavailable, "another node is initializing the volume")
 }
 
 func readDir(r *os.Root, dir string) ([]fs.DirEntry, error) {

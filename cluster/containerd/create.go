@@ -43,6 +43,9 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 	}
 	unmount, err := r.mountVolumes(ctx, &spec)
 	defer unmount()
+	if err == nil {
+		err = checkSharedSources(spec.Mounts)
+	}
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
@@ -108,7 +111,10 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 		if errdefs.IsNotFound(err) {
 			r.forget(img)
 		}
-		return true, wrap(err, "make the root file system of %s", spec.ID)
+		return true, wrap(err, "create the root file system of %s", spec.ID)
+	}
+	if err := r.addDockerFiles(ctx, img, rootfs); err != nil {
+		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	if err := r.prepareFiles(spec, rootfs); err != nil {
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
@@ -132,7 +138,7 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	joined(err == nil)
 	if err != nil {
 		program := oci.Process.Args[0]
-		if why := startError(err, program); why != nil {
+		if why := startError(err, program, commandHint); why != nil {
 			return true, why
 		}
 		return true, wrap(err, "create container %s", spec.ID)
@@ -188,7 +194,7 @@ func (r *Runtime) Start(ctx context.Context, id string) error {
 		if rec, recErr := r.client.ContainerService().Get(ctx, id); recErr == nil {
 			program = rec.Labels[commandLabel]
 		}
-		if why := startError(err, program); why != nil {
+		if why := startError(err, program, commandHint); why != nil {
 			return why
 		}
 		return wrap(err, "start container %s", id)
@@ -318,6 +324,12 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 		return wrap(err, "remove container %s", id)
 	}
 	return nil
+}
+
+// DiscardExit implements [worker.Stopper].
+func (r *Runtime) DiscardExit(ctx context.Context, id string) error {
+	r.shims.leave(id)
+	return wrap(r.removeTask(r.in(ctx), id), "delete the process of container %s", id)
 }
 
 func (r *Runtime) removeTask(ctx context.Context, id string) error {

@@ -101,7 +101,7 @@ func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 	slices.Sort(out)
 	out = slices.Compact(out)
 	if size := len(strings.Join(out, "")); size > maxPlatforms {
-		return nil, permanent("image %s names its platforms in %d bytes; %d are the limit", reference.FamiliarString(n), size, maxPlatforms)
+		return nil, permanent("image %s: platform list is %d bytes, over the limit of %d", reference.FamiliarString(n), size, maxPlatforms)
 	}
 	return out, nil
 }

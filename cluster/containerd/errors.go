@@ -49,7 +49,7 @@ func wrap(err error, format string, args ...any) error {
 	case errdefs.IsNotFound(err):
 		return withKind(worker.ErrNotFound, "%s: %s", tried, plain(err))
 	case errdefs.IsUnavailable(err):
-		return withKind(worker.ErrUnavailable, "%s: containerd does not answer: %s", tried, plain(err))
+		return withKind(worker.ErrUnavailable, "%s: containerd is not responding: %s", tried, plain(err))
 	}
 	return fmt.Errorf("%s: %s", tried, plain(err))
 }
@@ -78,21 +78,24 @@ func plain(err error) string {
 	return text
 }
 
+// commandHint is the fix for a missing main program. It does not apply to exec or health checks.
+const commandHint = ": check `command:` and `entrypoint:`"
+
 // startError explains why a container's program did not start. runc has no codes for it, only words.
-func startError(err error, program string) error {
+func startError(err error, program, notFoundHint string) error {
 	text := plain(native(err))
 	low := strings.ToLower(text)
 	exec := strings.Contains(low, "exec:") || strings.Contains(low, "exec ") || strings.Contains(low, "executable")
 	switch {
 	case strings.Contains(low, "executable file not found"), exec && strings.Contains(low, "no such file or directory"):
-		return permanent("the image has no executable %q: check `command:` and `entrypoint:` (%s)", program, lastPart(text))
+		return permanent("the image has no executable %q%s (%s)", program, notFoundHint, lastPart(text))
 	case exec && strings.Contains(low, "permission denied"):
 		return permanent("%q cannot be executed, permission denied: check its mode, and that no noexec mount covers it (%s)",
 			program, lastPart(text))
 	case exec && strings.Contains(low, "is a directory"):
 		return permanent("%q is a directory, not a program (%s)", program, lastPart(text))
 	case strings.Contains(low, "exec format error"):
-		return permanent("%q is built for another kind of machine, or is a script without a #! line (%s)", program, lastPart(text))
+		return permanent("%q is built for a different architecture, or is a script without a #! line (%s)", program, lastPart(text))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (
 	}
 	task, err := ctr.Task(ctx, nil)
 	if err != nil {
-		return 0, wrap(err, "run %s in container %s: it does not run", req.Command[0], id)
+		return 0, wrap(err, "run %s in container %s: the container is not running", req.Command[0], id)
 	}
 	process, err := r.execProcess(ctx, ctr, task, req)
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task cl
 	}
 	var spec specs.Spec
 	if err := json.Unmarshal(rec.Spec.GetValue(), &spec); err != nil {
-		return nil, fmt.Errorf("read its spec: %w", err)
+		return nil, fmt.Errorf("read the container's spec: %w", err)
 	}
 	p := spec.Process
 	p.Args, p.Terminal = req.Command, req.TTY
@@ -79,7 +79,7 @@ func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task cl
 	if req.User != "" {
 		users, err := runningUsers(int(task.Pid()))
 		if err != nil {
-			return nil, fmt.Errorf("read its users: %w", err)
+			return nil, fmt.Errorf("read the container's users: %w", err)
 		}
 		if p.User, err = users.lookup(req.User, nil); err != nil {
 			return nil, err
@@ -162,7 +162,7 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 		return 0, fmt.Errorf("%s: %w", x.tried, ctx.Err())
 	}
 	if err := p.Kill(after, syscall.SIGKILL); err != nil && !errdefs.IsNotFound(err) {
-		return 0, wrap(err, "%s: kill it", x.tried)
+		return 0, wrap(err, "%s: kill the process", x.tried)
 	}
 	gone := time.NewTimer(cleanupTime)
 	defer gone.Stop()
@@ -170,7 +170,7 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	case <-waiting:
 		return 0, fmt.Errorf("%s: %w", x.tried, ctx.Err())
 	case <-gone.C:
-		return 0, fmt.Errorf("%s: it was killed and did not end: %w", x.tried, ctx.Err())
+		return 0, fmt.Errorf("%s: the process did not exit after SIGKILL: %w", x.tried, ctx.Err())
 	}
 }
 
@@ -228,11 +228,11 @@ func (x *execution) failed(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", x.tried, ctx.Err())
 	}
-	if why := startError(err, x.req.Command[0]); why != nil {
+	if why := startError(err, x.req.Command[0], ""); why != nil {
 		return fmt.Errorf("%s: %w", x.tried, why)
 	}
 	if errdefs.IsFailedPrecondition(native(err)) || strings.Contains(err.Error(), "cannot exec in a ") {
-		return withKind(worker.ErrNotFound, "%s: the container does not run", x.tried)
+		return withKind(worker.ErrNotFound, "%s: the container is not running", x.tried)
 	}
 	return wrap(err, "%s", x.tried)
 }

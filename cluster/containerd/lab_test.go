@@ -114,6 +114,9 @@ type node struct {
 
 func needLab(t testing.TB) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts containerd and real containers")
+	}
 	lab.once.Do(startLab)
 	if lab.skip != "" {
 		t.Skip(lab.skip)

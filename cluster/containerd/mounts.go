@@ -2,11 +2,13 @@ package containerd
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -110,4 +112,35 @@ func tmpfsMode(options []string) (mode uint32, ok bool) {
 		}
 	}
 	return 0, false
+}
+
+func isSharedMount(m worker.HostMount) bool {
+	return m.Type == "bind" && (slices.Contains(m.Options, "shared") || slices.Contains(m.Options, "rshared"))
+}
+
+// rootPropagation returns the propagation of the container's root. With runc's default, rslave, a shared
+// bind mount would not propagate to the host.
+func rootPropagation(mounts []worker.HostMount) string {
+	if slices.ContainsFunc(mounts, isSharedMount) {
+		return "shared"
+	}
+	return ""
+}
+
+// checkSharedSources rejects shared propagation from a host mount that is not shared, as Docker does.
+func checkSharedSources(mounts []worker.HostMount) error {
+	for _, m := range mounts {
+		if !isSharedMount(m) {
+			continue
+		}
+		info, err := mount.Lookup(m.Source)
+		if err != nil {
+			return fmt.Errorf("mount %s: %w", m.Target, err)
+		}
+		if !strings.Contains(info.Optional, "shared:") {
+			return fmt.Errorf("mount %s: %s is not on a shared mount; run `mount --make-shared %s` on the node",
+				m.Target, m.Source, info.Mountpoint)
+		}
+	}
+	return nil
 }

@@ -57,11 +57,13 @@ func unmount(dir string) error {
 // host that reaches a file server, whatever networks the container has. What a container binds stays mounted for it, so all can be unmounted when
 // it is made; nothing is left to be counted or cleaned up, but after a crash, by the next Open.
 func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) (done func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, taskTime)
+	defer cancel()
 	var dirs []string
 	done = func() {
 		for _, dir := range dirs {
 			if err := unmount(dir); err != nil {
-				r.o.Logger.Warn("unmount a volume", "container", spec.ID, "err", err)
+				r.o.Logger.Warn("failed to unmount a volume", "container", spec.ID, "err", err)
 			}
 		}
 	}
@@ -72,7 +74,7 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) 
 			continue
 		}
 		if strings.HasPrefix(m.From.Type, "fuse") { // the library would run the program that the type names
-			return done, permanent("mount %s at %s: FUSE file systems are not mounted here: mount it on the host and bind its directory", m.From.Device, m.Target)
+			return done, permanent("mount %s at %s: FUSE file systems are not supported: mount it on the host and bind its directory", m.From.Device, m.Target)
 		}
 		dir, err := os.MkdirTemp(r.o.StateDir, mountPrefix)
 		if err != nil {
@@ -88,7 +90,7 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) 
 		case <-ctx.Done(): // a file server that does not answer holds the call, which nothing ends
 			go func() {
 				if err := errors.Join(<-mounted, unmount(dir)); err != nil {
-					r.o.Logger.Debug("a mount that was given up", "container", spec.ID, "err", mountError(err, m.From.Type))
+					r.o.Logger.Debug("canceled mount failed", "container", spec.ID, "err", mountError(err, m.From.Type))
 				}
 			}()
 			err = ctx.Err()
@@ -132,21 +134,21 @@ func hasSources(pid int, seen map[string]fileID) error {
 	}
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("look at its mounts: %w", err)
+		return fmt.Errorf("verify mounts: %w", err)
 	}
 	defer unix.Close(root)
 	for target, want := range seen {
 		fd, err := unix.Openat2(root, target, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT})
 		if err != nil {
-			return fmt.Errorf("look at its mount %s: %w", target, err)
+			return fmt.Errorf("verify mount %s: %w", target, err)
 		}
 		got, err := idOf(fd)
 		unix.Close(fd)
 		if err != nil {
-			return fmt.Errorf("look at its mount %s: %w", target, err)
+			return fmt.Errorf("verify mount %s: %w", target, err)
 		}
 		if got != want {
-			return fmt.Errorf("mount %s: its source was replaced by something else just now", target)
+			return fmt.Errorf("mount %s: source was replaced after validation", target)
 		}
 	}
 	return nil
@@ -178,9 +180,9 @@ func mountError(err error, kind string) error {
 	case !errors.As(err, &errno):
 		return err
 	case errno == unix.ENODEV:
-		return fmt.Errorf("this node's kernel has no file systems of the type %s: install what brings it (nfs-common, cifs-utils, a kernel module)", kind)
+		return fmt.Errorf("this node's kernel does not support file system type %s; install nfs-common, cifs-utils or the kernel module", kind)
 	case errno == unix.EINVAL:
-		return fmt.Errorf("%w: the kernel does not take it with these options (`o:`)", errno)
+		return fmt.Errorf("%w: the kernel rejected the mount options; check `o:` in driver_opts", errno)
 	}
 	return errno
 }
@@ -191,7 +193,7 @@ func (r *Runtime) withImage(ctx context.Context, chain string, fn func(root stri
 	key := viewPrefix + randomID()
 	mounts, err := sn.View(ctx, key, chain, snapshots.WithLabels(map[string]string{gcRootLabel: "now"}))
 	if err != nil {
-		return wrap(err, "look into an image")
+		return wrap(err, "mount an image")
 	}
 	defer func() {
 		ctx, cancel := cleanup(ctx)
@@ -254,11 +256,11 @@ func (r *Runtime) inVolume(m worker.HostMount, fn func(volume string) error) err
 	}
 	err := fn(at)
 	if m.Real && (errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EROFS)) {
-		r.o.Logger.Info("a volume is not filled from the image", "volume", m.Source, "target", m.Target, "err", err)
+		r.o.Logger.Info("skipped copying image files to a volume", "volume", m.Source, "target", m.Target, "err", err)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("fill volume %s from the image's %s: %w", m.Source, m.Target, err)
+		return fmt.Errorf("initialize volume %s from the image's %s: %w", m.Source, m.Target, err)
 	}
 	return nil
 }

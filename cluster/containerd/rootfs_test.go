@@ -164,7 +164,7 @@ func TestADirectoryOfAShareIsLookedAt(t *testing.T) {
 	if err := errors.Join(os.Remove(sub), os.Symlink("/", sub)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := sources(spec.Mounts); err == nil || !strings.Contains(err.Error(), "a link was put there") {
+	if _, err := sources(spec.Mounts); err == nil || !strings.Contains(err.Error(), "replaced by a symbolic link") {
 		t.Errorf("a link in the place of the directory: %v", err)
 	}
 }

@@ -78,7 +78,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.KeeperPath == "" {
 		self, err := os.Executable()
 		if err != nil {
-			return o, fmt.Errorf("find gitops-keeper beside this program: %w", err)
+			return o, fmt.Errorf("find gitops-keeper next to this program: %w", err)
 		}
 		o.KeeperPath = filepath.Join(filepath.Dir(self), "gitops-keeper")
 	}
@@ -88,7 +88,7 @@ func (o Options) withDefaults() (Options, error) {
 		}
 	}
 	if info, err := os.Stat(o.KeeperPath); err != nil || info.Mode()&0o111 == 0 {
-		return o, fmt.Errorf("%s is not an executable file: install gitops-keeper there or say where it is", o.KeeperPath)
+		return o, fmt.Errorf("%s is not an executable file: install gitops-keeper there or pass --keeper", o.KeeperPath)
 	}
 	return o, nil
 }
@@ -117,9 +117,11 @@ type Runtime struct {
 }
 
 var (
-	_ worker.Runtime   = (*Runtime)(nil)
-	_ worker.Images    = (*Runtime)(nil)
-	_ worker.Inspector = (*Runtime)(nil)
+	_ worker.Runtime      = (*Runtime)(nil)
+	_ worker.UserResolver = (*Runtime)(nil)
+	_ worker.Stopper      = (*Runtime)(nil)
+	_ worker.Images       = (*Runtime)(nil)
+	_ worker.Inspector    = (*Runtime)(nil)
 )
 
 // asksAtOnce is how many questions to registries are under way at once.
@@ -157,7 +159,7 @@ func OutputDir(stateDir string) string { return filepath.Join(stateDir, "output"
 
 func (r *Runtime) open(ctx context.Context) error {
 	if _, err := os.Stat(r.o.Address); errors.Is(err, fs.ErrNotExist) {
-		return withKind(worker.ErrUnavailable, "connect to containerd: there is no socket %s: is containerd installed and running?", r.o.Address)
+		return withKind(worker.ErrUnavailable, "connect to containerd: socket %s does not exist; install and start containerd", r.o.Address)
 	}
 	ctx = r.in(ctx)
 	v, err := r.client.Version(ctx)
@@ -166,13 +168,13 @@ func (r *Runtime) open(ctx context.Context) error {
 	}
 	err = r.client.NamespaceService().Create(ctx, r.o.Namespace, map[string]string{managedLabel: "true"})
 	if err != nil && !errdefs.IsAlreadyExists(err) {
-		return wrap(err, "make containerd namespace %s", r.o.Namespace)
+		return wrap(err, "create containerd namespace %s", r.o.Namespace)
 	}
 	if err := os.MkdirAll(OutputDir(r.o.StateDir), 0o700); err != nil {
-		return fmt.Errorf("make the state directory: %w", err)
+		return fmt.Errorf("create the state directory: %w", err)
 	}
 	if err := tasklog.Sweep(OutputDir(r.o.StateDir)); err != nil {
-		return fmt.Errorf("clear up the state directory: %w", err)
+		return fmt.Errorf("clean up the state directory: %w", err)
 	}
 	r.findRoom(ctx)
 	r.host = host{unified: unified(), swap: swapLimits(), openFiles: openFiles(), keeper: r.o.KeeperPath, kernel: kernel(), apparmor: r.loadAppArmor(),
@@ -280,6 +282,9 @@ func (r *Runtime) sweep(ctx context.Context) error {
 		}
 		return nil
 	})
+	if errdefs.IsInvalidArgument(err) { // not loaded
+		return r.snapshotterError(err)
+	}
 	if err != nil {
 		return wrap(err, "list the snapshots of %s", r.o.Snapshotter)
 	}
@@ -335,7 +340,7 @@ func (r *Runtime) process(ctx context.Context, id string) (*tasktypes.Process, e
 	case errdefs.IsDeadlineExceeded(err) && ctx.Err() == nil:
 		return &tasktypes.Process{ID: id, Status: tasktypes.Status_UNKNOWN}, nil
 	case err != nil:
-		return nil, wrap(err, "look at container %s", id)
+		return nil, wrap(err, "inspect container %s", id)
 	}
 	return t.Process, nil
 }
@@ -345,7 +350,7 @@ func (r *Runtime) Get(ctx context.Context, id string) (worker.Container, error) 
 	ctx = r.in(ctx)
 	rec, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
-		return worker.Container{}, wrap(err, "look at container %s", id)
+		return worker.Container{}, wrap(err, "inspect container %s", id)
 	}
 	t, err := r.process(ctx, id)
 	if err != nil {
@@ -508,7 +513,7 @@ func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
 				return ctx.Err()
 			}
 			if err == nil {
-				return withKind(worker.ErrUnavailable, "watch containers: containerd ended the stream of events")
+				return withKind(worker.ErrUnavailable, "watch containers: containerd closed the event stream")
 			}
 			return wrap(err, "watch containers")
 		case e := <-envelopes:
@@ -602,7 +607,7 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join("/run/containerd/runc", r.o.Namespace)); err != nil {
-		return fmt.Errorf("remove the records of runc: %w", err)
+		return fmt.Errorf("remove runc's state: %w", err)
 	}
 	if err := os.RemoveAll(r.o.StateDir); err != nil {
 		return fmt.Errorf("remove the state directory: %w", err)
@@ -624,12 +629,12 @@ func (r *Runtime) endShims(ctx context.Context) error {
 			continue // it is gone
 		}
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-			return fmt.Errorf("end the shim %d: %w", pid, err)
+			return fmt.Errorf("stop shim %d: %w", pid, err)
 		}
 		select {
 		case <-ended:
 		case <-ctx.Done():
-			return fmt.Errorf("end the shim %d: %w", pid, ctx.Err())
+			return fmt.Errorf("stop shim %d: %w", pid, ctx.Err())
 		}
 	}
 	return nil

@@ -109,7 +109,7 @@ func mergeProcess(c *worker.ContainerSpec, img *worker.ImageConfig) (process, er
 	}
 	p.args = slices.Concat(entrypoint, command)
 	if len(p.args) == 0 {
-		return p, permanent("image %s names no program to run: set `command:`", c.Image)
+		return p, permanent("image %s has no default command: set `command:`", c.Image)
 	}
 	p.env = mergeEnv(c, img)
 	p.cwd = path.Join("/", firstOf(c.Spec.WorkingDir, img.WorkingDir))
@@ -193,7 +193,7 @@ func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFile
 			CgroupsPath:       c.Cgroup,
 			MaskedPaths:       maskedPaths,
 			ReadonlyPaths:     readonlyPaths,
-			RootfsPropagation: "",
+			RootfsPropagation: rootPropagation(c.Mounts),
 		},
 	}
 	if user.UID == 0 {
@@ -294,14 +294,14 @@ func parseSecurity(c *manifest.Container, h host) (security, error) {
 			if value != "" {
 				v, err := strconv.ParseBool(value)
 				if err != nil {
-					return sec, permanent("security_opt %q: want no-new-privileges, or with :true or :false", opt)
+					return sec, permanent("security_opt %q: expected no-new-privileges, or with :true or :false", opt)
 				}
 				on = v
 			}
 			sec.noNewPrivileges = on
 		case "seccomp":
 			if sec.seccompOff = value == "unconfined"; !sec.seccompOff && c.SeccompDigest() == "" {
-				return sec, permanent("security_opt %q: want seccomp=unconfined, or a profile that was read from the repository", opt)
+				return sec, permanent("security_opt %q: expected seccomp=unconfined, or a profile that was read from the repository", opt)
 			}
 		case "apparmor":
 			switch {
@@ -314,13 +314,13 @@ func parseSecurity(c *manifest.Container, h host) (security, error) {
 			}
 		case "systempaths":
 			if value != "unconfined" {
-				return sec, permanent("security_opt %q: want systempaths=unconfined", opt)
+				return sec, permanent("security_opt %q: expected systempaths=unconfined", opt)
 			}
 			sec.systemPathsOpen = true
 		case "label":
 			// Labels are SELinux's. Without it they say nothing; Docker takes them all the same.
 		default:
-			return sec, permanent("security_opt %q is not known", opt)
+			return sec, permanent("security_opt %q is unknown; check its spelling", opt)
 		}
 	}
 	return sec, nil
@@ -346,7 +346,7 @@ func capabilities(c *manifest.Container) ([]string, error) {
 				continue
 			}
 			if !slices.Contains(known, "CAP_"+name) {
-				return nil, false, permanent("capability %q is not known", name)
+				return nil, false, permanent("capability %q is unknown; check its spelling", name)
 			}
 			out = append(out, "CAP_"+name)
 		}
@@ -379,7 +379,7 @@ func capabilities(c *manifest.Container) ([]string, error) {
 	caps = slices.Compact(caps)
 	for _, name := range caps {
 		if !slices.Contains(all, name) {
-			return nil, permanent("capability %s cannot be given: this node's agent does not have it", strings.TrimPrefix(name, "CAP_"))
+			return nil, permanent("capability %s cannot be granted: this node's agent does not have it", strings.TrimPrefix(name, "CAP_"))
 		}
 	}
 	return caps, nil
@@ -405,7 +405,7 @@ func rlimits(list []manifest.Ulimit, h host) ([]specs.POSIXRlimit, error) {
 	for _, u := range list {
 		name := strings.ToLower(u.Name)
 		if !slices.Contains(names, name) {
-			return nil, permanent("ulimit %q is not known", u.Name)
+			return nil, permanent("ulimit %q is unknown; check its spelling", u.Name)
 		}
 		r := specs.POSIXRlimit{Type: "RLIMIT_" + strings.ToUpper(name), Soft: value(u.Soft), Hard: value(u.Hard)}
 		if r.Soft > r.Hard {
@@ -535,11 +535,11 @@ func devices(s *specs.Spec, c *manifest.Container) error {
 		target := firstOf(d.Target, d.Source)
 		access := firstOf(d.Permissions, "rwm")
 		if strings.Trim(access, "rwm") != "" {
-			return permanent("device %s: permissions %q: want letters of rwm", d.Source, access)
+			return permanent("device %s: permissions %q: use the letters r, w and m", d.Source, access)
 		}
 		if err := oci.WithDevices(deviceNode(d.Source), target, access)(context.Background(), nil, nil, s); err != nil {
 			if os.IsNotExist(err) {
-				return fmt.Errorf("device %s is not on this node", d.Source)
+				return fmt.Errorf("device %s does not exist on this node; add a placement constraint for a node that has it", d.Source)
 			}
 			return fmt.Errorf("device %s: %w", d.Source, err)
 		}
@@ -566,7 +566,7 @@ func deviceNode(name string) string {
 
 // deviceRule reads the form of the kernel's device cgroup: "c 42:* rwm".
 func deviceRule(rule string) (specs.LinuxDeviceCgroup, error) {
-	bad := permanent("device_cgroup_rules %q: want a rule such as `c 42:* rmw`", rule)
+	bad := permanent("device_cgroup_rules %q: expected a rule such as `c 42:* rmw`", rule)
 	f := strings.Fields(rule)
 	if len(f) != 3 || !slices.Contains([]string{"a", "b", "c"}, f[0]) || strings.Trim(f[2], "rwm") != "" {
 		return specs.LinuxDeviceCgroup{}, bad

@@ -32,7 +32,9 @@ type Supervisor struct {
 	RunDir string
 	// Binary is containerd's name or path; default "containerd". Its shim and runc must be on the PATH.
 	Binary string
-	Logger *slog.Logger // default: nothing is logged
+	// Snapshotter enables a snapshotter plugin that is off by default, such as btrfs or zfs.
+	Snapshotter string
+	Logger      *slog.Logger // default: nothing is logged
 }
 
 // Address is the socket of the containerd, for Options.
@@ -77,13 +79,13 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case <-ended:
-				err = errors.New("it ended")
+				err = errors.New("process exited")
 			}
 		}
 		if time.Since(began) > steadyAfter {
 			pause = restartMin
 		}
-		logger.Error("containerd does not run; it is started again", "error", err, "after", pause, "log", s.LogFile())
+		logger.Error("containerd is not running; restarting it", "error", err, "after", pause, "log", s.LogFile())
 		timer := time.NewTimer(pause)
 		select {
 		case <-ctx.Done():
@@ -155,6 +157,12 @@ func (s *Supervisor) prepare() error {
 		}
 	}
 	q := strconv.Quote
+	var unused []string
+	for _, name := range []string{"aufs", "btrfs", "devmapper", "zfs"} {
+		if name != s.Snapshotter {
+			unused = append(unused, q("io.containerd.snapshotter.v1."+name))
+		}
+	}
 	config := strings.Join([]string{
 		"version = 2",
 		"root = " + q(filepath.Join(s.Dir, "root")),
@@ -163,8 +171,7 @@ func (s *Supervisor) prepare() error {
 		// Nothing of Kubernetes, no storage that needs its own set-up, and no directory outside of ours.
 		`disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime",`,
 		`  "io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.internal.v1.tracing", "io.containerd.tracing.processor.v1.otlp",`,
-		`  "io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.btrfs", "io.containerd.snapshotter.v1.devmapper",`,
-		`  "io.containerd.snapshotter.v1.zfs"]`,
+		"  " + strings.Join(unused, ", ") + "]",
 		"[grpc]", "  address = " + q(s.Address()),
 		"[debug]", `  level = "warn"`,
 		// On a busy machine a shim may take longer to answer than the 5 s that containerd gives it: it would be taken for dead, or left half removed.

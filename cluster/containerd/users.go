@@ -2,7 +2,9 @@ package containerd
 
 import (
 	"bytes"
+	"context"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,10 +13,15 @@ import (
 	securejoin "github.com/cyphar/filepath-securejoin"
 	"github.com/moby/sys/user"
 	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // userFiles are the user and group lists of an image, or of a running container.
-type userFiles struct{ passwd, group []byte }
+type userFiles struct {
+	passwd, group []byte
+	etc           fs.FileInfo // the image's /etc directory; nil if it has none
+}
 
 // maxUserFile bounds what is read of a list that somebody else made.
 const maxUserFile = 1 << 20
@@ -22,13 +29,17 @@ const maxUserFile = 1 << 20
 // imageUsers reads both lists of an image that is mounted at root. Links are followed as a container would, absolute ones too; nothing
 // changes below root meanwhile.
 func imageUsers(root string) (*userFiles, error) {
-	return readUserFiles(func(name string) (*os.File, error) {
+	users, err := readUserFiles(func(name string) (*os.File, error) {
 		file, err := securejoin.SecureJoin(root, name)
 		if err != nil {
 			return nil, err
 		}
 		return os.OpenFile(file, userFileFlags, 0)
 	})
+	if err == nil {
+		users.etc, _ = os.Lstat(filepath.Join(root, "etc"))
+	}
+	return users, err
 }
 
 // runningUsers reads both lists of a running container, which may change its files under our eyes: a link that leads out is not followed.
@@ -62,7 +73,7 @@ func readUserFiles(open func(name string) (*os.File, error)) (*userFiles, error)
 		return nil, err
 	}
 	group, err := read("etc/group")
-	return &userFiles{passwd, group}, err
+	return &userFiles{passwd: passwd, group: group}, err
 }
 
 // lookup turns USER and group_add into numbers: by name or number, with or without a group, as Docker does. Groups that the user is in
@@ -70,12 +81,12 @@ func readUserFiles(open func(name string) (*os.File, error)) (*userFiles, error)
 func (u *userFiles) lookup(name string, groups []string) (specs.User, error) {
 	found, err := user.GetExecUser(name, &user.ExecUser{}, bytes.NewReader(u.passwd), bytes.NewReader(u.group))
 	if err != nil {
-		return specs.User{}, permanent("user %q: %v: the image's /etc/passwd and /etc/group do not have it", name, err)
+		return specs.User{}, permanent("user %q: %v: use a numeric ID or a name from the image's /etc/passwd and /etc/group", name, err)
 	}
 	out := specs.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
 	extra, err := user.GetAdditionalGroups(groups, bytes.NewReader(u.group))
 	if err != nil {
-		return specs.User{}, permanent("group_add %q: %v: the image's /etc/group does not have it", groups, err)
+		return specs.User{}, permanent("group_add %q: %v: use a numeric ID or a name from the image's /etc/group", groups, err)
 	}
 	seen := map[int]bool{}
 	for _, gid := range append(append([]int{found.Gid}, found.Sgids...), extra...) {
@@ -85,4 +96,19 @@ func (u *userFiles) lookup(name string, groups []string) (specs.User, error) {
 		}
 	}
 	return out, nil
+}
+
+// ResolveUser implements [worker.UserResolver].
+func (r *Runtime) ResolveUser(ctx context.Context, c *manifest.Container, digest string) (uid, gid int, err error) {
+	ctx = r.in(ctx)
+	img, err := r.facts(ctx, c.Image, digest, c.Platform)
+	if err != nil {
+		return 0, 0, err
+	}
+	users, err := r.users(ctx, img)
+	if err != nil {
+		return 0, 0, err
+	}
+	found, err := users.lookup(firstOf(c.User, img.config.User), nil)
+	return int(found.UID), int(found.GID), err
 }

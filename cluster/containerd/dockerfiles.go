@@ -1,0 +1,52 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/containerd/containerd/v2/core/mount"
+)
+
+// addDockerFiles creates /.dockerenv and /etc/mtab, which Docker adds to every container. Programs use
+// them to detect a container and to list mounts.
+func (r *Runtime) addDockerFiles(ctx context.Context, img *imageFacts, rootfs []mount.Mount) error {
+	users, err := r.users(ctx, img)
+	if err != nil {
+		return err
+	}
+	// Unmounting an overlay syncs the whole disk, so write to its upper directory instead of mounting it.
+	if len(rootfs) == 1 && rootfs[0].Type == "overlay" {
+		for _, option := range rootfs[0].Options {
+			if upper, ok := strings.CutPrefix(option, "upperdir="); ok {
+				return writeDockerFiles(upper, users.etc)
+			}
+		}
+	}
+	return r.withMounted(rootfs, func(root string) error { return writeDockerFiles(root, users.etc) })
+}
+
+// writeDockerFiles writes the files below dir. etc describes the image's /etc, and is nil if there is none.
+func writeDockerFiles(dir string, etc fs.FileInfo) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if err := errors.Join(root.RemoveAll(".dockerenv"), root.WriteFile(".dockerenv", nil, 0o755)); err != nil {
+		return err
+	}
+	if etc != nil && !etc.IsDir() {
+		return nil // a directory would hide the image's symbolic link
+	}
+	err = errors.Join(root.MkdirAll("etc", 0o755), root.RemoveAll("etc/mtab"), root.Symlink("/proc/mounts", "etc/mtab"))
+	switch {
+	case err != nil:
+		return err
+	case etc == nil:
+		return root.Chmod("etc", 0o755)
+	}
+	return (&copier{dst: root}).attributes("etc", etc)
+}
