@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,10 +15,62 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// teardown removes what the agent made: containers, images, links, rules, namespaces, mounts, cgroups, and sets sysctls as they were. The data directory
-// stays: volumes and the log are a person's to remove.
+// containerdTimeout bounds connecting to containerd, and removing everything from it.
+const containerdTimeout = 2 * time.Minute
+
+var errStopTasks = errors.New("stop tasks")
+
+// stopTasks gracefully stops the node's tasks before a host shutdown. The agent must not be running.
+// It restarts the tasks when it starts again.
+func stopTasks(ctx context.Context, o *options) error {
+	o.logLevel = "warn"
+	log, err := o.logger()
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(o.dataDir); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	unlock, err := lock(filepath.Join(o.dataDir, "lock"))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	unlockInstance, err := o.alone()
+	if err != nil {
+		return err
+	}
+	defer unlockInstance()
+	return stopRunningTasks(ctx, o, containerd.HomeOf(o.namespace()), log)
+}
+
+// stopRunningTasks stops the tasks of the containerd at home, which is empty if no container is running.
+func stopRunningTasks(ctx context.Context, o *options, home string, log *slog.Logger) error {
+	if home == "" {
+		return nil
+	}
+	openCtx, cancel := context.WithTimeout(ctx, containerdTimeout)
+	defer cancel()
+	if err := revive(openCtx, home, &containerd.Supervisor{Dir: filepath.Join(o.dataDir, "containerd"), RunDir: filepath.Join(o.runDir, "containerd"), Logger: log}); err != nil {
+		return err
+	}
+	rt, err := containerd.Open(openCtx, containerd.Options{Address: home, Namespace: o.namespace(), StateDir: o.stateDir(), KeeperPath: o.keeper, Logger: log})
+	if err != nil {
+		return err
+	}
+	defer rt.Close()
+	fmt.Fprintln(os.Stderr, "stopping tasks; each may take up to its stop_grace_period")
+	if err := worker.StopAll(ctx, rt, o.runDir); err != nil {
+		return fmt.Errorf("%w: %w", errStopTasks, err)
+	}
+	return nil
+}
+
+// teardown stops all tasks gracefully, then removes the agent's containers, images, links, rules,
+// namespaces, mounts and cgroups, and restores sysctls. The data directory is kept.
 func teardown(ctx context.Context, o *options) error {
 	o.logLevel = "warn"
 	log, err := o.logger()
@@ -24,7 +78,7 @@ func teardown(ctx context.Context, o *options) error {
 		return err
 	}
 	if _, err := os.Stat(o.dataDir); errors.Is(err, os.ErrNotExist) {
-		fmt.Fprintln(os.Stderr, "nothing to remove: there is no", o.dataDir)
+		fmt.Fprintln(os.Stderr, "nothing to remove:", o.dataDir, "does not exist")
 		return nil
 	}
 	unlock, err := lock(filepath.Join(o.dataDir, "lock"))
@@ -37,17 +91,17 @@ func teardown(ctx context.Context, o *options) error {
 		return err
 	}
 	defer alone()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	home := containerd.HomeOf(o.namespace()) // known only while containers are running
+	if err := stopRunningTasks(ctx, o, home, log); errors.Is(err, errStopTasks) && ctx.Err() == nil {
+		log.Warn("killing the tasks that did not stop", "err", err)
+	} else if err != nil {
+		return fmt.Errorf("nothing was removed: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, containerdTimeout)
 	defer cancel()
 	var errs []error
 	sup := &containerd.Supervisor{Dir: filepath.Join(o.dataDir, "containerd"), RunDir: filepath.Join(o.runDir, "containerd"), Logger: log}
-	address := o.containerdAddress()
-	if home := containerd.HomeOf(o.namespace()); home != "" {
-		if err := revive(ctx, home, sup); err != nil {
-			return err
-		}
-		address = home
-	}
+	address := cmp.Or(home, o.containerdAddress())
 	if answers(address) {
 		rt, err := containerd.Open(ctx, containerd.Options{Address: address, Namespace: o.namespace(), StateDir: o.stateDir(), KeeperPath: o.keeper, Logger: log})
 		if err == nil {
@@ -78,17 +132,18 @@ func teardown(ctx context.Context, o *options) error {
 	if err := errors.Join(append(errs, os.RemoveAll(o.runDir), os.Remove(o.instanceLock()))...); err != nil {
 		return err
 	}
-	fmt.Fprintf(os.Stderr, "removed all that instance %s made; its data stay in %s\n", o.instance, o.dataDir)
+	fmt.Fprintf(os.Stderr, "removed the containers, images and networks of instance %s; its data is kept in %s\n", o.instance, o.dataDir)
 	return nil
 }
 
-// revive sees to it that the containerd answers which running containers belong to. Without it nothing can stop them, and what they use must not be taken from under them.
+// revive makes sure that the containerd of the running containers responds. Without it they cannot be
+// stopped, and the resources they use must stay.
 func revive(ctx context.Context, home string, sup *containerd.Supervisor) error {
 	if answers(home) {
 		return nil
 	}
 	if home != sup.Address() {
-		return fmt.Errorf("nothing was removed: containers run, and their containerd at %s does not answer: start it (systemctl start containerd), then run this again", home)
+		return fmt.Errorf("containerd at %s has running containers but is not responding; run `systemctl start containerd` and retry", home)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	g, ctx := errgroup.WithContext(ctx)
@@ -98,7 +153,7 @@ func revive(ctx context.Context, home string, sup *containerd.Supervisor) error 
 		err = ended
 	}
 	if err != nil {
-		return fmt.Errorf("nothing was removed: containers run, and their containerd does not: %w", err)
+		return fmt.Errorf("start containerd to stop its containers: %w", err)
 	}
 	return nil
 }
