@@ -213,7 +213,9 @@ func (j *job) perform(ctx context.Context) outcome {
 	case converge.Kill, converge.Stop:
 		return outcome{err: j.stopContainers(ctx, j.action.Containers)}
 	case converge.Remove:
-		j.drain(ctx)
+		if !j.drainBalanced(ctx) {
+			j.drain(ctx)
+		}
 		undrained := j.finishWork(ctx)
 		if ctx.Err() != nil { // the agent ends, and the task's work goes on
 			return outcome{err: ctx.Err()}

@@ -142,6 +142,7 @@ type Worker struct {
 	told       string         // last complaint about published ports, the same
 	tidied     time.Time      // when unused images were last looked for
 	volumes    volumes
+	reach      reachState
 }
 
 // memory is converge's memory of a task with the checks that run for it.
