@@ -4,6 +4,11 @@ version: "2"
 
 run:
   timeout: 15m
+  build-tags: [acceptance]
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
 
 linters:
   default: none

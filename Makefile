@@ -6,7 +6,12 @@ GO        ?= go
 VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
 TESTFLAGS ?=
+FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
+
+# Tests, tools and programs use the same compiler settings, so that each package is compiled once.
+export CGO_ENABLED = 0
+export GOFLAGS := $(sort $(GOFLAGS) -trimpath -buildvcs=false)
 
 folders   := $(wildcard cmd sync reconcile cluster policy fixtures)
 # What needs root and containerd, and takes its time.
@@ -14,10 +19,12 @@ lab       := $(wildcard fixtures/lab cluster/containerd cluster/network)
 sim       := $(wildcard fixtures/sim)
 # What runs the built programs: go test can't see that they changed, so its cache must not answer. Each keeps two cores busy.
 whole     := /fixtures/(lab|demo/tour)$$
+# The lab tests of `make test`. All others run in `make acceptance`.
+lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|SecretsStayHidden|Volumes|Nodes)$$
 as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
-.PHONY: help check race-check build deps test lab sim race lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: help check race-check build deps unit test acceptance compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -34,13 +41,32 @@ build: check ## build gitopsd, gitopsctl and gitops-keeper into ./bin
 deps: check ## install containerd, runc and nftables where they are missing
 	@.ci/deps
 
-test: check ## run all tests; those with containers too, when root
+unit: check ## run the quick tests; needs no root and installs nothing
+	@GO=$(GO) .ci/test -short -timeout 5m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)')
+
+test: check ## run all package tests and, as root, the core of the lab
 	@.ci/deps --optional
 	@GO=$(GO) .ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)')
-	@GO=$(GO) .ci/test -count=1 -p 1 -timeout 20m $(TESTFLAGS) $$($(GO) list ./... | grep -E '$(whole)')
+	@GO=$(GO) .ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab
 
-lab: check deps ## run the tests against real containerd only, every time anew
-	@GO=$(GO) .ci/test -count=1 -timeout 20m $(TESTFLAGS) $(call as-tree,$(lab))
+acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
+	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 30m -skip '$(lab-core)' $(TESTFLAGS) \
+		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab ./fixtures/demo/tour
+
+compat: check ## compare exported Go names with the last release
+	@.ci/compat
+
+soak: check ## run 5000 simulation seeds, then each fuzz target for FUZZTIME
+	$(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \
+		$(GO) test -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) "./$${file%/*}" || exit; \
+	done
+
+dist: check ## build release archives and packages into ./dist
+	@VERSION=$(VERSION) .ci/dist
+
+lab: check deps ## run the tests against real containerd only, without the test cache
+	@GO=$(GO) .ci/test -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(lab))
 
 sim: check ## run SIM_SEEDS seeds of the simulation
 	SIM_SEEDS=$(SIM_SEEDS) $(GO) test -vet=off -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(sim))
@@ -59,22 +85,19 @@ cover: check ## write cover.out and print the coverage of each package
 	$(GO) tool cover -func=cover.out | tail -n 1
 
 bench: check deps ## measure speed and memory against their targets
-	$(GO) run ./fixtures/bench
+	.ci/peers $(GO) run ./fixtures/bench $(BENCHFLAGS)
 
-# As the programs are built, so that nothing is compiled twice.
-demo demo-stop: export CGO_ENABLED = 0
-
-demo: deps build ## show everything on this machine, and leave it running; with NODES=3 a cluster of so many
+demo: deps build ## run the guided demo and leave it running; NODES=3 runs a cluster
 	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour up
 
 demo-stop: build ## remove every trace of the demo, of either kind
 	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour stop
 
-vm: check ## go through the demo, the service, a reboot and the lab in a fresh Debian 12 of its own, under qemu
+vm: check ## test the demo, the package and a reboot in a fresh Debian 12 under qemu
 	@.ci/vm
 
-ci: ## run what must pass before a change is taken
+ci: ## run all checks that a change must pass
 	@.ci/run
 
 clean: ## remove what make built
-	rm -rf bin cover.out
+	rm -rf bin dist cover.out
