@@ -27,12 +27,14 @@ const smallestBlock = 26
 func PickBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 	taken = slices.Concat(dockerRanges, taken)
 	if bits < 1 || bits > smallestBlock {
-		return netip.Prefix{}, fmt.Errorf("pick a block of /%d: the size must be between /1 and /%d, which has room for one network: say so with --block-bits", bits, smallestBlock)
+		return netip.Prefix{}, fmt.Errorf("invalid address block size /%d: set --block-bits between /1 and /%d",
+			bits, smallestBlock)
 	}
 	fits := false
 	for _, p := range pool {
 		if !p.IsValid() || !p.Addr().Is4() {
-			return netip.Prefix{}, fmt.Errorf("pick a block of /%d: %s in the pool is not an IPv4 network", bits, p)
+			return netip.Prefix{}, fmt.Errorf("allocate a /%d address block: %s in the pool is not an IPv4 network",
+				bits, p)
 		}
 		if p.Bits() > bits {
 			continue
@@ -52,11 +54,13 @@ func PickBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 		}
 	}
 	if !fits {
-		return netip.Prefix{}, fmt.Errorf("no free /%d in the pool %v: it is smaller than that; name a larger pool with --pool, or a smaller block with --block-bits", bits, pool)
+		return netip.Prefix{}, fmt.Errorf("no free /%d in the pool %v: the pool is too small; set a larger --pool, or a smaller block with --block-bits",
+			bits, pool)
 	}
 	taken = slices.DeleteFunc(taken, func(t netip.Prefix) bool { return !slices.ContainsFunc(pool, t.Overlaps) })
 	slices.SortFunc(taken, netip.Prefix.Compare)
-	return netip.Prefix{}, fmt.Errorf("no free /%d in the pool %v: %v are kept for Docker, or used by this machine or other nodes; name another pool with --pool", bits, pool, slices.Compact(taken))
+	return netip.Prefix{}, fmt.Errorf("no free /%d in the pool %v: %v are reserved for Docker or already in use; set a different --pool",
+		bits, pool, slices.Compact(taken))
 }
 
 // HostPrefixes lists the networks this machine already reaches, by its addresses and routes: blocks must not overlap them. Networks
@@ -129,7 +133,7 @@ func OwnAddress() (netip.Addr, error) {
 			}
 		}
 	}
-	return netip.Addr{}, errors.New("this machine has no address that others reach")
+	return netip.Addr{}, errors.New("this machine has no routable IP address")
 }
 
 // sourceTo is the address that this machine would use towards another; invalid where there is no way. Nothing is sent when a UDP socket is connected.

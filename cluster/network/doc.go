@@ -26,5 +26,9 @@
 // with what the table holds, and only the difference is sent, in one transaction (table.go). Two kinds of rules must lie elsewhere: a base chain
 // of another table that drops has the last word, so accept rules for our bridges are put at the top of such chains (neighbours.go).
 //
+// [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one
+// exception to the isolation above: a node may reach the published ports of tasks on other nodes.
+// [Manager.ProbePeers] checks that the overlay works and follows the path MTU (probe.go).
+//
 // Containers have IPv4 addresses. The host's IPv6 addresses are served by the keeper's proxy.
 package network

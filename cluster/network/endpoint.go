@@ -39,23 +39,24 @@ var taskRE = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9_.-]*(/[a-zA-Z0-9_][a-zA
 
 func (e Endpoint) check() error {
 	if len(e.Task) > 120 || !taskRE.MatchString(e.Task) {
-		return fmt.Errorf("attach task %q: its name must have at most 120 letters, digits and ._-/", e.Task)
+		return fmt.Errorf("attach task %q: the name must have at most 120 letters, digits and ._-/", e.Task)
 	}
 	seen := map[string]bool{}
 	for _, i := range e.Interfaces {
 		if i.Name == "" || i.Name == "lo" || len(i.Name) > 15 || strings.ContainsAny(i.Name, "/: \t\n") || seen[i.Name] {
-			return fmt.Errorf("attach task %s: interface name %q is not possible or used twice", e.Task, i.Name)
+			return fmt.Errorf("attach task %s: interface name %q is invalid or used twice", e.Task, i.Name)
 		}
 		seen[i.Name] = true
 		if i.MAC != "" {
 			if mac, err := net.ParseMAC(i.MAC); err != nil || len(mac) != 6 || mac[0]&1 != 0 {
-				return fmt.Errorf("attach task %s: MAC address %q of %s is not that of one Ethernet card", e.Task, i.MAC, i.Name)
+				return fmt.Errorf("attach task %s: MAC address %q of %s is not a unicast Ethernet address",
+					e.Task, i.MAC, i.Name)
 			}
 		}
 	}
 	for key := range e.Sysctls {
 		if !strings.HasPrefix(sysctlPath(key), "/proc/sys/net/") {
-			return fmt.Errorf("attach task %s: sysctl %s does not belong to the network", e.Task, key)
+			return fmt.Errorf("attach task %s: sysctl %s is not a net.* sysctl", e.Task, key)
 		}
 	}
 	return nil
@@ -96,7 +97,7 @@ func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err erro
 		m.veths[e.Task] = append(m.veths[e.Task], p.host)
 		if !slices.Equal(p.parts, now[p.Network]) { // SetPeers came in between, and did not see the new link
 			if err := m.routeEndpoint(vethOf{e.Task, p.Interface}, p.bridge.Gateway, now[p.Network]); err != nil {
-				return "", fmt.Errorf("attach task %s: lead it to network %s on other nodes: %w", e.Task, p.Network, err)
+				return "", fmt.Errorf("attach task %s: add routes for network %s: %w", e.Task, p.Network, err)
 			}
 		}
 	}
@@ -126,13 +127,15 @@ func (m *Manager) plan(e Endpoint) ([]wiring, error) {
 			return nil, fmt.Errorf("attach task %s: network %s is not on this node", e.Task, i.Network)
 		}
 		if !b.Subnet.Contains(i.Address) || i.Address == b.Gateway {
-			return nil, fmt.Errorf("attach task %s: address %s is no task's address of network %s (%s)", e.Task, i.Address, i.Network, b.Subnet)
+			return nil, fmt.Errorf("attach task %s: address %s is not a valid task address on network %s (%s)",
+				e.Task, i.Address, i.Network, b.Subnet)
 		}
 		w := wiring{Interface: i, bridge: b, prefix: netip.PrefixFrom(i.Address, b.Subnet.Bits()), mac: hardwareAddr(i.Address), parts: parts[i.Network]}
 		w.host = m.cfg.Name + "-v" + shortHash(e.Task+" "+i.Name, 7)
 		w.alias = strings.TrimRight(fmt.Sprintf("%s endpoint %s %s %s %s %s", m.cfg.Name, e.Task, i.Name, i.Network, w.prefix, i.MAC), " ")
 		if len(w.alias) > 255 {
-			return nil, fmt.Errorf("attach task %s: the names of the task and of network %s are too long together", e.Task, i.Network)
+			return nil, fmt.Errorf("attach task %s: the task name and network name %s are too long together; shorten one",
+				e.Task, i.Network)
 		}
 		if i.MAC != "" {
 			w.mac, _ = net.ParseMAC(i.MAC) // checked
@@ -182,7 +185,7 @@ func (m *Manager) fixHostEnds(task string, plans []wiring) error {
 func joinBridge(l netlink.Link, index int) error {
 	if l.Attrs().MasterIndex != index {
 		if err := netlink.LinkSetMasterByIndex(l, index); err != nil {
-			return fmt.Errorf("put %s on its bridge: %w", l.Attrs().Name, err)
+			return fmt.Errorf("attach %s to its bridge: %w", l.Attrs().Name, err)
 		}
 		if err := netlink.LinkSetHairpin(l, true); err != nil {
 			return fmt.Errorf("set hairpin mode of %s: %w", l.Attrs().Name, err)
@@ -252,7 +255,7 @@ func (m *Manager) wireOne(p wiring, host, ns *os.File) error {
 			return err
 		}
 	} else if err != nil {
-		return fmt.Errorf("find it: %w", err)
+		return fmt.Errorf("find the link: %w", err)
 	}
 	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
 	if err != nil {
@@ -299,7 +302,7 @@ func (m *Manager) addVeth(p wiring, host, ns *os.File) (netlink.Link, error) {
 		return nil, fmt.Errorf("set the alias of %s: %w", p.host, err)
 	}
 	if err := h.LinkSetMasterByIndex(veth, p.bridge.index); err != nil {
-		return nil, fmt.Errorf("put %s on bridge %s: %w", p.host, p.bridge.link, err)
+		return nil, fmt.Errorf("attach %s to bridge %s: %w", p.host, p.bridge.link, err)
 	}
 	// With bridge-nf-call-iptables (Docker turns it on) a packet to the task's own published port turns round on its bridge port.
 	if err := h.LinkSetHairpin(veth, true); err != nil {
@@ -346,7 +349,7 @@ func (m *Manager) deleteLinks(links []string) {
 	}
 	m.deleting.Go(func() {
 		if err := awaitOrDelete(links, linkGrace); err != nil {
-			m.log.Warn("delete links of a detached task", "error", err)
+			m.log.Warn("failed to delete the links of a detached task", "error", err)
 			m.failMu.Lock()
 			m.failed = errors.Join(m.failed, err)
 			m.failMu.Unlock()
@@ -358,7 +361,7 @@ func awaitOrDelete(links []string, grace time.Duration) error {
 	// One small question a link: package net would list all links of the machine for it, again and again.
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("look for links: %w", err)
+		return fmt.Errorf("check links: %w", err)
 	}
 	defer unix.Close(fd)
 	deadline := time.NewTimer(grace)
@@ -451,7 +454,7 @@ func (m *Manager) unpin(task string) error {
 		}
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the pin: %w", err)
+		return fmt.Errorf("remove the namespace mount point: %w", err)
 	}
 	return nil
 }
@@ -482,7 +485,7 @@ func inNamespace(path string, fresh bool, f func(host, ns *os.File) error) (err 
 func enter(path string, fresh bool, host *os.File, f func(host, ns *os.File) error) error {
 	if fresh {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("make a network namespace: %w", err)
+			return fmt.Errorf("create a network namespace: %w", err)
 		}
 		file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o444)
 		if err != nil {

@@ -184,14 +184,14 @@ func TestLabEndpoint(t *testing.T) {
 			{"x", "10.210.1.128/25", "10.210.1.129", "overlaps 10.210.1.0/24 of network shop_default"},
 			{"x", "127.0.0.0/24", "127.0.0.1", "of the host's lo"},
 			{"shop_inner", "10.210.2.0/24", "10.210.2.1", "remove it before"},
-			{"x", "10.210.9.0/24", "10.210.8.1", "is no host address"},
+			{"x", "10.210.9.0/24", "10.210.8.1", "is not a host address"},
 		} {
 			n := Network{ID: c.id, Subnet: netip.MustParsePrefix(c.subnet), Gateway: netip.MustParseAddr(c.gateway)}
 			if err := m.EnsureNetwork(t.Context(), n); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%+v: %v; want %s", c, err, c.want)
 			}
 		}
-		if err := m.RemoveNetwork(t.Context(), "shop_default"); err == nil || !strings.Contains(err.Error(), "shop/web.1 is still on it") {
+		if err := m.RemoveNetwork(t.Context(), "shop_default"); err == nil || !strings.Contains(err.Error(), "shop/web.1 is still attached") {
 			t.Errorf("a network in use: %v", err)
 		}
 	})

@@ -60,14 +60,14 @@ func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 			continue
 		}
 		if err := conn.Flush(); err != nil {
-			out.Problems = append(out.Problems, fmt.Sprintf("the firewall chain %s may drop our traffic and takes no rule of ours (%v): "+
+			out.Problems = append(out.Problems, fmt.Sprintf("firewall chain %s may drop task traffic, and adding a rule failed (%v); "+
 				"accept traffic from and to interfaces %s*", chainTitle(c), err, m.bridgePrefix()))
 			continue
 		}
 		out.Opened = append(out.Opened, chainTitle(c))
 	}
 	if legacyFilter() {
-		out.Problems = append(out.Problems, fmt.Sprintf("legacy iptables has a filter table, which only its own tool can change: if it drops forwarded "+
+		out.Problems = append(out.Problems, fmt.Sprintf("legacy iptables has a filter table that gitopsd cannot change; if it drops forwarded "+
 			"traffic, run: iptables-legacy -I FORWARD -i %[1]s+ -j ACCEPT; iptables-legacy -I FORWARD -o %[1]s+ -j ACCEPT", m.bridgePrefix()))
 	}
 	return out, nil
@@ -96,7 +96,7 @@ func (m *Manager) closeForwarding() error {
 			}
 			r.Table, r.Chain = c.Table, c
 			if err := conn.DelRule(r); err != nil {
-				return fmt.Errorf("delete our rule in %s: %w", chainTitle(c), err)
+				return fmt.Errorf("delete gitopsd's rule in %s: %w", chainTitle(c), err)
 			}
 			n++
 		}
@@ -104,7 +104,7 @@ func (m *Manager) closeForwarding() error {
 			continue
 		}
 		if err := conn.Flush(); err != nil {
-			return fmt.Errorf("delete our rules in %s: %w", chainTitle(c), err)
+			return fmt.Errorf("delete gitopsd's rules in %s: %w", chainTitle(c), err)
 		}
 	}
 	return nil

@@ -42,16 +42,17 @@ var nameRE = regexp.MustCompile(`^[a-z][a-z0-9]{0,5}$`)
 
 func (c Config) check() error {
 	if !nameRE.MatchString(c.Name) {
-		return fmt.Errorf("network name %q: it must be 1 to 6 lower-case letters and digits, a letter first", c.Name)
+		return fmt.Errorf("invalid instance name %q: use 1 to 6 lower-case letters and digits, starting with a letter",
+			c.Name)
 	}
 	if !filepath.IsAbs(c.RunDir) || !filepath.IsAbs(c.StateDir) {
 		return fmt.Errorf("network directories %q and %q must be absolute", c.RunDir, c.StateDir)
 	}
 	if c.MTU != 0 && (c.MTU < minMTU || c.MTU > 65535) {
-		return fmt.Errorf("network MTU %d: it must be between 576 and 65535", c.MTU)
+		return fmt.Errorf("invalid MTU %d: set --mtu between 576 and 65535", c.MTU)
 	}
 	if _, ok := overhead[c.Overlay]; !ok {
-		return fmt.Errorf("overlay %q: want %s, %s or %s", c.Overlay, WireGuard, VXLAN, Routes)
+		return fmt.Errorf("unknown overlay %q: use %s, %s or %s", c.Overlay, WireGuard, VXLAN, Routes)
 	}
 	return nil
 }
@@ -123,7 +124,7 @@ func New(cfg Config, log *slog.Logger) (*Manager, error) {
 func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	for _, dir := range []string{m.cfg.RunDir, m.pins()} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return Neighbours{}, fmt.Errorf("make the network's run directory: %w", err)
+			return Neighbours{}, fmt.Errorf("create the network run directory: %w", err)
 		}
 	}
 	if err := m.enableForwarding(); err != nil {
@@ -213,7 +214,7 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 	if b, ok := m.networks[n.ID]; ok {
 		if b.Network != n {
 			return fmt.Errorf("network %s exists with subnet %s, gateway %s, internal %t: "+
-				"remove it before it is made with subnet %s, gateway %s, internal %t",
+				"remove it before creating it with subnet %s, gateway %s, internal %t",
 				n.ID, b.Subnet, b.Gateway, b.Internal, n.Subnet, n.Gateway, n.Internal)
 		}
 		if l, err := netlink.LinkByIndex(b.index); err == nil && l.Attrs().Name == b.link {
@@ -223,7 +224,7 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 	}
 	links, err := whole(netlink.LinkList)
 	if err != nil {
-		return fmt.Errorf("make network %s: list the host's links: %w", n.ID, err)
+		return fmt.Errorf("create network %s: list the host's links: %w", n.ID, err)
 	}
 	if err := m.clash(n, links); err != nil {
 		return err
@@ -235,12 +236,12 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 		// Without an own address a bridge takes that of a port and changes it as ports come and go, and neighbours lose the gateway.
 		br.HardwareAddr = hardwareAddr(n.Gateway)
 		if err := netlink.LinkAdd(br); err != nil {
-			return fmt.Errorf("make network %s: add bridge %s: %w", n.ID, name, err)
+			return fmt.Errorf("create network %s: add bridge %s: %w", n.ID, name, err)
 		}
 	}
 	l, err := netlink.LinkByName(name)
 	if err != nil {
-		return fmt.Errorf("make network %s: find bridge %s: %w", n.ID, name, err)
+		return fmt.Errorf("create network %s: find bridge %s: %w", n.ID, name, err)
 	}
 	if err := m.setBridge(l, n); err != nil {
 		return err
@@ -248,7 +249,7 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 	for _, port := range links { // after someone deleted the bridge
 		if v, ok := m.parseVeth(port); ok && v.Network == n.ID {
 			if err := joinBridge(port, l.Attrs().Index); err != nil {
-				return fmt.Errorf("make network %s: %w", n.ID, err)
+				return fmt.Errorf("create network %s: %w", n.ID, err)
 			}
 		}
 	}
@@ -265,25 +266,25 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 	name := l.Attrs().Name
 	if alias := m.cfg.Name + " network " + n.ID; l.Attrs().Alias != alias { // the kernel takes none with a new link
 		if err := netlink.LinkSetAlias(l, alias); err != nil {
-			return fmt.Errorf("make network %s: set the alias of %s: %w", n.ID, name, err)
+			return fmt.Errorf("create network %s: set the alias of %s: %w", n.ID, name, err)
 		}
 	}
 	// Containers have no IPv6 address; a link-local one on the bridge would let them reach the host's own services.
 	if err := writeSysctl("net.ipv6.conf."+name+".disable_ipv6", "1"); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("make network %s: %w", n.ID, err)
+		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
 	// 127.0.0.1:port is rewritten to a container's address; without this the kernel takes such packets for martians. The rules drop
 	// 127/8 that comes in from a bridge. It goes with the bridge.
 	if err := writeSysctl("net.ipv4.conf."+name+".route_localnet", "1"); err != nil {
-		return fmt.Errorf("make network %s: %w", n.ID, err)
+		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
 	if err := filterBridge(l.Attrs().Index); err != nil {
-		return fmt.Errorf("make network %s: %w", n.ID, err)
+		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
 	want := netip.PrefixFrom(n.Gateway, n.Subnet.Bits())
 	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
 	if err != nil {
-		return fmt.Errorf("make network %s: list addresses of %s: %w", n.ID, name, err)
+		return fmt.Errorf("create network %s: list addresses of %s: %w", n.ID, name, err)
 	}
 	found := false
 	for _, a := range addrs {
@@ -291,12 +292,12 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 	}
 	if !found {
 		if err := netlink.AddrAdd(l, &netlink.Addr{IPNet: ipNet(want)}); err != nil {
-			return fmt.Errorf("make network %s: add address %s to %s: %w", n.ID, want, name, err)
+			return fmt.Errorf("create network %s: add address %s to %s: %w", n.ID, want, name, err)
 		}
 	}
 	if l.Attrs().Flags&net.FlagUp == 0 {
 		if err := netlink.LinkSetUp(l); err != nil {
-			return fmt.Errorf("make network %s: bring up %s: %w", n.ID, name, err)
+			return fmt.Errorf("create network %s: bring up %s: %w", n.ID, name, err)
 		}
 	}
 	return nil
@@ -304,13 +305,13 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 
 func (n Network) check() error {
 	if n.ID == "" || len(n.ID) > 160 || strings.ContainsAny(n.ID, " \t\n") {
-		return fmt.Errorf("network %q: its name must have 1 to 160 characters and no spaces", n.ID)
+		return fmt.Errorf("network %q: the name must have 1 to 160 characters and no spaces", n.ID)
 	}
 	if !n.Subnet.IsValid() || !n.Subnet.Addr().Is4() || n.Subnet.Bits() > 30 || n.Subnet.Masked() != n.Subnet {
 		return fmt.Errorf("network %s: subnet %s must be an IPv4 network of at most 30 bits", n.ID, n.Subnet)
 	}
 	if !n.Subnet.Contains(n.Gateway) || n.Gateway == n.Subnet.Addr() || n.Gateway == lastAddr(n.Subnet) {
-		return fmt.Errorf("network %s: gateway %s is no host address of %s", n.ID, n.Gateway, n.Subnet)
+		return fmt.Errorf("network %s: gateway %s is not a host address in %s", n.ID, n.Gateway, n.Subnet)
 	}
 	return nil
 }
@@ -330,12 +331,13 @@ func (m *Manager) clash(n Network, links []netlink.Link) error {
 	}
 	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
-		return fmt.Errorf("make network %s: list the host's addresses: %w", n.ID, err)
+		return fmt.Errorf("create network %s: list the host's addresses: %w", n.ID, err)
 	}
 	for _, a := range addrs {
 		p := prefixOf(a.IPNet)
 		if name, ok := byIndex[a.LinkIndex]; ok && p.Masked().Overlaps(n.Subnet) {
-			return fmt.Errorf("network %s: subnet %s overlaps %s of the host's %s; remove that, or give the network another subnet under ipam.config", n.ID, n.Subnet, p, name)
+			return fmt.Errorf("network %s: subnet %s overlaps %s of the host's %s; change the subnet under ipam.config",
+				n.ID, n.Subnet, p, name)
 		}
 	}
 	return nil
@@ -356,7 +358,7 @@ func (m *Manager) RemoveNetwork(ctx context.Context, id string) error {
 		}
 		for _, port := range links {
 			if ep, ok := m.parseVeth(port); ok && port.Attrs().MasterIndex == l.Attrs().Index && m.pinned(ep.task) {
-				return fmt.Errorf("remove network %s: task %s is still on it", id, ep.task)
+				return fmt.Errorf("remove network %s: task %s is still attached", id, ep.task)
 			}
 		}
 		if err := netlink.LinkDel(l); err != nil && !gone(err) {
@@ -483,7 +485,7 @@ func (m *Manager) writeNames() error {
 	t.Ports = proxied(m.services)
 	data, err := names.Encode(t)
 	if err != nil {
-		return fmt.Errorf("write the names file: %w", err)
+		return fmt.Errorf("write the DNS table: %w", err)
 	}
 	if slices.Equal(data, m.written) {
 		return nil

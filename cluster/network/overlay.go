@@ -103,29 +103,31 @@ func (m *Manager) accept(peers []Peer) (out []Peer, err error) {
 		case !p.Addr.IsValid() || p.Addr.IsUnspecified():
 			why = "it has no address"
 		case !p.Addr.Unmap().Is4() && m.cfg.Overlay != WireGuard:
-			why = fmt.Sprintf("its address %s is no IPv4 one, as the overlay %s needs; use the overlay %s", p.Addr, m.cfg.Overlay, WireGuard)
+			why = fmt.Sprintf("its address %s is not IPv4, which overlay %s requires; use --overlay %s",
+				p.Addr, m.cfg.Overlay, WireGuard)
 		case p.Block.Contains(p.Addr.Unmap()):
-			why = fmt.Sprintf("its address %s is in its own block %s, which is its tasks'", p.Addr, p.Block)
+			why = fmt.Sprintf("its address %s is in its own block %s; set a different --pool", p.Addr, p.Block)
 		case !p.Block.IsValid() || !p.Block.Addr().Is4() || p.Block.Masked() != p.Block:
-			why = fmt.Sprintf("its block %s is no IPv4 network", p.Block)
+			why = fmt.Sprintf("its block %s is not an IPv4 network", p.Block)
 		case other >= 0:
 			why = fmt.Sprintf("its block %s overlaps %s of node %s", p.Block, out[other].Block, out[other].Node)
 		case m.cfg.Overlay != Routes:
 			same := slices.IndexFunc(out, func(o Peer) bool { return o.Key == p.Key })
 			if _, err := parseKey(p.Key); err != nil {
-				why = "its public key does not read: " + err.Error()
+				why = "its public key is invalid: " + err.Error()
 			} else if same >= 0 {
-				why = fmt.Sprintf("it has the key of node %s, as a copy of a machine has: remove its file %s and start it again", out[same].Node, filepath.Base(m.keyFile()))
+				why = fmt.Sprintf("it has the key of node %s (cloned machine?); delete its %s and restart it",
+					out[same].Node, filepath.Base(m.keyFile()))
 			}
 		}
 		if why != "" {
-			problems = append(problems, fmt.Errorf("tasks on node %s are not reached: %s", p.Node, why))
+			problems = append(problems, fmt.Errorf("tasks on node %s are unreachable: %s", p.Node, why))
 			continue
 		}
 		p.Addr, p.Subnets = p.Addr.Unmap(), maps.Clone(p.Subnets)
 		for _, id := range sortedKeys(p.Subnets) {
 			if s := p.Subnets[id]; !inside(s, p.Block) {
-				problems = append(problems, fmt.Errorf("tasks of network %s on node %s are not reached: its subnet %s is not in the node's block %s",
+				problems = append(problems, fmt.Errorf("tasks of network %s on node %s are unreachable: its subnet %s is not in the node's block %s",
 					id, p.Node, s, p.Block))
 				delete(p.Subnets, id)
 			}
@@ -154,14 +156,15 @@ func (m *Manager) acceptHosts(peers []Peer) (problems []error) {
 				var why string
 				switch {
 				case !b.Subnet.Contains(a) || a == b.Gateway:
-					why = fmt.Sprintf("it is no task's address in %s", b.Subnet)
+					why = fmt.Sprintf("it is not a valid task address in %s", b.Subnet)
 				case block >= 0:
 					why = fmt.Sprintf("it is in the block %s of node %s; give the network another subnet (ipam)", peers[block].Block, peers[block].Node)
 				case owner[a] != "":
-					why = fmt.Sprintf("node %s has it too", owner[a])
+					why = fmt.Sprintf("node %s also uses this address", owner[a])
 				}
 				if why != "" {
-					problems = append(problems, fmt.Errorf("the task at %s of network %s on node %s is not reached: %s", a, id, p.Node, why))
+					problems = append(problems, fmt.Errorf("the task at %s of network %s on node %s is unreachable: %s",
+						a, id, p.Node, why))
 					continue
 				}
 				owner[a], led = p.Node, append(led, a)
@@ -198,12 +201,12 @@ func (m *Manager) answerFor(earlier []Peer) error {
 		// At once: by itself the kernel takes up to 0.8 s.
 		for _, set := range [][2]string{{"net.ipv4.neigh." + link + ".proxy_delay", "0"}, {"net.ipv4.conf." + link + ".proxy_arp", "1"}} {
 			if err := writeSysctl(set[0], set[1]); err != nil {
-				errs = append(errs, fmt.Errorf("lead tasks of network %s to those on other nodes: %w", id, err))
+				errs = append(errs, fmt.Errorf("enable proxy ARP on network %s: %w", id, err))
 			}
 		}
 		was := hosts(earlier, id)
 		if err := announce(m.networks[id], slices.DeleteFunc(now, func(a netip.Addr) bool { return slices.Contains(was, a) })); err != nil {
-			errs = append(errs, fmt.Errorf("tell tasks of network %s that others went to another node: %w", id, err))
+			errs = append(errs, fmt.Errorf("announce moved addresses on network %s: %w", id, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -276,7 +279,7 @@ func (m *Manager) join(changed bool) error {
 func (m *Manager) unlink() error {
 	// First the file, so that the keeper does not miss the link.
 	if err := os.Remove(m.TunnelFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the tunnel's file: %w", err)
+		return fmt.Errorf("remove the tunnel configuration: %w", err)
 	}
 	l, err := netlink.LinkByName(m.overlayLink())
 	if err == nil {
@@ -298,7 +301,7 @@ func (m *Manager) ensureOverlay() (l netlink.Link, fresh bool, err error) {
 	l, err = netlink.LinkByName(name)
 	if err == nil && !m.fits(l, own) {
 		if err := m.unlink(); err != nil {
-			return nil, false, fmt.Errorf("make the overlay anew: %w", err)
+			return nil, false, fmt.Errorf("recreate the overlay: %w", err)
 		}
 		l, err = netlink.LinkByName(name)
 	}
@@ -363,7 +366,8 @@ func (m *Manager) addOverlay(mtu int, own net.HardwareAddr) error {
 		// The link is ours, and stays while the keeper is not there; the keeper only opens it.
 		err = netlink.LinkAdd(&netlink.Tuntap{LinkAttrs: attrs, Mode: netlink.TUNTAP_MODE_TUN, Flags: netlink.TUNTAP_NO_PI | netlink.TUNTAP_VNET_HDR})
 		if err != nil {
-			err = fmt.Errorf("the kernel has no WireGuard, and no TUN device either (%w): load the module wireguard or tun, or use the overlay %s", err, VXLAN)
+			err = fmt.Errorf("the kernel has neither WireGuard nor TUN (%w); load one of the modules, or use --overlay %s",
+				err, VXLAN)
 		}
 	}
 	if err != nil && !errors.Is(err, os.ErrExist) {
@@ -455,7 +459,8 @@ func (m *Manager) routeBlocks(link, linkMTU int) error {
 	}
 	err := m.setRoutes(&netlink.Handle{}, 0, want)
 	if err != nil && m.cfg.Overlay == Routes && errors.Is(err, unix.ENETUNREACH) {
-		err = fmt.Errorf("%w: the overlay %s is for nodes on one network segment; use %s", err, Routes, WireGuard)
+		err = fmt.Errorf("%w: overlay %s requires all nodes on one network segment; use --overlay %s",
+			err, Routes, WireGuard)
 	}
 	return err
 }
@@ -548,7 +553,7 @@ func (m *Manager) routeTasks(before map[string][]netip.Prefix) error {
 			continue
 		}
 		if err := m.routeEndpoint(v, b.Gateway, now[v.Network]); err != nil {
-			errs = append(errs, fmt.Errorf("lead task %s to network %s on other nodes: %w", v.task, v.Network, err))
+			errs = append(errs, fmt.Errorf("update the routes of task %s on network %s: %w", v.task, v.Network, err))
 		}
 	}
 	return errors.Join(errs...)

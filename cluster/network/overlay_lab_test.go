@@ -59,6 +59,10 @@ type order struct {
 	Keeper   string     // start or stop
 	Rotate   bool
 	Teardown bool
+
+	Balancing *Balancing
+	Published []Service
+	Probe     bool // unreachable peers are reported as errors
 }
 
 type answer struct{ Key, Error string }
@@ -116,6 +120,19 @@ func beNode() error {
 		case "stop":
 			keep()
 			keep = func() {}
+		}
+		if o.Balancing != nil {
+			note(m.SetBalancing(ctx, *o.Balancing))
+		}
+		if o.Published != nil {
+			note(m.SetPublished(ctx, o.Published))
+		}
+		if o.Probe {
+			unreachable, err := m.ProbePeers(ctx)
+			note(err)
+			for _, id := range unreachable {
+				note(errors.New("unreachable: " + id))
+			}
 		}
 		if o.Rotate {
 			_, err := m.RotateKey(ctx)
@@ -618,7 +635,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 		bad := []Peer{{Node: "n4", Addr: netip.MustParseAddr("192.0.2.4"), Block: netip.MustParsePrefix("10.210.32.0/24"), Key: n2.peer.Key},
 			{Node: "n5", Block: netip.MustParsePrefix("10.211.0.0/24"), Key: n2.peer.Key}}
 		why := n1.try(order{Peers: append(bad, n2.peer, n3.peer)})
-		for _, want := range []string{"node n4 are not reached: its block 10.210.32.0/24 overlaps", "node n5 are not reached: it has no address"} {
+		for _, want := range []string{"node n4 are unreachable: its block 10.210.32.0/24 overlaps", "node n5 are unreachable: it has no address"} {
 			if !strings.Contains(why, want) {
 				t.Errorf("told %q, want %q", why, want)
 			}

@@ -29,13 +29,13 @@ func TestPeersAreChecked(t *testing.T) {
 	}{
 		"another":                   {WireGuard, peer("n3", "192.0.2.3", "10.3.0.0/16", nil), ""},
 		"IPv6":                      {WireGuard, peer("n3", "2001:db8::3", "10.3.0.0/16", nil), ""},
-		"IPv6 where it can't":       {VXLAN, peer("n3", "2001:db8::3", "10.3.0.0/16", nil), "use the overlay wireguard"},
+		"IPv6 where it can't":       {VXLAN, peer("n3", "2001:db8::3", "10.3.0.0/16", nil), "use --overlay wireguard"},
 		"no address":                {Routes, peer("n3", "", "10.3.0.0/16", nil), "it has no address"},
 		"all addresses":             {Routes, peer("n3", "0.0.0.0", "10.3.0.0/16", nil), "it has no address"},
 		"an address of its tasks":   {Routes, peer("n3", "10.3.0.1", "10.3.0.0/16", nil), "is in its own block"},
 		"a block of another":        {Routes, peer("n3", "192.0.2.3", "10.2.128.0/17", nil), "10.2.128.0/17 overlaps 10.2.0.0/16 of node n2"},
-		"a block with host bits":    {Routes, peer("n3", "192.0.2.3", "10.3.0.1/16", nil), "is no IPv4 network"},
-		"a block of IPv6":           {Routes, peer("n3", "192.0.2.3", "2001:db8::/64", nil), "is no IPv4 network"},
+		"a block with host bits":    {Routes, peer("n3", "192.0.2.3", "10.3.0.1/16", nil), "is not an IPv4 network"},
+		"a block of IPv6":           {Routes, peer("n3", "192.0.2.3", "2001:db8::/64", nil), "is not an IPv4 network"},
 		"a subnet beside its block": {Routes, peer("n3", "192.0.2.3", "10.3.0.0/16", map[string]string{"shop": "172.30.0.0/24"}), "is not in the node's block"},
 		"a subnet around its block": {Routes, peer("n3", "192.0.2.3", "10.3.0.0/16", map[string]string{"shop": "10.0.0.0/8"}), "is not in the node's block"},
 	} {
@@ -64,7 +64,7 @@ func TestPeersAreChecked(t *testing.T) {
 		t.Errorf("one key for two: %+v, %v", got, err)
 	}
 	good.Key = "no key"
-	if got, err := m.accept([]Peer{good}); len(got) != 0 || err == nil || !strings.Contains(err.Error(), "its public key does not read") {
+	if got, err := m.accept([]Peer{good}); len(got) != 0 || err == nil || !strings.Contains(err.Error(), "its public key is invalid") {
 		t.Errorf("a key that does not read: %+v, %v", got, err)
 	}
 }
@@ -77,8 +77,8 @@ func TestSingleAddressesAreChecked(t *testing.T) {
 	n2.Hosts = map[string][]netip.Addr{"plan": addrs("172.30.0.9", "172.30.0.2", "172.30.0.1", "8.8.8.8", "172.30.128.5"), "elsewhere": addrs("172.31.0.2")}
 	n3.Hosts = map[string][]netip.Addr{"plan": addrs("172.30.0.2", "172.30.0.3")}
 	got, err := m.accept([]Peer{n2, n3})
-	for _, want := range []string{"172.30.0.1 of network plan on node n2 is not reached: it is no task's address", "8.8.8.8 of network plan on node n2 is not reached: it is no task's address",
-		"172.30.128.5 of network plan on node n2 is not reached: it is in the block 172.30.128.0/24 of node n3", "172.30.0.2 of network plan on node n3 is not reached: node n2 has it too"} {
+	for _, want := range []string{"172.30.0.1 of network plan on node n2 is unreachable: it is not a valid task address", "8.8.8.8 of network plan on node n2 is unreachable: it is no task's address",
+		"172.30.128.5 of network plan on node n2 is unreachable: it is in the block 172.30.128.0/24 of node n3", "172.30.0.2 of network plan on node n3 is unreachable: node n2 also uses this address"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

@@ -113,7 +113,7 @@ func admit(services []Service) ([]Service, error) {
 		ok.Backends = slices.DeleteFunc(ok.Backends, func(a netip.Addr) bool { return !a.Is4() })
 		for _, p := range s.Ports {
 			if p.Protocol.number() == 0 || p.HostPort == 0 || p.Target == 0 {
-				problems = append(problems, fmt.Errorf("publish %s: port %s to %d is not possible: ports go from 1 to 65535, protocols are tcp, udp and sctp",
+				problems = append(problems, fmt.Errorf("publish %s: invalid port %s to %d: use ports 1 to 65535 and tcp, udp or sctp",
 					s.Key, p, p.Target))
 				continue
 			}
@@ -143,7 +143,8 @@ type HeldError struct{ Ports []PortTaken }
 func (e *HeldError) Error() string {
 	var out []string
 	for _, p := range e.Ports {
-		out = append(out, fmt.Sprintf("port %s is held by another program of this machine (%s)", p.Port, p.Reason))
+		out = append(out, fmt.Sprintf("port %s is in use by another program on this node (%s); stop it or publish another port",
+			p.Port, p.Reason))
 	}
 	return strings.Join(out, "; ")
 }

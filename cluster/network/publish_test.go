@@ -32,9 +32,9 @@ func TestAdmit(t *testing.T) {
 		"publish blog/web: port 80/tcp is already published by shop/web",
 		"publish blog/web: port 81/tcp is already published by shop/web",
 		"publish odd/one: backend fd00::1 is not an IPv4 address",
-		"publish odd/one: port 1/icmp to 1 is not possible: ports go from 1 to 65535, protocols are tcp, udp and sctp",
-		"publish odd/one: port 0/tcp to 1 is not possible: ports go from 1 to 65535, protocols are tcp, udp and sctp",
-		"publish odd/one: port 9/tcp to 0 is not possible: ports go from 1 to 65535, protocols are tcp, udp and sctp",
+		"publish odd/one: invalid port 1/icmp to 1: use ports 1 to 65535 and tcp, udp or sctp",
+		"publish odd/one: invalid port 0/tcp to 1: use ports 1 to 65535 and tcp, udp or sctp",
+		"publish odd/one: invalid port 9/tcp to 0: use ports 1 to 65535 and tcp, udp or sctp",
 	}
 	if lines := strings.Split(err.Error(), "\n"); !slices.Equal(lines, want) {
 		t.Errorf("problems:\n%s", err)

@@ -66,7 +66,8 @@ func (m *Manager) enableForwarding() error {
 		err = replaceFile(m.earlierFile(), data)
 	}
 	if err != nil { // as after a reboot with a full disk: what runs here needs its network more than a teardown needs the note
-		m.log.Warn("what was set before forwarding was turned on could not be noted: a teardown leaves it on until the next boot", "error", err)
+		m.log.Warn("failed to save the original sysctls; teardown will leave IP forwarding on until reboot",
+			"error", err)
 	}
 	return writeSysctl(forwardKey, "1")
 }
@@ -83,11 +84,11 @@ func (m *Manager) restoreSysctls() error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read earlier sysctls: %w", err)
+		return fmt.Errorf("read saved sysctls: %w", err)
 	}
 	var e earlier
 	if err := json.Unmarshal(data, &e); err != nil {
-		return fmt.Errorf("read earlier sysctls in %s: %w", m.earlierFile(), err)
+		return fmt.Errorf("read saved sysctls in %s: %w", m.earlierFile(), err)
 	}
 	boot, err := bootID()
 	if err != nil {
@@ -101,7 +102,7 @@ func (m *Manager) restoreSysctls() error {
 		}
 	}
 	if err := os.Remove(m.earlierFile()); err != nil {
-		return fmt.Errorf("remove the note of earlier sysctls: %w", err)
+		return fmt.Errorf("remove saved sysctls: %w", err)
 	}
 	return nil
 }

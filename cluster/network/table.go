@@ -81,7 +81,7 @@ func (m *Manager) send(spec tableSpec) error {
 		conn.FlushChain(chain)
 		for _, r := range c.rules {
 			if err := addRule(conn, table, chain, r); err != nil {
-				return fmt.Errorf("add to chain %s the rule %q: %w", c.name, r.text, err)
+				return fmt.Errorf("chain %s: add rule %q: %w", c.name, r.text, err)
 			}
 		}
 	}

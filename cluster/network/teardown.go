@@ -35,7 +35,7 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	note(m.deleteTable())
 	note(m.restoreSysctls())
 	if err := os.Remove(m.NamesFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		note(fmt.Errorf("remove the names file: %w", err))
+		note(fmt.Errorf("remove the DNS table: %w", err))
 	}
 	if err := os.RemoveAll(m.pins()); err != nil {
 		note(fmt.Errorf("remove pinned network namespaces: %w", err))

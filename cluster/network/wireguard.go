@@ -26,7 +26,7 @@ func (m *Manager) TunnelFile() string { return filepath.Join(m.cfg.RunDir, "tunn
 
 func parseKey(text string) (wgtypes.Key, error) {
 	if text == "" {
-		return wgtypes.Key{}, errors.New("it has none")
+		return wgtypes.Key{}, errors.New("the key is empty")
 	}
 	return wgtypes.ParseKey(text)
 }
@@ -50,11 +50,12 @@ func (m *Manager) privateKey() (wgtypes.Key, error) {
 		return m.newKey()
 	}
 	if err != nil {
-		return wgtypes.Key{}, fmt.Errorf("read the overlay's key: %w", err)
+		return wgtypes.Key{}, fmt.Errorf("read the overlay key: %w", err)
 	}
 	key, err := wgtypes.ParseKey(strings.TrimSpace(string(data)))
 	if err != nil { // its text is in no error
-		return wgtypes.Key{}, fmt.Errorf("the overlay's key in %s does not read: remove the file, and a new one is made at the next start", m.keyFile())
+		return wgtypes.Key{}, fmt.Errorf("invalid overlay key in %s; remove the file and restart to generate a new one",
+			m.keyFile())
 	}
 	return key, nil
 }
@@ -68,7 +69,7 @@ func (m *Manager) newKey() (wgtypes.Key, error) {
 		err = replaceFile(m.keyFile(), []byte(key.String()+"\n"))
 	}
 	if err != nil {
-		return wgtypes.Key{}, fmt.Errorf("make the overlay's key: %w", err)
+		return wgtypes.Key{}, fmt.Errorf("generate the overlay key: %w", err)
 	}
 	return key, nil
 }
@@ -180,7 +181,7 @@ func (m *Manager) tellKeeper() error {
 		return nil
 	}
 	if err := replaceFile(m.TunnelFile(), data); err != nil {
-		return fmt.Errorf("write the tunnel's file: %w", err)
+		return fmt.Errorf("write the tunnel configuration: %w", err)
 	}
 	return nil
 }

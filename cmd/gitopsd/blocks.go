@@ -19,11 +19,11 @@ const instanceLocks = "/run/gitopsd-*.lock"
 func choosing() (done func(), err error) {
 	dir, err := os.Open(filepath.Dir(instanceLocks))
 	if err != nil {
-		return nil, fmt.Errorf("choose the node's addresses: %w", err)
+		return nil, fmt.Errorf("allocate the node's address block: %w", err)
 	}
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
 		dir.Close()
-		return nil, fmt.Errorf("wait for other instances to choose their addresses: %w", err)
+		return nil, fmt.Errorf("lock address block allocation: %w", err)
 	}
 	return func() { dir.Close() }, nil
 }
@@ -35,7 +35,7 @@ func (o *options) tellBlock(block string) error {
 		err = os.WriteFile(o.instanceLock(), []byte(space+" "+block+"\n"), 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("tell other instances of the addresses %s: %w", block, err)
+		return fmt.Errorf("record address block %s for other instances: %w", block, err)
 	}
 	return nil
 }

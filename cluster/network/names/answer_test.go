@@ -180,3 +180,37 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestVirtualIPsAndDerivedNames(t *testing.T) {
+	addr, words := netip.MustParseAddr, strings.Fields
+	list := func(s string) []netip.Addr { return parseAddrs(words(s)) }
+	d := newDirectory(Table{Domain: "svc.internal", Networks: []Network{{
+		ID: "shop_default", Gateway: addr("10.0.0.1"), Subnet: netip.MustParsePrefix("10.0.0.0/24"),
+		Records: []Record{
+			{Derived: words("web-1 db-1"), Qualified: true, Addrs: list("10.0.0.2")},
+			{Names: words("idle www"), VIP: addr("10.9.0.2")},
+			{Names: words("web www"), Qualified: true, VIP: addr("10.9.0.1"), Addrs: list("10.0.0.2"), Members: list("10.0.0.3")},
+			{Names: words("dnsrr"), Addrs: list("10.0.0.4"), Members: list("10.0.0.5")},
+			{Names: words("legacy db-1"), Addrs: list("10.0.0.6")},
+		},
+	}}})
+	for _, c := range []struct{ from, name, want string }{
+		{"9", "web", "NOERROR 10.9.0.1"},
+		{"3", "web", "NOERROR 10.0.0.3"},
+		{"9", "idle", "NOERROR 10.9.0.2"},
+		{"9", "www", "NOERROR 10.9.0.1"},
+		{"9", "dnsrr", "NOERROR 10.0.0.4"},
+		{"5", "dnsrr", "NOERROR 10.0.0.5 10.0.0.4"},
+		{"9", "web.shop_default", "NOERROR 10.9.0.1"},
+		{"9", "web-1.shop_default.svc.internal", "NOERROR 10.0.0.2"},
+		{"9", "db-1", "NOERROR 10.0.0.6"},
+		{"9", "legacy.shop_default", "forward"},
+		{"9", "1.0.9.10.in-addr.arpa", "NOERROR web.svc.internal."},
+		{"9", "2.0.0.10.in-addr.arpa", "NOERROR web-1.svc.internal."},
+	} {
+		q := dns.Question{Name: c.name + ".", Qtype: dns.TypeANY, Qclass: dns.ClassINET}
+		if got := show(d, d.answer(addr("10.0.0.1"), addr("10.0.0."+c.from), q, 0), q); got != c.want {
+			t.Errorf("%s from .%s: got %s, want %s", c.name, c.from, got, c.want)
+		}
+	}
+}

@@ -75,7 +75,7 @@ func (f *forwarder) leave(client netip.Addr) {
 	}
 }
 
-var errBusy = errors.New("too many queries are under way")
+var errBusy = errors.New("too many concurrent DNS queries")
 
 // forward queries the servers until one gives an answer. Answers that say no are answers. own are our gateways,
 // which are never asked: that would be a loop.
@@ -201,7 +201,7 @@ func exchange(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", server, err)
+		return nil, fmt.Errorf("query %s: %w", server, err)
 	}
 	m.Id, m.Question = req.Id, req.Question
 	// OPT is between neighbours only.

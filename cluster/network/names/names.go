@@ -93,7 +93,7 @@ func Encode(t Table) ([]byte, error) {
 	t.Format = format
 	data, err := json.Marshal(t)
 	if err != nil {
-		return nil, fmt.Errorf("encode the names table: %w", err)
+		return nil, fmt.Errorf("encode the DNS table: %w", err)
 	}
 	return append(data, '\n'), nil
 }
@@ -102,20 +102,21 @@ func Encode(t Table) ([]byte, error) {
 func Decode(data []byte) (Table, error) {
 	var t Table
 	if err := json.Unmarshal(data, &t); err != nil {
-		return Table{}, fmt.Errorf("read the names table: %w", err)
+		return Table{}, fmt.Errorf("read the DNS table: %w", err)
 	}
 	if t.Format != format {
-		return Table{}, fmt.Errorf("read the names table: it has format %d, this keeper reads %d; run keeper and agent of one version",
+		return Table{}, fmt.Errorf("read the DNS table: unsupported format %d (want %d); install matching gitopsd and gitops-keeper",
 			t.Format, format)
 	}
 	for _, n := range t.Networks {
 		if !n.Gateway.IsValid() || !n.Subnet.IsValid() {
-			return Table{}, fmt.Errorf("read the names table: network %q has no gateway or no subnet", n.ID)
+			return Table{}, fmt.Errorf("read the DNS table: network %q has no gateway or no subnet", n.ID)
 		}
 	}
 	for _, p := range t.Ports {
 		if !p.Address.Is6() || p.Port == 0 || (p.Protocol != "tcp" && p.Protocol != "udp") {
-			return Table{}, fmt.Errorf("read the names table: port %s %d/%s is not one the proxy can serve", p.Address, p.Port, p.Protocol)
+			return Table{}, fmt.Errorf("read the DNS table: port %s %d/%s is not a valid IPv6 TCP or UDP port",
+				p.Address, p.Port, p.Protocol)
 		}
 	}
 	return t, nil
@@ -124,7 +125,7 @@ func Decode(data []byte) (Table, error) {
 // WriteFile replaces the file in one step: a reader meets the old or the new table, never half of one.
 func WriteFile(path string, data []byte) error {
 	if err := renameio.WriteFile(path, data, 0o600, renameio.WithTempDir(filepath.Dir(path))); err != nil {
-		return fmt.Errorf("write the names file: %w", err)
+		return fmt.Errorf("write the DNS table: %w", err)
 	}
 	return nil
 }

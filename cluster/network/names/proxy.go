@@ -75,7 +75,7 @@ func (s *server) reconcileProxies(ctx context.Context, d *directory, tried map[s
 		p.backends.Store(&backends)
 		at := net.JoinHostPort(key.addr.String(), strconv.Itoa(int(key.port)))
 		if err := s.open(ctx, p, key.protocol, at); err != nil {
-			s.bindFailed(tried, "a published port is not served on IPv6", at+"/"+key.protocol, err)
+			s.bindFailed(tried, "published IPv6 port", at+"/"+key.protocol, err)
 			continue
 		}
 		s.proxies[key] = p
@@ -105,7 +105,7 @@ func (s *server) open(ctx context.Context, p *proxy, protocol, at string) error 
 				return
 			}
 			if err != nil { // out of files: those that end make room
-				s.log.Warn("accept on a published port", "address", at, "error", err)
+				s.log.Warn("failed to accept a connection on a published port", "address", at, "error", err)
 				select {
 				case <-time.After(100 * time.Millisecond):
 					continue

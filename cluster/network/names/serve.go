@@ -59,16 +59,16 @@ func Serve(ctx context.Context, cfg Config) error {
 	s.current.Store(newDirectory(Table{}))
 	dir := filepath.Dir(cfg.Path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the names file's directory: %w", err)
+		return fmt.Errorf("create the DNS table's directory: %w", err)
 	}
 	watch, err := fsnotify.NewWatcher()
 	if err != nil {
-		return fmt.Errorf("watch the names file: %w", err)
+		return fmt.Errorf("watch the DNS table: %w", err)
 	}
 	defer watch.Close()
 	// The directory, not the file: the file is replaced.
 	if err := watch.Add(dir); err != nil {
-		return fmt.Errorf("watch the names file: %w", err)
+		return fmt.Errorf("watch the DNS table: %w", err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.stop()
@@ -88,7 +88,7 @@ func Serve(ctx context.Context, cfg Config) error {
 			s.load()
 			s.reconcile(ctx)
 		case err := <-watch.Errors: // events were lost
-			s.log.Warn("watch the names file", "error", err)
+			s.log.Warn("failed to watch the DNS table; reloading it", "error", err)
 			s.load()
 			s.reconcile(ctx)
 		case <-retry.C:
@@ -112,7 +112,7 @@ func (s *server) load() {
 			return
 		}
 	}
-	s.log.Error("names stay as they were", "error", err)
+	s.log.Error("failed to load the DNS table; keeping the previous records", "error", err)
 }
 
 // reconcile makes the listeners fit the table.
@@ -131,7 +131,7 @@ func (s *server) reconcile(ctx context.Context) {
 		}
 		g, err := s.listen(ctx, addr)
 		if err != nil {
-			s.bindFailed(tried, "names are not answered on a gateway", addr.String(), err)
+			s.bindFailed(tried, "DNS", addr.String(), err)
 			continue
 		}
 		s.listeners[addr] = g
@@ -144,7 +144,7 @@ func (s *server) bindFailed(tried map[string]struct{}, what, at string, err erro
 	key := what + " " + at + " " + err.Error()
 	tried[key] = struct{}{}
 	if _, told := s.failed[key]; !told {
-		s.log.Error("names: can't listen", "what", what, "address", at, "error", err)
+		s.log.Error("failed to listen; retrying", "what", what, "address", at, "error", err)
 	}
 }
 
@@ -199,7 +199,7 @@ func (s *server) listen(ctx context.Context, gateway netip.Addr) (*gatewayServer
 	for _, srv := range servers {
 		s.running.Go(func() {
 			if err := srv.ActivateAndServe(); err != nil && !errors.Is(err, net.ErrClosed) {
-				s.log.Error("names are not answered any more", "address", at, "error", err)
+				s.log.Error("DNS server failed", "address", at, "error", err)
 			}
 		})
 	}
@@ -238,7 +238,7 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 	}
 	m, err := s.forward.forward(ctx, client, req, servers, func(a netip.Addr) bool { return d.gateways[a] != nil })
 	if err != nil {
-		s.log.Debug("forward a query", "name", req.Question[0].Name, "error", err)
+		s.log.Debug("failed to forward a DNS query", "name", req.Question[0].Name, "error", err)
 		m = new(dns.Msg)
 		m.SetRcode(req, dns.RcodeServerFailure)
 		m.RecursionAvailable = true
@@ -258,7 +258,7 @@ func (s *server) write(w dns.ResponseWriter, req, m *dns.Msg) {
 	m.Compress = true
 	m.Truncate(size)
 	if err := w.WriteMsg(m); err != nil {
-		s.log.Debug("send an answer", "client", w.RemoteAddr().String(), "error", err)
+		s.log.Debug("failed to send a DNS response", "client", w.RemoteAddr().String(), "error", err)
 	}
 }
 

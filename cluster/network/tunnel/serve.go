@@ -48,12 +48,12 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 	s := &server{path: path, log: log}
 	watch, err := fsnotify.NewWatcher()
 	if err != nil {
-		return fmt.Errorf("watch the tunnel's table: %w", err)
+		return fmt.Errorf("watch the tunnel configuration: %w", err)
 	}
 	defer watch.Close()
 	// The directory, not the file: the file is replaced.
 	if err := watch.Add(filepath.Dir(path)); err != nil {
-		return fmt.Errorf("watch the tunnel's table: %w", err)
+		return fmt.Errorf("watch the tunnel configuration: %w", err)
 	}
 	defer s.close()
 	retrying := time.NewTimer(0)
@@ -69,7 +69,7 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 				continue
 			}
 		case err := <-watch.Errors: // events were lost
-			log.Warn("watch the tunnel's table", "error", err)
+			log.Warn("failed to watch the tunnel configuration; reloading it", "error", err)
 		case <-s.closed():
 			s.close() // the link went; it may come again
 		case <-retrying.C:
@@ -89,7 +89,7 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 			return nil
 		case err != nil:
 			if err.Error() != s.told {
-				log.Error("the tunnel is not as it should be; trying again", "error", err)
+				log.Error("failed to configure the tunnel; retrying", "error", err)
 			}
 			s.told = err.Error()
 			retrying.Reset(retry)
@@ -139,7 +139,7 @@ func (s *server) follow() error {
 	}
 	private, err := os.ReadFile(t.KeyFile)
 	if err != nil {
-		return fmt.Errorf("read the overlay's key: %w", err)
+		return fmt.Errorf("read the overlay key: %w", err)
 	}
 	text, err := change(s.current, t, string(private))
 	if err != nil {
@@ -184,7 +184,10 @@ func (s *server) open(t Table) error {
 	}
 	s.device = device.NewDevice(link, conn.NewDefaultBind(), &device.Logger{
 		Verbosef: device.DiscardLogf,
-		Errorf:   func(format string, args ...any) { s.log.Warn("tunnel", "error", fmt.Sprintf(format, args...)) },
+		Errorf: func(format string, args ...any) {
+			s.log.Warn("WireGuard error",
+				"error", fmt.Sprintf(format, args...))
+		},
 	})
 	return nil
 }

@@ -51,7 +51,7 @@ func Encode(t Table) ([]byte, error) {
 	t.Format = format
 	data, err := json.Marshal(t)
 	if err != nil {
-		return nil, fmt.Errorf("encode the tunnel's table: %w", err)
+		return nil, fmt.Errorf("encode the tunnel configuration: %w", err)
 	}
 	return append(data, '\n'), nil
 }
@@ -60,18 +60,20 @@ func Encode(t Table) ([]byte, error) {
 func Decode(data []byte) (Table, error) {
 	var t Table
 	if err := json.Unmarshal(data, &t); err != nil {
-		return Table{}, fmt.Errorf("read the tunnel's table: %w", err)
+		return Table{}, fmt.Errorf("read the tunnel configuration: %w", err)
 	}
 	if t.Format != format {
-		return Table{}, fmt.Errorf("read the tunnel's table: it has format %d, this keeper reads %d; run keeper and agent of one version", t.Format, format)
+		return Table{}, fmt.Errorf("read the tunnel configuration: unsupported format %d (want %d); install matching gitopsd and gitops-keeper",
+			t.Format, format)
 	}
 	if t.Link == "" || t.MTU < 576 || t.Port == 0 || t.KeyFile == "" {
-		return Table{}, errors.New("read the tunnel's table: it names no link, MTU, port or key file")
+		return Table{}, errors.New("read the tunnel configuration: link, MTU, port or key file is missing")
 	}
 	seen := map[string]bool{}
 	for _, p := range t.Peers {
 		if _, err := hexKey(p.Key); err != nil || seen[p.Key] || !p.Endpoint.IsValid() || p.Endpoint.Port() == 0 || !p.Allowed.IsValid() {
-			return Table{}, fmt.Errorf("read the tunnel's table: peer %q has no proper key, endpoint or addresses, or is there twice", p.Key)
+			return Table{}, fmt.Errorf("read the tunnel configuration: peer %q is listed twice or has an invalid key, endpoint or address range",
+				p.Key)
 		}
 		seen[p.Key] = true
 	}
@@ -86,7 +88,7 @@ func change(earlier *Table, t Table, private string) (string, error) {
 	if earlier == nil || earlier.Key != t.Key {
 		key, err := hexKey(private)
 		if err != nil {
-			return "", fmt.Errorf("the private key in %s does not read", t.KeyFile)
+			return "", fmt.Errorf("invalid private key in %s", t.KeyFile)
 		}
 		fmt.Fprintf(&b, "private_key=%s\n", key)
 	}
@@ -114,7 +116,7 @@ func change(earlier *Table, t Table, private string) (string, error) {
 		}
 		key, err := hexKey(p.Key)
 		if err != nil {
-			return "", fmt.Errorf("the public key %q does not read", p.Key)
+			return "", fmt.Errorf("invalid public key %q", p.Key)
 		}
 		first := Keepalive
 		if t.Key > p.Key {
@@ -172,7 +174,7 @@ func again(t Table, state string) (text string, silent bool) {
 func hexKey(text string) (string, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err != nil || len(key) != 32 {
-		return "", errors.New("a key is 32 bytes in base64")
+		return "", errors.New("a key must be 32 bytes in base64")
 	}
 	return hex.EncodeToString(key), nil
 }
@@ -180,7 +182,7 @@ func hexKey(text string) (string, error) {
 func readTable(path string) (Table, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return Table{}, fmt.Errorf("read the tunnel's table: %w", err)
+		return Table{}, fmt.Errorf("read the tunnel configuration: %w", err)
 	}
 	return Decode(data)
 }
