@@ -73,7 +73,7 @@ func (a *vipAllocator) assign(v *state.View, key string, svc *state.Service, tar
 
 // wantsVIP reports whether a service gets a virtual IP on a network. A fixed address is stable already.
 func wantsVIP(spec *manifest.Service, at manifest.Attachment) bool {
-	isBalanced := spec.Endpoint != "dnsrr" && !spec.Job()
+	isBalanced := spec.Endpoint != manifest.EndpointDNSRR && !spec.Job()
 	return isBalanced && spec.NetworkMode == "" && at.IPv4 == ""
 }
 

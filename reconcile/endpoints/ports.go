@@ -137,7 +137,7 @@ func (s Service) isPublishing() bool {
 
 func (s Service) wantsMesh(p manifest.Port) bool {
 	addr, err := netip.ParseAddr(p.HostIP)
-	staysLocal := p.Mode == "host" || (err == nil && !addr.IsUnspecified())
+	staysLocal := p.Mode == manifest.PortModeHost || (err == nil && !addr.IsUnspecified())
 	return s.Balanced && s.Manifest.NetworkMode == "" && !staysLocal
 }
 
