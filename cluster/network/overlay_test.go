@@ -77,7 +77,7 @@ func TestSingleAddressesAreChecked(t *testing.T) {
 	n2.Hosts = map[string][]netip.Addr{"plan": addrs("172.30.0.9", "172.30.0.2", "172.30.0.1", "8.8.8.8", "172.30.128.5"), "elsewhere": addrs("172.31.0.2")}
 	n3.Hosts = map[string][]netip.Addr{"plan": addrs("172.30.0.2", "172.30.0.3")}
 	got, err := m.accept([]Peer{n2, n3})
-	for _, want := range []string{"172.30.0.1 of network plan on node n2 is unreachable: it is not a valid task address", "8.8.8.8 of network plan on node n2 is unreachable: it is no task's address",
+	for _, want := range []string{"172.30.0.1 of network plan on node n2 is unreachable: it is not a valid task address", "8.8.8.8 of network plan on node n2 is unreachable: it is not a valid task address",
 		"172.30.128.5 of network plan on node n2 is unreachable: it is in the block 172.30.128.0/24 of node n3", "172.30.0.2 of network plan on node n3 is unreachable: node n2 also uses this address"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

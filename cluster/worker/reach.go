@@ -8,10 +8,11 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -54,7 +55,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 			continue
 		}
 		if err := w.cfg.Network.RemoveNetwork(ctx, id); err != nil {
-			w.log.Debug("remove a network", "network", id, "err", err)
+			w.log.Debug("failed to remove network", "network", id, "err", err)
 			continue
 		}
 		delete(w.networks, id)
@@ -76,7 +77,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		if err != nil {
 			refused[id] = err
 			if was := w.refused[id]; was == nil || was.Error() != err.Error() {
-				w.log.Error("make a network", "network", id, "err", err)
+				w.log.Error("failed to create network", "network", id, "err", err)
 			}
 			continue
 		}
@@ -89,7 +90,8 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 func (w *Worker) cutsOff(view *state.View, n network.Network) error {
 	for id, e := range view.Nodes.All() {
 		if addr, err := netip.ParseAddr(e.Value.Addr); err == nil && id != w.cfg.Node && n.Subnet.Contains(addr.Unmap()) {
-			return fmt.Errorf("network %s: subnet %s has the address %s of node %s; give it another subnet", n.ID, n.Subnet, addr, e.Value.Name)
+			return fmt.Errorf("network %s: subnet %s contains the address %s of node %s; change it under ipam.config",
+				n.ID, n.Subnet, addr, e.Value.Name)
 		}
 	}
 	return nil
@@ -107,56 +109,69 @@ func backend(t *state.Task, spec *manifest.Service, nets map[string]network.Netw
 	return netip.Addr{}
 }
 
-// reachable says whether names and ports lead to a task of this node: it is to run, the log knows it as ready, and this node sees nothing to the contrary.
-func (w *Worker) reachable(view *state.View, a *converge.Assignment) bool {
-	return a.Last.Ready() && w.last[a.ID].Ready() && serves(view, &a.Task)
-}
-
-// serves says whether a task is to run, and to get requests.
-func serves(view *state.View, t *state.Task) bool {
-	svc, _ := view.Services.Get(t.Key())
-	return t.Desired == state.DesiredRun && !slices.Contains(svc.Value.Aside, t.Spec)
-}
-
-// makeReachable brings ways to other nodes, published ports and names up to date. It runs before any action of the same pass, so that a task that is to stop is left
-// by all new connections before it is told.
+// makeReachable updates peers, virtual IPs, published ports and DNS. It runs before the actions of
+// the same pass, so a task gets no new connection from this node once it is told to stop.
 func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned []converge.Assignment) {
 	peers := w.peersOf(view)
-	if !reflect.DeepEqual(peers, w.peers) {
-		err := w.cfg.Network.SetPeers(ctx, peers)
-		told := w.unled
-		w.peers, w.unled = peers, ""
-		if err != nil {
-			w.peers, w.unled = []network.Peer{}, err.Error() // what was done of it is not known: it is tried again at the next pass
-		}
-		if w.unled != "" && w.unled != told {
-			w.log.Warn("lead to the tasks of other nodes", "err", err)
-		}
+	services := endpoints.Services(view, endpoints.Observer{Node: w.cfg.Node, Reports: w.last, Avoid: w.reach.avoid})
+	records, vips := w.discovery(view, services, peers)
+	published, exposed := w.publications(view, services)
+	self, _ := view.Nodes.Get(w.cfg.Node)
+	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
+
+	w.applyPeers(ctx, peers)
+	w.applyBalancing(ctx, network.Balancing{Block: block, VirtualIPs: vips, Exposed: exposed})
+	w.applyPublished(ctx, published)
+	w.applyNames(ctx, network.Names{Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned)})
+}
+
+func (w *Worker) applyPeers(ctx context.Context, peers []network.Peer) {
+	if w.unled != "" || !reflect.DeepEqual(peers, w.peers) {
+		w.peers = peers
+		w.warnOnChange(&w.unled, "overlay", w.cfg.Network.SetPeers(ctx, peers))
 	}
-	services := w.services(view, assigned)
-	if !reflect.DeepEqual(services, w.published) || w.told != "" { // what could not be published is tried again
-		err, held := w.cfg.Network.SetPublished(ctx, services), new(network.HeldError)
-		errors.As(err, &held)
-		w.held = held.Ports
-		if err != nil {
-			if err.Error() != w.told {
-				w.told = err.Error()
-				w.log.Warn("publish ports", "err", err)
-			}
-		} else {
-			w.told = ""
-		}
-		w.published = services
+}
+
+func (w *Worker) applyBalancing(ctx context.Context, b network.Balancing) {
+	balancer, ok := w.cfg.Network.(Balancer)
+	if ok && (w.reach.balancingErr != "" || !reflect.DeepEqual(&b, w.reach.balancing)) {
+		w.reach.balancing = &b
+		w.warnOnChange(&w.reach.balancingErr, "virtual IPs", balancer.SetBalancing(ctx, b))
 	}
-	n := w.records(view, peers, assigned)
+}
+
+func (w *Worker) applyPublished(ctx context.Context, services []network.Service) {
+	// A program on the host may have taken a port that this node only forwards.
+	recheck := time.Since(w.reach.publishedAt) > w.cfg.Relist/2 &&
+		slices.ContainsFunc(services, func(s network.Service) bool { return s.Remote })
+	if w.told == "" && !recheck && reflect.DeepEqual(services, w.published) {
+		return
+	}
+	err, held := w.cfg.Network.SetPublished(ctx, services), new(network.HeldError)
+	errors.As(err, &held)
+	w.published, w.held, w.reach.publishedAt = services, held.Ports, time.Now()
+	w.warnOnChange(&w.told, "published ports", err)
+}
+
+func (w *Worker) applyNames(ctx context.Context, n network.Names) {
 	if reflect.DeepEqual(n, w.names) {
 		return
 	}
 	if err := w.cfg.Network.SetNames(ctx, n); err != nil {
-		w.log.Error("write the names of tasks", "err", err)
+		w.log.Error("failed to update DNS records", "err", err)
 		return
 	}
 	w.names = n
+}
+
+// warnOnChange logs an error unless it repeats *last, and stores its text there.
+func (w *Worker) warnOnChange(last *string, component string, err error) {
+	if err == nil {
+		*last = ""
+	} else if err.Error() != *last {
+		*last = err.Error()
+		w.log.Warn("network update failed; retrying", "component", component, "err", err)
+	}
 }
 
 // peersOf lists the other nodes, with the parts that this node's networks have there. Those that gossip does not hear are among them: they may be back at any time. A
@@ -231,71 +246,34 @@ func (w *Worker) hostsOf(view *state.View) map[string]map[string][]netip.Addr {
 	return out
 }
 
-// services lists what is published on this node, with the tasks behind it. While one service takes a port over from another, it is that of who has tasks to answer.
-func (w *Worker) services(view *state.View, assigned []converge.Assignment) []network.Service {
-	var out []network.Service
-	at := map[string]int{}
-	for i := range assigned {
-		a := &assigned[i]
-		if len(a.Spec.Ports) == 0 || a.Spec.NetworkMode != "" || !a.Ended.IsZero() { // the ports of a job that is over may be another's
-			continue
-		}
-		key := a.Key()
-		n, ok := at[key]
-		if !ok {
-			svc, _ := view.Services.Get(key)
-			ports := w.ports(view, a, svc.Value)
-			if len(ports) == 0 {
-				continue
-			}
-			n = len(out)
-			at[key] = n
-			out = append(out, network.Service{Key: key, Ports: ports})
-		}
-		if w.reachable(view, a) {
-			if addr := backend(&a.Task, &a.Spec, w.networks); addr.IsValid() {
-				out[n].Backends = append(out[n].Backends, addr)
-			}
-		}
+// publications returns the ports that this node opens, and the local tasks that the mesh may reach.
+func (w *Worker) publications(view *state.View, services []endpoints.Service) (published, exposed []network.Service) {
+	all := endpoints.Publish(view, services, w.cfg.Node)
+	onMesh := map[string]bool{}
+	for _, p := range all {
+		onMesh[p.Service] = onMesh[p.Service] || p.Mesh
 	}
-	claimed := map[network.Port]bool{}
-	for _, s := range out {
-		for _, p := range s.Ports {
-			p.Target = 0
-			claimed[p] = claimed[p] || len(s.Backends) > 0
+	for _, p := range all {
+		s := network.Service{Key: p.Service, Ports: hostPorts(p.Ports), Backends: p.Backends}
+		switch {
+		case p.Mesh && len(p.Local) == 0:
+			s.Remote = true
+		case p.Mesh && view.Nodes.Len() > 1:
+			exposed = append(exposed, network.Service{Key: s.Key, Ports: s.Ports, Backends: p.Local})
+		case !p.Mesh && onMesh[p.Service]:
+			s.Key += "/host" // these ports have their own backends
 		}
+		published = append(published, s)
 	}
-	for i, s := range out {
-		if len(s.Backends) > 0 {
-			continue
-		}
-		out[i].Ports = slices.DeleteFunc(s.Ports, func(p network.Port) bool {
-			p.Target = 0
-			taken := claimed[p]
-			claimed[p] = true
-			return taken
-		})
-	}
-	return slices.DeleteFunc(out, func(s network.Service) bool { return len(s.Ports) == 0 })
+	return published, exposed
 }
 
-// ports are the host ports of a service: those of the spec that it is to have.
-func (w *Worker) ports(view *state.View, a *converge.Assignment, svc state.Service) []network.Port {
-	spec := &a.Spec
-	if target, ok := view.Specs.Get(svc.Target); ok {
-		spec = &target.Value.Service
-	}
+func hostPorts(ports []manifest.Port) []network.Port {
 	var out []network.Port
-	for _, p := range spec.Ports {
-		host := p.Published
-		if host == 0 {
-			host = svc.Ports[converge.PortName(p)]
-		}
-		np := network.Port{HostPort: host, Protocol: network.Protocol(p.Proto()), Target: p.Target}
-		if addr, err := netip.ParseAddr(p.HostIP); err == nil {
-			np.HostIP = addr
-		}
-		out = append(out, np)
+	for _, p := range ports {
+		addr, _ := netip.ParseAddr(p.HostIP) // the zero Addr means all addresses
+		protocol := network.Protocol(p.Proto())
+		out = append(out, network.Port{HostIP: addr, HostPort: p.Published, Protocol: protocol, Target: p.Target})
 	}
 	return out
 }
@@ -307,109 +285,15 @@ func (w *Worker) newPorts(view *state.View, a *converge.Assignment) []network.Po
 		return nil
 	}
 	svc, _ := view.Services.Get(key)
-	ports := w.ports(view, a, svc.Value)
+	spec := &a.Spec
+	if target := view.Specs.Ref(svc.Value.Target); target != nil {
+		spec = &target.Value.Service
+	}
+	ports := hostPorts(endpoints.Ports(&svc.Value, spec))
 	if slices.ContainsFunc(w.published, func(s network.Service) bool { return s.Key == key && len(s.Backends) > 0 }) {
 		ports = slices.DeleteFunc(ports, func(p network.Port) bool {
 			return !slices.ContainsFunc(w.held, func(h network.PortTaken) bool { return h.HostPort == p.HostPort && h.Protocol == p.Protocol })
 		})
 	}
 	return ports
-}
-
-// records lists the names on this node's networks, network by network: those of its own tasks, and of the tasks on other nodes.
-func (w *Worker) records(view *state.View, peers []network.Peer, assigned []converge.Assignment) network.Names {
-	out := network.Names{Domain: w.cfg.Domain, Records: map[string][]names.Record{}}
-	type place struct{ network, key string }
-	at := map[place]int{}
-	add := func(a *converge.Assignment, n manifest.Attachment, addr netip.Addr, ready bool) {
-		p := place{n.Network, a.Key()}
-		r, ok := at[p]
-		if !ok {
-			r = len(out.Records[n.Network])
-			at[p] = r
-			out.Records[n.Network] = append(out.Records[n.Network], names.Record{Stack: a.Stack, Names: serviceNames(a, n)})
-		}
-		if ready {
-			out.Records[n.Network][r].Addrs = append(out.Records[n.Network][r].Addrs, addr)
-		}
-		if a.Spec.Stateful && a.Desired == state.DesiredRun { // also before it is ready: such tasks look for each other to become that
-			out.Records[n.Network] = append(out.Records[n.Network], names.Record{Stack: a.Stack, Names: names.TaskNames(a.Stack, a.Service, a.Slot), Addrs: []netip.Addr{addr}})
-		}
-	}
-	for i := range assigned {
-		a := &assigned[i]
-		if a.Spec.NetworkMode != "" {
-			continue
-		}
-		var addrs []netip.Addr
-		var nets []string
-		for _, n := range a.Spec.Networks {
-			addr, err := netip.ParseAddr(a.Addrs[n.Network])
-			if err != nil {
-				continue
-			}
-			addrs, nets = append(addrs, addr), append(nets, n.Network)
-			add(a, n, addr, w.reachable(view, a))
-		}
-		out.Clients = append(out.Clients, names.Client{Addrs: addrs, Stack: a.Stack, Networks: nets, Resolvers: a.Spec.DNS.Servers})
-	}
-	w.elsewhere(view, peers, add)
-	return out
-}
-
-// elsewhere gives add the tasks on other nodes that are on this node's networks, by their ids. They are ready when the log knows them as that, and gossip hears
-// their node.
-func (w *Worker) elsewhere(view *state.View, peers []network.Peer, add func(a *converge.Assignment, n manifest.Attachment, addr netip.Addr, ready bool)) {
-	if len(peers) == 0 || len(w.networks) == 0 {
-		return
-	}
-	byNode := map[string]network.Peer{}
-	for _, p := range peers {
-		byNode[p.Node] = p
-	}
-	here := func(id string) bool { _, ok := w.networks[id]; return ok }
-	shares := func(addrs map[string]string) bool {
-		for id := range addrs {
-			if here(id) {
-				return true
-			}
-		}
-		return false
-	}
-	for id, t := range view.Tasks.All() { // most have nothing to do with this node
-		peer, known := byNode[t.Value.Node]
-		if !known || !shares(t.Value.Addrs) {
-			continue
-		}
-		spec, ok := view.Specs.Get(t.Value.Spec)
-		if !ok {
-			continue
-		}
-		node, _ := view.Nodes.Get(t.Value.Node)
-		report, _ := view.Reports.Get(id)
-		a := converge.Assignment{Task: t.Value, Spec: spec.Value.Service}
-		ready := report.Value.Ready() && node.Value.Gone == nil && serves(view, &a.Task)
-		for _, n := range a.Spec.Networks {
-			addr, err := netip.ParseAddr(a.Addrs[n.Network])
-			if err == nil && here(n.Network) && (peer.Block.Contains(addr) || slices.Contains(peer.Hosts[n.Network], addr)) { // else nothing leads there
-				add(&a, n, addr, ready)
-			}
-		}
-	}
-}
-
-func serviceNames(a *converge.Assignment, n manifest.Attachment) []string {
-	var aliases []string
-	for _, c := range a.Spec.Containers {
-		if c.ContainerName != "" {
-			aliases = append(aliases, c.ContainerName)
-		}
-		if c.Name != a.Service {
-			aliases = append(aliases, c.Name)
-		}
-	}
-	if a.Spec.Hostname != "" && a.Spec.Hostname != a.Service && !manifest.Templated(a.Spec.Hostname) {
-		aliases = append(aliases, a.Spec.Hostname)
-	}
-	return names.ServiceNames(a.Stack, a.Service, append(aliases, n.Aliases...)...)
 }

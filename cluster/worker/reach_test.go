@@ -307,26 +307,33 @@ func TestPeersLeftFromAnEarlierRun(t *testing.T) {
 
 // A service that waits to take over the port of another one leaves it to that one, until it has a task to answer there.
 func TestPortIsOfWhoAnswers(t *testing.T) {
-	log, _ := onNodes(t)
+	log, put := onNodes(t)
 	w := New(Config{Node: "n1", Network: &telling{}, Log: log})
-	w.networks["shop"] = network.Network{ID: "shop", Subnet: netip.MustParsePrefix("10.1.0.0/24")}
 	well := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}
-	w.last["shop/front.1.1"], w.last["shop/web.1.1"] = well, well
-	task := func(name string, desired state.Desired) converge.Assignment {
-		return converge.Assignment{
-			Last: well,
-			Task: state.Task{ID: "shop/" + name + ".1.1", Stack: "shop", Service: name, Slot: 1, Node: "n1", Desired: desired, Addrs: map[string]string{"shop": "10.1.0.2"}},
-			Spec: manifest.Service{Name: name, Ports: []manifest.Port{{Published: 80, Target: 80}}, Networks: []manifest.Attachment{{Network: "shop"}}},
+	task := func(name string, desired state.Desired) {
+		id := "site/" + name + ".1.1"
+		spec := manifest.Service{
+			Name:     name,
+			Ports:    []manifest.Port{{Published: 80, Target: 80}},
+			Networks: []manifest.Attachment{{Network: "shop_default"}},
 		}
+		w.last[id] = well
+		put(state.Set(name, state.Spec{Service: spec}), state.Set(id, well), state.Set(id, state.Task{
+			ID: id, Stack: "site", Service: name, Node: "n1", Spec: name, Desired: desired,
+			Addrs: map[string]string{"shop_default": "10.1.0.9"},
+		}))
 	}
 	for _, c := range []struct {
 		front, web state.Desired
 		want       string
 	}{
-		{state.DesiredReady, state.DesiredRun, "shop/web"},
-		{state.DesiredRun, state.DesiredStop, "shop/front"},
+		{state.DesiredReady, state.DesiredRun, "site/web"},
+		{state.DesiredRun, state.DesiredStop, "site/front"},
 	} {
-		got := w.services(log.View(), []converge.Assignment{task("front", c.front), task("web", c.web)})
+		task("front", c.front)
+		task("web", c.web)
+		w.makeReachable(t.Context(), log.View(), nil)
+		got := w.published
 		if len(got) != 1 || got[0].Key != c.want {
 			t.Errorf("published: %+v, want the port of %s", got, c.want)
 		}

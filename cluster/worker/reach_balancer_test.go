@@ -1,0 +1,61 @@
+package worker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// scriptedFlows reports new connections until one time, and an open one until another.
+type scriptedFlows struct {
+	Balancer
+	arriveUntil, openUntil time.Time
+	port                   uint16
+}
+
+func (s *scriptedFlows) Flows(_ context.Context, addrs ...netip.Addr) ([]network.Flow, error) {
+	if time.Now().Before(s.arriveUntil) {
+		s.port++
+	}
+	return []network.Flow{{Client: netip.AddrPortFrom(addrs[0], s.port), Open: time.Now().Before(s.openUntil)}}, nil
+}
+
+func TestDrainWaitsForQuiet(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct{ arrive, open, minWait, want time.Duration }{
+		"idle":                  {want: s},
+		"slow request":          {open: 3 * s, want: 3 * s},
+		"pooled connection":     {open: time.Hour, want: drainMax},
+		"node with stale rules": {arrive: 8 * s, want: 8 * s},
+		"cached DNS answer":     {minWait: 2 * s, want: 2 * s},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			flows := &scriptedFlows{arriveUntil: start.Add(c.arrive), openUntil: start.Add(c.open)}
+			err := awaitQuiet(t.Context(), flows, []netip.Addr{netip.MustParseAddr("10.0.0.2")}, s, c.minWait)
+			if got := time.Since(start); got != c.want || err != nil {
+				t.Errorf("%s: waited %s (%v), want %s", name, got, err, c.want)
+			}
+		})
+	}
+}
+
+func TestOnlyLastingProbeFailuresCount(t *testing.T) {
+	log, put := onNodes(t)
+	put(state.Set("new", state.Node{Format: probeFormat}), state.Set("old", state.Node{Format: probeFormat - 1}),
+		state.Set("gone", state.Node{Format: probeFormat, Gone: &state.Gone{}}))
+	all := []string{"gone", "new", "old", "removed"}
+	failures, now := probeFailures{}, time.Now()
+	for i, round := range []struct{ failed, want []string }{{all, nil}, {all, []string{"new"}}, {nil, nil}, {all, nil}} {
+		now = now.Add(unreachableAfter)
+		if got := failures.record(log.View(), round.failed, now); !slices.Equal(got, round.want) {
+			t.Errorf("round %d: got %v, want %v", i, got, round.want)
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package worker
+
+import (
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file builds the DNS records and virtual IPs of the networks on this node.
+
+// discovery returns the records and virtual IPs for all services on this node's networks.
+func (w *Worker) discovery(
+	view *state.View, services []endpoints.Service, peers []network.Peer,
+) (map[string][]names.Record, []network.VirtualIP) {
+	byNode := map[string]network.Peer{}
+	for _, p := range peers {
+		byNode[p.Node] = p
+	}
+	records := map[string][]names.Record{}
+	var vips []network.VirtualIP
+	for _, s := range services {
+		for _, id := range w.localNetworksOf(s) {
+			routable := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool {
+				addr, peer := t.Addr(id), byNode[t.Node]
+				hasRoute := t.Node == w.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
+				return addr.IsValid() && hasRoute
+			})
+			if !s.Balanced {
+				records[id] = append(records[id], legacyRecords(routable, id)...)
+				continue
+			}
+			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s, id)}
+			vip.Backends = endpoints.Addrs(endpoints.Resolve(routable), id)
+			if vip.Addr.IsValid() {
+				vips = append(vips, vip)
+			}
+			// Task records come first so that a reverse lookup returns a name for that same address.
+			records[id] = append(records[id], slotRecords(view, routable, id)...)
+			records[id] = append(records[id], w.serviceRecords(s, vip)...)
+		}
+	}
+	return records, vips
+}
+
+// specsOf returns the distinct specs of a service and its tasks.
+func specsOf(s endpoints.Service) []*manifest.Service {
+	out := []*manifest.Service{s.Manifest}
+	for _, t := range s.Tasks {
+		if !slices.Contains(out, t.Manifest) {
+			out = append(out, t.Manifest)
+		}
+	}
+	return out
+}
+
+func (w *Worker) localNetworksOf(s endpoints.Service) []string {
+	var out []string
+	for _, spec := range specsOf(s) {
+		for _, at := range spec.Networks {
+			if _, here := w.networks[at.Network]; here && spec.NetworkMode == "" && !slices.Contains(out, at.Network) {
+				out = append(out, at.Network)
+			}
+		}
+	}
+	return out
+}
+
+// virtualIP returns the service's virtual IP on a network, or the zero Addr. One inside an ipam
+// subnet is unusable, because tasks would look for it on their own link.
+func (w *Worker) virtualIP(s endpoints.Service, id string) netip.Addr {
+	vip, err := netip.ParseAddr(s.VIPs[id])
+	if _, ok := w.cfg.Network.(Balancer); !ok || err != nil || w.networks[id].Subnet.Contains(vip) {
+		return netip.Addr{}
+	}
+	return vip
+}
+
+// serviceRecords returns the record of the service's names and that of tasks.NAME.
+func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []names.Record {
+	stack, name, _ := strings.Cut(s.Key, "/")
+	local := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Node == w.cfg.Node })
+	service := names.Record{
+		Stack:     stack,
+		Names:     []string{name + "." + stack, name},
+		Derived:   []string{stack + "_" + name},
+		Qualified: true,
+		Addrs:     vip.Backends,
+		VIP:       vip.Addr,
+		Members:   endpoints.Addrs(local, vip.Network),
+	}
+	for _, spec := range specsOf(s) {
+		service.Names = append(service.Names, aliasesOf(spec, vip.Network)...)
+	}
+	return []names.Record{service, {
+		Stack:     stack,
+		Names:     []string{"tasks." + name + "." + stack, "tasks." + name},
+		Derived:   []string{"tasks." + stack + "_" + name},
+		Qualified: true,
+		Addrs:     vip.Backends,
+	}}
+}
+
+// slotRecords returns the names of single tasks: their host names and Compose's container names.
+func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Record {
+	slots := map[int][]endpoints.Task{}
+	for _, t := range tasks {
+		if t.Desired == state.DesiredRun && t.Ended.IsZero() {
+			slots[t.Slot] = append(slots[t.Slot], t)
+		}
+	}
+	var out []names.Record
+	for _, slot := range state.Keys(slots) {
+		// Peers look each other up in order to become ready, so readiness only breaks a tie.
+		best := endpoints.Resolve(slots[slot])
+		for _, t := range slots[slot] {
+			r := names.Record{Stack: t.Stack, Qualified: true, Addrs: []netip.Addr{t.Addr(id)}}
+			if len(best) == 0 || slices.Contains(best, t) {
+				parts := []string{t.Stack, t.Service, strconv.Itoa(slot)}
+				r.Derived = append(names.TaskNames(t.Stack, t.Service, slot), strings.Join(parts, "-"), strings.Join(parts, "_"))
+			}
+			if t.Manifest.Stateful {
+				r.Names = names.TaskNames(t.Stack, t.Service, slot)
+			}
+			if manifest.Templated(t.Manifest.Hostname) {
+				r.Derived = append(r.Derived, hostnameOf(view, t))
+			}
+			if t.Manifest.Domainname != "" {
+				r.Derived = append(r.Derived, hostnameOf(view, t)+"."+t.Manifest.Domainname)
+			}
+			if len(r.Names)+len(r.Derived) > 0 {
+				out = append(out, r)
+			}
+		}
+	}
+	return out
+}
+
+// hostnameOf returns the host name that the task's own node gives it.
+func hostnameOf(view *state.View, t endpoints.Task) string {
+	node, _ := view.Nodes.Get(t.Node)
+	j := job{
+		Worker: &Worker{cfg: Config{Node: t.Node}},
+		node:   node.Value,
+		task:   converge.Assignment{Task: *t.Task, Spec: *t.Manifest},
+	}
+	return j.hostname()
+}
+
+// legacyRecords returns the records of a service without [state.Service.Balanced]. They are those
+// of the versions before virtual IPs, so that an upgrade changes no answer.
+func legacyRecords(tasks []endpoints.Task, id string) []names.Record {
+	if len(tasks) == 0 {
+		return nil
+	}
+	first := tasks[0]
+	out := []names.Record{{
+		Stack: first.Stack,
+		Names: names.ServiceNames(first.Stack, first.Service, aliasesOf(first.Manifest, id)...),
+		Addrs: endpoints.Addrs(endpoints.Ready(tasks), id),
+	}}
+	for _, t := range tasks {
+		if t.Manifest.Stateful && t.Desired == state.DesiredRun {
+			own := names.TaskNames(t.Stack, t.Service, t.Slot)
+			out = append(out, names.Record{Stack: t.Stack, Names: own, Addrs: []netip.Addr{t.Addr(id)}})
+		}
+	}
+	return out
+}
+
+// aliasesOf returns the additional names that a spec declares on a network.
+func aliasesOf(spec *manifest.Service, id string) []string {
+	var out []string
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		out = append(out, c.ContainerName, c.Name)
+	}
+	if !manifest.Templated(spec.Hostname) {
+		out = append(out, spec.Hostname)
+	}
+	for _, at := range spec.Networks {
+		if at.Network == id {
+			out = append(out, at.Aliases...)
+		}
+	}
+	return slices.DeleteFunc(out, func(name string) bool { return name == "" || name == spec.Name })
+}
+
+// dnsClients describes the local tasks to the DNS server.
+func dnsClients(assigned []converge.Assignment) []names.Client {
+	var out []names.Client
+	for i := range assigned {
+		a := &assigned[i]
+		if a.Spec.NetworkMode != "" {
+			continue
+		}
+		c := names.Client{Stack: a.Stack, Resolvers: a.Spec.DNS.Servers}
+		for _, at := range a.Spec.Networks {
+			if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
+				c.Addrs, c.Networks = append(c.Addrs, addr), append(c.Networks, at.Network)
+			}
+		}
+		out = append(out, c)
+	}
+	return out
+}

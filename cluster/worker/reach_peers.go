@@ -1,0 +1,95 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file finds the nodes that traffic should avoid.
+
+const (
+	peerCheckInterval = time.Second
+	// probeInterval applies while all peers answer. Otherwise they are probed at every check.
+	probeInterval = 5 * time.Second
+	// unreachableAfter exceeds the time that a new peer needs to start its tunnel.
+	unreachableAfter = 12 * time.Second
+	// probeFormat is the log format of the first version that answers probes.
+	probeFormat = 5
+)
+
+// UnreachablePeers returns the IDs of the live nodes that do not answer through the overlay, sorted.
+// It may be called from any goroutine.
+func (w *Worker) UnreachablePeers() []string {
+	if ids := w.reach.unreachable.Load(); ids != nil {
+		return slices.Clone(*ids)
+	}
+	self, _ := w.cfg.Log.View().Nodes.Get(w.cfg.Node) // a restart does not clear a fault
+	return slices.Clone(self.Value.Unreachable)
+}
+
+// watchPeers tells the loop which nodes to avoid, until ctx ends: those that fail overlay probes,
+// and those that gossip has lost while there is no leader to declare them gone.
+func (w *Worker) watchPeers(ctx context.Context) {
+	balancer, canProbe := w.cfg.Network.(Balancer)
+	gossip, hasGossip := w.cfg.Log.(interface{ Silent() []string })
+	failures := probeFailures{}
+	for _, id := range w.UnreachablePeers() {
+		failures[id] = time.Time{}
+	}
+	tick := time.NewTicker(peerCheckInterval)
+	defer tick.Stop()
+	var avoided []string
+	var probed time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if canProbe && (len(failures) > 0 || time.Since(probed) >= probeInterval) {
+			probed = time.Now()
+			failed, err := balancer.ProbePeers(ctx)
+			if ctx.Err() != nil {
+				return
+			}
+			if err != nil {
+				w.log.Warn("failed to apply the path MTU to the overlay", "err", err)
+			}
+			unreachable := failures.record(w.cfg.Log.View(), failed, probed)
+			w.reach.unreachable.Store(&unreachable)
+		}
+		avoid := w.UnreachablePeers()
+		if hasGossip {
+			avoid = append(avoid, gossip.Silent()...)
+		}
+		if slices.Sort(avoid); !slices.Equal(avoid, avoided) {
+			avoided = avoid
+			w.post(ctx, func() { w.reach.avoid = avoid })
+		}
+	}
+}
+
+// probeFailures maps each failing peer to the time of its first consecutive failure.
+type probeFailures map[string]time.Time
+
+// record adds a round of probes and returns the peers that have failed for too long, sorted.
+func (f probeFailures) record(view *state.View, failed []string, now time.Time) (unreachable []string) {
+	for _, id := range failed {
+		if _, ok := f[id]; !ok {
+			f[id] = now
+		}
+	}
+	for _, id := range state.Keys(f) {
+		n, _ := view.Nodes.Get(id)
+		shouldAnswer := n.Value.Format >= probeFormat && n.Value.Gone == nil && !n.Value.Joining()
+		if !shouldAnswer || !slices.Contains(failed, id) {
+			delete(f, id)
+		} else if now.Sub(f[id]) >= unreachableAfter {
+			unreachable = append(unreachable, id)
+		}
+	}
+	return unreachable
+}
