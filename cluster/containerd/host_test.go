@@ -1,0 +1,84 @@
+package containerd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/containerd/containerd/v2/core/mount"
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
+)
+
+func mountForTest(t *testing.T, kind, options string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := unix.Mount(kind, dir, kind, 0, options); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+func TestSharedBindJoinsTheHostPeerGroup(t *testing.T) {
+	n := newNode(t)
+	dir := mountForTest(t, "tmpfs", "")
+	s := n.spec("shared", "info")
+	s.Mounts = []worker.HostMount{{Type: "bind", Source: dir, Target: "/media", Options: []string{"rbind", "rshared"}}}
+	n.must(unix.Mount("", dir, "", unix.MS_PRIVATE, ""))
+	if err := n.Create(n.ctx, s); err == nil || !strings.Contains(err.Error(), "--make-shared "+dir) {
+		t.Fatalf("private source: %v", err)
+	}
+	n.must(unix.Mount("", dir, "", unix.MS_SHARED, ""))
+	n.must(n.Create(n.ctx, s))
+	onHost, err := mount.Lookup(dir)
+	n.must(err)
+	inside, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", n.get(s.ID).PID))
+	n.must(err)
+	if !strings.Contains(string(inside), " /media rw,relatime "+onHost.Optional+" ") {
+		t.Errorf("/media is not in peer group %s:\n%s", onHost.Optional, inside)
+	}
+}
+
+// overlayfs cannot be stacked on itself, as when the agent runs in a container. The native snapshotter can.
+func TestSnapshotterOnOverlay(t *testing.T) {
+	n := newNode(t)
+	n.must(n.CheckSnapshotter(n.ctx))
+
+	disk := mountForTest(t, "tmpfs", "")
+	n.must(errors.Join(os.Mkdir(disk+"/upper", 0o700), os.Mkdir(disk+"/work", 0o700)))
+	root := mountForTest(t, "overlay", fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%[2]s/work", t.TempDir(), disk))
+	sup := &Supervisor{Dir: root, RunDir: filepath.Join(lab.dir, "on-overlay")}
+	n.must(sup.prepare())
+	_, err := sup.start()
+	n.must(err)
+	defer func() { n.must(sup.Stop(n.ctx)) }()
+	n.must(sup.Ready(n.ctx))
+
+	o := nodeOptions()
+	o.Address = sup.Address()
+	for _, o.Snapshotter = range []string{"overlayfs", "misspelled"} {
+		r, err := Open(n.ctx, o)
+		if err == nil {
+			err = errors.Join(r.CheckSnapshotter(n.ctx), r.Close())
+		}
+		if err == nil || !strings.Contains(err.Error(), "--snapshotter") {
+			t.Errorf("%s: %v", o.Snapshotter, err)
+		}
+	}
+	o.Snapshotter = "native"
+	native := &node{t: t, ctx: n.ctx, logs: n.logs}
+	native.open(o)
+	defer native.end(n.ctx)
+	n.must(native.CheckSnapshotter(n.ctx))
+	n.must(native.Create(n.ctx, native.spec("native", "info")))
+	for _, file := range []string{".dockerenv", "etc/mtab"} {
+		_, err := os.Lstat(fmt.Sprintf("/proc/%d/root/%s", native.get("native").PID, file))
+		n.must(err)
+	}
+	native.o.Snapshotter = "overlayfs" // teardown may be run without --snapshotter
+}
