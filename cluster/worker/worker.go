@@ -201,6 +201,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() { w.watch(ctx) })
 	firewall := make(chan struct{}, 1)
 	group.Go(func() { w.watchFirewall(ctx, firewall) })
+	group.Go(func() { w.watchPeers(ctx) })
 	relist := time.NewTicker(w.cfg.Relist)
 	defer relist.Stop()
 	wake := time.NewTimer(0)
