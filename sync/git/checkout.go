@@ -18,11 +18,11 @@ import (
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/storer"
 )
 
 // Checkout is one commit as a directory of plain files. It is immutable: the files are read-only and
-// are never changed, and it stays until Prune is called without its Tree.
+// are never changed, and it stays until Prune is called without its Tree. For a Checkout of
+// [Store.Visit], Dir is valid only during the visit.
 type Checkout struct {
 	Dir     string    // absolute path of the root of the tree (not of Spec.Path)
 	Ref     string    // the branch or tag it was found under, "main"
@@ -35,7 +35,10 @@ type Checkout struct {
 	// Problems are the entries that were not written, or not as they are meant, sorted by path.
 	Problems []Problem
 
-	list *listing
+	list     *listing
+	store    *Store
+	spec     *Spec
+	worktree string // key of the work tree; "" for an immutable checkout
 }
 
 // Problem is an entry of a commit that is not in the checkout, or not as the commit has it.
@@ -186,7 +189,7 @@ type previous struct {
 
 // write puts the files of l on the shelf as tree. A file that prev has too, at the same path with the
 // same content, becomes a second name of the same file (a hard link): nothing ever writes to either.
-func (s *shelf) write(ctx context.Context, objects storer.EncodedObjectStorer, tree string, l *listing, prev *previous) (err error) {
+func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l *listing, prev *previous) (err error) {
 	tmp := checkoutTmp + tree
 	_ = s.root.RemoveAll(tmp)
 	defer func() {
@@ -227,7 +230,7 @@ func (s *shelf) write(ctx context.Context, objects storer.EncodedObjectStorer, t
 			}
 		}
 		if e.LFS {
-			l.problem(e.Path, ProblemLFS, "this is a pointer of Git LFS, not the file itself, and gitopsd does not fetch from LFS; commit the file, or put it in an image")
+			l.problem(e.Path, ProblemLFS, lfsProblem)
 		}
 	}
 	for _, e := range l.Entries {
@@ -269,16 +272,18 @@ func (s *shelf) share(tmp string, e *entry, prev *previous) bool {
 	return true
 }
 
+const lfsProblem = "the file is a Git LFS pointer, and LFS is not supported; commit the file, or put it in an image"
+
 var lfsStart = []byte("version https://git-lfs.github.com/spec/")
 
 // writeBlob writes one file and checks on the way that its content has the id it goes by.
-func writeBlob(files *os.Root, objects storer.EncodedObjectStorer, e *entry) error {
+func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 	id := plumbing.NewHash(e.ID)
-	o, err := objects.EncodedObject(plumbing.BlobObject, id)
+	o, err := objects.get(plumbing.BlobObject, id)
 	if err != nil {
 		return missing(id, err)
 	}
-	r, err := o.Reader()
+	r, err := o.open()
 	if err != nil {
 		return missing(id, err)
 	}

@@ -9,7 +9,8 @@
 // repository once per interval what its refs point to (one ls-remote, whatever the number of sources
 // that share it), is woken early by a [Webhook] or by a change in a local repository, and reports a
 // new [Tip]. [Store.Fetch] brings that one commit, checks its signature, judges its tree, and writes
-// the files below checkouts/<tree hash>. [Store.Relation] says whether a new tip follows the accepted
+// the files below checkouts/<tree hash>; [Store.Visit] updates a work tree in place instead.
+// [Store.Relation] says whether a new tip follows the accepted
 // one, goes back before it, or belongs to another history.
 //
 // Nothing here trusts the repository. There is no work tree, no hook, no filter, no submodule, no

@@ -85,6 +85,12 @@ func (e *Error) Is(target error) bool {
 // Unwrap gives the context's error and nothing else: the text of an error from below may hold a credential.
 func (e *Error) Unwrap() error { return e.ctx }
 
+// Hints that several errors share.
+const (
+	hintDamaged  = "if it happens again, run git fsck on the repository"
+	hintTooLarge = "remove large files from the repository, or raise gitopsd's --max-repo-size"
+)
+
 func fail(r Reason, text, wayOut string) *Error {
 	return &Error{Reason: r, Text: text, WayOut: wayOut}
 }

@@ -55,7 +55,7 @@ func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel R
 	}
 	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
 	for _, commit := range []string{new, old} {
-		if len(repo.shallow) == 0 && repo.objects().HasEncodedObject(plumbing.NewHash(commit)) == nil {
+		if len(repo.shallow) == 0 && repo.objects().has(plumbing.NewHash(commit)) {
 			continue // all of it is here
 		}
 		tip := Tip{Commit: commit, Object: commit}
@@ -102,7 +102,7 @@ func relate(ctx context.Context, repo *repository, old, new string) (Relation, e
 			}
 			c, err := readCommit(objects, next.id)
 			if err != nil {
-				if objects.HasEncodedObject(next.id) == nil {
+				if objects.has(next.id) {
 					return Unknown, err
 				}
 				w.gap = true

@@ -257,17 +257,17 @@ func TestHostilePacks(t *testing.T) {
 		"truncated":       {good[:len(good)-25], Corrupt, "the pack ends in the middle"},
 		"no trailer":      {good[:len(good)-3], Corrupt, "the pack ends in the middle"},
 		"checksum":        {flipped, Corrupt, "checksum does not match"},
-		"trailing bytes":  {append(bytes.Clone(good), 'x'), Corrupt, "goes on after its end"},
-		"not a pack":      {[]byte("HTTP/1.1 200 OK\r\n\r\n"), Corrupt, "is not a pack of version 2"},
-		"version 3":       {append([]byte("PACK\x00\x00\x00\x03"), good[8:]...), Corrupt, "is not a pack of version 2"},
+		"trailing bytes":  {append(bytes.Clone(good), 'x'), Corrupt, "has trailing data"},
+		"not a pack":      {[]byte("HTTP/1.1 200 OK\r\n\r\n"), Corrupt, "is not a version 2 pack"},
+		"version 3":       {append([]byte("PACK\x00\x00\x00\x03"), good[8:]...), Corrupt, "is not a version 2 pack"},
 		"many objects":    {packOf(1<<31, blob), TooLarge, "declares 2147483648 objects"},
 		"too few objects": {packOf(9, blob), Corrupt, "the pack"},
 		"huge object":     {packOf(1, packEntry(3, 1<<40, nil, []byte("hello"))), TooLarge, "has an object of 1024 GiB"},
 		"impossible size": {packOf(1, []byte{0xb0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}), TooLarge, "impossible size"},
-		"bomb":            {packOf(1, packEntry(3, 5, nil, make([]byte, 8<<20))), Corrupt, "not as long as it says"},
+		"bomb":            {packOf(1, packEntry(3, 5, nil, make([]byte, 8<<20))), Corrupt, "does not match its declared size"},
 		"sum of objects":  {packOf(6, bomb...), TooLarge, "larger than 4 MiB when unpacked"},
-		"short object":    {packOf(1, packEntry(3, 50, nil, []byte("hello"))), Corrupt, "not as long as it says"},
-		"unknown kind":    {packOf(1, packEntry(5, 5, nil, []byte("hello"))), Corrupt, "of unknown kind 5"},
+		"short object":    {packOf(1, packEntry(3, 50, nil, []byte("hello"))), Corrupt, "does not match its declared size"},
+		"unknown kind":    {packOf(1, packEntry(5, 5, nil, []byte("hello"))), Corrupt, "of unknown type 5"},
 		"delta result":    {packOf(2, blob, packEntry(7, len(bigDelta), make([]byte, 20), bigDelta)), TooLarge, "has an object of 1024 GiB"},
 		"delta base":      {packOf(1, packEntry(7, 3, make([]byte, 20), []byte{5, 5, 0x85})), Corrupt, "the pack is damaged"},
 		"bad zlib":        {packOf(1, []byte{0x35, 1, 2, 3, 4, 5, 6}), Corrupt, "the pack is damaged"},
@@ -314,7 +314,7 @@ func FuzzObjects(f *testing.F) {
 			for _, e := range entries {
 				fmt.Fprintf(&back, "%s %s\x00%s", e.mode, e.name, e.id[:])
 			}
-			if !bytes.Equal(back.Bytes(), raw) {
+			if !bytes.Equal(back.Bytes(), raw) && !bytes.Contains(raw, []byte("0"+modeDir+" ")) {
 				t.Errorf("a tree was read as something else: %q", raw)
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/storer"
 )
 
 const (
@@ -34,18 +33,18 @@ type commit struct {
 var emptyTree = plumbing.NewHash("4b825dc642cb6eb9a060e54bf8d69288fbee4904")
 
 // readObject reads a whole object of the wanted kind.
-func readObject(objects storer.EncodedObjectStorer, kind plumbing.ObjectType, id plumbing.Hash, max int64) ([]byte, error) {
+func readObject(objects *objectStore, kind plumbing.ObjectType, id plumbing.Hash, max int64) ([]byte, error) {
 	if kind == plumbing.TreeObject && id == emptyTree {
 		return nil, nil
 	}
-	o, err := objects.EncodedObject(kind, id)
+	o, err := objects.get(kind, id)
 	if err != nil {
 		return nil, missing(id, err)
 	}
-	if o.Size() > max {
+	if o.size > max {
 		return nil, fail(TooLarge, fmt.Sprintf("the %s %s is larger than %s", kind, id, sizeText(max)), "")
 	}
-	r, err := o.Reader()
+	r, err := o.open()
 	if err != nil {
 		return nil, missing(id, err)
 	}
@@ -54,13 +53,13 @@ func readObject(objects storer.EncodedObjectStorer, kind plumbing.ObjectType, id
 	if err != nil {
 		return nil, missing(id, err)
 	}
-	if int64(len(raw)) != o.Size() {
+	if int64(len(raw)) != o.size {
 		return nil, fail(Corrupt, "object "+id.String()+" is not as long as it says", "run git fsck on the repository")
 	}
 	return raw, nil
 }
 
-func readCommit(objects storer.EncodedObjectStorer, id plumbing.Hash) (*commit, error) {
+func readCommit(objects *objectStore, id plumbing.Hash) (*commit, error) {
 	raw, err := readObject(objects, plumbing.CommitObject, id, maxCommit)
 	if err != nil {
 		return nil, err
@@ -162,7 +161,7 @@ type tag struct {
 
 var signatureStarts = []string{"-----BEGIN PGP SIGNATURE-----", "-----BEGIN PGP MESSAGE-----", "-----BEGIN SSH SIGNATURE-----", "-----BEGIN SIGNED MESSAGE-----"}
 
-func readTag(objects storer.EncodedObjectStorer, id plumbing.Hash) (*tag, error) {
+func readTag(objects *objectStore, id plumbing.Hash) (*tag, error) {
 	raw, err := readObject(objects, plumbing.TagObject, id, maxCommit)
 	if err != nil {
 		return nil, err
@@ -255,6 +254,9 @@ func parseTree(raw []byte) ([]treeEntry, error) {
 			return nil, fmt.Errorf("has an entry with a malformed mode")
 		}
 		mode := string(raw[:space])
+		if mode == "0"+modeDir { // zero-padded by some old libraries; Git accepts it
+			mode = modeDir
+		}
 		nul := bytes.IndexByte(raw, 0)
 		if nul < space || len(raw) < nul+21 {
 			return nil, fmt.Errorf("ends in the middle of an entry")
@@ -341,6 +343,9 @@ func isDotGit(s string) bool {
 
 // foldName maps names that differ only by case to the same string.
 func foldName(s string) string {
+	if strings.IndexFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) < 0 {
+		return strings.ToUpper(s)
+	}
 	return strings.Map(func(r rune) rune {
 		least := r
 		for f := unicode.SimpleFold(r); f != r; f = unicode.SimpleFold(f) {

@@ -37,6 +37,18 @@ func (r Report) String() string {
 // Test tries a source step by step and says which part of it is wrong. It fetches the tip with the
 // default limits into a temporary directory and keeps nothing.
 func Test(ctx context.Context, spec Spec) Report {
+	return testSource(ctx, spec, Limits{}.withDefaults(), "")
+}
+
+// Test is like the function [Test], with the limits and the disk of this Store. It starts from an empty repository
+// and fetches exactly as [Store.Visit] does.
+func (s *Store) Test(ctx context.Context, spec Spec) Report {
+	return testSource(ctx, spec, s.limits, s.dir)
+}
+
+const testDirPattern = "gitopsd-source-test-*"
+
+func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Report {
 	var rep Report
 	ok := func(name, detail string) { rep.Steps = append(rep.Steps, Step{name, true, detail}) }
 	failed := func(name string, err error) Report {
@@ -53,7 +65,6 @@ func Test(ctx context.Context, spec Spec) Report {
 		return failed("url", err)
 	}
 	ok("url", spec.Location())
-	limits := Limits{History: 1}.withDefaults()
 	ctx, cancel := context.WithTimeout(ctx, limits.Time)
 	defer cancel()
 	r, err := openRemote(spec, loc, limits)
@@ -79,7 +90,7 @@ func Test(ctx context.Context, spec Spec) Report {
 	}
 	ok("ref", tip.Ref+" is at "+tip.Commit)
 
-	dir, err := os.MkdirTemp("", "gitopsd-source-test-")
+	dir, err := os.MkdirTemp(tmp, testDirPattern)
 	if err != nil {
 		return failed("commit", err)
 	}
@@ -89,7 +100,11 @@ func Test(ctx context.Context, spec Spec) Report {
 		return failed("commit", err)
 	}
 	defer store.Close()
-	c, err := store.Fetch(ctx, spec, tip)
+	var c *Checkout
+	err = store.Visit(ctx, spec.Name, spec, tip, func(visited *Checkout) error {
+		c = visited
+		return nil
+	})
 	switch {
 	case errors.Is(err, Unsigned), errors.Is(err, UnknownSigner), errors.Is(err, BadSignature):
 		ok("commit", "fetched")

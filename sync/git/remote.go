@@ -11,6 +11,8 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+
+	"github.com/go-git/go-git/v5/plumbing"
 )
 
 // remote is one conversation with one repository: refs first, then at most one fetch.
@@ -26,10 +28,11 @@ type remote interface {
 // fetchRequest asks for one object and what it needs. All ids are hex.
 type fetchRequest struct {
 	want    string
-	have    []string          // commits that are here with all their content
-	shallow []string          // commits that are here without their parents
-	depth   int               // commits to send, counted from want; fullDepth for all
-	has     func(string) bool // whether an object is here; a local repository asks this instead of have
+	have    []string                 // commits that are here with all their content
+	shallow []string                 // commits that are here without their parents
+	depth   int                      // commits to send, counted from want; fullDepth for all
+	tmp     string                   // directory for temporary files
+	has     func(plumbing.Hash) bool // whether an object is here; a local repository asks this instead of have
 }
 
 // fullDepth is what git sends for fetch --unshallow.
@@ -305,6 +308,13 @@ func (req fetchRequest) encode(a *advert) ([]byte, error) {
 	}
 	_, canDeepen := a.caps["shallow"]
 	caps := []string{}
+	// Azure DevOps refuses a client that requests neither. They only add ACK lines, which readPack skips.
+	for _, c := range []string{"multi_ack_detailed", "multi_ack"} {
+		if _, ok := a.caps[c]; ok {
+			caps = append(caps, c)
+			break
+		}
+	}
 	for _, c := range []string{"side-band-64k", "ofs-delta", "no-progress"} {
 		if _, ok := a.caps[c]; ok {
 			caps = append(caps, c)
@@ -433,11 +443,19 @@ type limitReader struct {
 	r    io.Reader
 	left int64
 	what string
+	hint string
 	max  int64
 }
 
-func limited(ctx context.Context, r io.Reader, max int64, what string) *limitReader {
-	return &limitReader{ctx: ctx, r: r, left: max, max: max, what: what}
+func limitedRefs(ctx context.Context, r io.Reader) *limitReader {
+	return &limitReader{
+		ctx: ctx, r: r, left: maxAdvert, max: maxAdvert,
+		what: "the list of refs", hint: "use a repository with fewer branches and tags",
+	}
+}
+
+func limitedPack(ctx context.Context, r io.Reader, max int64) *limitReader {
+	return &limitReader{ctx: ctx, r: r, left: max, max: max, what: "the pack", hint: hintTooLarge}
 }
 
 func (l *limitReader) Read(p []byte) (int, error) {
@@ -459,7 +477,7 @@ func (l *limitReader) Read(p []byte) (int, error) {
 }
 
 func (l *limitReader) over() error {
-	return fail(TooLarge, l.what+" is larger than "+sizeText(l.max), "keep large files out of the repository, or raise the limit")
+	return fail(TooLarge, l.what+" is larger than "+sizeText(l.max), l.hint)
 }
 
 // sizeText writes a size as people do.

@@ -2,6 +2,7 @@ package git
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -23,6 +24,7 @@ type httpRemote struct {
 	transport      *http.Transport
 	limits         Limits
 	advert         *advert
+	spec           Spec
 }
 
 func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
@@ -30,9 +32,9 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 	if err != nil {
 		return nil, fail(InvalidSource, "the URL can't be parsed", urlForms)
 	}
-	r := &httpRemote{base: base, user: l.user, password: l.password, limits: limits}
+	r := &httpRemote{base: base, user: l.user, password: l.password, limits: limits, spec: spec}
 	if spec.Auth.Token != "" {
-		r.user, r.password = spec.Auth.Username, spec.Auth.Token
+		r.user, r.password = cmp.Or(spec.Auth.Username, l.user), spec.Auth.Token
 	}
 	if r.user == "" && r.password != "" {
 		r.user = "git"
@@ -49,8 +51,14 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 	// One transport per conversation: a poll every 30 seconds gains little from a kept connection,
 	// and nothing stays open between polls.
 	r.transport = &http.Transport{
-		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            (&net.Dialer{Timeout: 15 * time.Second}).DialContext,
+		Proxy: http.ProxyFromEnvironment,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			conn, err := dialWatched(ctx, address, limits.Stall)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
+		},
 		TLSClientConfig:        conf,
 		TLSHandshakeTimeout:    15 * time.Second,
 		ForceAttemptHTTP2:      true,
@@ -78,6 +86,9 @@ func (r *httpRemote) checkRedirect(req *http.Request, via []*http.Request) error
 }
 
 func (r *httpRemote) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	if err := heldBy(r.spec.pollKey()); err != nil {
+		return nil, err
+	}
 	var rd io.Reader
 	if body != nil {
 		rd = bytes.NewReader(body)
@@ -102,13 +113,38 @@ func (r *httpRemote) request(ctx context.Context, method, path string, body []by
 		return res, nil
 	}
 	defer res.Body.Close()
-	return nil, r.statusError(res.StatusCode)
+	failure := r.statusError(res.StatusCode)
+	if wait := retryAfter(res.Header); wait > 0 {
+		until := time.Now().Add(wait)
+		failure = fail(Unreachable, fmt.Sprintf("the server is rate limiting requests or unavailable until %s (status %d)",
+			until.UTC().Format(time.RFC3339), res.StatusCode), "poll less often, or use a webhook")
+		defer holds.Store(r.spec.pollKey(), &hold{until, failure})
+	}
+	if message := r.serverMessage(res); message != "" {
+		failure.Text += ": " + message
+	}
+	return nil, failure
 }
 
-func (r *httpRemote) statusError(code int) error {
+// serverMessage returns the start of a plain text response, without credentials.
+func (r *httpRemote) serverMessage(res *http.Response) string {
+	if mediaType(res) != "text/plain" {
+		return ""
+	}
+	body, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10))
+	encoded := strings.TrimPrefix(res.Request.Header.Get("Authorization"), "Basic ")
+	return strings.TrimSuffix(printable(redact(string(body), append(r.spec.secrets(), encoded)), 300), ".")
+}
+
+func mediaType(res *http.Response) string {
+	name, _, _ := strings.Cut(res.Header.Get("Content-Type"), ";")
+	return strings.ToLower(strings.TrimSpace(name))
+}
+
+func (r *httpRemote) statusError(code int) *Error {
 	given := r.user != "" || r.password != ""
 	switch code {
-	case http.StatusUnauthorized, http.StatusForbidden:
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNonAuthoritativeInfo: // 203: a sign-in page
 		if !given {
 			return fail(AuthFailed, fmt.Sprintf("the server wants credentials (status %d) and none are set", code), "set a token that may read the repository")
 		}
@@ -160,11 +196,11 @@ func (r *httpRemote) refs(ctx context.Context) (*advert, error) {
 		return nil, err
 	}
 	defer res.Body.Close()
-	if ct := res.Header.Get("Content-Type"); ct != "application/x-git-upload-pack-advertisement" {
+	if ct := mediaType(res); ct != "application/x-git-upload-pack-advertisement" {
 		return nil, fail(Unreachable, "the server answers with "+printable(ct, 60)+", not with the smart Git protocol",
 			"check that the URL is the one that git clone takes, and not a web page")
 	}
-	a, _, err := readAdvert(limited(ctx, res.Body, maxAdvert, "the list of refs"), true)
+	a, _, err := readAdvert(limitedRefs(ctx, res.Body), true)
 	if err != nil {
 		return nil, streamError(err)
 	}
@@ -191,7 +227,7 @@ func (r *httpRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.R
 		return nil, err
 	}
 	defer res.Body.Close()
-	shallow, err := readPack(newPktReader(limited(ctx, res.Body, r.limits.Pack, "the pack")), r.advert, sink)
+	shallow, err := readPack(newPktReader(limitedPack(ctx, res.Body, r.limits.Pack)), r.advert, sink)
 	if err != nil {
 		return nil, streamError(err)
 	}

@@ -13,16 +13,14 @@ import (
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/storage/filesystem"
 )
 
-// localRemote reads a repository on this machine: its refs as files, its objects with go-git. It may
+// localRemote reads a repository on this machine. It may
 // belong to a user with fewer rights than ours, so nothing outside its directory is read on its word:
-// every path is resolved inside an os.Root (or go-git's own bounded file system), and objects that are
+// every path is resolved inside an os.Root, and objects that are
 // borrowed from elsewhere are refused. Its configuration is never used, its hooks never run.
 type localRemote struct {
 	root   *os.Root // the directory with HEAD, refs and objects
-	store  *filesystem.Storage
 	limits Limits
 }
 
@@ -61,7 +59,7 @@ func openLocal(l location, limits Limits) (*localRemote, error) {
 	if err != nil {
 		return nil, fail(RepositoryNotFound, "the repository can't be opened: "+err.Error(), "")
 	}
-	r := &localRemote{root: root, store: openObjects(dir), limits: limits}
+	r := &localRemote{root: root, limits: limits}
 	if err := r.supported(); err != nil {
 		r.close()
 		return nil, err
@@ -92,13 +90,12 @@ func (r *localRemote) supported() error {
 }
 
 func (r *localRemote) close() {
-	_ = r.store.Close()
 	_ = r.root.Close()
 }
 
 // small reads a regular file of at most max bytes.
 func (r *localRemote) small(name string, max int64) ([]byte, error) {
-	f, err := r.root.Open(name)
+	f, err := openRegular(r.root, name)
 	if err != nil {
 		return nil, err
 	}
@@ -164,9 +161,11 @@ func (r *localRemote) refs(ctx context.Context) (*advert, error) {
 	} else if id := strings.TrimSpace(string(head)); isHexID(id) && len(a.refs) > 0 {
 		a.refs["HEAD"] = id
 	}
+	objects := openObjects(ctx, r.root.Name(), "", r.limits.Object)
+	defer objects.close()
 	for name, id := range a.refs {
 		if strings.HasPrefix(name, "refs/tags/") && a.peeled[name] == "" {
-			if _, end, err := peel(r.store, plumbing.NewHash(id)); err == nil && end.String() != id {
+			if _, end, err := peel(objects, plumbing.NewHash(id)); err == nil && end.String() != id {
 				a.peeled[name] = end.String()
 			}
 		}
@@ -177,7 +176,9 @@ func (r *localRemote) refs(ctx context.Context) (*advert, error) {
 // fetch walks the objects itself and hands them over as a pack, so that they pass the same checks as
 // a pack of a stranger's server: each object's name is computed again from its content.
 func (r *localRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.Reader) error) ([]string, error) {
-	w := &localWalk{ctx: ctx, objects: r.store, has: req.has, seen: map[plumbing.Hash]bool{}, max: r.limits.Object}
+	objects := openObjects(ctx, r.root.Name(), req.tmp, r.limits.Object)
+	defer objects.close()
+	w := &localWalk{ctx: ctx, objects: objects, has: req.has, seen: map[plumbing.Hash]bool{}, max: r.limits.Object}
 	tags, tip, err := peel(w.objects, plumbing.NewHash(req.want))
 	if err != nil {
 		return nil, err
@@ -193,20 +194,20 @@ func (r *localRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.
 		defer close(done)
 		pw.CloseWithError(writePack(pw, w.objects, w.ids, r.limits.Object))
 	}()
-	err = sink(limited(ctx, pr, r.limits.Pack, "the pack"))
+	err = sink(limitedPack(ctx, pr, r.limits.Pack))
 	pr.Close() // the writer's next write fails, if it is not done yet
 	<-done
 	return shallow, err
 }
 
 // peel follows annotated tags to what they name in the end, and lists the tag objects on the way.
-func peel(objects *filesystem.Storage, id plumbing.Hash) (tags []plumbing.Hash, end plumbing.Hash, err error) {
+func peel(objects *objectStore, id plumbing.Hash) (tags []plumbing.Hash, end plumbing.Hash, err error) {
 	for range 5 {
-		o, err := objects.EncodedObject(plumbing.AnyObject, id)
+		o, err := objects.get(plumbing.AnyObject, id)
 		if err != nil {
 			return nil, id, missing(id, err)
 		}
-		if o.Type() != plumbing.TagObject {
+		if o.kind != plumbing.TagObject {
 			return tags, id, nil
 		}
 		t, err := readTag(objects, id)
@@ -222,8 +223,8 @@ func peel(objects *filesystem.Storage, id plumbing.Hash) (tags []plumbing.Hash, 
 // localWalk collects the ids of objects that are not here yet.
 type localWalk struct {
 	ctx     context.Context
-	objects *filesystem.Storage
-	has     func(string) bool
+	objects *objectStore
+	has     func(plumbing.Hash) bool
 	seen    map[plumbing.Hash]bool
 	ids     []plumbing.Hash
 	max     int64
@@ -231,7 +232,7 @@ type localWalk struct {
 
 // add reports whether id is new to us.
 func (w *localWalk) add(id plumbing.Hash) bool {
-	if w.seen[id] || id == emptyTree || w.has(id.String()) {
+	if w.seen[id] || id == emptyTree || w.has(id) {
 		return false
 	}
 	w.seen[id] = true
@@ -252,6 +253,9 @@ func (w *localWalk) commits(tip plumbing.Hash, depth int) (shallow []string, err
 			if err != nil {
 				return nil, err
 			}
+			if isComplete := d > 1 && depth != fullDepth && w.has(id); isComplete {
+				continue // its history was fetched with it
+			}
 			if w.add(id) {
 				if err := w.tree(c.tree, 0); err != nil {
 					return nil, err
@@ -260,7 +264,8 @@ func (w *localWalk) commits(tip plumbing.Hash, depth int) (shallow []string, err
 			// A parent can be missing: the repository may be a shallow clone itself.
 			cut := d >= depth && len(c.parents) > 0
 			for _, p := range c.parents {
-				cut = cut || w.objects.HasEncodedObject(p) != nil
+				_, err := w.objects.find(p)
+				cut = cut || err != nil
 			}
 			if cut {
 				shallow = append(shallow, id.String())

@@ -143,8 +143,11 @@ func (a allowedSigner) refuses(when time.Time) string {
 	if len(a.namespaces) > 0 {
 		found := false
 		for _, n := range a.namespaces {
-			if ok, err := path.Match(n, sshNamespace); err == nil && ok {
-				found = true
+			pattern, isNegated := strings.CutPrefix(n, "!")
+			if ok, err := path.Match(pattern, sshNamespace); err == nil && ok {
+				if found = !isNegated; isNegated {
+					break // a negation overrides all other patterns
+				}
 			}
 		}
 		if !found {

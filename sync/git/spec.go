@@ -40,7 +40,7 @@ type Spec struct {
 
 // Auth holds a source's credentials. It never prints them: every form of formatting shows which are set.
 type Auth struct {
-	Username   string // https; "git" if empty, which the forges accept beside a token
+	Username   string // https; if empty, the user of the URL or else "git", which the forges accept beside a token
 	Token      string // https: an access token or a password
 	CA         string // https: PEM certificates that are trusted beside the system's
 	PrivateKey string // ssh: a private key in PEM form

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,10 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/go-git/go-billy/v5/osfs"
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/cache"
-	"github.com/go-git/go-git/v5/storage/filesystem"
+	"github.com/google/renameio/v2/maybe"
 )
 
 // Limits bound what one repository may cost. Zero fields take the defaults.
@@ -28,6 +27,7 @@ type Limits struct {
 	Depth   int           // directories below each other; 64
 	History int           // commits before a tip that are fetched with it; 50
 	Time    time.Duration // one operation; 2 minutes
+	Stall   time.Duration // without any data from the server; 1 minute
 }
 
 func (l Limits) withDefaults() Limits {
@@ -50,6 +50,9 @@ func (l Limits) withDefaults() Limits {
 	if l.Time <= 0 {
 		l.Time = 2 * time.Minute
 	}
+	if l.Stall <= 0 {
+		l.Stall = time.Minute
+	}
 	return l
 }
 
@@ -57,6 +60,7 @@ func (l Limits) withDefaults() Limits {
 //
 //	repos/<key>/          a bare repository for each URL, with the last commits of what was followed
 //	checkouts/<tree>/     the files of one tree, shared by all sources that have it
+//	worktrees/<key>/      the files of the commit that Visit saw last under a name
 //
 // All of it can be deleted while no process uses it: the next Fetch brings it again. It is safe for
 // concurrent use by one process; operations on one repository wait for each other.
@@ -64,8 +68,9 @@ type Store struct {
 	dir    string
 	limits Limits
 
-	mu    sync.Mutex // guards locks
-	locks map[string]chan struct{}
+	mu        sync.Mutex          // guards locks and worktrees
+	worktrees map[string]*listing // what each work tree holds; absent if unknown
+	locks     map[string]chan struct{}
 
 	shelfMu sync.Mutex // guards shelf
 	shelf   *shelf
@@ -86,6 +91,12 @@ func Open(dir string, limits Limits) (*Store, error) {
 			return nil, fmt.Errorf("open the source store: %w", err)
 		}
 	}
+	for _, pattern := range []string{testDirPattern, "repos/*/objects/pack/incoming-*"} { // left by a crash
+		names, _ := fs.Glob(os.DirFS(dir), pattern)
+		for _, name := range names {
+			_ = os.RemoveAll(filepath.Join(dir, name))
+		}
+	}
 	root, err := os.OpenRoot(checkouts)
 	if err != nil {
 		return nil, fmt.Errorf("open the source store: %w", err)
@@ -94,7 +105,7 @@ func Open(dir string, limits Limits) (*Store, error) {
 	// Only the limits that judge a tree belong to what was judged.
 	judged := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
 	return &Store{
-		dir: dir, limits: limits, locks: map[string]chan struct{}{},
+		dir: dir, limits: limits, locks: map[string]chan struct{}{}, worktrees: map[string]*listing{},
 		shelf: &shelf{root: root, dir: checkouts, limits: judged, known: map[string]bool{}},
 	}, nil
 }
@@ -106,7 +117,7 @@ func (s *Store) Close() error { return s.shelf.root.Close() }
 type Tip struct {
 	Ref    string // short name, "main" or "v1.2"
 	Commit string // the commit's id, hex
-	Object string // the annotated tag's id for an annotated tag, else the same as Commit; may be left empty for the latter
+	Object string // the annotated tag's id for an annotated tag, else the same as Commit; if empty, Fetch finds it
 }
 
 // Resolve asks the remote once what the source's ref points to, without fetching anything.
@@ -150,7 +161,15 @@ func (s *Store) begin(parent context.Context, verb string, spec Spec, err *error
 // its files. Nothing of the commit is written before its signature was verified. A commit that is here
 // already costs no network; a tree that is here already costs no writing. What refuses the commit as a
 // whole is an error; what concerns one path is among the Problems of the Checkout.
-func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (c *Checkout, err error) {
+func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (*Checkout, error) {
+	return s.fetch(ctx, spec, tip, s.materialise)
+}
+
+// treeWriter puts the files of a tree on disk and returns their directory.
+type treeWriter func(context.Context, *repository, plumbing.Hash) (string, *listing, error)
+
+func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter) (c *Checkout, err error) {
+	needsTag := tip.Object == "" && strings.HasPrefix(spec.refName(), "refs/tags/")
 	if tip.Object == "" {
 		tip.Object = tip.Commit
 	}
@@ -170,11 +189,15 @@ func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (c *Checkout, err
 	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
 	defer remote.close()
 
+	var lookupErr error
+	if needsTag {
+		tip.Object, lookupErr = repo.tagObject(ctx, remote, spec, tip.Commit)
+	}
 	reused, err := repo.ensure(ctx, remote, tip, s.limits)
 	if err != nil {
 		return nil, err
 	}
-	c, err = s.check(ctx, repo, spec, tip)
+	c, err = s.check(ctx, repo, spec, tip, write)
 	if errors.Is(err, Corrupt) && reused {
 		// What was here may be damaged on our side. Fetch it afresh before the repository is blamed.
 		if err := repo.reset(); err != nil {
@@ -184,13 +207,42 @@ func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (c *Checkout, err
 		if _, err := repo.ensure(ctx, remote, tip, s.limits); err != nil {
 			return nil, err
 		}
-		c, err = s.check(ctx, repo, spec, tip)
+		c, err = s.check(ctx, repo, spec, tip, write)
+	}
+	if lookupErr != nil && errors.Is(err, Unsigned) {
+		return nil, lookupErr // the signature may be on the tag that could not be looked up
 	}
 	return c, err
 }
 
+// tagObject returns the object by which the source's tag names commit, or commit itself if there is none. SSH servers
+// only serve that object, and it may carry the signature. A stored tag is used first, so a restart needs no network.
+func (r *repository) tagObject(ctx context.Context, remote *lazyRemote, spec Spec, commit string) (string, error) {
+	for _, stored := range r.tips {
+		if stored.commit == commit && stored.object != commit {
+			t, err := readTag(r.objects(), plumbing.NewHash(stored.object))
+			if err == nil && "refs/tags/"+t.name == spec.refName() {
+				return stored.object, nil
+			}
+		}
+	}
+	rem, err := remote.get()
+	if err != nil {
+		return commit, err
+	}
+	a, err := rem.refs(ctx)
+	if err != nil {
+		remote.close()
+		return commit, err
+	}
+	if now, err := a.tip(spec); err == nil && now.Commit == commit {
+		return now.Object, nil
+	}
+	return commit, nil
+}
+
 // check verifies the tip and makes the checkout of its tree.
-func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip) (*Checkout, error) {
+func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
 	objects := repo.objects()
 	if _, end, err := peel(objects, plumbing.NewHash(tip.Object)); err != nil {
 		return nil, err
@@ -205,7 +257,7 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip)
 	if err != nil {
 		return nil, err
 	}
-	list, err := s.materialise(ctx, repo, objects, commit.tree)
+	dir, list, err := write(ctx, repo, commit.tree)
 	if err != nil {
 		return nil, err
 	}
@@ -217,17 +269,18 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip)
 	}
 	repo.lastTree = tree
 	return &Checkout{
-		Dir: s.shelf.path(tree), Ref: tip.Ref, Commit: tip.Commit, Tree: tree,
+		Dir: dir, Ref: tip.Ref, Commit: tip.Commit, Tree: tree,
 		Author: commit.author, Subject: commit.subject, When: commit.when, Signer: signer,
-		Problems: slices.Clone(list.Problems), list: list,
+		Problems: slices.Clone(list.Problems), list: list, store: s, spec: &spec,
 	}, nil
 }
 
-func (s *Store) materialise(ctx context.Context, repo *repository, objects *filesystem.Storage, tree plumbing.Hash) (*listing, error) {
+func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
+	objects, dir := repo.objects(), s.shelf.path(tree.String())
 	s.shelfMu.Lock()
 	defer s.shelfMu.Unlock()
 	if list, ok := s.shelf.open(tree.String()); ok {
-		return list, nil
+		return dir, list, nil
 	}
 	var prev *previous
 	if repo.lastTree != "" {
@@ -237,12 +290,12 @@ func (s *Store) materialise(ctx context.Context, repo *repository, objects *file
 	}
 	list, err := listTree(objects, tree, s.limits, prev)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	if err := s.shelf.write(ctx, objects, tree.String(), list, prev); err != nil {
-		return nil, err
+		return "", nil, err
 	}
-	return list, nil
+	return dir, list, nil
 }
 
 // nearDirs names directories that the person may have meant.
@@ -328,7 +381,7 @@ func (s *Store) lock(ctx context.Context, loc location) (*repository, func(), er
 	if err != nil {
 		return nil, nil, err
 	}
-	repo, err := openRepository(dir)
+	repo, err := openRepository(ctx, dir, s.limits)
 	if err != nil {
 		unlock()
 		return nil, nil, err
@@ -390,7 +443,8 @@ type repository struct {
 	lastTree string // of the checkout made last, whose files the next one may share
 	dirty    bool
 
-	open *filesystem.Storage // with its indexes and files open; nil after the packs changed
+	openObjects func(dir string) *objectStore
+	open        *objectStore // with its indexes and files open; nil after the packs changed
 }
 
 // storedTip is a commit that is here with its whole tree, and the object by which a server knows it.
@@ -402,8 +456,10 @@ const (
 	maxShallow = 4096
 )
 
-func openRepository(dir string) (*repository, error) {
+// openRepository opens or creates a repository for the operation of ctx.
+func openRepository(ctx context.Context, dir string, limits Limits) (*repository, error) {
 	r := &repository{dir: dir}
+	r.openObjects = func(dir string) *objectStore { return openObjects(ctx, dir, dir, limits.Object) }
 	if err := r.create(dir); err != nil {
 		return nil, err
 	}
@@ -431,7 +487,7 @@ func readLines(name string) []string {
 	return strings.Split(strings.TrimSpace(string(raw)), "\n")
 }
 
-// create makes the directories that make a bare repository, for go-git as for the git program.
+// create makes the directories that make a bare repository.
 func (r *repository) create(dir string) error {
 	for _, d := range []string{"objects/pack", "objects/info", "refs/heads"} {
 		if err := os.MkdirAll(filepath.Join(dir, filepath.FromSlash(d)), 0o700); err != nil {
@@ -450,33 +506,26 @@ func (r *repository) create(dir string) error {
 func (r *repository) packDir() string { return filepath.Join(r.dir, "objects", "pack") }
 
 // objects reads the objects that are here now. What it returned before must not be used after changed.
-func (r *repository) objects() *filesystem.Storage {
+func (r *repository) objects() *objectStore {
 	if r.open == nil {
-		r.open = openObjects(r.dir)
+		r.open = r.openObjects(r.dir)
 	}
 	return r.open
 }
 
-// changed closes the packs: go-git lists them once, and does not see those that come later.
+// changed closes the packs, so that the next use lists them again.
 func (r *repository) changed() {
 	if r.open != nil {
-		_ = r.open.Close() // only read from
+		r.open.close()
 		r.open = nil
 	}
-}
-
-// openObjects reads the objects of a repository with go-git. Files stay open until Close: opening a
-// pack again for each object is most of the cost otherwise.
-func openObjects(dir string) *filesystem.Storage {
-	return filesystem.NewStorageWithOptions(osfs.New(dir, osfs.WithBoundOS()), cache.NewObjectLRU(16*cache.MiByte),
-		filesystem.Options{KeepDescriptors: true, LargeObjectThreshold: 1 << 20})
 }
 
 // ensure makes sure that tip is here with its tree and some history. It tells whether that rests on
 // what was here before.
 func (r *repository) ensure(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) (reused bool, err error) {
 	objects := r.objects()
-	if objects.HasEncodedObject(plumbing.NewHash(tip.Commit)) == nil && objects.HasEncodedObject(plumbing.NewHash(tip.Object)) == nil {
+	if objects.has(plumbing.NewHash(tip.Commit)) && objects.has(plumbing.NewHash(tip.Object)) {
 		return true, nil
 	}
 	if r.packs() >= maxPacks {
@@ -485,7 +534,18 @@ func (r *repository) ensure(ctx context.Context, remote *lazyRemote, tip Tip, li
 		}
 		remote.close()
 	}
-	return len(r.tips) > 0, r.fetch(ctx, remote, tip, limits, limits.History)
+	return len(r.tips) > 0, r.fetchRecent(ctx, remote, tip, limits)
+}
+
+// fetchRecent fetches tip with its recent history, or alone if that history exceeds the limits: a file that has been
+// deleted must not block the source.
+func (r *repository) fetchRecent(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
+	err := r.fetch(ctx, remote, tip, limits, limits.History)
+	if errors.Is(err, TooLarge) && limits.History > 1 {
+		remote.close()
+		return r.fetch(ctx, remote, tip, limits, 1)
+	}
+	return err
 }
 
 // fetch brings tip and depth commits of its history.
@@ -496,7 +556,7 @@ func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, lim
 	}
 	req := fetchRequest{
 		want: tip.Object, shallow: r.shallow, depth: depth,
-		has: func(id string) bool { return r.objects().HasEncodedObject(plumbing.NewHash(id)) == nil },
+		has: r.objects().has, tmp: r.dir,
 	}
 	for i, t := range r.tips {
 		if i == maxHaves {
@@ -505,7 +565,7 @@ func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, lim
 		req.have = append(req.have, t.commit)
 	}
 	shallow, err := rem.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, r.packDir(), pack, limits) })
-	r.changed()
+	_ = r.objects().loadPacks() // a damaged pack shows when an object is read
 	if err != nil {
 		return err
 	}
@@ -529,7 +589,7 @@ func (r *repository) setShallow(told []string) {
 			continue
 		}
 		for _, p := range c.parents {
-			if objects.HasEncodedObject(p) != nil {
+			if !objects.has(p) {
 				keep = append(keep, id)
 				break
 			}
@@ -567,15 +627,15 @@ func (r *repository) renew(ctx context.Context, remote *lazyRemote, tip Tip, lim
 		return fail(StoreFailed, err.Error(), "")
 	}
 	defer os.RemoveAll(fresh)
-	n, err := openRepository(fresh)
+	n, err := openRepository(ctx, fresh, limits)
 	if err != nil {
 		return err
 	}
 	defer n.changed()
-	if err := n.fetch(ctx, remote, tip, limits, limits.History); err != nil {
+	if err := n.fetchRecent(ctx, remote, tip, limits); err != nil {
 		return err
 	}
-	if len(r.tips) > 0 && n.objects().HasEncodedObject(plumbing.NewHash(r.tips[0].commit)) != nil {
+	if len(r.tips) > 0 && !n.objects().has(plumbing.NewHash(r.tips[0].commit)) {
 		return fail(StoreFailed, "the last tip is not in the fresh history", "")
 	}
 	n.lastTree = r.lastTree
@@ -617,16 +677,7 @@ func (r *repository) save() {
 
 // writeFile replaces a file as a whole.
 func writeFile(name string, content []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".write-")
-	if err != nil {
-		return fail(StoreFailed, "a file can't be made: "+err.Error(), "check the free space of the disk")
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
+	if err := maybe.WriteFile(name, content, 0o600); err != nil {
 		return fail(StoreFailed, "a file can't be written: "+err.Error(), "check the free space of the disk")
 	}
 	return nil

@@ -246,18 +246,9 @@ func TestFetchIsShallow(t *testing.T) {
 	mustPull(t, s, spec)
 	loc, _ := spec.location()
 	count := func() (n int) {
-		objects := openObjects(filepath.Join(s.dir, "repos", loc.repoKey()))
-		defer objects.Close()
-		iter, err := objects.IterEncodedObjects(1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for {
-			if _, err := iter.Next(); err != nil {
-				return n
-			}
-			n++
-		}
+		kinds := b.run("", "--git-dir", filepath.Join(s.dir, "repos", loc.repoKey()), "cat-file", "--batch-all-objects",
+			"--batch-check=%(objecttype)")
+		return strings.Count(kinds, "commit")
 	}
 	if n := count(); n != 3 {
 		t.Errorf("%d commits are here, want 3", n)
@@ -421,7 +412,7 @@ func TestSSHFaults(t *testing.T) {
 		"unknown host": {func(s *Spec) { s.Auth.KnownHosts = "example.com " + strings.SplitN(otherKey, " ", 2)[1] }, HostKeyUnknown, "then add the line: [127.0.0.1]:"},
 		"other key":    {func(s *Spec) { s.Auth.KnownHosts = otherKey }, HostKeyMismatch, "shows another host key (ssh-ed25519 SHA256:"},
 		"revoked":      {func(s *Spec) { s.Auth.KnownHosts = "@revoked " + s.Auth.KnownHosts }, HostKeyMismatch, "marked as revoked"},
-		"bad file":     {func(s *Spec) { s.Auth.KnownHosts = "nonsense" }, InvalidSource, "known_hosts can't be read"},
+		"bad file":     {func(s *Spec) { s.Auth.KnownHosts = "nonsense" }, InvalidSource, "has no valid entry"},
 		"no key":       {func(s *Spec) { s.Auth.PrivateKey = "" }, AuthFailed, "no private key is set"},
 		"bad key":      {func(s *Spec) { s.Auth.PrivateKey = canary }, AuthFailed, "the private key can't be read"},
 		"wrong key":    {func(s *Spec) { s.Auth.PrivateKey = other.userKey }, AuthFailed, "does not accept the key for user git"},
@@ -462,7 +453,7 @@ func TestPassphrase(t *testing.T) {
 	if _, err := parseKey(Auth{PrivateKey: key, Passphrase: canary}); err != nil {
 		t.Error(err)
 	}
-	for pass, text := range map[string]string{"": "is locked with a passphrase", "wrong": "can't be opened with this passphrase"} {
+	for pass, text := range map[string]string{"": "needs a passphrase", "wrong": "cannot decrypt"} {
 		spec := Spec{Name: "x", URL: "git@127.0.0.1:" + b.Dir, Auth: Auth{PrivateKey: key, Passphrase: pass}}
 		if _, err := pull(t, newStore(t, Limits{}), spec); !errors.Is(err, AuthFailed) || !strings.Contains(err.Error(), text) {
 			t.Errorf("%q: %v", pass, err)

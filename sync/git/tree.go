@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/storer"
 )
 
 // entry is one file, directory or link of a commit.
@@ -43,10 +42,11 @@ func (l *listing) problem(p string, kind ProblemKind, text string) {
 // listTree reads the trees of a commit and judges every entry, before anything is written. An error
 // refuses the commit; what concerns one path only becomes a Problem. A directory that prev has at the
 // same path with the same id was judged then and is taken over, so that a commit costs what it changes.
-func listTree(objects storer.EncodedObjectStorer, root plumbing.Hash, limits Limits, prev *previous) (*listing, error) {
+func listTree(objects *objectStore, root plumbing.Hash, limits Limits, prev *previous) (*listing, error) {
 	t := &treeLister{objects: objects, limits: limits, out: &listing{}}
 	if prev != nil {
 		t.old = prev.list
+		t.out.Entries = make([]entry, 0, len(t.old.Entries)+16)
 	}
 	if err := t.dir(root, "", 0); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func listTree(objects storer.EncodedObjectStorer, root plumbing.Hash, limits Lim
 }
 
 type treeLister struct {
-	objects storer.EncodedObjectStorer
+	objects *objectStore
 	limits  Limits
 	old     *listing // may be nil
 	out     *listing
@@ -174,10 +174,11 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	if mode == modeFileOld {
 		mode = modeFile
 	}
-	size, err := t.objects.EncodedObjectSize(e.id)
+	blob, err := t.objects.get(plumbing.BlobObject, e.id)
 	if err != nil {
 		return missing(e.id, err)
 	}
+	size := blob.size
 	out := entry{Path: full, Mode: mode, ID: e.id.String(), Size: size}
 	if size > t.limits.File {
 		out.Absent = true
@@ -224,7 +225,7 @@ func (l *listing) resolveLinks() {
 		if e.Mode != modeLink || e.Absent {
 			continue
 		}
-		if why := l.follow(e.Path, e.Target); why != "" {
+		if _, why := l.follow(e.Path, e.Target); why != "" {
 			e.Absent = true
 			l.problem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; put the file itself there", printable(e.Target, 200), why))
 		}
@@ -232,15 +233,15 @@ func (l *listing) resolveLinks() {
 	// A link over a link that was refused is refused by the same walk: it meets the same end.
 }
 
-// follow says why the link at p to target can't be kept; "" means that it can.
-func (l *listing) follow(p, target string) string {
+// follow returns where the link at p to target leads, or why it cannot be kept.
+func (l *listing) follow(p, target string) (end, why string) {
 	switch {
 	case target == "":
-		return "is empty"
+		return "", "is empty"
 	case strings.HasPrefix(target, "/"):
-		return "is absolute, so it leads out of the repository"
+		return "", "is absolute, so it leads out of the repository"
 	case strings.ContainsAny(target, "\x00\\") || strings.IndexFunc(target, func(r rune) bool { return r < 0x20 || r == 0x7f }) >= 0:
-		return "has a control character or a backslash in it"
+		return "", "has a control character or a backslash in it"
 	}
 	var at []string // where we are, as parts of a path without links
 	if d := path.Dir(p); d != "." {
@@ -255,7 +256,7 @@ func (l *listing) follow(p, target string) string {
 			continue
 		case "..":
 			if len(at) == 0 {
-				return "leads out of the repository"
+				return "", "leads out of the repository"
 			}
 			at = at[:len(at)-1]
 			continue
@@ -265,25 +266,25 @@ func (l *listing) follow(p, target string) string {
 		e, ok := l.find(here)
 		switch {
 		case !ok:
-			return "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not in the commit"
+			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not in the commit"
 		case e.Absent && (e.Mode != modeLink || e.Target == ""):
-			return "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not written"
+			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not written"
 		case e.Mode == modeLink:
 			if hops++; hops > 40 {
-				return "leads in a circle"
+				return "", "leads in a circle"
 			}
 			if strings.HasPrefix(e.Target, "/") {
-				return "leads over " + fmt.Sprintf("%q", printable(here, 200)) + " out of the repository"
+				return "", "leads over " + fmt.Sprintf("%q", printable(here, 200)) + " out of the repository"
 			}
 			at = at[:len(at)-1]
 			todo = append(strings.Split(e.Target, "/"), todo...)
 		case e.Mode != modeDir && len(todo) > 0:
-			return "goes on below " + fmt.Sprintf("%q", printable(here, 200)) + ", which is a file"
+			return "", "goes on below " + fmt.Sprintf("%q", printable(here, 200)) + ", which is a file"
 		}
 	}
-	end := strings.Join(at, "/")
+	end = strings.Join(at, "/")
 	if e, ok := l.find(end); !ok || e.Mode == modeDir && (end == "" || p == end || strings.HasPrefix(p, end+"/")) {
-		return "leads to a directory that holds the link itself, so whoever follows it walks in circles"
+		return "", "leads to a directory that holds the link itself, so whoever follows it walks in circles"
 	}
-	return ""
+	return end, ""
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp"
 	pgperrors "github.com/ProtonMail/go-crypto/openpgp/errors"
 	"github.com/go-git/go-git/v5/plumbing"
-	"github.com/go-git/go-git/v5/plumbing/storer"
 	"github.com/hiddeco/sshsig"
 	"golang.org/x/crypto/ssh"
 )
@@ -28,7 +27,7 @@ type signed struct {
 }
 
 // verifyTip checks that the tip is signed as spec wants, and returns who signed.
-func verifyTip(objects storer.EncodedObjectStorer, spec Spec, tip Tip, c *commit) (signer string, err error) {
+func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer string, err error) {
 	mode := spec.Verify.Mode
 	if mode == "" || mode == VerifyNone {
 		return "", nil
@@ -152,14 +151,14 @@ func readKeyring(text string) (openpgp.EntityList, error) {
 	for _, block := range blocks[1:] {
 		list, err := openpgp.ReadArmoredKeyRing(strings.NewReader(begin + block))
 		if err != nil {
-			return nil, fail(InvalidSource, "the keyring can't be read: "+printable(err.Error(), 200), "set the output of gpg --export --armor")
+			return nil, fail(InvalidSource, "the keyring can't be read: "+printable(err.Error(), 200), "use the output of gpg --export --armor; import a revocation certificate into gpg first")
 		}
 		ring = append(ring, list...)
 	}
 	if len(ring) == 0 {
 		return nil, fail(InvalidSource, "the keyring holds no public key", "set the output of gpg --export --armor of the keys that may sign")
 	}
-	return ring, nil
+	return mergeKeys(ring), nil
 }
 
 func checkGPG(s signed, armored string, ring openpgp.EntityList) (string, error) {

@@ -31,7 +31,8 @@ type WebhookConfig struct {
 }
 
 const (
-	maxHookBody   = 1 << 20
+	maxHookBody   = 25 << 20 // as much as GitHub sends
+	maxHookParsed = 1 << 20  // of a larger body only the signature is checked, and all sources are polled
 	hookReadTime  = 10 * time.Second
 	hookBodies    = 64              // that are read at once: they are the memory that strangers can take
 	hookPerSecond = 5.0             // requests that are accepted, on average
@@ -46,7 +47,7 @@ const (
 //
 // It answers 202 when the signature holds, whether or not a source matched, because what sources there
 // are is no business of the sender; 401 for a missing or wrong signature, 405 for another method, 413
-// for a body over 1 MiB, 429 when asked too often, 400 when the body can't be read in time. Only what is
+// for a body over 25 MiB, 429 when asked too often, 400 when the body can't be read in time. Only what is
 // signed counts for how often: nobody else can use that up.
 type Webhook struct {
 	conf     WebhookConfig
@@ -102,14 +103,16 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		answer(http.StatusUnauthorized, "the signature is missing or wrong")
 	}
-	if !slices.ContainsFunc(signatures, func(name string) bool { return r.Header.Get(name) != "" }) {
+	// Basic authentication is for forges that cannot sign. Next to a signature it belongs to a proxy, and is ignored.
+	isSigned := slices.ContainsFunc(signatures, func(name string) bool { return len(signatureValues(r.Header, name)) > 0 })
+	if _, password, _ := r.BasicAuth(); !isSigned && !h.isSecret(password) {
 		w.Header().Set("Connection", "close") // whatever its body is
 		refuse()
 		return
 	}
 	if r.ContentLength > maxHookBody {
 		w.Header().Set("Connection", "close")
-		answer(http.StatusRequestEntityTooLarge, "the body is larger than 1 MiB")
+		answer(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
 		return
 	}
 	select {
@@ -123,17 +126,20 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A sender that dribbles holds a connection for ten seconds and no longer. Test recorders and
 	// some wrappers have no deadlines; the server's own limits hold then.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.readTime))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxHookBody))
+	body, err := h.readBody(r.Header, http.MaxBytesReader(w, r.Body, maxHookBody))
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):
-		answer(http.StatusRequestEntityTooLarge, "the body is larger than 1 MiB")
+		answer(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
 		return
 	case err != nil:
 		answer(http.StatusBadRequest, "the body could not be read")
 		return
 	}
-	sender, ok := h.authentic(r.Header, body)
+	sender, ok := "basic", true
+	if isSigned {
+		sender, ok = h.authentic(r.Header, body)
+	}
 	if !ok {
 		refuse()
 		return
@@ -142,7 +148,7 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		tooMany()
 		return
 	}
-	paths := payloadPaths(r.Header.Get("Content-Type"), body)
+	paths := payloadPaths(r.Header.Get("Content-Type"), body.start)
 	match := func(s Spec) bool { return matchesAny(s, paths) }
 	if len(paths) == 0 {
 		match = nil // signed, but of a form that we can't read: look at everything
@@ -171,41 +177,78 @@ func (h *Webhook) take(b *bucket) bool {
 // The headers in which forges sign.
 const (
 	headGitHub      = "X-Hub-Signature-256"
+	headBitbucket   = "X-Hub-Signature"
 	headGitea       = "X-Gitea-Signature"
 	headForgejo     = "X-Forgejo-Signature"
 	headGitLabToken = "X-Gitlab-Token"
 	headStandard    = "Webhook-Signature"
 )
 
-var signatures = []string{headGitHub, headGitea, headForgejo, headGitLabToken, headStandard}
+var signatures = []string{headGitHub, headGitea, headForgejo, headGitLabToken, headStandard, headBitbucket}
+
+// signatureValues returns the values of a signature header, without the legacy SHA-1 signature that GitHub and Gitea
+// send in Bitbucket's header.
+func signatureValues(head http.Header, name string) []string {
+	return slices.DeleteFunc(slices.Clone(head.Values(name)), func(v string) bool {
+		return name == headBitbucket && strings.HasPrefix(v, "sha1=")
+	})
+}
+
+// hookBody is what remains of a request body after it has been streamed through the signature algorithms.
+type hookBody struct {
+	start       []byte // up to maxHookParsed bytes
+	sum         []byte // HMAC of the body
+	standardSum []byte // HMAC in the Standard Webhooks form
+}
+
+func (h *Webhook) readBody(head http.Header, r io.Reader) (hookBody, error) {
+	key := []byte(h.conf.Secret)
+	mac := hmac.New(sha256.New, key)
+	if encoded, ok := strings.CutPrefix(h.conf.Secret, "whsec_"); ok {
+		if decoded, err := base64.StdEncoding.DecodeString(encoded); err == nil {
+			key = decoded
+		}
+	}
+	standard := hmac.New(sha256.New, key)
+	standard.Write([]byte(head.Get("Webhook-Id") + "." + head.Get("Webhook-Timestamp") + "."))
+	r = io.TeeReader(r, io.MultiWriter(mac, standard))
+	start, err := io.ReadAll(io.LimitReader(r, maxHookParsed))
+	if err == nil {
+		_, err = io.Copy(io.Discard, r)
+	}
+	return hookBody{start, mac.Sum(nil), standard.Sum(nil)}, err
+}
+
+// isSecret compares digests, so that the time taken does not depend on the length of the secret.
+func (h *Webhook) isSecret(v string) bool {
+	a, b := sha256.Sum256([]byte(v)), sha256.Sum256([]byte(h.conf.Secret))
+	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
+}
 
 // authentic checks the one header that the sender uses. A request with several signatures must have
 // each of them right: a proxy that adds headers must not be a way around.
-func (h *Webhook) authentic(head http.Header, body []byte) (sender string, ok bool) {
-	mac := hmac.New(sha256.New, []byte(h.conf.Secret))
-	mac.Write(body)
-	sum := mac.Sum(nil)
+func (h *Webhook) authentic(head http.Header, body hookBody) (sender string, ok bool) {
+	sum := body.sum
+	prefixed := func(v string) bool {
+		v, ok := strings.CutPrefix(v, "sha256=")
+		return ok && sameHex(v, sum)
+	}
 	for _, form := range []struct {
 		header, sender string
 		check          func(value string) bool
 	}{
 		// docs.github.com: validating webhook deliveries. Gitea and Forgejo send it too.
-		{headGitHub, "github", func(v string) bool {
-			v, ok := strings.CutPrefix(v, "sha256=")
-			return ok && sameHex(v, sum)
-		}},
+		{headGitHub, "github", prefixed},
+		{headBitbucket, "bitbucket", prefixed},
 		// The Gitea and Forgejo documentation of webhooks: the plain hex digest.
 		{headGitea, "gitea", func(v string) bool { return sameHex(v, sum) }},
 		{headForgejo, "forgejo", func(v string) bool { return sameHex(v, sum) }},
-		// GitLab's secret token is sent as it is. The digests make the comparison independent of its length.
-		{headGitLabToken, "gitlab", func(v string) bool {
-			a, b := sha256.Sum256([]byte(v)), sha256.Sum256([]byte(h.conf.Secret))
-			return subtle.ConstantTimeCompare(a[:], b[:]) == 1
-		}},
+		// GitLab's secret token is sent as it is.
+		{headGitLabToken, "gitlab", h.isSecret},
 		// GitLab's signing token follows Standard Webhooks: HMAC over id.timestamp.body.
-		{headStandard, "gitlab", func(v string) bool { return h.standard(head, v, body) }},
+		{headStandard, "gitlab", func(v string) bool { return h.standard(head, v, body.standardSum) }},
 	} {
-		values := head.Values(form.header)
+		values := signatureValues(head, form.header)
 		if len(values) == 0 {
 			continue
 		}
@@ -227,24 +270,12 @@ func sameHex(v string, sum []byte) bool {
 
 // standard checks a signature of the Standard Webhooks form. The header can list several, for a key
 // that is being replaced; one of them must fit.
-func (h *Webhook) standard(head http.Header, value string, body []byte) bool {
-	key := []byte(h.conf.Secret)
-	if enc, ok := strings.CutPrefix(h.conf.Secret, "whsec_"); ok {
-		dec, err := base64.StdEncoding.DecodeString(enc)
-		if err != nil {
-			return false
-		}
-		key = dec
-	}
-	id, stamp := head.Get("Webhook-Id"), head.Get("Webhook-Timestamp")
-	sec, err := strconv.ParseInt(stamp, 10, 64)
-	if err != nil || id == "" || h.conf.Now().Sub(time.Unix(sec, 0)).Abs() > hookClockSkew {
+func (h *Webhook) standard(head http.Header, value string, sum []byte) bool {
+	sec, err := strconv.ParseInt(head.Get("Webhook-Timestamp"), 10, 64)
+	isFresh := err == nil && h.conf.Now().Sub(time.Unix(sec, 0)).Abs() <= hookClockSkew
+	if !isFresh || head.Get("Webhook-Id") == "" {
 		return false
 	}
-	mac := hmac.New(sha256.New, key)
-	mac.Write([]byte(id + "." + stamp + "."))
-	mac.Write(body)
-	sum := mac.Sum(nil)
 	good := false
 	for _, part := range strings.Fields(value) {
 		if enc, ok := strings.CutPrefix(part, "v1,"); ok {

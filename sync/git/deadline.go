@@ -1,0 +1,85 @@
+package git
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// watchedConn is a connection whose reads fail when the server sends nothing for a while.
+type watchedConn struct {
+	net.Conn
+	timeout time.Duration
+	stalled atomic.Bool
+}
+
+func dialWatched(ctx context.Context, address string, timeout time.Duration) (*watchedConn, error) {
+	conn, err := (&net.Dialer{Timeout: 15 * time.Second}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedConn{Conn: conn, timeout: timeout}, nil
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(c.timeout)) // on a closed connection, Read fails too
+	n, err := c.Conn.Read(p)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.stalled.Store(true)
+		err = c.stallError()
+	}
+	return n, err
+}
+
+// stallError returns an error if the connection has stalled.
+func (c *watchedConn) stallError() error {
+	if !c.stalled.Load() {
+		return nil
+	}
+	return fail(TimedOut, "the server sent no data for "+c.timeout.String(), "check the server and the network")
+}
+
+// maxRetryAfter caps the pause that a server can request.
+const maxRetryAfter = time.Hour
+
+// holds maps a Spec.pollKey to the hold that its server requested with Retry-After. It is shared by the process,
+// because polls, webhooks, fetches and tests all count against the same rate limit.
+var holds sync.Map
+
+type hold struct {
+	until time.Time
+	err   error
+}
+
+// heldBy returns the error of the hold on key, or nil if requests may be sent.
+func heldBy(key string) error {
+	stored, _ := holds.Load(key)
+	h, ok := stored.(*hold)
+	if ok && time.Now().Before(h.until) {
+		return h.err
+	}
+	holds.CompareAndDelete(key, h)
+	return nil
+}
+
+// retryAfter parses the Retry-After header: seconds, or a date by the server's clock. Without one it returns zero.
+func retryAfter(h http.Header) time.Duration {
+	if seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32); err == nil {
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
+	}
+	at, err := http.ParseTime(h.Get("Retry-After"))
+	if err != nil {
+		return 0
+	}
+	now, err := http.ParseTime(h.Get("Date"))
+	if err != nil {
+		now = time.Now()
+	}
+	return min(at.Sub(now), maxRetryAfter)
+}
