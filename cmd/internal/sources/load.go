@@ -1,0 +1,170 @@
+package sources
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// previewTree names the work tree in which refs other than the followed one are rendered.
+func previewTree(source string) string { return source + "/preview" }
+
+// Load implements cluster.Sources. A revision without a commit is a preview of rev.Ref.
+func (s *Sources) Load(ctx context.Context, src cluster.Source, rev manifest.Revision) (*cluster.Loaded, error) {
+	s.loading.RLock()
+	defer s.loading.RUnlock()
+	sp, tip, tree := spec(src), s.tipOf(src.Name, rev), src.Name
+	if rev.Commit == "" {
+		var err error
+		if tip, err = s.find(ctx, sp, rev.Ref); err != nil {
+			return nil, err
+		}
+		if sp.Tag != "" && rev.Ref != "" && tip.Ref != "" {
+			sp.Tag = tip.Ref // a signed tag must carry the name that is previewed
+		}
+		tree = previewTree(src.Name)
+	}
+	var loaded *cluster.Loaded
+	err := s.store.Visit(ctx, tree, sp, tip, func(co *git.Checkout) (err error) {
+		loaded, err = s.render(ctx, src, co)
+		return err
+	})
+	if why, bad := unsigned(err); bad {
+		return &cluster.Loaded{Bundle: &manifest.Bundle{Source: src.Name, Revision: revision(tip)}, Unsigned: why}, nil
+	}
+	return loaded, err
+}
+
+// tipOf returns the tip of a revision, with its tag object if the latest poll found that revision.
+func (s *Sources) tipOf(source string, rev manifest.Revision) git.Tip {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if tip := s.tips[source]; revision(tip) == rev {
+		return tip
+	}
+	return git.Tip{Ref: rev.Ref, Commit: rev.Commit}
+}
+
+func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checkout) (*cluster.Loaded, error) {
+	if src.Policy {
+		return loadPolicy(src, co), nil
+	}
+	var omitted []manifest.Problem
+	for _, p := range co.Problems {
+		omitted = append(omitted, manifest.Problem{
+			Severity: manifest.Notice, Rule: manifest.RuleTree + string(p.Kind), File: p.Path, Message: p.Text,
+		})
+	}
+	b, err := compose.Load(ctx, compose.Options{
+		Root:     co.Dir,
+		Path:     src.Path,
+		Source:   src.Name,
+		Revision: manifest.Revision{Ref: co.Ref, Commit: co.Commit},
+		Cluster:  s.config.Cluster,
+		Hash:     co.Hash,
+		Cache:    s.cache(src.Name),
+		Omitted:  omitted,
+		Limits:   compose.Limits{MountedFileSize: s.config.MaxFileSize},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)
+	}
+	b.Problems = append(b.Problems, omitted...)
+	manifest.SortProblems(b.Problems)
+	open := func(ref manifest.BlobRef) (io.ReadCloser, error) {
+		if ref.Data != nil {
+			return io.NopCloser(bytes.NewReader(ref.Data)), nil
+		}
+		return co.Open(context.WithoutCancel(ctx), ref.Path) // may be called after Load; the store sets a deadline
+	}
+	return &cluster.Loaded{Bundle: b, Open: open, Read: func(ref manifest.BlobRef) ([]byte, error) {
+		r, err := open(ref)
+		if err != nil {
+			return nil, err
+		}
+		defer r.Close()
+		return io.ReadAll(r)
+	}}, nil
+}
+
+// loadPolicy reads a policy source. What is wrong with it is a problem of its revision.
+func loadPolicy(src cluster.Source, co *git.Checkout) *cluster.Loaded {
+	b := &manifest.Bundle{Source: src.Name, Revision: manifest.Revision{Ref: co.Ref, Commit: co.Commit}}
+	root, err := os.OpenRoot(filepath.Join(co.Dir, filepath.FromSlash(src.Path)))
+	if err == nil {
+		defer root.Close()
+		var rules policy.Source
+		if rules, err = policy.LoadSource(root.FS()); err == nil {
+			return &cluster.Loaded{Bundle: b, Policy: rules}
+		}
+	}
+	b.Problems = policy.Problems(reconcile.ReasonBadPolicy, err)
+	return &cluster.Loaded{Bundle: b}
+}
+
+var fullCommit = regexp.MustCompile(`^[0-9a-f]{40}$`)
+
+// find resolves a branch, a tag, a full ref such as refs/pull/7/head, or a commit ID; "" is the followed ref.
+func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (git.Tip, error) {
+	switch {
+	case ref == "":
+		return s.store.Resolve(ctx, sp)
+	case fullCommit.MatchString(ref):
+		return git.Tip{Commit: ref}, nil
+	}
+	branch, tag := sp, sp
+	branch.Branch, branch.Tag = ref, ""
+	tag.Branch, tag.Tag = "", ref
+	tip, err := s.store.Resolve(ctx, branch)
+	if errors.Is(err, git.RefNotFound) && !strings.HasPrefix(ref, "refs/") {
+		if t, terr := s.store.Resolve(ctx, tag); terr == nil {
+			return t, nil
+		}
+	}
+	return tip, err
+}
+
+// unsigned says whether a commit was refused for its signature.
+func unsigned(err error) (*state.Reason, bool) {
+	for _, r := range []git.Reason{git.Unsigned, git.UnknownSigner, git.BadSignature} {
+		if errors.Is(err, r) {
+			return &state.Reason{ID: reconcile.ReasonUnsigned, Message: err.Error()}, true
+		}
+	}
+	return nil, false
+}
+
+// Rendered counts the stacks that were rendered so far.
+func (s *Sources) Rendered() (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.caches {
+		n += c.Stats().Rendered
+	}
+	return n
+}
+
+func (s *Sources) cache(source string) *compose.Cache {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.caches[source]
+	if c == nil {
+		c = &compose.Cache{}
+		s.caches[source] = c
+	}
+	return c
+}

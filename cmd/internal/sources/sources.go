@@ -1,0 +1,217 @@
+// Package sources connects Git repositories to a cluster node.
+//
+// [Sources] polls the repositories, reports new revisions, and loads one by fetching it and rendering its Compose
+// files or policy. A [Webhook] triggers an early poll, on the leader if it runs on another node.
+package sources
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Defaults of a Config.
+const (
+	DefaultMaxFileSize = compose.DefaultMountedFileSize
+	DefaultMaxRepoSize = 2 << 30
+	DefaultTimeout     = 10 * time.Minute
+)
+
+// Config configures Sources. Zero limits take the defaults.
+type Config struct {
+	Dir         string        // holds the fetched objects and work trees
+	Cluster     string        // selects an entry under clusters: in gitops.yaml
+	MaxFileSize int64         // bytes of one mounted file
+	MaxRepoSize int64         // bytes of one fetch, and of the files of one commit; at least twice MaxFileSize
+	Timeout     time.Duration // for one Git operation
+	Log         *slog.Logger
+}
+
+// Sources implements [cluster.Sources] with Git and Compose.
+type Sources struct {
+	config  Config
+	store   *git.Store
+	watcher *git.Watcher
+
+	loading sync.RWMutex // held for writing while work trees are removed
+
+	mu      sync.Mutex
+	trees   []string           // names of the work trees of the followed sources
+	tips    map[string]git.Tip // the latest of each source; a revision lacks its tag object
+	tip     func(context.Context, cluster.Tip) error
+	caches  map[string]*compose.Cache // by source
+	invalid map[string]error          // why a source is not followed
+	news    chan struct{}             // signals a change of invalid
+}
+
+// Open opens or creates the store in c.Dir. Nothing is polled before Run.
+func Open(c Config) (*Sources, error) {
+	c.MaxFileSize = cmp.Or(c.MaxFileSize, DefaultMaxFileSize)
+	size := max(cmp.Or(c.MaxRepoSize, DefaultMaxRepoSize), 2*c.MaxFileSize)
+	// Objects are streamed, so one that is too large to mount does not have to fail the fetch.
+	limits := git.Limits{File: c.MaxFileSize, Object: size, Pack: size, Tree: size, Time: cmp.Or(c.Timeout, DefaultTimeout)}
+	store, err := git.Open(c.Dir, limits)
+	if err != nil {
+		return nil, err
+	}
+	s := &Sources{
+		config: c,
+		store:  store,
+		caches: map[string]*compose.Cache{},
+		tips:   map[string]git.Tip{},
+		news:   make(chan struct{}, 1),
+	}
+	s.watcher = git.NewWatcher(git.WatchConfig{Deliver: s.delivered, Limits: limits, Logger: c.Log})
+	return s, nil
+}
+
+// Close releases the store.
+func (s *Sources) Close() error { return s.store.Close() }
+
+// Validate checks the settings of a source without using the disk or the network.
+func Validate(src cluster.Source) error { return spec(src).Check() }
+
+func spec(src cluster.Source) git.Spec {
+	return git.Spec{
+		Name: src.Name, URL: src.URL, Branch: src.Branch, Tag: src.Tag, Path: src.Path,
+		Interval: time.Duration(src.Interval),
+		Auth: git.Auth{
+			Username: src.Credentials.Username, Token: src.Credentials.Token, CA: src.Credentials.CA,
+			PrivateKey: src.Credentials.PrivateKey, Passphrase: src.Credentials.Passphrase, KnownHosts: src.Known,
+		},
+		Verify: git.Verify{Mode: git.Mode(src.Verify), AllowedSigners: src.Signers, Keyring: src.Signers},
+	}
+}
+
+// Run implements cluster.Sources.
+func (s *Sources) Run(ctx context.Context, tip func(context.Context, cluster.Tip) error) error {
+	s.mu.Lock()
+	s.tip = tip
+	s.mu.Unlock()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.watcher.Run(ctx) })
+	g.Go(func() error { return s.reportInvalid(ctx) })
+	return g.Wait()
+}
+
+func (s *Sources) delivered(ctx context.Context, e git.Event) error {
+	s.mu.Lock()
+	tip := s.tip
+	s.tips[e.Spec.Name] = e.Tip
+	s.mu.Unlock()
+	return tip(ctx, cluster.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: e.Err})
+}
+
+func revision(t git.Tip) manifest.Revision { return manifest.Revision{Ref: t.Ref, Commit: t.Commit} }
+
+// Check implements cluster.Sources.
+func (s *Sources) Check(src cluster.Source) error { return spec(src).CheckHere() }
+
+// Follow implements cluster.Sources. An invalid source is reported as failing and does not affect the others.
+func (s *Sources) Follow(list []cluster.Source) error {
+	var trees []string
+	var specs []git.Spec
+	invalid := map[string]error{}
+	for _, src := range list {
+		sp := spec(src)
+		if err := sp.Check(); err != nil {
+			invalid[src.Name] = err
+			continue
+		}
+		specs = append(specs, sp)
+		trees = append(trees, src.Name, previewTree(src.Name))
+	}
+	s.mu.Lock()
+	s.invalid, s.trees = invalid, trees
+	s.mu.Unlock()
+	select {
+	case s.news <- struct{}{}:
+	default:
+	}
+	return s.watcher.Set(specs)
+}
+
+// reportInvalid reports the invalid sources until ctx ends. A failed report is repeated by the next leader.
+func (s *Sources) reportInvalid(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.news:
+		}
+		s.mu.Lock()
+		invalid, tip := s.invalid, s.tip
+		s.mu.Unlock()
+		for _, name := range slices.Sorted(maps.Keys(invalid)) {
+			_ = tip(ctx, cluster.Tip{Source: name, Err: invalid[name]}) // the callback logs its errors
+		}
+	}
+}
+
+// Trigger implements cluster.Sources.
+func (s *Sources) Trigger(source string) {
+	s.watcher.Trigger(func(sp git.Spec) bool { return source == "" || sp.Name == source })
+}
+
+// Newest implements cluster.Sources.
+func (s *Sources) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
+	tip, err := s.store.Resolve(ctx, spec(src))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tips[src.Name] = tip
+	return revision(tip), err
+}
+
+// Tidy implements cluster.Sources. It removes the work trees of sources that are no longer followed, and the checkouts
+// of earlier versions. It does nothing during a Load, because the leader waits for it.
+func (s *Sources) Tidy() error {
+	if !s.loading.TryLock() {
+		return nil
+	}
+	defer s.loading.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return errors.Join(s.store.Prune(nil), s.store.PruneWorktrees(context.Background(), s.trees))
+}
+
+// Relation implements cluster.Sources.
+func (s *Sources) Relation(ctx context.Context, src cluster.Source, earlier, commit string) (reconcile.Relation, error) {
+	r, err := s.store.Relation(ctx, spec(src), earlier, commit)
+	if err != nil {
+		return "", err
+	}
+	switch r {
+	case git.Same:
+		return reconcile.RelationSame, nil
+	case git.Forward:
+		return reconcile.RelationForward, nil
+	case git.Diverged:
+		return reconcile.RelationDiverged, nil
+	case git.Rewind:
+		return reconcile.RelationRewind, nil
+	}
+	return reconcile.RelationUnknown, nil
+}
+
+// Test implements cluster.Sources.
+func (s *Sources) Test(ctx context.Context, src cluster.Source) (api.SourceReport, error) {
+	out := api.SourceReport{Source: src.Name}
+	for _, st := range s.store.Test(ctx, spec(src)).Steps {
+		out.Steps = append(out.Steps, api.SourceStep{Name: st.Name, OK: st.OK, Detail: st.Detail})
+	}
+	return out, nil
+}
