@@ -1,127 +1,20 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net"
 	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cmd/internal/contexts"
 )
-
-// contexts are the clusters that can be reached over the network, as a file has them that only its owner may read: it holds access tokens.
-type contexts struct {
-	Current  string             `json:"current,omitempty"` // used where nothing else is said; empty = the local socket
-	Contexts map[string]cluster `json:"contexts"`
-}
-
-// cluster is how one is reached.
-type cluster struct {
-	Addresses []string `json:"addresses"` // host:port
-	Token     string   `json:"token"`
-	Roots     string   `json:"roots,omitempty"` // certificates in PEM form; empty = the root that the token pins
-}
-
-// localContext is the name of the socket among the contexts.
-const localContext = "local"
-
-var contextName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}$`)
-
-// contextsFile is where the contexts are kept.
-func (c *cli) contextsFile() (string, error) {
-	dir := c.getenv("XDG_CONFIG_HOME")
-	if dir == "" {
-		home := c.getenv("HOME")
-		if home == "" {
-			return "", errors.New("there is no place for contexts: set XDG_CONFIG_HOME or HOME")
-		}
-		dir = filepath.Join(home, ".config")
-	}
-	return filepath.Join(dir, "gitopsd", "contexts.json"), nil
-}
-
-// loadContexts reads the contexts; without a file there are none.
-func (c *cli) loadContexts() (contexts, error) {
-	all := contexts{Contexts: map[string]cluster{}}
-	path, err := c.contextsFile()
-	if err != nil {
-		return all, err
-	}
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return all, nil
-	}
-	if err != nil {
-		return all, fmt.Errorf("read the contexts: %w", err)
-	}
-	if info.Mode().Perm()&0o077 != 0 {
-		return all, fmt.Errorf("read the contexts: %s holds tokens and may be read or written by others (mode %04o): chmod 600 %s", path, info.Mode().Perm(), path)
-	}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return all, fmt.Errorf("read the contexts: %w", err)
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&all); err != nil {
-		return all, fmt.Errorf("read the contexts: %s is damaged, or of another version (%w): repair or remove it", path, err)
-	}
-	if all.Contexts == nil {
-		all.Contexts = map[string]cluster{}
-	}
-	return all, nil
-}
-
-// changeContexts writes what change makes of the contexts, whole or not at all.
-func (c *cli) changeContexts(change func(*contexts) error) error {
-	all, err := c.loadContexts()
-	if err != nil {
-		return err
-	}
-	if err := change(&all); err != nil {
-		return err
-	}
-	path, err := c.contextsFile()
-	if err != nil {
-		return err
-	}
-	if err := writeContexts(path, all); err != nil {
-		return fmt.Errorf("write the contexts: %w", err)
-	}
-	return nil
-}
-
-func writeContexts(path string, all contexts) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	b, err := json.MarshalIndent(all, "", "  ")
-	if err != nil {
-		return err
-	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".contexts-") // of mode 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // nothing is there any more when all went well
-	_, err = f.Write(append(b, '\n'))
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
-}
 
 // connect makes the client that the options ask for. The first of these that is said counts: --context, --socket, GITOPSCTL_CONTEXT, GITOPSCTL_SOCKET, context use.
 func (c *cli) connect() *api.Client {
@@ -129,14 +22,14 @@ func (c *cli) connect() *api.Client {
 	if name == "" && !c.named {
 		name = c.getenv("GITOPSCTL_CONTEXT")
 		if name == "" && c.getenv("GITOPSCTL_SOCKET") == "" {
-			all, err := c.loadContexts()
+			all, err := contexts.Load(c.getenv)
 			if err != nil {
 				return broken(err)
 			}
 			name = all.Current
 		}
 	}
-	if name == "" || name == localContext {
+	if name == "" || name == contexts.Local {
 		return api.NewClient(c.socket)
 	}
 	options, err := c.remote(name)
@@ -157,43 +50,12 @@ func broken(err error) *api.Client {
 
 // remote is how the cluster of a context is reached.
 func (c *cli) remote(name string) (api.RemoteOptions, error) {
-	all, err := c.loadContexts()
+	all, err := contexts.Load(c.getenv)
 	if err != nil {
 		return api.RemoteOptions{}, err
 	}
-	one, ok := all.Contexts[name]
-	if !ok {
-		return api.RemoteOptions{}, noContext(all, name)
-	}
-	o, err := one.options()
-	if err != nil {
-		return o, fmt.Errorf("context %s: %w", name, err)
-	}
+	o, err := all.Options(name)
 	o.Now = c.now
-	return o, nil
-}
-
-func noContext(all contexts, name string) error {
-	return api.NotFoundf("context", name, append(slices.Collect(maps.Keys(all.Contexts)), localContext))
-}
-
-// options reads what a context holds.
-func (cl cluster) options() (o api.RemoteOptions, err error) {
-	o.Addresses = cl.Addresses
-	if len(o.Addresses) == 0 {
-		return o, errors.New("it has no address")
-	}
-	for _, a := range o.Addresses {
-		if host, port, err := net.SplitHostPort(a); err != nil || host == "" || port == "" {
-			return o, fmt.Errorf("%q is no address: write HOST:PORT, of the port that `gitopsctl node show` tells", a)
-		}
-	}
-	if o.Token, err = api.ParseAccessToken(cl.Token); err != nil {
-		return o, err
-	}
-	if cl.Roots != "" {
-		o.Roots, err = trust.ParseRoots([]byte(cl.Roots))
-	}
 	return o, err
 }
 
@@ -215,7 +77,7 @@ Exit codes: 0 done, 2 error.`,
 		Example: "  gitopsctl context add home 192.0.2.7:7946 --token-file token\n  gitopsctl --context home status",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
-			one := cluster{Addresses: strings.Split(args[1], ",")}
+			one := contexts.Cluster{Addresses: strings.Split(args[1], ",")}
 			word, err := os.ReadFile(tokenFile)
 			if err != nil {
 				return fmt.Errorf("--token-file: %w", err)
@@ -249,17 +111,8 @@ Exit codes: 0 done, 2 error.`,
 	return cmd
 }
 
-func (c *cli) addContext(name string, one cluster) error {
-	if !contextName.MatchString(name) || name == localContext {
-		return api.Invalidf("the name of a context has letters, digits, ., - and _, and begins with a letter or digit; %s is the socket's: not %q", localContext, name)
-	}
-	if _, err := one.options(); err != nil {
-		return fmt.Errorf("context %s: %w", name, err)
-	}
-	err := c.changeContexts(func(all *contexts) error {
-		all.Contexts[name] = one
-		return nil
-	})
+func (c *cli) addContext(name string, one contexts.Cluster) error {
+	err := contexts.Update(c.getenv, func(all *contexts.File) error { return all.Add(name, one) })
 	if err != nil {
 		return err
 	}
@@ -276,7 +129,7 @@ func (c *cli) contextListCmd() *cobra.Command {
 			if err := c.only("name"); err != nil {
 				return err
 			}
-			all, err := c.loadContexts()
+			all, err := contexts.Load(c.getenv)
 			if err != nil {
 				return err
 			}
@@ -286,7 +139,7 @@ func (c *cli) contextListCmd() *cobra.Command {
 				Addresses []string `json:"addresses"`
 				Token     string   `json:"token,omitempty"` // its id
 			}
-			rows := []row{{localContext, all.Current == "", []string{c.socket}, ""}}
+			rows := []row{{contexts.Local, all.Current == "", []string{c.socket}, ""}}
 			for _, name := range slices.Sorted(maps.Keys(all.Contexts)) {
 				one := all.Contexts[name]
 				r := row{name, all.Current == name, one.Addresses, ""}
@@ -316,16 +169,7 @@ func (c *cli) contextUseCmd() *cobra.Command {
 		ValidArgsFunction: c.completeFirst(c.contextNames),
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := args[0]
-			err := c.changeContexts(func(all *contexts) error {
-				if _, ok := all.Contexts[name]; !ok && name != localContext {
-					return noContext(*all, name)
-				}
-				all.Current = name
-				if name == localContext {
-					all.Current = ""
-				}
-				return nil
-			})
+			err := contexts.Update(c.getenv, func(all *contexts.File) error { return all.Use(name) })
 			if err == nil {
 				c.note("%s is asked from now on", name)
 			}
@@ -343,22 +187,13 @@ Exit codes: 0 done, 2 error.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.contextNames),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return c.changeContexts(func(all *contexts) error {
-				if _, ok := all.Contexts[args[0]]; !ok {
-					return noContext(*all, args[0])
-				}
-				delete(all.Contexts, args[0])
-				if all.Current == args[0] {
-					all.Current = ""
-				}
-				return nil
-			})
+			return contexts.Update(c.getenv, func(all *contexts.File) error { return all.Remove(args[0]) })
 		},
 	}
 }
 
 // contextNames are those that a person may complete.
 func (c *cli) contextNames(context.Context) []string {
-	all, _ := c.loadContexts() // without any, there is nothing to complete
-	return append(slices.Sorted(maps.Keys(all.Contexts)), localContext)
+	all, _ := contexts.Load(c.getenv) // without any, there is nothing to complete
+	return all.Names()
 }

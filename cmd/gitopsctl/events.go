@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -89,7 +90,7 @@ func failedIn(e api.EventInfo) []string {
 
 func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 	if c.output == "json" {
-		return c.printLine(struct {
+		return output.JSONLine(c.out, struct {
 			api.EventInfo
 			LastWords []lastWords `json:"lastWords,omitempty"`
 		}{e, words})

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 func (c *cli) explainCmd() *cobra.Command {
@@ -92,7 +92,7 @@ func (c *cli) writeEntry(e explain.Entry) error {
 	if c.structured() {
 		return c.printData(e)
 	}
-	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title), wrap(cleanText(e.Text), 100))
+	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title), report.Wrap(report.CleanText(e.Text), 100))
 	return nil
 }
 
@@ -115,20 +115,4 @@ func (c *cli) found(ctx context.Context, rule string) (explain.Entry, bool) {
 	text := "What it found in the stacks that there are:\n\n" + strings.Join(said, "\n") +
 		"\n\nIts reason and its way out are in the policy source: `gitopsctl explain " + rule + " --policy DIRECTORY` shows them."
 	return explain.Entry{ID: rule, Title: "a rule of your own", Text: text}, len(said) > 0
-}
-
-// wrap breaks long lines between words.
-func wrap(text string, width int) string {
-	var out []string
-	for _, line := range strings.Split(text, "\n") {
-		row := ""
-		for _, w := range strings.Fields(line) {
-			if row != "" && utf8.RuneCountInString(row)+1+utf8.RuneCountInString(w) > width {
-				out, row = append(out, row), ""
-			}
-			row = strings.TrimPrefix(row+" "+w, " ")
-		}
-		out = append(out, row)
-	}
-	return strings.Join(out, "\n")
 }

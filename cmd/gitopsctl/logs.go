@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
 )
 
 type logsOptions struct {
@@ -145,7 +146,7 @@ func (p *logPrinter) line(l api.LogLine) error {
 		return nil
 	}
 	if p.c.output == "json" {
-		err := p.c.printLine(struct {
+		err := output.JSONLine(p.c.out, struct {
 			Task    string    `json:"task"`
 			Time    time.Time `json:"time"`
 			Stream  string    `json:"stream"`

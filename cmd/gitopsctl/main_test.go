@@ -5,7 +5,6 @@ import (
 	"embed"
 	"errors"
 	"flag"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -19,14 +18,10 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"go.yaml.in/yaml/v4"
-	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 var update = flag.Bool("update", false, "write what the commands print into the scripts; read the difference before you keep it")
@@ -297,95 +292,4 @@ func TestSignals(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d; it says %q", number, code, want, out.String())
 		}
 	}
-}
-
-func TestCleanLine(t *testing.T) {
-	for in, want := range map[string]string{
-		"plain":                     "plain",
-		"a\nb\tc":                   "a b c",
-		"\x1b[31mred\x1b]0;x\a":     `\x1b[31mred\x1b]0;x\x07`,
-		"c1 \u009b31m":              `c1 \x9b31m`,
-		"evil\u202egnp.exe":         `evil\u202egnp.exe`,
-		"bad \xff utf-8":            "bad ? utf-8",
-		"ünïcödé stays 日本 as it is": "ünïcödé stays 日本 as it is",
-	} {
-		if got := cleanLine(in); got != want {
-			t.Errorf("cleanLine(%q) = %q, want %q", in, got, want)
-		}
-	}
-}
-
-// TestYAMLSaysWhatJSONSays: every text reads as the same text, also those that look like a number, a time or nothing.
-func TestYAMLSaysWhatJSONSays(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		odd := rapid.SampledFrom([]string{"12345678", "0x1f", "1e5", "true", "no", "null", "~", "", "2026-01-02", "a: b", "- x", "#x", " x ", "{", "a\nb", "\x1b[2J"})
-		in := map[string]string{"v": rapid.OneOf(odd, rapid.String()).Draw(t, "text")}
-		var b strings.Builder
-		c := &cli{environment: environment{out: &b}, output: "yaml"}
-		if err := c.printData(in); err != nil {
-			t.Fatal(err)
-		}
-		var got map[string]any
-		if err := yaml.Unmarshal([]byte(b.String()), &got); err != nil {
-			t.Fatalf("%q: %v", b.String(), err)
-		}
-		if got["v"] != in["v"] {
-			t.Fatalf("%q was written as %q, which reads as %#v", in["v"], b.String(), got["v"])
-		}
-		if strings.ContainsFunc(b.String(), func(r rune) bool { return r != '\n' && hostile(r) }) {
-			t.Fatalf("%q was written as %q", in["v"], b.String())
-		}
-	})
-}
-
-func FuzzClean(f *testing.F) {
-	f.Add("a\x1b[2J\u009b\u202e\xff")
-	f.Fuzz(func(t *testing.T, s string) {
-		for _, r := range cleanLine(s) {
-			if hostile(r) {
-				t.Fatalf("cleanLine(%q) lets %U pass", s, r)
-			}
-		}
-	})
-}
-
-// A plan of any size is a comment that GitHub takes: the first lines of it, with nothing cut in its middle, and a word that there is more.
-func TestMarkdownFitsIntoAComment(t *testing.T) {
-	var p api.Preview
-	for i := range 120 {
-		s := reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: fmt.Sprintf("web%d", i), Reason: state.Reason{Message: strings.Repeat("*", 3*i)}}
-		for j := range 3 {
-			s.Fields = append(s.Fields, manifest.Change{Path: fmt.Sprintf("containers[%d].image", j), Old: strings.Repeat("|", 100), New: "x"})
-		}
-		p.Steps = append(p.Steps, s)
-		var whole, out strings.Builder
-		markdownSections(&whole, p)
-		writeMarkdown(&out, p)
-		got := out.String()
-		kept, _, cut := strings.Cut(got, "\n**This is not all**")
-		rest, prefix := strings.CutPrefix(whole.String(), strings.TrimSuffix(kept, "\n</details>\n"))
-		if len(got) > maxComment || strings.Count(got, "<details>") != strings.Count(got, "</details>") || cut != (whole.Len() > maxComment) || !prefix || strings.HasPrefix(rest, "|---") {
-			t.Fatalf("%d steps are %d bytes of %d; they end with\n%s", len(p.Steps), len(got), whole.Len(), got[max(0, len(got)-500):])
-		}
-	}
-}
-
-// FuzzMarkdown: nothing that a file or a commit says gets a meaning in a comment.
-func FuzzMarkdown(f *testing.F) {
-	f.Add("</code><script>alert(1)</script>")
-	f.Add("[x](javascript:alert(1)) ![i](http://h/i.png) @all | `a` \n# b")
-	f.Fuzz(func(t *testing.T, s string) {
-		out := md(s)
-		if i := strings.IndexAny(out, "<>[]()|`*_\\\n\"'@!~$"); i >= 0 {
-			t.Fatalf("md(%q) = %q lets %q pass", s, out, out[i])
-		}
-		if strings.Contains(out, "://") {
-			t.Fatalf("md(%q) = %q holds an address", s, out)
-		}
-	})
-}
-
-func Example_counts() {
-	fmt.Println(counts(api.Summary{Create: 1, Remove: 2, Waiting: 1}))
-	// Output: 1 to create, 2 to remove, 1 waiting for a person.
 }

@@ -122,7 +122,7 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	}
 	wide := c.output
 	c.output = ""
-	c.writeTable(c.out, t, "")
+	c.writeTable(t)
 	c.output = wide
 	fmt.Fprintln(c.out)
 	return c.print(taskTable(c, services, true), nil)

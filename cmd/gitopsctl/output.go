@@ -1,19 +1,16 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,142 +29,41 @@ func (c *cli) only(forms ...string) error {
 	return fmt.Errorf("-o %s: this command does not print so; write -o %s", c.output, strings.Join(append(forms, "json", "yaml"), ", "))
 }
 
-// printData writes a value as JSON or YAML, with the same names and order in both.
+// printData writes a value as JSON or YAML.
 func (c *cli) printData(v any) error {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	enc.SetIndent("", "  ")
-	if err := enc.Encode(v); err != nil {
-		return fmt.Errorf("write %s: %w", c.output, err)
-	}
-	out := escapeJSON(b.Bytes())
 	if c.output == "yaml" {
-		var n yaml.Node
-		if err := yaml.Unmarshal(out, &n); err != nil {
-			return fmt.Errorf("write yaml: %w", err)
-		}
-		blockStyle(&n)
-		y, err := yaml.Marshal(&n)
-		if err != nil {
-			return fmt.Errorf("write yaml: %w", err)
-		}
-		out = escapeJSON(y)
+		return output.YAML(c.out, v)
 	}
-	_, err := c.out.Write(out)
-	return err
+	return output.JSON(c.out, v)
 }
 
-// printLine writes a value as one line of JSON: for feeds.
-func (c *cli) printLine(v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(c.out, "%s\n", escapeJSON(b))
-	return err
+func (c *cli) useColor() bool { return c.outTTY && !c.noColor }
+
+func (c *cli) textReport() report.Text {
+	return report.Text{Out: c.out, Color: c.useColor(), Wide: c.output == "wide"}
 }
 
-// escapeJSON writes what a terminal might obey, and JSON (and YAML in double quotes) lets pass, as \u escapes.
-func escapeJSON(b []byte) []byte {
-	if !bytes.ContainsFunc(b, func(r rune) bool { return r != '\n' && hostile(r) }) {
-		return b
-	}
-	var out bytes.Buffer
-	for _, r := range string(b) {
-		if r != '\n' && hostile(r) {
-			for _, u := range utf16Units(r) {
-				fmt.Fprintf(&out, `\u%04x`, u)
-			}
-			continue
-		}
-		out.WriteRune(r)
-	}
-	return out.Bytes()
-}
+func (c *cli) writeProblems(problems []manifest.Problem) { c.textReport().Problems(problems) }
 
-func utf16Units(r rune) []rune {
-	if r < 0x10000 {
-		return []rune{r}
-	}
-	r -= 0x10000
-	return []rune{0xd800 + r>>10, 0xdc00 + r&0x3ff}
-}
-
-// blockStyle makes YAML of what was read as JSON: no braces but for what is empty, quotes only where they are needed.
-func blockStyle(n *yaml.Node) {
-	if len(n.Content) > 0 {
-		n.Style &^= yaml.FlowStyle
-	}
-	// In double quotes alone can escapes stand.
-	if n.Kind == yaml.ScalarNode && !strings.ContainsFunc(n.Value, func(r rune) bool { return r != '\n' && hostile(r) }) {
-		n.Style &^= yaml.DoubleQuotedStyle
-	}
-	for _, child := range n.Content {
-		blockStyle(child)
-	}
-}
-
-// hostile says whether a terminal may obey a rune, or show a text as another than it is: control characters, and those that turn the
-// direction of writing.
-func hostile(r rune) bool {
-	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029' || r == '\ufeff' || r == utf8.RuneError
-}
-
-// cleanLine makes text of others fit to be shown in a line: line ends and tabs become spaces, what a terminal might obey is written out.
-func cleanLine(s string) string {
-	return clean(strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' || r == '\t' }), " "))
-}
-
-// cleanText is cleanLine for text of several lines.
-func cleanText(s string) string {
-	lines := strings.Split(s, "\n")
-	for i, l := range lines {
-		lines[i] = clean(strings.ReplaceAll(strings.TrimSuffix(l, "\r"), "\t", "    "))
-	}
-	return strings.Join(lines, "\n")
-}
-
-func clean(s string) string {
-	if strings.IndexFunc(s, hostile) < 0 {
-		return s
-	}
-	var b strings.Builder
-	for _, r := range s {
-		switch {
-		case !hostile(r):
-			b.WriteRune(r)
-		case r == utf8.RuneError:
-			b.WriteString("?")
-		case r < 0x100:
-			fmt.Fprintf(&b, `\x%02x`, r)
-		default:
-			fmt.Fprintf(&b, `\u%04x`, r)
-		}
-	}
-	return b.String()
-}
-
-// style is a colour of the terminal.
-type style string
-
-// The styles. They follow the terminal's own sixteen colours.
-const (
-	plain style = ""
-	bold  style = "1"
-	good  style = "32"
-	bad   style = "31"
-	warn  style = "33"
-	faint style = "2"
+// Short names for the formatters that most commands use.
+var (
+	cleanLine = report.CleanLine
+	plural    = report.Plural
+	reason    = report.Reason
 )
 
-// paint colours a text on a terminal.
-func (c *cli) paint(s style, text string) string {
-	if s == plain || c.noColor || !c.outTTY || text == "" {
-		return text
-	}
-	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
-}
+type style = report.Style
+
+const (
+	plain = report.Plain
+	bold  = report.Bold
+	good  = report.Good
+	bad   = report.Bad
+	warn  = report.Warn
+)
+
+// paint colors text on a terminal.
+func (c *cli) paint(s style, text string) string { return s.Paint(text, c.useColor()) }
 
 // styleOf is the colour of a status word.
 func styleOf(word string) style {
@@ -193,7 +89,7 @@ func (c *cli) when(t time.Time) string {
 	if !c.outTTY {
 		return t.UTC().Format(time.RFC3339)
 	}
-	return span(c.now().Sub(t))
+	return output.Span(c.now().Sub(t))
 }
 
 // ahead writes a time that is to come: how long until then on a terminal, in full elsewhere.
@@ -201,33 +97,10 @@ func (c *cli) ahead(t time.Time) string {
 	if t.IsZero() || !c.outTTY {
 		return c.when(t)
 	}
-	if s := span(t.Sub(c.now())); s != "now" {
+	if s := output.Span(t.Sub(c.now())); s != "now" {
 		return "in " + s
 	}
 	return "now"
-}
-
-// span writes how long something is away, as short as it can be read.
-func span(d time.Duration) string {
-	switch {
-	case d < 0: // log time may be ahead of this clock
-		return "now"
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", int(d.Hours()))
-	}
-	return fmt.Sprintf("%dd", int(d.Hours()/24))
-}
-
-// plural counts things: 1 task, 2 tasks.
-func plural(n int, one string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %ss", n, one)
 }
 
 // dash stands for nothing.

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/reference"
 	"github.com/gitopsd/gitopsd/cmd/internal/usage"
 )
@@ -163,7 +164,7 @@ func (c *cli) code(ctx context.Context, err error) int {
 }
 
 func (c *cli) complain(err error) {
-	fmt.Fprintf(c.err, "gitopsctl: %s\n", cleanText(err.Error()))
+	fmt.Fprintf(c.err, "gitopsctl: %s\n", report.CleanText(err.Error()))
 	var refused *api.Error
 	if errors.As(err, &refused) && refused.Reason != "" && refused.Kind == api.Denied {
 		fmt.Fprintf(c.err, "gitopsctl: more about it: gitopsctl explain %s\n", cleanLine(refused.Reason))
@@ -172,7 +173,7 @@ func (c *cli) complain(err error) {
 
 // note tells of progress.
 func (c *cli) note(format string, args ...any) {
-	fmt.Fprintln(c.err, cleanText(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(c.err, report.CleanText(fmt.Sprintf(format, args...)))
 }
 
 const (
@@ -255,7 +256,7 @@ func foldHelp(cmd *cobra.Command) {
 	}
 	for i, l := range lines {
 		if !strings.HasPrefix(l, " ") {
-			lines[i] = wrap(l, helpWidth)
+			lines[i] = report.Wrap(l, helpWidth)
 		}
 	}
 	cmd.Long = strings.Join(lines, "\n")

@@ -59,7 +59,7 @@ func (c *cli) status(ctx context.Context, stack string) error {
 	case len(st.Stacks) == 0 && len(st.Sources) == 0:
 		c.note("there is no stack, and no source to bring one; add one with `gitopsctl source add NAME URL`")
 	default:
-		c.writeTable(c.out, stackTable(c, st.Stacks), "")
+		c.writeTable(stackTable(c, st.Stacks))
 		c.writeReasons(st)
 	}
 	if err != nil {
@@ -166,14 +166,6 @@ func distinct(rs []state.Reason) []state.Reason {
 	return out
 }
 
-// reason writes why something is so, with the id that explain takes.
-func reason(r state.Reason) string {
-	if r.ID == "" || strings.HasSuffix(r.Message, "["+r.ID+"]") {
-		return cleanLine(r.Message)
-	}
-	return cleanLine(r.Message) + " [" + cleanLine(r.ID) + "]"
-}
-
 // writeStack tells all of one stack.
 func (c *cli) writeStack(s reconcile.StackStatus) {
 	field := func(name string, v cell) {
@@ -209,15 +201,15 @@ func (c *cli) writeStack(s reconcile.StackStatus) {
 	}
 	if len(s.Services) > 0 {
 		fmt.Fprintln(c.out)
-		c.writeTable(c.out, serviceTable(s.Services, false), "")
+		c.writeTable(serviceTable(s.Services, false))
 	}
 	if t := c.jobTable(jobsOf(s.Services)); len(t.rows) > 0 {
 		fmt.Fprintln(c.out)
-		c.writeTable(c.out, t, "")
+		c.writeTable(t)
 	}
 	if t := taskTable(c, s.Services, false); len(t.rows) > 0 {
 		fmt.Fprintln(c.out)
-		c.writeTable(c.out, t, "")
+		c.writeTable(t)
 	}
 	if len(s.Problems) > 0 {
 		fmt.Fprintln(c.out)

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
-	"unicode/utf8"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
 )
 
 // cell is a field of a table.
@@ -50,45 +49,24 @@ func (c *cli) print(t *table, data any) error {
 		}
 		return nil
 	}
-	c.writeTable(c.out, t, "")
+	c.writeTable(t)
 	return nil
 }
 
-// writeTable aligns the columns with two spaces between them.
-func (c *cli) writeTable(w io.Writer, t *table, indent string) {
+// writeTable prints the columns that -o selects.
+func (c *cli) writeTable(t *table) {
 	head := t.columns
 	if c.output == "wide" {
-		head = append(head[:len(head):len(head)], t.wide...)
+		head = slices.Concat(head, t.wide)
 	}
-	width := make([]int, len(head))
-	rows := make([][]cell, 0, len(t.rows)+1)
-	first := make([]cell, len(head))
-	for i, h := range head {
-		first[i] = cell{h, bold}
-	}
-	rows = append(rows, first)
-	for _, r := range t.rows {
-		row := make([]cell, len(head))
-		for i := range head {
-			row[i] = cell{cleanLine(r[i].text), r[i].style}
-		}
-		rows = append(rows, row)
-	}
-	for _, r := range rows {
-		for i, f := range r {
-			width[i] = max(width[i], utf8.RuneCountInString(f.text))
+	rows := make([][]output.Cell, len(t.rows)+1)
+	for column, title := range head {
+		rows[0] = append(rows[0], output.Cell{Text: title, Style: bold})
+		for i, row := range t.rows {
+			rows[i+1] = append(rows[i+1], output.Cell{Text: row[column].text, Style: row[column].style})
 		}
 	}
-	for _, r := range rows {
-		var b strings.Builder
-		for i, f := range r {
-			b.WriteString(c.paint(f.style, f.text))
-			if i < len(r)-1 {
-				b.WriteString(strings.Repeat(" ", width[i]-utf8.RuneCountInString(f.text)+2))
-			}
-		}
-		fmt.Fprintln(w, indent+strings.TrimRight(b.String(), " "))
-	}
+	output.Table(c.out, rows, c.useColor())
 }
 
 // watchable makes a command that shows something, and with --watch again and again.

@@ -1,4 +1,4 @@
-package main
+package report
 
 import (
 	"cmp"
@@ -24,9 +24,9 @@ const (
 // marker lets a script find the comment again that it wrote before.
 const marker = "<!-- gitopsd plan -->"
 
-// writeMarkdown writes a plan as a comment for a pull request. Whatever comes from files, commits or the daemon goes through md or code, so
+// Markdown writes a plan as a comment for a pull request. Whatever comes from files, commits or the daemon goes through md or code, so
 // that it can neither break out of its place nor bring links, images, mentions or HTML. What a comment has no room for is left out at its end.
-func writeMarkdown(w io.Writer, p api.Preview) {
+func Markdown(w io.Writer, p api.Preview) {
 	var whole strings.Builder
 	markdownSections(&whole, p)
 	_, _ = io.WriteString(w, fitting(whole.String()))
@@ -46,7 +46,7 @@ func fitting(comment string) string {
 	if strings.LastIndex(kept, open) > strings.LastIndex(kept, closed) {
 		kept += closed
 	}
-	return kept + fmt.Sprintf("\n**This is not all**: a comment has no room for %s more. `gitopsctl plan` shows them.\n", plural(strings.Count(left, "\n"), "line"))
+	return kept + fmt.Sprintf("\n**This is not all**: a comment has no room for %s more. `gitopsctl plan` shows them.\n", Plural(strings.Count(left, "\n"), "line"))
 }
 
 func markdownSections(w io.Writer, p api.Preview) {
@@ -86,7 +86,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 	}
 	if len(p.Hardening) > 0 {
 		fmt.Fprintf(w, "\n<details><summary>%s that nobody wrote</summary>\n\n| Service | Value | Give it back with |\n|---|---|---|\n",
-			plural(len(p.Hardening), "restriction"))
+			Plural(len(p.Hardening), "restriction"))
 		for _, h := range p.Hardening {
 			fmt.Fprintf(w, "| %s | %s | %s |\n", code(h.Stack+"/"+h.Service), md(h.Value), code(h.GiveBack))
 		}
@@ -113,7 +113,7 @@ func markdownFields(w io.Writer, steps []reconcile.Step) {
 			return
 		}
 		fmt.Fprintf(w, "\n<details><summary>%s: %s</summary>\n\n| Field | Now | Then |\n|---|---|---|\n",
-			html.EscapeString(short(cleanLine(subject(s)))), plural(len(s.Fields), "field"))
+			html.EscapeString(short(CleanLine(subject(s)))), Plural(len(s.Fields), "field"))
 		for _, f := range s.Fields {
 			if n++; n > maxFields {
 				break
@@ -168,7 +168,7 @@ func code(s string) string {
 }
 
 func escape(s string) string {
-	s = short(cleanLine(s))
+	s = short(CleanLine(s))
 	var b strings.Builder
 	for i, r := range s {
 		switch {

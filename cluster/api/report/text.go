@@ -1,0 +1,280 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Style is an ANSI text attribute. The colors follow the terminal's own palette.
+type Style string
+
+// The styles.
+const (
+	Plain Style = ""
+	Bold  Style = "1"
+	Good  Style = "32"
+	Bad   Style = "31"
+	Warn  Style = "33"
+	Faint Style = "2"
+)
+
+// Paint wraps text in the style's escape sequences if color is true.
+func (s Style) Paint(text string, color bool) string {
+	if s == Plain || !color || text == "" {
+		return text
+	}
+	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
+}
+
+var severityStyles = map[manifest.Severity]Style{manifest.Error: Bad, manifest.Warn: Warn}
+
+// textWidth is the column at which long descriptions wrap.
+const textWidth = 96
+
+// Text writes reports as plain text.
+type Text struct {
+	Out   io.Writer
+	Color bool // use ANSI colors
+	Wide  bool // also list the default hardening
+}
+
+func (t Text) paint(s Style, text string) string { return s.Paint(text, t.Color) }
+
+// marks begin the lines of a plan.
+var marks = map[reconcile.Action]struct {
+	sign  string
+	style Style
+}{
+	reconcile.ActCreate: {"+", Good}, reconcile.ActStart: {"+", Good}, reconcile.ActReplace: {"~", Warn}, reconcile.ActUpdate: {"~", Warn},
+	reconcile.ActRollback: {"~", Warn}, reconcile.ActStop: {"-", Bad}, reconcile.ActRemove: {"-", Bad}, reconcile.ActAccept: {">", Plain},
+	reconcile.ActBlock: {"!", Bad}, reconcile.ActFail: {"!", Bad}, reconcile.ActRefuse: {"!", Bad},
+	reconcile.ActWait: {"?", Warn}, reconcile.ActFinish: {">", Plain}, reconcile.ActScale: {"~", Warn},
+}
+
+// subject is what a step is about: the narrowest thing that it names.
+func subject(s reconcile.Step) string {
+	switch {
+	case s.Volume != "":
+		return "volume " + s.Volume
+	case s.Task != "":
+		return s.Task
+	case s.Service != "":
+		return s.Stack + "/" + s.Service
+	case s.Stack != "":
+		return s.Stack
+	}
+	return "source " + s.Source
+}
+
+// Plan writes the steps of a plan, its findings and its verdict.
+func (t Text) Plan(p api.Preview) {
+	title := "Plan of " + p.Source
+	if p.Revision.Commit != "" {
+		title += " " + p.Revision.String()
+	}
+	fmt.Fprintln(t.Out, t.paint(Bold, CleanLine(title)))
+	if len(p.Steps) > 0 {
+		fmt.Fprintln(t.Out)
+	}
+	for _, s := range p.Steps {
+		m := marks[s.Action]
+		if m.sign == "" {
+			m.sign = " "
+		}
+		line := fmt.Sprintf("%s %-8s %s", m.sign, s.Action, CleanLine(subject(s)))
+		if node := cmp.Or(s.NodeName, s.Node); node != "" {
+			line += " on " + CleanLine(node)
+		}
+		fmt.Fprint(t.Out, t.paint(m.style, line))
+		if s.Reason.Message != "" {
+			fmt.Fprint(t.Out, ": "+Reason(s.Reason))
+		}
+		fmt.Fprintln(t.Out)
+		for _, line := range placesOf(s) {
+			fmt.Fprintln(t.Out, "    "+CleanLine(line))
+		}
+		for _, f := range s.Fields {
+			t.writeField(f)
+		}
+	}
+	t.writeAbout(p)
+	fmt.Fprintf(t.Out, "\n%s\n%s\n", counts(p.Summary), t.paint(verdictStyle(p), verdictOf(p)))
+}
+
+// placesOf are a line for each node that gets tasks of a step's service, by what people call it, and one for those that have no place. In a cluster of one node, there is
+// nothing to tell.
+func placesOf(s reconcile.Step) []string {
+	type way struct{ to, from string }
+	slots := map[way][]int{}
+	for _, p := range s.Places {
+		w := way{cmp.Or(p.Name, p.Node), p.From}
+		slots[w] = append(slots[w], p.Slot)
+	}
+	ways := slices.SortedFunc(maps.Keys(slots), func(a, b way) int {
+		return cmp.Or(cmp.Compare(none(a.to), none(b.to)), cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from))
+	})
+	var out []string
+	for _, w := range ways {
+		line := "on " + w.to + ": " + numbered(slots[w])
+		switch {
+		case w.to == "":
+			line = "without a place: " + numbered(slots[w])
+		case w.from != "":
+			line += ", from " + w.from
+		}
+		out = append(out, line)
+	}
+	return out
+}
+
+func none(s string) int {
+	if s == "" {
+		return 1
+	}
+	return 0
+}
+
+// numbered names tasks by their slots, which are sorted: tasks 1, 4-6.
+func numbered(slots []int) string {
+	text := "tasks "
+	if len(slots) == 1 {
+		text = "task "
+	}
+	for i := 0; i < len(slots); {
+		end := i
+		for end+1 < len(slots) && slots[end+1] == slots[end]+1 {
+			end++
+		}
+		if end == i+1 {
+			end = i
+		}
+		if i > 0 {
+			text += ", "
+		}
+		if text += strconv.Itoa(slots[i]); end > i {
+			text += "-" + strconv.Itoa(slots[end])
+		}
+		i = end + 1
+	}
+	return text
+}
+
+// writeAbout tells what else there is to know before a plan is accepted.
+func (t Text) writeAbout(p api.Preview) {
+	section := func(title string, n int) bool {
+		if n > 0 {
+			fmt.Fprintf(t.Out, "\n%s\n", t.paint(Bold, title))
+		}
+		return n > 0
+	}
+	if section("Data", len(p.Data)) {
+		for _, d := range p.Data {
+			fmt.Fprintf(t.Out, "  %s: %s\n", CleanLine(d.Name), CleanLine(d.Message))
+		}
+	}
+	if section("Policy", len(p.Findings)) {
+		t.Problems(p.Findings)
+	}
+	if section("Problems", len(p.Problems)) {
+		t.Problems(p.Problems)
+	}
+	if t.Wide && section("Restricted unasked (the line gives it back)", len(p.Hardening)) {
+		t.writeHardening(p.Hardening)
+	}
+}
+
+// writeHardening lists restrictions, each once with the services of a stack that it holds for, and below it the line that gives it back.
+func (t Text) writeHardening(hs []api.Hardening) {
+	type restriction struct{ stack, value, giveBack string }
+	var order []restriction
+	services := map[restriction][]string{}
+	for _, h := range hs {
+		r := restriction{h.Stack, h.Value, h.GiveBack}
+		if services[r] == nil {
+			order = append(order, r)
+		}
+		services[r] = append(services[r], h.Service)
+	}
+	for _, r := range order {
+		of := CleanLine(r.stack + ": " + strings.Join(services[r], ", "))
+		fmt.Fprintf(t.Out, "  %s\n%s\n      %s\n", t.paint(Bold, of), indented(Wrap(CleanLine(r.value), textWidth), "    "), t.paint(Faint, CleanLine(r.giveBack)))
+	}
+}
+
+// indented puts a margin before each line.
+func indented(text, margin string) string {
+	return margin + strings.ReplaceAll(text, "\n", "\n"+margin)
+}
+
+func (t Text) writeField(f manifest.Change) {
+	f = f.Mask()
+	effect := ""
+	if f.Effect == manifest.InPlace {
+		effect = t.paint(Faint, " (in place)")
+	}
+	fmt.Fprintf(t.Out, "    %s%s\n", CleanLine(f.Path), effect)
+	if f.Old != "" {
+		fmt.Fprintln(t.Out, t.paint(Bad, "      - "+CleanLine(f.Old)))
+	}
+	if f.New != "" {
+		fmt.Fprintln(t.Out, t.paint(Good, "      + "+CleanLine(f.New)))
+	}
+}
+
+// counts sums a plan up in a sentence.
+func counts(s api.Summary) string {
+	var parts []string
+	for _, n := range []struct {
+		n    int
+		what string
+	}{{s.Create, "to create"}, {s.Replace, "to replace"}, {s.Update, "to update in place"}, {s.Stop, "to stop"}, {s.Remove, "to remove"},
+		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "without a place"}, {s.Waiting, "waiting for a person"}} {
+		if n.n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n.n, n.what))
+		}
+	}
+	if len(parts) == 0 {
+		return "Nothing changes."
+	}
+	return strings.Join(parts, ", ") + "."
+}
+
+func verdictOf(p api.Preview) string {
+	switch {
+	case p.Denied():
+		return "Verdict: denied. What is blocked or failed is not run; what runs keeps running."
+	case p.Summary.Waiting > 0:
+		return "Verdict: waits for a person."
+	case len(p.Findings) > 0:
+		return "Verdict: allowed, with findings."
+	}
+	return "Verdict: allowed."
+}
+
+func verdictStyle(p api.Preview) Style {
+	switch {
+	case p.Denied():
+		return Bad
+	case p.Summary.Waiting > 0 || len(p.Findings) > 0:
+		return Warn
+	}
+	return Good
+}
+
+// Problems lists problems as compilers do.
+func (t Text) Problems(ps []manifest.Problem) {
+	for _, p := range ps {
+		line := CleanLine(p.String())
+		sev := string(p.Severity) + ": "
+		fmt.Fprintln(t.Out, strings.Replace(line, sev, t.paint(severityStyles[p.Severity], sev), 1))
+	}
+}
