@@ -59,21 +59,23 @@ var accessName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._@-]{0,62}$`)
 func (a AccessSpec) Check() error {
 	switch {
 	case !accessName.MatchString(a.Name), a.Name == actorLeader:
-		return Invalidf("the name of who gets access has letters, digits, ., -, _ and @, begins with a letter or digit, and is at most 63 characters long: not %q", clip(a.Name, 100))
+		return Invalidf("invalid access token name %q: use up to 63 letters, digits, ., -, _ and @, "+
+			"starting with a letter or digit; leader is reserved", clip(a.Name, 100))
 	case a.Role != RoleViewer && a.Role != RoleOperator && a.Role != RoleAdmin:
-		return Invalidf("%q is no role: there are %s, %s and %s", clip(string(a.Role), 100), RoleViewer, RoleOperator, RoleAdmin)
+		return Invalidf("unknown role %q: use %s, %s or %s", clip(string(a.Role), 100), RoleViewer, RoleOperator,
+			RoleAdmin)
 	case a.Role == RoleAdmin && len(a.Stacks) > 0:
-		return Invalidf("an %s is for the whole cluster, not for some stacks: make it an %s of them", RoleAdmin, RoleOperator)
+		return Invalidf("the role %s cannot be limited to stacks: use the role %s", RoleAdmin, RoleOperator)
 	case len(a.Stacks) > maxAccessStacks:
-		return Invalidf("access is for %d stacks at most, or for all", maxAccessStacks)
+		return Invalidf("too many stacks: an access token covers at most %d, or all", maxAccessStacks)
 	case a.TTL != 0 && a.TTL < minAccessTTL:
-		return Invalidf("access for %s is too short; write %s or more", a.TTL, minAccessTTL)
+		return Invalidf("access token TTL %s is too short: use %s or more", a.TTL, minAccessTTL)
 	case len(a.Hash) != hashLength || strings.Trim(a.Hash, hashLetters) != "":
-		return Invalidf("access needs the hash of its secret: %d letters and digits", hashLength)
+		return Invalidf("invalid access token hash: expected %d base32 characters", hashLength)
 	}
 	for _, s := range a.Stacks {
 		if !sourceName.MatchString(s) {
-			return Invalidf("%q is no name of a stack", clip(s, 100))
+			return Invalidf("invalid stack name %q", clip(s, 100))
 		}
 	}
 	return nil
@@ -122,9 +124,10 @@ func ChangeAccess(v *state.View, op Operation, now time.Time) (state.Item, strin
 			continue
 		}
 		e, _ := v.Access.Get(a.ID)
-		return state.Item{state.Delete[state.Access](a.ID, e.Version)}, fmt.Sprintf("%s (%s) has no access any more", a.Name, a.ID), nil
+		return state.Item{state.Delete[state.Access](a.ID, e.Version)},
+			fmt.Sprintf("revoked the access token of %s (%s)", a.Name, a.ID), nil
 	}
-	return nil, "", NotFoundf("access of", op.Token, known)
+	return nil, "", NotFoundf("access token", op.Token, known)
 }
 
 func grant(v *state.View, op Operation, now time.Time) (state.Item, string, error) {
@@ -133,7 +136,8 @@ func grant(v *state.View, op Operation, now time.Time) (state.Item, string, erro
 	e, _ := v.Access.Get(id)
 	for _, a := range accessOf(v) {
 		if (a.Name == spec.Name || a.ID == id) && (e.Value.Name != spec.Name || e.Value.Hash != spec.Hash) { // asked again, it is the same
-			return nil, "", Conflictf("%s (%s) has access already: take another name, or remove that first with `gitopsctl access rm %s`", a.Name, a.ID, a.ID)
+			return nil, "", Conflictf("access token %s (%s) already exists: choose another name, "+
+				"or run `gitopsctl access rm %s`", a.Name, a.ID, a.ID)
 		}
 	}
 	a := state.Access{Name: spec.Name, Hash: spec.Hash, Role: string(spec.Role), Stacks: slices.Sorted(slices.Values(spec.Stacks)), Made: now.UTC(), By: op.Actor}

@@ -123,8 +123,8 @@ func TestEveryRouteAsksWhoItIs(t *testing.T) {
 	}
 	for _, rt := range s.routes {
 		for word, want := range map[string]string{
-			"": "show an access token", "nonsense": "it is no access token", old.Word(): "ended at 2026-03-01T12:00:00Z", removed.Word(): "knows no access token",
-			unknown.Word(): "knows no access token", alike.Word(): "knows no access token", old.Word()[:tokenLength-1] + "z": "typed wrong",
+			"": "access token required", "nonsense": "invalid access token", old.Word(): "expired at 2026-03-01T12:00:00Z", removed.Word(): "unknown access token",
+			unknown.Word(): "unknown access token", alike.Word(): "unknown access token", old.Word()[:tokenLength-1] + "z": "checksum mismatch",
 		} {
 			if status, said := try(t, address, word, rt.pattern); status != http.StatusUnauthorized || !strings.Contains(said.Message, want) {
 				t.Errorf("%s with token %.9s: %d %q, want 401 %q", rt.pattern, word, status, said.Message, want)
@@ -136,14 +136,14 @@ func TestEveryRouteAsksWhoItIs(t *testing.T) {
 			}
 			want := fmt.Sprintf("needs the role %s", rt.least)
 			if rt.least == roleNode {
-				want = "is for nodes of the cluster"
+				want = "is reserved for cluster nodes"
 			}
 			if status, said := try(t, address, token.Word(), rt.pattern); status != http.StatusForbidden || !strings.Contains(said.Message, want) {
 				t.Errorf("%s as %s: %d %q, want 403 %q", rt.pattern, role, status, said.Message, want)
 			}
 		}
 		if !rt.scoped && RoleOperator.may(rt.least) {
-			if status, said := try(t, address, some.Word(), rt.pattern); status != http.StatusForbidden || !strings.Contains(said.Message, "some is for stack shop only") {
+			if status, said := try(t, address, some.Word(), rt.pattern); status != http.StatusForbidden || !strings.Contains(said.Message, "some is limited to stack shop") {
 				t.Errorf("%s for a stack: %d %q", rt.pattern, status, said.Message)
 			}
 		}
@@ -261,7 +261,7 @@ func TestScopes(t *testing.T) {
 			"sync all": func() error { _, err := c.Operate(ctx, Operation{Kind: OpSync, ID: "1"}); return err },
 			"source":   func() error { _, err := c.Operate(ctx, Operation{Kind: OpSync, ID: "1", Source: "home"}); return err },
 		} {
-			if err := ask(); KindOf(err) != Denied || !strings.Contains(err.Error(), "ci is for stack shop only") {
+			if err := ask(); KindOf(err) != Denied || !strings.Contains(err.Error(), "ci is limited to stack shop") {
 				t.Errorf("%s of %s: %v", name, other, err)
 			}
 		}
@@ -301,7 +301,7 @@ func TestWhoseStacksAreNotThere(t *testing.T) {
 		"inspect": func() error { _, err := c.Inspect(ctx, "wiki/web.1.1"); return err }(),
 	} {
 		refused, _ := errors.AsType[*Error](err)
-		if refused == nil || refused.Kind != NotFound || len(refused.Names) > 0 || !strings.HasSuffix(refused.Message, ", and this access token shows no other one") {
+		if refused == nil || refused.Kind != NotFound || len(refused.Names) > 0 || !strings.HasSuffix(refused.Message, " within the scope of this access token") {
 			t.Errorf("%s: %+v", name, refused)
 		}
 	}
@@ -309,6 +309,7 @@ func TestWhoseStacksAreNotThere(t *testing.T) {
 
 // TestFeedsEndWithTheAccess: who is not let in any more does not go on with what it has open, and hears why.
 func TestFeedsEndWithTheAccess(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(f *fake, s *Server, clock *atomic.Int64, id string){
 		"removed": func(f *fake, _ *Server, _ *atomic.Int64, id string) {
 			f.apply(t, state.Change{Table: "access", Key: id, Force: true})
@@ -413,11 +414,11 @@ func TestAccessOverThePort(t *testing.T) {
 		"pinned by the token": {RemoteOptions{Token: token}, ""},
 		"the second address":  {RemoteOptions{Token: token, Addresses: []string{elsewhere, l.Addr().String()}}, ""},
 		"with roots":          {RemoteOptions{Token: token, Roots: authority.Roots()}, ""},
-		"another root pinned": {RemoteOptions{Token: AccessToken{other.Roots().Newest(), token.secret}}, "not of the token's cluster"},
-		"with other roots":    {RemoteOptions{Token: token, Roots: other.Roots()}, "no daemon answers on 127.0.0.1:"},
+		"another root pinned": {RemoteOptions{Token: AccessToken{other.Roots().Newest(), token.secret}}, "not belong to the token's cluster"},
+		"with other roots":    {RemoteOptions{Token: token, Roots: other.Roots()}, "cannot connect to gitopsd on 127.0.0.1:"},
 		"a wrong clock":       {RemoteOptions{Token: token, Now: func() time.Time { return noon.AddDate(1, 0, 0) }}, "ended"},
-		"an unknown token":    {RemoteOptions{Token: stranger}, "knows no access token"},
-		"nobody there":        {RemoteOptions{Token: token, Addresses: []string{elsewhere}}, "no daemon answers on " + elsewhere},
+		"an unknown token":    {RemoteOptions{Token: stranger}, "unknown access token"},
+		"nobody there":        {RemoteOptions{Token: token, Addresses: []string{elsewhere}}, "cannot connect to gitopsd on " + elsewhere},
 	} {
 		if c.options.Addresses == nil {
 			c.options.Addresses = []string{l.Addr().String()}
@@ -482,6 +483,7 @@ func TestReadsTellTheirAge(t *testing.T) {
 
 // TestSlowReaderIsGivenUp: who does not take an answer does not hold it in memory for ever.
 func TestSlowReaderIsGivenUp(t *testing.T) {
+	t.Parallel()
 	f := newFake()
 	f.shop(t)
 	f.inspect = func(string) (json.RawMessage, error) {
@@ -587,7 +589,7 @@ func TestChangeAccess(t *testing.T) {
 	}
 	for _, ref := range []string{"ci", token.ID()} {
 		item, said, err := ChangeAccess(f.View(), Operation{Kind: OpAccessRemove, Token: ref}, noon)
-		if err != nil || len(item) != 1 || len(item[0].Object) > 0 || said != "ci ("+token.ID()+") has no access any more" {
+		if err != nil || len(item) != 1 || len(item[0].Object) > 0 || said != "revoked the access token of ci ("+token.ID()+")" {
 			t.Errorf("%s: %q, %v", ref, said, err)
 		}
 	}
@@ -599,17 +601,17 @@ func TestAccessIsChecked(t *testing.T) {
 		spec AccessSpec
 		want string
 	}{
-		{AccessSpec{Name: "node/n1", Role: RoleViewer, Hash: hash}, "the name of who gets access"},
-		{AccessSpec{Name: "leader", Role: RoleViewer, Hash: hash}, "the name of who gets access"},
-		{AccessSpec{Name: "ci", Role: "node", Hash: hash}, `"node" is no role`},
-		{AccessSpec{Name: "ci", Hash: hash}, `"" is no role`},
-		{AccessSpec{Name: "ci", Role: RoleAdmin, Stacks: []string{"shop"}, Hash: hash}, "for the whole cluster"},
-		{AccessSpec{Name: "ci", Role: RoleViewer, Stacks: make([]string, 101), Hash: hash}, "100 stacks at most"},
-		{AccessSpec{Name: "ci", Role: RoleViewer, Stacks: []string{""}, Hash: hash}, `"" is no name of a stack`},
+		{AccessSpec{Name: "node/n1", Role: RoleViewer, Hash: hash}, "invalid access token name"},
+		{AccessSpec{Name: "leader", Role: RoleViewer, Hash: hash}, "invalid access token name"},
+		{AccessSpec{Name: "ci", Role: "node", Hash: hash}, `unknown role "node"`},
+		{AccessSpec{Name: "ci", Hash: hash}, `unknown role ""`},
+		{AccessSpec{Name: "ci", Role: RoleAdmin, Stacks: []string{"shop"}, Hash: hash}, "cannot be limited to stacks"},
+		{AccessSpec{Name: "ci", Role: RoleViewer, Stacks: make([]string, 101), Hash: hash}, "at most 100"},
+		{AccessSpec{Name: "ci", Role: RoleViewer, Stacks: []string{""}, Hash: hash}, `invalid stack name ""`},
 		{AccessSpec{Name: "ci", Role: RoleViewer, TTL: 1, Hash: hash}, "too short"},
 		{AccessSpec{Name: "ci", Role: RoleViewer, TTL: -1, Hash: hash}, "too short"},
-		{AccessSpec{Name: "ci", Role: RoleViewer, Hash: "short"}, "the hash of its secret"},
-		{AccessSpec{Name: "ci", Role: RoleViewer, Hash: strings.Repeat("A", hashLength)}, "the hash of its secret"},
+		{AccessSpec{Name: "ci", Role: RoleViewer, Hash: "short"}, "invalid access token hash"},
+		{AccessSpec{Name: "ci", Role: RoleViewer, Hash: strings.Repeat("A", hashLength)}, "invalid access token hash"},
 	} {
 		err := Operation{Kind: OpAccessCreate, ID: "1", Access: &bad.spec}.Check()
 		if err == nil || !strings.Contains(err.Error(), bad.want) {

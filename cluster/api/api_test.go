@@ -45,7 +45,7 @@ func TestSecondDaemonIsRefused(t *testing.T) {
 	defer stop()
 	second := NewServer(Config{Socket: socket, Backend: newFake()})
 	err := second.Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "another gitopsd answers there; stop it first") {
+	if err == nil || !strings.Contains(err.Error(), "another gitopsd is using the socket; stop it") {
 		t.Fatalf("the second daemon got %v", err)
 	}
 	if _, err := NewClient(socket).Version(t.Context()); err != nil {
@@ -61,7 +61,7 @@ func TestStaleSocketIsTakenOver(t *testing.T) {
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false)
 	_ = l.Close() // as a killed daemon leaves it
-	if _, err := NewClient(socket).Version(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "nobody listens") {
+	if _, err := NewClient(socket).Version(t.Context()); !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "connection refused") {
 		t.Errorf("a stale socket gives %v", err)
 	}
 	start(t, newFake(), socket)()
@@ -76,7 +76,7 @@ func TestFileInPlaceOfTheSocketIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := NewServer(Config{Socket: path, Backend: newFake()}).Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "a file that is no socket") {
+	if err == nil || !strings.Contains(err.Error(), "is not a socket") {
 		t.Errorf("got %v", err)
 	}
 	if b, _ := os.ReadFile(path); string(b) != "mine" {
@@ -115,25 +115,25 @@ func TestOperationsAreChecked(t *testing.T) {
 		op   Operation
 		want string
 	}{
-		{Operation{Kind: "reboot", ID: "1"}, `"reboot" is no operation`},
+		{Operation{Kind: "reboot", ID: "1"}, `unknown operation "reboot"`},
 		{Operation{Kind: OpSync}, "needs an id"},
 		{Operation{Kind: OpSync, ID: strings.Repeat("x", 129)}, "needs an id"},
 		{Operation{Kind: OpSuspend, ID: "1"}, "suspend needs a stack"},
-		{Operation{Kind: OpSuspend, ID: "1", Stack: "shop", Reason: strings.Repeat("x", 200<<10)}, "say it in 1000 at most"},
+		{Operation{Kind: OpSuspend, ID: "1", Stack: "shop", Reason: strings.Repeat("x", 200<<10)}, "the limit is 1000"},
 		{Operation{Kind: OpApprove, ID: "1", Stack: "shop", Source: "home"}, "approve needs a source or a stack"},
 		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x"}}, "a name and a URL"},
-		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Verify: "foo"}}, "no way to verify"},
-		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Verify: "gpg"}}, "needs the signers"},
+		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Verify: "foo"}}, "unknown verification method"},
+		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Verify: "gpg"}}, "needs a file of allowed signers"},
 		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Interval: 1}}, "too short"},
 		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "x", URL: "/r.git", Branch: "a", Tag: "b"}}, "not both"},
-		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "-x\ny", URL: "/r.git"}}, "the name of a source has letters"},
-		{Operation{Kind: OpSecretSet, ID: "1"}, "a secret with a name"},
-		{Operation{Kind: OpSecretSet, ID: "1", Secret: &SecretValue{Name: ".cluster/hash-key"}}, "a secret with a name of letters"},
+		{Operation{Kind: OpSourceAdd, ID: "1", SourceSpec: &SourceSpec{Name: "-x\ny", URL: "/r.git"}}, "invalid source name"},
+		{Operation{Kind: OpSecretSet, ID: "1"}, "a secret name"},
+		{Operation{Kind: OpSecretSet, ID: "1", Secret: &SecretValue{Name: ".cluster/hash-key"}}, "a secret name of letters"},
 		{Operation{Kind: OpRestart, ID: "1", Stack: "shop", Service: "wbe"}, "did you mean shop/web"},
 		{Operation{Kind: OpJobRun, ID: "1", Stack: "shop"}, "job.run needs a service"},
 		{Operation{Kind: OpSourceRemove, ID: "1", Source: "hoem"}, "did you mean home"},
 		{Operation{Kind: OpSecretRemove, ID: "1", Secret: &SecretValue{Name: "pv"}}, "did you mean pw"},
-		{Operation{Kind: OpSecretRemove, ID: "1", Secret: &SecretValue{Name: "quite-another"}}, "; there is pw"},
+		{Operation{Kind: OpSecretRemove, ID: "1", Secret: &SecretValue{Name: "quite-another"}}, "; available: pw"},
 	} {
 		if _, err := c.Operate(t.Context(), bad.op); err == nil || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%s: got %v, want %q", bad.op.Kind, err, bad.want)
@@ -244,7 +244,7 @@ func TestLargeRequestIsRefused(t *testing.T) {
 func TestUnknownRouteTellsOfVersions(t *testing.T) {
 	c := serve(t, newFake())
 	_, err := ask[Result](t.Context(), c, "GET", "/v9/future", nil, nil)
-	if KindOf(err) != NotFound || !strings.Contains(err.Error(), "version v1") {
+	if KindOf(err) != NotFound || !strings.Contains(err.Error(), "gitopsd v1") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -352,6 +352,7 @@ func TestKilledDaemon(t *testing.T) {
 
 // TestSlowOperationIsNotCutOff: the time that a body may take is not the time that an operation may take.
 func TestSlowOperationIsNotCutOff(t *testing.T) {
+	t.Parallel()
 	f := newFake()
 	f.shop(t)
 	s := NewServer(Config{Socket: filepath.Join(shortDir(t), "s"), Backend: f})
@@ -502,6 +503,7 @@ func TestExec(t *testing.T) {
 
 // A command whose client goes while it still sends is killed before its input ends, also where it takes none of it.
 func TestExecWhoseClientGoes(t *testing.T) {
+	t.Parallel()
 	f := newFake()
 	f.shop(t)
 	heard := make(chan error, 1)

@@ -37,7 +37,7 @@ const headerMissing = "Gitopsd-Missing"
 func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	caller := CallerOf(r.Context())
 	if caller.Node != "" {
-		return mayNot("a backup is for a person or a program, not for node %s", caller.Node) // it holds what is sealed to servers
+		return mayNot("node %s may not request a backup: run the command on a server, or use an admin token", caller.Node) // it holds what is sealed to servers
 	}
 	var req BackupRequest
 	if err := s.read(w, r, maxBody, &req); err != nil {
@@ -46,11 +46,11 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	backups, ok := s.cfg.Backend.(Backups)
 	switch {
 	case !ok:
-		return newError(NotFound, "this daemon makes no backups")
+		return newError(NotFound, "this daemon does not support backups")
 	case req.ID == "" || len(req.ID) > 128:
-		return Invalidf("a backup needs an id of 1 to 128 characters, so that it may be asked for again")
+		return Invalidf("a backup needs an id of 1 to 128 characters, which makes retries safe")
 	case req.To == "":
-		return Invalidf("a backup needs the public key of age that it is encrypted to")
+		return Invalidf("a backup needs an age public key to encrypt to")
 	}
 	req.Actor, req.From = caller.signs(req.Actor, "")
 	req.From = cmp.Or(nodeName(s.cfg.Backend.View(), req.From), req.From)
@@ -65,7 +65,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 		if out.n == 0 {
 			return err
 		}
-		s.cfg.Log.Warn("a backup was not written to its end", "actor", req.Actor, "error", err)
+		s.cfg.Log.Warn("failed to send backup", "actor", req.Actor, "error", err)
 		panic(http.ErrAbortHandler) // the other side must not take what it has for the whole
 	}
 	return nil

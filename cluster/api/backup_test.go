@@ -61,7 +61,7 @@ func TestBackup(t *testing.T) {
 	if _, _, err = c.Backup(t.Context(), req); KindOf(err) != Conflict || !strings.Contains(err.Error(), "the disk is gone") {
 		t.Errorf("one that fails at once: %v", err)
 	}
-	for want, req := range map[string]BackupRequest{"nobody is no key": {ID: "1", To: "nobody"}, "needs an id": {To: "age1x"}, "needs the public key": {ID: "1"}} {
+	for want, req := range map[string]BackupRequest{"nobody is no key": {ID: "1", To: "nobody"}, "needs an id": {To: "age1x"}, "needs an age public key": {ID: "1"}} {
 		if _, _, err = c.Backup(t.Context(), req); KindOf(err) != Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %s", req, err, want)
 		}
@@ -72,7 +72,7 @@ func TestBackup(t *testing.T) {
 	}
 	node := Caller{Node: "n2", Name: "node/n2", Role: roleNode}
 	asks := httptest.NewRequestWithContext(withCaller(t.Context(), node), "POST", "/v1/backup", nil)
-	if err := NewServer(cfg).backup(nil, asks); KindOf(err) != Denied || !strings.Contains(err.Error(), "not for node n2") {
+	if err := NewServer(cfg).backup(nil, asks); KindOf(err) != Denied || !strings.Contains(err.Error(), "node n2 may not request a backup") {
 		t.Errorf("a node: %v", err)
 	}
 }

@@ -66,10 +66,10 @@ func (t AccessToken) GoString() string { return t.String() }
 // ParseAccessToken reads a token as it is printed; white space around it does not matter. Errors never quote it.
 func ParseAccessToken(word string) (AccessToken, error) {
 	word = strings.TrimSpace(word)
-	const again = "copy it again, or have another made with `gitopsctl access create`"
+	const again = "copy it again, or create a new one with `gitopsctl access create`"
 	switch {
 	case !strings.HasPrefix(word, tokenBegin+"-"):
-		return AccessToken{}, errors.New("it is no access token, which begins with " + tokenBegin + "-: " + again)
+		return AccessToken{}, errors.New("invalid access token: it must start with " + tokenBegin + "-: " + again)
 	case len(word) != tokenLength:
 		return AccessToken{}, fmt.Errorf("the access token has %d characters, not %d: %s", len(word), tokenLength, again)
 	}
@@ -81,7 +81,7 @@ func ParseAccessToken(word string) (AccessToken, error) {
 		}
 	}
 	if subtle.ConstantTimeCompare([]byte(t.Word()), []byte(word)) == 0 { // its sum, or spare bits
-		return AccessToken{}, errors.New("the access token is typed wrong: its sum does not match; " + again)
+		return AccessToken{}, errors.New("the access token has a checksum mismatch: " + again)
 	}
 	return t, nil
 }
@@ -93,7 +93,9 @@ const bearer = "Bearer"
 func (s *Server) identify(r *http.Request) (Caller, error) {
 	scheme, word, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, bearer) {
-		return Caller{}, newError(Stranger, "show an access token, in the header Authorization: Bearer TOKEN: an admin makes one with `gitopsctl access create`")
+		return Caller{}, newError(Stranger,
+			"access token required: send the header Authorization: Bearer TOKEN; "+
+				"an admin creates one with `gitopsctl access create`")
 	}
 	t, err := ParseAccessToken(word)
 	if err != nil {
@@ -111,7 +113,9 @@ func (s *Server) identify(r *http.Request) (Caller, error) {
 }
 
 func unknownAccess(id string) *Error {
-	return newError(Stranger, fmt.Sprintf("the cluster knows no access token %s: it was removed, or is of another cluster; an admin makes one with `gitopsctl access create`", id))
+	return newError(Stranger,
+		fmt.Sprintf("unknown access token %s: it was revoked or belongs to another cluster; "+
+			"an admin creates one with `gitopsctl access create`", id))
 }
 
 // holds says why an access token is not good any more; nil if it is.
@@ -121,8 +125,10 @@ func (s *Server) holds(v *state.View, id string) error {
 	case !ok:
 		return unknownAccess(id)
 	case !e.Value.Expires.IsZero() && !s.cfg.Now().Before(e.Value.Expires):
-		return newError(Stranger, fmt.Sprintf("the access token %s of %s ended at %s: an admin makes another with `gitopsctl access create`",
-			id, e.Value.Name, e.Value.Expires.Format(time.RFC3339)))
+		return newError(Stranger,
+			fmt.Sprintf("access token %s of %s expired at %s: "+
+				"an admin creates a new one with `gitopsctl access create`",
+				id, e.Value.Name, e.Value.Expires.Format(time.RFC3339)))
 	}
 	return nil
 }

@@ -101,9 +101,9 @@ func (c Caller) reach(stack string) error {
 	case c.sees(stack):
 		return nil
 	case stack == "":
-		return mayNot("say which stack: %s is for %s only", c.Name, c.stacks())
+		return mayNot("specify a stack: %s is limited to %s", c.Name, c.stacks())
 	}
-	return mayNot("stack %q is not yours: %s is for %s only", clip(stack, 100), c.Name, c.stacks())
+	return mayNot("no access to stack %q: %s is limited to %s", clip(stack, 100), c.Name, c.stacks())
 }
 
 func (c Caller) stacks() string {
@@ -128,7 +128,8 @@ func (c Caller) within(names []string) []string {
 func (c Caller) notFound(kind, name string, all []string) *Error {
 	known := c.within(all)
 	if len(known) == 0 && len(c.Stacks) > 0 { // that there is nothing else may not be true
-		return newError(NotFound, fmt.Sprintf("there is no %s %q, and this access token shows no other one", kind, clip(name, 100)))
+		return newError(NotFound, fmt.Sprintf("there is no %s %q within the scope of this access token",
+			kind, clip(name, 100)))
 	}
 	return NotFoundf(kind, name, known)
 }
@@ -143,12 +144,13 @@ func (c Caller) noStack(v *state.View, name string) *Error {
 		}
 	}
 	if removed.ID != "" {
-		e.Message = fmt.Sprintf("there is no stack %q any more: %s [%s]", name, removed.Message, removed.ID)
+		e.Message = fmt.Sprintf("stack %q was removed: %s [%s]", name, removed.Message, removed.ID)
 		return e
 	}
 	for source, s := range v.Sources.All() {
 		if len(s.Value.Waiting) > 0 && len(c.Stacks) == 0 {
-			e.Message += fmt.Sprintf(" (source %s waits: %s [%s])", source, s.Value.Waiting[0].Message, s.Value.Waiting[0].ID)
+			e.Message += fmt.Sprintf(" (source %s is waiting: %s [%s])",
+				source, s.Value.Waiting[0].Message, s.Value.Waiting[0].ID)
 		}
 	}
 	return e
@@ -157,7 +159,7 @@ func (c Caller) noStack(v *state.View, name string) *Error {
 // noSource names no source to a caller that is for some stacks.
 func (c Caller) noSource(v *state.View, name string) *Error {
 	if len(c.Stacks) > 0 {
-		return newError(NotFound, "sources are about the whole cluster: this access token shows none")
+		return newError(NotFound, "sources need cluster-wide access: this access token is limited to stacks")
 	}
 	return noSource(v, name)
 }
@@ -172,7 +174,7 @@ func (c Caller) noService(v *state.View, key string) *Error {
 	stack, service, _ := strings.Cut(key, "/")
 	if st, _ := v.Stacks.Get(stack); st.Value.Applied != nil && c.sees(stack) {
 		if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Services[service] != "" {
-			e.Message = fmt.Sprintf("nothing of %s has begun yet: `gitopsctl status %s` says what it waits for", key, stack)
+			e.Message = fmt.Sprintf("service %s has not started yet: `gitopsctl status %s` shows why", key, stack)
 		}
 	}
 	return e

@@ -42,11 +42,11 @@ func NewClient(socket string) *Client {
 		conn, err := d.DialContext(ctx, "unix", socket)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			err = errors.New("there is no such socket; start gitopsd, or name its socket with --socket or GITOPSCTL_SOCKET")
+			err = errors.New("the socket does not exist; start gitopsd, or set --socket, GITOPSCTL_SOCKET or --context")
 		case errors.Is(err, syscall.ECONNREFUSED):
-			err = errors.New("nobody listens there; gitopsd was stopped or has failed: start it, and look at its log")
+			err = errors.New("connection refused; gitopsd is not running: start it and check its log")
 		case errors.Is(err, fs.ErrPermission):
-			err = errors.New("only root may open it; run this with sudo")
+			err = errors.New("permission denied; run the command with sudo")
 		}
 		return conn, err
 	})
@@ -187,7 +187,7 @@ func (c *Client) Events(ctx context.Context, q EventQuery) ([]EventInfo, error) 
 }
 
 func (q EventQuery) params() url.Values {
-	v := params("stack", q.Stack, "actor", q.Actor, "tail", strconv.Itoa(q.Tail))
+	v := params("stack", q.Stack, "actor", q.Actor, "after", q.After, "tail", strconv.Itoa(q.Tail))
 	if q.Audit {
 		v.Set("audit", "1")
 	}
@@ -203,7 +203,9 @@ func (q EventQuery) params() url.Values {
 // WatchEvents calls each for every event, first those that there are, until ctx ends or each fails.
 func (c *Client) WatchEvents(ctx context.Context, q EventQuery, each func(EventInfo) error) error {
 	q.Watch = true
-	return c.follow(ctx, "/v1/events", q.params(), q.After, func(_ string, data []byte) error {
+	// Older daemons read only the header, and expect an event key in it.
+	key := q.After[strings.IndexByte(q.After, ':')+1:]
+	return c.follow(ctx, "/v1/events", q.params(), key, func(_ string, data []byte) error {
 		return with(data, each)
 	})
 }
@@ -282,7 +284,7 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ClientStreams) (in
 	conn, ok := resp.Body.(io.ReadWriteCloser)
 	if !ok || resp.StatusCode != http.StatusSwitchingProtocols {
 		_ = resp.Body.Close()
-		return 0, fmt.Errorf("exec: the daemon answered %s, not with a session", resp.Status)
+		return 0, fmt.Errorf("exec: unexpected response %s from the daemon", resp.Status)
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -337,7 +339,7 @@ func receive(ctx context.Context, conn io.Reader, s ClientStreams) (int, error) 
 			w = s.Stderr
 		case FrameStdout:
 		default:
-			return 0, fmt.Errorf("exec: the daemon sent a frame of kind %d", f.Kind)
+			return 0, fmt.Errorf("exec: unexpected frame kind %d from the daemon", f.Kind)
 		}
 		if _, err := w.Write(f.Payload); err != nil {
 			return 0, fmt.Errorf("exec: write the output: %w", err)
@@ -358,7 +360,7 @@ func params(kv ...string) url.Values {
 func with[T any](data []byte, each func(T) error) error {
 	var v T
 	if err := json.Unmarshal(data, &v); err != nil {
-		return fmt.Errorf("read a feed: %w", err)
+		return fmt.Errorf("read the stream: %w", err)
 	}
 	return each(v)
 }
@@ -385,7 +387,7 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 	if body != nil {
 		b, err := json.Marshal(body)
 		if err != nil {
-			return nil, fmt.Errorf("write the request: %w", err)
+			return nil, fmt.Errorf("encode the request: %w", err)
 		}
 		in = bytes.NewReader(b)
 	}
@@ -420,23 +422,23 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 	defer resp.Body.Close()
 	e := &Error{Kind: Kind(resp.StatusCode)}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBody)).Decode(e); err != nil || e.Message == "" {
-		return nil, newError(Internal, "the daemon answered "+resp.Status)
+		return nil, newError(Internal, "unexpected response from the daemon: "+resp.Status)
 	}
 	return nil, e
 }
 
 // ErrUnreachable is wrapped by errors that tell that no daemon answers.
-var ErrUnreachable = errors.New("no daemon answers")
+var ErrUnreachable = errors.New("cannot connect to gitopsd")
 
 // ErrGone is wrapped by errors that tell that a daemon which answered ended before it had said all, or does not answer any more. It may be back in a moment.
-var ErrGone = errors.New("the daemon ended or was restarted meanwhile")
+var ErrGone = errors.New("the daemon stopped or restarted")
 
 // broken makes an error of an answer that can't be read to its end: either it broke off, or it is not what this client knows.
 func broken(err error) error {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &syntax) || errors.As(err, &kind) || errors.Is(err, bufio.ErrTooLong) {
-		return fmt.Errorf("read the daemon's answer: %w", err)
+		return fmt.Errorf("decode the daemon's response: %w", err)
 	}
 	return ErrGone
 }
@@ -490,7 +492,7 @@ func (c *Client) follow(ctx context.Context, path string, q url.Values, after st
 		if event == "error" {
 			e := &Error{Kind: Internal}
 			if err := json.Unmarshal([]byte(data), e); err != nil {
-				return fmt.Errorf("read a feed: %w", err)
+				return fmt.Errorf("read the stream: %w", err)
 			}
 			return e
 		}

@@ -110,9 +110,9 @@ func NotFoundf(kind, name string, known []string) *Error {
 	case len(near) > 0:
 		e.Message += "; did you mean " + strings.Join(near, " or ") + "?"
 	case len(known) == 0:
-		e.Message += fmt.Sprintf("; there is no %s at all yet", kind)
+		e.Message += fmt.Sprintf("; no %s exists yet", kind)
 	case len(known) <= 10:
-		e.Message += "; there is " + strings.Join(known, ", ")
+		e.Message += "; available: " + strings.Join(known, ", ")
 	}
 	e.Names = known[:min(len(known), maxNames)]
 	return e

@@ -136,7 +136,8 @@ func sourcesOf(v *state.View) []SourceStatus {
 	out := []SourceStatus{}
 	for name, e := range v.Sources.All() {
 		s := e.Value
-		st := SourceStatus{Name: name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval, Verify: s.Verify, Auth: s.Auth != "",
+		st := SourceStatus{Name: name, URL: manifest.MaskText(s.URL), Branch: s.Branch, Tag: s.Tag, Path: s.Path,
+			Interval: s.Interval, Verify: s.Verify, Auth: s.Auth != "",
 			Seen: s.Seen, Accepted: s.Accepted, Waiting: s.Waiting, Trouble: s.Trouble, Problems: s.Problems, Stacks: stacks[name], Policy: s.Policy, PolicyHash: s.PolicyHash}
 		switch {
 		case s.Removing:
@@ -202,7 +203,12 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 		if !c.sees(e.Value.Stack) {
 			continue
 		}
-		out = append(out, VolumeInfo{Key: k, Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node), Since: clocks.wall(e.At)})
+		svc, _ := v.Services.Get(state.ServiceKey(e.Value.Stack, e.Value.Service))
+		spec, _ := v.Specs.Get(svc.Value.Target)
+		out = append(out, VolumeInfo{
+			Key: k, Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
+			Since: clocks.wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
+		})
 	}
 	slices.SortStableFunc(out, func(a, b VolumeInfo) int { return strings.Compare(a.Stack+"\x00"+a.Name, b.Stack+"\x00"+b.Name) })
 	return out
@@ -231,7 +237,8 @@ func secretsOf(v *state.View) []SecretInfo {
 func Registries(v *state.View) []RegistryInfo {
 	out, clocks := []RegistryInfo{}, calendarOf(v)
 	for name, e := range v.Secrets.Below(LoginPrefix) {
-		out = append(out, RegistryInfo{Name: strings.TrimPrefix(name, LoginPrefix), Since: clocks.setAt(e), Nodes: len(e.Value.Keys)})
+		out = append(out, RegistryInfo{Name: strings.TrimPrefix(name, LoginPrefix), Since: clocks.setAt(e),
+			Nodes: len(e.Value.Keys)})
 	}
 	return out
 }
@@ -246,199 +253,3 @@ func (c calendar) setAt(e state.Entry[state.Secret]) time.Time {
 
 // ownSecret says that a secret is the cluster's own, and none of a person's.
 func ownSecret(name string) bool { return strings.HasPrefix(name, ".") }
-
-// EventQuery says which events.
-type EventQuery struct {
-	Stack string    // empty = all
-	Actor string    // empty = whoever did it
-	Audit bool      // only what people and programs asked for; not what nodes and the leader did by themselves
-	Since time.Time // zero = since ever
-	Tail  int       // the last so many of those that there are; -1 = all
-	Watch bool      // and those that come
-	After string    // of those of a watch: only events of a greater Key; empty = all
-}
-
-// fits says whether an event is asked for.
-func (q EventQuery) fits(e state.Event) bool {
-	return (q.Stack == "" || e.Stack == q.Stack) && (q.Actor == "" || e.Actor == q.Actor) && (!q.Audit || byPerson(e.Actor)) && !e.Time.Before(q.Since)
-}
-
-// actorLeader is the cluster itself, in the history. Nodes are there as node/ID, no person has such a name.
-const actorLeader = "leader"
-
-func byPerson(actor string) bool {
-	return actor != "" && actor != actorLeader && !strings.HasPrefix(actor, "node/")
-}
-
-// eventsAfter lists the events whose key is greater than after. Those of no stack are about the whole cluster.
-func eventsAfter(v *state.View, c Caller, after string, q EventQuery) []EventInfo {
-	out := []EventInfo{}
-	for k, e := range v.Events.All() {
-		if k > after && c.sees(e.Value.Stack) && q.fits(e.Value) {
-			out = append(out, EventInfo{Key: k, Event: e.Value})
-		}
-	}
-	return out
-}
-
-// Ending is what a stack's way to a revision came to.
-type Ending string
-
-// The endings. The first five are those of state.OutcomeKind. An empty one means that it goes on.
-const (
-	EndDeployed   Ending = Ending(state.Deployed)
-	EndRolledBack Ending = Ending(state.RolledBack)
-	EndSuperseded Ending = Ending(state.Superseded)
-	EndAborted    Ending = Ending(state.Aborted)
-	EndStalled    Ending = Ending(state.Stalled)
-	EndBlocked    Ending = "Blocked"   // the revision, or the stack in it, may not run: policy, signature, budget, approval; or a canary waits for a person
-	EndFailed     Ending = "Failed"    // it does not render
-	EndSuspended  Ending = "Suspended" // the stack does not follow Git: a person's word, or that of its settings
-	EndPinned     Ending = "Pinned"    // the stack was rolled back by a person
-	EndRemoved    Ending = "Removed"   // the revision no longer names it, and nothing of it is left
-)
-
-// Progress is how far a stack is on its way to a revision.
-type Progress struct {
-	Stack    string            `json:"stack"`
-	Revision manifest.Revision `json:"revision"`
-	End      Ending            `json:"end,omitempty"`
-	To       manifest.Revision `json:"to,omitzero"` // RolledBack: to which
-	Reason   state.Reason      `json:"reason,omitzero"`
-	Services int               `json:"services"`
-	// Tasks: how many there should be, how many are of what the stack is told to be, and how many do their work. While it goes on, they are told of the revision.
-	Desired int `json:"desired"`
-	Updated int `json:"updated"`
-	Ready   int `json:"ready"`
-}
-
-// journey follows the stacks of a source to one revision. What a stack was told to be when the journey began is what it waits for: a newer
-// revision that comes meanwhile supersedes it.
-type journey struct {
-	source   string
-	stack    string // empty = all of the source
-	revision manifest.Revision
-	caller   Caller            // who sees only stacks that it is for
-	targets  map[string]string // stack -> release that it was told to be, "" = none
-}
-
-// look tells where each stack is; done says that all came to an end.
-func (j *journey) look(v *state.View) (all []Progress, done bool) {
-	if j.targets == nil {
-		j.targets = map[string]string{}
-		for name, e := range v.Stacks.All() {
-			if e.Value.Source != j.source || j.stack != "" && name != j.stack || !j.caller.sees(name) {
-				continue
-			}
-			j.targets[name] = ""
-			if e.Value.Applied != nil {
-				j.targets[name] = e.Value.Applied.Release
-			}
-			if s := &e.Value; s.Wanted.Decision == state.DecisionAccepted && s.Pinned == nil && s.Suspended == nil && s.Waits == nil && !s.Removing {
-				j.targets[name] = s.Wanted.Release // what has sync windows follows a moment after it was accepted
-			}
-		}
-	}
-	src, _ := v.Sources.Get(j.source)
-	done = true
-	all = []Progress{}
-	for _, name := range slices.Sorted(func(yield func(string) bool) {
-		for k := range j.targets {
-			if !yield(k) {
-				return
-			}
-		}
-	}) {
-		p := j.progress(v, src.Value, name)
-		done = done && p.End != ""
-		all = append(all, p)
-	}
-	return all, done
-}
-
-func (j *journey) progress(v *state.View, src state.Source, name string) Progress {
-	p := Progress{Stack: name, Revision: j.revision}
-	e, ok := v.Stacks.Get(name)
-	if !ok {
-		p.End, p.Reason = EndRemoved, state.Reason{ID: reconcile.ReasonPruned, Message: "nothing of it is left"}
-		return p
-	}
-	s := e.Value
-	st, _ := reconcile.StatusOf(v, name)
-	p.Services = len(st.Services)
-	for _, svc := range st.Services {
-		if svc.Reason.ID == reconcile.ReasonPruned { // what goes is none of the revision's
-			continue
-		}
-		p.Desired, p.Updated, p.Ready = p.Desired+svc.Desired, p.Updated+svc.Updated, p.Ready+svc.Ready
-	}
-	if len(st.Reasons) > 0 {
-		p.Reason = st.Reasons[0]
-	}
-	atTarget := s.Applied != nil && s.Applied.Release == s.Wanted.Release
-	switch {
-	case s.Removing:
-		return p
-	case len(src.Waiting) > 0:
-		p.End, p.Reason = EndBlocked, src.Waiting[0]
-	case src.Trouble != nil && src.Trouble.ID == reconcile.ReasonRender:
-		p.End, p.Reason = EndFailed, *src.Trouble
-	case s.Wanted.Decision == state.DecisionFailed:
-		p.End = EndFailed
-	case s.Wanted.Decision == state.DecisionBlocked:
-		p.End = EndBlocked
-	case s.Applied != nil && s.Applied.Release != j.targets[name] && (s.Pinned != nil || s.Wanted.Release != j.targets[name]):
-		j.superseded(s, name, &p)
-	case !atTarget && s.Pinned != nil:
-		p.End, p.Reason = EndPinned, *s.Pinned
-	case !atTarget && s.Suspended != nil:
-		p.End, p.Reason = EndSuspended, *s.Suspended
-	case !atTarget && s.Waits != nil:
-		p.End, p.Reason = EndBlocked, *s.Waits
-	case !atTarget && st.Suspended:
-		p.End, p.Reason = EndSuspended, state.Reason{ID: reconcile.ReasonSuspended, Message: "its settings in Git say suspend: true"}
-	case !atTarget: // it follows in a moment
-	case s.Outcome.Kind == "":
-		p.Desired, p.Updated = 0, 0
-		if p.Reason.ID == reconcile.ReasonPruned { // that is a service which goes, and not the stack
-			p.Reason = state.Reason{}
-		}
-		for _, svc := range st.Services {
-			desired, updated, begun := asked(v, s, svc)
-			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
-			if begun && (svc.Reason.ID == rollout.ReasonPromote || svc.Reason.ID == rollout.ReasonHalted) { // else it is an older revision's rollout that waits, and this one ends it
-				p.End, p.Reason = EndBlocked, svc.Reason
-			}
-		}
-	default:
-		p.End, p.To = Ending(s.Outcome.Kind), s.Outcome.To
-		if s.Outcome.Reason.ID != "" {
-			p.Reason = s.Outcome.Reason
-		}
-	}
-	return p
-}
-
-// asked counts the tasks of a service that the applied release asks for, and those that are of it. A service's own counts are about its target, which is another one
-// until the rollout begins, and after it failed.
-func asked(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, updated int, begun bool) {
-	rel, _ := v.Releases.Get(s.Applied.Release)
-	want := rel.Value.Services[svc.Name]
-	if now, ok := v.Services.Get(state.ServiceKey(s.Name, svc.Name)); ok && now.Value.Target == want {
-		return svc.Desired, svc.Updated, true
-	}
-	spec, _ := v.Specs.Get(want)
-	return reconcile.Desired(v, s.Name, &spec.Value), 0, false
-}
-
-// superseded finds what became of the release that the journey goes to, now that the stack has another.
-func (j *journey) superseded(s state.Stack, name string, p *Progress) {
-	for _, o := range s.History {
-		if o.Release == j.targets[name] {
-			p.End, p.To, p.Reason = Ending(o.Kind), o.To, o.Reason
-			return
-		}
-	}
-	p.End = EndSuperseded
-	p.Reason = state.Reason{ID: reconcile.ReasonRevision, Message: s.Applied.Revision.String() + " came before it was ready"}
-}

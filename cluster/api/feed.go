@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -81,62 +82,6 @@ func (f *feed) end(ctx context.Context) error {
 	return nil
 }
 
-// events sends the newest events, and with watch those that come. Last-Event-ID goes on where an earlier feed broke.
-func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
-	q := EventQuery{Stack: r.FormValue("stack"), Actor: r.FormValue("actor"), Audit: r.FormValue("audit") != "", Tail: -1, Watch: r.FormValue("watch") != ""}
-	if t := r.FormValue("since"); t != "" {
-		var err error
-		if q.Since, err = time.Parse(time.RFC3339, t); err != nil {
-			return Invalidf("since=%q is no time: write it as 2006-01-02T15:04:05Z", clip(t, 40))
-		}
-	}
-	if t := r.FormValue("tail"); t != "" {
-		n, err := strconv.Atoi(t)
-		if err != nil {
-			return Invalidf("tail=%q is no number", clip(t, 20))
-		}
-		q.Tail = n
-	}
-	v, c := s.cfg.Backend.View(), CallerOf(r.Context())
-	if q.Stack != "" {
-		if err := c.reach(q.Stack); err != nil {
-			return err
-		}
-		if _, ok := v.Stacks.Get(q.Stack); !ok && len(eventsAfter(v, c, "", q)) == 0 {
-			return c.noStack(v, q.Stack)
-		}
-	}
-	last := r.Header.Get("Last-Event-ID")
-	list := eventsAfter(v, c, last, q)
-	if q.Tail >= 0 && len(list) > q.Tail {
-		list = list[len(list)-q.Tail:]
-	}
-	if !q.Watch {
-		return reply(w, list)
-	}
-	ctx, cancel := s.untilClosing(r)
-	defer cancel()
-	f, err := s.newFeed(w, true)
-	if err != nil {
-		return err
-	}
-	for {
-		for _, e := range list {
-			if err := f.send("event", e.Key, e); err != nil {
-				return err
-			}
-		}
-		// Keys grow with time, so all that is new comes after the newest that there was, shown or not.
-		for k := range v.Events.All() {
-			last = max(last, k)
-		}
-		if v = s.next(ctx, v.Index); v == nil {
-			return f.end(ctx)
-		}
-		list = eventsAfter(v, c, last, q)
-	}
-}
-
 // next waits for a view past index; nil = the context ended.
 func (s *Server) next(ctx context.Context, index uint64) *state.View {
 	select {
@@ -165,6 +110,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) error {
 	}
 	v := s.cfg.Backend.View()
 	for {
+		before := quorumOf(v, s.cfg.Backend)
 		if err := f.send("change", "", Change{Index: v.Index}); err != nil {
 			return err
 		}
@@ -175,8 +121,32 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) error {
 			pace.Stop()
 			return f.end(ctx)
 		}
-		if v = s.next(ctx, v.Index); v == nil {
+		if v = s.nextOrQuorumChange(ctx, v, before); v == nil {
 			return f.end(ctx)
+		}
+	}
+}
+
+// leaderCheckInterval is how often the changes stream checks for a lost or regained leader.
+const leaderCheckInterval = time.Second
+
+// nextOrQuorumChange is like next, but also returns when the leader is lost or regained, and when
+// more servers become unreachable. The log cannot record either without a quorum.
+func (s *Server) nextOrQuorumChange(ctx context.Context, v *state.View, before quorum) *state.View {
+	ticker := time.NewTicker(leaderCheckInterval)
+	defer ticker.Stop()
+	changed := s.cfg.Backend.Changed(v.Index)
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+			return s.cfg.Backend.View()
+		case <-ticker.C:
+			if q := quorumOf(v, s.cfg.Backend); q.lost != before.lost ||
+				!slices.Equal(q.unreachable, before.unreachable) {
+				return s.cfg.Backend.View()
+			}
 		}
 	}
 }
@@ -185,7 +155,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 	after, err := strconv.ParseUint(r.FormValue("after"), 10, 64)
 	if err != nil {
-		return Invalidf("progress needs after=INDEX, where the sync was judged")
+		return Invalidf("progress needs after=INDEX, the index that the sync returned")
 	}
 	ctx, cancel := s.untilClosing(r)
 	defer cancel()
@@ -322,7 +292,7 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	defer cancel()
 	op := Operation{Kind: OpExec, ID: NewRequestID(), Stack: t.Value.Stack, Service: t.Value.Service, Task: req.Task} // without the command, which may hold secrets
 	op.Actor, op.From = c.signs(r.URL.Query().Get("actor"), "")
-	s.cfg.Log.Info("a session in a task begins", "task", req.Task, "actor", op.Actor, "from", op.From)
+	s.cfg.Log.Info("exec session started", "task", req.Task, "actor", op.Actor, "from", op.From)
 	if c.Node == "" { // another node has told of it
 		s.tellSession(ctx, v, op)
 	}
@@ -353,7 +323,8 @@ func (s *Server) tellSession(ctx context.Context, v *state.View, op Operation) {
 	defer cancel()
 	op.From = cmp.Or(nodeName(v, op.From), op.From)
 	if _, err := s.cfg.Backend.Operate(ctx, op); err != nil {
-		s.cfg.Log.Warn("the history does not tell of a session", "task", op.Task, "actor", op.Actor, "error", err)
+		s.cfg.Log.Warn("failed to record exec session in the audit trail", "task", op.Task, "actor", op.Actor,
+			"error", err)
 	}
 }
 

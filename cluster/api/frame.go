@@ -37,7 +37,7 @@ type Frame struct {
 // WriteTo writes the frame in one call, so that frames of several goroutines never mix on a connection.
 func (f Frame) WriteTo(w io.Writer) (int64, error) {
 	if len(f.Payload) > MaxFrame {
-		return 0, fmt.Errorf("write a frame: %d bytes are more than %d", len(f.Payload), MaxFrame)
+		return 0, fmt.Errorf("write a frame: %d bytes exceed the limit of %d", len(f.Payload), MaxFrame)
 	}
 	b := make([]byte, frameHeader, frameHeader+len(f.Payload))
 	b[0] = byte(f.Kind)
@@ -54,11 +54,11 @@ func ReadFrame(r io.Reader) (Frame, error) {
 	}
 	f := Frame{Kind: FrameKind(h[0])}
 	if f.Kind < FrameStdin || f.Kind > FrameError {
-		return Frame{}, fmt.Errorf("read a frame: kind %d is not known", f.Kind)
+		return Frame{}, fmt.Errorf("read a frame: unknown kind %d", f.Kind)
 	}
 	n := binary.BigEndian.Uint32(h[1:])
 	if n > MaxFrame {
-		return Frame{}, fmt.Errorf("read a frame: %d bytes are more than %d", n, MaxFrame)
+		return Frame{}, fmt.Errorf("read a frame: %d bytes exceed the limit of %d", n, MaxFrame)
 	}
 	f.Payload = make([]byte, n)
 	if _, err := io.ReadFull(r, f.Payload); err != nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,6 +16,7 @@ import (
 type metrics struct {
 	http.Handler
 	backend  Backend
+	node     string
 	requests *prometheus.CounterVec
 }
 
@@ -26,33 +28,49 @@ var (
 	descIndex  = desc("log_index", "Index of the last log entry that this node applied.")
 	descTerm   = desc("log_term", "Term of the last log entry that this node applied.")
 	descStacks = desc("stacks", "Stacks by sync status and health.", "sync", "health")
-	descStack  = desc("stack_status", "What is true of a stack, in the words of `gitopsctl status`: always 1.",
+	descStack  = desc("stack_status", "Status of a stack, as in `gitopsctl status`. Always 1.",
 		"stack", "source", "sync", "health", "outcome", "reason")
 	descReady    = desc("stack_ready", "1 if the stack is Synced and Healthy, else 0.", "stack")
-	descOutcomes = desc("stack_outcomes", "Remembered outcomes of a stack's revisions, by kind.", "stack", "outcome")
-	descTasks    = desc("tasks", "Tasks by phase and health, as their nodes reported.", "stack", "service", "phase", "health")
-	descDesired  = desc("service_tasks_desired", "Tasks that there should be.", "stack", "service")
-	descDoing    = desc("service_tasks_ready", "Tasks that do their work.", "stack", "service")
-	descFailures = desc("service_task_failures", "Failures of the tasks that there are: ends and failed health checks since each was made.",
+	descOutcomes = desc("stack_outcomes", "Outcomes in the retained history of a stack, by kind.", "stack", "outcome")
+	descTasks    = desc("tasks", "Tasks by reported phase and health.", "stack", "service", "phase", "health")
+	descDesired  = desc("service_tasks_desired", "Desired tasks of a service.", "stack", "service")
+	descDoing    = desc("service_tasks_ready", "Ready tasks of a service.", "stack", "service")
+	descFailures = desc("service_task_failures",
+		"Failed exits and health checks of the current tasks since their creation.",
 		"stack", "service")
-	descDrifted = desc("service_tasks_drifted", "Tasks that are not as they should be, and were not healed.", "stack", "service")
-	descSource  = desc("source_status", "What is true of a source: always 1.", "source", "state", "reason")
-	descFacts   = desc("objects", "Objects that the log holds, by kind.", "kind")
+	descDrifted = desc("service_tasks_drifted", "Tasks with uncorrected drift.", "stack", "service")
+	descSource  = desc("source_status", "State of a source. Always 1.", "source", "state", "reason")
+	descFacts   = desc("objects", "Objects in the cluster state, by kind.", "kind")
+
+	descMissing = desc("stack_missing", "1 if the stack or one of its services is Missing, else 0.", "stack")
+	descQuorum  = desc("cluster_has_quorum",
+		"1 if this node is in contact with a leader. At 0, its other metrics are stale.")
+	descLeader = desc("is_leader", "1 if this node is the Raft leader, else 0.")
+	descAge    = desc("leader_last_contact_seconds",
+		"Seconds since this node last heard from a leader; 0 on the leader.")
+	descVoters    = desc("cluster_voters", "Servers that vote in Raft.")
+	descReachable = desc("cluster_voters_reachable", "Voters that are not known to be unreachable.")
+	descCondition = desc("cluster_condition", "Current cluster-wide outages, counted by reason ID.", "reason")
+	descNode      = desc("node_status", "State of a node, as in `gitopsctl node ls`. Always 1.", "node", "id", "role",
+		"state", "availability")
+	descOverlay = desc("overlay_unreachable_peers", "Live nodes that a node cannot reach over the overlay.", "node",
+		"id")
 )
 
 func newMetrics(c Config) *metrics {
-	m := &metrics{backend: c.Backend, requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+	m := &metrics{backend: c.Backend, node: c.Node, requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "gitopsd_api_requests_total", Help: "Requests to the API, by route and HTTP status.",
 	}, []string{"route", "code"})}
 	build := prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "gitopsd_build_info", Help: "Version of the daemon: always 1.",
+		Name: "gitopsd_build_info", Help: "Version of the daemon. Always 1.",
 	}, []string{"version", "node"})
 	build.WithLabelValues(c.Version, c.Node).Set(1)
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(m, m.requests, build, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if c.Rendered != nil {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "gitopsd_stacks_rendered_total", Help: "Stacks that were rendered: what did not change is not.",
+			Name: "gitopsd_stacks_rendered_total",
+			Help: "Stacks rendered since the daemon started. Unchanged stacks are skipped.",
 		}, func() float64 { return float64(c.Rendered()) }))
 	}
 	m.Handler = promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
@@ -62,7 +80,8 @@ func newMetrics(c Config) *metrics {
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descIndex, descTerm, descStacks, descStack, descReady, descOutcomes, descTasks, descDesired,
-		descDoing, descFailures, descDrifted, descSource, descFacts} {
+		descDoing, descFailures, descDrifted, descSource, descFacts, descMissing, descQuorum, descLeader, descAge,
+		descVoters, descReachable, descCondition, descNode, descOverlay} {
 		ch <- d
 	}
 }
@@ -75,6 +94,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	ch <- prometheus.MustNewConstMetric(descIndex, prometheus.GaugeValue, float64(v.Index))
 	ch <- prometheus.MustNewConstMetric(descTerm, prometheus.GaugeValue, float64(v.Term))
+	m.collectCluster(v, gauge)
 	stacks := map[[2]string]int{}
 	for _, st := range reconcile.Statuses(v) {
 		stacks[[2]string{string(st.Sync), string(st.Health)}]++
@@ -98,6 +118,33 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+func (m *metrics) collectCluster(v *state.View, gauge func(*prometheus.Desc, int, ...string)) {
+	q := quorumOf(v, m.backend)
+	gauge(descQuorum, oneIf(!q.lost))
+	gauge(descLeader, oneIf(q.leader == m.node))
+	gauge(descAge, int(q.age.Seconds()))
+	gauge(descVoters, q.voters)
+	gauge(descReachable, q.voters-len(q.unreachable))
+	conditions := map[string]int{}
+	for _, c := range clusterConditions(v, m.backend, q, Caller{}) {
+		conditions[c.ID]++
+	}
+	for id, n := range conditions {
+		gauge(descCondition, n, id)
+	}
+	for _, n := range nodesWithVotes(v, m.backend) {
+		gauge(descNode, 1, n.Name, n.ID, string(cmp.Or(n.Role, state.RoleServer)), n.Presence(), n.State())
+		gauge(descOverlay, len(n.OverlayFaults), n.Name, n.ID)
+	}
+}
+
 func collectStack(v *state.View, st reconcile.StackStatus, gauge func(*prometheus.Desc, int, ...string)) {
 	reason, ready := "", 0
 	if len(st.Reasons) > 0 {
@@ -108,6 +155,7 @@ func collectStack(v *state.View, st reconcile.StackStatus, gauge func(*prometheu
 	}
 	gauge(descStack, 1, st.Name, st.Source, string(st.Sync), string(st.Health), string(st.Outcome.Kind), reason)
 	gauge(descReady, ready, st.Name)
+	gauge(descMissing, oneIf(len(missingIn(st)) > 0), st.Name)
 	outcomes := map[state.OutcomeKind]int{}
 	s, _ := v.Stacks.Get(st.Name)
 	for _, o := range outcomesOf(s.Value) {

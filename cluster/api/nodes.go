@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,6 +25,10 @@ type NodeInfo struct {
 	Vote string `json:"vote,omitempty"`
 	// Silent says that the node that answers does not hear this one, and knows of no leader: see [Fresh].
 	Silent bool `json:"silent,omitempty"`
+	// FinishedTasks counts the Tasks that have exited for good, such as completed job runs.
+	FinishedTasks int `json:"finishedTasks,omitempty"`
+	// OverlayFaults describes each live peer that the node cannot reach over the overlay.
+	OverlayFaults []state.Reason `json:"overlayFaults,omitempty"`
 }
 
 // What a node is in the log.
@@ -102,10 +107,24 @@ func nodesOf(v *state.View) []NodeInfo {
 			continue
 		}
 		out[i].Tasks = append(out[i].Tasks, id)
+		if r, _ := v.Reports.Get(id); r.Value.Phase == state.PhaseGone ||
+			(reconcile.TaskStatus{Report: r.Value}).Over() {
+			out[i].FinishedTasks++
+		}
+		if !t.Value.Ended.IsZero() { // the scheduler has released its reservations
+			continue
+		}
 		spec, _ := v.Specs.Get(t.Value.Spec)
 		for _, c := range spec.Value.Service.Containers {
 			out[i].ReservedCPU += c.Resources.ReserveCPU
 			out[i].ReservedMemory += c.Resources.ReserveMemory
+		}
+	}
+	for _, fault := range reconcile.OverlayFaults(v) {
+		for i := range out {
+			if out[i].Name == fault.From && len(out[i].Unreachable) > 0 {
+				out[i].OverlayFaults = append(out[i].OverlayFaults, fault.Reason)
+			}
 		}
 	}
 	slices.SortStableFunc(out, func(a, b NodeInfo) int { return strings.Compare(a.Name, b.Name) })
@@ -139,7 +158,7 @@ func FindNode(v *state.View, ref string) (id string, err error) {
 	case 1:
 		return found[0], nil
 	}
-	e := Invalidf("there are several nodes %q: say which one by its id: %s", clip(ref, 100), strings.Join(states, ", "))
+	e := Invalidf("node name %q is ambiguous; use an ID: %s", clip(ref, 100), strings.Join(states, ", "))
 	e.Names = found[:min(len(found), maxNames)]
 	return "", e
 }
@@ -172,11 +191,11 @@ const (
 // checkLabels says what is wrong with the labels of an operation.
 func checkLabels(op Operation) error {
 	if len(op.Labels)+len(op.Unlabel) == 0 {
-		return Invalidf("%s needs labels to set or to take away", op.Kind)
+		return Invalidf("%s needs labels to set or remove", op.Kind)
 	}
 	for _, k := range op.Unlabel {
 		if _, both := op.Labels[k]; both {
-			return Invalidf("%s: label %s is set and taken away", op.Kind, clip(k, 100))
+			return Invalidf("%s: label %s is both set and removed", op.Kind, clip(k, 100))
 		}
 	}
 	return CheckLabels(op.Labels)
@@ -187,7 +206,8 @@ func CheckLabels(labels map[string]string) error {
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
 		switch {
 		case !labelName.MatchString(k):
-			return Invalidf("the name of a label has letters, digits, ., - and _, and begins and ends with a letter or digit: not %q", clip(k, 100))
+			return Invalidf("invalid label name %q: use letters, digits, ., - and _, "+
+				"starting and ending with a letter or digit", clip(k, 100))
 		case len(labels[k]) > maxLabel:
 			return Invalidf("the value of label %s is longer than %d bytes", k, maxLabel)
 		}
@@ -204,11 +224,11 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 	next = e.Value
 	switch op.Kind {
 	case OpNodeDrain:
-		next.Availability, message = state.Drained, "%s drains: its tasks go to nodes that take them, and none comes"
+		next.Availability, message = state.Drained, "Draining %s."
 	case OpNodePause:
-		next.Availability, message = state.Paused, "%s gets no new tasks; those that run there stay"
+		next.Availability, message = state.Paused, "Paused %s. It keeps its tasks and gets no new ones."
 	case OpNodeResume:
-		next.Availability, message = state.Active, "%s gets tasks again"
+		next.Availability, message = state.Active, "Resumed %s. It can receive tasks again."
 	case OpNodeLabel:
 		next.Labels = maps.Clone(next.Labels)
 		if next.Labels == nil {
@@ -230,9 +250,10 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 		}
 		return id, next, next.Name + " has these labels: " + cmp.Or(strings.Join(all, " "), "none"), nil
 	}
-	message = fmt.Sprintf(message, next.Name)
+	subject := next.Name
 	if op.Reason != "" {
-		message += ": " + op.Reason
+		subject += " (reason: " + op.Reason + ")"
 	}
+	message = fmt.Sprintf(message, subject)
 	return id, next, message, nil
 }

@@ -96,7 +96,7 @@ func (s *Server) send(w http.ResponseWriter, file io.ReadCloser, digest string) 
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			s.cfg.Log.Warn("a file could not be read to its end", "digest", digest, "error", err)
+			s.cfg.Log.Warn("failed to read file during transfer", "digest", digest, "error", err)
 			panic(http.ErrAbortHandler) // the other side must not take what it has for the whole
 		}
 	}
@@ -118,7 +118,7 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	var refused *Error
 	var unsent *dialError
 	if err != nil && !errors.As(err, &refused) && !errors.As(err, &unsent) {
-		err = Unknownf("propose by %s: %v", c.where, err)
+		err = Unknownf("propose through %s: %v", c.where, err)
 	}
 	return res, err
 }

@@ -237,7 +237,7 @@ func TestOnlyNodesMayAskAsNodes(t *testing.T) {
 	for _, c := range []Caller{{Name: "root", Role: RoleAdmin}, {Name: "ann", Role: RoleOperator}} {
 		client := as(t, s, c)
 		_, err := client.Propose(t.Context(), state.Command{})
-		if KindOf(err) != Denied || !strings.Contains(err.Error(), "is for nodes of the cluster") {
+		if KindOf(err) != Denied || !strings.Contains(err.Error(), "is reserved for cluster nodes") {
 			t.Errorf("%s proposes: %v", c.Name, err)
 		}
 		if _, err := client.Blob(t.Context(), "x"); KindOf(err) != Denied {

@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Reader reads the cluster on behalf of one caller. It checks the caller's role, omits stacks
@@ -28,7 +31,12 @@ func (r Reader) Status(stack string) (Status, error) {
 	if err := r.caller.authorize("status", RoleViewer, stackScope); err != nil {
 		return Status{}, err
 	}
-	return statusOf(r.backend.View(), r.caller, stack)
+	v := r.backend.View()
+	st, err := statusOf(v, r.caller, stack)
+	if err == nil {
+		r.addConditions(v, &st)
+	}
+	return st, err
 }
 
 // History returns the outcomes of a stack's revisions, newest first.
@@ -137,5 +145,12 @@ func (r Reader) Inspect(ctx context.Context, task string) (json.RawMessage, erro
 	if err != nil {
 		return nil, fmt.Errorf("inspect %s: %w", task, err)
 	}
-	return maskRecord(raw)
+	return maskRecord(specOfTask(v, task).MaskJSON(raw))
+}
+
+// specOfTask returns the spec that a task was created from, or an empty one if it is unknown.
+func specOfTask(v *state.View, id string) *manifest.Service {
+	task, _ := v.Tasks.Get(id)
+	spec, _ := v.Specs.Get(task.Value.Spec)
+	return &spec.Value.Service
 }

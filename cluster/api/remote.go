@@ -65,7 +65,8 @@ func pinned(pin trust.Fingerprint, now func() time.Time) *tls.Config {
 					return verifyBy(c, state, now)
 				}
 			}
-			return fmt.Errorf("the machine there is not of the token's cluster (root %s): is the address right? Where the authority was rotated since, have another token made "+
+			return fmt.Errorf("the server does not belong to the token's cluster (root %s): check the address; "+
+				"if the CA was rotated, create a new token "+
 				"with `gitopsctl access create`", pin.Short())
 		},
 	}

@@ -76,7 +76,7 @@ func NewServer(c Config) *Server {
 }
 
 func (s *Server) unknown(_ http.ResponseWriter, r *http.Request) error {
-	return newError(NotFound, fmt.Sprintf("this daemon (version %s) has no %s %s: is gitopsctl of another version?",
+	return newError(NotFound, fmt.Sprintf("gitopsd %s has no route %s %s: check that gitopsctl has the same version",
 		s.cfg.Version, r.Method, clip(r.URL.Path, 100)))
 }
 
@@ -361,7 +361,7 @@ func decode(body io.ReadCloser, limit int64, into any) error {
 	d.DisallowUnknownFields()
 	err := d.Decode(into)
 	if err == nil && d.More() {
-		err = errors.New("there is more than one value")
+		err = errors.New("unexpected data after the JSON value")
 	}
 	var tooLarge *http.MaxBytesError
 	switch {
@@ -374,7 +374,7 @@ func decode(body io.ReadCloser, limit int64, into any) error {
 	}
 	var typ *json.UnmarshalTypeError
 	if errors.As(err, &typ) { // its own text would quote the value
-		return Invalidf("read the request: %s can't be a %s", typ.Field, typ.Value)
+		return Invalidf("read the request: field %s cannot be a %s", typ.Field, typ.Value)
 	}
 	return Invalidf("read the request: %s", clip(err.Error(), 300))
 }
@@ -510,7 +510,7 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 	case len(all) == 0:
 		return "", newError(NotFound, "there is no source yet; add one with `gitopsctl source add NAME URL`")
 	default:
-		e := Invalidf("there are %d sources: say which one with --source", len(all))
+		e := Invalidf("there are %d sources: select one with --source", len(all))
 		e.Names = all[:min(len(all), maxNames)]
 		return "", e
 	}

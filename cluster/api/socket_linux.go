@@ -52,7 +52,8 @@ func listen(ctx context.Context, path string) (net.Listener, func(), error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		unlock()
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, nil, errors.New("another gitopsd answers there; stop it first, or give this one a socket and a data directory of its own")
+			return nil, nil, errors.New("another gitopsd is using the socket; stop it, " +
+				"or give this one its own socket and data directory")
 		}
 		return nil, nil, fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
@@ -63,11 +64,11 @@ func listen(ctx context.Context, path string) (net.Listener, func(), error) {
 		return nil, nil, err
 	case info.Mode()&fs.ModeSocket == 0:
 		unlock()
-		return nil, nil, errors.New("there is a file that is no socket; remove it, or set another path")
+		return nil, nil, errors.New("the path exists and is not a socket; remove it, or set another path")
 	default:
 		if err := os.Remove(path); err != nil {
 			unlock()
-			return nil, nil, fmt.Errorf("remove the socket that an earlier gitopsd left: %w", err)
+			return nil, nil, fmt.Errorf("remove the stale socket: %w", err)
 		}
 	}
 	// The mode is set before the socket has a name, so that there is no moment in which others could open it.

@@ -191,15 +191,16 @@ func (s SourceSpec) Check() error {
 	case s.Name == "" || s.URL == "":
 		return Invalidf("a source needs a name and a URL")
 	case !sourceName.MatchString(s.Name):
-		return Invalidf("the name of a source has letters, digits, ., - and _, begins with a letter or digit, and is at most 63 characters long: not %q", clip(s.Name, 100))
+		return Invalidf("invalid source name %q: use up to 63 letters, digits, ., - and _, "+
+			"starting with a letter or digit", clip(s.Name, 100))
 	case s.Branch != "" && s.Tag != "":
-		return Invalidf("source %s: it follows a branch or a tag, not both", s.Name)
+		return Invalidf("source %s: set a branch or a tag, not both", s.Name)
 	case s.Interval != 0 && s.Interval < minInterval:
-		return Invalidf("source %s: an interval of %s is too short; write %s or more", s.Name, s.Interval, minInterval)
+		return Invalidf("source %s: interval %s is too short; use %s or more", s.Name, s.Interval, minInterval)
 	case !slices.Contains([]string{"", "none", "ssh", "gpg"}, s.Verify):
-		return Invalidf("source %s: %q is no way to verify commits; those are none, ssh and gpg", s.Name, clip(s.Verify, 100))
+		return Invalidf("source %s: unknown verification method %q; use none, ssh or gpg", s.Name, clip(s.Verify, 100))
 	case (s.Verify == "ssh" || s.Verify == "gpg") && s.Signers == "":
-		return Invalidf("source %s: to verify commits with %s it needs the signers that are allowed, in a file", s.Name, s.Verify)
+		return Invalidf("source %s: %s verification needs a file of allowed signers", s.Name, s.Verify)
 	}
 	return nil
 }
@@ -413,6 +414,14 @@ type Status struct {
 	Only    []string                `json:"only,omitempty"` // stacks that the caller is for: what others there are is not told. Empty = all are told
 	Sources []SourceStatus          `json:"sources"`
 	Stacks  []reconcile.StackStatus `json:"stacks"`
+	// NoQuorum reports that the answering node has no leader, so the rest of the status is stale.
+	NoQuorum bool `json:"noQuorum"`
+	// Missing lists the services (STACK/SERVICE) without any task, and stacks never deployed.
+	Missing []string `json:"missing,omitempty"`
+	// Conditions describes every current outage, most serious first.
+	Conditions []state.Reason `json:"conditions,omitempty"`
+	// Notices are hints for the operator that do not indicate an outage.
+	Notices []state.Reason `json:"notices,omitempty"`
 }
 
 // SourceStatus is what is true of a source now. Of its credentials it says only whether there are some.
@@ -453,6 +462,8 @@ type VolumeInfo struct {
 	Path     string    `json:"path,omitempty"`     // where it is on the node
 	NodeName string    `json:"nodeName,omitempty"` // what people call the node
 	Since    time.Time `json:"since"`              // by the clocks
+	// PerTask marks a volume of a stateful service, which has one copy for each task.
+	PerTask bool `json:"perTask,omitempty"`
 }
 
 // SecretInfo says that there is a secret of that name. Its value never leaves the node that uses it.
@@ -465,7 +476,8 @@ type SecretInfo struct {
 
 // EventInfo is one line of history with its place in it.
 type EventInfo struct {
-	Key string `json:"key"` // sorts by time
+	Key   string `json:"key"`             // sorts by time
+	Index uint64 `json:"index,omitempty"` // of the Raft entry that wrote the event
 	state.Event
 }
 

@@ -33,7 +33,7 @@ func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	for _, v := range found {
 		keys = append(keys, v.Key)
 	}
-	e := Invalidf("there are several volumes %q: say which one by its id: %s", clip(ref, 100), strings.Join(keys, ", "))
+	e := Invalidf("volume name %q is ambiguous; use an ID: %s", clip(ref, 100), strings.Join(keys, ", "))
 	e.Names = keys[:min(len(keys), maxNames)]
 	return VolumeInfo{}, e
 }
@@ -71,7 +71,8 @@ func CheckVolume(v *state.View, op Operation) error {
 	services, tasks := reconcile.VolumeUsers(v, op.Volume)
 	if op.Kind == OpVolumeForget {
 		if used := slices.Concat(services, tasks); len(used) > 0 && !op.Force {
-			return Conflictf("volume %s on %s is used by %s: take it out of the stack first. Or, if that is to start empty on another node, `gitopsctl volume forget %s --force`",
+			return Conflictf("volume %s on %s is used by %s: remove it from the stack first, "+
+				"or run `gitopsctl volume forget %s --force` to start with an empty volume on another node",
 				vol.Name, on, strings.Join(used, ", "), op.Volume)
 		}
 		return nil
@@ -80,13 +81,16 @@ func CheckVolume(v *state.View, op Operation) error {
 	_, here := v.Nodes.Get(vol.Node)
 	switch {
 	case vol.Kind == manifest.MountBind:
-		return Conflictf("%s is a path of the host, which is not removed: remove it on %s by hand, then %s", vol.Name, on, forget)
+		return Conflictf("%s is a host path, which gitopsd never deletes: delete it on %s yourself, then run %s",
+			vol.Name, on, forget)
 	case !vol.Own:
-		return Conflictf("volume %s was not made here: it is external, lies below a dataRoot, or driver options say where it is. Remove its data on %s by hand, then %s", vol.Name, on, forget)
+		return Conflictf("volume %s is not managed by gitopsd (it is external, under a dataRoot, "+
+			"or has driver options): delete its data on %s yourself, then run %s", vol.Name, on, forget)
 	case len(tasks) > 0:
-		return Conflictf("volume %s on %s is used by %s: take it out of the stack, or remove the service, and try again when those are gone", vol.Name, on, strings.Join(tasks, ", "))
+		return Conflictf("volume %s on %s is used by %s: remove the mount or the service in Git, "+
+			"and retry when those tasks have stopped", vol.Name, on, strings.Join(tasks, ", "))
 	case !here:
-		return Conflictf("node %s, which has volume %s, is not in the cluster any more: %s", vol.Node, vol.Name, forget)
+		return Conflictf("node %s, which holds volume %s, has left the cluster: run %s", vol.Node, vol.Name, forget)
 	}
 	return nil
 }

@@ -16,8 +16,10 @@ import (
 )
 
 func (c *cli) accessCmd() *cobra.Command {
-	return parent("access", "Access tokens: who may use the API from other machines", `Let people and programs use the API from other machines, with a role and for all stacks or some, list them, and take
-access away. On the node itself, root needs none.`, c.accessCreateCmd(), c.accessListCmd(), c.accessRemoveCmd())
+	return parent("access", "Manage access tokens for remote API clients",
+		`Manage the tokens that let users and programs call the API from other machines. Each has a role
+and covers all stacks or some. Root needs no token on a node's own socket.`,
+		c.accessCreateCmd(), c.accessListCmd(), c.accessRemoveCmd())
 }
 
 func (c *cli) accessCreateCmd() *cobra.Command {
@@ -25,15 +27,18 @@ func (c *cli) accessCreateCmd() *cobra.Command {
 	var role string
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "create NAME", Short: "Let somebody in, and print the token for it",
-		Long: `Let a person or a program use the API from other machines, and print the token for it: this once, since only its hash is kept. NAME is who it is in the history.
+		Use: "create NAME", Short: "Create an access token and print it",
+		Long: `Create an access token and print it. It is shown only once, because the cluster stores only its
+hash. NAME identifies the caller in the audit trail.
 
-A viewer sees everything but secrets, an operator steers stacks too (sync, suspend, approve, roll back, restart, exec), an admin may all that root on a node may. With
---stack, a viewer or operator sees and steers these stacks only, and nothing that is about all of them, as nodes, sources and approvals.
+A viewer can read everything except secrets. An operator can also sync, suspend, approve, roll
+back, restart and exec. An admin has the rights of root on a server. With --stack, a viewer or
+operator is limited to those stacks and has no access to nodes, sources or approvals.
 
-Exit codes: 0 done, 2 error.`,
-		Example: "  gitopsctl access create ci --role viewer --ttl 2160h > token\n  gitopsctl access create ann --role operator --stack shop --stack blog",
-		Args:    cobra.ExactArgs(1),
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl access create ci --role viewer --ttl 2160h > token\n" +
+			"  gitopsctl access create dev --role operator --stack shop --stack blog",
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
@@ -42,9 +47,9 @@ Exit codes: 0 done, 2 error.`,
 			return c.createAccess(cmd.Context(), spec)
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", string(api.RoleViewer), "viewer, operator or admin")
-	cmd.Flags().StringArrayVar(&spec.Stacks, "stack", nil, "only for this `stack`; may be given again")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "for this `time`; without it, until it is removed")
+	cmd.Flags().StringVar(&role, "role", string(api.RoleViewer), "`role` of the token: viewer, operator or admin")
+	cmd.Flags().StringArrayVar(&spec.Stacks, "stack", nil, "limit the token to this `stack` (repeatable)")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "expire the token after this `duration` (default: never)")
 	_ = cmd.RegisterFlagCompletionFunc("stack", c.complete(func(_ []string, st api.Status) []string { return stackNames(st) })) // the flag is there
 	return cmd
 }
@@ -59,7 +64,7 @@ func (c *cli) createAccess(ctx context.Context, spec api.AccessSpec) error {
 	}
 	var root trust.Fingerprint
 	if err := root.UnmarshalText([]byte(v.Root)); err != nil {
-		return errors.New("the cluster has no authority yet, which tokens pin: it has one a moment after its first start")
+		return errors.New("the cluster has not created its certificate authority yet: retry in a few seconds")
 	}
 	token := api.NewAccessToken(root)
 	spec.Hash = token.Hash()
@@ -68,7 +73,8 @@ func (c *cli) createAccess(ctx context.Context, spec api.AccessSpec) error {
 		return err
 	}
 	if res.Again && c.request != "" { // for the token of that time
-		return fmt.Errorf("this request gave %s access already, by a token that is told once: `gitopsctl access rm %s`, and create it anew", spec.Name, spec.Name)
+		return fmt.Errorf("this request already created a token for %s, and it cannot be shown again: "+
+			"run `gitopsctl access rm %s` and create a new one", spec.Name, spec.Name)
 	}
 	res.Secret = api.Word(token.Word())
 	if c.structured() {
@@ -79,14 +85,16 @@ func (c *cli) createAccess(ctx context.Context, spec api.AccessSpec) error {
 	if address == "" {
 		address = "HOST:PORT"
 	}
-	c.note("%s. Keep the token in a file that only its owner may read, and use it there:\n  gitopsctl context add NAME %s --token-file FILE", res.Message, address)
+	c.note("%s. Save the token in a file with mode 0600 on the client, "+
+		"then run:\n  gitopsctl context add NAME %s --token-file FILE", res.Message, address)
 	return nil
 }
 
 func (c *cli) accessListCmd() *cobra.Command {
-	return listCmd(c, "List who has access",
-		"List who may use the API from other machines, by name.",
-		table{columns: []string{"NAME", "ROLE", "STACKS", "EXPIRES"}, wide: []string{"ID", "MADE", "MADE BY"}}, (*api.Client).Access, func(t *table, a api.AccessInfo) {
+	return listCmd(c, "List access tokens",
+		`List the access tokens by name, with their roles, stacks and expiry times.`,
+		table{columns: []string{"NAME", "ROLE", "STACKS", "EXPIRES"}, wide: []string{"ID", "CREATED", "CREATED BY"}},
+		(*api.Client).Access, func(t *table, a api.AccessInfo) {
 			stacks, ends := cell{"all", plain}, cell{"never", plain}
 			if len(a.Stacks) > 0 {
 				stacks = text(strings.Join(a.Stacks, " "))
@@ -103,8 +111,11 @@ func (c *cli) accessListCmd() *cobra.Command {
 
 func (c *cli) accessRemoveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm NAME|ID", Aliases: []string{"remove"}, Short: "Take somebody's access away, at once",
-		Long:              "Take the access of a person or program away. It holds from now on: what they have open, as logs -f or exec, ends.\n\nExit codes: 0 done, 2 error.",
+		Use: "rm NAME|ID", Aliases: []string{"remove"}, Short: "Revoke an access token",
+		Long: `Revoke an access token immediately. Its open streams and exec sessions are closed.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl access rm ci",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.accessNames),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -10,21 +11,42 @@ import (
 
 func (c *cli) approveCmd() *cobra.Command {
 	var op api.Operation
+	var restore bool
 	cmd := &cobra.Command{
-		Use:   "approve SOURCE|STACK",
-		Short: "Let a revision go on that waits for a person",
-		Long: `Let the revision of a source, or of a stack in it, go on that waits for a person: the first one of a new source, one that
-removes or changes more than the budget, a rewind, a change of a stack that asks for approval, or that waits for a sync window.
-Look at it with plan first. An approval is of one commit: with --revision only that one is approved, without it the one that waits now.
+		Use:   "approve SOURCE|STACK|--restore",
+		Short: "Approve a revision that is waiting",
+		Long: `Approve the waiting revision of a source or stack. A revision waits if it is the first of its
+source, exceeds a prune or change budget, rewinds the branch, or would hide existing data. A
+stack also waits if it requires approval or is outside its sync window.
 
-Exit codes: 0 done, 2 error.`,
-		Args: cobra.ExactArgs(1),
+Review the revision with plan first. An approval covers one commit: the one given
+with --revision, or else the one that is waiting now.
+
+With --restore, resume scheduling after gitopsd restore --same-cluster even though the newest
+state could not be confirmed. Jobs, including migrations, may run again.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl approve home --revision 2f6c1a9\n" +
+			"  gitopsctl approve shop",
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case restore:
+				return cobra.ExactArgs(0)(cmd, args)
+			case op.Node != "":
+				return errors.New("--trust requires --restore")
+			}
+			return cobra.ExactArgs(1)(cmd, args)
+		},
 		ValidArgsFunction: c.complete(oneOf(func(st api.Status) []string {
 			return append(sourceNames(st), stackNames(st)...)
 		})),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
+			}
+			if restore {
+				op.Kind = api.OpRestoreApprove
+				return c.operate(cmd.Context(), op)
 			}
 			ctx, cancel := c.limit(cmd.Context(), readLimit)
 			defer cancel()
@@ -45,6 +67,9 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), op)
 		},
 	}
-	cmd.Flags().StringVar(&op.Revision, "revision", "", "the `commit`, or its first digits")
+	cmd.Flags().StringVar(&op.Revision, "revision", "", "approve only this `commit` (hash or prefix)")
+	cmd.Flags().BoolVar(&restore, "restore", false, "resume scheduling after gitopsd restore --same-cluster")
+	cmd.Flags().StringVar(&op.Node, "trust", "", "with --restore, adopt the state replica of this restricted `node`")
+	cmd.MarkFlagsMutuallyExclusive("restore", "revision")
 	return cmd
 }

@@ -16,23 +16,25 @@ import (
 func (c *cli) backupCmd() *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
-		Use: "backup FILE|- --to KEY", Short: "Write a backup of the cluster, encrypted to your age key",
-		Long: `Write a backup of the cluster to a file, or with - to the standard output: sources with their credentials, stacks, approvals, history, secrets, and the files of the
-revisions that are kept. It is encrypted to a public key of age, age1…, whose private key no machine of the cluster needs to have: ` + "`age-keygen -o KEYFILE`" + ` makes both.
-The data of volumes are not in it. It is made by a server, as of now; who made one, and for which key, is in the audit trail.
+		Use: "backup FILE|- --to KEY", Short: "Write an encrypted backup of the cluster state",
+		Long: `Write a backup of the cluster state to FILE, or with - to standard output. It contains sources
+and their credentials, stacks, approvals, history, secrets and the files of retained revisions.
+It does not contain volume data.
 
-` + "`gitopsd restore FILE --identity KEYFILE`" + ` begins a cluster with it.
+A server encrypts the backup to an age public key and records the user and key in the audit
+trail. Create a key pair with age-keygen -o KEYFILE; no node needs the private key. Restore with
+gitopsd restore FILE --identity KEYFILE.
 
-Exit codes: 0 done, 2 error: what was written is no backup then.`,
-		Example: "  gitopsctl backup cluster.age --to age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p\n" +
-			"  gitopsctl backup - --to \"$KEY\" | ssh backup@vault 'cat > cluster.age'",
+Exit codes: 0 success, 2 error (any partial output is unusable).`,
+		Example: "  gitopsctl backup cluster.age --to \"$(age-keygen -y key.txt)\"\n" +
+			"  gitopsctl backup - --to \"$KEY\" > /mnt/backup/cluster.age",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c.output != "" {
-				return fmt.Errorf("-o %s: a backup has one form: leave -o out", c.output)
+				return fmt.Errorf("-o %s is not supported by backup: omit -o", c.output)
 			}
 			if to == "" {
-				return errors.New("say with --to which public key of age it is encrypted to; `age-keygen -o KEYFILE` makes one")
+				return errors.New("--to is required: pass an age public key; `age-keygen -o KEYFILE` creates one")
 			}
 			ctx, cancel := c.limit(cmd.Context(), 0)
 			defer cancel()
@@ -40,13 +42,13 @@ Exit codes: 0 done, 2 error: what was written is no backup then.`,
 				return c.backupFile(ctx, args[0], to)
 			}
 			if c.outTTY {
-				return errors.New("a backup is not for the terminal: name a file, or send the standard output elsewhere")
+				return errors.New("refusing to write a backup to a terminal: name a file or redirect stdout")
 			}
 			_, err := c.backup(ctx, c.out, to)
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "public `key` of age (age1…) that the backup is encrypted to")
+	cmd.Flags().StringVar(&to, "to", "", "encrypt to this age public `key` (age1...)")
 	return cmd
 }
 
@@ -59,10 +61,10 @@ func (c *cli) backup(ctx context.Context, w io.Writer, to string) (int64, error)
 	defer file.Close()
 	n, err := io.Copy(w, file)
 	if err != nil {
-		return n, fmt.Errorf("the backup broke off after %d bytes, and what was written is none: %w", n, err)
+		return n, fmt.Errorf("the backup failed after %d bytes and is unusable: %w", n, err)
 	}
 	if missing > 0 {
-		c.note("%s of kept revisions are on no node, and so not in the backup; `gitopsd restore` names them", plural(missing, "file"))
+		c.note("WARNING: the backup lacks %s that no node has; `gitopsd restore` lists them", plural(missing, "file"))
 	}
 	return n, nil
 }
@@ -70,7 +72,7 @@ func (c *cli) backup(ctx context.Context, w io.Writer, to string) (int64, error)
 // backupFile writes a file that is there when it is whole, and never replaces one.
 func (c *cli) backupFile(ctx context.Context, path, to string) (err error) {
 	if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s is there already: name another file, or remove that one", path)
+		return fmt.Errorf("%s already exists: choose another file or remove it", path)
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), ".backup-*") // mode 0600
 	if err != nil {
@@ -91,6 +93,6 @@ func (c *cli) backupFile(ctx context.Context, path, to string) (err error) {
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	c.note("%s holds the cluster as it is now (%d bytes), for whoever has the private key of %s. The data of volumes are not in it.", path, n, to)
+	c.note("Wrote %s (%d bytes), encrypted to %s. It does not include volume data.", path, n, to)
 	return nil
 }

@@ -14,14 +14,13 @@ import (
 func (c *cli) completionCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
-		Short: "Print a script that lets a shell complete commands and names",
-		Long: `Print a script that lets a shell complete commands, and names of stacks, services and tasks as the daemon has them.
+		Short: "Generate a shell completion script",
+		Long: `Generate a script that completes commands, flags and the names of stacks, services and tasks.
 
-  bash:  gitopsctl completion bash > /etc/bash_completion.d/gitopsctl
-  zsh:   gitopsctl completion zsh > "${fpath[1]}/_gitopsctl"
-  fish:  gitopsctl completion fish > ~/.config/fish/completions/gitopsctl.fish
-
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl completion bash > /etc/bash_completion.d/gitopsctl\n" +
+			"  gitopsctl completion zsh > \"${fpath[1]}/_gitopsctl\"\n" +
+			"  gitopsctl completion fish > ~/.config/fish/completions/gitopsctl.fish",
 		Args:      cobra.ExactArgs(1),
 		ValidArgs: []string{"bash", "zsh", "fish", "powershell"},
 		RunE: func(cmd *cobra.Command, args []string) error {

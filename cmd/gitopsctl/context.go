@@ -60,22 +60,27 @@ func (c *cli) remote(name string) (api.RemoteOptions, error) {
 }
 
 func (c *cli) contextCmd() *cobra.Command {
-	return parent("context", "Clusters to reach over the network", `Make clusters known that are reached over the network, list them, choose one, and forget them. They are kept in gitopsd/contexts.json below
-XDG_CONFIG_HOME (~/.config). Without one, gitopsctl asks the daemon on this machine's socket, which is the context local.`,
+	return parent("context", "Manage connections to remote clusters",
+		`Manage connections to remote clusters. Contexts are stored in gitopsd/contexts.json under
+XDG_CONFIG_HOME (default: ~/.config, or APPDATA on Windows). The built-in context local uses
+this machine's socket.`,
 		c.contextAddCmd(), c.contextListCmd(), c.contextUseCmd(), c.contextRemoveCmd())
 }
 
 func (c *cli) contextAddCmd() *cobra.Command {
 	var tokenFile, caFile, pin string
 	cmd := &cobra.Command{
-		Use: "add NAME HOST:PORT[,HOST:PORT...]", Short: "Make a cluster known that is reached over the network",
-		Long: `Make a cluster known that is reached over the network, or replace what is known of it. The address is that of any node's port, as node show tells it; of several, the first
-that answers is asked. The token is one of access create. It pins the cluster's root, so nothing else is needed to know that the right cluster answers; --ca or --pin name
-another root, as after a rotation.
+		Use: "add NAME HOST:PORT[,HOST:PORT...]", Short: "Add or replace a context",
+		Long: `Add or replace a context. Give the cluster port of any node, as shown by node show. With several
+addresses, the first that responds is used.
 
-Exit codes: 0 done, 2 error.`,
-		Example: "  gitopsctl context add home 192.0.2.7:7946 --token-file token\n  gitopsctl --context home status",
-		Args:    cobra.ExactArgs(2),
+Create the token with access create. It pins the cluster's root certificate. After a CA
+rotation, use --ca or --pin to trust the new root.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl context add home 192.0.2.7:7440 --token-file token\n" +
+			"  gitopsctl --context home status",
+		Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			one := contexts.Cluster{Addresses: strings.Split(args[1], ",")}
 			word, err := os.ReadFile(tokenFile)
@@ -103,9 +108,9 @@ Exit codes: 0 done, 2 error.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&tokenFile, "token-file", "", "the `file` with the access token")
-	f.StringVar(&caFile, "ca", "", "a `file` with the cluster's roots, in PEM form")
-	f.StringVar(&pin, "pin", "", "the `fingerprint` of the cluster's root")
+	f.StringVar(&tokenFile, "token-file", "", "read the access token from this `file`")
+	f.StringVar(&caFile, "ca", "", "trust the root certificates in this PEM `file`")
+	f.StringVar(&pin, "pin", "", "trust the root certificate with this `fingerprint`")
 	_ = cmd.MarkFlagRequired("token-file") // the flag is there
 	cmd.MarkFlagsMutuallyExclusive("ca", "pin")
 	return cmd
@@ -116,14 +121,16 @@ func (c *cli) addContext(name string, one contexts.Cluster) error {
 	if err != nil {
 		return err
 	}
-	c.note("context %s is known; `gitopsctl context use %s` makes it the one that is asked", name, name)
+	c.note("saved context %s; `gitopsctl context use %s` makes it the default", name, name)
 	return nil
 }
 
 func (c *cli) contextListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the clusters that are known",
-		Long: "List the clusters that are known. That with * is asked where nothing else is said.\n\nExit codes: 0 done, 2 error.",
+		Use: "ls", Aliases: []string{"list"}, Short: "List contexts",
+		Long: `List the contexts. An asterisk marks the default.
+
+Exit codes: 0 success, 2 error.`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			if err := c.only("name"); err != nil {
@@ -163,15 +170,20 @@ func (c *cli) contextListCmd() *cobra.Command {
 
 func (c *cli) contextUseCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "use NAME", Short: "Choose the cluster that is asked where nothing else is said",
-		Long:              "Choose the cluster that is asked where neither --context nor GITOPSCTL_CONTEXT nor a socket is named; local is this machine's socket.\n\nExit codes: 0 done, 2 error.",
+		Use: "use NAME", Short: "Set the default context",
+		Long: `Set the default context. The flags --context and --socket and the variables GITOPSCTL_CONTEXT
+and GITOPSCTL_SOCKET override it.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl context use home\n" +
+			"  gitopsctl context use local",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.contextNames),
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := args[0]
 			err := contexts.Update(c.getenv, func(all *contexts.File) error { return all.Use(name) })
 			if err == nil {
-				c.note("%s is asked from now on", name)
+				c.note("the default context is now %s", name)
 			}
 			return err
 		},
@@ -180,10 +192,12 @@ func (c *cli) contextUseCmd() *cobra.Command {
 
 func (c *cli) contextRemoveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Forget a cluster",
-		Long: `Forget a cluster, and the access token for it. The token is still good: access rm ends it. Where the cluster was the one that is asked, the socket is from now on.
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a context",
+		Long: `Remove a context and its stored token. The token stays valid until you revoke it with access rm.
+If the context was the default, local becomes the default.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl context rm home",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.contextNames),
 		RunE: func(_ *cobra.Command, args []string) error {

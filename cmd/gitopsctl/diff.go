@@ -14,10 +14,12 @@ import (
 func (c *cli) diffCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "diff [STACK]",
-		Short: "Drift: where what runs is not what the applied revision asks for",
-		Long: `Compare what runs now with what the applied revision asks for, field by field. What a new revision would change is told by plan.
+		Short: "Show drift from the applied revision",
+		Long: `Compare the running tasks with the applied revision, field by field. To preview a new revision,
+use plan.
 
-Exit codes: 0 no difference, 1 differences, 2 error.`,
+Exit codes: 0 no drift, 1 drift found, 2 error.`,
+		Example:           "  gitopsctl diff shop",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,7 +50,7 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 			c.writeDrift(d)
 		}
 		if len(ds) == 0 {
-			c.note("no drift: what runs is what the applied revisions ask for")
+			c.note("no drift: the running tasks match the applied revisions")
 		}
 	}
 	if err == nil && len(ds) > 0 {
@@ -58,12 +60,12 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 }
 
 func (c *cli) writeDrift(d api.TaskDrift) {
-	what := "only reported: the stack says so"
+	what := "not corrected: the stack sets drift: report"
 	switch {
 	case d.Healed:
-		what = "will be healed"
+		what = "will be corrected"
 	case d.Service == "":
-		what = "only reported: gitopsd did not make it"
+		what = "not corrected: not managed by gitopsd"
 	}
 	where := ""
 	if node := cmp.Or(d.NodeName, d.Node); node != "" {

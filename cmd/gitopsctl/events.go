@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,33 +25,42 @@ func (c *cli) eventsCmd() *cobra.Command {
 	var o eventsOptions
 	cmd := &cobra.Command{
 		Use:   "events [STACK]",
-		Short: "What happened, oldest first",
-		Long: `What happened: decisions, what caused them, and who asked. With -w it goes on with what comes. -o json prints one object a line.
-Where a revision failed, what the task wrote last that did is shown, too, while its node has that.
+		Short: "List cluster events",
+		Long: `List decisions, their causes and user actions, in Raft commit order. A failed revision includes
+the log tail of the failed task while its node still has it.
 
-Exit codes: 0 done, 2 error.`,
+With -o json, each event is one line. To resume on any node, pass the last event's index and key
+as --after INDEX:KEY. An event of kind gap means that events may have been deleted since then.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl events shop --watch\n" +
+			"  gitopsctl events --after 1520 -o json",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.query.Stack = strings.Join(args, "")
+			if o.query.After != "" && !cmd.Flags().Changed("tail") {
+				o.query.Tail = -1
+			}
 			return c.events(cmd.Context(), o)
 		},
 	}
-	cmd.Flags().BoolVarP(&o.query.Watch, "watch", "w", false, "go on with what comes")
-	cmd.Flags().IntVarP(&o.query.Tail, "tail", "n", 50, "the last so many `events`; -1 = all that are kept")
+	cmd.Flags().StringVar(&o.query.After, "after", "", "resume after this `cursor`: INDEX:KEY or INDEX from -o json")
+	cmd.Flags().BoolVarP(&o.query.Watch, "watch", "w", false, "keep running and print new entries")
+	cmd.Flags().IntVarP(&o.query.Tail, "tail", "n", 50, "show this `number` of recent events; -1 shows all")
 	return cmd
 }
 
 func (c *cli) events(ctx context.Context, o eventsOptions) error {
 	if c.output != "" && c.output != "json" {
-		return errors.New("events are printed as lines, or with -o json as one object a line")
+		return errors.New("unsupported output format for events: omit -o, or use -o json")
 	}
 	if o.query.Watch {
 		ctx, cancel := c.limit(ctx, 0)
 		defer cancel()
 		err := c.patient(ctx, func() error {
 			return c.daemon().WatchEvents(ctx, o.query, func(e api.EventInfo) error {
-				o.query.After, o.query.Tail = e.Key, -1
+				o.query.After, o.query.Tail = cmp.Or(e.Cursor(), o.query.After), -1
 				return errors.Join(c.writeEvent(e, c.lastWords(ctx, failedIn(e)...)), c.flush())
 			})
 		})
@@ -104,6 +114,8 @@ func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 		what = e.Stack
 	case e.Source != "":
 		what = "source " + e.Source
+	default:
+		what = "cluster"
 	}
 	at := e.Time.UTC().Format(time.RFC3339)
 	if c.outTTY {
@@ -130,17 +142,19 @@ func (c *cli) auditCmd() *cobra.Command {
 	var since time.Duration
 	cmd := &cobra.Command{
 		Use:   "audit [STACK]",
-		Short: "Who changed what, from where, oldest first",
-		Long: `What people and programs asked for, oldest first: who, from which node or address, what, and of which commit. What the cluster decided by itself is in events.
--o json prints one object a line.
+		Short: "List the actions of users and API clients",
+		Long: `List the actions of users and API clients, oldest first, with the origin and commit of each.
+With -o json, each event is one line. For automatic decisions, use events.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl audit --since 24h\n" +
+			"  gitopsctl audit shop --actor ci",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.query.Stack = strings.Join(args, "")
 			if since < 0 {
-				return errors.New("--since: a time is above 0")
+				return errors.New("--since must be positive")
 			}
 			if since > 0 {
 				o.query.Since = c.now().Add(-since)
@@ -148,9 +162,10 @@ Exit codes: 0 done, 2 error.`,
 			return c.events(cmd.Context(), o)
 		},
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "only of the last `time`, as 24h")
-	cmd.Flags().StringVar(&o.query.Actor, "actor", "", "only of this `person` or program")
-	cmd.Flags().BoolVarP(&o.query.Watch, "watch", "w", false, "go on with what comes")
-	cmd.Flags().IntVarP(&o.query.Tail, "tail", "n", -1, "the last so many `events`; -1 = all that are kept")
+	cmd.Flags().StringVar(&o.query.After, "after", "", "resume after this `cursor`: INDEX:KEY or INDEX from -o json")
+	cmd.Flags().DurationVar(&since, "since", 0, "show only events within this `duration`, such as 24h")
+	cmd.Flags().StringVar(&o.query.Actor, "actor", "", "show only the actions of this `user` or token")
+	cmd.Flags().BoolVarP(&o.query.Watch, "watch", "w", false, "keep running and print new entries")
+	cmd.Flags().IntVarP(&o.query.Tail, "tail", "n", -1, "show this `number` of recent events; -1 shows all")
 	return cmd
 }

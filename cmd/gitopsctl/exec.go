@@ -28,12 +28,14 @@ func (c *cli) execCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "exec TASK -- COMMAND [ARGUMENT…]",
 		Short: "Run a command in a task",
-		Long: `Run a command in a task's container, with -it at the terminal. ` + taskHelp + `
+		Long: `Run a command in a task's container. The audit trail records the user and the task, but not the
+command.
 
-` + "`gitopsctl audit`" + ` tells who did that, and not what was run.
+` + taskHelp + `
 
-Exit codes: that of the command; 125 if it could not be run.`,
-		Example:           "  gitopsctl exec -it shop/web -- sh",
+Exit codes: that of the command, or 125 if it could not be run.`,
+		Example: "  gitopsctl exec -it shop/web -- sh\n" +
+			"  gitopsctl exec -i shop/db -- psql -U postgres < dump.sql",
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -59,18 +61,19 @@ Exit codes: that of the command; 125 if it could not be run.`,
 	}
 	f := cmd.Flags()
 	f.SetInterspersed(false)
-	f.BoolVarP(&o.stdin, "interactive", "i", false, "pass the standard input on; -t does, too")
-	f.BoolVarP(&o.req.TTY, "tty", "t", false, "give the command a terminal")
-	f.StringVarP(&o.req.User, "user", "u", "", "run as this `user` or uid; default: the container's")
+	f.BoolVarP(&o.stdin, "interactive", "i", false, "forward standard input (implied by -t)")
+	f.BoolVarP(&o.req.TTY, "tty", "t", false, "allocate a terminal")
+	f.StringVarP(&o.req.User, "user", "u", "", "run as this `user` or UID (default: the container's user)")
 	f.StringVar(&o.req.WorkingDir, "workdir", "", "run in this `directory`")
-	f.StringArrayVarP(&o.req.Env, "env", "e", nil, "set a variable, as `KEY=VALUE`; may be given again")
-	f.StringVar(&o.req.Container, "container", "", "the `name` of a container, in a task of several")
+	f.StringArrayVarP(&o.req.Env, "env", "e", nil, "set an environment variable, as `KEY=VALUE` (repeatable)")
+	f.StringVar(&o.req.Container, "container", "",
+		"run in the container with this `name` (default: the main container)")
 	return cmd
 }
 
 func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 	if o.req.TTY && !c.inTTY {
-		return 0, errors.New("the input is no terminal: leave -t out")
+		return 0, errors.New("standard input is not a terminal: omit -t")
 	}
 	limited, cancel := c.limit(ctx, readLimit)
 	task, err := c.findTask(limited, o.task)
@@ -130,7 +133,7 @@ func (d direct) Write(p []byte) (int, error) {
 func (c *cli) rawTerminal(ctx context.Context, req *api.ExecRequest) (restore func(), sizes <-chan api.Size, err error) {
 	file, ok := c.in.(*os.File)
 	if !ok {
-		return nil, nil, errors.New("the input is no terminal: leave -t out")
+		return nil, nil, errors.New("standard input is not a terminal: omit -t")
 	}
 	fd := int(file.Fd())
 	before, err := term.MakeRaw(fd)

@@ -18,12 +18,14 @@ func (c *cli) explainCmd() *cobra.Command {
 	var o policyOptions
 	cmd := &cobra.Command{
 		Use:   "explain [ID]",
-		Short: "What a reason or rule means, and what to do about it",
-		Long: `What the id of a reason, a problem or a rule of policy means, and what to do about it. Without an ID, the list of all. No daemon is needed, but
-for a rule of your own: without --policy, what it found in the stacks that there are is shown.
+		Short: "Explain a reason ID or policy rule",
+		Long: `Explain a reason, problem or policy rule and how to resolve it. Without an ID, list them all. No
+daemon is needed. For a custom rule, pass --policy; otherwise the daemon is queried for the
+rule's current findings.
 
-Exit codes: 0 done, 2 error.`,
-		Args: cobra.MaximumNArgs(1),
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl explain task.unplaced",
+		Args:    cobra.MaximumNArgs(1),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			var ids []string
 			if all, err := o.entries(context.WithoutCancel(cmd.Context())); err == nil && len(args) == 0 {
@@ -37,7 +39,7 @@ Exit codes: 0 done, 2 error.`,
 			return c.explain(cmd.Context(), o, strings.Join(args, ""))
 		},
 	}
-	cmd.Flags().StringVar(&o.source, "policy", "", "the policy source: a `directory` with your own rules")
+	cmd.Flags().StringVar(&o.source, "policy", "", "also read custom rules from this policy `directory`")
 	return cmd
 }
 
@@ -51,9 +53,9 @@ func (o *policyOptions) entries(ctx context.Context) ([]explain.Entry, error) {
 	for _, r := range engine.Rules() {
 		text := r.Reason + "\n\n" + r.WayOut
 		if r.File != "" {
-			text += "\n\nA rule of your own: " + r.File + " of the policy source."
+			text += "\n\nCustom rule, defined in " + r.File + " of the policy source."
 		}
-		all = append(all, explain.Entry{ID: r.ID, Title: cmp.Or(r.Title, "a rule of your own"), Text: strings.TrimSpace(text)})
+		all = append(all, explain.Entry{ID: r.ID, Title: cmp.Or(r.Title, "custom rule"), Text: strings.TrimSpace(text)})
 	}
 	slices.SortFunc(all, func(a, b explain.Entry) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
@@ -68,7 +70,7 @@ func (c *cli) explain(ctx context.Context, o policyOptions, id string) error {
 		return err
 	}
 	if id == "" {
-		t := &table{columns: []string{"ID", "MEANS"}}
+		t := &table{columns: []string{"ID", "MEANING"}}
 		for _, e := range all {
 			t.add(e.ID, text(e.ID), text(e.Title))
 		}
@@ -92,7 +94,8 @@ func (c *cli) writeEntry(e explain.Entry) error {
 	if c.structured() {
 		return c.printData(e)
 	}
-	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title), report.Wrap(report.CleanText(e.Text), 100))
+	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title),
+		report.Wrap(report.CleanText(e.Text), 100))
 	return nil
 }
 
@@ -112,7 +115,8 @@ func (c *cli) found(ctx context.Context, rule string) (explain.Entry, bool) {
 			}
 		}
 	}
-	text := "What it found in the stacks that there are:\n\n" + strings.Join(said, "\n") +
-		"\n\nIts reason and its way out are in the policy source: `gitopsctl explain " + rule + " --policy DIRECTORY` shows them."
-	return explain.Entry{ID: rule, Title: "a rule of your own", Text: text}, len(said) > 0
+	text := "Findings in the current stacks:\n\n" + strings.Join(said, "\n") +
+		"\n\nIts rationale and remediation are in the policy source: " +
+		"`gitopsctl explain " + rule + " --policy DIRECTORY` shows them."
+	return explain.Entry{ID: rule, Title: "custom rule", Text: text}, len(said) > 0
 }

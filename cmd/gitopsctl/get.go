@@ -23,10 +23,12 @@ var getKinds = []string{"stacks", "services", "tasks", "sources", "volumes", "no
 func (c *cli) getCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
 		Use:   "get stacks|services|tasks|sources|volumes|nodes [STACK]",
-		Short: "List things of one kind",
-		Long: `List all things of a kind, or those of one stack.
+		Short: "List resources of one type",
+		Long: `List the resources of one type, for the cluster or for one stack.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl get services shop\n" +
+			"  gitopsctl get tasks -o wide",
 		Args: cobra.RangeArgs(1, 2),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 0 {
@@ -53,12 +55,12 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 	case kind == "volumes":
 		return c.getVolumes(ctx, stack)
 	case kind == "nodes" && stack != "":
-		return api.Invalidf("nodes are of no stack: `gitopsctl ps %s` shows where its tasks run", stack)
+		return api.Invalidf("nodes cannot be filtered by stack: `gitopsctl ps %s` shows where its tasks run", stack)
 	case kind == "nodes":
 		return c.getNodes(ctx)
 	}
 	if !slices.Contains(getKinds, kind) {
-		return api.NotFoundf("kind of things", kind, getKinds)
+		return api.NotFoundf("resource type", kind, getKinds)
 	}
 	st, err := c.daemon().Status(ctx, stack)
 	if err != nil {
@@ -84,7 +86,7 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 		return c.print(taskTable(c, services, true), list(tasks))
 	}
 	if len(st.Only) > 0 {
-		c.note("sources are about the whole cluster, and this access token is for %s only", strings.Join(st.Only, ", "))
+		c.note("sources need cluster-wide access: this access token is limited to %s", strings.Join(st.Only, ", "))
 	}
 	return c.print(sourceTable(st.Sources), list(st.Sources))
 }
@@ -171,7 +173,7 @@ func sourceTable(sources []api.SourceStatus) *table {
 		}
 		policy := ""
 		if s.Policy {
-			policy = cmp.Or(s.PolicyHash[:min(12, len(s.PolicyHash))], "not yet in force")
+			policy = cmp.Or(s.PolicyHash[:min(12, len(s.PolicyHash))], "not yet active")
 		}
 		t.add(s.Name, text(s.Name), word(s.State), text(cmp.Or(follows, "HEAD")), text(revision(s.Accepted)), text(revision(s.Seen)),
 			text(fmt.Sprint(s.Stacks)), text(s.URL), text(s.Path), text(every), text(cmp.Or(s.Verify, "none")), text(policy), text(why))
@@ -204,6 +206,9 @@ func (c *cli) getVolumes(ctx context.Context, stack string) error {
 		kind := v.Kind
 		if kind == manifest.MountContent { // what was seeded is data from then on
 			kind = manifest.MountData
+		}
+		if v.PerTask {
+			kind = "per-task"
 		}
 		t.add(v.Key, text(v.Name), text(string(kind)), text(v.Stack), text(cmp.Or(v.NodeName, v.Node)), used, text(v.Path), text(v.Service), text(c.when(v.Since)))
 	}

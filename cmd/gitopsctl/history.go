@@ -13,12 +13,13 @@ import (
 func (c *cli) historyCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "history STACK",
-		Short: "What became of a stack's revisions, newest first",
-		Long: `What became of the revisions that a stack was told to be, newest first. rollback takes any of them. Where the stack does not follow
-the newest revision of its source, that comes first, with the reason. Of the newest that failed it shows what the task wrote last
-that did, while its node has that.
+		Short: "Show the revision history of a stack",
+		Long: `Show the outcome of each revision of a stack, newest first. You can pass any of them to
+rollback. If the newest revision of the source is not being deployed, it comes first, with the
+reason. Recent failures include the log tail of the failed task while its node still has it.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl history shop",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -10,12 +10,14 @@ import (
 func (c *cli) inspectCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "inspect TASK",
-		Short: "All that is known of a task, and the runtime's own record of it",
-		Long: `All that is known of a task, and the runtime's own record of it, as JSON (or YAML with -o yaml). Values that are named
-like a secret are masked.
+		Short: "Show the details of a task and its containers",
+		Long: `Show a task and the container runtime's record, as JSON or YAML.
+Values that look like secrets are masked.
+
 ` + taskHelp + `
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl inspect shop/web.1",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {

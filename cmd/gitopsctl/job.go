@@ -19,8 +19,11 @@ import (
 )
 
 func (c *cli) jobCmd() *cobra.Command {
-	return parent("job", "What runs once or by a schedule: list it, run it now, read what it wrote", `Jobs are services whose tasks are meant to end: those with a schedule (x-gitops: schedule),
-and those with deploy.mode replicated-job or global-job, which run once for each change of their own.`, c.jobListCmd(), c.jobRunCmd(), c.jobLogsCmd())
+	return parent("job", "Manage one-time and scheduled jobs",
+		`Manage jobs: services whose tasks run to completion. A job either has a schedule (x-gitops:
+schedule), or has deploy.mode replicated-job or global-job and runs once whenever its definition
+changes.`,
+		c.jobListCmd(), c.jobRunCmd(), c.jobLogsCmd())
 }
 
 // job is a service whose tasks are meant to end, as a program reads it.
@@ -127,7 +130,8 @@ func (c *cli) jobTable(jobs []job) *table {
 
 // runTable lists runs, newest first. A run goes by the generation of its task, which no other one of the service has.
 func (c *cli) runTable(runs []reconcile.TaskStatus) *table {
-	t := &table{columns: []string{"RUN", "NODE", "BEGAN", "TOOK", "OUTCOME", "REASON"}, wide: []string{"TASK", "REVISION", "WHY"}}
+	t := &table{columns: []string{"RUN", "NODE", "STARTED", "TOOK", "OUTCOME", "REASON"},
+		wide: []string{"TASK", "REVISION", "WHY"}}
 	for _, r := range slices.Backward(runs) {
 		t.add(r.ID, text(strconv.Itoa(r.Gen)), text(cmp.Or(r.NodeName, r.Node)), text(c.when(r.Made)), text(tookOf(r)), outcomeOf(r), text(runReason(r)),
 			text(r.ID), text(revision(r.Revision)), text(cleanLine(r.Why.Message)))
@@ -176,11 +180,13 @@ func runReason(t reconcile.TaskStatus) string {
 
 func (c *cli) jobListCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
-		Use: "ls [STACK[/SERVICE]]", Aliases: []string{"list"}, Short: "The jobs with their last and next runs, or the runs of one",
-		Long: `List the jobs of all stacks, or of one: when each ran last, how long that took and how it ended, and when it runs next. Of a service, list the runs that are kept:
-the last three, or as many as its schedule's history says.
+		Use: "ls [STACK[/SERVICE]]", Aliases: []string{"list"}, Short: "List jobs, or the runs of one job",
+		Long: `List jobs with their last run, its duration and outcome, and their next run. For one service,
+list the retained runs: three by default, or the schedule's history setting.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl job ls\n" +
+			"  gitopsctl job ls shop/backup",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(jobNames)),
 	}, func(ctx context.Context, args []string) error {
@@ -237,7 +243,7 @@ func findJob(st api.Status, name string) (job, error) {
 		return jobs[i], nil
 	}
 	if slices.Contains(serviceNames(st), name) {
-		return job{}, api.Invalidf("%s runs all the time: it is no job", name)
+		return job{}, api.Invalidf("%s is a long-running service, not a job", name)
 	}
 	return job{}, api.NotFoundf("job", name, onlyJobs(st))
 }
@@ -250,11 +256,15 @@ type jobRunOptions struct {
 func (c *cli) jobRunCmd() *cobra.Command {
 	o := jobRunOptions{Operation: api.Operation{Kind: api.OpJobRun}}
 	cmd := &cobra.Command{
-		Use: "run STACK/SERVICE", Short: "Have a job run now", Long: `Have a job run now, whatever its schedule says, and though the schedule is suspended. What its schedule does is not changed by it. A job
-without a schedule runs once more as Git has it. With --wait, wait until the run is over, for as long as that takes or --timeout says.
+		Use: "run STACK/SERVICE", Short: "Run a job now",
+		Long: `Run a job now, even if its schedule is suspended. The schedule is not affected. A job without a
+schedule runs again as defined in Git. With --wait, there is no time limit unless you
+set --timeout.
 
-Exit codes without --wait: 0 it will run, 2 error.
-Exit codes with --wait: 0 it ended well, 1 it failed, 5 timeout: it goes on, 2 other error.`,
+Exit codes without --wait: 0 run requested, 2 error.
+
+Exit codes with --wait: 0 succeeded, 1 failed, 2 error, 5 timeout (the run continues).`,
+		Example:           "  gitopsctl job run shop/backup --wait",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(onlyJobs)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -262,8 +272,8 @@ Exit codes with --wait: 0 it ended well, 1 it failed, 5 timeout: it goes on, 2 o
 			return c.jobRun(cmd.Context(), o)
 		},
 	}
-	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the run is over")
-	cmd.Flags().StringVar(&o.Reason, "reason", "", "a `sentence` for the history")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the run finishes")
+	cmd.Flags().StringVar(&o.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
@@ -285,7 +295,8 @@ func (c *cli) jobRun(ctx context.Context, o jobRunOptions) error {
 	runs, err := c.awaitRun(limited, o.Operation)
 	switch {
 	case limited.Err() != nil && ctx.Err() == nil:
-		return exitCode{exitTimeout, fmt.Errorf("time is up; the run goes on: `gitopsctl job ls %s/%s` tells how far it is", o.Stack, o.Service)}
+		return exitCode{exitTimeout, fmt.Errorf("timed out; the run continues: see `gitopsctl job ls %s/%s`",
+			o.Stack, o.Service)}
 	case err != nil:
 		return err
 	}
@@ -334,17 +345,17 @@ func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskS
 	err := c.until(ctx, op.Stack, 0, func(st api.Status) (bool, error) {
 		i := slices.IndexFunc(st.Stacks[0].Services, func(s reconcile.ServiceStatus) bool { return s.Name == op.Service })
 		if i < 0 {
-			return false, fmt.Errorf("%s/%s was removed meanwhile", op.Stack, op.Service)
+			return false, fmt.Errorf("job %s/%s was removed during the wait", op.Stack, op.Service)
 		}
 		svc, begun := st.Stacks[0].Services[i], len(runs) > 0
 		runs = slices.DeleteFunc(svc.Tasks, func(t reconcile.TaskStatus) bool { return t.Request != op.ID || t.Desired == state.DesiredStop })
 		switch {
 		case len(runs) == 0 && begun:
-			return false, fmt.Errorf("the run was replaced or removed: `gitopsctl events %s` tells by what", op.Stack)
+			return false, fmt.Errorf("the run was replaced or removed: see `gitopsctl events %s`", op.Stack)
 		case len(runs) == 0:
 			if why := svc.Reason; why.ID != "" && why.Message != told {
 				told = why.Message
-				c.note("it waits: %s", reason(why))
+				c.note("waiting: %s", reason(why))
 			}
 			return false, nil
 		case slices.ContainsFunc(runs, func(t reconcile.TaskStatus) bool { return !t.Over() }):
@@ -358,11 +369,13 @@ func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskS
 func (c *cli) jobLogsCmd() *cobra.Command {
 	var o logsOptions
 	cmd := &cobra.Command{
-		Use: "logs STACK/SERVICE [RUN]", Short: "What a run of a job wrote",
-		Long: `What the last run of a job wrote, or another one that is kept: RUN is its number, as job ls STACK/SERVICE shows. With --follow, wait for the run to begin, and go on until it
-is over.
+		Use: "logs STACK/SERVICE [RUN]", Short: "Show the logs of a job run",
+		Long: `Show the logs of the last run of a job, or of the RUN number listed by job ls STACK/SERVICE.
+With --follow, wait for the run to start and stream until it finishes.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl job logs shop/backup\n" +
+			"  gitopsctl job logs shop/backup 12",
 		Args: cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(func(args []string, st api.Status) []string {
 			if len(args) == 0 {
@@ -400,10 +413,10 @@ func (c *cli) jobLogs(ctx context.Context, name, run string, o logsOptions) erro
 	switch {
 	case run != "":
 		if i = slices.IndexFunc(j.runs, func(t reconcile.TaskStatus) bool { return strconv.Itoa(t.Gen) == run || t.ID == run }); i < 0 {
-			return fmt.Errorf("%s has no run %s, or not any more: `gitopsctl job ls %s` lists those that are kept", name, run, name)
+			return fmt.Errorf("%s has no run %s: `gitopsctl job ls %s` lists the retained runs", name, run, name)
 		}
 	case i < 0:
-		return fmt.Errorf("%s has not run yet: `gitopsctl job run %s` has it run now", name, name)
+		return fmt.Errorf("%s has not run yet: start it with `gitopsctl job run %s`", name, name)
 	case j.Schedule == nil && len(last) > 1: // its tasks are one run
 		o.target = name
 		for _, t := range allTasks(st) {

@@ -30,11 +30,13 @@ func (c *cli) logsCmd() *cobra.Command {
 	var o logsOptions
 	cmd := &cobra.Command{
 		Use:   "logs STACK[/SERVICE[.SLOT[.GENERATION]]]",
-		Short: "What tasks wrote to their standard output and error",
-		Long: `What the tasks of a stack, of a service, or one task wrote, in order of time. Lines are shown as they are; of several
-tasks each begins with the task's name.
+		Short: "Show the logs of a stack, service or task",
+		Long: `Show standard output and standard error in time order, unmodified. For a stack or service, each
+line starts with the task name.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl logs shop/web --follow\n" +
+			"  gitopsctl logs shop/web.1 --previous --tail 50",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -44,24 +46,24 @@ Exit codes: 0 done, 2 error.`,
 	}
 	o.flags(cmd)
 	f := cmd.Flags()
-	f.BoolVarP(&o.previous, "previous", "p", false, "of the start before the current one")
-	f.BoolVar(&o.noPrefix, "no-prefix", false, "without the task's name")
+	f.BoolVarP(&o.previous, "previous", "p", false, "show the logs of the previous attempt")
+	f.BoolVar(&o.noPrefix, "no-prefix", false, "omit the task name from each line")
 	return cmd
 }
 
 // flags are those that all logs have.
 func (o *logsOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.BoolVarP(&o.follow, "follow", "f", false, "go on with what comes")
-	f.StringVar(&o.since, "since", "", "lines since this `time`: 10m, 2026-01-02 or 2026-01-02T15:04:05Z")
-	f.IntVarP(&o.tail, "tail", "n", -1, "the last so many `lines` of each task; -1 = all")
-	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "with the time of each line")
+	f.BoolVarP(&o.follow, "follow", "f", false, "keep running and print new entries")
+	f.StringVar(&o.since, "since", "", "show lines since this `time`: 10m, 2026-01-02 or 2026-01-02T15:04:05Z")
+	f.IntVarP(&o.tail, "tail", "n", -1, "show this `number` of recent lines per task; -1 shows all")
+	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "show timestamps")
 }
 
 // logQuery says which lines are asked for; not of what.
 func (c *cli) logQuery(o logsOptions) (api.LogQuery, error) {
 	if c.output != "" && c.output != "json" {
-		return api.LogQuery{}, errors.New("logs are printed as they are, or with -o json as one object a line")
+		return api.LogQuery{}, errors.New("unsupported output format for logs: omit -o, or use -o json")
 	}
 	since, err := parseSince(o.since, c.now())
 	return api.LogQuery{Follow: o.follow && !o.previous, Since: since, Tail: max(-1, o.tail), Previous: o.previous}, err
@@ -94,7 +96,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 		return nil // --timeout says how long to follow
 	}
 	if errors.Is(err, api.ErrGone) {
-		return fmt.Errorf("%w; what tasks write is kept: ask again, with --since 1m, when it is back", api.ErrGone)
+		return fmt.Errorf("%w; logs are kept: retry with --since 1m when it is back", api.ErrGone)
 	}
 	return err
 }
@@ -129,7 +131,8 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("--since %s: write how long ago (10m), a day (2026-01-02) or a time (2026-01-02T15:04:05Z)", s)
+	return time.Time{}, fmt.Errorf("invalid --since %s: use a duration (10m), "+
+		"a date (2026-01-02) or a time (2026-01-02T15:04:05Z)", s)
 }
 
 // logPrinter writes lines as the programs wrote them: a terminal obeys what is in them, as it would if they ran here.

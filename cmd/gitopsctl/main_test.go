@@ -21,6 +21,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/fixtures/golden"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -51,8 +52,9 @@ func scripted(tty bool) {
 //	tty CODE ARGUMENT…    the same at a terminal
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
-		Dir:           "testdata",
-		UpdateScripts: *update,
+		Dir:             "testdata",
+		UpdateScripts:   *update,
+		ContinueOnError: true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("GITOPSCTL_SOCKET", filepath.Join(e.WorkDir, "socket"))
 			e.Setenv("XDG_CONFIG_HOME", filepath.Join(e.WorkDir, "config"))
@@ -134,7 +136,7 @@ func (d *daemon) start(ts *testscript.TestScript) {
 		for {
 			err := srv.Run(ctx)
 			// A program that another script starts holds a copy of the lock's file, of the server before, until it has become itself.
-			if err == nil || !strings.Contains(err.Error(), "another gitopsd answers") {
+			if err == nil || !strings.Contains(err.Error(), "another gitopsd is using") {
 				ended <- err
 				close(ended)
 				return
@@ -218,7 +220,7 @@ func restartWorld(ts *testscript.TestScript, _ bool, _ []string) {
 func TestEveryCommandHasAScriptAndHelp(t *testing.T) {
 	c := &cli{environment: environment{getenv: func(string) string { return "" }, now: time.Now, in: strings.NewReader(""), out: io.Discard, err: io.Discard}}
 	for _, cmd := range c.root().Commands() {
-		if cmd.Name() == "help" {
+		if cmd.Name() == "help" || cmd.Hidden {
 			continue
 		}
 		if found, _ := filepath.Glob(filepath.Join("testdata", cmd.Name()+"*.txtar")); len(found) == 0 {
@@ -241,7 +243,7 @@ func TestHelp(t *testing.T) {
 	c := &cli{environment: environment{getenv: func(string) string { return "" }}}
 	paths := [][]string{nil}
 	for _, cmd := range c.root().Commands() {
-		if cmd.Name() == "help" {
+		if cmd.Name() == "help" || cmd.Hidden {
 			continue
 		}
 		paths = append(paths, []string{cmd.Name()})
@@ -257,27 +259,8 @@ func TestHelp(t *testing.T) {
 			if code := run(t.Context(), append(p, "--help"), env); code != 0 {
 				t.Fatalf("exit code %d: %s", code, out.String())
 			}
-			golden(t, filepath.Join("testdata", "help", name+".txt"), out.String())
+			golden.File(t, filepath.Join("testdata", "help", name+".txt"), out.String(), *update)
 		})
-	}
-}
-
-func golden(t *testing.T, file, got string) {
-	t.Helper()
-	if *update {
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("%s differs; go test -update writes it\ngot:\n%s\nwant:\n%s", file, got, want)
 	}
 }
 

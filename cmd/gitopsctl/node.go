@@ -12,30 +12,42 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func (c *cli) nodeCmd() *cobra.Command {
-	drain, pause, resume := api.Operation{Kind: api.OpNodeDrain}, api.Operation{Kind: api.OpNodePause}, api.Operation{Kind: api.OpNodeResume}
+	pause, resume := api.Operation{Kind: api.OpNodePause}, api.Operation{Kind: api.OpNodeResume}
 	confirm := api.Operation{Kind: api.OpNodeConfirmGone}
-	return parent("node", "Nodes: list, show, drain, pause, label or remove them", `List the machines of the cluster, say which of them may run tasks, and take some out. Constraints and
-preferences of services (deploy.placement) look at a node's labels, role and platform. A machine comes in with the command of token create.`,
+	return parent("node", "Manage the nodes of the cluster",
+		`Manage the nodes of the cluster. Placement constraints and preferences (deploy.placement) match
+a node's labels, role and platform. To add a node, use token create.`,
 		c.nodeListCmd(), c.nodeShowCmd(),
-		c.nodeOperation(&drain, "drain NODE", "Move a node's tasks elsewhere, and let none come", `Have the tasks of a node replaced on nodes that take them, and let none come: before work on the machine.
-What can run nowhere else stops until the node is resumed; a slot with data on the node has its data only there.`),
-		c.nodeOperation(&pause, "pause NODE", "Let no new task come to a node", `Let no new task come to a node. Those that run there stay, and are healed.`),
-		c.nodeOperation(&resume, "resume NODE", "Let tasks come to a node again", `End a drain or a pause. What runs elsewhere stays there.`),
+		c.nodeDrainCmd(),
+		c.nodeOperation(&pause, "pause NODE", "Stop scheduling new tasks on a node",
+			`Stop scheduling new tasks on a node. Its tasks keep running and are restarted if they fail.`,
+			"  gitopsctl node pause n3"),
+		c.nodeOperation(&resume, "resume NODE", "Resume scheduling on a node",
+			`End a drain or pause. Tasks that moved to other nodes stay there.`,
+			"  gitopsctl node resume n3"),
 		c.nodeLabelCmd(), c.nodeRemoveCmd(),
-		c.nodeOperation(&confirm, "confirm-gone NODE", "Say that a node that is not heard is gone for good", `Have what a node ran replaced elsewhere. When many nodes are not heard at once, a switch or a cable
-is the likelier reason, so nothing of theirs is replaced before this is said. Say it of machines that are dead: what runs on one that is only cut off runs twice. Data of its
-volumes stay with it, and the slots that need them wait: volume forget.`))
+		c.nodeOperation(&confirm, "confirm-gone NODE", "Confirm that an unreachable node is down",
+			`Reschedule the tasks of an unreachable node. When many nodes become unreachable at once, a
+network failure is likely, so their tasks are not rescheduled without this confirmation.
+
+Confirm only machines that are really down: the tasks of a partitioned node would run twice.
+Tasks with local volumes keep waiting for the node; see volume forget.`,
+			"  gitopsctl node confirm-gone n3"))
 }
 
 func (c *cli) nodeListCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the nodes, as get nodes does",
-		Long: "List the nodes of the cluster.\n\nExit codes: 0 done, 2 error.",
+		Use: "ls", Aliases: []string{"list"}, Short: "List nodes",
+		Long: `List the nodes and warn about unreachable overlay peers. TASKS excludes finished tasks. CPU and
+MEMORY show the reserved amount and the capacity.
+
+Exit codes: 0 success, 2 error.`,
 		Args: cobra.NoArgs,
 	}, func(ctx context.Context, _ []string) error { return c.get(ctx, getOptions{kind: "nodes"}) })
 }
@@ -46,19 +58,37 @@ func (c *cli) getNodes(ctx context.Context) error {
 		return err
 	}
 	t := &table{columns: []string{"NODE", "STATE", "ROLE", "VOTE", "AVAILABILITY", "TASKS", "CPU", "MEMORY", "VERSION"}, wide: []string{"ID", "PLATFORM", "ADDRESS", "ADDRESSES", "LABELS"}}
+	var faults []state.Reason
 	for _, n := range nodes {
+		faults = append(faults, n.OverlayFaults...)
 		takes := cell{n.State(), plain}
 		if n.Availability != state.Active {
 			takes.style = warn
 		}
-		t.add(n.ID, text(n.Name), word(n.Presence()), text(string(cmp.Or(n.Role, state.RoleServer))), text(n.Vote), takes, text(fmt.Sprint(len(n.Tasks))), text(reserved(n.ReservedCPU, n.CPU)),
-			text(reserved(n.ReservedMemory, n.Memory)), text(n.Version), text(n.ID), text(n.Platform), text(n.Port), text(n.Block), text(labels(n.Labels)))
+		t.add(n.ID, text(n.Name), word(n.Presence()), text(roleName(n.Role, n.Restricted)), text(n.Vote), takes,
+			text(fmt.Sprint(len(n.Tasks)-n.FinishedTasks)), text(reserved(n.ReservedCPU, n.CPU)),
+			text(reservedMemory(n)), text(n.Version), text(n.ID), text(n.Platform), text(n.Port), text(n.Block),
+			text(labels(n.Labels)))
+	}
+	if !c.structured() {
+		c.writeWarnings(faults)
 	}
 	return c.print(t, list(nodes))
 }
 
 // reserved shows how much of what a node has is reserved by tasks.
 func reserved[T fmt.Stringer](by, of T) string { return fmt.Sprintf("%s/%s", by, of) }
+
+func reservedMemory(n api.NodeInfo) string {
+	return output.Size(int64(n.ReservedMemory)) + "/" + output.Size(int64(n.Memory))
+}
+
+func roleName(role state.Role, restricted bool) string {
+	if restricted {
+		return "restricted-" + string(role)
+	}
+	return string(cmp.Or(role, state.RoleServer))
+}
 
 func labels(l map[string]string) string {
 	var out []string
@@ -71,7 +101,10 @@ func labels(l map[string]string) string {
 func (c *cli) nodeShowCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
 		Use: "show NODE", Aliases: []string{"inspect"}, Short: "Show a node and its tasks",
-		Long:              "Show all that is known of a node, and its tasks.\n\nExit codes: 0 done, 2 error.",
+		Long: `Show the details and tasks of a node, given by name or ID.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl node show n3",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
 	}, func(ctx context.Context, args []string) error { return c.showNode(ctx, args[0]) })
@@ -93,17 +126,22 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 		presence += " since " + c.when(n.Gone.Since)
 	}
 	if n.Certificate != nil {
-		certificate = "ends " + n.Certificate.Ends.UTC().Format(time.RFC3339)
+		certificate = "expires " + n.Certificate.Ends.UTC().Format(time.RFC3339)
 	}
 	for _, row := range [][2]string{
-		{"id", n.ID}, {"state", presence}, {"role", string(cmp.Or(n.Role, state.RoleServer))}, {"availability", n.State()}, {"platform", n.Platform}, {"version", n.Version},
-		{"stuck", n.Stuck}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"}, {"memory", reserved(n.ReservedMemory, n.Memory) + " reserved"},
+		{"id", n.ID}, {"state", presence}, {"role", roleName(n.Role, n.Restricted)}, {"availability", n.State()},
+		{"platform", n.Platform}, {"version", n.Version},
+		{"stuck", n.Stuck}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
+		{"memory", reservedMemory(n) + " reserved"},
 		{"addresses", n.Block}, {"hostname", n.Hostname}, {"address", n.Addr}, {"port", n.Port}, {"gossip", n.Gossip}, {"certificate", certificate},
 		{"data", n.DataRoot}, {"labels", labels(n.Labels)}, {"engine labels", labels(n.EngineLabels)},
 	} {
 		if row[1] != "" {
 			t.add(n.ID, text(row[0]), text(row[1]))
 		}
+	}
+	for _, fault := range n.OverlayFaults {
+		t.add(n.ID, text("overlay"), cell{reason(fault), bad})
 	}
 	t.names = []string{n.ID}
 	if c.structured() || c.output == "name" || len(n.Tasks) == 0 {
@@ -129,9 +167,10 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 }
 
 // nodeOperation makes a command that is one operation on a node.
-func (c *cli) nodeOperation(op *api.Operation, use, short, long string) *cobra.Command {
+func (c *cli) nodeOperation(op *api.Operation, use, short, long, example string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long + "\n\nExit codes: 0 done, 2 error.",
+		Use: use, Short: short, Long: long + "\n\nExit codes: 0 success, 2 error.",
+		Example:           example,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -142,7 +181,7 @@ func (c *cli) nodeOperation(op *api.Operation, use, short, long string) *cobra.C
 			return c.operate(cmd.Context(), *op)
 		},
 	}
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
@@ -150,11 +189,15 @@ func (c *cli) nodeRemoveCmd() *cobra.Command {
 	var yes bool
 	op := api.Operation{Kind: api.OpNodeRemove}
 	cmd := &cobra.Command{
-		Use: "rm NODE", Aliases: []string{"remove"}, Short: "Take a node out of the cluster",
-		Long: `Take a node out of the cluster, for good: its connections are closed, its certificate is refused, and the keys of gossip and overlay are changed.
-What it ran is replaced elsewhere; its containers run on until its agent is stopped. Drain it first. One that has data or still runs tasks is not removed without --force.
+		Use: "rm NODE", Aliases: []string{"remove"}, Short: "Remove a node from the cluster",
+		Long: `Remove a node permanently. Its connections are closed, its certificate is rejected, and the
+gossip and overlay keys are rotated. Its tasks are rescheduled, but its containers keep running
+until they are stopped on that machine, so drain it first.
 
-Exit codes: 0 done, 2 error.`,
+A node that holds data or runs tasks is removed only with --force.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl node drain n3 --wait && gitopsctl node rm n3",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -163,27 +206,53 @@ Exit codes: 0 done, 2 error.`,
 			}
 			op.Node = args[0]
 			if !yes {
-				if err := c.ask(cmd.Context(), fmt.Sprintf("node %s will be taken out of the cluster for good", op.Node), "--yes"); err != nil {
+				if err := c.confirmNodeRemoval(cmd.Context(), op.Node); err != nil {
 					return err
 				}
 			}
 			return c.operate(cmd.Context(), op)
 		},
 	}
-	cmd.Flags().BoolVar(&op.Force, "force", false, "although it has data or runs tasks")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd.Flags().BoolVar(&op.Force, "force", false, "remove the node even if it holds data or runs tasks")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
+}
+
+// confirmNodeRemoval prompts the user and names the data that the cluster would lose access to.
+func (c *cli) confirmNodeRemoval(ctx context.Context, ref string) error {
+	limited, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	node, err := c.daemon().Node(limited, ref)
+	if err != nil {
+		return err
+	}
+	volumes, err := c.daemon().Volumes(limited)
+	if err != nil {
+		return err
+	}
+	var data []string
+	for _, v := range volumes {
+		if v.Node == node.ID {
+			data = append(data, v.Name)
+		}
+	}
+	question := fmt.Sprintf("node %s will be permanently removed from the cluster", ref)
+	if len(data) > 0 {
+		question += "; it holds the data of " + strings.Join(data, ", ")
+	}
+	return c.ask(ctx, question, "--yes")
 }
 
 func (c *cli) nodeLabelCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "label NODE NAME=VALUE... NAME-...", Short: "Set labels of a node, or take them away",
-		Long: `Set labels of a node; a name with - behind it is taken away. Services choose nodes by them:
-deploy.placement.constraints: [node.labels.NAME==VALUE]. Tasks whose constraints a node no longer meets are replaced elsewhere.
+		Use: "label NODE NAME=VALUE... NAME-...", Short: "Set or remove node labels",
+		Long: `Set node labels with NAME=VALUE, or remove them with NAME-. Services select nodes with
+deploy.placement.constraints: [node.labels.NAME==VALUE]. Tasks move if their node no longer
+meets their constraints.
 
-Exit codes: 0 done, 2 error.`,
-		Example:           "  gitopsctl node label alpha disk=ssd zone=a rack-",
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl node label n3 disk=ssd zone=a rack-",
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -200,7 +269,7 @@ Exit codes: 0 done, 2 error.`,
 				case dash:
 					op.Unlabel = append(op.Unlabel, away)
 				default:
-					return api.Invalidf("%q is no label: write NAME=VALUE to set one, or NAME- to take one away", a)
+					return api.Invalidf("invalid label %q: use NAME=VALUE to set one, or NAME- to remove one", a)
 				}
 			}
 			return c.operate(cmd.Context(), op)

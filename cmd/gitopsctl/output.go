@@ -19,6 +19,9 @@ import (
 // structured says whether the output is for a program.
 func (c *cli) structured() bool { return c.output == "json" || c.output == "yaml" }
 
+// isTable reports whether the output is a table for a user to read.
+func (c *cli) isTable() bool { return c.output == "" || c.output == "wide" }
+
 // only refuses output forms that a command does not have.
 func (c *cli) only(forms ...string) error {
 	for _, f := range append(forms, "", "json", "yaml") {
@@ -26,7 +29,8 @@ func (c *cli) only(forms ...string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("-o %s: this command does not print so; write -o %s", c.output, strings.Join(append(forms, "json", "yaml"), ", "))
+	return fmt.Errorf("-o %s is not supported by this command: use -o %s",
+		c.output, strings.Join(append(forms, "json", "yaml"), ", "))
 }
 
 // printData writes a value as JSON or YAML.
@@ -122,7 +126,8 @@ func revision(r manifest.Revision) string {
 // listCmd is an ls: it asks the daemon for all, and add makes a line of each in a copy of the table.
 func listCmd[T any](c *cli, short, long string, head table, ask func(*api.Client, context.Context) ([]T, error), add func(*table, T)) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: short, Long: long + "\n\nExit codes: 0 done, 2 error.", Args: cobra.NoArgs,
+		Use: "ls", Aliases: []string{"list"}, Short: short, Long: long + "\n\nExit codes: 0 success, 2 error.",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.only("wide", "name"); err != nil {
 				return err

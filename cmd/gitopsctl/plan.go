@@ -22,16 +22,19 @@ func (c *cli) planCmd() *cobra.Command {
 	var o planOptions
 	cmd := &cobra.Command{
 		Use:   "plan [PATH | --revision REF]",
-		Short: "What a revision would change, and what policy says of it; nothing is run",
-		Long: `What a revision would change: which tasks start, stop and are replaced, on which nodes, which fields differ, what policy says.
+		Short: "Preview the changes and policy verdict of a revision",
+		Long: `Preview which tasks a revision would start, stop or replace on which nodes, which fields change,
+and the policy verdict. Nothing is deployed.
 
-Of a PATH (the root of a checkout, or the directory in it that the source's path names) the files are read here, as they are now, committed or not.
-Of a --revision (a branch, a tag, refs/pull/7/head or a commit) the daemon fetches it, plans it and forgets it. With neither, it is the newest
-commit that the source follows.
+PATH is a local checkout, or the source's directory within it, including uncommitted changes.
+With --revision, the daemon fetches a branch, tag, pull request ref or commit. With neither, the
+newest commit of the source is planned.
 
--o wide lists the restrictions that nobody wrote, too; -o markdown prints a comment for a pull request.
+Use -o wide to include the default hardening, or -o markdown for a pull request comment.
 
-Exit codes: 0 no difference, 1 differences, 2 error or denied.`,
+Exit codes: 0 no changes, 1 changes, 2 error or denied.`,
+		Example: "  gitopsctl plan .\n" +
+			"  gitopsctl plan --revision refs/pull/7/head -o markdown",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.render.path = strings.Join(args, "")
@@ -43,7 +46,7 @@ Exit codes: 0 no difference, 1 differences, 2 error or denied.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.revision, "revision", "", "plan this `ref` or commit of the source")
-	f.StringVar(&o.source, "source", "", "the `name` of the source; needed where there are several")
+	f.StringVar(&o.source, "source", "", "`name` of the source (required if there are several)")
 	o.render.flags(f)
 	names := c.complete(func(_ []string, st api.Status) []string { return sourceNames(st) })
 	_ = cmd.RegisterFlagCompletionFunc("source", names) // fails for a flag that is not there only

@@ -13,14 +13,16 @@ func (c *cli) psCmd() *cobra.Command {
 	all := false
 	cmd := c.watchable(&cobra.Command{
 		Use:   "ps [STACK]",
-		Short: "The tasks that run or should run",
-		Long: `The tasks that run or should run, of all stacks or of one. With --all those too that are being stopped, and runs of schedules that are over.
+		Short: "List tasks",
+		Long: `List the tasks that are running or should be, for all stacks or one.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl ps\n" +
+			"  gitopsctl ps shop --all",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 	}, func(ctx context.Context, args []string) error { return c.ps(ctx, strings.Join(args, ""), all) })
-	cmd.Flags().BoolVarP(&all, "all", "a", false, "tasks that are being stopped and runs that are over, too")
+	cmd.Flags().BoolVarP(&all, "all", "a", false, "include stopping tasks and finished job runs")
 	return cmd
 }
 

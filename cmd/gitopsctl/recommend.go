@@ -16,14 +16,16 @@ import (
 func (c *cli) recommendCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "recommend [STACK[/SERVICE]]",
-		Short: "Limits and reservations that fit what was used, as lines to commit",
-		Long: `Compare what services reserve, and may use, with what they used, and print the lines of the Compose files that would fit better.
+		Short: "Recommend resource limits and reservations",
+		Long: `Compare reservations and limits with measured usage, and print Compose settings that fit better.
 
-CPU and MEMORY are what the container stayed within for 95 % of the time that it was WATCHED, in the task that used most; PEAK is the most that it had. Each node remembers a day,
-for as long as its agent runs. Reservations are made for the 95 %, the memory limit for the peak, each with 15 % more. There are no lines for what was watched for less than an hour,
-and they are worth most after a day with its usual load.
+CPU and MEMORY are the 95th percentile of the busiest task over the WATCHED period; PEAK is the
+maximum. Reservations are based on the percentile and the memory limit on the peak, each plus
+15%. Each node keeps one day of data until its agent restarts. A recommendation needs an hour of
+data and is best after a day of typical load.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl recommend shop/web",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(serviceNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -47,7 +49,7 @@ func (c *cli) recommend(ctx context.Context, stack, service string) error {
 		all = slices.DeleteFunc(all, func(u api.ContainerUse) bool { return u.Service != service && u.Container != service })
 	}
 	if len(all) == 0 && !c.structured() {
-		c.note("nothing was seen to run yet; ask again in a minute, or better after a day with its usual load")
+		c.note("no usage data yet: retry in a minute, or preferably after a day of typical load")
 		return nil
 	}
 	t := &table{columns: []string{"SERVICE", "WATCHED", "CPU", "PEAK", "RESERVED", "LIMIT", "MEMORY", "PEAK", "RESERVED", "LIMIT"}}
@@ -102,13 +104,14 @@ func (c *cli) writeSizes(all []api.ContainerUse) {
 		}
 	}
 	if len(early) > 0 {
-		c.note("too early to say what to commit for %s: watched for less than an hour; ask again after a day with the usual load", strings.Join(early, ", "))
+		c.note("no recommendation for %s: less than an hour of data; retry after a day of typical load",
+			strings.Join(early, ", "))
 	}
 	if short {
-		c.note("some of it was watched for less than a day (see WATCHED): did that have the usual load, with its busiest hours?")
+		c.note("some services have less than a day of data (see WATCHED): check that it includes their peak load")
 	}
 	if stack == "" && len(early) == 0 {
-		c.note("what they reserve, and may use, fits what they used")
+		c.note("the current reservations and limits fit the measured usage")
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 )
 
 func (c *cli) restartCmd() *cobra.Command {
-	return c.stackOperation(&api.Operation{Kind: api.OpRestart}, "restart STACK[/SERVICE]", "Replace each task of a stack or service by a new one of the same revision",
-		"Replace each task by a new one of the same revision, as gently as the update policy says.")
+	return c.stackOperation(&api.Operation{Kind: api.OpRestart}, "restart STACK[/SERVICE]",
+		"Restart the tasks of a stack or service",
+		`Replace each task with a new one of the same revision, following the service's update policy.`,
+		"  gitopsctl restart shop/web")
 }

@@ -10,12 +10,14 @@ func (c *cli) rollbackCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpRollback}
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
-		Short: "Go back to an earlier revision of a stack, and stay there",
-		Long: `Go back to a revision of the stack's history, or without one to the last that was Deployed, by the rollback policy of its
-services. The stack is pinned
-there: it follows Git again after unpin, and to go back further needs a revision. What current policy denies is not started, however old.
+		Short: "Roll a stack back and pin it",
+		Long: `Roll a stack back to a revision in its history, by default the last Deployed one, following the
+rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
+further, specify a revision. A revision that the current policy denies is not started.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl rollback shop\n" +
+			"  gitopsctl rollback shop 2f6c1a9 --reason 'checkout is broken'",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -29,12 +31,13 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), op)
 		},
 	}
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
 func (c *cli) unpinCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpUnpin}
 	return c.stackOperation(&op, "unpin STACK", "Follow Git again after a rollback",
-		`End a rollback: the stack follows the newest accepted revision again.`)
+		`Unpin a stack that was rolled back, and deploy the newest accepted revision.`,
+		"  gitopsctl unpin shop")
 }

@@ -16,33 +16,39 @@ import (
 )
 
 func (c *cli) rolloutCmd() *cobra.Command {
-	return parent("rollout", "How far rollouts are", "A rollout brings the tasks of a service to what Git asks for. promote, pause, abort and retry steer it.", c.rolloutStatusCmd())
+	return parent("rollout", "Monitor rollouts",
+		`Monitor rollouts, which move a service's tasks to a new revision. Control them with promote,
+pause, abort and retry.`,
+		c.rolloutStatusCmd())
 }
 
 func (c *cli) rolloutStatusCmd() *cobra.Command {
 	watch := false
 	cmd := &cobra.Command{
 		Use:   "status [STACK[/SERVICE]]",
-		Short: "How far the rollouts of a stack or of all are, and with --watch what becomes of them",
-		Long: `How far the rollout of each service is: how many tasks are of the new revision, which step a canary is in, and what it waits for. With --watch,
-for which a stack has to be named, look for a new commit first, as sync does, and tell of each change until the rollouts ended.
+		Short: "Show the progress of rollouts",
+		Long: `Show how many tasks of each service are updated, the current canary step, and what the rollout
+is waiting for. With --watch, which needs a stack, fetch its source and print each change until
+the rollouts finish.
 
-Exit codes: 0 ended well, or still under way without --watch, 3 rolled back, 4 a person must act, also where the stack does not follow
-what Git asks for, 5 timeout, 2 error.`,
+Exit codes: 0 deployed (or in progress, without --watch), 2 error, 3 rolled back, 4 action
+required or the newest revision is not being deployed, 5 timeout.`,
+		Example: "  gitopsctl rollout status\n" +
+			"  gitopsctl rollout status shop --watch",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(serviceNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stack, service, _ := strings.Cut(strings.Join(args, ""), "/")
 			switch {
 			case watch && stack == "":
-				return errors.New("say which stack to watch: gitopsctl rollout status STACK --watch")
+				return errors.New("--watch needs a stack: gitopsctl rollout status STACK --watch")
 			case watch:
 				return c.followRollouts(cmd.Context(), stack, service)
 			}
 			return c.rolloutStatus(cmd.Context(), stack, service)
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "tell of each change, until all ended")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print each change until the rollouts finish")
 	return cmd
 }
 
@@ -112,7 +118,7 @@ func (c *cli) tellUnfollowed(s reconcile.StackStatus) int {
 	if !waits && s.Sync != reconcile.Blocked && s.Sync != reconcile.Failed {
 		return exitOK
 	}
-	c.note("%s does not follow %s: %s", s.Name, revision(s.Revision), reason(why))
+	c.note("%s is not deploying %s: %s", s.Name, revision(s.Revision), reason(why))
 	return exitStuck
 }
 
@@ -126,7 +132,7 @@ func (c *cli) look(ctx context.Context, stack string) uint64 {
 	defer cancel()
 	res, err := c.daemon().Operate(ctx, api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Actor: c.actor(), Stack: stack})
 	if kind := api.KindOf(err); err != nil && kind != api.Denied && kind != api.NotFound { // that there is no such stack is said next
-		c.note("there may be a newer commit: %v", err)
+		c.note("failed to check for a newer commit: %v", err)
 	}
 	return res.Index
 }
@@ -170,7 +176,7 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 	})
 	switch {
 	case limited.Err() != nil && ctx.Err() == nil:
-		return exitCode{exitTimeout, errors.New("time is up; the rollout goes on")}
+		return exitCode{exitTimeout, errors.New("timed out; the rollout continues")}
 	case err != nil:
 		return err
 	case code != exitOK:
@@ -190,7 +196,7 @@ func rolloutState(s reconcile.ServiceStatus) (string, int) {
 	case s.Step == state.StepPaused:
 		return string(state.Stalled), exitStuck
 	case s.Step == state.StepRollback:
-		return "going back", exitOK
+		return "rolling back", exitOK
 	case s.Step != state.StepDone:
 		return string(s.Step), exitOK
 	case s.Bad.Commit != "":
@@ -209,33 +215,41 @@ func rolloutReason(s reconcile.ServiceStatus) state.Reason {
 
 func (c *cli) promoteCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpPromote}
-	cmd := c.stackOperation(&op, "promote STACK[/SERVICE]", "Let a canary or a blue-green rollout go on",
-		`End the step that a canary is in, whether it waits for a person or for its time. The next step follows, or after the last one all other tasks. A blue-green rollout
-switches to the new tasks, once they are well.`)
-	cmd.Flags().BoolVar(&op.Full, "full", false, "end all steps: the rest of the tasks follow now")
+	cmd := c.stackOperation(&op, "promote STACK[/SERVICE]", "Advance a canary, blue-green or paused rollout",
+		`End the current canary step, whether it is waiting for approval or for a timer. After the last
+step, the remaining tasks are updated. A blue-green rollout switches traffic to the new tasks
+once they are healthy. A paused rollout resumes.`,
+		"  gitopsctl promote shop/web\n"+
+			"  gitopsctl promote shop/web --full")
+	cmd.Flags().BoolVar(&op.Full, "full", false, "skip all remaining steps")
 	return cmd
 }
 
 func (c *cli) pauseCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpPause}
-	cmd := c.stackOperation(&op, "pause STACK[/SERVICE]", "Keep a rollout where it is",
-		`End what was begun, and replace no other task, until promote says so, or a new revision comes. The tasks that there are, new and old, are healed. To keep a stack from
-following Git there is suspend.`)
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd := c.stackOperation(&op, "pause STACK[/SERVICE]", "Pause a rollout",
+		`Finish the replacements in progress, then replace no more tasks until you run promote or a new
+revision arrives. Failed tasks of both versions are still restarted. To stop deploying new
+commits, use suspend.`,
+		"  gitopsctl pause shop/web")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
 func (c *cli) abortCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpAbort}
-	cmd := c.stackOperation(&op, "abort STACK[/SERVICE]", "End a rollout, and go back to what ran before",
-		`End a rollout that is under way, or stopped: the tasks of the new revision are replaced by tasks of the one that worked last. The new one is not tried again before Git
-changes. For a rollout that ended well there is rollback.`)
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd := c.stackOperation(&op, "abort STACK[/SERVICE]", "Abort a rollout and restore the previous version",
+		`Abort a running or stalled rollout and restore the last working revision. The aborted revision
+is not retried until Git changes or you run retry. To undo a completed rollout, use rollback.`,
+		"  gitopsctl abort shop/web")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
 func (c *cli) retryCmd() *cobra.Command {
-	return c.stackOperation(&api.Operation{Kind: api.OpRetry}, "retry STACK[/SERVICE]", "Try again a revision that was rolled back",
-		`Roll out again what Git asks for, after it failed and was rolled back: where the cause was elsewhere, and is gone. Without a word a revision that failed is not tried
-again before Git changes.`)
+	return c.stackOperation(&api.Operation{Kind: api.OpRetry}, "retry STACK[/SERVICE]",
+		"Retry a revision that was rolled back",
+		`Roll out a failed revision again after fixing a cause outside Git. Failed revisions are not
+retried automatically.`,
+		"  gitopsctl retry shop/web")
 }

@@ -1,12 +1,11 @@
-// Command gitopsctl is the terminal's side of gitopsd: it shows what is true of stacks, plans and checks revisions, and passes a person's
-// word on.
+// Command gitopsctl is the command-line client of gitopsd. It shows status, plans and validates
+// revisions, and requests operations.
 //
-// How one command runs: main hands the arguments and an [environment] to run; cobra fills the options struct of the command; its run
-// function asks the daemon through api.Client (or renders a directory by itself) and gives the answer to a printer. Results go to stdout,
-// progress and errors to stderr. Without a terminal there are no colours, no prompts, and times are written in full.
+// main passes the arguments and an [environment] to run. A command calls the daemon through
+// api.Client, or renders a local directory, and prints the result. Results go to stdout; progress
+// and errors go to stderr. Without a terminal there are no colors, prompts or relative times.
 //
-// Each command lives in a file of its name; output.go and table.go hold what they share of printing, render.go what they share of reading a
-// directory.
+// Each command has its own file. Formatting is in cmd/internal/output and cluster/api/report.
 package main
 
 import (
@@ -27,6 +26,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cmd/internal/buildinfo"
 	"github.com/gitopsd/gitopsd/cmd/internal/reference"
 	"github.com/gitopsd/gitopsd/cmd/internal/usage"
 )
@@ -45,9 +45,6 @@ const (
 	writeLimit = 5 * time.Minute  // for operations and plans, which may fetch
 	waitLimit  = 10 * time.Minute // for sync --wait
 )
-
-// oldAnswer is the age from which on an answer needs a word: a leader is lost and found again in less.
-const oldAnswer = 10 * time.Second
 
 // environment is the world around a command.
 type environment struct {
@@ -79,6 +76,8 @@ type cli struct {
 	timeout time.Duration
 	request string // id of a write, as --request-id has it; empty = a new one
 	client  *api.Client
+
+	reportedStale bool // the command has already warned that there is no leader
 }
 
 // exitCode ends a command with a code. What there is to say was said, unless err is set.
@@ -116,8 +115,8 @@ func run(ctx context.Context, args []string, env environment) int {
 	root.SetErr(env.err)
 	err := root.ExecuteContext(ctx)
 	if c.client != nil {
-		if age := c.client.Age(); age > oldAnswer {
-			c.note("this was so %s ago: the node has not heard of a leader since; --consistent asks one", age.Round(time.Second))
+		if age := c.client.Age(); age > api.StaleAfter && !c.reportedStale {
+			c.note("WARNING: no leader for %s. This data is stale. See `gitopsctl status`.", age.Round(time.Second))
 		}
 		c.client.Close()
 	}
@@ -156,7 +155,7 @@ func (c *cli) code(ctx context.Context, err error) int {
 		}
 		return exitInterrupted
 	case errors.Is(err, context.DeadlineExceeded):
-		c.complain(errors.New("the daemon did not answer in time; --timeout sets how long to wait"))
+		c.complain(errors.New("timed out waiting for the daemon; increase --timeout or check its log"))
 		return exitError
 	}
 	c.complain(err)
@@ -167,7 +166,7 @@ func (c *cli) complain(err error) {
 	fmt.Fprintf(c.err, "gitopsctl: %s\n", report.CleanText(err.Error()))
 	var refused *api.Error
 	if errors.As(err, &refused) && refused.Reason != "" && refused.Kind == api.Denied {
-		fmt.Fprintf(c.err, "gitopsctl: more about it: gitopsctl explain %s\n", cleanLine(refused.Reason))
+		fmt.Fprintf(c.err, "gitopsctl: for details, run: gitopsctl explain %s\n", cleanLine(refused.Reason))
 	}
 }
 
@@ -186,13 +185,19 @@ const (
 func (c *cli) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "gitopsctl",
-		Short: "See and steer what gitopsd runs from Git",
-		Long: `gitopsctl shows what gitopsd runs, plans and checks revisions before they run, and passes your word on: approve, suspend, roll back.
-What runs is changed in Git.
+		Short: "Inspect and control a gitopsd cluster",
+		Long: `gitopsctl shows what gitopsd runs, checks revisions before they are deployed, and controls
+rollouts and nodes. To change what runs, commit to Git.
 
-Where the outcome of a write was not told, --request-id ID sends it again, with the id that was told: it is done once.
+If the result of a write is unknown, retry with --request-id and the ID from the error. It is
+applied only once.
 
-Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands that answer a question have more, see their help.`,
+Exit codes: 0 success, 2 error, 130 interrupted, 143 terminated. Some commands define more; see
+their help.`,
+		Example: "  gitopsctl status\n" +
+			"  gitopsctl plan .\n" +
+			"  gitopsctl sync shop --wait",
+		Version:       buildinfo.Version(version),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
@@ -200,6 +205,8 @@ Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands tha
 			return c.prepare()
 		},
 	}
+	root.SetVersionTemplate("gitopsctl {{.Version}}\n")
+	root.Flags().Bool("version", false, "print the version of gitopsctl")
 	root.CompletionOptions.DisableDefaultCmd = true
 	socket := c.getenv("GITOPSCTL_SOCKET")
 	if socket == "" {
@@ -207,17 +214,21 @@ Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands tha
 	}
 	f := root.PersistentFlags()
 	f.SortFlags = false
-	f.StringVarP(&c.output, "output", "o", "", "how to print: wide, json, yaml or name (plan: markdown, too)")
-	f.StringVar(&c.socket, "socket", socket, "the daemon's `path`; GITOPSCTL_SOCKET sets it, too")
-	f.StringVar(&c.context, "context", "", "the `name` of a cluster that context add made known; local = the socket; GITOPSCTL_CONTEXT sets it, too")
-	f.BoolVar(&c.exact, "consistent", false, "have the leader confirm that what is shown is the newest")
-	f.DurationVar(&c.timeout, "timeout", 0, "give up after this `time` (default: 30s for facts, 5m for operations and plans, 10m for sync --wait)")
+	f.StringVarP(&c.output, "output", "o", "", "output `format`: wide, json, yaml or name (plan: also markdown)")
+	f.StringVar(&c.socket, "socket", socket, "`path` of the daemon's socket (env GITOPSCTL_SOCKET)")
+	f.StringVar(&c.context, "context", "",
+		"`name` of the context to use, or local for the socket (env GITOPSCTL_CONTEXT)")
+	f.BoolVar(&c.exact, "consistent", false, "confirm with the leader that the data is current")
+	f.DurationVar(&c.timeout, "timeout", 0,
+		"maximum `duration` (default: 30s for reads, 5m for writes and plans, 10m for sync and drain with --wait)")
 	_ = root.RegisterFlagCompletionFunc("context", c.completeFirst(c.contextNames)) // the flag is there
-	f.BoolVar(&c.noColor, "no-color", false, "no colours; NO_COLOR does the same")
-	f.StringVar(&c.request, "request-id", "", "send a write again by the `id` that it had, since its outcome was not told: it is done once")
+	f.BoolVar(&c.noColor, "no-color", false, "disable colors (env NO_COLOR)")
+	f.StringVar(&c.request, "request-id", "", "retry the write with this request `id`; it is applied only once")
 	_ = f.MarkHidden("request-id") // the error that it is for names it
-	root.AddGroup(&cobra.Group{ID: groupLook, Title: "See:"}, &cobra.Group{ID: groupCheck, Title: "Check before it runs:"},
-		&cobra.Group{ID: groupOperate, Title: "Steer:"}, &cobra.Group{ID: groupTask, Title: "Look into tasks:"})
+	root.AddGroup(&cobra.Group{ID: groupLook, Title: "Status Commands:"},
+		&cobra.Group{ID: groupCheck, Title: "Review Commands:"},
+		&cobra.Group{ID: groupOperate, Title: "Management Commands:"},
+		&cobra.Group{ID: groupTask, Title: "Debugging Commands:"})
 	for _, g := range []struct {
 		id   string
 		cmds []*cobra.Command
@@ -225,7 +236,8 @@ Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands tha
 		{groupLook, []*cobra.Command{c.statusCmd(), c.diffCmd(), c.rolloutCmd(), c.historyCmd(), c.getCmd(), c.psCmd(), c.recommendCmd(), c.eventsCmd(), c.auditCmd(), c.explainCmd()}},
 		{groupCheck, []*cobra.Command{c.planCmd(), c.validateCmd(), c.policyCmd()}},
 		{groupOperate, []*cobra.Command{c.syncCmd(), c.approveCmd(), c.suspendCmd(), c.resumeCmd(), c.promoteCmd(), c.pauseCmd(), c.abortCmd(), c.retryCmd(), c.rollbackCmd(), c.unpinCmd(),
-			c.restartCmd(), c.jobCmd(), c.sourceCmd(), c.secretCmd(), c.registryCmd(), c.volumeCmd(), c.nodeCmd(), c.tokenCmd(), c.accessCmd(), c.rotateCmd(), c.backupCmd()}},
+			c.restartCmd(), c.refreshCmd(), c.networkCmd(), c.jobCmd(), c.sourceCmd(), c.secretCmd(), c.registryCmd(),
+			c.volumeCmd(), c.nodeCmd(), c.tokenCmd(), c.accessCmd(), c.rotateCmd(), c.backupCmd()}},
 		{groupTask, []*cobra.Command{c.logsCmd(), c.execCmd(), c.inspectCmd()}},
 		{"", []*cobra.Command{c.contextCmd(), c.versionCmd(), c.completionCmd(), reference.ManCommand()}},
 	} {
@@ -235,6 +247,7 @@ Exit codes: 0 done, 2 error, 130 or 143 ended by Ctrl-C or SIGTERM; commands tha
 		}
 	}
 	foldHelp(root)
+	addExamples(root)
 	usage.Tell(root)
 	return root
 }
@@ -265,6 +278,21 @@ func foldHelp(cmd *cobra.Command) {
 	}
 }
 
+// addExamples gives a command group the first example of each subcommand, and a plain list
+// command its two usual forms.
+func addExamples(cmd *cobra.Command) {
+	var lines []string
+	for _, sub := range cmd.Commands() {
+		addExamples(sub)
+		first, _, _ := strings.Cut(sub.Example, "\n")
+		lines = append(lines, first)
+	}
+	if cmd.Use == "ls" {
+		lines = []string{"  " + cmd.CommandPath(), "  " + cmd.CommandPath() + " -o json"}
+	}
+	cmd.Example = cmp.Or(cmd.Example, strings.Join(lines, "\n"))
+}
+
 // parent makes a command that only holds others.
 func parent(use, short, long string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long}
@@ -277,10 +305,10 @@ var outputs = []string{"", "wide", "json", "yaml", "name", "markdown"}
 // prepare checks the global options.
 func (c *cli) prepare() error {
 	if !slices.Contains(outputs, c.output) {
-		return fmt.Errorf("-o %s: write wide, json, yaml or name", c.output)
+		return fmt.Errorf("unknown output format %q: use wide, json, yaml or name", c.output)
 	}
 	if c.timeout < 0 {
-		return fmt.Errorf("--timeout %s: a time is above 0", c.timeout)
+		return fmt.Errorf("--timeout %s must be positive", c.timeout)
 	}
 	if c.getenv("NO_COLOR") != "" || c.getenv("TERM") == "dumb" {
 		c.noColor = true
@@ -353,7 +381,8 @@ func (c *cli) write(ctx context.Context, op api.Operation) (api.Result, error) {
 	switch kind := api.KindOf(err); {
 	case err == nil:
 	case kind == api.Unknown || ctx.Err() != nil:
-		c.note("request %s: it may still be done; the same command with --request-id %s makes sure, and does it once", op.ID, op.ID)
+		c.note("the result of request %s is unknown; retry with --request-id %s, which applies it only once",
+			op.ID, op.ID)
 	case kind == api.NoQuorum:
 		c.note("nothing was changed")
 	}
@@ -382,9 +411,9 @@ func (c *cli) actor() string {
 // ask puts a question to the person at the terminal. Without one the answer is no, and flag says what to write instead.
 func (c *cli) ask(ctx context.Context, question, flag string) error {
 	if !c.inTTY || !c.errTTY {
-		return fmt.Errorf("%s; there is no terminal to ask at: say %s if you mean it", question, flag)
+		return fmt.Errorf("%s; cannot prompt without a terminal: pass %s to confirm", question, flag)
 	}
-	fmt.Fprintf(c.err, "%s. Go on? [y/N] ", cleanLine(question))
+	fmt.Fprintf(c.err, "%s. Continue? [y/N] ", cleanLine(question))
 	line, err := interruptible(ctx, func() (string, error) {
 		l, err := bufio.NewReader(c.in).ReadString('\n')
 		if errors.Is(err, io.EOF) {

@@ -16,18 +16,21 @@ import (
 )
 
 func (c *cli) secretCmd() *cobra.Command {
-	return parent("secret", "External secrets: values that are not in Git", `Set, list and remove the values of secrets that Compose
-files name as external. Values are sealed before they are stored, and nothing gives them back but a task's own mount.`, c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd())
+	return parent("secret", "Manage external secrets",
+		`Manage the secrets that Compose files declare as external. Values are stored encrypted and can
+be read only by the tasks that mount them.`,
+		c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd())
 }
 
 func (c *cli) secretSetCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "set NAME",
-		Short: "Set a secret to what the standard input holds",
-		Long: `Set a secret to what the standard input holds, byte for byte; at a terminal it is asked for. Tasks that use it are replaced.
+		Short: "Set a secret from standard input",
+		Long: `Set a secret to the exact bytes of standard input. On a terminal, prompt for the value. Tasks
+that use the secret are replaced.
 
-Exit codes: 0 done, 2 error.`,
-		Example: "  printf %s \"$PASSWORD\" | gitopsctl secret set db_password",
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl secret set db_password < password.txt",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
@@ -38,7 +41,7 @@ Exit codes: 0 done, 2 error.`,
 				return err
 			}
 			if bytes.HasSuffix(value, []byte("\n")) && bytes.Count(value, []byte("\n")) == 1 {
-				c.note("the value ends with a line end, and that is part of it; `printf %%s` writes none")
+				c.note("WARNING: the trailing newline is part of the value; use `printf %%s` to omit it")
 			}
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: args[0], Value: value}})
 		},
@@ -51,7 +54,7 @@ func (c *cli) readSecret(ctx context.Context, name string) ([]byte, error) {
 		value, err := readPassword(ctx, int(file.Fd()))
 		fmt.Fprintln(c.err)
 		if err == nil && len(value) == 0 {
-			err = errors.New("nothing was typed: all is as it was")
+			err = errors.New("no value was entered: nothing was changed")
 		}
 		return value, err
 	}
@@ -62,7 +65,7 @@ func (c *cli) readSecret(ctx context.Context, name string) ([]byte, error) {
 	case len(value) > manifest.MaxSecret:
 		return nil, fmt.Errorf("the value is larger than %d bytes", manifest.MaxSecret)
 	case len(value) == 0:
-		return nil, errors.New("the standard input is empty: all is as it was")
+		return nil, errors.New("standard input is empty: nothing was changed")
 	}
 	return value, nil
 }
@@ -78,10 +81,10 @@ func readPassword(ctx context.Context, fd int) ([]byte, error) {
 }
 
 func (c *cli) secretListCmd() *cobra.Command {
-	return listCmd(c, "List the names of the secrets",
-		"List the names of the secrets: those that were set, and those that a revision brought.",
+	return listCmd(c, "List secrets",
+		`List the secrets that users set or revisions provide. Values are never shown.`,
 		table{columns: []string{"SECRET", "FROM", "CHANGED"}, wide: []string{"NODES"}}, (*api.Client).Secrets, func(t *table, s api.SecretInfo) {
-			from := "a person"
+			from := "user"
 			if s.Stack != "" {
 				from = "stack " + s.Stack
 			}
@@ -92,10 +95,12 @@ func (c *cli) secretListCmd() *cobra.Command {
 func (c *cli) secretRemoveCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a secret",
-		Long: `Remove a secret that was set. Tasks that run keep what they have; new ones that name it wait until it is set again.
+		Long: `Remove an external secret. Running tasks keep their copy. New tasks that need it wait until it
+is set again.
 
-Exit codes: 0 done, 2 error.`,
-		Args: cobra.ExactArgs(1),
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl secret rm db_password",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err

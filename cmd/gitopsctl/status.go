@@ -17,15 +17,17 @@ import (
 func (c *cli) statusCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
 		Use:   "status [STACK]",
-		Short: "What is true of the stacks: synced, healthy, and what became of the last revision",
-		Long: `What is true of all stacks, or of one with its services and tasks.
+		Short: "Show the sync status, health and last outcome of each stack",
+		Long: `Show all stacks, or one stack with its services and tasks. Outages come first, as WARNING lines.
 
-SYNC is how a stack stands to Git, HEALTH how what runs does, OUTCOME what became of the revision that it was last told to be.
+SYNC compares the stack with Git. HEALTH describes its tasks. OUTCOME is the result of its last
+rollout. After a rollback, REVISION shows the running revision, followed by the failed one.
 
-After a rollback REVISION is the one that runs, with the one that was refused behind it.
-
-Exit codes: 0 fine, 1 a stack is Degraded, Blocked, Failed or Stalled, or, of all stacks, a source waits for a person or fails,
-2 error.`,
+Exit codes: 0 no problem; 1 no quorum, an unreachable overlay peer or another outage, a stack
+that is Degraded, Missing, Blocked, Failed or Stalled, or (without STACK) a source that is
+failing or needs approval; 2 error.`,
+		Example: "  gitopsctl status\n" +
+			"  gitopsctl status shop --watch",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 	}, func(ctx context.Context, args []string) error { return c.status(ctx, strings.Join(args, "")) })
@@ -41,12 +43,16 @@ func (c *cli) status(ctx context.Context, stack string) error {
 	if err != nil {
 		return err
 	}
+	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
+	if c.reportedStale = st.NoQuorum; !c.structured() || st.NoQuorum {
+		c.writeWarnings(st.Conditions)
+	}
 	var words []lastWords
 	if stack != "" && c.output != "name" && failed(st.Stacks[0].Outcome) {
 		words = c.lastWords(ctx, c.failedTask(ctx, stack, st.Stacks[0].Outcome.Reason))
 	}
 	switch {
-	case c.output != "" && c.output != "wide":
+	case !c.isTable():
 		err = c.print(stackTable(c, st.Stacks), struct {
 			api.Status
 			LastWords []lastWords `json:"lastWords,omitempty"`
@@ -55,9 +61,9 @@ func (c *cli) status(ctx context.Context, stack string) error {
 		c.writeStack(st.Stacks[0])
 		c.writeLastWords(words)
 	case len(st.Stacks) == 0 && len(st.Only) > 0:
-		c.note("there is no stack %s, and this access token shows no other one", strings.Join(st.Only, " or "))
+		c.note("there is no stack %s within the scope of this access token", strings.Join(st.Only, " or "))
 	case len(st.Stacks) == 0 && len(st.Sources) == 0:
-		c.note("there is no stack, and no source to bring one; add one with `gitopsctl source add NAME URL`")
+		c.note("no stacks or sources yet; add a source with `gitopsctl source add NAME URL`")
 	default:
 		c.writeTable(stackTable(c, st.Stacks))
 		c.writeReasons(st)
@@ -65,10 +71,37 @@ func (c *cli) status(ctx context.Context, stack string) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(st.Stacks, troubled) || stack == "" && slices.ContainsFunc(st.Sources, blocked) {
+	if c.isTable() {
+		for _, notice := range st.Notices {
+			fmt.Fprintf(c.out, "\nNote: %s\n", reason(notice))
+		}
+	}
+	outage := stale || len(st.Conditions) > 0
+	sourceBlocked := stack == "" && slices.ContainsFunc(st.Sources, blocked)
+	if outage || sourceBlocked || slices.ContainsFunc(st.Stacks, troubled) {
 		return exit(exitDifferent)
 	}
 	return nil
+}
+
+// maxWarnings limits the lines above a table. A blocked overlay port causes one per pair of nodes.
+const maxWarnings = 10
+
+// writeWarnings prints warnings above a table, or to stderr if a program reads stdout.
+func (c *cli) writeWarnings(warnings []state.Reason) {
+	out, label := c.err, "WARNING:"
+	if c.isTable() {
+		out, label = c.out, c.paint(bad, label)
+	}
+	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
+		fmt.Fprintln(out, label, reason(w))
+	}
+	if n := len(warnings) - maxWarnings; n > 0 {
+		fmt.Fprintf(out, "%s %d more; -o json lists them all\n", label, n)
+	}
+	if len(warnings) > 0 && c.isTable() {
+		fmt.Fprintln(out)
+	}
 }
 
 // failed says whether an outcome is one that a task may tell more of.
@@ -76,7 +109,9 @@ func failed(o state.Outcome) bool { return o.Kind == state.RolledBack || o.Kind 
 
 // troubled says whether a person should look at a stack.
 func troubled(s reconcile.StackStatus) bool {
-	return s.Health == reconcile.Degraded || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed || s.Outcome.Kind == state.Stalled
+	unhealthy := s.Health == reconcile.Degraded || s.Health == reconcile.Missing
+	rejected := s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed
+	return unhealthy || rejected || s.Outcome.Kind == state.Stalled
 }
 
 // blocked says whether a person should look at a source: what it asks for does not get through, as a whole or for a stack that it can't have.
@@ -176,7 +211,7 @@ func (c *cli) writeStack(s reconcile.StackStatus) {
 	field("Sync", word(string(s.Sync)))
 	health := word(string(s.Health))
 	if s.Suspended && s.Health != reconcile.Suspended {
-		health.text += " (suspended: it does not follow Git)"
+		health.text += " (suspended: new commits are not deployed)"
 	}
 	field("Health", health)
 	out := word(string(s.Outcome.Kind))
@@ -186,13 +221,13 @@ func (c *cli) writeStack(s reconcile.StackStatus) {
 	field("Outcome", out)
 	field("Revision", text(runs(s.Outcome)))
 	if s.Revision.Commit != "" && s.Revision != s.Outcome.Revision {
-		field("Git asks", text(revision(s.Revision)))
+		field("In Git", text(revision(s.Revision)))
 	}
 	if s.Removing {
 		field("Removing", text("yes"))
 	}
 	for _, r := range distinct(s.Reasons) {
-		field("Because", cell{text: reason(r)})
+		field("Reason", cell{text: reason(r)})
 	}
 	for _, svc := range s.Services {
 		if a := svc.Autoscale; a != nil && a.Reason.ID != "" {

@@ -10,33 +10,41 @@ import (
 
 func (c *cli) suspendCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpSuspend}
-	cmd := c.stackOperation(&op, "suspend STACK", "Stop following Git; what runs is still healed",
-		`Let a stack stay what it is: new commits are judged and shown, not run. What runs is still healed. resume ends it.`)
-	cmd.Flags().StringVar(&op.Reason, "reason", "", "a `sentence` for the history")
+	cmd := c.stackOperation(&op, "suspend STACK", "Stop deploying new commits to a stack",
+		`Keep a stack at its current revision until you run resume. New commits are evaluated and shown,
+but not deployed. Failed tasks are still restarted.`,
+		"  gitopsctl suspend shop --reason 'release freeze'")
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
 }
 
 func (c *cli) resumeCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpResume}
-	return c.stackOperation(&op, "resume STACK", "Follow Git again", `End a suspend: the stack follows the newest accepted revision again.`)
+	return c.stackOperation(&op, "resume STACK", "Resume deploying commits to a stack",
+		`Resume a suspended stack and deploy the newest accepted revision.`,
+		"  gitopsctl resume shop")
 }
 
 // stackOperation makes a command that is one operation on a stack, or, where its use says so, on one of the stack's services.
-func (c *cli) stackOperation(op *api.Operation, use, short, long string) *cobra.Command {
-	names, services := stackNames, strings.HasSuffix(use, "[/SERVICE]")
+func (c *cli) stackOperation(op *api.Operation, use, short, long, example string) *cobra.Command {
+	names, services := stackNames, strings.Contains(use, "[/SERVICE]")
 	if services {
 		names = serviceNames
 	}
 	return &cobra.Command{
-		Use: use, Short: short, Long: long + "\n\nExit codes: 0 done, 2 error.",
+		Use: use, Short: short, Long: long + "\n\nExit codes: 0 success, 2 error.",
+		Example:           example,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(names)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
 			}
-			if op.Stack = args[0]; services {
-				op.Stack, op.Service, _ = strings.Cut(args[0], "/")
+			if op.Stack = strings.Join(args, ""); services {
+				op.Stack, op.Service, _ = strings.Cut(op.Stack, "/")
+			}
+			if len(args) > 0 && op.Stack == "" { // an unset shell variable must not select all stacks
+				return api.Invalidf("%s needs a stack name, but the argument has none", op.Kind)
 			}
 			return c.operate(cmd.Context(), *op)
 		},

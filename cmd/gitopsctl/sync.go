@@ -36,14 +36,18 @@ func (c *cli) syncCmd() *cobra.Command {
 	var o syncOptions
 	cmd := &cobra.Command{
 		Use:   "sync [STACK|SOURCE]",
-		Short: "Fetch now, and with --wait tell what became of it",
-		Long: `Fetch the source of a stack, a source, or all sources now, and judge what is new. With --wait, wait until it is known what
-became of the newest revision:
-of the stack, or of all stacks of the source. Where several stacks end in different ways, the highest exit code counts.
+		Short: "Fetch sources now and optionally wait for the rollout",
+		Long: `Fetch all sources, one source or the source of a stack, and evaluate new commits.
 
-Exit codes without --wait: 0 fetched and judged, 2 error.
-Exit codes with --wait: 0 Deployed, 3 RolledBack, 4 Stalled or Blocked (a person must act; also suspended or pinned stacks with
-something new), 5 timeout, 2 other error.`,
+With --wait, print warnings and wait for the outcome. A terminal shows live progress for each
+service, including image pulls. With several stacks, the highest exit code applies.
+
+Exit codes without --wait: 0 fetched and evaluated, 2 error.
+
+Exit codes with --wait: 0 Deployed, 2 error, 3 RolledBack, 4 action required (Stalled, Blocked,
+or changes to a suspended or pinned stack), 5 timeout.`,
+		Example: "  gitopsctl sync\n" +
+			"  gitopsctl sync shop --wait --timeout 15m",
 		Args: cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(func(st api.Status) []string {
 			return append(stackNames(st), sourceNames(st)...)
@@ -72,7 +76,7 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 	err := c.syncAll(limited, o)
 	if o.wait && limited.Err() != nil && ctx.Err() == nil {
 		c.unfinished(ctx, o.target)
-		return exitCode{exitTimeout, errors.New("time is up; the rollout goes on: `gitopsctl status` tells how far it is")}
+		return exitCode{exitTimeout, errors.New("timed out; the rollout continues: see `gitopsctl status`")}
 	}
 	return err
 }
@@ -114,7 +118,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	}
 	switch {
 	case len(st.Only) > 0 && o.target == "": // sources are about other stacks, too
-		return fmt.Errorf("say which stack: this access token is for %s only", strings.Join(st.Only, ", "))
+		return fmt.Errorf("specify a stack: this access token is limited to %s", strings.Join(st.Only, ", "))
 	case len(st.Only) == 0 && len(st.Sources) == 0:
 		return errors.New("there is no source yet; add one with `gitopsctl source add NAME URL`")
 	}
@@ -168,11 +172,13 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
 	ends := []api.Progress{}
 	told := map[string]string{}
+	stopProgress := c.startProgress(ctx, sources, stack)
+	defer stopProgress()
 	for i, s := range sources {
 		var found []api.Progress
 		err := c.patient(ctx, func() (err error) {
 			found, err = c.daemon().WatchProgress(ctx, s, stack, results[i].Index, func(p api.Progress) error {
-				if what := progressOf(p); told[p.Stack] != what {
+				if what := progressOf(p); told[p.Stack] != what && (p.End != "" || !c.hasLiveProgress()) {
 					told[p.Stack] = what
 					c.note("%s: %s", p.Stack, what)
 				}
@@ -196,6 +202,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			ends = append(ends, more...)
 		}
 	}
+	stopProgress()
 	code := exitOK
 	t := &table{columns: []string{"STACK", "REVISION", "OUTCOME", "TASKS", "REASON"}}
 	for _, p := range ends {
@@ -273,8 +280,13 @@ func (c *cli) failedTask(ctx context.Context, stack string, why state.Reason) st
 
 // lastWords reads what tasks wrote last, of those where that can be read.
 func (c *cli) lastWords(ctx context.Context, tasks ...string) []lastWords {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
 	var out []lastWords
 	for _, task := range tasks {
+		if task == "" {
+			continue
+		}
 		stack, _, _ := strings.Cut(task, "/")
 		var lines []string
 		err := c.daemon().Logs(ctx, api.LogQuery{Stack: stack, Task: task, Tail: wordsKept}, func(l api.LogLine) error {
@@ -327,7 +339,7 @@ func progressOf(p api.Progress) string {
 		return string(p.End)
 	}
 	if p.Reason.ID == reconcile.ReasonPruned {
-		return fmt.Sprintf("it is being removed, %s ready", plural(p.Ready, "task"))
+		return fmt.Sprintf("removing, %s ready", plural(p.Ready, "task"))
 	}
 	far := fmt.Sprintf("%d of %d tasks updated, %d ready", p.Updated, p.Desired, p.Ready)
 	switch p.Reason.ID {

@@ -78,7 +78,7 @@ func (c *cli) watchable(cmd *cobra.Command, show func(ctx context.Context, args 
 		}
 		return show(cmd.Context(), args)
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show it again whenever something changes")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh the output on every change")
 	return cmd
 }
 

@@ -12,7 +12,8 @@ import (
 )
 
 // taskHelp tells how a task is named on the command line.
-const taskHelp = `A TASK is shop/web.1.3 (slot 1, third generation), shop/web.1 (its newest generation) or shop/web (the first slot that runs).`
+const taskHelp = `TASK is shop/web.1.3 (slot 1, generation 3), shop/web.1 (the current task of slot 1) or
+shop/web (the first running task).`
 
 // findTask finds the task that a person means.
 func (c *cli) findTask(ctx context.Context, name string) (reconcile.TaskStatus, error) {
@@ -43,9 +44,10 @@ func (c *cli) findTask(ctx context.Context, name string) (reconcile.TaskStatus, 
 	case !slices.Contains(services, name):
 		return best, api.NotFoundf("task", name, append(known, services...))
 	case deep:
-		return best, fmt.Errorf("%s has no task now: `gitopsctl status %s` says more", name, stack)
+		return best, fmt.Errorf("%s has no tasks: see `gitopsctl status %s`", name, stack)
 	}
-	return best, fmt.Errorf("%s is a whole stack: name a service or a task of it, as `gitopsctl get tasks %s` lists them", stack, stack)
+	return best, fmt.Errorf("%s is a stack: specify a service or task, as listed by `gitopsctl get tasks %s`",
+		stack, stack)
 }
 
 // better says whether a task is the one that is meant, rather than another of its slot or service: one that runs, else the newest.

@@ -15,34 +15,47 @@ import (
 )
 
 func (c *cli) tokenCmd() *cobra.Command {
-	return parent("token", "Join tokens: let a machine into the cluster", `Make, list and remove the tokens with which machines join the cluster. Each lets one machine in, for a short time.`,
+	return parent("token", "Manage join tokens for new nodes",
+		`Manage join tokens. Each admits one machine to the cluster within a limited time.`,
 		c.tokenCreateCmd(), c.tokenListCmd(), c.tokenRemoveCmd())
 }
 
 func (c *cli) tokenCreateCmd() *cobra.Command {
 	var role string
+	var restricted bool
 	var ttl time.Duration
 	cmd := &cobra.Command{
-		Use: "create", Short: "Print the command with which one machine joins",
-		Long: `Print the command with which one machine joins the cluster, to be run there as root. It holds a secret that is shown this once: who has it can join. A server holds the
-log and votes (have 1, 3 or 5), a worker runs tasks only; both run tasks.
+		Use: "create", Short: "Create a join token and print the join command",
+		Long: `Print a command that joins one machine to the cluster. Run it there as root; replace run with
+install to set up a systemd service. The token is shown only once, and anyone who has it can
+join.
 
-Exit codes: 0 done, 2 error.`,
-		Example: "  gitopsctl token create --role server\n  ssh root@beta \"$(gitopsctl token create)\"",
-		Args:    cobra.NoArgs,
+Servers vote in Raft; use 1, 3 or 5. Workers do not vote. Both run tasks.
+
+Root on a server or an ordinary worker is an administrator of the whole cluster. We
+recommend --restricted for workers: such a node can only report on its own tasks and read
+status.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl token create --role worker --restricted\n" +
+			"  gitopsctl token create --role server --ttl 10m",
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.only(); err != nil {
 				return err
 			}
-			res, err := c.write(cmd.Context(), api.Operation{Kind: api.OpTokenCreate, Role: state.Role(role), TTL: manifest.Duration(ttl)})
+			res, err := c.write(cmd.Context(), api.Operation{
+				Kind: api.OpTokenCreate, Role: state.Role(role), TTL: manifest.Duration(ttl), Restricted: restricted,
+			})
 			if err != nil {
 				return err
 			}
 			if c.structured() {
 				return c.printData(res)
 			}
-			fmt.Fprintf(c.out, "gitopsd run --join %s --token %s\n", cleanLine(res.Address), cleanLine(string(res.Secret)))
-			c.note("Run this as root on the new machine, where gitopsd is installed: it becomes a %s. It works once, until %s.",
+			fmt.Fprintf(c.out, "gitopsd run --join %s --token %s%s\n",
+				cleanLine(res.Address), cleanLine(string(res.Secret)), overlayFlags(res.Overlay))
+			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if state.Role(role) == state.RoleServer {
 				c.noteServers(cmd.Context())
@@ -50,9 +63,23 @@ Exit codes: 0 done, 2 error.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "what the machine becomes: server or worker")
-	cmd.Flags().DurationVar(&ttl, "ttl", time.Duration(api.TokenTTL), "for how much `time` it may join")
+	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "`role` of the new node: server or worker")
+	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to its own tasks and to reading status")
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Duration(api.TokenTTL),
+		"expire the token after this `duration` (1m to 168h)")
 	return cmd
+}
+
+// overlayFlags returns the gitopsd flags for an overlay in the stored form "vxlan on port 7442".
+func overlayFlags(overlay string) (flags string) {
+	kind, port, ok := strings.Cut(cleanLine(overlay), " on port ")
+	if ok && kind != "wireguard" {
+		flags += " --overlay " + kind
+	}
+	if ok && port != "7442" {
+		flags += " --overlay-port " + port
+	}
+	return flags
 }
 
 // noteServers warns of an even number of servers, which is what there will be when one more has joined. Those that are gone are what it may be to replace.
@@ -65,29 +92,38 @@ func (c *cli) noteServers(ctx context.Context) {
 		}
 	}
 	if servers > 1 && servers%2 == 0 {
-		c.note("There are %d servers then, and as many of them may be lost as with %d: have one more join, or make this machine a worker.", servers, servers-1)
+		c.note("WARNING: %d servers tolerate no more failures than %d. Add another server, "+
+			"or join this machine as a worker.", servers, servers-1)
 	}
 }
 
 func (c *cli) tokenListCmd() *cobra.Command {
-	return listCmd(c, "List the join tokens",
-		"List the join tokens, oldest first: who made them, until when they are good, and which node joined by them. Their secrets are kept nowhere.",
-		table{columns: []string{"TOKEN", "ROLE", "STATE", "EXPIRES", "MADE BY"}, wide: []string{"MADE", "USED"}}, (*api.Client).Tokens, func(t *table, one api.TokenInfo) {
-			what := cell{"good", good}
+	return listCmd(c, "List join tokens",
+		`List the join tokens, oldest first, with their creator, expiry time and the node that used them.
+The secret parts are not stored.`,
+		table{columns: []string{"TOKEN", "ROLE", "STATE", "EXPIRES", "CREATED BY"},
+			wide: []string{"CREATED", "USED"}}, (*api.Client).Tokens, func(t *table, one api.TokenInfo) {
+			what := cell{"valid", good}
 			switch {
 			case one.UsedBy != "":
 				what = text("used by " + cmp.Or(one.UsedByName, one.UsedBy))
 			case !c.now().Before(one.Expires):
 				what = cell{"expired", warn}
 			}
-			t.add(one.ID, text(one.ID), text(string(one.Role)), what, text(one.Expires.UTC().Format(time.RFC3339)), text(one.By), text(c.when(one.Made)), text(c.when(one.UsedAt)))
+			t.add(one.ID, text(one.ID), text(roleName(one.Role, one.Restricted)), what,
+				text(one.Expires.UTC().Format(time.RFC3339)), text(one.By), text(c.when(one.Made)),
+				text(c.when(one.UsedAt)))
 		})
 }
 
 func (c *cli) tokenRemoveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm TOKEN", Aliases: []string{"remove"}, Short: "Remove a join token, so that nobody joins by it",
-		Long:              "Remove a join token, by its id: nobody joins by it any more. A node that did stays; node rm takes it out.\n\nExit codes: 0 done, 2 error.",
+		Use: "rm TOKEN", Aliases: []string{"remove"}, Short: "Revoke a join token",
+		Long: `Revoke a join token by ID. A node that has already joined with it stays; use node rm to remove
+it.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl token rm abcd2345",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.tokenIDs),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,18 +148,20 @@ func (c *cli) rotateCmd() *cobra.Command {
 	whats := []string{api.RotateAuthority, api.RotateGossip, api.RotateOverlay}
 	var now bool
 	cmd := &cobra.Command{
-		Use: "rotate " + strings.Join(whats, "|"), Short: "Change the cluster's keys while it runs",
-		Long: `Change keys of the cluster while it runs; nothing restarts.
+		Use: "rotate " + strings.Join(whats, "|"), Short: "Rotate the cluster's keys",
+		Long: `Rotate keys without restarting anything.
 
-  authority  what signs the nodes' certificates. Both roots are trusted until every node has a certificate of the new one. Tokens that pin the old one then end
-  gossip     what gossip is encrypted with
-  overlay    the keys of the encrypted network between tasks of different nodes
+  authority  the certificate authority (CA) that signs node certificates
+  gossip     the key that encrypts gossip
+  overlay    the keys that encrypt traffic between tasks on different nodes
 
-When the authority's key may be in other hands, say --now: the old one is trusted no longer than the nodes that are up need to get new certificates, some seconds. Nodes that are
-away then have to join again, and tokens of before have to be made anew.
+The old CA is trusted until every node has a new certificate. Tokens that pin it then stop
+working. If its key may be compromised, use --now: trust ends within seconds, once the reachable
+nodes have new certificates. Other nodes must then rejoin, and tokens must be recreated.
 
-Exit codes: 0 done, 2 error.`,
-		Example:   "  gitopsctl rotate gossip\n  gitopsctl rotate authority --now",
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl rotate gossip\n" +
+			"  gitopsctl rotate authority --now",
 		Args:      cobra.ExactArgs(1),
 		ValidArgs: whats,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -133,6 +171,6 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpRotate, What: args[0], Force: now})
 		},
 	}
-	cmd.Flags().BoolVar(&now, "now", false, "end the trust in the old authority at once")
+	cmd.Flags().BoolVar(&now, "now", false, "stop trusting the old CA immediately")
 	return cmd
 }

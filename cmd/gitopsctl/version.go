@@ -14,9 +14,12 @@ var version = "unknown"
 func (c *cli) versionCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "The version of gitopsctl and of the daemon",
-		Long:  "The version of gitopsctl, and of the daemon if one answers.\n\nExit codes: 0 done, 2 error.",
-		Args:  cobra.NoArgs,
+		Short: "Show the client and daemon versions",
+		Long: `Show the version of gitopsctl, and of the daemon if it is reachable.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl version",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.only(); err != nil {
 				return err
@@ -28,13 +31,13 @@ func (c *cli) versionCmd() *cobra.Command {
 				out := struct {
 					Client string       `json:"client"`
 					Daemon *api.Version `json:"daemon,omitempty"`
-				}{Client: version}
+				}{Client: cmd.Root().Version}
 				if err == nil {
 					out.Daemon = &daemon
 				}
 				return c.printData(out)
 			}
-			fmt.Fprintf(c.out, "gitopsctl %s\n", version)
+			fmt.Fprintf(c.out, "gitopsctl %s\n", cmd.Root().Version)
 			if err != nil {
 				c.note("%s", err)
 				return nil

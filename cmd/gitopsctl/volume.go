@@ -13,15 +13,21 @@ import (
 )
 
 func (c *cli) volumeCmd() *cobra.Command {
-	return parent("volume", "Data on nodes: list, forget or remove them", `List, forget and remove the data that tasks left on nodes: volumes, data directories, writable
-paths of the host. A slot with such data stays on their node, and they are kept when the stack goes, unless gitops.yaml says prune: {volumes: true}.`,
+	return parent("volume", "Manage volumes and other local data",
+		`Manage the local data of tasks: volumes, data directories and writable host paths. A task with
+local data stays on its node. The data is kept when its stack is removed, unless gitops.yaml
+sets prune: {volumes: true}.`,
 		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls [STACK]", Aliases: []string{"list"}, Short: "List the data on nodes, as get volumes does",
-		Long:              "List all data that tasks left on nodes, or those of one stack.\n\nExit codes: 0 done, 2 error.",
+		Use: "ls [STACK]", Aliases: []string{"list"}, Short: "List volumes",
+		Long: `List the local data of all stacks or one. The kind per-task marks the volumes of a stateful
+service.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume ls shop -o wide",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -38,12 +44,16 @@ func (c *cli) volumeForgetCmd() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "forget VOLUME",
-		Short: "Let a volume's data lie, and its slot start anywhere",
-		Long: `Take a volume out of the list. Its data stay where they are, and no slot is bound to that node by them any more; a stack that
-names the volume again finds them there. VOLUME is what volume ls shows, or STACK/NAME; where several are called so, the id that -o name shows.
-What a service still uses is not forgotten without --force: its next task may then start empty, on another node. That is for a node that does not come back.
+		Short: "Stop tracking a volume and keep its data",
+		Long: `Stop tracking a volume, so that it no longer ties tasks to its node. The data stays on disk,
+where a stack that uses the volume on that node finds it again. VOLUME is a name from volume ls,
+STACK/NAME, or an ID from volume ls -o name.
 
-Exit codes: 0 done, 2 error.`,
+A volume in use requires --force, because the next task may start with an empty volume on
+another node. Use this when a node is lost for good.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume forget shop/db --force",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.volumeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -54,18 +64,21 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpVolumeForget, Volume: vol.Key, Force: force})
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "although services use it: their next tasks may start empty, on another node")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"forget the volume even if it is in use; new tasks may start empty on another node")
 	return cmd
 }
 
 func (c *cli) volumeRemoveCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "rm VOLUME", Aliases: []string{"remove"}, Short: "Remove a volume with its data",
-		Long: `Have the node that holds a volume remove it with its data, and wait until that is done. VOLUME is what volume ls shows, or
-STACK/NAME; where several are called so, the id that -o name shows. What a task uses is not removed, nor are external volumes and paths of the host.
+		Use: "rm VOLUME", Aliases: []string{"remove"}, Short: "Delete a volume and its data",
+		Long: `Delete a volume and its data, and wait for its node to confirm. VOLUME is a name from volume ls,
+STACK/NAME, or an ID from volume ls -o name. Volumes in use, external volumes and host paths are
+never deleted.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume rm shop/cache",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.volumeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -85,7 +98,7 @@ Exit codes: 0 done, 2 error.`,
 			return c.untilRemoved(cmd.Context(), vol)
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
 
@@ -135,7 +148,8 @@ func (c *cli) untilRemoved(ctx context.Context, vol api.VolumeInfo) error {
 	case errors.Is(err, done):
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s did not tell yet that it is done: `gitopsctl events` has that when it is", cmp.Or(vol.NodeName, vol.Node))
+		return fmt.Errorf("node %s has not confirmed the removal yet: see `gitopsctl events`",
+			cmp.Or(vol.NodeName, vol.Node))
 	}
 	return err
 }

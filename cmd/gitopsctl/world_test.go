@@ -26,7 +26,7 @@ var scriptNow = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 
 // world is a daemon's inside for scripts: real facts in a real State, and canned answers for what runs. A script describes it in a file:
 //
-//	TABLE KEY JSON     an object of the state, as package state has it; $A, $B, $C stand for revisions
+//	TABLE KEY JSON     an object of the state, as package state has it; $A, $B, $C stand for revisions; no JSON deletes it
 //	drift JSON         a task that differs           log JSON       a line of a task's log
 //	inspect JSON       the runtime's record           exec JSON      what a command does: {"stdout", "stderr", "code"}
 //	preview JSON       the answer to plan             report JSON    the answer to source test
@@ -148,6 +148,10 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		return nil
 	}
 	key, object, _ := strings.Cut(rest, " ")
+	if object == "" {
+		*into = append(*into, state.Item{{Table: word, Key: key, Force: true}})
+		return nil
+	}
 	*into = append(*into, state.Item{{Table: word, Key: key, Object: json.RawMessage(object), Force: true}})
 	return nil
 }
@@ -294,10 +298,16 @@ func (w *world) Operate(_ context.Context, op api.Operation) (api.Result, error)
 		}
 		res.Message = message
 		item = append(item, state.Set(id, next))
+		w.mu.Lock()
+		w.done["sync"] = res
+		w.mu.Unlock()
 	case api.OpTokenCreate:
 		role := cmp.Or(op.Role, state.RoleWorker)
-		t := state.Token{Hash: "hash", Role: role, Made: scriptNow, Expires: scriptNow.Add(time.Duration(cmp.Or(op.TTL, api.TokenTTL))), By: op.Actor}
+		t := state.Token{Restricted: op.Restricted, Hash: "hash", Role: role, Made: scriptNow,
+			Expires: scriptNow.Add(time.Duration(cmp.Or(op.TTL, api.TokenTTL))), By: op.Actor}
 		item = append(item, state.Set("abcd2345", t))
+		cluster, _ := v.Clusters.Get("cluster")
+		res.Overlay = cluster.Value.Overlay
 		res.Secret, res.Address = api.Word("gitopsd1-"+string(role)+"-root-s3cr3t-sum"), "10.0.0.1:7946"
 	case api.OpTokenRemove:
 		item = append(item, state.Change{Table: "tokens", Key: op.Token, Force: true})

@@ -46,7 +46,8 @@ func fitting(comment string) string {
 	if strings.LastIndex(kept, open) > strings.LastIndex(kept, closed) {
 		kept += closed
 	}
-	return kept + fmt.Sprintf("\n**This is not all**: a comment has no room for %s more. `gitopsctl plan` shows them.\n", Plural(strings.Count(left, "\n"), "line"))
+	return kept + fmt.Sprintf("\n**Truncated**: %s omitted. Run `gitopsctl plan` for the full plan.\n",
+		Plural(strings.Count(left, "\n"), "line"))
 }
 
 func markdownSections(w io.Writer, p api.Preview) {
@@ -57,7 +58,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 	sign := "✅"
 	if p.Denied() {
 		sign = "❌"
-	} else if p.Summary.Waiting > 0 || len(p.Findings) > 0 {
+	} else if verdictStyle(p) == Warn {
 		sign = "⚠️"
 	}
 	fmt.Fprintf(w, "%s\n### %s Plan of %s\n\n**%s** %s\n", marker, sign, of, verdictOf(p), counts(p.Summary))
@@ -68,6 +69,9 @@ func markdownSections(w io.Writer, p api.Preview) {
 			why := md(s.Reason.Message)
 			for _, line := range placesOf(s) {
 				why += "<br>" + md(line)
+			}
+			for _, warning := range s.Warnings {
+				why += "<br>**Warning:** " + md(warning.Message)
 			}
 			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", code(m.sign), md(string(s.Action)), code(where(s)), why)
 		}
@@ -85,7 +89,8 @@ func markdownSections(w io.Writer, p api.Preview) {
 		}
 	}
 	if len(p.Hardening) > 0 {
-		fmt.Fprintf(w, "\n<details><summary>%s that nobody wrote</summary>\n\n| Service | Value | Give it back with |\n|---|---|---|\n",
+		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n| Service | Value | Override with "+
+			"|\n|---|---|---|\n",
 			Plural(len(p.Hardening), "restriction"))
 		for _, h := range p.Hardening {
 			fmt.Fprintf(w, "| %s | %s | %s |\n", code(h.Stack+"/"+h.Service), md(h.Value), code(h.GiveBack))
@@ -112,7 +117,7 @@ func markdownFields(w io.Writer, steps []reconcile.Step) {
 			fmt.Fprint(w, "\nMore fields differ; `gitopsctl plan` lists them all.\n")
 			return
 		}
-		fmt.Fprintf(w, "\n<details><summary>%s: %s</summary>\n\n| Field | Now | Then |\n|---|---|---|\n",
+		fmt.Fprintf(w, "\n<details><summary>%s: %s</summary>\n\n| Field | Before | After |\n|---|---|---|\n",
 			html.EscapeString(short(CleanLine(subject(s)))), Plural(len(s.Fields), "field"))
 		for _, f := range s.Fields {
 			if n++; n > maxFields {

@@ -47,11 +47,14 @@ func TestMarkdownFitsIntoAComment(t *testing.T) {
 			s.Fields = append(s.Fields, manifest.Change{Path: fmt.Sprintf("containers[%d].image", j), Old: strings.Repeat("|", 100), New: "x"})
 		}
 		p.Steps = append(p.Steps, s)
+		if testing.Short() && i%20 != 19 { // rendering every size takes seconds
+			continue
+		}
 		var whole, out strings.Builder
 		markdownSections(&whole, p)
 		Markdown(&out, p)
 		got := out.String()
-		kept, _, cut := strings.Cut(got, "\n**This is not all**")
+		kept, _, cut := strings.Cut(got, "\n**Truncated**")
 		rest, prefix := strings.CutPrefix(whole.String(), strings.TrimSuffix(kept, "\n</details>\n"))
 		if len(got) > maxComment || strings.Count(got, "<details>") != strings.Count(got, "</details>") || cut != (whole.Len() > maxComment) || !prefix || strings.HasPrefix(rest, "|---") {
 			t.Fatalf("%d steps are %d bytes of %d; they end with\n%s", len(p.Steps), len(got), whole.Len(), got[max(0, len(got)-500):])
@@ -76,5 +79,5 @@ func FuzzMarkdown(f *testing.F) {
 
 func Example_counts() {
 	fmt.Println(counts(api.Summary{Create: 1, Remove: 2, Waiting: 1}))
-	// Output: 1 to create, 2 to remove, 1 waiting for a person.
+	// Output: 1 to create, 2 to remove, 1 waiting for approval.
 }

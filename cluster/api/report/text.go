@@ -54,9 +54,11 @@ var marks = map[reconcile.Action]struct {
 	sign  string
 	style Style
 }{
-	reconcile.ActCreate: {"+", Good}, reconcile.ActStart: {"+", Good}, reconcile.ActReplace: {"~", Warn}, reconcile.ActUpdate: {"~", Warn},
-	reconcile.ActRollback: {"~", Warn}, reconcile.ActStop: {"-", Bad}, reconcile.ActRemove: {"-", Bad}, reconcile.ActAccept: {">", Plain},
-	reconcile.ActBlock: {"!", Bad}, reconcile.ActFail: {"!", Bad}, reconcile.ActRefuse: {"!", Bad},
+	reconcile.ActCreate: {"+", Good}, reconcile.ActStart: {"+", Good}, reconcile.ActReplace: {"~", Warn},
+	reconcile.ActUpdate:   {"~", Warn},
+	reconcile.ActRollback: {"~", Warn}, reconcile.ActStop: {"-", Bad}, reconcile.ActRemove: {"-", Bad},
+	reconcile.ActAccept: {">", Plain},
+	reconcile.ActBlock:  {"!", Bad}, reconcile.ActFail: {"!", Bad}, reconcile.ActRefuse: {"!", Bad},
 	reconcile.ActWait: {"?", Warn}, reconcile.ActFinish: {">", Plain}, reconcile.ActScale: {"~", Warn},
 }
 
@@ -102,6 +104,9 @@ func (t Text) Plan(p api.Preview) {
 		for _, line := range placesOf(s) {
 			fmt.Fprintln(t.Out, "    "+CleanLine(line))
 		}
+		for _, warning := range s.Warnings {
+			fmt.Fprintln(t.Out, "    "+t.paint(Warn, "warning: ")+Reason(warning))
+		}
 		for _, f := range s.Fields {
 			t.writeField(f)
 		}
@@ -127,7 +132,7 @@ func placesOf(s reconcile.Step) []string {
 		line := "on " + w.to + ": " + numbered(slots[w])
 		switch {
 		case w.to == "":
-			line = "without a place: " + numbered(slots[w])
+			line = "unschedulable: " + numbered(slots[w])
 		case w.from != "":
 			line += ", from " + w.from
 		}
@@ -187,7 +192,7 @@ func (t Text) writeAbout(p api.Preview) {
 	if section("Problems", len(p.Problems)) {
 		t.Problems(p.Problems)
 	}
-	if t.Wide && section("Restricted unasked (the line gives it back)", len(p.Hardening)) {
+	if t.Wide && section("Default hardening (with the line that overrides it)", len(p.Hardening)) {
 		t.writeHardening(p.Hardening)
 	}
 }
@@ -206,7 +211,8 @@ func (t Text) writeHardening(hs []api.Hardening) {
 	}
 	for _, r := range order {
 		of := CleanLine(r.stack + ": " + strings.Join(services[r], ", "))
-		fmt.Fprintf(t.Out, "  %s\n%s\n      %s\n", t.paint(Bold, of), indented(Wrap(CleanLine(r.value), textWidth), "    "), t.paint(Faint, CleanLine(r.giveBack)))
+		fmt.Fprintf(t.Out, "  %s\n%s\n      %s\n", t.paint(Bold, of),
+			indented(Wrap(CleanLine(r.value), textWidth), "    "), t.paint(Faint, CleanLine(r.giveBack)))
 	}
 }
 
@@ -237,7 +243,8 @@ func counts(s api.Summary) string {
 		n    int
 		what string
 	}{{s.Create, "to create"}, {s.Replace, "to replace"}, {s.Update, "to update in place"}, {s.Stop, "to stop"}, {s.Remove, "to remove"},
-		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "without a place"}, {s.Waiting, "waiting for a person"}} {
+		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "unschedulable"},
+		{s.Waiting, "waiting for approval"}} {
 		if n.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n.n, n.what))
 		}
@@ -251,9 +258,9 @@ func counts(s api.Summary) string {
 func verdictOf(p api.Preview) string {
 	switch {
 	case p.Denied():
-		return "Verdict: denied. What is blocked or failed is not run; what runs keeps running."
+		return "Verdict: denied. Blocked and failed stacks are not deployed; running tasks are unaffected."
 	case p.Summary.Waiting > 0:
-		return "Verdict: waits for a person."
+		return "Verdict: approval required."
 	case len(p.Findings) > 0:
 		return "Verdict: allowed, with findings."
 	}
@@ -264,7 +271,8 @@ func verdictStyle(p api.Preview) Style {
 	switch {
 	case p.Denied():
 		return Bad
-	case p.Summary.Waiting > 0 || len(p.Findings) > 0:
+	case p.Summary.Waiting > 0 || len(p.Findings) > 0,
+		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Warnings) > 0 }):
 		return Warn
 	}
 	return Good

@@ -117,7 +117,8 @@ func (f *File) Add(name string, c Cluster) error {
 		return api.Invalidf("context name %q is reserved for the socket: choose another name", name)
 	}
 	if !validName.MatchString(name) {
-		return api.Invalidf("invalid context name %q: use letters, digits, ., - and _, starting with a letter or digit", name)
+		return api.Invalidf("invalid context name %q: use letters, digits, ., - and _, "+
+			"starting with a letter or digit", name)
 	}
 	if _, err := c.options(); err != nil {
 		return fmt.Errorf("context %s: %w", name, err)

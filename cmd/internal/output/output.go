@@ -94,7 +94,8 @@ func blockStyle(n *yaml.Node) {
 		n.Style &^= yaml.FlowStyle
 	}
 	// In double quotes alone can escapes stand.
-	if n.Kind == yaml.ScalarNode && !strings.ContainsFunc(n.Value, func(r rune) bool { return r != '\n' && report.IsUnsafe(r) }) {
+	if n.Kind == yaml.ScalarNode &&
+		!strings.ContainsFunc(n.Value, func(r rune) bool { return r != '\n' && report.IsUnsafe(r) }) {
 		n.Style &^= yaml.DoubleQuotedStyle
 	}
 	for _, child := range n.Content {
@@ -115,4 +116,15 @@ func Span(d time.Duration) string {
 		return fmt.Sprintf("%dh", int(d.Hours()))
 	}
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
+}
+
+// Size formats a number of bytes in binary units with at most one decimal, such as 23.5GiB.
+func Size(n int64) string {
+	value, unit := float64(n), ""
+	for _, next := range []string{"KiB", "MiB", "GiB", "TiB"} {
+		if value >= 1024 {
+			value, unit = value/1024, next
+		}
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + unit
 }

@@ -40,7 +40,7 @@ func Tell(cmd *cobra.Command) {
 // arguments says what is wrong with the number of arguments. Cobra takes the first of a command that wants none for a command.
 func arguments(cmd *cobra.Command, args []string, err error) string {
 	if len(args) > 0 && cobra.NoArgs(cmd, args) != nil && cobra.NoArgs(cmd, args).Error() == err.Error() {
-		return fmt.Sprintf("%s takes no argument, but there is %q", cmd.CommandPath(), args[0])
+		return fmt.Sprintf("%s takes no arguments, but got %q", cmd.CommandPath(), args[0])
 	}
 	return err.Error()
 }
@@ -53,7 +53,8 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 			known = append(known, sub.Aliases...)
 		}
 	}
-	return fmt.Errorf("%s has no command %q; %ssee `%s --help`", cmd.CommandPath(), name, meant("", name, known), cmd.CommandPath())
+	return fmt.Errorf("%s has no command %q; %ssee `%s --help`", cmd.CommandPath(), name, meant("",
+		name, known), cmd.CommandPath())
 }
 
 func flagError(cmd *cobra.Command, err error) error {
@@ -71,11 +72,12 @@ func flagError(cmd *cobra.Command, err error) error {
 		hint = meant("--", unknown.GetSpecifiedName(), known)
 	case errors.As(err, &invalid):
 		f := invalid.GetFlag()
-		want := map[string]string{"duration": "a time, as 30s or 5m", "int": "a whole number", "bool": "true or false"}[f.Value.Type()]
+		want := map[string]string{"duration": "a duration such as 30s or 5m", "int": "a whole number",
+			"bool": "true or false"}[f.Value.Type()]
 		if want == "" {
 			want = errors.Unwrap(invalid).Error()
 		} else {
-			want = "write " + want
+			want = "expected " + want
 		}
 		err = fmt.Errorf("--%s %q: %s", f.Name, invalid.GetValue(), want)
 	}

@@ -19,14 +19,14 @@ func TestTell(t *testing.T) {
 		{"rum", "tool has no command \"rum\"; did you mean run? see `tool --help`"},
 		{"keys ad", "tool keys has no command \"ad\"; did you mean add? see `tool keys --help`"},
 		{"keys zzzzzz", "tool keys has no command \"zzzzzz\"; see `tool keys --help`"},
-		{"run it", "tool run takes no argument, but there is \"it\"; usage: tool run [flags]"},
+		{"run it", "tool run takes no arguments, but got \"it\"; usage: tool run [flags]"},
 		{"keys add", "accepts 1 arg(s), received 0; usage: tool keys add NAME [flags]"},
 		{"run --evry 3s", "unknown flag: --evry; did you mean --every? see `tool run --help`"},
 		{"run --hiden", "unknown flag: --hiden; see `tool run --help`"},
 		{"run -x", "unknown shorthand flag: 'x' in -x; see `tool run --help`"},
-		{"run --every 3", "--every \"3\": write a time, as 30s or 5m; see `tool run --help`"},
-		{"run --times many", "--times \"many\": write a whole number; see `tool run --help`"},
-		{"run --loud=perhaps", "--loud \"perhaps\": write true or false; see `tool run --help`"},
+		{"run --every 3", "--every \"3\": expected a duration such as 30s or 5m; see `tool run --help`"},
+		{"run --times many", "--times \"many\": expected a whole number; see `tool run --help`"},
+		{"run --loud=perhaps", "--loud \"perhaps\": expected true or false; see `tool run --help`"},
 		{"run --every", "flag needs an argument: --every; see `tool run --help`"},
 	} {
 		ran := false

@@ -1,0 +1,213 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// EventQuery says which events.
+type EventQuery struct {
+	Stack string    // empty = all
+	Actor string    // empty = whoever did it
+	Audit bool      // only what people and programs asked for; not what nodes and the leader did by themselves
+	Since time.Time // zero = since ever
+	Tail  int       // the last so many of those that there are; -1 = all
+	Watch bool      // and those that come
+	After string    // resume after this EventInfo.Cursor, Raft index or EventInfo.Key; empty = from the start
+}
+
+// fits says whether an event is asked for.
+func (q EventQuery) fits(e state.Event) bool {
+	return (q.Stack == "" || e.Stack == q.Stack) && (q.Actor == "" || e.Actor == q.Actor) && (!q.Audit || byPerson(e.Actor)) && !e.Time.Before(q.Since)
+}
+
+// actorLeader is the cluster itself, in the history. Nodes are there as node/ID, no person has such a name.
+const actorLeader = "leader"
+
+func byPerson(actor string) bool {
+	return actor != "" && actor != actorLeader && !strings.HasPrefix(actor, "node/")
+}
+
+// EventGap is the kind of a synthetic event that precedes the others when events after the cursor
+// may have been garbage-collected. It has no cursor, and its reason is ReasonEventGap.
+const EventGap = "gap"
+
+// ReasonEventGap is the reason of an [EventGap].
+const ReasonEventGap = "events.gap"
+
+// Cursor returns the position of the event in the stream, for [EventQuery.After]. It is valid on
+// every node.
+func (e EventInfo) Cursor() string {
+	if e.Index == 0 { // from an older daemon
+		return e.Key
+	}
+	return fmt.Sprintf("%d:%s", e.Index, e.Key)
+}
+
+// eventCursor is a position in commit order. Event keys alone cannot serve as one: they are
+// timestamps taken before the proposal, so an event can commit after one with a greater key.
+type eventCursor struct {
+	index  uint64
+	key    string // within the entry; empty = after all its events
+	legacy bool   // the client gave only a key; index is 0 if that event no longer exists
+}
+
+func parseCursor(v *state.View, text string) (eventCursor, error) {
+	if text == "" {
+		return eventCursor{}, nil
+	}
+	if _, isKey := state.EventTime(text); isKey && strings.Contains(text, ".") {
+		e, _ := v.Events.Get(text)
+		return eventCursor{index: e.Version, key: text, legacy: true}, nil
+	}
+	number, key, _ := strings.Cut(text, ":")
+	index, err := strconv.ParseUint(number, 10, 64)
+	if err != nil {
+		return eventCursor{}, Invalidf("invalid event cursor %q: use INDEX:KEY or INDEX from an earlier event",
+			clip(text, 100))
+	}
+	return eventCursor{index: index, key: key}, nil
+}
+
+// precedes reports whether an event comes after the cursor.
+func (c eventCursor) precedes(index uint64, key string) bool {
+	if c.legacy {
+		return key > c.key || (c.index > 0 && index > c.index)
+	}
+	if index == c.index {
+		return c.key != "" && key > c.key
+	}
+	return index > c.index
+}
+
+// mayHaveGap reports whether garbage collection may have passed the cursor. It keeps the newest
+// KeepEvents of the users' events and as many of the others, so each class is checked separately.
+func (c eventCursor) mayHaveGap(v *state.View, auditOnly bool) bool {
+	if c == (eventCursor{}) {
+		return false
+	}
+	kept, newer := map[bool]int{}, map[bool]int{}
+	for key, e := range v.Events.All() {
+		byUser := e.Value.From != ""
+		kept[byUser]++
+		if c.precedes(e.Version, key) {
+			newer[byUser]++
+		}
+	}
+	passed := func(byUser bool) bool { return newer[byUser] >= state.KeepEvents && newer[byUser] == kept[byUser] }
+	return passed(true) || (passed(false) && !auditOnly)
+}
+
+// eventsAfter lists the matching events after a cursor in commit order, preceded by an EventGap
+// if some may be lost. Events without a stack require cluster-wide access.
+func eventsAfter(v *state.View, c Caller, after eventCursor, q EventQuery) []EventInfo {
+	out := []EventInfo{}
+	for key, e := range v.Events.All() {
+		if after.precedes(e.Version, key) && c.sees(e.Value.Stack) && q.fits(e.Value) {
+			out = append(out, EventInfo{Key: key, Index: e.Version, Event: e.Value})
+		}
+	}
+	slices.SortStableFunc(out, func(a, b EventInfo) int { return cmp.Compare(a.Index, b.Index) })
+	if q.Tail >= 0 && len(out) > q.Tail {
+		out = out[len(out)-q.Tail:]
+	}
+	if after.mayHaveGap(v, q.Audit) {
+		why := state.Reason{ID: ReasonEventGap,
+			Message: "events may be missing: the cursor is older than the retained history"}
+		out = slices.Insert(out, 0, EventInfo{Event: state.Event{Time: WallTime(v, v.At), Kind: EventGap, Reason: why}})
+	}
+	return out
+}
+
+// Events lists events in commit order. It ignores q.Watch.
+func (r Reader) Events(q EventQuery) ([]EventInfo, error) { return r.eventsIn(r.backend.View(), q) }
+
+func (r Reader) eventsIn(v *state.View, q EventQuery) ([]EventInfo, error) {
+	if err := r.caller.authorize("listing events", RoleViewer, stackScope); err != nil {
+		return nil, err
+	}
+	if q.Stack != "" {
+		if err := r.caller.reach(q.Stack); err != nil {
+			return nil, err
+		}
+		_, exists := v.Stacks.Get(q.Stack)
+		if !exists && len(eventsAfter(v, r.caller, eventCursor{}, EventQuery{Stack: q.Stack, Tail: 1})) == 0 {
+			return nil, r.caller.noStack(v, q.Stack)
+		}
+	}
+	after, err := parseCursor(v, q.After)
+	if err != nil {
+		return nil, err
+	}
+	return eventsAfter(v, r.caller, after, q), nil
+}
+
+func parseEventQuery(r *http.Request) (q EventQuery, err error) {
+	q = EventQuery{
+		Stack: r.FormValue("stack"),
+		Actor: r.FormValue("actor"),
+		Audit: r.FormValue("audit") != "",
+		Tail:  -1,
+		Watch: r.FormValue("watch") != "",
+		After: cmp.Or(r.Header.Get("Last-Event-ID"), r.FormValue("after")),
+	}
+	if _, key, ok := strings.Cut(r.FormValue("after"), ":"); ok && key == q.After {
+		q.After = r.FormValue("after") // the header repeats the key for older daemons
+	}
+	if t := r.FormValue("since"); t != "" {
+		if q.Since, err = time.Parse(time.RFC3339, t); err != nil {
+			return q, Invalidf("invalid since=%q: use a time such as 2006-01-02T15:04:05Z", clip(t, 40))
+		}
+	}
+	if t := r.FormValue("tail"); t != "" {
+		if q.Tail, err = strconv.Atoi(t); err != nil {
+			return q, Invalidf("invalid tail=%q: use a number", clip(t, 20))
+		}
+	}
+	return q, nil
+}
+
+// events serves the stored events and, with watch, streams new ones.
+func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
+	q, err := parseEventQuery(r)
+	if err != nil {
+		return err
+	}
+	v := s.cfg.Backend.View()
+	list, err := s.readerFor(r).eventsIn(v, q)
+	if err != nil {
+		return err
+	}
+	if !q.Watch {
+		return reply(w, list)
+	}
+	ctx, cancel := s.untilClosing(r)
+	defer cancel()
+	f, err := s.newFeed(w, true)
+	if err != nil {
+		return err
+	}
+	after, _ := parseCursor(v, q.After) // eventsIn has validated it
+	q.Tail = -1
+	for {
+		for _, e := range list {
+			if err := f.send("event", e.Cursor(), e); err != nil {
+				return err
+			}
+		}
+		if v.Index >= after.index { // otherwise this replica is still behind the client
+			after = eventCursor{index: v.Index}
+		}
+		if v = s.next(ctx, v.Index); v == nil {
+			return f.end(ctx)
+		}
+		list = eventsAfter(v, CallerOf(ctx), after, q)
+	}
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func (c *cli) nodeDrainCmd() *cobra.Command {
+	op := api.Operation{Kind: api.OpNodeDrain}
+	var wait bool
+	cmd := &cobra.Command{
+		Use:   "drain NODE",
+		Short: "Move all tasks off a node",
+		Long: `Move the tasks of a node to other nodes and schedule no new ones on it, for example before
+maintenance. A task that cannot move, such as one with a local volume, is stopped until the node is
+resumed. The command names these tasks.
+
+With --wait, wait until no task runs on the node and the replacements have started.
+
+Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 timeout.`,
+		Example:           "  gitopsctl node drain n3 --reason 'kernel update' --wait",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: c.completeFirst(c.nodeNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			if op.Node = args[0]; wait {
+				return c.drainAndWait(cmd.Context(), op)
+			}
+			return c.operate(cmd.Context(), op)
+		},
+	}
+	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the node runs no tasks")
+	return cmd
+}
+
+func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
+	limited, cancel := c.limit(ctx, waitLimit)
+	defer cancel()
+	node, err := c.daemon().Node(limited, op.Node)
+	if err != nil {
+		return err
+	}
+	res, err := c.write(limited, op)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.printResult(res), c.flush()); err != nil {
+		return err
+	}
+	var progress drainProgress
+	err = c.until(limited, "", res.Index, func(st api.Status) (bool, error) {
+		before := progress.pending
+		progress = drainProgressOf(st, node)
+		switch now, err := c.daemon().Node(limited, node.ID); {
+		case err != nil:
+			return false, err
+		case now.Availability != state.Drained:
+			return false, fmt.Errorf("the drain of %s was canceled: see `gitopsctl audit`", node.Name)
+		case progress.unreachable:
+			return false, exitCode{exitStuck,
+				fmt.Errorf("%s is unreachable, so its tasks may still be running: see `gitopsctl node show %[1]s`",
+					node.Name)}
+		case len(progress.pending) > 0 && !slices.Equal(before, progress.pending):
+			c.note("waiting for %s", strings.Join(progress.pending, ", "))
+		}
+		return len(progress.pending) == 0, nil
+	})
+	if err != nil {
+		if limited.Err() != nil && ctx.Err() == nil {
+			return exitCode{exitTimeout, fmt.Errorf("timed out; the drain continues: see `gitopsctl node show %s`",
+				node.Name)}
+		}
+		return err
+	}
+	for _, svc := range progress.degraded {
+		c.note("WARNING: %s/%s has %d of %s ready: %s", svc.Stack, svc.Name, svc.Ready, plural(svc.Desired, "task"),
+			reason(svc.Reason))
+	}
+	c.note("%s is drained", node.Name)
+	return nil
+}
+
+type drainProgress struct {
+	pending     []string                  // tasks that have to stop and services that have to start
+	degraded    []reconcile.ServiceStatus // services that waiting will not repair
+	unreachable bool                      // the node cannot confirm that its tasks stopped
+}
+
+// drainProgressOf compares the status with the node as it was before the drain.
+func drainProgressOf(st api.Status, node api.NodeInfo) (p drainProgress) {
+	for _, t := range allTasks(st) {
+		if t.Node == node.ID && !t.Over() && t.Report.Phase != state.PhaseGone {
+			p.pending = append(p.pending, t.ID+" to stop")
+			p.unreachable = p.unreachable || t.Report.Phase == state.PhaseUnknown
+		}
+	}
+	for _, stack := range st.Stacks {
+		for _, svc := range stack.Services {
+			key := state.ServiceKey(svc.Stack, svc.Name)
+			affected := slices.ContainsFunc(node.Tasks, func(id string) bool { return state.IsTaskOf(id, key) })
+			switch {
+			case !affected || svc.Ready >= svc.Desired || svc.Completed >= svc.Desired:
+			case svc.Reason.ID == "" || slices.ContainsFunc(svc.Tasks, isStarting):
+				p.pending = append(p.pending, key+" to start")
+			default:
+				p.degraded = append(p.degraded, svc)
+			}
+		}
+	}
+	return p
+}
+
+// isStarting reports whether a task is on its way to ready without having failed or being blocked.
+func isStarting(t reconcile.TaskStatus) bool {
+	if t.Desired == state.DesiredStop || t.Report.Failures > 0 || t.Report.Retry {
+		return false
+	}
+	switch t.Report.Phase {
+	case state.PhasePending, state.PhasePulling, state.PhaseCreated:
+		return true
+	case state.PhaseRunning:
+		return !t.Report.Ready()
+	}
+	return false
+}

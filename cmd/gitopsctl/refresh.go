@@ -1,0 +1,16 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+func (c *cli) refreshCmd() *cobra.Command {
+	return c.stackOperation(&api.Operation{Kind: api.OpRefresh}, "refresh STACK[/SERVICE]",
+		"Resolve image tags again and roll out new digests",
+		`Resolve the image tags of a stack or service again, and roll out the services whose tag now points
+to another digest. Otherwise a service keeps its digest until image: changes in Git or its
+pull_policy requests a pull. With pull_policy: never, no registry is contacted.`,
+		"  gitopsctl refresh shop/web\n  gitopsctl refresh shop && gitopsctl rollout status shop --watch")
+}
