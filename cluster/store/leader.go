@@ -15,7 +15,7 @@ import (
 // reign is this server's leadership for one term.
 type reign struct {
 	term  uint64
-	base  time.Time // log time at its beginning
+	base  time.Time // log time at begun; both are guarded by Store.mu
 	begun time.Time // by this server's clock
 	over  chan struct{}
 }
@@ -141,8 +141,12 @@ func (s *Store) Now() time.Time {
 	if lead == nil {
 		return seen
 	}
-	now := lead.base.Add(s.opts.Now().Sub(lead.begun)).UTC()
-	if now.Before(seen) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clock := s.opts.Now()
+	now := lead.base.Add(clock.Sub(lead.begun)).UTC()
+	if now.Before(seen) { // a command carried a later time, as after a restore: continue from there
+		lead.base, lead.begun = seen, clock
 		return seen
 	}
 	return now

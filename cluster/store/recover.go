@@ -22,19 +22,35 @@ import (
 // term in two places would break): they are given a whole snapshot, which replaces what they have.
 
 const (
-	// leap is the least distance in entries and in terms. No log grows by so much between two of them: at 1,000 entries a second it takes 49 days, and a term an election.
+	// leap is the distance in entries and terms when the clock cannot be trusted. At 1,000 entries per
+	// second, a log takes 49 days to grow that much.
 	leap = 1 << 32
 	// perSecond is by how much a log that begins a second later begins further on: no log grows as fast. From 2020 on, indexes so stay below 2^53, which all readers of
 	// JSON can tell apart, for 272 years.
 	perSecond = 1 << 20
+	// growthPerMilli bounds how many entries a real log gains per millisecond. It is far below
+	// perSecond, so the clock soon overtakes a position that is ahead of it.
+	growthPerMilli = 8
+	// clockTolerance is how far the clock may be behind the newest entry and still be trusted.
+	clockTolerance = time.Minute
 )
 
 var leapsFrom = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// beyond is where a log that is made now begins, in entries or in terms, beyond what is known here. One backup may be restored twice, and servers that followed the first of
-// the two logs may come to the second: what both know is the same, but not when they were made.
-func beyond(known uint64, now time.Time) uint64 {
-	return max(known+leap, uint64(max(0, int64(now.Sub(leapsFrom)/time.Second)))*perSecond)
+// beyond returns the index or term at which a log created now starts. known is the highest one on this
+// server, and written is the time of its newest entry.
+//
+// Nodes that followed one restore must follow a later one, so both lower bounds grow with now. Normally
+// the clock decides, which also orders restores of different backups.
+func beyond(known uint64, written, now time.Time) uint64 {
+	margin := uint64(perSecond)
+	if now.Before(leapsFrom) || now.Add(clockTolerance).Before(written) {
+		margin = leap
+	}
+	millisSince := func(t time.Time) uint64 { return uint64(max(0, now.Sub(t).Milliseconds())) }
+	byGrowth := known + margin + millisSince(written.Add(-clockTolerance))*growthPerMilli
+	byClock := millisSince(leapsFrom) * perSecond / 1000
+	return max(byGrowth, byClock)
 }
 
 // Survivor is the log of one server of a cluster, opened while nobody runs it.
@@ -143,7 +159,7 @@ func (s *Survivor) recover(aside string, items []state.Item) error {
 		return err
 	}
 	now := s.opts.Now()
-	index, term = beyond(index, now), beyond(term, now)
+	index, term = beyond(index, s.View().At, now), beyond(term, s.View().At, now)
 	if got := s.fsm.take(&raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: data}); got.err != nil {
 		return got.err
 	} else if len(got.res.Refused) > 0 {
@@ -214,7 +230,7 @@ func begin(opts Options, facts *state.State) error {
 		return err
 	}
 	now := opts.Now()
-	index, term := beyond(v.Index, now), beyond(v.Term, now)
+	index, term := beyond(v.Index, v.At, now), beyond(v.Term, v.At, now)
 	if _, err := facts.Apply(index, term, data); err != nil {
 		return err
 	}

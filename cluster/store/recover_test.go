@@ -155,3 +155,38 @@ func TestNoSurvivor(t *testing.T) {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
+
+// Workers that followed one restore must follow a later one. That includes backups of a cluster that
+// was itself recovered moments before, whose term and index are already close to the clock.
+func TestLaterRestoreOvertakesEarlierOne(t *testing.T) {
+	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+	restore := func(backup *state.View, after time.Duration) *state.View {
+		t.Helper()
+		opts := Options{Dir: t.TempDir(), ID: "n1", Now: func() time.Time { return now.Add(after) }}
+		facts := state.Fork(backup)
+		if err := Begin(opts, facts); err != nil {
+			t.Fatal(err)
+		}
+		return facts.View()
+	}
+	facts := state.New()
+	data, _ := state.Encode(state.Command{At: now})
+	if _, err := facts.Apply(1, 1, data); err != nil {
+		t.Fatal(err)
+	}
+	original := facts.View()
+	recovered, aheadOfClock := restore(original, 0), restore(original, time.Hour)
+	for name, backups := range map[string][2]*state.View{
+		"never recovered":          {original, original},
+		"just recovered":           {recovered, recovered},
+		"ahead of the clock":       {aheadOfClock, aheadOfClock},
+		"second backup is earlier": {recovered, original},
+	} {
+		first, second := restore(backups[0], time.Minute), restore(backups[1], time.Minute+10*time.Second)
+		const written = 10_000 // by the first cluster, in the 10 s between the restores
+		if second.Term <= first.Term+written || second.Index <= first.Index+written {
+			t.Errorf("%s: first at term %d, index %d; second at term %d, index %d",
+				name, first.Term, first.Index, second.Term, second.Index)
+		}
+	}
+}

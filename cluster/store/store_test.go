@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -482,4 +483,20 @@ func BenchmarkPropose(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestLogTimeContinuesFromALaterCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, Options{Dir: t.TempDir()})
+		until(t, "it leads", func() bool { return leaderOf(s) != nil })
+		later := s.Now().Add(time.Hour)
+		if _, err := s.Propose(t.Context(), state.Command{At: later}); err != nil {
+			t.Fatal(err)
+		}
+		first := s.Now()
+		time.Sleep(time.Second)
+		if second := s.Now(); !first.Equal(later) || second.Sub(first) != time.Second {
+			t.Errorf("log time is %s, then %s; want %s and one second more", first, second, later)
+		}
+	})
 }
