@@ -33,9 +33,9 @@ import (
 // Errors that callers branch on.
 var (
 	// ErrForeign says that the file is no backup, or one that this build can't read.
-	ErrForeign = errors.New("it is no backup that this gitopsd reads")
+	ErrForeign = errors.New("the file is not a backup that this gitopsd can read")
 	// ErrDamaged says that the file was changed or is cut short.
-	ErrDamaged = errors.New("the backup was changed or is cut short: take another copy of it")
+	ErrDamaged = errors.New("the backup is corrupt or truncated; use another copy")
 )
 
 // Format is the newest format of backups that this build writes and reads.
@@ -64,7 +64,7 @@ const (
 	blobsDir   = "blobs/"
 
 	partSize = 1 << 20  // bytes of lines that are put together
-	maxPart  = 16 << 20 // bytes of one entry that are read: as large as a blob may be
+	maxPart  = 16 << 20 // size limit of an entry that is not a blob
 	maxHead  = 64 << 10 // of the header and the end
 )
 
@@ -92,7 +92,7 @@ func sealed(v *state.View, key *seal.Key, as string, to map[string]string) (*sta
 	}
 	facts := state.Fork(v)
 	if res, err := facts.Try(v.At, items); err != nil || len(res.Refused) > 0 {
-		return nil, errors.Join(err, fmt.Errorf("seal the secrets: %d were refused", len(res.Refused)))
+		return nil, errors.Join(err, fmt.Errorf("encrypt the secrets: %d updates were rejected", len(res.Refused)))
 	}
 	return facts, nil
 }
@@ -100,13 +100,24 @@ func sealed(v *state.View, key *seal.Key, as string, to map[string]string) (*sta
 // Write writes a backup to w, encrypted to a person's public key: the facts, which SealTo gave, and the blobs that are named, which read opens. Where it fails, what was
 // written is no backup, as Read will say.
 func Write(w io.Writer, to string, h Header, facts *state.State, blobs []string, read func(digest string) ([]byte, error)) error {
+	return WriteFrom(w, to, h, facts, blobs, func(digest string) (io.ReadCloser, error) {
+		data, err := read(digest)
+		return io.NopCloser(bytes.NewReader(data)), err
+	})
+}
+
+// OpenBlob opens a blob for reading. It may be called more than once for a digest.
+type OpenBlob func(digest string) (io.ReadCloser, error)
+
+// WriteFrom is like Write, but streams blobs instead of holding them in memory.
+func WriteFrom(w io.Writer, to string, h Header, facts *state.State, blobs []string, open OpenBlob) error {
 	h.Format = Format
 	out, err := seal.EncryptTo(w, to)
 	if err != nil {
 		return fmt.Errorf("write the backup: %w", err)
 	}
 	a := archive{tar.NewWriter(out), h.Made}
-	if err := a.write(h, facts, blobs, read); err != nil {
+	if err := a.write(h, facts, blobs, open); err != nil {
 		return fmt.Errorf("write the backup: %w", err) // out stays open: a file without its end is none
 	}
 	if err := errors.Join(a.Close(), out.Close()); err != nil {
@@ -122,11 +133,33 @@ type archive struct {
 }
 
 func (a archive) add(name string, data []byte) error {
-	if err := a.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(data)), ModTime: a.made.Truncate(time.Second)}); err != nil {
+	return a.addFrom(name, int64(len(data)), bytes.NewReader(data))
+}
+
+func (a archive) addFrom(name string, size int64, r io.Reader) error {
+	err := a.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: size, ModTime: a.made.Truncate(time.Second)})
+	if err == nil {
+		_, err = io.Copy(a, r)
+	}
+	return err
+}
+
+// addBlob reads the blob twice, because a tar header must state the size before the content.
+func (a archive) addBlob(digest string, open OpenBlob) error {
+	r, err := open(digest)
+	if err != nil {
 		return err
 	}
-	_, err := a.Write(data)
-	return err
+	size, err := io.Copy(io.Discard, r)
+	if err = errors.Join(err, r.Close()); err != nil {
+		return err
+	}
+	if r, err = open(digest); err != nil {
+		return err
+	}
+	defer r.Close()
+	_, hex, _ := strings.Cut(digest, ":")
+	return a.addFrom(blobsDir+hex, size, r)
 }
 
 func (a archive) addJSON(name string, v any) error {
@@ -137,7 +170,7 @@ func (a archive) addJSON(name string, v any) error {
 	return a.add(name, b)
 }
 
-func (a archive) write(h Header, facts *state.State, blobs []string, read func(string) ([]byte, error)) error {
+func (a archive) write(h Header, facts *state.State, blobs []string, open OpenBlob) error {
 	if err := a.addJSON(headerName, h); err != nil {
 		return err
 	}
@@ -167,12 +200,7 @@ func (a archive) write(h Header, facts *state.State, blobs []string, read func(s
 		return err
 	}
 	for _, digest := range blobs {
-		data, err := read(digest)
-		if err == nil {
-			_, hex, _ := strings.Cut(digest, ":")
-			err = a.add(blobsDir+hex, data)
-		}
-		if err != nil {
+		if err := a.addBlob(digest, open); err != nil {
 			return err
 		}
 	}
@@ -215,7 +243,7 @@ func Unpack(plain io.Reader, put func(digest string, r io.Reader) error) (Header
 	}
 	n, err := io.Copy(io.Discard, plain) // its last part is checked when its end is read
 	if err == nil && n > 0 {
-		err = fmt.Errorf("there are %d bytes after its end", n)
+		err = fmt.Errorf("%d bytes of trailing data", n)
 	}
 	if err != nil {
 		return h, nil, damaged(err)
@@ -237,11 +265,11 @@ func (u *unpacking) next() error {
 	at, err := u.tar.Next()
 	switch {
 	case errors.Is(err, io.EOF):
-		return damaged(errors.New("it has no end"))
+		return damaged(errors.New("the end marker is missing"))
 	case err != nil:
 		return damaged(err)
-	case at.Typeflag != tar.TypeReg || at.Size > maxPart:
-		return damaged(fmt.Errorf("entry %q is no file, or too large", at.Name))
+	case at.Typeflag != tar.TypeReg || (at.Size > maxPart && !strings.HasPrefix(at.Name, blobsDir)): // put limits blobs
+		return damaged(fmt.Errorf("entry %q is too large or not a regular file", at.Name))
 	}
 	u.at = at
 	return nil
@@ -249,7 +277,7 @@ func (u *unpacking) next() error {
 
 func (u *unpacking) json(into any) error {
 	if u.at.Size > maxHead {
-		return damaged(fmt.Errorf("%s has %d bytes", u.at.Name, u.at.Size))
+		return damaged(fmt.Errorf("%s is too large (%d bytes)", u.at.Name, u.at.Size))
 	}
 	b, err := io.ReadAll(u.tar)
 	if err != nil {
@@ -265,17 +293,18 @@ func (u *unpacking) header() (Header, error) {
 	var h Header
 	at, err := u.tar.Next()
 	if err == nil && (at.Name != headerName || at.Typeflag != tar.TypeReg) {
-		err = fmt.Errorf("its first entry is %.100q", at.Name)
+		err = fmt.Errorf("unexpected first entry %.100q", at.Name)
 	}
 	if err != nil {
-		return h, fmt.Errorf("%w: what is encrypted in it is something else, or cut short (%w)", ErrForeign, err)
+		return h, fmt.Errorf("%w: the decrypted content is truncated or of another type (%w)", ErrForeign, err)
 	}
 	u.at = at
 	if err := u.json(&h); err != nil {
 		return h, err
 	}
 	if h.Format < 1 || h.Format > Format {
-		return h, fmt.Errorf("%w: it has the format %d, and this build reads 1 to %d: install gitopsd %.40s or a newer one", ErrForeign, h.Format, Format, h.Version)
+		return h, fmt.Errorf("%w: it has format %d, but this version supports 1 to %d; install gitopsd %.40s or newer",
+			ErrForeign, h.Format, Format, h.Version)
 	}
 	return h, nil
 }
@@ -312,7 +341,7 @@ func (u *unpacking) blobs(put func(string, io.Reader) error) error {
 	for u.at.Name != endName {
 		digest := "sha256:" + path.Base(u.at.Name)
 		if path.Dir(u.at.Name)+"/" != blobsDir || !blob.Valid(digest) {
-			return damaged(fmt.Errorf("entry %q does not belong here", u.at.Name))
+			return damaged(fmt.Errorf("unexpected entry %q", u.at.Name))
 		}
 		in := &noting{r: u.tar}
 		if err := put(digest, in); err != nil {
@@ -331,7 +360,7 @@ func (u *unpacking) blobs(put func(string, io.Reader) error) error {
 		return err
 	}
 	if last != (end{u.lines, u.read}) {
-		return damaged(fmt.Errorf("it should have %d lines and %d files, and has %d and %d", last.Lines, last.Blobs, u.lines, u.read))
+		return damaged(fmt.Errorf("expected %d lines and %d files, found %d and %d", last.Lines, last.Blobs, u.lines, u.read))
 	}
 	switch _, err := u.tar.Next(); {
 	case errors.Is(err, io.EOF):
@@ -339,7 +368,7 @@ func (u *unpacking) blobs(put func(string, io.Reader) error) error {
 	case err != nil:
 		return damaged(err)
 	}
-	return damaged(errors.New("there is more after its end"))
+	return damaged(errors.New("unexpected entries after the end marker"))
 }
 
 // noting tells an error of the archive from one of the disk that it is written to.

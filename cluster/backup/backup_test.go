@@ -202,3 +202,31 @@ func FuzzUnpack(f *testing.F) {
 		}
 	})
 }
+
+// Mounted files may be larger than any other entry of a backup.
+func TestLargeBlobIsRestored(t *testing.T) {
+	const size = 100 << 20
+	key, err := seal.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		open := func(string) (io.ReadCloser, error) { return io.NopCloser(io.LimitReader(endless{}, size)), nil }
+		digests := []string{"sha256:" + strings.Repeat("a", 64)}
+		w.CloseWithError(WriteFrom(w, key.Public(), Header{}, state.New(), digests, open))
+	}()
+	var got int64
+	_, _, err = Read(r, key, func(_ string, blob io.Reader) (err error) {
+		got, err = io.Copy(io.Discard, blob)
+		return err
+	})
+	if err != nil || got != size {
+		t.Errorf("restored %d bytes: %v", got, err)
+	}
+}
+
+type endless struct{}
+
+func (endless) Read(b []byte) (int, error) { return len(b), nil }
