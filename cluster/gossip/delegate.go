@@ -19,9 +19,9 @@ import (
 type delegate struct{ g *Gossip }
 
 // errStale refuses without a word: after a restart the others still spread the run before for a while.
-var errStale = errors.New("it tells of an earlier run of the node")
+var errStale = errors.New("outdated incarnation of the node")
 
-var errFull = fmt.Errorf("the cluster has %d nodes already, which is the most", maxMembers)
+var errFull = fmt.Errorf("the cluster has reached the limit of %d nodes", maxMembers)
 
 // NodeMeta is what is spread of this node.
 func (d *delegate) NodeMeta(int) []byte {
@@ -35,7 +35,7 @@ func (d *delegate) NotifyMsg(b []byte) {
 	g := d.g
 	m, err := decodeMessage(b)
 	if err != nil {
-		g.log.Debug("a message is refused", "error", err)
+		g.log.Debug("rejected a gossip message", "error", err)
 		return
 	}
 	g.mu.Lock()
@@ -103,7 +103,7 @@ func (g *Gossip) admit(n *memberlist.Node) (card, error) {
 		return card{}, err
 	}
 	if at, ok := netip.AddrFromSlice(n.Addr); !ok || !reachable(netip.AddrPortFrom(at, n.Port)) {
-		return card{}, errors.New("it gives no address at which it can be reached")
+		return card{}, errors.New("the node advertises no reachable address; set --advertise on it")
 	}
 	c, err := decodeCard(n.Meta)
 	if err != nil {
@@ -122,7 +122,7 @@ func (g *Gossip) admit(n *memberlist.Node) (card, error) {
 		return card{}, errFull
 	}
 	if g.forgotten[n.Name] {
-		return card{}, errors.New("it was removed from the cluster: join it again with a new token")
+		return card{}, errors.New("the node was removed from the cluster; join it again with a new token")
 	}
 	if p := g.detector.peers[n.Name]; p != nil && (c.incarnation < p.incarnation || c.incarnation == p.incarnation && p.state == Left) {
 		return card{}, errStale
@@ -131,12 +131,12 @@ func (g *Gossip) admit(n *memberlist.Node) (card, error) {
 }
 
 func (g *Gossip) foreign(c card) error {
-	return fmt.Errorf("it belongs to the cluster %s, this node to %s: a node joins with a token of its cluster", c.cluster, g.conf.Cluster)
+	return fmt.Errorf("the node belongs to cluster %s, not %s; join it with a new token", c.cluster, g.conf.Cluster)
 }
 
 func (g *Gossip) twin(address string, c card) error {
-	return fmt.Errorf("the id of this node, %s, was seen at %s in incarnation %d, and this is %d: another machine runs with a copy of this node's data, or "+
-		"this is an old copy: join this machine anew", g.conf.ID, address, c.incarnation, g.conf.Incarnation)
+	return fmt.Errorf("this node's ID %s was seen at %s with incarnation %d (local: %d): its data directory "+
+		"was cloned or is an old copy; join as a new node", g.conf.ID, address, c.incarnation, g.conf.Incarnation)
 }
 
 // take notes what memberlist says of another member. mu is held.
@@ -173,11 +173,12 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	defer g.mu.Unlock()
 	if other.Name == g.conf.ID {
 		g.conflict = true
-		g.tell(other.Name, fmt.Sprintf("the cluster has this node's id at %s still, and this node is at %s: where nothing runs there any more, it is accepted "+
-			"in some seconds", other.Address(), existing.Address()))
+		g.tell(other.Name, fmt.Sprintf("the cluster still lists this node at %s instead of %s; if no agent runs there, "+
+			"this resolves within seconds", other.Address(), existing.Address()))
 		return
 	}
-	g.tell(other.Name, fmt.Sprintf("its id is taken: a node at %s has it, and one at %s claims it", existing.Address(), other.Address()))
+	g.tell(other.Name, fmt.Sprintf("duplicate node ID at %s and %s; join one of them as a new node",
+		existing.Address(), other.Address()))
 }
 
 // NotifyJoin hears of a node that is alive and was not before.
@@ -232,7 +233,7 @@ func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
 		}
 		for _, address := range do.meet {
 			if _, err := m.Join([]string{address}); err != nil {
-				g.log.Debug("a lost node, or a new one, does not answer", "address", address)
+				g.log.Debug("failed to contact a node", "address", address)
 			}
 		}
 		switch {
@@ -243,7 +244,7 @@ func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
 				problem, settle = err.Error(), 0
 			}
 			if problem != "" && problem != last && ctx.Err() == nil {
-				g.log.Warn("the cluster can't be joined yet: it is tried on", "error", problem)
+				g.log.Warn("failed to join gossip; retrying", "error", problem)
 			}
 			last = problem
 		case settle > 0 && do.quiet > settleQuiet && time.Since(settled) > max(settleQuiet, do.quiet/2):
@@ -363,7 +364,7 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no port", clip(port))
+		return nil, fmt.Errorf("invalid port %q", clip(port))
 	}
 	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -379,7 +380,8 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 // inWords says what memberlist's error of a join means where it is not clear from its text.
 func inWords(err error) error {
 	if strings.Contains(err.Error(), "could decrypt") {
-		return errors.New("the gossip keys differ: this node has those of another cluster, or they were changed while it was away, and the log brings it the new ones")
+		return errors.New("the gossip keys differ: this node belongs to another cluster, or missed a key rotation " +
+			"and will receive the new keys through Raft")
 	}
 	return err
 }

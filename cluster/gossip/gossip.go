@@ -47,19 +47,20 @@ func (c Config) withDefaults() (Config, error) {
 	c.Logger = c.Logger.With("component", "gossip")
 	c.Seeds = slices.Clone(c.Seeds)
 	if err := checkID(c.ID); err != nil {
-		return c, fmt.Errorf("the node's id: %w", err)
+		return c, fmt.Errorf("node ID: %w", err)
 	}
 	if err := (card{c.Cluster, c.Incarnation, c.Meta}).check(); err != nil {
 		return c, err
 	}
 	if c.Bind == "" && c.Transport == nil {
-		return c, errors.New("an address to bind, or a transport, is needed")
+		return c, errors.New("a bind address or a transport is required")
 	}
 	if t := c.Timing; t.Beat <= 0 || t.Suspect < 2*t.Beat || t.Gone < t.Suspect+4*t.Beat {
-		return c, fmt.Errorf("a beat of %s, suspect after %s and gone after %s: suspect must be 2 beats at least, and gone 4 beats more", t.Beat, t.Suspect, t.Gone)
+		return c, fmt.Errorf("invalid timing (beat %s, suspect %s, gone %s): suspect must be at least 2 beats, "+
+			"and gone 4 beats more", t.Beat, t.Suspect, t.Gone)
 	}
 	if len(c.Keys) == 0 {
-		return c, errors.New("a gossip key is needed")
+		return c, errors.New("a gossip key is required")
 	}
 	for _, k := range c.Keys {
 		if err := checkKey(k); err != nil {
@@ -129,11 +130,11 @@ type entry struct {
 func Open(conf Config) (*Gossip, error) {
 	conf, err := conf.withDefaults()
 	if err != nil {
-		return nil, fmt.Errorf("configure the gossip: %w", err)
+		return nil, fmt.Errorf("configure gossip: %w", err)
 	}
 	ring, err := memberlist.NewKeyring(conf.Keys, conf.Keys[0])
 	if err != nil {
-		return nil, fmt.Errorf("configure the gossip: %w", err)
+		return nil, fmt.Errorf("configure gossip: %w", err)
 	}
 	return &Gossip{
 		conf: conf, ring: ring, log: conf.Logger, wake: make(chan struct{}, 1),
@@ -177,10 +178,10 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 	g.mu.Unlock()
 	if again {
-		return errors.New("run the gossip: it has been run before")
+		return errors.New("run gossip: already started")
 	}
 	if err := g.run(ctx); err != nil {
-		return fmt.Errorf("run the gossip: %w", err)
+		return fmt.Errorf("run gossip: %w", err)
 	}
 	return nil
 }
@@ -230,7 +231,7 @@ func (g *Gossip) listen(ctx context.Context) (Transport, error) {
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			return t, err
 		}
-		g.log.Error("the port of the gossip is closed: is it in use? Another one is named with --bind", "err", err)
+		g.log.Error("the gossip port is in use; free it or change --bind", "err", err)
 		select {
 		case <-ctx.Done():
 			return nil, nil
@@ -276,7 +277,7 @@ func (g *Gossip) advertise(t Transport) (netip.AddrPort, error) {
 		at = given
 	}
 	if !reachable(at) {
-		return at, fmt.Errorf("advertise %s: nobody can reach a node there; say --advertise with an address of this machine", at)
+		return at, fmt.Errorf("advertise %s: not a reachable address; set --advertise to an address of this machine", at)
 	}
 	return netip.AddrPortFrom(at.Addr().Unmap(), at.Port()), nil
 }
@@ -363,7 +364,7 @@ func (g *Gossip) publish(changed bool) {
 			continue
 		}
 		e.said = is
-		g.log.Info("a node is "+c.state.String(), "node", c.id, "incarnation", c.incarnation) //nolint:sloglint // one of three
+		g.log.Info("node state changed", "state", c.state.String(), "node", c.id, "incarnation", c.incarnation)
 	}
 	if changed {
 		close(g.changed)
@@ -382,7 +383,7 @@ func (g *Gossip) tell(node, problem string) {
 		clear(g.told)
 	}
 	g.told[key] = time.Now()
-	g.log.Warn("a node is refused", "node", clip(node), "error", problem)
+	g.log.Warn("rejected a node", "node", clip(node), "error", problem)
 }
 
 // Members lists all members with this node among them, by id. One that is gone or has left stays in the list until it is back or [Gossip.Forget].
@@ -417,12 +418,12 @@ func (g *Gossip) Changed() <-chan struct{} {
 // Deprecated: The metadata does not change while an agent runs. Set Config.Meta instead.
 func (g *Gossip) SetMeta(meta Meta) error {
 	if err := meta.check(); err != nil {
-		return fmt.Errorf("tell the cluster of this node: %w", err)
+		return fmt.Errorf("update node metadata: %w", err)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if meta.Role != g.meta.Role {
-		return fmt.Errorf("tell the cluster of this node: its role is %s and does not change", g.meta.Role)
+		return fmt.Errorf("update node metadata: the role is %s and cannot change", g.meta.Role)
 	}
 	if meta != g.meta {
 		g.meta, g.metaNew = meta, true
@@ -453,12 +454,12 @@ func (g *Gossip) Expect(id string, incarnation uint64, address netip.AddrPort, r
 	err := errors.Join(checkID(id), Meta{Role: role}.check())
 	switch {
 	case err == nil && !reachable(address):
-		err = fmt.Errorf("nobody can reach a node at %s", address)
+		err = fmt.Errorf("%s is not a reachable address", address)
 	case err == nil && len(g.entries) >= maxMembers && g.entries[id] == nil:
 		err = errFull
 	}
 	if err != nil {
-		return fmt.Errorf("expect the node %s: %w", clip(id), err)
+		return fmt.Errorf("add expected node %s: %w", clip(id), err)
 	}
 	delete(g.forgotten, id)
 	if id == g.conf.ID {
@@ -526,7 +527,7 @@ func (g *Gossip) RemoveKey(key []byte) error {
 		return nil
 	}
 	if at == 0 {
-		return errors.New("remove a gossip key: it is in use: use another one first")
+		return errors.New("remove a gossip key: the key is in use; switch to another one first")
 	}
 	kept := slices.Clone(keys)
 	for _, k := range slices.Backward(kept[at:]) {

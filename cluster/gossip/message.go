@@ -70,16 +70,16 @@ func reachable(a netip.AddrPort) bool {
 	return ip.IsValid() && !ip.IsUnspecified() && !ip.IsMulticast() && a.Port() != 0
 }
 
-var errShort = errors.New("it ends too early")
+var errShort = errors.New("truncated message")
 
 // decodeMessage reads what encode wrote, and nothing else.
 func decodeMessage(b []byte) (message, error) {
 	if len(b) > maxMessage {
-		return message{}, fmt.Errorf("a message of %d bytes: %d are the most", len(b), maxMessage)
+		return message{}, fmt.Errorf("message has %d bytes; the limit is %d", len(b), maxMessage)
 	}
 	r := reader{b: b}
 	if v := r.byte(); r.err == nil && v != messageVersion {
-		return message{}, fmt.Errorf("a message of version %d: this gitopsd reads version %d", v, messageVersion)
+		return message{}, fmt.Errorf("unsupported message version %d (expected %d)", v, messageVersion)
 	}
 	m := message{kind: kind(r.byte()), from: r.short()}
 	address := r.short()
@@ -92,17 +92,17 @@ func decodeMessage(b []byte) (message, error) {
 	case r.err != nil:
 		return message{}, r.err
 	case len(r.b) > 0:
-		return message{}, fmt.Errorf("%d bytes after its end", len(r.b))
+		return message{}, fmt.Errorf("%d bytes of trailing data", len(r.b))
 	case m.kind == 0 || m.kind >= kinds:
-		return message{}, fmt.Errorf("a message of the unknown kind %d", m.kind)
+		return message{}, fmt.Errorf("unknown message kind %d", m.kind)
 	case m.age > maxAge:
-		return message{}, fmt.Errorf("it tells of %s ago: %s are the most", m.age, maxAge)
+		return message{}, fmt.Errorf("heartbeat age is %s; the limit is %s", m.age, maxAge)
 	}
 	if err := checkID(m.from); err != nil {
 		return message{}, err
 	}
 	if n := len(address); n != 4+2 && n != 16+2 || m.address.UnmarshalBinary([]byte(address)) != nil || !reachable(m.address) {
-		return message{}, errors.New("it gives no address at which its sender can be reached")
+		return message{}, errors.New("message has no reachable sender address")
 	}
 	if m.kind == ask || m.kind == relay {
 		if err := checkID(m.about); err != nil {

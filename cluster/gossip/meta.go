@@ -70,11 +70,11 @@ func (c card) encode() []byte {
 // decodeCard reads a card of this version. It steps over fields that it does not know: a newer gitopsd may have more to say.
 func decodeCard(b []byte) (card, error) {
 	if len(b) > maxMeta {
-		return card{}, fmt.Errorf("it says %d bytes of itself: %d are the most", len(b), maxMeta)
+		return card{}, fmt.Errorf("node metadata has %d bytes; the limit is %d", len(b), maxMeta)
 	}
 	r := reader{b: b}
 	if v := r.byte(); r.err == nil && v != metaVersion {
-		return card{}, fmt.Errorf("it speaks version %d of the gossip, this node version %d: run the same gitopsd on both", v, metaVersion)
+		return card{}, fmt.Errorf("unsupported gossip version %d (expected %d); run the same gitopsd on both", v, metaVersion)
 	}
 	c := card{cluster: r.short(), incarnation: r.uint64()}
 	var seen [256]bool
@@ -82,7 +82,7 @@ func decodeCard(b []byte) (card, error) {
 		n := r.byte()
 		s := r.short()
 		if seen[n] {
-			return card{}, fmt.Errorf("it says field %d twice", n)
+			return card{}, fmt.Errorf("duplicate metadata field %d", n)
 		}
 		seen[n] = true
 		switch n {
@@ -92,7 +92,7 @@ func decodeCard(b []byte) (card, error) {
 			c.meta.Version = s
 		case fieldFormat:
 			if len(s) != 4 {
-				return card{}, fmt.Errorf("its format has %d bytes, not 4", len(s))
+				return card{}, fmt.Errorf("the format field has %d bytes, not 4", len(s))
 			}
 			c.meta.Format = binary.BigEndian.Uint32([]byte(s))
 		case fieldAPI:
@@ -109,10 +109,10 @@ func decodeCard(b []byte) (card, error) {
 
 func (c card) check() error {
 	if err := checkID(c.cluster); err != nil {
-		return fmt.Errorf("the cluster's id: %w", err)
+		return fmt.Errorf("cluster ID: %w", err)
 	}
 	if c.incarnation == 0 {
-		return errors.New("the incarnation is 0: the first is 1")
+		return errors.New("the incarnation must be at least 1")
 	}
 	return c.meta.check()
 }
@@ -122,14 +122,14 @@ func (m Meta) check() error {
 		return fmt.Errorf("the role %q is neither %s nor %s", clip(string(m.Role)), Server, Worker)
 	}
 	if len(m.Version) > maxVersion || !plain(m.Version) {
-		return fmt.Errorf("the version %q is not up to %d plain characters", clip(m.Version), maxVersion)
+		return fmt.Errorf("the version %q must be at most %d printable characters", clip(m.Version), maxVersion)
 	}
 	for _, address := range []string{m.API, m.Raft} {
 		if address == "" {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(address); err != nil || len(address) > maxAddress || !plain(address) {
-			return fmt.Errorf("%q is not host:port of up to %d plain characters", clip(address), maxAddress)
+			return fmt.Errorf("%q must be host:port with at most %d printable characters", clip(address), maxAddress)
 		}
 	}
 	return nil
@@ -144,7 +144,7 @@ func checkID(s string) error {
 		ok = letter || i > 0 && (c == '.' || c == '-' || c == '_')
 	}
 	if !ok {
-		return fmt.Errorf("%q is not an id: 1 to %d letters, digits, dots, dashes and underscores, the first a letter or digit", clip(s), maxID)
+		return fmt.Errorf("invalid ID %q: must be 1 to %d letters, digits and ._-, starting with a letter or digit", clip(s), maxID)
 	}
 	return nil
 }

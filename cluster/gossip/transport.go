@@ -176,7 +176,7 @@ func (c *carrier) again(what string, err error) bool {
 	if c.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
 	}
-	c.log.Warn("the gossip port does not work and is tried again", "step", what, "error", err)
+	c.log.Warn("gossip socket failed; retrying", "step", what, "error", err)
 	select {
 	case <-c.ctx.Done():
 		return false
@@ -264,7 +264,7 @@ type stream struct {
 // Read has one caller at a time, as memberlist has it.
 func (s *stream) Read(b []byte) (int, error) {
 	if s.read >= maxStreamBytes {
-		return 0, fmt.Errorf("a stream of gossip has more than %d bytes", maxStreamBytes)
+		return 0, fmt.Errorf("gossip stream exceeds %d bytes", maxStreamBytes)
 	}
 	n, err := s.Conn.Read(b)
 	s.read += n

@@ -40,11 +40,11 @@ type keeper struct {
 func (k *keeper) run(ctx context.Context) error {
 	lock, err := os.OpenFile(lockOf(k.path), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return fmt.Errorf("keep the leases: %w", err)
+		return fmt.Errorf("open the lease lock: %w", err)
 	}
 	defer lock.Close()
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return fmt.Errorf("keep the leases of %s: another keeper does: %w", k.path, err)
+		return fmt.Errorf("lock the leases in %s: another keeper is running: %w", k.path, err)
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -73,7 +73,7 @@ func (k *keeper) learn() (gone bool) {
 		return true
 	case err.Error() != k.said:
 		k.said = err.Error()
-		k.log.Error("the leases are not renewed", "error", err)
+		k.log.Error("failed to read the lease table; leases are not renewed", "error", err)
 	}
 	return false
 }
@@ -92,10 +92,10 @@ func (k *keeper) enforce(now time.Duration) (next time.Duration) {
 				continue
 			}
 			if err := os.WriteFile(markOf(k.path, container), nil, 0o600); err != nil {
-				k.log.Warn("note that a container was killed", "container", container, "error", err)
+				k.log.Warn("failed to record that a container was killed", "container", container, "error", err)
 			}
 			n := kill(groups)
-			k.log.Warn("killed a container whose lease is over", "task", id, "container", container, "processes", n, "boot_time", Now().String(), "lease_ended", t.Until.String())
+			k.log.Warn("killed a container whose lease expired", "task", id, "container", container, "processes", n, "boot_time", Now().String(), "lease_ended", t.Until.String())
 		}
 	}
 	return next

@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/renameio/v2"
 	"golang.org/x/sys/unix"
 )
 
@@ -68,7 +69,8 @@ func read(path string) (table, error) {
 		return t, fmt.Errorf("read the leases in %s: %w", path, err)
 	}
 	if t.Format != format {
-		return t, fmt.Errorf("read the leases in %s: the format is %d, want %d: run agent and keeper of one version", path, t.Format, format)
+		return t, fmt.Errorf("read the leases in %s: format is %d instead of %d; install matching gitopsd and gitops-keeper",
+			path, t.Format, format)
 	}
 	boot, err := bootID()
 	if err != nil {
@@ -95,8 +97,8 @@ const killedPrefix = "killed-"
 
 // Why an exclusive task may not be started.
 var (
-	ErrNoLease  = errors.New("it has no lease")
-	ErrNoKeeper = errors.New("gitops-keeper, which would kill it when its lease is over, does not run")
+	ErrNoLease  = errors.New("the task has no lease")
+	ErrNoKeeper = errors.New("the gitops-keeper that enforces leases is not running; see lease.log")
 )
 
 // Book is the agent's side: the leases that this node has. Its methods are safe for concurrent use.
@@ -112,7 +114,7 @@ type Book struct {
 func Open(runDir string) (*Book, error) {
 	b := &Book{path: File(runDir), changed: make(chan struct{})}
 	if err := os.MkdirAll(filepath.Dir(b.path), 0o700); err != nil {
-		return nil, fmt.Errorf("make the directory of the leases: %w", err)
+		return nil, fmt.Errorf("create the lease directory: %w", err)
 	}
 	boot, err := bootID()
 	if err != nil {
@@ -246,14 +248,14 @@ func (b *Book) Keep(there func(container string) bool) error {
 	}
 	for _, c := range gone {
 		if err := os.Remove(markOf(b.path, c)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("forget a container that was killed: %w", err)
+			return fmt.Errorf("remove the record of a killed container: %w", err)
 		}
 	}
 	if len(b.table.Tasks) > 0 {
 		return b.write()
 	}
 	if err := os.Remove(b.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove the table of leases: %w", err)
+		return fmt.Errorf("remove the lease table: %w", err)
 	}
 	return nil
 }
@@ -264,11 +266,7 @@ func (b *Book) write() error {
 	if err != nil {
 		return fmt.Errorf("write the leases: %w", err)
 	}
-	next := b.path + ".new"
-	if err := os.WriteFile(next, raw, 0o600); err != nil {
-		return fmt.Errorf("write the leases: %w", err)
-	}
-	if err := os.Rename(next, b.path); err != nil {
+	if err := renameio.WriteFile(b.path, raw, 0o600, renameio.WithTempDir(filepath.Dir(b.path))); err != nil {
 		return fmt.Errorf("write the leases: %w", err)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 // This file holds what leaves the cluster as a whole, as a backup does: one age file to the X25519 key of a person.
 
 // ErrNotForKey says that a file is encrypted to another key than the one given.
-var ErrNotForKey = errors.New("it is encrypted to another key than this one")
+var ErrNotForKey = errors.New("the file is encrypted to another key")
 
 // CheckRecipient says why a text is not the public key of a person that files are encrypted to: age1…, as age-keygen prints it.
 func CheckRecipient(to string) error {
@@ -22,9 +22,10 @@ func CheckRecipient(to string) error {
 	case err == nil:
 		return nil
 	case strings.HasPrefix(to, "AGE-SECRET-KEY-"): // it is not repeated
-		return errors.New("this is a private key: give the public one, which begins with age1 (`age-keygen -y FILE` prints it), and take this one out of the history of your shell")
+		return errors.New("this is a private key: remove it from your shell history, and pass the public key " +
+			"that `age-keygen -y FILE` prints")
 	}
-	return fmt.Errorf("%.100q is no public key of age for X25519: one begins with age1 and has 62 characters, as `age-keygen` prints it", to)
+	return fmt.Errorf("%.100q is not an age X25519 public key (age1..., 62 characters); see `age-keygen`", to)
 }
 
 // EncryptTo begins an age file to a public key. What is written goes to w encrypted; the file is whole when Close returned nil.
@@ -44,7 +45,7 @@ func (k *Key) Decrypt(r io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(r)
 	const intro = "age-encryption.org/"
 	if head, _ := in.Peek(len(intro)); string(head) != intro {
-		return nil, errors.New("it is no age file")
+		return nil, errors.New("not an age file")
 	}
 	out, err := age.Decrypt(in, k.identity)
 	var other *age.NoIdentityMatchError
@@ -52,7 +53,7 @@ func (k *Key) Decrypt(r io.Reader) (io.Reader, error) {
 	case errors.As(err, &other):
 		return nil, ErrNotForKey
 	case err != nil:
-		return nil, fmt.Errorf("its head is damaged or cut short: %w", err)
+		return nil, fmt.Errorf("the header is corrupt or truncated: %w", err)
 	}
 	return out, nil
 }
@@ -67,15 +68,15 @@ func ParseKey(text []byte) (*Key, error) {
 		}
 		id, err := age.ParseX25519Identity(line)
 		if err != nil { // age's error may quote the line
-			return nil, errors.New("read the private key: want a file of `age-keygen` with one key, AGE-SECRET-KEY-1…, not protected by a passphrase")
+			return nil, errors.New("read the private key: expected an `age-keygen` file with one key and no passphrase")
 		}
 		if found != nil {
-			return nil, errors.New("read the private key: there is more than one: write the one that the backup is for into a file of its own")
+			return nil, errors.New("read the private key: the file has more than one key; pass only the backup's key")
 		}
 		found = &Key{id}
 	}
 	if found == nil {
-		return nil, errors.New("read the private key: there is none in it")
+		return nil, errors.New("read the private key: the file contains no key")
 	}
 	return found, nil
 }

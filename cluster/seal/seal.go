@@ -38,11 +38,11 @@ import (
 // Errors that callers branch on. No error of this package holds a value or a key.
 var (
 	// ErrNotForNode says that the secret is not sealed to the node: a node that can open it must rewrap it.
-	ErrNotForNode = errors.New("the secret is not sealed to this node")
+	ErrNotForNode = errors.New("the secret is not encrypted for this node")
 	// ErrUnreadable says that what is sealed was changed, belongs to another name, or is sealed to another key than the node's.
-	ErrUnreadable = errors.New("the secret does not open: it was changed, or it was sealed for another name or key; set it again")
+	ErrUnreadable = errors.New("the secret is corrupt or was encrypted for another name or key; set it again")
 	// ErrKeyFile says that a node's key file makes no sense.
-	ErrKeyFile = errors.New("the key file is damaged: put it back from a copy; without it, secrets must be set again")
+	ErrKeyFile = errors.New("the key file is corrupt; restore a copy of it, or secrets must be set again")
 )
 
 const format = 1
@@ -57,7 +57,7 @@ type Key struct{ identity *age.X25519Identity }
 func NewKey() (*Key, error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
-		return nil, fmt.Errorf("make a node key: %w", err)
+		return nil, fmt.Errorf("generate a node key: %w", err)
 	}
 	return &Key{id}, nil
 }
@@ -85,7 +85,7 @@ func loadKey(path string) (*Key, error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("others may read it (mode %04o): if nobody did, run chmod 600", info.Mode().Perm())
+		return nil, fmt.Errorf("other users can read it (mode %04o); if it was not exposed, run chmod 600", info.Mode().Perm())
 	}
 	id, err := age.ParseX25519Identity(strings.TrimSpace(string(b)))
 	if err != nil {
@@ -134,17 +134,17 @@ func (k *Key) GoString() string { return k.String() }
 func Seal(name string, value []byte, nodes map[string]string) (state.Secret, error) {
 	s, err := sealTo(name, value, nodes)
 	if err != nil {
-		return state.Secret{}, fmt.Errorf("seal secret %q: %w", name, err)
+		return state.Secret{}, fmt.Errorf("encrypt secret %q: %w", name, err)
 	}
 	return s, nil
 }
 
 func sealTo(name string, value []byte, nodes map[string]string) (state.Secret, error) {
 	if name == "" {
-		return state.Secret{}, errors.New("it has no name")
+		return state.Secret{}, errors.New("the name is empty")
 	}
 	if len(value) > MaxValue {
-		return state.Secret{}, fmt.Errorf("its value has %d bytes, more than %d", len(value), MaxValue)
+		return state.Secret{}, fmt.Errorf("the value has %d bytes; the limit is %d", len(value), MaxValue)
 	}
 	dataKey := make([]byte, chacha20poly1305.KeySize)
 	defer clear(dataKey)
@@ -172,7 +172,7 @@ func associated(name string) []byte {
 // wrap seals a data key to each node.
 func wrap(dataKey []byte, nodes map[string]string) (map[string][]byte, error) {
 	if len(nodes) == 0 {
-		return nil, errors.New("no node is to open it")
+		return nil, errors.New("there are no recipient nodes")
 	}
 	keys := make(map[string][]byte, len(nodes))
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
@@ -189,7 +189,7 @@ func wrap(dataKey []byte, nodes map[string]string) (map[string][]byte, error) {
 			err = w.Close()
 		}
 		if err != nil {
-			return nil, fmt.Errorf("seal the data key to node %s: %w", id, err)
+			return nil, fmt.Errorf("encrypt the data key for node %s: %w", id, err)
 		}
 		keys[id] = b.Bytes()
 	}
@@ -201,7 +201,7 @@ func (k *Key) Open(s state.Secret, node string) ([]byte, error) {
 	value, dataKey, err := k.open(s, node)
 	clear(dataKey)
 	if err != nil {
-		return nil, fmt.Errorf("open secret %q on node %s: %w", s.Name, node, err)
+		return nil, fmt.Errorf("decrypt secret %q on node %s: %w", s.Name, node, err)
 	}
 	return value, nil
 }
@@ -228,7 +228,7 @@ func (k *Key) open(s state.Secret, node string) (value, dataKey []byte, err erro
 		return nil, dataKey, ErrUnreadable
 	}
 	if s.Sealed[0] != format {
-		return nil, dataKey, fmt.Errorf("it has the format %d, this build reads %d: upgrade gitopsd on this node", s.Sealed[0], format)
+		return nil, dataKey, fmt.Errorf("format %d is not supported (expected %d); upgrade gitopsd on this node", s.Sealed[0], format)
 	}
 	value, err = aead.Open(nil, s.Sealed[1:head], s.Sealed[head:], associated(s.Name))
 	if err != nil {
@@ -248,7 +248,7 @@ func (k *Key) Rewrap(s state.Secret, node string, nodes map[string]string) (stat
 		keys, err = wrap(dataKey, nodes)
 	}
 	if err != nil {
-		return state.Secret{}, fmt.Errorf("rewrap secret %q on node %s: %w", s.Name, node, err)
+		return state.Secret{}, fmt.Errorf("re-encrypt secret %q on node %s: %w", s.Name, node, err)
 	}
 	s.Keys = keys
 	return s, nil
@@ -270,14 +270,14 @@ func NewHasher() *Hasher {
 // OpenHasher gives back the one whose key was sealed with Secret.
 func OpenHasher(s state.Secret, k *Key, node string) (*Hasher, error) {
 	if s.Name != HashKeyName {
-		return nil, fmt.Errorf("open the hash key: the secret %q is another one", s.Name)
+		return nil, fmt.Errorf("decrypt the hash key: unexpected secret %q", s.Name)
 	}
 	key, err := k.Open(s, node)
 	if err != nil {
 		return nil, err
 	}
 	if len(key) != sha256.Size {
-		return nil, fmt.Errorf("open the hash key: %w", ErrUnreadable)
+		return nil, fmt.Errorf("decrypt the hash key: %w", ErrUnreadable)
 	}
 	return &Hasher{key}, nil
 }

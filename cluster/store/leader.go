@@ -235,7 +235,7 @@ func (s *Store) begin(ctx context.Context, r *raft.Raft) {
 				return
 			}
 			if !told {
-				s.opts.Logger.Warn("nobody else takes the lead; trying again", "error", err)
+				s.opts.Logger.Warn("leadership transfer failed; retrying", "error", err)
 				told = true
 			}
 			select {

@@ -61,7 +61,7 @@ func openBolt(path string, buckets ...[]byte) (db *bbolt.DB, err error) {
 		db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second, FreelistType: bbolt.FreelistMapType, NoStatistics: true, InitialMmapSize: mapped})
 		switch {
 		case errors.Is(err, bolterrors.ErrTimeout):
-			return fmt.Errorf("%s is in use: another gitopsd runs on this directory", path)
+			return fmt.Errorf("%s is in use by another gitopsd; stop it first", path)
 		case errors.As(err, new(syscall.Errno)):
 			return err
 		case err != nil: // bbolt has no one error for content that it does not understand
@@ -321,7 +321,7 @@ func checksum(key, value []byte) uint32 {
 // decodeEntry reads an entry. It copies what it keeps: bbolt's memory is only valid within the transaction.
 func decodeEntry(key, value []byte, e *raft.Log) error {
 	if len(key) != 8 || len(value) < entryHead+4 {
-		return fmt.Errorf("log entry %x is %d bytes long", key, len(value))
+		return fmt.Errorf("log entry %x is truncated to %d bytes", key, len(value))
 	}
 	index := binary.BigEndian.Uint64(key)
 	body := value[:len(value)-4]
@@ -329,12 +329,12 @@ func decodeEntry(key, value []byte, e *raft.Log) error {
 		return fmt.Errorf("log entry %d has a wrong checksum", index)
 	}
 	if body[0] != entryFormat {
-		return fmt.Errorf("log entry %d has the format %d, this build reads %d", index, body[0], entryFormat)
+		return fmt.Errorf("log entry %d has format %d, but this version supports %d", index, body[0], entryFormat)
 	}
 	ext := int64(binary.BigEndian.Uint32(body[18:]))
 	rest := body[entryHead:]
 	if ext > int64(len(rest)) {
-		return fmt.Errorf("log entry %d is cut short", index)
+		return fmt.Errorf("log entry %d is truncated", index)
 	}
 	*e = raft.Log{Index: index, Type: raft.LogType(body[1]), Term: binary.BigEndian.Uint64(body[2:])}
 	if at := int64(binary.BigEndian.Uint64(body[10:])); at != 0 {
@@ -416,7 +416,7 @@ func (v *voteStore) GetUint64(key []byte) (uint64, error) {
 	case err != nil || b == nil:
 		return 0, err
 	case len(b) != 8:
-		return 0, fmt.Errorf("read %s from %s: %d bytes are no number", key, v.db.Path(), len(b))
+		return 0, fmt.Errorf("read %s from %s: expected 8 bytes, found %d", key, v.db.Path(), len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

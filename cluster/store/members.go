@@ -46,7 +46,7 @@ func servers(c raft.Configuration) []Server {
 func (s *Store) PutServer(ctx context.Context, m Server) error {
 	if list, err := s.Servers(); m.Voter && err == nil && slices.ContainsFunc(list, func(old Server) bool { return old.ID == m.ID && !old.Voter }) {
 		if err := s.Takes(ctx, m.ID); err != nil {
-			return fmt.Errorf("give server %s a vote: %w", m.ID, err)
+			return fmt.Errorf("promote server %s to voter: %w", m.ID, err)
 		}
 	}
 	err := s.change(ctx, func(r *raft.Raft, timeout time.Duration) raft.IndexFuture {
@@ -201,7 +201,7 @@ func (s *Store) Takes(ctx context.Context, id string) error {
 			return ErrNotLeader
 		case <-ctx.Done():
 			s.standings.note(raft.ServerID(id), lead.term, 0, false, s.opts.Now())
-			return fmt.Errorf("server %s does not take the log", id)
+			return fmt.Errorf("server %s is not replicating the Raft log; check its disk, clock and firewall", id)
 		case <-look.C:
 		}
 	}
@@ -318,7 +318,7 @@ func (s *Store) pace(ctx context.Context, r *raft.Raft) {
 				}
 			}
 			if err := r.ReloadConfig(want); err != nil {
-				s.opts.Logger.Error("set how long the leader may be silent", "error", err)
+				s.opts.Logger.Error("failed to change the Raft heartbeat timeout", "error", err)
 			}
 		}
 		select {
@@ -427,7 +427,7 @@ func (s *stream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	}
 	at := slices.IndexFunc(members, func(m Server) bool { return m.ID == string(id) })
 	if at < 0 {
-		return nil, fmt.Errorf("dial %s: it is no server of the cluster any more", id)
+		return nil, fmt.Errorf("dial %s: not a member of the cluster", id)
 	}
 	c, err := s.Network.Dial(string(id), members[at].Address, timeout)
 	if err != nil {

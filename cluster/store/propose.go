@@ -67,7 +67,7 @@ func (s *Store) apply(ctx context.Context, data []byte) (state.Result, error) {
 	case errors.Is(err, raft.ErrNotLeader):
 		return state.Result{}, err
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return state.Result{}, fmt.Errorf("%w: it is handing over", ErrNotLeader)
+		return state.Result{}, fmt.Errorf("%w: leadership is being transferred", ErrNotLeader)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return state.Result{}, s.explain(ctx)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrAbortedByRestore):
@@ -87,7 +87,7 @@ func (s *Store) awaitLead(ctx context.Context) (*reign, error) {
 			return lead, nil
 		}
 		if id, _, ok := s.Leader(); ok && id != s.opts.ID {
-			return nil, fmt.Errorf("%w: %s does", ErrNotLeader, id)
+			return nil, fmt.Errorf("%w: the leader is %s", ErrNotLeader, id)
 		}
 		select {
 		case <-changed:
@@ -130,5 +130,5 @@ func (s *Store) explain(ctx context.Context) error {
 }
 
 func (s *Store) storageError(err error) error {
-	return fmt.Errorf("%w: %w: make room on the disk of %s; it goes on by itself", ErrStorage, err, s.opts.Dir)
+	return fmt.Errorf("%w: %w; free space on the disk of %s, and writes resume automatically", ErrStorage, err, s.opts.Dir)
 }

@@ -65,14 +65,14 @@ type Survivor struct {
 func OpenSurvivor(opts Options) (*Survivor, error) {
 	s, err := openSurvivor(opts)
 	if err != nil {
-		return nil, fmt.Errorf("open the log in %s: %w", opts.Dir, err)
+		return nil, fmt.Errorf("open the Raft log in %s: %w", opts.Dir, err)
 	}
 	return s, nil
 }
 
 func openSurvivor(opts Options) (*Survivor, error) {
 	if _, err := os.Stat(filepath.Join(opts.Dir, "log.db")); errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New("no gitopsd has run with this directory: there is no log")
+		return nil, errors.New("log.db not found; check the data directory")
 	}
 	opts.Join, opts.Network = true, nil // nothing is begun here
 	opts, err := opts.withDefaults()
@@ -127,7 +127,7 @@ func (s *Survivor) Uncertain() uint64 { return s.uncertain }
 // must not be there. After an error the log is as it was, or recovered; a second Recover does the rest. Afterwards the log can only be closed.
 func (s *Survivor) Recover(aside string, items []state.Item) error {
 	if err := s.recover(aside, items); err != nil {
-		return fmt.Errorf("recover the log in %s: %w", s.opts.Dir, err)
+		return fmt.Errorf("recover the Raft log in %s: %w", s.opts.Dir, err)
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (s *Survivor) recover(aside string, items []state.Item) error {
 		}
 	}
 	if err := copyAside(s.opts.Dir, aside); err != nil {
-		return fmt.Errorf("keep a copy: %w", err)
+		return fmt.Errorf("save a copy: %w", err)
 	}
 	list, err := s.snaps.List()
 	if err != nil {
@@ -163,7 +163,7 @@ func (s *Survivor) recover(aside string, items []state.Item) error {
 	if got := s.fsm.take(&raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: data}); got.err != nil {
 		return got.err
 	} else if len(got.res.Refused) > 0 {
-		return errors.New("the facts changed meanwhile")
+		return errors.New("the cluster state changed during recovery; try again")
 	}
 	s.fsm.publish()
 	if err := s.begin(self, index, term); err != nil {
@@ -210,7 +210,7 @@ func Begin(opts Options, facts *state.State) error {
 		err = begin(opts, facts)
 	}
 	if err != nil {
-		return fmt.Errorf("begin the log in %s: %w", opts.Dir, err)
+		return fmt.Errorf("create the Raft log in %s: %w", opts.Dir, err)
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func begin(opts Options, facts *state.State) error {
 	}
 	defer st.Close()
 	if known, err := raft.HasExistingState(st.logs, st.votes, st.snaps); err != nil || known {
-		return errors.Join(err, errors.New("there is one already"))
+		return errors.Join(err, errors.New("a log already exists"))
 	}
 	v := facts.View()
 	data, err := state.Encode(state.Command{At: v.At, Actor: "restore"})

@@ -139,7 +139,7 @@ func TestBeginFromFacts(t *testing.T) {
 	if err := Begin(opts, state.Fork(old.View())); err != nil {
 		t.Fatal(err)
 	}
-	if err := Begin(opts, state.Fork(old.View())); err == nil || !strings.Contains(err.Error(), "there is one already") {
+	if err := Begin(opts, state.Fork(old.View())); err == nil || !strings.Contains(err.Error(), "a log already exists") {
 		t.Errorf("a second log in the same directory: %v", err)
 	}
 	s := start(t, opts)
@@ -151,7 +151,7 @@ func TestBeginFromFacts(t *testing.T) {
 }
 
 func TestNoSurvivor(t *testing.T) {
-	if _, err := OpenSurvivor(Options{Dir: t.TempDir(), ID: "n1"}); err == nil || !strings.Contains(err.Error(), "no gitopsd has run") {
+	if _, err := OpenSurvivor(Options{Dir: t.TempDir(), ID: "n1"}); err == nil || !strings.Contains(err.Error(), "log.db not found") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }

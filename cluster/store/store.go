@@ -32,17 +32,17 @@ import (
 // Errors that callers branch on. All but ErrUnknown mean that the command is not in the log.
 var (
 	// ErrNotLeader says that another server leads: ask [Store.Leader] which, and propose there.
-	ErrNotLeader = errors.New("this node does not lead the cluster")
+	ErrNotLeader = errors.New("this node is not the leader")
 	// ErrNoQuorum says that no leader was found in time: too few servers answer each other. Containers run on.
-	ErrNoQuorum = errors.New("no quorum: too few servers of the cluster answer")
+	ErrNoQuorum = errors.New("no quorum: a majority of the servers did not respond")
 	// ErrHalted says that an entry of the log was not understood. This node applies nothing more until it is upgraded.
-	ErrHalted = errors.New("this node stopped applying the log")
+	ErrHalted = errors.New("this node stopped applying the Raft log")
 	// ErrUnknown says that the command may or may not be in the log. Propose it again with the same request id: it is applied once at most.
-	ErrUnknown = errors.New("the outcome is unknown: repeat it with the same request id")
+	ErrUnknown = errors.New("the outcome is unknown: retry with the same request ID")
 	// ErrStorage says that the log could not be written, as on a full disk. The error's text has the cause.
-	ErrStorage = errors.New("the log can't be written")
+	ErrStorage = errors.New("cannot write the Raft log")
 	// ErrDamaged says that what is on disk is not what was written there. The error's text has the way out.
-	ErrDamaged = errors.New("the data is damaged")
+	ErrDamaged = errors.New("the Raft data is corrupt")
 )
 
 // Timing is how fast servers notice that the leader is gone. Raft waits for between one and two times Heartbeat before it calls an election.
@@ -83,7 +83,7 @@ type Options struct {
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Dir == "" || o.ID == "" {
-		return o, errors.New("a directory and an id are needed")
+		return o, errors.New("a directory and a node ID are required")
 	}
 	if o.Address == "" {
 		o.Address = o.ID
@@ -141,11 +141,11 @@ const keepSnapshots = 2
 func Open(opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
-		return nil, fmt.Errorf("open the log: %w", err)
+		return nil, fmt.Errorf("open the Raft log: %w", err)
 	}
 	s, err := open(opts)
 	if err != nil {
-		return nil, fmt.Errorf("open the log in %s: %w", opts.Dir, err)
+		return nil, fmt.Errorf("open the Raft log in %s: %w", opts.Dir, err)
 	}
 	return s, nil
 }
@@ -208,7 +208,7 @@ func (s *Store) bootstrap() error {
 		{Suffrage: raft.Voter, ID: raft.ServerID(s.opts.ID), Address: raft.ServerAddress(s.opts.Address)},
 	}})
 	if err != nil {
-		return fmt.Errorf("begin a cluster: %w", err)
+		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func (s *Store) replay() error {
 	}
 	first, last := s.logs.bounds()
 	if last > base && first > base+1 {
-		return damaged(fmt.Errorf("the log begins at entry %d, the newest readable snapshot ends at %d", first, base))
+		return damaged(fmt.Errorf("the log starts at entry %d, but the newest readable snapshot ends at %d", first, base))
 	}
 	for i := base + 1; i <= s.logs.committed(); i++ {
 		var entry raft.Log
@@ -257,10 +257,10 @@ func (s *Store) restoreSnapshot() (uint64, error) {
 			return 0, fmt.Errorf("snapshot %s: %w", meta.ID, err)
 		}
 		damage = errors.Join(damage, fmt.Errorf("snapshot %s: %w", meta.ID, err))
-		s.opts.Logger.Error("a snapshot is damaged and is put aside", "snapshot", meta.ID, "error", err)
+		s.opts.Logger.Error("moving a corrupt snapshot aside", "snapshot", meta.ID, "error", err)
 		from := filepath.Join(s.opts.Dir, "snapshots", meta.ID)
 		if err := os.Rename(from, filepath.Join(s.opts.Dir, "damaged-"+meta.ID)); err != nil {
-			return 0, fmt.Errorf("put the damaged snapshot aside: %w", err)
+			return 0, fmt.Errorf("move the corrupt snapshot aside: %w", err)
 		}
 	}
 	if first, _ := s.logs.bounds(); damage != nil && first > 1 {
@@ -270,8 +270,10 @@ func (s *Store) restoreSnapshot() (uint64, error) {
 }
 
 // damageAdvice is the way out of damage, for the end of an error.
-const damageAdvice = "stop gitopsd and put back a copy of the directory. Without one, move it away: other servers of the cluster send the log again. " +
-	"If there is none, move identity.pem beside it away too, run `gitopsd teardown`, and begin with a backup or anew: Git still says what should run"
+const damageAdvice = "stop gitopsd and restore a copy of the directory, or move it away " +
+	"to replicate it again from the other servers. " +
+	"Without other servers, also move identity.pem away, run `gitopsd teardown`, " +
+	"and then restore a backup or deploy from Git again"
 
 func damaged(err error) error { return fmt.Errorf("%w: %w: %s", ErrDamaged, err, damageAdvice) }
 
@@ -301,13 +303,13 @@ func (s *Store) Run(ctx context.Context) error {
 	s.ran = true
 	s.mu.Unlock()
 	if again {
-		return errors.New("run the log: it has been run or closed before")
+		return errors.New("run Raft: the store was already run or closed")
 	}
 	defer s.closeFiles()
 	transport, closeTransport := s.transport(ctx)
 	r, err := s.start(transport)
 	if err != nil {
-		return errors.Join(fmt.Errorf("run the log: %w", err), closeTransport())
+		return errors.Join(fmt.Errorf("run Raft: %w", err), closeTransport())
 	}
 	s.raft.Store(r)
 	var work sync.WaitGroup
@@ -329,7 +331,7 @@ func (s *Store) Run(ctx context.Context) error {
 	<-answered
 	work.Wait()
 	if err != nil {
-		return fmt.Errorf("run the log: %w", err)
+		return fmt.Errorf("run Raft: %w", err)
 	}
 	return nil
 }
@@ -381,7 +383,7 @@ func (s *Store) compact(ctx context.Context, r *raft.Raft) {
 	for {
 		if retry == nil && s.fsm.halted() == nil && s.due(r) {
 			if err := s.snapshot(r); err != nil {
-				s.opts.Logger.Warn("a snapshot of the log failed and is tried again in a minute", "error", err)
+				s.opts.Logger.Warn("Raft snapshot failed; retrying in a minute", "error", err)
 				s.fsm.bytes.Add(s.opts.SnapshotBytes) // still due
 				retry = time.After(time.Minute)
 			}
