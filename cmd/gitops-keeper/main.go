@@ -7,6 +7,7 @@
 //	gitops-keeper names FILE                 answer the names that tasks on this node ask for
 //	gitops-keeper tunnel FILE                encrypt what goes to other nodes, where the kernel can't; ends when FILE goes
 //	gitops-keeper lease FILE                 kill exclusive tasks whose leases are over; ends when FILE goes
+//	gitops-keeper vouch PIDFILE              report the machine as up when standard input ends; PIDFILE only identifies the process
 //
 // One `init` runs in each container that asks for it, so it must be small: see package sidecar.
 package main
@@ -21,6 +22,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
@@ -28,14 +30,14 @@ import (
 	"github.com/gitopsd/gitopsd/cmd/gitops-keeper/sidecar"
 )
 
-const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] -- COMMAND… | logs DIR | names FILE | tunnel FILE | lease FILE"
+const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] -- COMMAND… | logs DIR | names FILE | tunnel FILE | lease FILE | vouch PIDFILE"
 
 // tunnelMemory bounds what the tunnel takes, in bytes: under load its buffers would grow to several hundred megabytes.
 const tunnelMemory = 64 << 20
 
 func main() {
 	sidecar.Dispatch()
-	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "names", "tunnel", "lease"}, os.Args[1]) {
+	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "names", "tunnel", "lease", "vouch"}, os.Args[1]) {
 		fmt.Fprintln(os.Stderr, usage)
 		os.Exit(2)
 	}
@@ -52,12 +54,15 @@ func main() {
 		err = tunnel.Serve(ctx, os.Args[2], logger)
 	case "lease":
 		err = lease.Serve(ctx, os.Args[2], logger)
+	case "vouch":
+		stop() // there is nothing to clean up, so a signal may end the blocking read
+		err = vouch.Serve(context.Background(), os.Stdin, logger)
 	default:
 		err = names.Serve(ctx, names.Config{Path: os.Args[2], Log: logger})
 	}
 	stop()
 	if err != nil {
-		logger.Error("the keeper gives up", "work", os.Args[1], "error", err)
+		logger.Error("gitops-keeper failed", "work", os.Args[1], "error", err)
 		os.Exit(1)
 	}
 }
