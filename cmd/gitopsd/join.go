@@ -41,7 +41,7 @@ func (o *options) addresses() (addresses, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return addresses{}, fmt.Errorf("--bind %s: write an IP address of this machine, a port, or both", o.bind)
+		return addresses{}, fmt.Errorf("--bind %s: must be an IP address of this machine, a port, or both", o.bind)
 	}
 	at := addresses{bind: join(ip, port), gossipBind: join(ip, port+1)}
 	reach, outside := ip, port
@@ -51,7 +51,7 @@ func (o *options) addresses() (addresses, error) {
 			reach, err = netip.ParseAddr(h)
 		}
 		if err != nil || reach.IsUnspecified() {
-			return addresses{}, fmt.Errorf("--advertise %s: write the IP address at which other nodes reach this one, and a port where it is another than this side's", o.advertise)
+			return addresses{}, fmt.Errorf("--advertise %s: must be an IP[:PORT] that other nodes can reach", o.advertise)
 		}
 		outside = p
 	} else if ip.IsUnspecified() {
@@ -71,7 +71,7 @@ func (at addresses) free(ctx context.Context) error {
 	for _, bind := range []string{at.bind, at.gossipBind} {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", bind)
 		if err != nil {
-			return fmt.Errorf("open the ports of the cluster: %w: name an address and a port of this machine with --bind that no other program has; the port after it is needed, too", err)
+			return fmt.Errorf("open the cluster ports: %w; --bind needs a local address and two consecutive free ports", err)
 		}
 		if err := l.Close(); err != nil {
 			return err
@@ -93,7 +93,7 @@ func splitAddress(s string, port int) (string, int, error) {
 	}
 	n, err := strconv.Atoi(p)
 	if err != nil || n < 1 || n > 65534 {
-		return "", 0, fmt.Errorf("%q is no port from 1 to 65534", p)
+		return "", 0, fmt.Errorf("%q is not a port from 1 to 65534", p)
 	}
 	return host, n, nil
 }
@@ -122,12 +122,12 @@ func (o *options) member(ctx context.Context, at addresses, self state.Node, net
 	founded := err == nil // a node that joined has its id in its identity only
 	switch {
 	case founded && o.join != "" && (m.Identity == nil || o.joinToken != ""):
-		return nil, "", fmt.Errorf("--join: %s is of a node that has run alone: start without --join to go on with it, or give the new node another --data-dir; "+
-			"to make this machine a new node, remove what it ran with `gitopsd teardown` and move the directory away", o.dataDir)
+		return nil, "", o.errOwnCluster()
 	case m.Identity != nil:
 		p := m.Identity.Peer()
 		if token, err := trust.ParseToken(o.joinToken); err == nil && !m.Identity.Roots().Trust(token.Root) {
-			log.Warn("this machine is a node already and goes on as that: the join token is not used, and is of another cluster or of before a rotation", "cluster", p.Cluster, "node", p.Node)
+			log.Warn("ignoring the join token: this node is already a member, and the token is for another cluster or CA",
+				"cluster", p.Cluster, "node", p.Node)
 		}
 		return m, p.Node, nil
 	case o.join == "":
@@ -141,8 +141,13 @@ func (o *options) member(ctx context.Context, at addresses, self state.Node, net
 		return nil, "", err
 	}
 	p := m.Identity.Peer()
-	log.Info("this machine has joined the cluster", "cluster", p.Cluster, "node", p.Node, "role", string(p.Role))
+	log.Info("joined the cluster", "cluster", p.Cluster, "node", p.Node, "role", string(p.Role))
 	return m, p.Node, nil
+}
+
+func (o *options) errOwnCluster() error {
+	return fmt.Errorf("--join: %s already holds a cluster that this node created; start without --join to keep it, "+
+		"or stop gitopsd, run `gitopsd teardown` and move the directory away to join as a new node", o.dataDir)
 }
 
 // server is the address of --join.
@@ -157,14 +162,14 @@ func (o *options) server() (string, error) {
 // joinCluster presents the token. The key is on disk before: when the answer is lost, the same key may present the token again.
 func (o *options) joinCluster(ctx context.Context, at addresses, self state.Node, nets *network.Manager, version string) (*trust.Identity, error) {
 	if o.joinToken == "" {
-		return nil, errors.New("--join needs --token: `gitopsctl token create` on a node of the cluster prints the command")
+		return nil, errors.New("--join requires --token; run `gitopsctl token create` on a node of the cluster")
 	}
 	token, err := trust.ParseToken(o.joinToken)
 	if err != nil {
 		return nil, err
 	}
 	if at.port == "" {
-		return nil, errors.New("--join: this machine has no address that others reach: name one with --advertise")
+		return nil, errors.New("--join: no address found at which other nodes can reach this one; set --advertise")
 	}
 	server, err := o.server()
 	if err != nil {
@@ -175,6 +180,9 @@ func (o *options) joinCluster(ctx context.Context, at addresses, self state.Node
 	}
 	taken, err := nets.HostPrefixes()
 	if err != nil {
+		return nil, err
+	}
+	if self.Overlay, err = nets.PublicKey(); err != nil {
 		return nil, err
 	}
 	facts, err := json.Marshal(cluster.Facts{Node: self, Taken: append(taken, o.otherBlocks()...), Overlay: o.overlayName()})
@@ -198,7 +206,7 @@ func joinKey(path string) (*trust.Key, error) {
 		return trust.ParseKey(text)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the key to join with: %w", err)
+		return nil, fmt.Errorf("read the join key: %w", err)
 	}
 	key, err := trust.NewKey()
 	if err != nil {
@@ -208,56 +216,7 @@ func joinKey(path string) (*trust.Key, error) {
 		return nil, err
 	}
 	if err := replaceFile(path, text); err != nil {
-		return nil, fmt.Errorf("keep the key to join with: %w", err)
+		return nil, fmt.Errorf("save the join key: %w", err)
 	}
 	return key, nil
-}
-
-// count adds one to the number in a file, which is there when it returns.
-func count(path string) (uint64, error) {
-	n := uint64(0)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		n, err = strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("read how often the agent was started: %w: write a higher number than any before into %s", err, path)
-	}
-	n++
-	text = []byte(strconv.FormatUint(n, 10) + "\n")
-	if err := replaceFile(path, text); err != nil && overwriteFile(path, text) != nil {
-		return 0, fmt.Errorf("count the starts of the agent: %w", err)
-	}
-	return n, nil
-}
-
-// overwriteFile writes over a file that is no longer than the text, and so needs no room where it is as short as a number: on a full disk the agent has to start all the same. A
-// crash leaves the old text or the new one, as both are in one sector.
-func overwriteFile(path string, text []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(text, 0)
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// replaceFile writes a file that only its owner reads. A crash leaves the old one or the new one, and the new one once it returned.
-func replaceFile(path string, text []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -17,9 +17,9 @@ func TestAddresses(t *testing.T) {
 		{bind: "0.0.0.0:7440", advertise: "192.0.2.7", listens: "0.0.0.0:7440", gossips: "0.0.0.0:7441", reached: "192.0.2.7:7440"},
 		{bind: "0.0.0.0:7440", advertise: "fd00::7", listens: "[::]:7440", gossips: "[::]:7441", reached: "[fd00::7]:7440"}, // 0.0.0.0 is no address of IPv6
 		{bind: "[fd00::1]:7440", listens: "[fd00::1]:7440", gossips: "[fd00::1]:7441", reached: "[fd00::1]:7440"},
-		{bind: "localhost", fails: "write an IP address of this machine"},
-		{bind: "10.0.0.1:0", fails: "no port from 1 to 65534"},
-		{bind: "10.0.0.1", advertise: "0.0.0.0", fails: "--advertise 0.0.0.0: write the IP address"},
+		{bind: "localhost", fails: "must be an IP address of this machine"},
+		{bind: "10.0.0.1:0", fails: "not a port from 1 to 65534"},
+		{bind: "10.0.0.1", advertise: "0.0.0.0", fails: "--advertise 0.0.0.0: must be an IP"},
 	} {
 		at, err := (&options{bind: c.bind, advertise: c.advertise}).addresses()
 		switch {
@@ -73,7 +73,7 @@ func TestCountOnAFullDisk(t *testing.T) {
 			}
 		}
 	}
-	if left, err := filepath.Glob(filepath.Join(dir, ".new-*")); len(left) > 0 || err != nil {
+	if left, err := filepath.Glob(filepath.Join(dir, ".*")); len(left) > 0 || err != nil {
 		t.Errorf("left behind: %q, %v", left, err)
 	}
 }

@@ -1,7 +1,8 @@
 // Command gitopsd is the agent of one machine: it follows Git, decides, and runs containers.
 //
-// The flow: main reads flags and the environment; run.go joins the adapters (Git and Compose, containerd, the network) with package cluster and runs it until
-// a signal comes; teardown.go removes every trace of it. Containers, names and published ports go on when the agent ends.
+// command.go and flags.go define the command line. open.go acquires the agent's resources, and run.go
+// wires the adapters (Git and Compose, containerd, the network) to package cluster and serves until a
+// signal arrives. Containers, DNS and published ports keep working after the agent exits.
 package main
 
 import (
@@ -10,6 +11,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/gitopsd/gitopsd/cmd/internal/buildinfo"
 )
 
 // version is set by the build.
@@ -17,7 +20,7 @@ var version = "dev"
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := command(version).ExecuteContext(ctx)
+	err := command(buildinfo.Version(version)).ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "gitopsd: "+err.Error())

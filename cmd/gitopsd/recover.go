@@ -16,25 +16,29 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 )
 
-func recoverCmd(o *options, version string) *cobra.Command {
+func recoverCmd(o *options) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Have the cluster go on from this server alone, when the majority of its servers is lost", Args: cobra.NoArgs,
-		Long: `Have the cluster go on from this server alone, when the majority of its servers is lost for good and nothing can be decided any more. gitopsd must be stopped here, and
-on all other servers that still answer: choose the one that has the newest log, recover there, and start it first.
+		Use:   "recover",
+		Short: "Recover a cluster from this server after a permanent loss of quorum",
+		Long: `Make this server the only voter, after a majority of the servers has been lost permanently.
 
-What only the lost servers had is lost: the last things that were decided before this one was cut off. All that runs, runs on. The lost servers stay in ` + "`gitopsctl node ls`" + ` as
-held: gone, and nothing of theirs is replaced before you confirm it. One that comes back follows this server, and gets a vote again when one is needed: what it knew more than this one is undone. As long as a majority of the lost servers
-runs where it does not reach this one, it goes on as the cluster that it was, and there are two: make sure that it does not.
+Stop gitopsd on all remaining servers. Run this command on the one with the newest Raft log, and
+start that one first. Containers keep running. Changes that only the lost servers had are lost.
 
-The log as it was is kept beside it, in DATA-DIR/log.before-recover-TIME.`,
+The lost servers are listed as held, and their tasks are not replaced until you confirm that they
+are gone. A server that returns discards its own log and follows this one. Make sure that no
+majority of the lost servers is still running elsewhere: it would form a second cluster.
+
+The previous log is saved in DATA-DIR/log.before-recover-TIME.`,
+		Example: "  sudo systemctl stop gitopsd\n  sudo gitopsd recover\n  sudo systemctl start gitopsd",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.complete(version); err != nil {
+			if err := o.complete(); err != nil {
 				return err
 			}
 			in := bufio.NewReader(cmd.InOrStdin())
@@ -43,25 +47,25 @@ The log as it was is kept beside it, in DATA-DIR/log.before-recover-TIME.`,
 				confirm = func(string) error { return nil }
 			} else if f, ok := cmd.InOrStdin().(*os.File); !ok || !term.IsTerminal(int(f.Fd())) {
 				confirm = func(string) error {
-					return errors.New("nothing was changed: there is no terminal to ask at: say --yes if you mean it")
+					return errors.New("nothing was changed: confirmation requires a terminal; pass --yes to skip it")
 				}
 			}
 			return recoverCluster(cmd.Context(), o, cmd.OutOrStdout(), confirm)
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation")
 	return cmd
 }
 
 // confirmed asks for the name of the cluster.
 func confirmed(in *bufio.Reader, out io.Writer, cluster string) error {
-	fmt.Fprintf(out, "Type the name of the cluster, %s, to go on: ", cluster)
+	fmt.Fprintf(out, "Type the cluster ID (%s) to continue: ", cluster)
 	line, err := in.ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if strings.TrimSpace(line) != cluster {
-		return errors.New("nothing was changed: that is not the name of the cluster")
+		return errors.New("nothing was changed: the cluster ID does not match")
 	}
 	return nil
 }
@@ -74,7 +78,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(o.dataDir, "log")); err != nil {
-		return fmt.Errorf("recover: no gitopsd has run with %s: is --data-dir or --instance another one? %w", o.dataDir, err)
+		return fmt.Errorf("recover: no Raft log in %s (%w); check --data-dir and --instance", o.dataDir, err)
 	}
 	unlock, err := lock(filepath.Join(o.dataDir, "lock"))
 	if err != nil {
@@ -91,7 +95,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 		return fmt.Errorf("recover: %w", err)
 	}
 	defer survivor.Close()
-	blobs, err := blob.Open(blob.Options{Dir: filepath.Join(o.dataDir, "blobs")})
+	blobs, err := openBlobs(o.dataDir)
 	if err != nil {
 		return err
 	}
@@ -110,11 +114,11 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 		return err
 	}
 	fmt.Fprintf(out, `
-%[1]s decides alone now. Start it with gitopsd run, as ever; then
-  - what ran on a lost server is not replaced before you say that it is gone for good: gitopsctl node confirm-gone NAME;
-    gitopsctl node rm NAME takes it out of the cluster
-  - servers join with gitopsctl token create --role server; until there are three, %[1]s is all there is
-  - the log as it was is in %[2]s: remove it when the cluster does what it should
+%[1]s is now the only voter. Start gitopsd as usual, then:
+  - Replace the tasks of each lost server: gitopsctl node confirm-gone NAME
+  - Remove it from the cluster: gitopsctl node rm NAME
+  - Add servers until there are three: gitopsctl token create --role server
+  - Once the cluster works, delete the previous log: %[2]s
 `, s.Node, aside)
 	return nil
 }
@@ -126,24 +130,30 @@ func tellSurvey(out io.Writer, s cluster.Survey) {
 		}
 		return strings.Join(list, ", ")
 	}
-	fmt.Fprintf(out, "Cluster %s goes on from %s alone.\n", s.Cluster, s.Node)
-	fmt.Fprintf(out, "  servers that count as gone: %s\n", none(s.Lost))
-	fmt.Fprintf(out, "  workers, which follow as soon as they are reached: %s\n", none(s.Workers))
-	fmt.Fprintf(out, "  the newest entry here is of %s; what only the others had after it is lost\n", s.At.UTC().Format(time.RFC3339))
+	fmt.Fprintf(out, "Cluster %s will continue with %s as its only server.\n", s.Cluster, s.Node)
+	fmt.Fprintf(out, "  Servers that will be marked as gone: %s\n", none(s.Lost))
+	fmt.Fprintf(out, "  Workers that will rejoin when reachable: %s\n", none(s.Workers))
+	fmt.Fprintf(out, "  The newest log entry is from %s. Later changes on other servers will be lost.\n",
+		s.At.UTC().Format(time.RFC3339))
 	if s.Uncertain > 0 {
-		fmt.Fprintf(out, "  of the newest entries here %d may be nobody else's: they count from now on\n", s.Uncertain)
+		noun := "entries"
+		if s.Uncertain == 1 {
+			noun = "entry"
+		}
+		fmt.Fprintf(out, "  %d possibly uncommitted log %s will be committed.\n", s.Uncertain, noun)
 	}
 	tellMissing(out, s.Missing)
-	fmt.Fprintln(out, "If a majority of the other servers runs on somewhere, it is a second cluster: stop them first.")
+	fmt.Fprintln(out, "Stop the other servers first: a running majority of them would form a second cluster.")
 }
 
 // tellMissing names the files of repositories that are not there, and where they can come from.
 func tellMissing(out io.Writer, missing []cluster.MissingFile) {
 	if len(missing) == 0 {
-		fmt.Fprintln(out, "  files of the repositories: all are here")
+		fmt.Fprintln(out, "  All repository files are present.")
 		return
 	}
-	fmt.Fprintf(out, "  files of the repositories that are not here: %d. Those of the newest revision come back from Git; a rollback to an older one waits for them\n", len(missing))
+	fmt.Fprintf(out, "  Missing repository files: %d. Those of the newest revision are fetched from Git; "+
+		"a rollback that needs the others will wait.\n", len(missing))
 	for _, m := range missing {
 		fmt.Fprintf(out, "    %s\n", m)
 	}
@@ -160,10 +170,10 @@ func (o *options) knownID() (string, error) {
 	}
 	b, err := os.ReadFile(filepath.Join(o.dataDir, "node-id"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("no gitopsd has run with %s: is --data-dir or --instance another one?", o.dataDir)
+		return "", fmt.Errorf("no node ID in %s; check --data-dir and --instance", o.dataDir)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read this node's id: %w", err)
+		return "", fmt.Errorf("read the node ID: %w", err)
 	}
 	return strings.TrimSpace(string(b)), nil
 }

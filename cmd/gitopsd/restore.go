@@ -15,35 +15,44 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
 )
 
-func restoreCmd(o *options, version string) *cobra.Command {
+const restorePause = `Scheduling is paused until the newest state has been read from the surviving nodes, or Git matches
+the backup. Running tasks are adopted. If neither is possible, gitopsctl status shows why, and
+gitopsctl approve --restore resumes; jobs that ran after the backup may then run again.`
+
+func restoreCmd(o *options) *cobra.Command {
 	var keyFile string
 	var same bool
 	cmd := &cobra.Command{
-		Use: "restore FILE --identity KEYFILE", Short: "Begin a cluster on this machine with a backup of gitopsctl", Args: cobra.ExactArgs(1),
-		Long: `Begin a cluster on this machine with a backup that ` + "`gitopsctl backup`" + ` made. The data directory must be empty. Sources, stacks, approvals, history and secrets come back, and
-` + "`gitopsd run`" + ` then starts what the accepted revisions say. The data of volumes are in no backup: what has local data waits for the machine that has them, until
-` + "`gitopsctl volume forget`" + `.
+		Use:   "restore FILE --identity KEYFILE",
+		Short: "Restore a cluster on this machine from a backup",
+		Long: `Restore sources, stacks, approvals, history and secrets from a file written by gitopsctl backup.
 
-It is a new cluster, unless --same-cluster is given: with an id and keys of its own, so that it is no danger to the old one, should that live. No node of the old one belongs to
-it, and access tokens and contexts are to be made anew. With --same-cluster it is the one that the backup is of, for when all its servers are lost and other nodes live: these
-come back by themselves, and count as gone until then. An old server that comes back follows, and what was decided after the backup is undone.`,
+The data directory must be empty. A backup contains no volume data: a task with a local volume
+waits for its node until you run gitopsctl volume forget.
+
+By default this creates a new cluster with its own ID and keys, which cannot interfere with the old
+one. The old nodes are not members, and access tokens and contexts must be created again.
+
+Use --same-cluster if all servers are lost but other nodes survive. They reconnect automatically.
+` + restorePause,
+		Example: "  sudo gitopsd restore cluster.backup --identity backup-key.txt",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.complete(version); err != nil {
+			if err := o.complete(); err != nil {
 				return err
 			}
 			if keyFile == "" {
-				return errors.New("say with --identity where the private key is that the backup is encrypted to, a file of age-keygen")
+				return errors.New("--identity is required: pass the age-keygen file with the backup's private key")
 			}
 			return restore(o, args[0], keyFile, same, cmd.OutOrStdout())
 		},
 	}
-	cmd.Flags().StringVar(&keyFile, "identity", "", "file with the private key of age that the backup is encrypted to")
-	cmd.Flags().BoolVar(&same, "same-cluster", false, "go on as the cluster that the backup is of: only when all its servers are lost")
+	cmd.Flags().StringVar(&keyFile, "identity", "", "file with the age private key that decrypts the backup")
+	cmd.Flags().BoolVar(&same, "same-cluster", false, "keep the cluster's identity; only if all its servers are lost")
 	return cmd
 }
 
@@ -69,7 +78,7 @@ func restore(o *options, file, keyFile string, same bool, out io.Writer) (err er
 	}
 	defer f.Close()
 	if err := os.MkdirAll(o.dataDir, 0o711); err != nil {
-		return fmt.Errorf("make the data directory: %w", err)
+		return fmt.Errorf("create the data directory: %w", err)
 	}
 	if err := empty(o.dataDir); err != nil {
 		return err
@@ -103,7 +112,7 @@ func restore(o *options, file, keyFile string, same bool, out io.Writer) (err er
 		_, _ = rand.Read(raw) // never fails
 		to.Cluster = "c-" + hex.EncodeToString(raw)
 	}
-	if to.Blobs, err = blob.Open(blob.Options{Dir: filepath.Join(made, "blobs")}); err != nil {
+	if to.Blobs, err = openBlobs(made); err != nil {
 		return err
 	}
 	said, err := cluster.Restore(f, to)
@@ -116,9 +125,6 @@ func restore(o *options, file, keyFile string, same bool, out io.Writer) (err er
 		}
 	}
 	tellRestored(out, said, same)
-	if same && slices.Contains(said.Nodes, o.name) {
-		fmt.Fprintf(out, "A node of the cluster has the name of this machine, %s: add --name to that.\n", o.name)
-	}
 	return nil
 }
 
@@ -130,25 +136,30 @@ func empty(dir string) error {
 	}
 	list = slices.DeleteFunc(list, func(e os.DirEntry) bool { return e.Name() == "lost+found" })
 	if len(list) > 0 {
-		return fmt.Errorf("restore: %s is not empty, there is %s: name another --data-dir, or stop gitopsd, run `gitopsd teardown` and move the directory away", dir, list[0].Name())
+		return fmt.Errorf("restore: %s is not empty (it contains %s); use another --data-dir, or stop gitopsd, "+
+			"run `gitopsd teardown` and move the directory away", dir, list[0].Name())
 	}
 	return nil
 }
 
 func tellRestored(out io.Writer, s cluster.Restored, same bool) {
-	fmt.Fprintf(out, "Restored the backup that %s made of cluster %s on %s: %d stacks, %d sources, %d secrets.\n",
+	fmt.Fprintf(out, "Restored the backup taken by %s of cluster %s at %s: %d stacks, %d sources, %d secrets.\n",
 		s.Backup.Node, s.Backup.Cluster, s.Backup.Made.UTC().Format(time.RFC3339), s.Stacks, s.Sources, s.Secrets)
 	nodes := strings.Join(s.Nodes, ", ")
 	if same {
-		fmt.Fprintf(out, "  it is cluster %s again, with this machine as its only server; these nodes are gone until they are heard: %s\n", s.Cluster, nodes)
-		fmt.Fprintln(out, "  what they run is not replaced meanwhile: gitopsctl node confirm-gone NAME says that one is gone for good")
+		fmt.Fprintf(out, "  This machine is the only server of cluster %s. Nodes marked as gone until they reconnect: %s\n",
+			s.Cluster, nodes)
+		fmt.Fprintln(out, "  To replace the tasks of a node that is lost: gitopsctl node confirm-gone NAME")
+		fmt.Fprintln(out, "  "+strings.ReplaceAll(restorePause, "\n", "\n  "))
 	} else {
-		fmt.Fprintf(out, "  it is a new cluster, %s; these nodes of the old one do not belong to it: %s\n", s.Cluster, nodes)
-		fmt.Fprintln(out, "  join tokens and access to the API were not taken over: make new ones")
+		fmt.Fprintf(out, "  This is a new cluster, %s. These former nodes are not members: %s\n", s.Cluster, nodes)
+		fmt.Fprintln(out, "  Join tokens and access tokens were not restored; create new ones.")
+		fmt.Fprintln(out, "  Jobs that ran after the backup will run again.")
 	}
 	if s.Data > 0 {
-		fmt.Fprintf(out, "  the data of %d volumes are not in a backup: what uses them waits for their nodes; gitopsctl volume forget starts it empty\n", s.Data)
+		fmt.Fprintf(out, "  Volumes whose data is not in the backup: %d. Their tasks wait for their nodes; "+
+			"to start them empty, run gitopsctl volume forget.\n", s.Data)
 	}
 	tellMissing(out, s.Missing)
-	fmt.Fprintln(out, "Start it with gitopsd run; --source is not needed.")
+	fmt.Fprintln(out, "Start the agent with gitopsd run or gitopsd install; --source is not needed.")
 }

@@ -38,7 +38,7 @@ func TestRunEndsWhenItFailsLate(t *testing.T) {
 	t.Setenv("PATH", bin)
 	o := &options{
 		instance: "t" + strconv.Itoa(os.Getpid()), dataDir: filepath.Join(dir, "d"), runDir: filepath.Join(dir, "r"), containerd: filepath.Join(dir, "none.sock"),
-		keeper: filepath.Join(bin, "gitops-keeper"), logLevel: "error", policyLevel: "enforce",
+		keeper: filepath.Join(bin, "gitops-keeper"), logLevel: "error", policyLevel: "enforce", pool: defaultPool, bits: 19,
 	}
 	t.Cleanup(func() { os.Remove(o.instanceLock()) })
 	sock := filepath.Join(o.runDir, "containerd", "containerd.sock")
@@ -115,7 +115,7 @@ func TestWaitsForTheContainerdOfItsContainers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := teardown(t.Context(), o); err == nil || !strings.Contains(err.Error(), o.containerd) || !strings.Contains(err.Error(), "run this again") {
+	if err := teardown(t.Context(), o); err == nil || !strings.Contains(err.Error(), o.containerd) || !strings.Contains(err.Error(), "nothing was removed") {
 		t.Errorf("teardown: %v", err)
 	}
 	if _, err := os.Stat(o.stateDir()); err != nil {
@@ -125,16 +125,16 @@ func TestWaitsForTheContainerdOfItsContainers(t *testing.T) {
 
 // Flags that say nothing of a machine are refused before anything is begun.
 func TestNodeFlags(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: it is asked for before the flags are looked at")
-	}
 	for flag, want := range map[string]string{
-		"--engine-label=-x=1":       `begins and ends with a letter or digit: not "-x"`,
+		"--engine-label=-x=1":       `"-x"`,
+		"--raft-profile=fast":       "must be lan or wan",
+		"--failure-timeout=1s":      "must be between 2s and 10m",
+		"--restart-grace=-1s":       "must be between 0s and 5m",
 		"--engine-label=ssd":        "ssd must be formatted as key=value",
-		"--generic-resource=gpu=0":  "--generic-resource gpu=0: write a kind and how many there are, as gpu=2",
+		"--generic-resource=gpu=0":  "--generic-resource gpu=0: must be a name and a positive count",
 		"--generic-resource=gpu=no": `parsing "no": invalid syntax`,
-		"--pool=here":               "--pool here: write addresses as 10.210.0.0/15",
-		"--instance=Shop":           "want 1 to 6 lower-case letters and digits",
+		"--pool=here":               "--pool here: must be a CIDR range such as 10.210.0.0/15",
+		"--instance=Shop":           "must be 1 to 6 lowercase letters and digits",
 	} {
 		cmd := command("test")
 		cmd.SetArgs([]string{"run", flag, "--data-dir", t.TempDir(), "--keeper", os.Args[0]})
@@ -172,7 +172,7 @@ func TestFounderIsToldToJoin(t *testing.T) {
 		t.Errorf("--join without a token: %q, %v", node, err)
 	}
 	o.joinToken = token.Word()
-	if _, err := member(); err == nil || !strings.Contains(err.Error(), "is of a node that has run alone") {
+	if _, err := member(); err == nil || !strings.Contains(err.Error(), "already holds a cluster") {
 		t.Errorf("--join with a token: %v", err)
 	}
 }
