@@ -54,10 +54,10 @@ func stopRunningTasks(ctx context.Context, o *options, home string, log *slog.Lo
 	}
 	openCtx, cancel := context.WithTimeout(ctx, containerdTimeout)
 	defer cancel()
-	if err := revive(openCtx, home, &containerd.Supervisor{Dir: filepath.Join(o.dataDir, "containerd"), RunDir: filepath.Join(o.runDir, "containerd"), Logger: log}); err != nil {
+	if err := revive(openCtx, home, o.ownContainerd(log)); err != nil {
 		return err
 	}
-	rt, err := containerd.Open(openCtx, containerd.Options{Address: home, Namespace: o.namespace(), StateDir: o.stateDir(), KeeperPath: o.keeper, Logger: log})
+	rt, err := containerd.Open(openCtx, o.runtimeOptions(home, log))
 	if err != nil {
 		return err
 	}
@@ -100,10 +100,10 @@ func teardown(ctx context.Context, o *options) error {
 	ctx, cancel := context.WithTimeout(ctx, containerdTimeout)
 	defer cancel()
 	var errs []error
-	sup := &containerd.Supervisor{Dir: filepath.Join(o.dataDir, "containerd"), RunDir: filepath.Join(o.runDir, "containerd"), Logger: log}
+	sup := o.ownContainerd(log)
 	address := cmp.Or(home, o.containerdAddress())
 	if answers(address) {
-		rt, err := containerd.Open(ctx, containerd.Options{Address: address, Namespace: o.namespace(), StateDir: o.stateDir(), KeeperPath: o.keeper, Logger: log})
+		rt, err := containerd.Open(ctx, o.runtimeOptions(address, log))
 		if err == nil {
 			err = errors.Join(rt.RemoveAll(ctx), rt.Close())
 		}
@@ -116,9 +116,7 @@ func teardown(ctx context.Context, o *options) error {
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
-	for _, k := range o.keepers(nets, log) {
-		errs = append(errs, k.stop(ctx))
-	}
+	errs = append(errs, o.stopKeepers(ctx, nets, log))
 	errs = append(errs, nets.Teardown(ctx))
 	if err := unix.Unmount(filepath.Join(o.runDir, "secrets"), 0); err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
 		errs = append(errs, fmt.Errorf("unmount the secrets: %w", err))
@@ -132,7 +130,8 @@ func teardown(ctx context.Context, o *options) error {
 	if err := errors.Join(append(errs, os.RemoveAll(o.runDir), os.Remove(o.instanceLock()))...); err != nil {
 		return err
 	}
-	fmt.Fprintf(os.Stderr, "removed the containers, images and networks of instance %s; its data is kept in %s\n", o.instance, o.dataDir)
+	fmt.Fprintf(os.Stderr, "removed the containers, images and networks of instance %s; its data is kept in %s\n",
+		o.instance, o.dataDir)
 	return nil
 }
 
@@ -143,7 +142,8 @@ func revive(ctx context.Context, home string, sup *containerd.Supervisor) error 
 		return nil
 	}
 	if home != sup.Address() {
-		return fmt.Errorf("containerd at %s has running containers but is not responding; run `systemctl start containerd` and retry", home)
+		return fmt.Errorf("containerd at %s has running containers but is not responding; "+
+			"run `systemctl start containerd` and retry", home)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	g, ctx := errgroup.WithContext(ctx)
