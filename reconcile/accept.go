@@ -111,6 +111,7 @@ func Accept(v *state.View, in Intake) Plan {
 	if !ok {
 		return Plan{}
 	}
+	in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	in.Bundle = withUnread(v, in)
 	a := accepting{v: v, in: in, src: src.Value, version: src.Version}
 	a.run()
@@ -145,15 +146,26 @@ type accepting struct {
 	src     state.Source
 	version uint64
 	plan    Plan
-	holders map[string]holder // by volume; see [accepting.taken]
+	byName  map[string]*manifest.Stack // built on first use
+	missing []string                   // cached result of unlisted
+	holders map[string]holder          // by volume; see [accepting.taken]
 }
 
 func (a *accepting) run() {
 	rev := a.in.Bundle.Revision
 	next := a.src
 	next.Seen, next.Waiting, next.Trouble = rev, nil, nil
-	next.Problems = remembered(slices.DeleteFunc(slices.Clone(a.in.Bundle.Problems), func(p manifest.Problem) bool { return p.Stack != "" }))
+	var global []manifest.Problem
+	for _, p := range a.in.Bundle.Problems {
+		if p.Stack == "" {
+			global = append(global, p)
+		}
+	}
+	next.Problems = remembered(global)
 	for _, f := range a.in.Bundle.Found {
+		if a.in.Unchanged[f.Name] {
+			continue
+		}
 		if why := a.owned(f.Name); why.ID != "" {
 			next.Problems = append(next.Problems, manifest.Problem{Severity: manifest.Error, Rule: why.ID, Stack: f.Name, Message: why.Message})
 		}
@@ -227,6 +239,10 @@ func (a *accepting) holds(gone []string) []state.Reason {
 		r.Message += "; if that was meant, `" + approve + "`"
 		why = append(why, r)
 	}
+	if r, hides := a.checkHiddenData(); hides {
+		r.Message += "; if that was meant, `" + approve + "`"
+		why = append(why, r)
+	}
 	if r, over := a.overBudget(gone); over {
 		r.Message += "; if that was meant, `" + approve + "`"
 		why = append(why, r)
@@ -253,6 +269,9 @@ func (a *accepting) overChange() (state.Reason, bool) {
 		}
 		runs, _ := a.v.Releases.Get(e.Value.Applied.Release)
 		services += len(runs.Value.Services)
+		if a.in.Unchanged[spec.Name] {
+			continue
+		}
 		next := releaseOf(spec)
 		for _, name := range runs.Value.Names() {
 			if to := next.Services[name]; to != "" && to != runs.Value.Services[name] {
@@ -283,7 +302,8 @@ func (a *accepting) renamed(gone []string) (state.Reason, bool) {
 		old, _ := a.v.Stacks.Get(name)
 		for _, f := range a.in.Bundle.Found {
 			next := a.rendered(f.Name)
-			if has(a.v.Stacks, f.Name) || f.Dir != old.Value.Dir && !a.alike(old.Value, next) {
+			isNew := !has(a.v.Stacks, f.Name) || slices.Contains(old.Value.Successors, f.Name)
+			if !isNew || (f.Dir != old.Value.Dir && !a.alike(old.Value, next)) {
 				continue
 			}
 			for _, vol := range a.v.Volumes.All() {
@@ -316,46 +336,7 @@ func (a *accepting) alike(old state.Stack, next *manifest.Stack) bool {
 		})
 }
 
-// rendered is a stack of the revision; nil where it does not render.
-func (a *accepting) rendered(name string) *manifest.Stack {
-	at := slices.IndexFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == name })
-	if at < 0 {
-		return nil
-	}
-	return &a.in.Bundle.Stacks[at]
-}
-
 func short(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }
-
-// removed lists the source's stacks that the revision no longer names, sorted. Of a revision that can't be read as a whole, nothing is known. One is not among them that seems to
-// be renamed, as its directory has one of another name, or a new directory has one like it, and the new one can't run yet: the old one runs on until it can.
-func (a *accepting) removed() []string {
-	if a.in.Bundle.Settings.PruneOff || a.in.Unsigned != nil || a.broken() != nil {
-		return nil
-	}
-	runs := map[string]bool{}
-	for i := range a.in.Bundle.Stacks {
-		name := a.in.Bundle.Stacks[i].Name
-		runs[name] = !a.in.Reviews[name].Deny
-	}
-	found := map[string]int{}
-	for _, f := range a.in.Bundle.Found {
-		found[f.Name]++
-	}
-	moved := func(old state.Stack) bool {
-		return slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool {
-			e, _ := a.v.Stacks.Get(f.Name)
-			return !runs[f.Name] && (f.Dir == old.Dir && found[f.Name] > 1 || e.Value.Applied == nil && (f.Dir == old.Dir || a.alike(old, a.rendered(f.Name))))
-		})
-	}
-	var gone []string
-	for name, s := range a.v.Stacks.All() {
-		if s.Value.Source == a.in.Source && found[name] == 0 && !s.Value.Removing && !a.pruneOff(s.Value) && !moved(s.Value) {
-			gone = append(gone, name)
-		}
-	}
-	return gone
-}
 
 // withVolumes says whether the volumes of a stack that the revision no longer names go with it: by its own last word, or else by the revision's.
 func (a *accepting) withVolumes(s state.Stack) bool {
@@ -373,8 +354,8 @@ func (a *accepting) gated(s state.Stack) bool {
 }
 
 func (a *accepting) pruneOff(s state.Stack) bool {
-	if s.Applied == nil {
-		return false
+	if off := a.in.Bundle.Settings.PruneOff; off || s.Applied == nil {
+		return off
 	}
 	r, _ := a.v.Releases.Get(s.Applied.Release)
 	return r.Value.Stack.PruneOff
@@ -382,6 +363,9 @@ func (a *accepting) pruneOff(s state.Stack) bool {
 
 // overBudget says whether the revision removes more than it may unasked: more than the budget of the source's stacks, services or volumes, or all of one of these.
 func (a *accepting) overBudget(gone []string) (state.Reason, bool) {
+	if len(gone) == 0 && !a.dropsServices() {
+		return state.Reason{}, false
+	}
 	budget := a.in.Bundle.Settings.PruneBudget
 	if budget == 0 {
 		budget = manifest.DefaultPruneBudget
@@ -402,12 +386,12 @@ func (a *accepting) overBudget(gone []string) (state.Reason, bool) {
 			lost += len(rel.Value.Services)
 			continue
 		}
-		at := slices.IndexFunc(a.in.Bundle.Stacks, func(n manifest.Stack) bool { return n.Name == name })
-		if at < 0 || a.in.Bundle.Stacks[at].PruneOff {
+		next := a.rendered(name)
+		if next == nil || next.PruneOff {
 			continue
 		}
 		for _, svc := range rel.Value.Names() {
-			if a.in.Bundle.Stacks[at].Service(svc) == nil {
+			if next.Service(svc) == nil {
 				lost++
 			}
 		}
@@ -427,21 +411,17 @@ func (a *accepting) overBudget(gone []string) (state.Reason, bool) {
 
 // stacks takes the revision's stacks one by one.
 func (a *accepting) stacks() {
-	rendered := map[string]*manifest.Stack{}
-	for i := range a.in.Bundle.Stacks {
-		rendered[a.in.Bundle.Stacks[i].Name] = &a.in.Bundle.Stacks[i]
-	}
 	problems := map[string][]manifest.Problem{}
 	for _, p := range a.in.Bundle.Problems {
-		if p.Stack != "" {
+		if p.Stack != "" && !a.in.Unchanged[p.Stack] {
 			problems[p.Stack] = append(problems[p.Stack], p)
 		}
 	}
 	judged := map[string]bool{} // the revision may give several directories one name
 	for _, f := range a.in.Bundle.Found {
-		if !judged[f.Name] {
+		if !a.in.Unchanged[f.Name] && !judged[f.Name] {
 			judged[f.Name] = true
-			a.stack(f, rendered[f.Name], problems[f.Name])
+			a.stack(f, a.rendered(f.Name), problems[f.Name])
 		}
 	}
 }
@@ -466,6 +446,7 @@ func (a *accepting) stack(f manifest.FoundStack, spec *manifest.Stack, problems 
 	}
 	next := old
 	next.Name, next.Source, next.Dir, next.Removing, next.WithVolumes = f.Name, a.in.Source, f.Dir, false, false
+	next.Unlisted, next.Successors = false, nil
 	next.Wanted = state.Wanted{Revision: rev, Problems: remembered(problems), Decision: state.DecisionAccepted}
 	review := a.in.Reviews[f.Name]
 	var release state.Release
@@ -490,7 +471,10 @@ func (a *accepting) stack(f manifest.FoundStack, spec *manifest.Stack, problems 
 	if held != nil && held.ID == ReasonSuspended && old.Suspended == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.Wanted.Reasons = []state.Reason{*held} // Git says so: status has it from here
 	}
-	if known && sameWanted(old.Wanted, next.Wanted) && old.Dir == next.Dir && !old.Removing && (held != nil || gated && has(a.v.Releases, next.Wanted.Release) || follows(old, next.Wanted)) {
+	wasListed := known && !old.Removing && !old.Unlisted
+	unchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
+	waiting := held != nil || (gated && has(a.v.Releases, next.Wanted.Release))
+	if unchanged && (waiting || follows(old, next.Wanted)) {
 		return
 	}
 	step := Step{Cause: CauseRevision, Source: a.in.Source, Stack: f.Name, Revision: rev}
@@ -557,7 +541,8 @@ func newKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"x-gitops: readiness", some(func(c manifest.Container) bool { return c.Readiness != nil })},
 				use{"x-gitops: init", some(func(c manifest.Container) bool { return c.InitContainer })}),
 			first(4, use{"x-gitops: stateful: partition", s.Partition > 0}, use{"x-gitops: autoscale: requests", s.Autoscale != nil && slices.ContainsFunc(s.Autoscale.Metrics, func(m manifest.ScaleMetric) bool { return m.Resource == manifest.ResourceRequests })},
-				use{"depends_on between containers of one task", some(func(c manifest.Container) bool { return len(c.DependsOn) > 0 })}))
+				use{"depends_on between containers of one task", some(func(c manifest.Container) bool { return len(c.DependsOn) > 0 })}),
+			first(5, use{"x-gitops: shareData", s.ShareData}, use{"x-gitops: restartUnhealthy", s.KeepUnhealthy}))
 		if key != "" {
 			return s.Name, key
 		}
@@ -743,45 +728,30 @@ func (a *accepting) learn(r state.Release, spec *manifest.Stack) {
 
 func has[T state.Object](t state.Table[T], key string) bool { return t.Ref(key) != nil }
 
-// prune marks the stacks that are gone from Git. Their tasks are stopped by Decide. A stack that policy keeps from being removed is Blocked.
-func (a *accepting) prune(gone []string) {
-	rev := a.in.Bundle.Revision
-	for name, e := range a.v.Stacks.All() { // nothing is removed any more, as with prune off, while it waited to go
-		named := slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
-		if next := e.Value; next.Source == a.in.Source && next.Wanted.Removal() && !next.Removing && !named && !slices.Contains(gone, name) {
-			next.Wanted = state.Wanted{Revision: next.Applied.Revision, Release: next.Applied.Release, Decision: state.DecisionAccepted}
-			a.plan.Items = append(a.plan.Items, state.Item{state.Put(name, e.Version, next)})
+// rendered returns a stack of the revision, or nil if it does not render.
+func (a *accepting) rendered(name string) *manifest.Stack {
+	if a.byName == nil {
+		a.byName = make(map[string]*manifest.Stack, len(a.in.Bundle.Stacks))
+		for i := range a.in.Bundle.Stacks {
+			a.byName[a.in.Bundle.Stacks[i].Name] = &a.in.Bundle.Stacks[i]
 		}
 	}
-	for _, name := range gone {
-		e, _ := a.v.Stacks.Get(name)
-		next := e.Value
-		if WentBack(next) {
-			next.Pinned = nil
+	return a.byName[name]
+}
+
+// dropsServices reports whether the revision removes a service from a stack that it keeps.
+func (a *accepting) dropsServices() bool {
+	for i := range a.in.Bundle.Stacks {
+		next := &a.in.Bundle.Stacks[i]
+		if a.in.Unchanged[next.Name] {
+			continue
 		}
-		step := Step{Action: ActRemove, Cause: CausePrune, Source: a.in.Source, Stack: name, Revision: rev, Reason: state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("%s no longer names it", rev)}}
-		held := a.held(next, nil)
-		if review := a.in.Reviews[name]; review.Deny {
-			next.Wanted = state.Wanted{Revision: rev}
-			review.judge(&next.Wanted)
-			if sameWanted(e.Value.Wanted, next.Wanted) {
-				continue
+		if e := a.v.Stacks.Ref(next.Name); e != nil && e.Value.Applied != nil {
+			rel, _ := a.v.Releases.Get(e.Value.Applied.Release)
+			if slices.ContainsFunc(rel.Value.Names(), func(name string) bool { return next.Service(name) == nil }) {
+				return true
 			}
-			step.Action, step.Reason = ActBlock, next.Wanted.Reasons[0]
-		} else if next.Applied != nil && (held != nil || a.gated(next) && !a.yes()) { // it runs on: what keeps it from changing keeps it from going, too
-			next.Wanted = state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{step.Reason}}
-			if e.Value.Wanted.Removal() {
-				continue
-			}
-			if step.Action = ""; held != nil { // else Decide says when it goes
-				step.Action, step.Reason = ActWait, *held
-			}
-		} else {
-			next.Removing, next.WithVolumes = true, a.withVolumes(next)
-		}
-		a.plan.Items = append(a.plan.Items, state.Item{state.Put(name, e.Version, next)})
-		if step.Action != "" {
-			a.plan.Steps = append(a.plan.Steps, step)
 		}
 	}
+	return false
 }

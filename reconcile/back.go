@@ -24,6 +24,10 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !canRollBack(NewIndex(v), st.Value, e.Value) {
 		return nil
 	}
+	if e.Value.Step != state.StepPaused {
+		e.Value.Reason = why
+	}
+	recordRollbackCause(v, &e.Value)
 	e.Value.Reason = why
 	rollout.GoBack(&e.Value, &target.Value.Service, tasksOf(v, key), now)
 	item := state.Item{state.Put(key, e.Version, e.Value)}
@@ -97,6 +101,9 @@ func (s *stackRun) goesBack(name string, svc *state.Service) bool {
 	if !s.release.Stack.RollbackStack {
 		other := s.badFor(svc.Target)
 		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
+			return false
+		}
+		if mustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
 			return false
 		}
 		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, went back", other)}
@@ -173,6 +180,7 @@ func (s *stackRun) rollback(name string, svc *state.Service) {
 		s.next.Back = backFor(name, why)
 	}
 	from, _ := s.spec(svc.Target)
+	recordRollbackCause(s.v, svc)
 	rollout.GoBack(svc, from, tasksOf(s.v, state.ServiceKey(s.name, name)), s.now.Log)
 	s.step(Step{Action: ActRollback, Cause: CauseRevision, Service: name, Revision: svc.Revision, Reason: why})
 	s.plan.wake(s.name, s.now.Log)
@@ -203,4 +211,11 @@ func NotUndone(v *state.View, stack, from, to string) string {
 		return ""
 	}
 	return "; what " + strings.Join(did, " and ") + " did is not undone"
+}
+
+// recordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.
+func recordRollbackCause(v *state.View, svc *state.Service) {
+	if v.Format >= formatDataSafety {
+		svc.BadReason = svc.Reason
+	}
 }

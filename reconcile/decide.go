@@ -92,6 +92,8 @@ type decision struct {
 	preempted map[string]bool           // services that this plan takes tasks from
 	seated    bool                      // this plan makes a task
 	room      []rollout.Task            // for one of each slot of the service that is decided: the next one's take their place
+	unlisted  []unlistedWriter          // built on first use
+	digests   map[string]string         // image pins that this plan changes, by key
 	dry       *dryRun                   // nil = it is meant
 }
 
@@ -162,6 +164,7 @@ type stackRun struct {
 	outranked bool              // there is nobody that it may preempt
 	// A task of it could have its new ports in place, if another service did not have them on that node.
 	unpublished bool
+	exclusion   rollout.Exclusion
 	away        absences
 	earlier     []rollout.Task // tasks of earlier runs of a job, which are kept
 	run         state.Task     // what its new tasks have of a run: the tick, or the request
@@ -282,11 +285,15 @@ func (s *stackRun) service(name string) {
 	if !ok {
 		return
 	}
+	if known && svc.Target != e.Value.Target {
+		item = s.inheritDigests(&e.Value, svc.Target)
+	}
+	s.exclusion = rollout.ExcludeNone
 	s.declares = s.stackOf(name, svc.Target)
 	svc.Ports = s.hostPorts(svc.Ports, target)
 	s.terms, s.pins, s.nowhere, s.outranked, s.run = nil, nil, nil, false, state.Task{}
 	if target.Schedule != nil {
-		s.scheduled(name, *e, svc, target)
+		s.scheduled(name, *e, svc, target, item)
 		return
 	}
 	svc.Ticks = resting(svc.Ticks)
@@ -321,20 +328,25 @@ func (s *stackRun) service(name string) {
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
 		s.step(Step{Action: ActUpdate, Cause: CauseRevision, Service: name, Task: t.ID, Node: t.Node, Revision: svc.Revision, Fields: fields, Reason: inPlace})
 	}
+	migrated := !target.Job() && mayHaveMigrated(s.v, key, &svc)
+	svc.Migrated = migrated && s.v.Format >= formatDataSafety
+	s.exclusion = exclusionOf(s.index(), s.declares, target, slots).scope
 	if s.goesAlong(name, e.Version, svc, item) {
 		return
 	}
 	if s.dry == nil {
 		s.behind(&svc, target, slots)
 	}
-	in := rollout.Input{Target: *target, Service: svc, Slots: slots, Hold: s.hold(name, &svc, target), Away: s.away.why,
+	in := rollout.Input{Target: *target, Service: svc, Slots: slots, Hold: s.hold(&svc, target), Away: s.away.why,
 		Unplaced: unplaced(&svc) && s.dry == nil, CanRollBack: s.canRollBack(svc) && !target.Job(), Now: s.now.Log}
 	in.Target.Replicas = svc.Replicas(target)
+	in.Exclusion, in.Migrated = s.exclusion, migrated
+	in.SkipOverlappingSteps()
 	if s.dry != nil { // all at once
 		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, s.denied()
 		in.Target.Canary, in.Target.BlueGreen, in.Dry = nil, nil, true
 	} else if in.CanRollBack {
-		rollout.Hold(svc, target, slots)
+		rollout.Hold(in.Service, target, slots)
 		if stable, ok := s.spec(svc.Stable); ok && (target.BlueGreen != nil || target.Autoscale != nil) {
 			in.InPlace = manifest.EffectOf(stable, target) != manifest.Replace
 		}
@@ -441,7 +453,7 @@ func (s *stackRun) follow(name string, svc *state.Service, target *manifest.Serv
 
 // hold says why running tasks of a service may not be replaced now: policy denies it, a person paused its rollout, or a service that it depends on is itself being updated, or
 // stalled.
-func (s *stackRun) hold(name string, svc *state.Service, target *manifest.Service) state.Reason {
+func (s *stackRun) hold(svc *state.Service, target *manifest.Service) state.Reason {
 	if svc.Halted != nil {
 		return *svc.Halted
 	}
@@ -450,11 +462,11 @@ func (s *stackRun) hold(name string, svc *state.Service, target *manifest.Servic
 		switch up := s.will(dep.Service); {
 		case up.Step == state.StepRollback, // what fails soon stops what comes after it
 			svc.Step != state.StepRollback && (up.Step == state.StepUpdating && !s.idle(up) || up.Step == state.StepMonitoring && !s.started(dep, up)): // which may take days, and what goes back can't wait for that
-			return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("%s waits for %s to be updated", name, dep.Service)}
+			return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("waiting for %s to be updated", dep.Service)}
 		case up.Step == state.StepPaused:
 			stalled = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, stalled: %s", dep.Service, up.Reason.Message)}
 		case dep.Condition == manifest.Completed:
-			switch why := s.uncompleted(name, dep.Service, *up); {
+			switch why := s.uncompleted(dep.Service, *up); {
 			case why.ID != ReasonDependency:
 				stalled = cmp.Or(why, stalled)
 			case svc.Step != state.StepRollback: // a job may run for as long as it likes
@@ -481,7 +493,7 @@ func (s *stackRun) ended(name string, svc state.Service) {
 	}
 	switch {
 	case svc.Step == state.StepPaused:
-		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, rollout.ReasonPaused), Message: "the rollout stopped: " + svc.Reason.Message}
+		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, rollout.ReasonPaused), Message: "the rollout stopped: " + explainPause(s.v, s.key, &svc).Message}
 	case svc.Bad != "":
 		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, ReasonRolledBack), Message: fmt.Sprintf("%s runs again: %s", svc.Revision, svc.Reason.Message)}
 	}
@@ -616,7 +628,7 @@ func (s *stackRun) make(name string, svc *state.Service, target *manifest.Servic
 			ask.Beside = append(ask.Beside, h)
 		}
 	}
-	place := s.board().Place(ask)
+	place := s.placePreferringCurrent(ask, m.Slot)
 	if place.Node == "" && atOnce { // then it has to wait for the room of those that leave
 		ask.Instead, m.Ready = held, true
 		place = s.board().Place(ask)
@@ -637,11 +649,15 @@ func (s *stackRun) make(name string, svc *state.Service, target *manifest.Servic
 		m.Ready = true
 	}
 	if place.Node == "" {
-		s.refuse(name, svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: place.Refusal})
+		s.refuse(name, svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: cmp.Or(s.inactiveHome(ask, m.Slot), place.Refusal)})
+		return nil
+	}
+	if why := s.dataInUse(place.Node, svc, target); why.ID != "" {
+		s.refuse(name, svc, m.Slot, why)
 		return nil
 	}
 	if succeeds || len(s.before(place.Node, svc, target)) > 0 {
-		if s.dry == nil && s.hold(name, svc, target).ID != "" { // those before it serve on while it could not begin
+		if s.dry == nil && s.hold(svc, target).ID != "" { // those before it serve on while it could not begin
 			return nil
 		}
 		m.Ready = true
@@ -683,7 +699,7 @@ func (s *stackRun) seat(name string, svc *state.Service, target *manifest.Servic
 	t := &state.Task{
 		ID: state.TaskID(s.name, name, m.Slot, svc.Gen), Stack: s.name, Service: name, Slot: m.Slot, Gen: svc.Gen, Node: node,
 		Spec: svc.Target, Revision: svc.Revision, Restart: svc.Restart, Desired: state.DesiredRun, Addrs: addrs, Made: s.now.Log, Why: m.Why,
-		Images: s.images(svc.Target, target), Tick: s.run.Tick, Request: s.run.Request,
+		Images: s.pinnedDigests(svc.Target, target), Tick: s.run.Tick, Request: s.run.Request,
 	}
 	if m.Ready {
 		t.Desired = state.DesiredReady
@@ -700,40 +716,6 @@ func (s *stackRun) seat(name string, svc *state.Service, target *manifest.Servic
 	}
 	s.step(st)
 	return item, state.Reason{}
-}
-
-// images are the digests that the spec's references were resolved to before: a tag is resolved once for a spec.
-func (d *decision) images(hash string, spec *manifest.Service) map[string]string {
-	var out map[string]string
-	for i := range spec.Containers {
-		if e, ok := d.v.Images.Get(hash + "/" + spec.Containers[i].Name); ok {
-			if out == nil {
-				out = map[string]string{}
-			}
-			out[spec.Containers[i].Name] = e.Value.Digest
-		}
-	}
-	return out
-}
-
-// learn records the digests that a node resolved the references of a spec to, so that all its tasks run the same bytes.
-func (d *decision) learn(t *rollout.Task, learnt map[string]bool) state.Item {
-	var item state.Item
-	for _, name := range state.Keys(t.Report.Images) {
-		key := t.Spec + "/" + name
-		if learnt[key] || has(d.v.Images, key) {
-			continue
-		}
-		learnt[key] = true
-		ref := ""
-		if spec, ok := d.spec(t.Spec); ok {
-			if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
-				ref = spec.Containers[at].Image
-			}
-		}
-		item = append(item, state.Set(key, state.Image{Ref: ref, Digest: t.Report.Images[name]}))
-	}
-	return item
 }
 
 // outcome says what became of the applied revision, once that is known.
@@ -761,7 +743,10 @@ func (s *stackRun) outcome() {
 		case turn == turnNever || s.afterwards(name):
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if stalled == nil || stalled.Reason.ID == converge.ReasonDependedOn { // what stalled by itself tells more than what waits for it
-				stalled = svc
+				explained := *svc
+				explained.Reason = explainPause(s.v, state.ServiceKey(s.name, name), svc)
+				explained.Reason.Message += s.explainKeptRename(name, svc)
+				stalled = &explained
 			}
 		case svc.Step == state.StepDone && svc.Bad == "" && (svc.Reason.ID == rollout.ReasonAway || o.Kind == state.Stalled && noPlace(svc.Reason)):
 			if stalled == nil {
@@ -787,13 +772,18 @@ func (s *stackRun) outcome() {
 	case held:
 		kind, why = state.Stalled, denied
 	case back != nil:
-		kind, why, to = state.RolledBack, back.Reason, back.Revision
+		kind, why, to = state.RolledBack, s.explainSecretRollback(back), back.Revision
 		if s.next.Stable != nil {
 			why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, s.next.Stable.Release)
 		}
 	}
+	finished := o.Kind == state.Deployed || o.Kind == state.RolledBack
+	if finished && stalled != nil && (stalled.Step == state.StepDone || rollout.Awaits(why)) {
+		return // an outage changes health, not the result of a finished rollout
+	}
 	if o.Kind == kind {
-		if o.Reason.ID == rollout.ReasonAway && why.Message != "" { // for another node, or something else, by now
+		rollbackFailed := stalled != nil && stalled.Bad != ""
+		if (o.Reason.ID == rollout.ReasonAway || rollbackFailed) && why.Message != "" { // for another node, or something else, by now
 			o.Reason = why
 		}
 		return
@@ -809,4 +799,9 @@ func (s *stackRun) ends(kind state.OutcomeKind, why state.Reason, to manifest.Re
 	o := &s.next.Outcome
 	o.Kind, o.Reason, o.To, o.Ended = kind, why, to, s.now.Log
 	s.step(Step{Action: ActFinish, Cause: CauseRevision, Revision: o.Revision, Reason: state.Reason{ID: cmp.Or(why.ID, ReasonRolledBack), Message: string(kind) + ": " + why.Message}})
+}
+
+// beginRollout starts a new rollout of the service's target.
+func beginRollout(svc *state.Service, now time.Time) {
+	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
 }

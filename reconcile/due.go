@@ -51,7 +51,8 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 			}
 		}
 	}
-	if len(tasks)+len(volumes)+len(networks) > 0 && !all {
+	stacks, _ := v.Since(decided, "stacks") // a stack that returns to Git no longer blocks its data
+	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
 		for _, stack := range ix.served().watch {
 			set[stack.name] = true
 		}

@@ -220,7 +220,7 @@ func (s *stackRun) evacuate(name string, svc *state.Service, target *manifest.Se
 		case s.dry == nil && rollout.Full(slot.Tasks): // it goes on when one of those that leave is gone
 			continue
 		default:
-			first := target.Update.StartFirst && !target.Single() || aside(last) // what serves in the slot goes on beside it
+			first := s.startsFirst(target) || aside(last) // what serves in the slot goes on beside it
 			made := s.makeOf(name, svc, target, rollout.Move{Verb: rollout.Make, Slot: slot.Number, Ready: !first, Held: slot.Held, Why: state.Reason{ID: ReasonDisplaced, Message: "replaces " + last.ID + ": " + why}})
 			if len(made) > 0 {
 				item = append(item, made...)

@@ -60,11 +60,11 @@ type runs struct {
 }
 
 // scheduled decides a service that runs by a schedule.
-func (s *stackRun) scheduled(name string, e state.Entry[state.Service], svc state.Service, target *manifest.Service) {
-	if s.goesAlong(name, e.Version, svc, nil) {
+func (s *stackRun) scheduled(name string, e state.Entry[state.Service], svc state.Service, target *manifest.Service, item state.Item) {
+	if s.goesAlong(name, e.Version, svc, item) {
 		return
 	}
-	r := runs{stackRun: s, name: name, svc: &svc, target: target, changed: map[string]bool{}}
+	r := runs{stackRun: s, name: name, svc: &svc, target: target, changed: map[string]bool{}, item: item}
 	news := svc.Step != state.StepDone
 	svc.Step, svc.Failed, svc.Stage, svc.StageAt, svc.Aside, svc.After, svc.Watches = state.StepDone, nil, 0, time.Time{}, nil, nil, false
 	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
@@ -591,13 +591,13 @@ func (s *stackRun) started(dep manifest.Dependency, job *state.Service) bool {
 }
 
 // uncompleted says why a service waits for a job to complete: tasks of it go on, or failed. While it waits, what runs of it runs on.
-func (s *stackRun) uncompleted(name, job string, svc state.Service) state.Reason {
+func (s *stackRun) uncompleted(job string, svc state.Service) state.Reason {
 	if spec, ok := s.spec(svc.Target); !ok || !spec.Job() {
 		return state.Reason{}
 	}
 	switch goesOn, failed := s.runOf(job, svc); {
 	case goesOn:
-		return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("%s waits for %s to complete", name, job)}
+		return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("waiting for %s to complete", job)}
 	case failed != nil:
 		return state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, failed: %s", job, failed.Message)}
 	}

@@ -202,7 +202,8 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	if why := leased(v, id, now); why != nil {
 		return nil, "", why
 	}
-	runs, data := 0, 0
+	runs := 0
+	var data []string
 	for task, t := range v.Tasks.All() {
 		if r, _ := v.Reports.Get(task); t.Value.Node == id && t.Value.Desired != state.DesiredStop && !over(r.Value) {
 			runs++
@@ -210,8 +211,11 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	}
 	for _, vol := range v.Volumes.All() {
 		if vol.Value.Node == id && !vol.Value.Orphan {
-			data++
+			data = append(data, vol.Value.Name)
 		}
+	}
+	if len(data) > 0 && !force {
+		return nil, "", fmt.Errorf("%s holds local data (%s): copy it to another node and run `gitopsctl volume forget`, or use --force to remove the node anyway", name, listSome(data))
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: `gitopsctl node drain %s` moves them first; with --force they are replaced elsewhere, and what runs there runs on until somebody stops it",
@@ -226,8 +230,8 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	if runs > 0 {
 		message += fmt.Sprintf("; what it had is replaced: %s", state.Count(runs, "task"))
 	}
-	if data > 0 {
-		message += fmt.Sprintf("; data of %s stay on it: what needs them waits until `gitopsctl volume forget`", state.Count(data, "volume"))
+	if len(data) > 0 {
+		message += fmt.Sprintf("; data of %s stay on it: what needs them waits until `gitopsctl volume forget`", state.Count(len(data), "volume"))
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }

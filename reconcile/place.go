@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -214,7 +215,9 @@ func (d *decision) freePort() uint16 {
 }
 
 // noPlace says whether a reason is why a task can't be made anywhere.
-func noPlace(why state.Reason) bool { return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress }
+func noPlace(why state.Reason) bool {
+	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse
+}
 
 // unplaced says whether a rollout stopped since a task had no place, and not since one failed.
 func unplaced(svc *state.Service) bool {
@@ -255,6 +258,7 @@ func (s *stackRun) giveUpPlacing(name string, svc *state.Service, target *manife
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
+	back = back && !mustNotDowngrade(s.v, s.key, svc, target)
 	if back && !s.away.nowhere && svc.Step != state.StepRollback && s.canRollBack(*svc) && s.hadPlace(name, svc) {
 		if moved { // as the disruption budget of this spec allows, and that of the one before may not
 			s.plan.wake(s.name, s.now.Log)
@@ -318,4 +322,43 @@ func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) st
 		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
 	}
 	return item
+}
+
+// placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
+// That keeps node-local ports and cached images in use.
+func (s *stackRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
+	bound := ask.Node != "" || ask.Home != ""
+	portsCollide := ask.Spec.NetworkMode == "host" && len(ask.Beside) > 0
+	if bound || portsCollide || ask.Spec.Job() {
+		return s.board().Place(ask)
+	}
+	same, oldest := ask, 0
+	for id, e := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
+		t, r := &e.Value, s.v.Reports.Ref(id)
+		failing := r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(lately))
+		if t.Desired == state.DesiredStop || failing {
+			continue
+		}
+		if same.Node == "" || t.Gen < oldest {
+			same.Node, oldest = t.Node, t.Gen
+		}
+	}
+	if same.Node != "" {
+		if place := s.board().Place(same); place.Node != "" {
+			return place
+		}
+	}
+	return s.board().Place(ask)
+}
+
+// inactiveHome explains that a slot's data is on a drained or paused node. It returns "" otherwise.
+func (s *stackRun) inactiveHome(ask schedule.Ask, slot int) string {
+	e, _ := s.v.Nodes.Get(ask.Home)
+	status := "drained"
+	if e.Value.Availability == state.Paused && !ask.Stays {
+		status = "paused"
+	} else if e.Value.Availability != state.Drained {
+		return ""
+	}
+	return fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`", state.SlotKey(s.key, slot), nodeName(s.v, ask.Home), status)
 }

@@ -154,3 +154,8 @@ func (p *Plan) events(now Now) []state.Item {
 	}
 	return out
 }
+
+// reasonf builds a reason with a formatted message.
+func reasonf(id, format string, args ...any) state.Reason {
+	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
+}

@@ -16,6 +16,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	if !ok {
 		return Plan{}, fmt.Errorf("plan: there is no source %s", in.Source)
 	}
+	in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
 	var out Plan
 	asking := accepting{v: v, in: in, src: src.Value}
@@ -73,7 +74,7 @@ func rehearse(steps []Step, before, after *state.View, now Now) []Step {
 		}
 		changed[key] = true
 		if after.Nodes.Len() > 1 && s.Action != ActRemove {
-			s.Places = d.dry.placements(key)
+			s.Places, s.Warnings = d.dry.placements(key), d.portWarnings(key)
 		}
 	}
 	for _, s := range d.plan.Steps {
@@ -129,6 +130,11 @@ func try(s *state.State, now Now, items ...state.Item) error {
 func refused(v *state.View, in Intake, told Plan) []Step {
 	var out []Step
 	news := told.Stacks()
+	for name, e := range v.Stacks.All() {
+		if w := e.Value.Wanted; e.Value.Source == in.Source && awaitsSuccessor(w) && !e.Value.Removing && !slices.Contains(news, name) {
+			out = append(out, Step{Action: ActWait, Cause: CausePrune, Source: in.Source, Stack: name, Revision: w.Revision, Reason: w.Reasons[0]})
+		}
+	}
 	for _, f := range in.Bundle.Found {
 		e, ok := v.Stacks.Get(f.Name)
 		w := e.Value.Wanted
@@ -192,7 +198,9 @@ func services(before, after *state.View, s Step) []Step {
 		case effect == manifest.InPlace:
 			step.Action, step.Reason = ActUpdate, inPlace
 		default:
-			step.Action, step.Reason = ActReplace, state.Reason{ID: ReasonRevision, Message: how(&spec.Value.Service, svc.Value.Replicas(&spec.Value.Service))}
+			next := &spec.Value.Service
+			update := describeSafeUpdate(before, &rel.Value.Stack, next, svc.Value.Replicas(next))
+			step.Action, step.Reason = ActReplace, state.Reason{ID: ReasonRevision, Message: update + describeDigests(before, s.Stack, next)}
 		}
 		out = append(out, step)
 	}

@@ -87,18 +87,15 @@ func (s *stackRun) before(node string, svc *state.Service, target *manifest.Serv
 	if len(s.outgoing()) == 0 {
 		return nil
 	}
-	var data []string
+	var data []dataMount
 	if !target.Job() {
-		data = s.writes(target)
-		if was, ok := s.spec(svc.Stable); ok {
-			shared := s.writes(was)
-			data = slices.DeleteFunc(data, func(d string) bool { return slices.Contains(shared, d) })
-		}
+		data = s.newlyMounted(svc, target)
 	}
 	var out []rival
 	for _, r := range s.outgoing() {
 		addressed := slices.ContainsFunc(target.Networks, func(at manifest.Attachment) bool { return at.IPv4 != "" && r.task.Addrs[at.Network] == at.IPv4 })
-		if addressed || len(data) > 0 && r.Node == node && !r.Spec.Job() && common(data, s.writes(r.Spec)) {
+		_, sharesData := sharedMount(data, dataMounts(stackOfTask(s.v, &r.task), r.Spec, nil), r.Node == node)
+		if addressed || (sharesData && !r.Spec.Job()) {
 			out = append(out, r)
 		}
 	}
@@ -108,24 +105,6 @@ func (s *stackRun) before(node string, svc *state.Service, target *manifest.Serv
 // goes says whether a service is an outgoing one of the stack.
 func (s *stackRun) goes(key string) bool {
 	return slices.ContainsFunc(s.outgoing(), func(r rival) bool { return r.Service == key })
-}
-
-// writes are the local data of its node that a service may write to, and that others can have, too.
-func (s *stackRun) writes(spec *manifest.Service) []string {
-	var out []string
-	for i := range spec.Containers {
-		for _, m := range spec.Containers[i].Mounts {
-			if m.Local() && !m.ReadOnly && m.Kind != manifest.MountAnonymous && (m.Kind != manifest.MountVolume || !s.remote(m.Source)) {
-				out = append(out, dataKey(m.Kind, VolumeName(s.name, "", 0, m)))
-			}
-		}
-	}
-	return out
-}
-
-// common says whether two lists have something in common.
-func common(a, b []string) bool {
-	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
 }
 
 // behind has the slots whose new task could start now wait for the outgoing tasks that are being stopped for it: where one of them does not go, the rollout ends, and the new one never
@@ -203,6 +182,9 @@ func (s *stackRun) returns() bool {
 		case svc.Stable != "" || !slices.ContainsFunc(stable.Names(), func(other string) bool { return s.leftFor(other, stable.Services[other], target) }):
 			continue
 		}
+		if target.Update.FailureAction == "" && s.migratedFromRelease(name, target, stable) {
+			continue
+		}
 		back := Move(s.v, &s.next, *stable, s.now.Log)
 		if slices.ContainsFunc(back, func(c state.Change) bool {
 			return !s.v.Services.Ref(c.Key).Value.Equal(s.will(strings.TrimPrefix(c.Key, s.name+"/")))
@@ -236,7 +218,8 @@ func (s *stackRun) leftFor(name, spec string, next *manifest.Service) bool {
 	if e == nil || !gaveWay(&e.Value) || !known {
 		return false
 	}
-	return common(s.writes(was), s.writes(next)) ||
+	_, sharesData := sharedMount(dataMounts(s.stackOf(name, spec), was, nil), dataMounts(&s.release.Stack, next, nil), true)
+	return sharesData ||
 		slices.ContainsFunc(next.Ports, func(p manifest.Port) bool {
 			return p.Published != 0 && slices.ContainsFunc(was.Ports, func(o manifest.Port) bool { return schedule.PortKey(o) == schedule.PortKey(p) })
 		}) ||

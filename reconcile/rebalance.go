@@ -114,7 +114,7 @@ func (s *stackRun) rebalance(name string, svc *state.Service, target *manifest.S
 			continue
 		}
 		ask := schedule.Ask{Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target), Node: to}
-		first := target.Update.StartFirst && !target.Single()
+		first := s.startsFirst(target)
 		if !first {
 			ask.Instead = []schedule.Held{held}
 		}

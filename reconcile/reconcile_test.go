@@ -61,16 +61,18 @@ func TestReconcile(t *testing.T) {
 }
 
 type world struct {
-	t     *testing.T
-	state *state.State
-	now   time.Time
-	led   time.Time     // when the present leader was elected
-	skew  time.Duration // of its wall clock
-	entry uint64
-	index reconcile.Index
-	last  map[string]reconcile.Intake // by source
-	from  string                      // source of the last commit
-	out   strings.Builder
+	t      *testing.T
+	state  *state.State
+	now    time.Time
+	led    time.Time         // when the present leader was elected
+	skew   time.Duration     // of its wall clock
+	format int               // of the log; 0 = the newest
+	tags   map[string]string // digests of tags that have moved
+	entry  uint64
+	index  reconcile.Index
+	last   map[string]reconcile.Intake // by source
+	from   string                      // source of the last commit
+	out    strings.Builder
 
 	memory map[string]autoscale.Memory // by service
 }
@@ -93,6 +95,7 @@ func (w *world) put(changes ...state.Change) {
 
 func (w *world) apply(c state.Command) {
 	w.t.Helper()
+	c.Format = cmp.Or(w.format, state.Format)
 	data, err := state.Encode(c)
 	if err != nil {
 		w.t.Fatal(err)
@@ -374,7 +377,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		w.propose(p)
 	default:
-		t.Fatalf("unknown command %s", d.Cmd)
+		w.runDataCommand(d, arg)
 	}
 	if w.out.Len() == 0 {
 		return "ok\n"
@@ -686,6 +689,9 @@ func line(s reconcile.Step) string {
 			out += ", from " + p.From
 		}
 	}
+	for _, why := range s.Warnings {
+		out += "\n           warning: " + why.String()
+	}
 	for _, f := range s.Fields {
 		out += fmt.Sprintf("\n           %s: %s -> %s", f.Path, f.Old, f.New)
 	}
@@ -752,6 +758,7 @@ func (w *world) nodes() bool {
 		}
 		r := state.Report{Node: e.Value.Node, Attempt: 1, Images: map[string]string{e.Value.Service: "sha256:" + w.image(e.Value.Spec)}}
 		image := w.image(e.Value.Spec)
+		w.describeImage(&r, e.Value)
 		switch {
 		case e.Value.Desired == state.DesiredStop && strings.HasPrefix(image, "stays"):
 			if old, _ := w.view().Reports.Get(id); old.Value.Phase == state.PhaseGone {

@@ -87,7 +87,8 @@ func inForce(policy *manifest.Autoscale, now Now) *manifest.Autoscale {
 
 // wantedAgain says whether a slot was scaled away, and its service has more to do before the tasks there have ended their work: a new one does not wait for them.
 func (s *stackRun) wantedAgain(target *manifest.Service, slot int) bool {
-	if target.Autoscale == nil || target.Single() || target.NetworkMode == "host" { // where both would want one port
+	cannotOverlap := target.Single() || target.NetworkMode == "host" || s.exclusion != rollout.ExcludeNone
+	if target.Autoscale == nil || cannotOverlap {
 		return false
 	}
 	for id, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {

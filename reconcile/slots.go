@@ -56,6 +56,7 @@ func (s *stackRun) slots(key string, svc state.Service, target *manifest.Service
 			s.plan.wake(s.name, end)
 		}
 		t.Current = t.Restart >= svc.Restart
+		t.Outdated = !t.Current
 		if why := s.unfit(target, node); why != "" && t.Desired != state.DesiredStop && !over(t.Report) {
 			if s.displaced == nil {
 				s.displaced = map[string]string{}
@@ -65,9 +66,9 @@ func (s *stackRun) slots(key string, svc state.Service, target *manifest.Service
 			t.Displaced = active(svc.Step) || svc.Step == state.StepPaused && (svc.Reason.ID == rollout.ReasonLeaving || twofold(svc, target) && t.Spec == svc.Stable)
 			t.Current = t.Current && !t.Displaced
 		}
-		if t.Current && t.Spec != svc.Target && t.Spec != svc.Instead {
+		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead {
 			was, ok := s.spec(t.Spec)
-			t.Alone = ok && was.Exclusive
+			t.Alone = ok && t.Current && was.Exclusive
 			effect, compared := effects[t.Spec]
 			if !compared {
 				effect = manifest.Replace
@@ -76,7 +77,8 @@ func (s *stackRun) slots(key string, svc state.Service, target *manifest.Service
 				}
 				effects[t.Spec] = effect
 			}
-			t.Current = effect != manifest.Replace
+			t.Outdated = effect == manifest.Replace
+			t.Current = t.Current && !t.Outdated
 			if t.Current && !slices.Equal(was.Ports, target.Ports) && !s.board().Publish(t.Node, key, target) {
 				t.Current, s.unpublished = false, true
 			}

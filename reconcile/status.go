@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -147,6 +146,9 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	st.Undecided = st.Sync == OutOfSync && !s.Removing && !st.Suspended && s.Pinned == nil && s.Waits == nil && !follows(s, s.Wanted)
+	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
+		st.Reasons = append(slices.Clip(st.Reasons), reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
+	}
 	var own []state.Reason
 	unwell := 0 // those of services that are not healthy come first
 	for _, svc := range st.Services {
@@ -273,150 +275,14 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 
 // toldBack is an outcome that is RolledBack, in a sentence.
 func toldBack(o state.Outcome) string {
+	if o.Revision == o.To { // only a secret changed
+		return o.Reason.Message
+	}
 	return fmt.Sprintf("%s was rolled back to %s: %s; push a fix to try again", o.Revision, o.To, o.Reason.Message)
 }
 
 // ReasonProgress is given while a rollout goes on.
 const ReasonProgress = "rollout.progress"
-
-// serviceStatus tells of a service that the release asks for with that spec.
-func serviceStatus(v *state.View, stack state.Stack, name, asked string) ServiceStatus {
-	key := state.ServiceKey(stack.Name, name)
-	e, known := v.Services.Get(key)
-	svc := e.Value
-	if !known && stack.Applied != nil && !stack.Removing { // its turn has not come
-		svc = state.Service{Target: asked, Revision: stack.Applied.Revision, Step: state.StepUpdating}
-		if stack.Outcome.Kind == state.Stalled { // and does not come by itself
-			svc.Step, svc.Reason = state.StepPaused, stack.Outcome.Reason
-		}
-	}
-	if rollout.Waits(&svc) { // for what, is found anew: see awaitedBy
-		svc.Reason = state.Reason{}
-	}
-	st := ServiceStatus{Name: name, Stack: stack.Name, Step: svc.Step, Revision: svc.Revision, Bad: svc.BadRevision, Reason: svc.Reason}
-	spec, ok := v.Specs.Get(svc.Target)
-	if !ok {
-		st.Health = Progressing
-		return st
-	}
-	target := &spec.Value.Service
-	st.Mode, st.Desired, st.Image = target.Mode, Desired(v, stack.Name, &spec.Value), target.Main().Image
-	for _, p := range target.Ports {
-		if p.Published == 0 {
-			p.Published = svc.Ports[converge.PortName(p)]
-		}
-		st.Ports = append(st.Ports, p)
-	}
-	var trouble, drift state.Reason
-	updated, ready, failed := 0, 0, ""
-	if svc.Step == state.StepPaused && !rollout.Awaits(svc.Reason) {
-		failed = svc.Reason.Task(stack.Name)
-	}
-	runs := runsOf(v, key, target)
-	for id, t := range v.TasksOf(key) {
-		r, _ := v.Reports.Get(id)
-		node, _ := v.Nodes.Get(t.Value.Node)
-		if r.Value.Phase == state.PhaseRunning && r.At.Before(node.Value.Booted) {
-			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
-			r.Value.Reason = state.Reason{ID: converge.ReasonLost, Message: "its machine was restarted, and has not told of it since"}
-		}
-		gone := node.Version == 0 || node.Value.Gone != nil || cutOff(v, t.Value.Node)
-		if gone {
-			r.Value = unknown(r.Value, state.Reason{ID: ReasonNodeGone, Message: "it is not known whether it runs: it is on " + absence(v, t.Value.Node)})
-		}
-		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: nodeName(v, t.Value.Node), Since: r.At}
-		if was, ok := v.Specs.Get(t.Value.Spec); ok {
-			ts.Image = was.Value.Service.Main().Image
-		}
-		ts.Earlier = runs.earlier(t.Value, r.Value)
-		st.Tasks = append(st.Tasks, ts)
-		if ts.Earlier {
-			continue
-		}
-		if t.Value.Desired == state.DesiredStop {
-			if gone && svc.Removing {
-				trouble = state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("its removal waits for %s, on %s", id, absence(v, t.Value.Node))}
-			}
-			continue
-		}
-		stands := svc.Instead != "" && t.Value.Spec == svc.Instead
-		if (t.Value.Spec == svc.Target || stands) && t.Value.Slot != updated { // a slot's tasks follow each other; two of them are one that moves
-			updated = t.Value.Slot
-			st.Updated++
-		}
-		if target.Job() && (r.Value.Phase == state.PhaseComplete || stands) {
-			st.Completed++
-		}
-		if len(r.Value.Drift) > 0 {
-			if st.Drifted++; st.Drifted == 1 {
-				drift = converge.DriftReason(r.Value.Drift)
-				drift.Message = fmt.Sprintf("task %d: %s", t.Value.Slot, drift.Message)
-			}
-		}
-		if r.Value.Ready() && t.Value.Desired == state.DesiredRun || stands {
-			if !slices.Contains(svc.Aside, t.Value.Spec) && t.Value.Slot != ready {
-				ready = t.Value.Slot
-				st.Ready++
-			}
-			continue
-		}
-		why := r.Value.Reason
-		if why.ID == "" && t.Value.Why.ID == ReasonNodeGone {
-			why = t.Value.Why
-		}
-		if id == failed && why.ID != "" && !strings.Contains(svc.Reason.Message, why.Message) { // it fails for another reason since the rollout stopped
-			st.Reason = state.Reason{ID: why.ID, Message: id + ": " + why.Message}
-		}
-		if why.ID != "" && trouble.ID == "" && !(gone && everywhere(target)) { // of a service with a task on each node, one that is gone is not missed
-			trouble = state.Reason{ID: why.ID, Message: fmt.Sprintf("task %d: %s", t.Value.Slot, why.Message)}
-		}
-	}
-	if target.Schedule != nil {
-		scheduleStatus(&st, svc, target.Schedule)
-		return st
-	}
-	if st.Reason.ID == "" || svc.Step != state.StepPaused && trouble.ID != "" && (trouble.ID != ReasonNodeGone || svc.Bad != "") {
-		st.Reason = trouble
-	}
-	if st.Reason.ID == "" {
-		st.Reason = drift
-	}
-	awaited := awaitedBy(v, stack, st, svc, target)
-	if svc.Step != state.StepPaused && rollout.Canary(svc, target) {
-		st.Canary = canaryStep(v, st, svc, target)
-		if awaited.ID != "" {
-			st.Canary.Message += "; " + awaited.Message
-		}
-	}
-	if st.Reason.ID == "" && svc.Halted != nil {
-		st.Reason = *svc.Halted
-	}
-	st.Reason = cmp.Or(st.Reason, st.Canary)
-	if asked != svc.Target && asked != svc.Bad && stack.Outcome.Kind == "" && st.Step == state.StepDone { // it begins with the next decision, or after what it depends on
-		st.Step = state.StepUpdating
-	}
-	if a := target.Autoscale; a != nil {
-		st.Autoscale = &ScaleStatus{}
-		st.Autoscale.Min, st.Autoscale.Max = a.Bounds()
-		if svc.Scale != nil {
-			st.Autoscale.Reason = svc.Scale.Reason
-			if svc.Scale.Trouble != nil && st.Reason.ID == "" {
-				st.Reason = *svc.Scale.Trouble
-			}
-		}
-	}
-	st.Health = serviceHealth(svc, st)
-	if st.Reason.ID == "" && st.Step == state.StepDone {
-		st.Reason = keptBack(st, svc, target)
-	}
-	if st.Reason.ID == "" && st.Desired == 0 && everywhere(target) && !svc.Removing {
-		st.Reason = nowhere(v, &spec.Value)
-	}
-	if st.Reason.ID == "" && svc.Step == state.StepUpdating {
-		st.Reason = cmp.Or(drains(v, st), awaited)
-	}
-	return st
-}
 
 // awaitedBy tells which service a rollout waits for before it goes on with the tasks that are not of the target yet; empty = none.
 func awaitedBy(v *state.View, stack state.Stack, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
@@ -429,8 +295,8 @@ func awaitedBy(v *state.View, stack state.Stack, st ServiceStatus, svc state.Ser
 			s.services[dep.Service] = &e.Value
 		}
 	}
-	if why := s.hold(st.Name, &svc, target); why.ID == ReasonDependency {
-		return state.Reason{ID: why.ID, Message: "it" + strings.TrimPrefix(why.Message, st.Name)}
+	if why := s.hold(&svc, target); why.ID == ReasonDependency {
+		return why
 	}
 	return state.Reason{}
 }
@@ -566,7 +432,9 @@ func serviceHealth(svc state.Service, st ServiceStatus) Health {
 
 // coming says whether a service lacks only tasks that autoscaling asked for a moment ago, or that are on their way from one node to another.
 func coming(svc state.Service, st ServiceStatus) bool {
-	if svc.Step != state.StepDone || noPlace(svc.Reason) || len(st.Tasks) == 0 && st.Autoscale == nil {
+	blocked := noPlace(svc.Reason) || (st.Completed > 0 && st.Reason.ID != "")
+	empty := len(st.Tasks) == 0 && st.Autoscale == nil
+	if svc.Step != state.StepDone || blocked || empty {
 		return false
 	}
 	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {

@@ -235,13 +235,13 @@ func (a *accepting) lostVolumes(gone []string) (lost []string, of int) {
 		}
 		of++
 		next := rel.Value
-		at := slices.IndexFunc(a.in.Bundle.Stacks, func(n manifest.Stack) bool { return n.Name == vol.Value.Stack })
+		kept := a.rendered(vol.Value.Stack)
 		switch {
 		case slices.Contains(gone, vol.Value.Stack):
-		case at < 0 || a.in.Bundle.Stacks[at].PruneOff || !a.dropped(vol.Value, &a.in.Bundle.Stacks[at], rel.Value):
+		case kept == nil || kept.PruneOff || !a.dropped(vol.Value, kept, rel.Value):
 			continue
 		default:
-			next.Stack = a.in.Bundle.Stacks[at]
+			next.Stack = *kept
 		}
 		if withVolumes(next, a.in.Bundle.Settings.PruneVolumes) && !slices.ContainsFunc(named(a.v, vol.Value), func(user string) bool {
 			return !strings.HasPrefix(user, vol.Value.Stack+"/")

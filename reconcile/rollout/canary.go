@@ -357,6 +357,7 @@ func Promote(svc *state.Service, target *manifest.Service, full bool, now time.T
 // Retry forgets that a spec was rolled back, so that it is rolled out again.
 func Retry(svc *state.Service) {
 	svc.Bad, svc.BadRevision, svc.Along, svc.Reason = "", manifest.Revision{}, false, state.Reason{}
+	svc.BadReason = state.Reason{}
 }
 
 func next(svc *state.Service, now time.Time) {

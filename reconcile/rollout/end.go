@@ -81,7 +81,7 @@ func (m *machine) done() {
 	if svc.Bad == "" { // else it says why the bad spec was left, as long as Git asks for that
 		svc.Reason = state.Reason{}
 	}
-	svc.Step = state.StepDone
+	svc.Step, svc.Migrated = state.StepDone, false
 	svc.Failed, svc.Stage, svc.StageAt, svc.Metrics, svc.Aside, svc.Halted = nil, 0, time.Time{}, nil, nil, nil
 	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
 	for _, slot := range m.in.Slots { // where they differ, that of the last one: an update that may have to go back comes to it first

@@ -38,6 +38,8 @@ type Task struct {
 	Alone bool
 	// Limit is how long it may take to stop, where that is not as the target has it.
 	Limit time.Duration
+	// Outdated is set if a new spec or a restart requires the task to be replaced.
+	Outdated bool
 }
 
 // Slot is one place of the service with the tasks in it, oldest first. More than one task means that it is being replaced.
@@ -75,6 +77,10 @@ type Input struct {
 	// Dry asks what has to be done in all: nothing of it waits for tasks that leave.
 	Dry bool
 	Now time.Time // log time
+	// Exclusion says which old tasks must be gone before a new task starts.
+	Exclusion Exclusion
+	// Migrated makes pause the default failure action, because a new image has run on local data.
+	Migrated bool
 }
 
 // Verb is what to do with a slot or a task.
@@ -162,6 +168,7 @@ func Next(in Input) Output {
 	if in.Target.Job() { // nobody is served by it: a new run takes the place of the one before at once, as in Swarm
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = false, 0, 0
 	}
+	m.applyExclusion()
 	m.canary = m.inStep()
 	if m.beside = m.canary && in.Target.BlueGreen != nil; m.beside {
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = true, 0, 0
@@ -292,6 +299,8 @@ type machine struct {
 	canary bool // a step of one is under way, or of a blue-green rollout
 	beside bool // the new tasks of a blue-green rollout run beside the old ones
 
+	dataHolder *Task // an outdated task in any slot that new tasks must wait for
+
 	spare   int          // slots that may stop serving, by the service's disruption budget
 	needed  []int        // extra slots that serve until others do
 	cramped state.Reason // why a slot waited too long for such a spare one, or for tasks that leave
@@ -397,7 +406,7 @@ func (m *machine) action() manifest.FailureAction {
 		return manifest.ActionPause
 	case a != "":
 		return a
-	case m.in.CanRollBack && m.in.Service.Step != state.StepRollback:
+	case m.in.CanRollBack && !m.in.Migrated && m.in.Service.Step != state.StepRollback:
 		return manifest.ActionRollback
 	}
 	return manifest.ActionPause
@@ -679,7 +688,7 @@ func (m *machine) progress(slot Slot, cur *Task, old []*Task) {
 			}
 			return
 		}
-		last := cmp.Or(leaving(slot.Tasks), slot.Behind)
+		last := cmp.Or(leaving(slot.Tasks), slot.Behind, m.dataHolder)
 		switch {
 		case last == nil:
 			m.add(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
@@ -693,6 +702,10 @@ func (m *machine) progress(slot Slot, cur *Task, old []*Task) {
 			default:
 				svc.Reason = state.Reason{ID: ReasonLeaving, Message: fmt.Sprintf("%s waits for %s, which does not stop", cur.ID, last.ID)}
 			}
+		}
+	case cur.AwaitsData() && len(old) > 0:
+		if m.free(slot, cur) {
+			m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 		}
 	case cur.Report.Ready() && len(old) > 0:
 		m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
@@ -751,7 +764,8 @@ func (m *machine) replace(slot Slot) {
 			return
 		}
 		why := state.Reason{ID: ReasonMissing, Message: "the slot has no task"}
-		m.add(Move{Verb: Make, Slot: slot.Number, Ready: leaving(slot.Tasks) != nil && !m.policy.StartFirst, Held: slot.Held, Why: why})
+		mustWait := (leaving(slot.Tasks) != nil && !m.policy.StartFirst) || m.dataHolder != nil
+		m.add(Move{Verb: Make, Slot: slot.Number, Ready: mustWait, Held: slot.Held, Why: why})
 		return
 	}
 	if m.in.Hold.ID != "" || m.out.Service.Step == state.StepPaused && !m.in.Unplaced || m.out.Service.Step == state.StepDone {

@@ -1,0 +1,113 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file predicts what users lose when tasks leave a node.
+
+// ReasonPortMoves warns that a node will stop serving a published port.
+const ReasonPortMoves = "port.moves"
+
+// DrainImpact describes, in full sentences, the services that draining a node stops and the ports
+// that the node stops serving. The view may be from before or after the node was marked as drained.
+func DrainImpact(v *state.View, node string, now Now) []string {
+	e, known := v.Nodes.Get(node)
+	e.Value.Availability = state.Drained
+	fork := state.Fork(v)
+	if !known || try(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
+		return nil
+	}
+	d, _ := dryDecision(fork.View(), now, nil)
+	var out []string
+	add := func(format string, args ...any) {
+		if sentence := fmt.Sprintf(format, args...); !slices.Contains(out, sentence) {
+			out = append(out, sentence)
+		}
+	}
+	for id, task := range v.Tasks.All() {
+		t := task.Value
+		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || over(r.Value) {
+			continue
+		}
+		spec, ok := d.spec(t.Spec)
+		if !ok || spec.Schedule != nil { // a scheduled run finishes where it is
+			continue
+		}
+		fate := "will be STOPPED"
+		if spec.Disruption != (manifest.Disruption{}) {
+			fate += " as far as its disruption budget allows"
+		}
+		switch {
+		case everywhere(spec):
+			add("%s is global, and its task on %s will be stopped.", t.Key(), nodeName(v, node))
+		case d.hasData(t, spec):
+			add("%s has a local volume and %s.", t.Key(), fate)
+		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):
+			add("%s fits on no other node and %s.", t.Key(), fate)
+		}
+		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {
+			add("%s will stop serving %s of %s.", nodeName(v, node), ports, t.Key())
+		}
+	}
+	return out
+}
+
+// nodeLocalPorts lists the published ports that answer only on the nodes that run the service.
+func nodeLocalPorts(v *state.View, key string, spec *manifest.Service) string {
+	svc, _ := v.Services.Get(key)
+	var out []string
+	for _, p := range spec.Ports {
+		anyAddress := p.HostIP == "" || p.HostIP == "0.0.0.0" || p.HostIP == "::"
+		if svc.Value.Balanced && p.Mode != manifest.PortModeHost && anyAddress {
+			continue
+		}
+		if p.Published == 0 {
+			p.Published = svc.Value.Ports[converge.PortName(p)]
+		}
+		out = append(out, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
+	}
+	return listSome(out)
+}
+
+// listSome joins names for a message, and shortens a long list.
+func listSome(names []string) string {
+	const limit = 8
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}
+
+// portWarnings warns about each node on which a dry run leaves a service without a task.
+func (d *decision) portWarnings(key string) []state.Reason {
+	keeps := map[string]bool{}
+	for _, p := range d.dry.places[key] {
+		keeps[p.Node] = true
+	}
+	for id, t := range d.v.TasksOf(key) {
+		if t.Value.Desired != state.DesiredStop && !d.dry.gone[id] {
+			keeps[t.Value.Node] = true
+		}
+	}
+	var out []state.Reason
+	for id, t := range d.v.TasksOf(key) {
+		spec, ok := d.spec(t.Value.Spec)
+		if !ok || !d.dry.gone[id] || keeps[t.Value.Node] {
+			continue
+		}
+		if ports := nodeLocalPorts(d.v, key, spec); ports != "" {
+			why := reasonf(ReasonPortMoves, "%s will stop serving %s", nodeName(d.v, t.Value.Node), ports)
+			if !slices.Contains(out, why) {
+				out = append(out, why)
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,86 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ReasonDataHidden is given when a revision would mount repository content in place of live data.
+const ReasonDataHidden = "data.hidden"
+
+// checkHiddenData reports whether the revision hides data that a deployed service uses.
+func (a *accepting) checkHiddenData() (state.Reason, bool) {
+	var hidden []string
+	for i := range a.in.Bundle.Stacks {
+		next := &a.in.Bundle.Stacks[i]
+		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny {
+			continue
+		}
+		e := a.v.Stacks.Ref(next.Name)
+		if e == nil || e.Value.Source != a.in.Source || e.Value.Applied == nil {
+			continue
+		}
+		mounts := a.hiddenMounts(e.Value.Applied.Release, next)
+		if len(mounts) == 0 {
+			continue
+		}
+		// A suspended or gated stack is not held again for a release that was approved before.
+		if w := e.Value.Wanted; w.Decision != state.DecisionAccepted || w.Release != manifest.Hash(releaseOf(next)) {
+			hidden = append(hidden, mounts...)
+		}
+	}
+	return reasonf(ReasonDataHidden, "repository files would hide the existing data at %s: "+
+		"remove the files from Git to keep using the data", listSome(hidden)), len(hidden) > 0
+}
+
+// hiddenMounts describes the content mounts of next that replace data of the applied release.
+func (a *accepting) hiddenMounts(applied string, next *manifest.Stack) []string {
+	rel, _ := a.v.Releases.Get(applied)
+	var out []string
+	for i := range next.Services {
+		svc := &next.Services[i]
+		for _, c := range svc.Containers {
+			for _, m := range c.Mounts {
+				if m.Kind == manifest.MountContent && a.hidesData(&rel.Value, c.Name, m) {
+					out = append(out, m.Target+" in "+state.ServiceKey(next.Name, svc.Name))
+				}
+			}
+		}
+	}
+	return out
+}
+
+// hidesData reports whether a content mount takes the place of data: in the same container at the
+// same target, or in any service at the same relative path.
+func (a *accepting) hidesData(applied *state.Release, container string, m manifest.Mount) bool {
+	asData := m
+	asData.Kind, asData.ReadOnly = manifest.MountData, false
+	source, _ := dataMountOf(&applied.Stack, container, asData)
+	hides := false
+	for _, name := range applied.Names() {
+		spec := a.v.Specs.Ref(applied.Services[name])
+		key := state.ServiceKey(applied.Stack.Name, name)
+		if spec == nil || !has(a.v.Services, key) {
+			continue
+		}
+		sameMount := func(o manifest.Mount) bool { return o.Kind == m.Kind && o.Target == m.Target && o.Seed == m.Seed }
+		if old := containerOf(&spec.Value.Service, container); old != nil && slices.ContainsFunc(old.Mounts, sameMount) {
+			return false
+		}
+		var volumes map[string][]string
+		for id := range a.v.TasksOf(key) {
+			r, _ := a.v.Reports.Get(id)
+			volumes = mergeVolumes(volumes, r.Value.Volumes)
+		}
+		for _, data := range dataMounts(&applied.Stack, &spec.Value.Service, volumes) {
+			if data.id == source.id {
+				hides = hides || !m.Seed // seeding keeps a directory that exists
+			} else if data.container == container && data.target == m.Target {
+				hides = true
+			}
+		}
+	}
+	return hides
+}

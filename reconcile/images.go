@@ -1,0 +1,237 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file pins image tags to digests. The first node that pulls a tag resolves it, and the next
+// spec of the service inherits the digest. It changes only with the image reference, with
+// pull_policy: always, or through [Refresh].
+//
+// The first resolution is stored under "spec/container". Inherited and refreshed digests are stored
+// under "spec/container/stack" and take precedence, because two stacks can have identical specs.
+
+func pinKey(stack, hash, container string) string { return hash + "/" + container + "/" + stack }
+
+// pinOf returns the digest that a container of a spec runs in a stack, or "" if none is known.
+func pinOf(v *state.View, stack, hash, container string) string {
+	if e := v.Images.Ref(pinKey(stack, hash, container)); e != nil {
+		return e.Value.Digest
+	}
+	e, _ := v.Images.Get(hash + "/" + container)
+	return e.Value.Digest
+}
+
+// containerOf returns the named container of a service, or nil.
+func containerOf(spec *manifest.Service, name string) *manifest.Container {
+	for i := range spec.Containers {
+		if spec.Containers[i].Name == name {
+			return &spec.Containers[i]
+		}
+	}
+	return nil
+}
+
+// followsTag reports whether each update of the container resolves its tag again.
+func followsTag(c *manifest.Container) bool {
+	return c.PullPolicy == manifest.PullAlways && !strings.Contains(c.Image, "@")
+}
+
+// currentDigest returns the digest that a service uses for the image of c, or "" if it has none.
+func currentDigest(v *state.View, stack, service string, c *manifest.Container) string {
+	svc := v.Services.Ref(state.ServiceKey(stack, service))
+	if svc == nil {
+		return ""
+	}
+	for _, hash := range []string{svc.Value.Target, svc.Value.Stable} {
+		spec := v.Specs.Ref(hash)
+		if spec == nil {
+			continue
+		}
+		if old := containerOf(&spec.Value.Service, c.Name); old != nil && old.Image == c.Image && old.Platform == c.Platform {
+			return pinOf(v, stack, hash, c.Name)
+		}
+	}
+	return ""
+}
+
+// PinnedDigest returns the digest that a container of a new spec will inherit from the deployed
+// service. It returns "" if the image will be resolved again.
+func PinnedDigest(v *state.View, stack, service string, c *manifest.Container) string {
+	if followsTag(c) {
+		return ""
+	}
+	return currentDigest(v, stack, service, c)
+}
+
+// inheritDigests carries digests over to a service's new target.
+func (s *stackRun) inheritDigests(from *state.Service, to string) state.Item {
+	old, next := s.index().spec(from.Target), s.index().spec(to)
+	if old == nil || next == nil {
+		return nil
+	}
+	var item state.Item
+	for i := range next.Containers {
+		c := &next.Containers[i]
+		key, have := pinKey(s.name, to, c.Name), pinOf(s.v, s.name, to, c.Name)
+		if have != "" && s.next.Pinned != nil {
+			continue // a rollback returns to the digest that the spec ran with
+		}
+		digest := currentDigest(s.v, s.name, next.Name, c)
+		switch {
+		case followsTag(c) && manifest.EffectOf(old, next) == manifest.Replace:
+			digest = ""
+			for _, k := range []string{key, to + "/" + c.Name} {
+				// Drop a digest from an earlier deployment of this spec. A newer one is the digest
+				// that policy evaluated.
+				if e := s.v.Images.Ref(k); e != nil && e.At.Before(from.Started) {
+					item = append(item, state.Delete[state.Image](k, e.Version))
+				} else if e != nil {
+					digest = e.Value.Digest
+				}
+			}
+		case digest == "" || digest == have:
+			continue
+		default:
+			item = append(item, state.Set(key, state.Image{Ref: c.Image, Digest: digest}))
+		}
+		if s.digests == nil {
+			s.digests = map[string]string{}
+		}
+		s.digests[key] = digest
+	}
+	return item
+}
+
+// pinnedDigests returns the known digests of a spec's images, by container.
+func (s *stackRun) pinnedDigests(hash string, spec *manifest.Service) map[string]string {
+	var out map[string]string
+	for i := range spec.Containers {
+		name := spec.Containers[i].Name
+		digest, planned := s.digests[pinKey(s.name, hash, name)]
+		if !planned {
+			digest = pinOf(s.v, s.name, hash, name)
+		}
+		if digest == "" {
+			continue
+		}
+		if out == nil {
+			out = map[string]string{}
+		}
+		out[name] = digest
+	}
+	return out
+}
+
+// describeDigests tells a plan's reader which unchanged tags may lead to another image.
+func describeDigests(v *state.View, stack string, spec *manifest.Service) string {
+	var out strings.Builder
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		if digest := currentDigest(v, stack, spec.Name, c); digest != "" && followsTag(c) {
+			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, shortDigest(digest))
+		}
+	}
+	return out.String()
+}
+
+func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+// ImageRef is the image of one container of a deployed service.
+type ImageRef struct {
+	Service    string
+	Container  string
+	Image      string
+	Platform   string
+	PullPolicy string
+	Digest     string // empty if the image has not been resolved
+}
+
+// ImageRefs lists the images of a service, or of the whole stack if service is empty.
+func ImageRefs(v *state.View, stack, service string) []ImageRef {
+	var out []ImageRef
+	for key, e := range v.Services.Below(stack + "/") {
+		name, spec := strings.TrimPrefix(key, stack+"/"), v.Specs.Ref(e.Value.Target)
+		if selected := service == "" || service == name; !selected || spec == nil || e.Value.Removing {
+			continue
+		}
+		for _, c := range spec.Value.Service.Containers {
+			out = append(out, ImageRef{name, c.Name, c.Image, c.Platform, c.PullPolicy, pinOf(v, stack, e.Value.Target, c.Name)})
+		}
+	}
+	return out
+}
+
+// PinImages returns the changes that make future tasks use the given digests. It ignores a
+// reference that is already pinned to its digest, or that the service no longer uses.
+func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
+	var item state.Item
+	for _, ref := range refs {
+		svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
+		spec, _ := v.Specs.Get(svc.Value.Target)
+		c := containerOf(&spec.Value.Service, ref.Container)
+		if c == nil || c.Image != ref.Image || ref.Digest == "" {
+			continue
+		}
+		if ref.Digest != pinOf(v, stack, svc.Value.Target, c.Name) {
+			item = append(item, state.Set(pinKey(stack, svc.Value.Target, c.Name), state.Image{Ref: ref.Image, Digest: ref.Digest}))
+		}
+	}
+	return item
+}
+
+// Refresh pins newly resolved digests and restarts the services whose images changed. A job uses
+// the new digest for its next run. It returns no items if every image is up to date.
+func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items []state.Item, message string) {
+	var changed []string
+	for key, e := range v.Services.Below(stack + "/") {
+		var item state.Item
+		for _, ref := range refs {
+			if state.ServiceKey(stack, ref.Service) != key {
+				continue
+			}
+			if pin := PinImages(v, stack, []ImageRef{ref}); len(pin) > 0 {
+				item = append(item, pin...)
+				old := cmp.Or(pinOf(v, stack, e.Value.Target, ref.Container), "unresolved")
+				changed = append(changed, fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest))
+			}
+		}
+		if len(item) == 0 {
+			continue
+		}
+		if !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
+			e.Value.Restart++
+			beginRollout(&e.Value, now)
+		}
+		items = append(items, append(item, state.Put(key, e.Version, e.Value)))
+	}
+	return items, cmp.Or(strings.Join(changed, "; "), "all images are up to date")
+}
+
+// learn records the digests that a node resolved the references of a spec to, so that all its tasks run the same bytes.
+func (d *decision) learn(t *rollout.Task, learnt map[string]bool) state.Item {
+	var item state.Item
+	for _, name := range state.Keys(t.Report.Images) {
+		key := t.Spec + "/" + name
+		if learnt[key] || has(d.v.Images, key) {
+			continue
+		}
+		learnt[key] = true
+		ref := ""
+		if spec, ok := d.spec(t.Spec); ok {
+			if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
+				ref = spec.Containers[at].Image
+			}
+		}
+		item = append(item, state.Set(key, state.Image{Ref: ref, Digest: t.Report.Images[name]}))
+	}
+	return item
+}

@@ -1,0 +1,164 @@
+package reconcile
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides what a revision does to the stacks that it no longer contains.
+
+// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
+const ReasonPruneWaiting = "prune.waiting"
+
+// unlisted returns the sorted names of the source's stacks that the revision does not contain.
+func (a *accepting) unlisted() []string {
+	if a.missing != nil {
+		return a.missing
+	}
+	found := make(map[string]bool, len(a.in.Bundle.Found))
+	for _, f := range a.in.Bundle.Found {
+		found[f.Name] = true
+	}
+	a.missing = []string{}
+	for name, e := range a.v.Stacks.All() {
+		if !found[name] && e.Value.Source == a.in.Source && !e.Value.Removing {
+			a.missing = append(a.missing, name)
+		}
+	}
+	return a.missing
+}
+
+// removed returns the unlisted stacks that may be pruned now. A revision that cannot be read as a
+// whole removes nothing.
+func (a *accepting) removed() []string {
+	if a.in.Unsigned != nil || a.broken() != nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(a.unlisted()), func(name string) bool {
+		s := a.v.Stacks.Ref(name).Value
+		return a.pruneOff(s) || len(a.successors(s)) > 0
+	})
+}
+
+// successors lists the stacks that cannot be deployed and may be old under a new name. A stack that
+// was already broken before old disappeared from Git is unrelated.
+func (a *accepting) successors(old state.Stack) []string {
+	var out []string
+	for _, f := range a.in.Bundle.Found {
+		next := a.rendered(f.Name)
+		if deployable := next != nil && !a.in.Reviews[f.Name].Deny; deployable {
+			continue
+		}
+		e, known := a.v.Stacks.Get(f.Name)
+		neverRan := e.Value.Applied == nil
+		var related bool
+		switch {
+		case f.Dir == old.Dir:
+			sameName := func(o manifest.FoundStack) bool { return o.Name == f.Name && o.Dir != f.Dir }
+			related = neverRan || slices.ContainsFunc(a.in.Bundle.Found, sameName)
+		case next != nil || !known || a.wasSuccessor(old, f.Name):
+			related = neverRan && a.alike(old, next)
+		}
+		if related {
+			out = append(out, f.Name)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// wasSuccessor reports whether the removal of old was already waiting for the named stack. Formats
+// before 5 do not record which stack a removal waits for, so every candidate counts.
+func (a *accepting) wasSuccessor(old state.Stack, name string) bool {
+	if old.Unlisted {
+		return slices.Contains(old.Successors, name)
+	}
+	heldByOlderBuild := a.src.Accepted == a.in.Bundle.Revision && old.Wanted.Release != ""
+	return heldByOlderBuild || awaitsSuccessor(old.Wanted)
+}
+
+func awaitsSuccessor(w state.Wanted) bool {
+	return len(w.Reasons) > 0 && w.Reasons[0].ID == ReasonPruneWaiting
+}
+
+// prune records what happens to each unlisted stack. Decide stops the tasks. The changes go first in
+// the plan, so that a renamed stack is never in the log before its old name is marked.
+func (a *accepting) prune(gone []string) {
+	var items []state.Item
+	for _, name := range a.unlisted() {
+		e := a.v.Stacks.Ref(name)
+		next := e.Value
+		next.Successors = nil
+		var step Step
+		if _, prunable := slices.BinarySearch(gone, name); prunable {
+			step = a.markRemoved(&next)
+		} else {
+			step = a.markRetained(&next, a.successors(e.Value))
+		}
+		if a.v.Format >= formatDataSafety {
+			next.Unlisted = true
+		}
+		if !next.Removing && isSameRemoval(e.Value.Wanted, next.Wanted) {
+			next.Wanted, step = e.Value.Wanted, Step{}
+		}
+		if !reflect.DeepEqual(&next, &e.Value) {
+			items = append(items, state.Item{state.Put(name, e.Version, next)})
+		}
+		if step.Action != "" {
+			step.Cause, step.Source, step.Stack, step.Revision = CausePrune, a.in.Source, name, a.in.Bundle.Revision
+			a.plan.Steps = append(a.plan.Steps, step)
+		}
+	}
+	a.plan.Items = append(items, a.plan.Items...)
+}
+
+// isSameRemoval reports whether a later revision changes nothing about a pending removal.
+func isSameRemoval(old, next state.Wanted) bool {
+	return (old.Removal() && next.Removal()) || sameWanted(old, next)
+}
+
+// markRetained keeps an unlisted stack, because pruning is off or it may have been renamed.
+func (a *accepting) markRetained(s *state.Stack, successors []string) Step {
+	if a.pruneOff(*s) {
+		if pending := s.Wanted.Removal() || awaitsSuccessor(s.Wanted); pending && s.Applied != nil {
+			s.Wanted = state.Wanted{Revision: s.Applied.Revision, Release: s.Applied.Release, Decision: state.DecisionAccepted}
+		}
+		return Step{}
+	}
+	why := reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
+		"which cannot be deployed; fix or remove that stack", s.Name, listSome(successors))
+	s.Wanted = state.Wanted{Revision: a.in.Bundle.Revision, Decision: state.DecisionBlocked, Reasons: []state.Reason{why}}
+	if a.v.Format >= formatDataSafety {
+		s.Successors = successors
+	}
+	return Step{Action: ActWait, Reason: why}
+}
+
+// markRemoved starts the removal of a stack, unless policy, a suspension or a gate delays it.
+func (a *accepting) markRemoved(s *state.Stack) Step {
+	rev := a.in.Bundle.Revision
+	if WentBack(*s) {
+		s.Pinned = nil
+	}
+	if review := a.in.Reviews[s.Name]; review.Deny {
+		s.Wanted = state.Wanted{Revision: rev}
+		review.judge(&s.Wanted)
+		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
+	}
+	why := reasonf(ReasonPruned, "%s no longer names it", rev)
+	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
+	switch held := a.held(*s, nil); {
+	case s.Applied == nil:
+	case held != nil:
+		s.Wanted = pending
+		return Step{Action: ActWait, Reason: *held}
+	case a.gated(*s) && !a.yes():
+		s.Wanted = pending
+		return Step{} // Decide reports what the gate waits for
+	}
+	s.Removing, s.WithVolumes = true, a.withVolumes(*s)
+	return Step{Action: ActRemove, Reason: why}
+}
