@@ -266,10 +266,14 @@ func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Ser
 	}
 	safe := *spec
 	safe.Update.StartFirst, safe.BlueGreen = false, nil
+	budget := ""
+	if e.scope == rollout.ExcludeService && spec.Disruption != (manifest.Disruption{}) {
+		budget = ", exceeding the disruption budget"
+	}
 	if e.scope == rollout.ExcludeService && (replicas > 1 || everywhere(spec)) {
 		safe.Update.Parallelism, safe.Canary = 0, nil
 	}
-	if forced := how(&safe, replicas); forced != requested {
+	if forced := how(&safe, replicas) + budget; forced != requested {
 		return fmt.Sprintf("%s, because %s; set x-gitops.shareData if old and new tasks can share it", forced, e.cause())
 	}
 	return requested

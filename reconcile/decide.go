@@ -92,9 +92,10 @@ type decision struct {
 	preempted map[string]bool           // services that this plan takes tasks from
 	seated    bool                      // this plan makes a task
 	room      []rollout.Task            // for one of each slot of the service that is decided: the next one's take their place
-	unlisted  []unlistedWriter          // built on first use
-	digests   map[string]string         // image pins that this plan changes, by key
-	dry       *dryRun                   // nil = it is meant
+	vips      vipAllocator
+	unlisted  []unlistedWriter  // built on first use
+	digests   map[string]string // image pins that this plan changes, by key
+	dry       *dryRun           // nil = it is meant
 }
 
 func newDecision(v *state.View, now Now) *decision { return NewIndex(v).decision(now) }
@@ -291,6 +292,7 @@ func (s *stackRun) service(name string) {
 	s.exclusion = rollout.ExcludeNone
 	s.declares = s.stackOf(name, svc.Target)
 	svc.Ports = s.hostPorts(svc.Ports, target)
+	s.vips.assign(s.v, key, &svc, target)
 	s.terms, s.pins, s.nowhere, s.outranked, s.run = nil, nil, nil, false, state.Task{}
 	if target.Schedule != nil {
 		s.scheduled(name, *e, svc, target, item)

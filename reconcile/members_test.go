@@ -149,7 +149,7 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 			rt.Fatalf("%s: %d of %d, and no reason", svc.Name, svc.Ready, svc.Desired)
 		}
 	}
-	if st.Outcome.Kind == "" || st.Outcome.Kind == state.Deployed && (len(live["web"]) < 4 || len(live["db"]) < 1) {
+	if st.Outcome.Kind != state.Deployed || st.Ready && (len(live["web"]) < 4 || len(live["db"]) < 1) {
 		rt.Fatalf("%v, with %v", st.Outcome, live)
 	}
 }
