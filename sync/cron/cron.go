@@ -37,6 +37,13 @@ func Check(line, zone string) error {
 	return nil
 }
 
+// starBit is the parser's mark for a field that was written as *.
+const starBit = 1 << 63
+
+// weekdays replaces names with numbers. Sunday is 7 at the end of a range.
+var weekdays = strings.NewReplacer("sun-sun", "0-0", "0-sun", "0-0", "-sun", "-7",
+	"sun", "0", "mon", "1", "tue", "2", "wed", "3", "thu", "4", "fri", "5", "sat", "6")
+
 // schedule is a line that was read.
 type schedule struct {
 	of     cron.Schedule
@@ -45,7 +52,7 @@ type schedule struct {
 }
 
 func read(line, zone string) (schedule, error) {
-	s := schedule{zone: time.UTC}
+	s, line := schedule{zone: time.UTC}, strings.TrimSpace(line)
 	if zone != "" {
 		loc, err := time.LoadLocation(zone)
 		if err != nil || zone == "Local" {
@@ -72,6 +79,12 @@ func read(line, zone string) (schedule, error) {
 	if err != nil {
 		return s, fmt.Errorf("%q can't be read: %w; write a line such as 0 3 * * *, or a word such as @daily", line, err)
 	}
+	if spec, ok := of.(*cron.SpecSchedule); ok && len(fields) == 5 {
+		// In Vixie cron, day and weekday must both match if either begins with *, even with a step.
+		if strings.HasPrefix(fields[2], "*") || strings.HasPrefix(fields[4], "*") {
+			spec.Dom |= starBit
+		}
+	}
 	s.of = of
 	s.clocks = len(fields) == 5 && !strings.HasPrefix(fields[1], "*") || len(fields) == 1 && line != "@hourly"
 	return s, nil
@@ -79,7 +92,7 @@ func read(line, zone string) (schedule, error) {
 
 // sundays writes a field of days of the week with 0 for each Sunday. All programs that read cron lines take 7 for it as well, also as the end of a range; but this parser.
 func sundays(field string) string {
-	days := strings.Split(field, ",")
+	days := strings.Split(weekdays.Replace(strings.ToLower(field)), ",")
 	for i, of := range days {
 		span, step, stepped := strings.Cut(of, "/")
 		from, ranged := strings.CutSuffix(span, "-7")
