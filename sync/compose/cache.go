@@ -2,9 +2,9 @@ package compose
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -16,9 +16,12 @@ import (
 // what the latest loads used.
 type Cache struct {
 	mu      sync.Mutex
-	entries map[string]*cached // by directory and name of the plan
+	entries map[planKey]*cached
+	dirs    map[string]*directory // of the latest load; replaced, never modified
 	stats   CacheStats
 }
+
+type planKey struct{ dir, name string }
 
 // CacheStats count what loads did since the cache was made.
 type CacheStats struct {
@@ -35,28 +38,28 @@ func (c *Cache) Stats() CacheStats {
 
 // cached is a rendering with the hashes of what it depends on; the hash of what is absent is empty.
 type cached struct {
-	mu       sync.Mutex // held while it is rendered: who asks for the same meanwhile takes that
-	settings string
-	inputs   map[string]string
-	result   *rendering
+	mu        sync.Mutex // held while it is rendered: who asks for the same meanwhile takes that
+	plan      plan
+	sharedKey string
+	inputs    map[string]string
+	result    *rendering
 }
 
 // cached renders a plan, or takes the rendering of an earlier load when nothing that it depends on changed.
-func (l *loading) cached(ctx context.Context, p plan) (*rendering, error) {
+func (l *loading) cached(ctx context.Context, p *plan) (*rendering, error) {
 	c := l.opts.Cache
 	if c == nil || l.opts.Hash == nil {
-		return l.fresh(ctx, p)
+		return l.fresh(ctx, *p)
 	}
-	key, settings := p.dir+"\x00"+p.name, l.settingsKey(p)
-	e := c.entry(key)
+	e := c.entry(planKey{p.dir, p.name})
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.result != nil && e.settings == settings && l.unchanged(e.inputs) {
+	if l.isCurrent(e, p) {
 		c.count(func(s *CacheStats) { s.Reused++ })
 		return e.result, nil
 	}
 	t := l.fork()
-	r := l.render(ctx, p, t)
+	r := l.render(ctx, *p, t)
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("render the stacks: %w", err)
 	}
@@ -65,15 +68,15 @@ func (l *loading) cached(ctx context.Context, p plan) (*rendering, error) {
 		inputs[name], _ = l.opts.Hash(name)
 	}
 	c.count(func(s *CacheStats) { s.Rendered++ })
-	e.settings, e.inputs, e.result = settings, inputs, r
+	e.plan, e.sharedKey, e.inputs, e.result = *p, l.sharedKey, inputs, r
 	return r, nil
 }
 
-func (c *Cache) entry(key string) *cached {
+func (c *Cache) entry(key planKey) *cached {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
-		c.entries = map[string]*cached{}
+		c.entries = map[planKey]*cached{}
 	}
 	e := c.entries[key]
 	if e == nil {
@@ -100,7 +103,8 @@ func (l *loading) fresh(ctx context.Context, p plan) (*rendering, error) {
 // fork is the tree with an empty record of what was read.
 func (l *loading) fork() *checkout {
 	t := *l.tree
-	t.noted = map[string]bool{}
+	t.noted, t.bytesRead = map[string]bool{}, 0
+	t.contents, t.hashed = map[string]content{}, map[string]manifest.ListingEntry{}
 	return &t
 }
 
@@ -113,35 +117,57 @@ func (l *loading) unchanged(inputs map[string]string) bool {
 	return true
 }
 
-// settingsKey identifies all that reaches a rendering besides files: the entry and its line, the variables and the options.
-func (l *loading) settingsKey(p plan) string {
+// reuse returns the cached rendering of a plan if it is current and available without waiting.
+func (l *loading) reuse(p *plan) *rendering {
+	c := l.opts.Cache
+	if c == nil || l.opts.Hash == nil {
+		return nil
+	}
+	e := c.entry(planKey{p.dir, p.name})
+	if !e.mu.TryLock() {
+		return nil
+	}
+	defer e.mu.Unlock()
+	if !l.isCurrent(e, p) {
+		return nil
+	}
+	c.count(func(s *CacheStats) { s.Reused++ })
+	return e.result
+}
+
+func (l *loading) isCurrent(e *cached, p *plan) bool {
+	return e.result != nil && e.sharedKey == l.sharedKey && reflect.DeepEqual(&e.plan, p) && l.unchanged(e.inputs)
+}
+
+// sharedSettingsKey identifies everything that reaches a rendering besides its plan and its files.
+func (l *loading) sharedSettingsKey() string {
+	s, o := l.settings, &l.opts
 	pack, rebalance := l.placement()
-	problem := ""
-	if p.problem != nil {
-		problem = p.problem.String()
+	return manifest.Hash([]any{
+		l.vars(stackEntry{}, nil), l.profiles(stackEntry{}), l.settingsPath(), pack, rebalance,
+		s.Defaults, s.Windows, s.Policy, s.DataRoot,
+		s.line("defaults", -1), s.line("policy", -1), s.line("dataRoot", -1),
+		o.Vars, o.Cluster, o.Source, o.Limits,
+	})
+}
+
+// directories returns what the latest load found in each directory.
+func (c *Cache) directories() map[string]*directory {
+	if c == nil {
+		return nil
 	}
-	data, err := json.Marshal(struct {
-		Name, Dir, Problem   string
-		Files                []string
-		Entry                stackEntry
-		Line                 int
-		Declared             bool
-		Vars                 map[string]string
-		Profiles             []string
-		Defaults             defaultsEntry
-		Windows              []*windowEntry
-		Policy               string
-		Lines                []int // of what holds for all stacks
-		Cluster, DataRoot    string
-		Source, SettingsPath string
-		Limits               Limits
-		Pack, Rebalance      bool
-	}{p.name, p.dir, problem, p.files, p.entry, p.line, p.declared, l.vars(p.entry, nil), l.profiles(p.entry), l.settings.Defaults, l.settings.Windows,
-		l.settings.Policy, []int{l.settings.line("defaults", -1), l.settings.line("policy", -1), l.settings.line("dataRoot", -1)}, l.opts.Cluster, l.settings.DataRoot, l.opts.Source, l.settingsPath(), l.opts.Limits, pack, rebalance})
-	if err != nil {
-		panic(err) // plain strings, numbers and maps
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dirs
+}
+
+func (c *Cache) setDirectories(dirs map[string]*directory) {
+	if c == nil {
+		return
 	}
-	return manifest.Hash(json.RawMessage(data))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dirs = dirs
 }
 
 // forget drops what no plan of the latest load used.
@@ -149,13 +175,13 @@ func (c *Cache) forget(plans []plan) {
 	if c == nil {
 		return
 	}
-	keep := map[string]bool{}
-	for _, p := range plans {
-		keep[p.dir+"\x00"+p.name] = true
+	keep := make(map[planKey]bool, len(plans))
+	for i := range plans {
+		keep[planKey{plans[i].dir, plans[i].name}] = true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.entries, func(k string, _ *cached) bool { return !keep[k] })
+	maps.DeleteFunc(c.entries, func(k planKey, _ *cached) bool { return !keep[k] })
 }
 
 // sortedKeys lists the keys of a map in order.

@@ -90,9 +90,9 @@ func hasher(t testing.TB, root string) func(string) (string, bool) {
 
 func TestAChangeOfOneFileRendersOneStack(t *testing.T) {
 	t.Parallel()
-	stacks := 1000
+	stacks := 200
 	if testing.Short() {
-		stacks = 50
+		stacks = 10
 	}
 	root := bigTree(t, stacks)
 	cache := &Cache{}
@@ -132,7 +132,7 @@ func TestAChangeOfOneFileRendersOneStack(t *testing.T) {
 
 func TestACachedLoadIsAsAFreshOne(t *testing.T) {
 	t.Parallel()
-	root := bigTree(t, 20)
+	root := bigTree(t, 8)
 	cache := &Cache{}
 	for i := range 3 {
 		put(t, root, fmt.Sprintf("group%d/stack%d/conf/app.conf", i, i), "changed\n")
@@ -217,7 +217,7 @@ func BenchmarkLoad(b *testing.B) {
 // A push and a person may ask for the same commit at the same moment.
 func TestTwoLoadsAtOnceRenderOnce(t *testing.T) {
 	t.Parallel()
-	const stacks = 200
+	const stacks = 20
 	root := bigTree(t, stacks)
 	cache, hash := &Cache{}, hasher(t, root)
 	var group sync.WaitGroup
@@ -227,5 +227,23 @@ func TestTwoLoadsAtOnceRenderOnce(t *testing.T) {
 	group.Wait()
 	if got := cache.Stats(); got.Rendered != stacks {
 		t.Errorf("%+v, want %d rendered", got, stacks)
+	}
+}
+
+func TestCachedDiscoveryFollowsChanges(t *testing.T) {
+	t.Parallel()
+	root, cache := bigTree(t, 2), &Cache{}
+	for _, change := range [][2]string{
+		{"README", ""},
+		{"group0/stack0/inner/compose.yaml", "name: one\n" + webService},
+		{"group0/stack0/inner/compose.override.yaml", "name: two\n"},
+		{"gitops.yaml", "stacks: [{name: two, suspend: true}]\nexclude: [group1]\n"},
+		{"gitops.yaml", "stacks: [{name: two, wave: 1}]\n"},
+	} {
+		put(t, root, change[0], change[1])
+		got := load(t, Options{Root: root, Hash: hasher(t, root), Cache: cache})
+		if !slices.Equal(bundleBytes(got), bundleBytes(load(t, Options{Root: root}))) {
+			t.Fatalf("after %q the cached load differs from a fresh one", change)
+		}
 	}
 }

@@ -56,7 +56,7 @@ func caseTree(t *testing.T, a *txtar.Archive) Options {
 				t.Fatal(err)
 			}
 		case "limit":
-			o.Limits = Limits{FileSize: 2000, ContentFiles: 3, Services: 4, Ports: 10, Units: 5, ContentSize: 1000}
+			o.Limits = Limits{FileSize: 2000, MountedFileSize: 2000, ContentFiles: 3, Services: 4, Ports: 10, Units: 5, ContentSize: 1000}
 		default:
 			t.Fatalf("unknown option %q", l)
 		}

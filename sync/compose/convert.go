@@ -35,6 +35,7 @@ type converter struct {
 	used       map[string]bool   // networks that a service joins
 	usual      *manifest.Service // has the rollout of services that say nothing of it; nil = the stack has none
 	once       map[string]bool   // services that become jobs, as others wait for them to complete
+	former     []manifest.FormerMount
 }
 
 // part is one Compose service on its way: what concerns the task is in service, what concerns the container is its only container.
@@ -58,6 +59,9 @@ func (c *converter) stack() *manifest.Stack {
 	parts := map[string]*part{}
 	for _, name := range sortedKeys(c.project.Services) {
 		p := c.service(c.project.Services[name])
+		if c.stopped() {
+			return nil
+		}
 		parts[name] = p
 	}
 	c.links(parts)
@@ -81,6 +85,7 @@ func (c *converter) stack() *manifest.Stack {
 		}
 	}
 	c.out.Networks = slices.DeleteFunc(c.out.Networks, func(n manifest.Network) bool { return !c.used[n.Name] })
+	c.taint.mark(c.out)
 	return c.out
 }
 
@@ -111,7 +116,7 @@ func (c *converter) waves(parts map[string]*part) {
 		if c.out.Hook(s.Name) {
 			continue
 		}
-		before := math.MinInt
+		before, written := math.MinInt, s.DependsOn
 		for k := range c.out.Services {
 			if w := of(&c.out.Services[k]); w < of(s) && !c.out.Hook(c.out.Services[k].Name) {
 				before = max(before, w)
@@ -119,7 +124,7 @@ func (c *converter) waves(parts map[string]*part) {
 		}
 		for k := range c.out.Services {
 			other := &c.out.Services[k]
-			known := slices.ContainsFunc(s.DependsOn, func(d manifest.Dependency) bool { return d.Service == other.Name })
+			known := slices.ContainsFunc(written, func(d manifest.Dependency) bool { return d.Service == other.Name })
 			if of(other) != before || other.Schedule != nil || known || c.out.Hook(other.Name) {
 				continue
 			}
@@ -149,7 +154,16 @@ func (c *converter) hooks() {
 				s.Restart.Condition = manifest.RestartNever // others wait for it
 			}
 		}
-		c.out.MarkHooks()
+		// The release is computed from the former mounts, so that an upgrade does not run the hooks again.
+		marked := *c.out
+		marked.Services = slices.Clone(c.out.Services)
+		for i := range marked.Services {
+			marked.Services[i], _ = c.out.Services[i].WithFormerMounts(c.former)
+		}
+		marked.MarkHooks()
+		for i := range marked.Services {
+			c.out.Services[i].Release = marked.Services[i].Release
+		}
 	}
 }
 
@@ -198,7 +212,7 @@ func (c *converter) say(sev manifest.Severity, rule, service, key, format string
 }
 
 func (c *converter) refuse(service, key, format string, args ...any) {
-	c.say(manifest.Error, "key-value", service, key, key+": "+format, args...)
+	c.say(manifest.Error, "key-value", service, key, "%s: "+format, append([]any{key}, args...)...)
 }
 
 func (c *converter) notice(service, key, format string, args ...any) {
@@ -594,8 +608,11 @@ func (c *converter) health(in types.ServiceConfig) *manifest.Health {
 	if len(h.Test) > 0 && h.Test[0] != "CMD" && h.Test[0] != "CMD-SHELL" {
 		c.refuse(in.Name, "healthcheck.test", "a list must begin with CMD, CMD-SHELL or NONE, not %q", h.Test[0])
 	}
-	if len(h.Test) == 1 || len(h.Test) > 1 && h.Test[0] == "CMD-SHELL" && len(h.Test) > 2 {
-		c.refuse(in.Name, "healthcheck.test", "want a command after %s (one text after CMD-SHELL)", h.Test[0])
+	if len(h.Test) == 1 {
+		c.refuse(in.Name, "healthcheck.test", "missing command; add one after %s", h.Test[0])
+	}
+	if len(h.Test) > 2 && h.Test[0] == "CMD-SHELL" {
+		c.notice(in.Name, "healthcheck.test", "healthcheck.test: CMD-SHELL runs only its first string, and the others become $0, $1 and so on; join them into one string, or use CMD")
 	}
 	out := &manifest.Health{Test: h.Test}
 	span := func(key string, d *types.Duration) manifest.Duration {
@@ -668,7 +685,7 @@ func parseBytes(s string) (manifest.Bytes, error) {
 
 // namespaces reads pid, ipc, uts, cgroup and userns_mode.
 func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
-	const ownService = "a namespace of another container is not joined here; network_mode: service:NAME puts both into one task"
+	const ownService = "sharing this namespace with another container is not supported; remove the key, or use host"
 	switch in.Pid {
 	case "":
 	case "host":
@@ -708,17 +725,10 @@ var engineSockets = []string{"docker.sock", "containerd.sock", "podman.sock", "c
 func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
 	for _, r := range readers {
 		key := ""
-		for l := range k.Labels {
-			if strings.HasPrefix(l, r.prefix) {
-				key = "labels"
-			}
-		}
-		if in.Deploy != nil && key == "" {
-			for l := range in.Deploy.Labels {
-				if strings.HasPrefix(l, r.prefix) {
-					key = "deploy.labels"
-				}
-			}
+		if asksFor(k.Labels, r.prefix) {
+			key = "labels"
+		} else if in.Deploy != nil && asksFor(in.Deploy.Labels, r.prefix) {
+			key = "deploy.labels"
 		}
 		if key != "" {
 			c.say(manifest.Notice,
@@ -734,4 +744,12 @@ func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
 				m.Source)
 		}
 	}
+}
+
+// asksFor reports whether labels configure a program, rather than opting out of it.
+func asksFor(labels map[string]string, prefix string) bool {
+	if enabled, err := strconv.ParseBool(labels[prefix+"enable"]); err == nil && !enabled {
+		return false
+	}
+	return slices.ContainsFunc(sortedKeys(labels), func(name string) bool { return strings.HasPrefix(name, prefix) })
 }

@@ -283,6 +283,7 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 	for _, f := range in.EnvFiles {
 		c.envFile(in, f, env)
 	}
+	inherited := 0
 	for name, value := range in.Environment {
 		if value == nil {
 			delete(env, name)
@@ -290,7 +291,11 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 			continue
 		}
 		env[name] = *value
+		if c.vars.values[name] == *value { // a name without a value takes that of the variable
+			inherited += len(*value)
+		}
 	}
+	c.charge(weight{bytes: inherited}, c.out.Origin(in.Name+".env"))
 	slices.Sort(unset)
 	if len(env) == 0 {
 		env = nil
@@ -322,7 +327,7 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 		return
 	}
 	values := map[string]string{}
-	fault := parseEnv(name, data, values, f.Format, func(key string) (string, bool) {
+	list, ok := c.loadEnv(name, data, values, f.Format, func(key string) (string, bool) {
 		if v, ok := c.vars.lookup(key); ok {
 			return v, true
 		}
@@ -331,28 +336,16 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 		}
 		v, ok := env[key]
 		return v, ok
-	})
-	if fault != nil {
-		c.add(manifest.Error, fault.rule, manifest.Pos{File: name, Line: fault.line}, in.Name, "%s", fault.msg)
+	}, pos)
+	if !ok {
 		return
 	}
-	for key := range values {
-		if _, own := in.Environment[key]; !own {
-			c.out.Origins[in.Name+".env."+key] = manifest.Pos{File: name, Line: lineOf(data, key)}
+	for _, a := range list {
+		if _, own := in.Environment[a.name]; !own {
+			c.out.Origins[in.Name+".env."+a.name] = manifest.Pos{File: name, Line: a.line}
 		}
 	}
 	maps.Copy(env, values)
-}
-
-// lineOf finds the line of a file of NAME=VALUE lines that sets a name.
-func lineOf(data []byte, name string) int {
-	for i, l := range strings.Split(string(data), "\n") {
-		l = strings.TrimPrefix(strings.TrimSpace(l), "export ")
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(l), name); ok && strings.HasPrefix(strings.TrimLeft(rest, " "), "=") {
-			return i + 1
-		}
-	}
-	return 0
 }
 
 // labels merges the label files with the labels of the service, which win.
@@ -371,9 +364,7 @@ func (c *converter) labels(in types.ServiceConfig) map[string]string {
 			c.unreadable(name, err, pos)
 			continue
 		}
-		if f := parseEnv(name, data, out, "", c.vars.lookup); f != nil {
-			c.add(manifest.Error, f.rule, manifest.Pos{File: name, Line: f.line}, in.Name, "%s", f.msg)
-		}
+		c.loadEnv(name, data, out, "", c.vars.lookup, pos)
 	}
 	maps.Copy(out, in.Labels)
 	if len(out) == 0 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/compose-spec/compose-go/v2/schema"
@@ -258,7 +259,7 @@ var extended = []tree.Path{"", "services.*", "services.*.volumes.[]", "volumes.*
 // checkExtensions finds x-gitops where nothing reads it: Compose takes any x- key nearly everywhere, so nobody else would tell.
 func (s *scanner) checkExtensions(u *unit, n *yaml.Node, at ...string) {
 	n = target(n)
-	if n.Tag == "!reset" {
+	if n.Tag == "!reset" || s.stopped() {
 		return
 	}
 	if n.Kind == yaml.SequenceNode {
@@ -266,10 +267,11 @@ func (s *scanner) checkExtensions(u *unit, n *yaml.Node, at ...string) {
 			s.checkExtensions(u, e, append(at, tree.PathMatchList)...)
 		}
 	}
+	hasNames := sync.OnceValue(func() bool { return takesNames(at) })
 	for _, kv := range pairs(n) {
 		key := kv[0].Value
 		switch {
-		case !strings.HasPrefix(key, "x-") || takesNames(at):
+		case !strings.HasPrefix(key, "x-") || hasNames():
 			s.checkExtensions(u, kv[1], append(at, key)...)
 		case key != extensionKey && nearest(key, []string{extensionKey}) != "":
 			s.errorf("extension", u.pos(kv[0]), "nothing reads %s; did you mean %s?", key, extensionKey)

@@ -38,11 +38,13 @@ func (l *loading) layout() ([]plan, error) {
 		}
 	}
 	if l.settings.Discover == nil || *l.settings.Discover {
-		w := walker{loading: l, covered: covered, adjust: adjust}
+		w := walker{loading: l, covered: covered, adjust: adjust, before: l.opts.Cache.directories()}
+		w.dirs, w.plans = make(map[string]*directory, len(w.before)), slices.Grow(plans, len(w.before))
 		if err := w.walk(l.base); err != nil {
 			return nil, err
 		}
-		plans = append(plans, w.plans...)
+		l.opts.Cache.setDirectories(w.dirs)
+		plans = w.plans
 		for name, i := range adjust {
 			if !w.adjusted[name] {
 				plans = append(plans, plan{name: name, dir: l.base, entry: l.settings.Stacks[i], declared: true,
@@ -105,22 +107,33 @@ type walker struct {
 	adjusted map[string]bool
 	seen     int
 	plans    []plan
+
+	before, dirs map[string]*directory // of the previous load and of this one
+}
+
+// directory is what discovery needs to know about one directory. It is valid while its hash is unchanged.
+type directory struct {
+	hash    string
+	subdirs []string
+	files   []string // its Compose files
+	problem *manifest.Problem
+	name    *string // the name: in its files; nil if it was not read
 }
 
 func (w *walker) walk(dir string) error {
 	if w.seen++; w.seen > w.opts.Limits.Directories {
 		return fmt.Errorf("the tree has more than %d directories; narrow the source's path", w.opts.Limits.Directories)
 	}
-	list, err := os.ReadDir(w.tree.abs(dir))
+	d, err := w.list(dir)
 	if err != nil {
-		return fmt.Errorf("list the directory %s: %w", dir, bare(err))
+		return err
 	}
-	if !w.covered[dir] {
-		w.add(dir, list)
+	w.dirs[dir] = d
+	if !w.covered[dir] && len(d.files) > 0 {
+		w.add(dir, d)
 	}
-	for _, e := range list {
-		name := path.Join(dir, e.Name())
-		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") || skipped[e.Name()] || w.settings.excluded(w.below(name)) {
+	for _, name := range d.subdirs {
+		if w.settings.excluded(w.below(name)) {
 			continue
 		}
 		if err := w.walk(name); err != nil {
@@ -128,6 +141,48 @@ func (w *walker) walk(dir string) error {
 		}
 	}
 	return nil
+}
+
+// list reads a directory unless the previous load saw it with the same hash.
+func (w *walker) list(dir string) (*directory, error) {
+	hash, needsName := "", len(w.adjust) > 0
+	if w.opts.Hash != nil {
+		hash, _ = w.opts.Hash(dir)
+	}
+	if d := w.before[dir]; d != nil && hash != "" && d.hash == hash {
+		if d.name != nil || !needsName {
+			return d, nil
+		}
+	}
+	list, err := os.ReadDir(w.tree.abs(dir))
+	if err := cmp.Or(w.tree.canceled(), err); err != nil {
+		return nil, fmt.Errorf("list directory %s: %w", dir, bare(err))
+	}
+	d := &directory{hash: hash}
+	d.files, d.problem = w.pick(dir, list)
+	for _, e := range list {
+		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") && !skipped[e.Name()] {
+			d.subdirs = append(d.subdirs, path.Join(dir, e.Name()))
+		}
+	}
+	if needsName {
+		w.readName(d)
+	}
+	return d, nil
+}
+
+// readName reads the name: of a directory's stack, without substituting variables.
+func (w *walker) readName(d *directory) {
+	d.name = new(string)
+	tree := w.fork()
+	for _, f := range d.files {
+		if real, _ := tree.resolve(f); real != f {
+			d.hash = "" // the target of a link can change without changing this directory
+		}
+		data, _ := tree.read(f) // rendering reports the error
+		name, _ := topName(data)
+		*d.name = cmp.Or(name, *d.name)
+	}
 }
 
 // below is a path relative to the source's path.
@@ -138,13 +193,12 @@ func (l *loading) below(name string) string {
 	return strings.TrimPrefix(name, l.base+"/")
 }
 
-func (w *walker) add(dir string, list []fs.DirEntry) {
-	files, problem := w.pick(dir, list)
-	if len(files) == 0 && problem == nil {
-		return
+func (w *walker) add(dir string, d *directory) {
+	p, name := plan{dir: dir, files: d.files, problem: d.problem}, ""
+	if len(w.adjust) > 0 {
+		name = cmp.Or(*d.name, w.dirName(dir))
 	}
-	p := plan{dir: dir, files: files, problem: problem}
-	if i, ok := w.adjust[w.peek(p)]; ok {
+	if i, ok := w.adjust[name]; ok {
 		p.entry, p.line = w.settings.Stacks[i], w.settings.line("stacks", i)
 		if w.adjusted == nil {
 			w.adjusted = map[string]bool{}
@@ -152,25 +206,6 @@ func (w *walker) add(dir string, list []fs.DirEntry) {
 		w.adjusted[p.entry.Name] = true
 	}
 	w.plans = append(w.plans, p)
-}
-
-// peek is the name that a stack found by the layout will have, but for variables in it.
-func (w *walker) peek(p plan) string {
-	if len(w.adjust) == 0 || len(p.files) == 0 {
-		return ""
-	}
-	name := ""
-	for _, f := range p.files {
-		if data, err := w.tree.read(f); err == nil {
-			if n, _ := topName(data); n != "" {
-				name = n
-			}
-		}
-	}
-	if name == "" {
-		name = w.dirName(p.dir)
-	}
-	return name
 }
 
 // candidates finds the Compose files of one directory.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math"
 	"path"
 	"path/filepath"
 	"runtime"
@@ -62,6 +61,15 @@ type Limits struct {
 // DefaultMountedFileSize is the default size limit of a mounted repository file.
 const DefaultMountedFileSize = 100 << 20
 
+// ParseSize reads a positive size for [Limits], such as 200MiB or 1g.
+func ParseSize(text string) (int64, error) {
+	size, err := parseBytes(text)
+	if err != nil || size <= 0 {
+		return 0, fmt.Errorf("invalid size %q; use a value such as 200MiB", text)
+	}
+	return int64(size), nil
+}
+
 func (l Limits) withDefaults() Limits {
 	set := func(v *int, d int) {
 		if *v == 0 {
@@ -90,7 +98,7 @@ func (l Limits) withDefaults() Limits {
 // A Problem without a stack (gitops.yaml does not read) means that the revision as a whole does not render: then Stacks is empty and Found
 // holds what the layout alone tells.
 func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
-	l, err := newLoader(o)
+	l, err := newLoader(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -108,44 +116,51 @@ func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
 	o.Cache.forget(plans)
 	waves := map[string]int{}
 	for i, r := range rendered {
-		waves[r.found.Name] = plans[i].entry.Wave
+		if wave := plans[i].entry.Wave; wave != 0 {
+			waves[r.found.Name] = wave
+		}
 	}
 	return l.assemble(rendered, waves), nil
 }
 
 // inWaves has the stacks of each wave wait for those of the one before it, as if dependsOn named them.
 func inWaves(b *manifest.Bundle, waves map[string]int) {
+	if len(waves) == 0 {
+		return
+	}
+	members := map[int][]string{}
+	for _, f := range b.Found {
+		members[waves[f.Name]] = append(members[waves[f.Name]], f.Name)
+	}
+	order := slices.Sorted(maps.Keys(members))
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
-		before, wait := math.MinInt, []string{}
-		for _, f := range b.Found {
-			switch w := waves[f.Name]; {
-			case w >= waves[s.Name] || w < before:
-			case w > before:
-				before, wait = w, []string{f.Name}
-			default:
-				wait = append(wait, f.Name)
-			}
+		if at, _ := slices.BinarySearch(order, waves[s.Name]); at > 0 {
+			s.DependsOn = sorted(slices.Concat(s.DependsOn, members[order[at-1]]))
 		}
-		s.DependsOn = sorted(slices.Concat(s.DependsOn, wait))
 	}
 }
 
 // loading is one Load.
 type loading struct {
-	opts     Options
-	tree     *checkout // for what concerns no single stack
-	base     string
-	settings *settings
-	problems []manifest.Problem // of no single stack
-	broken   bool               // gitops.yaml does not read: nothing renders
+	opts      Options
+	tree      *checkout // for what concerns no single stack
+	base      string
+	settings  *settings
+	sharedKey string             // identifies the settings that apply to all stacks
+	problems  []manifest.Problem // of no single stack
+	broken    bool               // gitops.yaml does not read: nothing renders
 }
 
-func newLoader(o Options) (*loading, error) {
+func newLoader(ctx context.Context, o Options) (*loading, error) {
 	o.Limits = o.Limits.withDefaults()
 	t, err := newCheckout(o.Root, o.Limits, o.Hash)
 	if err != nil {
 		return nil, err
+	}
+	t.canceled, t.omitted = ctx.Err, o.Omitted
+	if o.Hash == nil {
+		t.omitted = slices.Concat(o.Omitted, t.submodules())
 	}
 	base := path.Clean("./" + o.Path)
 	real, err := t.resolve(base)
@@ -178,6 +193,7 @@ type rendering struct {
 	stack    *manifest.Stack // nil with an error among problems
 	problems []manifest.Problem
 	blobs    map[string]manifest.BlobRef
+	former   []manifest.FormerMount
 	reads    []string // YAML files other than its own that it includes or extends
 	unread   []byte   // the text of files that are no YAML: what they would include can only be guessed
 	declared bool
@@ -186,14 +202,18 @@ type rendering struct {
 
 func (l *loading) renderAll(ctx context.Context, plans []plan) ([]*rendering, error) {
 	out := make([]*rendering, len(plans))
+	l.sharedKey = l.sharedSettingsKey()
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
-	for i, p := range plans {
+	for i := range plans {
 		if ctx.Err() != nil {
 			break
 		}
+		if out[i] = l.reuse(&plans[i]); out[i] != nil {
+			continue
+		}
 		group.Go(func() error {
-			r, err := l.cached(ctx, p)
+			r, err := l.cached(ctx, &plans[i])
 			out[i] = r
 			return err
 		})
@@ -214,7 +234,10 @@ func (l *loading) assemble(all []*rendering, waves map[string]int) *manifest.Bun
 	kept, parts := withoutParts(all)
 	problems := append(slices.Clone(l.problems), parts...)
 	double := sameNames(kept)
-	ports := map[portKey][]*manifest.Stack{}
+	slices.SortStableFunc(kept, func(a, b *rendering) int {
+		return cmp.Or(strings.Compare(a.found.Name, b.found.Name), strings.Compare(a.found.Dir, b.found.Dir))
+	})
+	b.Found, b.Stacks = slices.Grow(b.Found, len(kept)), slices.Grow(b.Stacks, len(kept))
 	for _, r := range kept {
 		b.Found = append(b.Found, r.found)
 		if p, ok := double[r]; ok {
@@ -227,17 +250,14 @@ func (l *loading) assemble(all []*rendering, waves map[string]int) *manifest.Bun
 		}
 		b.Stacks = append(b.Stacks, handOut(r.stack))
 		maps.Copy(b.Blobs, r.blobs)
-	}
-	slices.SortFunc(b.Stacks, func(a, b manifest.Stack) int { return strings.Compare(a.Name, b.Name) })
-	slices.SortFunc(b.Found, func(a, b manifest.FoundStack) int {
-		return slices.Compare([]string{a.Name, a.Dir}, []string{b.Name, b.Dir})
-	})
-	for i := range b.Stacks {
-		for _, k := range hostPorts(&b.Stacks[i]) {
-			ports[k] = append(ports[k], &b.Stacks[i])
+		if len(r.former) > 0 {
+			if b.FormerMounts == nil {
+				b.FormerMounts = map[string][]manifest.FormerMount{}
+			}
+			b.FormerMounts[r.found.Name] = r.former
 		}
 	}
-	problems = append(problems, sharedPorts(ports)...)
+	problems = append(problems, sharedPorts(b)...)
 	problems = append(problems, sharedVolumes(b)...)
 	inWaves(b, waves)
 	problems = append(problems, unknownStacks(b)...)
@@ -268,6 +288,9 @@ func handOut(s *manifest.Stack) manifest.Stack {
 			if c.Probe != nil {
 				p := *c.Probe
 				c.Probe = &p
+			}
+			if c.Readiness != nil {
+				c.Readiness = new(*c.Readiness)
 			}
 		}
 	}
@@ -302,6 +325,9 @@ func withoutParts(all []*rendering) ([]*rendering, []manifest.Problem) {
 		}
 	}
 	for _, r := range all {
+		if len(r.unread) == 0 {
+			continue
+		}
 		for f, part := range owner {
 			if part != r && !part.declared && into[part] == nil && r.mentions(f) {
 				into[part] = r
@@ -356,49 +382,41 @@ type portKey struct {
 	proto string
 }
 
-func hostPorts(s *manifest.Stack) []portKey {
-	seen := map[portKey]bool{}
-	for _, svc := range s.Services {
-		for _, p := range svc.Ports {
-			if p.Published != 0 {
-				seen[portKey{p.Published, p.Proto()}] = true
+// publisher is a stack that publishes a port.
+type publisher struct {
+	stack     *manifest.Stack
+	service   string   // the first one that does
+	addresses []string // of the host; an empty one means all
+}
+
+// sharedPorts warns about stacks that publish the same port.
+func sharedPorts(b *manifest.Bundle) []manifest.Problem {
+	ports := map[portKey][]publisher{}
+	for i := range b.Stacks {
+		s := &b.Stacks[i]
+		for j := range s.Services {
+			for _, p := range s.Services[j].Ports {
+				k := portKey{p.Published, p.Proto()}
+				if n := len(ports[k]); n == 0 || ports[k][n-1].stack != s {
+					ports[k] = append(ports[k], publisher{stack: s, service: s.Services[j].Name})
+				}
+				last := &ports[k][len(ports[k])-1]
+				last.addresses = append(last.addresses, strings.TrimPrefix(p.HostIP, "0.0.0.0"))
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Keys(seen), func(a, b portKey) int {
-		return cmp.Or(cmp.Compare(a.port, b.port), cmp.Compare(a.proto, b.proto))
-	})
-}
-
-// sharedPorts warns where stacks publish one port of the node: the later one to start would not get it.
-func sharedPorts(ports map[portKey][]*manifest.Stack) []manifest.Problem {
 	var out []manifest.Problem
-	for k, stacks := range ports {
-		if len(stacks) < 2 {
-			continue
-		}
-		for i, s := range stacks {
-			others := slices.Concat(stacks[i+1:], stacks[:i])
-			at := slices.IndexFunc(others, func(o *manifest.Stack) bool { return meet(addresses(s, k), addresses(o, k)) })
-			if at < 0 {
-				continue
-			}
-			other, pos := others[at], portOrigin(s, k)
-			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "port-shared", Stack: s.Name, File: pos.File, Line: pos.Line,
-				Message: fmt.Sprintf("port %d/%s is published by the stack %s too; on one node only one of them gets it",
-					k.port, k.proto, other.Name)})
-		}
-	}
-	return out
-}
-
-// addresses are those of the host that a stack publishes a port on; an empty one is all of them.
-func addresses(s *manifest.Stack, k portKey) []string {
-	var out []string
-	for _, svc := range s.Services {
-		for _, p := range svc.Ports {
-			if (portKey{p.Published, p.Proto()}) == k {
-				out = append(out, strings.TrimPrefix(p.HostIP, "0.0.0.0"))
+	for k, all := range ports {
+		for i, p := range all {
+			for n := 1; n < len(all) && k.port != 0; n++ {
+				if other := all[(i+n)%len(all)]; meet(p.addresses, other.addresses) {
+					pos := p.stack.Origin(p.service + ".ports")
+					out = append(out, manifest.Problem{
+						Severity: manifest.Warn, Rule: "port-shared", Stack: p.stack.Name, File: pos.File, Line: pos.Line,
+						Message: fmt.Sprintf("port %d/%s is also published by stack %s, so it stays node-local and the two cannot share a node; use different ports", k.port, k.proto, other.stack.Name),
+					})
+					break
+				}
 			}
 		}
 	}
@@ -406,18 +424,8 @@ func addresses(s *manifest.Stack, k portKey) []string {
 }
 
 func meet(a, b []string) bool {
-	return slices.Contains(a, "") || slices.Contains(b, "") || slices.ContainsFunc(a, func(ip string) bool { return slices.Contains(b, ip) })
-}
-
-func portOrigin(s *manifest.Stack, k portKey) manifest.Pos {
-	for _, svc := range s.Services {
-		for _, p := range svc.Ports {
-			if (portKey{p.Published, p.Proto()}) == k {
-				return s.Origin(svc.Name + ".ports")
-			}
-		}
-	}
-	return s.Origin("")
+	return slices.Contains(a, "") || slices.Contains(b, "") ||
+		slices.ContainsFunc(a, func(ip string) bool { return slices.Contains(b, ip) })
 }
 
 // unknownStacks finds dependsOn that names no stack of the revision, and circles.
@@ -430,7 +438,9 @@ func unknownStacks(b *manifest.Bundle) []manifest.Problem {
 	graph := map[string][]string{}
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
-		graph[s.Name] = s.DependsOn
+		if len(s.DependsOn) > 0 {
+			graph[s.Name] = s.DependsOn
+		}
 		for _, d := range s.DependsOn {
 			if !found[d] {
 				pos := s.Origin("dependsOn")

@@ -2,10 +2,12 @@ package compose
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -129,15 +131,12 @@ func (c *converter) mounts(in types.ServiceConfig, x serviceExtension) []manifes
 		seeds[path.Clean(s)] = true
 	}
 	for _, v := range in.Volumes {
-		m, ok := c.mount(in, v, seeds)
+		m, ok := c.mount(in, v, seeds, x.Storage == "shared")
 		if !ok {
 			continue
 		}
-		if x.Stateful.On && m.Kind == manifest.MountVolume && x.Storage != "shared" && !m.Shared && c.own(m.Source) {
+		if x.Stateful.On && m.Kind == manifest.MountVolume && !m.Shared && c.own(m.Source) {
 			m.Kind, m.Source = manifest.MountAnonymous, ""
-		}
-		if x.Storage == "shared" {
-			m.Shared = true
 		}
 		c.at(in.Name+".mounts["+m.Target+"]", "services", in.Name, "volumes", m.Target)
 		out = append(out, m)
@@ -167,10 +166,12 @@ func (c *converter) own(name string) bool {
 	return slices.ContainsFunc(c.out.Volumes, func(v manifest.Volume) bool { return v.Name == name && v.Own() })
 }
 
-func (c *converter) mount(in types.ServiceConfig, v types.ServiceVolumeConfig, seeds map[string]bool) (manifest.Mount, bool) {
+func (c *converter) mount(
+	in types.ServiceConfig, v types.ServiceVolumeConfig, seeds map[string]bool, shared bool,
+) (manifest.Mount, bool) {
 	var x mountExtension
 	c.extension(v.Extensions, &x, in.Name, "services", in.Name, "volumes", v.Target)
-	m := manifest.Mount{Target: path.Clean(v.Target), ReadOnly: v.ReadOnly, Shared: x.Storage == "shared"}
+	m := manifest.Mount{Target: path.Clean(v.Target), ReadOnly: v.ReadOnly, Shared: shared || x.Storage == "shared"}
 	pos, _ := c.locate("services", in.Name, "volumes", v.Target)
 	fail := func(format string, args ...any) (manifest.Mount, bool) {
 		c.add(manifest.Error, "volume", pos, in.Name, format, args...)
@@ -255,24 +256,47 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		seed = true
 	}
 	got, err := c.tree.content(name)
-	switch {
-	case err == nil:
-		m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, fromStack, got.digest, got.dir, seed
-		if seed {
-			m.Source = kept(fromStack)
-		}
-		m.ReadOnly = !seed || v.ReadOnly
-		if info, err := c.tree.stat(name); err == nil && !got.dir && info.Mode()&0o100 != 0 {
-			m.Mode = 0o755
-		}
-		m.Propagation, m.Recursive = "", ""
-		maps.Copy(c.blobs, got.blobs)
-		return m, true
-	case errors.Is(err, fs.ErrNotExist):
+	if errors.Is(err, fs.ErrNotExist) {
 		return c.data(in, m, fromStack, seed, pos)
 	}
-	c.unreadable(name, err, pos)
-	return m, false
+	if err != nil {
+		c.unreadable(name, err, pos)
+		return m, false
+	}
+	for _, p := range got.omitted {
+		c.add(manifest.Warn, p.Rule, pos, in.Name, "the mount at %s lacks %s: %s", m.Target, p.File, p.Message)
+	}
+	if !c.charge(weight{bytes: len(got.blobs)}, pos) {
+		return m, false
+	}
+	maps.Copy(c.blobs, got.blobs)
+	out, ok := c.contentMount(m, name, got, seed), true
+	former := out
+	former.Digest = got.formerDigest
+	switch {
+	case got.onlyPlaceholders && got.hasSubdirs: // data whose subdirectories the program expects
+		out = c.contentMount(m, name, got, true)
+	case got.onlyPlaceholders:
+		out, ok = c.data(in, m, fromStack, false, pos)
+	}
+	if former != out {
+		c.former = append(c.former, manifest.FormerMount{Container: in.Name, Mount: former})
+	}
+	return out, ok
+}
+
+// contentMount completes the mount of a repository path: read-only, or as a writable copy.
+func (c *converter) contentMount(m manifest.Mount, name string, got content, seed bool) manifest.Mount {
+	m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, c.fromStack(name), got.digest, got.dir, seed
+	if seed {
+		m.Source = kept(m.Source)
+	}
+	m.ReadOnly = m.ReadOnly || !seed
+	if info, err := c.tree.stat(name); err == nil && !got.dir && info.Mode()&0o100 != 0 {
+		m.Mode = 0o755
+	}
+	m.Propagation, m.Recursive = "", ""
+	return m
 }
 
 // fromStack writes a path of the repository relative to the stack's directory, so that a moved stack mounts the same.
@@ -343,6 +367,15 @@ func (c *converter) tellReadOnly(in types.ServiceConfig, mounts []manifest.Mount
 		strings.Join(targets, ", "))
 }
 
+// tmpfsOptions are passed to the runtime unchanged.
+var tmpfsOptions = strings.Fields(`uid gid nr_inodes nr_blocks mpol huge noswap inode32 inode64 defaults rw
+	exec noexec suid nosuid dev nodev sync async dirsync mand nomand
+	atime noatime diratime nodiratime relatime norelatime strictatime nostrictatime
+	private rprivate shared rshared slave rslave unbindable runbindable`)
+
+// kernelSize matches the tmpfs sizes that only the kernel can resolve: a share of RAM, or no limit.
+var kernelSize = regexp.MustCompile(`^([1-9]\d{0,3}%|0)$`)
+
 // tmpfs reads the short form: /run:size=64m,mode=1777.
 func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 	target, options, _ := strings.Cut(spec, ":")
@@ -354,7 +387,9 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 		case "":
 		case "size":
 			size, err := parseBytes(value)
-			if err != nil || size <= 0 {
+			if kernelSize.MatchString(value) {
+				rest, size = append(rest, o), 0
+			} else if err != nil || size <= 0 {
 				c.refuse(service, "tmpfs", "%q: the size %q is not an amount such as 64m", spec, value)
 				return m, false
 			}
@@ -368,11 +403,12 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 			m.Mode = uint32(mode)
 		case "ro":
 			m.ReadOnly = true
-		case "uid", "gid", "nr_inodes", "nr_blocks", "noexec", "exec", "nosuid", "suid", "nodev", "dev", "noatime", "rw":
-			rest = append(rest, o)
 		default:
-			c.refuse(service, "tmpfs", "%q: the option %q is not known", spec, o)
-			return m, false
+			if !slices.Contains(tmpfsOptions, key) {
+				c.refuse(service, "tmpfs", "%q: unknown option %q; see tmpfs(5) and mount(8)", spec, o)
+				return m, false
+			}
+			rest = append(rest, o)
 		}
 	}
 	m.Options = strings.Join(rest, ",")
@@ -412,13 +448,16 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 			c.add(manifest.Error, "path-outside", at, service, "the file of the config %s is outside of the repository", use.Source)
 			return m, false
 		}
-		data, err := c.tree.read(name)
+		got, err := c.tree.content(name)
+		if err == nil && got.dir {
+			err = fmt.Errorf("%s is a directory, not a file", name)
+		}
 		if err != nil {
 			c.unreadable(name, err, at)
 			return m, false
 		}
-		m.Source, m.Digest = c.fromStack(name), digest(data)
-		c.blobs[m.Digest] = manifest.BlobRef{Path: name, Size: int64(len(data))}
+		m.Source, m.Digest = c.fromStack(name), got.digest
+		maps.Copy(c.blobs, got.blobs)
 		return m, true
 	}
 	if decl.Environment != "" {
@@ -430,6 +469,9 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 		}
 	} else if decl.Content == "" && !c.written("configs", use.Source, "content") {
 		c.add(manifest.Error, "config", at, service, "the config %s has no content; give it file:, content: or environment:", use.Source)
+		return m, false
+	}
+	if !c.charge(weight{bytes: len(decl.Content)}, pos) {
 		return m, false
 	}
 	data := []byte(decl.Content)

@@ -35,7 +35,9 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 	defer func() {
 		for i := range r.problems {
 			r.problems[i].Stack = r.found.Name
+			s.taint.mask(&r.problems[i])
 		}
+		r.problems = distinct(r.problems)
 		if manifest.HasErrors(r.problems) {
 			r.stack, r.blobs = nil, nil
 		}
@@ -44,12 +46,12 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 		r.problems = append(r.problems, *p.problem)
 		return r
 	}
-	vars := l.stackVars(p, t, r)
+	vars := l.stackVars(p, t, r, s.taint)
 	s.scan(p.files, p.dir, vars)
 	r.reads, r.unread = slices.Sorted(maps.Keys(s.reads)), s.unread
 	r.problems = append(r.problems, s.problems...)
 	r.problems = append(r.problems, vars.problems(r.found.Name)...)
-	if manifest.HasErrors(r.problems) {
+	if manifest.HasErrors(r.problems) || s.stopped() {
 		return r
 	}
 	if l.rename(p, r, s, vars); manifest.HasErrors(r.problems) {
@@ -62,12 +64,30 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 	} else if project != nil {
 		c := &converter{scanner: s, loader: l, plan: p, project: project, vars: vars, blobs: r.blobs}
 		r.stack = c.stack()
+		r.former = c.former
 	}
 	r.problems = append(r.problems, s.problems...)
 	if r.stack != nil && !manifest.HasErrors(r.problems) {
 		r.problems = append(r.problems, manifest.Validate(r.stack)...)
 	}
 	return r
+}
+
+// distinct merges problems that differ only in their service, as those of a shared anchor do.
+func distinct(all []manifest.Problem) []manifest.Problem {
+	var out []manifest.Problem
+	seen := map[manifest.Problem]int{}
+	for _, p := range all {
+		key := p
+		key.Service = ""
+		if at, ok := seen[key]; !ok {
+			seen[key] = len(out)
+			out = append(out, p)
+		} else if out[at].Service != p.Service {
+			out[at] = key
+		}
+	}
+	return out
 }
 
 func serviceCount(p *types.Project) int {
@@ -132,7 +152,7 @@ func (l *loading) rename(p plan, r *rendering, s *scanner, vars *variables) {
 const maxName = 63
 
 // stackVars reads the .env beside the stack's first file and lays the settings over it.
-func (l *loading) stackVars(p plan, t *checkout, r *rendering) *variables {
+func (l *loading) stackVars(p plan, t *checkout, r *rendering, secrets *taint) *variables {
 	values := map[string]string{}
 	file := path.Join(p.dir, dotenv.DotEnv)
 	over := l.vars(p.entry, nil)
@@ -149,6 +169,7 @@ func (l *loading) stackVars(p plan, t *checkout, r *rendering) *variables {
 			r.problems = append(r.problems,
 				manifest.Problem{Severity: manifest.Error, Rule: f.rule, File: file, Line: f.line, Message: f.msg})
 		}
+		secrets.addEnvFile(assignments(data))
 		r.problems = append(r.problems, withoutEffect(p, r.found.Name, file, data, values)...)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		s := newScanner(t, l.opts.Limits, r.found.Name)
@@ -206,12 +227,12 @@ func (s *scanner) project(ctx context.Context, l *loading, p plan, name string, 
 		o.SkipResolveEnvironment = true
 		o.SkipResolveLabels = true
 		o.Profiles = append(l.profiles(p.entry), strings.FieldsFunc(vars.values["COMPOSE_PROFILES"], func(r rune) bool { return r == ',' || r == ' ' })...)
-		o.Interpolate.Substitute = substitute
+		o.Interpolate.Substitute = s.substitute
 		loader.WithSupportedAttributes(accepted(), func(found []loader.UnsupportedAttribute) { unknown = found })(o)
 	}
 	opts := loader.ToOptions(&details, []func(*loader.Options){configure})
 	model, err := loader.LoadModelWithContext(ctx, details, configure)
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		s.composeError(p, err)
 		return nil
 	}
@@ -258,6 +279,10 @@ func buildFinding(model map[string]any, service string) manifest.Problem {
 	services, _ := model["services"].(map[string]any)
 	svc, _ := services[service].(map[string]any)
 	if image, _ := svc["image"].(string); image != "" {
+		if svc["pull_policy"] == types.PullPolicyNever {
+			return manifest.Problem{Severity: manifest.Notice, Rule: "build",
+				Message: fmt.Sprintf("build is ignored, and pull_policy is never; build %s yourself and load it with `gitopsd import`", image)}
+		}
 		return manifest.Problem{Severity: manifest.Notice, Rule: "build",
 			Message: fmt.Sprintf("build: has no effect here: the image %s is pulled, so something has to build and push it", image)}
 	}

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +31,11 @@ type unit struct {
 	files    int                  // that are read for it: itself, and all that it includes, each time
 	extends  map[string]extension // by the service that has the key
 	ports    map[string]int       // how many each service publishes itself
+
+	total   weight                // of the file and all that it includes
+	texts   map[*yaml.Node]string // scalars that have variables, substituted
+	weights map[*yaml.Node]weight
+	indexes map[*yaml.Node]map[string][2]*yaml.Node
 }
 
 // extension is where a service takes its base from.
@@ -52,14 +58,35 @@ type scanner struct {
 	unread   []byte            // the text of files that are no YAML
 	full     bool
 	ports    int // published by all services, with those that they take from others
+
+	units    []*unit // the files whose variables could be substituted
+	taint    *taint
+	spent    weight
+	errors   int
+	exceeded bool // a limit ended the rendering
 }
 
 func newScanner(t *checkout, limits Limits, stack string) *scanner {
 	return &scanner{tree: t, limits: limits, stack: stack, known: map[string]*unit{}, reads: map[string]bool{},
-		homes: map[string]string{}, hosts: map[string]bool{}}
+		homes: map[string]string{}, hosts: map[string]bool{}, taint: newTaint()}
 }
 
 func (s *scanner) add(sev manifest.Severity, rule string, pos manifest.Pos, service, format string, args ...any) {
+	if s.exceeded {
+		return // further problems would be consequences of the incomplete rendering
+	}
+	args = slices.Clone(args)
+	for i, arg := range args {
+		if text, ok := arg.(string); ok {
+			args[i] = manifest.MaskText(strings.ToValidUTF8(text[:min(len(text), maxQuoted)], ""))
+		}
+	}
+	if sev == manifest.Error {
+		if s.errors++; s.errors > maxProblems {
+			s.exceeded = true
+			rule, format, args = "limit", "the stack has more than %d errors; fix these first", []any{maxProblems}
+		}
+	}
 	s.problems = append(s.problems, manifest.Problem{Severity: sev, Rule: rule, Stack: s.stack, Service: service,
 		File: pos.File, Line: pos.Line, Message: fmt.Sprintf(format, args...)})
 }
@@ -78,6 +105,13 @@ func (s *scanner) scan(files []string, dir string, vars *variables) {
 	for _, u := range s.tops {
 		s.checkExtends(u)
 	}
+	s.taint.trace(s.units)
+	for _, u := range s.units { // the expensive checks come after all limits
+		if !s.stopped() {
+			s.validate(u)
+			s.checkExtensions(u, u.root)
+		}
+	}
 }
 
 // publish counts ports, as compose-go makes a value of each port of a range, in each service that has it. False = there are too many, which is told once.
@@ -92,12 +126,18 @@ func (s *scanner) publish(pos manifest.Pos, service string, ports int) bool {
 
 // visit reads one file. The trail holds the files that led to it, by is the place that names it.
 func (s *scanner) visit(file, base string, vars *variables, trail []string, by manifest.Pos) *unit {
+	if s.stopped() {
+		return nil
+	}
 	if slices.Contains(trail, file) {
 		s.errorf("include-circle", by, "files include each other in a circle: %s", strings.Join(append(slices.Clone(trail), file), " -> "))
 		return nil
 	}
 	key := fmt.Sprintf("%s\x00%s\x00%p", file, base, vars)
 	if u, ok := s.known[key]; ok {
+		if u != nil && len(trail) > 0 && !s.charge(u.total, by) { // compose-go loads a file each time it is included
+			return nil
+		}
 		return u
 	}
 	if len(s.known) >= s.limits.Units {
@@ -120,15 +160,27 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 	if f != nil {
 		s.unread = append(s.unread, data...)
 		s.errorf(f.rule, manifest.Pos{File: file, Line: f.line}, "%s", f.msg)
+		s.exceeded = s.exceeded || int64(len(s.unread)) > s.limits.FileSize
 		return nil
 	}
 	u := &unit{file: file, files: 1, root: root, base: base, vars: vars, extends: map[string]extension{}, ports: map[string]int{}}
 	s.known[key] = u
-	if s.expandAll(u) {
-		s.validate(u)
+	u.texts, u.weights = map[*yaml.Node]string{}, map[*yaml.Node]weight{}
+	u.indexes = map[*yaml.Node]map[string][2]*yaml.Node{}
+	before, expanded := s.spent, s.expandAll(u)
+	defer func() {
+		u.total = weight{values: s.spent.values - before.values, bytes: s.spent.bytes - before.bytes}
+		if s.exceeded { // its includes may not have been followed
+			s.unread = append(s.unread, data...)
+		}
+	}()
+	if !s.charge(u.weigh(root), u.pos(u.heaviest())) {
+		return nil
+	}
+	if expanded {
+		s.units = append(s.units, u)
 		s.checkServices(u)
 		s.checkFiles(u)
-		s.checkExtensions(u, u.root)
 	}
 	trail = append(slices.Clone(trail), file)
 	s.followIncludes(u, trail)
@@ -138,7 +190,10 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 
 func (s *scanner) unreadable(file string, err error, by manifest.Pos) {
 	var big tooBig
+	var unusable unusableError
 	switch {
+	case errors.As(err, &unusable):
+		s.errorf(unusable.rule, by, "%v", unusable)
 	case errors.Is(err, errOutside):
 		s.errorf("path-outside", by, "the path %s leaves the repository; only files of the repository can be used", file)
 	case errors.Is(err, fs.ErrNotExist):
@@ -154,10 +209,13 @@ func (s *scanner) unreadable(file string, err error, by manifest.Pos) {
 func (s *scanner) expandAll(u *unit) bool {
 	ok := true
 	withVariables(u.root, func(n *yaml.Node) {
-		if _, err := u.vars.expand(n.Value, u.pos(n)); err != nil {
+		text, err := u.vars.expand(n.Value, u.pos(n))
+		if err != nil {
 			s.errorf("variable-syntax", u.pos(n), "%v", err)
-			ok = false
+			s.exceeded = s.exceeded || errors.Is(err, errExpanded)
+			text, ok = n.Value, false
 		}
+		u.texts[n] = text
 	})
 	return ok
 }
@@ -213,11 +271,10 @@ func (u *unit) whole(n *yaml.Node) []*yaml.Node { return slices.DeleteFunc(items
 
 // text is a scalar with its variables replaced.
 func (u *unit) text(n *yaml.Node) string {
-	out, err := u.vars.expand(n.Value, manifest.Pos{File: u.file, Line: n.Line})
-	if err != nil {
-		return n.Value
+	if text, ok := u.texts[n]; ok {
+		return text
 	}
-	return out
+	return n.Value
 }
 
 func (u *unit) pos(n *yaml.Node) manifest.Pos { return manifest.Pos{File: u.file, Line: n.Line} }
@@ -277,8 +334,7 @@ func (u *unit) services() [][2]*yaml.Node { return pairs(child(u.root, "services
 func (s *scanner) checkServices(u *unit) {
 	list := u.services()
 	if len(list) > s.limits.Services {
-		s.errorf("limit",
-			u.pos(list[s.limits.Services][0]), "the file has %d services; %d are the limit of a stack", len(list), s.limits.Services)
+		s.stop(u.pos(list[s.limits.Services][0]), "the file has %d services; %d are the limit of a stack", len(list), s.limits.Services)
 		return
 	}
 	for _, kv := range list {
@@ -289,8 +345,7 @@ func (s *scanner) checkServices(u *unit) {
 			}
 			ports, err := types.ParsePortConfig(u.text(p))
 			if err != nil {
-				s.add(manifest.Error,
-					"port", u.pos(p), name, "the port %q can't be read; write HOST:CONTAINER, such as 8080:80, in quotes", shorten(u.text(p)))
+				s.add(manifest.Error, "port", u.pos(p), name, "invalid port %q: %s", shorten(u.text(p)), portProblem(u.text(p)))
 			}
 			u.ports[name] += len(ports)
 			if !s.publish(u.pos(p), name, len(ports)) {
@@ -316,6 +371,27 @@ func (s *scanner) checkServices(u *unit) {
 			s.confine(u, name, "label_file", e)
 		}
 	}
+}
+
+var portRanges = regexp.MustCompile(`(?:^|:)(\d{1,5})(?:-(\d{1,5}))?:(\d{1,5})(?:-(\d{1,5}))?(?:/\w+)?$`)
+
+// portProblem explains why the short form of a port is invalid.
+func portProblem(text string) string {
+	if m := portRanges.FindStringSubmatch(text); m != nil {
+		var n [4]int
+		for i := range n {
+			n[i], _ = strconv.Atoi(cmp.Or(m[i+1], m[i])) // a single port is its own end
+		}
+		switch host, container := n[1]-n[0]+1, n[3]-n[2]+1; {
+		case slices.Max(n[:]) > 65535:
+			return "use port numbers from 1 to 65535"
+		case host < 1 || container < 1:
+			return "a range ends before it starts; put the lower port first"
+		case host != container && container > 1:
+			return fmt.Sprintf("the ranges differ in length (%d on the host, %d in the container); make them equal", host, container)
+		}
+	}
+	return `use HOST:CONTAINER in quotes, such as "8080:80"`
 }
 
 // checkFiles looks at the files of the top-level configs and secrets.
@@ -443,7 +519,7 @@ func (s *scanner) followIncludes(u *unit, trail []string) {
 				files, by = append(files, path.Join(u.base, name)), append(by, u.pos(p))
 			}
 		}
-		if len(files) == 0 {
+		if len(files) == 0 || s.stopped() {
 			continue
 		}
 		dir := path.Dir(files[0])
@@ -496,15 +572,12 @@ func (s *scanner) includeVars(u *unit, dir string, envNode *yaml.Node) (*variabl
 			s.unreadable(file, err, by)
 			return false
 		}
-		if f := parseEnv(file, data, values, "", lookup); f != nil {
-			s.errorf(f.rule, manifest.Pos{File: file, Line: f.line}, "%s", f.msg)
-			return false
-		}
-		return true
+		_, ok := s.loadEnv(file, data, values, "", lookup, by)
+		return ok
 	}
 	ok := true
 	if envNode == nil {
-		ok = load(path.Join(dir, dotenv.DotEnv), manifest.Pos{File: u.file}, false)
+		ok = load(path.Join(dir, dotenv.DotEnv), u.pos(child(u.root, "include")), false)
 	}
 	for _, e := range u.whole(envNode) {
 		if u.text(e) == "/dev/null" {
@@ -576,21 +649,28 @@ func (s *scanner) checkExtends(u *unit) {
 				break
 			}
 			step := at.file + ":" + name
-			pos := at.pos(child(child(child(at.root, "services"), name), "extends"))
+			pos := at.pos(child(at.service(name), "extends"))
 			if slices.Contains(seen, step) {
 				s.add(manifest.Error,
 					"extends-circle", pos, name, "services extend each other in a circle: %s", strings.Join(append(seen, step), " -> "))
 				break
 			}
-			seen = append(seen, step)
+			if seen = append(seen, step); len(seen) > maxExtendsDepth {
+				s.stop(u.pos(kv[0]), "the extends chain is longer than %d services; shorten it", maxExtendsDepth)
+				return
+			}
 			base := ext.unit.holder(ext.service)
 			if base == nil {
 				s.add(manifest.Error,
 					"extends-missing", pos, name, "it extends the service %q, which %s does not have", ext.service, ext.unit.file)
 				break
 			}
+			copied := base.weigh(base.service(ext.service))
+			if base != at { // compose-go copies the whole file, which is cheap compared with loading it
+				copied.bytes += base.weigh(base.root).values
+			}
 			at, name = base, ext.service
-			if !s.publish(pos, kv[0].Value, at.ports[name]) {
+			if !s.publish(pos, kv[0].Value, at.ports[name]) || !s.charge(copied, pos) {
 				return
 			}
 		}
@@ -602,7 +682,7 @@ func (s *scanner) checkExtends(u *unit) {
 
 // holder is the unit that has a service: this one, or one that it includes.
 func (u *unit) holder(service string) *unit {
-	if k, _ := entry(child(u.root, "services"), service); k != nil {
+	if u.service(service) != nil {
 		return u
 	}
 	for _, inc := range u.includes {
@@ -611,103 +691,4 @@ func (u *unit) holder(service string) *unit {
 		}
 	}
 	return nil
-}
-
-// locate finds where a path of the merged model is written: in the last file that sets it. It returns the place of the deepest part
-// of the path that is written anywhere, and whether that is the whole.
-func (s *scanner) locate(parts ...string) (manifest.Pos, bool) {
-	best, depth := manifest.Pos{}, -1
-	for i := len(s.tops) - 1; i >= 0; i-- {
-		if pos, d := s.tops[i].locate(parts, 0); d > depth {
-			best, depth = pos, d
-		}
-	}
-	return best, depth == len(parts)
-}
-
-func (u *unit) locate(parts []string, hops int) (manifest.Pos, int) {
-	best, depth := u.descend(parts)
-	better := func(pos manifest.Pos, d int) {
-		if d > depth {
-			best, depth = pos, d
-		}
-	}
-	if hops > 50 {
-		return best, depth
-	}
-	if len(parts) > 2 && parts[0] == "services" && depth < len(parts) {
-		if ext, ok := u.extends[parts[1]]; ok && ext.unit != nil {
-			pos, d := ext.unit.locate(slices.Concat([]string{"services", ext.service}, parts[2:]), hops+1)
-			// A base only counts for more than its name: else the extending service itself is the better place.
-			if d > 2 {
-				better(pos, d)
-			}
-		}
-	}
-	for i := len(u.includes) - 1; i >= 0 && depth < len(parts); i-- {
-		better(u.includes[i].locate(parts, hops+1))
-	}
-	return best, depth
-}
-
-func (u *unit) descend(parts []string) (manifest.Pos, int) {
-	pos, n := manifest.Pos{File: u.file}, u.root
-	for i, p := range parts {
-		n = target(n)
-		switch n.Kind {
-		case yaml.MappingNode:
-			k, v := entry(n, p)
-			if k == nil || target(v).Tag == "!reset" {
-				return pos, i
-			}
-			pos, n = u.pos(k), v
-		case yaml.SequenceNode:
-			e := u.element(n, p, parts[i+1:])
-			if e == nil {
-				return pos, i
-			}
-			pos, n = u.pos(e), e
-		default:
-			return pos, i
-		}
-	}
-	return pos, len(parts)
-}
-
-// element finds the element of a list that a part of a path means: by position, by what it names, or by what it has below.
-func (u *unit) element(list *yaml.Node, part string, rest []string) *yaml.Node {
-	if part == "[]" {
-		for _, e := range items(list) {
-			if len(rest) == 0 {
-				return e
-			}
-			if k, _ := entry(e, rest[0]); k != nil {
-				return e
-			}
-		}
-		return nil
-	}
-	for _, e := range items(list) {
-		if u.names(e, part) {
-			return e
-		}
-	}
-	if i, err := strconv.Atoi(part); err == nil && i >= 0 && i < len(list.Content) {
-		return target(list.Content[i])
-	}
-	return nil
-}
-
-func (u *unit) names(e *yaml.Node, part string) bool {
-	if e.Kind == yaml.ScalarNode {
-		text := u.text(e)
-		return text == part || slices.ContainsFunc(strings.FieldsFunc(text, func(r rune) bool { return r == ':' || r == '=' }),
-			func(f string) bool { return f == part || path.Clean(f) == part })
-	}
-	for _, key := range []string{"target", "source", "path", "name"} {
-		if v := child(e, key); v != nil && v.Kind == yaml.ScalarNode && (u.text(v) == part || path.Clean(u.text(v)) == part) {
-			return true
-		}
-	}
-	return false
 }

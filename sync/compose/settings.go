@@ -346,10 +346,16 @@ func bounds(n *yaml.Node, f reflect.StructField, at string) []*fault {
 	return nil
 }
 
+// maxSuggestions is the longest list of keys that a message includes. Only a Compose service has more.
+const maxSuggestions = 40
+
 // suggest says what an unknown key may have been meant to be.
 func suggest(key string, known []string) string {
 	if best := nearest(key, known); best != "" {
 		return fmt.Sprintf("did you mean %s?", best)
+	}
+	if len(known) > maxSuggestions {
+		return "see docs/reference/compose-keys.md"
 	}
 	return "known are: " + strings.Join(known, ", ")
 }
@@ -358,6 +364,9 @@ func suggest(key string, known []string) string {
 func nearest(key string, known []string) string {
 	best, distance := "", 3
 	for _, k := range known {
+		if len(key) >= len(k)+distance {
+			continue
+		}
 		if d := edits(strings.ToLower(key), strings.ToLower(k)); d < distance {
 			best, distance = k, d
 		}

@@ -53,7 +53,10 @@ func (s *scanner) validate(u *unit) {
 	before := len(s.problems)
 	raw := plain(u.root, func(n *yaml.Node) string { return n.Value }).(map[string]any)
 	doc, err := interpolation.Interpolate(raw, interpolation.Options{
-		LookupValue: u.vars.lookup, TypeCastMapping: casts(), Substitute: substitute})
+		LookupValue: u.vars.lookup, TypeCastMapping: casts(), Substitute: s.substitute})
+	if s.stopped() {
+		return
+	}
 	if err != nil {
 		// The library's text quotes values; only the paths are used.
 		for _, m := range castError.FindAllStringSubmatch(err.Error(), -1) {
@@ -118,7 +121,10 @@ func notFinite(n *yaml.Node) *yaml.Node {
 }
 
 // substitute is what compose-go calls for each text. Variables without a value were told of before.
-func substitute(text string, lookup template.Mapping) (string, error) {
+func (s *scanner) substitute(text string, lookup template.Mapping) (string, error) {
+	if err := s.tree.canceled(); err != nil || !strings.Contains(text, "$") {
+		return text, err
+	}
 	return newVariables(nil).substitute(text, lookup)
 }
 
@@ -156,7 +162,10 @@ func reach(all []*jsonschema.ValidationError) int {
 }
 
 func compareErrors(a, b *jsonschema.ValidationError) int {
-	return cmp.Or(slices.Compare(a.InstanceLocation, b.InstanceLocation), cmp.Compare(kindText(a), kindText(b)))
+	if order := slices.Compare(a.InstanceLocation, b.InstanceLocation); order != 0 {
+		return order
+	}
+	return cmp.Compare(kindText(a), kindText(b))
 }
 
 // alternatives joins the types that would have been right.
@@ -193,6 +202,9 @@ func typeName(t string) string {
 }
 
 func (s *scanner) schemaProblem(u *unit, e *jsonschema.ValidationError) {
+	if s.stopped() {
+		return
+	}
 	at := e.InstanceLocation
 	_, key := e.ErrorKind.(*kind.FalseSchema)
 	if _, list := e.ErrorKind.(*kind.UniqueItems); !key && u.lacksAt(at, list) {
@@ -260,6 +272,9 @@ func dotted(at []string) string {
 }
 
 func (s *scanner) unknownKey(u *unit, at []string, key, service string) {
+	if s.stopped() {
+		return
+	}
 	pos, _ := u.descend(append(slices.Clone(at), key))
 	name, known := dotted(append(slices.Clone(at), key)), keysBelow(at)
 	switch {

@@ -1,14 +1,12 @@
 package compose
 
 import (
+	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/compose-spec/compose-go/v2/dotenv"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -26,6 +24,15 @@ type variables struct {
 const maxExpanded = 4 << 20
 
 var errExpanded = fmt.Errorf("the variables expand to more than %d MiB; name fewer of them, or shorter ones", maxExpanded>>20)
+
+// maxNesting bounds defaults within defaults, as in ${A:-${B:-x}}.
+const maxNesting = 32
+
+var (
+	errNesting = fmt.Errorf("variable references are nested more than %d levels deep; simplify the value", maxNesting)
+	// errSubstitution does not quote the value, which is often a password that contains a $.
+	errSubstitution = errors.New("invalid variable reference; use ${NAME}, or $$ for a literal $")
+)
 
 // lack is a variable that has no value, and the first place that asks for it.
 type lack struct {
@@ -66,9 +73,13 @@ func (v *variables) expand(s string, pos manifest.Pos) (string, error) {
 	if !strings.Contains(s, "$") {
 		return s, nil
 	}
+	if *v.grown > maxExpanded {
+		return "", errExpanded
+	}
 	x := expander{vars: v, pos: pos, text: s}
 	out, err := x.run(s)
-	if *v.grown += len(out); err == nil && *v.grown > maxExpanded {
+	if *v.grown += len(out); errors.Is(err, errExpanded) || *v.grown > maxExpanded {
+		*v.grown = maxExpanded + 1
 		return "", errExpanded
 	}
 	return out, err
@@ -84,10 +95,13 @@ func (v *variables) substitute(s string, lookup func(string) (string, bool)) (st
 }
 
 type expander struct {
-	vars *variables
-	get  func(string) (string, bool) // instead of vars.lookup
-	pos  manifest.Pos
-	text string // the whole, for errors
+	vars  *variables
+	get   func(string) (string, bool) // instead of vars.lookup
+	pos   manifest.Pos
+	text  string // the whole value
+	depth int
+
+	observe func(name, value string) // called for each reference; may be nil
 }
 
 func (x *expander) lookup(name string) (string, bool) {
@@ -109,6 +123,11 @@ func nameLen(s string) int {
 }
 
 func (x *expander) run(s string) (string, error) {
+	if x.depth > maxNesting {
+		return "", errNesting
+	}
+	x.depth++
+	defer func() { x.depth-- }()
 	var b strings.Builder
 	for {
 		i := strings.IndexByte(s, '$')
@@ -128,13 +147,13 @@ func (x *expander) run(s string) (string, error) {
 		case strings.HasPrefix(s, "{"):
 			end := closing(s)
 			if end < 0 {
-				return "", x.invalid()
+				return "", errSubstitution
 			}
 			out, err := x.braced(s[1:end])
 			if err != nil {
 				return "", err
 			}
-			b.WriteString(out)
+			b.WriteString(x.substituted(s[1:1+nameLen(s[1:])], out))
 			s = s[end+1:]
 		default:
 			n := nameLen(s)
@@ -142,7 +161,7 @@ func (x *expander) run(s string) (string, error) {
 				b.WriteByte('$') // $1, $/ and the like are no variables
 				continue
 			}
-			b.WriteString(x.value(s[:n]))
+			b.WriteString(x.substituted(s[:n], x.value(s[:n])))
 			s = s[n:]
 		}
 	}
@@ -164,8 +183,12 @@ func closing(s string) int {
 	return -1
 }
 
-func (x *expander) invalid() error {
-	return fmt.Errorf("the text %q holds a $ that can't be read as a variable; write $$ for a plain $", shorten(x.text))
+// substituted passes the result of one reference to the observer and returns it.
+func (x *expander) substituted(name, value string) string {
+	if x.observe != nil {
+		x.observe(name, value)
+	}
+	return value
 }
 
 func (x *expander) value(name string) string {
@@ -194,7 +217,7 @@ func (x *expander) directory(name string) string {
 func (x *expander) braced(s string) (string, error) {
 	n := nameLen(s)
 	if n == 0 {
-		return "", x.invalid()
+		return "", errSubstitution
 	}
 	name, rest := s[:n], s[n:]
 	if rest == "" {
@@ -206,7 +229,7 @@ func (x *expander) braced(s string) (string, error) {
 		ok = ok && v != ""
 	}
 	if rest == "" {
-		return "", x.invalid()
+		return "", errSubstitution
 	}
 	op, word := rest[0], rest[1:]
 	switch op {
@@ -231,12 +254,15 @@ func (x *expander) braced(s string) (string, error) {
 		record(x.vars.missing, name, lack{pos: x.pos, reason: reason})
 		return "", nil
 	}
-	return "", x.invalid()
+	return "", errSubstitution
 }
+
+// maxQuoted bounds the bytes of one value in a message.
+const maxQuoted = 1000
 
 // shorten cuts a text for a message, so that no file's contents fill a screen.
 func shorten(s string) string {
-	s, _, cut := strings.Cut(s, "\n")
+	s, _, cut := strings.Cut(manifest.MaskText(s[:min(len(s), maxQuoted)]), "\n")
 	if r := []rune(s); len(r) > 60 {
 		s, cut = string(r[:60]), true
 	}
@@ -302,57 +328,4 @@ func plural(n int, one, many string) string {
 		return one
 	}
 	return many
-}
-
-var dotenvLine = regexp.MustCompile(`line (\d+)`)
-
-// parseEnv reads a file of KEY=VALUE lines. The parser's own message is not passed on: it quotes values.
-func parseEnv(file string, data []byte, into map[string]string, format string, lookup func(string) (string, bool)) *fault {
-	if line := explodes(data); line > 0 {
-		return faultf(line, "env-file", "%v", errExpanded)
-	}
-	err := dotenv.ParseWithFormat(strings.NewReader(string(data)), "", into, lookup, format)
-	if err == nil {
-		return nil
-	}
-	if strings.HasPrefix(err.Error(), "unsupported env_file format") {
-		return faultf(0, "env-file", "the format %q of the env_file %s is not known; leave it out", format, file)
-	}
-	line := 0
-	if m := dotenvLine.FindStringSubmatch(err.Error()); m != nil {
-		line, _ = strconv.Atoi(m[1])
-	}
-	if strings.Contains(err.Error(), "required variable") {
-		return faultf(line,
-			"env-file", "a required variable (${NAME:?}) has no value; set it in an earlier line, or under vars: in gitops.yaml")
-	}
-	if _, value, ok := strings.Cut(err.Error(), "unterminated quoted value "); ok { // the parser names the last line of the file
-		return faultf(lineAt(data, strings.Index(string(data), value)), "env-file", "the value begins with a quote and does not end; close it")
-	}
-	return faultf(line, "env-file", "the line is not NAME=VALUE")
-}
-
-var (
-	envName = regexp.MustCompile(`^\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_.-]*)\s*=`)
-	envUse  = regexp.MustCompile(`\$\{?([A-Za-z_][A-Za-z0-9_]*)`)
-)
-
-// explodes finds the line of an env_file by which its variables, that name each other, may expand to more than maxExpanded. The parser has no bound of its own.
-// It counts too much where quotes keep a variable from being read, which no honest file notices.
-func explodes(data []byte) int {
-	size, name, total := map[string]int{}, "", 0
-	for i, line := range strings.Split(string(data), "\n") {
-		more := len(line)
-		for _, use := range envUse.FindAllStringSubmatch(line, -1) {
-			more += size[use[1]]
-		}
-		if m := envName.FindStringSubmatch(line); m != nil {
-			name, size[m[1]] = m[1], 0
-		}
-		size[name] += more // a line without a name goes on with the value before
-		if total += more; total > maxExpanded {
-			return i + 1
-		}
-	}
-	return 0
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,8 +16,10 @@ import (
 
 // The bounds of one YAML file. Real Compose files have at most a few thousand values and are some ten levels deep.
 const (
-	maxNodes = 100_000 // values as compose-go counts them
-	maxDepth = 100
+	maxNodes   = 100_000 // values as compose-go counts them
+	maxDepth   = 100
+	maxEntries = 5000    // of one mapping or list; the decoder compares all keys with each other
+	maxBytes   = 8 << 20 // with aliases expanded; see weight
 )
 
 // fault is something wrong in one file.
@@ -68,7 +69,7 @@ func parseYAML(data []byte) (root *yaml.Node, f *fault) {
 		return nil, nil
 	}
 	root = doc.Content[0]
-	if f := (&inspector{sizes: map[*yaml.Node]int{}}).inspect(root); f != nil {
+	if f := (&inspector{sizes: map[*yaml.Node]weight{}}).inspect(root); f != nil {
 		return nil, f
 	}
 	if root.Kind != yaml.MappingNode {
@@ -170,7 +171,7 @@ var conflict = regexp.MustCompile(`(?m)^<<<<<<< `)
 // inspector checks the bounds and the keys of a document, and what its aliases would expand to.
 type inspector struct {
 	nodes int
-	sizes map[*yaml.Node]int // expanded size; -1 while it is being computed
+	sizes map[*yaml.Node]weight // of anchors; zero while it is being computed
 }
 
 func (in *inspector) inspect(root *yaml.Node) *fault {
@@ -178,55 +179,69 @@ func (in *inspector) inspect(root *yaml.Node) *fault {
 	return f
 }
 
-func (in *inspector) size(n *yaml.Node, depth int) (int, *fault) {
-	if depth > maxDepth {
-		return 0, faultf(n.Line, "yaml-limit", "the file is nested more than %d levels deep", maxDepth)
+func (in *inspector) size(n *yaml.Node, depth int) (weight, *fault) {
+	if depth+in.sizes[n.Alias].depth > maxDepth {
+		return weight{}, faultf(n.Line, "yaml-limit", "the file is nested more than %d levels deep", maxDepth)
 	}
 	if n.Kind == yaml.AliasNode {
 		size, seen := in.sizes[n.Alias]
-		if seen && size < 0 {
-			return 0, faultf(n.Line, "yaml-cycle", "the alias *%s is part of what it stands for", n.Value)
+		if seen && size.values == 0 {
+			return weight{}, faultf(n.Line, "yaml-cycle", "the alias *%s is part of what it stands for", n.Value)
 		}
 		if !seen {
-			return 0, faultf(n.Line, "yaml-syntax", "the alias *%s stands for nothing", n.Value)
+			return weight{}, faultf(n.Line, "yaml-syntax", "the alias *%s stands for nothing", n.Value)
 		}
 		return size, nil
 	}
 	if in.nodes++; in.nodes > maxNodes {
-		return 0, faultf(n.Line, "yaml-limit", "the file holds more than %d values", maxNodes)
+		return weight{}, faultf(n.Line, "yaml-limit", "the file holds more than %d values", maxNodes)
 	}
 	if f := checkTag(n); f != nil {
-		return 0, f
+		return weight{}, f
 	}
-	in.sizes[n] = -1
-	total := 1
+	if f := checkEntries(n); f != nil {
+		return weight{}, f
+	}
+	if n.Anchor != "" {
+		in.sizes[n] = weight{}
+	}
+	total := weight{values: 1, bytes: len(n.Value)}
 	keys := map[string]int{}
 	for i, child := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 0 {
 			if f := checkKey(child, keys); f != nil {
-				return 0, f
+				return weight{}, f
 			}
 			if child.ShortTag() == "!!merge" && !mergeable(n.Content[i+1], true) {
-				return 0, faultf(child.Line, "yaml-syntax", "<< takes in a mapping that is marked with & elsewhere, as <<: *NAME, or a list of such")
+				return weight{}, faultf(child.Line, "yaml-syntax", "<< takes in a mapping that is marked with & elsewhere, as <<: *NAME, or a list of such")
 			}
 		}
 		size, f := in.size(child, depth+1)
 		if f != nil {
-			return 0, f
+			return weight{}, f
 		}
-		if total = addCapped(total, size); total > maxNodes {
-			return 0, faultf(n.Line, "yaml-limit", "the aliases of the file expand to more than %d values", maxNodes)
+		if total.addChild(n, i, size); total.values > maxNodes {
+			return weight{}, faultf(n.Line, "yaml-limit", "the aliases of the file expand to more than %d values", maxNodes)
+		}
+		if total.bytes > maxBytes {
+			return weight{}, faultf(child.Line, "yaml-limit", "the file expands to more than %d MiB; use fewer aliases, or move long values into mounted files", maxBytes>>20)
 		}
 	}
-	in.sizes[n] = total
+	if n.Anchor != "" {
+		in.sizes[n] = total
+	}
 	return total, nil
 }
 
-func addCapped(a, b int) int {
-	if a > math.MaxInt-b {
-		return math.MaxInt
+func checkEntries(n *yaml.Node) *fault {
+	limit := maxEntries
+	if n.Kind == yaml.MappingNode {
+		limit *= 2 // keys and values
 	}
-	return a + b
+	if len(n.Content) > limit {
+		return faultf(n.Content[limit].Line, "yaml-limit", "a list or mapping has more than %d entries; use fewer", maxEntries)
+	}
+	return nil
 }
 
 func checkKey(key *yaml.Node, seen map[string]int) *fault {

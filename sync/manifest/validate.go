@@ -26,7 +26,7 @@ var (
 
 // Validate finds what does not fit together in one stack, in a fixed order: references to nothing, ports and mounts taken twice, addresses
 // outside of their network, circles of dependencies, and values that no file could have. Each Problem has its place in a file, as far
-// as Origins knows it; all are errors but for a host port that two services share, which is a warning.
+// as Origins knows it; all are errors except shared host ports and start-first on local data, which are warnings.
 func Validate(s *Stack) []Problem {
 	v := &validator{stack: s, networks: map[string]*Network{}, volumes: map[string]bool{}, secrets: map[string]bool{}}
 	v.names()
@@ -189,6 +189,7 @@ func (v *validator) service(s *Service) {
 		}
 	}
 	v.update(s)
+	v.startFirst(s)
 	v.job(s)
 	v.autoscale(s)
 	if s.Schedule == nil {
@@ -324,7 +325,8 @@ func (s *Stack) Obstacles(service *Service) []Obstacle {
 	}
 	for i := range service.Containers {
 		for _, m := range service.Containers[i].Mounts {
-			if s.localData(m) && !(service.Stateful && m.Kind == MountAnonymous) { // there each task has its own
+			perTask := service.Stateful && m.Kind == MountAnonymous
+			if s.localData(m) && !perTask && !service.ShareData {
 				out = append(out, Obstacle{Why: cmp.Or(m.Source, m.Target) + " is local data, and the new version would write to data that the old one goes on with",
 					Out: "remove rollout, or, if both may use it at once, say x-gitops: storage: shared"})
 			}
@@ -496,6 +498,31 @@ func (v *validator) update(s *Service) {
 		v.add("update-value",
 			s.Name, s.Name+".rollback", "a rollback can't be rolled back; set failure_action to pause or continue in rollback_config")
 	}
+}
+
+// startFirst warns about local data that an old and a new task would write at the same time.
+func (v *validator) startFirst(s *Service) {
+	overlaps := (s.Update.StartFirst || s.Rollback.StartFirst) && !s.Single()
+	if !overlaps || s.ShareData || s.Job() {
+		return
+	}
+	var targets []string
+	for i := range s.Containers {
+		for _, m := range s.Containers[i].Mounts {
+			if !m.ReadOnly && v.stack.localData(m) {
+				targets = append(targets, m.Target)
+			}
+		}
+	}
+	if len(targets) == 0 {
+		return
+	}
+	at := s.Name + ".update"
+	if !s.Update.StartFirst {
+		at = s.Name + ".rollback"
+	}
+	v.add("start-first-data", s.Name, at, "start-first lets two tasks of %s write to %s at once (an anonymous volume or an image VOLUME forces stop-first instead); use order: stop-first, or set x-gitops shareData: true if that is safe", s.Name, strings.Join(targets, ", "))
+	v.out[len(v.out)-1].Severity = Warn
 }
 
 func (v *validator) container(s *Service, c *Container) {

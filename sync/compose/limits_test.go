@@ -1,0 +1,182 @@
+package compose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const webService = "services:\n  web:\n    image: x\n"
+
+// numbered repeats a text, with # replaced by a counter and ^ by its predecessor.
+func numbered(n int, text string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(strings.ReplaceAll(strings.ReplaceAll(text, "#", strconv.Itoa(i+1)), "^", strconv.Itoa(i)))
+	}
+	return b.String()
+}
+
+// oversized returns small trees that expand beyond a limit.
+func oversized() map[string]map[string]string {
+	const file = "compose.yaml"
+	long := strings.Repeat("x", 100_000)
+	big := "BIG=" + long + "\n"
+	env, envFile := webService+"    environment:\n", webService+"    env_file: e\n"
+	nested := strings.Repeat("${A:-", 100_000) + strings.Repeat("}", 100_000)
+	each := func(keys string) string { return "services:\n" + numbered(400, "  s#: {image: x, "+keys+"}\n") }
+	return map[string]map[string]string{
+		"aliases":            {file: "x-t: &t " + long + "\n" + env + numbered(4000, "      V#: *t\n")},
+		"aliased variable":   {file: "x-t: &t $BIG\n" + env + numbered(4000, "      V#: *t\n"), ".env": big},
+		"alias depth":        {file: "x-0: &a0 []\n" + numbered(300, "x-#: &a# [*a^]\n") + webService},
+		"long key":           {file: webService + "? x-" + long + "\n: [" + numbered(4000, "#,") + "]\n"},
+		"variables":          {file: env + numbered(4000, "      V#: $BIG\n"), ".env": big},
+		"inherited variable": {file: each("environment: [BIG]"), ".env": big},
+		"nested defaults":    {file: webService + "    hostname: " + nested},
+		"mapping":            {file: env + numbered(40_000, "      V#: x\n")},
+		"list":               {file: webService + "    volumes:\n" + numbered(8000, "      - /a/#:/b/#\n")},
+		"service size":       {file: webService + "    volumes:\n" + numbered(3000, "      - /srv/#:/data/#\n")},
+		"errors":             {file: webService + numbered(4000, "    key#: x\n")},
+		"extends chain":      {file: "services:\n  s0: {image: x}\n" + numbered(499, "  s#: {extends: s^}\n")},
+		"extends copies":     {file: each("extends: base") + "  base: {image: x, command: " + long + "}\n"},
+		"includes":           {file: "include:\n" + numbered(190, "  - i.yaml\n"), "i.yaml": "x-t: " + long},
+		"configs":            {file: each("configs: [c]") + "configs: {c: {content: " + long + "}}\n"},
+		"env lines":          {file: envFile, "e": numbered(80_000, "V#=x\n")},
+		"env service size":   {file: envFile, "e": numbered(19_000, "V#=x\n")},
+		"env nesting":        {file: envFile, "e": "A=" + nested},
+		"env doubling":       {file: envFile, "e": "V0: x\n" + numbered(60, "V#: $V^$V^\n")},
+		"env references":     {file: envFile, "e": numbered(10_000, "V#=$BIG\n"), ".env": big},
+		"env copies":         {file: each("env_file: e"), "e": numbered(5000, "V#=x\n")},
+	}
+}
+
+// The total of all allocations bounds both the peak memory and the work. The test is not parallel,
+// because the counter belongs to the process.
+func TestOversizedInputIsRefused(t *testing.T) {
+	for name, files := range oversized() {
+		t.Run(name, func(t *testing.T) {
+			root := writeTree(t, files)
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			b := load(t, Options{Root: root, Source: "shop"})
+			runtime.ReadMemStats(&after)
+			refused := slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool {
+				isLimit := slices.Contains([]string{"limit", "yaml-limit", "variable-syntax", "env-file"}, p.Rule)
+				return isLimit && p.File != "" && p.Line > 0
+			})
+			if !refused || len(b.Stacks) > 0 {
+				t.Errorf("want a limit with file and line, got:\n%.1000s", problemText(b.Problems))
+			}
+			if mb := (after.TotalAlloc - before.TotalAlloc) / 1e6; mb > 256 {
+				t.Errorf("allocated %d MB", mb)
+			}
+		})
+	}
+}
+
+func BenchmarkOversizedInput(b *testing.B) {
+	all := oversized()
+	for _, name := range sortedKeys(all) {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			root := writeTree(b, all[name])
+			for b.Loop() {
+				load(b, Options{Root: root, Source: "shop"})
+			}
+		})
+	}
+}
+
+// countdown is a context that is canceled after a number of checks.
+type countdown struct {
+	context.Context
+	left atomic.Int64
+}
+
+func (c *countdown) Err() error {
+	if c.left.Add(-1) < 0 {
+		return context.Canceled
+	}
+	return nil
+}
+
+func TestCancellationAtAnyPointCachesNothingPartial(t *testing.T) {
+	t.Parallel()
+	root := writeTree(t, map[string]string{
+		"compose.yaml": webService + "    env_file: e\n    volumes: [./d:/d:ro]\n", "e": "A=1\n", "d/f": "x",
+	})
+	want, hash := bundleBytes(load(t, Options{Root: root})), hasher(t, root)
+	for checks := int64(0); ; checks++ {
+		o := Options{Root: root, Hash: hash, Cache: &Cache{}}
+		ctx := &countdown{Context: t.Context()}
+		ctx.left.Store(checks)
+		_, err := Load(ctx, o)
+		if got := bundleBytes(load(t, o)); !slices.Equal(got, want) {
+			t.Fatalf("canceled after %d checks, the next load gives %s", checks, got)
+		}
+		if err == nil && checks > 10 {
+			return
+		}
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("canceled after %d checks: %v", checks, err)
+		}
+	}
+}
+
+func TestParseVars(t *testing.T) {
+	t.Parallel()
+	got := map[string]string{"Z": "z"}
+	err := ParseVars("f", []byte("\ufeffA=1 # pinned\nexport B=\"${A}\n$Z\"\n"), got)
+	if want := map[string]string{"A": "1", "B": "1\nz", "Z": "z"}; err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %q, %v", got, err)
+	}
+	for text, want := range map[string]string{
+		"\xff\xfeA\x00":      "f:1: the file is encoded in UTF-16",
+		"A\x00=\x00":         "f:1: the file is encoded in UTF-16",
+		"A=1\nB=${C:?}\n":    "f:2: required variable C",
+		"A=1\nB=hunter${2\n": "f:2: invalid variable reference",
+		"A=1\nB='hunter\n\n": "f:2: unterminated",
+		"A=1\nhunter!\n":     "f:2: invalid line",
+	} {
+		got := fmt.Sprint(ParseVars("f", []byte(text), map[string]string{}))
+		if !strings.HasPrefix(got, want) || strings.Contains(got, "hunter") {
+			t.Errorf("%q: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+// FuzzEnv checks that any env file gives bounded values or an error on one of its lines.
+func FuzzEnv(f *testing.F) {
+	for _, seed := range []string{
+		"A=1 # c\nexport B=\"$A\\n\\0044\"\n", "\ufeffA: '\n'\nSET\n", "A=${B:-${SET:+x}}${C:?why}", "A=\"\\", "A=$A$A\r\n",
+	} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		defer silence()()
+		values, lines, size := map[string]string{}, lineAt(data, len(data)), 0
+		if f := parseEnv("f", data, values, "", lookupTest); f != nil && (f.line < 1 || f.line > lines) {
+			t.Errorf("error on line %d of %d: %s", f.line, lines, f.msg)
+		}
+		for _, v := range values {
+			size += len(v)
+		}
+		if size > 2*(maxExpanded+len(data)) {
+			t.Errorf("the values have %d bytes", size)
+		}
+		for _, a := range assignments(data) {
+			if a.line > lines {
+				t.Errorf("%s is on line %d of %d", a.name, a.line, lines)
+			}
+		}
+	})
+}
