@@ -72,7 +72,7 @@
 //	input.stack     the stack: the fields of [manifest.Stack] and all below it, under their JSON names; fields that are not set are missing.
 //	                Sizes are texts ("64MiB": units.parse_bytes reads them), and so are cores ("0.5": to_number) and durations
 //	                ("10s": time.parse_duration_ns).
-//	                Values that look like secrets by their name are "***"
+//	                Values that are secret by their name or origin are "***"
 //	  …containers[_].imageRef    {name, tag, digest}: docker.io/library/nginx, 1.29, "" for what is not written
 //	  …containers[_].secretEnv   names of the variables whose value looks like a secret
 //	  …mounts[_].host            the real path of the host that a bind (or data or a seed below dataRoot) shows

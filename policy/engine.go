@@ -327,6 +327,8 @@ func (e *Engine) Hash() string { return e.hash }
 func (e *Engine) Rules() []Rule { return slices.Clone(e.rules) }
 
 // Expired are the exemptions of the policy source that no longer count: somebody should remove them, or renew them.
+//
+// Deprecated: A finding reports its own expired exemption; see Finding.Until.
 func (e *Engine) Expired(now time.Time) []Exemption {
 	return slices.DeleteFunc(slices.Clone(e.opts.Source.Exemptions), func(x Exemption) bool { return now.Before(x.Until) })
 }
@@ -419,6 +421,9 @@ func (e *Engine) Review(ctx context.Context, in Input) (Verdict, error) {
 		}
 	}
 	findings, err := e.ask(ctx, &in, items, v.Level)
+	if err == nil {
+		err = e.tolerateDeployed(ctx, in, v.Level, findings)
+	}
 	if err != nil {
 		return Verdict{Decision: Deny, Level: v.Level, PolicyHash: e.hash}, err
 	}
@@ -444,6 +449,9 @@ func (e *Engine) Review(ctx context.Context, in Input) (Verdict, error) {
 	}
 	if f, ok := e.levelNotice(&in.Stack, v.Level); ok {
 		findings = append(findings, f)
+	}
+	if in.Gate != PlanGate {
+		findings = append(findings, e.strayExemptions(&in.Stack)...)
 	}
 	v.Findings = trim(findings, in.Stack.Name)
 	return v, nil
@@ -513,7 +521,9 @@ func (e *Engine) Behind(ctx context.Context, s *manifest.Stack, written, real st
 		if err != nil {
 			return nil, err
 		}
-		return e.eval(ctx, Baseline, val)
+		// Tightened checks must neither stop a deployed task nor count as an exemption of written.
+		found, err := e.eval(ctx, Baseline, val)
+		return slices.DeleteFunc(found, func(f Finding) bool { return f.Tightened }), err
 	}
 	found, err := against(real)
 	if err != nil || len(found) == 0 {
@@ -570,6 +580,7 @@ func (e *Engine) finding(o map[string]any) Finding {
 	if d, ok := o["finding"].(map[string]any); ok {
 		f.Service, f.Container, f.Path, f.Message = str(d["service"]), str(d["container"]), str(d["path"]), str(d["message"])
 		f.WayOut = cmp.Or(str(d["way_out"]), f.WayOut)
+		f.Tightened, _ = d["tightened"].(bool)
 	}
 	f.Message, f.WayOut = clean(cmp.Or(f.Message, r.Title+".")), clean(f.WayOut)
 	if f.Path == "" {
@@ -625,7 +636,31 @@ func (e *Engine) exempt(f *Finding, now time.Time, v *Verdict) {
 const (
 	LevelRule = "policy/level" // a notice: the stack's own `policy:` has no effect
 	MoreRule  = "policy/more"  // there are more findings than a verdict holds
+
+	exemptionRule = "policy/exemption" // a notice: an exemption names an unknown service
 )
+
+// strayExemptions reports the stack's exemptions that name none of its services.
+func (e *Engine) strayExemptions(s *manifest.Stack) []Finding {
+	var names []string
+	for i := range s.Services {
+		for j := range s.Services[i].Containers {
+			names = append(names, s.Services[i].Containers[j].Name)
+		}
+	}
+	var out []Finding
+	for _, x := range e.opts.Source.Exemptions {
+		if x.Stack != s.Name || x.Service == "" || slices.Contains(names, x.Service) {
+			continue
+		}
+		out = append(out, Finding{
+			Set: "policy", Rule: exemptionRule, Severity: manifest.Notice, Stack: s.Name, File: x.File, Line: x.Line,
+			Message: clean(fmt.Sprintf("the exemption names service %q, which stack %s does not have.", x.Service, s.Name)),
+			WayOut:  clean("Remove it, or use one of: " + strings.Join(names, ", ") + "."),
+		})
+	}
+	return out
+}
 
 func (e *Engine) levelNotice(s *manifest.Stack, level Level) (Finding, bool) {
 	own, err := ParseLevel(s.Policy)

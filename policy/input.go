@@ -20,7 +20,7 @@ import (
 
 // inputVersion is part of the policy's hash. Raise it when what rules see, or how their findings are read, changes: all verdicts are
 // renewed then.
-const inputVersion = 3
+const inputVersion = 4
 
 // inputDoc is what rules see as `input`. The stack is written as JSON and then gets what [enrich] adds, which manifest itself does not
 // hold.
@@ -71,6 +71,10 @@ func inputValue(in Input, items []Item, cfg configFacts) (ast.Value, error) {
 	doc := inputDoc{Gate: in.Gate, Now: in.Now.UTC().Format(time.RFC3339), Stack: in.Stack, Images: images, Plan: items, Config: cfg}
 	if doc.Plan == nil {
 		doc.Plan = []Item{}
+	}
+	doc.Stack.Services = slices.Clone(in.Stack.Services)
+	for i := range doc.Stack.Services {
+		doc.Stack.Services[i] = in.Stack.Services[i].Redacted()
 	}
 	var v map[string]any
 	if err := throughJSON(doc, &v); err != nil {
@@ -128,6 +132,7 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 			}
 		}
 		mask(services[i]["labels"], "labels")
+		maskCommands(services[i], false)
 	}
 	volumes := objects(doc["volumes"])
 	for i, v := range s.Volumes {
@@ -170,6 +175,33 @@ func mask(v any, kind string) {
 			m[k] = manifest.MaskText(s)
 		}
 	}
+}
+
+// commandFields hold commands and URLs. Paths and options are not masked, because rules depend on them.
+var commandFields = []string{"command", "entrypoint", "test", "exec", "http", "prometheus"}
+
+// maskCommands masks the commands and URLs below v, in place.
+func maskCommands(v any, isCommand bool) any {
+	switch v := v.(type) {
+	case map[string]any:
+		for key, value := range v {
+			v[key] = maskCommands(value, slices.Contains(commandFields, key))
+		}
+	case []any:
+		if isCommand {
+			for _, i := range manifest.SecretArguments(v) {
+				v[i] = masked
+			}
+		}
+		for i := range v {
+			v[i] = maskCommands(v[i], isCommand)
+		}
+	case string:
+		if isCommand {
+			return manifest.MaskText(v)
+		}
+	}
+	return v
 }
 
 // hostLinks are the symbolic links that a Debian system has in its root: an address through them is an address of what they point to.

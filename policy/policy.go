@@ -142,6 +142,9 @@ type Finding struct {
 	Message string `json:"message"`
 	WayOut  string `json:"wayOut,omitempty"`
 
+	// Tightened marks a check that was added to a built-in set after its release. See Input.Deployed.
+	Tightened bool `json:"-"`
+
 	// Exempted findings deny nothing. Exemption is the reason that the policy source gives, Until its end. Both are set for an exemption that
 	// has ended, too, so that a person sees why the stack was allowed yesterday.
 	Exempted  bool      `json:"exempted,omitzero"`

@@ -182,6 +182,8 @@ func readLimited(fsys fs.FS, name string, limit int64) ([]byte, error) {
 }
 
 // ParseExemptions reads a file of exemptions. Rule names are checked by [New], which knows the rules.
+//
+// Deprecated: Use [LoadSource].
 func ParseExemptions(file string, data []byte) ([]Exemption, error) {
 	var src Source
 	err := src.readExemptions(file, data)
@@ -193,21 +195,22 @@ func (s *Source) readExemptions(file string, data []byte) error {
 	d.fields(root, map[string]func(*yaml.Node){"exemptions": func(n *yaml.Node) {
 		for _, item := range d.list(n) {
 			e := Exemption{File: file, Line: item.Line}
+			hasUntil := false
 			ok := d.fields(item, map[string]func(*yaml.Node){
 				"rule":    func(n *yaml.Node) { e.Rule = d.text(n) },
 				"stack":   func(n *yaml.Node) { e.Stack = d.text(n) },
 				"service": func(n *yaml.Node) { e.Service = d.text(n) },
 				"reason":  func(n *yaml.Node) { e.Reason = d.text(n) },
-				"until":   func(n *yaml.Node) { e.Until = d.day(n) },
+				"until":   func(n *yaml.Node) { e.Until, hasUntil = d.day(n), true },
 			})
 			for _, need := range []struct {
 				missing  bool
 				name, as string
 			}{
 				{e.Rule == "", "rule", "rule: baseline/engine-sockets"},
-				{e.Stack == "", "stack", "stack: the stack's name"},
-				{strings.TrimSpace(e.Reason) == "", "reason", "reason: why, for who reads it later"},
-				{e.Until.IsZero(), "until", "until: 2027-01-31, its last day"},
+				{e.Stack == "", "stack", "stack: shop"},
+				{strings.TrimSpace(e.Reason) == "", "reason", "reason: Collects host metrics."},
+				{!hasUntil, "until", "until: 2027-01-31"},
 			} {
 				if ok && need.missing && !d.failed(item.Line) {
 					d.fail(item, "an exemption needs %q: write `%s`", need.name, need.as)
@@ -282,7 +285,7 @@ func parseYAML(file string, data []byte) (*document, *yaml.Node) {
 		return d, nil
 	}
 	if err != nil {
-		d.errs = append(d.errs, fmt.Errorf("%s: %w", file, err))
+		d.errs = append(d.errs, syntaxError(file, data, err))
 		return d, nil
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
@@ -292,6 +295,28 @@ func parseYAML(file string, data []byte) (*document, *yaml.Node) {
 		return d, nil
 	}
 	return d, root.Content[0]
+}
+
+// yamlPosition matches the last position in a parser error and the text after it.
+var yamlPosition = regexp.MustCompile(`^.*line (\d{1,9})(?:, column \d+)?: (.+)`)
+
+// syntaxError formats an error of the YAML parser as FILE:LINE: message.
+func syntaxError(file string, data []byte, err error) error {
+	text := strings.ReplaceAll(strings.TrimPrefix(err.Error(), "yaml: "), "<unknown position>", "line 0")
+	m := yamlPosition.FindStringSubmatch(text)
+	if m == nil {
+		return fmt.Errorf("%s: invalid YAML: %s", file, text)
+	}
+	line, _ := strconv.Atoi(m[1]) // at most nine digits
+	if strings.HasPrefix(text, "while parsing") {
+		line++ // the library's parser counts from 0, its scanner from 1
+	}
+	lines := strings.Split(string(data), "\n")
+	line = min(max(line, 1), len(lines))
+	if strings.HasPrefix(strings.TrimLeft(lines[line-1], " "), "\t") {
+		return fmt.Errorf("%s:%d: indent with spaces, not with tabs", file, line)
+	}
+	return fmt.Errorf("%s:%d: invalid YAML: %s", file, line, m[2])
 }
 
 func (d *document) fail(n *yaml.Node, format string, args ...any) {

@@ -1,11 +1,11 @@
 # METADATA
 # title: No capabilities beyond Docker's default
 # description: >-
-#   Each capability is a part of root's power over the machine. Docker's default list is what ordinary programs need; SYS_ADMIN, SYS_MODULE,
-#   SYS_PTRACE, NET_ADMIN and others reach beyond the container.
+#   Docker's default capabilities are enough for ordinary programs. Others, such as SYS_ADMIN, SYS_MODULE, SYS_PTRACE
+#   and NET_ADMIN, grant privileges that reach beyond the container.
 # custom:
 #   way_out: >-
-#     Remove it from `cap_add`. If the program really needs it, write an exemption in the policy source.
+#     Remove it from `cap_add`, or add an exemption in the policy source.
 package baseline.capabilities
 
 deny contains data.lib.finding(c, sprintf("capAdd[%d]", [i]), sprintf("%s adds the capability %s.", [c.container.name, name])) if {

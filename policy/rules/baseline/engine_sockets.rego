@@ -1,14 +1,25 @@
 # METADATA
-# title: No sockets of container engines
+# title: No container engine sockets
 # description: >-
-#   Who can talk to an engine's socket can start a privileged container, so it is root on the machine. A read-only mount does not help: it
-#   keeps the file from being replaced, not from being used.
+#   Access to an engine's socket is equivalent to root on the host, because it can start a privileged container. A
+#   read-only mount does not prevent using the socket.
 # custom:
 #   way_out: >-
-#     Remove the mount. Nothing here reads Docker's API; programs that need it can't work without it, others run without the mount.
+#     Remove the mount; gitopsd does not serve the Docker API. To reach another engine on the host, add an exemption in
+#     the policy source.
 package baseline.engine_sockets
 
-deny contains data.lib.report(mount, concat("", [": ", why])) if {
+deny contains object.union(data.lib.report(mount, concat("", [", which ", why])), hint(mount)) if {
 	some mount in data.lib.host_mounts
 	why := data.lib.engine(mount)
 }
+
+# A parent directory is usually mounted for other reasons than the sockets in it.
+hint(mount) := {"way_out": parent_hint} if {
+	mount.host in {"/", "/run"}
+} else := {}
+
+parent_hint := concat(" ", [
+	"Mount only the directories that are needed. If the service needs all of it, as a host metrics exporter does,",
+	"add an exemption to exemptions.yaml in the policy source.",
+])

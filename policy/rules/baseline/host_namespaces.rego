@@ -1,8 +1,8 @@
 # METADATA
-# title: No namespaces of the host
+# title: No host namespaces
 # description: >-
-#   In the host's network, PID, IPC or user namespace a container sees, and may disturb, what runs beside it: host services that listen on
-#   localhost, other processes and their environment, shared memory.
+#   A container in the host's network, PID, IPC or user namespace can observe and disrupt services on localhost, other
+#   processes and their environment, and shared memory.
 # custom:
 #   way_out: >-
 #     Publish ports instead of `network_mode: host`, and remove `pid`, `ipc` and `userns_mode`.

@@ -1,13 +1,13 @@
 # METADATA
-# title: No sensitive paths of the host
+# title: No sensitive host paths
 # description: >-
-#   System directories hold the keys, programs and settings of the machine, and the state of other containers. A container that writes
-#   them owns the machine, and one that reads them learns its secrets. Directories of your own (/srv, /opt, /data, /mnt, below /home) are
-#   fine.
+#   System and home directories hold the host's keys, programs and configuration, and the state of other containers.
+#   Writing them gives control of the host, and reading them reveals its secrets. /srv, /opt, /data, /mnt and ordinary
+#   subdirectories of a home directory are allowed.
 # custom:
 #   way_out: >-
-#     Mount a named volume or a directory of your own, or keep the file in the repository and mount it by its relative path.
-#     /etc/localtime, /etc/timezone and CA certificates may be mounted read-only.
+#     Mount a named volume, a dedicated directory or a repository file instead, or add an exemption in the policy
+#     source. /etc/localtime, /etc/timezone and CA certificates may be mounted read-only.
 package baseline.host_paths
 
 # These and all below them, and every parent of them.
@@ -53,10 +53,17 @@ deny contains data.lib.report(mount, how) if {
 	how := {true: ", which is sensitive even read-only", false: ", which is sensitive"}[mount.read_only]
 }
 
+# A whole home directory contains the keys above.
+deny contains data.lib.tightened(data.lib.report(mount, ", which exposes a whole home directory and its keys")) if {
+	some mount in data.lib.host_mounts
+	regex.match(`^(/var)?/home(/[^/]+)?$`, mount.host)
+	not sensitive(mount)
+}
+
 # A data directory or a subpath that climbs out of the place it belongs to.
 deny contains data.lib.finding(c, sprintf("mounts[%s]", [mount.target]), message) if {
 	some c in data.lib.containers
 	some mount in c.container.mounts
 	mount.escapes
-	message := sprintf("the source of the mount at %s leaves the directory it belongs to.", [mount.target])
+	message := sprintf("the source of the mount at %s escapes its data directory or volume.", [mount.target])
 }

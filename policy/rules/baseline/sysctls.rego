@@ -1,11 +1,11 @@
 # METADATA
-# title: No sysctls that reach the host
+# title: No sysctls that affect the host
 # description: >-
-#   Only some kernel parameters are kept per namespace: net.*, System V IPC and POSIX message queues. All others, and these too in a
-#   namespace of the host, change the whole machine.
+#   Only net.*, System V IPC and POSIX message queue parameters are namespaced. All others change the host, as these do
+#   in a host namespace.
 # custom:
 #   way_out: >-
-#     Remove the line from `sysctls` and set the parameter on the machine itself, in /etc/sysctl.d.
+#     Remove the entry from `sysctls` and set it on the host, in /etc/sysctl.d.
 package baseline.sysctls
 
 ipc := {
@@ -31,7 +31,7 @@ own(name, service) if {
 deny contains {
 	"service": service.name,
 	"path": sprintf("%s.sysctls.%s", [service.name, written]),
-	"message": sprintf("%s sets %s, which is the whole machine's.", [service.name, written]),
+	"message": sprintf("%s sets %s, which affects the host.", [service.name, written]),
 } if {
 	some service in input.stack.services
 	some written, _ in service.sysctls

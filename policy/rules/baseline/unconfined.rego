@@ -1,13 +1,12 @@
 # METADATA
 # title: No unconfined profiles
 # description: >-
-#   Docker's seccomp and AppArmor profiles and the masked paths of /proc and /sys close doors from a container into the kernel that no
-#   ordinary program needs. A seccomp profile of the repository that allows what it does not name closes only the doors that its author
-#   thought of, so it counts as none; one that denies what it does not name is as good as its list.
+#   The default seccomp and AppArmor profiles and the masked paths in /proc and /sys block kernel interfaces that
+#   ordinary programs do not need. A custom seccomp profile that allows system calls by default counts as unconfined.
 # custom:
 #   way_out: >-
-#     Remove the line from `security_opt`, or give the seccomp profile a `defaultAction` that denies, such as SCMP_ACT_ERRNO, and name what
-#     the program needs. An AppArmor profile that the machine has loaded may be named.
+#     Remove the entry from `security_opt`, or use a seccomp profile whose `defaultAction` denies, such as
+#     SCMP_ACT_ERRNO. AppArmor profiles loaded on the host are allowed.
 package baseline.unconfined
 
 options contains {"at": c, "index": i, "key": pair[1], "value": lower(pair[2])} if {
@@ -32,5 +31,5 @@ loose("writable-cgroups", value) if not value in {"false", "0"}
 deny contains data.lib.finding(o.at, sprintf("securityOpt[%d]", [o.index]), message) if {
 	some o in options
 	loose(o.key, o.value)
-	message := sprintf("%s switches a protection off: %s=%s.", [o.at.container.name, o.key, o.value])
+	message := sprintf("%s disables a protection: %s=%s.", [o.at.container.name, o.key, o.value])
 }

@@ -16,6 +16,9 @@ finding(c, field, message) := {
 	"message": message,
 }
 
+# tightened marks the finding of a check that was added after its set was released. It only warns about a deployed stack.
+tightened(f) := object.union(f, {"tightened": true})
+
 # Every path of the host that the stack can reach: binds, data directories, and volumes whose options hide a bind. `host` is the real
 # path: clean, with the usual symbolic links of a Linux system followed (/var/run is /run, /bin is /usr/bin). `dir` is the same with a
 # slash at its end.
@@ -41,18 +44,18 @@ slash(path) := concat("", [path, "/"]) if path != "/"
 
 # report makes a finding of a host mount: who mounts what, and why that is not right.
 report(m, why) := finding(m.at, sprintf("mounts[%s]", [m.mount.target]), message) if {
-	message := sprintf("%s mounts %s of the host%s.", [m.at.container.name, written(m.mount), why])
+	message := sprintf("%s mounts host path %s%s.", [m.at.container.name, written(m.mount), why])
 }
 
 report(m, why) := {
 	"path": sprintf("volumes.%s", [m.volume]),
-	"message": sprintf("the volume %s is really %s of the host%s.", [m.volume, m.host, why]),
+	"message": sprintf("volume %s binds host path %s%s.", [m.volume, m.host, why]),
 }
 
 # written shows a path as it was written, and what it really is where that is another one.
 written(mount) := mount.host if object.get(mount, "source", "") in {mount.host, ""}
 
-written(mount) := sprintf("%s, that is %s", [mount.source, mount.host]) if not object.get(mount, "source", "") in {mount.host, ""}
+written(mount) := sprintf("%s (resolves to %s)", [mount.source, mount.host]) if not object.get(mount, "source", "") in {mount.host, ""}
 
 # within says whether a path is the directory or lies below it.
 within(path, dir) if path == dir
@@ -70,11 +73,11 @@ engine_dirs := {
 }
 
 # engine says what a host mount gives of a container engine: its socket, or a directory that holds sockets.
-engine(mount) := "that is the socket of a container engine" if {
+engine(mount) := "is a container engine socket" if {
 	parts := split(mount.host, "/")
 	parts[count(parts) - 1] in engine_sockets
-} else := "engines keep their sockets there" if {
+} else := "is in a container engine's socket directory" if {
 	strings.any_prefix_match(mount.dir, engine_dirs)
-} else := "the sockets of container engines are below it" if {
+} else := "contains container engine sockets" if {
 	strings.any_prefix_match(engine_dirs, mount.dir)
 }

@@ -1,10 +1,10 @@
 # METADATA
 # title: Containers drop all capabilities
 # description: >-
-#   Most programs need none of the capabilities of Docker's default list. Only NET_BIND_SERVICE, for ports below 1024, may be added again.
+#   Most programs need none of Docker's default capabilities. Only NET_BIND_SERVICE may be added back.
 # custom:
 #   way_out: >-
-#     Write `cap_drop: [ALL]`, and `cap_add: [NET_BIND_SERVICE]` where the program listens on a port below 1024.
+#     Set `cap_drop: [ALL]`, and `cap_add: [NET_BIND_SERVICE]` if the program listens on a port below 1024.
 package restricted.drop_all
 
 deny contains data.lib.finding(c, "capDrop", sprintf("%s does not drop all capabilities.", [c.container.name])) if {

@@ -1,11 +1,11 @@
 # METADATA
-# title: Containers run as another user than root
+# title: Containers do not run as root
 # description: >-
-#   Root in a container is root of the machine for everything that the walls around it let through. A program that is another user gains
-#   much less by breaking out.
+#   Root in a container is root on the host wherever isolation fails. An unprivileged user limits the damage of a
+#   container escape.
 # custom:
 #   way_out: >-
-#     Write `user:` with an id other than 0, as `user: "1000:1000"`, and give it the directories it writes.
+#     Set `user:` to a non-zero ID, such as `user: "1000:1000"`, and give that user the directories it writes to.
 package restricted.non_root
 
 # The runtime reads a number with its sign: +0 and -0 are 0.
@@ -18,7 +18,7 @@ deny contains data.lib.finding(c, "user", sprintf("%s runs as root: user is %q."
 	root(user(c.container))
 }
 
-deny contains data.lib.finding(c, "user", sprintf("%s runs as root: neither the file nor the image names a user.", [c.container.name])) if {
+deny contains data.lib.finding(c, "user", sprintf("%s runs as root: neither the service nor the image sets a user.", [c.container.name])) if {
 	some c in data.lib.containers
 	not c.container.user
 	input.images[c.container.image].user == ""
@@ -36,13 +36,13 @@ deny contains data.lib.finding(c, "user", message) if {
 	some c in data.lib.containers
 	not c.container.user
 	not input.images[c.container.image]
-	message := sprintf("%s may run as root: the file names no user and the image's is not known yet.", [c.container.name])
+	message := sprintf("%s may run as root: the service sets no user and the image's user is not known yet.", [c.container.name])
 }
 
 deny contains object.union(data.lib.finding(c, "user", message), {"way_out": way_out}) if {
 	some c in data.lib.containers
 	not c.container.user
 	trouble := input.images[c.container.image].trouble
-	message := sprintf("%s may run as root: the file names no user, and the image's is not known: %s.", [c.container.name, trouble])
-	way_out := "Write `user:`, or try again: the image is asked for again every minute, and at once by `gitopsctl sync`."
+	message := sprintf("%s may run as root: the service sets no user and the image's user is not known: %s.", [c.container.name, trouble])
+	way_out := "Set `user:`, or run `gitopsctl sync` to query the registry again. It is also retried every minute."
 }

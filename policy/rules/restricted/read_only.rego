@@ -1,9 +1,10 @@
 # METADATA
 # title: The root file system is read-only
-# description: Nobody can leave a changed program in a container whose file system is read-only; and what must be kept is seen to be in a volume.
+# description: >-
+#   A read-only root file system prevents tampering with programs and ensures that persistent data is in volumes.
 # custom:
 #   way_out: >-
-#     Write `read_only: true`, and mount a `tmpfs` or a volume where the program writes.
+#     Set `read_only: true`, and mount a `tmpfs` or a volume where the program writes.
 package restricted.read_only
 
 deny contains data.lib.finding(c, "readOnly", sprintf("the root file system of %s is writable.", [c.container.name])) if {

@@ -1,11 +1,11 @@
 # METADATA
 # title: Images come from trusted registries
 # description: >-
-#   Whoever owns the registry decides what runs. The policy source names those that you trust under `registries:`; without such a list
-#   this rule says nothing.
+#   A registry controls the images that it serves. The policy source lists trusted registries under `registries:`;
+#   without that list, this rule allows all.
 # custom:
 #   way_out: >-
-#     Use an image of a trusted registry, or add the registry to `registries:` in the policy source's policy.yaml.
+#     Use an image from a trusted registry, or add the registry to `registries:` in the policy source's policy.yaml.
 package restricted.registries
 
 trusted(name) if {

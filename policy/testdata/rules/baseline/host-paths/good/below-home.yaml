@@ -1,0 +1,1 @@
+container: {mounts: [{kind: bind, source: /home/user/media, target: /a}]}

@@ -1,0 +1,1 @@
+container: {env: {AUTHOR: abc, AUTHELIA_VERSION: v4, AUTH_TRUSTED_PROXIES: 10.1.0.0/16, WG_PUBLIC_KEY: abc}}

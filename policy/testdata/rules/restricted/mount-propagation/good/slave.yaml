@@ -1,0 +1,1 @@
+container: {mounts: [{kind: bind, source: /mnt, target: /mnt, propagation: rslave}]}
