@@ -19,7 +19,8 @@ type policyOptions struct {
 }
 
 func (c *cli) policyCmd() *cobra.Command {
-	return parent("policy", "Judge files by policy, and list its rules", `Judge files by policy without a daemon, and list the rules.`,
+	return parent("policy", "Check files against policy and list rules",
+		`Check files against policy and list its rules. No daemon is needed.`,
 		c.policyCheckCmd(), c.policyRulesCmd())
 }
 
@@ -27,14 +28,15 @@ func (c *cli) policyCheckCmd() *cobra.Command {
 	var o policyOptions
 	cmd := &cobra.Command{
 		Use:   "check PATH",
-		Short: "Judge the stacks of a directory by policy",
-		Long: `Judge the stacks of a directory by policy, as the daemon would before it accepts a commit. No daemon is needed. A stack
-that does not render can't be judged: its
-problems are listed instead.
+		Short: "Check the stacks in a directory against policy",
+		Long: `Evaluate policy as the daemon does before it accepts a commit. No daemon is needed. For a stack
+that fails to render, its errors are listed instead.
 
-With -o json the answer is {"findings": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
+With -o json, the output is {"findings": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
 
-Exit codes: 0 clean, or notices only, 1 errors were found, 2 it could not be judged.`,
+Exit codes: 0 no errors, 1 errors found, 2 policy could not be evaluated.`,
+		Example: `  gitopsctl policy check .
+  gitopsctl policy check . --policy ../policy --set restricted`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.render.path = args[0]
@@ -77,6 +79,8 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 	if err := c.only(); err != nil {
 		return err
 	}
+	ctx, cancel := c.limit(ctx, 0)
+	defer cancel()
 	engine, err := o.engine(ctx)
 	if err != nil {
 		return err
@@ -125,11 +129,13 @@ func (c *cli) policyRulesCmd() *cobra.Command {
 	var o policyOptions
 	cmd := &cobra.Command{
 		Use:   "rules",
-		Short: "List the rules of policy",
-		Long: `List the built-in rules, and with --policy your own. explain ID tells why there is a rule and what to do instead.
+		Short: "List policy rules",
+		Long: `List the built-in rules and, with --policy, custom rules. Run "gitopsctl explain ID" for a rule's
+rationale and fix.
 
-Exit codes: 0 done, 2 error.`,
-		Args: cobra.NoArgs,
+Exit codes: 0 success, 2 error.`,
+		Example: `  gitopsctl policy rules -o wide`,
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.only("wide", "name"); err != nil {
 				return err
@@ -139,7 +145,7 @@ Exit codes: 0 done, 2 error.`,
 				return err
 			}
 			rules := engine.Rules()
-			t := &table{columns: []string{"RULE", "SET", "TITLE"}, wide: []string{"WAY OUT"}}
+			t := &table{columns: []string{"RULE", "SET", "TITLE"}, wide: []string{"FIX"}}
 			for _, r := range rules {
 				t.add(r.ID, text(r.ID), text(r.Set), text(r.Title), text(r.WayOut))
 			}

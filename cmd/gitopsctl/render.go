@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,12 +17,13 @@ import (
 
 // renderOptions say which directory to read, as the daemon would read a commit of it.
 type renderOptions struct {
-	path     string
-	source   string
-	vars     []string
-	varFiles []string
-	cluster  string
-	profiles []string
+	path        string
+	source      string
+	vars        []string
+	varFiles    []string
+	cluster     string
+	profiles    []string
+	maxFileSize string
 }
 
 func (o *renderOptions) flags(f *pflag.FlagSet) {
@@ -32,6 +31,8 @@ func (o *renderOptions) flags(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from this `file` of KEY=VALUE lines; may be given again")
 	f.StringVar(&o.cluster, "cluster", "", "take the settings of this `name` under clusters: in gitops.yaml")
 	f.StringSliceVar(&o.profiles, "profile", nil, "switch this `profile` on; may be given again")
+	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(compose.DefaultMountedFileSize).String(),
+		"`size` limit of a mounted repository file; use the daemon's value")
 }
 
 // load renders the directory or file that the path names.
@@ -48,12 +49,20 @@ func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
 	if opts.Source == "" {
 		opts.Source = filepath.Base(root)
 	}
+	if o.maxFileSize != "" {
+		if opts.Limits.MountedFileSize, err = compose.ParseSize(o.maxFileSize); err != nil {
+			return nil, fmt.Errorf("--max-file-size: %w", err)
+		}
+	}
 	if isDir {
-		opts.Path = rel
+		opts.Path = filepath.ToSlash(rel)
 	} else {
 		opts.Files = []string{filepath.ToSlash(rel)}
 	}
 	b, err := compose.Load(ctx, opts)
+	if errors.Is(err, context.DeadlineExceeded) { // not wrapped: that would be reported as a slow daemon
+		return nil, fmt.Errorf("read %s: timed out; raise --timeout", o.path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.path, err)
 	}
@@ -114,18 +123,8 @@ func (o *renderOptions) variables() (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		sc := bufio.NewScanner(bytes.NewReader(b))
-		sc.Buffer(nil, maxVarFile)
-		for n := 1; sc.Scan(); n++ {
-			line := strings.TrimSpace(sc.Text())
-			if line == "" || strings.HasPrefix(line, "#") {
-				continue
-			}
-			k, v, ok := strings.Cut(strings.TrimPrefix(line, "export "), "=")
-			if k = strings.TrimSpace(k); !ok || k == "" {
-				return nil, fmt.Errorf("%s:%d: want KEY=VALUE", file, n)
-			}
-			vars[k] = unquote(strings.TrimSpace(v))
+		if err := compose.ParseVars(file, b, vars); err != nil {
+			return nil, err
 		}
 	}
 	for _, kv := range o.vars {
@@ -136,14 +135,6 @@ func (o *renderOptions) variables() (map[string]string, error) {
 		vars[k] = v
 	}
 	return vars, nil
-}
-
-// unquote takes one pair of quotes off.
-func unquote(s string) string {
-	if n := len(s); n >= 2 && (s[0] == '"' || s[0] == '\'') && s[n-1] == s[0] {
-		return s[1 : n-1]
-	}
-	return s
 }
 
 // readFile reads a file of a person's, up to a size.

@@ -13,13 +13,15 @@ func (c *cli) validateCmd() *cobra.Command {
 	var o renderOptions
 	cmd := &cobra.Command{
 		Use:   "validate PATH",
-		Short: "Read Compose files as the daemon would, and tell what is wrong with them",
-		Long: `Read the Compose files of a directory (or one file) as the daemon would read a commit, and list what is wrong, with file
-and line. No daemon is needed.
+		Short: "Check Compose files for errors",
+		Long: `Render the Compose files in a directory, or one file, as the daemon would render a commit, and
+list each problem with its file and line. No daemon is needed.
 
-With -o json the answer is {"problems": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
+With -o json, the output is {"problems": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
 
-Exit codes: 0 clean, or notices only, 1 errors were found, 2 it could not be read.`,
+Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
+		Example: `  gitopsctl validate .
+  gitopsctl validate shop/compose.yaml --var TAG=1.4 --profile debug`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.path = args[0]
@@ -34,6 +36,8 @@ func (c *cli) validate(ctx context.Context, o renderOptions) error {
 	if err := c.only(); err != nil {
 		return err
 	}
+	ctx, cancel := c.limit(ctx, 0)
+	defer cancel()
 	b, err := o.load(ctx)
 	if err != nil {
 		return err
