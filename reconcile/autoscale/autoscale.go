@@ -1,11 +1,12 @@
-// Package autoscale says how many tasks a service should have by what is measured of it.
+// Package autoscale computes the replica count of a service from its metrics.
 //
-// The flow: who leads measures each metric of the service ([Sample]) and calls [Next] with the present number of tasks, when that changed last, and the [Memory] that Next
-// returned before. It answers with the number that there should be, and why.
+// The leader measures each metric ([Sample]) and calls [Next] with the current count, its recent
+// changes and the [Memory] from the previous call. Next returns the new count and the reason for it.
 //
-// The formula, the tolerance, the stabilization windows and the rate limits are those that Kubernetes documents of its HorizontalPodAutoscaler
-// (kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale, "Algorithm details" and "Configurable scaling behavior"). One thing differs: a task that is not ready
-// counts as one without a figure when the number goes down, too, because the tasks that go are the last ones, and not those that are not ready.
+// The formula, tolerance, stabilization windows and rate limits follow the Kubernetes
+// HorizontalPodAutoscaler (kubernetes.io/docs/tasks/run-application/horizontal-pod-autoscale), with one
+// difference. An unready task also counts as a missing sample when scaling down, because scaling down
+// removes the highest slots rather than the unready tasks.
 package autoscale
 
 import (
@@ -16,126 +17,143 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// tolerance is how far a value may be from its target, as a part of it, without a change: the default of the HorizontalPodAutoscaler.
+// tolerance is the relative deviation from the target that causes no scaling.
 const tolerance = 0.1
 
-// Sample is what was measured of one metric.
+// reportAfterFailures is the number of consecutive failed measurements after which they are reported.
+const reportAfterFailures = 3
+
+// Sample is one measurement of a metric.
 type Sample struct {
-	Sum     float64 // of all tasks that have a figure, or of the service as a whole
-	Missing int     // tasks without a figure, or that are not ready
-	Trouble string  // why there is no figure at all; empty = there is one
+	Sum     float64 // over all measured tasks, or the value for the whole service
+	Missing int     // tasks that are unready or have no value
+	Trouble string  // why the measurement failed; empty on success
 }
 
-// Memory is what the next question needs of the earlier ones. Who leads has it; a new leader begins with an empty one, for which the present number counts as asked for.
+// Memory is the state that the leader keeps between calls of [Next]. A new leader starts with the zero
+// value, which treats the current count as the latest recommendation.
 type Memory struct {
-	Advice   []Advice // of the stabilization windows, oldest first
-	Failures int      // times in a row that something could not be measured
-	Trouble  string   // why, the last time
-	Same     int      // times in a row that it was that
+	Advice   []Advice // recommendations within the stabilization windows, oldest first
+	Failures int      // consecutive calls with a failed measurement
+	Trouble  string   // the last error
+	Same     int      // consecutive calls with that same error
 }
 
-// Advice is a number of tasks that was asked for, before the windows and the rate limits.
+// Advice is a recommended count, before stabilization and rate limits.
 type Advice struct {
 	At    time.Time
 	Count int
 }
 
-// patience is how often in a row a metric may have no figure before that is told: a source that comes and goes is not news each time.
-const patience = 3
-
-// Input is all that Next looks at. Times are log times.
+// Input is the argument of [Next]. All times are log times.
 type Input struct {
 	Policy  *manifest.Autoscale
-	Count   int                 // tasks that there should be now
-	Changes []state.ScaleChange // of that number, oldest first; those that the rate limits count
-	Memory  Memory              // what Next returned last
-	Samples []Sample            // of each metric, in their order
+	Count   int                 // the current desired count
+	Changes []state.ScaleChange // recent changes of Count, oldest first
+	Memory  Memory              // from the previous call
+	Samples []Sample            // one for each metric of the policy, in order
 	Now     time.Time
 }
 
-// Output is what follows from an Input.
+// Output is the result of [Next].
 type Output struct {
-	Count   int    // tasks that there should be from now on
-	Why     string // what was measured, and what it asks for
-	Trouble string // what can't be measured, once that has been so for a while; the number does not go down meanwhile
-	Lasting bool   // the Trouble is the same for a while, and not another one each time
+	Count   int    // the new desired count
+	Why     string // the measurement that determined it
+	Trouble string // the last error, after repeated failures
+	Lasting bool   // Trouble has not changed for several calls
 	Memory  Memory
 }
 
-// Next says how many tasks there should be.
+// Next returns the desired count. It never scales down by metrics while one of them is failing.
 func Next(in Input) Output {
-	if n := min(max(in.Count, in.Policy.Min), in.Policy.Max); n != in.Count { // the bounds are others than before
-		return Output{Count: n, Why: fmt.Sprintf("there may be %d to %d tasks now", in.Policy.Min, in.Policy.Max), Memory: Memory{Failures: in.Memory.Failures}}
+	policy := in.Policy
+	if n := min(max(in.Count, policy.Min), policy.Max); n != in.Count {
+		return Output{
+			Count:  n,
+			Why:    fmt.Sprintf("the allowed range changed to %d-%d tasks", policy.Min, policy.Max),
+			Memory: Memory{Failures: in.Memory.Failures},
+		}
 	}
 	out := Output{Count: in.Count, Memory: Memory{Advice: in.Memory.Advice}}
 	if out.Memory.Advice == nil {
 		out.Memory.Advice = []Advice{{in.Now, in.Count}}
 	}
-	want, found, trouble := in.Policy.Min, len(in.Policy.Metrics) == 0, ""
-	if found {
-		out.Why = "nothing asks for more"
+	want, hasProposal, failure := policy.Min, len(policy.Metrics) == 0, ""
+	if hasProposal {
+		out.Why = "no metric requires more than the minimum"
 	}
-	for i := range in.Policy.Metrics {
-		m, s := &in.Policy.Metrics[i], in.Samples[i]
+	for i := range policy.Metrics {
+		m, s := &policy.Metrics[i], in.Samples[i]
 		if s.Trouble != "" {
-			trouble = fmt.Sprintf("%s can't be measured: %s", m.Name(), s.Trouble)
+			failure = fmt.Sprintf("%s cannot be measured: %s", m.Name(), s.Trouble)
 			continue
 		}
-		if n, why := proposal(m, s, in.Count); !found || n > want {
-			want, out.Why, found = n, why, true
+		if n, why := proposeCount(m, s, in.Count); !hasProposal || n > want {
+			want, out.Why, hasProposal = n, why, true
 		}
 	}
-	if trouble != "" {
-		out.Memory.Failures, out.Memory.Trouble, out.Memory.Same = in.Memory.Failures+1, trouble, 1
-		if trouble == in.Memory.Trouble {
-			out.Memory.Same += in.Memory.Same
-		}
-		if out.Memory.Failures >= patience {
-			out.Trouble, out.Lasting = trouble, out.Memory.Same >= patience
-		}
+	if failure != "" {
+		out.recordFailure(in.Memory, failure)
 	}
-	if !found || trouble != "" && want < in.Count { // what could not be measured may ask for more
+	// The failing metric might require more tasks than the others.
+	unsafeScaleDown := failure != "" && want < in.Count
+	if !hasProposal || unsafeScaleDown {
 		return out
 	}
-	want = min(max(want, in.Policy.Min), in.Policy.Max)
-	out.Memory.Advice = append(keep(out.Memory.Advice, in.Now, max(in.Policy.Up.Stabilization, in.Policy.Down.Stabilization)), Advice{in.Now, want})
-	if out.Count = limited(in, stabilized(in, out.Memory.Advice)); out.Count != want && len(in.Policy.Metrics) > 0 {
-		out.Why += fmt.Sprintf(" asks for %d", want)
+	want = min(max(want, policy.Min), policy.Max)
+	window := max(policy.Up.Stabilization, policy.Down.Stabilization)
+	out.Memory.Advice = append(recentAdvice(out.Memory.Advice, in.Now, window), Advice{in.Now, want})
+	out.Count = limitRate(in, stabilizeCount(in, out.Memory.Advice))
+	if out.Count != want && len(policy.Metrics) > 0 {
+		out.Why += fmt.Sprintf(" requires %d", want)
 	}
 	return out
 }
 
-// proposal is the number of tasks that one metric asks for: ceil(present × value / target).
-func proposal(m *manifest.ScaleMetric, s Sample, count int) (int, string) {
-	each := s.Sum // what a task has
-	if counted := count - s.Missing; !m.Average && counted > 0 {
-		each /= float64(counted)
+// recordFailure counts a failed measurement and reports it once failures persist.
+func (out *Output) recordFailure(previous Memory, failure string) {
+	out.Memory.Failures, out.Memory.Trouble, out.Memory.Same = previous.Failures+1, failure, 1
+	if failure == previous.Trouble {
+		out.Memory.Same += previous.Same
 	}
-	why := fmt.Sprintf("%s %s of %s", m.Name(), m.Amount(each), m.Target)
+	if out.Memory.Failures >= reportAfterFailures {
+		out.Trouble, out.Lasting = failure, out.Memory.Same >= reportAfterFailures
+	}
+}
+
+// proposeCount returns the count that one metric requires, ceil(count × value / target), and the reason.
+func proposeCount(m *manifest.ScaleMetric, s Sample, count int) (int, string) {
+	perTask := s.Sum
+	if counted := count - s.Missing; !m.Average && counted > 0 {
+		perTask /= float64(counted)
+	}
+	why := fmt.Sprintf("%s %s of %s", m.Name(), m.Amount(perTask), m.Target)
 	goal, err := m.Goal()
-	if err != nil { // what was accepted has one
+	if err != nil { // unreachable: admission validates the target
 		return count, why
 	}
-	if count == 0 { // there is nobody to share it with
+	if count == 0 { // there is no per-task value
 		return ceil(s.Sum / goal), why
 	}
-	ratio := each / goal
-	if near(ratio) {
+	ratio := perTask / goal
+	if isWithinTolerance(ratio) {
 		return count, why
 	}
-	need := ratio * float64(count-s.Missing) // a task without a figure has nothing when more are asked for
+	need := ratio * float64(count-s.Missing) // when scaling up, unmeasured tasks count as idle
 	if ratio < 1 {
-		need += float64(s.Missing) // and all of the target when fewer are
+		need += float64(s.Missing) // when scaling down, they count as exactly on target
 	}
-	if with := need / float64(count); near(with) || with < 1 != (ratio < 1) {
+	adjusted := need / float64(count)
+	reversesDirection := (adjusted < 1) != (ratio < 1)
+	if isWithinTolerance(adjusted) || reversesDirection {
 		return count, why
 	}
 	return ceil(need), why
 }
 
-func near(ratio float64) bool { return ratio >= 1-tolerance && ratio <= 1+tolerance }
+func isWithinTolerance(ratio float64) bool { return ratio >= 1-tolerance && ratio <= 1+tolerance }
 
-// ceil is the least whole number that is not below x, but for what rounding added to it.
+// ceil rounds up, ignoring floating-point error.
 func ceil(x float64) int {
 	const most = 1 << 30
 	n := int(min(x, most))
@@ -145,8 +163,8 @@ func ceil(x float64) int {
 	return n
 }
 
-// keep drops the advice that is older than a window.
-func keep(all []Advice, now time.Time, window manifest.Duration) []Advice {
+// recentAdvice returns the recommendations within a window.
+func recentAdvice(all []Advice, now time.Time, window manifest.Duration) []Advice {
 	var out []Advice
 	for _, a := range all {
 		if a.At.After(now.Add(-window.Std())) {
@@ -156,38 +174,38 @@ func keep(all []Advice, now time.Time, window manifest.Duration) []Advice {
 	return out
 }
 
-// stabilized is the number that is nearest to the present one of all that were asked for in the window of each direction.
-func stabilized(in Input, advice []Advice) int {
+// stabilizeCount returns the smallest change that all recommendations in the window agree on.
+func stabilizeCount(in Input, advice []Advice) int {
 	now := advice[len(advice)-1].Count
 	up, down := now, now
-	for _, a := range keep(advice, in.Now, in.Policy.Up.Stabilization) {
+	for _, a := range recentAdvice(advice, in.Now, in.Policy.Up.Stabilization) {
 		up = min(up, a.Count)
 	}
-	for _, a := range keep(advice, in.Now, in.Policy.Down.Stabilization) {
+	for _, a := range recentAdvice(advice, in.Now, in.Policy.Down.Stabilization) {
 		down = max(down, a.Count)
 	}
 	return min(max(in.Count, up), down)
 }
 
-// limited is the number that the rates allow now on the way to the one wanted.
-func limited(in Input, want int) int {
+// limitRate returns the count closest to want that the rate limits allow.
+func limitRate(in Input, want int) int {
 	switch {
 	case want > in.Count:
 		r := in.Policy.Up
-		began := in.Count - changed(in.Changes, in.Now, r.Period)
-		most := max(began+r.Tasks, ceil(float64(began)*(1+float64(r.Percent)/100)), 1) // no percentage leads away from 0
+		initial := in.Count - netChange(in.Changes, in.Now, r.Period)
+		most := max(initial+r.Tasks, ceil(float64(initial)*(1+float64(r.Percent)/100)), 1) // a percentage of 0 is 0
 		return min(want, max(most, in.Count))
 	case want < in.Count:
 		r := in.Policy.Down
-		began := in.Count - changed(in.Changes, in.Now, r.Period)
-		least := min(began-r.Tasks, int(float64(began)*(1-float64(r.Percent)/100)))
+		initial := in.Count - netChange(in.Changes, in.Now, r.Period)
+		least := min(initial-r.Tasks, int(float64(initial)*(1-float64(r.Percent)/100)))
 		return max(want, min(least, in.Count))
 	}
 	return want
 }
 
-// changed is by how much the number grew within the period, less what it shrank by.
-func changed(all []state.ScaleChange, now time.Time, period manifest.Duration) int {
+// netChange sums the changes of the count within a period.
+func netChange(all []state.ScaleChange, now time.Time, period manifest.Duration) int {
 	n := 0
 	for _, c := range all {
 		if c.At.After(now.Add(-period.Std())) {
