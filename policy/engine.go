@@ -186,7 +186,9 @@ func (e *Engine) parse(name, src, set string) (*ast.Module, error) {
 	pkg := packagePath(m)
 	row := m.Package.Location.Row
 	if len(pkg) == 0 || pkg[0] != set {
-		return nil, fail(row, "package %s: your own rules live in packages below custom, as `package custom.registry_mirror`", strings.Join(pkg, "."))
+		return nil, fail(row,
+			"package %s: custom rules must be in a package under custom, such as `package custom.registry_mirror`",
+			strings.Join(pkg, "."))
 	}
 	judges := false
 	for _, r := range m.Rules {
@@ -194,7 +196,7 @@ func (e *Engine) parse(name, src, set string) (*ast.Module, error) {
 			continue
 		} else if r.Head.RuleKind() != ast.MultiValue || len(r.Head.Ref()) != 1 {
 			return nil, fail(r.Location.Row,
-				"%s must be a set of findings: write `%s contains {\"service\": …, \"message\": …} if { … }`", head, head)
+				"%s must be a set of findings: use `%s contains {\"service\": …, \"message\": …} if { … }`", head, head)
 		}
 		judges = true
 	}
@@ -209,14 +211,16 @@ func (e *Engine) parse(name, src, set string) (*ast.Module, error) {
 		return m, nil
 	}
 	if len(pkg) != 2 || !ruleName.MatchString(pkg[1]) {
-		return nil, fail(row, "package %s: a rule's package is %s and one name of small letters, digits and _", strings.Join(pkg, "."), set)
+		return nil, fail(row, "package %s: a rule's package must be %s.NAME, with lowercase letters, digits and _",
+			strings.Join(pkg, "."), set)
 	}
 	r := Rule{ID: set + "/" + strings.ReplaceAll(pkg[1], "_", "-"), Set: set}
 	if set == Custom {
 		r.File = name
 	}
 	if old, twice := e.byID[r.ID]; twice {
-		return nil, fail(row, "package %s: %s already denies or warns in this package: one file holds one rule", strings.Join(pkg, "."), old.File)
+		return nil, fail(row,
+			"package %s: %s already defines deny or warn; use one file per rule", strings.Join(pkg, "."), old.File)
 	}
 	for _, a := range m.Annotations {
 		if a.Scope != "package" {
@@ -228,7 +232,7 @@ func (e *Engine) parse(name, src, set string) (*ast.Module, error) {
 		}
 	}
 	if r.Title == "" {
-		return nil, fail(row, "the rule has no title: write a comment `# METADATA` with `# title: …` (and `# description: …`) above the package")
+		return nil, fail(row, "the rule has no title; add `# METADATA` and `# title: …` comments above the package")
 	}
 	e.rules = append(e.rules, r)
 	e.byID[r.ID] = r
@@ -295,7 +299,7 @@ func (e *Engine) entry(set string, mods map[string]*ast.Module) (*ast.Module, er
 	b.WriteByte('\n')
 	m, err := ast.ParseModule(entryPackage(set)+".rego", b.String())
 	if err != nil {
-		return nil, fmt.Errorf("gather the rules of %s: %w", set, err)
+		return nil, fmt.Errorf("combine the %s rules: %w", set, err)
 	}
 	return m, nil
 }
@@ -305,7 +309,8 @@ func (e *Engine) checkExemptions() error {
 	for _, x := range e.opts.Source.Exemptions {
 		if _, ok := e.byID[x.Rule]; !ok {
 			known := strings.Join(slices.Sorted(maps.Keys(e.byID)), ", ")
-			errs = append(errs, fmt.Errorf("%s:%d: no rule is called %q; there are %s", x.File, x.Line, x.Rule, known))
+			errs = append(errs,
+				fmt.Errorf("%s:%d: unknown rule %q; expected one of: %s", x.File, x.Line, x.Rule, known))
 		}
 	}
 	return errors.Join(errs...)
@@ -486,12 +491,13 @@ func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) 
 		fs, err := e.eval(limited, set, val)
 		switch {
 		case ctx.Err() != nil:
-			return nil, fmt.Errorf("judge stack %s: %w", in.Stack.Name, ctx.Err())
+			return nil, fmt.Errorf("evaluate policy for stack %s: %w", in.Stack.Name, ctx.Err())
 		case limited.Err() != nil:
-			return nil, fmt.Errorf("judge stack %s: the %s rules took longer than %s, so the stack stays as it is: "+
-				"make the rules simpler (a loop over all pairs is the usual cause)", in.Stack.Name, set, e.opts.Timeout)
+			return nil, fmt.Errorf("evaluate policy for stack %s: the %s rules took longer than %s, "+
+				"so the stack is blocked; simplify the rules (nested loops are the usual cause)",
+				in.Stack.Name, set, e.opts.Timeout)
 		case err != nil:
-			return nil, fmt.Errorf("judge stack %s by the %s rules: %w", in.Stack.Name, set, err)
+			return nil, fmt.Errorf("evaluate policy for stack %s: %s rules: %w", in.Stack.Name, set, err)
 		}
 		for _, f := range fs {
 			f.Stack = in.Stack.Name
@@ -516,7 +522,8 @@ func (e *Engine) Behind(ctx context.Context, s *manifest.Stack, written, real st
 	defer cancel()
 	against := func(path string) ([]Finding, error) {
 		m := manifest.Mount{Kind: manifest.MountBind, Source: path, Target: "/", ReadOnly: readOnly}
-		in.Stack.Services = []manifest.Service{{Name: "it", Containers: []manifest.Container{{Name: "it", Mounts: []manifest.Mount{m}}}}}
+		c := manifest.Container{Name: "the task", Mounts: []manifest.Mount{m}} // the name begins the message
+		in.Stack.Services = []manifest.Service{{Name: c.Name, Containers: []manifest.Container{c}}}
 		val, err := inputValue(in, nil, e.config())
 		if err != nil {
 			return nil, err
@@ -554,16 +561,17 @@ func (e *Engine) eval(ctx context.Context, set string, input ast.Value) ([]Findi
 	if err != nil {
 		var te *topdown.Error
 		if errors.As(err, &te) && te.Location != nil {
-			return nil, fmt.Errorf("%s:%d: %s; the stack stays as it is until the rule is repaired", te.Location.File, te.Location.Row, te.Message)
+			return nil, fmt.Errorf("%s:%d: %s; the stack is blocked until the rule is fixed",
+				te.Location.File, te.Location.Row, te.Message)
 		}
 		return nil, err
 	}
 	if len(rs) != 1 || len(rs[0].Expressions) != 1 {
-		return nil, errors.New("the rules gave no answer")
+		return nil, errors.New("the rules returned no result")
 	}
 	list, ok := rs[0].Expressions[0].Value.([]any)
 	if !ok {
-		return nil, errors.New("the rules gave something that is no list of findings")
+		return nil, errors.New("the rules did not return a list of findings")
 	}
 	out := make([]Finding, 0, len(list))
 	for _, el := range list {
@@ -623,7 +631,7 @@ func (e *Engine) exempt(f *Finding, now time.Time, v *Verdict) {
 	}
 	f.Exemption, f.Until = used.Reason, used.Until
 	if !now.Before(used.Until) {
-		f.Message += fmt.Sprintf(" Its exemption ended on %s.", lastDay(used.Until))
+		f.Message += fmt.Sprintf(" Its exemption expired on %s.", lastDay(used.Until))
 		return
 	}
 	f.Exempted, f.Severity = true, manifest.Notice
@@ -655,8 +663,9 @@ func (e *Engine) strayExemptions(s *manifest.Stack) []Finding {
 		}
 		out = append(out, Finding{
 			Set: "policy", Rule: exemptionRule, Severity: manifest.Notice, Stack: s.Name, File: x.File, Line: x.Line,
-			Message: clean(fmt.Sprintf("the exemption names service %q, which stack %s does not have.", x.Service, s.Name)),
-			WayOut:  clean("Remove it, or use one of: " + strings.Join(names, ", ") + "."),
+			Message: clean(fmt.Sprintf("the exemption names service %q, which stack %s does not have.",
+				x.Service, s.Name)),
+			WayOut: clean("Remove it, or use one of: " + strings.Join(names, ", ") + "."),
 		})
 	}
 	return out
@@ -671,7 +680,7 @@ func (e *Engine) levelNotice(s *manifest.Stack, level Level) (Finding, bool) {
 	return Finding{
 		Set: "policy", Rule: LevelRule, Severity: manifest.Notice, Stack: s.Name, Path: "policy", File: pos.File, Line: pos.Line,
 		Message: fmt.Sprintf("`policy: %s` has no effect: the level of this stack is %s, and a repository can only make policy stricter.", own, level),
-		WayOut: fmt.Sprintf("Loosen it where the machines' owners decide: `stacks: {%s: {level: %s}}` in policy.yaml of the policy source, "+
+		WayOut: fmt.Sprintf("To relax it, set `stacks: {%s: {level: %s}}` in the policy source's policy.yaml, "+
 			"or policy.level in the daemon's configuration.", s.Name, own),
 	}, true
 }

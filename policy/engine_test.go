@@ -98,7 +98,7 @@ func TestFindingsNamePlaces(t *testing.T) {
 	f := review(t, e, in(map[string]manifest.Pos{"web.privileged": at(4)})).Findings
 	i := slices.IndexFunc(f, func(f Finding) bool { return f.Rule == "baseline/privileged" })
 	want := "shop/compose.yaml:4: error: web runs privileged. " +
-		"Remove `privileged: true` and name what the program needs, in `cap_add` or `devices`. [baseline/privileged]"
+		"Remove `privileged: true` and list what the program needs in `cap_add` or `devices`. [baseline/privileged]"
 	if got := f[i].String(); got != want {
 		t.Errorf("\n got %s\nwant %s", got, want)
 	}
@@ -145,7 +145,7 @@ func TestLevels(t *testing.T) {
 			}
 		})
 	}
-	if _, err := New(t.Context(), Options{Level: "lax"}); err == nil || !strings.Contains(err.Error(), `"lax" is no policy level`) {
+	if _, err := New(t.Context(), Options{Level: "lax"}); err == nil || !strings.Contains(err.Error(), `unknown policy level "lax"`) {
 		t.Errorf("an unknown level: %v", err)
 	}
 }
@@ -173,9 +173,9 @@ func TestExemptions(t *testing.T) {
 		{"of another stack", exempt(Exemption{Rule: rule, Stack: "blog", Until: day(25)}), Deny, time.Time{}, "web runs privileged."},
 		{"of another rule", exempt(Exemption{Rule: "baseline/devices", Stack: "shop", Until: day(25)}), Deny, time.Time{}, "web runs privileged."},
 		{"that has ended", exempt(Exemption{Rule: rule, Stack: "shop", Until: day(20)}), Deny, time.Time{},
-			"web runs privileged. Its exemption ended on 2026-11-19."},
+			"web runs privileged. Its exemption expired on 2026-11-19."},
 		{"that ends this instant", exempt(Exemption{Rule: rule, Stack: "shop", Until: now}), Deny, time.Time{},
-			"web runs privileged. Its exemption ended on 2026-11-20."},
+			"web runs privileged. Its exemption expired on 2026-11-20."},
 		{"that ends after this instant", exempt(Exemption{Rule: rule, Stack: "shop", Until: now.Add(1)}), Allow, now.Add(1), "web runs privileged."},
 		{"two", exempt(Exemption{Rule: rule, Stack: "shop", Until: day(24)}, Exemption{Rule: rule, Stack: "shop", Until: day(26)}),
 			Allow, day(26), "web runs privileged."},
@@ -185,6 +185,7 @@ func TestExemptions(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			e := newEngine(t, c.opts)
 			v := review(t, e, Input{Stack: stackOf("shop", privileged)})
+			v.Findings = slices.DeleteFunc(v.Findings, func(f Finding) bool { return f.Rule == exemptionRule })
 			if v.Decision != c.decision || !v.Until.Equal(c.until) || len(v.Findings) != 1 || v.Findings[0].Message != c.message {
 				t.Fatalf("%+v", v)
 			}
@@ -245,9 +246,9 @@ func TestWhatALinkLeadsTo(t *testing.T) {
 	}{
 		{"/srv/shop/data", "/mnt/disk/shop", false, enforced, ""},
 		{"/etc/localtime", "/usr/share/zoneinfo/Europe/Berlin", true, enforced, ""},
-		{"/srv/shop/data/link", "/", false, enforced, "it mounts / of the host: the sockets of container engines are below it."},
-		{"/srv/shop/data/link", "/etc", true, enforced, "it mounts /etc of the host, which is sensitive even read-only."},
-		{"", "/var/lib/docker", false, enforced, "it mounts /var/lib/docker of the host, which is sensitive."},
+		{"/srv/shop/data/link", "/", false, enforced, "the task mounts host path /, which contains container engine sockets."},
+		{"/srv/shop/data/link", "/etc", true, enforced, "the task mounts host path /etc, which is sensitive even read-only."},
+		{"", "/var/lib/docker", false, enforced, "the task mounts host path /var/lib/docker, which is sensitive."},
 		{"/var/run/docker.sock", "/run/docker.sock", false, enforced, ""}, // whoever let the one through let the other
 		{"/srv/shop/data/link", "/etc", false, off, ""},
 	} {
@@ -434,7 +435,7 @@ func TestARuleThatFailsBlocks(t *testing.T) {
 	if err == nil || v.Allowed() || v.PolicyHash != e.Hash() {
 		t.Fatalf("%+v, %v", v, err)
 	}
-	for _, part := range []string{"judge stack shop by the custom rules", "broken.rego:5", "until the rule is repaired"} {
+	for _, part := range []string{"for stack shop: custom rules", "broken.rego:5", "until the rule is fixed"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q lacks %q", err, part)
 		}
@@ -627,7 +628,7 @@ func TestAllowedBuiltins(t *testing.T) {
 func TestMessagesAreOneCleanLine(t *testing.T) {
 	s := stackOf("shop", func(s *manifest.Stack) { s.Services[0].Sysctls = map[string]string{"vm.\x1b[2J\nx": "1"} })
 	v := review(t, newEngine(t, Options{}), Input{Stack: s})
-	if m := v.Findings[0].Message; m != "web sets vm. [2J x, which is the whole machine's." {
+	if m := v.Findings[0].Message; m != "web sets vm. [2J x, which affects the host." {
 		t.Errorf("%q", m)
 	}
 }

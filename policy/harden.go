@@ -64,17 +64,18 @@ func harden(c *manifest.Container, d Defaults) []Applied {
 		if r.MemorySwap > 0 && r.MemorySwap < r.Memory {
 			r.Memory = r.MemorySwap
 		}
-		tell("resources.memory", r.Memory.String(), "mem_limit: 2g  # your own value wins over defaults:")
+		tell("resources.memory", r.Memory.String(), "mem_limit: 2g  # overrides defaults:")
 	}
 	if r.CPU == 0 && d.CPU != 0 {
 		r.CPU = max(d.CPU, r.ReserveCPU)
-		tell("resources.cpu", r.CPU.String(), "cpus: 2  # your own value wins over defaults:")
+		tell("resources.cpu", r.CPU.String(), "cpus: 2  # overrides defaults:")
 	}
 	if c.Privileged {
 		return told
 	}
 	if !slices.Contains(c.CapDrop, "ALL") && !slices.Contains(c.CapAdd, "ALL") {
-		tell("capAdd", "only Docker's default capabilities: "+strings.Join(DefaultCapabilities(), ", "), "cap_add: [NET_ADMIN]  # name what it needs")
+		tell("capAdd", "only Docker's default capabilities: "+strings.Join(DefaultCapabilities(), ", "),
+			"cap_add: [NET_ADMIN]  # list the required capabilities")
 	}
 	if !hasOption(c.SecurityOpt, "seccomp") {
 		tell("securityOpt", "Docker's default seccomp profile", `security_opt: ["seccomp=unconfined"]`)

@@ -15,9 +15,9 @@ func TestHarden(t *testing.T) {
 	limits := Defaults{Memory: 256 << 20, CPU: 5e8}
 	const (
 		pids     = "web.resources.pids=4096 <- pids_limit: -1"
-		memory   = "web.resources.memory=256MiB <- mem_limit: 2g  # your own value wins over defaults:"
-		cpu      = "web.resources.cpu=0.5 <- cpus: 2  # your own value wins over defaults:"
-		caps     = "web.capAdd <- cap_add: [NET_ADMIN]  # name what it needs"
+		memory   = "web.resources.memory=256MiB <- mem_limit: 2g  # overrides defaults:"
+		cpu      = "web.resources.cpu=0.5 <- cpus: 2  # overrides defaults:"
+		caps     = "web.capAdd <- cap_add: [NET_ADMIN]  # list the required capabilities"
 		seccomp  = `web.securityOpt=Docker's default seccomp profile <- security_opt: ["seccomp=unconfined"]`
 		apparmor = `web.securityOpt=Docker's default AppArmor profile, where the kernel has AppArmor <- security_opt: ["apparmor=unconfined"]`
 	)
@@ -35,11 +35,11 @@ func TestHarden(t *testing.T) {
 			manifest.Resources{Pids: -1, Memory: 1 << 30, CPU: 2e9}, []string{caps, seccomp, apparmor}},
 		{"a swap limit below the default", manifest.Container{Resources: manifest.Resources{Pids: 9, CPU: 1, MemorySwap: 64 << 20}}, limits,
 			manifest.Resources{Pids: 9, CPU: 1, Memory: 64 << 20, MemorySwap: 64 << 20},
-			[]string{"web.resources.memory=64MiB <- mem_limit: 2g  # your own value wins over defaults:", caps, seccomp, apparmor}},
+			[]string{"web.resources.memory=64MiB <- mem_limit: 2g  # overrides defaults:", caps, seccomp, apparmor}},
 		{"more reserved than the default", manifest.Container{Resources: manifest.Resources{Pids: 9, ReserveMemory: 512 << 20, ReserveCPU: 1e9}}, limits,
 			manifest.Resources{Pids: 9, CPU: 1e9, Memory: 512 << 20, ReserveMemory: 512 << 20, ReserveCPU: 1e9},
-			[]string{"web.resources.memory=512MiB <- mem_limit: 2g  # your own value wins over defaults:",
-				"web.resources.cpu=1 <- cpus: 2  # your own value wins over defaults:", caps, seccomp, apparmor}},
+			[]string{"web.resources.memory=512MiB <- mem_limit: 2g  # overrides defaults:",
+				"web.resources.cpu=1 <- cpus: 2  # overrides defaults:", caps, seccomp, apparmor}},
 		{"privileged", manifest.Container{Privileged: true}, Defaults{}, manifest.Resources{Pids: 4096}, []string{pids}},
 		{"drops all, own profiles", manifest.Container{CapDrop: []string{"ALL"}, SecurityOpt: []string{"seccomp:unconfined", "apparmor=mine"}}, Defaults{},
 			manifest.Resources{Pids: 4096}, []string{pids}},

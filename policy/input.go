@@ -78,14 +78,14 @@ func inputValue(in Input, items []Item, cfg configFacts) (ast.Value, error) {
 	}
 	var v map[string]any
 	if err := throughJSON(doc, &v); err != nil {
-		return nil, fmt.Errorf("write stack %s for policy: %w", in.Stack.Name, err)
+		return nil, fmt.Errorf("encode stack %s for policy: %w", in.Stack.Name, err)
 	}
 	services := objects(v["stack"].(map[string]any)["services"])
 	for i, s := range in.Stack.Services {
 		// One by one: a rule that looks for a port must find it in a range too.
 		var ports []any
 		if err := throughJSON([]manifest.Port(s.Ports), &ports); err != nil {
-			return nil, fmt.Errorf("write the ports of stack %s for policy: %w", in.Stack.Name, err)
+			return nil, fmt.Errorf("encode the ports of stack %s for policy: %w", in.Stack.Name, err)
 		}
 		if len(ports) > 0 {
 			services[i]["ports"] = ports
@@ -94,7 +94,7 @@ func inputValue(in Input, items []Item, cfg configFacts) (ast.Value, error) {
 	enrich(v["stack"].(map[string]any), &in.Stack)
 	val, err := ast.InterfaceToValue(v)
 	if err != nil {
-		return nil, fmt.Errorf("hand stack %s to policy: %w", in.Stack.Name, err)
+		return nil, fmt.Errorf("convert stack %s to policy input: %w", in.Stack.Name, err)
 	}
 	return val, nil
 }

@@ -25,7 +25,7 @@ var strictness = map[Level]int{Off: 0, Advise: 1, Enforce: 2}
 // ParseLevel reads enforce, warn or off.
 func ParseLevel(s string) (Level, error) {
 	if _, ok := strictness[Level(s)]; !ok {
-		return "", fmt.Errorf("%q is no policy level: write enforce, warn or off", s)
+		return "", fmt.Errorf("unknown policy level %q; use enforce, warn or off", s)
 	}
 	return Level(s), nil
 }

@@ -56,7 +56,8 @@ func explain(err error) error {
 	for _, e := range list {
 		msg := e.Message
 		if name, ok := strings.CutPrefix(msg, "undefined function "); ok && isBuiltin(name) {
-			msg = name + " can't be called here: rules get no network, clock, random numbers, environment or files; all they may know is in `input`"
+			msg = name + " is not available: rules cannot access the network, clock, random numbers, " +
+				"environment or files; use `input`"
 		}
 		if d := e.Details; d != nil {
 			msg += "\n\t" + strings.Join(d.Lines(), "\n\t")

@@ -128,7 +128,8 @@ func LoadModules(fsys fs.FS) ([]Module, error) {
 		}
 		total += len(data)
 		if len(mods) == MaxModules || total > MaxSourceSize {
-			return fmt.Errorf("%s: the policy source is too large: it may hold %d Rego files and %d bytes of them", p, MaxModules, MaxSourceSize)
+			return fmt.Errorf("%s: the policy source is too large; the limit is %d Rego files and %d bytes in total",
+				p, MaxModules, MaxSourceSize)
 		}
 		mods = append(mods, Module{Name: p, Source: string(data)})
 		return nil
@@ -164,7 +165,7 @@ func readLimited(fsys fs.FS, name string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("read the policy source: %w", err)
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s: not a plain file: put the text itself there, not a link", name)
+		return nil, fmt.Errorf("%s: not a regular file; replace the link with the file itself", name)
 	}
 	f, err := fsys.Open(name)
 	if err != nil {
@@ -213,7 +214,7 @@ func (s *Source) readExemptions(file string, data []byte) error {
 				{!hasUntil, "until", "until: 2027-01-31"},
 			} {
 				if ok && need.missing && !d.failed(item.Line) {
-					d.fail(item, "an exemption needs %q: write `%s`", need.name, need.as)
+					d.fail(item, "the exemption has no %q; add it, as in `%s`", need.name, need.as)
 				}
 			}
 			s.Exemptions = append(s.Exemptions, e)
@@ -235,7 +236,8 @@ func (s *Source) readSettings(file string, data []byte) error {
 				sc.Sets = map[string]Level{}
 				for name, v := range d.pairs(n) {
 					if !slices.Contains(setNames, name.Value) {
-						d.fail(name, "no rule set is called %q: there are %s", name.Value, strings.Join(setNames, ", "))
+						d.fail(name,
+							"unknown rule set %q; expected one of: %s", name.Value, strings.Join(setNames, ", "))
 						continue
 					}
 					sc.Sets[name.Value] = d.level(v)
@@ -252,7 +254,7 @@ func (s *Source) readSettings(file string, data []byte) error {
 			for _, item := range d.list(n) {
 				r := strings.TrimSuffix(d.text(item), "/")
 				if r == "" || strings.Contains(r, "://") || strings.ContainsAny(r, "* \t@") {
-					d.fail(item, "%q is no registry: write it as images name it, as ghcr.io or ghcr.io/acme", item.Value)
+					d.fail(item, "invalid registry %q; use an image prefix such as ghcr.io or ghcr.io/acme", item.Value)
 				}
 				s.Registries = append(s.Registries, r)
 			}
@@ -289,7 +291,7 @@ func parseYAML(file string, data []byte) (*document, *yaml.Node) {
 		return d, nil
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
-		d.errs = append(d.errs, fmt.Errorf("%s: one YAML document is expected, without a line ---", file))
+		d.errs = append(d.errs, fmt.Errorf("%s: more than one YAML document; remove the --- line", file))
 	}
 	if len(root.Content) == 0 {
 		return d, nil
@@ -337,18 +339,18 @@ func (d *document) pairs(n *yaml.Node) func(yield func(k, v *yaml.Node) bool) {
 			return
 		}
 		if n.Kind != yaml.MappingNode {
-			d.fail(n, "expected keys and values here")
+			d.fail(n, "expected a mapping")
 			return
 		}
 		seen := map[string]int{}
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			k, v := n.Content[i], n.Content[i+1]
 			if k.Kind != yaml.ScalarNode || k.Tag == "!!merge" {
-				d.fail(k, "expected a plain key here; anchors and merges are not read in this file")
+				d.fail(k, "expected a plain key; aliases and merge keys are not supported in this file")
 				return
 			}
 			if first, twice := seen[k.Value]; twice {
-				d.fail(k, "%q is written twice: first in line %d", k.Value, first)
+				d.fail(k, "duplicate key %q, first defined on line %d", k.Value, first)
 				continue
 			}
 			seen[k.Value] = k.Line
@@ -369,7 +371,7 @@ func (d *document) fields(n *yaml.Node, known map[string]func(*yaml.Node)) bool 
 				names = append(names, name)
 			}
 			slices.Sort(names)
-			d.fail(k, "unknown key %q: there are %s", k.Value, strings.Join(names, ", "))
+			d.fail(k, "unknown key %q; expected one of: %s", k.Value, strings.Join(names, ", "))
 			continue
 		}
 		read(v)
@@ -382,7 +384,7 @@ func (d *document) list(n *yaml.Node) []*yaml.Node {
 		return nil
 	}
 	if n.Kind != yaml.SequenceNode {
-		d.fail(n, "expected a list here")
+		d.fail(n, "expected a list")
 		return nil
 	}
 	return n.Content
@@ -390,7 +392,7 @@ func (d *document) list(n *yaml.Node) []*yaml.Node {
 
 func (d *document) text(n *yaml.Node) string {
 	if n.Kind != yaml.ScalarNode {
-		d.fail(n, "expected a text here")
+		d.fail(n, "expected a string")
 		return ""
 	}
 	if null(n) {
@@ -411,7 +413,7 @@ func (d *document) level(n *yaml.Node) Level {
 func (d *document) day(n *yaml.Node) time.Time {
 	t, err := time.Parse(dayLayout, d.text(n))
 	if err != nil {
-		d.fail(n, "%q is no day: write the last day on which it counts, as 2027-01-31", n.Value)
+		d.fail(n, "invalid date %q; use the last valid day as YYYY-MM-DD, such as 2027-01-31", n.Value)
 		return time.Time{}
 	}
 	return t.AddDate(0, 0, 1)

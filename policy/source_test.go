@@ -133,8 +133,8 @@ func TestLoadModulesSkipsAndLimits(t *testing.T) {
 		"a large file":    {fstest.MapFS{"big.rego": {Data: make([]byte, MaxModuleSize+1)}}, "big.rego: larger than 262144 bytes"},
 		"many files":      {many, "r200.rego: the policy source is too large"},
 		"many bytes":      {heavy, "r016.rego: the policy source is too large"},
-		"a link":          {fstest.MapFS{"l.rego": {Mode: fs.ModeSymlink, Data: []byte("/etc/passwd")}}, "l.rego: not a plain file"},
-		"a settings link": {fstest.MapFS{"policy.yaml": {Mode: fs.ModeSymlink, Data: []byte("/etc/passwd")}}, "policy.yaml: not a plain file"},
+		"a link":          {fstest.MapFS{"l.rego": {Mode: fs.ModeSymlink, Data: []byte("/etc/passwd")}}, "l.rego: not a regular file"},
+		"a settings link": {fstest.MapFS{"policy.yaml": {Mode: fs.ModeSymlink, Data: []byte("/etc/passwd")}}, "policy.yaml: not a regular file"},
 		"large settings":  {fstest.MapFS{"policy.yaml": {Data: []byte(strings.Repeat("#", MaxYAMLSize+1))}}, "policy.yaml: larger than"},
 	} {
 		if _, err := LoadSource(c.fsys); err == nil || !strings.Contains(err.Error(), c.want) {

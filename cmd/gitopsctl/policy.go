@@ -44,8 +44,8 @@ Exit codes: 0 no errors, 1 errors found, 2 policy could not be evaluated.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.source, "policy", "", "the policy source: a `directory` with policy.yaml, exemptions.yaml and your own rules")
-	f.StringSliceVar(&o.sets, "set", nil, "switch this `set` of rules on beside those that the policy source names: restricted")
+	f.StringVar(&o.source, "policy", "", "policy source `directory` with policy.yaml, exemptions.yaml and custom rules")
+	f.StringSliceVar(&o.sets, "set", nil, "also enforce this rule `set`, such as restricted")
 	o.render.flags(f)
 	return cmd
 }
@@ -57,7 +57,7 @@ func (o *policyOptions) engine(ctx context.Context) (*policy.Engine, error) {
 		if info, err := os.Stat(o.source); err != nil {
 			return nil, plainPathError("read the policy source", o.source, err)
 		} else if !info.IsDir() {
-			return nil, fmt.Errorf("read the policy source %s: it is no directory", o.source)
+			return nil, fmt.Errorf("read the policy source %s: not a directory", o.source)
 		}
 		root, err := os.OpenRoot(o.source)
 		if err != nil {
@@ -87,7 +87,8 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 	}
 	for _, set := range o.sets {
 		if set != policy.Baseline && set != policy.Restricted && set != policy.Custom {
-			return fmt.Errorf("--set %s: there are the sets %s, %s and %s", set, policy.Baseline, policy.Restricted, policy.Custom)
+			return fmt.Errorf("--set %s: unknown rule set; use %s, %s or %s",
+				set, policy.Baseline, policy.Restricted, policy.Custom)
 		}
 	}
 	b, err := o.render.load(ctx)
@@ -152,6 +153,6 @@ Exit codes: 0 success, 2 error.`,
 			return c.print(t, list(rules))
 		},
 	}
-	cmd.Flags().StringVar(&o.source, "policy", "", "the policy source: a `directory` with your own rules")
+	cmd.Flags().StringVar(&o.source, "policy", "", "policy source `directory` with custom rules")
 	return cmd
 }

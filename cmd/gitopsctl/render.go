@@ -27,10 +27,10 @@ type renderOptions struct {
 }
 
 func (o *renderOptions) flags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.vars, "var", nil, "set a variable, as `KEY=VALUE`; may be given again")
-	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from this `file` of KEY=VALUE lines; may be given again")
-	f.StringVar(&o.cluster, "cluster", "", "take the settings of this `name` under clusters: in gitops.yaml")
-	f.StringSliceVar(&o.profiles, "profile", nil, "switch this `profile` on; may be given again")
+	f.StringArrayVar(&o.vars, "var", nil, "set a variable as `KEY=VALUE` (repeatable)")
+	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from a `file` in .env syntax (repeatable)")
+	f.StringVar(&o.cluster, "cluster", "", "apply the settings for this cluster `name` in gitops.yaml")
+	f.StringSliceVar(&o.profiles, "profile", nil, "enable a Compose `profile` (repeatable)")
 	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(compose.DefaultMountedFileSize).String(),
 		"`size` limit of a mounted repository file; use the daemon's value")
 }
@@ -130,7 +130,7 @@ func (o *renderOptions) variables() (map[string]string, error) {
 	for _, kv := range o.vars {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok || k == "" {
-			return nil, fmt.Errorf("--var %s: want KEY=VALUE", k)
+			return nil, fmt.Errorf("--var %s: expected KEY=VALUE", k)
 		}
 		vars[k] = v
 	}
@@ -144,7 +144,7 @@ func readFile(path string, limit int64) ([]byte, error) {
 		return nil, plainPathError("read", path, err)
 	}
 	if info.Size() > limit {
-		return nil, fmt.Errorf("read %s: it is larger than %d bytes", path, limit)
+		return nil, fmt.Errorf("read %s: the file is larger than %d bytes", path, limit)
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -13,25 +13,25 @@ import (
 
 // metricExtension is one thing that an analysis measures.
 type metricExtension struct {
-	Name string `yaml:"name" doc:"What it is called in reports. Default: what is measured."`
+	Name string `yaml:"name" doc:"Name in reports. Default: the kind of measurement."`
 
-	HTTP string   `yaml:"http" doc:"Path that is asked at each new task, as /healthz."`
-	JSON string   `yaml:"json" doc:"The number in the answer of http, as queue.depth."`
-	TCP  bool     `yaml:"tcp" doc:"true: connect to each new task."`
-	Port int      `yaml:"port" min:"1" max:"65535" doc:"That the tasks listen on, for http and tcp."`
-	Exec []string `yaml:"exec" doc:"Command that is run in each new task, and must end with 0."`
+	HTTP string   `yaml:"http" doc:"Path to request from each new task, such as /healthz."`
+	JSON string   `yaml:"json" doc:"Path of the number in the HTTP response, such as queue.depth."`
+	TCP  bool     `yaml:"tcp" doc:"Connect to each new task."`
+	Port int      `yaml:"port" min:"1" max:"65535" doc:"Container port for http and tcp."`
+	Exec []string `yaml:"exec" doc:"Command to run in each new task. It must exit with 0."`
 
-	Prometheus string `yaml:"prometheus" doc:"Address of a Prometheus server."`
-	Query      string `yaml:"query" doc:"PromQL that gives one number. {{tasks}} stands for the addresses of the new tasks."`
+	Prometheus string `yaml:"prometheus" doc:"URL of a Prometheus server."`
+	Query      string `yaml:"query" doc:"PromQL query that returns one number. {{tasks}} matches the addresses of the measured tasks."`
 
-	Success string `yaml:"success" doc:"Comparison with a number, or with a part of stable, that a good value passes."`
-	Failure string `yaml:"failure" doc:"Comparison that a bad value passes."`
+	Success string `yaml:"success" doc:"Condition for success, such as < 0.05 or <= 1.2 * stable."`
+	Failure string `yaml:"failure" doc:"Condition for failure."`
 
-	Interval          string `yaml:"interval" doc:"Between two measurements. Default 10s."`
-	Timeout           string `yaml:"timeout" doc:"Of one measurement. Default 10s."`
+	Interval          string `yaml:"interval" doc:"Time between measurements. Default 10s."`
+	Timeout           string `yaml:"timeout" doc:"Time limit of one measurement. Default 10s."`
 	Count             int    `yaml:"count" min:"1" max:"10000" doc:"Number of measurements. Default 5."`
-	FailureLimit      int    `yaml:"failureLimit" min:"0" max:"10000" doc:"More failures than that take the new version back. Default 0."`
-	InconclusiveLimit int    `yaml:"inconclusiveLimit" min:"0" max:"10000" doc:"More measurements that say neither than that wait for a person. Default 0."`
+	FailureLimit      int    `yaml:"failureLimit" min:"0" max:"10000" doc:"Failures tolerated before rolling back. Default 0."`
+	InconclusiveLimit int    `yaml:"inconclusiveLimit" min:"0" max:"10000" doc:"Inconclusive measurements tolerated before pausing. Default 0."`
 }
 
 // What is measured where nobody says it.
@@ -92,7 +92,8 @@ func (r *metricReader) read(in *metricExtension) manifest.Metric {
 		}
 	}
 	if len(kinds) != 1 {
-		r.refuse("", "an analysis measures one thing in each entry: http: /path with port, tcp: true with port, exec: [command], or prometheus: URL with query")
+		r.refuse("", "an analysis entry needs exactly one of http (with port), tcp (with port), exec, "+
+			"or prometheus (with query)")
 		return m
 	}
 	if m.Name == "" {
@@ -101,7 +102,9 @@ func (r *metricReader) read(in *metricExtension) manifest.Metric {
 	r.source(&m)
 	r.thresholds(&m)
 	if m.FailureLimit >= m.Count {
-		r.refuse("failureLimit", "%d failures may come in %d measurements, so this can never fail; lower failureLimit, or raise count", m.FailureLimit, m.Count)
+		r.refuse("failureLimit",
+			"failureLimit %d cannot be exceeded in %d measurements; lower failureLimit or raise count",
+			m.FailureLimit, m.Count)
 	}
 	return m
 }
@@ -111,15 +114,16 @@ func (r *metricReader) source(m *manifest.Metric) {
 	overNetwork := m.HTTP != "" || m.TCP
 	switch {
 	case m.HTTP != "" && !strings.HasPrefix(m.HTTP, "/"):
-		r.refuse("http", "http is %q; want the path alone, such as /healthz: each new task is asked at its own address", m.HTTP)
+		r.refuse("http",
+			"http is %q; use only the path, such as /healthz (each new task is requested at its own address)", m.HTTP)
 	case overNetwork && m.Port == 0:
-		r.refuse("", "%s needs the port that the tasks listen on: port: 8080", m.Name)
+		r.refuse("", "%s has no port; set port to the one that the tasks listen on", m.Name)
 	case !overNetwork && m.Port != 0:
-		r.refuse("port", "port goes with http and tcp only; remove it")
+		r.refuse("port", "port applies only to http and tcp; remove it")
 	case m.JSON != "" && m.HTTP == "":
-		r.refuse("json", "json reads the answer of http; write http: /path, or remove json")
+		r.refuse("json", "json requires http; add http: /path, or remove json")
 	case m.Query != "" && m.Prometheus == "":
-		r.refuse("query", "a query needs a server: prometheus: http://localhost:9090")
+		r.refuse("query", "query requires a server; add prometheus: http://localhost:9090")
 	}
 	if m.Prometheus != "" {
 		r.server(m.Prometheus, m.Query)
@@ -129,10 +133,10 @@ func (r *metricReader) source(m *manifest.Metric) {
 // server checks a Prometheus server and what it is asked.
 func (r *metricReader) server(address, query string) {
 	if u, err := url.Parse(address); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		r.refuse("prometheus", "prometheus is %q; want the address of its server, such as http://localhost:9090", address)
+		r.refuse("prometheus", "prometheus is %q; use a URL such as http://localhost:9090", address)
 	}
 	if strings.TrimSpace(query) == "" {
-		r.refuse("", "prometheus needs a query, in PromQL, that gives one number")
+		r.refuse("", "prometheus has no query; add a PromQL query that returns one number")
 	}
 }
 
@@ -141,10 +145,12 @@ func (r *metricReader) thresholds(m *manifest.Metric) {
 	r.threshold("success", m.Success)
 	r.threshold("failure", m.Failure)
 	if m.Success == "" && m.Failure == "" && (m.Prometheus != "" || m.JSON != "") {
-		r.refuse("", "%s gives a number, and nothing says which ones are good; write success: \"< 0.05\", failure: \"> 0.1\", or both", m.Name)
+		r.refuse("", "%s has no threshold; set success: \"< 0.05\", failure: \"> 0.1\", or both", m.Name)
 	}
 	if m.Relative() && m.Prometheus != "" && !strings.Contains(m.Query, manifest.TasksWord) {
-		r.refuse("query", "the query is made for the stable tasks, too, and would say the same of both; name the tasks in it, as up{instance=~\"%s\"}", manifest.TasksWord)
+		r.refuse("query",
+			"the query returns the same value for new and stable tasks; select the tasks, as in up{instance=~\"%s\"}",
+			manifest.TasksWord)
 	}
 }
 
@@ -154,7 +160,7 @@ func (r *metricReader) threshold(key string, t manifest.Threshold) {
 	}
 	_, number, _, ok := t.Parts()
 	if n, err := strconv.ParseFloat(number, 64); !ok || err != nil || math.IsNaN(n) || math.IsInf(n, 0) {
-		r.refuse(key, "%s is %q; want a comparison such as \"< 0.05\" or \"<= 1.2 * stable\"", key, t)
+		r.refuse(key, "%s is %q; use a comparison such as \"< 0.05\" or \"<= 1.2 * stable\"", key, t)
 	}
 }
 
@@ -164,7 +170,7 @@ func (r *metricReader) span(key, text string, or manifest.Duration) manifest.Dur
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second {
-		r.refuse(key, "%s is %q; want a time of at least a second, such as 30s", key, text)
+		r.refuse(key, "%s is %q; use a duration of at least 1s, such as 30s", key, text)
 		return or
 	}
 	return manifest.Duration(d)

@@ -14,44 +14,44 @@ import (
 
 // autoscaleExtension has the number of tasks follow what is measured. One metric may be written beside the bounds; several are entries of metrics.
 type autoscaleExtension struct {
-	Min *int `yaml:"min" min:"0" max:"10000"`
-	Max int  `yaml:"max" min:"1" max:"10000"`
+	Min *int `yaml:"min" min:"0" max:"10000" doc:"Minimum number of tasks. Default 1."`
+	Max int  `yaml:"max" min:"1" max:"10000" doc:"Maximum number of tasks. Required."`
 
 	scaleMetricExtension `yaml:",inline"`
 
-	Metrics  []*scaleMetricExtension `yaml:"metrics"`
-	Interval string                  `yaml:"interval"`
-	Up       *scaleRuleExtension     `yaml:"up"`
-	Down     *scaleRuleExtension     `yaml:"down"`
-	Schedule []*scaleTimeExtension   `yaml:"schedule"`
+	Metrics  []*scaleMetricExtension `yaml:"metrics" doc:"Several metrics. The highest task count wins."`
+	Interval string                  `yaml:"interval" doc:"Time between measurements. Default 15s."`
+	Up       *scaleRuleExtension     `yaml:"up" doc:"Limits for scaling up. Default: 4 tasks or 100 percent per 15s, without stabilization."`
+	Down     *scaleRuleExtension     `yaml:"down" doc:"Limits for scaling down. Default: 100 percent per 15s, with 5m of stabilization."`
+	Schedule []*scaleTimeExtension   `yaml:"schedule" doc:"Bounds that change over time."`
 }
 
 // scaleTimeExtension has other bounds from a time on. What it leaves out is as at other times.
 type scaleTimeExtension struct {
-	Cron     string `yaml:"cron"`
-	TimeZone string `yaml:"timezone"`
-	Min      *int   `yaml:"min" min:"0" max:"10000"`
-	Max      int    `yaml:"max" min:"1" max:"10000"`
+	Cron     string `yaml:"cron" doc:"Cron expression from which these bounds apply."`
+	TimeZone string `yaml:"timezone" doc:"Time zone. Default UTC."`
+	Min      *int   `yaml:"min" min:"0" max:"10000" doc:"Default: autoscale.min."`
+	Max      int    `yaml:"max" min:"1" max:"10000" doc:"Default: autoscale.max."`
 }
 
 type scaleMetricExtension struct {
-	CPU        scalar `yaml:"cpu"`      // 50%, or cores
-	Memory     scalar `yaml:"memory"`   // 80%, or an amount such as 300m
-	Requests   scalar `yaml:"requests"` // in a second
-	Prometheus string `yaml:"prometheus"`
-	Query      string `yaml:"query"`
-	HTTP       string `yaml:"http"`
-	JSON       string `yaml:"json"`
-	Target     scalar `yaml:"target"` // of query and http
-	Average    bool   `yaml:"average"`
+	CPU        scalar `yaml:"cpu" doc:"Target per task: CPUs, or a percentage of the reservation (else the limit)."`
+	Memory     scalar `yaml:"memory" doc:"Target per task: a size, or a percentage of the reservation (else the limit)."`
+	Requests   scalar `yaml:"requests" doc:"Target HTTP requests per second per task."`
+	Prometheus string `yaml:"prometheus" doc:"URL of a Prometheus server."`
+	Query      string `yaml:"query" doc:"PromQL query that returns one number."`
+	HTTP       string `yaml:"http" doc:"URL that returns JSON. The host may be a service in this stack."`
+	JSON       string `yaml:"json" doc:"Path of the number in the HTTP response, such as queue.depth."`
+	Target     scalar `yaml:"target" doc:"Target value per task for query and http."`
+	Average    bool   `yaml:"average" doc:"The value is already an average per task, not a total."`
 }
 
 // scaleRuleExtension bounds one direction.
 type scaleRuleExtension struct {
-	Stabilization string `yaml:"stabilization"`
-	Tasks         int    `yaml:"tasks" min:"1" max:"10000"`
-	Percent       int    `yaml:"percent" min:"1" max:"10000"`
-	Period        string `yaml:"period"`
+	Stabilization string `yaml:"stabilization" doc:"How long a recommendation must hold before it is applied, up to 1h."`
+	Tasks         int    `yaml:"tasks" min:"1" max:"10000" doc:"Maximum change per period, in tasks."`
+	Percent       int    `yaml:"percent" min:"1" max:"10000" doc:"Maximum change per period, in percent. The larger of the two limits applies."`
+	Period        string `yaml:"period" doc:"Period of the rate limit."`
 }
 
 // autoscale reads what a service is scaled by.
@@ -70,17 +70,17 @@ func (c *converter) autoscale(s *manifest.Service, in *autoscaleExtension) {
 	}
 	switch {
 	case in.Max == 0:
-		r.refuse("", "autoscale needs max: the most tasks that there may be")
+		r.refuse("", "autoscale has no max; set the maximum number of tasks")
 	case out.Max < out.Min:
-		r.refuse("max", "max is %d, and min is %d; write the larger one under max", out.Max, out.Min)
+		r.refuse("max", "max (%d) is less than min (%d); raise max or lower min", out.Max, out.Min)
 	}
 	switch own := in.scaleMetricExtension != (scaleMetricExtension{}); {
 	case own && len(in.Metrics) > 0:
-		r.refuse("metrics", "one metric is written beside metrics; make it an entry of the list, too")
+		r.refuse("metrics", "autoscale has both an inline metric and metrics; move the inline metric into the list")
 	case own:
 		out.Metrics = append(out.Metrics, r.scaleMetric(&in.scaleMetricExtension))
 	case len(in.Metrics)+len(in.Schedule) == 0:
-		r.refuse("", "autoscale needs something to go by: cpu: 50%%, memory: 80%%, requests: 100, query, http or schedule")
+		r.refuse("", "autoscale has no metric; add cpu: 50%%, memory: 80%%, requests: 100, query, http or schedule")
 	}
 	for i, m := range in.Metrics {
 		at := r
@@ -96,12 +96,13 @@ func (c *converter) autoscale(s *manifest.Service, in *autoscaleExtension) {
 	least, _ := out.Bounds()
 	for i := range out.Metrics {
 		if m := &out.Metrics[i]; least == 0 && (m.OfTasks(s.Name) || m.Average) {
-			r.refuse("min", "with min: 0 there may be no task, and %s is what each task has, so none would ever come back; write min: 1, or take a query or the http of another service", m.Name())
+			r.refuse("min", "with min: 0 the service cannot scale up again, because %s is measured on its tasks; "+
+				"set min: 1, or use a query or another service's http endpoint", m.Name())
 			break
 		}
 	}
 	if s.Replicas != 1 && s.Mode == manifest.Replicated {
-		c.notice(s.Name, "deploy.replicas", "replicas is only the number to begin with: autoscale decides from then on")
+		c.notice(s.Name, "deploy.replicas", "replicas is only the initial count, because autoscale is set")
 	}
 	s.Replicas, s.Autoscale = min(max(s.Replicas, out.Min), max(out.Max, out.Min)), out
 }
@@ -118,10 +119,10 @@ func (r *metricReader) scaleTime(i int, in *scaleTimeExtension, usual *manifest.
 		out.Min = *in.Min
 	}
 	if err := cron.Check(in.Cron, in.TimeZone); err != nil {
-		at.refuse("", "the schedule: %v", err)
+		at.refuse("", "schedule: %v", err)
 	}
 	if out.Max < out.Min {
-		at.refuse("", "max is %d at that time, and min is %d; write both, with the larger one under max", out.Max, out.Min)
+		at.refuse("", "max (%d) is less than min (%d) in this schedule entry; set both", out.Max, out.Min)
 	}
 	return out
 }
@@ -140,7 +141,8 @@ func (r *metricReader) scaleRule(key string, in *scaleRuleExtension, out manifes
 	if in.Stabilization != "" {
 		d, err := time.ParseDuration(in.Stabilization)
 		if err != nil || d < 0 || d > time.Hour { // as in Kubernetes
-			at.refuse("stabilization", "stabilization is %q; want a time such as 5m, of an hour at most, or 0s", in.Stabilization)
+			at.refuse("stabilization",
+				"stabilization is %q; use a duration from 0s to 1h, such as 5m", in.Stabilization)
 		}
 		out.Stabilization = manifest.Duration(max(d, 0))
 	}
@@ -161,10 +163,11 @@ func (r *metricReader) scaleMetric(in *scaleMetricExtension) manifest.ScaleMetri
 	}
 	switch {
 	case len(kinds) == 0:
-		r.refuse("", "this says nothing to measure; write cpu: 50%%, memory: 80%%, requests: 100, or a target with query or http")
+		r.refuse("", "the metric is empty; set cpu: 50%%, memory: 80%%, requests: 100, or a target with query or http")
 		return m
 	case len(kinds) > 1:
-		r.refuse(kinds[1], "%s are different metrics; write each as an entry of metrics, and the one that asks for most tasks wins", strings.Join(kinds, " and "))
+		r.refuse(kinds[1], "%s are separate metrics; list each under metrics (the highest task count wins)",
+			strings.Join(kinds, " and "))
 		return m
 	}
 	switch kinds[0] {
@@ -181,7 +184,9 @@ func (r *metricReader) scaleMetric(in *scaleMetricExtension) manifest.ScaleMetri
 		r.number(in, &m)
 	}
 	if m.Resource != "" && (in.Target != "" || in.JSON != "" || in.Average) {
-		r.refuse("", "target, json and average go with query and http; %s says its target itself, as %s: %s", kinds[0], kinds[0],
+		r.refuse("",
+			"target, json and average apply only to query and http; set the target of %s directly, as in %s: %s",
+			kinds[0], kinds[0],
 			map[string]string{"cpu": "50%", "memory": "50%", "requests": "100"}[kinds[0]])
 	}
 	whole := m.Resource == manifest.ResourceCPU || m.Resource == manifest.ResourceMemory // of which there can be a part
@@ -191,15 +196,20 @@ func (r *metricReader) scaleMetric(in *scaleMetricExtension) manifest.ScaleMetri
 			r.refuse("cpu", "cpu is %s cores for each task; did you mean %s%%?", m.Target, m.Target)
 		}
 		if m.Resource == manifest.ResourceMemory && !m.Percent() && goal < 1<<20 { // no program has so little, so there would always be the most tasks
-			r.refuse("memory", "memory is %q, which is less than 1m for each task; write a percentage, such as 80%%, or an amount such as 300m", in.Memory)
+			r.refuse("memory",
+				"memory is %q, less than 1 MiB per task; use a percentage such as 80%% or a size such as 300m",
+				in.Memory)
 		}
 	case m.Resource == manifest.ResourceRequests:
-		r.refuse(kinds[0], "requests is %q; want how many HTTP requests each task is to get in a second, such as 100", m.Target)
+		r.refuse(kinds[0],
+			"requests is %q; use the target number of HTTP requests per second per task, such as 100", m.Target)
 	case whole:
-		r.refuse(kinds[0], "%s is %q; want what each task is to use: a percentage such as 50%%, above 0, or an amount such as %s", kinds[0], m.Target,
+		r.refuse(kinds[0],
+			"%s is %q; use the target per task: a positive percentage such as 50%%, or an amount such as %s",
+			kinds[0], m.Target,
 			map[string]string{"cpu": "0.5 (cores)", "memory": "300m"}[kinds[0]])
 	default:
-		r.refuse("target", "target is %q; want a number above 0: how much of it each task is to have", m.Target)
+		r.refuse("target", "target is %q; use a positive target value per task", m.Target)
 	}
 	return m
 }
@@ -209,11 +219,12 @@ func (r *metricReader) number(in *scaleMetricExtension, m *manifest.ScaleMetric)
 	if in.HTTP == "" {
 		r.server(m.Prometheus, m.Query)
 	} else if u, err := url.Parse(in.HTTP); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		r.refuse("http", "http is %q; want an address that answers with JSON, such as http://queue:8080/stats: its host may be a service of the stack", in.HTTP)
+		r.refuse("http", "http is %q; use a URL that returns JSON, "+
+			"such as http://queue:8080/stats (the host may be a service in this stack)", in.HTTP)
 	} else if in.JSON == "" {
-		r.refuse("", "http needs json: where the number is in the answer, as queue.depth")
+		r.refuse("", "http requires json; set it to the path of the number in the response, such as queue.depth")
 	}
 	if in.JSON != "" && in.HTTP == "" {
-		r.refuse("json", "json reads the answer of http; write http: http://queue:8080/stats, or remove json")
+		r.refuse("json", "json requires http; add http: http://queue:8080/stats, or remove json")
 	}
 }

@@ -244,7 +244,8 @@ func (w *listing) relative(name string) string {
 
 func (w *listing) add(e manifest.ListingEntry) error {
 	if len(w.entries) == w.tree.limits.ContentFiles {
-		return tooBig{fmt.Sprintf("the directory %s has more than %d files; mount a smaller one, or put the files into an image",
+		return tooBig{fmt.Sprintf("directory %s has more than %d files; mount a smaller one, "+
+			"or put the files into an image",
 			w.top, len(w.entries))}
 	}
 	w.entries = append(w.entries, e)
@@ -257,7 +258,7 @@ func (w *listing) file(name string) error {
 		return err
 	}
 	if w.bytes += entry.Size; w.bytes > w.tree.limits.ContentSize {
-		return tooBig{fmt.Sprintf("the directory %s has more than %s; mount a smaller one, or put the files into an image",
+		return tooBig{fmt.Sprintf("directory %s has more than %s; mount a smaller one, or put the files into an image",
 			w.top, manifest.Bytes(w.tree.limits.ContentSize))}
 	}
 	w.blobs[entry.Digest] = manifest.BlobRef{Path: name, Size: entry.Size}
@@ -274,17 +275,18 @@ func (w *listing) link(name string) error {
 	if real == w.top || strings.HasPrefix(real, w.top+"/") || w.top == "." {
 		target, err := os.Readlink(w.tree.abs(name))
 		if err != nil {
-			return fmt.Errorf("read the link %s: %w", name, bare(err))
+			return fmt.Errorf("read link %s: %w", name, bare(err))
 		}
 		if filepath.IsAbs(target) {
-			return fmt.Errorf("the link %s is absolute and leads nowhere inside a container; make it relative: %w", name, errOutside)
+			return fmt.Errorf("symbolic link %s is absolute; make it relative: %w", name, errOutside)
 		}
 		return w.add(manifest.ListingEntry{Path: w.relative(name), Link: filepath.ToSlash(target)})
 	}
 	if info, err := w.tree.stat(name); err != nil {
 		return err
 	} else if info.IsDir() {
-		return fmt.Errorf("the link %s leads to a directory outside of the mounted one; mount that directory by itself", name)
+		return fmt.Errorf("symbolic link %s points to a directory outside the mount; mount that directory separately",
+			name)
 	}
 	return w.file(name)
 }

@@ -75,7 +75,8 @@ func (c *converter) stack() *manifest.Stack {
 	c.rollouts(parts)
 	c.waves(parts)
 	if len(c.out.Services) == 0 {
-		c.add(manifest.Notice, "stack-empty", c.out.Origins[""], "", "no service of the stack runs%s", c.offProfiles())
+		c.add(manifest.Notice, "stack-empty", c.out.Origins[""], "",
+			"the stack has no enabled services%s", c.offProfiles())
 	}
 	c.uncounted()
 	c.hooks()
@@ -181,7 +182,9 @@ func (c *converter) uncounted() {
 			what = append(what, "memory")
 		}
 		if len(what) > 0 {
-			c.notice(s.Name, "deploy.resources", "the quota of %s does not count it: it reserves none; write deploy.resources.reservations", strings.Join(what, " and "))
+			c.notice(s.Name, "deploy.resources",
+				"the %s quota does not count this service, which reserves none; set deploy.resources.reservations",
+				strings.Join(what, " and "))
 		}
 	}
 }
@@ -195,7 +198,8 @@ func (c *converter) offProfiles() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "; these profiles are off: " + strings.Join(sorted(names), ", ") + "; switch one on with profiles: in " + settingsFile
+	return "; disabled profiles: " + strings.Join(sorted(names),
+		", ") + "; enable one under profiles: in " + settingsFile
 }
 
 // at notes where a field of the manifest was written, when the files say it at all.
@@ -268,7 +272,7 @@ func (c *converter) settings() {
 		s.Origins["dataRoot"] = pos
 	}
 	if r := x.DataRoot; r != "" && (!path.IsAbs(r) || path.Clean(r) != r || r == "/") {
-		c.errorf("extension", pos, "dataRoot is %q; want an absolute directory without . and .., other than /", r)
+		c.errorf("extension", pos, "dataRoot is %q; use an absolute path other than /, without . or ..", r)
 	}
 	s.Approval = cmp.Or(e.Approval, x.Approval) != ""
 	open := c.loader.settings.Windows
@@ -413,14 +417,15 @@ func (c *converter) image(in types.ServiceConfig) string {
 	if in.Image == "" {
 		if in.Build == nil && in.Provider == nil {
 			c.say(manifest.Error,
-				"image", in.Name, "image", "the service has no image; name one, such as image: docker.io/library/nginx:1.29")
+				"image", in.Name, "image",
+				"the service has no image; add one, such as image: docker.io/library/nginx:1.29")
 		}
 		return ""
 	}
 	named, err := reference.ParseNormalizedNamed(in.Image)
 	if err != nil {
 		c.say(manifest.Error,
-			"image", in.Name, "image", "the image %q is not a name of an image (is a variable in it empty?): %v", in.Image, err)
+			"image", in.Name, "image", "invalid image reference %q (check for empty variables): %v", in.Image, err)
 		return in.Image
 	}
 	return reference.TagNameOnly(named).String()
@@ -432,7 +437,8 @@ func (c *converter) platform(in types.ServiceConfig) string {
 	}
 	parts := strings.Split(in.Platform, "/")
 	if len(parts) > 3 || slices.Contains(parts, "") {
-		c.refuse(in.Name, "platform", "%q is not a platform; write linux/amd64 or linux/arm64", in.Platform)
+		c.refuse(in.Name, "platform",
+			"invalid platform %q; use a value such as linux/amd64 or linux/arm64", in.Platform)
 	}
 	if len(parts) == 1 {
 		return "linux/" + in.Platform // only the processor is named
@@ -451,10 +457,11 @@ func (c *converter) shim(in types.ServiceConfig) string {
 	case shimName.MatchString(r) && !strings.HasPrefix(r, "io.containerd.runc."):
 		return r
 	case strings.HasPrefix(r, "io.containerd."):
-		c.refuse(in.Name, "runtime", "%q: want io.containerd.NAME.vN, such as io.containerd.runsc.v1; for runc, leave the key out", r)
+		c.refuse(in.Name, "runtime",
+			"%q: use io.containerd.NAME.vN, such as io.containerd.runsc.v1; for runc, remove the key", r)
 	default:
 		c.refuse(in.Name, "runtime",
-			"%q is a name from Docker's configuration; name the containerd shim, such as io.containerd.runsc.v1, or leave the key out", r)
+			"%q is a Docker runtime name; use a containerd shim such as io.containerd.runsc.v1, or remove the key", r)
 	}
 	return ""
 }
@@ -466,12 +473,15 @@ func (c *converter) pullPolicy(in types.ServiceConfig) string {
 	case p == types.PullPolicyAlways || p == types.PullPolicyNever:
 		return p
 	case p == types.PullPolicyBuild:
-		c.notice(in.Name, "pull_policy", "pull_policy: build is taken as missing: nothing is built here")
+		c.notice(in.Name, "pull_policy",
+			"pull_policy: build is treated as missing, because gitopsd does not build images")
 	case p == "daily" || p == "weekly" || p == types.PullPolicyRefresh || strings.HasPrefix(p, "every_"):
 		c.notice(in.Name,
-			"pull_policy", "pull_policy: %s is taken as missing: images are not looked up again by age; push a new tag or digest", p)
+			"pull_policy",
+			"pull_policy: %s is treated as missing; to update the image, change its tag or run `gitopsctl refresh`",
+			p)
 	default:
-		c.refuse(in.Name, "pull_policy", "%q is not known; want always, missing or never", p)
+		c.refuse(in.Name, "pull_policy", "unknown value %q; use always, missing or never", p)
 	}
 	return ""
 }
@@ -496,7 +506,7 @@ func (c *converter) security(in types.ServiceConfig) (opts []string, noNewPrivs 
 			on, err := strconv.ParseBool(value)
 			noNewPrivs = value == "" || on
 			if err != nil && value != "" {
-				c.refuse(in.Name, "security_opt", "%q: want no-new-privileges:true", o)
+				c.refuse(in.Name, "security_opt", "%q: use no-new-privileges:true", o)
 			}
 			continue
 		case "seccomp":
@@ -512,19 +522,20 @@ func (c *converter) security(in types.ServiceConfig) (opts []string, noNewPrivs 
 			}
 		case "label":
 			if value != "disable" {
-				c.notice(in.Name, "security_opt", "security_opt: %q has no effect here: containers get no SELinux labels", o)
+				c.notice(in.Name, "security_opt", "security_opt: %q is ignored: containers get no SELinux labels", o)
 			}
 			continue
 		case "systempaths":
 			if value != "unconfined" {
-				c.refuse(in.Name, "security_opt", "%q: want systempaths=unconfined", o)
+				c.refuse(in.Name, "security_opt", "%q: use systempaths=unconfined", o)
 			}
 		case "apparmor":
 			if strings.TrimSpace(value) == "" { // no profile would be none at all
-				c.refuse(in.Name, "security_opt", "%q: want the name of a profile, or unconfined", o)
+				c.refuse(in.Name, "security_opt", "%q: use the name of a profile, or unconfined", o)
 			}
 		default:
-			c.refuse(in.Name, "security_opt", "%q is not known; want no-new-privileges, seccomp, apparmor, label or systempaths", o)
+			c.refuse(in.Name, "security_opt",
+				"unknown value %q; use no-new-privileges, seccomp, apparmor, label or systempaths", o)
 		}
 		opts = append(opts, key+"="+value)
 	}
@@ -535,7 +546,9 @@ func (c *converter) security(in types.ServiceConfig) (opts []string, noNewPrivs 
 func (c *converter) seccomp(service, file string) string {
 	pos, _ := c.locate("services", service, "security_opt")
 	if path.IsAbs(file) || file == "" {
-		c.refuse(service, "security_opt", "seccomp=%s: want a profile of the repository, such as seccomp=profile.json, or unconfined", file)
+		c.refuse(service, "security_opt",
+			"seccomp=%s is not a repository file; use a relative path such as seccomp=profile.json, or unconfined",
+			file)
 		return ""
 	}
 	name := path.Join(c.plan.dir, file)
@@ -551,7 +564,7 @@ func (c *converter) seccomp(service, file string) string {
 		if errors.As(err, &bad) {
 			at.Line = bad.Line
 		}
-		c.add(manifest.Error, "seccomp", at, service, "the seccomp profile: %v", err)
+		c.add(manifest.Error, "seccomp", at, service, "seccomp profile: %v", err)
 		return ""
 	}
 	d := digest(data)
@@ -563,7 +576,7 @@ func (c *converter) devices(in types.ServiceConfig) []manifest.Device {
 	var out []manifest.Device
 	for _, d := range in.Devices {
 		if !path.IsAbs(d.Source) {
-			c.refuse(in.Name, "devices", "%q is not a device file; name one such as /dev/ttyUSB0", d.Source)
+			c.refuse(in.Name, "devices", "%q is not a device file; use a path such as /dev/ttyUSB0", d.Source)
 			continue
 		}
 		dev := manifest.Device{Source: path.Clean(d.Source), Target: d.Target, Permissions: d.Permissions}
@@ -574,7 +587,7 @@ func (c *converter) devices(in types.ServiceConfig) []manifest.Device {
 			dev.Permissions = ""
 		}
 		if strings.Trim(dev.Permissions, "rwm") != "" {
-			c.refuse(in.Name, "devices", "%q: the permissions %q must be of r, w and m", d.Source, d.Permissions)
+			c.refuse(in.Name, "devices", "%q: invalid permissions %q; use r, w and m", d.Source, d.Permissions)
 		}
 		out = append(out, dev)
 	}
@@ -612,12 +625,13 @@ func (c *converter) health(in types.ServiceConfig) *manifest.Health {
 		c.refuse(in.Name, "healthcheck.test", "missing command; add one after %s", h.Test[0])
 	}
 	if len(h.Test) > 2 && h.Test[0] == "CMD-SHELL" {
-		c.notice(in.Name, "healthcheck.test", "healthcheck.test: CMD-SHELL runs only its first string, and the others become $0, $1 and so on; join them into one string, or use CMD")
+		c.notice(in.Name, "healthcheck.test", "healthcheck.test: CMD-SHELL runs only its first string, "+
+			"and the others become $0, $1 and so on; join them into one string, or use CMD")
 	}
 	out := &manifest.Health{Test: h.Test}
 	span := func(key string, d *types.Duration) manifest.Duration {
 		if d != nil && *d < 0 {
-			c.refuse(in.Name, "healthcheck."+key, "a time can't be negative")
+			c.refuse(in.Name, "healthcheck."+key, "the duration must not be negative")
 		}
 		if d == nil {
 			return 0
@@ -642,7 +656,9 @@ func (c *converter) logging(in types.ServiceConfig) manifest.Logging {
 	case "none":
 		out.Off = true
 	default:
-		c.notice(in.Name, "logging", "the log driver %s is not here: logs are kept on the node; see gitopsctl logs", in.Logging.Driver)
+		c.notice(in.Name, "logging",
+			"log driver %s is not supported; logs stay on the node, where `gitopsctl logs` reads them",
+			in.Logging.Driver)
 		return out
 	}
 	var other []string
@@ -666,7 +682,8 @@ func (c *converter) logging(in types.ServiceConfig) manifest.Logging {
 		}
 	}
 	if len(other) > 0 {
-		c.notice(in.Name, "logging.options", "log options without effect here: %s; max-size and max-file are read", strings.Join(other, ", "))
+		c.notice(in.Name, "logging.options",
+			"ignored log options: %s; only max-size and max-file are supported", strings.Join(other, ", "))
 	}
 	return out
 }
@@ -678,7 +695,7 @@ func parseBytes(s string) (manifest.Bytes, error) {
 	}
 	n, err := units.RAMInBytes(s)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not an amount such as 64m", s)
+		return 0, fmt.Errorf("invalid size %q; use a value such as 64m", s)
 	}
 	return manifest.Bytes(n), nil
 }
@@ -703,13 +720,13 @@ func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
 	case "", "host":
 		s.UserNS = in.UserNSMode
 	default:
-		c.refuse(in.Name, "userns_mode", "%q is not known; want host, or leave it out", in.UserNSMode)
+		c.refuse(in.Name, "userns_mode", "unknown value %q; use host, or remove the key", in.UserNSMode)
 	}
 	if in.Uts != "" {
-		c.refuse(in.Name, "uts", "%q: containers have their own host name; set hostname:", in.Uts)
+		c.refuse(in.Name, "uts", "%q is not supported; set hostname instead", in.Uts)
 	}
 	if in.Cgroup != "" && in.Cgroup != "private" {
-		c.refuse(in.Name, "cgroup", "%q: containers have a cgroup namespace of their own; leave the key out", in.Cgroup)
+		c.refuse(in.Name, "cgroup", "%q is not supported; remove the key to use a private cgroup namespace", in.Cgroup)
 	}
 }
 
@@ -732,15 +749,15 @@ func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
 		}
 		if key != "" {
 			c.say(manifest.Notice,
-				"labels-unread", in.Name, key, "nothing reads the labels of %s here: it finds containers through an engine's API; "+
-					"give it a configuration file, with the service names as addresses", r.who)
+				"labels-unread", in.Name, key, "%s labels have no effect, because gitopsd does not serve the Docker "+
+					"API; use a configuration file with service names as addresses", r.who)
 		}
 	}
 	for _, m := range k.Mounts {
 		if m.Kind == manifest.MountBind && slices.Contains(engineSockets, path.Base(m.Source)) {
 			pos := c.out.Origin(in.Name + ".mounts[" + m.Target + "]")
 			c.add(manifest.Notice, "engine-socket", pos, in.Name,
-				"%s is the API of an engine that does not know of what runs here: a program that reads it sees nothing of this cluster",
+				"%s is the socket of another container engine; programs that use it do not see this cluster's services",
 				m.Source)
 		}
 	}

@@ -26,7 +26,8 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	case manifest.Global, manifest.ReplicatedJob, manifest.GlobalJob:
 		s.Mode = mode
 	default:
-		c.refuse(in.Name, "deploy.mode", "%q is not known; want replicated, global, replicated-job or global-job", d.Mode)
+		c.refuse(in.Name, "deploy.mode",
+			"unknown value %q; use replicated, global, replicated-job or global-job", d.Mode)
 	}
 	s.Replicas = c.replicas(in, d, s.Mode)
 	s.Restart = c.restart(in, d, s.Job())
@@ -38,7 +39,8 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	s.Placement = manifest.Placement{Constraints: d.Placement.Constraints, MaxPerNode: int(min(d.Placement.MaxReplicas, math.MaxInt32))}
 	for _, p := range d.Placement.Preferences {
 		if _, err := manifest.ParseSpread(p.Spread); err != nil {
-			c.notice(in.Name, "deploy.placement.preferences", "spread: %v; it has no effect, as in Swarm: tasks are spread over all nodes anyway", err)
+			c.notice(in.Name, "deploy.placement.preferences",
+				"spread: %v; it is ignored, as in Swarm, and tasks are spread over all nodes", err)
 		}
 		s.Placement.Spread = append(s.Placement.Spread, p.Spread)
 	}
@@ -52,7 +54,7 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	case manifest.EndpointDNSRR:
 		s.Endpoint = manifest.EndpointDNSRR
 	default:
-		c.refuse(in.Name, "deploy.endpoint_mode", "%q is not known; want vip or dnsrr", d.EndpointMode)
+		c.refuse(in.Name, "deploy.endpoint_mode", "unknown value %q; use vip or dnsrr", d.EndpointMode)
 	}
 }
 
@@ -62,7 +64,7 @@ func (c *converter) replicas(in types.ServiceConfig, d *types.DeployConfig, mode
 	}
 	if mode == manifest.Global || mode == manifest.GlobalJob {
 		if in.Scale != nil || d.Replicas != nil {
-			c.refuse(in.Name, "deploy.replicas", "the mode %s runs one task on each node; remove replicas", mode)
+			c.refuse(in.Name, "deploy.replicas", "mode %s runs one task on each node; remove replicas", mode)
 		}
 		return 0
 	}
@@ -74,11 +76,11 @@ func (c *converter) replicas(in types.ServiceConfig, d *types.DeployConfig, mode
 	}
 	const most = 10_000
 	if n < 0 || n > most {
-		c.refuse(in.Name, "deploy.replicas", "%d is not a number of replicas; want 0 to %d", n, most)
+		c.refuse(in.Name, "deploy.replicas", "invalid replica count %d; use 0 to %d", n, most)
 		return 1
 	}
 	if n > 1 && in.ContainerName != "" {
-		c.refuse(in.Name, "container_name", "one name can't be that of %d containers; remove it, or replicas", n)
+		c.refuse(in.Name, "container_name", "%d replicas cannot share one name; remove container_name or replicas", n)
 	}
 	return n
 }
@@ -95,12 +97,12 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 		if attempts != "" {
 			n, err := strconv.Atoi(attempts)
 			if err != nil || n < 1 {
-				c.refuse(in.Name, "restart", "%q: want a number of attempts, such as on-failure:3", in.Restart)
+				c.refuse(in.Name, "restart", "%q: use a number of attempts, such as on-failure:3", in.Restart)
 			}
 			out.MaxAttempts = n
 		}
 	default:
-		c.refuse(in.Name, "restart", "%q is not known; want no, always, on-failure or unless-stopped", in.Restart)
+		c.refuse(in.Name, "restart", "unknown value %q; use no, always, on-failure or unless-stopped", in.Restart)
 	}
 	if r := d.RestartPolicy; r != nil {
 		out = manifest.RestartPolicy{Condition: manifest.RestartAny}
@@ -109,9 +111,10 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 		case manifest.RestartOnFailure, manifest.RestartNever:
 			out.Condition = cond
 		case "always", "unless-stopped":
-			c.notice(in.Name, "deploy.restart_policy.condition", "%s is a word of restart:; it is taken as any", cond)
+			c.notice(in.Name, "deploy.restart_policy.condition",
+				"%s is a value of restart, not of restart_policy; it is treated as any", cond)
 		default:
-			c.refuse(in.Name, "deploy.restart_policy.condition", "%q is not known; want any, on-failure or none", cond)
+			c.refuse(in.Name, "deploy.restart_policy.condition", "unknown value %q; use any, on-failure or none", cond)
 		}
 		if r.MaxAttempts != nil {
 			out.MaxAttempts = int(min(*r.MaxAttempts, math.MaxInt32))
@@ -131,7 +134,7 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 
 func (c *converter) span(service, key string, d types.Duration) manifest.Duration {
 	if d < 0 {
-		c.refuse(service, key, "a time can't be negative")
+		c.refuse(service, key, "the duration must not be negative")
 	}
 	return manifest.Duration(d)
 }
@@ -150,18 +153,18 @@ func (c *converter) update(service, key string, u *types.UpdateConfig) manifest.
 	case "", manifest.ActionPause, manifest.ActionContinue, manifest.ActionRollback:
 		out.FailureAction = action
 	default:
-		c.refuse(service, at+".failure_action", "%q is not known; want pause, continue or rollback", action)
+		c.refuse(service, at+".failure_action", "unknown value %q; use pause, continue or rollback", action)
 	}
 	switch u.Order {
 	case "", "stop-first":
 	case "start-first":
 		out.StartFirst = true
 	default:
-		c.refuse(service, at+".order", "%q is not known; want stop-first or start-first", u.Order)
+		c.refuse(service, at+".order", "unknown value %q; use stop-first or start-first", u.Order)
 	}
 	ratio, err := exact(u.MaxFailureRatio)
 	if err != nil || ratio < 0 || ratio > 1e9 {
-		c.refuse(service, at+".max_failure_ratio", "want a number from 0 to 1")
+		c.refuse(service, at+".max_failure_ratio", "must be a number from 0 to 1")
 	}
 	out.MaxFailures = int(ratio / 1000)
 	return out
@@ -190,7 +193,7 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 	}
 	amount := func(key string, old, deploy int64, deployKey string) int64 {
 		if old != 0 && deploy != 0 && old != deploy {
-			c.refuse(in.Name, key, "it says something else than deploy.resources.%s; keep one of them", deployKey)
+			c.refuse(in.Name, key, "conflicts with deploy.resources.%s; keep one of them", deployKey)
 		}
 		if deploy != 0 {
 			return deploy
@@ -200,7 +203,7 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 	cores := func(key string, f float32) int64 {
 		v, err := exact(f)
 		if err != nil {
-			c.refuse(in.Name, key, "want a number of cores such as 0.5")
+			c.refuse(in.Name, key, "must be a number of CPUs, such as 0.5")
 		}
 		return v
 	}
@@ -211,13 +214,13 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 			period = 100_000
 		}
 		if period < 1000 || period > 1_000_000 || in.CPUQuota > math.MaxInt64/1_000_000_000 {
-			c.refuse(in.Name, "cpu_period", "want 1000 to 1000000 microseconds")
+			c.refuse(in.Name, "cpu_period", "must be from 1000 to 1000000 microseconds")
 			period = 100_000
 		}
 		if quota := in.CPUQuota * 1_000_000_000 / period; cpu == 0 {
 			cpu = quota
 		} else if cpu != quota {
-			c.refuse(in.Name, "cpu_quota", "cpus and cpu_quota exclude each other; keep cpus")
+			c.refuse(in.Name, "cpu_quota", "cpus and cpu_quota are mutually exclusive; keep cpus")
 		}
 	}
 	r := manifest.Resources{
@@ -231,7 +234,8 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 		ShmSize:       manifest.Bytes(in.ShmSize), OOMKillDisable: in.OomKillDisable,
 	}
 	if in.CPUShares < 0 || in.OomScoreAdj < -1000 || in.OomScoreAdj > 1000 || in.MemSwappiness < 0 || in.MemSwappiness > 100 {
-		c.refuse(in.Name, "deploy.resources", "cpu_shares, oom_score_adj (-1000 to 1000) or mem_swappiness (0 to 100) is out of its range")
+		c.refuse(in.Name, "deploy.resources",
+			"cpu_shares (0 or more), oom_score_adj (-1000 to 1000) or mem_swappiness (0 to 100) is out of range")
 		return r
 	}
 	r.CPUShares, r.OOMScoreAdj = uint64(in.CPUShares), int(in.OomScoreAdj)
@@ -240,11 +244,11 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 		r.Swappiness = &v
 	}
 	if in.CPUPeriod != 0 && in.CPUQuota == 0 {
-		c.notice(in.Name, "cpu_period", "cpu_period has no effect without cpu_quota; cpus: 0.5 says both in one")
+		c.notice(in.Name, "cpu_period", "cpu_period is ignored without cpu_quota; use cpus instead")
 	}
 	for key, set := range map[string]bool{"mem_swappiness": r.Swappiness != nil, "oom_kill_disable": r.OOMKillDisable} {
 		if set {
-			c.notice(in.Name, key, "%s has no effect on machines with cgroup v2, which has no such switch", key)
+			c.notice(in.Name, key, "%s is ignored on nodes with cgroup v2", key)
 		}
 	}
 	for _, g := range reserve.GenericResources {
@@ -311,14 +315,16 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 	}
 	if !inside {
 		c.add(manifest.Error,
-			"path-outside", pos, in.Name, "an env_file is outside of the repository; only files of the repository can be used")
+			"path-outside", pos, in.Name, "env_file is outside the repository; commit the file and use a relative path")
 		return
 	}
 	data, err := c.tree.read(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		if f.Required {
 			c.add(manifest.Error,
-				"file-missing", pos, in.Name, "the env_file %s is not in the repository; commit it, or write path: and required: false", name)
+				"file-missing", pos, in.Name,
+				"env_file %s is not in the repository; commit it, or use the long syntax with required: false",
+				name)
 		}
 		return
 	}
@@ -356,7 +362,8 @@ func (c *converter) labels(in types.ServiceConfig) map[string]string {
 		name, inside := c.tree.rel(f)
 		if !inside {
 			c.add(manifest.Error,
-				"path-outside", pos, in.Name, "a label_file is outside of the repository; only files of the repository can be used")
+				"path-outside", pos, in.Name,
+				"label_file is outside the repository; commit the file and use a relative path")
 			continue
 		}
 		data, err := c.tree.read(name)
@@ -389,10 +396,11 @@ func (c *converter) dependencies(in types.ServiceConfig, s *manifest.Service) {
 			pos, _ := c.locate("services", in.Name, "depends_on", name)
 			if off, isOff := c.project.DisabledServices[name]; isOff {
 				c.add(manifest.Error, "depends-on-unknown",
-					pos, in.Name, "it depends on the service %q, which is off: switch its profile %s on with profiles: in gitops.yaml, "+
-						"or write required: false", name, strings.Join(off.Profiles, " or "))
+					pos, in.Name, "depends_on: service %q is disabled; enable profile %s under profiles: "+
+						"in gitops.yaml, or set required: false", name, strings.Join(off.Profiles, " or "))
 			} else if in.NetworkMode != types.ServicePrefix+name && !links(in, name) {
-				c.add(manifest.Error, "depends-on-unknown", pos, in.Name, "it depends on the service %q, which the stack does not have", name)
+				c.add(manifest.Error, "depends-on-unknown", pos, in.Name,
+					"depends_on: unknown service %q; define it or remove the dependency", name)
 			}
 			continue
 		}
@@ -403,7 +411,8 @@ func (c *converter) dependencies(in types.ServiceConfig, s *manifest.Service) {
 		case manifest.Started, manifest.Healthy, manifest.Completed:
 		default:
 			c.refuse(in.Name, "depends_on",
-				"the condition %q is not known; want service_started, service_healthy or service_completed_successfully", d.Condition)
+				"unknown condition %q; use service_started, service_healthy or service_completed_successfully",
+				d.Condition)
 		}
 		s.DependsOn = append(s.DependsOn, dep)
 	}

@@ -14,5 +14,8 @@
 // compose-go is a parser, no sandbox: it reads any path a file names. So each path is resolved here first, through its symbolic links,
 // and must lie in the tree. It also reads nothing from the environment of this process, but for the variables handed to it.
 //
+// compose-go has no size limits either, so the scan measures what a stack expands to before it is built (budget.go).
+// Mounted files are hashed as streams (content.go), and secret variables are traced to their uses (taint.go).
+//
 // This package is the only one that knows compose-go, and none of its types leave it.
 package compose

@@ -100,7 +100,8 @@ func checkEnvSize(data []byte) (int, *fault) {
 		}
 		rescans := bytes.Count(line, []byte("${")) + bytes.Count(line, []byte(`\0`)) // an escape can spell ${
 		if work += rescans*len(line) + bytes.Count(line, []byte("$"))*referenceWork; work > maxEnvWork {
-			return 0, faultf(number, "limit", "the file has too many variable references; use fewer, or shorten this line")
+			return 0,
+				faultf(number, "limit", "the file has too many variable references; use fewer, or shorten this line")
 		}
 	}
 	return work, nil

@@ -19,53 +19,53 @@ const extensionKey = "x-gitops"
 
 // stackExtension is x-gitops at the top of a Compose file. gitops.yaml wins over it.
 type stackExtension struct {
-	DependsOn []string `yaml:"dependsOn"`
-	Suspend   bool     `yaml:"suspend"`
-	Prune     *bool    `yaml:"prune"`
-	Volumes   *bool    `yaml:"pruneVolumes"`
-	Drift     string   `yaml:"drift" enum:"heal report"`
-	Ignore    []string `yaml:"ignoreDrift"`
-	DataRoot  string   `yaml:"dataRoot"`
-	Rollback  string   `yaml:"rollback" enum:"service stack"`
+	DependsOn []string `yaml:"dependsOn" doc:"Stacks that must be Ready first."`
+	Suspend   bool     `yaml:"suspend" doc:"Stop applying new revisions. Running tasks are still healed."`
+	Prune     *bool    `yaml:"prune" doc:"Remove services that are no longer in Git. Default true."`
+	Volumes   *bool    `yaml:"pruneVolumes" doc:"Delete volumes and their data when pruning. Default: prune.volumes in gitops.yaml."`
+	Drift     string   `yaml:"drift" enum:"heal report" doc:"Correct drift or only report it. Default heal."`
+	Ignore    []string `yaml:"ignoreDrift" doc:"Fields whose drift is ignored, such as web.resources.memory."`
+	DataRoot  string   `yaml:"dataRoot" doc:"Absolute host directory for relative mounts that are data."`
+	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. Default service."`
 
-	Quota    *quotaEntry    `yaml:"quota"`
-	Approval string         `yaml:"approval" enum:"required"`
-	Windows  []*windowEntry `yaml:"windows"`
-	Hooks    *hooksEntry    `yaml:"hooks"`
+	Quota    *quotaEntry    `yaml:"quota" doc:"Limits for all tasks together. Tasks beyond the quota are not created."`
+	Approval string         `yaml:"approval" enum:"required" doc:"Require approval for each change."`
+	Windows  []*windowEntry `yaml:"windows" doc:"Sync windows: when changes may start. They replace the default windows."`
+	Hooks    *hooksEntry    `yaml:"hooks" doc:"Jobs that run once for each release of the stack."`
 	// Rollout is that of the services that have none themselves.
-	Rollout *rolloutExtension `yaml:"rollout"`
+	Rollout *rolloutExtension `yaml:"rollout" doc:"Default rollout for services that define none."`
 }
 
 // serviceExtension is x-gitops of a service.
 type serviceExtension struct {
-	Probe *probeExtension `yaml:"probe"`
+	Probe *probeExtension `yaml:"probe" doc:"Health check that the agent makes over the network."`
 	// Readiness is asked beside the health check, and restarts nothing.
-	Readiness *probeExtension `yaml:"readiness"`
-	Seed      []string        `yaml:"seed"` // sources of mounts in the short form
-	Storage   string          `yaml:"storage" enum:"local shared"`
-	Init      bool            `yaml:"init"` // of a service that joins the tasks of another one
-	Rollback  string          `yaml:"rollback" enum:"service stack"`
+	Readiness *probeExtension `yaml:"readiness" doc:"Check that decides whether the task receives traffic. Failures never restart it."`
+	Seed      []string        `yaml:"seed" doc:"Sources of repository mounts to copy once into writable data. Later commits do not change the copy."`
+	Storage   string          `yaml:"storage" enum:"local shared" doc:"With shared, all nodes see the same data, so mounts do not pin tasks to a node. Default local."`
+	Init      bool            `yaml:"init" doc:"Run this sidecar to completion before the other containers of its task start."`
+	Rollback  string          `yaml:"rollback" enum:"service stack" doc:"With stack, any failed service rolls back the whole stack. Default service."`
 	// The others are of the task, see ofTask: of the service that others join.
-	Exclusive  bool              `yaml:"exclusive"`
-	Disconnect string            `yaml:"disconnect" enum:"keep-original keep-replacement"`
-	Rollout    *rolloutExtension `yaml:"rollout"`
-	Stateful   statefulExtension `yaml:"stateful"`
-	Wave       int               `yaml:"wave" min:"-1000" max:"1000"`
+	Exclusive  bool              `yaml:"exclusive" doc:"Never run two tasks of a slot at once, even during a network partition."`
+	Disconnect string            `yaml:"disconnect" enum:"keep-original keep-replacement" doc:"Which task stays when a lost node returns. Default keep-replacement."`
+	Rollout    *rolloutExtension `yaml:"rollout" doc:"Canary or blue-green rollout, and deadlines."`
+	Stateful   statefulExtension `yaml:"stateful" doc:"Give each task a stable name and its own volumes, and start tasks in order. Also accepts true."`
+	Wave       int               `yaml:"wave" min:"-1000" max:"1000" doc:"Services in a lower wave must be healthy or completed first. Default 0."`
 
-	Disruption *disruptionExtension `yaml:"disruption"`
-	Drain      *drainExtension      `yaml:"drain"`
-	Autoscale  *autoscaleExtension  `yaml:"autoscale"`
+	Disruption *disruptionExtension `yaml:"disruption" doc:"Availability to maintain during rollouts, drains and rebalancing."`
+	Drain      *drainExtension      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`
+	Autoscale  *autoscaleExtension  `yaml:"autoscale" doc:"Scale the service by metrics or by schedule."`
 
-	Schedule *scheduleExtension `yaml:"schedule"`
-	Job      *jobExtension      `yaml:"job"`
+	Schedule *scheduleExtension `yaml:"schedule" doc:"Run the service as a cron job. Also accepts the cron expression alone."`
+	Job      *jobExtension      `yaml:"job" doc:"Limits of a job."`
 
-	Priority  int    `yaml:"priority" min:"-1000" max:"1000"`
-	Preempt   bool   `yaml:"preempt"`
-	Placement string `yaml:"placement" enum:"spread binpack"`
-	Rebalance *bool  `yaml:"rebalance"`
+	Priority  int    `yaml:"priority" min:"-1000" max:"1000" doc:"Scheduling priority. Default 0."`
+	Preempt   bool   `yaml:"preempt" doc:"Evict tasks of lower priority when no node has room."`
+	Placement string `yaml:"placement" enum:"spread binpack" doc:"Spread tasks over nodes, or fill one node at a time. Default: as in gitops.yaml."`
+	Rebalance *bool  `yaml:"rebalance" doc:"Move running tasks when they are spread unevenly. Default: as in gitops.yaml."`
 
-	ShareData        bool  `yaml:"shareData"`
-	RestartUnhealthy *bool `yaml:"restartUnhealthy"`
+	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
+	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true."`
 }
 
 const binpack = "binpack"
@@ -73,7 +73,7 @@ const binpack = "binpack"
 // statefulExtension is true, or the keys of a service that is stateful.
 type statefulExtension struct {
 	On        bool `yaml:"-"`
-	Partition int  `yaml:"partition"`
+	Partition int  `yaml:"partition" doc:"Number of tasks, from slot 1, that keep their version during an update."`
 }
 
 // UnmarshalYAML takes either of the two.
@@ -118,16 +118,16 @@ func (c *converter) scheduling(s *manifest.Service, x *serviceExtension) {
 	still := ""
 	switch {
 	case s.Mode == manifest.Global || s.Mode == manifest.GlobalJob:
-		still, p.Pack = "the service has a task on each node", false
+		still, p.Pack = "a global service runs on every node", false
 		if x.Placement != "" {
 			c.notice(s.Name, extensionKey+".placement", "placement has no effect: %s", still)
 		}
 	case s.Job():
-		still = "the tasks of a job stay until they end"
+		still = "job tasks are never moved"
 	case s.Exclusive:
-		still = "an exclusive task stays where it is"
+		still = "exclusive tasks are never moved"
 	case p.Pack:
-		still = "rebalance spreads tasks, and binpack puts them together"
+		still = "it conflicts with placement: binpack"
 	}
 	if x.Rebalance != nil {
 		if p.Rebalance = *x.Rebalance; p.Rebalance && still != "" {
@@ -139,20 +139,20 @@ func (c *converter) scheduling(s *manifest.Service, x *serviceExtension) {
 
 // probeExtension is a health check over the network.
 type probeExtension struct {
-	HTTP          string `yaml:"http"`
-	TCP           bool   `yaml:"tcp"`
-	Port          int    `yaml:"port" min:"1" max:"65535"`
-	Interval      string `yaml:"interval"`
-	Timeout       string `yaml:"timeout"`
-	StartPeriod   string `yaml:"startPeriod"`
-	StartInterval string `yaml:"startInterval"`
-	Retries       int    `yaml:"retries" min:"1" max:"1000"`
+	HTTP          string `yaml:"http" doc:"Path to request with GET. Status 200 to 399 passes."`
+	TCP           bool   `yaml:"tcp" doc:"Only open a TCP connection."`
+	Port          int    `yaml:"port" min:"1" max:"65535" doc:"Container port. Required."`
+	Interval      string `yaml:"interval" doc:"Time between checks. Default 30s; 10s for readiness."`
+	Timeout       string `yaml:"timeout" doc:"Time limit of one check. Default 30s; 10s for readiness."`
+	StartPeriod   string `yaml:"startPeriod" doc:"Initial period in which failures do not count."`
+	StartInterval string `yaml:"startInterval" doc:"Time between checks while starting. Default 5s; 1s for readiness."`
+	Retries       int    `yaml:"retries" min:"1" max:"1000" doc:"Consecutive failures that fail the probe. Default 3."`
 }
 
 // drainExtension is a command that returns when the task has no work left.
 type drainExtension struct {
-	Exec     []string `yaml:"exec"`
-	Deadline string   `yaml:"deadline"`
+	Exec     []string `yaml:"exec" doc:"Command that exits when the task is idle. Required."`
+	Deadline string   `yaml:"deadline" doc:"Time after which the task is stopped anyway. Default 10m."`
 }
 
 // drainDeadline is how long such a command may take where nobody says it.
@@ -166,22 +166,23 @@ func (c *converter) drain(s *manifest.Service, x *drainExtension) {
 	s.Drain = manifest.Drain{Command: x.Exec, Deadline: drainDeadline}
 	pos, _ := c.locate("services", s.Name, extensionKey, "drain")
 	if len(x.Exec) == 0 {
-		c.add(manifest.Error, "drain", pos, s.Name, "drain needs exec: with a command that returns when the task has no work left, as [/app, drain]")
+		c.add(manifest.Error, "drain", pos, s.Name,
+			"drain has no exec; add a command that exits when the task is idle, such as [/app, drain]")
 	}
 	if x.Deadline == "" {
 		return
 	}
 	d, err := time.ParseDuration(x.Deadline)
 	if err != nil || d <= 0 {
-		c.add(manifest.Error, "drain", pos, s.Name, "drain.deadline is %q; want a time such as 10m", x.Deadline)
+		c.add(manifest.Error, "drain", pos, s.Name, "drain.deadline is %q; use a duration such as 10m", x.Deadline)
 	}
 	s.Drain.Deadline = manifest.Duration(d)
 }
 
 // disruptionExtension is how many tasks may be away, or have to be there: a number, or percent.
 type disruptionExtension struct {
-	MinAvailable   scalar `yaml:"minAvailable"`
-	MaxUnavailable scalar `yaml:"maxUnavailable"`
+	MinAvailable   scalar `yaml:"minAvailable" doc:"Number or percentage of tasks that must stay available."`
+	MaxUnavailable scalar `yaml:"maxUnavailable" doc:"Number or percentage of tasks that may be unavailable. Excludes minAvailable."`
 }
 
 // disruption reads the budget of a service.
@@ -201,56 +202,58 @@ func (c *converter) disruption(s *manifest.Service, x *disruptionExtension) {
 	pos, _ := c.locate("services", s.Name, extensionKey, "disruption")
 	switch {
 	case x.MinAvailable != "" && x.MaxUnavailable != "":
-		c.add(manifest.Error, "disruption", pos, s.Name, "disruption has both minAvailable and maxUnavailable; write one of them")
+		c.add(manifest.Error, "disruption", pos, s.Name,
+			"disruption has both minAvailable and maxUnavailable; keep one of them")
 	case err != nil || n < 1 || d.Percent && n > 100:
-		c.add(manifest.Error, "disruption", pos, s.Name, "disruption.%s is %q; want a number of tasks, or percent of them, such as 50%%", key, text)
+		c.add(manifest.Error, "disruption", pos, s.Name,
+			"disruption.%s is %q; use a number of tasks or a percentage such as 50%%", key, text)
 	case s.Job():
-		c.add(manifest.Error, "disruption", pos, s.Name, "the tasks of a job serve nobody, and are not replaced; remove disruption")
+		c.add(manifest.Error, "disruption", pos, s.Name, "disruption does not apply to jobs; remove it")
 	default:
 		s.Disruption, c.out.Origins[s.Name+".disruption"] = d, pos
 	}
 }
 
-// rolloutExtension is what a rollout does before it goes on by update_config, and how long it may take. The doc tags are for the schema of gitops.yaml, which has it, too.
+// rolloutExtension is what a rollout does before it goes on by update_config, and how long it may take. The doc tags feed the schema and the manual.
 type rolloutExtension struct {
-	Canary    *canaryExtension    `yaml:"canary" doc:"The new version on a part of the tasks first, by steps."`
-	BlueGreen *blueGreenExtension `yaml:"blueGreen" doc:"All new tasks beside the old ones, and a switch at once."`
-	Deadline  string              `yaml:"deadline" doc:"How long all of it may take, as 2h. What is not over by then has failed."`
+	Canary    *canaryExtension    `yaml:"canary" doc:"Update some tasks first, in steps."`
+	BlueGreen *blueGreenExtension `yaml:"blueGreen" doc:"Start all new tasks next to the old ones, then switch traffic at once."`
+	Deadline  string              `yaml:"deadline" doc:"Time after which an unfinished rollout fails, such as 2h."`
 	// ProgressDeadline is Kubernetes' progressDeadlineSeconds, but for each task.
-	ProgressDeadline string `yaml:"progressDeadline" doc:"How long each new task may take to become healthy, as 15m. Default 5m."`
+	ProgressDeadline string `yaml:"progressDeadline" doc:"Time that each new task has to become healthy. Default 5m."`
 }
 
 type blueGreenExtension struct {
-	Pause    string             `yaml:"pause" doc:"How long the new tasks are watched before the switch, as 10m; or: until promoted."`
-	Keep     string             `yaml:"keep" doc:"How long the old tasks run on after the switch. Default 30s."`
-	Analysis []*metricExtension `yaml:"analysis" doc:"What is measured at the new tasks before the switch."`
+	Pause    string             `yaml:"pause" doc:"Wait before the switch: a duration, or until promoted."`
+	Keep     string             `yaml:"keep" doc:"How long the old tasks keep running after the switch. Default 30s."`
+	Analysis []*metricExtension `yaml:"analysis" doc:"Metrics that must pass before the switch."`
 }
 
 type canaryExtension struct {
 	// Steps are pointers, because the decoder leaves empty ones out otherwise, and the numbers would be wrong.
-	Steps []*canaryStep `yaml:"steps" doc:"One after the other. After the last one all other tasks follow."`
+	Steps []*canaryStep `yaml:"steps" doc:"Steps in order, with one key each. The remaining tasks are updated after the last step."`
 }
 
 // canaryStep is one step: exactly one of its keys is written.
 type canaryStep struct {
-	Weight   int    `yaml:"setWeight" min:"1" max:"100" doc:"Percent of the tasks that are new ones."`
+	Weight   int    `yaml:"setWeight" min:"1" max:"100" doc:"Percentage of tasks that run the new version."`
 	Replicas int    `yaml:"setReplicas" min:"1" max:"10000" doc:"Number of new tasks."`
-	Pause    string `yaml:"pause" doc:"How long the new tasks are watched, as 10m; or: until promoted."`
+	Pause    string `yaml:"pause" doc:"Wait: a duration, or until promoted."`
 
-	Analysis []*metricExtension `yaml:"analysis" doc:"What is measured at the new tasks. The next step follows when all of it succeeded."`
+	Analysis []*metricExtension `yaml:"analysis" doc:"Metrics that must pass before the next step."`
 }
 
 const untilPromoted = "until promoted"
 
 // mountExtension is x-gitops of a mount in the long form.
 type mountExtension struct {
-	Seed    bool   `yaml:"seed"`
-	Storage string `yaml:"storage" enum:"local shared"`
+	Seed    bool   `yaml:"seed" doc:"Copy the repository files once into writable data."`
+	Storage string `yaml:"storage" enum:"local shared" doc:"With shared, all nodes see the same data, so tasks are not pinned to a node. Default local."`
 }
 
 // volumeExtension is x-gitops of a top-level volume.
 type volumeExtension struct {
-	Storage string `yaml:"storage" enum:"local shared"`
+	Storage string `yaml:"storage" enum:"local shared" doc:"With shared, all nodes see the same data, so tasks are not pinned to a node. Default local."`
 }
 
 // extended are the paths whose x-gitops is read.
@@ -274,14 +277,15 @@ func (s *scanner) checkExtensions(u *unit, n *yaml.Node, at ...string) {
 		case !strings.HasPrefix(key, "x-") || hasNames():
 			s.checkExtensions(u, kv[1], append(at, key)...)
 		case key != extensionKey && nearest(key, []string{extensionKey}) != "":
-			s.errorf("extension", u.pos(kv[0]), "nothing reads %s; did you mean %s?", key, extensionKey)
+			s.errorf("extension", u.pos(kv[0]), "unknown extension %s; did you mean %s?", key, extensionKey)
 		case key == extensionKey && !slices.ContainsFunc(extended, pathOf(at).Matches):
 			service, where := "", at
 			if at[0] == "services" {
 				service, where = at[1], at[2:]
 			}
 			s.add(manifest.Error, "extension", u.pos(kv[0]), service,
-				"%s has no meaning under %s; write it directly under a service, a mount in the long form or a top-level volume, or at the top of the file",
+				"%s is not allowed under %s; move it to a service, a long-syntax mount, "+
+					"a top-level volume or the top level",
 				key, strings.Join(slices.DeleteFunc(slices.Clone(where), func(p string) bool { return p == tree.PathMatchList }), "."))
 		}
 	}
@@ -309,7 +313,8 @@ func (s *scanner) extension(extensions map[string]any, into any, service string,
 	var n yaml.Node
 	if err := n.Encode(value); err != nil {
 		pos, _ := s.locate(append(owner, extensionKey)...)
-		s.add(manifest.Error, "extension", pos, service, "%s can't be read", extensionKey)
+		s.add(manifest.Error, "extension", pos, service,
+			"%s cannot be decoded; use only strings, numbers, lists and mappings", extensionKey)
 		return
 	}
 	faults := strict(&n, reflect.TypeOf(into).Elem(), extensionKey)
@@ -321,7 +326,7 @@ func (s *scanner) extension(extensions map[string]any, into any, service string,
 	for _, f := range faults {
 		if key := strings.TrimPrefix(f.path, extensionKey+"."); f.rule == "settings-key" {
 			if home := homeOf(key); home != "" {
-				f.msg = f.path + " has no meaning here; write it under " + extensionKey + " " + home
+				f.msg = f.path + " is not allowed here; move it to " + extensionKey + " " + home
 			}
 		}
 		parts := strings.FieldsFunc(f.path, func(r rune) bool { return strings.ContainsRune(".[]", r) })
@@ -334,7 +339,7 @@ func (s *scanner) extension(extensions map[string]any, into any, service string,
 func homeOf(key string) string {
 	switch {
 	case slices.Contains(keysOf(reflect.TypeFor[stackExtension]()), key):
-		return "at the top of the file: it is of the whole stack"
+		return "at the top level, because it applies to the whole stack"
 	case slices.Contains(keysOf(reflect.TypeFor[serviceExtension]()), key):
 		return "of a service"
 	}
@@ -357,7 +362,7 @@ func (c *converter) probe(service, key string, p *probeExtension) *manifest.Prob
 		}
 		d, err := time.ParseDuration(text)
 		if err != nil || d <= 0 {
-			c.add(manifest.Error, "probe", pos, service, "%s.%s is %q; want a time such as 5s", key, part, text)
+			c.add(manifest.Error, "probe", pos, service, "%s.%s is %q; use a duration such as 5s", key, part, text)
 		}
 		return manifest.Duration(d)
 	}
@@ -391,7 +396,8 @@ func (c *converter) rollout(s *manifest.Service, x *rolloutExtension) {
 		}
 		d, err := time.ParseDuration(text)
 		if err != nil || d <= 0 {
-			c.add(manifest.Error, "rollout", c.rolloutAt(s.Name, key), s.Name, "rollout.%s is %q; want a time such as 1h", key, text)
+			c.add(manifest.Error, "rollout", c.rolloutAt(s.Name, key), s.Name,
+				"rollout.%s is %q; use a duration such as 1h", key, text)
 		}
 		return manifest.Duration(max(d, 0))
 	}
@@ -400,7 +406,8 @@ func (c *converter) rollout(s *manifest.Service, x *rolloutExtension) {
 	s.Rollback.Deadline = s.Update.Deadline
 	switch {
 	case x.Canary != nil && x.BlueGreen != nil, *x == rolloutExtension{} && (s.Name == "" || c.usual == nil):
-		c.add(manifest.Error, "rollout", c.rolloutAt(s.Name), s.Name, "a rollout is a canary or blueGreen: write one of the two, or remove rollout")
+		c.add(manifest.Error, "rollout", c.rolloutAt(s.Name), s.Name,
+			"rollout needs exactly one of canary and blueGreen; set one, or remove rollout")
 	case x.BlueGreen != nil:
 		s.BlueGreen = c.blueGreen(s.Name, x.BlueGreen)
 	case x.Canary != nil:
@@ -416,7 +423,8 @@ func (c *converter) rollouts(parts map[string]*part) {
 			c.usualRollout(s)
 		}
 		if len(s.Canary) > 0 && s.Mode == manifest.Replicated && s.Replicas == 1 && s.Autoscale == nil {
-			c.notice(s.Name, extensionKey+".rollout", "with 1 replica the canary is the whole service; more replicas let the old version go on beside it, as blueGreen does with any number")
+			c.notice(s.Name, extensionKey+".rollout",
+				"with 1 replica the canary replaces the whole service; add replicas or use blueGreen")
 		}
 	}
 }
@@ -432,7 +440,7 @@ func (c *converter) usualRollout(s *manifest.Service) {
 	if o := c.out.Obstacles(&with); len(o) > 0 {
 		why = o[0].Why
 	} else if s.Mode == manifest.Global {
-		why = "it has a task on each node, and which of them try a new version is for itself to say"
+		why = "a global service must define its own rollout"
 	}
 	if !with.Job() {
 		s.RolloutDeadline, s.Update.Deadline, s.Rollback.Deadline = c.usual.RolloutDeadline, c.usual.Update.Deadline, c.usual.Rollback.Deadline
@@ -441,7 +449,8 @@ func (c *converter) usualRollout(s *manifest.Service) {
 	case len(with.Canary) == 0 && with.BlueGreen == nil:
 		return
 	case why != "":
-		c.notice(s.Name, extensionKey+".rollout", "the stack's rollout is not for this service, which is updated as update_config says: %s; rollout: {} in its x-gitops says that this is meant", why)
+		c.notice(s.Name, extensionKey+".rollout", "this service uses update_config instead of the stack's rollout: "+
+			"%s; set rollout: {} in its x-gitops to silence this notice", why)
 		return
 	}
 	s.Canary, s.BlueGreen = with.Canary, with.BlueGreen
@@ -463,7 +472,8 @@ func (c *converter) blueGreen(service string, in *blueGreenExtension) *manifest.
 	span := func(key, text, or string, into *manifest.Duration) {
 		d, err := time.ParseDuration(text)
 		if err != nil || d < 0 {
-			c.add(manifest.Error, "rollout", c.rolloutAt(service, "blueGreen", key), service, "blueGreen has %s: %q; want a time such as 10m%s", key, text, or)
+			c.add(manifest.Error, "rollout", c.rolloutAt(service, "blueGreen", key), service,
+				"blueGreen.%s is %q; use a duration such as 10m%s", key, text, or)
 		}
 		*into = manifest.Duration(max(d, 0))
 	}
@@ -479,7 +489,8 @@ func (c *converter) blueGreen(service string, in *blueGreenExtension) *manifest.
 // canary reads the steps of a canary. One that is wrong stays as an empty one, so that the numbers of the others are those of the file.
 func (c *converter) canary(s *manifest.Service, x *canaryExtension) {
 	if len(x.Steps) == 0 {
-		c.add(manifest.Error, "rollout", c.rolloutAt(s.Name, "canary", "steps"), s.Name, "a canary without steps changes nothing; write some, such as setWeight: 20 and pause: 10m, or remove rollout")
+		c.add(manifest.Error, "rollout", c.rolloutAt(s.Name, "canary", "steps"), s.Name,
+			"canary has no steps; add steps such as setWeight: 20 and pause: 10m, or remove rollout")
 		return
 	}
 	for i, in := range x.Steps {
@@ -496,17 +507,20 @@ func (c *converter) canary(s *manifest.Service, x *canaryExtension) {
 			}
 		}
 		if keys != 1 {
-			c.add(manifest.Error, "rollout", pos, s.Name, "step %d of the canary must say one thing: setWeight: 20, setReplicas: 3, pause: 10m or analysis; write each as a step of its own", i+1)
+			c.add(manifest.Error, "rollout", pos, s.Name, "canary step %d needs exactly one of setWeight, "+
+				"setReplicas, pause and analysis; use a separate step for each", i+1)
 			step = manifest.CanaryStep{}
 		} else if in.Pause != "" && !step.Promote {
 			d, err := time.ParseDuration(in.Pause)
 			if err != nil || d <= 0 {
-				c.add(manifest.Error, "rollout", pos, s.Name, "step %d of the canary has pause: %q; want a time such as 10m, or %s", i+1, in.Pause, untilPromoted)
+				c.add(manifest.Error, "rollout", pos, s.Name,
+					"canary step %d has pause: %q; use a duration such as 10m, or %s", i+1, in.Pause, untilPromoted)
 			}
 			step.Pause = manifest.Duration(max(d, 0))
 		}
 		if step.Analysis = c.analysis(s.Name, in.Analysis, append(path, "analysis")...); keys == 1 && i == 0 && len(in.Analysis) > 0 {
-			c.add(manifest.Error, "analysis", pos, s.Name, "the first step of the canary measures new tasks, and there are none yet; write setWeight or setReplicas before it")
+			c.add(manifest.Error, "analysis", pos, s.Name,
+				"the first canary step has no new tasks to analyze; add setWeight or setReplicas before it")
 		}
 		s.Canary = append(s.Canary, step)
 	}

@@ -10,18 +10,18 @@ import (
 
 // scheduleExtension has a service run at the ticks of a cron line. The line alone is its short form.
 type scheduleExtension struct {
-	Cron             string `yaml:"cron"`
-	TimeZone         string `yaml:"timezone"`
-	Concurrency      string `yaml:"concurrency" enum:"forbid allow replace"`
-	StartingDeadline string `yaml:"startingDeadline"`
-	History          int    `yaml:"history" min:"1" max:"100"` // the last run is what the service's health goes by, so there is always one
-	Suspend          bool   `yaml:"suspend"`
+	Cron             string `yaml:"cron" doc:"Cron expression with five fields, or a descriptor such as @daily. Required."`
+	TimeZone         string `yaml:"timezone" doc:"Time zone. Default UTC."`
+	Concurrency      string `yaml:"concurrency" enum:"forbid allow replace" doc:"What happens when the previous run is still active. Default forbid."`
+	StartingDeadline string `yaml:"startingDeadline" doc:"How late a run may start. Default: no limit."`
+	History          int    `yaml:"history" min:"1" max:"100" doc:"Finished runs to keep, with their logs. Default 3."`
+	Suspend          bool   `yaml:"suspend" doc:"Start no new runs."`
 }
 
 // jobExtension bounds what a job does.
 type jobExtension struct {
-	Deadline    string `yaml:"deadline"`
-	Parallelism int    `yaml:"parallelism" min:"1" max:"10000"`
+	Deadline    string `yaml:"deadline" doc:"Time limit of a task, including retries. Default: no limit; 10m for hooks."`
+	Parallelism int    `yaml:"parallelism" min:"1" max:"10000" doc:"Tasks that run at once. Default: all."`
 }
 
 // longSchedule writes out the short form of a schedule.
@@ -46,7 +46,8 @@ func (c *converter) job(s *manifest.Service, x *serviceExtension) {
 		d, err := time.ParseDuration(text)
 		if err != nil || d <= 0 {
 			pos, _ := c.locate(append([]string{"services", s.Name, extensionKey}, path...)...)
-			c.add(manifest.Error, path[0], pos, s.Name, "%s.%s is %q; want a time such as 10m", path[0], path[1], text)
+			c.add(manifest.Error, path[0], pos, s.Name,
+				"%s.%s is %q; use a duration such as 10m", path[0], path[1], text)
 		}
 		return manifest.Duration(max(d, 0))
 	}
@@ -65,6 +66,6 @@ func (c *converter) job(s *manifest.Service, x *serviceExtension) {
 	}
 	if err := cron.Check(in.Cron, in.TimeZone); err != nil {
 		pos, _ := c.locate("services", s.Name, extensionKey, "schedule")
-		c.add(manifest.Error, "schedule", pos, s.Name, "the schedule: %v", err)
+		c.add(manifest.Error, "schedule", pos, s.Name, "schedule: %v", err)
 	}
 }

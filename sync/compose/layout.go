@@ -49,16 +49,18 @@ func (l *loading) layout() ([]plan, error) {
 			if !w.adjusted[name] {
 				plans = append(plans, plan{name: name, dir: l.base, entry: l.settings.Stacks[i], declared: true,
 					problem: l.entryProblem(l.settings.line("stacks", i), "stack-unknown",
-						fmt.Sprintf("no directory holds a stack named %q; give the entry a path: or files:", name))})
+						fmt.Sprintf("stack %q not found; add path or files to the entry", name))})
 			}
 		}
 	}
 	if len(plans) == 0 && !l.broken {
 		l.problems = append(l.problems, manifest.Problem{Severity: manifest.Notice, Rule: "layout-none",
-			Message: fmt.Sprintf("there is no stack: no directory holds a file called compose.yaml or docker-compose.yml; rename yours, or name it under stacks: in %s", settingsFile)})
+			Message: fmt.Sprintf("no stacks found; name a file compose.yaml or docker-compose.yml, "+
+				"or list it under stacks: in %s", settingsFile)})
 	}
 	if len(plans) > l.opts.Limits.Stacks {
-		return nil, fmt.Errorf("the tree holds %d stacks; %d are the limit", len(plans), l.opts.Limits.Stacks)
+		return nil, fmt.Errorf("the repository has %d stacks, more than the limit of %d; split it into several sources",
+			len(plans), l.opts.Limits.Stacks)
 	}
 	return plans, nil
 }
@@ -77,7 +79,8 @@ func (l *loading) declared() ([]plan, map[string]bool) {
 			p.dir = real
 		} else {
 			p.problem = l.entryProblem(line,
-				"stack-path", fmt.Sprintf("the path %q of the stack %s is not a directory of this repository", e.Path, cmp.Or(e.Name, path.Base(e.Path))))
+				"stack-path", fmt.Sprintf("path %q of stack %s is not a directory in the repository; correct it",
+					e.Path, cmp.Or(e.Name, path.Base(e.Path))))
 		}
 		covered[p.dir] = true
 		if len(e.Files) > 0 {
@@ -91,7 +94,8 @@ func (l *loading) declared() ([]plan, map[string]bool) {
 			p.files, p.problem = l.candidates(p.dir)
 			if len(p.files) == 0 && p.problem == nil {
 				p.problem = l.entryProblem(line,
-					"stack-path", fmt.Sprintf("the directory %q holds no Compose file; name them under files:", e.Path))
+					"stack-path",
+					fmt.Sprintf("directory %q has no Compose file; list the stack's files under files:", e.Path))
 			}
 		}
 		out = append(out, p)
@@ -122,7 +126,8 @@ type directory struct {
 
 func (w *walker) walk(dir string) error {
 	if w.seen++; w.seen > w.opts.Limits.Directories {
-		return fmt.Errorf("the tree has more than %d directories; narrow the source's path", w.opts.Limits.Directories)
+		return fmt.Errorf("the repository has more than %d directories; narrow the source's path",
+			w.opts.Limits.Directories)
 	}
 	d, err := w.list(dir)
 	if err != nil {
@@ -240,8 +245,8 @@ func (l *loading) pick(dir string, list []fs.DirEntry) ([]string, *manifest.Prob
 	files = append(files, path.Join(dir, mains[0]))
 	if len(mains) > 1 {
 		return files, &manifest.Problem{Severity: manifest.Error, Rule: "layout-several", File: path.Join(dir, mains[0]),
-			Message: fmt.Sprintf("the directory holds several Compose files (%s); "+
-				"say under stacks: in %s which files make which stack, or remove all but one",
+			Message: fmt.Sprintf("the directory has several Compose files (%s); "+
+				"list the files of each stack under stacks: in %s, or keep only one",
 				strings.Join(mains, ", "), settingsFile)}
 	}
 	stem := strings.TrimSuffix(strings.TrimSuffix(mains[0], ".yaml"), ".yml")
@@ -259,7 +264,8 @@ func (l *loading) pick(dir string, list []fs.DirEntry) ([]string, *manifest.Prob
 	}
 	if len(overrides) > 1 {
 		return files, &manifest.Problem{Severity: manifest.Error, Rule: "layout-several", File: path.Join(dir, overrides[0]),
-			Message: fmt.Sprintf("the directory holds two override files (%s); remove one of them", strings.Join(overrides, ", "))}
+			Message: fmt.Sprintf("the directory has two override files (%s); remove one of them",
+				strings.Join(overrides, ", "))}
 	}
 	for _, o := range overrides {
 		files = append(files, path.Join(dir, o))

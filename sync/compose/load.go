@@ -165,13 +165,13 @@ func newLoader(ctx context.Context, o Options) (*loading, error) {
 	base := path.Clean("./" + o.Path)
 	real, err := t.resolve(base)
 	if errors.Is(err, errOutside) {
-		return nil, fmt.Errorf("the path %s leaves the repository", o.Path)
+		return nil, fmt.Errorf("path %s is outside the repository", o.Path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the path %s is not in the repository: %w", o.Path, bare(err))
+		return nil, fmt.Errorf("path %s is not in the repository: %w", o.Path, bare(err))
 	}
 	if info, err := t.stat(real); err != nil || !info.IsDir() {
-		return nil, fmt.Errorf("the path %s is not a directory of the repository: %w", o.Path, fs.ErrNotExist)
+		return nil, fmt.Errorf("path %s is not a directory in the repository: %w", o.Path, fs.ErrNotExist)
 	}
 	return &loading{opts: o, tree: t, base: real, settings: &settings{}}, nil
 }
@@ -346,7 +346,8 @@ func withoutParts(all []*rendering) ([]*rendering, []manifest.Problem) {
 			continue
 		}
 		notices = append(notices, manifest.Problem{Severity: manifest.Notice, Rule: "part", File: r.found.Files[0],
-			Message: fmt.Sprintf("it is part of the stack %s (%s) and no stack of its own; name its path under stacks: in %s to run it by itself as well",
+			Message: fmt.Sprintf("this file is part of stack %s (%s); to also deploy it separately, "+
+				"list its path under stacks: in %s",
 				user.found.Name, user.found.Files[0], settingsFile)})
 	}
 	return kept, notices
@@ -370,7 +371,8 @@ func sameNames(all []*rendering) map[*rendering]manifest.Problem {
 				where += fmt.Sprintf(":%d", other.named.Line)
 			}
 			out[r] = manifest.Problem{Severity: manifest.Error, Rule: "stack-name-twice", Stack: name, File: r.named.File, Line: r.named.Line,
-				Message: fmt.Sprintf("the stack name %q is taken by %s too, so neither is rendered; give one of them another name: at the top of its file",
+				Message: fmt.Sprintf("stack name %q is also used by %s, so neither stack is rendered; "+
+					"set a different top-level name in one of them",
 					name, where)}
 		}
 	}
@@ -412,8 +414,11 @@ func sharedPorts(b *manifest.Bundle) []manifest.Problem {
 				if other := all[(i+n)%len(all)]; meet(p.addresses, other.addresses) {
 					pos := p.stack.Origin(p.service + ".ports")
 					out = append(out, manifest.Problem{
-						Severity: manifest.Warn, Rule: "port-shared", Stack: p.stack.Name, File: pos.File, Line: pos.Line,
-						Message: fmt.Sprintf("port %d/%s is also published by stack %s, so it stays node-local and the two cannot share a node; use different ports", k.port, k.proto, other.stack.Name),
+						Severity: manifest.Warn, Rule: "port-shared",
+						Stack: p.stack.Name, File: pos.File, Line: pos.Line,
+						Message: fmt.Sprintf("port %d/%s is also published by stack %s, "+
+							"so it stays node-local and the two cannot share a node; use different ports",
+							k.port, k.proto, other.stack.Name),
 					})
 					break
 				}
@@ -446,7 +451,8 @@ func unknownStacks(b *manifest.Bundle) []manifest.Problem {
 				pos := s.Origin("dependsOn")
 				out = append(out,
 					manifest.Problem{Severity: manifest.Warn, Rule: "depends-on-unknown", Stack: s.Name, File: pos.File, Line: pos.Line,
-						Message: fmt.Sprintf("it depends on the stack %q, which this revision does not have: it waits until another source brings it", d)})
+						Message: fmt.Sprintf("dependsOn: stack %q is not in this revision; "+
+							"this stack waits until another source deploys it", d)})
 			}
 		}
 	}
@@ -457,7 +463,8 @@ func unknownStacks(b *manifest.Bundle) []manifest.Problem {
 					pos := s.Origin("dependsOn")
 					out = append(out,
 						manifest.Problem{Severity: manifest.Error, Rule: "depends-on-circle", Stack: name, File: pos.File, Line: pos.Line,
-							Message: "stacks wait for each other in a circle: " + strings.Join(circle, " -> ") + "; take one dependsOn, or wave, out"})
+							Message: "dependency cycle between stacks: " + strings.Join(circle,
+								" -> ") + "; remove a dependsOn entry or a wave"})
 				}
 			}
 		}

@@ -29,8 +29,8 @@ func (c *converter) volumes() {
 		if in.Driver != "" && in.Driver != "local" {
 			driver, _ := c.locate("volumes", key, "driver")
 			c.add(manifest.Notice, "volume-driver",
-				driver, "", "the volume driver %s is not here: the volume %s is kept on its node, so its services stay on that node; "+
-					"for shared storage use the local driver with NFS options", in.Driver, key)
+				driver, "", "volume driver %s is not supported, so volume %s is local and pins its services to one "+
+					"node; for shared storage, use the local driver with NFS options", in.Driver, key)
 			v.Options = nil
 		}
 		c.driverOptions(key, v.Options)
@@ -47,9 +47,11 @@ func (c *converter) volumes() {
 		switch {
 		case ofTask != "":
 			if !v.Own() {
-				c.add(manifest.Error, "volume-template", name, "", "%s: what each task has of its own is a local volume of the stack; remove external and driver_opts, or write one name for all tasks", ofTask)
+				c.add(manifest.Error, "volume-template", name, "", "%s: a per-task volume must be a plain local "+
+					"volume; remove external and driver_opts, or use one name for all tasks", ofTask)
 			} else {
-				c.add(manifest.Notice, "volume-template", name, "", "%s: each task has a volume of its own, kept with its slot, and no name for it", ofTask)
+				c.add(manifest.Notice, "volume-template", name, "",
+					"%s: each task gets an anonymous volume that stays with its slot", ofTask)
 			}
 			c.perTask[key] = true
 			continue
@@ -62,20 +64,25 @@ func (c *converter) volumes() {
 			}
 			v.Name, c.project.Volumes[key] = in.Name, in
 			if v.External {
-				c.add(manifest.Error, "volume-template", name, "", "%s: an external volume has the same name on all nodes; write that name", ofNode)
+				c.add(manifest.Error, "volume-template", name, "",
+					"%s: an external volume must have the same name on all nodes; remove the template", ofNode)
 			} else {
-				c.add(manifest.Notice, "volume-template", name, "", "%s: a volume has the same name on all nodes, and each has its own data in it: it is called %s", ofNode, v.Name)
+				c.add(manifest.Notice, "volume-template", name, "",
+					"%s: volume names do not vary by node; each node has its own data under the name %s",
+					ofNode, v.Name)
 			}
 		}
 		if v.Bind() {
 			device := v.Options["device"]
 			if _, ours := c.tree.rel(device); ours && !c.hosts[device] || !path.IsAbs(device) {
 				c.add(manifest.Error,
-					"volume", pos, "", "the volume %s binds a path of the repository; mount that path in the services themselves", key)
+					"volume", pos, "",
+					"volume %s binds a repository path; mount that path directly in the services", key)
 			}
 		}
 		if v.Options["type"] == "tmpfs" && c.users(key) > 1 {
-			c.add(manifest.Notice, "volume", pos, "", "the volume %s is in memory, and each container has one of its own; to share files, leave driver_opts out", key)
+			c.add(manifest.Notice, "volume", pos, "",
+				"volume %s is a separate tmpfs in each container; to share files, remove driver_opts", key)
 		}
 		if x.Storage == "shared" {
 			c.shared[in.Name] = true
@@ -142,7 +149,8 @@ func (c *converter) mounts(in types.ServiceConfig, x serviceExtension) []manifes
 		out = append(out, m)
 	}
 	for _, s := range sortedKeys(seeds) {
-		c.refuse(in.Name, extensionKey+".seed", "no mount of the service has the source %q", s)
+		c.refuse(in.Name, extensionKey+".seed",
+			"no mount has the source %q; use a source from the service's volumes", s)
 	}
 	for _, t := range in.Tmpfs {
 		if m, ok := c.tmpfs(in.Name, t); ok {
@@ -180,7 +188,7 @@ func (c *converter) mount(
 	switch v.Type {
 	case types.VolumeTypeVolume:
 		if x.Seed {
-			return fail("x-gitops: seed is for files of the repository; the mount at %s is a volume", m.Target)
+			return fail("x-gitops seed applies only to repository files, and %s is a volume; remove seed", m.Target)
 		}
 		if v.Volume != nil {
 			m.NoCopy, m.Subpath = v.Volume.NoCopy, v.Volume.Subpath
@@ -191,10 +199,11 @@ func (c *converter) mount(
 		}
 		decl, ok := c.project.Volumes[v.Source]
 		if !ok && manifest.Templated(v.Source) {
-			return fail("a volume whose name is a template is declared, as in Swarm: write data:%s here, and volumes: {data: {name: '%s'}} at the top", m.Target, v.Source)
+			return fail("a templated volume name must be declared, as in Swarm; "+
+				"mount data:%s and add the top-level volumes: {data: {name: '%s'}}", m.Target, v.Source)
 		}
 		if !ok {
-			return fail("the volume %q is not declared under the top-level volumes:; declare it, or write ./%s to mean a path",
+			return fail("undefined volume %q; declare it under the top-level volumes, or use ./%s for a path",
 				v.Source, v.Source)
 		}
 		if c.perTask[v.Source] {
@@ -206,7 +215,8 @@ func (c *converter) mount(
 		if named, ok := c.perService[v.Source]; ok {
 			named, err := c.ofService(in, named)
 			if err != nil {
-				return fail("the name of the volume %s can't be filled in: %s", v.Source, strings.TrimPrefix(err.Error(), "template: "))
+				return fail("volume %s has an invalid name template: %s",
+					v.Source, strings.TrimPrefix(err.Error(), "template: "))
 			}
 			m.Source = named.Name
 		}
@@ -220,7 +230,7 @@ func (c *converter) mount(
 	case types.VolumeTypeBind:
 		return c.bind(in, v, m, x.Seed, seeds)
 	}
-	return fail("a mount of the type %q is not supported here; want volume, bind or tmpfs", v.Type)
+	return fail("mount type %q is not supported; use volume, bind or tmpfs", v.Type)
 }
 
 // bind tells a host's path from one of the repository, and content from data.
@@ -229,8 +239,8 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	source := path.Clean(v.Source)
 	if home, ok := c.homes[source]; ok {
 		c.add(manifest.Notice, "path-home", pos, in.Name,
-			"there is no home directory here: ~ at %s is kept as data below the data root, at %s; "+
-				"write an absolute path to use a directory of the host", m.Target, home)
+			"~ is not expanded, so the mount at %s is stored as %s under the data root; "+
+				"use an absolute path for a host directory", m.Target, home)
 		m.Kind, m.Source = manifest.MountData, home
 		return m, true
 	}
@@ -246,7 +256,8 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		m.MustExist = v.Bind == nil || !bool(v.Bind.CreateHostPath)
 		if seed {
 			c.add(manifest.Error,
-				"volume", pos, in.Name, "x-gitops: seed is for files of the repository; the mount at %s is a path of the host", m.Target)
+				"volume", pos, in.Name,
+				"x-gitops seed applies only to repository files, and %s is a host path; remove seed", m.Target)
 		}
 		return m, true
 	}
@@ -316,18 +327,20 @@ var configEndings = []string{".conf",
 // data keeps a path that is not in the commit like a volume.
 func (c *converter) data(in types.ServiceConfig, m manifest.Mount, name string, seed bool, pos manifest.Pos) (manifest.Mount, bool) {
 	if seed {
-		c.add(manifest.Error, "volume", pos, in.Name, "x-gitops: seed: %s is not in the repository, so there is nothing to copy", name)
+		c.add(manifest.Error, "volume", pos, in.Name,
+			"x-gitops seed: %s is not in the repository; commit it or remove seed", name)
 		return m, false
 	}
 	if slices.Contains(configEndings, path.Ext(name)) || slices.Contains(configEndings, path.Ext(m.Target)) {
 		c.add(manifest.Notice, "data-like-file", pos, in.Name,
-			"%s looks like a file but is not in the repository: it is kept as a directory that starts empty; "+
-				"commit the file if %s is to have it", name, m.Target)
+			"%s looks like a file but is not in the repository, so %s starts as an empty directory; commit the file",
+			name, m.Target)
 	}
 	m.Kind, m.Source = manifest.MountData, kept(name)
 	if m.Source != name {
 		c.add(manifest.Notice, "data-outside", pos, in.Name,
-			"%s lies outside of the stack's directory: the stack has data of its own for it; use an external volume to share data between stacks", name)
+			"%s is outside the stack's directory but is not shared with other stacks; "+
+				"use an external volume to share data", name)
 	}
 	return m, true
 }
@@ -363,7 +376,8 @@ func (c *converter) tellReadOnly(in types.ServiceConfig, mounts []manifest.Mount
 	slices.Sort(targets)
 	pos, _ := c.locate("services", in.Name, "volumes", targets[0])
 	c.add(manifest.Notice,
-		"content-read-only", pos, in.Name, "mounted read-only, as files of the repository are: %s; x-gitops: seed makes a writable copy",
+		"content-read-only", pos, in.Name,
+		"repository files are mounted read-only: %s; add :ro, or use x-gitops seed for a writable copy",
 		strings.Join(targets, ", "))
 }
 
@@ -390,14 +404,14 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 			if kernelSize.MatchString(value) {
 				rest, size = append(rest, o), 0
 			} else if err != nil || size <= 0 {
-				c.refuse(service, "tmpfs", "%q: the size %q is not an amount such as 64m", spec, value)
+				c.refuse(service, "tmpfs", "%q: invalid size %q; use a value such as 64m or 50%%", spec, value)
 				return m, false
 			}
 			m.Size = size
 		case "mode":
 			mode, err := strconv.ParseUint(value, 8, 32)
 			if err != nil || mode > 0o7777 {
-				c.refuse(service, "tmpfs", "%q: the mode %q is not an octal number such as 1777", spec, value)
+				c.refuse(service, "tmpfs", "%q: mode %q is not an octal number such as 1777", spec, value)
 				return m, false
 			}
 			m.Mode = uint32(mode)
@@ -425,27 +439,29 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 	if !path.IsAbs(target) {
 		target = "/" + target
 	}
-	c.numbers(service, "configs."+use.Source, "the config "+use.Source, use.UID, use.GID)
+	c.numbers(service, "configs."+use.Source, "config "+use.Source, use.UID, use.GID)
 	m := manifest.Mount{Kind: manifest.MountContent, Target: path.Clean(target), ReadOnly: true, UID: use.UID, GID: use.GID, Mode: 0o444}
 	if use.Mode != nil {
 		m.Mode = uint32(*use.Mode) & 0o7777
 	}
 	decl, ok := c.project.Configs[use.Source]
 	if !ok {
-		c.add(manifest.Error, "config-unknown", pos, service, "the config %q is not declared under the top-level configs:", use.Source)
+		c.add(manifest.Error, "config-unknown", pos, service,
+			"undefined config %q; declare it under the top-level configs", use.Source)
 		return m, false
 	}
 	at, _ := c.locate("configs", use.Source)
 	switch {
 	case bool(decl.External):
 		c.add(manifest.Error, "config-external", at, service,
-			"the config %s is external, and there is no store of configs here; keep the file in the repository: file: ./%s",
+			"config %s is external, which is not supported; commit the file and use file: ./%s",
 			use.Source, use.Source)
 		return m, false
 	case decl.File != "":
 		name, inside := c.tree.rel(decl.File)
 		if !inside {
-			c.add(manifest.Error, "path-outside", at, service, "the file of the config %s is outside of the repository", use.Source)
+			c.add(manifest.Error, "path-outside", at, service,
+				"the file of config %s is outside the repository; commit it and use a relative path", use.Source)
 			return m, false
 		}
 		got, err := c.tree.content(name)
@@ -463,12 +479,14 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 	if decl.Environment != "" {
 		if _, set := c.vars.lookup(decl.Environment); !set {
 			c.add(manifest.Error, "variable-required",
-				at, service, "the config %s takes its text from the variable %s, which is not set; set it in .env, gitops.yaml or with --var",
+				at, service,
+				"config %s uses variable %s, which is not set; set it in .env, in gitops.yaml or with --var",
 				use.Source, decl.Environment)
 			return m, false
 		}
 	} else if decl.Content == "" && !c.written("configs", use.Source, "content") {
-		c.add(manifest.Error, "config", at, service, "the config %s has no content; give it file:, content: or environment:", use.Source)
+		c.add(manifest.Error, "config", at, service,
+			"config %s has no content; set file, content or environment", use.Source)
 		return m, false
 	}
 	if !c.charge(weight{bytes: len(decl.Content)}, pos) {
@@ -501,7 +519,7 @@ func (c *converter) secrets() {
 			// People keep such files out of Git on purpose: the value then comes the way of external secrets.
 			s.External = true
 			c.add(manifest.Notice, "secret-elsewhere",
-				pos, "", "the value of the secret %s is not with this revision (%s); set it with: gitopsctl secret set %s",
+				pos, "", "secret %s has no value in this revision (%s); set it with: gitopsctl secret set %s",
 				key, elsewhere, s.Name)
 		} else if value != nil {
 			c.out.SecretValues[s.Name] = value
@@ -515,22 +533,22 @@ func (c *converter) secrets() {
 func (c *converter) secretValue(key string, in types.SecretConfig, pos manifest.Pos) (value []byte, elsewhere string) {
 	switch {
 	case in.Environment != "" && in.File != "":
-		c.errorf("secret", pos, "the secret %s has both file: and environment:; keep one of them", key)
+		c.errorf("secret", pos, "secret %s has both file: and environment:; keep one of them", key)
 		return nil, ""
 	case in.Environment != "":
 		v, set := c.vars.lookup(in.Environment)
 		if !set {
-			return nil, "the variable " + in.Environment + " is not set"
+			return nil, "variable " + in.Environment + " is not set"
 		}
 		value = []byte(v)
 	case in.File != "":
 		name, inside := c.tree.rel(in.File)
 		if !inside {
-			return nil, "its file is one of a machine"
+			return nil, "its file is a host path"
 		}
 		data, err := c.tree.read(name)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, "the file " + name + " is not in the repository"
+			return nil, "file " + name + " is not in the repository"
 		}
 		if err != nil {
 			c.unreadable(name, err, pos)
@@ -538,11 +556,12 @@ func (c *converter) secretValue(key string, in types.SecretConfig, pos manifest.
 		}
 		value = data
 	default:
-		c.errorf("secret", pos, "the secret %s has no value; give it file: or environment:, or external: true", key)
+		c.errorf("secret", pos, "secret %s has no value; set file, environment or external: true", key)
 		return nil, ""
 	}
 	if len(value) > manifest.MaxSecret {
-		c.errorf("limit", pos, "the secret %s has %d bytes; a secret may have %s: keep what is larger in a volume, or in parts", key, len(value), manifest.Bytes(manifest.MaxSecret))
+		c.errorf("limit", pos, "secret %s has %d bytes, more than the limit of %s; split it or use a volume",
+			key, len(value), manifest.Bytes(manifest.MaxSecret))
 		return nil, ""
 	}
 	return slices.Concat([]byte{}, value), ""
@@ -554,7 +573,8 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 		decl, ok := c.project.Secrets[use.Source]
 		if !ok {
 			pos, _ := c.locate("services", in.Name, "secrets", use.Source)
-			c.add(manifest.Error, "secret-unknown", pos, in.Name, "the secret %q is not declared under the top-level secrets:", use.Source)
+			c.add(manifest.Error, "secret-unknown", pos, in.Name,
+				"undefined secret %q; declare it under the top-level secrets", use.Source)
 			continue
 		}
 		u := manifest.SecretUse{Secret: c.out.Name + "/" + use.Source, Target: use.Target, UID: use.UID, GID: use.GID}
@@ -571,7 +591,7 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 		if use.Mode != nil {
 			u.Mode = uint32(*use.Mode) & 0o7777
 		}
-		c.numbers(in.Name, "secrets."+use.Source, "the secret "+use.Source, use.UID, use.GID)
+		c.numbers(in.Name, "secrets."+use.Source, "secret "+use.Source, use.UID, use.GID)
 		c.at(in.Name+".secrets["+u.Target+"]", "services", in.Name, "secrets", use.Source)
 		out = append(out, u)
 	}

@@ -27,22 +27,23 @@ func (c *converter) networks() {
 		switch in.Driver {
 		case "", "bridge", "overlay", "default":
 		case "host":
-			refuse("driver", "there is one such network, and it is no stack's own: write network_mode: host in the services")
+			refuse("driver", "driver host cannot be used for a stack's network; set network_mode: host on the services")
 		case "null":
-			refuse("driver", "there is one such network, and it is no stack's own: write network_mode: none in the services")
+			refuse("driver", "driver null cannot be used for a stack's network; set network_mode: none on the services")
 		default:
-			refuse("driver", "the driver %s is not here; leave it out for a network of containers", in.Driver)
+			refuse("driver", "driver %s is not supported; remove it, or use bridge or overlay", in.Driver)
 		}
 		if in.EnableIPv6 != nil && *in.EnableIPv6 {
 			pos, _ := c.locate("networks", key, "enable_ipv6")
 			c.add(manifest.Notice, "key-no-effect",
-				pos, "", "enable_ipv6 has no effect here: containers have IPv4 addresses among themselves; ports are published on both")
+				pos, "", "enable_ipv6 is ignored: container networks use IPv4, "+
+					"and ports are published on both IPv4 and IPv6")
 		}
 		if in.EnableIPv4 != nil && !*in.EnableIPv4 {
-			refuse("enable_ipv4", "a network without IPv4 is not supported here")
+			refuse("enable_ipv4", "IPv4 is required; remove enable_ipv4")
 		}
 		if d := in.Ipam.Driver; d != "" && d != "default" {
-			refuse("ipam", "the address driver %s is not here; leave it out", d)
+			refuse("ipam", "IPAM driver %s is not supported; remove it", d)
 		}
 		for _, pool := range in.Ipam.Config {
 			if pool == nil {
@@ -51,11 +52,11 @@ func (c *converter) networks() {
 			if strings.Contains(pool.Subnet, ":") {
 				pos, _ := c.locate("networks", key, "ipam")
 				c.add(manifest.Notice, "key-no-effect",
-					pos, "", "the subnet %s has no effect here: containers have IPv4 addresses among themselves", pool.Subnet)
+					pos, "", "subnet %s is ignored: container networks use IPv4", pool.Subnet)
 				continue
 			}
 			if n.Subnet != "" && pool.Subnet != "" {
-				refuse("ipam", "a network has one subnet here; keep %s or %s", n.Subnet, pool.Subnet)
+				refuse("ipam", "only one subnet is supported; keep %s or %s", n.Subnet, pool.Subnet)
 				continue
 			}
 			n.Subnet, n.Gateway = cmp.Or(pool.Subnet, n.Subnet), cmp.Or(pool.Gateway, n.Gateway)
@@ -80,7 +81,7 @@ func (c *converter) network(in types.ServiceConfig, p *part) {
 	case mode == "host" || mode == "none":
 		s.NetworkMode = mode
 	case mode == "bridge" || mode == "default":
-		c.notice(in.Name, "network_mode", "network_mode: %s is taken as the stack's own network", mode)
+		c.notice(in.Name, "network_mode", "network_mode: %s is treated as the stack's default network", mode)
 		c.attach(in, p, "default", nil)
 	case strings.HasPrefix(mode, types.ServicePrefix):
 		p.join = strings.TrimPrefix(mode, types.ServicePrefix)
@@ -88,33 +89,34 @@ func (c *converter) network(in types.ServiceConfig, p *part) {
 		p.join = c.byContainerName(strings.TrimPrefix(mode, types.ContainerPrefix))
 		if p.join == "" {
 			c.refuse(in.Name,
-				"network_mode", "%q: no service of this stack has that container_name, and containers of other stacks are not joined; "+
-					"move both into one stack and write service:NAME", mode)
+				"network_mode", "%q: no service in this stack has that container_name; "+
+					"move both services into one stack and use service:NAME", mode)
 		}
 	case mode != "":
-		c.refuse(in.Name, "network_mode", "%q is not known; want host, none or service:NAME", mode)
+		c.refuse(in.Name, "network_mode", "unknown value %q; use host, none or service:NAME", mode)
 	}
 	if in.NetworkMode != "" && len(in.Networks) > 0 {
-		c.refuse(in.Name, "network_mode", "network_mode and networks exclude each other; keep one of them")
+		c.refuse(in.Name, "network_mode", "network_mode and networks are mutually exclusive; keep one of them")
 		return
 	}
 	for _, key := range byPriority(in.Networks) {
 		c.attach(in, p, key, in.Networks[key])
 	}
 	if s.NetworkMode != "" && len(s.Networks) > 0 {
-		c.notice(in.Name, "networks", "with the %s network, the other networks of the service have no effect", s.NetworkMode)
+		c.notice(in.Name, "networks", "other networks are ignored when a service uses the %s network", s.NetworkMode)
 		s.Networks = nil
 	}
 	if in.MacAddress != "" {
 		if len(s.Networks) == 0 {
-			c.refuse(in.Name, "mac_address", "there is no network of the service's own to give the address on")
+			c.refuse(in.Name, "mac_address", "the service has no network interface of its own; remove the key")
 		} else if s.Networks[0].MAC == "" {
 			s.Networks[0].MAC = in.MacAddress
 		}
 	}
 	s.Ports = c.ports(in)
 	if len(s.Ports) > 0 && s.NetworkMode == "host" {
-		c.notice(in.Name, "ports", "ports: has no effect with the host's network: the program's own ports are the host's")
+		c.notice(in.Name, "ports",
+			"ports is ignored with host networking, where the program listens on the host directly")
 		s.Ports = nil
 	}
 	if len(s.Ports) > 0 && p.join != "" {
@@ -162,8 +164,8 @@ func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *typ
 	pos, _ := c.locate("services", in.Name, "networks", key)
 	if !ok {
 		c.add(manifest.Error,
-			"network-unknown", pos, in.Name, "the network %q is not declared under the top-level networks:; declare it there, "+
-				"with external: true if another stack has it", key)
+			"network-unknown", pos, in.Name, "undefined network %q; declare it under the top-level networks, "+
+				"with external: true if another stack owns it", key)
 		return
 	}
 	if mode := networkMode(decl.Name); decl.External && mode != "" {
@@ -179,7 +181,7 @@ func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *typ
 		}
 		if !cfg.ServiceNameAliasEnabled() {
 			c.notice(in.Name, "networks."+key+".use_service_name_alias",
-				"use_service_name_alias: false has no effect: a service is always known by its name")
+				"use_service_name_alias: false is ignored: the service name always resolves")
 		}
 	}
 	c.used[decl.Name] = true
@@ -200,7 +202,7 @@ func (c *converter) ports(in types.ServiceConfig) []manifest.Port {
 	for _, p := range in.Ports {
 		target := strconv.Itoa(int(p.Target))
 		if p.Target == 0 || p.Target > 65535 {
-			c.refuse(in.Name, "ports", "%s is not a port; want 1 to 65535", target)
+			c.refuse(in.Name, "ports", "invalid port %s; use 1 to 65535", target)
 			continue
 		}
 		m := manifest.Port{HostIP: p.HostIP, Target: uint16(p.Target), Protocol: strings.ToLower(p.Protocol)}
@@ -212,17 +214,18 @@ func (c *converter) ports(in types.ServiceConfig) []manifest.Port {
 		case "host":
 			m.Mode = p.Mode
 		default:
-			c.refuse(in.Name, "ports", "the mode %q of port %s is not known; want ingress or host", p.Mode, target)
+			c.refuse(in.Name, "ports", "unknown mode %q for port %s; use ingress or host", p.Mode, target)
 		}
 		if p.Published != "" {
 			first, last, isRange := strings.Cut(p.Published, "-")
 			n, err := strconv.ParseUint(first, 10, 16)
 			if err != nil {
-				c.refuse(in.Name, "ports", "the published port %q is not a number from 0 to 65535", p.Published)
+				c.refuse(in.Name, "ports", "published port %q is not a number from 0 to 65535", p.Published)
 				continue
 			}
 			if isRange && last != first {
-				c.notice(in.Name, "ports", "of the range %s for port %s the first port is published", p.Published, target)
+				c.notice(in.Name, "ports",
+					"only the first port of range %s is published for port %s", p.Published, target)
 			}
 			m.Published = uint16(n)
 			c.at(in.Name+".ports["+first+"]", "services", in.Name, "ports", first)
@@ -241,14 +244,14 @@ func (c *converter) links(parts map[string]*part) {
 			target, alias, _ := strings.Cut(l, ":")
 			to, ok := parts[target]
 			if !ok {
-				c.missing(name, "links", "it links to the service %q, which the stack does not have", target)
+				c.missing(name, "links", "unknown service %q; define it or remove the link", target)
 				continue
 			}
 			if alias == "" || alias == target {
 				continue
 			}
 			if _, taken := parts[alias]; taken {
-				c.refuse(name, "links", "the alias %q is the name of another service", alias)
+				c.refuse(name, "links", "alias %q is the name of another service; choose a different alias", alias)
 				continue
 			}
 			for i := range to.service.Networks {
@@ -279,10 +282,11 @@ func (c *converter) join(parts map[string]*part) {
 		switch {
 		case parts[name].join == "":
 		case parts[at] == nil:
-			c.missing(name, "network_mode", "it shares the network of the service %q, which the stack does not have", at)
+			c.missing(name, "network_mode", "unknown service %q; use a service in this stack", at)
 			parts[name].join = ""
 		case hops > len(parts):
-			c.refuse(name, "network_mode", "services share each other's network in a circle")
+			c.refuse(name, "network_mode",
+				"services join each other's network in a cycle; remove network_mode from one of them")
 			parts[name].join = ""
 		default:
 			root[name] = at
@@ -299,8 +303,9 @@ func (c *converter) join(parts map[string]*part) {
 			continue
 		}
 		if parts[name].extension.Init {
-			c.refuse(name, extensionKey+".init", "it is in no task of another service: write network_mode: service:NAME; or, if it is to run once for all tasks, have them depend on it with "+
-				"service_completed_successfully")
+			c.refuse(name, extensionKey+".init", "an init container must join another service's task; set "+
+				"network_mode: service:NAME, "+
+				"or use depends_on with service_completed_successfully to run it once for all tasks")
 		}
 		redirect(&parts[name].service, parts, root)
 	}
@@ -317,7 +322,9 @@ func (c *converter) within(name string, parts map[string]*part, root map[string]
 		case d.Service == parts[name].join && !c.written("services", name, "depends_on", d.Service):
 			return true // implied by network_mode, and the network is there before any container
 		case d.Condition == manifest.Completed && root[d.Service] == "":
-			c.refuse(name, "depends_on", "it waits for %s to complete, but runs in the same task, which ends then; remove network_mode here to run it after that", d.Service)
+			c.refuse(name, "depends_on",
+				"a sidecar cannot wait for %s to complete, because their task ends then; remove network_mode",
+				d.Service)
 			return true
 		case d.Condition == manifest.Completed:
 			parts[d.Service].extension.Init = true
@@ -337,10 +344,10 @@ func (c *converter) absorb(host, side *part) {
 	h.StopGrace = max(h.StopGrace, s.StopGrace)
 	counted := in.Scale != nil || in.Deploy != nil && (in.Deploy.Replicas != nil || in.Deploy.Mode != "")
 	if counted && (s.Replicas != h.Replicas || s.Mode != h.Mode) {
-		c.refuse(s.Name, "deploy", "it runs in the tasks of %s, so it has as many as that; remove replicas and mode here", h.Name)
+		c.refuse(s.Name, "deploy", "a sidecar of %s cannot be scaled separately; remove replicas and mode", h.Name)
 	}
 	if s.Restart != h.Restart {
-		c.notice(s.Name, "restart", "it runs in the tasks of %s and restarts as that says", h.Name)
+		c.notice(s.Name, "restart", "a sidecar uses the restart policy of its main service, %s", h.Name)
 	}
 	var dropped []string
 	for key, set := range map[string]bool{"hostname": s.Hostname != "", "domainname": s.Domainname != "", "extra_hosts": len(s.ExtraHosts) > 0,
@@ -354,13 +361,15 @@ func (c *converter) absorb(host, side *part) {
 	}
 	if len(dropped) > 0 {
 		slices.Sort(dropped)
-		c.notice(s.Name, dropped[0], "%s has no effect: it is that of %s, whose network it shares", strings.Join(dropped, ", "), h.Name)
+		c.notice(s.Name, dropped[0],
+			"ignored on a sidecar: %s; the settings of %s apply", strings.Join(dropped, ", "), h.Name)
 	}
 	if s.PID != h.PID || s.IPC != h.IPC || s.UserNS != h.UserNS || len(s.Sysctls) > 0 {
-		c.refuse(s.Name, "network_mode", "pid, ipc, userns_mode and sysctls are of a whole task; set them on %s", h.Name)
+		c.refuse(s.Name, "network_mode",
+			"pid, ipc, userns_mode and sysctls apply to the whole task; set them on %s", h.Name)
 	}
 	for _, key := range ofTask(side.extension) {
-		c.refuse(s.Name, extensionKey+"."+key, "%s is of a whole task; set it on %s", key, h.Name)
+		c.refuse(s.Name, extensionKey+"."+key, "%s applies to the whole task; set it on %s", key, h.Name)
 	}
 }
 

@@ -60,7 +60,8 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 	s.stack, s.problems = r.found.Name, nil
 	project := s.project(ctx, l, p, r.found.Name, vars)
 	if n := serviceCount(project); n > l.opts.Limits.Services {
-		s.errorf("limit", manifest.Pos{File: p.files[0]}, "the stack has %d services; %d are the limit", n, l.opts.Limits.Services)
+		s.errorf("limit", manifest.Pos{File: p.files[0]},
+			"the stack has %d services, more than the limit of %d; split it", n, l.opts.Limits.Services)
 	} else if project != nil {
 		c := &converter{scanner: s, loader: l, plan: p, project: project, vars: vars, blobs: r.blobs}
 		r.stack = c.stack()
@@ -143,8 +144,8 @@ func (l *loading) rename(p plan, r *rendering, s *scanner, vars *variables) {
 	if name := r.found.Name; name == "" || normalName(name) != name || len(name) > maxName {
 		r.found.Name = shorten(name)
 		r.problems = append(r.problems, manifest.Problem{Severity: manifest.Error, Rule: "stack-name", File: r.named.File, Line: r.named.Line,
-			Message: fmt.Sprintf("the stack name %.80q must be of lower-case letters, digits, - and _, begin with a letter or digit and have at most %d characters; "+
-				"give it a name: at the top of its file", name, maxName)})
+			Message: fmt.Sprintf("invalid stack name %.80q; set a top-level name of at most %d lowercase letters, "+
+				"digits, - and _, starting with a letter or digit", name, maxName)})
 	}
 }
 
@@ -185,10 +186,10 @@ func (l *loading) stackVars(p plan, t *checkout, r *rendering, secrets *taint) *
 func withoutEffect(p plan, name, file string, data []byte, values map[string]string) (notices []manifest.Problem) {
 	notice := func(key, format string, args ...any) {
 		notices = append(notices, manifest.Problem{Severity: manifest.Notice, Rule: "key-no-effect", File: file, Line: lineOf(data, key),
-			Message: key + " has no effect here: " + fmt.Sprintf(format, args...)})
+			Message: key + " is ignored: " + fmt.Sprintf(format, args...)})
 	}
 	if v := values["COMPOSE_PROJECT_NAME"]; v != "" && v != name {
-		notice("COMPOSE_PROJECT_NAME", "the stack is called %s; to change that, write name: at the top of its file", name)
+		notice("COMPOSE_PROJECT_NAME", "the stack is named %s; set the top-level name to change that", name)
 	}
 	if v := values["COMPOSE_FILE"]; v != "" {
 		separator := cmp.Or(values["COMPOSE_PATH_SEPARATOR"], ":")
@@ -197,7 +198,9 @@ func withoutEffect(p plan, name, file string, data []byte, values map[string]str
 			files = append(files, path.Join(p.dir, strings.TrimSpace(f)))
 		}
 		if !slices.Equal(files, p.files) {
-			notice("COMPOSE_FILE", "the stack is made of %s; to change that, list its files under stacks: in gitops.yaml", strings.Join(p.files, ", "))
+			notice("COMPOSE_FILE",
+				"the stack consists of %s; list its files under stacks: in gitops.yaml to change that",
+				strings.Join(p.files, ", "))
 		}
 	}
 	return notices
@@ -210,7 +213,7 @@ func (s *scanner) project(ctx context.Context, l *loading, p plan, name string, 
 		if v := recover(); v != nil {
 			project = nil
 			s.errorf("compose",
-				manifest.Pos{File: p.files[0]}, "the Compose library failed on the files of this stack: %s", s.scrub(fmt.Sprint(v)))
+				manifest.Pos{File: p.files[0]}, "the Compose loader failed on this stack: %s", s.scrub(fmt.Sprint(v)))
 		}
 	}()
 	details := types.ConfigDetails{WorkingDir: s.tree.abs(p.dir), Environment: maps.Clone(vars.values)}
@@ -281,19 +284,21 @@ func buildFinding(model map[string]any, service string) manifest.Problem {
 	if image, _ := svc["image"].(string); image != "" {
 		if svc["pull_policy"] == types.PullPolicyNever {
 			return manifest.Problem{Severity: manifest.Notice, Rule: "build",
-				Message: fmt.Sprintf("build is ignored, and pull_policy is never; build %s yourself and load it with `gitopsd import`", image)}
+				Message: fmt.Sprintf("build is ignored, and pull_policy is never; "+
+					"build %s yourself and load it with `gitopsd import`", image)}
 		}
 		return manifest.Problem{Severity: manifest.Notice, Rule: "build",
-			Message: fmt.Sprintf("build: has no effect here: the image %s is pulled, so something has to build and push it", image)}
+			Message: fmt.Sprintf("build is ignored; build and push %s before deploying", image)}
 	}
 	return manifest.Problem{Severity: manifest.Error, Rule: RuleBuildOnly,
-		Message: "the service has build: but no image:, and nothing is built here; build and push the image in CI and name it under image:"}
+		Message: "the service has build but no image, and gitopsd does not build images; build and push it in CI, " +
+			"then set image"}
 }
 
 // composeError makes a Problem of an error of compose-go.
 func (s *scanner) composeError(p plan, err error) {
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		s.errorf("compose", manifest.Pos{File: p.files[0]}, "the load was interrupted")
+		s.errorf("compose", manifest.Pos{File: p.files[0]}, "rendering was canceled")
 		return
 	}
 	if list, ok := strings.CutPrefix(err.Error(), "decoding failed due to the following error(s):"); ok {
@@ -336,9 +341,11 @@ func (s *scanner) decodingErrors(p plan, list string) {
 		}
 		what := strings.TrimPrefix(s.scrub(m[2]), "time: ")
 		for _, w := range []struct{ has, say string }{
-			{"strconv.", "not a number"}, {" overflows uint", "a number can't be negative here"}, {"in duration", what + "; write a time such as 1m30s"}, {"invalid duration", what + "; write a time such as 1m30s"},
-			{"invalid size", what + "; write an amount such as 512m"}, {"invalid suffix", what + "; write an amount such as 512m"},
-			{"invalid command line", "a quote in the command does not end; close it, or write the command as a list"},
+			{"strconv.", "not a number"}, {" overflows uint", "must not be negative"}, {"in duration",
+				what + "; use a duration such as 1m30s"}, {"invalid duration", what + "; use a duration such as 1m30s"},
+			{"invalid size", what + "; use a size such as 512m"},
+			{"invalid suffix", what + "; use a size such as 512m"},
+			{"invalid command line", "unterminated quote in the command; close it, or write the command as a list"},
 		} {
 			if strings.Contains(what, w.has) {
 				what = w.say

@@ -118,7 +118,8 @@ func (s *scanner) scan(files []string, dir string, vars *variables) {
 func (s *scanner) publish(pos manifest.Pos, service string, ports int) bool {
 	if s.ports <= s.limits.Ports {
 		if s.ports += ports; s.ports > s.limits.Ports {
-			s.add(manifest.Error, "limit", pos, service, "the services of the stack publish more than %d ports; publish fewer, or write network_mode: host", s.limits.Ports)
+			s.add(manifest.Error, "limit", pos, service,
+				"the stack publishes more than %d ports; publish fewer, or use network_mode: host", s.limits.Ports)
 		}
 	}
 	return s.ports <= s.limits.Ports
@@ -130,7 +131,8 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 		return nil
 	}
 	if slices.Contains(trail, file) {
-		s.errorf("include-circle", by, "files include each other in a circle: %s", strings.Join(append(slices.Clone(trail), file), " -> "))
+		s.errorf("include-circle", by,
+			"include cycle: %s; remove one include", strings.Join(append(slices.Clone(trail), file), " -> "))
 		return nil
 	}
 	key := fmt.Sprintf("%s\x00%s\x00%p", file, base, vars)
@@ -142,7 +144,7 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 	}
 	if len(s.known) >= s.limits.Units {
 		if !s.full {
-			s.errorf("limit", by, "the stack consists of more than %d files", s.limits.Units)
+			s.errorf("limit", by, "the stack has more than %d files; merge them or split the stack", s.limits.Units)
 		}
 		s.full = true
 		return nil
@@ -155,7 +157,7 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 	}
 	root, f := parseYAML(data)
 	if f == nil && root == nil {
-		f = faultf(0, "yaml-empty", "the file is empty; it needs services:")
+		f = faultf(0, "yaml-empty", "the file is empty; add services or remove the file")
 	}
 	if f != nil {
 		s.unread = append(s.unread, data...)
@@ -195,9 +197,9 @@ func (s *scanner) unreadable(file string, err error, by manifest.Pos) {
 	case errors.As(err, &unusable):
 		s.errorf(unusable.rule, by, "%v", unusable)
 	case errors.Is(err, errOutside):
-		s.errorf("path-outside", by, "the path %s leaves the repository; only files of the repository can be used", file)
+		s.errorf("path-outside", by, "path %s is outside the repository; commit the file and use a relative path", file)
 	case errors.Is(err, fs.ErrNotExist):
-		s.errorf("file-missing", by, "the file %s is not in the repository", file)
+		s.errorf("file-missing", by, "file %s is not in the repository; commit it or correct the path", file)
 	case errors.As(err, &big):
 		s.errorf("limit", by, "%s", big.what)
 	default:
@@ -334,7 +336,8 @@ func (u *unit) services() [][2]*yaml.Node { return pairs(child(u.root, "services
 func (s *scanner) checkServices(u *unit) {
 	list := u.services()
 	if len(list) > s.limits.Services {
-		s.stop(u.pos(list[s.limits.Services][0]), "the file has %d services; %d are the limit of a stack", len(list), s.limits.Services)
+		s.stop(u.pos(list[s.limits.Services][0]),
+			"the file has %d services, more than the limit of %d; split the stack", len(list), s.limits.Services)
 		return
 	}
 	for _, kv := range list {
@@ -345,7 +348,8 @@ func (s *scanner) checkServices(u *unit) {
 			}
 			ports, err := types.ParsePortConfig(u.text(p))
 			if err != nil {
-				s.add(manifest.Error, "port", u.pos(p), name, "invalid port %q: %s", shorten(u.text(p)), portProblem(u.text(p)))
+				s.add(manifest.Error, "port", u.pos(p), name,
+					"invalid port %q: %s", shorten(u.text(p)), portProblem(u.text(p)))
 			}
 			u.ports[name] += len(ports)
 			if !s.publish(u.pos(p), name, len(ports)) {
@@ -354,7 +358,8 @@ func (s *scanner) checkServices(u *unit) {
 		}
 		for _, h := range u.whole(child(svc, "extra_hosts")) {
 			if h.Kind == yaml.ScalarNode && !strings.ContainsAny(u.text(h), ":=") {
-				s.add(manifest.Error, "extra-hosts", u.pos(h), name, "extra_hosts: %q has no address; write NAME=ADDRESS", shorten(u.text(h)))
+				s.add(manifest.Error, "extra-hosts", u.pos(h), name,
+					"extra_hosts: %q has no address; use NAME=ADDRESS", shorten(u.text(h)))
 			}
 		}
 		for _, v := range u.whole(child(svc, "volumes")) {
@@ -388,7 +393,8 @@ func portProblem(text string) string {
 		case host < 1 || container < 1:
 			return "a range ends before it starts; put the lower port first"
 		case host != container && container > 1:
-			return fmt.Sprintf("the ranges differ in length (%d on the host, %d in the container); make them equal", host, container)
+			return fmt.Sprintf("the ranges differ in length (%d on the host, %d in the container); make them equal",
+				host, container)
 		}
 	}
 	return `use HOST:CONTAINER in quotes, such as "8080:80"`
@@ -418,16 +424,19 @@ func (s *scanner) confine(u *unit, service, what string, n *yaml.Node) {
 		return
 	case strings.HasPrefix(name, "~"):
 		s.add(manifest.Error,
-			"path-home", u.pos(n), service, "%s: %s: there is no home directory here; keep the file in the repository", what, name)
+			"path-home", u.pos(n), service,
+			"%s: %s: ~ is not expanded; commit the file and use a relative path", what, name)
 		return
 	case path.IsAbs(name):
 		s.add(manifest.Error,
-			"path-outside", u.pos(n), service, "%s: %s is a path of a machine; only files of the repository can be used", what, name)
+			"path-outside", u.pos(n), service,
+			"%s: %s is a host path; commit the file and use a relative path", what, name)
 		return
 	}
 	if _, err := s.tree.resolve(path.Join(u.base, name)); errors.Is(err, errOutside) {
 		s.add(manifest.Error,
-			"path-outside", u.pos(n), service, "%s: %s leaves the repository; only files of the repository can be used", what, name)
+			"path-outside", u.pos(n), service,
+			"%s: %s is outside the repository; commit the file and use a relative path", what, name)
 	}
 }
 
@@ -442,7 +451,8 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 		parsed, err := format.ParseVolume(text)
 		if err != nil {
 			s.add(manifest.Error, "volume",
-				u.pos(v), service, "the volume %q can't be read (is a variable in it empty?); write SOURCE:TARGET or SOURCE:TARGET:ro",
+				u.pos(v), service,
+				"invalid volume %q (check for empty variables); use SOURCE:TARGET or SOURCE:TARGET:ro",
 				shorten(text))
 			return
 		}
@@ -450,13 +460,14 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 			for _, o := range strings.Split(parts[len(parts)-1], ",") {
 				if !slices.Contains(mountOptions, o) {
 					s.add(manifest.Error, "volume", u.pos(v),
-						service, "the volume %q has the option %q, which is not known; %s", shorten(text), o, suggest(o, mountOptions))
+						service, "volume %q: unknown option %q; %s", shorten(text), o, suggest(o, mountOptions))
 				}
 			}
 		}
 		if len(text) > 2 && text[1] == ':' && parsed.Target == text { // as Docker Compose reads it, too
 			s.add(manifest.Error, "volume",
-				u.pos(v), service, "the volume %q reads like a Windows drive; give the volume a name of more than one letter", shorten(text))
+				u.pos(v), service,
+				"volume %q is parsed as a Windows drive; use a volume name longer than one letter", shorten(text))
 			return
 		}
 		kind, source = parsed.Type, parsed.Source
@@ -472,7 +483,8 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 	case kind != types.VolumeTypeBind:
 		return
 	case source == "":
-		s.add(manifest.Error, "volume", u.pos(v), service, "a bind mount needs a source; write a path of the repository or of the host")
+		s.add(manifest.Error, "volume", u.pos(v), service,
+			"the bind mount has no source; set a repository or host path")
 	case strings.HasPrefix(source, "~"):
 		expanded := paths.ExpandUser(source)
 		if !path.IsAbs(expanded) {
@@ -484,7 +496,8 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 	default:
 		if _, err := s.tree.resolve(path.Join(u.base, source)); errors.Is(err, errOutside) {
 			s.add(manifest.Error, "path-outside",
-				u.pos(v), service, "the mount of %s leaves the repository; write an absolute path to use a directory of the host", source)
+				u.pos(v), service,
+				"mount source %s is outside the repository; use an absolute path for a host directory", source)
 		}
 	}
 }
@@ -501,7 +514,8 @@ func (s *scanner) followIncludes(u *unit, trail []string) {
 		dirNode, envNode := child(n, "project_directory"), child(n, "env_file")
 		if len(trail) > 1 && (dirNode != nil || envNode != nil) {
 			s.errorf("include",
-				u.pos(n), "project_directory and env_file are read only in the stack's own files; put a .env beside the included file")
+				u.pos(n), "project_directory and env_file are not supported in a nested include; "+
+					"put a .env next to the included file")
 			continue
 		}
 		var files []string
@@ -510,7 +524,7 @@ func (s *scanner) followIncludes(u *unit, trail []string) {
 			name := u.text(p)
 			if remote.MatchString(name) {
 				s.errorf("include-remote",
-					u.pos(p), "include: %s is not a file of this repository; nothing is fetched while rendering: copy the file here", name)
+					u.pos(p), "include: remote file %s is not supported; copy it into the repository", name)
 				continue
 			}
 			before := len(s.problems)
@@ -543,7 +557,9 @@ func (s *scanner) followIncludes(u *unit, trail []string) {
 			}
 			if u.files += inc.files; u.files > s.limits.Units {
 				if !s.full {
-					s.errorf("limit", by[i], "the files of the stack include each other so often that more than %d would be read", s.limits.Units)
+					s.errorf("limit", by[i],
+						"the stack includes more than %d files, counting repeats; remove duplicate includes",
+						s.limits.Units)
 				}
 				s.full = true
 				return
@@ -619,7 +635,7 @@ func (s *scanner) followExtends(u *unit) {
 		}
 		if remote.MatchString(u.text(file)) {
 			s.add(manifest.Error, "include-remote", u.pos(file), kv[0].Value,
-				"extends: %s is not a file of this repository; nothing is fetched while rendering: copy the file here", u.text(file))
+				"extends: remote file %s is not supported; copy it into the repository", u.text(file))
 			continue
 		}
 		before := len(s.problems)
@@ -652,7 +668,8 @@ func (s *scanner) checkExtends(u *unit) {
 			pos := at.pos(child(at.service(name), "extends"))
 			if slices.Contains(seen, step) {
 				s.add(manifest.Error,
-					"extends-circle", pos, name, "services extend each other in a circle: %s", strings.Join(append(seen, step), " -> "))
+					"extends-circle", pos, name,
+					"extends cycle: %s; remove one extends", strings.Join(append(seen, step), " -> "))
 				break
 			}
 			if seen = append(seen, step); len(seen) > maxExtendsDepth {
@@ -662,7 +679,8 @@ func (s *scanner) checkExtends(u *unit) {
 			base := ext.unit.holder(ext.service)
 			if base == nil {
 				s.add(manifest.Error,
-					"extends-missing", pos, name, "it extends the service %q, which %s does not have", ext.service, ext.unit.file)
+					"extends-missing", pos, name,
+					"extends: service %q not found in %s; correct the name or the file", ext.service, ext.unit.file)
 				break
 			}
 			copied := base.weigh(base.service(ext.service))

@@ -18,7 +18,7 @@ func settingsSchema() []byte {
 	s := schemaOf(reflect.TypeFor[settings]())
 	s["$schema"] = "https://json-schema.org/draft/2020-12/schema"
 	s["title"] = "gitops.yaml"
-	s["description"] = "Settings of a source of stacks. All are optional."
+	s["description"] = "Settings for the stacks of a source. All keys are optional."
 	out, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		panic(err) // maps of strings and numbers always have a JSON form

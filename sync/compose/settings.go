@@ -23,22 +23,22 @@ const settingsFile = "gitops.yaml"
 
 // settings are what gitops.yaml, at the top of the source's path, may hold. The doc tags become the descriptions of the JSON schema.
 type settings struct {
-	Stacks   []stackEntry            `yaml:"stacks" doc:"Stacks that the layout does not find by itself, and settings of those that it finds."`
-	Discover *bool                   `yaml:"discover" doc:"false: only the stacks named here exist. Default true: each directory with a Compose file is a stack."`
-	Exclude  []string                `yaml:"exclude" doc:"Directories that are not looked into, as patterns relative to this file: old, */examples, **/test."`
-	Vars     map[string]scalar       `yaml:"vars" doc:"Variables for all Compose files. They win over .env."`
-	Profiles []string                `yaml:"profiles" doc:"Compose profiles that are switched on."`
-	Clusters map[string]clusterEntry `yaml:"clusters" doc:"What differs in one cluster, by its name."`
-	Prune    pruneEntry              `yaml:"prune" doc:"What happens to stacks and services that are no longer here."`
-	Defaults defaultsEntry           `yaml:"defaults" doc:"Limits for containers whose file sets none."`
-	Policy   string                  `yaml:"policy" enum:"enforce warn off" doc:"How policy findings are taken, where the stack does not say."`
+	Stacks   []stackEntry            `yaml:"stacks" doc:"Stacks that discovery does not find, and settings for those that it finds."`
+	Discover *bool                   `yaml:"discover" doc:"Whether each directory with a Compose file is a stack. With false, only the listed stacks exist. Default true."`
+	Exclude  []string                `yaml:"exclude" doc:"Directories to skip, as patterns relative to this file: old, */examples, **/test."`
+	Vars     map[string]scalar       `yaml:"vars" doc:"Variables for all stacks. They override .env."`
+	Profiles []string                `yaml:"profiles" doc:"Compose profiles to enable."`
+	Clusters map[string]clusterEntry `yaml:"clusters" doc:"Overrides by cluster name."`
+	Prune    pruneEntry              `yaml:"prune" doc:"Removal of stacks and services that are no longer in Git."`
+	Defaults defaultsEntry           `yaml:"defaults" doc:"Resource limits for containers that set none."`
+	Policy   string                  `yaml:"policy" enum:"enforce warn off" doc:"Default policy level. It can only be stricter than the operator's level."`
 	// Placement and Rebalance are for services that do not say.
-	Placement string `yaml:"placement" enum:"spread binpack" doc:"How tasks are placed: spread over the nodes, or filling one node after another. Default spread."`
-	Rebalance *bool  `yaml:"rebalance" doc:"true: running tasks move when they are spread unevenly, as after a node joined. Default false."`
-	DataRoot  string `yaml:"dataRoot" doc:"Absolute directory of the host for relative paths that are not in the repository. Each stack has a directory of its name in it."`
+	Placement string `yaml:"placement" enum:"spread binpack" doc:"Default placement: spread tasks over nodes, or fill one node at a time. Default spread."`
+	Rebalance *bool  `yaml:"rebalance" doc:"Move running tasks when they are spread unevenly, as after a node joins. Default false."`
+	DataRoot  string `yaml:"dataRoot" doc:"Absolute host directory for relative mounts that are data. Each stack gets a subdirectory."`
 
-	Windows      []*windowEntry `yaml:"windows" doc:"When changes may begin, for stacks that do not say."`
-	ChangeBudget int            `yaml:"changeBudget" min:"1" max:"100" doc:"Percent of the services that one revision may change unasked. Default: all."`
+	Windows      []*windowEntry `yaml:"windows" doc:"Default sync windows: when changes may start."`
+	ChangeBudget int            `yaml:"changeBudget" min:"1" max:"100" doc:"Percentage of services that one revision may change without approval. Default 100."`
 
 	file  string
 	lines *yaml.Node
@@ -46,42 +46,42 @@ type settings struct {
 
 // stackEntry is one stack of gitops.yaml.
 type stackEntry struct {
-	Name      string                  `yaml:"name" doc:"The stack's name. With neither path nor files: settings of the stack of this name."`
-	Path      string                  `yaml:"path" doc:"Its directory, relative to gitops.yaml."`
-	Files     []string                `yaml:"files" doc:"Its Compose files, merged in this order, relative to path."`
-	Clusters  map[string]stackCluster `yaml:"clusters" doc:"What differs in one cluster, by its name."`
-	Vars      map[string]scalar       `yaml:"vars" doc:"Variables for this stack. They win over those of all stacks."`
-	Profiles  []string                `yaml:"profiles" doc:"Compose profiles that are switched on."`
+	Name      string                  `yaml:"name" doc:"Stack name. Without path and files, the entry configures the discovered stack of this name."`
+	Path      string                  `yaml:"path" doc:"Stack directory, relative to gitops.yaml."`
+	Files     []string                `yaml:"files" doc:"Compose files in merge order, relative to path."`
+	Clusters  map[string]stackCluster `yaml:"clusters" doc:"Overrides by cluster name."`
+	Vars      map[string]scalar       `yaml:"vars" doc:"Variables for this stack. They override the top-level and cluster variables."`
+	Profiles  []string                `yaml:"profiles" doc:"Compose profiles to enable."`
 	DependsOn []string                `yaml:"dependsOn" doc:"Stacks that must be Ready first."`
-	Wave      int                     `yaml:"wave" min:"-1000" max:"1000" doc:"Stacks of a lower wave must be Ready first. Default 0."`
-	Suspend   bool                    `yaml:"suspend" doc:"true: the stack does not follow Git. What runs is still healed."`
-	Prune     *bool                   `yaml:"prune" doc:"false: services that are no longer here go on running."`
-	Volumes   *bool                   `yaml:"pruneVolumes" doc:"Whether volumes are removed, with their data, with the stack or its services. Default: as prune.volumes says."`
-	Drift     string                  `yaml:"drift" enum:"heal report" doc:"What happens to drift. Default heal."`
-	Ignore    []string                `yaml:"ignoreDrift" doc:"Fields whose drift is left alone: web.resources.memory."`
-	Policy    string                  `yaml:"policy" enum:"enforce warn off" doc:"How policy findings are taken."`
-	DataRoot  string                  `yaml:"dataRoot" doc:"Absolute directory of the host for relative paths that are not in the repository."`
-	Rollback  string                  `yaml:"rollback" enum:"service stack" doc:"stack: one failed service rolls the whole stack back."`
-	Quota     *quotaEntry             `yaml:"quota" doc:"What its tasks may have in all. A task beyond that is not made."`
-	Approval  string                  `yaml:"approval" enum:"required" doc:"required: each change waits for a person."`
-	Windows   []*windowEntry          `yaml:"windows" doc:"When changes may begin. They win over those of all stacks."`
-	Hooks     *hooksEntry             `yaml:"hooks" doc:"Services of the stack that run once for each of its releases."`
-	Rollout   *rolloutExtension       `yaml:"rollout" doc:"How services get a new version that do not say it themselves."`
+	Wave      int                     `yaml:"wave" min:"-1000" max:"1000" doc:"Stacks in a lower wave must be Ready first. Default 0."`
+	Suspend   bool                    `yaml:"suspend" doc:"Stop applying new revisions. Running tasks are still healed."`
+	Prune     *bool                   `yaml:"prune" doc:"Remove services that are no longer in Git. Default true."`
+	Volumes   *bool                   `yaml:"pruneVolumes" doc:"Delete volumes and their data when pruning. Default: prune.volumes in gitops.yaml."`
+	Drift     string                  `yaml:"drift" enum:"heal report" doc:"Correct drift or only report it. Default heal."`
+	Ignore    []string                `yaml:"ignoreDrift" doc:"Fields whose drift is ignored, such as web.resources.memory."`
+	Policy    string                  `yaml:"policy" enum:"enforce warn off" doc:"Policy level. It can only be stricter than the operator's level."`
+	DataRoot  string                  `yaml:"dataRoot" doc:"Absolute host directory for relative mounts that are data."`
+	Rollback  string                  `yaml:"rollback" enum:"service stack" doc:"With stack, one failed service rolls back the whole stack. Default service."`
+	Quota     *quotaEntry             `yaml:"quota" doc:"Limits for all tasks together. Tasks beyond the quota are not created."`
+	Approval  string                  `yaml:"approval" enum:"required" doc:"Require approval for each change."`
+	Windows   []*windowEntry          `yaml:"windows" doc:"Sync windows: when changes may start. They replace the default windows."`
+	Hooks     *hooksEntry             `yaml:"hooks" doc:"Jobs that run once for each release of the stack."`
+	Rollout   *rolloutExtension       `yaml:"rollout" doc:"Default rollout for services that define none."`
 }
 
 // hooksEntry names services that are jobs.
 type hooksEntry struct {
-	PreDeploy  string `yaml:"preDeploy" doc:"Runs first: the others change once it has completed."`
-	PostDeploy string `yaml:"postDeploy" doc:"Runs when all others came up. The revision is deployed once it has completed."`
-	OnFailure  string `yaml:"onFailure" doc:"Runs when the revision failed."`
+	PreDeploy  string `yaml:"preDeploy" doc:"Job that must complete before other services change."`
+	PostDeploy string `yaml:"postDeploy" doc:"Job that runs after all services are up. The revision is deployed when it completes."`
+	OnFailure  string `yaml:"onFailure" doc:"Job that runs when the revision fails."`
 }
 
 // windowEntry is a sync window. What began goes on when it closes.
 type windowEntry struct {
-	Allow    string `yaml:"allow" doc:"Cron line: changes begin only in windows that open then."`
-	Deny     string `yaml:"deny" doc:"Cron line: no change begins in windows that open then."`
-	For      string `yaml:"for" doc:"How long it is open, as 2h."`
-	TimeZone string `yaml:"timezone" doc:"As Europe/Berlin. Default UTC."`
+	Allow    string `yaml:"allow" doc:"Cron expression that opens a window. Changes start only in such windows."`
+	Deny     string `yaml:"deny" doc:"Cron expression that opens a window in which no change starts."`
+	For      string `yaml:"for" doc:"Length of the window, such as 2h."`
+	TimeZone string `yaml:"timezone" doc:"Time zone, such as Europe/Berlin. Default UTC."`
 }
 
 // maxWindow is the longest window.
@@ -92,7 +92,7 @@ func windows(entries []*windowEntry) ([]manifest.Window, error) {
 	var out []manifest.Window
 	for i, e := range entries {
 		if e == nil || (e.Allow == "") == (e.Deny == "") {
-			return nil, fmt.Errorf("windows[%d] must have either allow: or deny:, with a cron line", i)
+			return nil, fmt.Errorf("windows[%d] needs exactly one of allow and deny, with a cron expression", i)
 		}
 		w := manifest.Window{Deny: e.Deny != "", Cron: e.Allow + e.Deny, TimeZone: e.TimeZone}
 		if err := cron.Check(w.Cron, w.TimeZone); err != nil {
@@ -100,14 +100,15 @@ func windows(entries []*windowEntry) ([]manifest.Window, error) {
 		}
 		open, err := time.ParseDuration(e.For)
 		if err != nil || open < time.Minute || open > maxWindow {
-			return nil, fmt.Errorf("windows[%d].for is %q; want how long it is open, as 2h: 1m to %dh", i, e.For, maxWindow/time.Hour)
+			return nil, fmt.Errorf("windows[%d].for is %q; use a duration from 1m to %dh, such as 2h",
+				i, e.For, maxWindow/time.Hour)
 		}
 		w.For = manifest.Duration(open)
 		out = append(out, w)
 	}
 	st := manifest.Stack{Windows: out}
 	if st.Opens(&cron.Calendar{}, time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return nil, errors.New("windows: there is never a time at which a change may begin; make those that deny shorter")
+		return nil, errors.New("windows never allow a change; shorten the deny windows")
 	}
 	return out, nil
 }
@@ -115,8 +116,8 @@ func windows(entries []*windowEntry) ([]manifest.Window, error) {
 // quotaEntry bounds a stack. What is left out is not bounded.
 type quotaEntry struct {
 	Tasks  int    `yaml:"tasks" min:"1" max:"100000" doc:"Number of tasks."`
-	CPUs   scalar `yaml:"cpus" doc:"Cores that they reserve, as 4 or 0.5."`
-	Memory string `yaml:"memory" doc:"Memory that they reserve, as 8g."`
+	CPUs   scalar `yaml:"cpus" doc:"Total reserved CPUs, such as 4 or 0.5."`
+	Memory string `yaml:"memory" doc:"Total reserved memory, such as 8g."`
 }
 
 // read is the quota in the manifest's form. The error says what to write.
@@ -131,7 +132,7 @@ func (q *quotaEntry) read() (manifest.Quota, error) {
 	}
 	if q.CPUs != "" {
 		if out.CPU, err = manifest.ParseCPU(string(q.CPUs)); err != nil || out.CPU <= 0 {
-			return out, fmt.Errorf("quota.cpus is %q; want a number of cores such as 4 or 0.5", q.CPUs)
+			return out, fmt.Errorf("quota.cpus is %q; use a number of CPUs such as 4 or 0.5", q.CPUs)
 		}
 	}
 	return out, nil
@@ -140,30 +141,30 @@ func (q *quotaEntry) read() (manifest.Quota, error) {
 // stackCluster is what differs for one stack in one cluster.
 type stackCluster struct {
 	Files    []string          `yaml:"files" doc:"Override files, merged after the others, relative to the stack's directory."`
-	Vars     map[string]scalar `yaml:"vars" doc:"Variables. They win over all others of this file."`
-	Profiles []string          `yaml:"profiles" doc:"Compose profiles that are switched on as well."`
-	Suspend  *bool             `yaml:"suspend" doc:"true: the stack does not follow Git in this cluster."`
+	Vars     map[string]scalar `yaml:"vars" doc:"Variables that override all others in this file."`
+	Profiles []string          `yaml:"profiles" doc:"Additional Compose profiles to enable."`
+	Suspend  *bool             `yaml:"suspend" doc:"Stop applying new revisions in this cluster."`
 }
 
 // clusterEntry is what differs for all stacks in one cluster.
 type clusterEntry struct {
 	Vars     map[string]scalar `yaml:"vars" doc:"Variables for all stacks in this cluster."`
-	Profiles []string          `yaml:"profiles" doc:"Compose profiles that are switched on as well."`
+	Profiles []string          `yaml:"profiles" doc:"Additional Compose profiles to enable."`
 	// Placement and Rebalance win over those of the source.
 	Placement string `yaml:"placement" enum:"spread binpack" doc:"How tasks are placed in this cluster."`
 	Rebalance *bool  `yaml:"rebalance" doc:"Whether running tasks move in this cluster when they are spread unevenly."`
 }
 
 type pruneEntry struct {
-	Enabled *bool `yaml:"enabled" doc:"false: nothing is removed. Default true."`
-	Budget  int   `yaml:"budget" min:"1" max:"100" doc:"Percent of the stacks, services or volumes that one revision may remove unasked. Default 50."`
-	Volumes bool  `yaml:"volumes" doc:"true: what is removed goes with its volumes and their data. Default false: they are kept."`
+	Enabled *bool `yaml:"enabled" doc:"Whether to prune. Default true."`
+	Budget  int   `yaml:"budget" min:"1" max:"100" doc:"Percentage of stacks, services or volumes that one revision may remove without approval. Default 50."`
+	Volumes bool  `yaml:"volumes" doc:"Delete volumes and their data when pruning. Default false."`
 }
 
 type defaultsEntry struct {
-	Memory string `yaml:"memory" doc:"Memory limit, as 256m."`
-	CPUs   scalar `yaml:"cpus" doc:"Limit in cores, as 0.5."`
-	Pids   int64  `yaml:"pids" min:"1" max:"4194304" doc:"Limit of processes and threads."`
+	Memory string `yaml:"memory" doc:"Memory limit, such as 256m."`
+	CPUs   scalar `yaml:"cpus" doc:"CPU limit, such as 0.5."`
+	Pids   int64  `yaml:"pids" min:"1" max:"4194304" doc:"Maximum number of processes and threads."`
 }
 
 // scalar is a text, a number or a truth value of YAML, kept as it is written.
@@ -173,7 +174,7 @@ type scalar string
 func (s *scalar) UnmarshalYAML(n *yaml.Node) error {
 	n = target(n)
 	if n.Kind != yaml.ScalarNode {
-		return errors.New("want one value")
+		return errors.New("must be a single value")
 	}
 	*s = ""
 	if !isNull(n) {
@@ -187,7 +188,7 @@ func (l *loading) readSettings() error {
 	file := path.Join(l.base, settingsFile)
 	if other := strings.TrimSuffix(file, ".yaml") + ".yml"; !l.absent(other) {
 		l.problems = append(l.problems, manifest.Problem{Severity: manifest.Notice, Rule: "settings", File: other,
-			Message: fmt.Sprintf("nothing reads this file; call it %s if it holds settings of gitopsd", settingsFile)})
+			Message: fmt.Sprintf("this file is ignored; rename it to %s if it configures gitopsd", settingsFile)})
 	}
 	data, err := l.tree.read(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -248,12 +249,12 @@ func strict(n *yaml.Node, t reflect.Type, at string) []*fault {
 			return wrong("true or false, or a mapping such as {partition: 2}")
 		}
 		if n.Kind != yaml.MappingNode {
-			return wrong("a mapping of keys and values")
+			return wrong("a mapping")
 		}
 		return strictStruct(n, t, at)
 	case reflect.Map:
 		if n.Kind != yaml.MappingNode {
-			return wrong("a mapping of keys and values")
+			return wrong("a mapping")
 		}
 		var out []*fault
 		for i := 0; i+1 < len(n.Content); i += 2 {
@@ -275,11 +276,11 @@ func strict(n *yaml.Node, t reflect.Type, at string) []*fault {
 		}
 	case reflect.Int, reflect.Int64:
 		if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!int" {
-			return wrong("a whole number")
+			return wrong("an integer")
 		}
 	default:
 		if n.Kind != yaml.ScalarNode {
-			return wrong("a text")
+			return wrong("a string")
 		}
 	}
 	return nil
@@ -310,7 +311,8 @@ func strictStruct(n *yaml.Node, t reflect.Type, at string) []*fault {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], target(n.Content[i+1])
 		if key.ShortTag() == "!!merge" {
-			out = append(out, faultf(key.Line, "settings-key", "merge keys (<<) are not read in %s; write the keys out", settingsFile))
+			out = append(out, faultf(key.Line, "settings-key",
+				"merge keys (<<) are not supported in %s; repeat the keys instead", settingsFile))
 			continue
 		}
 		f, ok := fields[key.Value]
@@ -318,7 +320,7 @@ func strictStruct(n *yaml.Node, t reflect.Type, at string) []*fault {
 			if strings.HasPrefix(key.Value, "x-") {
 				continue
 			}
-			out = append(out, faultf(key.Line, "settings-key", "%s is not a key here; %s",
+			out = append(out, faultf(key.Line, "settings-key", "unknown key %s; %s",
 				join(at, key.Value), suggest(key.Value, slices.Sorted(maps.Keys(fields)))).at(join(at, key.Value)))
 			continue
 		}
@@ -334,13 +336,15 @@ func strictStruct(n *yaml.Node, t reflect.Type, at string) []*fault {
 // bounds checks a value against the enum, min and max tags of its field.
 func bounds(n *yaml.Node, f reflect.StructField, at string) []*fault {
 	if enum := strings.Fields(f.Tag.Get("enum")); len(enum) > 0 && !slices.Contains(enum, n.Value) {
-		return []*fault{faultf(n.Line, "settings-value", "%s is %q; want one of %s", at, n.Value, strings.Join(enum, ", ")).at(at)}
+		return []*fault{faultf(n.Line, "settings-value",
+			"%s is %q; use one of %s", at, n.Value, strings.Join(enum, ", ")).at(at)}
 	}
 	low, err1 := strconv.ParseInt(f.Tag.Get("min"), 10, 64)
 	high, err2 := strconv.ParseInt(f.Tag.Get("max"), 10, 64)
 	if err1 == nil && err2 == nil {
 		if v, err := strconv.ParseInt(n.Value, 0, 64); err != nil || v < low || v > high {
-			return []*fault{faultf(n.Line, "settings-value", "%s is %s; want a number from %d to %d", at, n.Value, low, high).at(at)}
+			return []*fault{faultf(n.Line, "settings-value",
+				"%s is %s; use a number from %d to %d", at, n.Value, low, high).at(at)}
 		}
 	}
 	return nil
@@ -357,7 +361,7 @@ func suggest(key string, known []string) string {
 	if len(known) > maxSuggestions {
 		return "see docs/reference/compose-keys.md"
 	}
-	return "known are: " + strings.Join(known, ", ")
+	return "expected one of: " + strings.Join(known, ", ")
 }
 
 // nearest is the known word that a key is a slip of the pen away from; empty when there is none.
@@ -402,17 +406,20 @@ func (s *settings) check() []*fault {
 	for i, e := range s.Stacks {
 		line := s.line("stacks", i)
 		if e.Name == "" && e.Path == "" && len(e.Files) == 0 {
-			out = append(out, faultf(line, "settings-value", "stacks[%d] names nothing; give it a name:, path: or files:", i))
+			out = append(out,
+				faultf(line, "settings-value", "stacks[%d] does not identify a stack; set name, path or files", i))
 			continue
 		}
 		if e.Name != "" {
 			if normalName(e.Name) != e.Name {
 				out = append(out, faultf(line, "settings-value",
-					"the stack name %q must be of lower-case letters, digits, - and _, and begin with a letter or digit", e.Name))
+					"invalid stack name %q; use lowercase letters, digits, - and _, starting with a letter or digit",
+					e.Name))
 			}
 			if first, twice := names[e.Name]; twice {
 				out = append(out,
-					faultf(line, "settings-value", "the stack %s is here for the second time; it is first in line %d", e.Name, first))
+					faultf(line, "settings-value",
+						"duplicate stack %s, first listed on line %d; merge the entries", e.Name, first))
 			}
 			names[e.Name] = line
 		}
@@ -431,7 +438,8 @@ func (s *settings) check() []*fault {
 	for _, pattern := range s.Exclude {
 		if _, err := path.Match(pattern, "x"); err != nil {
 			out = append(out,
-				faultf(s.line("exclude", -1), "settings-value", "exclude: the pattern %q can't be read; escape [ and \\ with \\", pattern))
+				faultf(s.line("exclude", -1), "settings-value",
+					"exclude: invalid pattern %q; escape [ and \\ with \\", pattern))
 		}
 	}
 	if _, err := parseBytes(s.Defaults.Memory); err != nil {
@@ -440,7 +448,8 @@ func (s *settings) check() []*fault {
 	if s.Defaults.CPUs != "" {
 		if c, err := manifest.ParseCPU(string(s.Defaults.CPUs)); err != nil || c <= 0 {
 			out = append(out,
-				faultf(s.line("defaults", -1), "settings-value", "defaults.cpus is %q; want a number of cores such as 0.5", s.Defaults.CPUs))
+				faultf(s.line("defaults", -1), "settings-value",
+					"defaults.cpus is %q; use a number of CPUs such as 0.5", s.Defaults.CPUs))
 		}
 	}
 	return out
@@ -448,7 +457,8 @@ func (s *settings) check() []*fault {
 
 func (s *settings) checkDataRoot(root string, line int) []*fault {
 	if root != "" && (!path.IsAbs(root) || path.Clean(root) != root || root == "/") {
-		return []*fault{faultf(line, "settings-value", "dataRoot is %q; want an absolute directory without . and .., other than /", root)}
+		return []*fault{faultf(line, "settings-value",
+			"dataRoot is %q; use an absolute path other than /, without . or ..", root)}
 	}
 	return nil
 }

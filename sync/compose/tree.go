@@ -17,14 +17,15 @@ import (
 )
 
 // errOutside says that a path, after its symbolic links, leaves the repository.
-var errOutside = errors.New("the path leaves the repository")
+var errOutside = errors.New("the path is outside the repository")
 
 // leftOut is a path that the commit has, and its checkout has not: a link that leads nowhere, a submodule. It is not to be taken for one that the
 // commit does not have.
 type leftOut struct{ path string }
 
 func (e leftOut) Error() string {
-	return fmt.Sprintf("%s is in the commit, but can't be used; what is wrong with it is told with the source", e.path)
+	return fmt.Sprintf("%s is in the commit but was omitted from the checkout; "+
+		"see the source's notices in `gitopsctl status`", e.path)
 }
 
 // tooBig is a file or a set of files over a limit.
@@ -51,10 +52,10 @@ type checkout struct {
 func newCheckout(root string, limits Limits, hash func(string) (string, bool)) (*checkout, error) {
 	real, err := filepath.EvalSymlinks(root)
 	if err != nil {
-		return nil, fmt.Errorf("open the tree: %w", err)
+		return nil, fmt.Errorf("open the checkout: %w", err)
 	}
 	if real, err = filepath.Abs(real); err != nil {
-		return nil, fmt.Errorf("open the tree: %w", err)
+		return nil, fmt.Errorf("open the checkout: %w", err)
 	}
 	return &checkout{root: real, limits: limits, hash: hash, noted: map[string]bool{}}, nil
 }
@@ -88,10 +89,10 @@ func (t *checkout) resolve(rel string) (string, error) {
 	real, err := filepath.EvalSymlinks(t.abs(rel))
 	if err != nil {
 		if strings.Contains(err.Error(), "too many links") {
-			return "", fmt.Errorf("the symbolic link %s leads in a circle; replace it by a file", rel)
+			return "", fmt.Errorf("symbolic link %s forms a loop; replace it with a file", rel)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("follow %s: %w", rel, bare(err))
+			return "", fmt.Errorf("resolve %s: %w", rel, bare(err))
 		}
 		if t.isLeftOut(rel) {
 			return "", leftOut{rel}

@@ -65,10 +65,11 @@ func (s *scanner) validate(u *unit) {
 				continue
 			}
 			pos, _ := u.descend(at)
-			s.errorf("schema", pos, "%s must be a number, or true or false, also once its variables are replaced", m[1])
+			s.errorf("schema", pos, "%s must be a number or a boolean after variable substitution", m[1])
 		}
 		if len(s.problems) == before && len(u.vars.missing) == 0 {
-			s.errorf("schema", manifest.Pos{File: u.file}, "the variables of the file can't be replaced")
+			s.errorf("schema", manifest.Pos{File: u.file},
+				"variable substitution failed; check the ${...} references in this file")
 		}
 		// The result lacks what failed: the rest is checked as it is written.
 		doc = plain(u.root, u.text).(map[string]any)
@@ -86,12 +87,13 @@ func (s *scanner) validate(u *unit) {
 		if n := notFinite(u.root); n != nil {
 			pos = u.pos(n)
 		}
-		s.errorf("schema", pos, "the file holds a number that has no plain form, such as .inf or .nan")
+		s.errorf("schema", pos, ".inf and .nan are not supported; use a finite number or quote the value")
 		return
 	}
 	value, err := jsonschema.UnmarshalJSON(strings.NewReader(string(data)))
 	if err != nil {
-		s.errorf("schema", manifest.Pos{File: u.file}, "the file can't be read as data")
+		s.errorf("schema", manifest.Pos{File: u.file},
+			"the file cannot be converted to JSON; use only strings, numbers, lists and mappings")
 		return
 	}
 	var verr *jsonschema.ValidationError
@@ -101,7 +103,7 @@ func (s *scanner) validate(u *unit) {
 			s.schemaProblem(u, leaf)
 		}
 		if len(s.problems) == told && len(u.vars.missing) == 0 {
-			s.errorf("schema", manifest.Pos{File: u.file}, "the file is not as the Compose specification wants it")
+			s.errorf("schema", manifest.Pos{File: u.file}, "the file does not match the Compose schema")
 		}
 	}
 }
@@ -191,8 +193,8 @@ var english = message.NewPrinter(language.English)
 func kindText(e *jsonschema.ValidationError) string { return e.ErrorKind.LocalizedString(english) }
 
 var typeNames = map[string]string{"object": "a mapping",
-	"array": "a list", "string": "a text", "number": "a number", "integer": "a whole number",
-	"boolean": "true or false", "null": "nothing"}
+	"array": "a list", "string": "a string", "number": "a number", "integer": "an integer",
+	"boolean": "true or false", "null": "null"}
 
 func typeName(t string) string {
 	if n, ok := typeNames[t]; ok {
@@ -242,7 +244,7 @@ func (s *scanner) schemaProblem(u *unit, e *jsonschema.ValidationError) {
 	case *kind.Maximum:
 		say("must be at most %s", k.Want.RatString())
 	case *kind.UniqueItems:
-		s.add(manifest.Notice, "schema", pos, service, "%s holds the same element twice; it counts once", name) // as in Docker Compose, which merges the list with itself
+		s.add(manifest.Notice, "schema", pos, service, "%s has a duplicate entry, which is ignored", name) // as in Docker Compose, which merges the list with itself
 	case *kind.Enum:
 		var want []string
 		for _, w := range k.Want {
@@ -254,11 +256,11 @@ func (s *scanner) schemaProblem(u *unit, e *jsonschema.ValidationError) {
 		if strings.HasSuffix(name, ".pull_policy") {
 			want = "always, missing or never"
 		}
-		say("can't be %q; want %s", shorten(k.Got), want)
+		say("cannot be %q; use %s", shorten(k.Got), want)
 	case *kind.Format:
 		say("is not a %s, such as 1m30s", k.Want)
 	default:
-		say("is not as the Compose specification wants it: %s", strings.TrimRight(kindText(e), "."))
+		say("does not match the Compose schema: %s", strings.TrimRight(kindText(e), "."))
 	}
 }
 
@@ -280,11 +282,11 @@ func (s *scanner) unknownKey(u *unit, at []string, key, service string) {
 	switch {
 	case len(at) > 0 && at[0] == "include":
 		s.add(manifest.Notice,
-			"key-no-effect", pos, "", "%s has no effect: Compose does not know it; known are: %s", name, strings.Join(known, ", "))
+			"key-no-effect", pos, "", "unknown key %s is ignored; expected one of: %s", name, strings.Join(known, ", "))
 	case len(known) == 0:
-		s.add(manifest.Error, "key-unknown", pos, service, "%s: the name must be of letters, digits, ., - and _", name)
+		s.add(manifest.Error, "key-unknown", pos, service, "%s: invalid name; use letters, digits, ., - and _", name)
 	default:
-		s.add(manifest.Error, "key-unknown", pos, service, "%s is not a key of Compose; %s", name, suggest(key, known))
+		s.add(manifest.Error, "key-unknown", pos, service, "unknown key %s; %s", name, suggest(key, known))
 	}
 }
 

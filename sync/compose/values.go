@@ -42,30 +42,30 @@ func (c *converter) values(in types.ServiceConfig) {
 	}{{"cap_add", capabilities(in.CapAdd)}, {"cap_drop", capabilities(in.CapDrop)}} {
 		for _, name := range list.names {
 			if !slices.Contains(capabilityNames, name) {
-				way := "capabilities(7) lists them"
+				way := "see capabilities(7)"
 				if best := nearest(name, capabilityNames); best != "" {
 					way = "did you mean " + best + "?"
 				}
-				c.refuse(in.Name, list.key, "%q is not a capability; %s", name, way)
+				c.refuse(in.Name, list.key, "unknown capability %q; %s", name, way)
 			}
 		}
 	}
 	for _, name := range sortedKeys(in.Ulimits) {
 		if !slices.Contains(ulimitNames, name) {
-			c.refuse(in.Name, "ulimits."+name, "%q is not a limit; %s", name, suggest(name, ulimitNames))
+			c.refuse(in.Name, "ulimits."+name, "unknown ulimit %q; %s", name, suggest(name, ulimitNames))
 		}
 	}
 	if in.StopSignal != "" {
 		if _, err := signal.ParseSignal(in.StopSignal); err != nil {
-			c.refuse(in.Name, "stop_signal", "%q is not a signal; write one such as SIGTERM", in.StopSignal)
+			c.refuse(in.Name, "stop_signal", "unknown signal %q; use a name such as SIGTERM", in.StopSignal)
 		}
 	}
 	if in.CPUSet != "" && !cpuList.MatchString(in.CPUSet) {
-		c.refuse(in.Name, "cpuset", "%q is not a list of processors; write one such as 0-3,5", in.CPUSet)
+		c.refuse(in.Name, "cpuset", "invalid CPU list %q; use a value such as 0-3,5", in.CPUSet)
 	}
 	for _, rule := range in.DeviceCgroupRules {
 		if !deviceRule.MatchString(rule) {
-			c.refuse(in.Name, "device_cgroup_rules", "%q is not a rule such as c 42:* rwm", rule)
+			c.refuse(in.Name, "device_cgroup_rules", "invalid rule %q; use a value such as c 42:* rwm", rule)
 		}
 	}
 	for _, id := range strings.SplitN(in.User, ":", 2) {
@@ -77,7 +77,7 @@ func (c *converter) values(in types.ServiceConfig) {
 	for _, port := range in.Expose {
 		ports, err := types.ParsePortConfig(port)
 		if err != nil || len(ports) == 0 || ports[0].Target == 0 || strings.Contains(port, ":") {
-			c.refuse(in.Name, "expose", "%q is not a port of the container; write one such as 8080, or 8080-8090/udp", port)
+			c.refuse(in.Name, "expose", "invalid container port %q; use a value such as 8080 or 8080-8090/udp", port)
 		}
 	}
 	c.addresses(in)
@@ -88,7 +88,7 @@ func (c *converter) values(in types.ServiceConfig) {
 // id checks a user or group that is written as a number. Whether the image has a name is known on the node only.
 func (c *converter) id(service, key, value string) {
 	if n, err := strconv.ParseInt(value, 10, 64); (err == nil || errors.Is(err, strconv.ErrRange)) && (n < 0 || n > math.MaxInt32) {
-		c.refuse(service, key, "%s is not a number that a user or group can have: they are from 0 to %d", value, math.MaxInt32)
+		c.refuse(service, key, "ID %s is out of range; use 0 to %d", value, math.MaxInt32)
 	}
 }
 
@@ -116,7 +116,8 @@ func (c *converter) templates(in types.ServiceConfig) {
 			return
 		}
 		if _, err := filled(name, text, manifest.TemplateFields{}); err != nil {
-			c.notice(in.Name, key, "%s is taken as it is written, as its template can't be filled in: %s", name, strings.TrimPrefix(err.Error(), "template: "))
+			c.notice(in.Name, key, "%s is used literally, because its template is invalid: %s",
+				name, strings.TrimPrefix(err.Error(), "template: "))
 		}
 	}
 	try("hostname", "hostname", in.Hostname)
@@ -131,19 +132,20 @@ func (c *converter) templates(in types.ServiceConfig) {
 func (c *converter) addresses(in types.ServiceConfig) {
 	for _, server := range in.DNS {
 		if _, err := netip.ParseAddr(server); err != nil {
-			c.refuse(in.Name, "dns", "%q is not an address such as 9.9.9.9", server)
+			c.refuse(in.Name, "dns", "invalid IP address %q; use a value such as 9.9.9.9", server)
 		}
 	}
 	for _, host := range sortedKeys(in.ExtraHosts) {
 		for _, addr := range in.ExtraHosts[host] {
 			if _, err := netip.ParseAddr(addr); err != nil && addr != hostGateway {
-				c.refuse(in.Name, "extra_hosts", "%q of %s is not an address; write one, or %s for the node", addr, host, hostGateway)
+				c.refuse(in.Name, "extra_hosts",
+					"invalid IP address %q for %s; use an address, or %s for the node", addr, host, hostGateway)
 			}
 		}
 	}
 	for _, p := range in.Ports {
 		if _, err := netip.ParseAddr(p.HostIP); p.HostIP != "" && err != nil {
-			c.refuse(in.Name, "ports", "%q is not an address of the host to publish port %d on", p.HostIP, p.Target)
+			c.refuse(in.Name, "ports", "invalid host IP address %q for port %d", p.HostIP, p.Target)
 		}
 	}
 	macs := map[string]string{"mac_address": in.MacAddress}
@@ -154,7 +156,7 @@ func (c *converter) addresses(in types.ServiceConfig) {
 	}
 	for _, key := range sortedKeys(macs) {
 		if mac, err := net.ParseMAC(macs[key]); macs[key] != "" && (err != nil || len(mac) != 6 || mac[0]&1 != 0) {
-			c.refuse(in.Name, key, "%q is not the address of a network card, such as 02:42:ac:11:00:02", macs[key])
+			c.refuse(in.Name, key, "invalid MAC address %q; use a unicast address such as 02:42:ac:11:00:02", macs[key])
 		}
 	}
 }
@@ -173,17 +175,17 @@ func (c *converter) sysctls(in types.ServiceConfig) {
 		switch {
 		case strings.HasPrefix(name, "net."):
 			if in.NetworkMode == "host" {
-				c.refuse(in.Name, at, "with the host's network it would change the host; set it on the host")
+				c.refuse(in.Name, at, "not allowed with network_mode: host; set it on the host")
 			}
 		case strings.HasPrefix(name, "fs.mqueue.") || slices.Contains(ipcSysctls, name):
 			if in.Ipc == "host" {
-				c.refuse(in.Name, at, "with ipc: host it would change the host; set it on the host")
+				c.refuse(in.Name, at, "not allowed with ipc: host; set it on the host")
 			}
 		case name == "kernel.domainname":
 		case name == "kernel.hostname":
-			c.refuse(in.Name, at, "write hostname: instead")
+			c.refuse(in.Name, at, "set hostname instead")
 		default:
-			c.refuse(in.Name, at, "containers have no %s of their own; set it on the host, with a file below /etc/sysctl.d", name)
+			c.refuse(in.Name, at, "%s is not namespaced; set it on the host, in /etc/sysctl.d", name)
 		}
 	}
 }
@@ -192,7 +194,7 @@ func (c *converter) sysctls(in types.ServiceConfig) {
 func (c *converter) numbers(service, key, what, uid, gid string) {
 	for _, id := range [][2]string{{"uid", uid}, {"gid", gid}} {
 		if _, err := strconv.ParseUint(id[1], 10, 31); id[1] != "" && err != nil {
-			c.refuse(service, key, "the %s of %s is %q; want a number", id[0], what, id[1])
+			c.refuse(service, key, "the %s of %s is %q; use a number", id[0], what, id[1])
 		}
 	}
 }
@@ -207,16 +209,17 @@ func (c *converter) driverOptions(key string, options map[string]string) {
 		switch name {
 		case "type", "o", "device":
 		case "size":
-			c.add(manifest.Notice, "key-no-effect", pos, "", "driver_opts.size has no effect here: the size of the volume %s is not limited", key)
+			c.add(manifest.Notice, "key-no-effect", pos, "",
+				"driver_opts.size is ignored: the size of volume %s is not limited", key)
 		default:
-			refuse("%q is not an option of the local driver; it has type, o and device", name)
+			refuse("unknown option %q; the local driver supports type, o and device", name)
 		}
 	}
 	kind, device := options["type"], options["device"]
 	switch {
 	case kind == "" && device == "" && options["o"] == "":
 	case kind == "" || device == "":
-		refuse("type and device are needed together")
+		refuse("set both type and device")
 	case kind == "none" && !(manifest.Volume{Options: options}).Bind():
 		refuse("type: none needs o: bind")
 	}

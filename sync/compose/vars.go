@@ -23,7 +23,7 @@ type variables struct {
 // maxExpanded bounds what variables expand to, in bytes: a few lines that name each other would else fill the memory.
 const maxExpanded = 4 << 20
 
-var errExpanded = fmt.Errorf("the variables expand to more than %d MiB; name fewer of them, or shorter ones", maxExpanded>>20)
+var errExpanded = fmt.Errorf("variables expand to more than %d MiB; use fewer references or shorter values", maxExpanded>>20)
 
 // maxNesting bounds defaults within defaults, as in ${A:-${B:-x}}.
 const maxNesting = 32
@@ -289,8 +289,9 @@ func (v *variables) problems(stack string) []manifest.Problem {
 		first := v.missing[names[0]].pos
 		out = append(out,
 			manifest.Problem{Severity: manifest.Error, Rule: "variable-required", Stack: stack, File: first.File, Line: first.Line,
-				Message: fmt.Sprintf("%s no value: %s; set %s in .env beside the file, under vars: in gitops.yaml, or with --var NAME=VALUE",
-					plural(len(list), "this required variable has", "these required variables have"), strings.Join(list, ", "),
+				Message: fmt.Sprintf("%s not set: %s; set %s in the stack's .env, under vars: in gitops.yaml, "+
+					"or with --var NAME=VALUE",
+					plural(len(list), "required variable", "required variables"), strings.Join(list, ", "),
 					plural(len(list), "it", "them"))})
 	}
 	unset := map[string]lack{}
@@ -304,8 +305,8 @@ func (v *variables) problems(stack string) []manifest.Problem {
 		first := unset[names[0]].pos
 		out = append(out,
 			manifest.Problem{Severity: manifest.Notice, Rule: "variable-unset", Stack: stack, File: first.File, Line: first.Line,
-				Message: fmt.Sprintf("not set, so empty: %s; set %s in .env beside the file, under vars: in gitops.yaml, "+
-					"give a default as ${NAME:-value}, or write $$ for a plain $",
+				Message: fmt.Sprintf("unset variables default to an empty string: %s; set %s in the stack's .env or "+
+					"under vars: in gitops.yaml, add a default with ${NAME:-value}, or use $$ for a literal $",
 					strings.Join(names, ", "), plural(len(names), "it", "them"))})
 	}
 	return out

@@ -29,7 +29,8 @@ func sharedVolumes(b *manifest.Bundle) []manifest.Problem {
 			}
 			pos := st.Origin("volumes." + v.Key)
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "volume-shared", Stack: st.Name, File: pos.File, Line: pos.Line,
-				Message: fmt.Sprintf("the volume %s is declared by the stack %s too, and both use the same data; write external: true in the one that it does not belong to", v.Name, of[other].Name)})
+				Message: fmt.Sprintf("volume %s is also declared by stack %s, so both use the same data; "+
+					"set external: true in the stack that does not own it", v.Name, of[other].Name)})
 		}
 	}
 	return out

@@ -46,7 +46,7 @@ func parseYAML(data []byte) (root *yaml.Node, f *fault) {
 	// The library is fuzzed by its authors, but a panic on hostile bytes must not end the agent.
 	defer func() {
 		if r := recover(); r != nil {
-			root, f = nil, faultf(0, "yaml-syntax", "the file can't be read as YAML: the parser failed on it")
+			root, f = nil, faultf(0, "yaml-syntax", "invalid YAML: the parser failed on this file")
 		}
 	}()
 	if f := unreadableText(data); f != nil {
@@ -61,7 +61,7 @@ func parseYAML(data []byte) (root *yaml.Node, f *fault) {
 	}
 	if err := dec.Decode(&second); err == nil {
 		return nil, faultf(second.Line, "yaml-documents",
-			"the file holds more than one YAML document; put each stack into a file of its own, or remove the line ---")
+			"the file has more than one YAML document; use one file per stack, or remove the --- line")
 	} else if !errors.Is(err, io.EOF) {
 		return nil, yamlFault(err, data)
 	}
@@ -73,7 +73,7 @@ func parseYAML(data []byte) (root *yaml.Node, f *fault) {
 		return nil, f
 	}
 	if root.Kind != yaml.MappingNode {
-		return nil, faultf(root.Line, "yaml-syntax", "the file must hold keys and values at its top, as in KEY: VALUE")
+		return nil, faultf(root.Line, "yaml-syntax", "the top level must be a mapping (KEY: VALUE)")
 	}
 	return root, nil
 }
@@ -87,17 +87,21 @@ var plainer = []struct {
 	parser, plain string
 	begin         bool // the line is where the thing began: where it went wrong is far below, as with a quote that is not closed
 }{
-	{parser: "found unexpected end of stream", plain: "a text in quotes does not end; close the quote", begin: true},
-	{parser: "could not find expected ':'", plain: "the line is neither KEY: VALUE nor part of a text", begin: true},
-	{parser: "mapping values are not allowed", plain: `a key can't be here: a colon lacks in the line above, the line is not indented as those beside it, or a text that holds ": " is not in quotes`},
-	{parser: "did not find expected ',' or", plain: "a list or mapping in brackets lacks a comma, or does not end"},
-	{parser: "did not find expected key", plain: "the line does not go on with what is above it; indent it as those beside it, and put nothing behind a text in quotes"},
-	{parser: "did not find expected '-'", plain: "the line does not go on with the list above it; indent it as those beside it"},
+	{parser: "found unexpected end of stream", plain: "unterminated string; add the closing quote", begin: true},
+	{parser: "could not find expected ':'", plain: "expected KEY: VALUE; add the colon or fix the indentation",
+		begin: true},
+	{parser: "mapping values are not allowed", plain: "unexpected key; " +
+		"check the indentation and the colon on the previous line, and quote strings that contain \": \""},
+	{parser: "did not find expected ',' or", plain: "missing comma or closing bracket"},
+	{parser: "did not find expected key",
+		plain: "unexpected content; check the indentation, and remove anything after a closing quote"},
+	{parser: "did not find expected '-'", plain: "expected a list entry; indent it like the entries above"},
 	{parser: "tab character", plain: "indent with spaces, not with tabs"},
-	{parser: "cannot start any token", plain: "a text can't begin with @, ` or %; put it in quotes"},
-	{parser: "unknown anchor", plain: "a text that begins with * stands for one marked with &, and there is none of that name above; put it in quotes if it is a plain text"},
-	{parser: "unknown escape", plain: `a \ in double quotes begins a sign such as \n; write \\ for a plain one, or take single quotes`},
-	{parser: "control characters", plain: "the file holds a control character; it is not a plain text file"},
+	{parser: "cannot start any token", plain: "an unquoted string cannot start with @, ` or %; quote it"},
+	{parser: "unknown anchor",
+		plain: "unknown alias; define its anchor with & first, or quote a string that starts with *"},
+	{parser: "unknown escape", plain: `unknown escape sequence; use \\ for a backslash, or single quotes`},
+	{parser: "control characters", plain: "the file contains a control character; remove it"},
 }
 
 var yamlOffset = regexp.MustCompile(`^offset (\d+): `)
@@ -138,7 +142,7 @@ func yamlFault(err error, data []byte) *fault {
 			break
 		}
 	}
-	return faultf(line, "yaml-syntax", "this is not valid YAML: %s", text)
+	return faultf(line, "yaml-syntax", "invalid YAML: %s", text)
 }
 
 func lineAt(data []byte, offset int) int {
@@ -151,17 +155,18 @@ func unreadableText(data []byte) *fault {
 		return nil
 	}
 	if i := bytes.IndexByte(data, 0); i >= 0 {
-		return faultf(lineAt(data, i), "yaml-syntax", "the file holds a NUL byte; it is not a text file")
+		return faultf(lineAt(data, i), "yaml-syntax", "the file contains a NUL byte; save it as UTF-8 text")
 	}
 	if !utf8.Valid(data) {
 		i := 0
 		for r, size := utf8.DecodeRune(data); r != utf8.RuneError || size > 1; r, size = utf8.DecodeRune(data[i:]) {
 			i += size
 		}
-		return faultf(lineAt(data, i), "yaml-syntax", "the line holds a character that is not in UTF-8; save the file in that encoding")
+		return faultf(lineAt(data, i), "yaml-syntax", "invalid UTF-8; save the file as UTF-8")
 	}
 	if m := conflict.FindIndex(data); m != nil {
-		return faultf(lineAt(data, m[0]), "yaml-syntax", "the file holds both sides of a merge that Git could not make; keep what is right, and remove the lines with <<<<<<<, ======= and >>>>>>>")
+		return faultf(lineAt(data, m[0]), "yaml-syntax",
+			"unresolved Git merge conflict; resolve it and remove the <<<<<<<, ======= and >>>>>>> lines")
 	}
 	return nil
 }
@@ -181,20 +186,22 @@ func (in *inspector) inspect(root *yaml.Node) *fault {
 
 func (in *inspector) size(n *yaml.Node, depth int) (weight, *fault) {
 	if depth+in.sizes[n.Alias].depth > maxDepth {
-		return weight{}, faultf(n.Line, "yaml-limit", "the file is nested more than %d levels deep", maxDepth)
+		return weight{},
+			faultf(n.Line, "yaml-limit", "the file is nested more than %d levels deep; flatten it", maxDepth)
 	}
 	if n.Kind == yaml.AliasNode {
 		size, seen := in.sizes[n.Alias]
 		if seen && size.values == 0 {
-			return weight{}, faultf(n.Line, "yaml-cycle", "the alias *%s is part of what it stands for", n.Value)
+			return weight{},
+				faultf(n.Line, "yaml-cycle", "alias *%s refers to a value that contains it; remove the cycle", n.Value)
 		}
 		if !seen {
-			return weight{}, faultf(n.Line, "yaml-syntax", "the alias *%s stands for nothing", n.Value)
+			return weight{}, faultf(n.Line, "yaml-syntax", "unknown alias *%s; define its anchor first", n.Value)
 		}
 		return size, nil
 	}
 	if in.nodes++; in.nodes > maxNodes {
-		return weight{}, faultf(n.Line, "yaml-limit", "the file holds more than %d values", maxNodes)
+		return weight{}, faultf(n.Line, "yaml-limit", "the file has more than %d values; split the stack", maxNodes)
 	}
 	if f := checkTag(n); f != nil {
 		return weight{}, f
@@ -213,7 +220,8 @@ func (in *inspector) size(n *yaml.Node, depth int) (weight, *fault) {
 				return weight{}, f
 			}
 			if child.ShortTag() == "!!merge" && !mergeable(n.Content[i+1], true) {
-				return weight{}, faultf(child.Line, "yaml-syntax", "<< takes in a mapping that is marked with & elsewhere, as <<: *NAME, or a list of such")
+				return weight{},
+					faultf(child.Line, "yaml-syntax", "<< needs a mapping or a list of mappings, as in <<: *NAME")
 			}
 		}
 		size, f := in.size(child, depth+1)
@@ -221,10 +229,13 @@ func (in *inspector) size(n *yaml.Node, depth int) (weight, *fault) {
 			return weight{}, f
 		}
 		if total.addChild(n, i, size); total.values > maxNodes {
-			return weight{}, faultf(n.Line, "yaml-limit", "the aliases of the file expand to more than %d values", maxNodes)
+			return weight{},
+				faultf(n.Line, "yaml-limit", "aliases expand to more than %d values; use fewer aliases", maxNodes)
 		}
 		if total.bytes > maxBytes {
-			return weight{}, faultf(child.Line, "yaml-limit", "the file expands to more than %d MiB; use fewer aliases, or move long values into mounted files", maxBytes>>20)
+			return weight{}, faultf(child.Line, "yaml-limit",
+				"the file expands to more than %d MiB; use fewer aliases, or move long values into mounted files",
+				maxBytes>>20)
 		}
 	}
 	if n.Anchor != "" {
@@ -239,7 +250,8 @@ func checkEntries(n *yaml.Node) *fault {
 		limit *= 2 // keys and values
 	}
 	if len(n.Content) > limit {
-		return faultf(n.Content[limit].Line, "yaml-limit", "a list or mapping has more than %d entries; use fewer", maxEntries)
+		return faultf(n.Content[limit].Line, "yaml-limit",
+			"a list or mapping has more than %d entries; use fewer", maxEntries)
 	}
 	return nil
 }
@@ -249,13 +261,15 @@ func checkKey(key *yaml.Node, seen map[string]int) *fault {
 		key = key.Alias
 	}
 	if key.Kind != yaml.ScalarNode {
-		return faultf(key.Line, "yaml-syntax", "a key must be a plain text, not a list or a mapping; a value that begins with { or [ and is neither needs quotes")
+		return faultf(key.Line, "yaml-syntax", "a key must be a string; quote values that start with { or [")
 	}
 	if tag := key.ShortTag(); tag != "!!str" && tag != "!!merge" {
-		return faultf(key.Line, "yaml-syntax", "the key %s is no text (%s); put it in quotes", key.Value, strings.TrimPrefix(tag, "!!"))
+		return faultf(key.Line, "yaml-syntax",
+			"key %s is not a string (%s); quote it", key.Value, strings.TrimPrefix(tag, "!!"))
 	}
 	if first, twice := seen[key.Value]; twice {
-		return faultf(key.Line, "yaml-duplicate", "the key %q is here for the second time; it is first in line %d", key.Value, first)
+		return faultf(key.Line, "yaml-duplicate",
+			"duplicate key %q, first defined on line %d; remove one", key.Value, first)
 	}
 	seen[key.Value] = key.Line
 	return nil
@@ -267,7 +281,8 @@ func checkTag(n *yaml.Node) *fault {
 		return nil
 	}
 	if err := n.Decode(new(any)); err != nil {
-		return faultf(n.Line, "yaml-syntax", "the value %q is no %s; correct it, or take %[2]s away", shorten(n.Value), n.ShortTag())
+		return faultf(n.Line, "yaml-syntax",
+			"%q is not a valid %s; correct the value or remove %[2]s", shorten(n.Value), n.ShortTag())
 	}
 	return nil
 }

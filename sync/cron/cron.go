@@ -32,7 +32,7 @@ func Check(line, zone string) error {
 	}
 	// Leap days come every eight years at times. What ticks does so within them, whenever one looks.
 	if at := s.next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)); at.IsZero() {
-		return fmt.Errorf("%q never comes: there is no such day in any year; look at its third and fourth field, the day and the month", line)
+		return fmt.Errorf("cron expression %q never matches; check its day and month fields", line)
 	}
 	return nil
 }
@@ -56,20 +56,21 @@ func read(line, zone string) (schedule, error) {
 	if zone != "" {
 		loc, err := time.LoadLocation(zone)
 		if err != nil || zone == "Local" {
-			return s, fmt.Errorf("there is no time zone %q; write one such as Europe/Berlin, or UTC", zone)
+			return s, fmt.Errorf("unknown time zone %q; use a name such as Europe/Berlin or UTC", zone)
 		}
 		s.zone = loc
 	}
 	fields := strings.Fields(line)
 	switch {
 	case line == "":
-		return s, errors.New("it names no times; write cron: and a line such as 0 3 * * *, or a word such as @daily")
+		return s, errors.New("missing cron expression; set cron to a value such as 0 3 * * * or @daily")
 	case strings.HasPrefix(line, "CRON_TZ=") || strings.HasPrefix(line, "TZ="):
-		return s, errors.New("the time zone is no part of the line; write it under timezone")
+		return s, errors.New("a cron expression cannot include a time zone; set it under timezone")
 	case strings.HasPrefix(line, "@every"):
-		return s, errors.New("@every has no fixed times; write a line such as */15 * * * *, for each quarter of an hour")
+		return s, errors.New("@every is not supported; use an expression such as */15 * * * *")
 	case !strings.HasPrefix(line, "@") && len(fields) != 5:
-		return s, fmt.Errorf("%q has %d fields; want five: minute, hour, day, month and day of the week, such as 0 3 * * *, or a word such as @daily", line, len(fields))
+		return s, fmt.Errorf("cron expression %q has %d fields; use five (minute, hour, day, month, weekday), "+
+			"such as 0 3 * * *, or @daily", line, len(fields))
 	}
 	text := line
 	if len(fields) == 5 {
@@ -77,7 +78,7 @@ func read(line, zone string) (schedule, error) {
 	}
 	of, err := parser.Parse(text)
 	if err != nil {
-		return s, fmt.Errorf("%q can't be read: %w; write a line such as 0 3 * * *, or a word such as @daily", line, err)
+		return s, fmt.Errorf("invalid cron expression %q: %w; use a value such as 0 3 * * * or @daily", line, err)
 	}
 	if spec, ok := of.(*cron.SpecSchedule); ok && len(fields) == 5 {
 		// In Vixie cron, day and weekday must both match if either begins with *, even with a step.

@@ -63,15 +63,15 @@ func TestCheck(t *testing.T) {
 	for _, c := range []struct{ line, zone, want string }{
 		{"0 3 * *", "", "has 4 fields"},
 		{"0 0 3 * * *", "", "has 6 fields"},
-		{"61 3 * * *", "", "can't be read"},
-		{"@nightly", "", "can't be read"},
-		{"0 3 * * 8", "", "can't be read"},
-		{"0 3 * * 2-7/0", "", "can't be read"},
-		{"@every 1h", "", "no fixed times"},
+		{"61 3 * * *", "", "invalid cron expression"},
+		{"@nightly", "", "invalid cron expression"},
+		{"0 3 * * 8", "", "invalid cron expression"},
+		{"0 3 * * 2-7/0", "", "invalid cron expression"},
+		{"@every 1h", "", "not supported"},
 		{"CRON_TZ=UTC 0 3 * * *", "", "under timezone"},
-		{"0 0 30 2 *", "", "never comes"},
-		{"0 3 * * *", "Europe/Berlyn", "no time zone"},
-		{"0 3 * * *", "Local", "no time zone"},
+		{"0 0 30 2 *", "", "never matches"},
+		{"0 3 * * *", "Europe/Berlyn", "unknown time zone"},
+		{"0 3 * * *", "Local", "unknown time zone"},
 	} {
 		if err := Check(c.line, c.zone); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q in %q: got %v, want %q", c.line, c.zone, err, c.want)

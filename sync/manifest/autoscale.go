@@ -166,29 +166,31 @@ func (v *validator) autoscale(s *Service) {
 	refuse := func(format string, args ...any) { v.add("autoscale", s.Name, s.Name+".autoscale", format, args...) }
 	switch {
 	case s.Schedule != nil:
-		refuse("a schedule makes one task at each of its times; remove autoscale, or the schedule")
+		refuse("a scheduled job cannot be autoscaled; remove autoscale or schedule")
 		return
 	case s.Job():
-		refuse("the tasks of a job end, and how many there are to complete is not a matter of load; remove autoscale")
+		refuse("a job cannot be autoscaled; remove autoscale")
 		return
 	case s.Mode != Replicated:
-		refuse("the mode %s has a task on each node, however much there is to do; remove autoscale, or the mode", s.Mode)
+		refuse("mode %s runs one task per node; remove autoscale or mode", s.Mode)
 		return
 	case s.FixedAddress() && most > 1:
-		refuse("a fixed address is for one task; remove ipv4_address, or autoscale")
+		refuse("replicas cannot share a fixed address; remove ipv4_address or autoscale")
 	case s.Main().ContainerName != "" && most > 1:
-		refuse("one container_name can't be that of several containers; remove it, or autoscale")
+		refuse("replicas cannot share a name; remove container_name or autoscale")
 	}
 	for i := range a.Metrics {
 		m := &a.Metrics[i]
 		if m.Resource == ResourceRequests && s.NetworkMode != "" {
-			refuse("requests are counted where a task's network begins, and with network_mode: %s it has none of its own; remove that, or take query", s.NetworkMode)
+			refuse("requests cannot be counted with network_mode: %s; remove network_mode or use a query",
+				s.NetworkMode)
 		}
 		if m.Resource == "" {
 			continue
 		}
 		if _, lacks := s.Granted(m.Resource); m.Percent() && lacks != "" {
-			refuse("%s is a percentage of what a task reserves, or else may use, and %s has neither; set deploy.resources.reservations, or write an amount", m.Resource, lacks)
+			refuse("%s is a percentage of the reservation or limit, and %s has neither; "+
+				"set deploy.resources.reservations or use an absolute amount", m.Resource, lacks)
 		}
 	}
 }

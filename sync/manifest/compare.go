@@ -20,7 +20,7 @@ func Canonical(v any) []byte {
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
 	if err := enc.Encode(v); err != nil {
-		panic(fmt.Sprintf("manifest: write %T: %v", v, err))
+		panic(fmt.Sprintf("manifest: encode %T: %v", v, err))
 	}
 	return bytes.TrimRight(b.Bytes(), "\n")
 }
@@ -218,7 +218,7 @@ func decode(b []byte) any {
 	d.UseNumber()
 	var v any
 	if err := d.Decode(&v); err != nil {
-		panic(fmt.Sprintf("manifest: compare something that is not canonical: %v", err))
+		panic(fmt.Sprintf("manifest: compare invalid JSON: %v", err))
 	}
 	return v
 }

@@ -65,12 +65,13 @@ func CheckTemplate(text string) error {
 			return nil
 		}
 		if n == maxActions {
-			return fmt.Errorf("it has more than %d places to fill in", maxActions)
+			return fmt.Errorf("more than %d template actions", maxActions)
 		}
 		end := templateAction.FindStringIndex(after)
 		if end == nil {
 			inside, _, _ := strings.Cut(after, "}}")
-			return fmt.Errorf("{{%.60s}} is not taken here; there are Swarm's fields such as {{.Task.Slot}}, and if with comparisons", inside)
+			return fmt.Errorf("{{%.60s}} is not supported; use Swarm's fields, such as {{.Task.Slot}}, "+
+				"and if with comparisons", inside)
 		}
 		rest = after[end[1]:]
 	}

@@ -51,11 +51,14 @@ func (v *validator) hooks() {
 		case name == "":
 			continue
 		case s == nil:
-			v.add("hooks", "", "hooks", "hooks.%s names the service %q, which the stack does not have", key, name)
+			v.add("hooks", "", "hooks", "hooks.%s: unknown service %q; use a service in this stack", key, name)
 		case !s.Job() || s.Schedule != nil:
-			v.add("hooks", name, "hooks", "hooks.%s names %q, which does not run once and end; set deploy.mode: replicated-job there, and no schedule", key, name)
+			v.add("hooks", name, "hooks",
+				"hooks.%s: %q is not a one-time job; set its deploy.mode to replicated-job, without a schedule",
+				key, name)
 		case used[name] != "":
-			v.add("hooks", name, "hooks", "hooks.%s and hooks.%s both name %q; write a service for each", used[name], key, name)
+			v.add("hooks", name, "hooks",
+				"hooks.%s and hooks.%s both use %q; define a separate service for each", used[name], key, name)
 		}
 		used[name] = key
 	}
@@ -79,7 +82,8 @@ func (v *validator) hooks() {
 	for i := range v.stack.Services {
 		name := v.stack.Services[i].Name
 		if name != h.OnFailure && slices.Contains(graph[name], h.OnFailure) {
-			v.add("hooks", name, name+".dependsOn", "it depends on %q, which runs after a failure only (hooks.onFailure), so there may be nothing to wait for; remove that from depends_on", h.OnFailure)
+			v.add("hooks", name, name+".dependsOn",
+				"depends_on: %q runs only after a failure (hooks.onFailure); remove the dependency", h.OnFailure)
 		}
 		if h.PreDeploy != "" && !before[name] {
 			graph[name] = append(graph[name], h.PreDeploy)
@@ -89,6 +93,8 @@ func (v *validator) hooks() {
 		}
 	}
 	if circle := Cycle(graph); circle != nil {
-		v.add("hooks", "", "hooks", "services and hooks wait for each other in a circle: %s; take a depends_on out, or make another service the hook", strings.Join(circle, " -> "))
+		v.add("hooks", "", "hooks",
+			"dependency cycle between services and hooks: %s; remove a depends_on entry or change the hook",
+			strings.Join(circle, " -> "))
 	}
 }

@@ -89,7 +89,7 @@ func ParseConstraint(text string) (Constraint, error) {
 	differ := false
 	if !found {
 		if key, value, found = strings.Cut(text, "!="); !found {
-			return Constraint{}, fmt.Errorf("%q can't be read; write node.labels.NAME==VALUE or !=", text)
+			return Constraint{}, fmt.Errorf("invalid constraint %q; use ATTRIBUTE==VALUE or ATTRIBUTE!=VALUE", text)
 		}
 		differ = true
 	}
@@ -104,18 +104,20 @@ func ParseConstraint(text string) (Constraint, error) {
 	}
 	switch {
 	case value == "":
-		return Constraint{}, fmt.Errorf("%q has no value; write one, with a default where it comes from a variable: ${NAME:-value}", text)
+		return Constraint{},
+			fmt.Errorf("constraint %q has no value; add one, or give its variable a default: ${NAME:-value}", text)
 	case strings.ContainsFunc(value, func(r rune) bool { return !inValue(r) }):
 		return Constraint{}, fmt.Errorf(`%q: the value %q can't be one; write letters, digits, spaces and :-_.*()?+[]\^$|/`, text, value)
 	}
 	switch c.attr {
 	case nodeIP:
 		if c.prefix, err = parseNetwork(value); err != nil {
-			return Constraint{}, fmt.Errorf("%q: %q is neither an IP address nor a network; write node.ip==192.0.2.7 or node.ip==192.0.2.0/24", text, value)
+			return Constraint{}, fmt.Errorf("%q: %q is neither an IP address nor a network; "+
+				"use node.ip==192.0.2.7 or node.ip==192.0.2.0/24", text, value)
 		}
 	case nodeRole:
 		if !strings.EqualFold(value, roleServer) && !strings.EqualFold(value, roleWorker) {
-			return Constraint{}, fmt.Errorf("%q: %q is no role; write manager (a server of the cluster) or worker", text, value)
+			return Constraint{}, fmt.Errorf("%q: unknown role %q; use manager (a server) or worker", text, value)
 		}
 	case nodeArch:
 		c.value = normalArch(value)
@@ -151,8 +153,8 @@ func parseKey(key string) (attribute, string, error) {
 	if attr, label, ok := parseLabel(key); ok {
 		return attr, label, nil
 	}
-	return 0, "", fmt.Errorf("%q is no attribute of a node; write node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, "+
-		"node.labels.NAME or engine.labels.NAME", key)
+	return 0, "", fmt.Errorf("unknown node attribute %q; use node.id, node.hostname, node.ip, node.role, "+
+		"node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME", key)
 }
 
 // parseLabel reads the key of a label: what follows the prefix is the label's name, as it is written.
@@ -262,7 +264,7 @@ type Spread struct {
 func ParseSpread(text string) (Spread, error) {
 	attr, label, ok := parseLabel(strings.TrimSpace(text))
 	if !ok {
-		return Spread{}, fmt.Errorf("%q can't be spread over; write node.labels.NAME or engine.labels.NAME", text)
+		return Spread{}, fmt.Errorf("cannot spread over %q; use node.labels.NAME or engine.labels.NAME", text)
 	}
 	return Spread{engine: attr == engineLabel, label: label}, nil
 }

@@ -70,17 +70,17 @@ func TestConstraintWithoutFacts(t *testing.T) {
 
 func TestConstraintRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                     "write node.labels.NAME==VALUE or !=",
-		"node.labels.a":        "write node.labels.NAME==VALUE or !=",
-		"node.labels.a=b":      "write node.labels.NAME==VALUE or !=",
-		"node.labels.a>5":      "write node.labels.NAME==VALUE or !=",
-		"==x":                  "no attribute",
-		"node==x":              "no attribute",
-		"node.labels.==x":      "no attribute",
-		"node.lables.a==x":     "no attribute",
-		"node.labels.a b==x":   "no attribute",
-		"node.labels.a/b==x":   "no attribute",
-		"node.labels.a!=x==y":  "no attribute",
+		"":                     "use ATTRIBUTE==VALUE",
+		"node.labels.a":        "use ATTRIBUTE==VALUE",
+		"node.labels.a=b":      "use ATTRIBUTE==VALUE",
+		"node.labels.a>5":      "use ATTRIBUTE==VALUE",
+		"==x":                  "unknown node attribute",
+		"node==x":              "unknown node attribute",
+		"node.labels.==x":      "unknown node attribute",
+		"node.lables.a==x":     "unknown node attribute",
+		"node.labels.a b==x":   "unknown node attribute",
+		"node.labels.a/b==x":   "unknown node attribute",
+		"node.labels.a!=x==y":  "unknown node attribute",
 		"node.labels.a==":      "has no value",
 		"node.labels.a== ":     "has no value",
 		"node.labels.a==x,y":   "can't be one",
@@ -88,7 +88,7 @@ func TestConstraintRefused(t *testing.T) {
 		"node.labels.a==ü":     "can't be one",
 		"node.ip==10.0.0.":     "neither an IP address nor a network",
 		"node.ip==10.0.0.0/33": "neither an IP address nor a network",
-		"node.role==server":    "no role",
+		"node.role==server":    "unknown role",
 	} {
 		c, err := manifest.ParseConstraint(text)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -105,7 +105,7 @@ func TestSpread(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "zone", "node.labels.", "node.id", "node.labels.a==b"} {
-		if _, err := manifest.ParseSpread(text); err == nil || !strings.Contains(err.Error(), "write node.labels.NAME") {
+		if _, err := manifest.ParseSpread(text); err == nil || !strings.Contains(err.Error(), "use node.labels.NAME") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -73,7 +73,7 @@ func (p *Ports) UnmarshalJSON(data []byte) error {
 	long := false
 	for _, r := range list {
 		if r.Count < 0 || int(r.Published)+r.Count > 1<<16 || int(r.Target)+r.Count > 1<<16 {
-			return fmt.Errorf("ports: a range of %d ports from %d to %d does not end within 65535", r.Count, r.Published, r.Target)
+			return fmt.Errorf("ports: a range of %d ports from %d to %d exceeds 65535", r.Count, r.Published, r.Target)
 		}
 		for i := range max(r.Count, 1) {
 			*p = append(*p, r.after(i))

@@ -153,7 +153,7 @@ func ParseSeccomp(data []byte) (*Seccomp, error) {
 		if errors.As(err, &syntax) {
 			offset = syntax.Offset
 		}
-		return nil, &SeccompError{lineAt(data, offset), fmt.Errorf("it is not JSON: %w", err)}
+		return nil, &SeccompError{lineAt(data, offset), fmt.Errorf("invalid JSON: %w", err)}
 	}
 	r := &seccompReader{data: data, dec: json.NewDecoder(bytes.NewReader(data)), seen: map[string]bool{}}
 	r.dec.DisallowUnknownFields()
@@ -173,19 +173,19 @@ func plainJSON(err error) error {
 	if !errors.As(err, &kind) {
 		return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 	}
-	want := "a text"
+	want := "a string"
 	switch kind.Type.Kind() {
 	case reflect.Slice:
 		want = "a list"
 	case reflect.Struct:
 		want = "an object"
 	case reflect.Uint, reflect.Uint64:
-		want = "a whole number from 0"
+		want = "a non-negative integer"
 	}
 	if kind.Field != "" {
-		return fmt.Errorf("%s: want %s, not %s", kind.Field, want, kind.Value)
+		return fmt.Errorf("%s: must be %s, not %s", kind.Field, want, kind.Value)
 	}
-	return fmt.Errorf("want %s, not %s", want, kind.Value)
+	return fmt.Errorf("must be %s, not %s", want, kind.Value)
 }
 
 // seccompReader goes through valid JSON one value at a time, so that it can tell where it is.
@@ -211,7 +211,7 @@ func (r *seccompReader) next(into any) error {
 
 func (r *seccompReader) read() error {
 	if t, err := r.dec.Token(); err != nil || t != json.Delim('{') {
-		return errors.New("a profile is an object with defaultAction and syscalls")
+		return errors.New("a profile must be an object with defaultAction and syscalls")
 	}
 	for r.dec.More() {
 		r.step()
@@ -221,7 +221,7 @@ func (r *seccompReader) read() error {
 		}
 		key := t.(string) // the text is JSON, so a key is one
 		if r.seen[key] {
-			return fmt.Errorf("%s is there twice", key)
+			return fmt.Errorf("duplicate key %s", key)
 		}
 		r.seen[key] = true
 		if err := r.field(key); err != nil {
@@ -230,9 +230,9 @@ func (r *seccompReader) read() error {
 	}
 	switch r.at = 0; {
 	case r.out.defaultAction == "":
-		return errors.New("defaultAction is missing: it says what becomes of the system calls that no rule names")
+		return errors.New("defaultAction is missing; set the action for system calls that match no rule")
 	case len(r.out.architectures) > 0 && len(r.out.archMap) > 0:
-		return errors.New("it has both architectures and archMap; keep one of them")
+		return errors.New("both architectures and archMap are set; keep one of them")
 	}
 	return nil
 }
@@ -270,7 +270,7 @@ func (r *seccompReader) field(key string) error {
 		}
 		for _, f := range r.out.flags {
 			if !slices.Contains(seccompFlags, f) {
-				return fmt.Errorf("%q is not known; want %s", f, strings.Join(seccompFlags, ", "))
+				return fmt.Errorf("unknown value %q; use %s", f, strings.Join(seccompFlags, ", "))
 			}
 		}
 		return nil
@@ -280,9 +280,9 @@ func (r *seccompReader) field(key string) error {
 	case "syscalls":
 		return r.syscalls()
 	case "listenerPath", "listenerMetadata":
-		return errors.New("no program of the host is asked about system calls here; remove it")
+		return errors.New("seccomp listeners are not supported; remove the key")
 	}
-	return errors.New("this key is not known")
+	return errors.New("unknown key")
 }
 
 func (r *seccompReader) syscalls() error {
@@ -292,7 +292,7 @@ func (r *seccompReader) syscalls() error {
 	case t == nil:
 		return nil
 	case t != json.Delim('['):
-		return errors.New("want a list")
+		return errors.New("must be a list")
 	}
 	for r.dec.More() {
 		var rule seccompRule
@@ -316,7 +316,7 @@ func (c *seccompRule) check() error {
 	case c.Name != "" && len(c.Names) > 0:
 		return errors.New("a rule has both name and names; keep names")
 	case c.Name == "" && len(c.Names) == 0:
-		return errors.New("a rule names no system call")
+		return errors.New("a rule has no system calls; set names")
 	case slices.Contains(c.Names, ""):
 		return errors.New("names: a name is empty")
 	}
@@ -328,10 +328,10 @@ func (c *seccompRule) check() error {
 	}
 	for _, a := range c.Args {
 		if a.Index > 5 {
-			return fmt.Errorf("args: a system call has the arguments 0 to 5, not %d", a.Index)
+			return fmt.Errorf("args: the index must be from 0 to 5, not %d", a.Index)
 		}
 		if !slices.Contains(seccompOps, a.Op) {
-			return fmt.Errorf("args: op: %q is not known; want one of %s", a.Op, strings.Join(seccompOps, ", "))
+			return fmt.Errorf("args: op: unknown value %q; use one of %s", a.Op, strings.Join(seccompOps, ", "))
 		}
 	}
 	for _, name := range slices.Concat(c.Includes.Caps, c.Excludes.Caps) {
@@ -344,17 +344,17 @@ func (c *seccompRule) check() error {
 
 func checkAction(a string) error {
 	if a == "SCMP_ACT_NOTIFY" {
-		return errors.New("SCMP_ACT_NOTIFY: no program of the host is asked about system calls here; want SCMP_ACT_ERRNO or SCMP_ACT_ALLOW")
+		return errors.New("SCMP_ACT_NOTIFY is not supported; use SCMP_ACT_ERRNO or SCMP_ACT_ALLOW")
 	}
 	if !slices.Contains(seccompActions, a) {
-		return fmt.Errorf("%q is not known; want one of %s", a, strings.Join(seccompActions, ", "))
+		return fmt.Errorf("unknown value %q; use one of %s", a, strings.Join(seccompActions, ", "))
 	}
 	return nil
 }
 
 func checkErrno(n *uint) error {
 	if n != nil && *n > maxErrno {
-		return fmt.Errorf("%d is not the number of an error: they end at %d", *n, maxErrno)
+		return fmt.Errorf("errno %d is out of range; the maximum is %d", *n, maxErrno)
 	}
 	return nil
 }
@@ -362,7 +362,7 @@ func checkErrno(n *uint) error {
 func checkArches(list []string) error {
 	for _, a := range list {
 		if !strings.HasPrefix(a, "SCMP_ARCH_") {
-			return fmt.Errorf("%q is not a processor such as SCMP_ARCH_X86_64", a)
+			return fmt.Errorf("unknown architecture %q; use a value such as SCMP_ARCH_X86_64", a)
 		}
 	}
 	return nil

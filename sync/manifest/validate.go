@@ -45,17 +45,19 @@ func Validate(s *Stack) []Problem {
 const maxObject = 128 << 10
 
 func (v *validator) sizes() {
-	const wayOut = "put long values into files of the repository, and mount these under configs:"
+	const wayOut = "move long values into repository files and mount them as configs"
 	rest := *v.stack
 	rest.Services = nil
 	for i := range v.stack.Services {
 		s := &v.stack.Services[i]
 		if n := len(Canonical(s)); n > maxObject {
-			v.add("limit", s.Name, s.Name, "the service has %d bytes of settings; %s are the limit: %s", n, Bytes(maxObject), wayOut)
+			v.add("limit", s.Name, s.Name,
+				"the service definition has %d bytes, more than the limit of %s; %s", n, Bytes(maxObject), wayOut)
 		}
 	}
 	if n := len(Canonical(&rest)); n > maxObject {
-		v.add("limit", "", "", "the stack has %d bytes of settings beside its services; %s are the limit: %s", n, Bytes(maxObject), wayOut)
+		v.add("limit", "", "", "the stack definition has %d bytes without its services, more than the limit of %s; %s",
+			n, Bytes(maxObject), wayOut)
 	}
 }
 
@@ -77,7 +79,8 @@ func (v *validator) names() {
 	s := v.stack
 	if !stackName.MatchString(s.Name) || len(s.Name) > MaxStackName {
 		v.add("stack-name", "", "",
-			"the stack name %.80q must be of lower-case letters, digits, - and _, begin with a letter or digit and have at most %d characters",
+			"invalid stack name %.80q; use at most %d lowercase letters, digits, - and _, "+
+				"starting with a letter or digit",
 			s.Name, MaxStackName)
 	}
 	for i := range s.Networks {
@@ -101,7 +104,8 @@ func (v *validator) names() {
 // object checks the real name of what is kept outside of the stack, where a / or .. in it would lead to what is not the stack's.
 func (v *validator) object(kind, at, name string) {
 	if !serviceName.MatchString(name) || len(name) > MaxObjectName {
-		v.add("object-name", "", at, "the name %q of the %s must be of letters, digits, ., - and _, begin with a letter or digit and have at most %d characters",
+		v.add("object-name", "", at,
+			"%q is not a valid %s name; use at most %d letters, digits, ., - and _, starting with a letter or digit",
 			name, kind, MaxObjectName)
 	}
 }
@@ -117,27 +121,31 @@ func (v *validator) network(n *Network) {
 	at := "networks." + n.Key
 	if n.Subnet == "" {
 		if n.Gateway != "" {
-			v.add("network-subnet", "", at, "the network %s has a gateway but no subnet; give it a subnet under ipam.config", n.Key)
+			v.add("network-subnet", "", at,
+				"network %s has a gateway but no subnet; give it a subnet under ipam.config", n.Key)
 		}
 		return
 	}
 	subnet, err := netip.ParsePrefix(n.Subnet)
 	switch {
 	case err != nil || !subnet.Addr().Is4():
-		v.add("network-subnet", "", at, "the subnet %q of the network %s is not an IPv4 network such as 10.5.0.0/24", n.Subnet, n.Key)
+		v.add("network-subnet", "", at,
+			"subnet %q of network %s is not an IPv4 network such as 10.5.0.0/24", n.Subnet, n.Key)
 		return
 	case subnet.Masked() != subnet:
 		v.add("network-subnet",
-			"", at, "the subnet %s of the network %s has bits set behind its length; did you mean %s?", n.Subnet, n.Key, subnet.Masked())
+			"", at, "subnet %s of network %s has host bits set; did you mean %s?", n.Subnet, n.Key, subnet.Masked())
 	case subnet.Bits() > 29:
-		v.add("network-subnet", "", at, "the subnet %s of the network %s is too small; take /29 or a larger one", n.Subnet, n.Key)
+		v.add("network-subnet", "", at, "subnet %s of network %s is too small; use /29 or larger", n.Subnet, n.Key)
 	case !slices.ContainsFunc(privateRanges, func(r netip.Prefix) bool { return r.Contains(subnet.Addr()) && r.Bits() <= subnet.Bits() }):
-		v.add("network-subnet", "", at, "the subnet %s of the network %s has addresses of others, which its nodes could not reach any more; take a part of 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16",
+		v.add("network-subnet", "", at, "subnet %s of network %s is not private and would hide public addresses; "+
+			"use part of 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16",
 			n.Subnet, n.Key)
 	}
 	if n.Gateway != "" {
 		if gw, err := netip.ParseAddr(n.Gateway); err != nil || !subnet.Contains(gw) {
-			v.add("network-subnet", "", at, "the gateway %q of the network %s is not an address of its subnet %s", n.Gateway, n.Key, n.Subnet)
+			v.add("network-subnet", "", at,
+				"gateway %q of network %s must be an address in subnet %s", n.Gateway, n.Key, n.Subnet)
 		}
 	}
 }
@@ -146,14 +154,15 @@ func (v *validator) service(s *Service) {
 	name := s.Name
 	if !serviceName.MatchString(name) || len(name) > MaxServiceName {
 		v.add("service-name", name,
-			name, "the service name %.80q must be of letters, digits, ., - and _, begin with a letter or digit and have at most %d characters",
+			name, "invalid service name %.80q; use at most %d letters, digits, ., - and _, "+
+				"starting with a letter or digit",
 			name, MaxServiceName)
 	}
 	if s.Replicas < 0 {
-		v.add("replicas", name, name+".replicas", "replicas is %d; want 0 or more", s.Replicas)
+		v.add("replicas", name, name+".replicas", "replicas is %d; use 0 or more", s.Replicas)
 	}
 	if s.Job() && s.Restart.Condition == RestartAny {
-		v.add("job-restart", name, name+".restart", "a job ends, so it can't restart after every exit; take on-failure or none")
+		v.add("job-restart", name, name+".restart", "a job cannot restart after every exit; use on-failure or none")
 	}
 	if len(s.Containers) == 0 {
 		v.add("service-empty", name, name, "the service has no container")
@@ -167,25 +176,31 @@ func (v *validator) service(s *Service) {
 	}
 	v.lookups(s)
 	if s.NetworkMode != "" && len(s.Networks) > 0 {
-		v.add("network-mode", name, name+".networkMode", "network_mode %s and networks exclude each other; keep one of them", s.NetworkMode)
+		v.add("network-mode", name, name+".networkMode",
+			"network_mode %s and networks are mutually exclusive; keep one of them", s.NetworkMode)
 	}
 	if s.NetworkMode == "none" && len(s.Ports) > 0 {
-		v.add("network-mode", name, name+".ports", "a service without a network can't publish ports; remove ports: or network_mode: none")
+		v.add("network-mode", name, name+".ports",
+			"a service without a network cannot publish ports; remove ports: or network_mode: none")
 	}
 	if s.NetworkMode == "none" && slices.ContainsFunc(s.Containers, func(c Container) bool { return c.Probe != nil || c.Readiness != nil }) { // the machine itself would be asked
-		v.add("network-mode", name, name+".probe", "a service without a network can't be asked over one; write a healthcheck: with a command, or remove network_mode: none")
+		v.add("network-mode", name, name+".probe",
+			"probes require a network; use a healthcheck command, or remove network_mode: none")
 	}
 	for _, d := range s.DependsOn {
 		switch dep := v.stack.Service(d.Service); {
 		case d.Service == name:
-			v.add("depends-on-circle", name, name+".dependsOn", "the service depends on itself")
+			v.add("depends-on-circle", name, name+".dependsOn", "the service depends on itself; remove the dependency")
 		case dep == nil && !d.Optional:
-			v.add("depends-on-unknown", name, name+".dependsOn", "it depends on the service %q, which the stack does not have", d.Service)
+			v.add("depends-on-unknown", name, name+".dependsOn",
+				"depends_on: unknown service %q; define it or remove the dependency", d.Service)
 		case dep != nil && dep.Schedule != nil:
-			v.add("schedule", name, name+".dependsOn", "it depends on %q, which runs by its schedule only, so there may be nothing to wait for; remove that from depends_on", d.Service)
+			v.add("schedule", name, name+".dependsOn",
+				"depends_on: %q runs only on a schedule; remove the dependency", d.Service)
 		case dep != nil && d.Condition == Completed && dep.Restart.Condition == RestartAny && !dep.Job():
 			v.add("depends-on-never", name, name+".dependsOn",
-				"it waits for %q to complete, which restarts after every exit; set restart: on-failure or restart: \"no\" there", d.Service)
+				"depends_on: %q never completes, because it always restarts; set its restart to on-failure or \"no\"",
+				d.Service)
 		}
 	}
 	v.update(s)
@@ -203,27 +218,32 @@ func (v *validator) service(s *Service) {
 // job checks what only jobs have, and what a service that runs by a schedule can't have: each tick makes one task, and never a second one.
 func (v *validator) job(s *Service) {
 	if s.JobLimit != (JobLimit{}) && !s.Job() {
-		v.add("job", s.Name, s.Name+".jobLimit", "the service runs all the time, and only what ends can have a deadline or parallelism; remove job, or set deploy.mode: replicated-job")
+		v.add("job", s.Name, s.Name+".jobLimit",
+			"x-gitops job applies only to jobs; remove it, or set deploy.mode: replicated-job")
 	}
 	if s.Schedule == nil {
 		if s.JobLimit.Parallelism > 0 && s.Mode == GlobalJob {
-			v.add("job", s.Name, s.Name+".jobLimit", "the mode %s runs one task on each node, all at once; remove parallelism", s.Mode)
+			v.add("job", s.Name, s.Name+".jobLimit",
+				"mode %s runs one task on each node, all at once; remove parallelism", s.Mode)
 		}
 		return
 	}
 	never := func(is bool, why string) {
 		if is {
-			v.add("schedule", s.Name, s.Name+".schedule", "with a schedule %s", why)
+			v.add("schedule", s.Name, s.Name+".schedule", "a scheduled job %s", why)
 		}
 	}
-	never(s.Mode == Global || s.Mode == GlobalJob, "each tick makes one task, not one on each node; remove the mode "+string(s.Mode)+", or the schedule")
-	never(s.Replicas != 1 && s.Mode != Global && s.Mode != GlobalJob, "each tick makes one task; remove replicas, or write one service for each")
-	never(len(s.Canary) > 0 || s.BlueGreen != nil, "nothing runs all the time that could be replaced step by step: the next run is of the new version; remove rollout")
-	never(s.JobLimit.Parallelism > 0, "each tick makes one task; remove parallelism")
-	never(s.Exclusive, "a task is never made a second time, wherever its node went, and concurrency: forbid keeps runs apart; remove exclusive")
-	never(s.Disconnect != KeepReplacement, "no task is replaced when its node is gone, so there is nothing to keep; remove disconnect")
-	never(s.Stateful, "each tick makes a task of its own, and none has a number that stays; remove stateful")
-	never(s.FixedAddress(), "runs that ended are kept with their addresses, so none can have a fixed one; remove ipv4_address")
+	never(s.Mode == Global || s.Mode == GlobalJob,
+		"runs one task, not one per node; remove mode "+string(s.Mode)+" or the schedule")
+	never(s.Replicas != 1 && s.Mode != Global && s.Mode != GlobalJob,
+		"runs one task; remove replicas, or define several services")
+	never(len(s.Canary) > 0 || s.BlueGreen != nil,
+		"uses the new version for its next run, without a rollout; remove rollout")
+	never(s.JobLimit.Parallelism > 0, "runs one task; remove parallelism")
+	never(s.Exclusive, "is never rescheduled; remove exclusive (concurrency: forbid prevents overlapping runs)")
+	never(s.Disconnect != KeepReplacement, "is not replaced when its node is lost; remove disconnect")
+	never(s.Stateful, "has no stable slots; remove stateful")
+	never(s.FixedAddress(), "cannot have a fixed address, because finished runs keep theirs; remove ipv4_address")
 }
 
 // apart checks what is to hold while nodes can't reach each other.
@@ -231,21 +251,24 @@ func (v *validator) apart(s *Service) {
 	global := s.Mode == Global || s.Mode == GlobalJob
 	at := s.Name + ".disconnect"
 	if s.Disconnect != KeepReplacement && global {
-		v.add("disconnect", s.Name, at, "the mode %s has nothing replaced on another node, so there is nothing to keep; remove disconnect", s.Mode)
+		v.add("disconnect", s.Name, at,
+			"tasks of mode %s are never replaced on another node; remove disconnect", s.Mode)
 	}
 	if !s.Exclusive {
 		return
 	}
 	at = s.Name + ".exclusive"
 	if global {
-		v.add("exclusive", s.Name, at, "the mode %s runs one task on each node, and none of them excludes another; remove exclusive", s.Mode)
+		v.add("exclusive", s.Name, at, "exclusive does not apply to mode %s; remove exclusive", s.Mode)
 	}
 	if s.Disconnect != KeepReplacement {
-		v.add("exclusive", s.Name, at, "an exclusive task is killed before another one takes its place, so there is nothing to keep; remove disconnect")
+		v.add("exclusive", s.Name, at,
+			"an exclusive task is killed before it is replaced, so it cannot be kept; remove disconnect")
 	}
 	for i, u := range []UpdatePolicy{s.Update, s.Rollback} {
 		if what := [...]string{"update", "rollback"}[i]; u.StartFirst {
-			v.add("exclusive", s.Name, s.Name+"."+what, "%s_config has order: start-first, and an exclusive service may not have two tasks at once; set stop-first there", what)
+			v.add("exclusive", s.Name, s.Name+"."+what, "%s_config has order: start-first, "+
+				"but an exclusive service cannot run two tasks at once; use stop-first", what)
 		}
 	}
 	for i := range s.Containers {
@@ -254,8 +277,9 @@ func (v *validator) apart(s *Service) {
 				continue
 			}
 			what := cmp.Or(m.Source, m.Target)
-			v.add("exclusive", s.Name, s.Containers[i].Name+".mounts["+m.Target+"]", "%s is local data, which keeps a task on its node, so exclusive fences nothing: "+
-				"remove exclusive; or, if every node has the same data there, say x-gitops: storage: shared", what)
+			v.add("exclusive", s.Name, s.Containers[i].Name+".mounts["+m.Target+"]", "%s is local data and pins the "+
+				"task to its node, so exclusive has no effect; remove exclusive, or set x-gitops storage: "+
+				"shared if all nodes see the same data", what)
 		}
 	}
 }
@@ -263,11 +287,14 @@ func (v *validator) apart(s *Service) {
 // stateful checks that there are slots that can be told apart.
 func (v *validator) stateful(s *Service) {
 	if s.Stateful && s.Mode != Replicated {
-		v.add("stateful", s.Name, s.Name+".stateful", "a stateful service has numbered tasks that stay, and the mode %s has none; remove stateful, or the mode", s.Mode)
+		v.add("stateful", s.Name, s.Name+".stateful",
+			"stateful requires mode replicated, not %s; remove stateful or mode", s.Mode)
 	}
 	for i, u := range []UpdatePolicy{s.Update, s.Rollback} {
 		if what := [...]string{"update", "rollback"}[i]; s.Stateful && u.StartFirst {
-			v.add("stateful", s.Name, s.Name+"."+what, "%s_config has order: start-first, and two tasks of a stateful service can't have one name and volume; set stop-first there", what)
+			v.add("stateful", s.Name, s.Name+"."+what,
+				"%s_config has order: start-first, but stateful tasks cannot share a name and volume; use stop-first",
+				what)
 		}
 	}
 	most := s.Replicas
@@ -275,7 +302,8 @@ func (v *validator) stateful(s *Service) {
 		_, most = s.Autoscale.Bounds()
 	}
 	if s.Mode == Replicated && (s.Partition < 0 || s.Partition > most) {
-		v.add("stateful", s.Name, s.Name+".partition", "partition is %d: that many tasks, from the first, are to keep their version, and the service has %d; write a number from 0 to %d, or remove partition", s.Partition, most, most)
+		v.add("stateful", s.Name, s.Name+".partition",
+			"partition %d is out of range for %d replicas; use 0 to %d", s.Partition, most, most)
 	}
 }
 
@@ -287,11 +315,12 @@ func (v *validator) disruption(s *Service) {
 		fewest = max(fewest, 1)
 	}
 	if d := s.Disruption; (!s.Update.StartFirst || s.Single()) && s.Mode == Replicated && fewest > 0 && d.Least(fewest) >= fewest {
-		way := "let one be away, or set order: start-first in update_config"
+		way := "allow one unavailable task, or set order: start-first in update_config"
 		if s.Single() {
-			way = "let one be away"
+			way = "allow one unavailable task"
 		}
-		v.add("disruption", s.Name, s.Name+".disruption", "%d of %d tasks have to go on serving, so none can be replaced; %s", d.Least(fewest), fewest, way)
+		v.add("disruption", s.Name, s.Name+".disruption",
+			"the disruption budget requires %d of %d tasks, so none can be replaced; %s", d.Least(fewest), fewest, way)
 	}
 }
 
@@ -309,32 +338,37 @@ type Obstacle struct {
 // Obstacles are what keeps the service from its canary or blue-green rollout; empty = nothing does.
 func (s *Stack) Obstacles(service *Service) []Obstacle {
 	if service.Job() {
-		return []Obstacle{{Why: "the tasks of a job run once for each version of it, so none of the old version are there to go on", Out: "remove rollout"}}
+		return []Obstacle{{Why: "a job has no old tasks that keep running during a rollout", Out: "remove rollout"}}
 	}
 	var out []Obstacle
 	if service.NetworkMode == "host" {
-		out = append(out, Obstacle{Why: "with network_mode: host the old and the new tasks of a node would want the same ports of the host", Out: "remove rollout, and use update_config"})
+		out = append(out, Obstacle{Why: "with network_mode: host, old and new tasks would conflict over host ports",
+			Out: "remove rollout, and use update_config"})
 	}
 	if service.BlueGreen != nil && service.Single() {
-		out = append(out, Obstacle{Why: "blueGreen has two tasks in each slot, and a task that is exclusive or stateful, or has an address of its own, can't have another one beside it",
+		out = append(out, Obstacle{Why: "blueGreen needs two tasks per slot, which exclusive, " +
+			"stateful and fixed-address services do not allow",
 			Out: "remove rollout, and use update_config"})
 	}
 	// A canary of a global service replaces the one task of a machine, so that the port is never shared.
 	if (service.BlueGreen != nil || service.Mode != Global) && slices.ContainsFunc(service.Ports, func(p Port) bool { return p.Mode == "host" && p.Published != 0 }) {
-		out = append(out, Obstacle{Why: "a port with mode: host is one task's on each machine, and an old and a new task would share it there", Out: "publish it without that mode, or remove rollout"})
+		out = append(out,
+			Obstacle{Why: "old and new tasks cannot share a port with mode: host", Out: "remove mode or rollout"})
 	}
 	for i := range service.Containers {
 		for _, m := range service.Containers[i].Mounts {
 			perTask := service.Stateful && m.Kind == MountAnonymous
 			if s.localData(m) && !perTask && !service.ShareData {
-				out = append(out, Obstacle{Why: cmp.Or(m.Source, m.Target) + " is local data, and the new version would write to data that the old one goes on with",
-					Out: "remove rollout, or, if both may use it at once, say x-gitops: storage: shared"})
+				out = append(out,
+					Obstacle{Why: cmp.Or(m.Source, m.Target) + " is local data that both versions would write to",
+						Out: "remove rollout, or set x-gitops shareData: true if that is safe"})
 			}
 		}
 	}
 	if step := service.incomparable(); step > 0 {
-		out = append(out, Obstacle{fmt.Sprintf("step %d of the canary compares new tasks with stable ones, and none of these is left by then", step),
-			"compare with a number, or leave some: by more replicas, or less in the step before", step})
+		out = append(out,
+			Obstacle{fmt.Sprintf("canary step %d compares against stable tasks, but none remain by then", step),
+				"compare against a number, add replicas, or lower the previous step", step})
 	}
 	return out
 }
@@ -413,10 +447,11 @@ func (c CanaryStep) wait() Duration {
 // lasts checks that a rollout comes to its end by itself, and before its deadline.
 func (v *validator) lasts(s *Service) {
 	if s.Update.Deadline > maxWait {
-		v.add("rollout", s.Name, s.Name+".rolloutDeadline", "progressDeadline is %s, so a task that never becomes healthy would be waited for as good as for ever; write 30 days (720h) or less", s.Update.Deadline)
+		v.add("rollout", s.Name, s.Name+".rolloutDeadline",
+			"progressDeadline is %s, more than the limit of 30 days; use 720h or less", s.Update.Deadline)
 	}
 	steps, at := s.Canary, func(i int) (string, string) {
-		return fmt.Sprintf("%s.canary[%d]", s.Name, i), fmt.Sprintf("step %d of the canary", i+1)
+		return fmt.Sprintf("%s.canary[%d]", s.Name, i), fmt.Sprintf("canary step %d", i+1)
 	}
 	if b := s.BlueGreen; b != nil {
 		steps = []CanaryStep{{Analysis: b.Analysis}, {Pause: b.Pause}, {Pause: b.Keep}}
@@ -429,11 +464,13 @@ func (v *validator) lasts(s *Service) {
 		total += c.wait()
 		path, what := at(i)
 		if total > maxWait {
-			v.add("rollout", s.Name, path, "with %s the rollout waits for more than 30 days in all, which is as good as for ever; shorten it, or have a person say when it goes on, by pause: until promoted", what)
+			v.add("rollout", s.Name, path,
+				"with %s the rollout waits more than 30 days in total; shorten it, or use pause: until promoted", what)
 			return
 		}
 		if limit := s.RolloutDeadline; limit > 0 && total >= limit && c.wait() > 0 {
-			v.add("rollout", s.Name, path, "with %s the rollout takes at least %s, and its deadline is %s, so each new version would be taken back; raise deadline, or shorten the steps",
+			v.add("rollout", s.Name, path, "with %s the rollout takes at least %s and always misses its deadline of "+
+				"%s; raise deadline or shorten the steps",
 				what, total, limit)
 			return
 		}
@@ -450,14 +487,16 @@ func (v *validator) steps(s *Service) {
 		}
 		at := fmt.Sprintf("%s.canary[%d]", s.Name, i)
 		if s.Mode == Replicated && total > 0 && c.Replicas > total {
-			v.add("rollout", s.Name, at, "step %d of the canary has setReplicas: %d, and the service has %d; lower it, or write setWeight, which goes with any number",
+			v.add("rollout", s.Name, at,
+				"canary step %d has setReplicas: %d, but the service has %d; lower it or use setWeight",
 				i+1, c.Replicas, total)
 		}
 		if before >= 0 {
 			b := s.Canary[before]
 			sameKind := (b.Weight > 0) == (c.Weight > 0)
 			if sameKind && c.Weight+c.Replicas < b.Weight+b.Replicas || !sameKind && c.tasks(total) < b.tasks(total) {
-				v.add("rollout", s.Name, at, "step %d of the canary gives fewer new tasks than step %d, and a rollout only goes forward; raise it, or remove it", i+1, before+1)
+				v.add("rollout", s.Name, at,
+					"canary step %d has fewer new tasks than step %d; raise it or remove it", i+1, before+1)
 			}
 		}
 		before = i
@@ -467,16 +506,19 @@ func (v *validator) steps(s *Service) {
 // lookups checks what ends up in a container's resolv.conf, hosts file and host name.
 func (v *validator) lookups(s *Service) {
 	if n := s.Hostname; n != "" && !strings.Contains(n, "{{") && (!serviceName.MatchString(n) || len(n) > 64) {
-		v.add("container-value", s.Name, s.Name+".hostname", "the host name %.80q must be of letters, digits, ., - and _ and have at most 64 characters", n)
+		v.add("container-value", s.Name, s.Name+".hostname",
+			"invalid hostname %.80q; use at most 64 letters, digits, ., - and _", n)
 	}
 	for _, w := range slices.Concat(s.DNS.Search, s.DNS.Options) {
 		if strings.ContainsFunc(w, blank) {
-			v.add("container-value", s.Name, s.Name+".dns", "%q can't be written into resolv.conf; write one word for each search domain and option", w)
+			v.add("container-value", s.Name, s.Name+".dns",
+				"invalid resolv.conf entry %q; use one word per search domain or option", w)
 		}
 	}
 	for _, h := range s.ExtraHosts {
 		if name, _, _ := strings.Cut(h, "="); name == "" || strings.ContainsFunc(name, blank) {
-			v.add("container-value", s.Name, s.Name+".extraHosts", "the extra host %q must be a name and an address, as db=10.0.0.5", h)
+			v.add("container-value", s.Name, s.Name+".extraHosts",
+				"invalid extra host %q; use a name and an address, such as db=10.0.0.5", h)
 		}
 	}
 }
@@ -491,12 +533,13 @@ func (v *validator) update(s *Service) {
 			v.add("update-ratio", s.Name, s.Name+"."+what, "max_failure_ratio must be from 0 to 1")
 		}
 		if u.Parallelism < 0 || u.Delay < 0 || u.Monitor < 0 {
-			v.add("update-value", s.Name, s.Name+"."+what, "%s_config holds a negative number", what)
+			v.add("update-value", s.Name, s.Name+"."+what, "%s_config has a negative value; use 0 or more", what)
 		}
 	}
 	if s.Rollback.FailureAction == ActionRollback {
 		v.add("update-value",
-			s.Name, s.Name+".rollback", "a rollback can't be rolled back; set failure_action to pause or continue in rollback_config")
+			s.Name, s.Name+".rollback",
+			"a rollback cannot be rolled back; set failure_action to pause or continue in rollback_config")
 	}
 }
 
@@ -521,13 +564,15 @@ func (v *validator) startFirst(s *Service) {
 	if !s.Update.StartFirst {
 		at = s.Name + ".rollback"
 	}
-	v.add("start-first-data", s.Name, at, "start-first lets two tasks of %s write to %s at once (an anonymous volume or an image VOLUME forces stop-first instead); use order: stop-first, or set x-gitops shareData: true if that is safe", s.Name, strings.Join(targets, ", "))
+	v.add("start-first-data", s.Name, at, "start-first lets two tasks of %s write to %s at once (an anonymous volume "+
+		"or an image VOLUME forces stop-first instead); use order: stop-first, or set x-gitops shareData: "+
+		"true if that is safe", s.Name, strings.Join(targets, ", "))
 	v.out[len(v.out)-1].Severity = Warn
 }
 
 func (v *validator) container(s *Service, c *Container) {
 	if c.Image == "" {
-		v.add("image", s.Name, c.Name+".image", "the container %s has no image", c.Name)
+		v.add("image", s.Name, c.Name+".image", "container %s has no image", c.Name)
 	}
 	targets := map[string]bool{}
 	for _, m := range c.Mounts {
@@ -537,10 +582,11 @@ func (v *validator) container(s *Service, c *Container) {
 		}
 		targets[m.Target] = true
 		if !strings.HasPrefix(m.Target, "/") || m.Target == "/" {
-			v.add("mount-target", s.Name, at, "the mount target %q must be an absolute path inside the container, other than /", m.Target)
+			v.add("mount-target", s.Name, at,
+				"mount target %q must be an absolute path inside the container, other than /", m.Target)
 		}
 		if m.Kind == MountVolume && !v.volumes[m.Source] {
-			v.add("volume-unknown", s.Name, at, "the volume %q is not declared under the top-level volumes:", m.Source)
+			v.add("volume-unknown", s.Name, at, "undefined volume %q; declare it under the top-level volumes", m.Source)
 		}
 	}
 	v.process(s, c)
@@ -548,14 +594,15 @@ func (v *validator) container(s *Service, c *Container) {
 	for _, u := range c.Secrets {
 		at := c.Name + ".secrets[" + u.Target + "]"
 		if !strings.HasPrefix(u.Target, "/") || strings.Contains(u.Target+"/", "/../") {
-			v.add("mount-target", s.Name, at, "the target %q of a secret must be a name, or an absolute path without ..", u.Target)
+			v.add("mount-target", s.Name, at,
+				"secret target %q must be a name or an absolute path without ..", u.Target)
 		}
 		if secrets[u.Target] || targets[u.Target] {
 			v.add("mount-twice", s.Name, at, "two mounts have the target %s; remove one of them", u.Target)
 		}
 		secrets[u.Target] = true
 		if !v.secrets[u.Secret] {
-			v.add("secret-unknown", s.Name, at, "the secret %q is not declared under the top-level secrets:", u.Secret)
+			v.add("secret-unknown", s.Name, at, "undefined secret %q; declare it under the top-level secrets", u.Secret)
 		}
 	}
 	v.resources(s, c)
@@ -565,22 +612,26 @@ func (v *validator) container(s *Service, c *Container) {
 func (v *validator) process(s *Service, c *Container) {
 	for _, name := range slices.Sorted(maps.Keys(c.Env)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(c.Env[name], "\x00") {
-			v.add("container-value", s.Name, c.Name+".env["+name+"]", "the variable %q can't be set: its name is empty or has a = in it, or a NUL byte is in it", name)
+			v.add("container-value", s.Name, c.Name+".env["+name+"]",
+				"invalid variable %q; the name must be non-empty and without =, and NUL bytes are not allowed", name)
 		}
 	}
 	if strings.ContainsFunc(c.User, blank) || strings.Count(c.User, ":") > 1 {
-		v.add("container-value", s.Name, c.Name+".user", "the user %q must be a name or a number, with a group behind a colon or without", c.User)
+		v.add("container-value", s.Name, c.Name+".user",
+			"invalid user %q; use USER or USER:GROUP, as names or IDs", c.User)
 	}
 	if c.WorkingDir != "" && !strings.HasPrefix(c.WorkingDir, "/") {
-		v.add("container-value", s.Name, c.Name+".workingDir", "the working directory %q must be an absolute path", c.WorkingDir)
+		v.add("container-value", s.Name, c.Name+".workingDir",
+			"working directory %q must be an absolute path", c.WorkingDir)
 	}
 	if n := c.ContainerName; n != "" && (!serviceName.MatchString(n) || len(n) > MaxServiceName) {
 		v.add("container-value", s.Name, c.Name+".containerName",
-			"the container_name %.80q must be of letters, digits, ., - and _, begin with a letter or digit and have at most %d characters", n, MaxServiceName)
+			"invalid container_name %.80q; use at most %d letters, digits, ., - and _, starting with a letter or digit",
+			n, MaxServiceName)
 	}
 	const least = Duration(1e6) // as in Docker
 	if h := c.Health; h != nil && (h.Interval != 0 && h.Interval < least || h.Timeout != 0 && h.Timeout < least || h.StartInterval != 0 && h.StartInterval < least) {
-		v.add("container-value", s.Name, c.Name+".health", "an interval or timeout of the health check is below 1ms")
+		v.add("container-value", s.Name, c.Name+".health", "healthcheck intervals and timeout must be at least 1ms")
 	}
 }
 
@@ -589,26 +640,31 @@ func (v *validator) resources(s *Service, c *Container) {
 	const least = 6 << 20 // as in Docker: below it no container starts
 	switch {
 	case r.Memory < 0:
-		v.add("resources", s.Name, at+".memory", "the memory limit of %s is negative, or too large to be counted", c.Name)
+		v.add("resources", s.Name, at+".memory",
+			"the memory limit of %s is negative or too large; use a size such as 512m", c.Name)
 	case r.CPU < 0:
-		v.add("resources", s.Name, at+".cpu", "the limit of cores of %s is negative", c.Name)
+		v.add("resources", s.Name, at+".cpu", "the CPU limit of %s must not be negative", c.Name)
 	case r.ReserveMemory < 0 || r.ShmSize < 0 || r.ReserveCPU < 0 || r.Pids < -1:
-		v.add("resources", s.Name, at, "a limit or reservation of %s is negative", c.Name)
+		v.add("resources", s.Name, at, "limits and reservations of %s must not be negative", c.Name)
 	case r.Memory > 0 && r.Memory < least:
 		v.add("resources", s.Name, at+".memory", "the memory limit is %s; containers need at least %s", r.Memory, Bytes(least))
 	case r.Memory > 0 && r.ReserveMemory > r.Memory:
-		v.add("resources", s.Name, at+".memory", "more memory is reserved (%s) than the limit allows (%s)", r.ReserveMemory, r.Memory)
+		v.add("resources", s.Name, at+".memory",
+			"the memory reservation (%s) exceeds the limit (%s); lower it or raise the limit",
+			r.ReserveMemory, r.Memory)
 	case r.MemorySwap > 0 && r.Memory == 0:
 		v.add("resources", s.Name, at+".memorySwap", "memswap_limit needs a mem_limit")
 	case r.MemorySwap > 0 && r.MemorySwap < r.Memory:
 		v.add("resources",
-			s.Name, at+".memorySwap", "memswap_limit counts memory and swap together, so it can't be below mem_limit (%s)", r.Memory)
+			s.Name, at+".memorySwap",
+			"memswap_limit counts memory and swap together, so it cannot be below mem_limit (%s)", r.Memory)
 	case r.CPU > 0 && r.ReserveCPU > r.CPU:
-		v.add("resources", s.Name, at+".cpu", "more cores are reserved (%s) than the limit allows (%s)", r.ReserveCPU, r.CPU)
+		v.add("resources", s.Name, at+".cpu",
+			"the CPU reservation (%s) exceeds the limit (%s); lower it or raise the limit", r.ReserveCPU, r.CPU)
 	}
 	for _, u := range c.Ulimits {
 		if u.Hard >= 0 && (u.Soft > u.Hard || u.Soft < 0) {
-			v.add("ulimit", s.Name, c.Name+".ulimits", "the soft limit of %s is above its hard limit", u.Name)
+			v.add("ulimit", s.Name, c.Name+".ulimits", "the soft limit of %s exceeds its hard limit; lower it", u.Name)
 		}
 	}
 }
@@ -617,12 +673,13 @@ func (v *validator) attachment(s *Service, a Attachment) {
 	at := s.Name + ".networks[" + a.Network + "]"
 	n := v.networks[a.Network]
 	if n == nil {
-		v.add("network-unknown", s.Name, at, "the network %q is not declared under the top-level networks:", a.Network)
+		v.add("network-unknown", s.Name, at, "undefined network %q; declare it under the top-level networks", a.Network)
 		return
 	}
 	for _, alias := range a.Aliases {
 		if !serviceName.MatchString(alias) {
-			v.add("container-value", s.Name, at, "the alias %q must be of letters, digits, ., - and _, and begin with a letter or digit", alias)
+			v.add("container-value", s.Name, at,
+				"invalid alias %q; use letters, digits, ., - and _, starting with a letter or digit", alias)
 		}
 	}
 	if a.IPv4 == "" {
@@ -634,24 +691,29 @@ func (v *validator) attachment(s *Service, a Attachment) {
 		return
 	}
 	if s.Mode != Replicated || s.Replicas > 1 {
-		v.add("address", s.Name, at, "the fixed address %s is for one task; the service has more", a.IPv4)
+		v.add("address", s.Name, at,
+			"fixed address %s requires a replicated service with one task; remove ipv4_address", a.IPv4)
 	}
 	if n.External {
 		return // its subnet is another stack's
 	}
 	subnet, err := netip.ParsePrefix(n.Subnet)
 	if n.Subnet == "" || err != nil {
-		v.add("address", s.Name, at, "the fixed address %s needs a network with a subnet; give %s one under ipam.config", a.IPv4, n.Key)
+		v.add("address", s.Name, at,
+			"fixed address %s needs a network with a subnet; give %s one under ipam.config", a.IPv4, n.Key)
 		return
 	}
 	if !subnet.Contains(addr) || addr == subnet.Masked().Addr() || a.IPv4 == n.Gateway {
-		v.add("address", s.Name, at, "the fixed address %s is not a free address of the network %s (%s)", a.IPv4, n.Key, n.Subnet)
+		v.add("address", s.Name, at,
+			"fixed address %s is not assignable in network %s (%s); choose another in that subnet",
+			a.IPv4, n.Key, n.Subnet)
 	}
 	for i := range v.stack.Services {
 		other := &v.stack.Services[i]
 		for _, b := range other.Networks {
 			if other.Name < s.Name && b.Network == a.Network && b.IPv4 == a.IPv4 {
-				v.add("address", s.Name, at, "the fixed address %s is taken by the service %s", a.IPv4, other.Name)
+				v.add("address", s.Name, at,
+					"fixed address %s is already used by service %s; choose another", a.IPv4, other.Name)
 			}
 		}
 	}
@@ -670,10 +732,10 @@ func (v *validator) ports() {
 		for _, p := range s.Ports {
 			at := s.Name + ".ports"
 			if p.Target == 0 {
-				v.add("port", s.Name, at, "a port of the container must be from 1 to 65535")
+				v.add("port", s.Name, at, "a container port must be from 1 to 65535")
 			}
 			if !slices.Contains([]string{"tcp", "udp", "sctp"}, p.Proto()) {
-				v.add("port", s.Name, at, "the protocol %q of port %d is not tcp, udp or sctp", p.Protocol, p.Target)
+				v.add("port", s.Name, at, "protocol %q of port %d is not tcp, udp or sctp", p.Protocol, p.Target)
 			}
 			if p.Published == 0 {
 				continue
@@ -683,10 +745,12 @@ func (v *validator) ports() {
 				if u.ip == "" || p.HostIP == "" || u.ip == p.HostIP {
 					if u.service == s.Name {
 						v.add("port-twice",
-							s.Name, at, "the host port %d/%s is published twice; remove one of the entries", p.Published, p.Proto())
+							s.Name, at,
+							"host port %d/%s is published twice; remove one of the entries", p.Published, p.Proto())
 						break
 					}
-					v.add("port-shared", s.Name, at, "port %d/%s is published by the service %s too; on one node only one of them gets it",
+					v.add("port-shared", s.Name, at, "port %d/%s is also published by service %s, "+
+						"so it stays node-local and the two cannot share a node; use different ports",
 						p.Published, p.Proto(), u.service)
 					v.out[len(v.out)-1].Severity = Warn // on different nodes both work
 					break
@@ -713,7 +777,8 @@ func (v *validator) graph() map[string][]string {
 
 func (v *validator) circles() {
 	if circle := Cycle(v.graph()); circle != nil {
-		v.add("depends-on-circle", circle[0], circle[0]+".dependsOn", "services wait for each other in a circle: %s; take one depends_on, or wave, out",
+		v.add("depends-on-circle", circle[0], circle[0]+".dependsOn",
+			"dependency cycle between services: %s; remove a depends_on entry or a wave",
 			strings.Join(circle, " -> "))
 	}
 }
@@ -727,7 +792,9 @@ func (v *validator) order(s *Service) {
 		}
 	}
 	if circle := Cycle(graph); circle != nil {
-		v.add("depends-on-circle", circle[0], circle[0]+".dependsOn", "containers of one task wait for each other in a circle: %s; take one depends_on out", strings.Join(circle, " -> "))
+		v.add("depends-on-circle", circle[0], circle[0]+".dependsOn",
+			"dependency cycle between the containers of a task: %s; remove a depends_on entry",
+			strings.Join(circle, " -> "))
 	}
 }
 

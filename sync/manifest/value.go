@@ -19,7 +19,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d)
 func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := time.ParseDuration(string(b))
 	if err != nil {
-		return fmt.Errorf("read a duration: %w", err)
+		return fmt.Errorf("parse duration: %w", err)
 	}
 	*d = Duration(v)
 	return nil
@@ -61,10 +61,10 @@ func (b *Bytes) UnmarshalText(t []byte) error {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		return fmt.Errorf("read an amount of bytes: %w", err)
+		return fmt.Errorf("parse size: %w", err)
 	}
 	if n*size/size != n {
-		return fmt.Errorf("read an amount of bytes: %s does not fit 64 bits", t)
+		return fmt.Errorf("parse size: %s overflows 64 bits", t)
 	}
 	*b = Bytes(n * size)
 	return nil
@@ -88,7 +88,7 @@ func (c CPU) String() string {
 	return sign + strings.TrimRight(fmt.Sprintf("%d.%09d", whole, frac), "0")
 }
 
-var errCPU = errors.New("want a number of cores such as 0.5, with at most nine digits after the point")
+var errCPU = errors.New("must be a number of CPUs such as 0.5, with at most nine decimals")
 
 // UnmarshalText reads what MarshalText wrote.
 func (c *CPU) UnmarshalText(t []byte) error {
@@ -106,12 +106,12 @@ func ParseCPU(s string) (CPU, error) {
 	}
 	w, err := strconv.ParseInt(whole, 10, 64)
 	if err != nil || len(frac) > 9 || w > 1e9 || w < -1e9 {
-		return 0, fmt.Errorf("read %q: %w", s, errCPU)
+		return 0, fmt.Errorf("parse %q: %w", s, errCPU)
 	}
 	var f uint64
 	if frac != "" {
 		if f, err = strconv.ParseUint(frac+strings.Repeat("0", 9-len(frac)), 10, 32); err != nil {
-			return 0, fmt.Errorf("read %q: %w", s, errCPU)
+			return 0, fmt.Errorf("parse %q: %w", s, errCPU)
 		}
 	}
 	if neg {

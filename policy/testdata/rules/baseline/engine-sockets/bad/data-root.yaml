@@ -2,4 +2,4 @@
 dataRoot: /var
 container: {mounts: [{kind: data, source: run/docker.sock, target: /a}]}
 want:
-  - "web.mounts[/a]: web mounts run/docker.sock, that is /run/docker.sock of the host: that is the socket of a container engine."
+  - "web.mounts[/a]: web mounts host path run/docker.sock (resolves to /run/docker.sock), which is a container engine socket."

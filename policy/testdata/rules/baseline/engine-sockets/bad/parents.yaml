@@ -6,8 +6,8 @@ container:
     - {kind: bind, source: /var/../run/, target: /c}
     - {kind: bind, source: /run/docker, target: /d}
 want:
-  - "web.mounts[/a]: web mounts /run of the host: the sockets of container engines are below it."
-  - "web.mounts[/b]: web mounts /var/run, that is /run of the host: the sockets of container engines are below it."
-  - "web.mounts[/c]: web mounts /var/../run/, that is /run of the host: the sockets of container engines are below it."
-  - "web.mounts[/d]: web mounts /run/docker of the host: engines keep their sockets there."
-  - "web.mounts[/rootfs]: web mounts / of the host: the sockets of container engines are below it."
+  - "web.mounts[/a]: web mounts host path /run, which contains container engine sockets."
+  - "web.mounts[/b]: web mounts host path /var/run (resolves to /run), which contains container engine sockets."
+  - "web.mounts[/c]: web mounts host path /var/../run/ (resolves to /run), which contains container engine sockets."
+  - "web.mounts[/d]: web mounts host path /run/docker, which is in a container engine's socket directory."
+  - "web.mounts[/rootfs]: web mounts host path /, which contains container engine sockets."

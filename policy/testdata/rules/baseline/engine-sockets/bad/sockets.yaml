@@ -7,9 +7,9 @@ container:
     - {kind: bind, source: /home/me/.colima/docker.sock, target: /e}
     - {kind: bind, source: /run/gitopsd/gitopsd.sock, target: /f}
 want:
-  - "web.mounts[/a]: web mounts /var/run/docker.sock, that is /run/docker.sock of the host: that is the socket of a container engine."
-  - "web.mounts[/b]: web mounts /run/containerd/containerd.sock of the host: that is the socket of a container engine."
-  - "web.mounts[/c]: web mounts /run/user/1000/podman/podman.sock of the host: that is the socket of a container engine."
-  - "web.mounts[/d]: web mounts /run/crio/crio.sock of the host: that is the socket of a container engine."
-  - "web.mounts[/e]: web mounts /home/me/.colima/docker.sock of the host: that is the socket of a container engine."
-  - "web.mounts[/f]: web mounts /run/gitopsd/gitopsd.sock of the host: that is the socket of a container engine."
+  - "web.mounts[/a]: web mounts host path /var/run/docker.sock (resolves to /run/docker.sock), which is a container engine socket."
+  - "web.mounts[/b]: web mounts host path /run/containerd/containerd.sock, which is a container engine socket."
+  - "web.mounts[/c]: web mounts host path /run/user/1000/podman/podman.sock, which is a container engine socket."
+  - "web.mounts[/d]: web mounts host path /run/crio/crio.sock, which is a container engine socket."
+  - "web.mounts[/e]: web mounts host path /home/me/.colima/docker.sock, which is a container engine socket."
+  - "web.mounts[/f]: web mounts host path /run/gitopsd/gitopsd.sock, which is a container engine socket."

@@ -2,4 +2,4 @@
 dataRoot: /etc
 container: {mounts: [{kind: data, source: passwd, target: /a}]}
 want:
-  - "web.mounts[/a]: web mounts passwd, that is /etc/passwd of the host, which is sensitive."
+  - "web.mounts[/a]: web mounts host path passwd (resolves to /etc/passwd), which is sensitive."

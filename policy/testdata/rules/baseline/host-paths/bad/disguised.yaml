@@ -10,11 +10,11 @@ container:
     - {kind: bind, source: /home/me/.ssh, target: /g}
     - {kind: bind, source: /dev/null/../sda, target: /h}
 want:
-  - "web.mounts[/a]: web mounts /srv/../etc/shadow, that is /etc/shadow of the host, which is sensitive."
-  - "web.mounts[/b]: web mounts //etc/./ssh, that is /etc/ssh of the host, which is sensitive."
-  - "web.mounts[/c]: web mounts /bin, that is /usr/bin of the host, which is sensitive."
-  - "web.mounts[/d]: web mounts /lib/systemd, that is /usr/lib/systemd of the host, which is sensitive."
-  - "web.mounts[/e]: web mounts /var/run/dbus, that is /run/dbus of the host, which is sensitive."
-  - "web.mounts[/f]: web mounts /etc/ssl/certs/../private, that is /etc/ssl/private of the host, which is sensitive even read-only."
-  - "web.mounts[/g]: web mounts /home/me/.ssh of the host, which is sensitive."
-  - "web.mounts[/h]: web mounts /dev/null/../sda, that is /dev/sda of the host, which is sensitive."
+  - "web.mounts[/a]: web mounts host path /srv/../etc/shadow (resolves to /etc/shadow), which is sensitive."
+  - "web.mounts[/b]: web mounts host path //etc/./ssh (resolves to /etc/ssh), which is sensitive."
+  - "web.mounts[/c]: web mounts host path /bin (resolves to /usr/bin), which is sensitive."
+  - "web.mounts[/d]: web mounts host path /lib/systemd (resolves to /usr/lib/systemd), which is sensitive."
+  - "web.mounts[/e]: web mounts host path /var/run/dbus (resolves to /run/dbus), which is sensitive."
+  - "web.mounts[/f]: web mounts host path /etc/ssl/certs/../private (resolves to /etc/ssl/private), which is sensitive even read-only."
+  - "web.mounts[/g]: web mounts host path /home/me/.ssh, which is sensitive."
+  - "web.mounts[/h]: web mounts host path /dev/null/../sda (resolves to /dev/sda), which is sensitive."

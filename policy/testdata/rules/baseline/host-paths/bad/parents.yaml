@@ -5,7 +5,7 @@ container:
     - {kind: bind, source: /home, target: /c}
     - {kind: bind, source: /etc/localtime, target: /d}
 want:
-  - "web.mounts[/a]: web mounts /var of the host, which is sensitive even read-only."
-  - "web.mounts[/b]: web mounts /var/lib of the host, which is sensitive."
-  - "web.mounts[/c]: web mounts /home of the host, which is sensitive."
-  - "web.mounts[/d]: web mounts /etc/localtime of the host, which is sensitive."
+  - "web.mounts[/a]: web mounts host path /var, which is sensitive even read-only."
+  - "web.mounts[/b]: web mounts host path /var/lib, which is sensitive."
+  - "web.mounts[/c]: web mounts host path /home, which is sensitive."
+  - "web.mounts[/d]: web mounts host path /etc/localtime, which is sensitive."

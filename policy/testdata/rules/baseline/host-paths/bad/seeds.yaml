@@ -5,5 +5,5 @@ container:
     - {kind: content, seed: true, source: cron.d/job, target: /a}
     - {kind: content, seed: true, source: ../etc/cron.d/job, target: /b}
 want:
-  - "web.mounts[/a]: web mounts cron.d/job, that is /etc/cron.d/job of the host, which is sensitive."
-  - "web.mounts[/b]: the source of the mount at /b leaves the directory it belongs to."
+  - "web.mounts[/a]: web mounts host path cron.d/job (resolves to /etc/cron.d/job), which is sensitive."
+  - "web.mounts[/b]: the source of the mount at /b escapes its data directory or volume."

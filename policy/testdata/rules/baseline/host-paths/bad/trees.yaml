@@ -11,13 +11,13 @@ container:
     - {kind: bind, source: /run/systemd, target: /i}
     - {kind: bind, source: /var/spool/cron, target: /j}
 want:
-  - "web.mounts[/a]: web mounts /etc of the host, which is sensitive."
-  - "web.mounts[/b]: web mounts /etc/passwd of the host, which is sensitive even read-only."
-  - "web.mounts[/c]: web mounts /root/.bashrc of the host, which is sensitive."
-  - "web.mounts[/d]: web mounts /proc of the host, which is sensitive even read-only."
-  - "web.mounts[/e]: web mounts /sys of the host, which is sensitive even read-only."
-  - "web.mounts[/f]: web mounts /dev/mem of the host, which is sensitive."
-  - "web.mounts[/g]: web mounts /var/lib/docker/volumes/x of the host, which is sensitive."
-  - "web.mounts[/h]: web mounts /boot of the host, which is sensitive."
-  - "web.mounts[/i]: web mounts /run/systemd of the host, which is sensitive."
-  - "web.mounts[/j]: web mounts /var/spool/cron of the host, which is sensitive."
+  - "web.mounts[/a]: web mounts host path /etc, which is sensitive."
+  - "web.mounts[/b]: web mounts host path /etc/passwd, which is sensitive even read-only."
+  - "web.mounts[/c]: web mounts host path /root/.bashrc, which is sensitive."
+  - "web.mounts[/d]: web mounts host path /proc, which is sensitive even read-only."
+  - "web.mounts[/e]: web mounts host path /sys, which is sensitive even read-only."
+  - "web.mounts[/f]: web mounts host path /dev/mem, which is sensitive."
+  - "web.mounts[/g]: web mounts host path /var/lib/docker/volumes/x, which is sensitive."
+  - "web.mounts[/h]: web mounts host path /boot, which is sensitive."
+  - "web.mounts[/i]: web mounts host path /run/systemd, which is sensitive."
+  - "web.mounts[/j]: web mounts host path /var/spool/cron, which is sensitive."

@@ -6,8 +6,8 @@ volumes:
   - {name: shop_d, key: d, options: {type: NONE, o: bind, device: /boot}}
   - {name: shop_e, key: e, options: {type: nfs, o: "addr=10.0.0.2,bind", device: /etc}}
 want:
-  - "volumes.a: the volume a is really /etc of the host, which is sensitive."
-  - "volumes.b: the volume b is really /root of the host, which is sensitive."
-  - "volumes.c: the volume c is really /proc of the host, which is sensitive even read-only."
-  - "volumes.d: the volume d is really /boot of the host, which is sensitive."
-  - "volumes.e: the volume e is really /etc of the host, which is sensitive."
+  - "volumes.a: volume a binds host path /etc, which is sensitive."
+  - "volumes.b: volume b binds host path /root, which is sensitive."
+  - "volumes.c: volume c binds host path /proc, which is sensitive even read-only."
+  - "volumes.d: volume d binds host path /boot, which is sensitive."
+  - "volumes.e: volume e binds host path /etc, which is sensitive."

@@ -1,3 +1,3 @@
 container: {image: "docker.io/library/nginx:latest"}
 want:
-  - "web.image: the image of web names no version: docker.io/library/nginx:latest."
+  - "web.image: the image of web has no version tag: docker.io/library/nginx:latest."

@@ -1,4 +1,4 @@
 # The colon is the port's.
 container: {image: "registry.example:5000/nginx"}
 want:
-  - "web.image: the image of web names no version: registry.example:5000/nginx."
+  - "web.image: the image of web has no version tag: registry.example:5000/nginx."

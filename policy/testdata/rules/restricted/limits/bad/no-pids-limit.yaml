@@ -1,3 +1,3 @@
 container: {resources: {memory: 64MiB, cpu: "0.5", pids: -1}}
 want:
-  - "web.resources.pids: web takes its limit of processes away."
+  - "web.resources.pids: web disables its process limit."

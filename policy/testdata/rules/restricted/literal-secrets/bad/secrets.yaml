@@ -7,9 +7,9 @@ container:
     BROKER: amqp://guest:guest@mq
     API_KEY: /9j/4AAQ
 want:
-  - "web.env.API_KEY: web gets what looks like a secret in API_KEY."
-  - "web.env.AWS_SECRET_ACCESS_KEY: web gets what looks like a secret in AWS_SECRET_ACCESS_KEY."
-  - "web.env.BROKER: web gets what looks like a secret in BROKER."
-  - "web.env.DATABASE_URL: web gets what looks like a secret in DATABASE_URL."
-  - "web.env.JWT_SECRET: web gets what looks like a secret in JWT_SECRET."
-  - "web.env.POSTGRES_PASSWORD: web gets what looks like a secret in POSTGRES_PASSWORD."
+  - "web.env.API_KEY: web sets API_KEY to a value that looks like a secret."
+  - "web.env.AWS_SECRET_ACCESS_KEY: web sets AWS_SECRET_ACCESS_KEY to a value that looks like a secret."
+  - "web.env.BROKER: web sets BROKER to a value that looks like a secret."
+  - "web.env.DATABASE_URL: web sets DATABASE_URL to a value that looks like a secret."
+  - "web.env.JWT_SECRET: web sets JWT_SECRET to a value that looks like a secret."
+  - "web.env.POSTGRES_PASSWORD: web sets POSTGRES_PASSWORD to a value that looks like a secret."

@@ -1,1 +1,3 @@
 container: {mounts: [{kind: bind, source: /mnt, target: /mnt, propagation: rshared}]}
+want:
+  - "web.mounts[/mnt]: web mounts /mnt with rshared propagation."

@@ -1,3 +1,3 @@
 container: {}
 want:
-  - "web.noNewPrivs: web lets its programs gain privileges."
+  - "web.noNewPrivs: web allows privilege escalation."

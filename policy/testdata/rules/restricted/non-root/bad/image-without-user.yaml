@@ -1,4 +1,4 @@
 images: {nginx: ""}
 container: {image: nginx}
 want:
-  - "web.user: web runs as root: neither the file nor the image names a user."
+  - "web.user: web runs as root: neither the service nor the image sets a user."

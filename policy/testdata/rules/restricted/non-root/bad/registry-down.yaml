@@ -1,4 +1,4 @@
 troubles: {nginx: "look up image nginx: registry docker.io does not answer: connection refused"}
 container: {image: nginx}
 want:
-  - "web.user: web may run as root: the file names no user, and the image's is not known: look up image nginx: registry docker.io does not answer: connection refused."
+  - "web.user: web may run as root: the service sets no user and the image's user is not known: look up image nginx: registry docker.io does not answer: connection refused."

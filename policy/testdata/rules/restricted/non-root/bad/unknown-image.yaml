@@ -1,3 +1,3 @@
 container: {image: nginx}
 want:
-  - "web.user: web may run as root: the file names no user and the image's is not known yet."
+  - "web.user: web may run as root: the service sets no user and the image's user is not known yet."
