@@ -12,8 +12,8 @@ import (
 const sensitiveFormat = 5
 
 const (
-	ruleSeedChanged = "seed-changed"
-	ruleMountKept   = "mount-kept"
+	seedChangedRule = "seed-changed"
+	mountKeptRule   = "mount-kept"
 )
 
 // CarryOver adapts a freshly rendered bundle to the deployed stacks, so that a newer renderer alone
@@ -102,7 +102,7 @@ func (c *carrier) keepFormerMounts(next, previous *manifest.Stack, former []mani
 	}
 	next.Services = services
 	for _, f := range former {
-		c.notice(next, ruleMountKept, f.Container, f.Mount.Target, "the mount at %s stays as an earlier version "+
+		c.notice(next, mountKeptRule, f.Container, f.Mount.Target, "the mount at %s stays as an earlier version "+
 			"of gitopsd deployed it; it is updated by the next commit that replaces the service's tasks")
 	}
 }
@@ -115,12 +115,12 @@ func (c *carrier) reportSeeds(next, previous *manifest.Stack, reported []manifes
 			continue
 		}
 		for container, target := range manifest.ChangedSeeds(was, &next.Services[i]) {
-			c.notice(next, ruleSeedChanged, container, target, "the seed of %s changed, which has no effect on "+
+			c.notice(next, seedChangedRule, container, target, "the seed of %s changed, which has no effect on "+
 				"existing copies; edit the copy, or remove x-gitops seed to mount the repository's files read-only")
 		}
 	}
 	earlier := slices.DeleteFunc(slices.Clone(reported), func(p manifest.Problem) bool {
-		return p.Rule != ruleSeedChanged
+		return p.Rule != seedChangedRule
 	})
 	if len(earlier) > 0 && manifest.Hash(next) == manifest.Hash(previous) {
 		c.notices = append(c.notices, earlier...)

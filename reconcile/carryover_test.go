@@ -1,0 +1,67 @@
+package reconcile_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestCarryOver(t *testing.T) {
+	data := manifest.Mount{Kind: manifest.MountData, Source: "d", Target: "/d"}
+	content := manifest.Mount{Kind: manifest.MountContent, Source: "d", Target: "/d", ReadOnly: true, Digest: "1"}
+	seed := func(digest string) manifest.Mount {
+		return manifest.Mount{Kind: manifest.MountContent, Source: "s", Target: "/s", Seed: true, Digest: digest}
+	}
+	web := func(image string, m manifest.Mount, sensitive ...string) manifest.Service {
+		c := manifest.Container{Name: "web", Image: image, Mounts: []manifest.Mount{m}}
+		return manifest.Service{Name: "web", Containers: []manifest.Container{c}, Sensitive: sensitive}
+	}
+	for _, c := range []struct {
+		name                     string
+		deployed, rendered, want manifest.Service
+		format                   int
+		notice                   string
+	}{
+		{"an upgrade keeps the mount", web("a", content), web("a", data, "x"), web("a", content), 5, "mount-kept"},
+		{"a replacement updates it", web("a", content), web("b", data, "x"), web("b", data, "x"), 5, ""},
+		{"data stays data", web("a", data), web("a", data), web("a", data), 5, ""},
+		{"marks stay", web("a", data, "x"), web("a", data, "x"), web("a", data, "x"), 5, ""},
+		{"old nodes get no marks", web("a", data), web("b", data, "x"), web("b", data), 4, ""},
+		{"a changed seed", web("a", seed("1")), web("a", seed("2")), web("a", seed("2")), 5, "seed-changed"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			store := state.New()
+			if _, err := store.Try(time.Unix(1, 0), []state.Item{{
+				state.Set("s", state.Spec{Service: c.deployed}),
+				state.Set("r", state.Release{
+					Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": "s"},
+				}),
+				state.Set("shop", state.Stack{Name: "shop", Wanted: state.Wanted{Release: "r"}}),
+			}}); err != nil {
+				t.Fatal(err)
+			}
+			b := &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Services: []manifest.Service{c.rendered}}}}
+			if c.rendered.Main().Mounts[0] == data {
+				b.FormerMounts = map[string][]manifest.FormerMount{"shop": {{Container: "web", Mount: content}}}
+			}
+			before := manifest.Hash(b)
+			got, notices := reconcile.CarryOver(store.View(), b, c.format), ""
+			for _, p := range got.Problems {
+				notices += p.Rule
+			}
+			if manifest.Hash(got.Stacks[0].Services[0]) != manifest.Hash(c.want) || notices != c.notice {
+				t.Errorf("got %s", manifest.Canonical(got))
+			}
+			if c.notice != "" && manifest.EffectOf(&c.deployed, &c.want) == manifest.Replace {
+				t.Error("the tasks are replaced")
+			}
+			again := reconcile.CarryOver(store.View(), got, c.format)
+			if manifest.Hash(b) != before || manifest.Hash(again) != manifest.Hash(got) {
+				t.Error("CarryOver modifies its input or is not idempotent")
+			}
+		})
+	}
+}
