@@ -35,7 +35,8 @@ const (
 // be applied even if drift is ignored.
 func (p *taskPlanner) findDrift() (out []state.Drift, specChanged bool) {
 	add := func(kind, path, want, have string) {
-		if !slices.ContainsFunc(p.a.Ignore, func(i string) bool { return path == i || strings.HasSuffix(path, "."+i) }) {
+		matches := func(ignored string) bool { return path == ignored || strings.HasSuffix(path, "."+ignored) }
+		if !slices.ContainsFunc(p.a.Ignore, matches) {
 			out = append(out, state.Drift{Kind: kind, Path: path, Want: want, Have: have})
 		}
 	}
@@ -149,12 +150,14 @@ func (p *taskPlanner) findAllDrift() []state.Drift {
 	var out []state.Drift
 	for _, c := range p.a.Spec.Containers {
 		at := slices.IndexFunc(p.cur, func(o Container) bool { return o.Name == c.Name })
+		finished := slices.ContainsFunc(p.all, func(o Container) bool { return o.Name == c.Name && p.isFinished(o) })
 		switch {
-		case c.InitContainer || slices.ContainsFunc(p.all, func(o Container) bool { return o.Name == c.Name && p.isFinished(o) }):
+		case c.InitContainer || finished:
 		case at < 0:
 			out = append(out, state.Drift{Kind: DriftMissing, Path: c.Name, Want: "running", Have: "none"})
-		case p.cur[at].Phase != Running && p.cur[at].Phase != Paused:
-			out = append(out, state.Drift{Kind: DriftStopped, Path: c.Name, Want: "running", Have: string(p.cur[at].Phase)})
+		case !p.cur[at].isLive():
+			phase := string(p.cur[at].Phase)
+			out = append(out, state.Drift{Kind: DriftStopped, Path: c.Name, Want: "running", Have: phase})
 		}
 	}
 	drift, _ := p.findDrift()

@@ -136,7 +136,8 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	hasTasks := false                             // a job's tasks are deleted with their node
 	for _, t := range v.TasksOf(state.ServiceKey(stack, dep.Service)) {
 		r := report(t.Value)
-		if n, _ := v.Nodes.Get(t.Value.Node); n.Value.Gone != nil && t.Value.Node != node && r.Phase != state.PhaseComplete {
+		n, _ := v.Nodes.Get(t.Value.Node)
+		if n.Value.Gone != nil && t.Value.Node != node && r.Phase != state.PhaseComplete {
 			continue // the report is stale
 		}
 		if t.Value.Desired != state.DesiredRun {

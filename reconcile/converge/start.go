@@ -60,7 +60,8 @@ func (p *taskPlanner) sharesAddress() bool {
 	}
 	for i := range p.in.Assigned {
 		t := &p.in.Assigned[i].Task
-		if t.ID != p.a.ID && t.Key() == p.a.Key() && slices.ContainsFunc(p.a.Spec.Networks, func(at manifest.Attachment) bool {
+		isSibling := t.ID != p.a.ID && t.Key() == p.a.Key()
+		if isSibling && slices.ContainsFunc(p.a.Spec.Networks, func(at manifest.Attachment) bool {
 			addr := t.Addrs[at.Network]
 			return addr != "" && addr == p.a.Addrs[at.Network]
 		}) {
