@@ -251,7 +251,9 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.ports, gateways); len(taken) > 0 {
-		out.err = &toldError{ReasonPortTaken, true, fmt.Errorf("port %s is in use by another program on this node (%s); stop that program or publish a different port", taken[0].Port, taken[0].Reason)}
+		out.err = &toldError{ReasonPortTaken, true, fmt.Errorf(
+			"port %s is in use by another program on this node (%s); stop that program or publish a different port",
+			taken[0].Port, taken[0].Reason)}
 		return out
 	}
 	ns, err := j.attach(ctx)

@@ -86,8 +86,8 @@ func (j *job) mounts(ctx context.Context, c *manifest.Container, img Image) ([]H
 		}
 		out = append(out, h)
 	}
-	for _, target := range img.Config.Volumes {
-		if target = filepath.Clean(target); taken[target] || !filepath.IsAbs(target) {
+	for _, target := range volumePaths(img) {
+		if taken[target] {
 			continue
 		}
 		m := manifest.Mount{Kind: manifest.MountAnonymous, Target: target}
@@ -153,7 +153,9 @@ func (j *job) mount(ctx context.Context, c *manifest.Container, m manifest.Mount
 		_, err = os.Stat(h.Source)
 		if errors.Is(err, os.ErrNotExist) {
 			if m.MustExist {
-				return h, &toldError{ReasonVolume, true, fmt.Errorf("host path %s does not exist on this node; create it, or use the short volume syntax, which creates it", m.Source)}
+				return h, &toldError{ReasonVolume, true, fmt.Errorf(
+					"host path %s does not exist on this node; create it, or use the short volume syntax, which creates it",
+					m.Source)}
 			}
 			err = os.MkdirAll(h.Source, 0o755)
 		}
@@ -173,7 +175,8 @@ func (j *job) volumeDir(c *manifest.Container, m manifest.Mount) string {
 // dataDir is where data and seeds of the stack are, behind all links. In its own directory a stack may have any; those that lead out of it are judged.
 func (j *job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
 	if !filepath.IsLocal(m.Source) {
-		return "", &toldError{ReasonLink, true, fmt.Errorf("path %s is outside the stack's data directory; use a path inside it", m.Source)}
+		return "", &toldError{ReasonLink, true, fmt.Errorf(
+			"path %s is outside the stack's data directory; use a path inside it", m.Source)}
 	}
 	dir := j.volumeDir(c, m)
 	if j.stack.DataRoot != "" {
@@ -205,7 +208,9 @@ func (j *job) judge(reviewed, path, real string, readOnly bool) error {
 		return nil
 	}
 	if err := j.cfg.Behind(&j.stack, reviewed, real, readOnly); err != nil {
-		return &toldError{ReasonLink, true, fmt.Errorf("%s is a symbolic link to %s, which policy denies: %w Remove the link, or mount %s directly", path, real, err, real)}
+		return &toldError{ReasonLink, true, fmt.Errorf(
+			"%s is a symbolic link to %s, which policy denies: %w Remove the link, or mount %s directly",
+			path, real, err, real)}
 	}
 	return nil
 }
@@ -257,7 +262,8 @@ func (j *job) volume(ctx context.Context, c *manifest.Container, m manifest.Moun
 		h.Real = true
 		info, err := os.Stat(h.Source)
 		if err != nil {
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %s: device: %w; create the directory on this node", v.Name, err)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf(
+				"volume %s: device: %w; create the directory on this node", v.Name, err)}
 		}
 		h.CopyUp = !m.NoCopy && m.Subpath == "" && !m.ReadOnly && info.IsDir()
 		if m.Subpath != "" {
@@ -275,11 +281,14 @@ func (j *job) volume(ctx context.Context, c *manifest.Container, m manifest.Moun
 		h.From, h.Source = &FileSystem{Type: kind, Device: v.Options["device"], Options: opts}, m.Subpath
 	default:
 		if !volume.ValidName(m.Source) { // the log's words are not the last line of defence for the host's files
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("volume %q: invalid name; use a name that is not a path", m.Source)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf(
+				"volume %q: invalid name; use a name that is not a path", m.Source)}
 		}
 		h.Source = j.volumeDir(c, m)
 		if _, err := os.Stat(h.Source); v.External && errors.Is(err, os.ErrNotExist) {
-			return h, &toldError{ReasonVolume, true, fmt.Errorf("external volume %s does not exist on this node; create it with `mkdir -p %s`, or remove `external: true`", v.Name, h.Source)}
+			return h, &toldError{ReasonVolume, true, fmt.Errorf(
+				"external volume %s does not exist on this node; create it with `mkdir -p %s`, or remove `external: true`",
+				v.Name, h.Source)}
 		}
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err
@@ -307,13 +316,16 @@ func below(dir string, m manifest.Mount, create bool) (string, error) {
 	}
 	rel, err := filepath.Rel(own, real)
 	if err != nil || !filepath.IsLocal(rel) {
-		return "", &toldError{ReasonLink, true, fmt.Errorf("subpath %s resolves outside volume %s; remove the symbolic link", m.Subpath, m.Source)}
+		return "", &toldError{ReasonLink, true, fmt.Errorf(
+			"subpath %s resolves outside volume %s; remove the symbolic link", m.Subpath, m.Source)}
 	}
 	if _, err := os.Stat(real); !errors.Is(err, fs.ErrNotExist) {
 		return real, err
 	}
 	if !create {
-		return "", &toldError{ReasonVolume, true, fmt.Errorf("subpath %s does not exist in read-only volume %s; create the directory %s on this node", m.Subpath, m.Source, real)}
+		return "", &toldError{ReasonVolume, true, fmt.Errorf(
+			"subpath %s does not exist in read-only volume %s; create the directory %s on this node",
+			m.Subpath, m.Source, real)}
 	}
 	root, err := openRoot(own)
 	if err == nil {

@@ -335,6 +335,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.noteEnds(byID)
 	w.adoptImages(ctx, byID)
+	w.gateOnData(view, assigned)
 	w.writeStopPlans(view, byID)
 	w.guard(assigned, now)
 	w.ensureNetworks(ctx, view, assigned)
@@ -355,6 +356,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.untold = w.untold[max(0, len(w.untold)-state.KeepEvents):]
 	w.last = out.Reports
+	w.reportImageVolumes(view, assigned)
 	w.makeReachable(ctx, view, assigned)
 	w.forget(byID)
 	for _, a := range out.Actions {

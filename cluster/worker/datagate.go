@@ -1,0 +1,96 @@
+package worker
+
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// formatImageVolumes is the log format that added [state.Report.Volumes].
+const formatImageVolumes = 5
+
+// imageVolumes returns the VOLUME paths of a task's images by container, or nil if there are none. For
+// an image that has not been inspected, the last report stands.
+func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
+	var volumes map[string][]string
+	for i := range a.Spec.Containers {
+		name := a.Spec.Containers[i].Name
+		paths := a.Last.Volumes[name]
+		if img := w.remember(a.ID).images[name]; img.Digest != "" {
+			paths = volumePaths(img)
+		}
+		if len(paths) == 0 {
+			continue
+		}
+		if volumes == nil {
+			volumes = map[string][]string{}
+		}
+		volumes[name] = paths
+	}
+	return volumes
+}
+
+// volumePaths returns an image's absolute VOLUME paths, cleaned and sorted.
+func volumePaths(img Image) []string {
+	var paths []string
+	for _, path := range img.Config.Volumes {
+		if filepath.IsAbs(path) {
+			paths = append(paths, filepath.Clean(path))
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+func hasEnded(r state.Report) bool {
+	return r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed || r.Phase == state.PhaseGone
+}
+
+// gateOnData keeps a task from starting while another task holds its exclusive data. The node enforces
+// this because the leader learns an image's volumes only after the pull.
+func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
+	live := map[string]bool{}
+	for _, c := range w.containers {
+		if c.Phase == converge.Running || c.Phase == converge.Paused {
+			live[c.Task] = true
+		}
+	}
+	tasks := make([]reconcile.LocalTask, len(assigned))
+	for i := range assigned {
+		a := &assigned[i]
+		m := w.remember(a.ID)
+		mayBeStarting := m.Busy && m.preparing == nil // a pull or create runs nothing
+		tasks[i] = reconcile.LocalTask{
+			Task:    &a.Task,
+			Spec:    &a.Spec,
+			Volumes: w.imageVolumes(a),
+			Active:  live[a.ID] || mayBeStarting,
+			Ended:   hasEnded(a.Last),
+		}
+	}
+	gates := reconcile.DataGates(view, tasks)
+	for i := range assigned {
+		a := &assigned[i]
+		a.Gate = cmp.Or(a.Gate, gates[a.ID])
+	}
+}
+
+// reportImageVolumes adds image volumes to the reports, once every node can read the field.
+func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assignment) {
+	if view.Format < formatImageVolumes {
+		return
+	}
+	for i := range assigned {
+		a := &assigned[i]
+		report := w.last[a.ID]
+		report.Volumes = a.Last.Volumes
+		if !hasEnded(a.Last) {
+			report.Volumes = w.imageVolumes(a)
+		}
+		w.last[a.ID] = report
+	}
+}

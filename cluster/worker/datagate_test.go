@@ -1,0 +1,40 @@
+package worker
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestImageVolumeHasOneHolder(t *testing.T) {
+	w, view := New(Config{}), state.New().View()
+	assign := func() (assigned []converge.Assignment) {
+		for gen, desired := range []state.Desired{state.DesiredStop, state.DesiredRun} {
+			id := state.TaskID("shop", "db", 1, gen)
+			assigned = append(assigned, converge.Assignment{
+				Task: state.Task{ID: id, Stack: "shop", Service: "db", Slot: 1, Gen: gen, Desired: desired},
+				Spec: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db"}}},
+			})
+			w.remember(id).images["db"] = Image{Digest: "d1", Config: ImageConfig{Volumes: []string{"/data", "/data/"}}}
+		}
+		return assigned
+	}
+	phases := map[converge.ContainerPhase]bool{converge.Running: true, converge.Paused: true, converge.Exited: false}
+	for phase, wantGate := range phases {
+		assigned := assign()
+		w.containers = []converge.Container{{Task: assigned[0].ID, Phase: phase}}
+		if w.gateOnData(view, assigned); (assigned[1].Gate.ID != "") != wantGate {
+			t.Errorf("old task %s: gate %v", phase, assigned[1].Gate)
+		}
+	}
+	for format, want := range map[int][]string{4: nil, 5: {"/data"}} {
+		clear(w.last)
+		w.reportImageVolumes(&state.View{Format: format}, assign())
+		if got := w.last["shop/db.1.1"].Volumes["db"]; !slices.Equal(got, want) {
+			t.Errorf("format %d: reported %q, want %q", format, got, want)
+		}
+	}
+}
