@@ -2,6 +2,7 @@ package git
 
 import (
 	"bytes"
+	"compress/zlib"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -11,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -32,7 +34,7 @@ func newRepo(t testing.TB) *builder {
 	b := &builder{t: t, Dir: filepath.Join(t.TempDir(), "repo.git"), tick: 1_700_000_000}
 	b.env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "HOME="+t.TempDir(),
 		"GIT_AUTHOR_NAME=Ann", "GIT_AUTHOR_EMAIL=ann@example.com", "GIT_COMMITTER_NAME=Ann", "GIT_COMMITTER_EMAIL=ann@example.com")
-	b.run("", "init", "-q", "--bare", "-b", "main", b.Dir)
+	b.run("", "init", "-q", "--template=", "--bare", "-b", "main", b.Dir)
 	return b
 }
 
@@ -55,7 +57,7 @@ func (b *builder) run(stdin string, args ...string) string {
 }
 
 func (b *builder) blob(content string) string {
-	return b.run(content, "hash-object", "-w", "--stdin")
+	return b.rawObject("blob", content)
 }
 
 // line is an entry of a tree.
@@ -77,7 +79,28 @@ func (b *builder) rawTree(lines ...line) string {
 
 func (b *builder) rawObject(kind, content string) string {
 	b.t.Helper()
-	return b.run(content, "hash-object", "-w", "-t", kind, "--literally", "--stdin")
+	id := gitID(kind, content)
+	name := filepath.Join(b.Dir, "objects", id[:2], id[2:])
+	if _, err := os.Stat(name); err == nil {
+		return id
+	}
+	data := compress(fmt.Appendf(nil, "%s %d\x00%s", kind, len(content), content))
+	if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, data, 0o444)); err != nil {
+		b.t.Fatal(err)
+	}
+	return id
+}
+
+var compressors = sync.Pool{New: func() any { return zlib.NewWriter(nil) }}
+
+func compress(data []byte) []byte {
+	var out bytes.Buffer
+	w := compressors.Get().(*zlib.Writer)
+	defer compressors.Put(w)
+	w.Reset(&out)
+	w.Write(data)
+	w.Close()
+	return out.Bytes()
 }
 
 // tree writes files given as path -> content. A content that begins with "-> " is a symbolic link,

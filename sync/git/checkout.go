@@ -197,7 +197,8 @@ func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l 
 			_ = s.root.RemoveAll(tmp)
 			var own *Error
 			if !errors.As(err, &own) && ctx.Err() == nil {
-				err = fail(StoreFailed, "the checkout can't be written: "+err.Error(), "check the free space and the inodes of the disk")
+				err = fail(StoreFailed, "cannot write the checkout: "+err.Error(),
+					"check the free disk space and inodes")
 			}
 		}
 	}()
@@ -303,7 +304,8 @@ func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 		return err
 	}
 	if n != e.Size || hex.EncodeToString(h.Sum(nil)) != e.ID {
-		return failPath(Corrupt, e.Path, fmt.Sprintf("file %q does not have the content that its id promises", printable(e.Path, 200)), "run git fsck on the repository")
+		return failPath(Corrupt, e.Path, fmt.Sprintf("file %q does not match its object ID", printable(e.Path, 200)),
+			"run git fsck on the repository")
 	}
 	e.LFS = e.Size < 1024 && bytes.HasPrefix(start.buf, lfsStart)
 	return nil

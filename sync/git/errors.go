@@ -115,10 +115,10 @@ func explain(ctx context.Context, op string, reason Reason, err error, secrets [
 		if own == nil || own.Reason == Unreachable || own.Reason == StoreFailed || own.Reason == Corrupt {
 			out.Reason, out.Path = TimedOut, ""
 			if errors.Is(cause, context.DeadlineExceeded) {
-				out.Text = "the deadline passed before the repository had answered in full"
-				out.WayOut = "check the network, or give the source a longer time limit"
+				out.Text = "timed out waiting for the repository"
+				out.WayOut = "check the network, or raise gitopsd's --git-timeout"
 			} else {
-				out.Text, out.WayOut = "stopped before it was done", ""
+				out.Text, out.WayOut = "canceled", ""
 			}
 		}
 	}

@@ -38,7 +38,8 @@ func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel R
 		return Same, nil
 	}
 	if !isHexID(old) || !isHexID(new) {
-		return Unknown, fail(RefNotFound, fmt.Sprintf("compare commits of %s: %q and %q are not full commit ids", spec, printable(old, 60), printable(new, 60)), "")
+		return Unknown, fail(RefNotFound, fmt.Sprintf("compare commits of %s: %q and %q are not full commit IDs", spec,
+			printable(old, 60), printable(new, 60)), "")
 	}
 	ctx, done, loc, err := s.begin(ctx, "compare commits of", spec, &err)
 	if err != nil {

@@ -2,7 +2,6 @@ package git
 
 import (
 	"bytes"
-	"compress/zlib"
 	"context"
 	"crypto/sha1"
 	"encoding/binary"
@@ -34,8 +33,8 @@ func TestHostileTrees(t *testing.T) {
 		"dot dot":           {b.rawTree(line{modeDir, "..", inner}), Hostile, `entry ".." has a name that is . or ..`},
 		"dot dot below":     {b.rawTree(line{modeDir, "a", b.rawTree(line{modeFile, "..", file})}), Hostile, `entry "a/.." has a name that is . or ..`},
 		"dot":               {b.rawTree(line{modeFile, ".", file}), Hostile, `entry "." has a name that is . or ..`},
-		"slash":             {b.rawTree(line{modeFile, "../../etc/passwd", file}), Hostile, "has a slash or a NUL byte in it"},
-		"absolute":          {b.rawTree(line{modeFile, "/etc/cron.d/x", file}), Hostile, "has a slash or a NUL byte in it"},
+		"slash":             {b.rawTree(line{modeFile, "../../etc/passwd", file}), Hostile, "contains a slash or a NUL byte"},
+		"absolute":          {b.rawTree(line{modeFile, "/etc/cron.d/x", file}), Hostile, "contains a slash or a NUL byte"},
 		"empty name":        {b.rawTree(line{modeFile, "", file}), Hostile, "has a name that is empty"},
 		".git":              {b.rawTree(line{modeDir, ".git", inner}), Hostile, `entry ".git" has a name that is read as .git`},
 		".GIT below":        {b.rawTree(line{modeDir, "a", b.rawTree(line{modeDir, ".GiT", inner})}), Hostile, `entry "a/.GiT" has a name that is read as .git`},
@@ -43,8 +42,8 @@ func TestHostileTrees(t *testing.T) {
 		".git with dots":    {b.rawTree(line{modeDir, ".git. .", inner}), Hostile, "read as .git"},
 		".git with stream":  {b.rawTree(line{modeDir, ".git::$INDEX_ALLOCATION", inner}), Hostile, "read as .git"},
 		".git with joiners": {b.rawTree(line{modeDir, ".g\u200cit", inner}), Hostile, "read as .git"},
-		"mode":              {b.rawTree(line{"100777", "f", file}), Hostile, `entry "f" has the mode 100777, which Git does not know`},
-		"device mode":       {b.rawTree(line{"020000", "f", file}), Hostile, "which Git does not know"},
+		"mode":              {b.rawTree(line{"100777", "f", file}), Hostile, `entry "f" has the mode 100777, which Git does not support`},
+		"device mode":       {b.rawTree(line{"020000", "f", file}), Hostile, "which Git does not support"},
 		"name twice":        {b.rawTree(good, good), Corrupt, `lists the name "good" twice`},
 		"wrong order":       {b.rawTree(line{modeFile, "b", file}, line{modeFile, "a", file}), Corrupt, `lists its names in the wrong order at "a"`},
 		"malformed":         {b.rawObject("tree", "100644 a\x00short"), Corrupt, "ends in the middle of an entry"},
@@ -120,20 +119,20 @@ func TestProblemEntries(t *testing.T) {
 		"readme":      {ProblemCollision, `rename one`},
 		"ÄB":          {ProblemCollision, "differ only by case"},
 		"äb":          {ProblemCollision, "differ only by case"},
-		"back\\slash": {ProblemName, "has a backslash in it"},
+		"back\\slash": {ProblemName, "contains a backslash"},
 		"bad?utf8":    {ProblemName, "is not valid UTF-8"},
-		"bell?":       {ProblemName, "has a control character in it"},
+		"bell?":       {ProblemName, "contains a control character"},
 		"abs":         {ProblemSymlink, `the symbolic link to "/etc/passwd" is absolute`},
-		"chain":       {ProblemSymlink, "leads out of the repository"},
+		"chain":       {ProblemSymlink, "points outside the repository"},
 		"dangling":    {ProblemSymlink, `leads to "nowhere", which is not in the commit`},
 		"intogit":     {ProblemSymlink, `leads to ".git", which is not in the commit`},
-		"self":        {ProblemSymlink, "leads in a circle"},
-		"dir/circle":  {ProblemSymlink, "leads in a circle"},
-		"dir/circle2": {ProblemSymlink, "leads in a circle"},
-		"dir/out":     {ProblemSymlink, "leads out of the repository"},
-		"dir/up":      {ProblemSymlink, "holds the link itself"},
-		"through":     {ProblemSymlink, `goes on below "good", which is a file`},
-		"tosub":       {ProblemSymlink, "which is not written"},
+		"self":        {ProblemSymlink, "forms a loop"},
+		"dir/circle":  {ProblemSymlink, "forms a loop"},
+		"dir/circle2": {ProblemSymlink, "forms a loop"},
+		"dir/out":     {ProblemSymlink, "points outside the repository"},
+		"dir/up":      {ProblemSymlink, "contains the link itself"},
+		"through":     {ProblemSymlink, `continues below "good", which is a file`},
+		"tosub":       {ProblemSymlink, "which is not checked out"},
 		"zero":        {ProblemSymlink, "control character"},
 		"sub":         {ProblemSubmodule, "add that repository as a source of its own"},
 		"lfs.bin":     {ProblemLFS, "commit the file, or put it in an image"},
@@ -229,11 +228,7 @@ func packEntry(kind byte, size int, between, content []byte) []byte {
 		head[len(head)-1] |= 0x80
 		head = append(head, byte(size&0x7f))
 	}
-	var z bytes.Buffer
-	w := zlib.NewWriter(&z)
-	_, _ = w.Write(content)
-	_ = w.Close()
-	return append(append(head, between...), z.Bytes()...)
+	return append(append(head, between...), compress(content)...)
 }
 
 func TestHostilePacks(t *testing.T) {
@@ -253,9 +248,9 @@ func TestHostilePacks(t *testing.T) {
 		reason Reason
 		text   string
 	}{
-		"empty stream":    {nil, Corrupt, "the pack ends in the middle"},
-		"truncated":       {good[:len(good)-25], Corrupt, "the pack ends in the middle"},
-		"no trailer":      {good[:len(good)-3], Corrupt, "the pack ends in the middle"},
+		"empty stream":    {nil, Corrupt, "the pack is truncated"},
+		"truncated":       {good[:len(good)-25], Corrupt, "the pack is truncated"},
+		"no trailer":      {good[:len(good)-3], Corrupt, "the pack is truncated"},
 		"checksum":        {flipped, Corrupt, "checksum does not match"},
 		"trailing bytes":  {append(bytes.Clone(good), 'x'), Corrupt, "has trailing data"},
 		"not a pack":      {[]byte("HTTP/1.1 200 OK\r\n\r\n"), Corrupt, "is not a version 2 pack"},

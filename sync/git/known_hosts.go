@@ -189,17 +189,20 @@ func hostKeyError(err error, addr string, key ssh.PublicKey) error {
 	var keyErr *knownhosts.KeyError
 	switch {
 	case errors.As(err, &revoked):
-		return fail(HostKeyMismatch, "the key that "+name+" shows ("+shown+") is marked as revoked in known_hosts", "ask whoever runs the server")
+		return fail(HostKeyMismatch, "the host key that "+name+" presented ("+shown+
+			") is marked as revoked in known_hosts", "contact the server's administrator")
 	case errors.As(err, &keyErr) && len(keyErr.Want) > 0:
 		var known []string
 		for _, k := range keyErr.Want {
 			known = append(known, k.Key.Type()+" "+ssh.FingerprintSHA256(k.Key))
 		}
-		return fail(HostKeyMismatch, "the server "+name+" shows another host key ("+shown+") than known_hosts has ("+strings.Join(known, ", ")+"): someone may stand in between",
+		return fail(HostKeyMismatch, "the server "+name+" presented a different host key ("+shown+
+			") than known_hosts has ("+strings.Join(known, ", ")+"): possible man-in-the-middle attack",
 			"if the server's key was changed on purpose, put the new one in known_hosts")
 	case errors.As(err, &keyErr):
-		return fail(HostKeyUnknown, "known_hosts has no key for "+name+"; it shows "+shown,
-			"compare that with what the server's owner says, then add the line: "+knownhosts.Line([]string{addr}, key))
+		return fail(HostKeyUnknown, "known_hosts has no key for "+name+"; it presented "+shown,
+			"verify that fingerprint with the server's administrator, then add the line: "+
+				knownhosts.Line([]string{addr}, key))
 	}
-	return fail(HostKeyUnknown, "the server's host key can't be judged: "+printable(err.Error(), 200), "")
+	return fail(HostKeyUnknown, "cannot verify the server's host key: "+printable(err.Error(), 200), "")
 }

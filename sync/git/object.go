@@ -54,7 +54,8 @@ func readObject(objects *objectStore, kind plumbing.ObjectType, id plumbing.Hash
 		return nil, missing(id, err)
 	}
 	if int64(len(raw)) != o.size {
-		return nil, fail(Corrupt, "object "+id.String()+" is not as long as it says", "run git fsck on the repository")
+		return nil, fail(Corrupt, "object "+id.String()+" does not match its declared size",
+			"run git fsck on the repository")
 	}
 	return raw, nil
 }
@@ -109,7 +110,7 @@ func parseCommit(raw []byte) (*commit, error) {
 			_, c.when, _ = parsePerson(value)
 			stage = 3
 		case stage < 3 || key == "tree" || key == "parent" || key == "author" || key == "committer":
-			return nil, fmt.Errorf("has its header %q missing, malformed, twice or out of order", printable(key, 20))
+			return nil, fmt.Errorf("has a missing, malformed, repeated or misplaced %q header", printable(key, 20))
 		case key == "gpgsig" || key == "gpgsig-sha256":
 			if key == "gpgsig" {
 				c.signatures = append(c.signatures, strings.ReplaceAll(value, "\n ", "\n")+"\n")
@@ -119,7 +120,7 @@ func parseCommit(raw []byte) (*commit, error) {
 		payload.WriteString(text)
 	}
 	if stage != 3 {
-		return nil, fmt.Errorf("has no complete header")
+		return nil, fmt.Errorf("has an incomplete header")
 	}
 	if ok {
 		payload.WriteByte('\n')
@@ -140,11 +141,11 @@ func parsePerson(s string) (person string, when time.Time, err error) {
 	end := strings.LastIndexByte(s, '>')
 	fields := strings.Fields(s[end+1:])
 	if end < 0 || len(fields) != 2 {
-		return "", time.Time{}, fmt.Errorf("has a person without mail or date")
+		return "", time.Time{}, fmt.Errorf("has an author without email or date")
 	}
 	sec, err := strconv.ParseInt(fields[0], 10, 64)
 	if err != nil || sec < 0 || sec > 1<<40 {
-		return "", time.Time{}, fmt.Errorf("has an impossible date")
+		return "", time.Time{}, fmt.Errorf("has an invalid date")
 	}
 	return s[:end+1], time.Unix(sec, 0).UTC(), nil
 }
@@ -179,12 +180,12 @@ func parseTag(raw []byte) (*tag, error) {
 	t := &tag{}
 	lines := strings.Split(string(head), "\n")
 	if len(lines) < 3 {
-		return nil, fmt.Errorf("has no complete header")
+		return nil, fmt.Errorf("has an incomplete header")
 	}
 	for i, key := range []string{"object", "type", "tag"} {
 		value, ok := strings.CutPrefix(lines[i], key+" ")
 		if !ok {
-			return nil, fmt.Errorf("has its header %q missing or out of order", key)
+			return nil, fmt.Errorf("has a missing or misplaced %q header", key)
 		}
 		switch key {
 		case "object":
@@ -205,7 +206,7 @@ func parseTag(raw []byte) (*tag, error) {
 				t.when = when
 			}
 		case "object", "type", "tag":
-			return nil, fmt.Errorf("has its header %q twice", key)
+			return nil, fmt.Errorf("has a repeated %q header", key)
 		}
 	}
 	offset := len(raw) - len(body)
@@ -307,17 +308,17 @@ func judgeName(s string) (nameKind, string) {
 	case s == "." || s == "..":
 		return nameHostile, "is . or .."
 	case strings.ContainsAny(s, "/\x00"):
-		return nameHostile, "has a slash or a NUL byte in it"
+		return nameHostile, "contains a slash or a NUL byte"
 	case isDotGit(s):
-		return nameHostile, "is read as .git, the repository itself, by some file system"
+		return nameHostile, "is read as .git by some file systems"
 	case len(s) > 255:
 		return nameOdd, "is longer than 255 bytes"
 	case !utf8.ValidString(s):
 		return nameOdd, "is not valid UTF-8"
 	case strings.ContainsRune(s, '\\'):
-		return nameOdd, "has a backslash in it"
+		return nameOdd, "contains a backslash"
 	case strings.IndexFunc(s, unicode.IsControl) >= 0:
-		return nameOdd, "has a control character in it"
+		return nameOdd, "contains a control character"
 	}
 	return nameFine, ""
 }

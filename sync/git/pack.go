@@ -26,7 +26,7 @@ const maxPackObjects = 2_000_000
 func addPack(ctx context.Context, dir string, r io.Reader, limits Limits) (err error) {
 	f, err := os.CreateTemp(dir, "incoming-")
 	if err != nil {
-		return fail(StoreFailed, "the pack can't be stored: "+err.Error(), "")
+		return fail(StoreFailed, "cannot store the pack: "+err.Error(), "")
 	}
 	defer func() {
 		_ = f.Close()
@@ -44,7 +44,7 @@ func addPack(ctx context.Context, dir string, r io.Reader, limits Limits) (err e
 		return packError(err)
 	}
 	if err := f.Sync(); err != nil {
-		return fail(StoreFailed, "the pack can't be stored: "+err.Error(), "check the free space of the disk")
+		return fail(StoreFailed, "cannot store the pack: "+err.Error(), "check the free disk space")
 	}
 	// The index comes first: a pack without one would be an error for whoever opens the repository.
 	base := filepath.Join(dir, "pack-"+plumbing.Hash(idx.PackfileChecksum).String())
@@ -52,7 +52,7 @@ func addPack(ctx context.Context, dir string, r io.Reader, limits Limits) (err e
 		return err
 	}
 	if err := os.Rename(f.Name(), base+".pack"); err != nil {
-		return fail(StoreFailed, "the pack can't be stored: "+err.Error(), "")
+		return fail(StoreFailed, "cannot store the pack: "+err.Error(), "")
 	}
 	return syncDir(dir)
 }
@@ -69,7 +69,7 @@ func packError(err error) error {
 	case errors.As(err, new(*net.OpError)):
 		return streamError(err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fail(Corrupt, "the pack ends in the middle", hintDamaged)
+		return fail(Corrupt, "the pack is truncated", hintDamaged)
 	}
 	return fail(Corrupt, "the pack is damaged: "+printable(err.Error(), 200), hintDamaged)
 }
@@ -131,5 +131,6 @@ func missing(id plumbing.Hash, err error) error {
 	if errors.Is(err, plumbing.ErrObjectNotFound) {
 		return fail(Corrupt, "object "+id.String()+" is missing", "run git fsck on the repository")
 	}
-	return fail(Corrupt, "object "+id.String()+" can't be read: "+printable(err.Error(), 200), "run git fsck on the repository")
+	return fail(Corrupt, "object "+id.String()+" cannot be read: "+printable(err.Error(), 200),
+		"run git fsck on the repository")
 }

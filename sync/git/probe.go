@@ -83,7 +83,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 		return failed("server", err)
 	}
 	ok("credentials", spec.Auth.String())
-	ok("server", fmt.Sprintf("answers with %d refs", len(a.refs)))
+	ok("server", fmt.Sprintf("lists %d refs", len(a.refs)))
 	tip, err := a.tip(spec)
 	if err != nil {
 		return failed("ref", err)
@@ -116,7 +116,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 	case err != nil:
 		return failed("commit", err)
 	}
-	ok("commit", fmt.Sprintf("fetched, %d entries that can't be used", len(c.Problems)))
+	ok("commit", fmt.Sprintf("fetched, %d unusable entries", len(c.Problems)))
 	ok("signature", signatureDetail(spec, c.Signer))
 	path := cleanSubPath(spec.Path)
 	if path == "" {
@@ -129,7 +129,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 func signatureDetail(spec Spec, signer string) string {
 	switch {
 	case spec.Verify.Mode == "" || spec.Verify.Mode == VerifyNone:
-		return "not asked for"
+		return "not required"
 	case signer == "":
 		return "good"
 	}

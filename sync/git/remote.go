@@ -67,11 +67,12 @@ func openRemote(spec Spec, l location, limits Limits) (remote, error) {
 func (a *advert) tip(spec Spec) (Tip, error) {
 	name := spec.refName()
 	if len(a.refs) == 0 {
-		return Tip{}, fail(EmptyRepository, "the repository has no commit yet", "push one")
+		return Tip{}, fail(EmptyRepository, "the repository has no commits", "push a commit")
 	}
 	if name == "" {
 		if name = a.headBranch(); name == "" {
-			return Tip{}, fail(RefNotFound, "the repository's HEAD names a branch that has no commit", "set a branch ("+a.some("refs/heads/", "")+")")
+			return Tip{}, fail(RefNotFound, "the repository's HEAD points to a branch without commits",
+				"use --branch ("+a.some("refs/heads/", "")+")")
 		}
 	}
 	id, ok := a.refs[name]
@@ -84,11 +85,11 @@ func (a *advert) tip(spec Spec) (Tip, error) {
 		}
 		e := fail(RefNotFound, fmt.Sprintf("there is no %s %s", kind, printable(short, 100)), "")
 		if _, ok := a.refs[otherPrefix+short]; ok {
-			e.WayOut = "there is a " + other + " of that name: set " + other + " instead"
+			e.WayOut = "there is a " + other + " with that name; use --" + other + " instead"
 		} else if have := a.some(prefix, short); have != "" {
-			e.WayOut = "there are: " + have
+			e.WayOut = "available: " + have
 		} else {
-			e.WayOut = "there is none at all of that kind"
+			e.WayOut = "push it first"
 		}
 		return Tip{}, e
 	}
@@ -184,11 +185,12 @@ func (p *pktReader) next() (line []byte, flush bool, err error) {
 	n, err := strconv.ParseUint(string(head[:]), 16, 16)
 	switch {
 	case err != nil:
-		return nil, false, fail(Unreachable, "the server's answer is not of the Git protocol", "check that the URL is that of a repository")
+		return nil, false, fail(Unreachable, "the server's response does not use the Git protocol",
+			"check the repository URL")
 	case n == 0:
 		return nil, true, nil
 	case n < 4 || n > uint64(len(p.buf)):
-		return nil, false, fail(Corrupt, "the server's answer has a line of an impossible length", "")
+		return nil, false, fail(Corrupt, "the server's response has a line of invalid length", "")
 	}
 	line = p.buf[:n-4]
 	if _, err := io.ReadFull(p.r, line); err != nil {
@@ -209,11 +211,12 @@ func unexpected(err error) error {
 
 // serverSaid classifies the message of a server.
 func serverSaid(msg string) *Error {
-	text := "the server answered: " + printable(msg, 300)
+	text := "server error: " + printable(msg, 300)
 	low := strings.ToLower(msg)
 	for _, s := range []string{"not found", "does not exist", "does not appear to be a git repository", "no such repository", "could not be found", "not a git repository"} {
 		if strings.Contains(low, s) {
-			return fail(RepositoryNotFound, text, "check the URL, and that the credentials may read it: many servers hide what they may not show")
+			return fail(RepositoryNotFound, text,
+				"check the URL and the credentials; many servers hide private repositories")
 		}
 	}
 	for _, s := range []string{"access denied", "permission", "denied", "unauthorized", "authentication", "not authorized"} {
@@ -222,7 +225,7 @@ func serverSaid(msg string) *Error {
 		}
 	}
 	if strings.Contains(low, "not our ref") || strings.Contains(low, "not valid") {
-		return fail(RefNotFound, text, "the ref has moved on or the server gives only the tips of branches; the next look takes the new tip")
+		return fail(RefNotFound, text, "the ref has moved or the server only serves branch tips; the next poll fetches the new tip")
 	}
 	return fail(Unreachable, text, "")
 }
@@ -237,10 +240,12 @@ func readAdvert(r io.Reader, service bool) (*advert, *pktReader, error) {
 			return nil, nil, err
 		}
 		if flush || !bytes.HasPrefix(line, []byte("# service=git-upload-pack")) {
-			return nil, nil, fail(Unreachable, "the server's answer is not of the Git protocol", "check that the URL is that of a repository")
+			return nil, nil, fail(Unreachable, "the server's response does not use the Git protocol",
+				"check the repository URL")
 		}
 		if _, flush, err = p.next(); err != nil || !flush {
-			return nil, nil, fail(Unreachable, "the server's answer is not of the Git protocol", "check that the URL is that of a repository")
+			return nil, nil, fail(Unreachable, "the server's response does not use the Git protocol",
+				"check the repository URL")
 		}
 	}
 	a := &advert{refs: map[string]string{}, peeled: map[string]string{}, caps: map[string]string{}}
@@ -268,7 +273,8 @@ func readAdvert(r io.Reader, service bool) (*advert, *pktReader, error) {
 		id, name, ok := strings.Cut(text, " ")
 		if !ok || !isHexID(id) {
 			if len(id) == 64 {
-				return nil, nil, fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not read", "use a repository with SHA-1 object names, Git's default")
+				return nil, nil, fail(InvalidSource,
+					"the repository uses SHA-256 object names, which gitopsd does not support", "use a repository with SHA-1 object names, Git's default")
 			}
 			return nil, nil, fail(Corrupt, "the server's list of refs has a malformed line", "")
 		}
@@ -304,7 +310,8 @@ func (a *advert) readCaps(list string) {
 // opinion on what we have, so that one round trip does over HTTP as over SSH.
 func (req fetchRequest) encode(a *advert) ([]byte, error) {
 	if f, ok := a.caps["object-format"]; ok && f != "sha1" {
-		return nil, fail(InvalidSource, "the repository uses "+printable(f, 20)+" object names, which gitopsd does not read", "use a repository with SHA-1 object names, Git's default")
+		return nil, fail(InvalidSource, "the repository uses "+printable(f,
+			20)+" object names, which gitopsd does not support", "use a repository with SHA-1 object names, Git's default")
 	}
 	_, canDeepen := a.caps["shallow"]
 	caps := []string{}
@@ -358,7 +365,7 @@ func readPack(r *pktReader, a *advert, sink func(io.Reader) error) (shallow []st
 			if id, ok := strings.CutPrefix(text, "shallow "); ok && isHexID(id) {
 				shallow = append(shallow, id)
 			} else if !strings.HasPrefix(text, "unshallow ") {
-				return nil, fail(Corrupt, "the server's answer has a malformed line where shallow commits are listed", "")
+				return nil, fail(Corrupt, "the server's response has a malformed line where shallow commits are listed", "")
 			}
 		}
 	}
@@ -377,7 +384,7 @@ func readPack(r *pktReader, a *advert, sink func(io.Reader) error) (shallow []st
 		case banded && len(line) > 0 && line[0] <= 3:
 			return shallow, sink(&bandReader{p: r, rest: nil, line: slices.Clone(line)})
 		default:
-			return nil, fail(Corrupt, "the server's answer has a malformed line before the pack", "")
+			return nil, fail(Corrupt, "the server's response has a malformed line before the pack", "")
 		}
 	}
 }
@@ -408,7 +415,7 @@ func (b *bandReader) Read(buf []byte) (int, error) {
 			}
 		}
 		if len(line) == 0 {
-			return 0, fail(Corrupt, "the server's answer has an empty line inside the pack", "")
+			return 0, fail(Corrupt, "the server's response has an empty line inside the pack", "")
 		}
 		switch line[0] {
 		case 1:
@@ -417,7 +424,7 @@ func (b *bandReader) Read(buf []byte) (int, error) {
 		case 3:
 			return 0, serverSaid(string(line[1:]))
 		default:
-			return 0, fail(Corrupt, "the server's answer has a malformed line inside the pack", "")
+			return 0, fail(Corrupt, "the server's response has a malformed line inside the pack", "")
 		}
 	}
 	n := copy(buf, b.rest)

@@ -30,7 +30,7 @@ type httpRemote struct {
 func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 	base, err := url.Parse(l.String())
 	if err != nil {
-		return nil, fail(InvalidSource, "the URL can't be parsed", urlForms)
+		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
 	r := &httpRemote{base: base, user: l.user, password: l.password, limits: limits, spec: spec}
 	if spec.Auth.Token != "" {
@@ -45,7 +45,8 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 			conf.RootCAs = x509.NewCertPool()
 		}
 		if !conf.RootCAs.AppendCertsFromPEM([]byte(spec.Auth.CA)) {
-			return nil, fail(InvalidSource, "the CA setting holds no certificate in PEM form", "give the text between and including the BEGIN and END CERTIFICATE lines")
+			return nil, fail(InvalidSource, "the CA file contains no PEM certificate",
+				"include the BEGIN and END CERTIFICATE lines")
 		}
 	}
 	// One transport per conversation: a poll every 30 seconds gains little from a kept connection,
@@ -76,11 +77,12 @@ func (r *httpRemote) checkRedirect(req *http.Request, via []*http.Request) error
 	to := (&url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: strings.TrimSuffix(req.URL.Path, "/info/refs")}).String()
 	switch {
 	case via[0].Method != http.MethodGet:
-		return fail(Unreachable, "the server sends the fetch elsewhere, to "+printable(to, 200), "set the source's URL to the right place")
+		return fail(Unreachable, "the server redirects the fetch to "+printable(to, 200), "update the source's URL")
 	case req.URL.Scheme != r.base.Scheme || !strings.EqualFold(req.URL.Host, r.base.Host):
-		return fail(Unreachable, "the server sends us to another place, "+printable(to, 200), "if that is right, set the source's URL to it")
+		return fail(Unreachable, "the server redirects to another site, "+printable(to, 200),
+			"check the credentials; if the repository moved, set the source's URL to it")
 	case len(via) >= 5:
-		return fail(Unreachable, "the server redirects in circles", "check the URL")
+		return fail(Unreachable, "the server redirects in a loop", "check the URL")
 	}
 	return nil
 }
@@ -95,7 +97,7 @@ func (r *httpRemote) request(ctx context.Context, method, path string, body []by
 	}
 	req, err := http.NewRequestWithContext(ctx, method, r.base.String()+path, rd)
 	if err != nil {
-		return nil, fail(InvalidSource, "the URL can't be used for a request", urlForms)
+		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
 	req.Header.Set("User-Agent", agentName)
 	if body != nil {
@@ -146,17 +148,19 @@ func (r *httpRemote) statusError(code int) *Error {
 	switch code {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNonAuthoritativeInfo: // 203: a sign-in page
 		if !given {
-			return fail(AuthFailed, fmt.Sprintf("the server wants credentials (status %d) and none are set", code), "set a token that may read the repository")
+			return fail(AuthFailed, fmt.Sprintf("the server requires credentials (status %d) and none are set", code),
+				"use --token-file with a token that can read the repository")
 		}
-		return fail(AuthFailed, fmt.Sprintf("the server did not accept the user and token (status %d)", code),
-			"check that the token has not expired and may read this repository, and whether the server wants a certain user name beside it")
+		return fail(AuthFailed, fmt.Sprintf("the server rejected the user name and token (status %d)", code),
+			"check that the token has not expired and can read this repository; some servers also need --username")
 	case http.StatusNotFound, http.StatusGone:
 		return fail(RepositoryNotFound, fmt.Sprintf("the server has no repository at this URL (status %d)", code),
-			"check the path; many servers also answer so when the credentials may not read it")
+			"check the URL and the credentials; many servers hide private repositories")
 	case http.StatusTooManyRequests:
-		return fail(Unreachable, "the server limits how often it may be asked (status 429)", "poll less often, or use a webhook")
+		return fail(Unreachable, "the server is rate limiting requests (status 429)",
+			"poll less often, or use a webhook")
 	}
-	return fail(Unreachable, fmt.Sprintf("the server answered with status %d", code), "")
+	return fail(Unreachable, fmt.Sprintf("the server returned status %d", code), "")
 }
 
 // httpError puts what net/http says into words. The error's own text holds the URL, so only its cause is used.
@@ -177,15 +181,18 @@ func httpError(err error) error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.As(err, &unknown):
-		return fail(Unreachable, "the server's certificate is signed by nobody we know", "put the certificate of your own authority in the source's ca setting")
+		return fail(Unreachable, "the server's certificate is signed by an unknown authority",
+			"pass your CA's certificate with --ca-file")
 	case errors.As(err, &host):
-		return fail(Unreachable, "the server's certificate is for another name", "use the name that the certificate is for")
+		return fail(Unreachable, "the server's certificate does not match the host name",
+			"use a host name that the certificate lists")
 	case errors.As(err, &invalid):
 		return fail(Unreachable, "the server's certificate is not valid: "+printable(invalid.Error(), 200), "renew it, or check this machine's clock")
 	}
 	var dns *net.DNSError
 	if errors.As(err, &dns) {
-		return fail(Unreachable, "the name "+printable(dns.Name, 100)+" can't be looked up", "check the URL and this machine's DNS")
+		return fail(Unreachable, "the name "+printable(dns.Name, 100)+" cannot be resolved",
+			"check the URL and this machine's DNS")
 	}
 	return fail(Unreachable, printable(err.Error(), 300), "")
 }
@@ -197,8 +204,9 @@ func (r *httpRemote) refs(ctx context.Context) (*advert, error) {
 	}
 	defer res.Body.Close()
 	if ct := mediaType(res); ct != "application/x-git-upload-pack-advertisement" {
-		return nil, fail(Unreachable, "the server answers with "+printable(ct, 60)+", not with the smart Git protocol",
-			"check that the URL is the one that git clone takes, and not a web page")
+		return nil, fail(Unreachable, "the server responded with "+printable(ct,
+			60)+", not with the smart Git protocol",
+			"check that the URL is a clone URL, not a web page")
 	}
 	a, _, err := readAdvert(limitedRefs(ctx, res.Body), true)
 	if err != nil {
@@ -241,7 +249,7 @@ func streamError(err error) error {
 	case errors.As(err, &own), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return err
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fail(Unreachable, "the connection ended in the middle of the answer", "")
+		return fail(Unreachable, "the connection closed before the response was complete", "")
 	}
-	return fail(Unreachable, "the connection broke: "+printable(err.Error(), 200), "")
+	return fail(Unreachable, "the connection failed: "+printable(err.Error(), 200), "")
 }

@@ -27,7 +27,7 @@ type localRemote struct {
 // gitDir finds the directory that holds HEAD, refs and objects for the repository at dir.
 func gitDir(dir string) (string, error) {
 	notFound := func(text string) (string, error) {
-		return "", fail(RepositoryNotFound, text, "give the directory that holds .git, or a bare repository")
+		return "", fail(RepositoryNotFound, text, "use the directory that contains .git, or a bare repository")
 	}
 	st, err := os.Stat(dir)
 	if err != nil || !st.IsDir() {
@@ -40,7 +40,8 @@ func gitDir(dir string) (string, error) {
 	case err == nil && st.Mode()&fs.ModeSymlink != 0:
 		return notFound(printable(dot, 200) + " is a symbolic link")
 	case err == nil:
-		return notFound(printable(dir, 200) + " is a linked work tree or a submodule, whose objects lie elsewhere")
+		return notFound(printable(dir, 200) +
+			" is a linked work tree or a submodule, whose objects are stored elsewhere")
 	}
 	for _, name := range []string{"HEAD", "objects"} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
@@ -57,7 +58,7 @@ func openLocal(l location, limits Limits) (*localRemote, error) {
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, fail(RepositoryNotFound, "the repository can't be opened: "+err.Error(), "")
+		return nil, fail(RepositoryNotFound, "cannot open the repository: "+err.Error(), "")
 	}
 	r := &localRemote{root: root, limits: limits}
 	if err := r.supported(); err != nil {
@@ -71,18 +72,21 @@ func openLocal(l location, limits Limits) (*localRemote, error) {
 func (r *localRemote) supported() error {
 	for _, name := range []string{"objects/info/alternates", "objects/info/http-alternates"} {
 		if _, err := r.root.Lstat(name); err == nil {
-			return fail(InvalidSource, "the repository borrows objects from another one ("+name+"), and gitopsd reads nothing outside of it",
+			return fail(InvalidSource, "the repository borrows objects from another one ("+name+
+				"), which gitopsd does not support",
 				"run git repack -a -d in it, then remove "+name)
 		}
 	}
 	if _, err := r.root.Lstat("reftable"); err == nil {
-		return fail(InvalidSource, "the repository keeps its refs as a reftable, which gitopsd does not read", "run git refs migrate --ref-format=files in it")
+		return fail(InvalidSource, "the repository keeps its refs as a reftable, which gitopsd does not support",
+			"run git refs migrate --ref-format=files in it")
 	}
 	if conf, err := r.small("config", 1<<20); err == nil {
 		for _, line := range strings.Split(strings.ToLower(string(conf)), "\n") {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 			if strings.TrimSpace(key) == "objectformat" && strings.TrimSpace(value) != "sha1" {
-				return fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not read", "use a repository with SHA-1 object names, Git's default")
+				return fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not support",
+					"use a repository with SHA-1 object names, Git's default")
 			}
 		}
 	}
@@ -217,7 +221,7 @@ func peel(objects *objectStore, id plumbing.Hash) (tags []plumbing.Hash, end plu
 		tags = append(tags, id)
 		id = t.object
 	}
-	return nil, id, fail(Corrupt, "a tag names a tag names a tag, more than five deep", "")
+	return nil, id, fail(Corrupt, "tags are nested more than five levels deep", "")
 }
 
 // localWalk collects the ids of objects that are not here yet.
@@ -317,7 +321,8 @@ func localError(err error) error {
 	if errors.As(err, &own) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	return fail(Corrupt, "the repository's refs can't be read: "+printable(err.Error(), 200), "run git fsck on the repository")
+	return fail(Corrupt, "cannot read the repository's refs: "+printable(err.Error(), 200),
+		"run git fsck on the repository")
 }
 
 // refDirs are the directories in which a change of one of the refs shows, for a watcher: HEAD and

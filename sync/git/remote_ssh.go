@@ -61,7 +61,8 @@ func (l location) address() string {
 
 func parseKey(a Auth) (ssh.Signer, error) {
 	if strings.TrimSpace(a.PrivateKey) == "" {
-		return nil, fail(AuthFailed, "no private key is set, and SSH needs one", "make one with ssh-keygen -t ed25519, set it as the source's key, and add the .pub half at the server as a deploy key")
+		return nil, fail(AuthFailed, "no private key is set, and SSH needs one",
+			"create one with ssh-keygen -t ed25519, pass it with --key-file, and add the .pub file as a deploy key")
 	}
 	signer, err := ssh.ParsePrivateKey([]byte(a.PrivateKey))
 	isEncrypted := errors.As(err, new(*ssh.PassphraseMissingError))
@@ -79,7 +80,7 @@ func parseKey(a Auth) (ssh.Signer, error) {
 	case isEncrypted:
 		return nil, fail(AuthFailed, "cannot decrypt the private key", "check the passphrase")
 	}
-	return nil, fail(AuthFailed, "the private key can't be read", "give the whole file, from the BEGIN line to the END line; a .pub file is the other half")
+	return nil, fail(AuthFailed, "cannot parse the private key", "pass the whole private key file, not the .pub file")
 }
 
 func (r *sshRemote) connect(ctx context.Context) error {
@@ -130,8 +131,8 @@ func (r *sshRemote) sshError(ctx context.Context, err error) error {
 		return cause
 	}
 	if strings.Contains(err.Error(), "unable to authenticate") {
-		return fail(AuthFailed, "the server does not accept the key for user "+r.loc.user,
-			"add the public half of the key at the server, with read access to the repository, and check the user's name in the URL")
+		return fail(AuthFailed, "the server rejected the key for user "+r.loc.user,
+			"give the public key read access to the repository, and check the user name in the URL")
 	}
 	return fail(Unreachable, "the SSH connection failed: "+printable(err.Error(), 200), "")
 }

@@ -65,7 +65,7 @@ func parseSignerLine(line string) (allowedSigner, error) {
 		return s, fmt.Errorf("has no readable key")
 	}
 	if _, ok := key.(*ssh.Certificate); ok {
-		return s, fmt.Errorf("has a certificate where a key belongs")
+		return s, fmt.Errorf("has a certificate instead of a key")
 	}
 	if t := key.Type(); t == "ssh-dss" {
 		return s, fmt.Errorf("has a DSA key, which is too weak")
@@ -156,7 +156,7 @@ func (a allowedSigner) refuses(when time.Time) string {
 	}
 	switch day := "2006-01-02"; {
 	case (!a.after.IsZero() || !a.before.IsZero()) && when.IsZero():
-		return "is bounded in time, and the commit has no readable date"
+		return "has a validity period, and the commit has no readable date"
 	case !a.after.IsZero() && when.Before(a.after):
 		return "is valid only after " + a.after.Format(day)
 	case !a.before.IsZero() && !when.Before(a.before):

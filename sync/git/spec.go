@@ -172,12 +172,12 @@ func (s Spec) location() (location, error) {
 		}
 		if why := badRefName(name); why != "" {
 			return l, fail(InvalidSource, fmt.Sprintf("%s name %q %s", kind, printable(name, 100), why),
-				"give the name as git branch or git tag shows it")
+				"write the name as git branch or git tag shows it")
 		}
 	}
 	if why := badSubPath(s.Path); why != "" {
 		return l, fail(InvalidSource, fmt.Sprintf("path %q %s", printable(s.Path, 100), why),
-			"give a directory relative to the root of the repository, such as deploy/prod")
+			"use a directory relative to the root of the repository, such as deploy/prod")
 	}
 	switch s.Verify.Mode {
 	case "", VerifyNone:
@@ -190,18 +190,18 @@ func (s Spec) location() (location, error) {
 			return l, err
 		}
 	default:
-		return l, fail(InvalidSource, fmt.Sprintf("verify mode %q is not known", printable(string(s.Verify.Mode), 40)),
+		return l, fail(InvalidSource, fmt.Sprintf("verify mode %q is unknown", printable(string(s.Verify.Mode), 40)),
 			"use none, ssh or gpg")
 	}
 	token := s.Auth.Token != "" || l.password != ""
 	verified := s.Verify.Mode == VerifySSH || s.Verify.Mode == VerifyGPG
 	if l.scheme == schemeHTTP && !isLoopback(l.host) {
 		if token {
-			return l, fail(InvalidSource, "credentials would be sent over plain http, readable for anyone on the way", "use https")
+			return l, fail(InvalidSource, "credentials would be sent unencrypted over plain http", "use https")
 		}
 		if !verified {
-			return l, fail(InvalidSource, "over plain http anyone on the way can replace the commits",
-				"use https, or verify: ssh or gpg without credentials")
+			return l, fail(InvalidSource, "commits fetched over plain http can be modified in transit",
+				"use https, or --verify ssh or gpg without credentials")
 		}
 	}
 	return l, nil
@@ -339,13 +339,14 @@ func parseURL(raw string) (location, error) {
 	case len(raw) > 2048:
 		return refuse("the URL is longer than 2048 bytes", urlForms)
 	case strings.HasPrefix(raw, "-"):
-		return refuse("the URL begins with a dash, which reads like an option", urlForms)
+		return refuse("the URL begins with a dash and could be mistaken for an option", urlForms)
 	case strings.IndexFunc(raw, func(r rune) bool { return r <= 0x20 || r == 0x7f || r == '\\' || r == 0xfffd }) >= 0:
-		return refuse("the URL holds a space, a backslash or a control character", "write spaces in an https path as %20")
+		return refuse("the URL contains a space, a backslash or a control character",
+			"write spaces in an https path as %20")
 	}
 	head, rest, isURL := strings.Cut(raw, "://")
 	if helper, _, ok := strings.Cut(raw, "::"); ok && !strings.ContainsAny(helper, "/[@:") {
-		return refuse("the URL names a remote helper ("+printable(helper, 20)+"::), and those run programs", urlForms)
+		return refuse("the URL names a remote helper ("+printable(helper, 20)+"::), which is not supported", urlForms)
 	}
 	if strings.HasPrefix(raw, "/") {
 		return localLocation(raw)
@@ -361,21 +362,22 @@ func parseURL(raw string) (location, error) {
 		}
 		decoded, err := url.PathUnescape("/" + p)
 		if err != nil {
-			return refuse("the path of the file:// URL has a broken % escape", "write the absolute path without file://")
+			return refuse("the path of the file:// URL has an invalid % escape",
+				"write the absolute path without file://")
 		}
 		return localLocation(decoded)
 	case "https", "http", "ssh":
 	case "git":
-		return refuse("git:// carries neither encryption nor proof of who answers", urlForms)
+		return refuse("git:// is neither encrypted nor authenticated", urlForms)
 	default:
-		return refuse("the URL's scheme "+printable(head, 20)+":// is not one that gitopsd speaks", urlForms)
+		return refuse("the URL's scheme "+printable(head, 20)+":// is not supported", urlForms)
 	}
 	u, err := url.Parse(raw)
 	if err != nil {
-		return refuse("the URL can't be parsed", urlForms)
+		return refuse("invalid URL", urlForms)
 	}
 	if u.RawQuery != "" || u.Fragment != "" || u.ForceQuery {
-		return refuse("the URL has a ? or # part, which Git does not know", "set branch, tag and path as their own fields")
+		return refuse("the URL has a ? or # part, which Git does not support", "use --branch, --tag and --path instead")
 	}
 	l := location{scheme: scheme(strings.ToLower(u.Scheme)), host: u.Hostname(), port: u.Port(), path: u.Path}
 	if u.User != nil {
@@ -395,7 +397,8 @@ func parseURL(raw string) (location, error) {
 	}
 	if l.scheme == schemeSSH {
 		if l.password != "" {
-			return refuse("the ssh:// URL holds a password", "set a private key instead, and add its public half at the server")
+			return refuse("the ssh:// URL contains a password",
+				"use --key-file instead, and add the public key to the server")
 		}
 		return sshUser(l)
 	}
@@ -406,11 +409,11 @@ func parseURL(raw string) (location, error) {
 func localLocation(p string) (location, error) {
 	trimmed := strings.TrimSuffix(p, "/")
 	if strings.IndexFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f || r == 0xfffd }) >= 0 {
-		return location{}, fail(InvalidSource, "the path of the repository holds a control character", "")
+		return location{}, fail(InvalidSource, "the path of the repository contains a control character", "")
 	}
 	if trimmed == "" || path.Clean(trimmed) != trimmed {
 		return location{}, fail(InvalidSource, "the path of the repository is / or has .., . or // in it",
-			"give the plain absolute path of the repository")
+			"use the plain absolute path of the repository")
 	}
 	return location{scheme: schemeLocal, path: trimmed}, nil
 }
@@ -444,7 +447,7 @@ func scpLocation(raw string) (location, error) {
 	}
 	if why := badRemotePath("/" + l.path); why != "" || l.path == "" || strings.HasPrefix(l.path, "-") {
 		if why == "" {
-			why = "is empty or begins with a dash, which reads like an option"
+			why = "is empty or begins with a dash and could be mistaken for an option"
 		}
 		return refuse("the path after the colon "+why, urlForms)
 	}
@@ -457,11 +460,11 @@ func sshUser(l location) (location, error) {
 	}
 	for _, r := range l.user {
 		if r != '-' && r != '_' && r != '.' && (r < '0' || r > '9') && (r|0x20 < 'a' || r|0x20 > 'z') {
-			return l, fail(InvalidSource, "the user's name in the URL has characters other than letters, digits, dot, dash and underscore", urlForms)
+			return l, fail(InvalidSource, "the user name in the URL has characters other than letters, digits, dot, dash and underscore", urlForms)
 		}
 	}
 	if strings.HasPrefix(l.user, "-") {
-		return l, fail(InvalidSource, "the user's name in the URL begins with a dash, which reads like an option", urlForms)
+		return l, fail(InvalidSource, "the user name in the URL begins with a dash and could be mistaken for an option", urlForms)
 	}
 	return l, nil
 }
@@ -471,7 +474,7 @@ func badHost(h string) string {
 	case h == "":
 		return "is missing"
 	case strings.HasPrefix(h, "-"):
-		return "begins with a dash, which reads like an option"
+		return "begins with a dash and could be mistaken for an option"
 	case net.ParseIP(strings.SplitN(h, "%", 2)[0]) != nil:
 		return ""
 	}
@@ -489,11 +492,11 @@ func badRemotePath(p string) string {
 	case p == "" || p == "/":
 		return "is empty"
 	case strings.IndexFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f || r == 0xfffd }) >= 0:
-		return "holds a control character"
+		return "contains a control character"
 	case strings.ContainsAny(p, "'\"!`$\\;|&<>*?(){}"):
-		return "holds a character that means something to a shell"
+		return "contains a shell metacharacter"
 	case strings.HasPrefix(p, "/-"):
-		return "begins with a dash, which reads like an option"
+		return "begins with a dash and could be mistaken for an option"
 	}
 	for _, part := range strings.Split(p, "/") {
 		if part == ".." {
@@ -509,13 +512,13 @@ func badRefName(name string) string {
 	case len(name) > 250:
 		return "is longer than 250 bytes"
 	case strings.IndexFunc(name, func(r rune) bool { return r <= 0x20 || r == 0x7f || r == 0xfffd || strings.ContainsRune(`~^:?*[\`, r) }) >= 0:
-		return "holds a space, a control character or one of ~ ^ : ? * [ \\"
+		return "contains a space, a control character or one of ~ ^ : ? * [ \\"
 	case strings.Contains(name, ".."):
 		return "has .. in it"
 	case strings.HasPrefix(name, "-"):
-		return "begins with a dash, which reads like an option"
+		return "begins with a dash and could be mistaken for an option"
 	case name == "@" || name == "HEAD" || strings.Contains(name, "@{"):
-		return "is a name that Git keeps for itself"
+		return "is reserved by Git"
 	case strings.HasSuffix(name, "."):
 		return "ends in a dot"
 	}
@@ -526,7 +529,7 @@ func badRefName(name string) string {
 		case strings.HasPrefix(part, "."), strings.HasSuffix(part, ".lock"):
 			return "has a part that begins with a dot or ends in .lock"
 		case strings.HasPrefix(part, "-"):
-			return "has a part that begins with a dash, which reads like an option"
+			return "has a part that begins with a dash and could be mistaken for an option"
 		}
 	}
 	return ""

@@ -122,7 +122,7 @@ type Tip struct {
 
 // Resolve asks the remote once what the source's ref points to, without fetching anything.
 func (s *Store) Resolve(ctx context.Context, spec Spec) (tip Tip, err error) {
-	ctx, done, loc, err := s.begin(ctx, "look at", spec, &err)
+	ctx, done, loc, err := s.begin(ctx, "poll", spec, &err)
 	if err != nil {
 		return Tip{}, err
 	}
@@ -174,7 +174,8 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 		tip.Object = tip.Commit
 	}
 	if !isHexID(tip.Commit) || !isHexID(tip.Object) {
-		return nil, fail(RefNotFound, fmt.Sprintf("fetch %s: %q is not a full commit id", spec, printable(tip.Commit, 60)), "")
+		return nil, fail(RefNotFound, fmt.Sprintf("fetch %s: %q is not a full commit ID", spec,
+			printable(tip.Commit, 60)), "")
 	}
 	ctx, done, loc, err := s.begin(ctx, "fetch", spec, &err)
 	if err != nil {
@@ -301,7 +302,7 @@ func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing
 // nearDirs names directories that the person may have meant.
 func (l *listing) nearDirs(p string) string {
 	if e, ok := l.find(p); ok && e.Mode != modeDir && !e.Absent {
-		return "it is a file; give the directory it is in"
+		return "it is a file; use its directory"
 	}
 	parent := p
 	for parent != "" {
@@ -329,7 +330,7 @@ func (l *listing) nearDirs(p string) string {
 		more = fmt.Sprintf(" and %d more", len(names)-5)
 		names = names[:5]
 	}
-	return "there are: " + strings.Join(names, ", ") + more
+	return "available: " + strings.Join(names, ", ") + more
 }
 
 // Prune removes the checkouts whose tree is not in keep. The caller names the trees (Checkout.Tree) of
@@ -491,7 +492,7 @@ func readLines(name string) []string {
 func (r *repository) create(dir string) error {
 	for _, d := range []string{"objects/pack", "objects/info", "refs/heads"} {
 		if err := os.MkdirAll(filepath.Join(dir, filepath.FromSlash(d)), 0o700); err != nil {
-			return fail(StoreFailed, "the repository can't be made: "+err.Error(), "")
+			return fail(StoreFailed, "cannot create the repository: "+err.Error(), "")
 		}
 	}
 	if _, err := os.Stat(filepath.Join(dir, "HEAD")); err == nil {
@@ -669,16 +670,23 @@ func (r *repository) save() {
 	if r.lastTree != "" {
 		fmt.Fprintf(&b, "tree %s\n", r.lastTree)
 	}
-	_ = writeFile(filepath.Join(r.dir, "tips"), []byte(b.String()))
+	r.saveIfChanged("tips", b.String())
 	if r.dirty {
-		_ = writeFile(filepath.Join(r.dir, "shallow"), []byte(strings.Join(append(r.shallow, ""), "\n")))
+		r.saveIfChanged("shallow", strings.Join(append(r.shallow, ""), "\n"))
+	}
+}
+
+func (r *repository) saveIfChanged(name, content string) {
+	name = filepath.Join(r.dir, name)
+	if old, _ := os.ReadFile(name); string(old) != content {
+		_ = writeFile(name, []byte(content))
 	}
 }
 
 // writeFile replaces a file as a whole.
 func writeFile(name string, content []byte) error {
 	if err := maybe.WriteFile(name, content, 0o600); err != nil {
-		return fail(StoreFailed, "a file can't be written: "+err.Error(), "check the free space of the disk")
+		return fail(StoreFailed, "cannot write a file: "+err.Error(), "check the free disk space")
 	}
 	return nil
 }

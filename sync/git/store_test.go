@@ -122,7 +122,7 @@ func TestDamagedCheckoutIsMadeAgain(t *testing.T) {
 	c := mustPull(t, s, b.spec())
 	s.Close()
 	for name, damage := range map[string]func(string) error{
-		"truncated": func(p string) error { return os.Truncate(p, 0) },
+		"truncated": func(p string) error { return errors.Join(os.Chmod(p, 0o644), os.Truncate(p, 0)) },
 		"changed":   func(p string) error { return errors.Join(os.Remove(p), os.WriteFile(p, []byte("CONTENT"), 0o444)) },
 		"removed":   os.Remove,
 		"linked":    func(p string) error { return errors.Join(os.Remove(p), os.Symlink("/etc/passwd", p)) },
@@ -297,10 +297,10 @@ func TestRefs(t *testing.T) {
 			{Spec{Tag: "v1"}, "v1", "1", "", ""},
 			{Spec{Tag: "v2"}, "v2", "1", "", ""},
 			{Spec{Path: "deploy/prod"}, "main", "1", "", ""},
-			{Spec{Branch: "mian"}, "", "", RefNotFound, "there is no branch mian. There are: main, feature/x"},
-			{Spec{Branch: "v1"}, "", "", RefNotFound, "there is a tag of that name: set tag instead"},
-			{Spec{Tag: "main"}, "", "", RefNotFound, "there is a branch of that name: set branch instead"},
-			{Spec{Path: "deploy/prd"}, "", "", PathNotFound, "there are: deploy/prod, deploy/test"},
+			{Spec{Branch: "mian"}, "", "", RefNotFound, "there is no branch mian. Available: main, feature/x"},
+			{Spec{Branch: "v1"}, "", "", RefNotFound, "there is a tag with that name; use --tag instead"},
+			{Spec{Tag: "main"}, "", "", RefNotFound, "there is a branch with that name; use --branch instead"},
+			{Spec{Path: "deploy/prd"}, "", "", PathNotFound, "available: deploy/prod, deploy/test"},
 			{Spec{Path: "v"}, "", "", PathNotFound, "it is a file"},
 		} {
 			c.spec.Name, c.spec.URL = "shop", b.Dir

@@ -276,32 +276,32 @@ func TestServerFaults(t *testing.T) {
 		reason  Reason
 		text    string
 	}{
-		"wrong token":  {good.ServeHTTP, func(s *Spec) { s.Auth.Token = canary + "x" }, AuthFailed, "the server did not accept the user and token (status 401)"},
-		"no token":     {good.ServeHTTP, func(s *Spec) { s.Auth.Token = "" }, AuthFailed, "the server wants credentials (status 401) and none are set"},
+		"wrong token":  {good.ServeHTTP, func(s *Spec) { s.Auth.Token = canary + "x" }, AuthFailed, "the server rejected the user name and token (status 401)"},
+		"no token":     {good.ServeHTTP, func(s *Spec) { s.Auth.Token = "" }, AuthFailed, "the server requires credentials (status 401) and none are set"},
 		"wrong user":   {good.ServeHTTP, func(s *Spec) { s.Auth.Username = "x" }, AuthFailed, "(status 401)"},
 		"forbidden":    {func(w http.ResponseWriter, r *http.Request) { http.Error(w, canary, http.StatusForbidden) }, nil, AuthFailed, "(status 403)"},
 		"not found":    {good.ServeHTTP, func(s *Spec) { s.URL += "-no" }, RepositoryNotFound, "no repository at this URL (status 404)"},
 		"web page":     {func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<html>") }, nil, Unreachable, "not with the smart Git protocol"},
 		"server error": {func(w http.ResponseWriter, r *http.Request) { http.Error(w, canary, 500) }, nil, Unreachable, "status 500"},
 		"too often":    {func(w http.ResponseWriter, r *http.Request) { http.Error(w, "", http.StatusTooManyRequests) }, nil, Unreachable, "Poll less often"},
-		"unknown CA":   {good.ServeHTTP, func(s *Spec) { s.Auth.CA = "" }, Unreachable, "signed by nobody we know"},
-		"bad CA":       {good.ServeHTTP, func(s *Spec) { s.Auth.CA = "x" }, InvalidSource, "holds no certificate"},
+		"unknown CA":   {good.ServeHTTP, func(s *Spec) { s.Auth.CA = "" }, Unreachable, "signed by an unknown authority"},
+		"bad CA":       {good.ServeHTTP, func(s *Spec) { s.Auth.CA = "x" }, InvalidSource, "contains no PEM certificate"},
 		"another host": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, elsewhere+r.URL.RequestURI(), http.StatusMovedPermanently)
 		}, nil, Unreachable, "set the source's URL to it"},
 		"redirect loop": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, r.URL.RequestURI(), http.StatusMovedPermanently)
-		}, nil, Unreachable, "redirects in circles"},
+		}, nil, Unreachable, "redirects in a loop"},
 		"endless refs":   {advertise(func(w io.Writer) { endless(w) }), nil, TooLarge, "the list of refs is larger than 64 MiB"},
-		"cut refs":       {advertise(func(w io.Writer) { fmt.Fprint(w, "00ff") }), nil, Unreachable, "ended in the middle"},
-		"ERR":            {advertise(func(w io.Writer) { pkt(w, "ERR Repository not found \x1b[31m") }), nil, RepositoryNotFound, "the server answered: Repository not found ?[31m"},
+		"cut refs":       {advertise(func(w io.Writer) { fmt.Fprint(w, "00ff") }), nil, Unreachable, "closed before the response"},
+		"ERR":            {advertise(func(w io.Writer) { pkt(w, "ERR Repository not found \x1b[31m") }), nil, RepositoryNotFound, "server error: Repository not found ?[31m"},
 		"junk refs":      {advertise(func(w io.Writer) { fmt.Fprint(w, "000ahello\n0000") }), nil, Corrupt, "malformed line"},
 		"sha256":         {advertise(func(w io.Writer) { pkt(w, strings.Repeat("a", 64)+" HEAD\x00 object-format=sha256\n") }), nil, InvalidSource, "SHA-256"},
-		"pack is refs":   {packAnswer("0008NAK\n" + "0005\x01" + "0000"), nil, Corrupt, "the pack ends in the middle"},
-		"error in band":  {packAnswer("0008NAK\n" + "0014\x03access denied!!"), nil, AuthFailed, "the server answered: access denied!!"},
-		"junk for pack":  {packAnswer("zzzz"), nil, Unreachable, "not of the Git protocol"},
-		"not our ref":    {packAnswer("0018ERR not our ref abc!"), nil, RefNotFound, "the next look takes the new tip"},
-		"cut pack":       {packAnswer("0008NAK\n" + "0011\x01PACK\x00\x00\x00\x02\x00\x00\x00"), nil, Unreachable, "ended in the middle"},
+		"pack is refs":   {packAnswer("0008NAK\n" + "0005\x01" + "0000"), nil, Corrupt, "the pack is truncated"},
+		"error in band":  {packAnswer("0008NAK\n" + "0014\x03access denied!!"), nil, AuthFailed, "server error: access denied!!"},
+		"junk for pack":  {packAnswer("zzzz"), nil, Unreachable, "not use the Git protocol"},
+		"not our ref":    {packAnswer("0018ERR not our ref abc!"), nil, RefNotFound, "the next poll fetches the new tip"},
+		"cut pack":       {packAnswer("0008NAK\n" + "0011\x01PACK\x00\x00\x00\x02\x00\x00\x00"), nil, Unreachable, "closed before the response"},
 		"corrupt object": {packAnswer("0008NAK\n" + string(band(packOf(1, packEntry(1, 3, nil, []byte("x y"))))) + "0000"), nil, Corrupt, "is missing"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -410,12 +410,12 @@ func TestSSHFaults(t *testing.T) {
 		text   string
 	}{
 		"unknown host": {func(s *Spec) { s.Auth.KnownHosts = "example.com " + strings.SplitN(otherKey, " ", 2)[1] }, HostKeyUnknown, "then add the line: [127.0.0.1]:"},
-		"other key":    {func(s *Spec) { s.Auth.KnownHosts = otherKey }, HostKeyMismatch, "shows another host key (ssh-ed25519 SHA256:"},
+		"other key":    {func(s *Spec) { s.Auth.KnownHosts = otherKey }, HostKeyMismatch, "presented a different host key (ssh-ed25519 SHA256:"},
 		"revoked":      {func(s *Spec) { s.Auth.KnownHosts = "@revoked " + s.Auth.KnownHosts }, HostKeyMismatch, "marked as revoked"},
 		"bad file":     {func(s *Spec) { s.Auth.KnownHosts = "nonsense" }, InvalidSource, "has no valid entry"},
 		"no key":       {func(s *Spec) { s.Auth.PrivateKey = "" }, AuthFailed, "no private key is set"},
-		"bad key":      {func(s *Spec) { s.Auth.PrivateKey = canary }, AuthFailed, "the private key can't be read"},
-		"wrong key":    {func(s *Spec) { s.Auth.PrivateKey = other.userKey }, AuthFailed, "does not accept the key for user git"},
+		"bad key":      {func(s *Spec) { s.Auth.PrivateKey = canary }, AuthFailed, "cannot parse the private key"},
+		"wrong key":    {func(s *Spec) { s.Auth.PrivateKey = other.userKey }, AuthFailed, "rejected the key for user git"},
 		"wrong user":   {func(s *Spec) { s.URL = strings.Replace(s.URL, "git@", "ann@", 1) }, AuthFailed, "for user ann"},
 		"no such repo": {func(s *Spec) { s.URL += "-no" }, RepositoryNotFound, "does not appear to be a git repository"},
 		"no server": {func(s *Spec) {

@@ -133,14 +133,17 @@ func (t *treeLister) dir(id plumbing.Hash, dir string, depth int) error {
 		full := path.Join(dir, e.name)
 		if kind, why := judgeName(e.name); kind == nameHostile {
 			full = strings.TrimPrefix(dir+"/"+e.name, "/") // Join would take .. at its word
-			return failPath(Hostile, printable(full, 200), fmt.Sprintf("entry %q has a name that %s; no honest tool writes such a tree", printable(full, 200), why),
+			return failPath(Hostile, printable(full, 200),
+				fmt.Sprintf("entry %q has a name that %s; Git does not create such entries", printable(full, 200), why),
 				"find out who pushed this commit, and remove the entry from it")
 		} else if kind == nameOdd {
 			t.out.problem(full, ProblemName, "the name "+why+"; rename it")
 			continue
 		}
 		if same := folded[foldName(e.name)]; len(same) > 1 {
-			t.out.problem(full, ProblemCollision, fmt.Sprintf("the names %s differ only by case, so which one is meant depends on the machine; rename one", quoteList(same)))
+			t.out.problem(full, ProblemCollision,
+				fmt.Sprintf("the names %s differ only by case and collide on some file systems; rename one",
+					quoteList(same)))
 			if err := t.add(entry{Path: full, Mode: e.mode, ID: e.id.String(), Absent: true}); err != nil {
 				return err
 			}
@@ -158,7 +161,8 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	case modeDir:
 		return t.dir(e.id, full, depth+1)
 	case modeSubmodule:
-		t.out.problem(full, ProblemSubmodule, "this is a submodule, and its content is in another repository; add that repository as a source of its own, or copy the files in (git subtree)")
+		t.out.problem(full, ProblemSubmodule,
+			"submodules are not fetched; add that repository as a source of its own, or copy the files in (git subtree)")
 		return t.add(entry{Path: full, Mode: modeSubmodule, ID: e.id.String(), Absent: true})
 	case modeLink:
 		raw, err := readObject(t.objects, plumbing.BlobObject, e.id, 4096)
@@ -168,7 +172,8 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 		return t.add(entry{Path: full, Mode: modeLink, ID: e.id.String(), Target: string(raw)})
 	case modeFile, modeFileOld, modeExec:
 	default:
-		return failPath(Hostile, full, fmt.Sprintf("entry %q has the mode %s, which Git does not know", printable(full, 200), printable(e.mode, 10)), "run git fsck on the repository")
+		return failPath(Hostile, full, fmt.Sprintf("entry %q has the mode %s, which Git does not support",
+			printable(full, 200), printable(e.mode, 10)), "run git fsck on the repository")
 	}
 	mode := e.mode
 	if mode == modeFileOld {
@@ -182,7 +187,9 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	out := entry{Path: full, Mode: mode, ID: e.id.String(), Size: size}
 	if size > t.limits.File {
 		out.Absent = true
-		t.out.problem(full, ProblemTooLarge, fmt.Sprintf("the file has %s, and the limit is %s; keep it in a volume or an image", sizeText(size), sizeText(t.limits.File)))
+		t.out.problem(full, ProblemTooLarge,
+			fmt.Sprintf("the file is %s and the limit is %s; raise --max-file-size, or use a volume or an image",
+				sizeText(size), sizeText(t.limits.File)))
 	} else if err := t.count(full, size); err != nil {
 		return err
 	}
@@ -192,14 +199,16 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 // count adds the size of a file that will be written.
 func (t *treeLister) count(p string, size int64) error {
 	if t.total += size; t.total > t.limits.Tree {
-		return failPath(TooLarge, p, "the files of the commit are larger than "+sizeText(t.limits.Tree)+" together", "use a repository of its own for what is deployed, or raise the limit")
+		return failPath(TooLarge, p, "the files of the commit are larger than "+sizeText(t.limits.Tree)+" together",
+			hintTooLarge)
 	}
 	return nil
 }
 
 func (t *treeLister) add(e entry) error {
 	if len(t.out.Entries) >= t.limits.Entries {
-		return fail(TooLarge, fmt.Sprintf("the commit has more than %d files and directories", t.limits.Entries), "use a repository of its own for what is deployed, or raise the limit")
+		return fail(TooLarge, fmt.Sprintf("the commit has more than %d files and directories", t.limits.Entries),
+			"move the deployed files to a separate repository")
 	}
 	if len(e.Path) > 4000 {
 		return failPath(TooLarge, printable(e.Path, 200), "a path of the commit is longer than 4000 bytes", "shorten it")
@@ -227,7 +236,8 @@ func (l *listing) resolveLinks() {
 		}
 		if _, why := l.follow(e.Path, e.Target); why != "" {
 			e.Absent = true
-			l.problem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; put the file itself there", printable(e.Target, 200), why))
+			l.problem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; replace it with the file",
+				printable(e.Target, 200), why))
 		}
 	}
 	// A link over a link that was refused is refused by the same walk: it meets the same end.
@@ -239,9 +249,9 @@ func (l *listing) follow(p, target string) (end, why string) {
 	case target == "":
 		return "", "is empty"
 	case strings.HasPrefix(target, "/"):
-		return "", "is absolute, so it leads out of the repository"
+		return "", "is absolute"
 	case strings.ContainsAny(target, "\x00\\") || strings.IndexFunc(target, func(r rune) bool { return r < 0x20 || r == 0x7f }) >= 0:
-		return "", "has a control character or a backslash in it"
+		return "", "contains a control character or a backslash"
 	}
 	var at []string // where we are, as parts of a path without links
 	if d := path.Dir(p); d != "." {
@@ -256,7 +266,7 @@ func (l *listing) follow(p, target string) (end, why string) {
 			continue
 		case "..":
 			if len(at) == 0 {
-				return "", "leads out of the repository"
+				return "", "points outside the repository"
 			}
 			at = at[:len(at)-1]
 			continue
@@ -268,23 +278,23 @@ func (l *listing) follow(p, target string) (end, why string) {
 		case !ok:
 			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not in the commit"
 		case e.Absent && (e.Mode != modeLink || e.Target == ""):
-			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not written"
+			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not checked out"
 		case e.Mode == modeLink:
 			if hops++; hops > 40 {
-				return "", "leads in a circle"
+				return "", "forms a loop"
 			}
 			if strings.HasPrefix(e.Target, "/") {
-				return "", "leads over " + fmt.Sprintf("%q", printable(here, 200)) + " out of the repository"
+				return "", "leads through " + fmt.Sprintf("%q", printable(here, 200)) + " out of the repository"
 			}
 			at = at[:len(at)-1]
 			todo = append(strings.Split(e.Target, "/"), todo...)
 		case e.Mode != modeDir && len(todo) > 0:
-			return "", "goes on below " + fmt.Sprintf("%q", printable(here, 200)) + ", which is a file"
+			return "", "continues below " + fmt.Sprintf("%q", printable(here, 200)) + ", which is a file"
 		}
 	}
 	end = strings.Join(at, "/")
 	if e, ok := l.find(end); !ok || e.Mode == modeDir && (end == "" || p == end || strings.HasPrefix(p, end+"/")) {
-		return "", "leads to a directory that holds the link itself, so whoever follows it walks in circles"
+		return "", "leads to a directory that contains the link itself, which forms a loop"
 	}
 	return end, ""
 }

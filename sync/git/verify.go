@@ -51,11 +51,13 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 	// pushed again under the name of a new one.
 	short := strings.TrimPrefix(spec.Tag, "refs/tags/")
 	if t.name != short {
-		return "", fail(BadSignature, fmt.Sprintf("the tag %s holds a signed tag object whose name is %q", printable(short, 100), printable(t.name, 100)),
+		return "", fail(BadSignature, fmt.Sprintf("the tag %s contains a signed tag object whose name is %q",
+			printable(short, 100), printable(t.name, 100)),
 			"sign a tag of this name, or find out who moved it")
 	}
 	if t.kind != "commit" || t.object.String() != tip.Commit {
-		return "", fail(BadSignature, "the signed tag "+printable(short, 100)+" does not name this commit itself", "sign a tag that names the commit")
+		return "", fail(BadSignature, "the signed tag "+printable(short,
+			100)+" does not point directly to this commit", "sign a tag that points to the commit")
 	}
 	who, err := verifySigned(signed{what: "tag " + printable(short, 100), signatures: t.signatures, payload: t.payload, when: t.when}, mode, check)
 	if err != nil && len(c.signatures) > 0 {
@@ -87,10 +89,11 @@ func (v Verify) checker() (checker, error) {
 func verifySigned(s signed, mode Mode, check checker) (string, error) {
 	switch len(s.signatures) {
 	case 0:
-		return "", fail(Unsigned, s.what+" is not signed, and this source requires a signature ("+string(mode)+")", "sign it (git commit --amend -S) and push, or set verify: none")
+		return "", fail(Unsigned, s.what+" is not signed, and this source requires a signature ("+string(mode)+")",
+			"sign it (git commit --amend -S) and push, or use --verify none")
 	case 1:
 	default:
-		return "", fail(BadSignature, s.what+" has more than one signature, so programs can disagree about who signed", "sign it again with one key")
+		return "", fail(BadSignature, s.what+" has more than one signature", "sign it again with one key")
 	}
 	armored := s.signatures[0]
 	isSSH := strings.HasPrefix(armored, "-----BEGIN SSH SIGNATURE-----")
@@ -98,11 +101,13 @@ func verifySigned(s signed, mode Mode, check checker) (string, error) {
 	switch {
 	case mode == VerifySSH && isSSH, mode == VerifyGPG && isPGP:
 	case isSSH:
-		return "", fail(UnknownSigner, s.what+" has an SSH signature, and this source wants one of GPG", "sign it with GPG, or set verify: ssh")
+		return "", fail(UnknownSigner, s.what+" has an SSH signature, and this source requires GPG",
+			"sign it with GPG, or use --verify ssh")
 	case isPGP:
-		return "", fail(UnknownSigner, s.what+" has a GPG signature, and this source wants one of SSH", "sign it with an SSH key (git config gpg.format ssh), or set verify: gpg")
+		return "", fail(UnknownSigner, s.what+" has a GPG signature, and this source requires SSH",
+			"sign it with an SSH key (git config gpg.format ssh), or use --verify gpg")
 	default:
-		return "", fail(BadSignature, s.what+" has a signature of a kind that gitopsd does not know", "sign it with SSH or GPG")
+		return "", fail(BadSignature, s.what+" has a signature of an unsupported type", "sign it with SSH or GPG")
 	}
 	return check(s, armored)
 }
@@ -110,17 +115,20 @@ func verifySigned(s signed, mode Mode, check checker) (string, error) {
 func checkSSH(s signed, armored string, allowed []allowedSigner) (string, error) {
 	sig, err := sshsig.Unarmor([]byte(strings.TrimSpace(armored) + "\n"))
 	if err != nil {
-		return "", fail(BadSignature, s.what+" has an SSH signature that can't be read: "+printable(err.Error(), 100), "sign it again")
+		return "", fail(BadSignature, s.what+" has an SSH signature that cannot be read: "+printable(err.Error(), 100),
+			"sign it again")
 	}
 	shown := sig.PublicKey.Type() + " " + ssh.FingerprintSHA256(sig.PublicKey)
 	if format := sig.Signature.Format; format == ssh.KeyAlgoRSA || format == "ssh-dss" {
-		return "", fail(BadSignature, s.what+" is signed with "+format+", which rests on SHA-1", "sign it with rsa-sha2 or, better, an Ed25519 key")
+		return "", fail(BadSignature, s.what+" is signed with "+format+", which uses the insecure SHA-1",
+			"sign it with rsa-sha2 or, better, an Ed25519 key")
 	}
 	if err := sshsig.Verify(bytes.NewReader(s.payload), sig, sig.PublicKey, sig.HashAlgorithm, sshNamespace); err != nil {
 		if errors.Is(err, sshsig.ErrNamespaceMismatch) {
 			return "", fail(BadSignature, fmt.Sprintf("%s has a signature that was made for %q, not for git", s.what, printable(sig.Namespace, 40)), "sign it with git commit -S")
 		}
-		return "", fail(BadSignature, s.what+" has a signature of "+shown+" that does not match its content", "somebody changed it after it was signed; find out who pushed it")
+		return "", fail(BadSignature, s.what+" has a signature of "+shown+" that does not match its content",
+			"it was modified after signing; find out who pushed it")
 	}
 	refusal := ""
 	want := sig.PublicKey.Marshal()
@@ -142,7 +150,8 @@ func checkSSH(s signed, armored string, allowed []allowedSigner) (string, error)
 
 func readKeyring(text string) (openpgp.EntityList, error) {
 	if strings.TrimSpace(text) == "" {
-		return nil, fail(InvalidSource, "verify is gpg, but no keyring is set", "set the output of gpg --export --armor of the keys that may sign")
+		return nil, fail(InvalidSource, "verify is gpg, but no keyring is set",
+			"pass the output of gpg --export --armor with --signers-file")
 	}
 	var ring openpgp.EntityList
 	// People paste several exports below each other; the armor reader takes one block at a time.
@@ -151,12 +160,14 @@ func readKeyring(text string) (openpgp.EntityList, error) {
 	for _, block := range blocks[1:] {
 		list, err := openpgp.ReadArmoredKeyRing(strings.NewReader(begin + block))
 		if err != nil {
-			return nil, fail(InvalidSource, "the keyring can't be read: "+printable(err.Error(), 200), "use the output of gpg --export --armor; import a revocation certificate into gpg first")
+			return nil, fail(InvalidSource, "cannot read the keyring: "+printable(err.Error(), 200),
+				"use the output of gpg --export --armor; import a revocation certificate into gpg first")
 		}
 		ring = append(ring, list...)
 	}
 	if len(ring) == 0 {
-		return nil, fail(InvalidSource, "the keyring holds no public key", "set the output of gpg --export --armor of the keys that may sign")
+		return nil, fail(InvalidSource, "the keyring contains no public key",
+			"pass the output of gpg --export --armor with --signers-file")
 	}
 	return mergeKeys(ring), nil
 }
@@ -175,7 +186,8 @@ func checkGPG(s signed, armored string, ring openpgp.EntityList) (string, error)
 	case errors.Is(err, pgperrors.ErrSignatureExpired):
 		return "", fail(BadSignature, s.what+" has a signature that has expired", "sign it again")
 	}
-	return "", fail(BadSignature, s.what+" has a GPG signature that does not match its content: "+printable(err.Error(), 100), "somebody changed it after it was signed; find out who pushed it")
+	return "", fail(BadSignature, s.what+" has a GPG signature that does not match its content: "+
+		printable(err.Error(), 100), "it was modified after signing; find out who pushed it")
 }
 
 func pgpName(e *openpgp.Entity) string {

@@ -136,10 +136,10 @@ func TestVerifyCommits(t *testing.T) {
 		"namespace":          {signed(sshArmor(t, ann, "file", plain)), sshMode(annLine), "", BadSignature, `was made for "file", not for git`},
 		"two signatures":     {signed(sshGood, sshGood), sshMode(annLine), "", BadSignature, "has more than one signature"},
 		"ssh and gpg":        {signed(gpgGood, sshGood), sshMode(annLine), "", BadSignature, "has more than one signature"},
-		"armor junk":         {signed("-----BEGIN SSH SIGNATURE-----\n!!!\n-----END SSH SIGNATURE-----"), sshMode(annLine), "", BadSignature, "can't be read"},
-		"unknown kind":       {signed("-----BEGIN CERTIFICATE-----\nxx"), sshMode(annLine), "", BadSignature, "of a kind that gitopsd does not know"},
-		"gpg for ssh":        {signed(gpgGood), sshMode(annLine), "", UnknownSigner, "has a GPG signature, and this source wants one of SSH"},
-		"ssh for gpg":        {signed(sshGood), gpgMode(gpgRing), "", UnknownSigner, "has an SSH signature, and this source wants one of GPG"},
+		"armor junk":         {signed("-----BEGIN SSH SIGNATURE-----\n!!!\n-----END SSH SIGNATURE-----"), sshMode(annLine), "", BadSignature, "cannot be read"},
+		"unknown kind":       {signed("-----BEGIN CERTIFICATE-----\nxx"), sshMode(annLine), "", BadSignature, "of an unsupported type"},
+		"gpg for ssh":        {signed(gpgGood), sshMode(annLine), "", UnknownSigner, "has a GPG signature, and this source requires SSH"},
+		"ssh for gpg":        {signed(sshGood), gpgMode(gpgRing), "", UnknownSigner, "has an SSH signature, and this source requires GPG"},
 		"too early":          {signed(sshGood), sshMode(`a valid-after="20240101Z" ` + pubLine(ann)), "", UnknownSigner, "is valid only after 2024-01-01"},
 		"too late":           {signed(sshGood), sshMode(`a valid-before="20200101Z" ` + pubLine(ann)), "", UnknownSigner, "was valid only before 2020-01-01"},
 		"other namespace":    {signed(sshGood), sshMode(`a namespaces="file" ` + pubLine(ann)), "", UnknownSigner, "is not allowed for the namespace git"},
@@ -155,8 +155,8 @@ func TestVerifyCommits(t *testing.T) {
 		"one field":          {signed(sshGood), sshMode("a@b"), "", InvalidSource, "has only one field"},
 		"no signers":         {signed(sshGood), sshMode(" \n# none\n"), "", InvalidSource, "no allowed signer is set"},
 		"no ring":            {signed(gpgGood), gpgMode(""), "", InvalidSource, "no keyring is set"},
-		"junk ring":          {signed(gpgGood), gpgMode("xx"), "", InvalidSource, "holds no public key"},
-		"unknown mode":       {plain, Verify{Mode: "x509"}, "", InvalidSource, `verify mode "x509" is not known`},
+		"junk ring":          {signed(gpgGood), gpgMode("xx"), "", InvalidSource, "contains no public key"},
+		"unknown mode":       {plain, Verify{Mode: "x509"}, "", InvalidSource, `verify mode "x509" is unknown`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b.ref("refs/heads/main", b.rawObject("commit", c.commit))
@@ -212,7 +212,7 @@ func TestVerifyTags(t *testing.T) {
 		"unknown signer":             {tagObject(commit, "commit", "v1", eve), UnknownSigner, "tag v1 is signed by"},
 		"two signatures":             {tagObject(commit, "commit", "v1", eve, ann), BadSignature, "more than one signature"},
 		"old tag under the new name": {tagObject(commit, "commit", "v0", ann), BadSignature, `a signed tag object whose name is "v0"`},
-		"tag of a tag":               {tagObject(inner, "tag", "v1", ann), BadSignature, "does not name this commit itself"},
+		"tag of a tag":               {tagObject(inner, "tag", "v1", ann), BadSignature, "does not point directly to this commit"},
 	} {
 		b.ref("refs/tags/v1", c.object)
 		spec := b.spec()

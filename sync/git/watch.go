@@ -229,7 +229,7 @@ func (g *group) run(ctx context.Context) {
 				return
 			}
 		case err := <-refs.errors():
-			g.conf.Logger.Info("file notification failed, looking anyway", "error", err)
+			g.conf.Logger.Info("file notification failed; polling now", "error", err)
 		}
 		g.look(ctx, triggered)
 		if ctx.Err() != nil {
@@ -312,8 +312,9 @@ func (g *group) look(ctx context.Context, triggered bool) {
 			continue
 		}
 		if ev.Err != nil {
-			ev.Err = explain(look, "look at "+spec.String(), Unreachable, ev.Err, spec.secrets())
-			g.conf.Logger.Warn("source can't be read", "source", spec.Name, "error", ev.Err.Error(), "failures", max(g.failures, last.failures+1))
+			ev.Err = explain(look, "poll "+spec.String(), Unreachable, ev.Err, spec.secrets())
+			g.conf.Logger.Warn("failed to poll source", "source", spec.Name, "error", ev.Err.Error(), "failures",
+				max(g.failures, last.failures+1))
 		}
 		ev.Changed = ev.Err == nil && !known
 		unused := g.conf.Deliver(ctx, ev)
@@ -356,7 +357,8 @@ func (g *group) watchRefs() *refWatch {
 	}
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
-		g.conf.Logger.Info("no file notification, only polling", "source", specs[0].Name, "error", err)
+		g.conf.Logger.Info("file notification is unavailable; using polling only", "source", specs[0].Name, "error",
+			err)
 		return nil
 	}
 	r := &refWatch{w: w, gitdir: dir, seen: map[string]bool{}}

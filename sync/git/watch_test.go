@@ -110,7 +110,7 @@ func TestFailedLooksAreToldAndRecovered(t *testing.T) {
 	t.Parallel()
 	b := newRepo(t)
 	_, events := watch(t, WatchConfig{Interval: time.Millisecond, MaxWait: 5 * time.Millisecond}, b.spec())
-	if e := next(t, events); !errors.Is(e.Err, EmptyRepository) || !strings.HasPrefix(e.Err.Error(), "look at shop@HEAD: ") {
+	if e := next(t, events); !errors.Is(e.Err, EmptyRepository) || !strings.HasPrefix(e.Err.Error(), "poll shop@HEAD: ") {
 		t.Fatalf("got %+v", e)
 	}
 	id := b.push(map[string]string{"a": "1"})

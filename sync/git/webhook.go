@@ -68,7 +68,8 @@ type bucket struct {
 // NewWebhook returns a handler. It fails when the secret is too short to be one.
 func NewWebhook(c WebhookConfig) (*Webhook, error) {
 	if len(c.Secret) < 16 {
-		return nil, fail(InvalidSource, "the webhook's secret has fewer than 16 characters", "make one with: openssl rand -hex 32")
+		return nil, fail(InvalidSource, "the webhook's secret has fewer than 16 characters",
+			"create one with: openssl rand -hex 32")
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -74,6 +74,13 @@ func TestWebhookSignatures(t *testing.T) {
 		"none":                 {nil, 401},
 		"empty":                {[]string{"X-Hub-Signature-256", ""}, 401},
 		"without prefix":       {[]string{"X-Hub-Signature-256", sum}, 401},
+		"bitbucket":            {[]string{"X-Hub-Signature", "sha256=" + sum}, 202},
+		"bitbucket, wrong":     {[]string{"X-Hub-Signature", "sha256=00"}, 401},
+		"github with sha1":     {[]string{"X-Hub-Signature", "sha1=00", "X-Hub-Signature-256", "sha256=" + sum}, 202},
+		"basic":                {[]string{"Authorization", basicAuth(hookSecret)}, 202},
+		"basic, wrong":         {[]string{"Authorization", basicAuth("wrong")}, 401},
+		"basic of a proxy":     {[]string{"Authorization", basicAuth("other"), "X-Gitea-Signature", sum}, 202},
+		"basic, bad signature": {[]string{"Authorization", basicAuth(hookSecret), "X-Gitea-Signature", "00"}, 401},
 		"sha1 only":            {[]string{"X-Hub-Signature", "sha1=" + sum}, 401},
 		"short":                {[]string{"X-Hub-Signature-256", "sha256=" + sum[:8]}, 401},
 		"other body":           {[]string{"X-Gitea-Signature", hex.EncodeToString(sign(hookSecret, body+" "))}, 401},
@@ -267,5 +274,23 @@ func TestWebhookSlowBody(t *testing.T) {
 	defer res.Body.Close()
 	if res.StatusCode != 400 || len(h.calls) != 0 {
 		t.Errorf("status %d, %d triggers", res.StatusCode, len(h.calls))
+	}
+}
+
+func basicAuth(password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte("user:"+password))
+}
+
+func TestWebhookVerifiesAllOfALargeBody(t *testing.T) {
+	body := strings.Repeat(" ", 2*maxHookParsed) + "{}"
+	mac := hmac.New(sha256.New, []byte(hookSecret))
+	mac.Write([]byte(body))
+	hook, _ := NewWebhook(WebhookConfig{Secret: hookSecret, Trigger: func(func(Spec) bool) int { return 0 }})
+	for want, sent := range map[int]string{202: body, 401: body + " "} {
+		req, rec := httptest.NewRequest("POST", "/", strings.NewReader(sent)), httptest.NewRecorder()
+		req.Header.Set(headGitea, hex.EncodeToString(mac.Sum(nil)))
+		if hook.ServeHTTP(rec, req); rec.Code != want {
+			t.Errorf("status %d, want %d", rec.Code, want)
+		}
 	}
 }
