@@ -18,8 +18,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -44,7 +46,7 @@ func Ask(ctx context.Context, m *manifest.Metric, address string) (float64, erro
 		}
 		return time.Since(began).Seconds(), conn.Close()
 	}
-	body, err := get(ctx, "http://"+at+m.HTTP)
+	body, err := get(ctx, "http://"+at+m.HTTP, http.StatusBadRequest)
 	if err != nil || m.JSON == "" {
 		return time.Since(began).Seconds(), err
 	}
@@ -53,34 +55,74 @@ func Ask(ctx context.Context, m *manifest.Metric, address string) (float64, erro
 
 // Number asks an address for JSON, and finds a number in that: path has the keys, and the places in lists, with dots between them.
 func Number(ctx context.Context, address, path string) (float64, error) {
-	body, err := get(ctx, address)
+	body, err := getMetric(ctx, address)
 	if err != nil {
 		return 0, err
 	}
 	return number(body, path)
 }
 
-// get is the answer to a GET whose status is below 400.
-func get(ctx context.Context, address string) ([]byte, error) {
+// maxRequestTime bounds a request whose caller sets no earlier deadline.
+const maxRequestTime = 5 * time.Minute
+
+// get returns the body of a response whose status is below failFrom. Its errors omit the user, password and query of
+// the URL, which may all be credentials.
+func get(ctx context.Context, address string, failFrom int) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, maxRequestTime)
+	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return nil, err
+		return nil, errors.New("invalid metric URL; percent-encode special characters in it")
 	}
-	late := func(err error) error {
+	describe := func(err error) error {
 		if errors.Is(err, context.DeadlineExceeded) {
-			return fmt.Errorf("%s://%s%s did not answer in time", req.URL.Scheme, req.URL.Host, req.URL.Path)
+			return fmt.Errorf("GET %s: timed out", redacted(address))
 		}
-		return err
+		if withURL, ok := errors.AsType[*url.Error](err); ok {
+			err = withURL.Err
+		}
+		return fmt.Errorf("GET %s: %w", redacted(address), err)
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, late(err)
+		return nil, describe(err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	err = late(err)
-	if err == nil && resp.StatusCode >= 400 {
-		err = &statusError{req.URL.Redacted(), resp.Status, body}
+	if err != nil {
+		return nil, describe(err)
+	}
+	if resp.StatusCode >= failFrom {
+		return body, &statusError{redacted(address), resp.Status, body, resp.Header}
+	}
+	return body, nil
+}
+
+func redacted(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return "(invalid URL)"
+	}
+	return u.Scheme + "://" + u.Host + u.EscapedPath()
+}
+
+// pausedUntil maps a metrics server to the time before which it asked, with Retry-After, to receive no request.
+var pausedUntil sync.Map
+
+// getMetric is get for a metrics server. Unlike a task under test, it is given the pause that it asks for.
+func getMetric(ctx context.Context, address string) ([]byte, error) {
+	server, _, _ := strings.Cut(address, "?")
+	stored, _ := pausedUntil.Load(server)
+	if until, _ := stored.(time.Time); time.Now().Before(until) {
+		return nil, fmt.Errorf("GET %s: the server asked to wait until %s (Retry-After)",
+			redacted(address), until.UTC().Format(time.RFC3339))
+	}
+	pausedUntil.CompareAndDelete(server, stored)
+	body, err := get(ctx, address, http.StatusMultipleChoices)
+	if refused, ok := errors.AsType[*statusError](err); ok {
+		if wait, given := retryafter.Parse(refused.header, time.Now()); given {
+			pausedUntil.Store(server, time.Now().Add(wait))
+		}
 	}
 	return body, err
 }
@@ -88,6 +130,7 @@ func get(ctx context.Context, address string) ([]byte, error) {
 type statusError struct {
 	address, status string
 	body            []byte
+	header          http.Header
 }
 
 func (e *statusError) Error() string { return fmt.Sprintf("GET %s: status %s", e.address, e.status) }
@@ -96,7 +139,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("GET %s: status %s", e
 func number(document []byte, path string) (float64, error) {
 	var at any
 	if err := json.Unmarshal(document, &at); err != nil {
-		return 0, fmt.Errorf("the answer is no JSON: %w", err)
+		return 0, fmt.Errorf("the response is not valid JSON: %w", err)
 	}
 	for _, key := range strings.Split(path, ".") {
 		found := false
@@ -109,7 +152,7 @@ func number(document []byte, path string) (float64, error) {
 			}
 		}
 		if !found {
-			return 0, fmt.Errorf("the answer has no %s", path)
+			return 0, fmt.Errorf("the response has no %s", path)
 		}
 	}
 	switch v := at.(type) {
@@ -121,12 +164,12 @@ func number(document []byte, path string) (float64, error) {
 		}
 		return 0, nil
 	}
-	return 0, fmt.Errorf("%s in the answer is no number", path)
+	return 0, fmt.Errorf("%s in the response is not a number", path)
 }
 
 // Query asks a Prometheus server for the one number that a query gives now, by its HTTP API (prometheus.io/docs/prometheus/latest/querying/api).
 func Query(ctx context.Context, server, query string) (float64, error) {
-	body, err := get(ctx, server+"/api/v1/query?"+url.Values{"query": {query}}.Encode())
+	body, err := getMetric(ctx, server+"/api/v1/query?"+url.Values{"query": {query}}.Encode())
 	var refused *statusError
 	if errors.As(err, &refused) {
 		body = refused.body // it may say why
@@ -145,10 +188,10 @@ func Query(ctx context.Context, server, query string) (float64, error) {
 		if refused != nil {
 			return 0, refused
 		}
-		return 0, fmt.Errorf("%s does not answer as a Prometheus server does", server)
+		return 0, fmt.Errorf("%s did not return a Prometheus response; check the URL and credentials", redacted(server))
 	}
 	if answer.Status != "success" {
-		return 0, fmt.Errorf("the query is refused: %s", answer.Error)
+		return 0, fmt.Errorf("the query failed: %s", answer.Error)
 	}
 	var sample [2]any // a time, and the value as a text
 	switch answer.Data.Type {
@@ -161,22 +204,23 @@ func Query(ctx context.Context, server, query string) (float64, error) {
 		switch err = json.Unmarshal(answer.Data.Result, &series); {
 		case err != nil:
 		case len(series) == 0:
-			return 0, errors.New("the query found nothing")
+			return 0, errors.New("the query returned no data")
 		case len(series) > 1:
-			return 0, fmt.Errorf("the query gives %d numbers; make one of them, as with sum() or max()", len(series))
+			return 0, fmt.Errorf("the query returned %d series; aggregate them, for example with sum() or max()",
+				len(series))
 		default:
 			sample = series[0].Value
 		}
 	default:
-		return 0, fmt.Errorf("the query gives a %s and not a number", answer.Data.Type)
+		return 0, fmt.Errorf("the query returned a %s, not a number", answer.Data.Type)
 	}
 	text, _ := sample[1].(string)
 	value, bad := strconv.ParseFloat(text, 64)
 	if err != nil || bad != nil {
-		return 0, fmt.Errorf("the query gives %q, which is no number", text)
+		return 0, fmt.Errorf("the query returned %q, which is not a number", text)
 	}
 	if math.IsNaN(value) || math.IsInf(value, 0) {
-		return 0, fmt.Errorf("the query gives %s: was there anything to count?", text)
+		return 0, fmt.Errorf("the query returned %s; check for a division by zero", text)
 	}
 	return value, nil
 }
@@ -212,7 +256,7 @@ func Judge(m *manifest.Metric, value, stable float64) (rollout.Finding, string) 
 	case len(m.Exec) > 0 && value != 0:
 		return rollout.Failed, fmt.Sprintf("%s exited with %s", m.Exec[0], short(value))
 	}
-	return rollout.Succeeded, "it answered"
+	return rollout.Succeeded, "the check succeeded"
 }
 
 func holds(t manifest.Threshold, value, stable float64) bool {

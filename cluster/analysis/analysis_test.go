@@ -32,7 +32,7 @@ func TestJudge(t *testing.T) {
 		{"== stable", "", 3, 3, rollout.Succeeded, "3 is == stable (stable: 3)"},
 		{"!= 0", "", 0, 0, rollout.Failed, "0 is not != 0"},
 		{"> -1e-3", "", 0, 0, rollout.Succeeded, "0 is > -1e-3"},
-		{"", "", 5, 0, rollout.Succeeded, "it answered"},
+		{"", "", 5, 0, rollout.Succeeded, "the check succeeded"},
 	} {
 		m := manifest.Metric{Success: c.success, Failure: c.failure}
 		if got, said := Judge(&m, c.value, c.stable); got != c.want || said != c.said {
@@ -52,7 +52,7 @@ func TestAsk(t *testing.T) {
 		case "/slow":
 			<-r.Context().Done()
 		case "/moved":
-			http.Redirect(w, r, "http://192.0.2.1/", http.StatusFound)
+			http.Redirect(w, r, "/broken", http.StatusFound)
 		case "/broken":
 			http.Error(w, "no", http.StatusServiceUnavailable)
 		}
@@ -64,13 +64,13 @@ func TestAsk(t *testing.T) {
 		{"/", "", ""}, {"/moved", "", ""},
 		{"/broken", "", "status 503 Service Unavailable"},
 		{"/stats", "queue.depth", "17"}, {"/stats", "queue.open", "1"}, {"/stats", "workers.0.busy", "0.5"},
-		{"/stats", "workers.1.busy", "the answer has no workers.1.busy"}, {"/stats", "queue.depth.x", "the answer has no queue.depth.x"}, {"/stats", "queue.name", "is no number"},
-		{"/", "a", "the answer is no JSON"},
-		{"/slow", "", "did not answer in time"},
+		{"/stats", "workers.1.busy", "the response has no workers.1.busy"}, {"/stats", "queue.depth.x", "the response has no queue.depth.x"}, {"/stats", "queue.name", "is not a number"},
+		{"/", "a", "the response is not valid JSON"},
+		{"/slow", "", "timed out"},
 	} {
 		ctx, cancel := t.Context(), context.CancelFunc(func() {})
 		if c.path == "/slow" {
-			ctx, cancel = context.WithTimeout(ctx, time.Second)
+			ctx, cancel = context.WithTimeout(ctx, 50*time.Millisecond)
 		}
 		got, err := Ask(ctx, &manifest.Metric{HTTP: c.path, JSON: c.json, Port: uint16(number)}, "127.0.0.1")
 		cancel()
@@ -123,8 +123,8 @@ func TestQuery(t *testing.T) {
 	}))
 	defer srv.Close()
 	for query, want := range map[string]string{
-		"one": "0.25", "scalar": "2", "two": "2 numbers", "none": "found nothing", "text": "a string and not a number", "nan": "anything to count", "inf": "anything to count",
-		"refused": "the query is refused: 1:5: parse error", "other": "does not answer as a Prometheus server does", "odd": "no number",
+		"one": "0.25", "scalar": "2", "two": "2 series", "none": "returned no data", "text": "a string, not a number", "nan": "division by zero", "inf": "division by zero",
+		"refused": "the query failed: 1:5: parse error", "other": "did not return a Prometheus response", "odd": "not a number",
 	} {
 		value, err := Query(t.Context(), srv.URL, query)
 		said := fmt.Sprint(value)
@@ -153,4 +153,41 @@ func FuzzAnswers(f *testing.F) {
 	f.Add(`[[[]]]`, "0.0.0.0")
 	f.Add(`{"": null}`, "")
 	f.Fuzz(func(_ *testing.T, document, path string) { _, _ = number([]byte(document), path) })
+}
+
+func TestErrorsHideCredentials(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, err := strconv.Atoi(strings.Split(r.URL.Path, "/")[1])
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		w.WriteHeader(status)
+	}))
+	defer srv.Close()
+	for path, want := range map[string]string{
+		"/308": "status 308", "/401": "status 401", "/200": "Prometheus response", "/cut": "EOF", "/%zz": "invalid",
+	} {
+		for _, user := range []string{"robot:hunter2@", "hunter2@"} {
+			address := strings.Replace(srv.URL, "//", "//"+user, 1) + path
+			_, queryErr := Query(t.Context(), address, "up")
+			_, numberErr := Number(t.Context(), address+"?key=hunter2", "a")
+			if got := fmt.Sprint(queryErr, numberErr); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+				t.Errorf("%s: %s, want %q and no credential", path, got, want)
+			}
+		}
+	}
+}
+
+func TestQueryHonorsRetryAfter(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "600")
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	defer srv.Close()
+	defer pausedUntil.Clear()
+	for _, want := range []string{"status 429", "asked to wait until"} {
+		if _, err := Query(t.Context(), srv.URL, want); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }

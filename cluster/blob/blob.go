@@ -50,7 +50,7 @@ const (
 // Options say how a store is opened.
 type Options struct {
 	Dir     string           // made when missing
-	MaxSize int64            // of one blob; 0 = 16 MiB
+	MaxSize int64            // of one blob; 0 = 1 TiB, the largest --max-file-size
 	Now     func() time.Time // for the age of blobs in GC; nil = time.Now
 }
 
@@ -67,7 +67,7 @@ type Store struct {
 // Open opens or makes a store, and removes what an interrupted write left.
 func Open(opts Options) (*Store, error) {
 	if opts.MaxSize == 0 {
-		opts.MaxSize = 16 << 20
+		opts.MaxSize = 1 << 40
 	}
 	if opts.Now == nil {
 		opts.Now = time.Now
@@ -87,7 +87,7 @@ func Open(opts Options) (*Store, error) {
 		if s.root != nil {
 			s.root.Close()
 		}
-		return nil, fmt.Errorf("open the blobs in %s: %w", opts.Dir, err)
+		return nil, fmt.Errorf("open the blob store in %s: %w", opts.Dir, err)
 	}
 	return s, nil
 }
@@ -122,7 +122,7 @@ func Valid(digest string) bool {
 
 func place(digest string) (string, error) {
 	if !Valid(digest) {
-		return "", fmt.Errorf("%q is no digest: want sha256: and 64 hex digits", digest)
+		return "", fmt.Errorf("invalid digest %q: expected sha256: and 64 hex digits", digest)
 	}
 	return blobsDir + "/" + digest[len(prefix):], nil
 }
@@ -131,7 +131,7 @@ func place(digest string) (string, error) {
 func (s *Store) Put(r io.Reader) (string, error) {
 	digest, err := s.put(r, "")
 	if err != nil {
-		return "", fmt.Errorf("put a blob: %w", err)
+		return "", fmt.Errorf("store blob: %w", err)
 	}
 	return digest, nil
 }
@@ -139,27 +139,29 @@ func (s *Store) Put(r io.Reader) (string, error) {
 // PutAs keeps bytes that should have the digest, as when they come from another node. Other bytes are refused with ErrDamaged.
 func (s *Store) PutAs(digest string, r io.Reader) error {
 	if _, err := place(digest); err != nil {
-		return fmt.Errorf("put a blob: %w", err)
+		return fmt.Errorf("store blob: %w", err)
 	}
 	if _, err := s.put(r, digest); err != nil {
-		return fmt.Errorf("put blob %s: %w", digest, err)
+		return fmt.Errorf("store blob %s: %w", digest, err)
 	}
 	return nil
 }
 
 func (s *Store) put(r io.Reader, want string) (string, error) {
-	s.gc.RLock()
-	defer s.gc.RUnlock()
+	// No lock is held while r is read: a slow peer would block GC, and GC would block all other callers.
 	w, err := s.write(r)
 	if err != nil {
 		return "", err
 	}
 	if want != "" && w.digest != want {
-		return "", errors.Join(fmt.Errorf("%w: its bytes have the digest %s", ErrDamaged, w.digest), s.root.Remove(w.tmp))
+		return "", errors.Join(fmt.Errorf("%w: its content has the digest %s", ErrDamaged, w.digest),
+			s.root.Remove(w.tmp))
 	}
 	if err := s.syncFile(w.tmp); err != nil {
 		return "", errors.Join(err, s.root.Remove(w.tmp))
 	}
+	s.gc.RLock()
+	defer s.gc.RUnlock()
 	return w.digest, s.settle([]written{w})
 }
 
@@ -184,7 +186,8 @@ func (s *Store) write(r io.Reader) (w written, err error) {
 		return w, err
 	}
 	if n > s.opts.MaxSize {
-		return w, fmt.Errorf("%w: it has more than %d bytes", ErrTooLarge, s.opts.MaxSize)
+		return w, fmt.Errorf("%w: the limit is %d bytes; set the same --max-file-size on all nodes", ErrTooLarge,
+			s.opts.MaxSize)
 	}
 	w.digest = digestOf(h)
 	now := s.opts.Now()
@@ -247,10 +250,10 @@ func (s *Store) PutBatch(blobs [][]byte) ([]string, error) {
 		for _, w := range todo {
 			err = errors.Join(err, s.root.Remove(w.tmp))
 		}
-		return nil, fmt.Errorf("put %d blobs: %w", len(blobs), err)
+		return nil, fmt.Errorf("store %d blobs: %w", len(blobs), err)
 	}
 	if err := s.settle(todo); err != nil {
-		return nil, fmt.Errorf("put %d blobs: %w", len(blobs), err)
+		return nil, fmt.Errorf("store %d blobs: %w", len(blobs), err)
 	}
 	return digests, nil
 }
@@ -294,7 +297,7 @@ func (s *Store) Missing(digests []string) []string {
 func (s *Store) Open(digest string) (io.ReadCloser, error) {
 	p, err := place(digest)
 	if err != nil {
-		return nil, fmt.Errorf("open a blob: %w", err)
+		return nil, fmt.Errorf("open blob: %w", err)
 	}
 	f, err := s.root.Open(p)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -326,7 +329,8 @@ func (r *reader) Close() error { return r.file.Close() }
 
 // reject takes a damaged blob out of the store.
 func (s *Store) reject(digest string) error {
-	err := fmt.Errorf("read blob %s: %w: its bytes have another digest: it must be fetched again", digest, ErrDamaged)
+	err := fmt.Errorf("read blob %s: %w: its content does not match its digest and must be fetched again", digest,
+		ErrDamaged)
 	p, placeErr := place(digest)
 	if placeErr != nil {
 		return placeErr
@@ -370,7 +374,7 @@ func (s *Store) GC(keep map[string]bool, grace time.Duration) (int, error) {
 		}
 	}
 	if errs != nil {
-		return removed, fmt.Errorf("remove blobs that nobody needs: %w", errs)
+		return removed, fmt.Errorf("remove unused blobs: %w", errs)
 	}
 	return removed, nil
 }

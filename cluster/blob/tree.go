@@ -17,7 +17,7 @@ import (
 )
 
 // ErrListing says that a listing makes no sense, or names what lies outside its directory.
-var ErrListing = errors.New("the listing of the directory is not valid")
+var ErrListing = errors.New("invalid directory listing")
 
 // ReadListing reads a listing and checks it: paths are relative, clean, unique and inside; links end inside too; none passes through another entry that
 // is no directory.
@@ -47,14 +47,14 @@ func ParseListing(data []byte) ([]manifest.ListingEntry, error) {
 			return nil, fmt.Errorf("%w: %q %w", ErrListing, e.Path, err)
 		}
 		if leaves[e.Path] {
-			return nil, fmt.Errorf("%w: %q is named twice", ErrListing, e.Path)
+			return nil, fmt.Errorf("%w: %q is listed twice", ErrListing, e.Path)
 		}
 		leaves[e.Path] = true
 	}
 	for _, e := range list {
 		for dir := path.Dir(e.Path); dir != "."; dir = path.Dir(dir) {
 			if leaves[dir] {
-				return nil, fmt.Errorf("%w: %q lies below %q, which is no directory", ErrListing, e.Path, dir)
+				return nil, fmt.Errorf("%w: %q is below %q, which is not a directory", ErrListing, e.Path, dir)
 			}
 		}
 	}
@@ -64,13 +64,13 @@ func ParseListing(data []byte) ([]manifest.ListingEntry, error) {
 func checkEntry(e manifest.ListingEntry) error {
 	switch {
 	case e.Path == "." || !filepath.IsLocal(e.Path) || path.Clean(e.Path) != e.Path || strings.ContainsRune(e.Path, 0):
-		return errors.New("is no clean path inside the directory")
+		return errors.New("is not a clean path inside the directory")
 	case e.Link == "" && !Valid(e.Digest):
 		return errors.New("has no digest")
 	case e.Link == "":
 		return nil
 	case e.Digest != "":
-		return errors.New("is a file and a link at once")
+		return errors.New("is both a file and a link")
 	case path.IsAbs(e.Link) || !filepath.IsLocal(path.Join("x", path.Dir(e.Path), e.Link)) || escapes(path.Dir(e.Path), e.Link):
 		return fmt.Errorf("is a link to %q, outside the directory", e.Link)
 	}
@@ -102,7 +102,7 @@ func escapes(dir, link string) bool {
 func (s *Store) Materialise(listing string) (string, error) {
 	list, err := s.ReadListing(listing)
 	if err != nil {
-		return "", fmt.Errorf("lay out content: %w", err)
+		return "", fmt.Errorf("prepare mounted content: %w", err)
 	}
 	dir, err := s.layout(treesDir, listing, func(root *os.Root) error {
 		for _, e := range list {
@@ -113,7 +113,7 @@ func (s *Store) Materialise(listing string) (string, error) {
 		return nil
 	})
 	if err != nil {
-		return "", fmt.Errorf("lay out content %s: %w", listing, err)
+		return "", fmt.Errorf("prepare mounted content %s: %w", listing, err)
 	}
 	return dir, nil
 }
@@ -121,7 +121,7 @@ func (s *Store) Materialise(listing string) (string, error) {
 // MaterialiseFile lays out one file and returns its path, for read-only mounting.
 func (s *Store) MaterialiseFile(digest string, exec bool) (string, error) {
 	if _, err := place(digest); err != nil {
-		return "", fmt.Errorf("lay out content: %w", err)
+		return "", fmt.Errorf("prepare mounted content: %w", err)
 	}
 	name := "file"
 	if exec {
@@ -136,7 +136,7 @@ func (s *Store) MaterialiseFile(digest string, exec bool) (string, error) {
 		return nil
 	})
 	if err != nil {
-		return "", fmt.Errorf("lay out content %s: %w", digest, err)
+		return "", fmt.Errorf("prepare mounted content %s: %w", digest, err)
 	}
 	return filepath.Join(dir, name), nil
 }

@@ -8,9 +8,10 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 )
 
 const (
@@ -20,7 +21,6 @@ const (
 	inlineWait    = 2 * time.Second
 	inlineRetries = 2
 	defaultHold   = 30 * time.Second // after repeated 429 responses without Retry-After
-	maxHold       = time.Hour
 )
 
 // sharedTransport keeps connections to registries that have no TLS settings of their own.
@@ -80,7 +80,7 @@ func (t *registryTransport) RoundTrip(req *http.Request) (resp *http.Response, e
 		if resp, err = t.send(req); err != nil {
 			return nil, err
 		}
-		wait, given := retryAfter(resp.Header, time.Now())
+		wait, given := retryafter.Parse(resp.Header, time.Now())
 		isPaused := resp.StatusCode == http.StatusServiceUnavailable && given
 		if resp.StatusCode != http.StatusTooManyRequests && !isPaused {
 			return resp, nil
@@ -132,21 +132,6 @@ func (t *registryTransport) login(host string) string {
 		return ""
 	}
 	return "user " + user
-}
-
-// retryAfter parses the Retry-After header: seconds, or a date by the server's clock (RFC 9110, 10.2.3).
-func retryAfter(h http.Header, now time.Time) (wait time.Duration, given bool) {
-	if seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxHold), true
-	}
-	at, err := http.ParseTime(h.Get("Retry-After"))
-	if err != nil {
-		return 0, false
-	}
-	if date, err := http.ParseTime(h.Get("Date")); err == nil {
-		now = date
-	}
-	return min(max(at.Sub(now), 0), maxHold), true
 }
 
 // send makes one request, which fails with a stallError if the header or any part of the body is overdue.
