@@ -11,8 +11,9 @@ import (
 )
 
 func (c *cli) registryCmd() *cobra.Command {
-	return parent("registry", "Logins of registries, for all nodes", `Log all nodes in to a registry, list these logins, and remove them. They are sealed before they are stored, and nothing gives them
-back. A login in a node's own files, as docker login writes it, comes first on that node.`, c.registryLoginCmd(), c.registryListCmd(), c.registryLogoutCmd())
+	return parent("registry", "Manage registry logins for all nodes", `Add, list and remove registry logins.
+Logins are stored encrypted and cannot be read back. A login that "docker login" wrote on a node
+takes precedence on that node.`, c.registryLoginCmd(), c.registryListCmd(), c.registryLogoutCmd())
 }
 
 func (c *cli) registryLoginCmd() *cobra.Command {
@@ -20,11 +21,11 @@ func (c *cli) registryLoginCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "login REGISTRY",
 		Short: "Log all nodes in to a registry",
-		Long: `Log all nodes in to a registry. The password, or the token that stands for it, is what the standard input holds; at a terminal it is asked for. Nothing asks the registry
-whether it is right: the next pull tells. Docker's own registry is docker.io.
+		Long: `Log all nodes in to a registry. The password or token is read from standard input, or prompted for
+on a terminal. It is not verified until the next pull. For Docker Hub, use docker.io.
 
-Exit codes: 0 done, 2 error.`,
-		Example: "  printf %s \"$TOKEN\" | gitopsctl registry login ghcr.io --username robot",
+Exit codes: 0 success, 2 error.`,
+		Example: "  printf %s \"$TOKEN\" | gitopsctl registry login registry.example.com --username robot",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
@@ -37,24 +38,27 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpRegistryLogin, User: user, Secret: &api.SecretValue{Name: args[0], Value: bytes.TrimRight(value, "\r\n")}})
 		},
 	}
-	cmd.Flags().StringVarP(&user, "username", "u", "", "the user's `name`; without it, what is read is an identity token")
+	cmd.Flags().StringVarP(&user, "username", "u", "", "user `name`; without it, the input is an identity token")
 	return cmd
 }
 
 func (c *cli) registryListCmd() *cobra.Command {
-	return listCmd(c, "List the registries that all nodes log in to",
-		"List the registries that all nodes log in to. Logins in the nodes' own files are not among them.",
+	cmd := listCmd(c, "List the cluster's registry logins",
+		"List the cluster's registry logins. Logins in the nodes' own files are not listed.",
 		table{columns: []string{"REGISTRY", "CHANGED"}, wide: []string{"NODES"}}, (*api.Client).Registries, func(t *table, r api.RegistryInfo) {
 			t.add(r.Name, text(r.Name), text(c.when(r.Since)), text(fmt.Sprint(r.Nodes)))
 		})
+	cmd.Example = "  gitopsctl registry ls"
+	return cmd
 }
 
 func (c *cli) registryLogoutCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout REGISTRY", Short: "Remove a login",
-		Long: `Remove a login of all nodes. What they have of the registry's images stays.
+		Use: "logout REGISTRY", Short: "Remove a registry login",
+		Long: `Remove a registry login from all nodes. Images that were already pulled are kept.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl registry logout registry.example.com",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.registryNames),
 		RunE: func(cmd *cobra.Command, args []string) error {

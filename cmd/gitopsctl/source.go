@@ -31,25 +31,25 @@ type sourceOptions struct {
 const maxCredential = 1 << 20
 
 func (o *sourceOptions) flags(f *pflag.FlagSet) {
-	f.StringVar(&o.spec.Branch, "branch", "", "follow this `branch`; default: the one that the remote's HEAD names")
+	f.StringVar(&o.spec.Branch, "branch", "", "follow this `branch` (default: the remote's default branch)")
 	f.StringVar(&o.spec.Tag, "tag", "", "follow this `tag`")
-	f.StringVar(&o.spec.Path, "path", "", "the `directory` that holds the stacks")
-	f.DurationVar(&o.interval, "interval", 0, "how `often` to look for new commits; default: 30s")
-	f.StringVar(&o.spec.Verify, "verify", "", "which signatures commits need: none, ssh or gpg")
-	f.StringVar(&o.signers, "signers-file", "", "allowed_signers, or an armored key ring")
-	f.StringVar(&o.spec.Username, "username", "", "https: the user's `name`")
-	f.StringVar(&o.token, "token-file", "", "https: a token or password; - reads it from the standard input")
-	f.StringVar(&o.ca, "ca-file", "", "https: certificates to trust, in PEM form")
-	f.StringVar(&o.key, "key-file", "", "ssh: a private key")
-	f.StringVar(&o.passphrase, "passphrase-file", "", "ssh: what opens the key; - reads it from the standard input")
-	f.StringVar(&o.knownHosts, "known-hosts-file", "", "ssh: the keys of the hosts")
+	f.StringVar(&o.spec.Path, "path", "", "`directory` that contains the stacks")
+	f.DurationVar(&o.interval, "interval", 0, "poll `interval` (default 30s)")
+	f.StringVar(&o.spec.Verify, "verify", "", "required commit or tag signature: none, ssh or gpg")
+	f.StringVar(&o.signers, "signers-file", "", "allowed_signers file (ssh) or armored keyring (gpg)")
+	f.StringVar(&o.spec.Username, "username", "", "https: user `name` (default: the user in the URL, or git)")
+	f.StringVar(&o.token, "token-file", "", "https: file with a token or password; - reads standard input")
+	f.StringVar(&o.ca, "ca-file", "", "https: PEM file with additional CA certificates")
+	f.StringVar(&o.key, "key-file", "", "ssh: private key file")
+	f.StringVar(&o.passphrase, "passphrase-file", "", "ssh: file with the key's passphrase; - reads standard input")
+	f.StringVar(&o.knownHosts, "known-hosts-file", "", "ssh: known_hosts file (default: the daemon's own)")
 }
 
 // fill reads the files that the flags name.
 func (o *sourceOptions) fill(ctx context.Context, in io.Reader) error {
 	o.spec.Interval = manifest.Duration(o.interval)
 	if o.token == "-" && o.passphrase == "-" {
-		return errors.New("the standard input holds the token or the passphrase, not both")
+		return errors.New("--token-file and --passphrase-file cannot both read standard input; use a file for one")
 	}
 	for _, f := range []struct {
 		path string
@@ -81,7 +81,7 @@ func readCredential(ctx context.Context, in io.Reader, path string) ([]byte, err
 }
 
 func (c *cli) sourceCmd() *cobra.Command {
-	return parent("source", "The repositories that are followed", `Add, list, test and remove the repositories that are followed.`,
+	return parent("source", "Manage Git sources", `Add, list, test and remove Git sources.`,
 		c.sourceAddCmd(), c.sourceListCmd(), c.sourceTestCmd(), c.sourceRemoveCmd())
 }
 
@@ -89,14 +89,18 @@ func (c *cli) sourceAddCmd() *cobra.Command {
 	var o sourceOptions
 	cmd := &cobra.Command{
 		Use:   "add NAME URL",
-		Short: "Follow a repository",
-		Long: `Follow a repository: https://, ssh://, user@host:path, or a directory on the daemon's machine. A source of that name is
-changed to what is given.
-Its first revision waits for approve, unless --yes is said.
-With --policy it holds the policy that judges all stacks (policy.yaml, exemptions.yaml, your own rules), and no stacks. Keep it where those who change
-the stacks can't: there is one such source, and its newest revision that can be read is in force at once.
+		Short: "Add or update a Git source",
+		Long: `Add a Git repository as a source, or replace the settings of the source with that name.
+URL is https://, ssh://, user@host:path, or a directory on the daemon's machine.
+The first revision waits for "gitopsctl approve" unless you pass --yes.
 
-Exit codes: 0 done, 1 --test found the source to be wrong and nothing was added, 2 error.`,
+With --policy, the repository holds the policy for all stacks (policy.yaml, exemptions.yaml and
+your own rules) instead of stacks. A cluster has one policy source, and its newest valid revision
+takes effect immediately. Do not give the authors of stacks write access to it.
+
+Exit codes: 0 success, 1 --test failed and nothing was added, 2 error.`,
+		Example: `  gitopsctl source add apps https://git.example.com/acme/apps.git --token-file token --test
+  gitopsctl source add apps git@git.example.com:acme/apps.git --key-file deploy_key --tag v1`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.spec.Name, o.spec.URL = args[0], args[1]
@@ -122,18 +126,19 @@ Exit codes: 0 done, 1 --test found the source to be wrong and nothing was added,
 		},
 	}
 	o.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&o.spec.Yes, "yes", false, "run its first revision without asking")
-	cmd.Flags().BoolVar(&o.spec.Policy, "policy", false, "it holds the policy, and no stacks")
-	cmd.Flags().BoolVar(&o.test, "test", false, "try it first, and add it only if it works")
+	cmd.Flags().BoolVar(&o.spec.Yes, "yes", false, "deploy the first revision without approval")
+	cmd.Flags().BoolVar(&o.spec.Policy, "policy", false, "use the source for policy instead of stacks")
+	cmd.Flags().BoolVar(&o.test, "test", false, "test the source first, and add it only if the test passes")
 	return cmd
 }
 
 func (c *cli) sourceListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the repositories that are followed",
-		Long: "List the repositories that are followed.\n\nExit codes: 0 done, 2 error.",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.get(cmd.Context(), getOptions{kind: "sources"}) },
+		Use: "ls", Aliases: []string{"list"}, Short: "List Git sources",
+		Long:    "List Git sources.\n\nExit codes: 0 success, 2 error.",
+		Example: "  gitopsctl source ls",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.get(cmd.Context(), getOptions{kind: "sources"}) },
 	}
 }
 
@@ -141,12 +146,14 @@ func (c *cli) sourceTestCmd() *cobra.Command {
 	var o sourceOptions
 	cmd := &cobra.Command{
 		Use:   "test NAME | URL",
-		Short: "Try a source step by step, and tell which part of it is wrong",
-		Long: `Try a source step by step: address, credentials, server, ref, commit, signature, path. A NAME is a source that is
-followed, with the credentials it has; a URL is
-one that might be.
+		Short: "Test a source and show which step fails",
+		Long: `Test a source step by step: URL, credentials, server, ref, commit, signature and path.
+The commit is fetched and verified as in a sync, but nothing is deployed.
+NAME tests an existing source with its stored credentials. URL tests a new one.
 
-Exit codes: 0 it works, 1 something is wrong, 2 error.`,
+Exit codes: 0 success, 1 a step failed, 2 error.`,
+		Example: `  gitopsctl source test apps
+  gitopsctl source test https://git.example.com/acme/apps.git --token-file token`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(sourceNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -201,10 +208,11 @@ func (c *cli) printReport(rep api.SourceReport) error {
 func (c *cli) sourceRemoveCmd() *cobra.Command {
 	yes := false
 	cmd := &cobra.Command{
-		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Stop following a repository, and remove what it brought",
-		Long: `Stop following a repository. Its stacks are stopped and removed; their volumes are kept.
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a source and its stacks",
+		Long: `Remove a source. Its stacks are stopped and removed; their volumes are kept.
 
-Exit codes: 0 done, 2 error.`,
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl source rm apps",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(sourceNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -219,7 +227,7 @@ Exit codes: 0 done, 2 error.`,
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSourceRemove, Source: args[0]})
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -236,7 +244,8 @@ func (c *cli) askSourceRemove(whole context.Context, name string) error {
 		}
 	}
 	if len(st.Only) > 0 {
-		return fmt.Errorf("sources are about the whole cluster: this access token is for %s only", strings.Join(st.Only, ", "))
+		return fmt.Errorf("removing a source requires a cluster-wide token; this token is limited to %s",
+			strings.Join(st.Only, ", "))
 	}
 	return api.NotFoundf("source", name, sourceNames(st))
 }
