@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"math/bits"
 	"slices"
@@ -11,18 +10,18 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Options of a board.
+// Options configures a Board.
 type Options struct {
 	Quotas map[string]manifest.Quota // by stack
 }
 
-// Board is the nodes with the tasks that are on them. It is not safe for concurrent use.
+// Board is the scheduler state: the nodes and their tasks. It is not safe for concurrent use.
 type Board struct {
 	nodes []node // by id
 	at    map[string]int
 
 	spread order
-	packed *order // made for the first service that packs
+	packed *order // created for the first service that packs
 
 	services map[string][]share   // where the tasks of each service are
 	failing  map[string][]failure // where tasks of a service failed
@@ -31,9 +30,9 @@ type Board struct {
 	classes  map[string]*class
 	trees    map[string]*tree
 
-	query   *query // of the service that was asked for last; nil = it is not known any more
-	asked   query  // what that points to
-	changes uint64 // of what is taken
+	query   *query // of the latest request; nil if invalidated
+	scratch query  // storage for query, to avoid an allocation
+	changes uint64 // incremented whenever the usage of a node changes
 
 	trying bool
 	tried  []step // since Try, to be undone
@@ -48,20 +47,20 @@ type node struct {
 	ports      map[manifest.Port][]holder // sorted by service; more than one only while a task waits for another to leave
 	tasks      int
 
-	same  int32 // tasks of the query's service
-	fails int32 // recent failures of it
+	replicas int32 // tasks of the query's service
+	fails    int32 // recent failures of the query's service
 }
 
-// holder is a service that has a port of a node, with the number of its tasks that do.
+// holder is a service that publishes a port on a node, with the number of its tasks there.
 type holder struct {
 	service string
 	n       int
 }
 
-// image is where an image is.
+// image tracks the nodes that have an image.
 type image struct {
 	on set
-	n  map[int32]int32 // how many tasks, or lists of a node, say so of each node
+	n  map[int32]int32 // reference count per node
 }
 
 type share struct{ node, n int32 }
@@ -84,7 +83,7 @@ func (s set) drop(i int)     { s[i>>6] &^= 1 << (i & 63) }
 
 func (b *Board) newSet() set { return make(set, (len(b.nodes)+63)/64) }
 
-// order is the nodes by their load, of which less is better.
+// order groups the nodes by load. A lower load ranks higher.
 type order struct {
 	load   []int // of each node; -1 = it is in no set yet
 	sets   []set // nodes by load
@@ -120,7 +119,8 @@ func (o *order) put(b *Board, i, load int) {
 	}
 }
 
-// class is what the lasting filters say of all nodes, for services that ask the same of them.
+// class caches the results of the static filters for services with the same constraints and
+// platforms.
 type class struct {
 	fit     set
 	n       int // in fit
@@ -128,9 +128,10 @@ type class struct {
 	leaves  map[*tree][]int32 // nodes in fit of each leaf
 }
 
-// NewBoard makes a board of nodes without tasks. Ids of nodes must differ.
+// NewBoard returns a board without tasks. Node IDs must be unique.
 func NewBoard(nodes []Node, o Options) *Board {
-	b := &Board{at: make(map[string]int, len(nodes)), services: map[string][]share{}, failing: map[string][]failure{}, images: map[string]*image{},
+	b := &Board{at: make(map[string]int, len(nodes)), services: map[string][]share{}, failing: map[string][]failure{},
+		images: map[string]*image{},
 		quotas: map[string]*used{}, classes: map[string]*class{}, trees: map[string]*tree{}}
 	b.nodes = make([]node, len(nodes))
 	for i, n := range nodes {
@@ -144,7 +145,7 @@ func NewBoard(nodes []Node, o Options) *Board {
 		b.at[n.ID] = i
 		b.spread.put(b, i, 0)
 		for _, ref := range n.Images {
-			b.have(ref, i, 1)
+			b.countImage(ref, i, 1)
 		}
 	}
 	for _, stack := range slices.Sorted(maps.Keys(o.Quotas)) {
@@ -153,14 +154,15 @@ func NewBoard(nodes []Node, o Options) *Board {
 	return b
 }
 
-// full is the load of an empty node when packing: a thousand for each of cpu and memory.
-const full = 2000
+// emptyPackLoad is the load of an empty node when packing: 1000 each for CPU and memory.
+const emptyPackLoad = 2000
 
 func (n *node) packed() int {
-	return full - permille(int64(n.CPU-n.freeCPU), int64(n.CPU)) - permille(int64(n.Memory-n.freeMemory), int64(n.Memory))
+	return emptyPackLoad - permille(int64(n.CPU-n.freeCPU), int64(n.CPU)) - permille(int64(n.Memory-n.freeMemory),
+		int64(n.Memory))
 }
 
-// orderOf is the order in which a service looks at nodes.
+// orderOf returns the load order that a service uses.
 func (b *Board) orderOf(spec *manifest.Service) *order {
 	if !spec.Placement.Pack {
 		return &b.spread
@@ -175,7 +177,7 @@ func (b *Board) orderOf(spec *manifest.Service) *order {
 	return b.packed
 }
 
-// permille is how much of a whole a part is, from 0 to 1000.
+// permille returns part/whole in thousandths, clamped to the range 0 to 1000.
 func permille(part, whole int64) int {
 	if part <= 0 || whole <= 0 {
 		return 0
@@ -191,25 +193,25 @@ func permille(part, whole int64) int {
 // Fail records recent failures of a service's tasks on a node.
 func (b *Board) Fail(node, service string, n int) {
 	if i, ok := b.at[node]; ok {
-		b.close()
+		b.closeQuery()
 		b.failing[service] = append(b.failing[service], failure{int32(i), int32(n)})
-		b.note(step{failed, node, service, nil})
+		b.record(step{failed, node, service, nil})
 	}
 }
 
-// Have counts that the images of a spec are on a node, since a task of it is, or was; with by -1 it is one task less of which that is known.
+// Have adds by, 1 or -1, to the reference count of a spec's images on a node.
 func (b *Board) Have(node string, spec *manifest.Service, by int) {
 	i, ok := b.at[node]
 	if !ok {
 		return
 	}
-	b.close()
+	b.closeQuery()
 	for k := range spec.Containers {
-		b.have(spec.Containers[k].Image, i, int32(by))
+		b.countImage(spec.Containers[k].Image, i, int32(by))
 	}
 }
 
-func (b *Board) have(ref string, i int, by int32) {
+func (b *Board) countImage(ref string, i int, by int32) {
 	m := b.images[ref]
 	if m == nil {
 		m = &image{on: b.newSet(), n: map[int32]int32{}}
@@ -225,44 +227,47 @@ func (b *Board) have(ref string, i int, by int32) {
 	}
 }
 
-// Take counts a task of a service that is meant to run on a node. A node that is not on the board is passed over, here and in what follows.
+// Take records a task that should run on a node. Like the methods below, it ignores an unknown
+// node.
 func (b *Board) Take(node, service string, spec *manifest.Service) {
-	b.hold(node, service, spec, 1, false)
+	b.reserve(node, service, spec, 1, false)
 	b.count(node, service, 1)
-	b.note(step{took, node, service, spec})
+	b.record(step{took, node, service, spec})
 }
 
 // Release undoes a Take.
 func (b *Board) Release(node, service string, spec *manifest.Service) {
 	b.count(node, service, -1)
-	b.hold(node, service, spec, -1, false)
-	b.note(step{released, node, service, spec})
+	b.reserve(node, service, spec, -1, false)
+	b.record(step{released, node, service, spec})
 }
 
-// Hold counts a task that is on its way out: it still has what it reserves and its ports, but is none of the service's tasks any more.
+// Hold records a stopping task. It keeps its reservations and ports, but no longer counts as a
+// replica.
 func (b *Board) Hold(node, service string, spec *manifest.Service) {
-	b.hold(node, service, spec, 1, true)
-	b.note(step{held, node, service, spec})
+	b.reserve(node, service, spec, 1, true)
+	b.record(step{held, node, service, spec})
 }
 
 // Leave undoes a Hold.
 func (b *Board) Leave(node, service string, spec *manifest.Service) {
-	b.hold(node, service, spec, -1, true)
-	b.note(step{left, node, service, spec})
+	b.reserve(node, service, spec, -1, true)
+	b.record(step{left, node, service, spec})
 }
 
-// Publish takes the host ports of a spec for a service that has tasks on the node already. It says whether all of them were free; if not, none is taken.
+// Publish reserves the host ports of a spec for a service that already runs on the node. It reports
+// whether all were free; otherwise it reserves none.
 func (b *Board) Publish(node, service string, spec *manifest.Service) bool {
 	i, ok := b.at[node]
 	if !ok {
 		return true
 	}
 	d := demandOf(&Ask{Service: service, Spec: spec})
-	if _, taken := b.nodes[i].taken(service, d.ports); taken != "" {
+	if _, taken := b.nodes[i].portConflict(service, d.ports); taken != "" {
 		return false
 	}
 	b.publish(i, service, spec, 1)
-	b.note(step{published, node, service, spec})
+	b.record(step{published, node, service, spec})
 	return true
 }
 
@@ -270,7 +275,7 @@ func (b *Board) publish(i int, service string, spec *manifest.Service, by int) {
 	b.nodes[i].publish(service, spec, by)
 	b.changes++
 	if b.query != nil && by < 0 {
-		b.query.allow(b, i)
+		b.query.reconsider(b, i)
 	}
 }
 
@@ -281,7 +286,8 @@ func (n *node) publish(service string, spec *manifest.Service, by int) {
 		}
 		key := portOf(p)
 		have := n.ports[key]
-		at, there := slices.BinarySearchFunc(have, service, func(h holder, service string) int { return cmp.Compare(h.service, service) })
+		at, there := slices.BinarySearchFunc(have, service,
+			func(h holder, service string) int { return cmp.Compare(h.service, service) })
 		if !there {
 			have = slices.Insert(have, at, holder{service: service})
 		}
@@ -299,15 +305,16 @@ func (n *node) publish(service string, spec *manifest.Service, by int) {
 	}
 }
 
-// hold takes what a task reserves, or with by -1 gives it back. One that is on its way out counts against the quota of its stack until it has ended, which nobody hears of on a node
-// that is gone: there it does not, or the quota would have no room for what replaces it.
-func (b *Board) hold(id, service string, spec *manifest.Service, by int, leaving bool) {
+// reserve adds a task's reservations to a node, or removes them if by is -1. A stopping task counts
+// against its stack's quota, except on a lost node: its exit is never reported, so it would block
+// its replacement.
+func (b *Board) reserve(id, service string, spec *manifest.Service, by int, leaving bool) {
 	i, ok := b.at[id]
 	if !ok {
 		return
 	}
 	n := &b.nodes[i]
-	cpu, memory, generic := need(spec)
+	cpu, memory, generic := reservations(spec)
 	n.freeCPU -= cpu * manifest.CPU(by)
 	n.freeMemory -= memory * manifest.Bytes(by)
 	for _, a := range generic {
@@ -333,11 +340,11 @@ func (b *Board) hold(id, service string, spec *manifest.Service, by int, leaving
 	}
 	b.changes++
 	if b.query != nil && by < 0 {
-		b.query.allow(b, i)
+		b.query.reconsider(b, i)
 	}
 }
 
-// count counts a task of a service on a node, or with by -1 one less.
+// count adjusts the number of a service's tasks on a node.
 func (b *Board) count(id, service string, by int32) {
 	i, ok := b.at[id]
 	if !ok {
@@ -369,125 +376,4 @@ func (b *Board) count(id, service string, by int32) {
 	if b.query != nil && b.query.service == service {
 		b.query.count(b, i, by)
 	}
-}
-
-// Place finds the best node for a task. It takes nothing: who places the task there says so with Take.
-func (b *Board) Place(a Ask) Placement {
-	for _, h := range a.Instead {
-		b.lend(a.Service, h, -1)
-	}
-	q := b.open(&a)
-	out := b.place(q, &a)
-	if out.Refusal != "" {
-		way := b.besides(q, &a)
-		out.Refusal, out.Crowded = out.Refusal+way, way != ""
-	}
-	for _, h := range a.Instead {
-		b.lend(a.Service, h, 1)
-	}
-	return out
-}
-
-func (b *Board) place(q *query, a *Ask) Placement {
-	switch why := b.overQuota(q); {
-	case why != "":
-		return Placement{Refusal: why}
-	case len(b.nodes) == 0:
-		return Placement{Refusal: "there is no node"}
-	case a.Node != "":
-		return b.only(q, a.Node)
-	case a.Home != "":
-		return b.home(q, a.Home)
-	}
-	return b.best(q)
-}
-
-// lend takes a task away for the time of an ask, or puts it back.
-func (b *Board) lend(service string, h Held, by int32) {
-	if !h.Leaving {
-		b.count(h.Node, service, by)
-	}
-	b.hold(h.Node, service, h.Spec, int(by), h.Leaving)
-}
-
-// overQuota says why the stack may not have the task on any node.
-func (b *Board) overQuota(q *query) string {
-	u := b.quotas[q.stack]
-	switch {
-	case u == nil:
-	case u.Tasks > 0 && u.tasks >= u.Tasks:
-		return fmt.Sprintf("the quota of the stack %s is %d tasks, and it has %d", q.stack, u.Tasks, u.tasks)
-	case u.CPU > 0 && q.cpu > 0 && u.cpu+q.cpu > u.CPU:
-		return fmt.Sprintf("the quota of the stack %s is %s cores, it reserves %s, and this task %s more", q.stack, u.CPU, u.cpu, q.cpu)
-	case u.Memory > 0 && q.memory > 0 && u.memory+q.memory > u.Memory:
-		return fmt.Sprintf("the quota of the stack %s is %s of memory, it reserves %s, and this task %s more", q.stack, u.Memory, u.memory, q.memory)
-	}
-	return ""
-}
-
-// besides tells, of a task that has no place, that it has none only until those have left that it starts beside, with the way out; empty = it has none without them, too.
-func (b *Board) besides(q *query, a *Ask) string {
-	if len(a.Beside) == 0 {
-		return ""
-	}
-	room := "make room"
-	if b.overQuota(q) != "" {
-		room = "raise the quota"
-	}
-	for _, h := range a.Beside {
-		b.lend(a.Service, h, -1)
-	}
-	without := b.place(q, a)
-	for _, h := range a.Beside {
-		b.lend(a.Service, h, 1)
-	}
-	switch {
-	case without.Node == "":
-		return ""
-	case a.Spec.BlueGreen != nil:
-		return "; the new task needs room beside the old one, until that has left (blueGreen): " + room + ", or leave blueGreen out"
-	}
-	return "; the new task needs room beside the old one, until that has left (order: start-first): " + room + ", or write order: stop-first"
-}
-
-// only asks one node.
-func (b *Board) only(q *query, id string) Placement {
-	i, ok := b.at[id]
-	if !ok {
-		return Placement{Refusal: "there is no node " + id}
-	}
-	var t tally
-	if b.refuse(q, i, 0, &t) {
-		return Placement{Refusal: fmt.Sprintf("%s does not take it: %s", b.nodes[i].name(), t.reason())}
-	}
-	return Placement{Node: id}
-}
-
-// home asks the node that has the slot's data.
-func (b *Board) home(q *query, id string) Placement {
-	var t tally
-	if i, ok := b.at[id]; ok && !b.refuse(q, i, 0, &t) {
-		return Placement{Node: id}
-	}
-	t = tally{}
-	for i := range b.nodes {
-		b.refuse(q, i, 0, &t)
-	}
-	return b.none(&t)
-}
-
-// refuse counts the filter, of those from the given one on, that refuses a node; false = none does.
-func (b *Board) refuse(q *query, i, from int, t *tally) bool {
-	n := &b.nodes[i]
-	for f := from; f < len(filters); f++ {
-		if filters[f].asked(&q.demand) && filters[f].refuses(&q.demand, n) {
-			t.add(f, &q.demand, n)
-			return true
-		}
-	}
-	return false
-}
-
-func (b *Board) none(t *tally) Placement {
-	return Placement{Refusal: t.none(len(b.nodes))}
 }

@@ -10,23 +10,23 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// demand is what a service asks of any node, worked out once for all of its tasks.
+// demand holds the requirements of a service, computed once for all its tasks.
 type demand struct {
 	service     string
 	stack       string
 	spec        *manifest.Service
-	platforms   []string // as the ask has them
+	platforms   []string // from the request
 	constraints []manifest.Constraint
-	unreadable  error // a constraint of an older version's log that can't be read: no node matches it
+	parseErr    error // set if a stored constraint cannot be parsed; no node matches then
 	spread      []manifest.Spread
 
-	home    string // of the ask, as stays
-	data    string // the name of that node
-	stays   bool
-	cpu     manifest.CPU
-	memory  manifest.Bytes
-	generic []amount
-	ports   []manifest.Port // named ones, as portOf has them
+	home     string // ID of the node with the slot's local data
+	homeName string // the name of that node
+	stays    bool
+	cpu      manifest.CPU
+	memory   manifest.Bytes
+	generic  []amount
+	ports    []manifest.Port // published ports, normalized by portOf
 }
 
 type amount struct {
@@ -34,8 +34,8 @@ type amount struct {
 	n    int64
 }
 
-// need adds up what the containers of a task reserve.
-func need(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Bytes, generic []amount) {
+// reservations sums the reservations of a task's containers.
+func reservations(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Bytes, generic []amount) {
 	for i := range spec.Containers {
 		r := &spec.Containers[i].Resources
 		cpu += r.ReserveCPU
@@ -58,13 +58,13 @@ func need(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Bytes, gene
 func demandOf(a *Ask) demand {
 	d := demand{service: a.Service, spec: a.Spec, platforms: a.Platforms}
 	d.stack, _, _ = strings.Cut(a.Service, "/")
-	d.constraints, d.unreadable = manifest.ParseConstraints(a.Spec.Placement.Constraints)
+	d.constraints, d.parseErr = manifest.ParseConstraints(a.Spec.Placement.Constraints)
 	for _, text := range a.Spec.Placement.Spread {
-		if s, err := manifest.ParseSpread(text); err == nil { // Swarm, too, passes over a preference that it does not know: it keeps no task from running
+		if s, err := manifest.ParseSpread(text); err == nil { // like Swarm, ignore an unknown preference
 			d.spread = append(d.spread, s)
 		}
 	}
-	d.cpu, d.memory, d.generic = need(a.Spec)
+	d.cpu, d.memory, d.generic = reservations(a.Spec)
 	for _, p := range a.Spec.Ports {
 		if p.Published != 0 {
 			d.ports = append(d.ports, portOf(p))
@@ -73,108 +73,112 @@ func demandOf(a *Ask) demand {
 	return d
 }
 
-// filter is one condition that a node has to meet. asked says whether the demand has it at all; why is asked only where the node refuses.
+// filter is a condition that a node must meet. applies reports whether a demand has the condition,
+// and why explains a refusal.
 type filter struct {
 	name    string
-	asked   func(d *demand) bool
+	applies func(d *demand) bool
 	refuses func(d *demand, n *node) bool
 	why     func(d *demand, n *node) string
 }
 
 func always(*demand) bool { return true }
 
-// filters, in the order in which they are tried. The first that refuses a node is the one that is counted. The first lasting ones depend on nothing that
-// placing a task changes: see lasting.
+// filters run in this order. A node is counted under the first filter that refuses it.
 var filters = [...]filter{
 	{"not active", always,
 		func(d *demand, n *node) bool {
 			return n.Availability != Active && !(d.stays && n.Availability == Paused)
 		},
-		func(_ *demand, n *node) string { return fmt.Sprintf("%s %s", n.name(), n.Availability) }},
-	{"constraint", func(d *demand) bool { return len(d.constraints) > 0 || d.unreadable != nil },
+		func(_ *demand, n *node) string { return n.name() + " " + n.Availability.describe() }},
+	{"constraint", func(d *demand) bool { return len(d.constraints) > 0 || d.parseErr != nil },
 		func(d *demand, n *node) bool {
-			return d.unreadable != nil || manifest.Unmet(d.constraints, &n.Facts) != nil
+			return d.parseErr != nil || manifest.Unmet(d.constraints, &n.Facts) != nil
 		},
 		func(d *demand, n *node) string {
-			if d.unreadable != nil {
-				return d.unreadable.Error()
+			if d.parseErr != nil {
+				return d.parseErr.Error()
 			}
 			c := manifest.Unmet(d.constraints, &n.Facts)
 			if has := c.Of(&n.Facts); has != "" {
-				return fmt.Sprintf("it wants %s, %s has %s", c, n.name(), has)
+				return fmt.Sprintf("requires %s, but %s has %s", c, n.name(), has)
 			}
-			return fmt.Sprintf("it wants %s, %s has none", c, n.name())
+			return fmt.Sprintf("requires %s, which is not set on %s", c, n.name())
 		}},
 	{"platform", always,
-		func(d *demand, n *node) bool { return unlike(d, n.Platform) != "" },
+		func(d *demand, n *node) bool { return platformMismatch(d, n.Platform) != "" },
 		func(d *demand, n *node) string {
-			return fmt.Sprintf("%s, the node is %s", unlike(d, n.Platform), n.Platform)
+			return fmt.Sprintf("%s, but the node is %s", platformMismatch(d, n.Platform), n.Platform)
 		}},
 	{"local data elsewhere", func(d *demand) bool { return d.home != "" },
 		func(d *demand, n *node) bool { return d.home != n.ID },
-		func(d *demand, _ *node) string { return "the slot's data are on " + d.data }},
-	{"host port taken", func(d *demand) bool { return len(d.ports) > 0 },
-		func(d *demand, n *node) bool { _, by := n.taken(d.service, d.ports); return by != "" },
+		func(d *demand, _ *node) string { return "its local data is on " + d.homeName }},
+	{"host port in use", func(d *demand) bool { return len(d.ports) > 0 },
+		func(d *demand, n *node) bool { _, by := n.portConflict(d.service, d.ports); return by != "" },
 		func(d *demand, n *node) string {
-			p, by := n.taken(d.service, d.ports)
+			p, by := n.portConflict(d.service, d.ports)
 			return fmt.Sprintf("port %s is published by %s", PortKey(p), by)
 		}},
 	{"max_replicas_per_node reached", func(d *demand) bool { return d.spec.Placement.MaxPerNode > 0 },
-		func(d *demand, n *node) bool { return int(n.same) >= d.spec.Placement.MaxPerNode },
+		func(d *demand, n *node) bool { return int(n.replicas) >= d.spec.Placement.MaxPerNode },
 		func(d *demand, n *node) string {
-			return fmt.Sprintf("%s has %d, the service may have %d", n.name(), n.same, d.spec.Placement.MaxPerNode)
+			return fmt.Sprintf("%s runs %d, and max_replicas_per_node is %d", n.name(), n.replicas,
+				d.spec.Placement.MaxPerNode)
 		}},
-	{"cpu reserved", func(d *demand) bool { return d.cpu > 0 },
+	{"insufficient CPU", func(d *demand) bool { return d.cpu > 0 },
 		func(d *demand, n *node) bool { return d.cpu > n.freeCPU },
 		func(d *demand, n *node) string {
-			return fmt.Sprintf("it reserves %s cores, %s are free", d.cpu, max(0, n.freeCPU))
+			return fmt.Sprintf("needs %s CPUs, %s free", d.cpu, max(0, n.freeCPU))
 		}},
-	{"memory reserved", func(d *demand) bool { return d.memory > 0 },
+	{"insufficient memory", func(d *demand) bool { return d.memory > 0 },
 		func(d *demand, n *node) bool { return d.memory > n.freeMemory },
 		func(d *demand, n *node) string {
-			return fmt.Sprintf("it reserves %s, %s are free", d.memory, max(0, n.freeMemory))
+			return fmt.Sprintf("needs %s of memory, %s free", d.memory, max(0, n.freeMemory))
 		}},
-	{"generic resource reserved", func(d *demand) bool { return len(d.generic) > 0 },
-		func(d *demand, n *node) bool { return n.lacks(d.generic) != nil },
+	{"insufficient generic resources", func(d *demand) bool { return len(d.generic) > 0 },
+		func(d *demand, n *node) bool { return n.missingResource(d.generic) != nil },
 		func(d *demand, n *node) string {
-			a := n.lacks(d.generic)
-			return fmt.Sprintf("it reserves %d of %s, %d are free", a.n, a.kind, max(0, n.Generic[a.kind]-n.generic[a.kind]))
+			a := n.missingResource(d.generic)
+			return fmt.Sprintf("needs %d %s, %d free", a.n, a.kind, max(0, n.Generic[a.kind]-n.generic[a.kind]))
 		}},
 }
 
-// The first filters are lasting: placing changes nothing about their answers, and these are the same for all services with the same constraints and platforms. The last
-// of them is that for the platform.
+// The filters up to platformFilter are static: their results do not change when tasks are placed,
+// and are the same for all services with the same constraints and platforms.
 const (
 	platformFilter = 2
 	homeFilter     = 3
-	lasting        = platformFilter + 1
+	staticFilters  = platformFilter + 1
 )
 
-// unlike says what platform a service wants where that is not the node's; empty = it is.
-func unlike(d *demand, platform string) string {
+// platformMismatch describes the required platform if it differs from the node's, or returns "".
+func platformMismatch(d *demand, platform string) string {
 	for i := range d.spec.Containers {
 		if p := d.spec.Containers[i].Platform; p != "" && !samePlatform(p, platform) {
-			return "the service wants " + p
+			return "the service requires " + p
 		}
 	}
-	if len(d.platforms) > 0 && !slices.ContainsFunc(d.platforms, func(p string) bool { return samePlatform(p, platform) }) {
+	matches := func(p string) bool { return samePlatform(p, platform) }
+	if len(d.platforms) > 0 && !slices.ContainsFunc(d.platforms, matches) {
 		return "the image is for " + strings.Join(d.platforms, ", ")
 	}
 	return ""
 }
 
 func samePlatform(want, have string) bool {
-	wantOS, wantArch, known := strings.Cut(want, "/")
-	haveOS, haveArch, tells := strings.Cut(have, "/")
+	wantOS, wantArch, wantKnown := strings.Cut(want, "/")
+	haveOS, haveArch, haveKnown := strings.Cut(have, "/")
 	wantArch, _, _ = strings.Cut(wantArch, "/")
 	haveArch, _, _ = strings.Cut(haveArch, "/")
-	return !known || !tells || wantOS == haveOS && wantArch == haveArch
+	isUnknown := !wantKnown || !haveKnown
+	return isUnknown || (wantOS == haveOS && wantArch == haveArch)
 }
 
 func (n *node) name() string { return cmp.Or(n.Name, n.Hostname, n.ID) }
 
-// taken finds the first of the ports that another service has on the node, and that service; empty = there is none.
-func (n *node) taken(service string, ports []manifest.Port) (p manifest.Port, by string) {
+// portConflict returns the first of the ports that another service publishes on the node, and that
+// service. by is empty if all are free.
+func (n *node) portConflict(service string, ports []manifest.Port) (p manifest.Port, by string) {
 	for _, p := range ports {
 		for _, h := range n.ports[p] {
 			if h.service != service {
@@ -185,8 +189,8 @@ func (n *node) taken(service string, ports []manifest.Port) (p manifest.Port, by
 	return p, ""
 }
 
-// lacks finds the first resource of which the node has less than is asked for.
-func (n *node) lacks(generic []amount) *amount {
+// missingResource returns the first generic resource of which the node has too little, or nil.
+func (n *node) missingResource(generic []amount) *amount {
 	for i, a := range generic {
 		if a.n > n.Generic[a.kind]-n.generic[a.kind] {
 			return &generic[i]
@@ -195,16 +199,16 @@ func (n *node) lacks(generic []amount) *amount {
 	return nil
 }
 
-// Terms are what a service asks of a node whatever else runs there: availability, constraints, platform.
+// Terms are the static requirements of a service: availability, constraints and platform.
 type Terms struct{ d demand }
 
-// TermsOf reads the terms of a service, once for all nodes. The platforms are those of an [Ask].
+// TermsOf parses the terms of a service. platforms is as in [Ask].
 func TermsOf(spec *manifest.Service, platforms []string) Terms {
 	return Terms{demandOf(&Ask{Spec: spec, Platforms: platforms})}
 }
 
-// Unfit says why a node may not keep a task that it runs: by its availability or the service's constraints, which is what Swarm's enforcer checks again and again.
-// Empty = it may. One that is paused or stuck keeps what it has.
+// Unfit returns why a running task must leave a node, or "" if it may stay. Like Swarm's constraint
+// enforcer, it checks availability and constraints. A paused or stuck node keeps its tasks.
 func (t Terms) Unfit(n *Node) string {
 	at := &node{Node: *n}
 	for _, f := range filters[:platformFilter] {
@@ -215,24 +219,25 @@ func (t Terms) Unfit(n *Node) string {
 	return ""
 }
 
-// Eligible says whether a service that has a task on each node gets one on this. Where that is so but the task does not fit, it waits.
+// Eligible reports whether a global service gets a task on the node. That task may still have to
+// wait for resources.
 func (t Terms) Eligible(n *Node) bool {
 	at := &node{Node: *n}
-	return !slices.ContainsFunc(filters[:lasting], func(f filter) bool { return f.refuses(&t.d, at) })
+	return !slices.ContainsFunc(filters[:staticFilters], func(f filter) bool { return f.refuses(&t.d, at) })
 }
 
-// Refusal says why none of the nodes is eligible, in the words of a [Placement]; empty = one is.
+// Refusal returns why none of the nodes is eligible, or "" if one is.
 func (t Terms) Refusal(nodes []*Node) string {
 	var refused tally
 	for _, n := range nodes {
 		at := &node{Node: *n}
-		f := slices.IndexFunc(filters[:lasting], func(f filter) bool { return f.refuses(&t.d, at) })
+		f := slices.IndexFunc(filters[:staticFilters], func(f filter) bool { return f.refuses(&t.d, at) })
 		if f < 0 {
 			return ""
 		}
 		refused.add(f, &t.d, at)
 	}
-	return refused.none(len(nodes))
+	return refused.summary(len(nodes))
 }
 
 // tally counts refusals.
@@ -258,16 +263,16 @@ func (t *tally) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// none is the sentence for a task that none of so many nodes takes.
-func (t *tally) none(nodes int) string {
+// summary is the refusal for a task that fits on none of the nodes.
+func (t *tally) summary(nodes int) string {
 	if nodes == 0 {
-		return "there is no node"
+		return "the cluster has no nodes"
 	}
-	return fmt.Sprintf("no node of %d fits: %s", nodes, t)
+	return fmt.Sprintf("0 of %d nodes fit: %s", nodes, t)
 }
 
-// reason is the example of the one filter that was counted.
+// reason explains the refusal of a single node.
 func (t *tally) reason() string {
 	at := slices.IndexFunc(t.n[:], func(n int) bool { return n > 0 })
-	return fmt.Sprintf("%s (%s)", filters[at].name, t.example[at])
+	return t.example[at]
 }

@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// query is a service that is asked for, with what was learnt of the nodes since. It lives as long as the same service is asked for.
+// query caches per-node results for consecutive requests of one service.
 type query struct {
 	demand
-	class *class
-	order *order
-	moved []int // filters that are asked and may change their answer
+	class   *class
+	order   *order
+	dynamic []int // applicable filters whose results change as tasks are placed
 
-	// fresh are the nodes of the class that have no task of the service, where none failed, and that did not refuse it yet.
+	// fresh holds the nodes of the class that have no task or failure of the service and have not
+	// refused it.
 	fresh set
 	known []int32 // nodes with a task of the service or a failure
-	local set     // nodes with its images; nil = none has
+	local set     // nodes that have the service's images; nil if there are none
 
 	tree  *tree
 	taken []int32 // tasks of the service in each branch of the tree, on nodes of the class
@@ -25,11 +26,11 @@ type query struct {
 	turn  []int32 // the last round in which a leaf was tried
 	round int32
 
-	refusal Placement // the last one,
-	changes uint64    // that holds as long as nothing was taken or released since
+	refusal Placement // the latest refusal
+	changes uint64    // the refusal is valid while Board.changes has this value
 }
 
-// tree is the nodes by the values of the labels that preferences name, one level for each.
+// tree groups the nodes by label value, with one level per spread preference.
 type tree struct {
 	levels   int
 	leaf     []int32 // of each node
@@ -38,20 +39,21 @@ type tree struct {
 	count    int     // branches
 }
 
-// open is the query of an ask: the last one, if it was for the same.
-func (b *Board) open(a *Ask) *query {
-	if q := b.query; q != nil && q.service == a.Service && q.spec == a.Spec && slices.Equal(q.platforms, a.Platforms) {
+// openQuery returns the query for a request. It reuses the previous query if the service is the
+// same.
+func (b *Board) openQuery(a *Ask) *query {
+	if q := b.query; q != nil && q.isFor(a) {
 		q.bind(b, a)
 		return q
 	}
-	b.close()
-	q := &b.asked
+	b.closeQuery()
+	q := &b.scratch
 	*q = query{demand: demandOf(a)}
 	q.class, q.order = b.classOf(&q.demand), b.orderOf(a.Spec)
 	q.bind(b, a)
-	for f := lasting; f < len(filters); f++ {
-		if f != homeFilter && filters[f].asked(&q.demand) {
-			q.moved = append(q.moved, f)
+	for f := staticFilters; f < len(filters); f++ {
+		if f != homeFilter && filters[f].applies(&q.demand) {
+			q.dynamic = append(q.dynamic, f)
 		}
 	}
 	q.fresh = slices.Clone(q.class.fit)
@@ -80,7 +82,7 @@ func (b *Board) open(a *Ask) *query {
 	b.query = q
 	for _, f := range b.failing[a.Service] {
 		b.nodes[f.node].fails += f.n
-		q.know(b, int(f.node))
+		q.markKnown(b, int(f.node))
 	}
 	for _, s := range b.services[a.Service] {
 		q.count(b, int(s.node), s.n)
@@ -88,26 +90,30 @@ func (b *Board) open(a *Ask) *query {
 	return q
 }
 
-// bind notes what differs from task to task.
+func (q *query) isFor(a *Ask) bool {
+	return q.service == a.Service && q.spec == a.Spec && slices.Equal(q.platforms, a.Platforms)
+}
+
+// bind sets the fields that differ between tasks of the service.
 func (q *query) bind(b *Board, a *Ask) {
-	q.home, q.data, q.stays = a.Home, a.Home, a.Stays && (a.Home != "" || a.Node != "")
+	q.home, q.homeName, q.stays = a.Home, a.Home, a.Stays && (a.Home != "" || a.Node != "")
 	if i, ok := b.at[a.Home]; ok {
-		q.data = b.nodes[i].name()
+		q.homeName = b.nodes[i].name()
 	}
 }
 
-// close forgets the query.
-func (b *Board) close() {
+// closeQuery discards the cached query.
+func (b *Board) closeQuery() {
 	if b.query == nil {
 		return
 	}
 	for _, i := range b.query.known {
-		b.nodes[i].same, b.nodes[i].fails = 0, 0
+		b.nodes[i].replicas, b.nodes[i].fails = 0, 0
 	}
 	b.query = nil
 }
 
-// classOf runs the lasting filters over all nodes, once for all services that ask the same.
+// classOf runs the static filters on all nodes. The result is cached by constraints and platforms.
 func (b *Board) classOf(d *demand) *class {
 	var key strings.Builder
 	for _, list := range [][]string{d.spec.Placement.Constraints, d.platforms} {
@@ -127,7 +133,7 @@ func (b *Board) classOf(d *demand) *class {
 	c := &class{fit: b.newSet(), leaves: map[*tree][]int32{}}
 next:
 	for i := range b.nodes {
-		for f := range filters[:lasting] {
+		for f := range filters[:staticFilters] {
 			if filters[f].refuses(d, &b.nodes[i]) {
 				c.refused.add(f, d, &b.nodes[i])
 				continue next
@@ -140,7 +146,7 @@ next:
 	return c
 }
 
-// treeOf sorts the nodes by the labels that preferences name.
+// treeOf returns the cached tree for the spread preferences of d.
 func (b *Board) treeOf(d *demand) *tree {
 	key := strings.Join(d.spec.Placement.Spread, "\x00")
 	if t := b.trees[key]; t != nil {
@@ -187,7 +193,7 @@ func (b *Board) leavesOf(c *class, t *tree) []int32 {
 	return n
 }
 
-// drop takes a node out of the fresh ones.
+// drop removes a node from the fresh set.
 func (q *query) drop(i int) {
 	if !q.fresh.has(i) {
 		return
@@ -198,10 +204,11 @@ func (q *query) drop(i int) {
 	}
 }
 
-// allow makes a node fresh again, if it is: it may fit now.
-func (q *query) allow(b *Board, i int) {
+// reconsider returns a node to the fresh set, if it qualifies, after resources were freed on it.
+func (q *query) reconsider(b *Board, i int) {
 	n := &b.nodes[i]
-	if !q.class.fit.has(i) || q.fresh.has(i) || n.same > 0 || n.fails > 0 {
+	isKnown := n.replicas > 0 || n.fails > 0
+	if isKnown || !q.class.fit.has(i) || q.fresh.has(i) {
 		return
 	}
 	q.fresh.add(i)
@@ -210,26 +217,26 @@ func (q *query) allow(b *Board, i int) {
 	}
 }
 
-// know notes that a node has a task of the service or a failure of one.
-func (q *query) know(b *Board, i int) {
+// markKnown records that a node has a task or a failure of the service.
+func (q *query) markKnown(b *Board, i int) {
 	if !slices.Contains(q.known, int32(i)) {
 		q.known = append(q.known, int32(i))
 	}
 	q.drop(i)
 }
 
-// count notes tasks of the service on a node.
+// count adjusts the number of the service's tasks on a node.
 func (q *query) count(b *Board, i int, by int32) {
 	n := &b.nodes[i]
-	was := n.same
-	n.same += by
+	was := n.replicas
+	n.replicas += by
 	if was == 0 && n.fails == 0 {
 		q.known = append(q.known, int32(i))
 		q.drop(i)
-	} else if n.same == 0 && n.fails == 0 {
+	} else if n.replicas == 0 && n.fails == 0 {
 		at := slices.Index(q.known, int32(i))
 		q.known = slices.Delete(q.known, at, at+1)
-		q.allow(b, i)
+		q.reconsider(b, i)
 	}
 	if q.tree != nil && q.class.fit.has(i) {
 		for _, br := range q.tree.path(q.tree.leaf[i]) {
@@ -242,9 +249,9 @@ func (t *tree) path(leaf int32) []int32 {
 	return t.branches[int(leaf)*t.levels : (int(leaf)+1)*t.levels]
 }
 
-// fits says whether a node of the class takes one more task now.
+// fits reports whether a node of the class has room for another task.
 func (q *query) fits(n *node) bool {
-	for _, f := range q.moved {
+	for _, f := range q.dynamic {
 		if filters[f].refuses(&q.demand, n) {
 			return false
 		}
@@ -252,16 +259,17 @@ func (q *query) fits(n *node) bool {
 	return true
 }
 
-// best finds the best node of all.
+// best returns the highest-ranked node that fits.
 func (b *Board) best(q *query) Placement {
 	if q.refusal.Refusal != "" && q.changes == b.changes {
 		return q.refusal
 	}
 	found := b.bestFresh(q)
-	if found == nil || q.tree != nil { // else it is better than each that is known: nothing failed on it, and it has no task of the service
+	if found == nil || q.tree != nil { // without spread preferences, a fresh node outranks all others
 		for _, i := range q.known {
 			n := &b.nodes[i]
-			if q.class.fit.has(int(i)) && (found == nil || q.compare(n, found) < 0) && q.fits(n) {
+			isBetter := found == nil || q.compare(n, found) < 0
+			if isBetter && q.class.fit.has(int(i)) && q.fits(n) {
 				found = n
 			}
 		}
@@ -272,10 +280,10 @@ func (b *Board) best(q *query) Placement {
 	t := q.class.refused
 	for w, word := range q.class.fit {
 		for ; word != 0; word &= word - 1 {
-			b.refuse(q, w<<6+bits.TrailingZeros64(word), lasting, &t)
+			b.refuse(q, w<<6+bits.TrailingZeros64(word), staticFilters, &t)
 		}
 	}
-	q.refusal, q.changes = b.none(&t), b.changes
+	q.refusal, q.changes = b.refusal(&t), b.changes
 	return q.refusal
 }
 
@@ -289,18 +297,19 @@ func (q *query) compare(x, y *node) int {
 			return c
 		}
 	}
-	return cmp.Or(cmp.Compare(x.same, y.same), cmp.Compare(q.order.load[x.index], q.order.load[y.index]), cmp.Compare(q.remote(x), q.remote(y)), cmp.Compare(x.index, y.index))
+	return cmp.Or(cmp.Compare(x.replicas, y.replicas), cmp.Compare(q.order.load[x.index], q.order.load[y.index]),
+		cmp.Compare(q.pullCost(x), q.pullCost(y)), cmp.Compare(x.index, y.index))
 }
 
-// remote is 1 for a node that does not have the service's images.
-func (q *query) remote(n *node) int {
+// pullCost is 1 for a node that lacks the service's images, and 0 otherwise.
+func (q *query) pullCost(n *node) int {
 	if q.local != nil && q.local.has(n.index) {
 		return 0
 	}
 	return 1
 }
 
-// compareLeaves ranks two leaves of the tree by what is in their branches, from the first level to the last.
+// compareLeaves ranks two leaves by the task counts of their branches, top level first.
 func (q *query) compareLeaves(x, y int32) int {
 	if x == y {
 		return 0
@@ -323,7 +332,8 @@ func (b *Board) bestFresh(q *query) *node {
 	for q.round = 1; ; q.round++ {
 		least := int32(-1)
 		for leaf := range int32(q.tree.leaves) {
-			if q.turn[leaf] == 0 && q.left[leaf] > 0 && (least < 0 || q.compareLeaves(leaf, least) < 0) {
+			isUntried := q.turn[leaf] == 0 && q.left[leaf] > 0
+			if isUntried && (least < 0 || q.compareLeaves(leaf, least) < 0) {
 				least = leaf
 			}
 		}

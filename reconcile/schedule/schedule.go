@@ -1,20 +1,22 @@
-// Package schedule decides which node runs a task, and explains each refusal.
+// Package schedule chooses the node for a task and explains each refusal.
 //
-// The flow: Decide puts the nodes on a [Board] and counts on it the tasks that are there ([Board.Take], [Board.Hold]). For each task that has to go somewhere it makes an
-// [Ask], and [Board.Place] answers with a node or with a sentence that says how many nodes failed which filter. What is placed is taken, so that the next ask finds it.
-// For a task that has no place, [Board.Evict] finds one where less important tasks make room; for one that runs, [Board.Better] one where tasks are spread more evenly.
+// The caller puts the nodes on a [Board], the scheduler state, and records the existing tasks with
+// [Board.Take] and [Board.Hold]. [Board.Place] answers a placement request, an [Ask], with a node
+// or with the reasons why none fits. [Board.Evict] finds lower-priority tasks to preempt, and
+// [Board.Better] finds a node that improves the balance.
 //
-// A board may be kept while tasks come and go ([Board.Release], [Board.Leave]): what it answers depends on what is on it, not on how that came about. Between [Board.Try]
-// and [Board.Undo] it is a place to try things out.
+// A Board can be kept while tasks come and go: its answers depend only on its content, not on the
+// order of the changes. Changes between [Board.Try] and [Board.Undo] are temporary.
 //
-// There is one pipeline of filters, in filter.go, for everybody who asks whether a task fits. The nodes that pass are ranked: fewest recent failures of the service on
-// the node, then each spread preference in order (fewest tasks of the service in the node's branch), fewest tasks of the service on the node, fewest tasks on it or, for a
-// service that packs, the most that is reserved there, the image is there already, and at last the node's id. Availability, constraints, spread preferences and max_replicas_per_node
-// mean what they mean in Swarm.
+// All requests use the filters in filter.go. The nodes that pass are ranked by fewest recent
+// failures of the service, each spread preference in order, fewest tasks of the service, fewest
+// tasks in total (or most reserved resources if the service packs), presence of the image, and node
+// ID. Availability, constraints, spread preferences and max_replicas_per_node have the same meaning
+// as in Swarm.
 //
-// A board is fast when tasks of the same service are asked for one after another. What is the same for services with the same constraints and platform is found once,
-// and nodes are kept in sets by their load, so that an ask looks at the best ones first and at few of them: its cost grows with the words of such a set, one for 64
-// nodes, and not with the nodes.
+// Consecutive requests for one service are fastest. Static filters run once for all services with
+// the same constraints and platforms, and nodes are kept in bit sets by load, so a request examines
+// few nodes.
 package schedule
 
 import (
@@ -23,49 +25,62 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Availability says what tasks a node takes.
+// Availability determines whether a node accepts and keeps tasks.
 type Availability string
 
-// The availabilities of a node, as in Swarm. The words stand in refusals.
+// The availabilities of a node. The first three are those of Swarm.
 const (
 	Active Availability = ""
 	Paused Availability = "is paused"
 	Drains Availability = "drains"
 	Gone   Availability = "is gone"
-	Stuck  Availability = "stuck" // it would not learn of a new task, or can't run it
+	Stuck  Availability = "stuck" // cannot receive or start new tasks
 )
 
-// Keeps says whether a node with this availability keeps what it has, and gets nothing new.
+// Keeps reports whether the node keeps its tasks but accepts no new ones.
 func (a Availability) Keeps() bool { return a == Paused || a == Stuck }
 
-// Node is a place for tasks, as it is without any.
+// describe completes a sentence that starts with the node's name.
+func (a Availability) describe() string {
+	switch a {
+	case Drains:
+		return "is drained"
+	case Gone:
+		return "is unreachable"
+	case Stuck:
+		return "cannot start new tasks"
+	}
+	return string(a)
+}
+
+// Node describes a node and its total capacity.
 type Node struct {
 	manifest.Facts
-	Name         string // what people call it; empty = its host's name
+	Name         string // display name; empty means the host name
 	Availability Availability
 	CPU          manifest.CPU
 	Memory       manifest.Bytes
-	Generic      map[string]int64 // further resources that are counted, by kind
-	Images       []string         // references of images that are there
+	Generic      map[string]int64 // countable resources, by kind
+	Images       []string         // references of the images on the node
 }
 
-// Ask is one task to place.
+// Ask is a request to place one task.
 type Ask struct {
 	Service string // stack/service
 	Spec    *manifest.Service
-	// Platforms are those that the service's images run on, as os/arch; empty = not known, every one will do.
+	// Platforms lists the os/arch pairs that the service's images support. Empty means any.
 	Platforms []string
 	Home      string // node that holds the slot's local data; empty = none
-	Node      string // the only node that is asked, for a service that has a task on each; empty = all
-	// Stays says that the slot has a task on its Home or Node, which this one follows: that is nothing new for a paused node.
+	Node      string // the only candidate, for a global service; empty means all nodes
+	// Stays is set if the task replaces one on its Home or Node, which a paused node allows.
 	Stays bool
-	// Instead are tasks that are gone before this one starts: what they have is free for it.
+	// Instead lists tasks that stop before this one starts. Their resources count as free.
 	Instead []Held
-	// Beside are tasks that go on until this one runs, and leave then.
+	// Beside lists tasks that keep running until this one is ready.
 	Beside []Held
 }
 
-// Held is a task of the asking service that is on a node.
+// Held is an existing task on a node.
 type Held struct {
 	Node    string
 	Spec    *manifest.Service
@@ -76,7 +91,7 @@ type Held struct {
 type Placement struct {
 	Node    string
 	Refusal string // a sentence; empty when Node is set
-	// Crowded says that the task has no place only because it starts beside others: those of Beside. The refusal has the way out.
+	// Crowded is set if the task would fit without the tasks in Beside. Refusal then includes a hint.
 	Crowded bool
 }
 
@@ -88,7 +103,7 @@ func PortKey(p manifest.Port) string {
 	return fmt.Sprintf("%s/%d", p.Proto(), p.Published)
 }
 
-// portOf is the port as nodes count it: ports with the same one exclude each other.
+// portOf normalizes a published port. Two ports conflict if their results are equal.
 func portOf(p manifest.Port) manifest.Port {
 	out := manifest.Port{Published: p.Published, Protocol: p.Proto()}
 	if p.HostIP != "0.0.0.0" {

@@ -2,27 +2,27 @@ package schedule
 
 import "github.com/gitopsd/gitopsd/sync/manifest"
 
-// Try begins to note what is changed on the board, so that Undo can take it back: for who finds out what might be, on a board that is kept.
+// Try starts to record changes so that Undo can revert them.
 func (b *Board) Try() { b.trying = true }
 
-// Undo takes back, last first, what was changed since Try. From then on changes are for good again.
+// Undo reverts all changes since Try, in reverse order, and stops recording.
 func (b *Board) Undo() {
-	b.close()
+	b.closeQuery()
 	b.trying = false
 	for i := len(b.tried) - 1; i >= 0; i-- {
 		b.tried[i].undo(b)
 	}
 	b.tried = nil
-	if len(b.classes) > keepClasses { // of services that are long gone, too
+	if len(b.classes) > keepClasses { // includes entries of removed services
 		clear(b.classes)
 		clear(b.trees)
 	}
 }
 
-// keepClasses bounds what a board remembers of what services asked.
+// keepClasses bounds the cache of static filter results.
 const keepClasses = 1000
 
-// step is a change of the board that can be taken back.
+// step is a recorded change of the board.
 type step struct {
 	verb    verb
 	node    string
@@ -30,7 +30,7 @@ type step struct {
 	spec    *manifest.Service
 }
 
-// verb says what a step did.
+// verb is the kind of a step.
 type verb int
 
 const (
@@ -42,7 +42,7 @@ const (
 	failed
 )
 
-func (b *Board) note(s step) {
+func (b *Board) record(s step) {
 	if b.trying {
 		b.tried = append(b.tried, s)
 	}

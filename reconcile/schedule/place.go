@@ -1,0 +1,129 @@
+package schedule
+
+import "fmt"
+
+// Place finds the best node for a task. It reserves nothing; the caller does that with Take.
+func (b *Board) Place(a Ask) Placement {
+	for _, h := range a.Instead {
+		b.adjustTask(a.Service, h, -1)
+	}
+	q := b.openQuery(&a)
+	out := b.place(q, &a)
+	if out.Refusal != "" {
+		hint := b.surgeHint(q, &a)
+		out.Refusal, out.Crowded = out.Refusal+hint, hint != ""
+	}
+	for _, h := range a.Instead {
+		b.adjustTask(a.Service, h, 1)
+	}
+	return out
+}
+
+func (b *Board) place(q *query, a *Ask) Placement {
+	switch why := b.overQuota(q); {
+	case why != "":
+		return Placement{Refusal: why}
+	case len(b.nodes) == 0:
+		return Placement{Refusal: "the cluster has no nodes"}
+	case a.Node != "":
+		return b.placeOn(q, a.Node)
+	case a.Home != "":
+		return b.placeWithData(q, a.Home)
+	}
+	return b.best(q)
+}
+
+// adjustTask removes a task for the duration of a request (by is -1) or restores it (by is 1).
+func (b *Board) adjustTask(service string, h Held, by int32) {
+	if !h.Leaving {
+		b.count(h.Node, service, by)
+	}
+	b.reserve(h.Node, service, h.Spec, int(by), h.Leaving)
+}
+
+// overQuota returns why the task exceeds its stack's quota, or "".
+func (b *Board) overQuota(q *query) string {
+	u := b.quotas[q.stack]
+	switch {
+	case u == nil:
+	case u.Tasks > 0 && u.tasks >= u.Tasks:
+		return fmt.Sprintf("stack %s has reached its quota of %d tasks (%d in use)", q.stack, u.Tasks, u.tasks)
+	case u.CPU > 0 && q.cpu > 0 && u.cpu+q.cpu > u.CPU:
+		return fmt.Sprintf("stack %s would exceed its quota of %s CPUs (%s reserved, %s requested)", q.stack, u.CPU,
+			u.cpu, q.cpu)
+	case u.Memory > 0 && q.memory > 0 && u.memory+q.memory > u.Memory:
+		return fmt.Sprintf("stack %s would exceed its quota of %s of memory (%s reserved, %s requested)", q.stack,
+			u.Memory, u.memory, q.memory)
+	}
+	return ""
+}
+
+// surgeHint returns a hint if a refused task would fit without the tasks in Beside, or "".
+func (b *Board) surgeHint(q *query, a *Ask) string {
+	if len(a.Beside) == 0 {
+		return ""
+	}
+	room := "add capacity"
+	if b.overQuota(q) != "" {
+		room = "raise the quota"
+	}
+	for _, h := range a.Beside {
+		b.adjustTask(a.Service, h, -1)
+	}
+	without := b.place(q, a)
+	for _, h := range a.Beside {
+		b.adjustTask(a.Service, h, 1)
+	}
+	switch {
+	case without.Node == "":
+		return ""
+	case a.Spec.BlueGreen != nil:
+		return "; the new task must run alongside the old one (blueGreen): " + room + ", or remove blueGreen"
+	}
+	return "; the new task must run alongside the old one (order: start-first): " + room + ", or set order: stop-first"
+}
+
+// placeOn checks a single node.
+func (b *Board) placeOn(q *query, id string) Placement {
+	i, ok := b.at[id]
+	if !ok {
+		return Placement{Refusal: "unknown node " + id}
+	}
+	var t tally
+	if b.refuse(q, i, 0, &t) {
+		return Placement{Refusal: fmt.Sprintf("%s cannot run the task: %s", b.nodes[i].name(), t.reason())}
+	}
+	return Placement{Node: id}
+}
+
+// placeWithData checks the node that has the slot's local data. The other nodes are irrelevant to a
+// refusal.
+func (b *Board) placeWithData(q *query, id string) Placement {
+	i, ok := b.at[id]
+	if !ok {
+		return Placement{Refusal: fmt.Sprintf("its local data is on %s, which is not in the cluster", id)}
+	}
+	var t tally
+	if b.refuse(q, i, 0, &t) {
+		return Placement{Refusal: fmt.Sprintf("its local data is on %s, which cannot run it: %s", q.homeName,
+			t.reason())}
+	}
+	return Placement{Node: id}
+}
+
+// refuse runs the filters from the given index on, and reports whether one refuses the node. That
+// filter is counted in t.
+func (b *Board) refuse(q *query, i, from int, t *tally) bool {
+	n := &b.nodes[i]
+	for f := from; f < len(filters); f++ {
+		if filters[f].applies(&q.demand) && filters[f].refuses(&q.demand, n) {
+			t.add(f, &q.demand, n)
+			return true
+		}
+	}
+	return false
+}
+
+func (b *Board) refusal(t *tally) Placement {
+	return Placement{Refusal: t.summary(len(b.nodes))}
+}
