@@ -13,8 +13,6 @@ import (
 
 	"github.com/google/renameio/v2"
 	"golang.org/x/sys/unix"
-
-	"github.com/gitopsd/gitopsd/cluster/blob"
 )
 
 // instanceLock is a file that all agents of the instance's name share, wherever their directories are. teardown removes it.
@@ -102,12 +100,4 @@ func replaceFile(path string, text []byte) error {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
-}
-
-// maxBlobSize is the highest --max-file-size. That flag applies when a commit is accepted; a node with
-// a lower value, and restore, must still be able to store what the cluster has accepted.
-const maxBlobSize = 16 << 30
-
-func openBlobs(dataDir string) (*blob.Store, error) {
-	return blob.Open(blob.Options{Dir: filepath.Join(dataDir, "blobs"), MaxSize: maxBlobSize})
 }

@@ -14,8 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
-	"github.com/gitopsd/gitopsd/sync/compose"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // addGlobalFlags defines the flags that locate an instance. Every command has them.
@@ -54,6 +52,7 @@ func (o *options) addAgentFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.cpu, "default-cpu", "", "CPU limit in cores for containers that set none (default unlimited)")
 	o.addClusterFlags(f)
 	o.addSourceFlags(f)
+	o.fetch.addFlags(f)
 }
 
 func (o *options) addClusterFlags(f *pflag.FlagSet) {
@@ -97,8 +96,6 @@ func (o *options) addSourceFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.keyFile, "key-file", "", "file with the private key for SSH")
 	f.StringVar(&o.known, "known-hosts-file", "", "known_hosts file for SSH (default: those of root and the system)")
 	f.DurationVar(&o.interval, "interval", 30*time.Second, "how often to poll the repository")
-	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(compose.DefaultMountedFileSize).String(),
-		"`size` limit of a repository file that a service mounts, up to 16GiB; the same on all servers")
 	f.StringVar(&o.hookAddr, "webhook", "", "address that serves /hooks/git, such as :9000 (default off)")
 	f.StringVar(&o.hookSecret, "webhook-secret-file", "", "file with the webhook secret shared with the Git server")
 }

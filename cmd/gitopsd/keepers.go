@@ -46,10 +46,3 @@ func (o *options) stopKeepers(ctx context.Context, nets *network.Manager, log *s
 	}
 	return errors.Join(errs...)
 }
-
-// keeperSet adapts stopKeepers to teardown.
-type keeperSet struct{ stop func(context.Context) error }
-
-func (o *options) keepers(nets *network.Manager, log *slog.Logger) []keeperSet {
-	return []keeperSet{{func(ctx context.Context) error { return o.stopKeepers(ctx, nets, log) }}}
-}

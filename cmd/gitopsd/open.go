@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/seal"
@@ -68,10 +69,10 @@ func (d *daemon) lockInstance(context.Context) error {
 }
 
 func (d *daemon) openSources(context.Context) (err error) {
-	if d.sources, err = newSources(filepath.Join(d.opts.dataDir, "git"), d.opts.cluster, d.log); err != nil {
+	if d.sources, err = d.opts.fetch.openSources(d.opts.dataDir, d.opts.cluster, d.log); err != nil {
 		return err
 	}
-	if d.webhook, err = d.opts.webhook(d.sources, d.log); err != nil {
+	if d.webhook, err = d.sources.ListenWebhook(d.opts.hookAddr, d.opts.hookSecret); err != nil {
 		return err
 	}
 	d.closers = append(d.closers, func() { d.webhook.Close() })
@@ -111,7 +112,8 @@ func (d *daemon) openIdentity(ctx context.Context) error {
 
 func (d *daemon) openStorage(context.Context) (err error) {
 	o, config := d.opts, &d.config
-	if config.Blobs, err = openBlobs(o.dataDir); err != nil {
+	config.Blobs, err = blob.Open(blob.Options{Dir: filepath.Join(o.dataDir, "blobs"), MaxSize: o.fetch.maxBlobSize()})
+	if err != nil {
 		return err
 	}
 	d.closeLater(config.Blobs)

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,8 +48,7 @@ type options struct {
 	raftProfile    string
 	failureTimeout time.Duration
 	restartGrace   time.Duration
-	maxFileSize    string
-	maxFileBytes   int64 // maxFileSize, parsed by validate
+	fetch          fetchOptions
 	metrics        string
 
 	engineLabels map[string]string
@@ -159,7 +159,7 @@ func (o *options) initial() ([]cluster.Source, error) {
 	}
 	s.Token = strings.TrimSpace(s.Token)
 	src := cluster.SourceOf(s)
-	if err := errors.Join(s.Check(), spec(src).Check()); err != nil {
+	if err := errors.Join(s.Check(), gitsources.Validate(src)); err != nil {
 		return nil, err
 	}
 	return []cluster.Source{src}, nil
@@ -257,13 +257,6 @@ func (o *options) validate() error {
 	if o.restartGrace < 0 || o.restartGrace > maxRestartGrace {
 		return fmt.Errorf("--restart-grace %s: must be between 0s and %s", o.restartGrace, maxRestartGrace)
 	}
-	var size manifest.Bytes
-	err := size.UnmarshalText([]byte(o.maxFileSize))
-	if err != nil || size > maxBlobSize {
-		return fmt.Errorf("--max-file-size %q: must be a size such as 200MiB, at most %s",
-			o.maxFileSize, manifest.Bytes(maxBlobSize))
-	}
-	o.maxFileBytes = int64(size)
 	return nil
 }
 

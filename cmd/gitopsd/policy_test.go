@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -62,7 +63,7 @@ func agent(t *testing.T, dir string) (node *cluster.Node, stop func()) {
 			t.Fatal(err)
 		}
 	}
-	src, err := newSources(filepath.Join(dir, "git"), "", slog.New(slog.DiscardHandler))
+	src, err := gitsources.Open(gitsources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
 	must(err)
 	st, err := store.Open(store.Options{Dir: filepath.Join(dir, "log"), ID: "n1"})
 	must(err)
@@ -92,7 +93,7 @@ func agent(t *testing.T, dir string) (node *cluster.Node, stop func()) {
 			t.Errorf("run: %v", err)
 		}
 		blobs.Close()
-		src.store.Close()
+		src.Close()
 	}
 	t.Cleanup(stop)
 	return node, stop
@@ -184,11 +185,11 @@ func TestSourceThatCantBeFollowed(t *testing.T) {
 	dir := t.TempDir()
 	apps := repo.New(t, filepath.Join(dir, "apps.git"))
 	commit := apps.Commit("a stack", repo.Files{"shop/compose.yaml": "services:\n  web:\n    image: web:1\n"})
-	src, err := newSources(filepath.Join(dir, "git"), "", slog.New(slog.DiscardHandler))
+	src, err := gitsources.Open(gitsources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer src.store.Close()
+	defer src.Close()
 	if err := src.Follow([]cluster.Source{{Source: state.Source{Name: "bad", URL: "ext::sh"}}, {Source: state.Source{Name: "apps", URL: apps.Dir()}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -240,11 +241,11 @@ func TestSyncedAndTakenBack(t *testing.T) {
 
 // A source that can never work is refused when it is added, with the way out; one that is only out of reach is followed.
 func TestSourceThatIsRefused(t *testing.T) {
-	src, err := newSources(t.TempDir(), "", slog.New(slog.DiscardHandler))
+	src, err := gitsources.Open(gitsources.Config{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer src.store.Close()
+	defer src.Close()
 	for url, want := range map[string]string{"::bad::": "Use https://", "/nowhere": "Give the directory", "https://127.0.0.1:1/a.git": ""} {
 		err := src.Check(cluster.Source{Source: state.Source{Name: "shop", URL: url}})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

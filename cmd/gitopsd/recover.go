@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 )
@@ -95,7 +96,7 @@ func recoverCluster(_ context.Context, o *options, out io.Writer, confirm func(c
 		return fmt.Errorf("recover: %w", err)
 	}
 	defer survivor.Close()
-	blobs, err := openBlobs(o.dataDir)
+	blobs, err := blob.Open(blob.Options{Dir: filepath.Join(o.dataDir, "blobs")})
 	if err != nil {
 		return err
 	}

@@ -81,9 +81,10 @@ func halfOf(t *testing.T) string {
 func TestRecover(t *testing.T) {
 	dir := halfOf(t)
 	told, err := gitopsd(t, dir, "recover")
-	says(t, "without a word", told, err, "say --yes if you mean it")
+	says(t, "without a word", told, err, "pass --yes")
 	for _, want := range []string{
-		"Cluster c-1 goes on from alpha alone", "count as gone: beta\n", "as soon as they are reached: gamma\n", "is lost", "that are not here: 1.", "shop/web: nginx.conf (sha256:", "second cluster",
+		"Cluster c-1 will continue with alpha", "as gone: beta\n", "reachable: gamma\n", "will be lost",
+		"Missing repository files: 1.", "shop/web: nginx.conf (sha256:", "second cluster",
 	} {
 		if !strings.Contains(told, want) {
 			t.Errorf("it does not say %q:\n%s", want, told)
@@ -94,9 +95,9 @@ func TestRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	told, err = gitopsd(t, dir, "recover", "--yes")
-	says(t, "while an agent runs", told, err, "another gitopsd runs with "+dir)
+	says(t, "while an agent runs", told, err, "another gitopsd is using "+dir)
 	unlock()
-	if told, err = gitopsd(t, dir, "recover", "--yes"); err != nil || !strings.Contains(told, "alpha decides alone now") || !strings.Contains(told, dir+"/log.before-recover-") {
+	if told, err = gitopsd(t, dir, "recover", "--yes"); err != nil || !strings.Contains(told, "alpha is now the only voter") || !strings.Contains(told, dir+"/log.before-recover-") {
 		t.Fatalf("%v\n%s", err, told)
 	}
 	told, err = gitopsd(t, dir, "recover", "--yes")
@@ -133,7 +134,7 @@ func TestConfirmation(t *testing.T) {
 func TestNothingToRecoverOrRestore(t *testing.T) {
 	dir := t.TempDir()
 	told, err := gitopsd(t, dir, "recover", "--yes")
-	says(t, "an empty directory", told, err, "no gitopsd has run with "+dir)
+	says(t, "an empty directory", told, err, "no Raft log in "+dir)
 	told, err = gitopsd(t, dir, "recover", "now")
 	says(t, "an argument", told, err, "takes no argument")
 	told, err = gitopsd(t, dir, "restore")
@@ -199,11 +200,11 @@ func TestRestore(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "data")
 	for what, c := range map[string]struct{ file, key, want string }{
-		"another key":        {age, "other", "it is encrypted to another key than this one"},
-		"a key that is none": {age, "junk", "want a file of `age-keygen`"},
-		"an empty key file":  {age, "empty", "there is none in it"},
-		"cut short":          {cut, "key", "or cut short"},
-		"no backup":          {keys["key"], "key", "it is no age file"},
+		"another key":        {age, "other", "encrypted to another key"},
+		"a key that is none": {age, "junk", "expected an `age-keygen` file"},
+		"an empty key file":  {age, "empty", "contains no key"},
+		"cut short":          {cut, "key", "truncated"},
+		"no backup":          {keys["key"], "key", "not an age file"},
 	} {
 		told, err := gitopsd(t, dir, "restore", c.file, "--identity", keys[c.key])
 		says(t, what, told, err, c.want)
@@ -218,7 +219,7 @@ func TestRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"that alpha made of cluster c-1 on 1970-01-01T00:00:02Z: 1 stacks, 0 sources, 1 secrets", "it is a new cluster, c-", "the data of 1 volumes are not in a backup"} {
+	for _, want := range []string{"by alpha of cluster c-1 at 1970-01-01T00:00:02Z: 1 stacks, 0 sources, 1 secrets", "a new cluster, c-", "not in the backup: 1."} {
 		if !strings.Contains(told, want) {
 			t.Errorf("it does not say %q:\n%s", want, told)
 		}
@@ -255,7 +256,7 @@ func TestRestore(t *testing.T) {
 	}
 
 	same := filepath.Join(t.TempDir(), "data")
-	if told, err = gitopsd(t, same, "restore", age, "--identity", keys["key"], "--same-cluster"); err != nil || !strings.Contains(told, "it is cluster c-1 again") {
+	if told, err = gitopsd(t, same, "restore", age, "--identity", keys["key"], "--same-cluster"); err != nil || !strings.Contains(told, "only server of cluster c-1") {
 		t.Errorf("the same cluster: %v\n%s", err, told)
 	}
 }

@@ -15,9 +15,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
 )
+
+// maxRestoredFile is the highest --max-file-size that the cluster of a backup can have used.
+const maxRestoredFile = 1 << 40
 
 const restorePause = `Scheduling is paused until the newest state has been read from the surviving nodes, or Git matches
 the backup. Running tasks are adopted. If neither is possible, gitopsctl status shows why, and
@@ -112,7 +116,7 @@ func restore(o *options, file, keyFile string, same bool, out io.Writer) (err er
 		_, _ = rand.Read(raw) // never fails
 		to.Cluster = "c-" + hex.EncodeToString(raw)
 	}
-	if to.Blobs, err = openBlobs(made); err != nil {
+	if to.Blobs, err = blob.Open(blob.Options{Dir: filepath.Join(made, "blobs"), MaxSize: maxRestoredFile}); err != nil {
 		return err
 	}
 	said, err := cluster.Restore(f, to)

@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 	"github.com/gitopsd/gitopsd/sync/cron"
 )
@@ -32,8 +33,8 @@ type daemon struct {
 	config  cluster.Config // filled in by the steps of open
 	nets    *network.Manager
 	runtime *containerd.Runtime
-	sources *sources
-	webhook *webhook
+	sources *gitsources.Sources
+	webhook *gitsources.Webhook
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
 }
@@ -93,12 +94,12 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 		Live:     node,
 		Planner:  node,
 		Peers:    node,
-		Rendered: d.sources.rendered,
+		Rendered: d.sources.Rendered,
 		Log:      d.log,
 	})
 	node.ServeBy(server.Serve)
 	d.runtime.UseLogins(node.Login)
-	d.webhook.of(node, func() bool { _, leads := d.config.Store.Leading(); return leads })
+	d.webhook.SetNode(node, func() bool { _, leads := d.config.Store.Leading(); return leads })
 	return node, server
 }
 

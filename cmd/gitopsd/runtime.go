@@ -30,6 +30,7 @@ func (o *options) runtimeOptions(address string, log *slog.Logger) containerd.Op
 		KeeperPath:      initProgram,
 		CredentialFiles: credentialFiles(o.dataDir),
 		PlainHTTP:       o.plainHTTP,
+		Registries:      o.fetch.registries,
 		Logger:          log,
 	}
 }
@@ -134,7 +135,9 @@ func importImages(ctx context.Context, o *options, files []string, in io.Reader,
 				return err
 			}
 		}
-		refs, err := rt.Import(ctx, archive)
+		reader, done := withImportProgress(archive, path)
+		refs, err := rt.Import(ctx, reader)
+		done()
 		archive.Close()
 		if err != nil {
 			return fmt.Errorf("import %s: %w", path, err)
