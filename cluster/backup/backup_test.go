@@ -154,12 +154,12 @@ func TestRefused(t *testing.T) {
 		plain, want string
 		file        []byte
 	}{
-		"an empty file":           {file: []byte{}, want: "it is no age file"},
-		"a text":                  {file: []byte("hello"), want: "it is no age file"},
-		"another age file":        {file: foreign.Bytes(), want: "what is encrypted in it is something else"},
-		"a newer format":          {plain: strings.Replace(string(m.plain), `{"format":1`, `{"format":2`, 1), want: "the format 2, and this build reads 1 to 1: install gitopsd 1.2.3"},
-		"what follows the end":    {plain: string(m.plain) + "x", want: "1 bytes after its end"},
-		"fewer files than it had": {plain: strings.Replace(string(m.plain), `"blobs":3}`, `"blobs":4}`, 1), want: "should have 603 lines and 4 files, and has 603 and 3"},
+		"an empty file":           {file: []byte{}, want: "not an age file"},
+		"a text":                  {file: []byte("hello"), want: "not an age file"},
+		"another age file":        {file: foreign.Bytes(), want: "of another type"},
+		"a newer format":          {plain: strings.Replace(string(m.plain), `{"format":1`, `{"format":2`, 1), want: "format 2, but this version supports 1 to 1; install gitopsd 1.2.3"},
+		"what follows the end":    {plain: string(m.plain) + "x", want: "1 bytes of trailing data"},
+		"fewer files than it had": {plain: strings.Replace(string(m.plain), `"blobs":3}`, `"blobs":4}`, 1), want: "expected 603 lines and 4 files, found 603 and 3"},
 	} {
 		if c.file != nil {
 			_, _, err = Read(bytes.NewReader(c.file), m.person, nobody)
@@ -185,7 +185,7 @@ func FuzzUnpack(f *testing.F) {
 	var b bytes.Buffer
 	a := archive{tar.NewWriter(&b), time.Unix(1, 0)}
 	file := []byte("a file")
-	read := func(string) ([]byte, error) { return file, nil }
+	read := func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(file)), nil }
 	if err := errors.Join(a.write(Header{Format: Format}, facts, []string{blob.Digest(file)}, read), a.Close()); err != nil {
 		f.Fatal(err)
 	}

@@ -63,6 +63,9 @@ func TestAWorkerHearsOfAGoneNode(t *testing.T) {
 }
 
 func TestLossIsNoAlarm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates ten minutes of gossip")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWeb()
 		all := cluster(t, w, 5, 5)
@@ -81,6 +84,9 @@ func TestLossIsNoAlarm(t *testing.T) {
 }
 
 func TestACutLinkIsNoAlarm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates twenty minutes of gossip")
+	}
 	for name, cut := range map[string]func(*web){
 		"one way":   func(w *web) { w.setCut(addressOf(2), addressOf(1), true) },
 		"both ways": func(w *web) { w.setBoth(addressOf(2), addressOf(1), true) },
@@ -270,13 +276,13 @@ func TestStrangersAreRefusedInWords(t *testing.T) {
 		},
 		"another cluster": {
 			change: func(c *Config) { c.Cluster = "c2" },
-			words:  "it belongs to the cluster c1, this node to c2",
-			there:  "it belongs to the cluster c2, this node to c1",
+			words:  "belongs to cluster c1, not c2",
+			there:  "belongs to cluster c2, not c1",
 		},
 		"a taken id": {
 			change: func(c *Config) { c.ID = "n2" },
-			words:  "the cluster has this node's id at 10.0.0.2:7946 still, and this node is at 10.0.0.9:7946",
-			there:  "its id is taken: a node at 10.0.0.2:7946 has it, and one at 10.0.0.9:7946 claims it",
+			words:  "still lists this node at 10.0.0.2:7946 instead of 10.0.0.9:7946",
+			there:  "duplicate node ID at 10.0.0.2:7946 and 10.0.0.9:7946",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -309,7 +315,7 @@ func TestALowerIncarnationIsRefused(t *testing.T) {
 		conf = w.config(2, Server)
 		conf.Incarnation = 4
 		old := start(t, conf)
-		within(t, 10*time.Second, "it is told", func() bool { return old.log.has("was seen at 10.0.0.2:7946 in incarnation 7, and this is 4") })
+		within(t, 10*time.Second, "it is told", func() bool { return old.log.has("was seen at 10.0.0.2:7946 with incarnation 7 (local: 4)") })
 		if m, _ := one.member("n2"); m.State != Left || m.Incarnation != 7 {
 			t.Errorf("it speaks for n2: %v", m)
 		}
@@ -387,7 +393,7 @@ func TestLateSeeds(t *testing.T) {
 		time.Sleep(time.Minute)
 		two.Join("nowhere", addressOf(1))
 		time.Sleep(time.Minute)
-		if !two.log.has("can't be joined yet") {
+		if !two.log.has("failed to join gossip") {
 			t.Error("nobody was told that the join fails")
 		}
 		one := start(t, w.config(1, Server))
@@ -413,6 +419,9 @@ func TestForget(t *testing.T) {
 
 // Where many start at once, memberlist's packets alone would take a quarter of a minute to tell all of all.
 func TestManyStartAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a large cluster")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWeb()
 		var all []*node

@@ -23,14 +23,14 @@ func TestConfigIsChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*Config){
-		`the node's id: "n 1" is not an id`: func(c *Config) { c.ID = "n 1" },
-		"the cluster's id":                  func(c *Config) { c.Cluster = "" },
-		"the incarnation is 0":              func(c *Config) { c.Incarnation = 0 },
-		"neither server nor worker":         func(c *Config) { c.Meta.Role = "" },
-		"an address to bind":                func(c *Config) { c.Bind = "" },
-		"a gossip key is needed":            func(c *Config) { c.Keys = nil },
-		"has 32 bytes, not 9":               func(c *Config) { c.Keys = [][]byte{testKey, []byte("secretkey")} },
-		"gone 4 beats more":                 func(c *Config) { c.Timing = Timing{Beat: time.Second, Suspect: 2 * time.Second, Gone: 3 * time.Second} },
+		`node ID: invalid ID "n 1"`:          func(c *Config) { c.ID = "n 1" },
+		"cluster ID":                         func(c *Config) { c.Cluster = "" },
+		"the incarnation must be at least 1": func(c *Config) { c.Incarnation = 0 },
+		"neither server nor worker":          func(c *Config) { c.Meta.Role = "" },
+		"a bind address":                     func(c *Config) { c.Bind = "" },
+		"a gossip key is required":           func(c *Config) { c.Keys = nil },
+		"has 32 bytes, not 9":                func(c *Config) { c.Keys = [][]byte{testKey, []byte("secretkey")} },
+		"gone 4 beats more":                  func(c *Config) { c.Timing = Timing{Beat: time.Second, Suspect: 2 * time.Second, Gone: 3 * time.Second} },
 	} {
 		conf := good
 		change(&conf)
@@ -43,7 +43,7 @@ func TestConfigIsChecked(t *testing.T) {
 		}
 	}
 	for want, change := range map[string]func(*Config){
-		"nobody can reach a node there":            func(c *Config) { c.Bind = "0.0.0.0:0" },
+		"not a reachable address":                  func(c *Config) { c.Bind = "0.0.0.0:0" },
 		"advertise here: it must be an IP address": func(c *Config) { c.Advertise = "here" },
 		"listen on localhost:1: it must be an IP":  func(c *Config) { c.Bind = "localhost:1" },
 	} {
@@ -56,7 +56,7 @@ func TestConfigIsChecked(t *testing.T) {
 		if err := g.Run(context.Background()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
-		if err := g.Run(context.Background()); err == nil || !strings.Contains(err.Error(), "has been run before") {
+		if err := g.Run(context.Background()); err == nil || !strings.Contains(err.Error(), "already started") {
 			t.Errorf("run again: %v", err)
 		}
 	}
@@ -90,18 +90,18 @@ func TestWhoIsAdmitted(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
-	refused(node("n3/../n2", good), "is not an id")
-	refused(unreachable, "it gives no address")
-	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{metaVersion}}, "it ends too early")
-	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{9}}, "it speaks version 9")
-	refused(node("n2", old), "it tells of an earlier run")
-	refused(node("n3", card{"c2", 1, Meta{Role: Worker}}), "belongs to the cluster c2")
-	refused(node("n1", good), "this is an old copy: join")
-	refused(node("n4", good), "it was removed from the cluster")
+	refused(node("n3/../n2", good), "invalid ID")
+	refused(unreachable, "no reachable address")
+	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{metaVersion}}, "truncated")
+	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{9}}, "gossip version 9")
+	refused(node("n2", old), "outdated incarnation")
+	refused(node("n3", card{"c2", 1, Meta{Role: Worker}}), "belongs to cluster c2")
+	refused(node("n1", good), "is an old copy; join")
+	refused(node("n4", good), "was removed from the cluster")
 	for i := len(g.entries); i < maxMembers; i++ {
 		d.NotifyJoin(node(fmt.Sprintf("m%d", i), good))
 	}
-	refused(node("n9999", good), "which is the most")
+	refused(node("n9999", good), "reached the limit")
 	again := good
 	again.incarnation = 6
 	if err := d.NotifyAlive(node("n2", again)); err != nil {
@@ -137,6 +137,9 @@ func TestAMessageTellsTheAddress(t *testing.T) {
 
 // Real sockets on the loopback interface.
 func TestLoopback(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for gossip in real time")
+	}
 	t.Cleanup(func() { goleak.VerifyNone(t, goleak.IgnoreCurrent()) })
 	t.Run("three nodes", func(t *testing.T) {
 		// A key of its own: another run of this test on the machine may get the ports that this one has left.

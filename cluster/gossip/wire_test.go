@@ -89,18 +89,18 @@ func TestBadBytesAreRefusedInWords(t *testing.T) {
 	late := good.encode()
 	binary.BigEndian.PutUint32(late[len(late)-4:], 60001)
 	for want, b := range map[string][]byte{
-		"it ends too early":               {},
-		"of version 2":                    version,
-		"unknown kind 0":                  change(func(m *message) { m.kind = 0 }),
-		"unknown kind 6":                  change(func(m *message) { m.kind = kinds }),
-		"1m0.001s ago":                    late,
-		`"" is not an id`:                 change(func(m *message) { m.from = "" }),
-		`"../n" is not an id`:             change(func(m *message) { m.about = "../n" }),
-		"no address at which its sender":  change(func(m *message) { m.address = netip.AddrPort{} }),
-		"bytes: 187 are the most":         make([]byte, 1400),
-		`"n\n[ERR] gone" is not an id`:    change(func(m *message) { m.from = "n\n[ERR] gone" }),
-		`"` + strings.Repeat("x", 64):     change(func(m *message) { m.from = strings.Repeat("x", 65) }),
-		"no address at which its sender ": change(func(m *message) { m.address = netip.MustParseAddrPort("[::ffff:0.0.0.0]:1") }),
+		"truncated":                        {},
+		"message version 2":                version,
+		"unknown message kind 0":           change(func(m *message) { m.kind = 0 }),
+		"unknown message kind 6":           change(func(m *message) { m.kind = kinds }),
+		"age is 1m0.001s":                  late,
+		`"": must be 1 to 64`:              change(func(m *message) { m.from = "" }),
+		`"../n": must be 1 to 64`:          change(func(m *message) { m.about = "../n" }),
+		"no reachable sender":              change(func(m *message) { m.address = netip.AddrPort{} }),
+		"the limit is 187":                 make([]byte, 1400),
+		`"n\n[ERR] gone": must be 1 to 64`: change(func(m *message) { m.from = "n\n[ERR] gone" }),
+		`"` + strings.Repeat("x", 64):      change(func(m *message) { m.from = strings.Repeat("x", 65) }),
+		"no reachable sender ":             change(func(m *message) { m.address = netip.MustParseAddrPort("[::ffff:0.0.0.0]:1") }),
 	} {
 		if _, err := decodeMessage(b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("message: got %v, want %s", err, want)
@@ -115,16 +115,16 @@ func TestBadBytesAreRefusedInWords(t *testing.T) {
 	other := is.encode()
 	other[0] = 3
 	for want, b := range map[string][]byte{
-		"it ends too early":           is.encode()[:8],
-		"it speaks version 3":         other,
-		"field 1 twice":               appendShort(append(is.encode(), fieldRole), "worker"),
-		"neither server nor worker":   with(func(c *card) { c.meta.Role = "" }),
-		"the incarnation is 0":        with(func(c *card) { c.incarnation = 0 }),
-		`"c 1" is not an id`:          with(func(c *card) { c.cluster = "c 1" }),
-		`"nowhere" is not host:port`:  with(func(c *card) { c.meta.API = "nowhere" }),
-		"its format has 1 bytes":      appendShort(append(card{"c1", 1, Meta{Role: Server}}.encode()[:12+8], fieldFormat), "1"),
-		"up to 32 plain characters":   with(func(c *card) { c.meta.Version = "v\x1b[31m" }),
-		"it says 513 bytes of itself": make([]byte, 513),
+		"truncated":                          is.encode()[:8],
+		"gossip version 3":                   other,
+		"duplicate metadata field 1":         appendShort(append(is.encode(), fieldRole), "worker"),
+		"neither server nor worker":          with(func(c *card) { c.meta.Role = "" }),
+		"the incarnation must be at least 1": with(func(c *card) { c.incarnation = 0 }),
+		`"c 1": must be 1 to 64`:             with(func(c *card) { c.cluster = "c 1" }),
+		`"nowhere" must be host:port`:        with(func(c *card) { c.meta.API = "nowhere" }),
+		"format field has 1 bytes":           appendShort(append(card{"c1", 1, Meta{Role: Server}}.encode()[:12+8], fieldFormat), "1"),
+		"at most 32 printable characters":    with(func(c *card) { c.meta.Version = "v\x1b[31m" }),
+		"has 513 bytes":                      make([]byte, 513),
 	} {
 		if _, err := decodeCard(b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("card: got %v, want %s", err, want)

@@ -42,7 +42,7 @@ func TestEncryptTo(t *testing.T) {
 	if _, err := newTestKey(t).Decrypt(bytes.NewReader(file.Bytes())); !errors.Is(err, ErrNotForKey) {
 		t.Errorf("another key: %v", err)
 	}
-	if _, err := person.Decrypt(strings.NewReader("age-encryption.org/v1\nnonsense")); err == nil || !strings.Contains(err.Error(), "head is damaged") {
+	if _, err := person.Decrypt(strings.NewReader("age-encryption.org/v1\nnonsense")); err == nil || !strings.Contains(err.Error(), "header is corrupt") {
 		t.Errorf("a head that makes no sense: %v", err)
 	}
 }
@@ -56,7 +56,7 @@ func TestKeysOfPersons(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "there is none", "# only\n": "there is none", private + "\n" + private: "more than one", "age1x": "with one key", private[:40]: "with one key",
+		"": "contains no key", "# only\n": "contains no key", private + "\n" + private: "more than one", "age1x": "with one key", private[:40]: "with one key",
 	} {
 		if _, err := ParseKey([]byte(text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), private[:30]) {
 			t.Errorf("%q: %v, want %s", text, err, want)

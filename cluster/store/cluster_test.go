@@ -251,7 +251,7 @@ func TestNoVoteWithAFullDisk(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		member.Voter = true
-		if err := a.PutServer(t.Context(), member); err == nil || !strings.Contains(err.Error(), "does not take the log") {
+		if err := a.PutServer(t.Context(), member); err == nil || !strings.Contains(err.Error(), "is not replicating") {
 			t.Errorf("a vote for a server with a full disk: %v", err)
 		}
 		if _, refuses := a.Unreached()["b"]; !refuses {

@@ -103,6 +103,9 @@ func TestLogStoreCommitIndexIsWrittenWithTheNextEntries(t *testing.T) {
 
 // The log store does what a map does, also across reopening and across a crash, which is a copy of the file taken while it is open.
 func TestLogStoreIsAMap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("creates a hundred databases on disk")
+	}
 	root := t.TempDir()
 	n := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -262,6 +265,7 @@ func TestVoteFileDoesNotGrow(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer v.close()
+	v.db.NoSync = true // the test is about size
 	before, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)

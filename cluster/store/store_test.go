@@ -150,6 +150,9 @@ func TestACommandOfAnotherTermChangesNothing(t *testing.T) {
 
 // Snapshots keep the log short, and a start from a snapshot gives the same facts.
 func TestTheLogStaysBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("syncs hundreds of entries to disk")
+	}
 	dir := t.TempDir()
 	opts := Options{Dir: dir, SnapshotEntries: 50}
 	s := start(t, opts)
@@ -194,7 +197,7 @@ func TestTheLogStaysBounded(t *testing.T) {
 	for _, p := range snaps {
 		damage(t, p)
 	}
-	if _, err := Open(Options{Dir: dir, ID: "n1"}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "put back a copy") {
+	if _, err := Open(Options{Dir: dir, ID: "n1"}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "restore a copy") {
 		t.Errorf("all snapshots damaged: %v", err)
 	}
 }
@@ -321,7 +324,12 @@ func TestNoWakeupIsLost(t *testing.T) {
 	for range 4 {
 		wg.Go(func() {
 			for v := s.View(); v.Events.Len() < 200; v = s.View() {
-				<-s.Changed(v.Index)
+				select {
+				case <-s.Changed(v.Index):
+				case <-time.After(time.Minute):
+					t.Errorf("no wakeup after index %d", v.Index)
+					return
+				}
 			}
 		})
 	}
@@ -367,7 +375,7 @@ func TestFullDisk(t *testing.T) {
 	// Each failure costs the leader its term. The elections that follow are written down all the same.
 	term := s.raft.Load().CurrentTerm()
 	until(t, "two more elections", func() bool {
-		if _, err = s.Propose(context.Background(), event(n)); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), "make room") {
+		if _, err = s.Propose(context.Background(), event(n)); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), "free space") {
 			t.Fatalf("later: %v", err)
 		}
 		return s.raft.Load().CurrentTerm() > term+1

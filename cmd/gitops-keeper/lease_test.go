@@ -17,6 +17,9 @@ import (
 // TestLeaseOfAnAgentThatHangs has an agent renew the lease of a program, a keeper kill what has none, and then the agent stopped with SIGSTOP, and ended: the program is dead
 // when its lease is over, neither earlier nor later.
 func TestLeaseOfAnAgentThatHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs root and waits for real leases to expire")
+	}
 	for _, sig := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		for late := true; late && !t.Failed(); {
 			t.Run(sig.String(), func(t *testing.T) { late = agentThatHangs(t, sig) })
