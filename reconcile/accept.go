@@ -225,30 +225,30 @@ func (a *accepting) holds(gone []string) []state.Reason {
 	}
 	var why []state.Reason
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		why = append(why, state.Reason{ID: ReasonFirst, Message: "the first revision of a new source waits for a person: look at `gitopsctl plan`, then `" + approve + "`"})
+		why = append(why, state.Reason{ID: ReasonFirst, Message: "the first revision of a new source needs approval: review `gitopsctl plan`, then run `" + approve + "`"})
 	}
 	switch a.in.Relation {
 	case RelationRewind:
-		why = append(why, state.Reason{ID: ReasonRewind, Message: fmt.Sprintf("%s is older than %s, which runs: somebody moved %s back; if that was meant, `%s`, else push the newer commit again",
+		why = append(why, state.Reason{ID: ReasonRewind, Message: fmt.Sprintf("%s is older than the deployed commit %s because %s was moved back; if this is intended, run `%s`, otherwise push the newer commit again",
 			rev, short(a.src.Accepted), rev.Ref, approve)})
 	case RelationUnknown:
-		why = append(why, state.Reason{ID: ReasonRewind, Message: fmt.Sprintf("it can't be told whether %s is older than %s, which runs: the repository no longer gives the commits between them; look at `gitopsctl plan`, then `%s`",
+		why = append(why, state.Reason{ID: ReasonRewind, Message: fmt.Sprintf("cannot determine whether %s is older than the deployed commit %s: the commits between them are missing; review `gitopsctl plan`, then run `%s`",
 			rev, short(a.src.Accepted), approve)})
 	}
 	if r, yes := a.renamed(gone); yes {
-		r.Message += "; if that was meant, `" + approve + "`"
+		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
 	if r, hides := a.checkHiddenData(); hides {
-		r.Message += "; if that was meant, `" + approve + "`"
+		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
 	if r, over := a.overBudget(gone); over {
-		r.Message += "; if that was meant, `" + approve + "`"
+		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
 	if r, over := a.overChange(); over {
-		r.Message += "; look at `gitopsctl plan`, then `" + approve + "`"
+		r.Message += "; review `gitopsctl plan`, then run `" + approve + "`"
 		why = append(why, r)
 	}
 	return why
@@ -279,7 +279,7 @@ func (a *accepting) overChange() (state.Reason, bool) {
 			}
 		}
 	}
-	return state.Reason{ID: ReasonChanges, Message: fmt.Sprintf("it changes %d of %d services, and changeBudget lets %d%% change at once", changed, services, budget)}, changed*100 > services*budget
+	return state.Reason{ID: ReasonChanges, Message: fmt.Sprintf("the revision changes %d of %d services, more than the changeBudget of %d%%", changed, services, budget)}, changed*100 > services*budget
 }
 
 // yes says whether a person let the revision go on, whatever it is that it waits for.
@@ -309,11 +309,11 @@ func (a *accepting) renamed(gone []string) (state.Reason, bool) {
 			for _, vol := range a.v.Volumes.All() {
 				follows := vol.Value.Kind == manifest.MountVolume && next != nil && slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Value.Name })
 				if vol.Value.Stack == name && vol.Value.Kind != manifest.MountBind && !follows {
-					stay := "stay under the old name"
+					stay := "stays under the old name"
 					if a.withVolumes(old.Value) {
-						stay = "would be removed with the old name"
+						stay = "would be deleted with the old stack"
 					}
-					return state.Reason{ID: ReasonRenamed, Message: fmt.Sprintf("stack %s seems to be called %s now; its data (%s and what else it has) %s, and %s would start empty: give it the old name, with `name: %s`",
+					return state.Reason{ID: ReasonRenamed, Message: fmt.Sprintf("stack %s appears to be renamed to %s; its data (including %s) %s, and %s would start empty: keep the old name with `name: %s`",
 						name, f.Name, vol.Value.Name, stay, f.Name, name)}, true
 				}
 			}
@@ -399,12 +399,12 @@ func (a *accepting) overBudget(gone []string) (state.Reason, bool) {
 	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
 	switch {
 	case over(len(gone), stacks):
-		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("it removes %d of %d stacks (%s), the budget is %d%%", len(gone), stacks, strings.Join(gone, ", "), budget)}, true
+		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("the revision removes %d of %d stacks (%s); the prune budget is %d%%", len(gone), stacks, strings.Join(gone, ", "), budget)}, true
 	case over(lost, services):
-		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("it removes %d of %d services, the budget is %d%%", lost, services, budget)}, true
+		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("the revision removes %d of %d services; the prune budget is %d%%", lost, services, budget)}, true
 	}
 	if data, of := a.lostVolumes(gone); over(len(data), of) {
-		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("it removes %d of %d volumes with their data (%s), the budget is %d%%", len(data), of, strings.Join(data, ", "), budget)}, true
+		return state.Reason{ID: ReasonBudget, Message: fmt.Sprintf("the revision deletes %d of %d volumes with their data (%s); the prune budget is %d%%", len(data), of, strings.Join(data, ", "), budget)}, true
 	}
 	return state.Reason{}, false
 }
@@ -432,7 +432,7 @@ func (a *accepting) owned(name string) state.Reason {
 	if !ok || e.Value.Source == a.in.Source || e.Value.Removing {
 		return state.Reason{}
 	}
-	return state.Reason{ID: ReasonOwned, Message: fmt.Sprintf("stack %s belongs to source %s: give one of them another name", name, e.Value.Source)}
+	return state.Reason{ID: ReasonOwned, Message: fmt.Sprintf("stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)}
 }
 
 // stack says what the revision means for one stack.
@@ -495,7 +495,7 @@ func (a *accepting) stack(f manifest.FoundStack, spec *manifest.Stack, problems 
 			item = append(a.store(release, spec), Move(a.v, &next, release, a.now())...)
 			Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
 		}
-		step.Action, step.Reason = ActAccept, state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("%s asks for it", rev)}
+		step.Action, step.Reason = ActAccept, state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("deploying %s", rev)}
 	}
 	item = append(item, state.Put(f.Name, entry.Version, next))
 	a.plan.Items = append(a.plan.Items, item)
@@ -513,7 +513,7 @@ func (a *accepting) tooNew(spec *manifest.Stack) *state.Reason {
 	if key == "" {
 		return nil
 	}
-	return &state.Reason{ID: ReasonUpgrade, Message: fmt.Sprintf("%s has %s, and a node of the cluster has a gitopsd that is too old for it: upgrade all, then `gitopsctl sync %s`", who, key, spec.Name)}
+	return &state.Reason{ID: ReasonUpgrade, Message: fmt.Sprintf("%s uses %s, which an older gitopsd in the cluster does not support: upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name)}
 }
 
 // newKey finds a key that nodes would leave out which read the log up to a format only, and who has it.
@@ -572,7 +572,7 @@ func (a *accepting) held(old state.Stack, spec *manifest.Stack) *state.Reason {
 	case old.Suspended != nil:
 		return old.Suspended
 	case spec != nil && spec.Suspended:
-		return &state.Reason{ID: ReasonSuspended, Message: "its settings in Git say suspend: true"}
+		return &state.Reason{ID: ReasonSuspended, Message: "suspended in Git (suspend: true)"}
 	}
 	return nil
 }
@@ -596,7 +596,7 @@ func firstError(ps []manifest.Problem) string {
 			return shortened(p).String()
 		}
 	}
-	return "it does not render"
+	return "the stack failed to render"
 }
 
 // stalledLater says whether the applied release was Deployed, and stalled since for want of a node: that is no failure of its rollout.
@@ -620,7 +620,7 @@ func Follow(s *state.Stack, to state.Applied, now time.Time) {
 			last.Kind, last.Reason = state.Deployed, state.Reason{}
 		case last.Kind == "":
 			last.Kind, last.Ended = state.Superseded, now
-			last.Reason = state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("%s came before it was ready", to.Revision)}
+			last.Reason = state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("superseded by %s before it was ready", to.Revision)}
 		}
 		s.History = append([]state.Outcome{last}, s.History...)
 		if oldest := state.KeepHistory; len(s.History) > oldest {

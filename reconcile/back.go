@@ -60,6 +60,8 @@ func (s *stackRun) whyBack(name string, svc state.Service) state.Reason {
 	switch o := s.next.Outcome; {
 	case svc.Bad == "":
 		return state.Reason{}
+	case svc.BadReason.ID != "":
+		return svc.BadReason
 	case o.Kind != state.RolledBack:
 		return svc.Reason
 	default:
@@ -106,7 +108,7 @@ func (s *stackRun) goesBack(name string, svc *state.Service) bool {
 		if mustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
 			return false
 		}
-		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, went back", other)}
+		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("dependency %s was rolled back", other)}
 		return true
 	}
 	back := s.entry.Value.Back
@@ -210,7 +212,7 @@ func NotUndone(v *state.View, stack, from, to string) string {
 	if len(did) == 0 {
 		return ""
 	}
-	return "; what " + strings.Join(did, " and ") + " did is not undone"
+	return "; changes made by " + strings.Join(did, " and ") + " are not undone"
 }
 
 // recordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.

@@ -444,7 +444,7 @@ func (s *stackRun) follow(name string, svc *state.Service, target *manifest.Serv
 				svc.Reason = state.Reason{}
 			}
 			s.step(Step{Action: ActReplace, Cause: CauseRevision, Service: name, Revision: svc.Revision,
-				Reason: state.Reason{ID: rollout.ReasonRestart, Message: fmt.Sprintf("%s, which it depends on with restart, was replaced", dep.Service)}})
+				Reason: state.Reason{ID: rollout.ReasonRestart, Message: fmt.Sprintf("dependency %s was replaced (depends_on with restart: true)", dep.Service)}})
 		}
 		if svc.After == nil {
 			svc.After = map[string]int{}
@@ -466,7 +466,7 @@ func (s *stackRun) hold(svc *state.Service, target *manifest.Service) state.Reas
 			svc.Step != state.StepRollback && (up.Step == state.StepUpdating && !s.idle(up) || up.Step == state.StepMonitoring && !s.started(dep, up)): // which may take days, and what goes back can't wait for that
 			return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("waiting for %s to be updated", dep.Service)}
 		case up.Step == state.StepPaused:
-			stalled = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, stalled: %s", dep.Service, up.Reason.Message)}
+			stalled = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("dependency %s stalled: %s", dep.Service, up.Reason.Message)}
 		case dep.Condition == manifest.Completed:
 			switch why := s.uncompleted(dep.Service, *up); {
 			case why.ID != ReasonDependency:
@@ -490,14 +490,14 @@ func (s *stackRun) ended(name string, svc state.Service) {
 	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
 		st.Reason.Message = "all tasks completed"
 		if goesOn, _ := s.runOf(name, svc); goesOn {
-			st.Reason.Message = "it runs on, and is not waited for any longer"
+			st.Reason.Message = "the job is still running; the rollout no longer waits for it"
 		}
 	}
 	switch {
 	case svc.Step == state.StepPaused:
-		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, rollout.ReasonPaused), Message: "the rollout stopped: " + explainPause(s.v, s.key, &svc).Message}
+		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, rollout.ReasonPaused), Message: "rollout paused: " + explainPause(s.v, s.key, &svc).Message}
 	case svc.Bad != "":
-		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, ReasonRolledBack), Message: fmt.Sprintf("%s runs again: %s", svc.Revision, svc.Reason.Message)}
+		st.Reason = state.Reason{ID: cmp.Or(svc.Reason.ID, ReasonRolledBack), Message: fmt.Sprintf("rolled back to %s: %s", svc.Revision, svc.Reason.Message)}
 	}
 	s.step(st)
 }
@@ -770,7 +770,7 @@ func (s *stackRun) outcome() {
 	kind, why, to := state.Deployed, state.Reason{ID: ReasonDone, Message: "every service is healthy"}, manifest.Revision{}
 	switch {
 	case stalled != nil:
-		kind, why = state.Stalled, state.Reason{ID: cmp.Or(stalled.Reason.ID, rollout.ReasonPaused), Message: cmp.Or(stalled.Reason.Message, "a rollout stopped, and has not come right yet")}
+		kind, why = state.Stalled, state.Reason{ID: cmp.Or(stalled.Reason.ID, rollout.ReasonPaused), Message: cmp.Or(stalled.Reason.Message, "a rollout is paused and has not recovered")}
 	case held:
 		kind, why = state.Stalled, denied
 	case back != nil:

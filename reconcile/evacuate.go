@@ -207,11 +207,11 @@ func (s *stackRun) evacuate(name string, svc *state.Service, target *manifest.Se
 		aside := func(t rollout.Task) bool { return twofold(*svc, target) && slices.Contains(svc.Aside, t.Spec) }
 		switch drains := s.drains(last.Node); {
 		case !displaced && !active(svc.Step) && aside(tasks[0]) && s.drains(tasks[0].Node): // the rollout stopped after its switch, and nothing else ends what it left
-			item = append(item, s.stopDisplaced(name, tasks[0], "gets no requests, and "+s.displaced[tasks[0].ID]))
+			item = append(item, s.stopDisplaced(name, tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
 		case !displaced: // its replacement is there: a node that drains does not wait for it for ever
 			if !last.Report.Ready() && !s.underWay(slot, target) {
-				item = append(item, s.stopDrained(name, tasks, &spare, last.ID+" is not ready "+target.Update.Deadline.String()+" after it was made")...)
+				item = append(item, s.stopDrained(name, tasks, &spare, last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)
 			}
 			continue
 		case active(svc.Step), !last.Current && !drains: // the rollout's, or a person's
@@ -228,7 +228,7 @@ func (s *stackRun) evacuate(name string, svc *state.Service, target *manifest.Se
 					switch {
 					case len(tasks) < 2: // it goes on until the new one can
 					case aside(t):
-						item = append(item, s.stopDisplaced(name, t, "gets no requests, and makes room: "+why))
+						item = append(item, s.stopDisplaced(name, t, "receives no traffic and is stopped to free its slot: "+why))
 					case t.ID == last.ID && !last.Report.Ready() && last.Done.IsZero(): // it was to replace another one
 						item = append(item, s.stopDisplaced(name, last, "never became ready, and "+why))
 					}
@@ -238,7 +238,7 @@ func (s *stackRun) evacuate(name string, svc *state.Service, target *manifest.Se
 			}
 		}
 		if s.nowhere[slot.Number] {
-			item = append(item, s.stopDrained(name, tasks, &spare, "there is no other place for the task")...)
+			item = append(item, s.stopDrained(name, tasks, &spare, "the task fits on no other node")...)
 		}
 	}
 	return item
@@ -281,7 +281,7 @@ func (s *stackRun) stopDrained(name string, tasks []rollout.Task, spare *int, wh
 			}
 			*spare--
 		}
-		item = append(item, s.stopDisplaced(name, t, fmt.Sprintf("%s drains, and %s", nodeName(s.v, t.Node), why)))
+		item = append(item, s.stopDisplaced(name, t, fmt.Sprintf("%s is draining, and %s", nodeName(s.v, t.Node), why)))
 	}
 	return item
 }
@@ -297,7 +297,7 @@ func (s *stackRun) whyStop(m rollout.Move) state.Reason {
 	why := s.displaced[m.Task]
 	switch {
 	case s.pins != nil && m.Why.ID == rollout.ReasonScale:
-		return state.Reason{ID: ReasonDisplaced, Message: cmp.Or(why, "its node is not eligible any more, or has another task of the service")}
+		return state.Reason{ID: ReasonDisplaced, Message: cmp.Or(why, "its node is no longer eligible or already runs a task of the service")}
 	case why != "":
 		return state.Reason{ID: ReasonDisplaced, Message: m.Why.Message + ": " + why}
 	}

@@ -36,7 +36,7 @@ func (s *stackRun) gate() bool {
 		s.moved = Move(s.v, st, *rel, s.now.Log)
 		Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
 		st.Waits, st.Approved = nil, ""
-		s.step(Step{Action: ActAccept, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("%s asks for it", w.Revision)}})
+		s.step(Step{Action: ActAccept, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("deploying %s", w.Revision)}})
 		return true
 	}
 	if st.Waits == nil || *st.Waits != *why {
@@ -53,9 +53,9 @@ func (s *stackRun) awaited(rel *state.Release) *state.Reason {
 	case s.next.Approved == s.next.Wanted.Approval():
 		return nil
 	case rel.Stack.Approval:
-		return &state.Reason{ID: ReasonApproval, Message: fmt.Sprintf("each change of it waits for a person: look at `gitopsctl plan`, then %s", approve)}
+		return &state.Reason{ID: ReasonApproval, Message: fmt.Sprintf("changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)}
 	case s.now.Calendar == nil:
-		return &state.Reason{ID: ReasonWindow, Message: "its sync windows can't be read here"}
+		return &state.Reason{ID: ReasonWindow, Message: "cannot evaluate the sync windows: no calendar is configured"}
 	}
 	wall := s.now.Wall.UTC().Round(0)
 	opens := rel.Stack.Opens(s.now.Calendar, wall)
@@ -63,8 +63,8 @@ func (s *stackRun) awaited(rel *state.Release) *state.Reason {
 	case opens.Equal(wall):
 		return nil
 	case opens.IsZero():
-		return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("its sync windows never open; %s lets it go on now", approve)}
+		return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("the sync windows never open; run %s to deploy now", approve)}
 	}
 	s.look(opens)
-	return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("its next sync window opens on %s; %s lets it go on now", opens.Format(stamp), approve)}
+	return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("the next sync window opens at %s; run %s to deploy now", opens.Format(stamp), approve)}
 }

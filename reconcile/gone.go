@@ -77,7 +77,7 @@ const stamp = "2006-01-02 15:04:05 UTC"
 func absence(v *state.View, id string) string {
 	e, known := v.Nodes.Get(id)
 	if known && e.Value.Gone != nil {
-		return nodeName(v, id) + ", which is gone"
+		return nodeName(v, id) + ", which is unreachable"
 	}
 	if known && e.Value.Stuck != "" {
 		return nodeName(v, id) + ", which is stuck"
@@ -145,9 +145,9 @@ func (s *stackRun) settleAbsent(slots []rollout.Slot, gone map[int][]rollout.Tas
 		}
 	}
 	if waiting > 0 {
-		who := fmt.Sprintf("%s.%d waits", state.ServiceKey(s.name, target.Name), first)
+		who := fmt.Sprintf("%s.%d is not rescheduled", state.ServiceKey(s.name, target.Name), first)
 		if waiting > 1 {
-			who += fmt.Sprintf(", as %s more", state.Count(waiting-1, "task"))
+			who = fmt.Sprintf("%d tasks of %s are not rescheduled", waiting, s.key)
 		}
 		s.away.why = state.Reason{ID: says.ID, Message: who + ": " + says.Message}
 	}
@@ -202,7 +202,7 @@ func (s *stackRun) settleReturned(slot *rollout.Slot, target *manifest.Service) 
 	well := original.Report.Ready() && !original.Since.Before(node.Value.Booted)
 	switch kept := target.Disconnect == manifest.KeepOriginal && len(live) == 2 && original.Current && s.displaced[original.ID] == ""; {
 	case kept && well && !s.now.Log.Before(trusted):
-		without(replacement, fmt.Sprintf("%s is back on %s, and the service keeps the original", original.ID, nodeName(s.v, original.Node)))
+		without(replacement, fmt.Sprintf("%s is back on %s (disconnect: keep-original)", original.ID, nodeName(s.v, original.Node)))
 	case kept && s.now.Log.Before(end):
 		without(original, "")
 		wake := end
@@ -212,7 +212,7 @@ func (s *stackRun) settleReturned(slot *rollout.Slot, target *manifest.Service) 
 		s.plan.wake(s.name, wake)
 	case well && !replacement.Report.Ready(): // it serves until the replacement does
 	default:
-		without(original, fmt.Sprintf("%s took its place while its node was gone", replacement.ID))
+		without(original, fmt.Sprintf("replaced by %s while its node was unreachable", replacement.ID))
 	}
 }
 
@@ -237,14 +237,14 @@ func (s *stackRun) dataAway(slot int, here bool, target *manifest.Service) state
 	if absent && here || !absent && !stuck(s.v, vol.Node) {
 		return state.Reason{}
 	}
-	out := fmt.Sprintf("its data (%s %s) are on %s", vol.Kind, vol.Name, absence(s.v, vol.Node))
+	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, absence(s.v, vol.Node))
 	if !absent {
-		return away("%s. It goes on when that is mended", out)
+		return away("%s. See `gitopsctl node ls` for the node's problem", out)
 	}
 	if s.node(vol.Node) != nil {
-		out += ". It goes on when the node is back"
+		out += ". It resumes when the node returns"
 	}
-	return away("%s. To give the data up and start empty on another node, `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
+	return away("%s. To abandon the data and start empty on another node, run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }
 
 func away(format string, args ...any) state.Reason {
@@ -258,15 +258,15 @@ func (s *stackRun) waits(gone []rollout.Task, target *manifest.Service) state.Re
 		name := nodeName(s.v, t.Node)
 		switch {
 		case e.Value.Gone != nil && e.Value.Gone.Held:
-			return away("%s is on %s, as are many nodes. It goes on when the node is back; if the node is truly down, `gitopsctl node confirm-gone %s`", t.ID, absence(s.v, t.Node), name)
+			return away("%s. Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", describeHeldNodes(s.v), name)
 		case target.Exclusive && !s.exclusive(t.Spec):
-			return away("%s was made before the service was exclusive, and may run on %s. It goes on when the node is back; if the node stays away, `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
+			return away("%s was created before the service became exclusive and may still run on %s. Bring the node back, or run `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // it gets that when it is to run
-			return away("%s may still have its fixed address on %s. It goes on when the node is back; if the node stays away, `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
+			return away("%s may still hold its fixed address on %s. Bring the node back, or run `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
 		}
 		if end := s.leaseEnds(t.Task); !end.IsZero() {
 			s.plan.wake(s.name, end)
-			return state.Reason{ID: rollout.ReasonLease, Message: fmt.Sprintf("%s is exclusive and may run until its lease is over, on %s. It is replaced then", t.ID, absence(s.v, t.Node))}
+			return state.Reason{ID: rollout.ReasonLease, Message: fmt.Sprintf("exclusive task %s may still run on %s. It is replaced when its lease expires", t.ID, absence(s.v, t.Node))}
 		}
 	}
 	return state.Reason{}
@@ -297,7 +297,7 @@ func (s *stackRun) clear(name string) state.Item {
 
 // giveUp has a task on a node that is gone stopped, when the node returns.
 func (s *stackRun) giveUp(name string, t rollout.Task) state.Item {
-	why := state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("another task took its place: it is on %s", absence(s.v, t.Node))}
+	why := state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("replaced because it is on %s", absence(s.v, t.Node))}
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, why
 	s.step(Step{Action: ActStop, Cause: CauseHeal, Service: name, Task: t.ID, Node: t.Node, Revision: t.Revision, Reason: why})
 	return state.Item{state.Put(t.ID, t.Version, t.Task)}
@@ -310,7 +310,7 @@ func (s *stackRun) whyLost(slot int, why state.Reason) state.Reason {
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("replaces %s of %s", last.ID, absence(s.v, last.Node))}
+	return state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("replaces %s on %s", last.ID, absence(s.v, last.Node))}
 }
 
 // tellAway has the service say which of its slots wait for their nodes. What a rollout ended with tells more, and so does that there is no room.
@@ -332,4 +332,19 @@ func passedOver(slots []rollout.Slot) bool {
 	return slices.ContainsFunc(slots, func(slot rollout.Slot) bool {
 		return !slot.Extra && !slot.Away && slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool { return t.Desired != state.DesiredStop && !t.Current })
 	})
+}
+
+// describeHeldNodes names the unreachable nodes whose tasks wait for an operator's confirmation.
+func describeHeldNodes(v *state.View) string {
+	var names []string
+	for id, e := range v.Nodes.All() {
+		if e.Value.Gone != nil && e.Value.Gone.Held {
+			names = append(names, nodeName(v, id))
+		}
+	}
+	if len(names) == 1 {
+		return names[0] + " is unreachable"
+	}
+	slices.Sort(names)
+	return listSome(names) + " are unreachable"
 }

@@ -93,9 +93,9 @@ func (s *stackRun) scheduled(name string, e state.Entry[state.Service], svc stat
 
 // tell says when a new spec runs first: nothing starts because of it.
 func (r *runs) tell() {
-	why := state.Reason{ID: ReasonScheduled, Message: "its schedule is suspended"}
+	why := state.Reason{ID: ReasonScheduled, Message: "the schedule is suspended"}
 	if t := r.svc.Ticks; t != nil && !t.Next.IsZero() {
-		why.Message = "it runs next on " + r.svc.Ticks.Next.Format(stamp)
+		why.Message = "next run at " + r.svc.Ticks.Next.Format(stamp)
 	}
 	r.step(Step{Action: ActUpdate, Cause: CauseRevision, Service: r.name, Revision: r.svc.Revision, Reason: why})
 }
@@ -123,7 +123,7 @@ func (r *runs) gather() {
 		switch {
 		case t.Desired == state.DesiredStop:
 		case spec == nil || spec.Schedule == nil:
-			r.stop(t, state.Reason{ID: rollout.ReasonUpdate, Message: "the service runs by a schedule from now on"})
+			r.stop(t, state.Reason{ID: rollout.ReasonUpdate, Message: "the service now runs on a schedule"})
 		case over(t.Report):
 			r.ended(t)
 		default:
@@ -160,7 +160,7 @@ func failedRun(r state.Report) state.Reason {
 	if r.Reason.ID == ReasonMissed {
 		return r.Reason
 	}
-	return state.Reason{ID: ReasonJobFailed, Message: "its run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode))}
+	return state.Reason{ID: ReasonJobFailed, Message: "run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode))}
 }
 
 // end has a run end that goes on, or may.
@@ -216,7 +216,7 @@ func begun(r state.Report) bool {
 
 // missed is why a tick has no run.
 func missed(tick time.Time, sched *manifest.Schedule, because string) state.Reason {
-	why := fmt.Sprintf("the run of %s did not begin within its startingDeadline of %s", tick.Format(stamp), sched.StartingDeadline)
+	why := fmt.Sprintf("the run scheduled for %s did not start within its startingDeadline of %s", tick.Format(stamp), sched.StartingDeadline)
 	if because != "" {
 		why += ": " + because
 	}
@@ -233,7 +233,7 @@ func (s *stackRun) overdue(t state.Task, spec *manifest.Service) state.Reason {
 		s.plan.wake(s.name, end)
 		return state.Reason{}
 	}
-	return state.Reason{ID: ReasonJobDeadline, Message: fmt.Sprintf("it took longer than its deadline of %s", limit)}
+	return state.Reason{ID: ReasonJobDeadline, Message: fmt.Sprintf("exceeded its deadline of %s", limit)}
 }
 
 // tick is the tick that is to make a run now; zero = there is none.
@@ -310,7 +310,7 @@ func (r *runs) begin(tick time.Time) {
 		}
 		return
 	}
-	why := state.Reason{ID: ReasonTick, Message: "its schedule says " + tick.Format(stamp)}
+	why := state.Reason{ID: ReasonTick, Message: "scheduled for " + tick.Format(stamp)}
 	if asked != nil {
 		why, r.run.Request = asked.Why, asked.Request
 	} else {
@@ -323,7 +323,7 @@ func (r *runs) begin(tick time.Time) {
 				if noPlace(r.svc.Reason) {
 					because = r.svc.Reason.Message
 				} else if before := r.before(); before != "" && sched.Concurrency == manifest.ConcurrencyForbid {
-					because = before + " goes on"
+					because = before + " is still running"
 				}
 				r.svc.Reason = missed(tick, sched, because)
 				r.step(Step{Action: ActRefuse, Service: r.name, Revision: r.svc.Revision, Reason: r.svc.Reason})
@@ -350,9 +350,9 @@ func (r *runs) begin(tick time.Time) {
 		switch {
 		case !r.goesOn(t):
 		case r.lost(t):
-			r.end(t, state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("%s began, and did not wait for it: it was on %s", id, absence(r.v, t.Node))})
+			r.end(t, state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("%s started without waiting for this run, which was on %s", id, absence(r.v, t.Node))})
 		case sched.Concurrency == manifest.ConcurrencyReplace:
-			r.end(t, state.Reason{ID: ReasonReplacedRun, Message: fmt.Sprintf("%s takes its place, as concurrency: replace says", id)})
+			r.end(t, state.Reason{ID: ReasonReplacedRun, Message: fmt.Sprintf("replaced by %s (concurrency: replace)", id)})
 		}
 	}
 	if asked != nil {
@@ -599,7 +599,7 @@ func (s *stackRun) uncompleted(job string, svc state.Service) state.Reason {
 	case goesOn:
 		return state.Reason{ID: ReasonDependency, Message: fmt.Sprintf("waiting for %s to complete", job)}
 	case failed != nil:
-		return state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("%s, which it depends on, failed: %s", job, failed.Message)}
+		return state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("dependency %s failed: %s", job, failed.Message)}
 	}
 	return state.Reason{}
 }
@@ -631,11 +631,11 @@ func RunJob(v *state.View, stack, service, request string, why state.Reason, now
 	target, next := &spec.Value.Service, e.Value
 	switch {
 	case !known || next.Removing:
-		return nil, "", fmt.Errorf("%s is not rolled out", key)
+		return nil, "", fmt.Errorf("%s is not deployed", key)
 	case !target.Job():
-		return nil, "", fmt.Errorf("%s runs all the time: `gitopsctl restart %s` replaces its tasks", key, key)
+		return nil, "", fmt.Errorf("%s is not a job: run `gitopsctl restart %s` to replace its tasks", key, key)
 	case next.Asked != nil && target.Schedule != nil:
-		return nil, "", fmt.Errorf("a run of %s was asked for already, and waits to begin", key)
+		return nil, "", fmt.Errorf("a run of %s is already waiting to start", key)
 	}
 	next.Asked = &state.Asked{Request: request, Why: why}
 	if target.Schedule == nil {
@@ -646,8 +646,8 @@ func RunJob(v *state.View, stack, service, request string, why state.Reason, now
 		r, _ := v.Reports.Get(id)
 		goesOn := !over(r.Value) && r.Value.Phase != state.PhaseGone && t.Value.Desired != state.DesiredStop
 		if n, _ := v.Nodes.Get(t.Value.Node); goesOn && n.Value.Gone == nil && (target.Schedule == nil || target.Schedule.Concurrency == manifest.ConcurrencyForbid) {
-			return nil, "", fmt.Errorf("%s goes on, and no other run of %s begins before its end", id, key)
+			return nil, "", fmt.Errorf("%s is still running: wait for it to finish before running %s again", id, key)
 		}
 	}
-	return state.Item{state.Put(key, e.Version, next)}, key + " runs now", nil
+	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
 }

@@ -98,11 +98,11 @@ func leased(v *state.View, id string, now Now) error {
 			continue
 		}
 		if e.Value.Gone == nil {
-			return fmt.Errorf("%s is exclusive, and may run on %s: `gitopsctl node drain %s` first; where the machine does not answer, stop it, and remove it when it counts as gone",
+			return fmt.Errorf("exclusive task %s may be running on %s: run `gitopsctl node drain %s` first; if the machine does not respond, power it off and remove it once it is listed as gone",
 				task, nodeName(v, id), nodeName(v, id))
 		}
 		if end := d.leaseEnds(t.Value); !end.IsZero() {
-			return fmt.Errorf("%s is exclusive, and may run on %s until its lease is over, in %s: try again then", task, nodeName(v, id), end.Sub(now.Log).Round(time.Second))
+			return fmt.Errorf("exclusive task %s may run on %s until its lease expires: try again in %s", task, nodeName(v, id), end.Sub(now.Log).Round(time.Second))
 		}
 	}
 	return nil

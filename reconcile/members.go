@@ -89,7 +89,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation {
 				back[s.Node] = true
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation
-				plan.node(ActReturn, s.Node, e, state.Reason{ID: ReasonReturned, Message: fmt.Sprintf("%s is back, after %s", nodeName(v, s.Node), now.Log.Sub(was.Since).Round(time.Second))})
+				plan.node(ActReturn, s.Node, e, state.Reason{ID: ReasonReturned, Message: fmt.Sprintf("%s is back after %s", nodeName(v, s.Node), now.Log.Sub(was.Since).Round(time.Second))})
 			}
 		case (s.Presence == PresenceLeft || s.Presence == PresenceUnheard) && s.For < LeftGrace:
 			later(LeftGrace - s.For)
@@ -103,7 +103,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				continue
 			}
 			e.Value.Stuck = unreached
-			plan.node(ActStuck, s.Node, e, state.Reason{ID: ReasonUnreached, Message: nodeName(v, s.Node) + " gets no new tasks: " + unreached})
+			plan.node(ActStuck, s.Node, e, state.Reason{ID: ReasonUnreached, Message: nodeName(v, s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck)})
 		}
 	}
 	var lately []string // those that the log knows to be gone
@@ -125,9 +125,9 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 	for _, s := range went {
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
-		why := state.Reason{ID: ReasonGone, Message: fmt.Sprintf("%s is not heard any more", nodeName(v, s.Node))}
+		why := state.Reason{ID: ReasonGone, Message: fmt.Sprintf("%s is unreachable", nodeName(v, s.Node))}
 		if s.Presence == PresenceLeft {
-			why.Message = fmt.Sprintf("the agent of %s was stopped, and did not come back within %s", nodeName(v, s.Node), LeftGrace)
+			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s", nodeName(v, s.Node), LeftGrace)
 		}
 		plan.node(ActGone, s.Node, e, hold(v, s.Node, held, why))
 	}
@@ -137,7 +137,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if g := *e.Value.Gone; !g.Held && !g.Confirmed {
 				g.Held = true
 				e.Value.Gone = &g
-				plan.node(ActGone, id, e, hold(v, id, true, state.Reason{ID: ReasonGone, Message: nodeName(v, id) + " was one of them"}))
+				plan.node(ActGone, id, e, hold(v, id, true, state.Reason{ID: ReasonGone, Message: nodeName(v, id) + " is also unreachable"}))
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func hold(v *state.View, id string, held bool, why state.Reason) state.Reason {
 	if !held {
 		return why
 	}
-	return state.Reason{ID: ReasonHeld, Message: fmt.Sprintf("%s. Many nodes went at once, so what they ran is not replaced: wait for them, or tell of each that is truly down with `gitopsctl node confirm-gone %s`",
+	return state.Reason{ID: ReasonHeld, Message: fmt.Sprintf("%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, or run `gitopsctl node confirm-gone %s` if the node is down",
 		why.Message, nodeName(v, id))}
 }
 
@@ -172,16 +172,16 @@ func ConfirmGone(v *state.View, id string) (item state.Item, message string, err
 	e, known := v.Nodes.Get(id)
 	switch {
 	case !known:
-		return nil, "", fmt.Errorf("there is no node %s", id)
+		return nil, "", fmt.Errorf("node %s not found", id)
 	case e.Value.Gone == nil:
-		return nil, "", fmt.Errorf("%s is not gone: it is heard. To move its tasks, `gitopsctl node drain %s`", nodeName(v, id), nodeName(v, id))
+		return nil, "", fmt.Errorf("%s is reachable: to move its tasks, run `gitopsctl node drain %s`", nodeName(v, id), nodeName(v, id))
 	case !e.Value.Gone.Held:
-		return nil, fmt.Sprintf("%s is not held: what it ran is replaced already, where it can be", nodeName(v, id)), nil
+		return nil, fmt.Sprintf("%s needs no confirmation: its tasks are already rescheduled where possible", nodeName(v, id)), nil
 	}
 	g := *e.Value.Gone
 	g.Held, g.Confirmed = false, true
 	e.Value.Gone = &g
-	return state.Item{state.Put(id, e.Version, e.Value)}, fmt.Sprintf("%s is gone: what it ran is replaced", nodeName(v, id)), nil
+	return state.Item{state.Put(id, e.Version, e.Value)}, fmt.Sprintf("%s is confirmed gone: its tasks will be rescheduled", nodeName(v, id)), nil
 }
 
 // removedFor is how long a removed node is remembered after its certificate ended. Certificates live shorter, so whatever copy of one turns up, it is refused by name.
@@ -193,11 +193,11 @@ const removedFor = 90 * 24 * time.Hour
 func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item, message string, err error) {
 	e, known := v.Nodes.Get(id)
 	if !known {
-		return nil, "", fmt.Errorf("there is no node %s", id)
+		return nil, "", fmt.Errorf("node %s not found", id)
 	}
 	name := nodeName(v, id)
 	if v.Nodes.Len() == 1 {
-		return nil, "", fmt.Errorf("%s is the only node of the cluster, and can't be removed", name)
+		return nil, "", fmt.Errorf("cannot remove %s: it is the only node of the cluster", name)
 	}
 	if why := leased(v, id, now); why != nil {
 		return nil, "", why
@@ -218,7 +218,7 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 		return nil, "", fmt.Errorf("%s holds local data (%s): copy it to another node and run `gitopsctl volume forget`, or use --force to remove the node anyway", name, listSome(data))
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
-		return nil, "", fmt.Errorf("%s has %s: `gitopsctl node drain %s` moves them first; with --force they are replaced elsewhere, and what runs there runs on until somebody stops it",
+		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, which reschedules the tasks but leaves their containers running on the node",
 			name, state.Count(runs, "task"), name)
 	}
 	out := state.Removed{Name: e.Value.Name, At: now.Wall.UTC(), Ends: now.Wall.UTC().Add(removedFor)}
@@ -228,10 +228,18 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	was, _ := v.Removed.Get(id)
 	message = fmt.Sprintf("%s is removed", name)
 	if runs > 0 {
-		message += fmt.Sprintf("; what it had is replaced: %s", state.Count(runs, "task"))
+		message += fmt.Sprintf("; %s will be rescheduled", state.Count(runs, "task"))
 	}
 	if len(data) > 0 {
-		message += fmt.Sprintf("; data of %s stay on it: what needs them waits until `gitopsctl volume forget`", state.Count(len(data), "volume"))
+		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until you run `gitopsctl volume forget`", state.Count(len(data), "volume"))
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
+}
+
+// StuckMessage returns the text to show for a [state.Node.Stuck] value.
+func StuckMessage(stuck string) string {
+	if stuck == unreached {
+		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk"
+	}
+	return stuck
 }

@@ -14,7 +14,7 @@ import (
 func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	src, ok := v.Sources.Get(in.Source)
 	if !ok {
-		return Plan{}, fmt.Errorf("plan: there is no source %s", in.Source)
+		return Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
 	}
 	in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
@@ -121,7 +121,7 @@ func try(s *state.State, now Now, items ...state.Item) error {
 	// A fork is no log: its entries may be larger.
 	res, err := s.Try(now.Log, items)
 	if err == nil && len(res.Refused) > 0 {
-		err = fmt.Errorf("try a revision: %d of %d items do not fit the state", len(res.Refused), len(items))
+		err = fmt.Errorf("dry run: %d of %d changes conflict with the cluster state", len(res.Refused), len(items))
 	}
 	return err
 }
@@ -164,7 +164,7 @@ func services(before, after *state.View, s Step) []Step {
 	old, had := before.Stacks.Get(s.Stack)
 	var out []Step
 	if !had || old.Value.Applied == nil {
-		out = append(out, Step{Action: ActCreate, Cause: CauseRevision, Source: s.Source, Stack: s.Stack, Revision: s.Revision, Reason: state.Reason{ID: ReasonRevision, Message: "a new stack"}})
+		out = append(out, Step{Action: ActCreate, Cause: CauseRevision, Source: s.Source, Stack: s.Stack, Revision: s.Revision, Reason: state.Reason{ID: ReasonRevision, Message: "new stack"}})
 	}
 	follows := followers(before, after, s.Stack, rel.Value)
 	for _, name := range rel.Value.Names() {
@@ -183,7 +183,7 @@ func services(before, after *state.View, s Step) []Step {
 		svc.Value.Scale = scaleFrom(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], released(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
-			step.Action, step.Reason = ActReplace, state.Reason{ID: rollout.ReasonRestart, Message: fmt.Sprintf("once %s, which it depends on with restart, is replaced", dep)}
+			step.Action, step.Reason = ActReplace, state.Reason{ID: rollout.ReasonRestart, Message: fmt.Sprintf("restarts after its dependency %s is replaced (depends_on with restart: true)", dep)}
 		case effect == manifest.Same:
 			data := ""
 			if old.Value.Applied != nil && !spec.Value.Service.Job() {
@@ -192,7 +192,7 @@ func services(before, after *state.View, s Step) []Step {
 			if data == "" {
 				continue
 			}
-			step.Action, step.Reason = ActReplace, state.Reason{ID: ReasonRevision, Message: data + " is elsewhere now, and nothing is copied there"}
+			step.Action, step.Reason = ActReplace, state.Reason{ID: ReasonRevision, Message: data + " has a new location; existing data is not copied"}
 		case effect == manifest.InPlace && freed > 0:
 			step.Action, step.Reason = ActReplace, state.Reason{ID: ReasonRevision, Message: state.Count(freed, "task") + " that the partition kept at an older version"}
 		case effect == manifest.InPlace:
@@ -207,7 +207,7 @@ func services(before, after *state.View, s Step) []Step {
 	for key := range before.Services.Below(s.Stack + "/") {
 		name := key[len(s.Stack)+1:]
 		if _, kept := rel.Value.Services[name]; !kept && !rel.Value.Stack.PruneOff {
-			step := Step{Action: ActRemove, Cause: CausePrune, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision, Reason: state.Reason{ID: ReasonPruned, Message: "the revision no longer names it"}}
+			step := Step{Action: ActRemove, Cause: CausePrune, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision, Reason: state.Reason{ID: ReasonPruned, Message: "no longer in Git"}}
 			out = pruned(append(out, step), after, step)
 		}
 	}
@@ -301,12 +301,12 @@ func how(s *manifest.Service, replicas int) string {
 	way := batch + ", " + order
 	switch {
 	case s.BlueGreen != nil:
-		way = "all beside those that run (blueGreen)"
+		way = "all alongside the current tasks (blueGreen)"
 	case len(s.Canary) > 0:
-		way = fmt.Sprintf("%s of a canary, then %s", state.Count(len(s.Canary), "step"), way)
+		way = fmt.Sprintf("canary with %s, then %s", state.Count(len(s.Canary), "step"), way)
 	}
 	if n := min(s.Partition, replicas); n > 0 {
-		return fmt.Sprintf("%s, %s; the first %d stay as they are (partition)", state.Count(replicas-n, "task"), way, n)
+		return fmt.Sprintf("%s, %s; the first %d are not updated (partition)", state.Count(replicas-n, "task"), way, n)
 	}
 	return howMany(s, replicas) + ", " + way
 }
@@ -341,7 +341,7 @@ func Data(v *state.View, b *manifest.Bundle) []DataNote {
 	left := func(stack string, named map[string]bool) {
 		for key, vol := range v.Volumes.All() {
 			if vol.Value.Stack == stack && !vol.Value.Orphan && !named[vol.Value.Name] && (vol.Value.Kind == manifest.MountVolume || vol.Value.Kind == manifest.MountData) && !slices.Contains(lost, key) {
-				out = append(out, DataNote{Stack: stack, Name: vol.Value.Name, Kind: vol.Value.Kind, Node: vol.Value.Node, Message: "is left behind: nothing names it any more"})
+				out = append(out, DataNote{Stack: stack, Name: vol.Value.Name, Kind: vol.Value.Kind, Node: vol.Value.Node, Message: "is left behind: no service uses it"})
 			}
 		}
 	}

@@ -73,7 +73,7 @@ type rival struct {
 	shortOf string // what its service's update policy says of how many may go at once
 }
 
-const outranked = "; to stop tasks of a lower priority would not help"
+const outranked = "; preempting lower-priority tasks would not help"
 
 // preempt finds where a task that was refused has room once others have left, and those that have to be told to; or it says why that would not help either.
 //
@@ -82,7 +82,7 @@ func (s *stackRun) preempt(name string, ask schedule.Ask, slot int, refused sche
 	for _, h := range s.held(ask.Service, slot) {
 		if !h.Leaving && !s.absent(h.Node) && !slices.Contains(ask.Instead, h) {
 			if !refused.Crowded {
-				refused.Refusal += "; nobody has to make room for a task that starts before the old one has stopped (order: start-first)"
+				refused.Refusal += "; tasks are not preempted for a start-first update"
 			}
 			return refused, nil
 		}
@@ -155,8 +155,8 @@ func (d *decision) rivalsOf() []rival {
 			if rv.Serves {
 				missing[rv.Service]--
 			}
-			if rv.shortOf = fmt.Sprintf("lets %d be missing at a time", spec.Update.Parallelism); spec.Update.StartFirst {
-				rv.shortOf = "starts the new task before it stops the old one"
+			if rv.shortOf = fmt.Sprintf("allows %d unavailable at a time", spec.Update.Parallelism); spec.Update.StartFirst {
+				rv.shortOf = "is start-first"
 			}
 		}
 		d.rivals = append(d.rivals, rv)
@@ -215,10 +215,10 @@ func (s *stackRun) makeRoom(name, task string, target *manifest.Service, room []
 	var item state.Item
 	for _, r := range room {
 		rank, _ := s.rankOf(r.task.Stack, r.task.Service)
-		why := state.Reason{ID: ReasonPreempted, Message: fmt.Sprintf("makes room on %s for %s, whose priority is %d; that of %s is %d",
+		why := state.Reason{ID: ReasonPreempted, Message: fmt.Sprintf("preempted on %s by %s (priority %d); %s has priority %d",
 			nodeName(s.v, r.task.Node), task, s.priority(name, target), r.Service, rank)}
 		if r.shortOf != "" {
-			why.Message += fmt.Sprintf(". %s has fewer tasks then than its update policy allows, which %s", r.Service, r.shortOf)
+			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.shortOf)
 		}
 		next := r.task
 		next.Desired, next.StopWhy = state.DesiredStop, why

@@ -30,7 +30,7 @@ func (s *stackRun) prune() {
 			s.forgetLeft(name)
 			continue
 		}
-		s.removeService(name, state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("%s no longer names it", s.next.Applied.Revision)})
+		s.removeService(name, state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("removed from Git in %s", s.next.Applied.Revision)})
 	}
 }
 
@@ -150,7 +150,7 @@ func (s *stackRun) succeed(t rollout.Task, svc *state.Service, target *manifest.
 		}
 		next := r.task
 		next.Desired = state.DesiredStop
-		next.StopWhy = state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("%s no longer names it, and %s needs what it has", s.next.Applied.Revision, t.ID)}
+		next.StopWhy = state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("removed from Git in %s, and %s needs its ports, data or resources", s.next.Applied.Revision, t.ID)}
 		item = append(item, state.Put(next.ID, r.version, next))
 		s.step(Step{Action: ActStop, Cause: CausePrune, Service: next.Service, Task: next.ID, Node: next.Node, Revision: next.Revision, Reason: next.StopWhy})
 	}
@@ -314,7 +314,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 
 // remove takes a stack down: its tasks, its services, then what it alone had.
 func (s *stackRun) remove() {
-	why := state.Reason{ID: ReasonPruned, Message: "its source no longer names it"}
+	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
 	left := false
 	for key := range s.v.Services.Below(s.name + "/") {
 		if !s.removeService(key[len(s.name)+1:], why) {

@@ -121,7 +121,7 @@ func (s *stackRun) rebalance(name string, svc *state.Service, target *manifest.S
 		if s.board().Place(ask).Node == "" {
 			continue // there is no room today
 		}
-		why := state.Reason{ID: ReasonRebalanced, Message: fmt.Sprintf("replaces %s: tasks are spread more evenly with it on %s than on %s", t.ID, nodeName(s.v, to), nodeName(s.v, t.Node))}
+		why := state.Reason{ID: ReasonRebalanced, Message: fmt.Sprintf("replaces %s: moving to %s from %s spreads the tasks more evenly", t.ID, nodeName(s.v, to), nodeName(s.v, t.Node))}
 		if item, none := s.seat(name, svc, target, rollout.Move{Verb: rollout.Make, Slot: slot.Number, Ready: !first, Why: why}, to); none.ID == "" {
 			return item
 		}

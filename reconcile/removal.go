@@ -148,7 +148,7 @@ func (a *accepting) markRemoved(s *state.Stack) Step {
 		review.judge(&s.Wanted)
 		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
-	why := reasonf(ReasonPruned, "%s no longer names it", rev)
+	why := reasonf(ReasonPruned, "removed from Git in %s", rev)
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
 	switch held := a.held(*s, nil); {
 	case s.Applied == nil:

@@ -35,7 +35,7 @@ func Scale(v *state.View, key string, samples []autoscale.Sample, memory autosca
 	}
 	scale.Count = e.Value.Replicas(&spec.Value.Service)
 	out := autoscale.Next(autoscale.Input{Policy: inForce(policy, now), Count: scale.Count, Changes: scale.Changes, Memory: memory, Samples: samples, Now: now.Log})
-	told := out.Trouble + "; no task is taken away meanwhile"
+	told := out.Trouble + "; scaling down is suspended"
 	begins := out.Trouble != "" && (scale.Trouble == nil || out.Lasting && scale.Trouble.Message != told)
 	ends := out.Memory.Failures == 0 && scale.Trouble != nil
 	if out.Count == scale.Count && !begins && !ends {

@@ -183,17 +183,17 @@ func leftServices(v *state.View, s state.Stack, rel state.Release) []ServiceStat
 		if _, named := rel.Services[name]; named || s.Applied == nil {
 			continue
 		}
-		why := "it is removed once all came up that it does name"
+		why := "it is pruned once the other services are ready"
 		switch {
 		case e.Value.Removing:
 			why = "it is being removed"
 		case gaveWay(&e.Value):
-			why = "it made room for what came in its place, and is removed once all came up"
+			why = "it was stopped for its successor and is pruned once the other services are ready"
 		case rel.Stack.PruneOff:
-			why = "prune is off, so it stays"
+			why = "kept because pruning is off"
 		}
 		st := serviceStatus(v, s, name, e.Value.Target)
-		st.Reason = state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("%s does not name it any more: %s", s.Applied.Revision, why)}
+		st.Reason = state.Reason{ID: ReasonPruned, Message: fmt.Sprintf("not in %s: %s", s.Applied.Revision, why)}
 		out = append(out, st)
 	}
 	return out
@@ -240,7 +240,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	}
 	switch {
 	case s.Removing:
-		return OutOfSync, []state.Reason{{ID: ReasonPruned, Message: "it is being removed: its source no longer names it"}}
+		return OutOfSync, []state.Reason{{ID: ReasonPruned, Message: "being removed: the stack is no longer in its source"}}
 	case s.Wanted.Decision == state.DecisionFailed:
 		return Failed, s.Wanted.Reasons
 	case len(src.Waiting) > 0:
@@ -306,7 +306,7 @@ func drains(v *state.View, st ServiceStatus) state.Reason {
 	for _, t := range st.Tasks {
 		spec, _ := v.Specs.Get(t.Spec)
 		if d := spec.Value.Service.Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping && len(d.Command) > 0 {
-			return state.Reason{ID: ReasonProgress, Message: fmt.Sprintf("%s is to stop, and ends its work first: that may take %s (drain)", t.ID, d.Deadline)}
+			return state.Reason{ID: ReasonProgress, Message: fmt.Sprintf("%s is running its drain command, which may take up to %s", t.ID, d.Deadline)}
 		}
 	}
 	return state.Reason{}
@@ -328,7 +328,7 @@ func keptBack(st ServiceStatus, svc state.Service, target *manifest.Service) sta
 	if n == 0 {
 		return state.Reason{}
 	}
-	return state.Reason{ID: rollout.ReasonPartition, Message: fmt.Sprintf("%d of %s kept at %s, as Git asks for (partition: %d)", n, state.Count(st.Desired, "task"), what, target.Partition)}
+	return state.Reason{ID: rollout.ReasonPartition, Message: fmt.Sprintf("%d of %s kept at %s (partition: %d)", n, state.Count(st.Desired, "task"), what, target.Partition)}
 }
 
 // scheduleStatus tells of a service that runs by a schedule: it does well between its runs, and while one goes on, unless that has failed and is tried again, the last one that is
@@ -353,14 +353,14 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 		st.Health = Degraded
 	case again >= 0:
 		t := &st.Tasks[again]
-		st.Health, st.Reason = Degraded, state.Reason{ID: ReasonJobFailed, Message: fmt.Sprintf("its run failed, and is tried again: %s; `gitopsctl job logs %s %d` has what it wrote", t.Report.Reason.Message, t.Key(), t.Gen)}
+		st.Health, st.Reason = Degraded, state.Reason{ID: ReasonJobFailed, Message: fmt.Sprintf("run failed and will be retried: %s; see `gitopsctl job logs %s %d`", t.Report.Reason.Message, t.Key(), t.Gen)}
 	case waits >= 0:
 		t := &st.Tasks[waits]
-		st.Health, st.Reason = Degraded, state.Reason{ID: t.Report.Reason.ID, Message: fmt.Sprintf("%s can't begin, and is tried again: %s", t.ID, t.Report.Reason.Message)}
+		st.Health, st.Reason = Degraded, state.Reason{ID: t.Report.Reason.ID, Message: fmt.Sprintf("%s cannot start and will be retried: %s", t.ID, t.Report.Reason.Message)}
 	case last != nil && failedItself(last.Task, last.Report):
 		st.Health, st.Reason = Degraded, failedRun(last.Report)
 		if st.Reason.ID == ReasonJobFailed {
-			st.Reason.Message = fmt.Sprintf("%s; `gitopsctl job logs %s %d` has what it wrote", st.Reason.Message, last.Key(), last.Gen)
+			st.Reason.Message = fmt.Sprintf("%s; see `gitopsctl job logs %s %d`", st.Reason.Message, last.Key(), last.Gen)
 		}
 	}
 }
@@ -386,26 +386,28 @@ func byClocks(v *state.View, at time.Time) time.Time {
 
 // canaryStep tells which step a canary is in, and what it waits for.
 func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
-	why := state.Reason{ID: rollout.ReasonCanary, Message: fmt.Sprintf("step %d of %d: %d of %d tasks are of %s", svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)}
+	why := state.Reason{ID: rollout.ReasonCanary, Message: fmt.Sprintf("step %d of %d: %d of %d tasks run %s", svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)}
 	until := rollout.PausedUntil(svc, target)
 	told, waits := rollout.Analysis(svc, target)
 	if told != "" {
 		why.Message += "; " + told
 	}
 	switch {
+	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
+		return reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic; run `gitopsctl promote %s/%s` to switch, or abort to discard it", svc.Revision, st.Stack, st.Name)
 	case rollout.Steps(target)[svc.Stage].Promote || waits:
 		why.ID = rollout.ReasonPromote
-		why.Message += fmt.Sprintf("; `gitopsctl promote %s/%s` goes on, abort goes back", st.Stack, st.Name)
+		why.Message += fmt.Sprintf("; run `gitopsctl promote %s/%s` to continue, or abort to roll back", st.Stack, st.Name)
 	case !until.IsZero():
 		at := byClocks(v, until).UTC().Format(stamp)
 		older := func(t TaskStatus) bool { return t.Spec != svc.Target && t.Desired == state.DesiredRun }
 		switch last := svc.Stage == len(rollout.Steps(target))-1 && target.BlueGreen != nil; {
 		case !last:
-			why.Message += "; the next one is on " + at
+			why.Message += "; next step at " + at
 		case slices.ContainsFunc(st.Tasks, older):
-			why.Message += "; the version before runs on until " + at
+			why.Message += "; the previous version is kept until " + at
 		default: // as after a drain
-			why.Message += "; it ends on " + at
+			why.Message += "; finishes at " + at
 		}
 	}
 	return why

@@ -190,7 +190,7 @@ func (s *stackRun) leaving(target *manifest.Service, slot int) string {
 		e, _ := s.v.Volumes.Get(c.name)
 		vol := e.Value
 		if uses(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
-			return fmt.Sprintf("its volume %s on %s is being removed: the task starts when that is done; `gitopsctl volume forget %s` gives it up", vol.Name, vol.Node, vol.Name)
+			return fmt.Sprintf("volume %s on %s is being deleted, and the task starts afterwards; run `gitopsctl volume forget %s` to stop waiting", vol.Name, vol.Node, vol.Name)
 		}
 	}
 	return ""
@@ -276,7 +276,7 @@ func (a *accepting) taken(spec *manifest.Stack) *state.Reason {
 	}
 	for _, vol := range spec.Volumes {
 		if h, ok := a.holders[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
-			return &state.Reason{ID: ReasonVolume, Message: fmt.Sprintf("volume %s is that of stack %s of source %s: give one of them another name, or keep both stacks in one source", vol.Name, h.stack, h.source)}
+			return &state.Reason{ID: ReasonVolume, Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, or keep both stacks in one source", vol.Name, h.stack, h.source)}
 		}
 	}
 	return nil

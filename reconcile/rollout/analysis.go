@@ -102,7 +102,7 @@ func analysed(step []manifest.Metric, list []state.Metric) (Finding, state.Reaso
 	for i := range step {
 		of, m := &step[i], measured(list, i)
 		why := func(what string, n, limit int) state.Reason {
-			return state.Reason{ID: ReasonAnalysis, Message: fmt.Sprintf("analysis %s: %d of %d measurements %s, and %d may: %s", of.Name, n, of.Count, what, limit, m.Last)}
+			return state.Reason{ID: ReasonAnalysis, Message: fmt.Sprintf("analysis %s: %d of %d measurements %s (limit %d): %s", of.Name, n, of.Count, what, limit, m.Last)}
 		}
 		if m.Failed > of.FailureLimit {
 			return Failed, why("failed", m.Failed, of.FailureLimit)
@@ -137,7 +137,7 @@ func Analysis(svc state.Service, target *manifest.Service) (told string, waits b
 			told += fmt.Sprintf(", %d failed", m.Failed)
 		}
 		if m.Errors > 0 {
-			told += ", can't be measured: " + m.Last
+			told += ", measurement error: " + m.Last
 		}
 		waits = waits || m.Errors > errorLimit
 	}

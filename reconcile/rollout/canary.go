@@ -265,11 +265,11 @@ func (m *machine) servesOn(slot Slot, cur *Task, old []*Task) bool {
 		if live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t Task) bool { return t.Desired == state.DesiredStop }); len(live) > 1 { // there are never more than two
 			for i := range live {
 				if t := &live[i]; slices.Contains(svc.Aside, t.Spec) {
-					m.stop(slot, []*Task{t}, state.Reason{ID: ReasonSuperseded, Message: "comes again once the version before serves in its slot"})
+					m.stop(slot, []*Task{t}, state.Reason{ID: ReasonSuperseded, Message: "will be recreated once the previous version serves its slot again"})
 				}
 			}
 		}
-		why := state.Reason{ID: ReasonMissing, Message: fmt.Sprintf("%s serves until the new version does", svc.StableRevision)}
+		why := state.Reason{ID: ReasonMissing, Message: fmt.Sprintf("%s serves traffic until the switch to the new version", svc.StableRevision)}
 		m.add(Move{Verb: Make, Slot: slot.Number, Held: &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}, Why: why})
 		return true
 	case serves != nil && serves.Done.IsZero() && !serves.Report.Ready() && cur == nil && len(old) > 1 && !m.overdue(serves): // the new version comes when that took the other one's place

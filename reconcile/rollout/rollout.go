@@ -245,7 +245,7 @@ func resumed(in Input) state.Service {
 	}
 	svc.Started, svc.Failed, svc.Reason = in.Now, nil, state.Reason{}
 	if svc.Bad != "" { // what it was exactly gave way to the reason of the pause
-		svc.Reason = state.Reason{ID: ReasonFailed, Message: fmt.Sprintf("%s failed, and going back was held up", svc.BadRevision)}
+		svc.Reason = state.Reason{ID: ReasonFailed, Message: fmt.Sprintf("%s failed, and its rollback was delayed", svc.BadRevision)}
 	}
 	return svc
 }
@@ -381,7 +381,7 @@ func (m *machine) late() bool {
 		m.wake(end)
 		return false
 	}
-	svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("the rollout is not over %s after it began", limit)}
+	svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("the rollout did not finish within its deadline of %s", limit)}
 	return true
 }
 
@@ -450,14 +450,14 @@ func (m *machine) failed(t *Task) (state.Reason, bool) {
 		}
 	}
 	if m.in.Target.Job() && t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun && m.overdue(t) {
-		return state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s failed %s, and did not complete within %s (progressDeadline): %s",
+		return state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s failed %s and did not complete within %s (progressDeadline): %s",
 			t.ID, state.Count(t.Report.Failures, "time"), m.policy.Deadline, cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message))}, true
 	}
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
 	if t.Desired == state.DesiredRun && !t.Report.Ready() && m.overdue(t) {
-		msg := fmt.Sprintf("%s is not healthy %s after it was made (progressDeadline)", t.ID, m.policy.Deadline)
+		msg := fmt.Sprintf("%s did not become healthy within %s (progressDeadline)", t.ID, m.policy.Deadline)
 		if r := t.Report.Reason.Message; r != "" {
 			msg += ": " + r
 		}
@@ -655,7 +655,7 @@ func (m *machine) blame(t *Task) {
 	case t.Done.IsZero():
 		svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s is not healthy: %s", t.ID, why.Message)}
 	default:
-		svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s was healthy, but is not any more: %s", t.ID, why.Message)}
+		svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s is no longer healthy: %s", t.ID, why.Message)}
 	}
 }
 
@@ -679,7 +679,7 @@ func (m *machine) progress(slot Slot, cur *Task, old []*Task) {
 	switch {
 	case cur.Desired == state.DesiredReady:
 		if cur.Report.Phase != state.PhaseCreated {
-			m.expire(cur, m.due(cur), "could not be made ready within %s (progressDeadline): %s", m.policy.Deadline, cur.Report.Reason.Message)
+			m.expire(cur, m.due(cur), "could not be prepared within %s (progressDeadline): %s", m.policy.Deadline, cur.Report.Reason.Message)
 			return // the old task goes on until the new one could start
 		}
 		if len(old) > 0 {
@@ -694,13 +694,13 @@ func (m *machine) progress(slot Slot, cur *Task, old []*Task) {
 			m.add(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
 		case last.Report.Phase == state.PhaseStopping:
 			end := last.Since.Add(cmp.Or(last.Limit, m.in.Target.StopLimit().Std()))
-			m.expire(cur, end.Add(m.policy.Deadline.Std()), "waits for %s, which does not stop: %s", last.ID, last.Report.Reason.Message)
+			m.expire(cur, end.Add(m.policy.Deadline.Std()), "is waiting for %s, which has not stopped: %s", last.ID, last.Report.Reason.Message)
 			switch svc := &m.out.Service; {
 			case svc.Step != state.StepDone || svc.Reason.ID != "": // a rollout tells of it
 			case m.in.Now.Before(end):
 				m.wake(end)
 			default:
-				svc.Reason = state.Reason{ID: ReasonLeaving, Message: fmt.Sprintf("%s waits for %s, which does not stop", cur.ID, last.ID)}
+				svc.Reason = state.Reason{ID: ReasonLeaving, Message: fmt.Sprintf("%s is waiting for %s, which has not stopped", cur.ID, last.ID)}
 			}
 		}
 	case cur.AwaitsData() && len(old) > 0:
@@ -724,7 +724,7 @@ func (m *machine) free(slot Slot, cur *Task) bool {
 		return true
 	}
 	if m.overdue(cur) {
-		m.cramped = state.Reason{ID: ReasonDisruption, Message: fmt.Sprintf("%s waits to start: more tasks are away than the disruption budget lets, so none that serves is stopped", cur.ID)}
+		m.cramped = state.Reason{ID: ReasonDisruption, Message: fmt.Sprintf("%s cannot start: stopping the old task would exceed the disruption budget", cur.ID)}
 	}
 	return false
 }
@@ -781,7 +781,7 @@ func (m *machine) replace(slot Slot) {
 		m.add(Move{Verb: Make, Slot: slot.Number, Ready: !m.policy.StartFirst, Held: slot.Held, Why: state.Reason{ID: ReasonUpdate, Message: "replaces " + old[len(old)-1].ID}})
 	}
 	if m.in.Target.Job() {
-		m.stop(slot, old, state.Reason{ID: ReasonSuperseded, Message: fmt.Sprintf("the job runs anew, as %s has it", m.in.Service.Revision)})
+		m.stop(slot, old, state.Reason{ID: ReasonSuperseded, Message: fmt.Sprintf("superseded by a new run for %s", m.in.Service.Revision)})
 		return
 	}
 	m.stop(slot, m.dead(old), state.Reason{ID: ReasonSuperseded, Message: "never became ready"})
@@ -804,7 +804,7 @@ func (m *machine) await(slot Slot) {
 	if len(who) == 0 { // those that are too many are told to stop now
 		return
 	}
-	why := state.Reason{ID: ReasonLeaving, Message: fmt.Sprintf("slot %d gets its next task once one of %s is gone: they are still being stopped", slot.Number, strings.Join(who, ", "))}
+	why := state.Reason{ID: ReasonLeaving, Message: fmt.Sprintf("slot %d is waiting for one of these tasks to stop: %s", slot.Number, strings.Join(who, ", "))}
 	svc := &m.out.Service
 	failed := len(svc.Failed) > len(m.in.Service.Failed) // just now: the next decision judges that, and tells why
 	if svc.Step != state.StepPaused && (svc.Reason.ID == "" || svc.Bad == "" && !failed && !serving(slot.Tasks)) {

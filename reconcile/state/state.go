@@ -40,7 +40,7 @@ const MaxEntry = 256 << 10
 const Batch = MaxEntry * 3 / 4
 
 // ErrHalt is wrapped by Apply's error when an entry can't be read by this build. Nothing after it may be applied.
-var ErrHalt = errors.New("this build can't read the log any further: upgrade gitopsd on this node")
+var ErrHalt = errors.New("this version cannot read the Raft log: upgrade gitopsd on this node")
 
 // Command is one entry of the log.
 type Command struct {
@@ -220,7 +220,7 @@ func Encode(c Command) ([]byte, error) {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
 	if len(b) > MaxEntry {
-		return nil, fmt.Errorf("encode command: %d bytes are more than an entry may have (%d)", len(b), MaxEntry)
+		return nil, fmt.Errorf("encode command: %d bytes exceed the entry limit of %d", len(b), MaxEntry)
 	}
 	return b, nil
 }
@@ -251,7 +251,7 @@ func command(data []byte) (c Command, err error) {
 		return c, fmt.Errorf("decode command: %w", err)
 	}
 	if c.Format < 1 || c.Format > Format {
-		return c, fmt.Errorf("decode command: format %d, this build reads 1 to %d", c.Format, Format)
+		return c, fmt.Errorf("decode command: unsupported format %d (this version reads 1 to %d)", c.Format, Format)
 	}
 	return c, nil
 }

@@ -347,7 +347,7 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 				return nil, fmt.Errorf("restore snapshot: header: %w: %w", ErrHalt, err)
 			}
 			if h.Format < 1 || h.Format > Format {
-				return nil, fmt.Errorf("restore snapshot: format %d, this build reads 1 to %d: %w", h.Format, Format, ErrHalt)
+				return nil, fmt.Errorf("restore snapshot: unsupported format %d (this version reads 1 to %d): %w", h.Format, Format, ErrHalt)
 			}
 			continue
 		}
@@ -364,7 +364,7 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 		}
 	}
 	if n == 0 {
-		return nil, fmt.Errorf("restore snapshot: it is empty: %w", ErrHalt)
+		return nil, fmt.Errorf("restore snapshot: the snapshot is empty: %w", ErrHalt)
 	}
 	v := &s.view
 	v.Index, v.Term, v.At, v.Format, v.cut = h.Index, h.Term, h.At, h.Format, h.Index
@@ -372,7 +372,7 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 		s.remember(r.ID, Result{Index: r.Index, Refused: r.Refused})
 	}
 	if got := v.Hash(); !strings.EqualFold(got, h.Hash) {
-		return nil, fmt.Errorf("restore snapshot: its hash is %s, its content gives %s: the file is damaged", h.Hash, got)
+		return nil, fmt.Errorf("restore snapshot: expected hash %s, got %s: the file is damaged", h.Hash, got)
 	}
 	return s, nil
 }
