@@ -190,3 +190,31 @@ func TestLaterRestoreOvertakesEarlierOne(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkerFollowsTheSecondRestoreOfABackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(leapsFrom.AddDate(6, 0, 0)))
+		w := newWires()
+		worker := start(t, Options{Dir: t.TempDir(), ID: "worker", Address: "worker", Join: true, Network: w.end("worker")})
+		restore := func(id string, backup *state.View, entries int) *state.View {
+			opts := Options{Dir: t.TempDir(), ID: id, Address: id, Network: w.end(id)}
+			if err := Begin(opts, state.Fork(backup)); err != nil {
+				t.Fatal(err)
+			}
+			server := start(t, opts)
+			defer server.stop()
+			until(t, "the worker is added", func() bool {
+				return server.PutServer(t.Context(), Server{ID: "worker", Address: "worker"}) == nil
+			})
+			for n := range entries {
+				server.put(entries*100 + n)
+			}
+			until(t, "the worker follows "+id, func() bool { return worker.View().Hash() == server.View().Hash() })
+			time.Sleep(10 * time.Second)
+			return server.View()
+		}
+		backup := restore("recovered", state.New().View(), 1)
+		restore("a", backup, 6)
+		restore("b", backup, 2)
+	})
+}
