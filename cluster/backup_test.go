@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -87,7 +88,7 @@ func TestBackupToANewCluster(t *testing.T) {
 	b.until("it knows the volume", func(v *state.View) bool { return v.Volumes.Len() == 1 })
 	person := newPerson(t)
 	file := b.backup(t, person)
-	old, err := a.authority(a.View())
+	old, err := a.member.CA(a.View())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,8 +107,8 @@ func TestBackupToANewCluster(t *testing.T) {
 	if cl.Value.ID != "c-new" || v.Nodes.Len() != 1 || v.Removed.Len() != 3 || v.Tokens.Len() != 0 {
 		t.Errorf("cluster %+v with %d nodes and %d that were", cl.Value, v.Nodes.Len(), v.Removed.Len())
 	}
-	z.until("it has an authority", func(v *state.View) bool { _, err := z.authority(v); return err == nil })
-	if now, err := z.authority(z.View()); err != nil || now.Roots().Newest() == old.Roots().Newest() {
+	z.until("it has an authority", func(v *state.View) bool { _, err := z.member.CA(v); return err == nil })
+	if now, err := z.member.CA(z.View()); err != nil || now.Roots().Newest() == old.Roots().Newest() {
 		t.Errorf("its authority is the old one: %v", err)
 	}
 	y := z.join("y", state.RoleServer)
@@ -118,7 +119,7 @@ func TestBackupToANewCluster(t *testing.T) {
 			t.Errorf("the secret does not open on %s: %v", m.name, err)
 		}
 		src, _ := m.View().Sources.Get("fleet")
-		if src, err := m.source(src.Value); err != nil || src.Credentials.Token != "t0k3n" {
+		if src, err := m.reviewer.OpenSource(src.Value); err != nil || src.Credentials.Token != "t0k3n" {
 			t.Errorf("the credentials do not open on %s: %v", m.name, err)
 		}
 	}
@@ -254,4 +255,69 @@ func (r *rig) bare(id string, key *seal.Key) {
 		_ = blobs.Close()
 	})
 	r.t.Cleanup(r.stop)
+}
+
+// A backup is restored as the same cluster twice, since the first machine was lost, too. A node that followed the first one follows the second, and keeps nothing of what
+// was decided in between.
+func TestTheSameBackupTwice(t *testing.T) {
+	w := newWorld(t)
+	a := w.first("a")
+	far := a.join("far", state.RoleWorker)
+	person := newPerson(t)
+	file := a.backup(t, person)
+	a.stop()
+	labels := func(v *state.View) map[string]string { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels }
+	for _, name := range []string{"y", "z"} {
+		m := w.machine(name)
+		m.restore(file, person, "")
+		m.start()
+		m.leads()
+		m.do(label("far", "by", name))
+		m.do(label("far", name, "yes"))
+		far.until("the worker follows "+name, func(v *state.View) bool {
+			l := labels(v)
+			return len(l) == 2 && l["by"] == name && l[name] == "yes"
+		})
+		far.until("it has the facts of "+name, func(v *state.View) bool { return v.Index == m.View().Index && v.Hash() == m.View().Hash() })
+		m.stop()
+	}
+}
+
+// A new machine has the address of the server that was lost, and a backup is restored there as the same cluster. Nodes that were there before and new ones reach it there,
+// whoever leads.
+func TestRestoreAtTheSameAddress(t *testing.T) {
+	w := newWorld(t)
+	a := w.first("a")
+	far := a.join("far", state.RoleWorker)
+	person := newPerson(t)
+	file := a.backup(t, person)
+	a.stop()
+
+	z := w.machine("z")
+	z.address = a.address
+	z.restore(file, person, "")
+	z.start()
+	z.leads()
+	d := z.join("d", state.RoleServer)
+	f := z.join("f", state.RoleServer)
+	for _, m := range []*machine{z, d, f} { // who adds a voter knows of it before the others
+		m.until("all three vote", func(*state.View) bool { return slices.Equal(m.votes(), []string{"d", "f", "z"}) })
+	}
+	defer end(z, d, f, far)
+	for range 3 { // another one leads, and reaches it there
+		if _, leads := z.cfg.Store.Leading(); !leads {
+			break
+		}
+		z.stop()
+		d.until("another one leads", func(*state.View) bool {
+			_, one := d.cfg.Store.Leading()
+			_, other := f.cfg.Store.Leading()
+			return one || other
+		})
+		z.start()
+	}
+	d.do(label("d", "by", "d"))
+	for _, m := range []*machine{z, far} {
+		m.until(m.name+" follows", func(v *state.View) bool { e, _ := v.Nodes.Get(d.id()); return e.Value.Labels["by"] == "d" })
+	}
 }

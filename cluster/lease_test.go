@@ -57,16 +57,16 @@ func TestLeasesEndBeforeANodeIsGone(t *testing.T) {
 	}
 	granted := func() []string {
 		t.Helper()
-		got, err := b.askLeases(t.Context(), []string{mine})
+		got, err := b.requestLeases(t.Context(), []string{mine})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return got
 	}
 	asking := make(chan []string, 1)
-	a.grants.observed(func() reconcile.Plan {
+	a.grants.fence(func() reconcile.Plan {
 		go func() {
-			got, _ := b.askLeases(t.Context(), []string{mine})
+			got, _ := b.requestLeases(t.Context(), []string{mine})
 			asking <- got
 		}()
 		return reconcile.Plan{Steps: []reconcile.Step{{Action: reconcile.ActGone, Node: b.id()}}, Items: []state.Item{nil}}
@@ -77,10 +77,10 @@ func TestLeasesEndBeforeANodeIsGone(t *testing.T) {
 	if got := granted(); len(got) > 0 {
 		t.Errorf("%v got a lease when its node was proposed to be gone", got)
 	}
-	if !a.grants.open() {
+	if !a.grants.isPending() {
 		t.Error("the leader would not find out what became of the proposal")
 	}
-	a.grants.settled()
+	a.grants.resolve()
 	if got := granted(); !slices.Equal(got, []string{mine}) {
 		t.Errorf("leases of a node that is not gone after all: %v", got)
 	}

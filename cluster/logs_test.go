@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/logs"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -69,9 +70,9 @@ func TestLogsOfLaterTasksAreFollowed(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
-		time.Sleep(followLook / 10) // it looked once, and there was nothing
+		time.Sleep(logs.PollInterval / 10) // it looked once, and there was nothing
 		first := b.has(1)
-		time.Sleep(followLook)
+		time.Sleep(logs.PollInterval)
 		b.writes(first, time.Now(), "b begins", "b goes on")
 		expect("b begins", "b goes on")
 		second := a.has(2)
@@ -80,7 +81,7 @@ func TestLogsOfLaterTasksAreFollowed(t *testing.T) {
 		b.writes(b.has(3), time.Now(), "another of b")
 		expect("another of b")
 		b.stop()
-		time.Sleep(followLook)
+		time.Sleep(logs.PollInterval)
 		b.start()
 		b.writes(state.TaskID("shop", "web", 3, 1), time.Now(), "after a restart of b")
 		expect("after a restart of b")
@@ -90,7 +91,7 @@ func TestLogsOfLaterTasksAreFollowed(t *testing.T) {
 		}
 		a.writes(second, time.Now(), "a ends")
 		expect("a ends")
-		time.Sleep(3 * followLook)
+		time.Sleep(3 * logs.PollInterval)
 		stop()
 		if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
 			t.Error(err)
@@ -109,7 +110,7 @@ func TestLogsAreMerged(t *testing.T) {
 	if _, err := a.propose(t.Context(), state.Command{Items: []state.Item{{state.Put("shop", 0, state.Stack{Name: "shop"})}}}); err != nil {
 		t.Fatal(err)
 	}
-	const each = 3 * linesAhead
+	const each = 3 * logs.ReadAhead
 	begin := time.Now().Add(-time.Hour).Truncate(time.Second)
 	for slot, m := range []*machine{a, b, a, b} {
 		m.writes(m.has(slot+1), begin.Add(time.Duration(slot)*100*time.Millisecond), make([]string, each)...)
@@ -127,10 +128,37 @@ func TestLogsAreMerged(t *testing.T) {
 		if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("%s: who has enough gets %v", m.name, err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), followLook/2)
+		ctx, cancel := context.WithTimeout(t.Context(), logs.PollInterval/2)
 		if err := m.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true}, func(api.LogLine) error { return enough }); err != nil {
 			t.Errorf("%s: who wants none of the lines that there are gets %v", m.name, err)
 		}
 		cancel()
+	}
+}
+
+// What a task wrote is read through every node, though the task is gone, and some nodes have nothing of it.
+func TestLogsOfTasksThatAreGone(t *testing.T) {
+	w := newWorld(t)
+	a := w.first("a")
+	b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
+	log, err := tasklog.Create(c.worker.LogDir("shop/web.1.2", "web"), tasklog.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log.Add(time.Now(), tasklog.Stderr, false, []byte("no database"))
+	if err := log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range []*machine{a, b, c} {
+		var got []string
+		read := func(task string) error {
+			return m.Logs(t.Context(), api.LogQuery{Stack: "shop", Task: task, Tail: 10}, func(l api.LogLine) error { got = append(got, string(l.Text)); return nil })
+		}
+		if err := read("shop/web.1.2"); err != nil || !slices.Equal(got, []string{"no database"}) {
+			t.Errorf("%s reads %q, %v", m.name, got, err)
+		}
+		if err := read("shop/web.1.1"); api.KindOf(err) != api.NotFound {
+			t.Errorf("%s reads what nobody has: %v", m.name, err)
+		}
 	}
 }

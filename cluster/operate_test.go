@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -142,7 +143,7 @@ func TestOvertakenCommit(t *testing.T) {
 		r.start(setup{sources: []state.Source{{Name: "fleet"}}})
 		accepted(r, "c1")
 		var lead *leader
-		if err := r.ask(t.Context(), func(l *leader) error { lead = l; return nil }); err != nil {
+		if err := r.runInLeaderLoop(t.Context(), func(l *leader) error { lead = l; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		return r, lead
@@ -178,7 +179,7 @@ func TestOvertakenCommit(t *testing.T) {
 		}
 		quietly(r, revision{id: "c2", stacks: "shop\n  web broken:2"})
 		done := make(chan error, 1)
-		go func() { done <- lead.tip(t.Context(), told("c2")) }()
+		go func() { done <- lead.admission.HandleTip(t.Context(), told("c2")) }()
 		<-began
 		quietly(r, revision{id: "c3", stacks: "shop\n  web web:1"})
 		sync(r)
@@ -192,7 +193,7 @@ func TestOvertakenCommit(t *testing.T) {
 			r, lead := begin(t)
 			quietly(r, revision{id: "c2", stacks: "shop\n  web web:2", forced: forced})
 			sync(r)
-			_ = lead.tip(t.Context(), told("c1"))
+			_ = lead.admission.HandleTip(t.Context(), told("c1"))
 			still(t, r, "c2")
 		})
 	}
@@ -206,7 +207,7 @@ func TestOvertakenCommit(t *testing.T) {
 			return e.Value.Seen.Commit == scenario.Commit("c3") && len(e.Value.Waiting) == 1
 		}
 		r.until("c3 waits", waits)
-		_ = lead.tip(t.Context(), told("c2"))
+		_ = lead.admission.HandleTip(t.Context(), told("c2"))
 		if !waits(r.View()) {
 			t.Error("c2 was accepted, which c3 is to replace")
 		}
@@ -266,7 +267,7 @@ func TestCredentialsChangeWithTheirSource(t *testing.T) {
 			return "", 0
 		}
 		var c Credentials
-		if err := r.openCredentials(".source/rules", &c); err != nil {
+		if err := r.secrets.OpenJSON(".source/rules", &c); err != nil {
 			t.Fatal(err)
 		}
 		return c.Token, e.Version
@@ -480,7 +481,7 @@ func TestRollbackOfARollback(t *testing.T) {
 	if res, err := back("1", ""); err != nil || !res.Again {
 		t.Errorf("the first one, sent again: %+v, %v", res, err)
 	}
-	if res, err := r.inLoop(t.Context(), again, func(l *leader, op api.Operation) (api.Result, error) { return l.operate(t.Context(), op) }); err != nil || !res.Again {
+	if res, err := r.operateInLoop(t.Context(), again, (*leader).setTracking); err != nil || !res.Again {
 		t.Errorf("the first one, sent again before it was done: %+v, %v", res, err)
 	}
 	if _, err := back("3", "c2"); err != nil {
@@ -595,7 +596,7 @@ func TestSecretOfAStackThatIsPinned(t *testing.T) {
 	gets := func(want string) {
 		t.Helper()
 		_, e, _ := r.View().SecretOf(use)
-		if value, err := r.openSecret(e.Value); err != nil || string(value) != want {
+		if value, err := r.secrets.Open(e.Value); err != nil || string(value) != want {
 			t.Errorf("a task gets %q, %v; want %q", value, err, want)
 		}
 	}
@@ -604,4 +605,35 @@ func TestSecretOfAStackThatIsPinned(t *testing.T) {
 	r.put(state.Set("shop", state.Stack{Name: "shop", Pinned: &state.Reason{ID: "pinned"}, Applied: &state.Applied{Release: "r1"}}))
 	set("newest")
 	gets("newest")
+}
+
+// While a repository does not answer, the leader's loop goes on: a word of a person about a revision that waits asks the repository nothing again.
+func TestLoopWhileARepositoryIsSilent(t *testing.T) {
+	r := newRig(t)
+	var silent atomic.Bool
+	r.relates = func(ctx context.Context) error {
+		if silent.Load() {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	}
+	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
+	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
+	r.until("shop is accepted", func(v *state.View) bool { _, ok := v.Stacks.Get("shop"); return ok })
+	r.verify("fleet", "gpg", "b")
+	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2", unsigned: true})
+	r.until("the newest revision waits", func(v *state.View) bool {
+		e, _ := v.Sources.Get("fleet")
+		return e.Value.Seen.Commit == scenario.Commit("c2") && len(e.Value.Waiting) == 1
+	})
+	silent.Store(true)
+	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	defer cancel()
+	op := api.Operation{Kind: api.OpSecretSet, ID: "1", Secret: &api.SecretValue{Name: "db", Value: []byte("v")}}
+	if _, err := r.Operate(ctx, op); err != nil {
+		t.Errorf("a secret is set while the repository is silent: %v", err)
+	}
+	if err := r.runInLeaderLoop(ctx, func(*leader) error { return nil }); err != nil {
+		t.Errorf("the loop hangs: %v", err)
+	}
 }

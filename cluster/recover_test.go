@@ -107,35 +107,6 @@ func stays(t *testing.T, v *state.View) {
 	}
 }
 
-// What is being pruned with its volumes leaves them, too. What is in use stays what it is, also where pruning is off.
-func TestVolumesAreSpared(t *testing.T) {
-	facts := state.New()
-	db := state.Spec{Service: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "used"}}}}}}
-	item := append(goes(), state.Set("s", db), state.Set("r", state.Release{Services: map[string]string{"db": "s"}}), state.Set("r-off", state.Release{Stack: manifest.Stack{PruneOff: true}}),
-		state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{Release: "r"}}), state.Set("off", state.Stack{Name: "off", Applied: &state.Applied{Release: "r-off"}}),
-		state.Set("old", state.Stack{Name: "old", Applied: &state.Applied{Release: "r"}, Removing: true, WithVolumes: true}))
-	want := map[string]bool{"used of shop": false, "dropped of shop": true, "kept of off": false, "data of old": true} // is it an orphan then?
-	for key := range want {
-		name, stack, _ := strings.Cut(key, " of ")
-		item = append(item, state.Set(key, state.Volume{Name: name, Kind: manifest.MountVolume, Stack: stack, Node: "n1", Own: true}))
-	}
-	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{item}); err != nil || len(res.Refused) > 0 {
-		t.Fatal(err, res.Refused)
-	}
-	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{spared(facts.View())}); err != nil || len(res.Refused) > 0 {
-		t.Fatal(err, res.Refused)
-	}
-	stays(t, facts.View())
-	for key, orphan := range want {
-		if e, _ := facts.View().Volumes.Get(key); e.Value.Orphan != orphan {
-			t.Errorf("%s: %+v", key, e.Value)
-		}
-	}
-	if again := spared(facts.View()); len(again) > 0 {
-		t.Errorf("a second time %d change", len(again))
-	}
-}
-
 // Of three servers one is left. It says what is lost, goes on alone, and knows the others to be gone, so that they get no vote; new servers join and vote. A server that was
 // lost and comes back follows, with what the survivor has, and the other one can be removed.
 func TestRecoverACluster(t *testing.T) {

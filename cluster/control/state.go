@@ -1,0 +1,88 @@
+// Package control defines controllers: background loops that watch the replicated state and
+// propose changes to it.
+//
+// A controller runs either on every node, with a [State], or on the leader for one term, with a
+// [Leader]. Changes to services and tasks must go through [Leader.Do], which serializes them with
+// the scheduler's decisions.
+package control
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// State is a node's access to the replicated state. All methods are safe for concurrent use.
+type State interface {
+	// View returns the node's latest snapshot. It never blocks.
+	View() *state.View
+	// Changed returns a channel that is closed once the view's index is greater than after.
+	Changed(after uint64) <-chan struct{}
+	// Now returns the current log time and wall time.
+	Now() reconcile.Now
+	// Propose commits a command, forwarding it to the leader if necessary. It returns
+	// [ErrConflict] if an item was based on an outdated version.
+	Propose(ctx context.Context, cmd state.Command) (state.Result, error)
+}
+
+// Leader is the State of the leader during one term. Its proposals are never forwarded, and are
+// rejected in any other term.
+type Leader interface {
+	State
+	// Do runs f in the decision loop and waits for it. f must be quick and must not call Do. If ctx
+	// ends first, f may still be running when Do returns.
+	Do(ctx context.Context, f func() error) error
+	// ProposePlan commits a plan that was made from view, skipping items that conflict. It may only
+	// be called in the decision loop.
+	ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error
+}
+
+// ErrConflict reports that an object changed after it was read. Read it again and retry.
+var ErrConflict = errors.New("what it was based on changed meanwhile")
+
+const (
+	// MaxAttempts limits how often a change is attempted while it fails with [ErrConflict].
+	MaxAttempts = 5
+	// GCInterval is how often unreferenced objects and files are garbage-collected.
+	GCInterval = 10 * time.Minute
+	// ReasonByOperator is the reason ID of changes that a user requested.
+	ReasonByOperator = "person"
+
+	awaitTimeout = 4 * time.Second
+)
+
+// TablesChanged reports whether any of the tables may have changed after an index.
+func TablesChanged(v *state.View, after uint64, tables ...string) bool {
+	for _, t := range tables {
+		if keys, whole := v.Since(after, t); after == 0 || !whole || len(keys) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// Keys returns the keys of a table in order.
+func Keys[T state.Object](t state.Table[T]) []string {
+	var out []string
+	for k := range t.All() {
+		out = append(out, k)
+	}
+	return out
+}
+
+// Await waits until the local replica has applied an index, so that a writer can read its write. It
+// gives up after a few seconds, because a replica with a full disk never catches up.
+func Await(ctx context.Context, s State, index uint64) {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	defer cancel()
+	for view := s.View(); view.Index < index; view = s.View() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.Changed(view.Index):
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/cluster/internal/replication"
+	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reason IDs that this package records.
+const (
+	ReasonByPerson  = control.ReasonByOperator  // a user requested the change
+	ReasonFetch     = admission.ReasonFetch     // a source cannot be fetched
+	ReasonNewPolicy = admission.ReasonNewPolicy // a new policy is active
+	ReasonNoPolicy  = admission.ReasonNoPolicy  // the policy source has not been loaded
+)
+
+type (
+	// Source is a Git source with its plaintext credentials.
+	Source = admission.Source
+	// Credentials authenticate access to a source.
+	Credentials = admission.Credentials
+	// Tip is the latest commit of a source, or the error from polling it.
+	Tip = admission.Tip
+	// Loaded is a fetched, verified and rendered revision.
+	Loaded = admission.Loaded
+	// Sources fetches and renders revisions.
+	Sources = admission.Sources
+	// ImageShare exports and imports image content.
+	ImageShare = replication.ImageShare
+	// Member is the configuration that a node needs to be part of a multi-node cluster.
+	Member = membership.Member
+	// Facts are the attributes that a node submits when it joins.
+	Facts = membership.Facts
+	// Link is the Raft transport over the cluster port.
+	Link = membership.Link
+	// Survey describes the effect of recovering the cluster from one server.
+	Survey = recovery.Survey
+	// MissingFile is a repository file that a retained revision needs and a node lacks.
+	MissingFile = recovery.MissingFile
+	// Restoring is the destination of a restore.
+	Restoring = recovery.Restoring
+	// Restored summarizes a restored backup.
+	Restored = recovery.Restored
+)
+
+// SourceOf converts an API request to a source.
+func SourceOf(s api.SourceSpec) Source { return admission.SourceOf(s) }
+
+// NewLink returns a link for a node that advertises the given host:port.
+func NewLink(address string) *Link { return membership.NewLink(address) }
+
+// NewSurvey inspects a stopped node. It fails if the cluster cannot be recovered from that node.
+func NewSurvey(log *store.Survivor, node string, blobs *blob.Store) (Survey, error) {
+	return recovery.NewSurvey(log, node, blobs)
+}
+
+// Recover makes a stopped node the only voter, after copying its Raft log to the directory aside.
+func Recover(log *store.Survivor, node, aside string, now time.Time) error {
+	return recovery.Recover(log, node, aside, now)
+}
+
+// Restore creates a node's Raft log and files from a backup. After an error, discard what it wrote.
+func Restore(r io.Reader, to Restoring) (Restored, error) { return recovery.Restore(r, to) }
+
+// Backup prepares a backup of the cluster state. It works only on servers. See [api.Backups].
+func (n *Node) Backup(ctx context.Context, req api.BackupRequest) (api.Backup, error) {
+	b, err := n.recovery.Backup(ctx, req)
+	return b, toAPIError(err)
+}
+
+// Login returns a registry's login in the format of Docker's config.json, or nil if there is none.
+// The caller owns the bytes.
+func (n *Node) Login(registry string) ([]byte, error) { return n.secrets.Login(registry) }
+
+// Silent returns the nodes that gossip reports as down while there is no leader. See [api.Fresh].
+func (n *Node) Silent() []string { return n.member.Silent() }
+
+// Logs reads task logs from all nodes. See [api.Live].
+func (n *Node) Logs(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
+	return n.logs.Read(ctx, q, line)
+}
+
+// Usage returns the resource usage of a stack's containers. See [api.Live].
+func (n *Node) Usage(ctx context.Context, stack string) ([]api.ContainerUse, error) {
+	return n.meter.Usage(ctx, stack)
+}
+
+// Measure probes a task for a rollout or autoscaling metric. See [api.Peers].
+func (n *Node) Measure(ctx context.Context, req api.MeasureRequest) (api.Measurement, error) {
+	return n.meter.Measure(ctx, req)
+}
+
+// Blob opens a repository file for a peer. See [api.Peers].
+func (n *Node) Blob(ctx context.Context, digest string) (io.ReadCloser, error) {
+	return n.files.Blob(ctx, digest)
+}
+
+// Keep fetches repository files from the servers. See [api.Peers].
+func (n *Node) Keep(ctx context.Context, digests []string) error {
+	return n.files.Keep(ctx, digests)
+}
+
+// Image returns the digest of a local image. See [api.Peers].
+func (n *Node) Image(ctx context.Context, ref, platform string) (string, error) {
+	return n.images.Image(ctx, ref, platform)
+}
+
+// Content opens a manifest or layer of a local image. See [api.Peers].
+func (n *Node) Content(ctx context.Context, digest string) (io.ReadCloser, int64, error) {
+	return n.images.Content(ctx, digest)
+}
+
+// PlanBundle previews a bundle that the caller rendered. See [api.Planner].
+func (n *Node) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
+	if c, err := n.remotePlanner(ctx); err != nil {
+		return api.Preview{}, err
+	} else if c != nil {
+		return c.PlanBundle(ctx, b)
+	}
+	return n.reviewer.PlanBundle(ctx, b)
+}
+
+// PlanRevision previews a ref of a source. See [api.Planner].
+func (n *Node) PlanRevision(ctx context.Context, source, ref string) (api.Preview, error) {
+	if c, err := n.remotePlanner(ctx); err != nil {
+		return api.Preview{}, err
+	} else if c != nil {
+		return c.PlanRevision(ctx, source, ref)
+	}
+	return n.reviewer.PlanRevision(ctx, source, ref)
+}
+
+// TestSource checks access to a source step by step. See [api.Planner].
+func (n *Node) TestSource(ctx context.Context, s api.SourceSpec) (api.SourceReport, error) {
+	if c, err := n.remotePlanner(ctx); err != nil {
+		return api.SourceReport{}, err
+	} else if c != nil {
+		return c.TestSource(ctx, s)
+	}
+	return n.reviewer.TestSource(ctx, s)
+}

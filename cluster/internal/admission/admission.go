@@ -1,0 +1,107 @@
+// Package admission turns commits into accepted releases.
+//
+// A revision is fetched and rendered, hardened, and reviewed by policy. Its files are replicated
+// and its secrets sealed, and reconcile.Accept then computes the state changes. Only the last steps
+// run in the leader's decision loop, so a slow Git server or registry does not delay scheduling.
+//
+// Policy is evaluated at two gates: the revision gate checks what a stack would be, and the plan
+// gate checks the actions that lead there. Later steps, such as healing, are never reviewed.
+//
+// A [Reviewer] lives as long as the node and holds the active policy. A [Pipeline] lives for one
+// leader term and caches the latest revision of each source.
+package admission
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/replication"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/policy"
+)
+
+// Reason IDs set by admission.
+const (
+	ReasonFetch     = "source.fetch"
+	ReasonNewPolicy = "policy.changed"
+	ReasonNoPolicy  = "policy.missing"
+)
+
+// Config holds the dependencies of a [Reviewer].
+type Config struct {
+	ID      string
+	Sources Sources
+	Blobs   *blob.Store
+	Files   *replication.Files
+	Secrets *secrets.Vault
+	Images  worker.Images
+	Policy  *policy.Engine // applies while there is no policy source
+	Harden  policy.Defaults
+	Initial []Source // sources that the first leader adds
+	Now     func() time.Time
+	Logger  *slog.Logger
+}
+
+// Reviewer evaluates policy and previews revisions. It is safe for concurrent use.
+type Reviewer struct {
+	control.State
+	cfg    Config
+	engine atomic.Pointer[policy.Engine] // nil until the policy source has been loaded
+}
+
+// NewReviewer returns the reviewer of a node.
+func NewReviewer(s control.State, cfg Config) *Reviewer {
+	rv := &Reviewer{State: s, cfg: cfg}
+	_, hasPolicySource := PolicySource(s.View())
+	if !hasPolicySource && !slices.ContainsFunc(cfg.Initial, func(s Source) bool { return s.Policy }) {
+		rv.UseLocalPolicy()
+	}
+	return rv
+}
+
+// UseLocalPolicy activates the node's own policy without reviewing any stack again.
+func (rv *Reviewer) UseLocalPolicy() { rv.engine.Store(rv.cfg.Policy) }
+
+// Pipeline admits revisions during one term. The decision loop owns its fields.
+type Pipeline struct {
+	*Reviewer
+	control.Leader
+	revisions    map[string]*revision // latest reviewed revision by source
+	watched      []Source             // last argument of Sources.Follow
+	watchedIndex uint64               // index up to which source changes were applied to watched
+	reviewedAt   time.Time            // last review of all stacks; zero before the first in this term
+}
+
+// NewPipeline returns the pipeline for a term. If the policy changed while this node was a
+// follower, nothing is admitted until the current policy has been loaded.
+func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
+	if s, ok := PolicySource(rv.View()); ok && rv.PolicyHash() != s.PolicyHash {
+		rv.engine.Store(nil)
+	}
+	return &Pipeline{Reviewer: rv, Leader: leader, revisions: map[string]*revision{}}
+}
+
+// Run is the controller that loads the policy and then admits new commits.
+func (p *Pipeline) Run(ctx context.Context, _ control.Leader) error {
+	if err := p.reloadPolicy(ctx); err != nil {
+		return err
+	}
+	return p.cfg.Sources.Run(ctx, p.HandleTip)
+}
+
+// Tick applies source changes and renews expired verdicts. The decision loop calls it on each pass.
+func (p *Pipeline) Tick(ctx context.Context) error {
+	if err := p.updateWatches(); err != nil {
+		return err
+	}
+	if at := p.NextRenewal(); !at.IsZero() && !p.cfg.Now().Before(at) {
+		return p.renewVerdicts(ctx)
+	}
+	return nil
+}

@@ -1,0 +1,219 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// revision is a rendered and reviewed commit. It is cached so that approvals, resumes and new
+// secrets do not render it again.
+type revision struct {
+	loaded  *Loaded
+	reviews map[string]reconcile.Review
+	policy  string                      // hash of the policy that reviewed it
+	applied map[string][]policy.Applied // by stack: restrictions that nobody wrote
+	hashes  map[string]string           // by stack: what was reviewed
+	engine  *policy.Engine              // of a policy source: what it puts in force; nil when it can't be used
+
+	images     map[string]map[string]imageInfo // by stack, by image reference: what registries said
+	lookedUpAt time.Time                       // when they were asked
+	unresolved bool                            // policy wants to know more than was said
+
+	multiPlatform bool                // nodes had several platforms when it was reviewed
+	platforms     map[string][]string // then: what the images of its services run on, by stack/service, where that is known
+
+	relation reconcile.Relation // of the revision to the one of the log
+	earlier  string             // commit of that
+}
+
+// needsLookup reports whether registries must be queried again, for policy or because the cluster
+// has become multi-platform.
+func (in *revision) needsLookup(multiPlatform bool) bool {
+	return in.unresolved || (multiPlatform && !in.multiPlatform)
+}
+
+// mayChange reports whether new registry responses could change a verdict or a placement.
+func (in *revision) mayChange(multiPlatform bool) bool {
+	for stack, images := range in.images {
+		if len(images) > 0 && in.reviews[stack].Deny {
+			return true
+		}
+	}
+	return in.needsLookup(multiPlatform)
+}
+
+// HandleTip admits the commit that the watcher reported. It must not run in the decision loop.
+func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
+	reported := t.Revision
+	for try := range control.MaxAttempts {
+		e, ok := p.View().Sources.Get(t.Source)
+		if !ok {
+			return nil
+		}
+		if try > 0 {
+			t.Revision, t.Err = p.ResolveTip(ctx, e.Value)
+		}
+		if t.Err == nil {
+			t.Err = p.Admit(ctx, e.Value, t.Revision)
+		}
+		if !errors.Is(t.Err, control.ErrConflict) {
+			break
+		}
+	}
+	if t.Err == nil && t.Revision != reported { // should the source go back to that one, it is to be told again
+		return control.ErrConflict
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if t.Err != nil {
+		p.cfg.Logger.Warn("source", "source", t.Source, "err", t.Err)
+		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, t.Err) }))
+	}
+	return nil
+}
+
+// Admit prepares a revision and accepts it, reviewing it again if the policy changes meanwhile. It
+// returns [control.ErrConflict] if the source's settings changed or a newer revision overtook this
+// one; the caller should then resolve the tip again. It must not run in the decision loop.
+func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revision) error {
+	for {
+		cached, err := p.prepare(ctx, s, rev)
+		if err != nil {
+			return err
+		}
+		relation, err := p.relationToAccepted(ctx, s, rev.Commit)
+		if err != nil {
+			return err
+		}
+		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame || relation == reconcile.RelationForward
+		otherIsWaiting := s.Seen != s.Accepted && s.Seen != rev
+		if !isForward || otherIsWaiting { // is it that the source went back, or was it told of late?
+			if newest, err := p.ResolveTip(ctx, s); err != nil {
+				return err
+			} else if newest != rev {
+				return fmt.Errorf("take %s: %w", s.Name, control.ErrConflict)
+			}
+		}
+		stale := false
+		err = p.Do(ctx, func() error {
+			now, ok := p.View().Sources.Get(s.Name)
+			overtaken := now.Value.Accepted != s.Accepted || now.Value.Seen != s.Seen
+			if !ok || overtaken || !reflect.DeepEqual(settingsOf(now.Value), settingsOf(s)) {
+				return fmt.Errorf("take %s: %w", s.Name, control.ErrConflict)
+			}
+			if stale = !s.Policy && cached.policy != p.PolicyHash(); stale {
+				return nil
+			}
+			updated := *cached
+			updated.relation, updated.earlier = relation, s.Accepted.Commit
+			p.revisions[s.Name] = &updated
+			return p.accept(ctx, s.Name, relation)
+		})
+		if err != nil || !stale {
+			return err
+		}
+	}
+}
+
+// prepare returns a revision that is reviewed by the active policy and whose files are replicated.
+func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Revision) (*revision, error) {
+	var cached *revision
+	if err := p.Do(ctx, func() error { cached = p.revisions[s.Name]; return nil }); err != nil {
+		return nil, err
+	}
+	isCached := cached != nil && cached.loaded.Bundle.Revision == rev
+	if isCached && (s.Policy || cached.policy == p.PolicyHash()) {
+		if !cached.mayChange(isMultiPlatform(p.View())) {
+			return cached, nil
+		}
+		updated := *cached
+		return &updated, p.reviewHardened(ctx, &updated, cached)
+	}
+	src, err := p.OpenSource(s)
+	if err != nil {
+		return nil, err
+	}
+	loaded, err := p.cfg.Sources.Load(ctx, src, rev)
+	if err != nil {
+		return nil, err
+	}
+	if s.Policy {
+		return p.compilePolicy(ctx, loaded)
+	}
+	var kept map[string]manifest.BlobRef // a majority has them already
+	if cached != nil {
+		kept = cached.loaded.Bundle.Blobs
+	}
+	if cached, err = p.review(ctx, loaded, cached); err != nil {
+		return nil, err
+	}
+	if err := p.storeBlobs(loaded); err != nil {
+		return nil, err
+	}
+	var added []string
+	for digest := range loaded.Bundle.Blobs {
+		if _, ok := kept[digest]; !ok {
+			added = append(added, digest)
+		}
+	}
+	return cached, p.cfg.Files.Replicate(ctx, added)
+}
+
+// accept commits the changes that a source's cached revision causes in the current view. It must
+// run in the decision loop.
+func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile.Relation) error {
+	in := p.revisions[source]
+	if in == nil {
+		return nil
+	}
+	bundle, err := p.cfg.Secrets.SealBundle(ctx, p.Leader, source, in.loaded.Bundle)
+	if err != nil {
+		return err
+	}
+	input := reconcile.Intake{Source: source, Bundle: bundle, Reviews: in.reviews, Relation: relation, Unsigned: in.loaded.Unsigned, Now: p.Now().Log, Platforms: in.platforms, Format: p.View().Readable(p.cfg.ID)}
+	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
+		return err
+	}
+	for {
+		view := p.View()
+		plan := reconcile.Accept(view, input)
+		if plan.Empty() {
+			return p.activateIfAccepted(ctx, source, in)
+		}
+		plan.Items = append(pinReviewedImages(view, input, in.images), plan.Items...)
+		if err := p.ProposePlan(ctx, &plan, view); err != nil {
+			return err
+		}
+		if err := p.reviewRollbackTargets(ctx, plan.Stacks()); err != nil {
+			return err
+		}
+	}
+}
+
+// Reaccept accepts a source's cached revision again, for example after an approval. It must run in
+// the decision loop, and so reuses the known commit relation instead of querying Git.
+func (p *Pipeline) Reaccept(ctx context.Context, source string) error {
+	e, ok := p.View().Sources.Get(source)
+	in := p.revisions[source]
+	if !ok || in == nil {
+		return nil
+	}
+	relation := in.relation
+	if e.Value.Accepted.Commit != in.earlier {
+		var err error
+		if relation, err = p.relationToAccepted(ctx, e.Value, in.loaded.Bundle.Revision.Commit); err != nil {
+			return err
+		}
+	}
+	return p.accept(ctx, source, relation)
+}

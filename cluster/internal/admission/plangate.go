@@ -1,0 +1,131 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// reviewPlan evaluates the plan gate for each stack that a revision changes, and returns the
+// combined reviews.
+func (rv *Reviewer) reviewPlan(ctx context.Context, v *state.View, in reconcile.Intake, images map[string]map[string]imageInfo) (map[string]reconcile.Review, error) {
+	engine := rv.engine.Load()
+	if _, ok := v.Sources.Get(in.Source); !ok || engine == nil || !engine.JudgesPlans() {
+		return in.Reviews, nil
+	}
+	plan, err := reconcile.Preview(v, in, rv.Now())
+	if err != nil {
+		return nil, fmt.Errorf("judge what %s changes: %w", in.Bundle.Revision, err)
+	}
+	reviews := maps.Clone(in.Reviews)
+	add := func(name string, found []manifest.Problem) {
+		r := reviews[name]
+		r.Findings = slices.Clone(r.Findings)
+		for _, f := range found {
+			same := func(cached manifest.Problem) bool { // wherever it is written
+				return cached.Rule == f.Rule && cached.Service == f.Service && cached.Message == f.Message
+			}
+			if !slices.ContainsFunc(r.Findings, same) {
+				r.Findings = append(r.Findings, f)
+			}
+		}
+		reviews[name] = r
+	}
+	for _, name := range plan.Stacks() {
+		items := PolicyItems(plan.Steps, name)
+		if len(items) == 0 {
+			continue
+		}
+		e, _ := v.Stacks.Get(name)
+		spec := AppliedSpec(v, e.Value)
+		if at := slices.IndexFunc(in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == name }); at >= 0 {
+			spec = in.Bundle.Stacks[at]
+		}
+		r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, images[name])
+		if err != nil {
+			return nil, err
+		}
+		both := reviews[name]
+		both.Deny, both.Policy = both.Deny || r.Deny, r.Policy
+		if both.Until.IsZero() || (!r.Until.IsZero() && r.Until.Before(both.Until)) {
+			both.Until = r.Until
+		}
+		reviews[name] = both
+		add(name, r.Findings)
+	}
+	for i := range in.Bundle.Stacks {
+		add(in.Bundle.Stacks[i].Name, retainedWarnings(v, engine, &in.Bundle.Stacks[i]))
+	}
+	return reviews, nil
+}
+
+// retainedWarnings returns the custom-rule warnings from when a stack's release was accepted. Plan
+// warnings cannot be recomputed once the plan has run, so they are kept until the release or policy
+// changes.
+func retainedWarnings(v *state.View, engine *policy.Engine, spec *manifest.Stack) []manifest.Problem {
+	e, ok := v.Stacks.Get(spec.Name)
+	w := e.Value.Wanted
+	if !ok || w.Decision != state.DecisionAccepted || w.Verdict.Policy != engine.Hash() {
+		return nil
+	}
+	stored, kept := reconcile.Rendered(v, w.Release)
+	if !kept || manifest.Hash(&stored) != manifest.Hash(spec) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(w.Problems), func(p manifest.Problem) bool {
+		return p.Severity != manifest.Warn || !strings.HasPrefix(p.Rule, policy.Custom+"/")
+	})
+}
+
+// policyActions maps the reviewed plan actions to their names in policy input.
+var policyActions = map[reconcile.Action]string{
+	reconcile.ActCreate: policy.ActionStart, reconcile.ActReplace: policy.ActionReplace, reconcile.ActUpdate: policy.ActionUpdate, reconcile.ActRemove: policy.ActionRemove,
+}
+
+// PolicyItems returns the steps that change a stack's services or remove the stack.
+func PolicyItems(steps []reconcile.Step, stack string) []policy.Item {
+	var items []policy.Item
+	for _, s := range steps {
+		action, ok := policyActions[s.Action]
+		affectsTasks := s.Service != "" || s.Action == reconcile.ActRemove
+		if ok && s.Stack == stack && affectsTasks {
+			items = append(items, policy.Item{Action: action, Stack: stack, Service: s.Service, Cause: policy.Cause(s.Cause)})
+		}
+	}
+	return items
+}
+
+// CheckOperation evaluates the plan gate for a user's operation. A denial is an error of kind
+// Denied.
+func (rv *Reviewer) CheckOperation(ctx context.Context, spec manifest.Stack, items []policy.Item) error {
+	engine, err := rv.activePolicy()
+	if err != nil {
+		return api.Deniedf(ReasonNoPolicy, "%v", err)
+	}
+	if !engine.JudgesPlans() || len(items) == 0 {
+		return nil
+	}
+	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, nil)
+	if err != nil || !r.Deny {
+		return err
+	}
+	return api.Deniedf(reconcile.ReasonPolicy, "policy does not allow it: %s", firstError(r))
+}
+
+// AppliedSpec returns the applied release of a stack, or only its name if it has none.
+func AppliedSpec(v *state.View, s state.Stack) manifest.Stack {
+	if s.Applied != nil {
+		if spec, ok := reconcile.Rendered(v, s.Applied.Release); ok {
+			return spec
+		}
+	}
+	return manifest.Stack{Name: s.Name}
+}

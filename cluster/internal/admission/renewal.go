@@ -1,0 +1,145 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// NextRenewal returns the wall time at which verdicts or image lookups expire, or zero. It must run
+// in the decision loop.
+func (p *Pipeline) NextRenewal() time.Time {
+	e := p.engine.Load()
+	if e == nil || p.reviewedAt.IsZero() {
+		return time.Time{}
+	}
+	at := e.Renew(p.reviewedAt)
+	multiPlatform := isMultiPlatform(p.View())
+	for _, in := range p.revisions {
+		if retry := in.lookedUpAt.Add(lookupRetryInterval); in.needsLookup(multiPlatform) && (at.IsZero() || retry.Before(at)) {
+			at = retry
+		}
+	}
+	return at
+}
+
+// renewVerdicts repeats expired reviews. Registry lookups are slow, so for those it only triggers a
+// poll of the source.
+func (p *Pipeline) renewVerdicts(ctx context.Context) error {
+	now, multiPlatform := p.cfg.Now(), isMultiPlatform(p.View())
+	for source, in := range p.revisions {
+		if in.needsLookup(multiPlatform) && !now.Before(in.lookedUpAt.Add(lookupRetryInterval)) {
+			next := *in
+			next.lookedUpAt = now
+			p.revisions[source] = &next
+			p.cfg.Sources.Trigger(source)
+		}
+	}
+	if at := p.engine.Load().Renew(p.reviewedAt); at.IsZero() || now.Before(at) {
+		return nil
+	}
+	return p.reviewAll(ctx)
+}
+
+// reviewAll renews all verdicts using the cached image metadata.
+func (p *Pipeline) reviewAll(ctx context.Context) error {
+	p.reviewedAt = p.cfg.Now()
+	if err := p.reviewStoredStacks(ctx); err != nil {
+		return err
+	}
+	for _, source := range slices.Sorted(maps.Keys(p.revisions)) {
+		if e, ok := p.View().Sources.Get(source); !ok || e.Value.Policy {
+			continue
+		}
+		updated := *p.revisions[source]
+		if err := p.evaluateStacks(ctx, &updated, nil); err != nil {
+			return err
+		}
+		if updated.policy != p.revisions[source].policy { // it may want to know more, and at once
+			updated.lookedUpAt = time.Time{}
+		}
+		p.revisions[source] = &updated
+		if err := p.Reaccept(ctx, source); err != nil {
+			return err
+		}
+	}
+	return p.reviewRollbackTargets(ctx, control.Keys(p.View().Stacks))
+}
+
+// reviewStoredStacks reviews the stored releases of sources that were not fetched in this term,
+// because Git may be down for long. It only blocks stacks; unblocking and file positions need the
+// source.
+func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
+	engine, err := p.activePolicy()
+	if err != nil {
+		return err
+	}
+	for name, e := range p.View().Stacks.All() {
+		w := e.Value.Wanted
+		_, fetched := p.revisions[e.Value.Source]
+		isActive := !e.Value.Removing && w.Decision == state.DecisionAccepted
+		if fetched || !isActive || w.Verdict.Policy == engine.Hash() {
+			continue
+		}
+		spec, ok := reconcile.Rendered(p.View(), w.Release)
+		if !ok {
+			continue
+		}
+		r, err := p.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: spec}, nil)
+		if err != nil {
+			return err
+		}
+		if !r.Deny {
+			continue
+		}
+		next := e.Value
+		next.Wanted.Decision, next.Wanted.Problems = state.DecisionBlocked, r.Findings
+		next.Wanted.Verdict = state.Verdict{Policy: r.Policy, Deny: true, Until: r.Until}
+		next.Wanted.Reasons = []state.Reason{{ID: reconcile.ReasonPolicy, Message: firstError(r)}}
+		plan := reconcile.Plan{
+			Steps: []reconcile.Step{{Action: reconcile.ActBlock, Cause: reconcile.CauseRevision, Source: next.Source, Stack: name, Revision: w.Revision, Reason: next.Wanted.Reasons[0]}},
+			Items: []state.Item{{state.Put(name, e.Version, next)}},
+		}
+		if err := p.ProposePlan(ctx, &plan, p.View()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reviewRollbackTargets records for each stack whether policy denies the release that it would roll
+// back to.
+func (p *Pipeline) reviewRollbackTargets(ctx context.Context, stacks []string) error {
+	for _, name := range stacks {
+		v := p.View()
+		e, ok := v.Stacks.Get(name)
+		if !ok {
+			continue
+		}
+		var banned *state.Reason
+		if spec, ok := reconcile.Earlier(v, name); ok {
+			var err error
+			if banned, err = p.DenialOf(ctx, spec, "what it would go back to"); err != nil {
+				return err
+			}
+		}
+		if reflect.DeepEqual(banned, e.Value.Banned) {
+			continue
+		}
+		next := e.Value
+		next.Banned = banned
+		cmd := state.Command{Actor: "leader", Items: []state.Item{{state.Put(name, e.Version, next)}}}
+		if _, err := p.Propose(ctx, cmd); err != nil && !errors.Is(err, control.ErrConflict) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,197 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Source is a Git source with its plaintext credentials, which exist only in memory.
+type Source struct {
+	state.Source
+	Credentials Credentials
+}
+
+// Credentials authenticate access to a source.
+type Credentials struct {
+	Username   string `json:"username,omitempty"`
+	Token      string `json:"token,omitempty"`
+	PrivateKey string `json:"privateKey,omitempty"`
+	Passphrase string `json:"passphrase,omitempty"`
+	CA         string `json:"ca,omitempty"`
+}
+
+// Tip is the latest commit of a source, or the error from polling it.
+type Tip struct {
+	Source   string
+	Revision manifest.Revision
+	Err      error
+}
+
+// Loaded is a fetched, verified and rendered revision.
+type Loaded struct {
+	Bundle   *manifest.Bundle
+	Policy   policy.Source // of a policy source, whose Bundle has no stacks
+	Unsigned *state.Reason // its signature is missing or not of an allowed signer
+	// Read returns the bytes of a blob of the bundle.
+	Read func(ref manifest.BlobRef) ([]byte, error)
+	// Open streams a blob of the bundle. If it is nil, large files are read with Read too.
+	Open func(ref manifest.BlobRef) (io.ReadCloser, error)
+}
+
+// Sources fetches and renders revisions. All methods are safe for concurrent use.
+type Sources interface {
+	// Run looks at the sources that Follow named until ctx ends, and calls tip for each new commit, after a Trigger for the same one too, and for each failure to
+	// look. An error of tip brings the same tip again, later.
+	Run(ctx context.Context, tip func(context.Context, Tip) error) error
+	// Check says why a source can never be followed as it is written, with the way out. It asks no network: that a repository can't be reached now is no error.
+	Check(src Source) error
+	// Follow replaces the set of sources. Run looks at once at each that is new or has other settings, and calls tip for it whatever it points to.
+	Follow(sources []Source) error
+	// Trigger asks for an early look at a source; "" means all.
+	Trigger(source string)
+	// Load fetches, verifies and renders a revision; an empty Revision is the newest, one without Ref any commit or ref. Of a policy source, it reads the policy; what is
+	// wrong with that is among the problems of the Bundle.
+	Load(ctx context.Context, src Source, rev manifest.Revision) (*Loaded, error)
+	// Newest asks what a source points to now, without fetching it.
+	Newest(ctx context.Context, src Source) (manifest.Revision, error)
+	// Relation says how a commit stands to an earlier one.
+	Relation(ctx context.Context, src Source, earlier, commit string) (reconcile.Relation, error)
+	// Tidy removes what older revisions left on disk.
+	Tidy() error
+	// Test tries a source step by step.
+	Test(ctx context.Context, src Source) (api.SourceReport, error)
+}
+
+// SourceOf converts an API request to a source. A policy source starts no tasks, so its first
+// revision needs no approval.
+func SourceOf(s api.SourceSpec) Source {
+	verify := s.Verify
+	if verify == "none" {
+		verify = ""
+	}
+	return Source{
+		Source: state.Source{Name: s.Name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval, Verify: verify, Signers: s.Signers, Known: s.KnownHosts, Yes: s.Yes || s.Policy, Policy: s.Policy},
+		Credentials: Credentials{
+			Username: s.Username, Token: s.Token, PrivateKey: s.Key, Passphrase: s.Passphrase, CA: s.CA,
+		},
+	}
+}
+
+// settingsOf strips the sync progress from a source, so that its settings can be compared.
+func settingsOf(s state.Source) state.Source {
+	return state.Source{Name: s.Name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval, Verify: s.Verify, Signers: s.Signers, Known: s.Known, Auth: s.Auth, Policy: s.Policy}
+}
+
+// OpenSource returns the settings of a source together with its unsealed credentials.
+func (rv *Reviewer) OpenSource(s state.Source) (Source, error) {
+	src := Source{Source: settingsOf(s)}
+	if s.Auth == "" {
+		return src, nil
+	}
+	return src, rv.cfg.Secrets.OpenJSON(s.Auth, &src.Credentials)
+}
+
+// ResolveTip queries the repository for the latest commit of a source.
+func (rv *Reviewer) ResolveTip(ctx context.Context, s state.Source) (manifest.Revision, error) {
+	src, err := rv.OpenSource(s)
+	if err != nil {
+		return manifest.Revision{}, err
+	}
+	return rv.cfg.Sources.Newest(ctx, src)
+}
+
+func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, commit string) (reconcile.Relation, error) {
+	switch s.Accepted.Commit {
+	case "":
+		return reconcile.RelationFirst, nil
+	case commit:
+		return reconcile.RelationSame, nil
+	}
+	src, err := rv.OpenSource(s)
+	if err != nil {
+		return "", err
+	}
+	return rv.cfg.Sources.Relation(ctx, src, s.Accepted.Commit, commit)
+}
+
+// updateWatches passes changed sources to the watcher.
+func (p *Pipeline) updateWatches() error {
+	view := p.View()
+	if p.watchedIndex > 0 {
+		sources, whole := view.Since(p.watchedIndex, "sources")
+		secrets, _ := view.Since(p.watchedIndex, "secrets")
+		if whole && len(sources)+len(secrets) == 0 {
+			p.watchedIndex = view.Index
+			return nil
+		}
+	}
+	p.watchedIndex = view.Index
+	var want []Source
+	for _, s := range view.Sources.All() {
+		if s.Value.Removing {
+			continue
+		}
+		src, err := p.OpenSource(s.Value)
+		if err != nil {
+			p.cfg.Logger.Error("open the credentials of a source", "source", s.Value.Name, "err", err)
+			continue
+		}
+		want = append(want, src)
+	}
+	if reflect.DeepEqual(want, p.watched) {
+		return nil
+	}
+	if err := p.cfg.Sources.Follow(want); err != nil {
+		return fmt.Errorf("follow the sources: %w", err)
+	}
+	p.watched = want
+	return nil
+}
+
+// Forget drops the cached revision of a source. It must run in the decision loop.
+func (p *Pipeline) Forget(source string) { delete(p.revisions, source) }
+
+// Reload has a source fetched and verified again after it was rewritten. It must run in the
+// decision loop.
+func (p *Pipeline) Reload(s state.Source, credentials Credentials) {
+	p.Forget(s.Name)
+	src := Source{Source: settingsOf(s), Credentials: credentials}
+	// The watcher polls a source with new settings by itself.
+	if slices.ContainsFunc(p.watched, func(w Source) bool { return reflect.DeepEqual(w, src) }) {
+		p.cfg.Sources.Trigger(s.Name)
+	}
+}
+
+// RecordError stores why a source cannot be synced, unless the same error is stored already.
+// Version conflicts are retried and not recorded. It must run in the decision loop.
+func (p *Pipeline) RecordError(ctx context.Context, source string, cause error) error {
+	if errors.Is(cause, control.ErrConflict) {
+		return nil
+	}
+	e, ok := p.View().Sources.Get(source)
+	why := state.Reason{ID: ReasonFetch, Message: cause.Error()}
+	if errors.Is(cause, errNoPolicy) {
+		why.ID = ReasonNoPolicy
+	}
+	if !ok || (e.Value.Trouble != nil && *e.Value.Trouble == why) {
+		return nil
+	}
+	next := e.Value
+	next.Trouble = &why
+	plan := reconcile.Plan{
+		Steps: []reconcile.Step{{Action: reconcile.ActFail, Source: source, Reason: why}},
+		Items: []state.Item{{state.Put(source, e.Version, next)}},
+	}
+	return p.ProposePlan(ctx, &plan, p.View())
+}

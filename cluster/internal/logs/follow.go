@@ -1,0 +1,116 @@
+package logs
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/tasklog"
+)
+
+// PollInterval is how often a following query checks for new tasks.
+const PollInterval = time.Second
+
+// followedLog is a local log that is being followed.
+type followedLog struct {
+	task string
+	gone time.Time   // since then it is no task any more
+	over atomic.Bool // nothing comes any more
+}
+
+// followTasks streams the output of current and future tasks until ctx ends. Later tasks are read
+// from their first line.
+func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
+	var mu sync.Mutex
+	each := func(l api.LogLine) error {
+		mu.Lock()
+		defer mu.Unlock()
+		return line(l)
+	}
+	local, remote := map[string]*followedLog{}, map[string]bool{} // by path, and by node
+	g, gctx := errgroup.WithContext(ctx)
+	poll := time.NewTicker(PollInterval)
+	defer poll.Stop()
+	for gctx.Err() == nil {
+		v := rd.View()
+		for _, d := range rd.logDirs(v, q) {
+			if local[d.path] != nil {
+				continue
+			}
+			f := &followedLog{task: d.task}
+			local[d.path] = f
+			read := tasklog.Query{Since: q.Since, Tail: q.Tail, Follow: true, Over: f.over.Load}
+			if q.Tail == 0 { // which is all, to a log
+				read.Since = time.Now()
+			}
+			g.Go(func() error {
+				return tasklog.Read(gctx, d.path, read, func(e tasklog.Entry) error { return each(logLine(d.task, e)) })
+			})
+		}
+		for _, f := range local {
+			if _, ok := v.Tasks.Get(f.task); ok {
+				continue
+			}
+			if f.gone.IsZero() {
+				f.gone = time.Now()
+			} else if time.Since(f.gone) > PollInterval { // in that time its last words were written
+				f.over.Store(true)
+			}
+		}
+		asked := q
+		for _, id := range rd.peersFor(ctx, v, q) {
+			if !remote[id] {
+				remote[id] = true
+				g.Go(func() error { return rd.followPeer(gctx, id, asked, each) })
+			}
+		}
+		q.Tail = -1 // what is found later is new
+		select {
+		case <-gctx.Done():
+		case <-poll.C:
+		}
+	}
+	if err := g.Wait(); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// followPeer streams logs from one peer. It retries while the peer does not know the tasks yet, and
+// resumes after the peer restarts.
+func (rd *Reader) followPeer(ctx context.Context, id string, q api.LogQuery, line func(api.LogLine) error) error {
+	last := time.Now()
+	each := func(l api.LogLine) error {
+		if l.Time.After(last) {
+			last = l.Time
+		}
+		return line(l)
+	}
+	for {
+		c, err := rd.cfg.Peers.Client(id)
+		if err == nil {
+			err = c.Logs(ctx, q, each)
+		}
+		switch _, known := rd.View().Nodes.Get(id); {
+		case err == nil || ctx.Err() != nil || !known:
+			return ctx.Err()
+		case errors.Is(err, api.ErrUnreachable): // it was not asked
+		case errors.Is(err, api.ErrGone):
+			q.Since, q.Tail = last.Add(1), -1
+		case api.KindOf(err) == api.NotFound:
+			q.Tail = -1 // what it does not know yet is new
+		default:
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(PollInterval):
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package measure
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// controller schedules measurements during one term. Its loop owns the maps.
+type controller struct {
+	*Meter
+	control.Leader
+	seen    uint64               // index up to which services were scanned
+	steps   map[string]bool      // services in an analysis step
+	busy    map[measurement]bool // measurements in progress
+	scaled  map[string]*scaling  // autoscaled services
+	results chan func()          // callbacks of finished measurements
+}
+
+// RunLeader is the controller that takes rollout and autoscaling measurements when they are due.
+func (mt *Meter) RunLeader(ctx context.Context, leader control.Leader) error {
+	c := controller{
+		Meter:   mt,
+		Leader:  leader,
+		steps:   map[string]bool{},
+		busy:    map[measurement]bool{},
+		scaled:  map[string]*scaling{},
+		results: make(chan func()),
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return c.loop(ctx, g) })
+	return g.Wait()
+}
+
+func (c *controller) loop(ctx context.Context, g *errgroup.Group) error {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		view := c.View()
+		c.scanServices(view)
+		timer.Stop()
+		if wake := earliest(c.startAnalyses(ctx, g, view), c.startScaling(ctx, g, view)); !wake.IsZero() {
+			timer.Reset(max(wake.Sub(c.Now().Log), time.Millisecond))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.Changed(view.Index):
+		case <-timer.C:
+		case f := <-c.results:
+			f()
+		}
+	}
+}
+
+// earliest returns the earlier of two times, where zero means never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
+		return b
+	}
+	return a
+}
+
+// post hands a callback to the controller's loop.
+func (c *controller) post(ctx context.Context, f func()) {
+	select {
+	case c.results <- f:
+	case <-ctx.Done():
+	}
+}
+
+// scanServices updates the sets of analyzed and autoscaled services.
+func (c *controller) scanServices(view *state.View) {
+	changed, whole := view.Since(c.seen, "services")
+	if c.seen == 0 || !whole {
+		changed = control.Keys(view.Services)
+	}
+	c.seen = view.Index
+	for _, key := range changed {
+		delete(c.steps, key)
+		e, _ := view.Services.Get(key)
+		spec, ok := view.Specs.Get(e.Value.Target)
+		if ok && rollout.Canary(e.Value, &spec.Value.Service) && len(rollout.Steps(&spec.Value.Service)[e.Value.Stage].Analysis) > 0 {
+			c.steps[key] = true
+		}
+		if spec.Value.Service.Autoscale != nil && c.scaled[key] == nil {
+			c.scaled[key] = &scaling{}
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package membership
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"net/netip"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// leaderlessGossipDelay is how long a starting node waits for a leader before it gossips with its
+// stored keys. Servers whose addresses changed need gossip to elect one.
+const leaderlessGossipDelay = time.Second
+
+// watchState applies changes of roots, revocations, keys and nodes to the port and the gossip.
+func (m *Manager) watchState(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	var (
+		seen   uint64
+		met    uint64 // what the gossip was told of
+		roots  string
+		had    Keyring
+		sealed []byte // what had was in
+	)
+	settled, leaderless, early := m.caughtUp, time.After(leaderlessGossipDelay), false
+	for {
+		view := m.View()
+		if control.TablesChanged(view, seen, "clusters", "nodes", "removed", "secrets") {
+			if c, ok := view.Clusters.Get("cluster"); ok && c.Value.Roots != roots {
+				r, err := trust.ParseRoots([]byte(c.Value.Roots))
+				if err != nil {
+					m.cfg.Logger.Error("read the cluster's roots", "err", err)
+				} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
+					m.cfg.Logger.Warn("take the cluster's roots", "err", err)
+				}
+				if err == nil || m.IsCaughtUp() { // else they are those of before a rotation: a machine that just joined has a certificate of the new authority
+					roots = c.Value.Roots
+				}
+			}
+			m.Port().Revoke(removedIDs(view), nil)
+			if e, _ := view.Secrets.Get(secrets.GossipKeys); (m.IsCaughtUp() || early) && !bytes.Equal(e.Value.Sealed, sealed) { // older keys would make it a stranger
+				if next, err := m.OpenKeyring(view); err == nil {
+					if m.Gossip() == nil {
+						if err := m.startGossip(ctx, g, next.Keys); err != nil {
+							return err
+						}
+					} else if err := next.install(m.Gossip(), had); err != nil {
+						m.cfg.Logger.Error("take the gossip keys", "err", err)
+					}
+					had, sealed, early = next, e.Value.Sealed, false
+				}
+			}
+			if m.Gossip() != nil {
+				m.updateGossipPeers(view, met)
+				met = view.Index
+			}
+			seen = view.Index
+		}
+		select {
+		case <-ctx.Done():
+			return g.Wait()
+		case <-settled:
+			settled, seen = nil, 0
+		case <-leaderless:
+			if _, _, led := m.cfg.Store.Leader(); !led && m.Gossip() == nil {
+				early, seen = true, 0
+			}
+		case <-m.Changed(view.Index):
+		}
+	}
+}
+
+func removedIDs(v *state.View) []string { return control.Keys(v.Removed) }
+
+// startGossip starts the gossip with all other nodes as seeds.
+func (m *Manager) startGossip(ctx context.Context, g *errgroup.Group, keys [][]byte) error {
+	role := gossip.Server
+	if !m.isServer() {
+		role = gossip.Worker
+	}
+	var seeds []string
+	for id, e := range m.View().Nodes.All() {
+		if id != m.cfg.ID && e.Value.Gossip != "" {
+			seeds = append(seeds, e.Value.Gossip)
+		}
+	}
+	if host, port, err := net.SplitHostPort(m.Server); err == nil {
+		if n, err := strconv.Atoi(port); err == nil {
+			seeds = append(seeds, net.JoinHostPort(host, strconv.Itoa(n+1))) // where each node's gossip is
+		}
+	}
+	pool, err := gossip.Open(gossip.Config{
+		ID: m.cfg.ID, Incarnation: m.Incarnation, Cluster: m.Identity.Peer().Cluster, Bind: m.GossipBind, Advertise: m.cfg.Record.Gossip, Keys: keys, Seeds: seeds,
+		Meta: gossip.Meta{Role: role, Version: m.cfg.Version, Format: uint32(state.Format), API: m.cfg.Record.Port, Raft: m.cfg.Record.Port}, Transport: m.Transport, Logger: m.cfg.BaseLogger,
+	})
+	if err != nil {
+		return err
+	}
+	m.gossip.Store(pool)
+	close(m.gossipStarted)
+	g.Go(func() error { return pool.Run(ctx) })
+	return nil
+}
+
+// updateGossipPeers passes the nodes that changed after an index, and all removals, to the gossip.
+func (m *Manager) updateGossipPeers(v *state.View, since uint64) {
+	pool := m.Gossip()
+	nodes, known := v.Since(since, "nodes")
+	if since == 0 || !known {
+		nodes = control.Keys(v.Nodes)
+	}
+	for _, id := range nodes {
+		e, _ := v.Nodes.Get(id)
+		at, err := netip.ParseAddrPort(e.Value.Gossip)
+		if id == m.cfg.ID || err != nil || e.Value.Incarnation == 0 {
+			continue
+		}
+		if err := pool.Expect(id, e.Value.Incarnation, at, gossip.Role(roleOf(e.Value))); err != nil {
+			m.cfg.Logger.Warn("expect a node in the gossip", "other", id, "err", err)
+		}
+	}
+	for _, id := range removedIDs(v) {
+		pool.Forget(id)
+	}
+}
+
+var presences = map[gossip.State]reconcile.Presence{
+	gossip.Here: reconcile.PresenceAlive, gossip.Suspected: reconcile.PresenceSuspected, gossip.Gone: reconcile.PresenceGone, gossip.Left: reconcile.PresenceLeft,
+}
+
+// Liveness converts gossip and replication status to the scheduler's input.
+func Liveness(members []gossip.Member, unreached map[string]time.Duration, now time.Time) []reconcile.Sighting {
+	list := make([]reconcile.Sighting, len(members))
+	for i, m := range members {
+		list[i] = reconcile.Sighting{Node: m.ID, Incarnation: m.Incarnation, Presence: presences[m.State], For: max(0, now.Sub(m.Since)), Unreached: unreached[m.ID]}
+		if m.State == gossip.Gone && !m.Heard {
+			list[i].Presence = reconcile.PresenceUnheard
+		}
+	}
+	return list
+}
+
+// Silent returns the nodes that gossip reports as down while there is no leader. See [api.Fresh].
+func (m *Manager) Silent() (ids []string) {
+	pool := m.Gossip()
+	if _, _, led := m.cfg.Store.Leader(); led || pool == nil {
+		return nil
+	}
+	for _, other := range pool.Members() {
+		if other.State == gossip.Gone || other.State == gossip.Left {
+			ids = append(ids, other.ID)
+		}
+	}
+	return ids
+}

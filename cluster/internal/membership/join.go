@@ -1,0 +1,215 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Facts are the attributes that a node submits when it joins.
+type Facts struct {
+	Node  state.Node     `json:"node"`  // as it would register itself
+	Taken []netip.Prefix `json:"taken"` // networks that it reaches already: its block must not overlap them
+	// Overlay is how it would reach tasks of other nodes, as Cluster.Overlay says it.
+	Overlay string `json:"overlay"`
+}
+
+// Registrar implements [trust.Backend]: it decides on joins and certificate renewals.
+type Registrar struct{ *Manager }
+
+// Authority returns the cluster's CA.
+func (rg Registrar) Authority() (*trust.Authority, error) { return rg.CA(rg.View()) }
+
+// Member returns the role of a node that renews its certificate. Once a node has a certificate from
+// the newest root, older ones are rejected, because they may be forged with a stolen key.
+func (rg Registrar) Member(_ context.Context, p trust.Peer) (trust.Role, error) {
+	v := rg.View()
+	e, ok := v.Nodes.Get(p.Node)
+	if !ok {
+		return "", trust.Refuse(trust.CodeRevoked, "node %s is not of the cluster any more: to bring the machine back, reset it and join it with a token", p.Node)
+	}
+	roots, err := Roots(v)
+	if err != nil {
+		return "", err
+	}
+	newest, cert := roots.Newest(), e.Value.Certificate
+	if cert != nil && cert.Root == newest.String() && p.Root != newest {
+		return "", trust.Refuse(trust.CodeOtherCluster, "node %s has a certificate of the new authority, and this one is of the old: is the machine there twice, or the old authority's key in other hands?", p.Node)
+	}
+	return roleOf(e.Value), nil
+}
+
+func roleOf(n state.Node) trust.Role {
+	if n.Role == state.RoleWorker {
+		return trust.RoleWorker
+	}
+	return trust.RoleServer
+}
+
+// Admit adds a node and consumes its token in one log entry.
+func (rg Registrar) Admit(ctx context.Context, c trust.Candidate) (trust.Admission, error) {
+	select {
+	case rg.admitLock <- struct{}{}:
+		defer func() { <-rg.admitLock }()
+	case <-ctx.Done():
+		return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "other machines are joining: try again")
+	}
+	for ctx.Err() == nil { // one of the servers that let machines in at the same time always gets on
+		if err := rg.cfg.Consistent(ctx); err != nil { // a token that was made a moment ago is known to the leader first
+			return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "the server can't ask the one that leads: %v: try again", err)
+		}
+		admission, items, err := rg.PlanJoin(rg.View(), c)
+		if err != nil || len(items) == 0 {
+			return admission, err
+		}
+		_, err = rg.Propose(ctx, state.Command{Actor: "token/" + c.Token.ID(), Items: items})
+		if !errors.Is(err, control.ErrConflict) {
+			return admission, err
+		}
+	}
+	return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "the cluster changed again and again meanwhile: try again")
+}
+
+// PlanJoin validates a candidate. It returns no items if the node has already joined.
+func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission, []state.Item, error) {
+	var no trust.Admission
+	a, err := rg.CA(v)
+	if err != nil {
+		return no, nil, err
+	}
+	e, known := v.Tokens.Get(c.Token.ID())
+	var record *trust.Record
+	if known {
+		r, err := tokenRecord(e.Value)
+		if err != nil {
+			return no, nil, err
+		}
+		record = &r
+	}
+	now := rg.cfg.Now()
+	if err := record.Check(c.Token, c.Key, a.Roots(), now); err != nil {
+		return no, nil, err
+	}
+	role := state.Role(record.Role)
+	if record.UsedBy != "" {
+		if _, still := v.Nodes.Get(record.UsedBy); !still {
+			return no, nil, trust.Refuse(trust.CodeRevoked, "node %s was removed from the cluster: reset the machine, and join it with another token", record.UsedBy)
+		}
+		return trust.Admission{Node: record.UsedBy, Role: record.Role}, nil, nil
+	}
+	node, err := rg.newNode(v, c, role)
+	if err != nil {
+		return no, nil, err
+	}
+	// Another server may let another machine in now: with the same name, address or block. So each admission is a change of the cluster, of which one at a time happens.
+	cl, _ := v.Clusters.Get("cluster")
+	used := e.Value
+	used.UsedBy, used.UsedKey, used.UsedAt = c.Node, c.Key.String(), now.UTC()
+	event := state.Event{
+		Time: now.UTC(), Kind: "node-join", Actor: e.Value.By, From: c.Address,
+		Reason: state.Reason{ID: control.ReasonByOperator, Message: fmt.Sprintf("node %s (%s) joins as a %s with token %s", c.Name, c.Node, role, c.Token.ID())},
+	}
+	item := state.Item{state.Put("cluster", cl.Version, cl.Value), state.Put(c.Node, 0, node), state.Put(c.Token.ID(), e.Version, used), state.Set(state.EventKey(rg.Now().Log, 0), event)}
+	return trust.Admission{Node: c.Node, Role: record.Role}, []state.Item{item}, nil
+}
+
+// tokenRecord converts a stored token for package trust.
+func tokenRecord(t state.Token) (trust.Record, error) {
+	r := trust.Record{Hash: t.Hash, Role: trust.Role(t.Role), Expires: t.Expires, UsedBy: t.UsedBy, UsedAt: t.UsedAt}
+	if t.UsedKey == "" {
+		return r, nil
+	}
+	return r, r.UsedKey.UnmarshalText([]byte(t.UsedKey))
+}
+
+// newNode builds the record of a joining node and allocates its address block.
+func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (state.Node, error) {
+	var f Facts
+	if err := json.Unmarshal(c.Facts, &f); err != nil {
+		return state.Node{}, trust.Refuse(trust.CodeRequest, "what the machine says of itself makes no sense: install the same version of gitopsd on both")
+	}
+	if f.Node.Format < v.Format {
+		return state.Node{}, trust.Refuse(trust.CodeVersion, "the machine runs gitopsd %.40s, which reads the log up to format %d; the cluster has format %d: install gitopsd %s there",
+			c.Version, max(f.Node.Format, 1), v.Format, rg.cfg.Version)
+	}
+	cl, _ := v.Clusters.Get("cluster")
+	if used := cl.Value.Overlay; f.Overlay != used {
+		return state.Node{}, trust.Refuse(trust.CodeRequest, "the machine's overlay is %.60s, but this cluster's is %s: start it with the same --overlay and --overlay-port", f.Overlay, used)
+	}
+	if _, known := v.Nodes.Get(c.Node); known {
+		return state.Node{}, trust.Refuse(trust.CodeNameTaken, "the cluster has a node %s already", c.Node)
+	}
+	if _, was := v.Removed.Get(c.Node); was { // whoever has a certificate of that node is refused, for long
+		return state.Node{}, trust.Refuse(trust.CodeRevoked, "this machine asks with the key of node %s, which was removed from the cluster: move its data directory away, "+
+			"so that it makes another key, and join it with the same token", c.Node)
+	}
+	if why := advertiseProblem(f.Node.Port, rg.cfg.Record.Port); why != "" {
+		return state.Node{}, trust.Refuse(trust.CodeRequest, "%s", why)
+	}
+	blocks := slices.Clone(f.Taken)
+	for id, e := range v.Nodes.All() {
+		if e.Value.Name == c.Name {
+			return state.Node{}, trust.Refuse(trust.CodeNameTaken, "node %s has the name %s already: give this machine another one with --name, or remove that node", id, c.Name)
+		}
+		at := e.Value
+		if id == rg.cfg.ID { // it may have opened its port a moment ago
+			at.Port, at.Gossip = rg.cfg.Record.Port, rg.cfg.Record.Gossip
+		}
+		if at.Port == f.Node.Port || at.Gossip == f.Node.Gossip { // raft takes an address once
+			return state.Node{}, trust.Refuse(trust.CodeRequest, "node %s is reached at %s already: name this machine's own address with --advertise, or remove that node", at.Name, f.Node.Port)
+		}
+		if p, err := netip.ParsePrefix(e.Value.Block); err == nil {
+			blocks = append(blocks, p)
+		}
+	}
+	for _, e := range v.Networks.All() {
+		if p, err := netip.ParsePrefix(e.Value.Subnet); err == nil {
+			blocks = append(blocks, p)
+		}
+	}
+	if slices.Contains([]string{f.Node.Port, f.Node.Gossip, f.Node.SealKey, f.Node.DataRoot}, "") {
+		return state.Node{}, trust.Refuse(trust.CodeRequest, "the machine does not say where it is reached, or what its key is: install the same version of gitopsd on both")
+	}
+	var pool []netip.Prefix
+	for _, s := range cl.Value.Pool {
+		p, err := netip.ParsePrefix(s)
+		if err != nil {
+			return state.Node{}, err
+		}
+		pool = append(pool, p)
+	}
+	block, err := rg.cfg.Member.PickBlock(pool, blocks)
+	if err != nil {
+		return state.Node{}, trust.Refuse(trust.CodeRequest, "there are no addresses left for the machine: %s", err)
+	}
+	n := f.Node
+	n.Name, n.Version, n.Role, n.Block = c.Name, c.Version, role, block.String()
+	n.Labels, n.Availability, n.Gone, n.Booted, n.Certificate = nil, "", nil, time.Time{}, nil
+	n.OverlayKeys = cl.Value.OverlayKeys
+	n.Incarnation = 0 // until it has told of itself with the log in its hands
+	return n, nil
+}
+
+// advertiseProblem explains why a server at the address ours could not reach an advertised address,
+// or returns "". Such a node would join and never receive the log.
+func advertiseProblem(port, ours string) string {
+	at, err := netip.ParseAddrPort(port)
+	here, bad := netip.ParseAddrPort(ours)
+	switch {
+	case err != nil || bad != nil:
+		return ""
+	case at.Addr().IsLoopback() && !here.Addr().IsLoopback():
+		return fmt.Sprintf("the machine says that others reach it at %s, where each machine reaches itself: name its own address with --advertise", port)
+	case at.Addr().Unmap().Is4() != here.Addr().Unmap().Is4():
+		return fmt.Sprintf("the machine says that others reach it at %s, but the nodes of this cluster reach each other at addresses as %s: name one of that kind with --bind or --advertise", port, ours)
+	}
+	return ""
+}

@@ -1,0 +1,242 @@
+// Package membership connects a node to the rest of its cluster.
+//
+// A [Manager] runs on every node. It opens the cluster port, gossips, renews the node's certificate
+// and keeps the node's record up to date. On servers it also admits joining nodes. A node opens no
+// port until the first join token is created.
+//
+// A [Leader] lives for one term. It maintains the Raft configuration, rotates the cluster's keys
+// and prepares the changes for membership operations.
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Member is the configuration that a node needs to be part of a multi-node cluster.
+type Member struct {
+	// Identity is the node's, of its disk; nil = it has been alone until now. Then it gets one, and a port, when the first join token is made.
+	Identity     *trust.Identity
+	IdentityFile string // where it is kept
+	Incarnation  uint64 // counts the starts of the agent, from 1
+	Bind         string // address that the port listens on, as host:port
+	GossipBind   string // address that the gossip listens on, as IP:port
+	Link         *Link  // that the store was opened with
+	Server       string // host:port of a server, for a node that finds none where the log has them; empty = none is known
+	// PickBlock chooses addresses for a node out of the pool, beside those that are taken.
+	PickBlock func(pool, taken []netip.Prefix) (netip.Prefix, error)
+	// NewOverlayKey makes a new key for the overlay and returns its public half. nil = the overlay has no keys.
+	NewOverlayKey func(ctx context.Context) (string, error)
+
+	// What carries all that nodes say to each other. nil = the machine's own network.
+	Listen    func(ctx context.Context, network, address string) (net.Listener, error)
+	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
+	Transport gossip.Transport
+}
+
+// Config holds the dependencies of a [Manager].
+type Config struct {
+	ID      string
+	Record  state.Node // attributes to register
+	Version string
+	Member  *Member // nil on a standalone node
+	Store   *store.Store
+	Key     *seal.Key
+	Secrets *secrets.Vault
+	// Consistent waits until the local view has all committed entries.
+	Consistent func(context.Context) error
+	// RuntimeFault returns why the node cannot start containers, or nil.
+	RuntimeFault func() error
+	Now          func() time.Time
+	Logger       *slog.Logger
+	// BaseLogger lacks the node attribute. It is for the port and the gossip.
+	BaseLogger *slog.Logger
+}
+
+// Manager maintains one node's membership. Its methods are safe for concurrent use.
+type Manager struct {
+	control.State
+	Member
+	// ServeAPI serves the API on a listener. It must be set before Run.
+	ServeAPI func(context.Context, net.Listener, func(net.Conn) api.Caller) error
+
+	cfg           Config
+	admitLock     chan struct{} // serializes joins, which all change the same objects
+	portOpened    chan struct{}
+	gossipStarted chan struct{}
+	caughtUp      chan struct{}
+	caughtUpOnce  sync.Once
+	eviction      atomic.Pointer[string] // why the cluster rejects this node, if it does
+	renewals      sync.WaitGroup         // certificate requests in flight
+	port          atomic.Pointer[trust.Port]
+	gossip        atomic.Pointer[gossip.Gossip]
+
+	mu        sync.Mutex
+	listenErr error
+	clients   map[string]*peerClient // by node ID
+	overlay   overlayKey             // zero until this agent has rotated its key
+}
+
+// New returns the manager of a node. It starts nothing.
+func New(s control.State, cfg Config) *Manager {
+	m := &Manager{
+		State:         s,
+		cfg:           cfg,
+		admitLock:     make(chan struct{}, 1),
+		portOpened:    make(chan struct{}),
+		gossipStarted: make(chan struct{}),
+		caughtUp:      make(chan struct{}),
+		clients:       map[string]*peerClient{},
+	}
+	if cfg.Member != nil {
+		m.Member = *cfg.Member
+	}
+	if m.Listen == nil {
+		m.Listen = new(net.ListenConfig).Listen
+	}
+	return m
+}
+
+// Port returns the cluster port, or nil until it is open.
+func (m *Manager) Port() *trust.Port { return m.port.Load() }
+
+// Gossip returns the gossip, or nil until it has started.
+func (m *Manager) Gossip() *gossip.Gossip { return m.gossip.Load() }
+
+// GossipStarted returns a channel that is closed once Gossip is available.
+func (m *Manager) GossipStarted() <-chan struct{} { return m.gossipStarted }
+
+// expectsPeers reports whether the cluster has other nodes or a usable join token.
+func expectsPeers(v *state.View, now time.Time) bool {
+	if v.Nodes.Len() > 1 {
+		return true
+	}
+	for _, t := range v.Tokens.All() {
+		if t.Value.UsedBy == "" && now.Before(t.Value.Expires) {
+			return true
+		}
+	}
+	return false
+}
+
+// Run opens the port once peers are expected and serves it until ctx ends. It can be called only
+// once.
+func (m *Manager) Run(ctx context.Context) error {
+	for m.Identity == nil {
+		view := m.View()
+		if expectsPeers(view, m.cfg.Now()) {
+			if err := m.enroll(view); err != nil {
+				m.cfg.Logger.Warn("this node can't open its port yet", "err", err)
+			} else {
+				break
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.Changed(view.Index):
+		}
+	}
+	if m.isServer() {
+		if now := m.cfg.Now(); m.Identity.RenewAfter(now) == 0 {
+			if err := m.enroll(m.View()); err != nil { // as when the log did not come here yet: the renewer asks another server
+				m.cfg.Logger.Debug("this server can't renew its certificate by itself yet", "err", err)
+			}
+		}
+	}
+	l, err := m.listen(ctx)
+	if err != nil {
+		return nil //nolint:nilerr // ctx has ended
+	}
+	return m.servePort(ctx, l)
+}
+
+// listen opens the port, retrying while another process holds it.
+func (m *Manager) listen(ctx context.Context) (net.Listener, error) {
+	for {
+		l, err := m.Listen(ctx, "tcp", m.Bind)
+		if err == nil {
+			return l, nil
+		}
+		err = fmt.Errorf("open the port of the cluster: %w: is it in use? Another one is named with --bind", err)
+		m.cfg.Logger.Error("the port of the cluster is closed", "err", err)
+		m.mu.Lock()
+		m.listenErr = err
+		m.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(listenRetryInterval):
+		}
+	}
+}
+
+const listenRetryInterval = 5 * time.Second
+
+// portOpenTimeout is how long the port may take to open after the first token is created.
+const portOpenTimeout = 10 * time.Second
+
+// AwaitPort waits until nodes can join.
+func (m *Manager) AwaitPort(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, portOpenTimeout)
+	defer cancel()
+	select {
+	case <-m.portOpened:
+		return nil
+	case <-ctx.Done():
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return api.Conflictf("the token is made, but no machine can join: %v", cmp.Or(m.listenErr, errors.New("the port of the cluster is not open yet")))
+}
+
+func (m *Manager) isServer() bool { return m.Identity.Peer().Role == trust.RoleServer }
+
+// servePort runs the port and every service on it.
+func (m *Manager) servePort(ctx context.Context, l net.Listener) error {
+	port, err := trust.NewPort(trust.Options{Listener: l, Identity: m.Identity, Dial: m.Dial, Now: m.cfg.Now, Logger: m.cfg.BaseLogger}, Routes()...)
+	if err != nil {
+		_ = l.Close()
+		return err
+	}
+	m.port.Store(port)
+	m.cfg.Logger.Info("the port of the cluster is open", "listen", l.Addr().String(), "others_reach_it_at", m.cfg.Record.Port)
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return port.Run(ctx) })
+	m.Link.open(port.Network(ProtoRaft), m.raftAddress)
+	close(m.portOpened)
+	g.Go(func() error { return m.ServeAPI(ctx, port.Listener(ProtoNode), api.Remote) })
+	g.Go(func() error { return m.ServeAPI(ctx, port.Listener(ProtoAPI), api.Remote) })
+	if m.isServer() {
+		g.Go(func() error {
+			r := &trust.Registrar{Port: port, Backend: Registrar{m}, Seal: m.sealCertificate, Version: m.cfg.Version, Now: m.cfg.Now, Logger: m.cfg.Logger}
+			return r.Run(ctx)
+		})
+	}
+	g.Go(func() error {
+		r := &trust.Renewer{Port: port, Ask: m.renewCertificate, Save: func(id *trust.Identity) error { return id.Save(m.IdentityFile) }, Logger: m.cfg.Logger}
+		defer m.renewals.Wait()
+		return r.Run(ctx)
+	})
+	g.Go(func() error { return m.watchState(ctx) })
+	return g.Wait()
+}

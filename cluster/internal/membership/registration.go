@@ -1,0 +1,258 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"reflect"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	// CatchUpTimeout is how long a starting agent waits for log entries before it runs tasks from
+	// its local state, for example after a reboot without quorum.
+	CatchUpTimeout = 10 * time.Second
+	// retryInterval is the delay between attempts that depend on other nodes.
+	retryInterval = time.Second
+)
+
+// CaughtUp returns a channel that is closed once IsCaughtUp is true.
+func (m *Manager) CaughtUp() <-chan struct{} { return m.caughtUp }
+
+// MarkCaughtUp declares the replica current. It may be called repeatedly.
+func (m *Manager) MarkCaughtUp() { m.caughtUpOnce.Do(func() { close(m.caughtUp) }) }
+
+// Eviction returns why the cluster no longer accepts this node, or "".
+func (m *Manager) Eviction() string {
+	if why := m.eviction.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// IsCaughtUp reports whether the replica has every entry from before this agent started, or has
+// given up waiting for them.
+func (m *Manager) IsCaughtUp() bool {
+	select {
+	case <-m.caughtUp:
+		return true
+	default:
+		return false
+	}
+}
+
+// RecordUpdate returns the change that brings this node's record up to date, or nil.
+func (m *Manager) RecordUpdate(v *state.View) state.Item {
+	e, ok := v.Nodes.Get(m.cfg.ID)
+	record := m.cfg.Record
+	if ok {
+		copyProtectedFields(&record, e.Value)
+		record.Booted = e.Value.Booted
+		if e.Value.Boot != "" && e.Value.Boot != record.Boot {
+			record.Booted = m.Now().Log
+		}
+	}
+	record.OverlayKeys = e.Value.OverlayKeys
+	if m.cfg.Member != nil {
+		if made := m.currentOverlayKey(); made.public != "" {
+			record.Overlay, record.OverlayKeys = made.public, made.count
+		}
+		record.Incarnation = m.Incarnation
+		if port := m.Port(); port != nil {
+			p := port.Identity().Peer()
+			record.Certificate = &state.Certificate{Root: p.Root.String(), Ends: p.NotAfter.UTC()}
+		} else {
+			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // nobody reaches it there
+		}
+	}
+	fault := cmp.Or(m.cfg.Store.Halted(), m.cfg.Store.Fault(), m.cfg.RuntimeFault())
+	if fault != nil && v.Nodes.Len() > 1 {
+		record.Stuck = fault.Error()
+	}
+	if ok && reflect.DeepEqual(e.Value, record) {
+		return nil
+	}
+	return state.Item{state.Put(m.cfg.ID, e.Version, record)}
+}
+
+// RunRegistration is the controller that keeps this node's record up to date. Its first write acts
+// as a barrier: once the replica has applied it, the node has caught up and may start tasks.
+func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
+	alone := time.NewTimer(CatchUpTimeout)
+	defer alone.Stop()
+	retry := time.NewTicker(retryInterval)
+	defer retry.Stop()
+	warned := false         // of a failure
+	var checkedAt time.Time // whether this node was removed
+	var last state.Item
+	var seen uint64
+	for {
+		view := m.View()
+		if view.Index > seen { // it catches up still
+			seen = view.Index
+			alone.Reset(CatchUpTimeout)
+		}
+		err := m.proposeNodeRecord(ctx, view, &last)
+		switch {
+		case err == nil:
+			warned = false
+			m.eviction.Store(nil)
+		case ctx.Err() == nil && m.IsCaughtUp():
+			if !warned {
+				m.cfg.Logger.Warn("tell the cluster of this node", "err", err)
+				warned = true
+			}
+			if m.eviction.Load() == nil && time.Since(checkedAt) >= CatchUpTimeout { // it may have been cut off until now
+				m.checkEviction(ctx)
+				checkedAt = time.Now()
+			}
+		}
+		var moved <-chan struct{}
+		if err == nil {
+			moved = m.Changed(view.Index)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-moved:
+		case <-retry.C:
+		case <-alone.C:
+			switch now := m.View(); {
+			case now.Index != seen || m.IsCaughtUp():
+			case now.Nodes.Len() > 0:
+				m.MarkCaughtUp()
+				m.cfg.Logger.Warn("no leader was found; what this node knows is run on", "after", CatchUpTimeout.String())
+				m.checkEviction(ctx)
+			case m.Port() != nil:
+				m.cfg.Logger.Error("this machine has joined, but no server reaches it: let the ports of the cluster through to it; where its address is wrong, remove it with `gitopsctl node rm` "+
+					"on another node, reset it, and join it with --advertise", "others_reach_it_at", m.cfg.Record.Port)
+			}
+		}
+	}
+}
+
+// checkEviction tests whether the servers still accept this node. A removed node cannot learn that
+// from the log.
+func (m *Manager) checkEviction(ctx context.Context) {
+	port := m.Port()
+	if port == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, retryInterval)
+	defer cancel()
+	for id, e := range m.View().Nodes.All() {
+		if id == m.cfg.ID || e.Value.Port == "" || e.Value.Role == state.RoleWorker {
+			continue
+		}
+		c, err := port.Dial(ctx, ProtoNode, e.Value.Port, id)
+		if err == nil {
+			_ = c.Close() // it was only to be asked whether it is welcome
+			return
+		}
+		var why string
+		switch trust.CodeOf(err) {
+		case trust.CodeRevoked:
+			why = "this node was removed from the cluster, and what it runs is nobody's; `gitopsd teardown` removes it"
+		case trust.CodeOtherCluster:
+			why = "the cluster's authority was replaced while this node was away, and they are strangers now: remove it with `gitopsctl node rm` on another node, " +
+				"then reset this machine and join it with a token"
+		default:
+			continue
+		}
+		m.cfg.Logger.Error("this node is not of the cluster any more", "problem", why, "err", err)
+		m.eviction.Store(&why)
+		return
+	}
+}
+
+// proposeNodeRecord proposes this node's record if it changed. last holds the previous proposal,
+// which a stuck replica never sees applied.
+func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *state.Item) error {
+	self, known := v.Nodes.Get(m.cfg.ID)
+	if !known {
+		return nil // it is the leader's to make the first, and a registrar's to make others
+	}
+	if self.Value.Joining() && !m.hasClusterKeys(v, self.Value) {
+		return nil // the leader seals the keys to it in a moment
+	}
+	if _, _, ok := m.cfg.Store.Leader(); !ok {
+		return m.announceAddress(ctx, v, self, last)
+	}
+	failed := m.rotateOverlayKeyIfDue(ctx, v) // the rest of the record is told all the same
+	item := m.RecordUpdate(v)
+	if len(item) == 0 {
+		m.MarkCaughtUp()
+		return failed
+	}
+	if reflect.DeepEqual(item, *last) {
+		return failed
+	}
+	res, err := m.Propose(ctx, state.Command{Actor: "node/" + m.cfg.ID, Items: []state.Item{item}})
+	if err != nil {
+		return err
+	}
+	*last = item
+	if control.Await(ctx, m, res.Index); m.View().Index >= res.Index { // else a later look finds it
+		m.MarkCaughtUp()
+	}
+	return failed
+}
+
+// announceAddress sends a changed address to every known server. The leader still replicates to the
+// old address, so this node cannot know which server leads.
+func (m *Manager) announceAddress(ctx context.Context, v *state.View, self state.Entry[state.Node], last *state.Item) error {
+	next := self.Value
+	next.Addr, next.Port, next.Gossip = m.cfg.Record.Addr, m.cfg.Record.Port, m.cfg.Record.Gossip
+	item := state.Item{state.Put(m.cfg.ID, self.Version, next)}
+	hasMoved := self.Value.Port != "" && next.Port != self.Value.Port
+	if !hasMoved || m.Port() == nil || reflect.DeepEqual(item, *last) {
+		return store.ErrNoQuorum
+	}
+	var servers []*api.Client
+	if m.Server != "" {
+		c := api.NewClientTo("the server at "+m.Server, func(ctx context.Context) (net.Conn, error) {
+			return m.Port().Dial(ctx, ProtoNode, m.Server, "")
+		})
+		defer c.Close()
+		servers = append(servers, c)
+	}
+	for id, e := range v.Nodes.All() {
+		if id == m.cfg.ID || e.Value.Role == state.RoleWorker {
+			continue
+		}
+		if c, err := m.Client(id); err == nil {
+			servers = append(servers, c)
+		}
+	}
+	why := store.ErrNoQuorum
+	for _, c := range servers {
+		ctx, cancel := context.WithTimeout(ctx, retryInterval)
+		res, err := c.Propose(ctx, state.Command{Actor: "node/" + m.cfg.ID, Items: []state.Item{item}})
+		cancel()
+		switch {
+		case err == nil && len(res.Refused) == 0:
+			*last = item
+			return why // until its log comes
+		case api.KindOf(err) == api.Denied:
+			why = err
+		}
+	}
+	return why
+}
+
+// hasClusterKeys reports whether the cluster keys that this node needs are sealed to it.
+func (m *Manager) hasClusterKeys(v *state.View, self state.Node) bool {
+	for name, e := range v.Secrets.Below(secrets.ClusterPrefix) {
+		if secrets.IsAlwaysRecipient(name, self) && e.Value.Keys[m.cfg.ID] == nil {
+			return false
+		}
+	}
+	return true
+}

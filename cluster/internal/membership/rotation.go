@@ -1,0 +1,268 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Rotate prepares the start of a key rotation, which RunKeys completes.
+func (l *Leader) Rotate(_ context.Context, op api.Operation) (Change, error) {
+	v := l.View()
+	switch op.What {
+	case api.RotateGossip:
+		item, err := l.rotateGossipKey(v, "")
+		if err != nil {
+			return Change{}, err
+		}
+		return newChange("the gossip gets a new key; all nodes write with it in some seconds", item)
+	case api.RotateAuthority:
+		if op.Force {
+			return l.revokeOldRoot()
+		}
+		a, err := l.CA(v)
+		if err != nil {
+			return Change{}, err
+		}
+		next, err := a.Rotate(l.cfg.Now())
+		if err != nil {
+			return Change{}, api.Conflictf("%v", err)
+		}
+		item, err := l.putCA(v, next)
+		if err != nil {
+			return Change{}, err
+		}
+		return newChange("a new authority signs from now on; the old one is trusted until no node needs it, a day at least", item)
+	case api.RotateOverlay:
+		item := l.rotateOverlayKeys(v)
+		if len(item) == 0 {
+			return Change{}, api.Conflictf("this cluster's overlay has no keys: nothing is encrypted between tasks of different nodes")
+		}
+		return newChange("each node makes a new key for the overlay, now or when it is back", item)
+	}
+	return Change{}, api.Invalidf("%q can't be rotated", op.What)
+}
+
+// rotateGossipKey returns the change that starts a gossip key rotation, withholding the key from a
+// leaving node.
+func (l *Leader) rotateGossipKey(v *state.View, leaves string) (state.Item, error) {
+	r, err := l.OpenKeyring(v)
+	if err != nil {
+		return nil, err
+	}
+	to := l.cfg.Secrets.Recipients(secrets.GossipKeys)
+	delete(to, leaves)
+	return l.putKeyring(v, r.startRotation(), to)
+}
+
+// rotateOverlayKeys returns the change that makes each node replace its overlay key, or nil for an
+// unencrypted overlay.
+func (l *Leader) rotateOverlayKeys(v *state.View) state.Item {
+	if l.NewOverlayKey == nil {
+		return nil
+	}
+	c, _ := v.Clusters.Get("cluster")
+	c.Value.OverlayKeys++
+	return state.Item{state.Put("cluster", c.Version, c.Value)}
+}
+
+// RunKeys is the controller that advances rotations, reseals secrets and retires old roots.
+func (l *Leader) RunKeys(ctx context.Context, _ control.Leader) error {
+	var seen uint64
+	gc := time.NewTicker(control.GCInterval)
+	defer gc.Stop()
+	prune := false
+	for {
+		view := l.View()
+		var wait time.Duration
+		var err error
+		if prune || control.TablesChanged(view, seen, "nodes", "secrets", "clusters") || l.cfg.Secrets.HasMissingRecipient(view, seen) {
+			wait, err = l.reconcileKeys(ctx, view, prune)
+			if err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
+				l.cfg.Logger.Warn("keep the keys of the cluster", "err", err)
+				wait = retryInterval
+			}
+			if wait == 0 && err == nil {
+				seen, prune = view.Index, false
+			}
+		} else {
+			seen = view.Index
+		}
+		var retry <-chan time.Time
+		if wait > 0 {
+			retry = time.After(wait)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-retry:
+		case <-gc.C:
+			prune = true
+		case <-l.Changed(view.Index):
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Duration(view.Nodes.Len()) * resealDelayPerNode):
+			}
+		}
+	}
+}
+
+// resealDelayPerNode batches joins before resealing. Each reseal rewrites one wrapped key per node,
+// so larger clusters wait longer.
+const resealDelayPerNode = 5 * time.Millisecond
+
+// reconcileKeys commits the key changes that are due and returns the delay until the next rotation
+// step, or 0. For prune, see [secrets.Vault.Reseal].
+func (l *Leader) reconcileKeys(ctx context.Context, v *state.View, prune bool) (time.Duration, error) {
+	items, err := l.cfg.Secrets.Reseal(v, prune)
+	if err != nil { // it keeps the keys of the others from nothing, and is not tried again before something changes
+		l.cfg.Logger.Warn("seal secrets to the nodes that they are for", "err", err)
+	}
+	var wait time.Duration
+	if e, ok := v.Secrets.Get(secrets.GossipKeys); ok && len(items) == 0 {
+		r, err := l.OpenKeyring(v)
+		if err != nil {
+			return 0, err
+		}
+		if next, turns := r.nextStep(); turns {
+			if wait = e.At.Add(rotationStepDelay).Sub(l.Now().Log); wait <= 0 {
+				item, err := l.putKeyring(v, next, l.cfg.Secrets.Recipients(secrets.GossipKeys))
+				if err != nil {
+					return 0, err
+				}
+				items = append(items, item)
+			}
+		}
+	}
+	for _, item := range items { // one an entry: a secret for many nodes is large
+		if _, err := l.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{item}}); err != nil {
+			return 0, err
+		}
+	}
+	if old, err := l.retireOldRoot(v); err != nil || len(old) == 0 {
+		return wait, err
+	} else if _, err := l.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{old}}); err != nil {
+		return 0, err
+	}
+	return wait, nil
+}
+
+// retireOldRoot returns the change that drops an old root once no node needs it, or nil.
+func (l *Leader) retireOldRoot(v *state.View) (state.Item, error) {
+	c, ok := v.Clusters.Get("cluster")
+	if !ok || c.Value.Roots == "" {
+		return nil, nil
+	}
+	roots, err := trust.ParseRoots([]byte(c.Value.Roots))
+	if err != nil {
+		return nil, err
+	}
+	var held []trust.Held
+	for id, e := range v.Nodes.All() {
+		h := trust.Held{Node: id}
+		if cert := e.Value.Certificate; cert != nil {
+			h.NotAfter = cert.Ends
+			_ = h.Root.UnmarshalText([]byte(cert.Root)) // one that can't be read counts as the older root
+		}
+		held = append(held, h)
+	}
+	next, err := roots.Retire(l.cfg.Now(), held)
+	if err != nil || next == roots {
+		return nil, nil //nolint:nilerr // it says what is waited for
+	}
+	c.Value.Roots = string(next.PEM())
+	return append(deleteUnusedTokens(v, next.Since()), state.Put("cluster", c.Version, c.Value)), nil
+}
+
+// revokeOldRoot prepares dropping the old root even though unreachable nodes still need it.
+func (l *Leader) revokeOldRoot() (Change, error) {
+	v := l.View()
+	roots, err := Roots(v)
+	if err != nil {
+		return Change{}, err
+	}
+	up, gone, err := Unrenewed(v)
+	switch {
+	case err != nil:
+		return Change{}, err
+	case len(roots.Fingerprints()) < 2: // an older gitopsd passes the request on as it is, and begins nothing
+		return Change{}, api.Conflictf("no new authority was made for this request, or another one ended its rotation: do it again, on a node whose gitopsd is not older than that of the node that leads")
+	case len(up) > 0: // one that is back since, or the node that was asked knows less
+		return Change{}, notRenewedError(up)
+	}
+	c, _ := v.Clusters.Get("cluster")
+	c.Value.Roots = string(roots.OnlyNewest().PEM())
+	item := append(deleteUnusedTokens(v, l.cfg.Now()), state.Put("cluster", c.Version, c.Value))
+	ring, err := l.rotateGossipKey(v, "") // with the old key, those that were away would be taken for nodes that get tasks
+	if err != nil {
+		return Change{}, err
+	}
+	return newChange(revocationMessage(gone), append(item, ring...))
+}
+
+// renewalTimeout is how long live nodes have to obtain a certificate from a new CA.
+const renewalTimeout = 90 * time.Second
+
+// AwaitRenewal waits until all live nodes have certificates from the newest root. It returns the
+// message that describes revoking the old one.
+func (m *Manager) AwaitRenewal(ctx context.Context) (string, error) {
+	deadline := time.NewTimer(renewalTimeout)
+	defer deadline.Stop()
+	for {
+		v := m.View()
+		waits, gone, err := Unrenewed(v)
+		if err != nil {
+			return "", err
+		}
+		if len(waits) == 0 {
+			return revocationMessage(gone), nil
+		}
+		select {
+		case <-m.Changed(v.Index):
+		case <-ctx.Done():
+			return "", context.Cause(ctx)
+		case <-deadline.C:
+			return "", notRenewedError(waits)
+		}
+	}
+}
+
+func notRenewedError(names []string) error {
+	return api.Conflictf("no certificate of the new authority yet: %s; and so the old one is trusted still: see why in the log there, or remove the node with `gitopsctl node rm`, "+
+		"then do this again", strings.Join(names, ", "))
+}
+
+// Unrenewed returns the names of the live and the gone nodes that lack a certificate from the
+// newest root.
+func Unrenewed(v *state.View) (up, gone []string, err error) {
+	roots, err := Roots(v)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range v.Nodes.All() {
+		switch cert := e.Value.Certificate; {
+		case e.Value.Port == "", cert != nil && cert.Root == roots.Newest().String(): // one that is alone has none
+		case e.Value.Gone != nil:
+			gone = append(gone, e.Value.Name)
+		default:
+			up = append(up, e.Value.Name)
+		}
+	}
+	return up, gone, nil
+}
+
+// revocationMessage describes the consequences of revoking the old root.
+func revocationMessage(gone []string) string {
+	message := "nothing that the old authority signed is trusted any more; join tokens of before are removed, and access tokens of before pin it: remove them, too, and make new ones"
+	if len(gone) > 0 {
+		message += "; nodes that were away are refused now: remove them with `gitopsctl node rm`, and have them join again: " + strings.Join(gone, ", ")
+	}
+	return message
+}

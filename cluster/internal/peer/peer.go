@@ -1,0 +1,56 @@
+// Package peer selects the other nodes that a request must be sent to.
+//
+// A request travels one hop at most: a node that serves another node never fans out itself.
+package peer
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Dialer provides API clients for other nodes.
+type Dialer interface {
+	// Client returns the shared client for a node ID. The caller must not close it.
+	Client(id string) (*api.Client, error)
+}
+
+// Set is the rest of the cluster as seen from one node.
+type Set struct {
+	Dialer        // nil on a standalone node
+	Self   string // ID of this node
+}
+
+// IsStandalone reports whether this node can never have peers.
+func (s Set) IsStandalone() bool { return s.Dialer == nil }
+
+// CanForward reports whether the request of ctx may be passed on to other nodes.
+func (s Set) CanForward(ctx context.Context) bool {
+	return !s.IsStandalone() && api.CallerOf(ctx).Node == ""
+}
+
+// WithTasks returns the other live nodes that have a matching task.
+func (s Set) WithTasks(ctx context.Context, v *state.View, matches func(state.Task) bool) []string {
+	if !s.CanForward(ctx) {
+		return nil
+	}
+	has := map[string]bool{}
+	for _, t := range v.Tasks.All() {
+		if e, ok := v.Nodes.Get(t.Value.Node); ok && e.Value.Gone == nil && t.Value.Node != s.Self && matches(t.Value) {
+			has[t.Value.Node] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(has))
+}
+
+// ForTask returns a client for the node of a task, or nil if the request is served locally.
+func (s Set) ForTask(ctx context.Context, v *state.View, task string) (*api.Client, error) {
+	t, ok := v.Tasks.Get(task)
+	if !ok || t.Value.Node == s.Self || !s.CanForward(ctx) {
+		return nil, nil
+	}
+	return s.Client(t.Value.Node)
+}

@@ -1,0 +1,149 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// ImageShare exports and imports image content. All methods are safe for concurrent use and honor
+// their context.
+type ImageShare interface {
+	// Content opens a piece of an image, as a manifest or a layer, by its digest; fs.ErrNotExist where this node does not have it. size is in bytes. The caller closes it.
+	Content(ctx context.Context, digest string) (content io.ReadCloser, size int64, err error)
+	// Take is [worker.Images]' Ensure, with the pieces from where open finds them. It checks them against their digests.
+	Take(ctx context.Context, ref, digest, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error)
+}
+
+// Images serves local images to peers and fetches images from them. It implements [worker.Peers].
+type Images struct {
+	control.State
+	cfg Config
+}
+
+// NewImages returns the image replicator of a node.
+func NewImages(s control.State, cfg Config) *Images { return &Images{State: s, cfg: cfg} }
+
+// Image returns the digest of a local image. See [api.Peers].
+func (im *Images) Image(ctx context.Context, ref, platform string) (string, error) {
+	img, err := im.cfg.LocalImages.Local(ctx, ref, platform)
+	if errors.Is(err, worker.ErrNotFound) {
+		return "", fmt.Errorf("%w: %w", err, fs.ErrNotExist)
+	}
+	return img.Digest, err
+}
+
+// Content opens a manifest or layer of a local image. See [api.Peers].
+func (im *Images) Content(ctx context.Context, digest string) (io.ReadCloser, int64, error) {
+	if im.cfg.Images == nil {
+		return nil, 0, fs.ErrNotExist
+	}
+	return im.cfg.Images.Content(ctx, digest)
+}
+
+// imageQueryTimeout is how long peers have to report whether they have an image.
+const imageQueryTimeout = 3 * time.Second
+
+// holder is a peer that has an image.
+type holder struct {
+	id, name, digest string
+	worker           bool
+	client           *api.Client
+}
+
+// content opens a manifest or layer on the peer.
+func (h holder) content(ctx context.Context, digest string) (content io.ReadCloser, size int64, err error) {
+	content, err = peer.OpenStream(ctx, func(ctx context.Context) (r io.ReadCloser, err error) {
+		r, size, err = h.client.Content(ctx, digest)
+		return r, err
+	})
+	return content, size, err
+}
+
+// findHolders queries all peers in parallel. The order of the result differs per node, which
+// spreads the load.
+func (im *Images) findHolders(ctx context.Context, ref, platform string) []holder {
+	ctx, cancel := context.WithTimeout(ctx, imageQueryTimeout)
+	defer cancel()
+	answers := make(chan holder)
+	asked := 0
+	for id, e := range im.View().Nodes.All() {
+		if id == im.cfg.ID || e.Value.Gone != nil || e.Value.Joining() {
+			continue
+		}
+		c, err := im.cfg.Peers.Client(id)
+		if err != nil {
+			continue
+		}
+		asked++
+		go func() {
+			digest, err := c.Image(ctx, ref, platform)
+			if err != nil {
+				digest = ""
+			}
+			answers <- holder{id, e.Value.Name, digest, e.Value.Role == state.RoleWorker, c}
+		}()
+	}
+	var have []holder
+	for range asked {
+		if h := <-answers; blob.Valid(h.digest) {
+			have = append(have, h)
+		}
+	}
+	slices.SortFunc(have, func(a, b holder) int { return im.rank(a.id) - im.rank(b.id) })
+	return have
+}
+
+// rank returns a stable pseudo-random number for this node and a peer.
+func (im *Images) rank(other string) int {
+	h := fnv.New32a()
+	_, _ = io.WriteString(h, im.cfg.ID+" "+other)
+	return int(h.Sum32() >> 1)
+}
+
+// Resolve returns the digest that a peer has for an image reference.
+func (im *Images) Resolve(ctx context.Context, ref, platform string) (string, error) {
+	have := im.findHolders(ctx, ref, platform)
+	if len(have) == 0 {
+		return "", fmt.Errorf("no other node has it: %w", worker.ErrNotFound)
+	}
+	// They may have different ones by that name: all that ask choose the same, and a server's word counts before a worker's.
+	return slices.MinFunc(have, func(a, b holder) int {
+		if a.worker != b.worker {
+			return map[bool]int{true: 1, false: -1}[a.worker]
+		}
+		return strings.Compare(a.id, b.id)
+	}).digest, nil
+}
+
+// Fetch copies an image from a peer.
+func (im *Images) Fetch(ctx context.Context, ref, digest, platform string) (worker.Image, error) {
+	pinned := ref
+	if !strings.Contains(ref, "@") {
+		pinned += "@" + digest
+	}
+	errs := []error{fmt.Errorf("no other node has it: %w", worker.ErrNotFound)}
+	for _, h := range im.findHolders(ctx, pinned, platform) {
+		img, err := im.cfg.Images.Take(ctx, ref, digest, platform, h.content)
+		if err == nil {
+			im.cfg.Logger.Info("took an image from another node", "image", ref, "digest", digest, "from", h.name)
+			return img, nil
+		}
+		errs[0] = nil
+		errs = append(errs, fmt.Errorf("from node %s: %w", h.name, err))
+	}
+	return worker.Image{}, errors.Join(errs...)
+}

@@ -1,0 +1,100 @@
+package secrets
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// SealBundle stores the secret values of a bundle and returns a copy that refers to them by keyed
+// hash. It skips stacks that another source owns, because admission rejects them.
+func (vt *Vault) SealBundle(ctx context.Context, leader control.State, source string, b *manifest.Bundle) (*manifest.Bundle, error) {
+	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
+		if e, ok := vt.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
+			return "", nil
+		}
+		return vt.sealStackSecret(ctx, leader, st, sec)
+	})
+}
+
+// PreviewBundle is like [Vault.SealBundle] but stores nothing. A secret that has no value in the
+// bundle keeps its stored reference.
+func (vt *Vault) PreviewBundle(ctx context.Context, v *state.View, b *manifest.Bundle) (*manifest.Bundle, error) {
+	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
+		value, supplied := st.SecretValues[sec.Name]
+		if sec.External || !supplied {
+			have, _ := v.Secrets.Get(sec.Name)
+			return have.Value.Ref, nil
+		}
+		return vt.Ref(ctx, sec.Name, value)
+	})
+}
+
+// withRefs returns a copy of the bundle with the reference set on each secret and each use of it.
+func withRefs(b *manifest.Bundle, refOf func(*manifest.Stack, manifest.Secret) (string, error)) (*manifest.Bundle, error) {
+	out := *b
+	out.Stacks = slices.Clone(b.Stacks)
+	for i := range out.Stacks {
+		st := &out.Stacks[i]
+		if len(st.Secrets) == 0 {
+			continue
+		}
+		refs := map[string]string{}
+		st.Secrets = slices.Clone(st.Secrets)
+		for k := range st.Secrets {
+			sec := &st.Secrets[k]
+			ref, err := refOf(st, *sec)
+			if err != nil {
+				return nil, fmt.Errorf("seal secret %s: %w", sec.Name, err)
+			}
+			sec.Ref, refs[sec.Name] = ref, ref
+		}
+		st.Services = slices.Clone(st.Services)
+		for s := range st.Services {
+			svc := &st.Services[s]
+			svc.Containers = slices.Clone(svc.Containers)
+			for c := range svc.Containers {
+				uses := slices.Clone(svc.Containers[c].Secrets)
+				for u := range uses {
+					uses[u].Ref = refs[uses[u].Secret]
+				}
+				svc.Containers[c].Secrets = uses
+			}
+		}
+	}
+	return &out, nil
+}
+
+// sealStackSecret returns a secret's reference, first storing the value if the revision changed it.
+func (vt *Vault) sealStackSecret(ctx context.Context, leader control.State, st *manifest.Stack, sec manifest.Secret) (string, error) {
+	have, known := vt.View().Secrets.Get(sec.Name)
+	value, supplied := st.SecretValues[sec.Name]
+	if sec.External || !supplied {
+		if known && have.Value.Stack == st.Name { // it was taken out of Git: from now on a person sets it
+			return have.Value.Ref, vt.setOwner(ctx, leader, sec.Name, have, "")
+		}
+		return have.Value.Ref, nil
+	}
+	ref, err := vt.Ref(ctx, sec.Name, value)
+	if err != nil {
+		return "", err
+	}
+	if known && have.Value.Ref == ref {
+		return ref, vt.setOwner(ctx, leader, sec.Name, have, st.Name)
+	}
+	return ref, vt.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Actor: "leader"})
+}
+
+// setOwner records which stack supplies a secret. Users may set a secret that has no owner.
+func (vt *Vault) setOwner(ctx context.Context, leader control.State, name string, e state.Entry[state.Secret], stack string) error {
+	if e.Value.Stack == stack {
+		return nil
+	}
+	e.Value.Stack = stack
+	_, err := leader.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(name, e.Version, e.Value)}}})
+	return err
+}

@@ -1,0 +1,161 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// replicationCheckInterval is how often the leader polls for nodes that stopped replicating.
+const replicationCheckInterval = 5 * time.Second
+
+// runDecisionLoop is the only place where scheduling decisions are made and proposed.
+func (l *leader) runDecisionLoop(ctx context.Context) error {
+	wake := time.NewTimer(0)
+	defer wake.Stop()
+	collect := time.NewTicker(control.GCInterval)
+	defer collect.Stop()
+	reach := time.NewTicker(replicationCheckInterval)
+	defer reach.Stop()
+	for {
+		if err := l.admission.Tick(ctx); err != nil {
+			return err
+		}
+		view := l.View()
+		moved, err := l.recordLiveness(ctx, view)
+		if err == nil && !moved {
+			moved, err = l.decideStacks(ctx, view)
+		}
+		if err != nil {
+			return err
+		}
+		if moved {
+			select {
+			case f := <-l.requests: // people need not wait until all is done
+				f(l)
+			default:
+			}
+			continue
+		}
+		if next := l.nextWake(); next > 0 {
+			wake.Reset(next)
+		} else {
+			wake.Stop()
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-l.Changed(view.Index):
+		case <-wake.C:
+		case <-l.gossipChanged:
+		case <-reach.C:
+		case f := <-l.requests:
+			f(l)
+		case <-collect.C:
+			if err := l.collectGarbage(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// recordLiveness commits the node failures and returns that gossip detected. It reports whether it
+// proposed anything.
+func (l *leader) recordLiveness(ctx context.Context, v *state.View) (bool, error) {
+	l.gossipChanged, l.nodesWake = nil, time.Time{}
+	if l.cfg.Member == nil {
+		return false, nil
+	}
+	pool := l.member.Gossip()
+	if pool == nil {
+		l.gossipChanged = l.member.GossipStarted()
+		return false, nil
+	}
+	l.gossipChanged = pool.Changed() // before Members: nothing is missed
+	plan := l.grants.fence(func() (plan reconcile.Plan) {
+		plan, l.nodesWake = reconcile.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(), l.cfg.Now()), l.Now())
+		return plan
+	})
+	if plan.Empty() {
+		return false, nil
+	}
+	if err := l.ProposePlan(ctx, &plan, v); err != nil {
+		return true, err
+	}
+	l.grants.resolve()
+	return true, nil
+}
+
+// decideStacks plans the stacks that changed or are due. It reports whether it proposed anything.
+func (l *leader) decideStacks(ctx context.Context, view *state.View) (bool, error) {
+	now := l.Now()
+	l.index.Advance(view)
+	names := l.index.Due(l.decided, l.wakes, now.Log)
+	l.decided = view.Index
+	if len(names) == 0 {
+		return false, nil
+	}
+	plan := l.index.DecideStacks(names, now)
+	for _, name := range names {
+		delete(l.wakes, name)
+	}
+	maps.Copy(l.wakes, plan.Wakes)
+	if plan.Empty() {
+		return false, nil
+	}
+	return true, l.ProposePlan(ctx, &plan, view)
+}
+
+// ProposePlan commits a plan. Conflicting items are skipped and decided again from the newer view.
+func (l *leader) ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error {
+	for _, s := range plan.Steps {
+		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service, "task", s.Task, "revision", s.Revision.String(), "reason", s.Reason.ID, "message", s.Reason.Message)
+	}
+	l.secrets.GrantForPlan(plan, view)
+	for _, cmd := range plan.Commands(l.term, view.Index, l.Now()) {
+		if _, err := l.propose(ctx, cmd); err != nil && !errors.Is(err, control.ErrConflict) {
+			return fmt.Errorf("propose a plan: %w", err)
+		}
+	}
+	return nil
+}
+
+// nextWake returns the delay until the next timed decision, or 0 if there is none.
+func (l *leader) nextWake() time.Duration {
+	var waits []time.Duration
+	if at := l.admission.NextRenewal(); !at.IsZero() {
+		waits = append(waits, at.Sub(l.cfg.Now()))
+	}
+	if !l.nodesWake.IsZero() {
+		waits = append(waits, l.nodesWake.Sub(l.cfg.Store.Now()))
+	}
+	if len(l.wakes) > 0 {
+		waits = append(waits, slices.MinFunc(slices.Collect(maps.Values(l.wakes)), time.Time.Compare).Sub(l.cfg.Store.Now()))
+	}
+	if len(waits) == 0 {
+		return 0
+	}
+	return max(slices.Min(waits), time.Millisecond)
+}
+
+// collectGarbage deletes unreferenced objects and old checkouts.
+func (l *leader) collectGarbage(ctx context.Context) error {
+	view := l.View()
+	plan := reconcile.Collect(view)
+	plan.Items = append(plan.Items, l.members.CollectExpired(view)...)
+	if err := l.ProposePlan(ctx, &plan, view); err != nil {
+		return err
+	}
+	if err := l.cfg.Sources.Tidy(); err != nil {
+		l.log.Warn("remove old checkouts", "err", err)
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// controlRollout promotes, pauses, aborts or retries the rollouts of a service or stack.
+func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Result, error) {
+	v, now := l.View(), l.Now().Log
+	st, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	if op.Kind == api.OpRetry && reconcile.WentBack(st.Value) { // what failed is no service of it now
+		return l.setTracking(ctx, op)
+	}
+	var items []state.Item
+	var known, changed []string
+	var rev manifest.Revision
+	halted := false
+	for key, e := range v.Services.Below(op.Stack + "/") {
+		name := key[len(op.Stack)+1:]
+		known = append(known, name)
+		if op.Service != "" && name != op.Service {
+			continue
+		}
+		next := e.Value
+		halted = halted || next.Halted != nil
+		target, _ := v.Specs.Get(next.Target)
+		var item state.Item
+		switch {
+		case op.Kind == api.OpAbort:
+			item = reconcile.Abort(v, op.Stack, name, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor)}, now)
+		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted,
+			Message: fmt.Sprintf("paused: %s; `gitopsctl promote %s` goes on", cmp.Or(op.Reason, "by "+op.Actor), key)}):
+			item = state.Item{state.Put(key, e.Version, next)}
+		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
+			item = state.Item{state.Put(key, e.Version, next)}
+		case op.Kind == api.OpRetry && next.Bad != "":
+			rollout.Retry(&next)
+			item = state.Item{state.Put(key, e.Version, next)}
+		}
+		if len(item) == 0 {
+			continue
+		}
+		rev = e.Value.Revision
+		changed = append(changed, name)
+		items = append(items, item)
+		if op.Kind == api.OpAbort && len(item) > 1 {
+			break // the stack goes back, and the others with it
+		}
+	}
+	what := op.Stack
+	if op.Service != "" {
+		what += "/" + op.Service
+	}
+	switch {
+	case op.Service != "" && !slices.Contains(known, op.Service):
+		return api.Result{}, api.NotFoundf("service", op.Service, known)
+	case len(items) == 0 && op.Kind == api.OpRetry:
+		return api.Result{}, api.Conflictf("nothing of %s was rolled back: `gitopsctl restart %s` replaces the tasks that run", what, what)
+	case len(items) == 0 && op.Kind == api.OpPromote:
+		return api.Result{}, api.Conflictf("no rollout of %s has a step that can be ended now: `gitopsctl status %s` shows how far they are", what, op.Stack)
+	case len(items) == 0 && op.Kind == api.OpPause && halted:
+		return api.Result{}, api.Conflictf("the rollout of %s is paused already: `gitopsctl promote %s` lets it go on", what, what)
+	case len(items) == 0 && op.Kind == api.OpPause:
+		return api.Result{}, api.Conflictf("no rollout of %s is under way: to keep %s from following Git, say `gitopsctl suspend %s`", what, op.Stack, op.Stack)
+	case len(items) == 0:
+		return api.Result{}, api.Conflictf("no rollout of %s is under way that could go back: to go back to an earlier revision, say `gitopsctl rollback %s`", what, op.Stack)
+	}
+	message := map[api.OperationKind]string{
+		api.OpPromote: "the rollout of %s goes on", api.OpPause: "the rollout of %s is paused", api.OpAbort: "%s goes back to what ran before", api.OpRetry: "what was rolled back of %s is tried again",
+	}[op.Kind]
+	if op.Kind == api.OpRetry { // its outcome is open again
+		next := st.Value
+		reconcile.Follow(&next, *next.Applied, now)
+		items[0] = append(items[0], state.Put(op.Stack, st.Version, next))
+		rev = next.Applied.Revision
+	}
+	return l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
+}

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// setSecret stores a value and updates the stacks that use it.
+func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, error) {
+	name := op.Secret.Name
+	if e, ok := n.View().Secrets.Get(name); ok && e.Value.Stack != "" {
+		return api.Result{}, api.Conflictf("secret %s comes with the revision of stack %s: change it there", name, e.Value.Stack)
+	}
+	ref, err := n.secrets.Ref(ctx, name, op.Secret.Value)
+	if err != nil {
+		return api.Result{}, err
+	}
+	event := n.auditEvent(op, manifest.Revision{}, "secret "+name+" is set")
+	write := secrets.Write{Name: name, Value: op.Secret.Value, Ref: ref, Actor: op.Actor, Request: "op/" + op.ID, Event: &event}
+	if err := n.secrets.Put(ctx, write); err != nil {
+		return api.Result{}, err
+	}
+	err = n.runInLeaderLoop(ctx, func(l *leader) error {
+		for _, src := range control.Keys(l.View().Sources) {
+			if err := l.admission.Reaccept(ctx, src); err != nil {
+				return err
+			}
+		}
+		return l.dropFormerValues(ctx, op, ref)
+	})
+	return api.Result{Index: n.View().Index, Message: "secret " + name + " is set"}, err
+}
+
+// dropFormerValues deletes the old values that pinned or suspended stacks still refer to. Their
+// tasks get the new value at the next start, so the old one can be revoked.
+func (l *leader) dropFormerValues(ctx context.Context, op api.Operation, ref string) error {
+	v := l.View()
+	var item state.Item
+	for _, st := range v.Stacks.All() {
+		for _, s := range admission.AppliedSpec(v, st.Value).Secrets {
+			key := state.FormerSecret(s.Name, s.Ref)
+			isOutdated := s.Name == op.Secret.Name && s.Ref != ref
+			isListed := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
+			if e, ok := v.Secrets.Get(key); ok && isOutdated && !isListed {
+				item = append(item, state.Delete[state.Secret](key, e.Version))
+			}
+		}
+	}
+	if len(item) == 0 {
+		return nil
+	}
+	_, err := l.propose(ctx, state.Command{Term: l.term, Actor: op.Actor, Items: []state.Item{item}})
+	return err
+}
+
+func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	e, ok := v.Secrets.Get(op.Secret.Name)
+	if !ok {
+		return api.Result{}, api.NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(control.Keys(v.Secrets), func(n string) bool { return strings.HasPrefix(n, ".") }))
+	}
+	for name, st := range v.Stacks.All() {
+		if st.Value.Applied == nil {
+			continue
+		}
+		rel, _ := v.Releases.Get(st.Value.Applied.Release)
+		for _, s := range rel.Value.Stack.Secrets {
+			if s.Name == op.Secret.Name {
+				return api.Result{}, api.Conflictf("stack %s uses secret %s: take it out of the stack first", name, op.Secret.Name)
+			}
+		}
+	}
+	if service := secrets.ServiceUsing(v, op.Secret.Name); service != "" {
+		return api.Result{}, api.Conflictf("service %s runs with secret %s, or may go back to it: wait until its rollout is over", service, op.Secret.Name)
+	}
+	item := state.Item{state.Delete[state.Secret](op.Secret.Name, e.Version)}
+	for key, former := range v.Secrets.Below(state.FormerSecret(op.Secret.Name, "")) {
+		item = append(item, state.Delete[state.Secret](key, former.Version))
+	}
+	return l.commit(ctx, op, "secret "+op.Secret.Name+" is removed", item)
+}
+
+func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Result, error) {
+	sealed, err := l.secrets.SealLogin(op.Secret.Name, op.User, op.Secret.Value)
+	if err != nil {
+		return api.Result{}, err
+	}
+	message := "all nodes log in to " + op.Secret.Name
+	if op.User != "" {
+		message += " as " + op.User
+	}
+	e, _ := l.View().Secrets.Get(sealed.Name)
+	return l.commit(ctx, op, message, state.Item{state.Put(sealed.Name, e.Version, sealed)})
+}
+
+func (l *leader) registryLogout(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	e, ok := v.Secrets.Get(api.LoginPrefix + op.Secret.Name)
+	if !ok {
+		var have []string
+		for _, r := range api.Registries(v) {
+			have = append(have, r.Name)
+		}
+		return api.Result{}, api.NotFoundf("login of registry", op.Secret.Name, have)
+	}
+	return l.commit(ctx, op, "no node logs in to "+op.Secret.Name+" any more by a login of the cluster", state.Item{state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version)})
+}

@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// syncSources fetches sources and waits until their tips are admitted. One failing source does not
+// stop the others. For an unknown stack it fetches all sources, since any may add it.
+func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := n.View()
+	names := control.Keys(v.Sources)
+	if st, ok := v.Stacks.Get(op.Stack); ok {
+		names = []string{st.Value.Source}
+	} else if op.Source != "" {
+		if _, ok := v.Sources.Get(op.Source); !ok {
+			return api.Result{}, api.NotFoundf("source", op.Source, control.Keys(v.Sources))
+		}
+		names = []string{op.Source}
+	}
+	var res api.Result
+	var failed []error
+	for _, name := range names {
+		rev, err := n.syncSource(ctx, name)
+		if err != nil {
+			failed = append(failed, err)
+		} else if st, ok := n.View().Stacks.Get(op.Stack); op.Stack == "" || (ok && st.Value.Source == name) {
+			res.Source, res.Revision, res.Message = name, rev, fmt.Sprintf("%s is at %s", name, rev)
+		}
+	}
+	v = n.View()
+	res.Index = v.Index
+	st, known := v.Stacks.Get(op.Stack)
+	switch {
+	case op.Stack != "" && !known:
+		return res, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	case known && st.Value.Source == res.Source: // what is wrong with others is not its
+		return res, nil
+	}
+	return res, errors.Join(failed...)
+}
+
+// syncSource syncs one source, starting over if its settings change meanwhile.
+func (n *Node) syncSource(ctx context.Context, name string) (rev manifest.Revision, err error) {
+	for range control.MaxAttempts {
+		if rev, err = n.syncOnce(ctx, name); !errors.Is(err, control.ErrConflict) {
+			return rev, err
+		}
+	}
+	return rev, api.Conflictf("source %s: it changed again and again meanwhile; try again", name)
+}
+
+func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, error) {
+	v := n.View()
+	e, ok := v.Sources.Get(name)
+	if !ok { // it was removed a moment ago
+		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
+	}
+	rev, err := n.reviewer.ResolveTip(ctx, e.Value)
+	if err == nil {
+		var l *leader
+		if err = n.runInLeaderLoop(ctx, func(cur *leader) error { l = cur; return nil }); err == nil {
+			err = l.admission.Admit(ctx, e.Value, rev)
+		}
+	}
+	if isUnavailable(err) || errors.Is(err, control.ErrConflict) {
+		return rev, err
+	}
+	if err != nil {
+		cause := err
+		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause), n.runInLeaderLoop(ctx, func(l *leader) error { return l.admission.RecordError(ctx, name, cause) }))
+	}
+	if rev != e.Value.Seen { // whoever watches the source has to know that it was there: it may go back before the next look
+		n.cfg.Sources.Trigger(name)
+	}
+	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil { // no stack could tell of it
+		return rev, api.Deniedf(e.Value.Trouble.ID, "source %s: %s", name, e.Value.Trouble.Message)
+	}
+	return rev, nil
+}
+
+// approveRevision approves the revision that a source or stack is waiting with.
+func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	name := op.Source
+	if name == "" && op.Stack != "" {
+		if st, ok := v.Stacks.Get(op.Stack); ok {
+			name = st.Value.Source
+		}
+	}
+	e, ok := v.Sources.Get(name)
+	if len(e.Value.Waiting) == 0 {
+		if st, _ := v.Stacks.Get(cmp.Or(op.Stack, op.Source)); st.Value.Waits != nil {
+			return l.approveStack(ctx, op, st)
+		}
+	}
+	switch {
+	case !ok:
+		return api.Result{}, api.NotFoundf("source", name, control.Keys(v.Sources))
+	case len(e.Value.Waiting) == 0:
+		return api.Result{}, api.Conflictf("nothing of source %s waits for approval", name)
+	case e.Value.Waiting[0].ID == reconcile.ReasonUnsigned:
+		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned, "a missing or unknown signature can't be approved: sign the commit, or let its signer in with `gitopsctl source add --signers-file`")
+	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):
+		return api.Result{}, api.Conflictf("the revision that waits is %s, not %s: look at its plan, then approve that one", e.Value.Seen, op.Revision)
+	}
+	next := e.Value
+	next.Approved = e.Value.Seen.Commit
+	op.Source = name
+	res, err := l.commitRevision(ctx, op, e.Value.Seen, fmt.Sprintf("%s of source %s is approved", e.Value.Seen, name), state.Item{state.Put(name, e.Version, next)})
+	if err != nil {
+		return res, err
+	}
+	res.Source, res.Revision = name, e.Value.Seen
+	return res, l.admission.Reaccept(ctx, name)
+}
+
+// approveStack releases a stack that waits for approval or a sync window.
+func (l *leader) approveStack(ctx context.Context, op api.Operation, e state.Entry[state.Stack]) (api.Result, error) {
+	next, rev := e.Value, e.Value.Wanted.Revision
+	if !strings.HasPrefix(rev.Commit, op.Revision) {
+		return api.Result{}, api.Conflictf("%s waits with %s, not %s: look at its plan, then approve that one", next.Name, rev, op.Revision)
+	}
+	next.Approved = next.Wanted.Approval()
+	op.Source, op.Stack = "", next.Name
+	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("%s follows %s now", next.Name, rev), state.Item{state.Put(next.Name, e.Version, next)})
+	res.Source, res.Revision = next.Source, rev
+	return res, err
+}
+
+// addSource validates a source and adds or replaces it.
+func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, error) {
+	src := SourceOf(*op.SourceSpec)
+	op.Source = src.Name
+	if err := n.cfg.Sources.Check(src); err != nil {
+		return api.Result{}, api.Invalidf("%v", err)
+	}
+	err := n.runInLeaderLoop(ctx, func(l *leader) error { return l.putSource(ctx, src, op) })
+	if err != nil {
+		return api.Result{}, err
+	}
+	return api.Result{Index: n.View().Index, Source: src.Name, Message: fmt.Sprintf("source %s is followed from now on", src.Name)}, nil
+}
+
+// putSource stores a source and its credentials atomically, so that credentials are never sent to
+// the wrong URL.
+func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) error {
+	next := src.Source
+	var sealed state.Secret
+	if src.Credentials != (Credentials{}) {
+		next.Auth = ".source/" + src.Name // no stack is called so: secrets of stacks are STACK/KEY
+		var err error
+		if sealed, err = l.secrets.SealJSON(next.Auth, src.Credentials); err != nil {
+			return err
+		}
+	}
+	for range control.MaxAttempts {
+		e, ok := l.View().Sources.Get(src.Name)
+		if ok { // its progress is kept: the same name is the same source
+			next.Seen, next.Accepted, next.Approved = e.Value.Seen, e.Value.Accepted, e.Value.Approved
+			next.Yes = next.Yes || e.Value.Yes
+			next.PolicyHash, next.PruneVolumes = e.Value.PolicyHash, e.Value.PruneVolumes
+		}
+		if err := l.checkSourceKind(next, e.Value, ok); err != nil {
+			return err
+		}
+		item := state.Item{state.Put(src.Name, e.Version, next)}
+		if next.Auth != "" {
+			item = append(item, state.Set(next.Auth, sealed))
+		} else if old, ok := l.View().Secrets.Get(e.Value.Auth); ok {
+			item = append(item, state.Delete[state.Secret](e.Value.Auth, old.Version))
+		}
+		op := api.Operation{Kind: api.OpSourceAdd, Source: src.Name, Actor: op.Actor, From: op.From, ID: fmt.Sprintf("source/%s/%d", src.Name, l.View().Index)}
+		_, err := l.commit(ctx, op, "source "+src.Name+" follows "+src.URL, item)
+		if !errors.Is(err, control.ErrConflict) {
+			l.admission.Reload(next, src.Credentials)
+			return err
+		}
+	}
+	return control.ErrConflict
+}
+
+// checkSourceKind ensures that a source keeps its kind and that policy comes from only one place.
+func (n *Node) checkSourceKind(next, old state.Source, known bool) error {
+	if known && old.Policy != next.Policy {
+		return api.Conflictf("source %s holds %s: remove it first, or give the new one another name", old.Name, map[bool]string{true: "policy", false: "stacks"}[old.Policy])
+	}
+	if !next.Policy {
+		return nil
+	}
+	if have, ok := admission.PolicySource(n.View()); ok && have.Name != next.Name {
+		return api.Conflictf("source %s is the policy source already, and there is one: remove it first", have.Name)
+	}
+	if n.cfg.OwnPolicy {
+		return api.Conflictf("this node reads its policy from the directory of --policy: start it without that first")
+	}
+	return nil
+}
+
+// removeSource removes a source and its stacks, keeping their volumes.
+func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	e, ok := v.Sources.Get(op.Source)
+	if !ok {
+		return api.Result{}, api.NotFoundf("source", op.Source, control.Keys(v.Sources))
+	}
+	item := state.Item{state.Delete[state.Source](op.Source, e.Version)}
+	n := 0
+	for name, st := range v.Stacks.All() {
+		if st.Value.Source == op.Source {
+			removal := policy.Item{Action: policy.ActionRemove, Stack: name, Cause: policy.CausePerson}
+			if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{removal}); err != nil {
+				return api.Result{}, err
+			}
+			next := st.Value
+			next.Removing = true
+			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil // an entry has room for the stacks of a large source without them
+			item = append(item, state.Put(name, st.Version, next))
+			n++
+		}
+	}
+	if sec, ok := v.Secrets.Get(e.Value.Auth); ok && e.Value.Auth != "" {
+		item = append(item, state.Delete[state.Secret](e.Value.Auth, sec.Version))
+	}
+	res, err := l.commit(ctx, op, fmt.Sprintf("source %s is not followed any more; its %d stacks are removed, their volumes stay", op.Source, n), item)
+	if err != nil {
+		return res, err
+	}
+	l.admission.Forget(op.Source)
+	if e.Value.Policy {
+		return res, l.admission.SetPolicy(ctx, l.cfg.Policy)
+	}
+	return res, nil
+}

@@ -1,0 +1,203 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// setTracking changes whether a stack follows Git: it suspends, resumes, rolls back or unpins.
+func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	e, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	next := e.Value
+	reason := op.Reason
+	if reason == "" {
+		reason = "by " + op.Actor
+	}
+	var message string
+	var item state.Item
+	switch op.Kind {
+	case api.OpSuspend:
+		next.Suspended = &state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason + "; `gitopsctl resume " + op.Stack + "` follows Git again"}
+		message = op.Stack + " does not follow Git any more; what runs is still healed"
+	case api.OpResume:
+		if next.Suspended == nil {
+			return api.Result{}, api.Conflictf("%s is not suspended by a person; if Git says suspend, change it there", op.Stack)
+		}
+		next.Suspended = nil
+	case api.OpUnpin, api.OpRetry:
+		if next.Pinned == nil {
+			return api.Result{}, api.Conflictf("%s is not pinned", op.Stack)
+		}
+		next.Pinned = nil
+	case api.OpRollback:
+		isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
+		if isRolledBack && op.Revision == "" { // the newest that was Deployed is the one that it left
+			if res, done := l.previousResult(op); done { // by the same request, while this one waited
+				return res, nil
+			}
+			return api.Result{}, api.Conflictf("%s was rolled back already, and stays at %s: to go elsewhere, name a revision, `gitopsctl rollback %s REVISION`; `gitopsctl history %s` lists them",
+				op.Stack, next.Applied.Revision, op.Stack, op.Stack)
+		}
+		to, err := l.rollbackTarget(ctx, e.Value, op.Revision)
+		if err != nil {
+			return api.Result{}, err
+		}
+		undone := ""
+		if next.Applied != nil {
+			undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
+		}
+		rel, _ := v.Releases.Get(to.Release)
+		item = reconcile.Move(v, &next, rel.Value, l.Now().Log)
+		reconcile.Follow(&next, to, l.Now().Log)
+		next.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: %s; `gitopsctl unpin %s` follows Git again", to.Revision, reason, op.Stack)}
+		message = fmt.Sprintf("%s goes back to %s and stays there until it is unpinned%s", op.Stack, to.Revision, undone)
+	}
+	if message == "" { // one of two things that kept it from following is over
+		message = op.Stack + " follows Git again"
+		for _, still := range []*state.Reason{next.Suspended, next.Pinned} {
+			if still != nil {
+				message = op.Stack + " does not follow Git yet: " + still.Message
+			}
+		}
+	}
+	var rev manifest.Revision
+	if next.Applied != nil {
+		rev = next.Applied.Revision
+	}
+	res, err := l.commitRevision(ctx, op, rev, message, append(item, state.Put(op.Stack, e.Version, next)))
+	if err != nil {
+		return res, err
+	}
+	res.Revision = rev
+	res.Source = next.Source
+	if op.Kind != api.OpSuspend && op.Kind != api.OpRollback {
+		return res, l.admission.Reaccept(ctx, next.Source)
+	}
+	return res, nil
+}
+
+// rollbackTarget finds the release to roll back to and checks it against the current policy.
+func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision string) (state.Applied, error) {
+	v := n.View()
+	var to *state.Applied
+	for _, o := range s.History {
+		matches := o.Kind == state.Deployed
+		if revision != "" {
+			matches = strings.HasPrefix(o.Revision.Commit, revision)
+		}
+		if matches && v.Releases.Ref(o.Release) != nil {
+			to = &state.Applied{Revision: o.Revision, Release: o.Release}
+			break
+		}
+	}
+	if to == nil {
+		if revision == "" {
+			return state.Applied{}, api.Conflictf("%s has no earlier revision that was Deployed", s.Name)
+		}
+		return state.Applied{}, api.Conflictf("%s is none of the last revisions of %s: `gitopsctl history %s` lists them", revision, s.Name, s.Name)
+	}
+	spec, ok := reconcile.Rendered(v, to.Release)
+	if !ok {
+		return *to, api.Conflictf("what %s rendered to is not kept any more", to.Revision)
+	}
+	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
+	if err != nil {
+		return *to, err
+	}
+	if why != nil {
+		return *to, api.Deniedf(why.ID, "%s", why.Message)
+	}
+	steps, err := reconcile.Back(v, s.Name, *to, n.now())
+	if err != nil {
+		return *to, err
+	}
+	return *to, n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
+}
+
+// restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
+// skipped, because they must not run twice.
+func (l *leader) restartServices(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	st, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	var items []state.Item
+	var asked []policy.Item
+	var known []string
+	jobs := 0
+	for key, e := range v.Services.Below(op.Stack + "/") {
+		name := key[len(op.Stack)+1:]
+		known = append(known, name)
+		if op.Service != "" && name != op.Service {
+			continue
+		}
+		next := e.Value
+		if target, _ := v.Specs.Get(next.Target); target.Value.Service.Job() {
+			jobs++
+			continue
+		}
+		next.Restart++
+		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
+		items = append(items, state.Item{state.Put(key, e.Version, next)})
+		asked = append(asked, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
+	}
+	switch {
+	case len(items) == 0 && jobs > 0:
+		return api.Result{}, api.Conflictf("nothing of it runs all the time: `gitopsctl job run %s/%s` has a job run now", op.Stack, cmp.Or(op.Service, "SERVICE"))
+	case len(items) == 0:
+		return api.Result{}, api.NotFoundf("service", op.Service, known)
+	}
+	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), asked); err != nil {
+		return api.Result{}, err
+	}
+	what := op.Stack
+	if op.Service != "" {
+		what += "/" + op.Service
+	}
+	var rev manifest.Revision
+	if st.Value.Applied != nil {
+		rev = st.Value.Applied.Revision
+	}
+	return l.commitRevision(ctx, op, rev, "the tasks of "+what+" are replaced, as its update policy says", items...)
+}
+
+// runJob starts a run of a job.
+func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	why := state.Reason{ID: ReasonByPerson, Message: "asked for by " + op.Actor}
+	if op.Reason != "" {
+		why.Message += ": " + op.Reason
+	}
+	request := strings.TrimRight(op.ID, "+") // who asked looks for the id that they chose, whatever try this is
+	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, request, why, l.Now().Log)
+	if err != nil {
+		return api.Result{}, api.Conflictf("%v", err)
+	}
+	start := policy.Item{Action: policy.ActionStart, Stack: op.Stack, Service: op.Service, Cause: policy.CausePerson}
+	st, _ := v.Stacks.Get(op.Stack)
+	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{start}); err != nil {
+		return api.Result{}, err
+	}
+	svc, _ := v.Services.Get(state.ServiceKey(op.Stack, op.Service))
+	return l.commitRevision(ctx, op, svc.Value.Revision, message, item)
+}
+
+// auditExec records an exec session before it starts.
+func (l *leader) auditExec(ctx context.Context, op api.Operation) (api.Result, error) {
+	return l.commit(ctx, op, "a command is run in the task")
+}

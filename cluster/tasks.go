@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Drift compares a stack's containers on all nodes with its applied revision. See [api.Live].
+func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error) {
+	v := n.View()
+	if _, ok := v.Stacks.Get(stack); !ok && stack != "" {
+		return nil, api.NotFoundf("stack", stack, control.Keys(v.Stacks))
+	}
+	drifts, err := n.worker.Drift(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var out []api.TaskDrift
+	for _, id := range n.peers.WithTasks(ctx, v, func(t state.Task) bool { return stack == "" || t.Stack == stack }) {
+		c, err := n.member.Client(id)
+		if err != nil {
+			return nil, err
+		}
+		remote, err := c.Drift(ctx, stack)
+		if err != nil {
+			return nil, fmt.Errorf("ask node %s: %w", id, err)
+		}
+		out = append(out, remote...)
+	}
+	for _, id := range slices.Sorted(maps.Keys(drifts)) {
+		d := api.TaskDrift{Task: id, Node: n.cfg.ID, Drift: drifts[id], Healed: true}
+		if t, ok := v.Tasks.Get(id); ok {
+			d.Stack, d.Service = t.Value.Stack, t.Value.Service
+			if st, ok := v.Stacks.Get(d.Stack); ok && st.Value.Applied != nil {
+				rel, _ := v.Releases.Get(st.Value.Applied.Release)
+				d.Healed = rel.Value.Stack.Drift != manifest.DriftReport
+			}
+		} else if net, ok := v.Networks.Get(id); ok {
+			d.Stack, d.Healed = net.Value.Stack, false
+		}
+		if stack != "" && d.Stack != stack {
+			continue
+		}
+		out = append(out, d)
+	}
+	return out, nil
+}
+
+// Exec runs a command in a task's container. See [api.Live].
+func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	if remote, err := n.peers.ForTask(ctx, n.View(), req.Task); err != nil {
+		return 0, err
+	} else if remote != nil {
+		return remote.Exec(ctx, req, api.ClientStreams(streams))
+	}
+	c, err := n.findContainer(ctx, req.Task, req.Container)
+	if err != nil {
+		return 0, err
+	}
+	if c.Phase != worker.Running {
+		return 0, api.Conflictf("task %s does not run now (%s)", req.Task, c.Phase)
+	}
+	sctx, stop := context.WithCancel(ctx)
+	defer stop()
+	out := make(chan [2]uint16, 1)
+	if req.Size.Columns > 0 {
+		out <- [2]uint16{req.Size.Columns, req.Size.Rows}
+	}
+	go func() {
+		for {
+			select {
+			case <-sctx.Done():
+				return
+			case s, ok := <-streams.Resize:
+				if !ok {
+					return
+				}
+				select {
+				case out <- [2]uint16{s.Columns, s.Rows}:
+				case <-sctx.Done():
+					return
+				}
+			}
+		}
+	}()
+	code, err := n.worker.Exec(ctx, c.ID, worker.ExecRequest{
+		Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY,
+		Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: out,
+	})
+	if errors.Is(err, worker.ErrPermanent) {
+		return code, api.Invalidf("%v", err)
+	}
+	return code, err
+}
+
+func (n *Node) findContainer(ctx context.Context, task, name string) (worker.Container, error) {
+	v := n.View()
+	if _, ok := v.Tasks.Get(task); !ok {
+		return worker.Container{}, api.NotFoundf("task", task, control.Keys(v.Tasks))
+	}
+	c, err := n.worker.Container(ctx, task, name)
+	if errors.Is(err, worker.ErrNotFound) {
+		return c, api.Conflictf("%v", err)
+	}
+	return c, err
+}
+
+// Inspect returns the runtime's record of a task's container together with its cluster state. See
+// [api.Live].
+func (n *Node) Inspect(ctx context.Context, task string) (json.RawMessage, error) {
+	if remote, err := n.peers.ForTask(ctx, n.View(), task); err != nil {
+		return nil, err
+	} else if remote != nil {
+		return remote.Inspect(ctx, task)
+	}
+	c, err := n.findContainer(ctx, task, "")
+	if err != nil {
+		return nil, err
+	}
+	v := n.View()
+	t, _ := v.Tasks.Get(task)
+	r, _ := v.Reports.Get(task)
+	spec, _ := v.Specs.Get(t.Value.Spec)
+	return json.Marshal(struct {
+		Task      state.Task       `json:"task"`
+		Report    state.Report     `json:"report"`
+		Spec      manifest.Service `json:"spec"`
+		Container worker.Container `json:"container"`
+		Logs      string           `json:"logs"`
+	}{t.Value, r.Value, spec.Value.Service, c, filepath.Dir(n.worker.LogDir(task, "x"))})
+}

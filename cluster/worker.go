@@ -1,0 +1,54 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// newWorker connects a worker to the cluster.
+func (n *Node) newWorker(w worker.Config) *worker.Worker {
+	w.Log, w.OpenSecret, w.Content, w.Behind = workerLog{n}, n.secrets.Open, n.files, n.reviewer.CheckMountTarget
+	if n.cfg.Leases != nil {
+		w.Leases = n.cfg.Leases
+	}
+	if n.cfg.Member != nil && n.cfg.Images != nil {
+		w.Peers = n.images
+	}
+	return worker.New(w)
+}
+
+// workerLog implements [worker.Log].
+type workerLog struct{ *Node }
+
+// Settled reports whether the replica has caught up. A standalone node has as soon as it is the
+// leader.
+func (w workerLog) Settled() bool {
+	if _, isLeader := w.cfg.Store.Leading(); isLeader && w.cfg.Member == nil {
+		w.member.MarkCaughtUp()
+	}
+	return w.member.IsCaughtUp()
+}
+
+// nodeEventOffset separates the keys of node events from those of plan events.
+const nodeEventOffset = 5000
+
+// Report proposes the worker's observations. It first waits for registration, because reports that
+// precede the record of a reboot count as outdated.
+func (w workerLog) Report(ctx context.Context, items []state.Item, events []state.Event) error {
+	if !w.Settled() {
+		select {
+		case <-w.member.CaughtUp():
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	now := w.now()
+	for i, e := range events {
+		e.Time = now.Wall.UTC()
+		items = append(items, state.Item{state.Set(state.EventKey(now.Log, nodeEventOffset+i), e)})
+	}
+	_, err := w.propose(ctx, state.Command{Actor: "node/" + w.cfg.ID, Items: items})
+	return err
+}
