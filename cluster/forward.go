@@ -158,7 +158,7 @@ func (n *Node) Consistent(ctx context.Context) error {
 	v, err := c.Version(wait)
 	switch {
 	case err == nil:
-	case ctx.Err() == nil && wait.Err() != nil: // it was lost a moment ago, or this node is cut off
+	case ctx.Err() == nil && wait.Err() != nil: // the leader just failed, or this node is partitioned
 		return api.NoQuorumf("the node that leads does not answer: another one leads in some seconds, where most servers are up")
 	default:
 		return err
@@ -174,7 +174,7 @@ func (n *Node) Voters() (leader string, voters []string) {
 	leader, _, _ = n.cfg.Store.Leader()
 	members, err := n.cfg.Store.Servers()
 	if err != nil {
-		return leader, nil // it is starting or stopping
+		return leader, nil // the store is starting or stopping
 	}
 	for _, m := range members {
 		if m.Voter {

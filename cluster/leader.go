@@ -120,7 +120,7 @@ func (n *Node) runInLeaderLoop(ctx context.Context, f func(*leader) error) error
 		case n.requests <- func(l *leader) { done <- f(l) }:
 			taken = true
 		case <-poll.C:
-			if _, isLeader := n.cfg.Store.Leading(); !isLeader { // nobody takes it any more
+			if _, isLeader := n.cfg.Store.Leading(); !isLeader { // no loop will receive the request
 				return cmp.Or(n.cfg.Store.Fault(), error(api.NoQuorumf("this node does not lead the cluster any more")))
 			}
 		case <-ctx.Done():
@@ -140,7 +140,7 @@ func (n *Node) runInLeaderLoop(ctx context.Context, f func(*leader) error) error
 func (l *leader) bootstrap(ctx context.Context) error {
 	v := l.View()
 	var items []state.Item
-	if e, ok := v.Clusters.Get("cluster"); !ok || e.Value.Overlay == "" { // of a log from before there was one
+	if e, ok := v.Clusters.Get("cluster"); !ok || e.Value.Overlay == "" { // older logs lack the overlay
 		c := l.cfg.Cluster
 		c.Roots = e.Value.Roots
 		items = append(items, state.Item{state.Put("cluster", e.Version, c)})
@@ -184,7 +184,7 @@ const minLeaderlessPeriod = 15 * time.Second
 func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	v, now := l.View(), l.Now()
 	if v.Events.Len() == 0 {
-		return nil // it is only beginning
+		return nil // a new cluster
 	}
 	gap := now.Wall.Sub(api.WallTime(v, now.Log))
 	if gap < minLeaderlessPeriod {

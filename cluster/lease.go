@@ -26,9 +26,9 @@ const (
 // grants withholds leases while a proposal about a node's liveness is in flight.
 type grants struct {
 	mu sync.Mutex
-	// going are the nodes that this leader proposed to be gone, or not to be reached by the log, from before the time that the proposal tells of until it is known what became of it. They get no lease.
+	// fenced holds the nodes that an in-flight proposal declares gone or stuck.
 	fenced map[string]bool
-	// unsure says that such a proposal, or one that nodes are back, was made, and it is not known what became of it.
+	// pending is set while the result of a liveness proposal is unknown.
 	pending bool
 }
 

@@ -39,7 +39,7 @@ func (l *leader) runDecisionLoop(ctx context.Context) error {
 		}
 		if moved {
 			select {
-			case f := <-l.requests: // people need not wait until all is done
+			case f := <-l.requests: // serve requests between plans
 				f(l)
 			default:
 			}
@@ -79,7 +79,7 @@ func (l *leader) recordLiveness(ctx context.Context, v *state.View) (bool, error
 		l.gossipChanged = l.member.GossipStarted()
 		return false, nil
 	}
-	l.gossipChanged = pool.Changed() // before Members: nothing is missed
+	l.gossipChanged = pool.Changed() // subscribe before reading Members
 	plan := l.grants.fence(func() (plan reconcile.Plan) {
 		plan, l.nodesWake = reconcile.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(), l.cfg.Now()), l.Now())
 		return plan

@@ -44,8 +44,8 @@ import (
 
 // Config holds the settings and adapters of a node.
 type Config struct {
-	ID      string     // of the node: for ever
-	Record  state.Node // as it is to be registered
+	ID      string     // permanent node ID
+	Record  state.Node // attributes to register
 	Cluster state.Cluster
 	Version string
 
@@ -53,22 +53,22 @@ type Config struct {
 	Sources Sources
 	Blobs   *blob.Store
 	Key     *seal.Key
-	// Policy judges where the log names no policy source. OwnPolicy says that it is more than the built-in rules, and so in the way of one.
+	// Policy applies while there is no policy source. OwnPolicy reports that it has custom rules, which rules out adding a policy source.
 	Policy    *policy.Engine
 	OwnPolicy bool
 	Harden    policy.Defaults
-	// Initial are sources to be added when the log has no such source yet.
+	// Initial lists sources to add if they do not exist.
 	Initial []Source
 
-	// Images is how nodes give each other images; nil = they do not.
+	// Images enables image transfers between nodes. It may be nil.
 	Images ImageShare
-	// Leases are those of this node's exclusive tasks; nil = it runs none.
+	// Leases tracks the leases of exclusive tasks. If it is nil, the node runs none.
 	Leases *lease.Book
-	// Member says how it becomes one of several; nil = it stays alone.
+	// Member enables clustering. If it is nil, the node is standalone.
 	Member *Member
 
 	Now      func() time.Time  // wall clock
-	Calendar manifest.Calendar // reads the schedules of services; nil = none runs by one
+	Calendar manifest.Calendar // evaluates job schedules; nil disables them
 	Logger   *slog.Logger
 }
 
@@ -161,7 +161,7 @@ func (n *Node) Changed(after uint64) <-chan struct{} { return n.cfg.Store.Change
 
 // propose commits a command. A command without a term is forwarded to the leader if necessary.
 func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
-	if v := n.View(); cmd.Term != 0 && v.Format < state.Format { // whoever leads raises the log's format, once everybody reads more
+	if v := n.View(); cmd.Term != 0 && v.Format < state.Format { // The leader raises the log format once all nodes support it.
 		cmd.Format = v.Readable(n.cfg.ID)
 	}
 	res, err := n.cfg.Store.Propose(ctx, cmd)
@@ -171,7 +171,7 @@ func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, er
 	if err != nil {
 		return res, err
 	}
-	if res.Stale { // this node lost the lead meanwhile, and may have it again: what was decided before is not asked for without end
+	if res.Stale { // leadership was lost, and possibly regained, since the decision
 		return res, fmt.Errorf("%w: it was decided in an earlier term", store.ErrNotLeader)
 	}
 	if len(res.Refused) > 0 {

@@ -88,15 +88,15 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 		began := time.Now()
 		res, err := n.operateOnce(ctx, op)
 		sent = sent || api.KindOf(err) == api.Unknown || errors.Is(err, store.ErrUnknown)
-		// A disk stays full, but another node may lead.
+		// A storage error is worth retrying only if another node can take over.
 		retryable := isUnavailable(err) && (n.View().Nodes.Len() > 1 || !errors.Is(err, store.ErrStorage))
 		switch kind := api.KindOf(err); {
-		case retryable && sent && kind != api.Unknown: // also where nobody led when it was tried again
+		case retryable && sent && kind != api.Unknown: // an earlier attempt may have been applied
 			err = api.Unknownf("%v", err)
-		case retryable && kind == api.Internal: // whichever node asked must be able to tell it from a failure
+		case retryable && kind == api.Internal: // let a forwarding node recognize it as temporary
 			err = api.NoQuorumf("%v; the request may be sent again with id %s", err, op.ID)
 		}
-		if !retryable || api.CallerOf(ctx).Node != "" || left <= 0 { // another node tries again by itself
+		if !retryable || api.CallerOf(ctx).Node != "" || left <= 0 { // a forwarding node retries by itself
 			return res, err
 		}
 		select {
@@ -104,7 +104,7 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 			return res, err
 		case <-time.After(leaderCheckInterval):
 		}
-		left -= min(time.Since(began), forwardTimeout) // only a machine that stood still took longer
+		left -= min(time.Since(began), forwardTimeout) // do not count time in which this machine was suspended
 	}
 }
 
@@ -161,7 +161,7 @@ func (n *Node) operateInLoop(ctx context.Context, op api.Operation, do loopHandl
 				done <- res
 				return err
 			}
-			try.ID += "+" // a try that was refused has its answer; the same request sent again goes through the same ids
+			try.ID += "+" // The conflict is recorded under the old ID. A resent request repeats the same ID sequence.
 		}
 		return api.Conflictf("%s: it changed again and again meanwhile; try again", op.Kind)
 	})
@@ -197,7 +197,7 @@ func (l *leader) commitRevision(ctx context.Context, op api.Operation, rev manif
 	if len(items) == 0 {
 		items = []state.Item{{}}
 	}
-	items[0] = append(items[0], event) // told only if it happens
+	items[0] = append(items[0], event) // atomic with the change
 	res, err := l.propose(ctx, state.Command{Request: "op/" + op.ID, Actor: op.Actor, Items: items})
 	return api.Result{Index: res.Index, Again: res.Again, Message: message}, err
 }

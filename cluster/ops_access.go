@@ -57,10 +57,10 @@ func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, e
 // certificates. The node that received the request drives the steps, because each revocation closes
 // the connections between nodes.
 func (n *Node) replaceCA(ctx context.Context, op api.Operation) (res api.Result, err error) {
-	if err := n.Consistent(ctx); err != nil { // it goes by what this node knows
+	if err := n.Consistent(ctx); err != nil { // the steps depend on the local view
 		return res, err
 	}
-	if res, done := n.previousResult(op); done { // else another rotation would begin, and none end it
+	if res, done := n.previousResult(op); done { // do not start a rotation that nothing would finish
 		return res, nil
 	}
 	begin := op
@@ -68,12 +68,12 @@ func (n *Node) replaceCA(ctx context.Context, op api.Operation) (res api.Result,
 	steps := []api.Operation{begin, op}
 	if roots, err := membership.Roots(n.View()); err != nil {
 		return res, err
-	} else if len(roots.Fingerprints()) > 1 { // a rotation is under way, to a key that may be the one in other hands
+	} else if len(roots.Fingerprints()) > 1 { // the pending rotation's key may be compromised too
 		steps = []api.Operation{op, begin, op}
 	}
 	for i, step := range steps {
 		if i < len(steps)-1 {
-			step.ID = api.NewRequestID() // the request is its last step: without that, all is done again
+			step.ID = api.NewRequestID() // only the last step marks the request as done
 		}
 		message := ""
 		if step.Force {
@@ -84,7 +84,7 @@ func (n *Node) replaceCA(ctx context.Context, op api.Operation) (res api.Result,
 		if res, err = n.operateWithRetry(ctx, step); err != nil {
 			return res, err
 		}
-		if res.Again { // the first answer was lost with its connection, and this one says only that it is done
+		if res.Again { // the original response was lost with its connection
 			res.Message = message
 		}
 	}

@@ -22,7 +22,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	if op.Kind == api.OpRetry && reconcile.WentBack(st.Value) { // what failed is no service of it now
+	if op.Kind == api.OpRetry && reconcile.WentBack(st.Value) { // the whole stack was rolled back
 		return l.setTracking(ctx, op)
 	}
 	var items []state.Item
@@ -58,7 +58,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		changed = append(changed, name)
 		items = append(items, item)
 		if op.Kind == api.OpAbort && len(item) > 1 {
-			break // the stack goes back, and the others with it
+			break // this item rolls back the whole stack
 		}
 	}
 	what := op.Stack
@@ -82,7 +82,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	message := map[api.OperationKind]string{
 		api.OpPromote: "the rollout of %s goes on", api.OpPause: "the rollout of %s is paused", api.OpAbort: "%s goes back to what ran before", api.OpRetry: "what was rolled back of %s is tried again",
 	}[op.Kind]
-	if op.Kind == api.OpRetry { // its outcome is open again
+	if op.Kind == api.OpRetry { // reset the outcome
 		next := st.Value
 		reconcile.Follow(&next, *next.Applied, now)
 		items[0] = append(items[0], state.Put(op.Stack, st.Version, next))

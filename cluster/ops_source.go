@@ -45,7 +45,7 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	switch {
 	case op.Stack != "" && !known:
 		return res, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
-	case known && st.Value.Source == res.Source: // what is wrong with others is not its
+	case known && st.Value.Source == res.Source: // errors of other sources do not concern this stack
 		return res, nil
 	}
 	return res, errors.Join(failed...)
@@ -64,7 +64,7 @@ func (n *Node) syncSource(ctx context.Context, name string) (rev manifest.Revisi
 func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, error) {
 	v := n.View()
 	e, ok := v.Sources.Get(name)
-	if !ok { // it was removed a moment ago
+	if !ok { // removed concurrently
 		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	}
 	rev, err := n.reviewer.ResolveTip(ctx, e.Value)
@@ -81,10 +81,10 @@ func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, er
 		cause := err
 		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause), n.runInLeaderLoop(ctx, func(l *leader) error { return l.admission.RecordError(ctx, name, cause) }))
 	}
-	if rev != e.Value.Seen { // whoever watches the source has to know that it was there: it may go back before the next look
+	if rev != e.Value.Seen { // the watcher must see this commit in case the branch moves back
 		n.cfg.Sources.Trigger(name)
 	}
-	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil { // no stack could tell of it
+	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil { // a policy source has no stack to show the error
 		return rev, api.Deniedf(e.Value.Trouble.ID, "source %s: %s", name, e.Value.Trouble.Message)
 	}
 	return rev, nil
@@ -159,7 +159,7 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 	next := src.Source
 	var sealed state.Secret
 	if src.Credentials != (Credentials{}) {
-		next.Auth = ".source/" + src.Name // no stack is called so: secrets of stacks are STACK/KEY
+		next.Auth = ".source/" + src.Name // the dot avoids collisions with stack secrets
 		var err error
 		if sealed, err = l.secrets.SealJSON(next.Auth, src.Credentials); err != nil {
 			return err
@@ -167,7 +167,7 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 	}
 	for range control.MaxAttempts {
 		e, ok := l.View().Sources.Get(src.Name)
-		if ok { // its progress is kept: the same name is the same source
+		if ok { // keep the sync progress
 			next.Seen, next.Accepted, next.Approved = e.Value.Seen, e.Value.Accepted, e.Value.Approved
 			next.Yes = next.Yes || e.Value.Yes
 			next.PolicyHash, next.PruneVolumes = e.Value.PolicyHash, e.Value.PruneVolumes
@@ -225,7 +225,7 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 			}
 			next := st.Value
 			next.Removing = true
-			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil // an entry has room for the stacks of a large source without them
+			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil // Dropping these lets the stacks of a large source fit in one entry.
 			item = append(item, state.Put(name, st.Version, next))
 			n++
 		}

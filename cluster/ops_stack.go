@@ -45,8 +45,8 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		next.Pinned = nil
 	case api.OpRollback:
 		isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
-		if isRolledBack && op.Revision == "" { // the newest that was Deployed is the one that it left
-			if res, done := l.previousResult(op); done { // by the same request, while this one waited
+		if isRolledBack && op.Revision == "" { // The default target would be the revision that was just rolled back.
+			if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
 				return res, nil
 			}
 			return api.Result{}, api.Conflictf("%s was rolled back already, and stays at %s: to go elsewhere, name a revision, `gitopsctl rollback %s REVISION`; `gitopsctl history %s` lists them",
@@ -66,7 +66,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		next.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: %s; `gitopsctl unpin %s` follows Git again", to.Revision, reason, op.Stack)}
 		message = fmt.Sprintf("%s goes back to %s and stays there until it is unpinned%s", op.Stack, to.Revision, undone)
 	}
-	if message == "" { // one of two things that kept it from following is over
+	if message == "" { // resume or unpin
 		message = op.Stack + " follows Git again"
 		for _, still := range []*state.Reason{next.Suspended, next.Pinned} {
 			if still != nil {
@@ -183,7 +183,7 @@ func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, erro
 	if op.Reason != "" {
 		why.Message += ": " + op.Reason
 	}
-	request := strings.TrimRight(op.ID, "+") // who asked looks for the id that they chose, whatever try this is
+	request := strings.TrimRight(op.ID, "+") // the client looks for its original ID
 	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, request, why, l.Now().Log)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)

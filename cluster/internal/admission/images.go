@@ -69,7 +69,7 @@ func (rv *Reviewer) imageUsers(ctx context.Context, engine *policy.Engine, st *m
 // It must not run in the decision loop.
 func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in, before *revision) {
 	in.images, in.lookedUpAt = map[string]map[string]imageInfo{}, rv.cfg.Now()
-	stacks := map[imageQuery][]string{} // that want to know
+	stacks := map[imageQuery][]string{} // stacks that need each lookup
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
 		in.images[st.Name] = map[string]imageInfo{}
@@ -108,7 +108,7 @@ func forEachLookup[K comparable, V any](ctx context.Context, all map[K]V, query 
 	for k, v := range all {
 		g.Go(func() error { query(ctx, k, v); return nil })
 	}
-	_ = g.Wait() // what went wrong is in the answers
+	_ = g.Wait() // errors are part of the results
 }
 
 // isMultiPlatform reports whether the nodes have different platforms.
@@ -164,7 +164,7 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 		for _, key := range keys {
 			if was := in.platforms[key]; was == nil {
 				in.platforms[key] = runs
-			} else { // empty where they have none in common, which stays so
+			} else { // An empty intersection is non-nil and stays empty.
 				in.platforms[key] = slices.DeleteFunc(slices.Clone(was), func(p string) bool { return !slices.Contains(runs, p) })
 			}
 		}

@@ -20,19 +20,19 @@ type revision struct {
 	loaded  *Loaded
 	reviews map[string]reconcile.Review
 	policy  string                      // hash of the policy that reviewed it
-	applied map[string][]policy.Applied // by stack: restrictions that nobody wrote
-	hashes  map[string]string           // by stack: what was reviewed
-	engine  *policy.Engine              // of a policy source: what it puts in force; nil when it can't be used
+	applied map[string][]policy.Applied // hardening defaults by stack
+	hashes  map[string]string           // hash of each hardened stack
+	engine  *policy.Engine              // compiled policy, for a valid revision of a policy source
 
-	images     map[string]map[string]imageInfo // by stack, by image reference: what registries said
-	lookedUpAt time.Time                       // when they were asked
-	unresolved bool                            // policy wants to know more than was said
+	images     map[string]map[string]imageInfo // registry results by stack and image reference
+	lookedUpAt time.Time
+	unresolved bool // some lookups that policy needs have failed
 
-	multiPlatform bool                // nodes had several platforms when it was reviewed
-	platforms     map[string][]string // then: what the images of its services run on, by stack/service, where that is known
+	multiPlatform bool                // nodes had different platforms at review time
+	platforms     map[string][]string // known image platforms by service key
 
-	relation reconcile.Relation // of the revision to the one of the log
-	earlier  string             // commit of that
+	relation reconcile.Relation // relation to the commit earlier
+	earlier  string             // accepted commit when relation was computed
 }
 
 // needsLookup reports whether registries must be queried again, for policy or because the cluster
@@ -69,7 +69,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			break
 		}
 	}
-	if t.Err == nil && t.Revision != reported { // should the source go back to that one, it is to be told again
+	if t.Err == nil && t.Revision != reported { // Have the reported commit delivered again in case the branch returns to it.
 		return control.ErrConflict
 	}
 	if ctx.Err() != nil {
@@ -97,7 +97,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		}
 		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame || relation == reconcile.RelationForward
 		otherIsWaiting := s.Seen != s.Accepted && s.Seen != rev
-		if !isForward || otherIsWaiting { // is it that the source went back, or was it told of late?
+		if !isForward || otherIsWaiting { // Distinguish a rewind from a late notification.
 			if newest, err := p.ResolveTip(ctx, s); err != nil {
 				return err
 			} else if newest != rev {
@@ -150,7 +150,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	if s.Policy {
 		return p.compilePolicy(ctx, loaded)
 	}
-	var kept map[string]manifest.BlobRef // a majority has them already
+	var kept map[string]manifest.BlobRef // already replicated
 	if cached != nil {
 		kept = cached.loaded.Bundle.Blobs
 	}

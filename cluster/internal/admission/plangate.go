@@ -30,7 +30,7 @@ func (rv *Reviewer) reviewPlan(ctx context.Context, v *state.View, in reconcile.
 		r := reviews[name]
 		r.Findings = slices.Clone(r.Findings)
 		for _, f := range found {
-			same := func(cached manifest.Problem) bool { // wherever it is written
+			same := func(cached manifest.Problem) bool { // ignoring the position
 				return cached.Rule == f.Rule && cached.Service == f.Service && cached.Message == f.Message
 			}
 			if !slices.ContainsFunc(r.Findings, same) {

@@ -55,7 +55,7 @@ func (rv *Reviewer) PolicyHash() string {
 // compilePolicy compiles a revision of the policy source. Errors become problems of the revision,
 // which keeps it from being accepted.
 func (rv *Reviewer) compilePolicy(ctx context.Context, loaded *Loaded) (*revision, error) {
-	in := &revision{loaded: loaded, multiPlatform: true} // it has no images
+	in := &revision{loaded: loaded, multiPlatform: true} // no images to look up
 	if loaded.Unsigned != nil || manifest.HasErrors(loaded.Bundle.Problems) {
 		return in, nil
 	}
@@ -91,7 +91,7 @@ func (p *Pipeline) reloadPolicy(ctx context.Context) error {
 		tip.Revision, err = p.cfg.Sources.Newest(ctx, src)
 	}
 	tip.Err = err
-	_ = p.HandleTip(ctx, tip) // what is wrong is told there, and tried again with all other sources
+	_ = p.HandleTip(ctx, tip) // the error is recorded on the source, and the watcher retries
 	return ctx.Err()
 }
 
@@ -125,7 +125,7 @@ func (p *Pipeline) SetPolicy(ctx context.Context, engine *policy.Engine) error {
 		return nil
 	}
 	if was == nil {
-		p.cfg.Sources.Trigger("") // what waited for it
+		p.cfg.Sources.Trigger("") // sources were waiting for the policy
 	}
 	return p.reviewAll(ctx)
 }

@@ -15,7 +15,7 @@ import (
 
 // PlanBundle previews a bundle that the caller rendered.
 func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
-	if b.Source == "" { // the one source that there is
+	if b.Source == "" { // default to the only source
 		if names := stackSources(rv.View()); len(names) == 1 {
 			b.Source = names[0]
 		}
@@ -57,7 +57,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 // TestSource checks access to a source step by step.
 func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.SourceReport, error) {
 	src := SourceOf(s)
-	if s.URL == "" { // one that is followed already
+	if s.URL == "" { // an existing source
 		e, ok := rv.View().Sources.Get(s.Name)
 		if !ok {
 			return api.SourceReport{}, api.NotFoundf("source", s.Name, control.Keys(rv.View().Sources))

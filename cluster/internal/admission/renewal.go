@@ -63,7 +63,7 @@ func (p *Pipeline) reviewAll(ctx context.Context) error {
 		if err := p.evaluateStacks(ctx, &updated, nil); err != nil {
 			return err
 		}
-		if updated.policy != p.revisions[source].policy { // it may want to know more, and at once
+		if updated.policy != p.revisions[source].policy { // A new policy may need more image metadata immediately.
 			updated.lookedUpAt = time.Time{}
 		}
 		p.revisions[source] = &updated

@@ -41,8 +41,8 @@ type Tip struct {
 // Loaded is a fetched, verified and rendered revision.
 type Loaded struct {
 	Bundle   *manifest.Bundle
-	Policy   policy.Source // of a policy source, whose Bundle has no stacks
-	Unsigned *state.Reason // its signature is missing or not of an allowed signer
+	Policy   policy.Source // set for a policy source, whose Bundle has no stacks
+	Unsigned *state.Reason // set if the signature is missing or the signer is not allowed
 	// Read returns the bytes of a blob of the bundle.
 	Read func(ref manifest.BlobRef) ([]byte, error)
 	// Open streams a blob of the bundle. If it is nil, large files are read with Read too.
@@ -51,25 +51,25 @@ type Loaded struct {
 
 // Sources fetches and renders revisions. All methods are safe for concurrent use.
 type Sources interface {
-	// Run looks at the sources that Follow named until ctx ends, and calls tip for each new commit, after a Trigger for the same one too, and for each failure to
-	// look. An error of tip brings the same tip again, later.
+	// Run polls the followed sources until ctx ends. It calls tip for each new commit, each Trigger
+	// and each failed poll. If tip fails, the same commit is delivered again later.
 	Run(ctx context.Context, tip func(context.Context, Tip) error) error
-	// Check says why a source can never be followed as it is written, with the way out. It asks no network: that a repository can't be reached now is no error.
+	// Check validates the settings of a source without using the network.
 	Check(src Source) error
-	// Follow replaces the set of sources. Run looks at once at each that is new or has other settings, and calls tip for it whatever it points to.
+	// Follow replaces the set of sources. Run immediately polls and delivers new or changed ones.
 	Follow(sources []Source) error
-	// Trigger asks for an early look at a source; "" means all.
+	// Trigger requests an early poll of a source, or of all sources if it is "".
 	Trigger(source string)
-	// Load fetches, verifies and renders a revision; an empty Revision is the newest, one without Ref any commit or ref. Of a policy source, it reads the policy; what is
-	// wrong with that is among the problems of the Bundle.
+	// Load fetches, verifies and renders a revision. Without a commit it resolves the ref, by default
+	// the followed one. For a policy source it reads the policy and reports errors in the Bundle.
 	Load(ctx context.Context, src Source, rev manifest.Revision) (*Loaded, error)
-	// Newest asks what a source points to now, without fetching it.
+	// Newest resolves the tip of a source without fetching it.
 	Newest(ctx context.Context, src Source) (manifest.Revision, error)
-	// Relation says how a commit stands to an earlier one.
+	// Relation reports how a commit relates to an earlier one.
 	Relation(ctx context.Context, src Source, earlier, commit string) (reconcile.Relation, error)
-	// Tidy removes what older revisions left on disk.
+	// Tidy deletes old checkouts.
 	Tidy() error
-	// Test tries a source step by step.
+	// Test checks access to a source step by step.
 	Test(ctx context.Context, src Source) (api.SourceReport, error)
 }
 

@@ -19,8 +19,8 @@ const PollInterval = time.Second
 // followedLog is a local log that is being followed.
 type followedLog struct {
 	task string
-	gone time.Time   // since then it is no task any more
-	over atomic.Bool // nothing comes any more
+	gone time.Time   // when the task was first seen removed
+	over atomic.Bool // no more output is expected
 }
 
 // followTasks streams the output of current and future tasks until ctx ends. Later tasks are read
@@ -32,7 +32,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 		defer mu.Unlock()
 		return line(l)
 	}
-	local, remote := map[string]*followedLog{}, map[string]bool{} // by path, and by node
+	local, remote := map[string]*followedLog{}, map[string]bool{} // by path and by node
 	g, gctx := errgroup.WithContext(ctx)
 	poll := time.NewTicker(PollInterval)
 	defer poll.Stop()
@@ -45,7 +45,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 			f := &followedLog{task: d.task}
 			local[d.path] = f
 			read := tasklog.Query{Since: q.Since, Tail: q.Tail, Follow: true, Over: f.over.Load}
-			if q.Tail == 0 { // which is all, to a log
+			if q.Tail == 0 { // tasklog treats 0 as all lines
 				read.Since = time.Now()
 			}
 			g.Go(func() error {
@@ -58,7 +58,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 			}
 			if f.gone.IsZero() {
 				f.gone = time.Now()
-			} else if time.Since(f.gone) > PollInterval { // in that time its last words were written
+			} else if time.Since(f.gone) > PollInterval { // the final lines have been written by now
 				f.over.Store(true)
 			}
 		}
@@ -69,7 +69,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 				g.Go(func() error { return rd.followPeer(gctx, id, asked, each) })
 			}
 		}
-		q.Tail = -1 // what is found later is new
+		q.Tail = -1 // read later tasks from the start
 		select {
 		case <-gctx.Done():
 		case <-poll.C:
@@ -99,11 +99,11 @@ func (rd *Reader) followPeer(ctx context.Context, id string, q api.LogQuery, lin
 		switch _, known := rd.View().Nodes.Get(id); {
 		case err == nil || ctx.Err() != nil || !known:
 			return ctx.Err()
-		case errors.Is(err, api.ErrUnreachable): // it was not asked
+		case errors.Is(err, api.ErrUnreachable): // retry the same query
 		case errors.Is(err, api.ErrGone):
 			q.Since, q.Tail = last.Add(1), -1
 		case api.KindOf(err) == api.NotFound:
-			q.Tail = -1 // what it does not know yet is new
+			q.Tail = -1 // read tasks that the peer learns of later from the start
 		default:
 			return err
 		}

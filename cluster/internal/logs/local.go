@@ -66,7 +66,7 @@ func previousTask(logged []string, t state.Task) string {
 }
 
 func (rd *Reader) taskLogs(task string, attempts tasklog.Attempts) []logDir {
-	if !filepath.IsLocal(task) { // the name comes from outside
+	if !filepath.IsLocal(task) { // untrusted input
 		return nil
 	}
 	base := rd.cfg.Local.LogDir(task, "")

@@ -56,7 +56,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		return nil
 	}
 	waits := q.Follow
-	q.Follow = false // nothing comes any more
+	q.Follow = false // no more output is expected
 	dirs, others := rd.logDirs(v, q), rd.peersFor(ctx, v, q)
 	var err error
 	switch {
@@ -69,7 +69,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") + " has no log: nothing of it ran yet, or it keeps none (`logging: {driver: none}`)"
 		return none
 	}
-	if err == nil && waits { // who follows ends it
+	if err == nil && waits { // the client ends a following query
 		<-ctx.Done()
 	}
 	return err
@@ -113,7 +113,7 @@ func (rd *Reader) readRemovedTask(ctx context.Context, v *state.View, q api.LogQ
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel()
-	var has atomic.Pointer[string] // the node that answered first: no other one is heard
+	var has atomic.Pointer[string] // the first node to respond; others are ignored
 	claim := func(id string) bool { return has.CompareAndSwap(nil, &id) || *has.Load() == id }
 	type answer struct {
 		node string
@@ -144,7 +144,7 @@ func (rd *Reader) readRemovedTask(ctx context.Context, v *state.View, q api.LogQ
 		switch {
 		case owner != nil && *owner == a.node, a.err == nil && claim(a.node):
 			return a.err
-		case a.err != nil && api.KindOf(a.err) != api.NotFound: // it may be there
+		case a.err != nil && api.KindOf(a.err) != api.NotFound: // this node may have the log
 			missing = a.err
 		}
 	}

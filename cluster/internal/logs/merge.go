@@ -16,7 +16,7 @@ const ReadAhead = 16
 // bufferedLog is one input of a merge.
 type bufferedLog struct {
 	lines chan api.LogLine // closed at the end
-	err   error            // why it ended; nil = all was read
+	err   error            // valid once lines is closed
 	next  api.LogLine
 }
 
@@ -58,7 +58,7 @@ func (rd *Reader) readMerged(ctx context.Context, dirs []logDir, others []string
 				err = c.Logs(ctx, q, line)
 			}
 			if api.KindOf(err) == api.NotFound {
-				return nil // its tasks have written nothing
+				return nil // the peer has no logs yet
 			}
 			return err
 		})

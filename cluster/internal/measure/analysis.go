@@ -20,8 +20,8 @@ import (
 
 // measurement identifies one metric of one rollout step.
 type measurement struct {
-	service string // key
-	target  string // hash of the spec that is tried
+	service string // service key
+	target  string // hash of the new spec
 	stage   int
 	metric  int
 }
@@ -81,10 +81,10 @@ func (c *controller) evaluateMetric(ctx context.Context, view *state.View, m mea
 	value, bad, err := c.meanOfSpec(ctx, view, m, metric, m.target)
 	var stable float64
 	if err == nil && bad == "" && metric.Relative() {
-		if !hasTaskOfSpec(view, m.service, svc.Value.Stable) { // as where a service was scaled to one task: trying again would not help
+		if !hasTaskOfSpec(view, m.service, svc.Value.Stable) { // Retrying would not help, for example after scaling down to one task.
 			return rollout.Inconclusive, "no stable task is left to compare with"
 		}
-		if stable, bad, err = c.meanOfSpec(ctx, view, m, metric, svc.Value.Stable); bad != "" { // that says nothing of the new version
+		if stable, bad, err = c.meanOfSpec(ctx, view, m, metric, svc.Value.Stable); bad != "" { // This is not a failure of the new version.
 			err = fmt.Errorf("the stable version: %s", bad)
 		}
 	}
@@ -113,7 +113,7 @@ func truncate(message string) string {
 	if len(message) > 300 {
 		message = message[:300] + "…"
 	}
-	return strings.ToValidUTF8(message, "") // as it comes back from the log
+	return strings.ToValidUTF8(message, "") // must survive JSON encoding unchanged
 }
 
 // meanOfSpec returns the mean over the ready tasks of a spec. bad describes a task whose probe

@@ -25,7 +25,7 @@ const scaleTimeout = 10 * time.Second
 // scaling is the sampling state of a service. The loop owns due and busy; the single running
 // sampler owns the rest.
 type scaling struct {
-	due    time.Time // log time; zero = at once
+	due    time.Time // log time; zero means immediately
 	busy   bool
 	memory autoscale.Memory
 	used   []map[string]counter // by metric and task
@@ -179,7 +179,7 @@ func (c *controller) sampleTasks(ctx context.Context, view *state.View, key stri
 		if m.Resource.Summed() {
 			now[task] = counter{value, at[i]}
 			before, seen := (*previous)[task]
-			if !seen || value < before.total { // its containers are new ones
+			if !seen || value < before.total { // first sample, or the containers restarted
 				continue
 			}
 			value = (value - before.total) / at[i].Sub(before.at).Seconds()

@@ -74,7 +74,7 @@ func (mt *Meter) Measure(ctx context.Context, req api.MeasureRequest) (api.Measu
 		switch {
 		case ctx.Err() != nil:
 			return api.Measurement{Bad: fmt.Sprintf("%s took longer than %s", m.Exec[0], m.Timeout)}, nil
-		case api.KindOf(err) == api.Invalid: // there is no such program, as an example
+		case api.KindOf(err) == api.Invalid: // for example, the program does not exist
 			return api.Measurement{Bad: err.Error()}, nil
 		}
 		return api.Measurement{Value: float64(code)}, err
@@ -145,7 +145,7 @@ func addressOf(t state.Task, spec *manifest.Service) string {
 			return addr
 		}
 	}
-	return "127.0.0.1" // it is in the network of its host
+	return "127.0.0.1" // host networking
 }
 
 func hasIndex[T any](list []T, i int) bool { return i >= 0 && i < len(list) }

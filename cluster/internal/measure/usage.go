@@ -34,8 +34,8 @@ type containerKey struct{ stack, service, container string }
 // history is a ring buffer of the minutes in which a container ran.
 type history struct {
 	minutes []minute
-	next    int       // place of the next minute
-	since   time.Time // when the present one began
+	next    int       // index of the next minute
+	since   time.Time // start of the current minute
 }
 
 // minute holds one minute's peak usage in millicores and KiB.
@@ -76,7 +76,7 @@ func (h *history) used() autoscale.Used {
 func (mt *Meter) RunUsage(ctx context.Context, _ control.State) error {
 	tick := time.NewTicker(usageInterval)
 	defer tick.Stop()
-	total := map[string]counter{} // of processors, by task and container
+	total := map[string]counter{} // CPU time by task and container
 	for {
 		select {
 		case <-ctx.Done():
@@ -97,12 +97,12 @@ func (mt *Meter) sampleUsage(ctx context.Context, view *state.View, before map[s
 			continue
 		}
 		stats, err := mt.cfg.Worker.Usage(ctx, id, &spec.Value.Service, r.Value.Attempt)
-		if err != nil { // it ended a moment ago
+		if err != nil { // the task just exited
 			continue
 		}
 		for i, s := range stats {
 			name := spec.Value.Service.Containers[i].Name
-			if spec.Value.Service.Containers[i].InitContainer { // it has ended: what it takes is not seen
+			if spec.Value.Service.Containers[i].InitContainer { // already exited, so its usage is unknown
 				continue
 			}
 			key, now := id+" "+name, counter{s.CPUTotal.Seconds(), time.Now()}

@@ -98,12 +98,12 @@ func (m *Manager) renewCertificate(ctx context.Context) (*trust.Identity, error)
 	port, servers := m.Port(), m.serverAddresses(v)
 	answers := make(chan answer, len(servers))
 	var errs []error
-	var old *trust.Identity // that a server signed which has not heard of the newest root yet
+	var old *trust.Identity // signed by a server that lacks the newest root
 	for asked, open := 0, 0; asked < len(servers) || open > 0; {
 		var silent <-chan time.Time
 		if asked < len(servers) {
 			address := servers[asked]
-			m.renewals.Go(func() { // it ends by itself: who breaks off looks like an attack there
+			m.renewals.Go(func() { // Slow requests are not canceled, because the server logs aborted ones as refused.
 				id, err := trust.Renew(ctx, port, address, m.cfg.Version, m.OpenCertificate)
 				answers <- answer{id, err}
 			})

@@ -27,10 +27,10 @@ func (m *Manager) watchState(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var (
 		seen   uint64
-		met    uint64 // what the gossip was told of
+		met    uint64 // index up to which nodes were passed to the gossip
 		roots  string
 		had    Keyring
-		sealed []byte // what had was in
+		sealed []byte // sealed form of the installed keyring
 	)
 	settled, leaderless, early := m.caughtUp, time.After(leaderlessGossipDelay), false
 	for {
@@ -43,12 +43,12 @@ func (m *Manager) watchState(ctx context.Context) error {
 				} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
 					m.cfg.Logger.Warn("take the cluster's roots", "err", err)
 				}
-				if err == nil || m.IsCaughtUp() { // else they are those of before a rotation: a machine that just joined has a certificate of the new authority
+				if err == nil || m.IsCaughtUp() { // A new node that replays the log may see roots older than its certificate; retry those.
 					roots = c.Value.Roots
 				}
 			}
 			m.Port().Revoke(removedIDs(view), nil)
-			if e, _ := view.Secrets.Get(secrets.GossipKeys); (m.IsCaughtUp() || early) && !bytes.Equal(e.Value.Sealed, sealed) { // older keys would make it a stranger
+			if e, _ := view.Secrets.Get(secrets.GossipKeys); (m.IsCaughtUp() || early) && !bytes.Equal(e.Value.Sealed, sealed) { // Peers would reject outdated keys from a replica that is still catching up.
 				if next, err := m.OpenKeyring(view); err == nil {
 					if m.Gossip() == nil {
 						if err := m.startGossip(ctx, g, next.Keys); err != nil {
@@ -96,7 +96,7 @@ func (m *Manager) startGossip(ctx context.Context, g *errgroup.Group, keys [][]b
 	}
 	if host, port, err := net.SplitHostPort(m.Server); err == nil {
 		if n, err := strconv.Atoi(port); err == nil {
-			seeds = append(seeds, net.JoinHostPort(host, strconv.Itoa(n+1))) // where each node's gossip is
+			seeds = append(seeds, net.JoinHostPort(host, strconv.Itoa(n+1))) // gossip uses the next port
 		}
 	}
 	pool, err := gossip.Open(gossip.Config{

@@ -16,9 +16,9 @@ import (
 
 // Facts are the attributes that a node submits when it joins.
 type Facts struct {
-	Node  state.Node     `json:"node"`  // as it would register itself
-	Taken []netip.Prefix `json:"taken"` // networks that it reaches already: its block must not overlap them
-	// Overlay is how it would reach tasks of other nodes, as Cluster.Overlay says it.
+	Node  state.Node     `json:"node"`  // the record to register
+	Taken []netip.Prefix `json:"taken"` // local networks that its block must not overlap
+	// Overlay describes its overlay network in the format of Cluster.Overlay.
 	Overlay string `json:"overlay"`
 }
 
@@ -62,8 +62,8 @@ func (rg Registrar) Admit(ctx context.Context, c trust.Candidate) (trust.Admissi
 	case <-ctx.Done():
 		return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "other machines are joining: try again")
 	}
-	for ctx.Err() == nil { // one of the servers that let machines in at the same time always gets on
-		if err := rg.cfg.Consistent(ctx); err != nil { // a token that was made a moment ago is known to the leader first
+	for ctx.Err() == nil { // among concurrent joins, one always succeeds
+		if err := rg.cfg.Consistent(ctx); err != nil { // a new token may not have been replicated yet
 			return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "the server can't ask the one that leads: %v: try again", err)
 		}
 		admission, items, err := rg.PlanJoin(rg.View(), c)
@@ -109,7 +109,7 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 	if err != nil {
 		return no, nil, err
 	}
-	// Another server may let another machine in now: with the same name, address or block. So each admission is a change of the cluster, of which one at a time happens.
+	// Rewriting the cluster object serializes joins across servers, which keeps names, addresses and blocks unique.
 	cl, _ := v.Clusters.Get("cluster")
 	used := e.Value
 	used.UsedBy, used.UsedKey, used.UsedAt = c.Node, c.Key.String(), now.UTC()
@@ -147,7 +147,7 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 	if _, known := v.Nodes.Get(c.Node); known {
 		return state.Node{}, trust.Refuse(trust.CodeNameTaken, "the cluster has a node %s already", c.Node)
 	}
-	if _, was := v.Removed.Get(c.Node); was { // whoever has a certificate of that node is refused, for long
+	if _, was := v.Removed.Get(c.Node); was { // its certificates remain revoked
 		return state.Node{}, trust.Refuse(trust.CodeRevoked, "this machine asks with the key of node %s, which was removed from the cluster: move its data directory away, "+
 			"so that it makes another key, and join it with the same token", c.Node)
 	}
@@ -160,10 +160,10 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 			return state.Node{}, trust.Refuse(trust.CodeNameTaken, "node %s has the name %s already: give this machine another one with --name, or remove that node", id, c.Name)
 		}
 		at := e.Value
-		if id == rg.cfg.ID { // it may have opened its port a moment ago
+		if id == rg.cfg.ID { // this node's new port may not be registered yet
 			at.Port, at.Gossip = rg.cfg.Record.Port, rg.cfg.Record.Gossip
 		}
-		if at.Port == f.Node.Port || at.Gossip == f.Node.Gossip { // raft takes an address once
+		if at.Port == f.Node.Port || at.Gossip == f.Node.Gossip { // Raft addresses must be unique
 			return state.Node{}, trust.Refuse(trust.CodeRequest, "node %s is reached at %s already: name this machine's own address with --advertise, or remove that node", at.Name, f.Node.Port)
 		}
 		if p, err := netip.ParsePrefix(e.Value.Block); err == nil {
@@ -194,7 +194,7 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 	n.Name, n.Version, n.Role, n.Block = c.Name, c.Version, role, block.String()
 	n.Labels, n.Availability, n.Gone, n.Booted, n.Certificate = nil, "", nil, time.Time{}, nil
 	n.OverlayKeys = cl.Value.OverlayKeys
-	n.Incarnation = 0 // until it has told of itself with the log in its hands
+	n.Incarnation = 0 // until the node registers itself
 	return n, nil
 }
 

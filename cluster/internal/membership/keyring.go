@@ -21,7 +21,7 @@ const gossipKeySize = 32
 // Keyring holds the gossip keys. The first key encrypts and all keys decrypt.
 type Keyring struct {
 	Keys [][]byte `json:"keys"`
-	// Turn is how far a rotation is: 0 = there is none, 1 = all nodes learn to read the new key, which is the last, 2 = all write with it, and it is the first.
+	// Turn is the rotation step: 0 for none, 1 while the new key is last and only decrypts, and 2 once it is first.
 	Turn int `json:"turn,omitempty"`
 }
 

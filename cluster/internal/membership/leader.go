@@ -135,7 +135,7 @@ func (l *Leader) checkQuorumWithout(ctx context.Context, v *state.View, id strin
 	if !slices.ContainsFunc(members, func(m store.Server) bool { return m.ID == id && m.Voter }) {
 		return nil
 	}
-	here := map[string]bool{} // as gossip hears them now: one that said goodbye is not gone in the log yet
+	here := map[string]bool{} // from gossip, because a stopped node is not marked as gone immediately
 	if pool := l.Gossip(); pool != nil {
 		for _, m := range pool.Members() {
 			here[m.ID] = m.State == gossip.Here

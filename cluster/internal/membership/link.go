@@ -19,7 +19,7 @@ const (
 // Routes returns the protocols of the port and the roles that may use them.
 func Routes() []trust.Route {
 	return append(trust.JoinRoutes(),
-		trust.Route{Proto: ProtoRaft, From: []trust.Role{trust.RoleServer}}, // a worker gets the log, and says nothing in it
+		trust.Route{Proto: ProtoRaft, From: []trust.Role{trust.RoleServer}}, // workers only receive entries
 		trust.Route{Proto: ProtoNode, From: []trust.Role{trust.RoleServer, trust.RoleWorker}},
 		trust.Route{Proto: ProtoAPI})
 }

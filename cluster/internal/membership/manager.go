@@ -34,20 +34,20 @@ import (
 
 // Member is the configuration that a node needs to be part of a multi-node cluster.
 type Member struct {
-	// Identity is the node's, of its disk; nil = it has been alone until now. Then it gets one, and a port, when the first join token is made.
+	// Identity is the stored certificate and key. If it is nil, the node issues one when the first join token is created.
 	Identity     *trust.Identity
-	IdentityFile string // where it is kept
-	Incarnation  uint64 // counts the starts of the agent, from 1
-	Bind         string // address that the port listens on, as host:port
-	GossipBind   string // address that the gossip listens on, as IP:port
-	Link         *Link  // that the store was opened with
-	Server       string // host:port of a server, for a node that finds none where the log has them; empty = none is known
-	// PickBlock chooses addresses for a node out of the pool, beside those that are taken.
+	IdentityFile string // path of the stored identity
+	Incarnation  uint64 // counts agent starts, from 1
+	Bind         string // listen address of the cluster port, as host:port
+	GossipBind   string // listen address of the gossip, as IP:port
+	Link         *Link  // the transport that the store was opened with
+	Server       string // optional host:port of a server, in case the stored addresses are outdated
+	// PickBlock allocates a node's address block from the pool, avoiding taken prefixes.
 	PickBlock func(pool, taken []netip.Prefix) (netip.Prefix, error)
-	// NewOverlayKey makes a new key for the overlay and returns its public half. nil = the overlay has no keys.
+	// NewOverlayKey creates an overlay key and returns its public half. It is nil if the overlay is unencrypted.
 	NewOverlayKey func(ctx context.Context) (string, error)
 
-	// What carries all that nodes say to each other. nil = the machine's own network.
+	// Listen, Dial and Transport replace the host's network if set.
 	Listen    func(ctx context.Context, network, address string) (net.Listener, error)
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	Transport gossip.Transport
@@ -158,7 +158,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 	if m.isServer() {
 		if now := m.cfg.Now(); m.Identity.RenewAfter(now) == 0 {
-			if err := m.enroll(m.View()); err != nil { // as when the log did not come here yet: the renewer asks another server
+			if err := m.enroll(m.View()); err != nil { // the renewer will try another server
 				m.cfg.Logger.Debug("this server can't renew its certificate by itself yet", "err", err)
 			}
 		}

@@ -54,7 +54,7 @@ func isOwnChange(v *state.View, node string, c state.Change) bool {
 	switch c.Table {
 	case "reports":
 		t, ok := v.Tasks.Get(c.Key)
-		return !ok || t.Value.Node == node // one that is gone meanwhile has no report: the change is refused or collected
+		return !ok || t.Value.Node == node // reports of removed tasks are garbage-collected
 	case "volumes":
 		return strings.HasPrefix(c.Key, node+"/")
 	case "nodes":
@@ -62,7 +62,7 @@ func isOwnChange(v *state.View, node string, c state.Change) bool {
 	}
 	var e state.Event
 	isEvent := c.Table == "events" && json.Unmarshal(c.Object, &e) == nil
-	return isEvent && e.Actor == "" && e.From == "" // it speaks for nobody
+	return isEvent && e.Actor == "" && e.From == "" // no audit events
 }
 
 // changesOnlyOwnFields reports whether a node record leaves the protected fields unchanged.
@@ -90,7 +90,7 @@ func (m *Manager) displacedNode(ctx context.Context, v *state.View, from string,
 	for id, e := range v.Nodes.All() {
 		o := e.Value
 		if id == c.Key || (o.Gone != nil && was.Value.Role != state.RoleWorker) {
-			continue // the machine may be that of the server that is gone, set up anew
+			continue // a rebuilt server may reuse the address
 		}
 		port, gossip := claims(next.Port, was.Value.Port, o.Port), claims(next.Gossip, was.Value.Gossip, o.Gossip)
 		claimsBoth := port && gossip
@@ -109,13 +109,13 @@ func (m *Manager) isReachableAt(ctx context.Context, id, address string) bool {
 	defer cancel()
 	c, err := m.Port().Dial(ctx, ProtoNode, address, id)
 	if err == nil {
-		_ = c.Close() // it was only to see who is there
+		_ = c.Close() // only the handshake matters
 	}
 	return err == nil
 }
 
 // copyProtectedFields copies the fields that a node may not change in its own record.
 func copyProtectedFields(record *state.Node, was state.Node) {
-	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name // from the moment it joined
-	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone            // people's, and the leader's
+	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name // Fixed when the node joins.
+	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone            // Set by operators and the leader.
 }

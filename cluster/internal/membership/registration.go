@@ -69,7 +69,7 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 			p := port.Identity().Peer()
 			record.Certificate = &state.Certificate{Root: p.Root.String(), Ends: p.NotAfter.UTC()}
 		} else {
-			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // nobody reaches it there
+			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // the port is closed
 		}
 	}
 	fault := cmp.Or(m.cfg.Store.Halted(), m.cfg.Store.Fault(), m.cfg.RuntimeFault())
@@ -89,13 +89,13 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 	defer alone.Stop()
 	retry := time.NewTicker(retryInterval)
 	defer retry.Stop()
-	warned := false         // of a failure
-	var checkedAt time.Time // whether this node was removed
+	warned := false
+	var checkedAt time.Time // last eviction check
 	var last state.Item
 	var seen uint64
 	for {
 		view := m.View()
-		if view.Index > seen { // it catches up still
+		if view.Index > seen { // still catching up
 			seen = view.Index
 			alone.Reset(CatchUpTimeout)
 		}
@@ -109,7 +109,7 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 				m.cfg.Logger.Warn("tell the cluster of this node", "err", err)
 				warned = true
 			}
-			if m.eviction.Load() == nil && time.Since(checkedAt) >= CatchUpTimeout { // it may have been cut off until now
+			if m.eviction.Load() == nil && time.Since(checkedAt) >= CatchUpTimeout { // repeat after a partition
 				m.checkEviction(ctx)
 				checkedAt = time.Now()
 			}
@@ -153,7 +153,7 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		}
 		c, err := port.Dial(ctx, ProtoNode, e.Value.Port, id)
 		if err == nil {
-			_ = c.Close() // it was only to be asked whether it is welcome
+			_ = c.Close() // only the handshake matters
 			return
 		}
 		var why string
@@ -177,15 +177,15 @@ func (m *Manager) checkEviction(ctx context.Context) {
 func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *state.Item) error {
 	self, known := v.Nodes.Get(m.cfg.ID)
 	if !known {
-		return nil // it is the leader's to make the first, and a registrar's to make others
+		return nil // bootstrap or a join creates the record
 	}
 	if self.Value.Joining() && !m.hasClusterKeys(v, self.Value) {
-		return nil // the leader seals the keys to it in a moment
+		return nil // the leader is about to seal them
 	}
 	if _, _, ok := m.cfg.Store.Leader(); !ok {
 		return m.announceAddress(ctx, v, self, last)
 	}
-	failed := m.rotateOverlayKeyIfDue(ctx, v) // the rest of the record is told all the same
+	failed := m.rotateOverlayKeyIfDue(ctx, v) // a failure does not block the rest of the record
 	item := m.RecordUpdate(v)
 	if len(item) == 0 {
 		m.MarkCaughtUp()
@@ -199,7 +199,7 @@ func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *st
 		return err
 	}
 	*last = item
-	if control.Await(ctx, m, res.Index); m.View().Index >= res.Index { // else a later look finds it
+	if control.Await(ctx, m, res.Index); m.View().Index >= res.Index { // otherwise the next attempt sees it
 		m.MarkCaughtUp()
 	}
 	return failed
@@ -239,7 +239,7 @@ func (m *Manager) announceAddress(ctx context.Context, v *state.View, self state
 		switch {
 		case err == nil && len(res.Refused) == 0:
 			*last = item
-			return why // until its log comes
+			return why // until replication resumes
 		case api.KindOf(err) == api.Denied:
 			why = err
 		}

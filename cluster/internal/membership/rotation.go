@@ -122,7 +122,7 @@ const resealDelayPerNode = 5 * time.Millisecond
 // step, or 0. For prune, see [secrets.Vault.Reseal].
 func (l *Leader) reconcileKeys(ctx context.Context, v *state.View, prune bool) (time.Duration, error) {
 	items, err := l.cfg.Secrets.Reseal(v, prune)
-	if err != nil { // it keeps the keys of the others from nothing, and is not tried again before something changes
+	if err != nil { // continue with the other secrets, and retry after the next change
 		l.cfg.Logger.Warn("seal secrets to the nodes that they are for", "err", err)
 	}
 	var wait time.Duration
@@ -141,7 +141,7 @@ func (l *Leader) reconcileKeys(ctx context.Context, v *state.View, prune bool) (
 			}
 		}
 	}
-	for _, item := range items { // one an entry: a secret for many nodes is large
+	for _, item := range items { // one per entry, because secrets with many recipients are large
 		if _, err := l.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{item}}); err != nil {
 			return 0, err
 		}
@@ -169,13 +169,13 @@ func (l *Leader) retireOldRoot(v *state.View) (state.Item, error) {
 		h := trust.Held{Node: id}
 		if cert := e.Value.Certificate; cert != nil {
 			h.NotAfter = cert.Ends
-			_ = h.Root.UnmarshalText([]byte(cert.Root)) // one that can't be read counts as the older root
+			_ = h.Root.UnmarshalText([]byte(cert.Root)) // an invalid fingerprint counts as the old root
 		}
 		held = append(held, h)
 	}
 	next, err := roots.Retire(l.cfg.Now(), held)
 	if err != nil || next == roots {
-		return nil, nil //nolint:nilerr // it says what is waited for
+		return nil, nil //nolint:nilerr // the error only explains the wait
 	}
 	c.Value.Roots = string(next.PEM())
 	return append(deleteUnusedTokens(v, next.Since()), state.Put("cluster", c.Version, c.Value)), nil
@@ -192,15 +192,15 @@ func (l *Leader) revokeOldRoot() (Change, error) {
 	switch {
 	case err != nil:
 		return Change{}, err
-	case len(roots.Fingerprints()) < 2: // an older gitopsd passes the request on as it is, and begins nothing
+	case len(roots.Fingerprints()) < 2: // older versions forward the request without starting a rotation
 		return Change{}, api.Conflictf("no new authority was made for this request, or another one ended its rotation: do it again, on a node whose gitopsd is not older than that of the node that leads")
-	case len(up) > 0: // one that is back since, or the node that was asked knows less
+	case len(up) > 0: // a node has returned, or the requester's view was stale
 		return Change{}, notRenewedError(up)
 	}
 	c, _ := v.Clusters.Get("cluster")
 	c.Value.Roots = string(roots.OnlyNewest().PEM())
 	item := append(deleteUnusedTokens(v, l.cfg.Now()), state.Put("cluster", c.Version, c.Value))
-	ring, err := l.rotateGossipKey(v, "") // with the old key, those that were away would be taken for nodes that get tasks
+	ring, err := l.rotateGossipKey(v, "") // otherwise locked-out nodes would look alive and get tasks
 	if err != nil {
 		return Change{}, err
 	}
@@ -248,7 +248,7 @@ func Unrenewed(v *state.View) (up, gone []string, err error) {
 	}
 	for _, e := range v.Nodes.All() {
 		switch cert := e.Value.Certificate; {
-		case e.Value.Port == "", cert != nil && cert.Root == roots.Newest().String(): // one that is alone has none
+		case e.Value.Port == "", cert != nil && cert.Root == roots.Newest().String(): // a single node has no certificate
 		case e.Value.Gone != nil:
 			gone = append(gone, e.Value.Name)
 		default:

@@ -59,7 +59,7 @@ func (l *Leader) CollectExpired(v *state.View) []state.Item {
 	var items []state.Item
 	for id, e := range v.Tokens.All() {
 		by, _ := v.Nodes.Get(e.Value.UsedBy)
-		if now.After(e.Value.Expires.Add(tokenRetention)) && !by.Value.Joining() { // which may have to present it again
+		if now.After(e.Value.Expires.Add(tokenRetention)) && !by.Value.Joining() { // A joining node may have to present its token again.
 			items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 		}
 	}

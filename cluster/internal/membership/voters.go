@@ -21,9 +21,9 @@ const maxVoters = 5
 
 // configChange is one change of the Raft configuration.
 type configChange struct {
-	put    store.Server // Put adds a node, or changes its address or its vote
-	remove string       // the id of one that goes
-	later  bool         // nothing is to do yet: a vote waits for machines that are on their way in, or that don't take the log
+	put    store.Server // member to add or update
+	remove string       // ID of the member to remove
+	later  bool         // check again soon: a node is joining or not replicating
 }
 
 // nextConfigChange returns the next step that aligns the Raft configuration with the node table, or
@@ -40,13 +40,13 @@ func nextConfigChange(v *state.View, members []store.Server, unreached map[strin
 		at[m.ID] = m
 	}
 	if own, _ := v.Nodes.Get(self); own.Value.Port == "" {
-		return configChange{}, false // nobody reaches it yet, nor is it known whose address it has
+		return configChange{}, false // the leader has not registered its address yet
 	}
-	alive := map[string]bool{} // addresses
+	alive := map[string]bool{} // by address
 	for _, e := range v.Nodes.All() {
 		alive[e.Value.Port] = alive[e.Value.Port] || e.Value.Gone == nil
 	}
-	left := "" // who has an address that is another's by now
+	left := "" // member whose address now belongs to another node
 	for id, e := range v.Nodes.All() {
 		m, member := at[id]
 		isCurrent := member && m.Address == e.Value.Port
@@ -55,7 +55,7 @@ func nextConfigChange(v *state.View, members []store.Server, unreached map[strin
 			continue
 		}
 		i := slices.IndexFunc(members, func(o store.Server) bool { return o.ID != id && o.Address == e.Value.Port })
-		if i < 0 { // raft takes an address once
+		if i < 0 { // Raft addresses must be unique
 			return configChange{put: store.Server{ID: id, Address: e.Value.Port, Voter: m.Voter}}, true
 		}
 		occupant, _ := v.Nodes.Get(members[i].ID)
@@ -76,7 +76,7 @@ func nextConfigChange(v *state.View, members []store.Server, unreached map[strin
 			}
 		}
 	}
-	for _, voter := range []bool{true, false} { // new voters first: in between there are more of them, not fewer
+	for _, voter := range []bool{true, false} { // promote before demoting
 		for _, m := range members {
 			if now := slices.Contains(want, m.ID); now == voter && m.Voter != voter {
 				m.Voter = voter

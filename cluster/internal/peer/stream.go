@@ -49,7 +49,7 @@ func (h *watchedStream) cause(err error) error {
 func (h *watchedStream) Read(p []byte) (int, error) {
 	h.deadline.Reset(StallTimeout)
 	n, err := h.ReadCloser.Read(p)
-	h.deadline.Stop() // what the reader does between has all the time that it needs
+	h.deadline.Stop() // time between reads does not count
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = h.cause(err)
 	}

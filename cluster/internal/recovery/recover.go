@@ -28,19 +28,19 @@ import (
 
 // Survey describes the effect of recovering the cluster from one server.
 type Survey struct {
-	Cluster   string   // name or id
-	Node      string   // the name of the survivor
+	Cluster   string   // name or ID
+	Node      string   // name of the survivor
 	Lost      []string // names of the other servers
 	Workers   []string
-	At        time.Time // of the newest entry here, by the clocks
-	Uncertain uint64    // entries here that a majority may not have had
+	At        time.Time // wall time of the last local entry
+	Uncertain uint64    // number of possibly uncommitted entries
 	Missing   []MissingFile
 }
 
 // MissingFile is a repository file that a retained revision needs and this node lacks.
 type MissingFile struct {
 	Stack, Service string
-	Path           string // in the stack's directory; of a directory that is missing as a whole, its own
+	Path           string // relative to the stack's directory
 	Digest         string
 }
 
@@ -115,7 +115,7 @@ func markGone(v *state.View, chosen func(id string, n state.Node) bool) state.It
 // missingFiles returns the absent files of retained revisions, sorted by stack and path.
 func missingFiles(v *state.View, blobs *blob.Store) []MissingFile {
 	var out []MissingFile
-	seen := map[string]bool{} // specs
+	seen := map[string]bool{} // by stack and spec
 	checkSpec := func(stack, hash string) {
 		spec, ok := v.Specs.Get(hash)
 		if !ok || seen[stack+"\x00"+hash] {
@@ -170,7 +170,7 @@ func findMissingInMount(m manifest.Mount, blobs *blob.Store, found func(path, di
 		return
 	}
 	entries, err := blobs.ReadListing(m.Digest)
-	if err != nil { // it is damaged, and so is not there any more
+	if err != nil { // a damaged listing counts as missing
 		found(path, m.Digest)
 	}
 	for _, e := range entries {

@@ -18,19 +18,19 @@ import (
 
 // Restoring is the destination of a restore. The caller opens and closes its resources.
 type Restoring struct {
-	Person  *seal.Key     // that the backup is encrypted to
-	Log     store.Options // with a directory that holds no log, and the node's id
+	Person  *seal.Key     // private key that decrypts the backup
+	Log     store.Options // an empty log directory and the node ID
 	Blobs   *blob.Store
-	Key     *seal.Key // the node's
-	Cluster string    // id of the new cluster; "" = it is the same cluster
+	Key     *seal.Key // the new node's key
+	Cluster string    // ID of the new cluster, or "" to restore the same cluster
 	Now     time.Time // wall time
 }
 
 // Restored summarizes a restored backup.
 type Restored struct {
 	Backup                         backup.Header
-	Cluster                        string // id
-	Stacks, Sources, Secrets, Data int    // how many; Data are volumes and other local data, which are not in the backup
+	Cluster                        string // ID
+	Stacks, Sources, Secrets, Data int    // counts; Data counts volumes, whose contents are not backed up
 	Nodes                          []string
 	Missing                        []MissingFile
 }
@@ -70,7 +70,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	items := []state.Item{{state.Set(state.EventKey(v.At, 0), state.Event{Time: to.Now.UTC(), Kind: "restore", Actor: "root", From: to.Log.ID, Reason: state.Reason{
 		ID: control.ReasonByOperator, Message: fmt.Sprintf("restored from the backup of %s that %s made on %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339)),
 	}})}}
-	for id, e := range v.Tokens.All() { // who was to join, was to join what there was
+	for id, e := range v.Tokens.All() { // join tokens do not survive a restore
 		items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 	}
 	if item := cancelVolumeRemovals(v); len(item) > 0 {

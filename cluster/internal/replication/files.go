@@ -100,7 +100,7 @@ func (f *Files) FetchSpecs(ctx context.Context, v *state.View, after uint64) err
 	var want []string
 	if keys, whole := v.Since(after, "specs"); whole && after > 0 {
 		for _, key := range keys {
-			e, _ := v.Specs.Get(key) // one that went has no files
+			e, _ := v.Specs.Get(key) // a deleted spec has no files
 			want = append(want, reconcile.BlobsOf(&e.Value.Service)...)
 		}
 	} else {
@@ -112,7 +112,7 @@ func (f *Files) FetchSpecs(ctx context.Context, v *state.View, after uint64) err
 // Keep fetches files and the contents of the directories among them. See [api.Peers].
 func (f *Files) Keep(ctx context.Context, digests []string) error {
 	if from := api.CallerOf(ctx).Node; from != "" {
-		if e, ok := f.View().Nodes.Get(from); !ok || e.Value.Role == state.RoleWorker { // what nobody has costs a question to each server
+		if e, ok := f.View().Nodes.Get(from); !ok || e.Value.Role == state.RoleWorker { // Each unknown digest costs a request to every server.
 			return api.Deniedf("", "node %s is no server: it has no files to keep here", from)
 		}
 	}
@@ -131,7 +131,7 @@ func (f *Files) Replicate(ctx context.Context, digests []string) error {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
-	defer cancel() // who is slow goes on by itself once the files are in the log
+	defer cancel() // slower servers fetch the files once the log refers to them
 	results := make(chan error, len(voters))
 	asked := 0
 	for _, id := range voters {
@@ -213,8 +213,8 @@ func (f *Files) fetchMount(ctx context.Context, digest string, dir bool) error {
 }
 
 func (f *Files) fetchAll(ctx context.Context, digests []string) error {
-	var errs []error             // one that nobody has keeps no other one away
-	stalled := map[string]bool{} // nodes that are not asked for the next one
+	var errs []error // one missing file does not stop the others
+	stalled := map[string]bool{}
 	for _, digest := range f.cfg.Blobs.Missing(digests) {
 		if err := f.fetchOne(ctx, digest, stalled); err != nil {
 			errs = append(errs, fmt.Errorf("fetch the repository file %s: %w", digest, err))
@@ -227,7 +227,7 @@ func (f *Files) fetchAll(ctx context.Context, digests []string) error {
 // nodes.
 func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]bool) error {
 	if f.cfg.Peers.IsStandalone() {
-		return nil // it is told of where it is used
+		return nil // opening the file reports that it is missing
 	}
 	leader, _ := f.cfg.Raft.Voters()
 	from := []string{leader}
@@ -235,7 +235,7 @@ func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]
 	for id, e := range f.View().Nodes.All() {
 		switch {
 		case id == leader || e.Value.Role == state.RoleWorker:
-		case e.Value.Gone != nil: // it may be back, but who asks it first waits for nothing
+		case e.Value.Gone != nil: // try these last
 			gone = append(gone, id)
 		default:
 			from = append(from, id)
@@ -260,7 +260,7 @@ func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]
 		errs = append(errs, err)
 	}
 	if len(errs) == 0 && len(stalled) > 0 {
-		return peer.ErrStalled // all that could be asked were passed over
+		return peer.ErrStalled // every candidate was skipped
 	}
 	return errors.Join(errs...)
 }

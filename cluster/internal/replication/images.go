@@ -22,9 +22,9 @@ import (
 // ImageShare exports and imports image content. All methods are safe for concurrent use and honor
 // their context.
 type ImageShare interface {
-	// Content opens a piece of an image, as a manifest or a layer, by its digest; fs.ErrNotExist where this node does not have it. size is in bytes. The caller closes it.
+	// Content opens a manifest or layer by digest and returns its size in bytes, or fs.ErrNotExist. The caller closes it.
 	Content(ctx context.Context, digest string) (content io.ReadCloser, size int64, err error)
-	// Take is [worker.Images]' Ensure, with the pieces from where open finds them. It checks them against their digests.
+	// Take imports an image from the content that open provides, verifying all digests.
 	Take(ctx context.Context, ref, digest, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error)
 }
 
@@ -120,7 +120,7 @@ func (im *Images) Resolve(ctx context.Context, ref, platform string) (string, er
 	if len(have) == 0 {
 		return "", fmt.Errorf("no other node has it: %w", worker.ErrNotFound)
 	}
-	// They may have different ones by that name: all that ask choose the same, and a server's word counts before a worker's.
+	// Peers may have different images under one tag. Choose deterministically, preferring servers.
 	return slices.MinFunc(have, func(a, b holder) int {
 		if a.worker != b.worker {
 			return map[bool]int{true: 1, false: -1}[a.worker]

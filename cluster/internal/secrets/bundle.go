@@ -74,7 +74,7 @@ func (vt *Vault) sealStackSecret(ctx context.Context, leader control.State, st *
 	have, known := vt.View().Secrets.Get(sec.Name)
 	value, supplied := st.SecretValues[sec.Name]
 	if sec.External || !supplied {
-		if known && have.Value.Stack == st.Name { // it was taken out of Git: from now on a person sets it
+		if known && have.Value.Stack == st.Name { // no longer in Git, so users may set it
 			return have.Value.Ref, vt.setOwner(ctx, leader, sec.Name, have, "")
 		}
 		return have.Value.Ref, nil

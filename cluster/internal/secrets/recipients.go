@@ -16,7 +16,7 @@ import (
 // recipientIndex records which nodes need which secrets in one view.
 type recipientIndex struct {
 	nodes map[string]state.Node
-	uses  map[string]map[string]bool // by secret, the nodes whose tasks use it
+	uses  map[string]map[string]bool // secret name to IDs of the workers that use it
 }
 
 func indexRecipients(v *state.View) recipientIndex {

@@ -61,7 +61,7 @@ func (vt *Vault) Put(ctx context.Context, s Write) error {
 		return err
 	}
 	sealed.Ref, sealed.Stack = s.Ref, s.Stack
-	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref { // by itself: an entry has room for one
+	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref { // A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}
 		if _, err := vt.Propose(ctx, state.Command{Actor: s.Actor, Items: []state.Item{former}}); err != nil {
 			return err
