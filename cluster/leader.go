@@ -3,11 +3,8 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
@@ -41,47 +38,24 @@ func newLeader(n *Node, term uint64) *leader {
 	return l
 }
 
-// leadTerm does the leader's work for one term, retrying after temporary failures.
+// leadTerm runs the leader's controllers until the term ends.
 func (n *Node) leadTerm(ctx context.Context, term uint64) error {
-	for {
-		err := newLeader(n, term).run(ctx)
-		if ctx.Err() != nil || errors.Is(err, store.ErrNotLeader) {
-			return nil
-		}
-		if errors.Is(err, store.ErrHalted) {
-			return err
-		}
-		n.log.Error("the leader's work stopped; it begins again", "err", err)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(leadAgain):
-		}
-	}
-}
-
-const leadAgain = time.Second
-
-func (l *leader) run(ctx context.Context) error {
-	if err := l.resolvePendingGrants(ctx); err != nil {
+	l, supervisor := newLeader(n, term), n.supervisor()
+	if err := supervisor.Retry(ctx, "bootstrap", func() error { return l.beginTerm(ctx) }); err != nil {
 		return err
 	}
+	return supervisor.RunLeader(ctx, l, l.leaderControllers())
+}
+
+// beginTerm writes the state that the controllers depend on.
+func (l *leader) beginTerm(ctx context.Context) error {
 	if err := l.bootstrap(ctx); err != nil {
 		return fmt.Errorf("register the node: %w", err)
 	}
 	if err := l.recordLeaderlessPeriod(ctx); err != nil {
 		return fmt.Errorf("tell that nobody led: %w", err)
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return l.admission.Run(ctx, l) })
-	g.Go(func() error { return l.runDecisionLoop(ctx) })
-	g.Go(func() error { return l.admission.RunFileRetention(ctx, l) })
-	g.Go(func() error { return l.meter.RunLeader(ctx, l) })
-	if l.cfg.Member != nil {
-		g.Go(func() error { return l.members.RunRaftConfig(ctx, l) })
-		g.Go(func() error { return l.members.RunKeys(ctx, l) })
-	}
-	return g.Wait()
+	return nil
 }
 
 // Now returns the time used for decisions.

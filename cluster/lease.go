@@ -98,7 +98,7 @@ func (n *Node) Lease(ctx context.Context, from string, tasks []string) ([]string
 }
 
 // runLeaseRenewal is the controller that renews the leases of this node's exclusive tasks.
-func (n *Node) runLeaseRenewal(ctx context.Context) error {
+func (n *Node) runLeaseRenewal(ctx context.Context, _ control.State) error {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	var seen uint64

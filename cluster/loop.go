@@ -18,7 +18,12 @@ import (
 const replicationCheckInterval = 5 * time.Second
 
 // runDecisionLoop is the only place where scheduling decisions are made and proposed.
-func (l *leader) runDecisionLoop(ctx context.Context) error {
+func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
+	if err := l.resolvePendingGrants(ctx); err != nil {
+		return err
+	}
+	// A previous run may have failed before committing its plan, so decide everything again.
+	l.decided, l.index = 0, reconcile.Index{}
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	collect := time.NewTicker(control.GCInterval)

@@ -66,6 +66,8 @@ type Config struct {
 	Leases *lease.Book
 	// Member enables clustering. If it is nil, the node is standalone.
 	Member *Member
+	// Controllers run in addition to the built-in ones.
+	Controllers []control.Controller
 
 	Now      func() time.Time  // wall clock
 	Calendar manifest.Calendar // evaluates job schedules; nil disables them
@@ -137,14 +139,11 @@ func (n *Node) Run(ctx context.Context) error {
 	part("store", n.cfg.Store.Run)
 	part("worker", n.worker.Run)
 	part("leader", func(ctx context.Context) error { return n.cfg.Store.Lead(ctx, n.leadTerm) })
-	part("files", func(ctx context.Context) error { return n.files.Run(ctx, nodeState{n}) })
-	part("usage", func(ctx context.Context) error { return n.meter.RunUsage(ctx, nodeState{n}) })
-	if n.cfg.Leases != nil {
-		part("leases", n.runLeaseRenewal)
-	}
+	part("controllers", func(ctx context.Context) error {
+		return n.supervisor().RunNode(ctx, nodeState{n}, n.nodeControllers())
+	})
 	if n.cfg.Member != nil {
 		part("membership", n.member.Run)
-		part("registration", func(ctx context.Context) error { return n.member.RunRegistration(ctx, nodeState{n}) })
 	}
 	return g.Wait()
 }

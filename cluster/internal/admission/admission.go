@@ -76,6 +76,7 @@ type Pipeline struct {
 	watched      []Source             // last argument of Sources.Follow
 	watchedIndex uint64               // index up to which source changes were applied to watched
 	reviewedAt   time.Time            // last review of all stacks; zero before the first in this term
+	reviewFailed bool                 // that review did not finish and must be repeated
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -99,6 +100,9 @@ func (p *Pipeline) Run(ctx context.Context, _ control.Leader) error {
 func (p *Pipeline) Tick(ctx context.Context) error {
 	if err := p.updateWatches(); err != nil {
 		return err
+	}
+	if p.reviewFailed {
+		return p.reviewAll(ctx)
 	}
 	if at := p.NextRenewal(); !at.IsZero() && !p.cfg.Now().Before(at) {
 		return p.renewVerdicts(ctx)

@@ -50,7 +50,8 @@ func (p *Pipeline) renewVerdicts(ctx context.Context) error {
 }
 
 // reviewAll renews all verdicts using the cached image metadata.
-func (p *Pipeline) reviewAll(ctx context.Context) error {
+func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
+	defer func() { p.reviewFailed = err != nil }()
 	p.reviewedAt = p.cfg.Now()
 	if err := p.reviewStoredStacks(ctx); err != nil {
 		return err

@@ -153,6 +153,7 @@ func (p *Pipeline) updateWatches() error {
 		return nil
 	}
 	if err := p.cfg.Sources.Follow(want); err != nil {
+		p.watchedIndex = 0 // retry on the next call
 		return fmt.Errorf("follow the sources: %w", err)
 	}
 	p.watched = want

@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/store"
+)
+
+// nodeControllers lists the controllers that run for the life of the agent.
+func (n *Node) nodeControllers() []control.Controller {
+	list := []control.Controller{
+		control.OnNode("files", n.files.Run),
+		control.OnNode("usage", n.meter.RunUsage),
+	}
+	if n.cfg.Leases != nil {
+		list = append(list, control.OnNode("leases", n.runLeaseRenewal))
+	}
+	if n.cfg.Member != nil {
+		list = append(list,
+			control.OnNode("registration", n.member.RunRegistration),
+		)
+	}
+	return append(list, n.cfg.Controllers...)
+}
+
+// leaderControllers lists the controllers that run for one term.
+func (l *leader) leaderControllers() []control.Controller {
+	list := []control.Controller{
+		control.OnLeader("scheduler", l.runDecisionLoop),
+		control.OnLeader("admission", l.admission.Run),
+		control.OnLeader("file-retention", l.admission.RunFileRetention),
+		control.OnLeader("measurement", l.meter.RunLeader),
+	}
+	if l.cfg.Member != nil {
+		list = append(list,
+			control.OnLeader("raft-config", l.members.RunRaftConfig),
+			control.OnLeader("keys", l.members.RunKeys),
+		)
+	}
+	return append(list, l.cfg.Controllers...)
+}
+
+func (n *Node) supervisor() control.Supervisor {
+	return control.Supervisor{Logger: n.log, Fatal: store.ErrHalted}
+}
