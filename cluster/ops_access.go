@@ -49,7 +49,8 @@ func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, e
 	if res.Again {
 		return res, api.Conflictf("this request made a token already, which is told once: make another, and remove that one with `gitopsctl token rm`")
 	}
-	res.Secret, res.Address = secret, n.cfg.Record.Port
+	c, _ := n.View().Clusters.Get("cluster")
+	res.Secret, res.Address, res.Overlay = secret, n.cfg.Record.Port, c.Value.Overlay
 	return res, n.member.AwaitPort(ctx)
 }
 

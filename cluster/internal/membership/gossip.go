@@ -101,7 +101,7 @@ func (m *Manager) startGossip(ctx context.Context, g *errgroup.Group, keys [][]b
 	}
 	pool, err := gossip.Open(gossip.Config{
 		ID: m.cfg.ID, Incarnation: m.Incarnation, Cluster: m.Identity.Peer().Cluster, Bind: m.GossipBind, Advertise: m.cfg.Record.Gossip, Keys: keys, Seeds: seeds,
-		Meta: gossip.Meta{Role: role, Version: m.cfg.Version, Format: uint32(state.Format), API: m.cfg.Record.Port, Raft: m.cfg.Record.Port}, Transport: m.Transport, Logger: m.cfg.BaseLogger,
+		Meta: gossip.Meta{Role: role, Version: m.cfg.Version, Format: uint32(state.Format), API: m.cfg.Record.Port, Raft: m.cfg.Record.Port}, Transport: m.Transport, Timing: m.GossipTiming, Standby: m.Standby, Logger: m.cfg.BaseLogger,
 	})
 	if err != nil {
 		return err

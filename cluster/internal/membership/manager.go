@@ -47,6 +47,11 @@ type Member struct {
 	// NewOverlayKey creates an overlay key and returns its public half. It is nil if the overlay is unencrypted.
 	NewOverlayKey func(ctx context.Context) (string, error)
 
+	// GossipTiming sets how fast a failed node is detected. The zero value means gossip.LAN.
+	GossipTiming gossip.Timing
+	// Standby vouches for this machine after an agent crash. It may be nil.
+	Standby gossip.Standby
+
 	// Listen, Dial and Transport replace the host's network if set.
 	Listen    func(ctx context.Context, network, address string) (net.Listener, error)
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
