@@ -180,6 +180,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if err != nil {
 		return err
 	}
+	bundle = reconcile.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
 	input := reconcile.Intake{Source: source, Bundle: bundle, Reviews: in.reviews, Relation: relation, Unsigned: in.loaded.Unsigned, Now: p.Now().Log, Platforms: in.platforms, Format: p.View().Readable(p.cfg.ID)}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err

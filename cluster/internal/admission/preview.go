@@ -76,6 +76,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	if err != nil {
 		return api.Preview{}, err
 	}
+	b = reconcile.CarryOver(v, b, v.Readable(rv.cfg.ID))
 	input := reconcile.Intake{Source: b.Source, Bundle: b, Reviews: in.reviews, Relation: relation, Unsigned: in.loaded.Unsigned, Now: rv.Now().Log, Platforms: in.platforms, Format: rv.View().Readable(rv.cfg.ID)}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err

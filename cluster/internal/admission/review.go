@@ -69,6 +69,14 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 // context's.
 func (rv *Reviewer) evaluate(ctx context.Context, engine *policy.Engine, in policy.Input, images map[string]imageInfo) (reconcile.Review, error) {
 	in.Now = rv.cfg.Now()
+	in.Deployed = func() (manifest.Stack, bool) {
+		v := rv.View()
+		e, _ := v.Stacks.Get(in.Stack.Name)
+		if e.Value.Applied == nil {
+			return manifest.Stack{}, false
+		}
+		return reconcile.Rendered(v, e.Value.Applied.Release)
+	}
 	in.ImageUsers, in.ImageTroubles, _ = rv.imageUsers(ctx, engine, &in.Stack, images)
 	verdict, err := engine.Review(ctx, in)
 	if ctx.Err() != nil {
