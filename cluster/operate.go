@@ -48,6 +48,9 @@ var handlers = map[api.OperationKind]handler{
 	api.OpAbort:   inLoop((*leader).controlRollout),
 	api.OpRetry:   inLoop((*leader).controlRollout),
 
+	api.OpNetworkEnable:  inLoop((*leader).setBalancing),
+	api.OpNetworkDisable: inLoop((*leader).setBalancing),
+
 	api.OpSecretSet:      (*Node).setSecret,
 	api.OpSecretRemove:   inLoop((*leader).removeSecret),
 	api.OpRegistryLogin:  inLoop((*leader).registryLogin),

@@ -86,3 +86,25 @@ func Await(ctx context.Context, s State, index uint64) {
 		}
 	}
 }
+
+// ProposeAll commits items in order, using as many log entries as they need. After an error, some
+// items may have been applied.
+func ProposeAll(ctx context.Context, s State, actor string, items []state.Item) error {
+	for len(items) > 0 {
+		count, size := 0, 0
+		for _, item := range items {
+			for _, c := range item {
+				size += c.Size()
+			}
+			if count > 0 && size > state.Batch {
+				break
+			}
+			count++
+		}
+		if _, err := s.Propose(ctx, state.Command{Actor: actor, Items: items[:count]}); err != nil {
+			return err
+		}
+		items = items[count:]
+	}
+	return nil
+}
