@@ -103,7 +103,7 @@ func New(cfg Config, w worker.Config) *Node {
 	n := &Node{cfg: cfg, log: cfg.Logger.With("node", cfg.ID), requests: make(chan func(*leader))}
 	s := nodeState{n}
 	n.secrets = secrets.New(s, secrets.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
-	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version, Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent, RuntimeFault: func() error { return n.worker.Fault() }, Now: cfg.Now, Logger: n.log, BaseLogger: cfg.Logger})
+	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version, Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent, RuntimeFault: func() error { return n.worker.Fault() }, UnreachablePeers: func() []string { return n.worker.UnreachablePeers() }, Now: cfg.Now, Logger: n.log, BaseLogger: cfg.Logger})
 	n.peers = peer.Set{Self: cfg.ID}
 	if cfg.Member != nil {
 		n.peers.Dialer = n.member

@@ -71,8 +71,10 @@ type Config struct {
 	Consistent func(context.Context) error
 	// RuntimeFault returns why the node cannot start containers, or nil.
 	RuntimeFault func() error
-	Now          func() time.Time
-	Logger       *slog.Logger
+	// UnreachablePeers returns the nodes that do not respond over the overlay.
+	UnreachablePeers func() []string
+	Now              func() time.Time
+	Logger           *slog.Logger
 	// BaseLogger lacks the node attribute. It is for the port and the gossip.
 	BaseLogger *slog.Logger
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -21,6 +22,8 @@ const (
 	CatchUpTimeout = 10 * time.Second
 	// retryInterval is the delay between attempts that depend on other nodes.
 	retryInterval = time.Second
+	// unreachableFormat is the first log format with Node.Unreachable.
+	unreachableFormat = 5
 )
 
 // CaughtUp returns a channel that is closed once IsCaughtUp is true.
@@ -76,10 +79,18 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 	if fault != nil && v.Nodes.Len() > 1 {
 		record.Stuck = fault.Error()
 	}
+	if peers := m.cfg.UnreachablePeers(); len(peers) > 0 && v.Format >= unreachableFormat {
+		record.Unreachable = peers
+	}
 	if ok && reflect.DeepEqual(e.Value, record) {
 		return nil
 	}
-	return state.Item{state.Put(m.cfg.ID, e.Version, record)}
+	item, now := state.Item{state.Put(m.cfg.ID, e.Version, record)}, m.Now()
+	for i, why := range reconcile.OverlayChanges(v, m.cfg.ID, record.Unreachable) {
+		event := state.Event{Time: now.Wall.UTC(), Kind: "overlay", Reason: why}
+		item = append(item, state.Set(state.EventKey(now.Log, i), event))
+	}
+	return item
 }
 
 // RunRegistration is the controller that keeps this node's record up to date. Its first write acts
@@ -191,14 +202,14 @@ func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *st
 		m.MarkCaughtUp()
 		return failed
 	}
-	if reflect.DeepEqual(item, *last) {
+	if reflect.DeepEqual(item[:1], *last) { // without the events, whose times differ
 		return failed
 	}
 	res, err := m.Propose(ctx, state.Command{Actor: "node/" + m.cfg.ID, Items: []state.Item{item}})
 	if err != nil {
 		return err
 	}
-	*last = item
+	*last = item[:1]
 	if control.Await(ctx, m, res.Index); m.View().Index >= res.Index { // otherwise the next attempt sees it
 		m.MarkCaughtUp()
 	}
