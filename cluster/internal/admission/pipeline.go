@@ -131,7 +131,8 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	if err := p.Do(ctx, func() error { cached = p.revisions[s.Name]; return nil }); err != nil {
 		return nil, err
 	}
-	isCached := cached != nil && cached.loaded.Bundle.Revision == rev
+	// A tag can be signed later without changing the revision, so a rejection is not reused.
+	isCached := cached != nil && cached.loaded.Bundle.Revision == rev && cached.loaded.Unsigned == nil
 	if isCached && (s.Policy || cached.policy == p.PolicyHash()) {
 		if !cached.mayChange(isMultiPlatform(p.View())) {
 			return cached, nil
