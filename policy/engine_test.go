@@ -572,6 +572,9 @@ func denied(v Verdict) []string {
 
 // One more exemption never adds a denial, and the same input gives the same verdict.
 func TestExemptionsOnlyLoosen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a policy for each generated case")
+	}
 	rapid.Check(t, func(rt *rapid.T) {
 		stacks := rapid.SliceOfN(rapid.Custom(genStack), 1, 4).Draw(rt, "stacks")
 		list := rapid.SliceOfN(rapid.Custom(genExemption), 1, 4).Draw(rt, "exemptions")

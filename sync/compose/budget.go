@@ -42,7 +42,9 @@ func (w *weight) addChild(parent *yaml.Node, i int, child weight) {
 func (u *unit) weigh(n *yaml.Node) weight {
 	n = target(n)
 	if len(n.Content) == 0 {
-		return weight{values: 1, bytes: max(len(n.Value), len(u.texts[n]))}
+		// A bare name, as in environment: [NAME], takes the value of that variable.
+		text := u.text(n)
+		return weight{values: 1, bytes: max(len(n.Value), len(text)) + len(u.vars.values[text])}
 	}
 	w, known := u.weights[n]
 	if !known {
@@ -50,9 +52,42 @@ func (u *unit) weigh(n *yaml.Node) weight {
 		for i, child := range n.Content {
 			w.addChild(n, i, u.weigh(child))
 		}
+		for _, key := range []string{"command", "entrypoint"} {
+			if command := child(n, key); command != nil {
+				w.bytes += splitCost(len(u.text(command)))
+			}
+		}
 		u.weights[n] = w
 	}
 	return w
+}
+
+// splitCost is the weight of splitting a command string into words. The library appends to each word
+// one character at a time, which takes quadratic time.
+func splitCost(length int) int { return length * (16 + length/256) }
+
+// textSize is a lower bound of the bytes that a node takes in a service definition.
+func (u *unit) textSize(n *yaml.Node) int {
+	if n = target(n); n == nil {
+		return 0
+	}
+	size := len(u.text(n)) + len(`"",`)
+	for _, c := range n.Content {
+		size += u.textSize(c)
+	}
+	return size
+}
+
+// checkServiceSize refuses an oversized service before the time is spent to render it.
+func (s *scanner) checkServiceSize(u *unit, name, service *yaml.Node) {
+	size := 0
+	for _, key := range []string{"environment", "labels", "command", "entrypoint"} {
+		size += u.textSize(child(service, key))
+	}
+	if size > manifest.MaxServiceSize {
+		s.stop(u.pos(name), "service %s exceeds the limit of %s for a service definition; "+
+			"move long values into mounted files", shorten(name.Value), manifest.Bytes(manifest.MaxServiceSize))
+	}
 }
 
 // heaviest returns the innermost node that holds most of the file's weight.

@@ -287,7 +287,6 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 	for _, f := range in.EnvFiles {
 		c.envFile(in, f, env)
 	}
-	inherited := 0
 	for name, value := range in.Environment {
 		if value == nil {
 			delete(env, name)
@@ -295,11 +294,7 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 			continue
 		}
 		env[name] = *value
-		if c.vars.values[name] == *value { // a name without a value takes that of the variable
-			inherited += len(*value)
-		}
 	}
-	c.charge(weight{bytes: inherited}, c.out.Origin(in.Name+".env"))
 	slices.Sort(unset)
 	if len(env) == 0 {
 		env = nil

@@ -56,6 +56,7 @@ func parseEnv(file string, data []byte, into map[string]string, format string, l
 	err := dotenv.ParseWithFormat(bytes.NewReader(data), "", into, bounded, format)
 	switch {
 	case expanded > maxExpanded:
+		clear(into) // the partial values would cause further errors
 		return faultf(lineUsing(data, last), "env-file", "%v", errExpanded)
 	case err == nil:
 		return nil

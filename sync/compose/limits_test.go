@@ -47,21 +47,37 @@ func oversized() map[string]map[string]string {
 		"service size":       {file: webService + "    volumes:\n" + numbered(3000, "      - /srv/#:/data/#\n")},
 		"errors":             {file: webService + numbered(4000, "    key#: x\n")},
 		"extends chain":      {file: "services:\n  s0: {image: x}\n" + numbered(499, "  s#: {extends: s^}\n")},
-		"extends copies":     {file: each("extends: base") + "  base: {image: x, command: " + long + "}\n"},
+		"extends copies":     {file: each("extends: base") + "  base: {image: x, command: [" + long + "]}\n"},
 		"includes":           {file: "include:\n" + numbered(190, "  - i.yaml\n"), "i.yaml": "x-t: " + long},
 		"configs":            {file: each("configs: [c]") + "configs: {c: {content: " + long + "}}\n"},
-		"env lines":          {file: envFile, "e": numbered(80_000, "V#=x\n")},
-		"env service size":   {file: envFile, "e": numbered(19_000, "V#=x\n")},
-		"env nesting":        {file: envFile, "e": "A=" + nested},
-		"env doubling":       {file: envFile, "e": "V0: x\n" + numbered(60, "V#: $V^$V^\n")},
-		"env references":     {file: envFile, "e": numbered(10_000, "V#=$BIG\n"), ".env": big},
-		"env copies":         {file: each("env_file: e"), "e": numbered(5000, "V#=x\n")},
+		"dense":              {file: "x-a: [" + strings.Repeat("a,", 500_000) + "]\n"},
+		"many values": {file: "x-e: &e\n" + numbered(4900, "  VARIABLE_NUMBER_#: some-value\n") +
+			"services:\n" + numbered(9, "  s#: {image: x, environment: *e}\n")},
+		"many errors": {file: "x-e: &e [" + numbered(4900, "[],") + "]\nservices:\n" +
+			numbered(19, "  s#: {image: x, volumes: *e}\n")},
+		"long word": {file: webService + "    command: " + strings.Repeat(long, 10)},
+		"many words": {file: "x-c: &c " + strings.Repeat("a ", 50_000) + "\nservices:\n" +
+			numbered(70, "  s#: {image: x, command: *c}\n")},
+		"exposed ranges": {file: webService + "    expose: [" + numbered(1000, "#-65535,") + "]\n" +
+			"    working_dir: /" + long + long},
+		"published range": {file: webService + "    ports: ['1-65535:1-65535']\n"},
+		"resets": {file: env + numbered(4900, "      V#: !reset\n") + "    labels:\n" +
+			numbered(4900, "      label-number-#: some-long-value\n")},
+		"env lines":        {file: envFile, "e": numbered(80_000, "V#=x\n")},
+		"env service size": {file: envFile, "e": numbered(19_000, "V#=x\n")},
+		"env nesting":      {file: envFile, "e": "A=" + nested},
+		"env doubling":     {file: envFile, "e": "V0: x\n" + numbered(60, "V#: $V^$V^\n")},
+		"env references":   {file: envFile, "e": numbered(10_000, "V#=$BIG\n"), ".env": big},
+		"env copies":       {file: each("env_file: e"), "e": numbered(5000, "V#=x\n")},
 	}
 }
 
 // The total of all allocations bounds both the peak memory and the work. The test is not parallel,
 // because the counter belongs to the process.
 func TestOversizedInputIsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("parses tens of megabytes")
+	}
 	for name, files := range oversized() {
 		t.Run(name, func(t *testing.T) {
 			root := writeTree(t, files)

@@ -98,6 +98,7 @@ func TestReferenceOfComposeKeys(t *testing.T) {
 		{"Mounted directory (or `--max-file-size`, if larger)", manifest.Bytes(l.ContentSize)},
 		{"Files in a mounted directory", l.ContentFiles},
 		{"Parsed file (YAML, env, label or seccomp file)", manifest.Bytes(l.FileSize)},
+		{"Rendered definition of a service", manifest.Bytes(manifest.MaxServiceSize)},
 		{"Secret", manifest.Bytes(manifest.MaxSecret)},
 		{"Values in a YAML file, aliases expanded", maxNodes},
 		{"Size of a YAML file, aliases and key paths expanded", manifest.Bytes(maxBytes)},
@@ -128,6 +129,8 @@ fails its stack ("refused"). Service keys appear without their prefix. See also 
 ## Limits
 
 A stack that exceeds a limit fails with the position of the cause. Its deployed version keeps running.
+A command written as one string counts extra toward the expanded size and can reach about 60 KiB; use the
+list form for longer ones.
 
 | Item | Limit |
 |---|---|

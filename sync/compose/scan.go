@@ -342,6 +342,7 @@ func (s *scanner) checkServices(u *unit) {
 	}
 	for _, kv := range list {
 		name, svc := kv[0].Value, kv[1]
+		s.checkServiceSize(u, kv[0], svc)
 		for _, p := range u.whole(child(svc, "ports")) {
 			if p.Kind != yaml.ScalarNode {
 				continue

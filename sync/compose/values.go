@@ -75,14 +75,26 @@ func (c *converter) values(in types.ServiceConfig) {
 		c.id(in.Name, "group_add", group)
 	}
 	for _, port := range in.Expose {
-		ports, err := types.ParsePortConfig(port)
-		if err != nil || len(ports) == 0 || ports[0].Target == 0 || strings.Contains(port, ":") {
+		if !isContainerPort(port) {
 			c.refuse(in.Name, "expose", "invalid container port %q; use a value such as 8080 or 8080-8090/udp", port)
 		}
 	}
 	c.addresses(in)
 	c.sysctls(in)
 	c.templates(in)
+}
+
+// isContainerPort validates PORT[-PORT][/PROTOCOL] without expanding the range.
+func isContainerPort(text string) bool {
+	ports, protocol, _ := strings.Cut(strings.ToLower(text), "/")
+	from, to, isRange := strings.Cut(ports, "-")
+	if !isRange {
+		to = from
+	}
+	first, errFirst := strconv.ParseUint(from, 10, 16)
+	last, errLast := strconv.ParseUint(to, 10, 16)
+	isValidRange := errors.Join(errFirst, errLast) == nil && first > 0 && first <= last
+	return isValidRange && slices.Contains([]string{"", "tcp", "udp", "sctp"}, protocol)
 }
 
 // id checks a user or group that is written as a number. Whether the image has a name is known on the node only.

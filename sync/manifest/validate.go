@@ -44,6 +44,9 @@ func Validate(s *Stack) []Problem {
 // resolved into it later and the names of all services.
 const maxObject = 128 << 10
 
+// MaxServiceSize is the size limit of a service in its canonical form, in bytes.
+const MaxServiceSize = maxObject
+
 func (v *validator) sizes() {
 	const wayOut = "move long values into repository files and mount them as configs"
 	rest := *v.stack
