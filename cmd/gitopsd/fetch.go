@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
-	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
+	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 )
 
 // fetchOptions are the flags for Git servers and registries.
@@ -26,10 +26,10 @@ type fetchOptions struct {
 }
 
 func (o *fetchOptions) addFlags(f *pflag.FlagSet) {
-	o.maxFileSize, o.maxRepoSize = gitsources.DefaultMaxFileSize, gitsources.DefaultMaxRepoSize
+	o.maxFileSize, o.maxRepoSize = sources.DefaultMaxFileSize, sources.DefaultMaxRepoSize
 	f.Var(&o.maxFileSize, "max-file-size", "largest repository file that a service may mount; the same on all nodes")
 	f.Var(&o.maxRepoSize, "max-repo-size", "size limit of one Git fetch and of one commit; at least twice --max-file-size")
-	f.DurationVar(&o.gitTimeout, "git-timeout", gitsources.DefaultTimeout, "time limit of one Git fetch")
+	f.DurationVar(&o.gitTimeout, "git-timeout", sources.DefaultTimeout, "time limit of one Git fetch")
 	f.StringSliceVar(&o.registries.CertDirs, "registry-certs-dir", []string{"/etc/containerd/certs.d", "/etc/docker/certs.d"},
 		"directories with REGISTRY/hosts.toml or REGISTRY/ca.crt; the first match is used")
 	f.StringSliceVar(&o.registries.Mirrors, "registry-mirror", nil,
@@ -38,15 +38,22 @@ func (o *fetchOptions) addFlags(f *pflag.FlagSet) {
 		"retry an image download that receives no data for this long")
 }
 
-// openSources validates the flags and opens the Git store in the data directory.
-func (o *fetchOptions) openSources(dataDir, cluster string, log *slog.Logger) (*gitsources.Sources, error) {
+func (o *fetchOptions) validate() error {
 	if o.gitTimeout < 0 || o.registries.StallTimeout < 0 {
-		return nil, errors.New("--git-timeout and --pull-stall-timeout must not be negative; use a duration such as 5m")
+		return errors.New("--git-timeout and --pull-stall-timeout must not be negative; use a duration such as 5m")
 	}
 	if err := o.registries.Check(); err != nil {
-		return nil, fmt.Errorf("--registry-mirror: %w", err)
+		return fmt.Errorf("--registry-mirror: %w", err)
 	}
-	return gitsources.Open(gitsources.Config{
+	return nil
+}
+
+// openSources validates the flags and opens the Git store in the data directory.
+func (o *fetchOptions) openSources(dataDir, cluster string, log *slog.Logger) (*sources.Sources, error) {
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	return sources.Open(sources.Config{
 		Dir:         filepath.Join(dataDir, "git"),
 		Cluster:     cluster,
 		MaxFileSize: int64(o.maxFileSize),
@@ -58,7 +65,7 @@ func (o *fetchOptions) openSources(dataDir, cluster string, log *slog.Logger) (*
 
 // maxBlobSize is the limit of the blob store, which also holds listings and the files of earlier revisions.
 func (o *fetchOptions) maxBlobSize() int64 {
-	return max(int64(o.maxFileSize), gitsources.DefaultMaxFileSize)
+	return max(int64(o.maxFileSize), sources.DefaultMaxFileSize)
 }
 
 // sizeFlag is a number of bytes, written as 100MiB.
