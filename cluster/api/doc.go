@@ -1,35 +1,28 @@
-// Package api is how people, programs and nodes talk to a daemon: JSON over HTTP/1.1, on a unix socket that only root may open, and on the cluster's port.
+// Package api implements the daemon's HTTP API and its client. The API is JSON over HTTP/1.1, on a
+// Unix socket that only root may open and on the cluster port. docs/reference/openapi.json
+// describes every route.
 //
-// The flow: [Server] answers reads from a View of the facts, sends writes as an [Operation] to its [Backend], asks [Live] what runs right
-// now and [Planner] what a revision would change. [Client] is the other side, and hides HTTP from its callers. Both use the wire types of
-// this package and those of reconcile, state and manifest, so that the terminal, a script and the log tell of a thing in the same words.
+// [Server] serves reads through a [Reader], passes each write to its [Backend] as an [Operation],
+// queries [Live] about running containers and [Planner] about revisions. [Client] is the other
+// side. An operation carries an ID that the caller chooses, so it can be retried safely. Streams
+// use server-sent events or JSON lines, and exec upgrades the connection to carry a [Frame] stream.
 //
-// Words: an operation is a write with an id of the caller's choice, so that it may be sent again; a feed is an answer without end, of
-// server-sent events (text/event-stream) or of JSON lines; a session is one exec, on a connection that left HTTP behind (see [Frame]).
+// # Authorization
 //
-// # Who may
+// Every request has a [Caller]. Root on the socket is an admin, a node is identified by its
+// certificate ([Remote]), and anyone else sends an [AccessToken]. Tokens are checked on every
+// request, and revocation or expiry also ends open streams. Each route and operation names the
+// lowest [Role] that may use it, and whether callers that are limited to some stacks may. Such
+// callers cannot tell whether other stacks exist. A node forwards a request at most once.
 //
-// Each request has a [Caller]. Root on the socket is an admin; a node is known by the certificate of its connection ([Remote]); all others show an [AccessToken] with
-// each request (Authorization: Bearer). The log keeps a token's hash, role and stacks, and each request looks there: what is removed or has ended is refused at once, and
-// feeds and sessions that are open end. Each route and each operation states the least [Role] that it takes, and whether callers that are for some stacks may use it: they
-// see and steer these and hear nothing of others, not even whether they are there.
+// # Extending the API
 //
-// A node forwards what it can't do itself, for its own callers, and tells who those are; what was forwarded once is not forwarded again ([CallerOf]).
+// Add a write as a row in operations.go and a handler in the Backend. Add an endpoint from another
+// package through [Config.Routes]. Then run the tests with -update to regenerate the references.
 //
-// # Routes
+// # Responses
 //
-// All are below /v1 but /metrics; the table of the server says who may:
-//
-//	GET   version, status, history, volumes, nodes, node, secrets, registries, tokens, access, events   facts, from the View
-//	GET   drift, inspect, logs                                                              what runs, from Live
-//	GET   changes, progress, events?watch=1                                                 feeds: an answer goes on while the View moves
-//	POST  operations                                                                        a write
-//	POST  plan, plan/revision, sources/test                                                 questions to the Planner
-//	POST  exec                                                                              a session
-//	POST  node/propose, node/keep, node/lease, node/measure, GET node/blob, node/image, node/content                                                  what nodes ask of each other, from Peers
-//
-// An answer tells how old it is (headers Gitopsd-Index and Gitopsd-Age, see [Fresh]); with consistent=1 it is not older than the question.
-//
-// Errors are {"error": sentence, "reason": id, "names": [what there is]}; the HTTP status is the [Kind]. No answer holds a secret's value:
-// values of fields that are named like a secret are masked before they leave the server, and what secret.set brings is never sent back. Only token.create tells one, once.
+// The headers Gitopsd-Index and Gitopsd-Age say how current a response is (see [Fresh]). With
+// consistent=1, the leader confirms it first. A failure is an [Error] whose [Kind] is the HTTP
+// status. Secret values are masked on the server; only token.create returns one, once.
 package api
