@@ -215,6 +215,9 @@ func CheckLabels(labels map[string]string) error {
 	return nil
 }
 
+// maxDrainMessage keeps the event of a drain well within one Raft entry, in bytes.
+const maxDrainMessage = 32 << 10
+
 // ChangeNode is what an operation makes of a node, with a sentence for the history; or why it may not be done.
 func ChangeNode(v *state.View, op Operation) (id string, next state.Node, message string, err error) {
 	if id, err = FindNode(v, op.Node); err != nil {
@@ -255,5 +258,9 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 		subject += " (reason: " + op.Reason + ")"
 	}
 	message = fmt.Sprintf(message, subject)
+	if op.Kind == OpNodeDrain {
+		impact := reconcile.DrainImpact(v, id, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
+		message = clip(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
+	}
 	return id, next, message, nil
 }

@@ -24,7 +24,8 @@ func (c *cli) nodeDrainCmd() *cobra.Command {
 maintenance. A task that cannot move, such as one with a local volume, is stopped until the node is
 resumed. The command names these tasks.
 
-With --wait, wait until no task runs on the node and the replacements have started.
+With --wait, wait until no task runs on the node and the replacements have started. Scheduled
+job runs finish on the node first.
 
 Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 timeout.`,
 		Example:           "  gitopsctl node drain n3 --reason 'kernel update' --wait",

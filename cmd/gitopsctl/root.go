@@ -59,7 +59,8 @@ type environment struct {
 func system() environment {
 	return environment{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr,
-		inTTY: term.IsTerminal(int(os.Stdin.Fd())), outTTY: term.IsTerminal(int(os.Stdout.Fd())), errTTY: term.IsTerminal(int(os.Stderr.Fd())),
+		inTTY: term.IsTerminal(int(os.Stdin.Fd())), outTTY: supportsEscapes(os.Stdout),
+		errTTY: supportsEscapes(os.Stderr),
 		getenv: os.Getenv, now: time.Now,
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"golang.org/x/term"
 )
 
 // watchResize reports when the size of the terminal may have changed.
@@ -14,3 +16,6 @@ func watchResize() (changed <-chan os.Signal, stop func()) {
 	signal.Notify(signals, syscall.SIGWINCH)
 	return signals, func() { signal.Stop(signals) }
 }
+
+// supportsEscapes reports whether the file is a terminal.
+func supportsEscapes(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
