@@ -80,7 +80,7 @@ func TestProposals(t *testing.T) {
 		t.Errorf("a large command: got %v", err)
 	}
 	cmd.Items[0][0].Object = []byte(`"` + strings.Repeat("x", state.MaxEntry) + `"`)
-	if _, err := node.Propose(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), "more than an entry may have") {
+	if _, err := node.Propose(t.Context(), cmd); err == nil || !strings.Contains(err.Error(), "exceed the entry limit") {
 		t.Errorf("a large command is sent: %v", err)
 	}
 }

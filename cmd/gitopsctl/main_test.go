@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,6 +29,7 @@ import (
 var update = flag.Bool("update", false, "write what the commands print into the scripts; read the difference before you keep it")
 
 func TestMain(m *testing.M) {
+	time.Local = time.UTC
 	testscript.Main(m, map[string]func(){
 		"gitopsctl":     func() { scripted(false) },
 		"gitopsctl-tty": func() { scripted(true) },
@@ -81,17 +83,31 @@ func runCode(ts *testscript.TestScript, program string, args []string) {
 	}
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	got := 0
-	err = ts.Exec(program, args[1:]...)
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		got = exit.ExitCode()
-	} else {
-		ts.Check(err)
-	}
+	got := execute(ts, program, args[1:])
 	if got != want {
 		ts.Fatalf("gitopsctl %s: exit code %d, want %d", strings.Join(args[1:], " "), got, want)
 	}
+}
+
+// inProcess lists the commands that need neither a working directory nor standard input. Scripts
+// call them directly, because starting a process for each would take most of the test's time.
+var inProcess = strings.Fields(`abort access approve audit diff events get history inspect job logs network node
+	pause promote ps recommend refresh restart resume retry rollback rollout rotate status suspend sync token
+	unpin volume`)
+
+func execute(ts *testscript.TestScript, program string, args []string) int {
+	if program == "gitopsctl" && len(args) > 0 && slices.Contains(inProcess, args[0]) {
+		return run(context.Background(), args, environment{
+			in: strings.NewReader(""), out: ts.Stdout(), err: ts.Stderr(),
+			getenv: ts.Getenv, now: func() time.Time { return scriptNow },
+		})
+	}
+	err := ts.Exec(program, args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode()
+	}
+	ts.Check(err)
+	return 0
 }
 
 func startWorld(ts *testscript.TestScript, _ bool, args []string) {

@@ -131,7 +131,7 @@ func (c *cli) showNode(ctx context.Context, ref string) error {
 	for _, row := range [][2]string{
 		{"id", n.ID}, {"state", presence}, {"role", roleName(n.Role, n.Restricted)}, {"availability", n.State()},
 		{"platform", n.Platform}, {"version", n.Version},
-		{"stuck", n.Stuck}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
+		{"stuck", reconcile.StuckMessage(n.Stuck)}, {"cpu", reserved(n.ReservedCPU, n.CPU) + " reserved"},
 		{"memory", reservedMemory(n) + " reserved"},
 		{"addresses", n.Block}, {"hostname", n.Hostname}, {"address", n.Addr}, {"port", n.Port}, {"gossip", n.Gossip}, {"certificate", certificate},
 		{"data", n.DataRoot}, {"labels", labels(n.Labels)}, {"engine labels", labels(n.EngineLabels)},

@@ -69,6 +69,9 @@ func (c *cli) startProgress(ctx context.Context, sources []string, stack string)
 	}
 }
 
+// likelyMistakes are the notices that sync --wait prints along with the warnings.
+var likelyMistakes = []string{"variable-unset", "data-like-file", "seed-changed"}
+
 func (c *cli) noteWarnings(st api.Status, stack string) {
 	for _, condition := range st.Conditions {
 		if condition.ID != api.ReasonStackMissing { // expected during a first deployment
@@ -84,7 +87,8 @@ func (c *cli) noteWarnings(st api.Status, stack string) {
 	}
 	for _, p := range problems {
 		otherStack := stack != "" && p.Stack != "" && p.Stack != stack
-		if p.Severity == manifest.Warn && !otherStack {
+		isWarning := p.Severity == manifest.Warn || slices.Contains(likelyMistakes, p.Rule)
+		if isWarning && !otherStack {
 			c.note("%s", cleanLine(p.String()))
 		}
 	}
