@@ -37,7 +37,7 @@ func (m dataMount) overlaps(o dataMount) bool {
 	if m.anonymous || o.anonymous {
 		return m.id == o.id
 	}
-	return below(m.id, o.id) || below(o.id, m.id)
+	return isWithin(m.id, o.id) || isWithin(o.id, m.id)
 }
 
 // dataMounts lists the writable data of a service. imageVolumes is [state.Report.Volumes].
@@ -114,7 +114,7 @@ func (e *exclusion) add(old, next []dataMount, target *manifest.Service) {
 			continue
 		}
 		scope := rollout.ExcludeService
-		onePerNode := everywhere(target) && !m.remote
+		onePerNode := isGlobal(target) && !m.remote
 		if m.anonymous || onePerNode || target.Stateful || target.Job() {
 			scope = rollout.ExcludeSlot
 		}
@@ -178,7 +178,7 @@ func mergeVolumes(all, more map[string][]string) map[string][]string {
 }
 
 // startsFirst reports whether a replacement may start before the task it replaces has stopped.
-func (s *stackRun) startsFirst(target *manifest.Service) bool {
+func (s *serviceRun) startsFirst(target *manifest.Service) bool {
 	return target.Update.StartFirst && !target.Single() && s.exclusion == rollout.ExcludeNone
 }
 
@@ -212,7 +212,8 @@ func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
 				if gates == nil {
 					gates = map[string]state.Reason{}
 				}
-				gates[t.Task.ID] = reasonf(rollout.ReasonDataAwaited, "waiting for %s to release %s", other.Task.ID, target)
+				gates[t.Task.ID] = reasonf(rollout.ReasonDataAwaited, "waiting for %s to release %s",
+					other.Task.ID, target)
 				break
 			}
 		}
@@ -260,7 +261,7 @@ const formatDataSafety = 5
 func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
 	tasks := tasksOf(v, state.ServiceKey(stack.Name, spec.Name))
 	e := exclusionOf(NewIndex(v), stack, spec, []rollout.Slot{{Tasks: tasks}})
-	requested := how(spec, replicas)
+	requested := describeStrategy(spec, replicas)
 	if e.mount.target == "" {
 		return requested
 	}
@@ -270,11 +271,12 @@ func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Ser
 	if e.scope == rollout.ExcludeService && spec.Disruption != (manifest.Disruption{}) {
 		budget = ", exceeding the disruption budget"
 	}
-	if e.scope == rollout.ExcludeService && (replicas > 1 || everywhere(spec)) {
+	if e.scope == rollout.ExcludeService && (replicas > 1 || isGlobal(spec)) {
 		safe.Update.Parallelism, safe.Canary = 0, nil
 	}
-	if forced := how(&safe, replicas) + budget; forced != requested {
-		return fmt.Sprintf("%s, because %s; set x-gitops.shareData if old and new tasks can share it", forced, e.cause())
+	if forced := describeStrategy(&safe, replicas) + budget; forced != requested {
+		return fmt.Sprintf("%s, because %s; set x-gitops.shareData if old and new tasks can share it",
+			forced, e.cause())
 	}
 	return requested
 }

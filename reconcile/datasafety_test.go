@@ -47,7 +47,12 @@ func (w *world) runDataCommand(d *datadriven.TestData, arg func(int) string) {
 		for id, t := range v.Tasks.All() {
 			r, _ := v.Reports.Get(id)
 			spec := &v.Specs.Ref(t.Value.Spec).Value.Service
-			tasks = append(tasks, reconcile.LocalTask{Task: &t.Value, Spec: spec, Volumes: scenario.ImageVolumes(spec), Active: r.Value.Running()})
+			tasks = append(tasks, reconcile.LocalTask{
+				Task:    &t.Value,
+				Spec:    spec,
+				Volumes: scenario.ImageVolumes(spec),
+				Active:  r.Value.Running(),
+			})
 		}
 		gates := reconcile.DataGates(v, tasks)
 		for _, id := range state.Keys(gates) {

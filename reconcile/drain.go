@@ -21,7 +21,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 	e, known := v.Nodes.Get(node)
 	e.Value.Availability = state.Drained
 	fork := state.Fork(v)
-	if !known || try(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
+	if !known || applyToFork(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
 		return nil
 	}
 	d, _ := dryDecision(fork.View(), now, nil)
@@ -33,7 +33,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 	}
 	for id, task := range v.Tasks.All() {
 		t := task.Value
-		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || over(r.Value) {
+		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || hasEnded(r.Value) {
 			continue
 		}
 		spec, ok := d.spec(t.Spec)
@@ -45,7 +45,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 			fate += " as far as its disruption budget allows"
 		}
 		switch {
-		case everywhere(spec):
+		case isGlobal(spec):
 			add("%s is global, and its task on %s will be stopped.", t.Key(), nodeName(v, node))
 		case d.hasData(t, spec):
 			add("%s has a local volume and %s.", t.Key(), fate)

@@ -8,13 +8,14 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Due is Index.Due for a view alone.
+// Due is [Index.Due] for a view without an index.
 func Due(v *state.View, decided uint64, wakes map[string]time.Time, now time.Time) []string {
 	return NewIndex(v).Due(decided, wakes, now)
 }
 
-// Due lists the stacks that have to be decided again, sorted: those that something changed for since all were decided at the log index given, those whose wake time
-// came, and, when something gave up a place, those that wait for one, or may have a better one. Deciding only these gives what deciding all would give.
+// Due returns the sorted stacks that need a new decision: those changed since the log index
+// decided, those whose wake time has come, and those waiting for resources that may now be free.
+// Deciding only these gives the same plan as deciding all.
 func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) []string {
 	v := ix.v
 	set := map[string]bool{}
@@ -29,16 +30,16 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	}
 	nodes, _ := v.Since(decided, "nodes")
 	all = all || len(nodes) > 0
-	// A task that is gone leaves its place, one that changed in place may have left a port, and a network its subnet.
+	// Changes to tasks and networks can free capacity, ports and subnets.
 	tasks, _ := v.Since(decided, "tasks")
-	volumes, _ := v.Since(decided, "volumes") // nor may a task start before the data that it would find are removed
+	volumes, _ := v.Since(decided, "volumes") // a task may be waiting for a volume's deletion
 	for _, key := range volumes {
 		id, _, _ := strings.Cut(key, "/")
 		n, known := v.Nodes.Get(id)
-		all = all || !known || n.Value.Gone != nil // whoever waited for that node may go elsewhere
+		all = all || !known || n.Value.Gone != nil // a slot may no longer be bound to a lost node
 	}
 	networks, _ := v.Since(decided, "networks")
-	specs, _ := v.Since(decided, "specs") // what their images run on may be found out later
+	specs, _ := v.Since(decided, "specs") // image platforms can be recorded late
 	specs = slices.DeleteFunc(specs, func(hash string) bool {
 		e, _ := v.Specs.Get(hash)
 		return len(e.Value.Platforms) == 0
@@ -53,7 +54,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	}
 	stacks, _ := v.Since(decided, "stacks") // a stack that returns to Git no longer blocks its data
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
-		for _, stack := range ix.served().watch {
+		for _, stack := range ix.serviceIndex().watch {
 			set[stack.name] = true
 		}
 	}

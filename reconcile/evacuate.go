@@ -12,39 +12,40 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds what follows for services when nodes change: they join, drain, or no longer match a service's constraints.
+// This file moves tasks when nodes join, drain, or stop matching a service's constraints.
 //
-// A service that has a task on each node follows those that are eligible. A task of any other that may not stay on its node is replaced on another one, as many at a
-// time as update_config.parallelism says, in its order; unless its rollout goes on, no failure of that counts for one. Where no node takes the replacement, the service
-// says why, and the task runs on, but on a node that drains: there it is stopped all the same. A slot with local data never leaves its node.
+// A global service follows the eligible nodes. Other displaced tasks are replaced with the
+// parallelism and order of update_config; failures count only during a rollout. If no node fits,
+// the task keeps running, unless its node is draining. A slot with local data never moves.
 
 // ReasonDisplaced is given when a task may not stay on its node.
 const ReasonDisplaced = "task.displaced"
 
-// everywhere says whether a service has a task on each eligible node.
-func everywhere(s *manifest.Service) bool {
+// isGlobal reports whether a service has a task on each eligible node.
+func isGlobal(s *manifest.Service) bool {
 	return s.Mode == manifest.Global || s.Mode == manifest.GlobalJob
 }
 
-// Desired is the number of tasks that a service of a stack should have all the time: its replicas, or one for each eligible node that is not gone; none if it has a schedule.
+// Desired returns how many tasks a service should have: its replicas, one per eligible and
+// reachable node, or zero if it is scheduled.
 func Desired(v *state.View, stack string, spec *state.Spec) int {
 	if spec.Service.Schedule != nil {
 		return 0
 	}
 	key := state.ServiceKey(stack, spec.Service.Name)
-	if !everywhere(&spec.Service) {
+	if !isGlobal(&spec.Service) {
 		svc, _ := v.Services.Get(key)
 		return svc.Value.Replicas(&spec.Service)
 	}
 	s := stackRun{decision: &decision{v: v}, name: stack}
 	pins := s.nodeSlots(key, &spec.Service, spec.Platforms)
-	maps.DeleteFunc(pins, func(_ int, node string) bool { return s.absent(node) })
+	maps.DeleteFunc(pins, func(_ int, node string) bool { return s.isNodeAbsent(node) })
 	return len(pins)
 }
 
-// nowhere says why a service that has a task on each eligible node has none: no node is. Swarm and Kubernetes find nothing wrong with that, as a node may come that is; but a
-// constraint may be mistyped, too. Empty = one is eligible.
-func nowhere(v *state.View, spec *state.Spec) state.Reason {
+// explainNoEligibleNode returns a reason if no node is eligible for a global service. That is not
+// an error, but it may reveal a mistyped constraint.
+func explainNoEligibleNode(v *state.View, spec *state.Spec) state.Reason {
 	d := &decision{v: v}
 	var nodes []*schedule.Node
 	for id := range v.Nodes.All() {
@@ -57,11 +58,11 @@ func nowhere(v *state.View, spec *state.Spec) state.Reason {
 	return state.Reason{ID: ReasonNoPlace, Message: why}
 }
 
-// numbers are the slots that a service should have.
-func (s *stackRun) numbers(key string, svc *state.Service, target *manifest.Service) []int {
-	if everywhere(target) {
-		s.pins = s.nodeSlots(key, target, s.index().platforms(svc.Target))
-		return state.Keys(s.pins)
+// slotNumbers returns the slots that the service should have.
+func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) []int {
+	if isGlobal(target) {
+		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
+		return state.Keys(s.slotNodes)
 	}
 	out := make([]int, svc.Replicas(target))
 	for i := range out {
@@ -70,8 +71,9 @@ func (s *stackRun) numbers(key string, svc *state.Service, target *manifest.Serv
 	return out
 }
 
-// nodeSlots gives each eligible node a slot of its own: that of its task, else the one that it has data of, else the lowest one that is free. A paused node keeps its task
-// and gets no new one, as does one that is gone, and a task that is over is not made again because its node changed.
+// nodeSlots assigns a slot to each eligible node: the slot of its task, else the slot whose data it
+// holds, else the lowest free one. A paused or lost node keeps its task and gets no new one. A
+// finished task is not recreated because its node changed.
 func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []string) map[int]string {
 	terms := schedule.TermsOf(target, platforms)
 	eligible := map[string]bool{}
@@ -82,7 +84,8 @@ func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []s
 	for _, e := range s.v.TasksOf(key) {
 		t := e.Value
 		r, _ := s.v.Reports.Get(t.ID)
-		if n := s.node(t.Node); n != nil && (n.Availability.Keeps() || n.Availability == schedule.Gone || over(r.Value)) {
+		if n := s.node(t.Node); n != nil &&
+			(n.Availability.Keeps() || n.Availability == schedule.Gone || hasEnded(r.Value)) {
 			eligible[t.Node] = eligible[t.Node] || t.Desired != state.DesiredStop
 		}
 		if was, ok := newest[t.Slot]; !ok || was.Gen < t.Gen {
@@ -91,7 +94,7 @@ func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []s
 	}
 	out, has := map[int]string{}, map[string]bool{}
 	slots := slices.SortedFunc(maps.Keys(newest), func(a, b int) int {
-		return cmp.Or(cmp.Compare(stops(newest[a]), stops(newest[b])), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(stopRank(newest[a]), stopRank(newest[b])), cmp.Compare(a, b))
 	})
 	for _, slot := range slots {
 		if id := newest[slot].Node; eligible[id] && !has[id] {
@@ -121,14 +124,14 @@ func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []s
 	return out
 }
 
-func stops(t state.Task) int {
+func stopRank(t state.Task) int {
 	if t.Desired == state.DesiredStop {
 		return 1
 	}
 	return 0
 }
 
-// slotData tells for each slot of a service which node has anonymous volumes of it.
+// slotData maps each slot to the node that holds its anonymous volumes.
 func (s *stackRun) slotData(target *manifest.Service) map[int]string {
 	out := map[int]string{}
 	for i := range target.Containers {
@@ -144,19 +147,20 @@ func (s *stackRun) slotData(target *manifest.Service) map[int]string {
 	return out
 }
 
-// unfit says why a task of the service that is decided may not stay on its node; empty = it may.
-func (s *stackRun) unfit(target *manifest.Service, n *schedule.Node) string {
-	if n == nil || n.Availability == schedule.Gone || n.Availability == schedule.Active && len(target.Placement.Constraints) == 0 {
+// displacementReason returns why the service's tasks must leave a node, or "".
+func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.Node) string {
+	unconstrained := n != nil && n.Availability == schedule.Active && len(target.Placement.Constraints) == 0
+	if n == nil || n.Availability == schedule.Gone || unconstrained {
 		return ""
 	}
-	if s.terms == nil {
+	if s.constraints == nil {
 		t := schedule.TermsOf(target, nil)
-		s.terms = &t
+		s.constraints = &t
 	}
-	return s.terms.Unfit(n)
+	return s.constraints.Unfit(n)
 }
 
-// causeOf is what a step for a reason comes from: what nodes make necessary is nobody's revision.
+// causeOf classifies a reason. Changes forced by nodes count as healing.
 func causeOf(why state.Reason) Cause {
 	switch why.ID {
 	case ReasonDisplaced, ReasonNodeGone, ReasonPreempted, ReasonRebalanced:
@@ -165,114 +169,138 @@ func causeOf(why state.Reason) Cause {
 	return CauseRevision
 }
 
-// over says whether a task ended for good: it is nowhere any more, so it need not leave.
-func over(r state.Report) bool { return r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed }
+// hasEnded reports whether a task completed or failed for good.
+func hasEnded(r state.Report) bool {
+	return r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed
+}
 
-// active says whether a rollout is under way at that step.
-func active(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
+// isRollingOut reports whether a rollout is in progress at this step.
+func isRollingOut(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
 
-// evacuate replaces tasks that may not stay on their nodes. moves are what the rollout does now: it changes a task once a plan.
-func (s *stackRun) evacuate(name string, svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move) state.Item {
+// evacuate replaces displaced tasks. It skips the slots in moves, because a plan writes each task
+// only once.
+func (s *serviceRun) evacuate(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move,
+) state.Item {
 	if len(s.displaced) == 0 {
 		return nil
 	}
 	moved := map[int]bool{}
 	for _, m := range moves {
-		if m.Verb != rollout.Make || !s.nowhere[m.Slot] {
+		if m.Verb != rollout.Make || !s.unplacedSlots[m.Slot] {
 			moved[m.Slot] = true
 		}
 	}
 	spare := rollout.Spare(target, slots, svc.Aside)
 	busy, before := 0, len(s.plan.Steps)
 	for _, slot := range slots {
-		if moved[slot.Number] || s.underWay(slot, target) {
+		if moved[slot.Number] || s.isBeingReplaced(slot, target) {
 			busy++
 		}
 	}
-	if slices.ContainsFunc(moves, func(m rollout.Move) bool { return m.Verb == rollout.Stop }) { // the next plan sees what is left of it
+	// the next plan sees the remaining budget
+	if slices.ContainsFunc(moves, func(m rollout.Move) bool { return m.Verb == rollout.Stop }) {
 		spare = min(spare, 0)
 	}
 	var item state.Item
 	for _, slot := range slots {
-		tasks := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool { return t.Desired == state.DesiredStop })
+		tasks := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool {
+			return t.Desired == state.DesiredStop
+		})
 		if slot.Extra || moved[slot.Number] || len(tasks) == 0 {
 			continue
 		}
 		if len(s.plan.Steps)-before >= maxMoves {
-			s.plan.wake(s.name, s.now.Log)
+			s.plan.wakeAt(s.name, s.now.Log)
 			break
 		}
 		last := tasks[len(tasks)-1]
 		why, displaced := s.displaced[last.ID]
-		aside := func(t rollout.Task) bool { return twofold(*svc, target) && slices.Contains(svc.Aside, t.Spec) }
-		switch drains := s.drains(last.Node); {
-		case !displaced && !active(svc.Step) && aside(tasks[0]) && s.drains(tasks[0].Node): // the rollout stopped after its switch, and nothing else ends what it left
-			item = append(item, s.stopDisplaced(name, tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
+		aside := func(t rollout.Task) bool {
+			return isBlueGreenActive(*svc, target) && slices.Contains(svc.Aside, t.Spec)
+		}
+		batchFull := s.dry == nil && target.Update.Parallelism > 0 && busy >= target.Update.Parallelism
+		standbyDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
+		switch drains := s.isDraining(last.Node); {
+		// a rollout paused after the switch leaves its old task behind
+		case !displaced && !isRollingOut(svc.Step) && standbyDrained:
+			item = append(item, s.stopDisplaced(tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
-		case !displaced: // its replacement is there: a node that drains does not wait for it for ever
-			if !last.Report.Ready() && !s.underWay(slot, target) {
-				item = append(item, s.stopDrained(name, tasks, &spare, last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)
+		case !displaced: // a drain waits for the replacement only until its deadline
+			if !last.Report.Ready() && !s.isBeingReplaced(slot, target) {
+				item = append(item,
+					s.stopDrained(tasks, &spare,
+						last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)
 			}
 			continue
-		case active(svc.Step), !last.Current && !drains: // the rollout's, or a person's
-		case last.Report.Ready() && s.dry == nil && target.Update.Parallelism > 0 && busy >= target.Update.Parallelism:
+		case isRollingOut(svc.Step), !last.Current && !drains: // left to the rollout or the user
+		case last.Report.Ready() && batchFull:
 			continue
-		case s.dry == nil && rollout.Full(slot.Tasks): // it goes on when one of those that leave is gone
+		case s.dry == nil && rollout.Full(slot.Tasks): // wait for a stopping task
 			continue
 		default:
-			first := s.startsFirst(target) || aside(last) // what serves in the slot goes on beside it
-			made := s.makeOf(name, svc, target, rollout.Move{Verb: rollout.Make, Slot: slot.Number, Ready: !first, Held: slot.Held, Why: state.Reason{ID: ReasonDisplaced, Message: "replaces " + last.ID + ": " + why}})
+			first := s.startsFirst(target) || aside(last) // the serving task keeps running
+			made := s.createForSlot(svc, target, rollout.Move{
+				Verb:  rollout.Make,
+				Slot:  slot.Number,
+				Ready: !first,
+				Held:  slot.Held,
+				Why:   state.Reason{ID: ReasonDisplaced, Message: "replaces " + last.ID + ": " + why},
+			})
 			if len(made) > 0 {
 				item = append(item, made...)
 				for _, t := range tasks {
 					switch {
-					case len(tasks) < 2: // it goes on until the new one can
+					case len(tasks) < 2: // it runs until the replacement can start
 					case aside(t):
-						item = append(item, s.stopDisplaced(name, t, "receives no traffic and is stopped to free its slot: "+why))
-					case t.ID == last.ID && !last.Report.Ready() && last.Done.IsZero(): // it was to replace another one
-						item = append(item, s.stopDisplaced(name, last, "never became ready, and "+why))
+						item = append(item,
+							s.stopDisplaced(t, "receives no traffic and is stopped to free its slot: "+why))
+					case t.ID == last.ID && !last.Report.Ready() && last.Done.IsZero(): // an unfinished replacement
+						item = append(item, s.stopDisplaced(last, "never became ready, and "+why))
 					}
 				}
 				busy++
 				continue
 			}
 		}
-		if s.nowhere[slot.Number] {
-			item = append(item, s.stopDrained(name, tasks, &spare, "the task fits on no other node")...)
+		if s.unplacedSlots[slot.Number] {
+			item = append(item, s.stopDrained(tasks, &spare, "the task fits on no other node")...)
 		}
 	}
 	return item
 }
 
-// twofold says whether the slots of a service may have two tasks each, one of them for people and the other one aside: it is in the middle of a blue-green rollout.
-func twofold(svc state.Service, target *manifest.Service) bool {
+// isBlueGreenActive reports whether slots may hold both a serving and a standby task.
+func isBlueGreenActive(svc state.Service, target *manifest.Service) bool {
 	return target.BlueGreen != nil && rollout.Canary(svc, target)
 }
 
-// underWay says whether a slot is being replaced, and has time for that.
-func (s *stackRun) underWay(slot rollout.Slot, target *manifest.Service) bool {
+// isBeingReplaced reports whether a slot has a starting replacement that is within its deadline.
+func (s *serviceRun) isBeingReplaced(slot rollout.Slot, target *manifest.Service) bool {
 	for _, t := range slot.Tasks {
-		if t.Desired == state.DesiredStop || t.Report.Ready() || !t.Done.IsZero() || s.displaced[t.ID] != "" {
+		becameReady := t.Report.Ready() || !t.Done.IsZero()
+		if t.Desired == state.DesiredStop || becameReady || s.displaced[t.ID] != "" {
 			continue
 		}
 		if end := t.Made.Add(target.Update.Deadline.Std()); s.now.Log.Before(end) {
-			s.plan.wake(s.name, end)
+			s.plan.wakeAt(s.name, end)
 			return true
 		}
 	}
 	return false
 }
 
-func (s *stackRun) drains(id string) bool {
+func (s *stackRun) isDraining(id string) bool {
 	n := s.node(id)
 	return n != nil && n.Availability == schedule.Drains
 }
 
-// stopDrained stops those of the tasks whose nodes drain, as far as the disruption budget has some to spare. It counts them.
-func (s *stackRun) stopDrained(name string, tasks []rollout.Task, spare *int, why string) state.Item {
+// stopDrained stops the tasks on draining nodes as far as the disruption budget allows, and
+// decrements spare.
+func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) state.Item {
 	var item state.Item
 	for _, t := range tasks {
-		if s.displaced[t.ID] == "" || !s.drains(t.Node) {
+		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) {
 			continue
 		}
 		if t.Report.Ready() {
@@ -281,23 +309,26 @@ func (s *stackRun) stopDrained(name string, tasks []rollout.Task, spare *int, wh
 			}
 			*spare--
 		}
-		item = append(item, s.stopDisplaced(name, t, fmt.Sprintf("%s is draining, and %s", nodeName(s.v, t.Node), why)))
+		item = append(item, s.stopDisplaced(t, fmt.Sprintf("%s is draining, and %s", nodeName(s.v, t.Node), why)))
 	}
 	return item
 }
 
-func (s *stackRun) stopDisplaced(name string, t rollout.Task, why string) state.Change {
+func (s *serviceRun) stopDisplaced(t rollout.Task, why string) state.Change {
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonDisplaced, Message: why}
-	s.step(Step{Action: ActStop, Cause: CauseHeal, Service: name, Task: t.ID, Node: t.Node, Revision: t.Revision, Reason: t.Task.StopWhy})
+	s.addStep(taskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
 	return state.Put(t.ID, t.Version, t.Task)
 }
 
-// whyStop is the reason of a move that stops a task, with what is wrong with its node.
-func (s *stackRun) whyStop(m rollout.Move) state.Reason {
+// stopReason adds a task's displacement, if any, to the reason for stopping it.
+func (s *serviceRun) stopReason(m rollout.Move) state.Reason {
 	why := s.displaced[m.Task]
 	switch {
-	case s.pins != nil && m.Why.ID == rollout.ReasonScale:
-		return state.Reason{ID: ReasonDisplaced, Message: cmp.Or(why, "its node is no longer eligible or already runs a task of the service")}
+	case s.slotNodes != nil && m.Why.ID == rollout.ReasonScale:
+		return state.Reason{
+			ID:      ReasonDisplaced,
+			Message: cmp.Or(why, "its node is no longer eligible or already runs a task of the service"),
+		}
 	case why != "":
 		return state.Reason{ID: ReasonDisplaced, Message: m.Why.Message + ": " + why}
 	}

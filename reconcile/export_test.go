@@ -14,13 +14,13 @@ import (
 
 // Whole builds all parts of an index.
 func (ix *Index) Whole() {
-	ix.onNodes()
-	ix.evened()
+	ix.taskIndex()
+	ix.projection()
 	ix.addresses()
 	ix.parts("")
 	ix.wants()
-	ix.served()
-	ix.data()
+	ix.serviceIndex()
+	ix.volumeIndex()
 }
 
 // Differs tells what of the parts that an index has is not what a new one of the same view has; empty = nothing.
@@ -44,10 +44,10 @@ func (ix *Index) Differs() string {
 		check("board", have, want)
 		check("leaving", ix.tasks.leaving, fresh.tasks.leaving)
 	}
-	if ix.even != nil {
-		check("even board", dump(ix.even.Board), dump(fresh.even.Board))
-		check("newest", ix.even.newest, fresh.even.newest)
-		check("moving", ix.even.moving, fresh.even.moving)
+	if ix.projected != nil {
+		check("even board", dump(ix.projected.Board), dump(fresh.projected.Board))
+		check("newest", ix.projected.newest, fresh.projected.newest)
+		check("moving", ix.projected.moving, fresh.projected.moving)
 	}
 	if ix.addrs != nil {
 		check("addresses", ix.addrs.holders, fresh.addrs.holders)
@@ -57,8 +57,8 @@ func (ix *Index) Differs() string {
 	if ix.subnets != nil {
 		check("subnets", ix.subnets, fresh.subnets)
 	}
-	if ix.asked != nil {
-		check("wants", *ix.asked, *fresh.asked)
+	if ix.demand != nil {
+		check("wants", *ix.demand, *fresh.demand)
 	}
 	if ix.services != nil {
 		check("ports", ix.services.ports, fresh.services.ports)

@@ -6,54 +6,70 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Reasons why a stack does not follow a revision yet that is fine. A person's approval ends both.
+// Reasons why an accepted revision is not applied yet. An approval overrides both.
 const (
 	ReasonApproval = "stack.approval"
 	ReasonWindow   = "stack.window"
 )
 
-// gate has the stack follow the release that is wanted of it, once its settings let it: where those ask for a person's word, or have sync windows, acceptance leaves that to
-// here. It says whether the stack is another one now, which is decided with the next plan.
-func (s *stackRun) gate() bool {
+// passGate applies the wanted release of a gated stack once it is approved or a sync window opens.
+// It reports whether it did; the next plan then decides the services.
+func (s *stackRun) passGate() bool {
 	st, w := &s.next, s.next.Wanted
 	rel := s.index().release(w.Release)
-	if w.Removal() { // its settings are those that it has
+	if w.Removal() { // a removal uses the applied settings
 		rel = s.index().applied(*st)
 	}
-	if rel == nil || !rel.Stack.Gated() || w.Decision != state.DecisionAccepted || st.Applied != nil && st.Applied.Release == w.Release ||
-		st.Pinned != nil || st.Suspended != nil || suspendedInGit(w) {
+	ungated := rel == nil || !rel.Stack.Gated()
+	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
+	if ungated || isUpToDate(*st, w) || frozen {
 		st.Waits = nil
 		return false
 	}
-	why := s.awaited(rel)
+	why := s.gateReason(rel)
 	if why == nil && w.Removal() {
 		src, _ := s.v.Sources.Get(st.Source)
-		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, withVolumes(*rel, src.Value.PruneVolumes), nil, ""
-		s.step(Step{Action: ActRemove, Cause: CausePrune, Source: st.Source, Revision: w.Revision, Reason: w.Reasons[0]})
+		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, prunesVolumes(*rel, src.Value.PruneVolumes), nil, ""
+		s.addStep(Step{
+			Action:   ActRemove,
+			Cause:    CausePrune,
+			Source:   st.Source,
+			Revision: w.Revision,
+			Reason:   w.Reasons[0],
+		})
 		return true
 	}
 	if why == nil {
-		s.moved = Move(s.v, st, *rel, s.now.Log)
+		s.relocations = Move(s.v, st, *rel, s.now.Log)
 		Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
 		st.Waits, st.Approved = nil, ""
-		s.step(Step{Action: ActAccept, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: state.Reason{ID: ReasonRevision, Message: fmt.Sprintf("deploying %s", w.Revision)}})
+		s.addStep(Step{
+			Action:   ActAccept,
+			Cause:    CauseRevision,
+			Source:   st.Source,
+			Revision: w.Revision,
+			Reason:   reasonf(ReasonRevision, "deploying %s", w.Revision),
+		})
 		return true
 	}
 	if st.Waits == nil || *st.Waits != *why {
 		st.Waits = why
-		s.step(Step{Action: ActWait, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
+		s.addStep(Step{Action: ActWait, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
 	}
 	return false
 }
 
-// awaited says what a release waits for; nil = nothing.
-func (s *stackRun) awaited(rel *state.Release) *state.Reason {
-	approve := fmt.Sprintf("`gitopsctl approve %s --revision %s`", s.name, short(s.next.Wanted.Revision))
+// gateReason returns what a gated release waits for, or nil.
+func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
+	approve := fmt.Sprintf("`gitopsctl approve %s --revision %s`", s.name, shortCommit(s.next.Wanted.Revision))
 	switch {
 	case s.next.Approved == s.next.Wanted.Approval():
 		return nil
 	case rel.Stack.Approval:
-		return &state.Reason{ID: ReasonApproval, Message: fmt.Sprintf("changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)}
+		return &state.Reason{
+			ID:      ReasonApproval,
+			Message: fmt.Sprintf("changes to this stack need approval: review `gitopsctl plan`, then run %s", approve),
+		}
 	case s.now.Calendar == nil:
 		return &state.Reason{ID: ReasonWindow, Message: "cannot evaluate the sync windows: no calendar is configured"}
 	}
@@ -63,8 +79,15 @@ func (s *stackRun) awaited(rel *state.Release) *state.Reason {
 	case opens.Equal(wall):
 		return nil
 	case opens.IsZero():
-		return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("the sync windows never open; run %s to deploy now", approve)}
+		return &state.Reason{
+			ID:      ReasonWindow,
+			Message: fmt.Sprintf("the sync windows never open; run %s to deploy now", approve),
+		}
 	}
-	s.look(opens)
-	return &state.Reason{ID: ReasonWindow, Message: fmt.Sprintf("the next sync window opens at %s; run %s to deploy now", opens.Format(stamp), approve)}
+	s.wakeAtWallTime(opens)
+	return &state.Reason{
+		ID: ReasonWindow,
+		Message: fmt.Sprintf("the next sync window opens at %s; run %s to deploy now",
+			opens.Format(timeLayout), approve),
+	}
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Collect lists what nothing names any more: releases, specs, former secrets and digests of what neither runs nor is remembered as somewhere to go back to, networks that
-// none of them is on, tasks of nodes that were removed, subnets of networks on nodes where no task is on them, and the oldest events. Its cost is that of the whole state: it is for quiet moments.
+// Collect plans the deletion of unreferenced objects: releases, specs, former secrets, digests,
+// networks, idle subnets, tasks of removed nodes, and the oldest events. It scans the whole state,
+// so call it only when the leader is idle.
 func Collect(v *state.View) Plan {
 	releases, specs := map[string]bool{}, map[string]bool{}
 	keep := func(release string) {
@@ -29,7 +30,7 @@ func Collect(v *state.View) Plan {
 				keep(a.Release)
 			}
 		}
-		keep(s.Value.Wanted.Release) // it may wait
+		keep(s.Value.Wanted.Release) // it may be waiting at a gate
 		for _, o := range s.Value.History {
 			keep(o.Release)
 		}
@@ -61,21 +62,25 @@ func Collect(v *state.View) Plan {
 		}
 	}
 	var p Plan
-	drop(&p, v.Reports, func(key string) bool { return !has(v.Tasks, key) }) // told once more after the task was forgotten
-	drop(&p, v.Tasks, func(key string) bool {                                // of services that Git does not name any more, and that stay
+	// reported after the task was deleted
+	deleteUnused(&p, v.Reports, func(key string) bool { return !has(v.Tasks, key) })
+	// services kept by prune: false are no longer decided
+	deleteUnused(&p, v.Tasks, func(key string) bool {
 		t, _ := v.Tasks.Get(key)
 		r, _ := v.Reports.Get(key)
-		return !has(v.Nodes, t.Value.Node) && !over(r.Value)
+		return !has(v.Nodes, t.Value.Node) && !hasEnded(r.Value)
 	})
-	drop(&p, v.Volumes, func(key string) bool { // that their node was to remove, and never will
+	deleteUnused(&p, v.Volumes, func(key string) bool { // a removed node never finishes a deletion
 		e, _ := v.Volumes.Get(key)
 		return e.Value.Removing != nil && !has(v.Nodes, e.Value.Node)
 	})
-	drop(&p, v.Releases, func(key string) bool { return !releases[key] })
-	drop(&p, v.Specs, func(key string) bool { return !specs[key] })
-	drop(&p, v.Images, func(key string) bool { return len(key) < hashLen || !specs[key[:hashLen]] })
-	drop(&p, v.Secrets, func(key string) bool { return strings.HasPrefix(key, state.FormerSecrets) && !secrets[key] })
-	drop(&p, v.Networks, func(key string) bool { return !nets[key] })
+	deleteUnused(&p, v.Releases, func(key string) bool { return !releases[key] })
+	deleteUnused(&p, v.Specs, func(key string) bool { return !specs[key] })
+	deleteUnused(&p, v.Images, func(key string) bool { return len(key) < hashLen || !specs[key[:hashLen]] })
+	deleteUnused(&p, v.Secrets, func(key string) bool {
+		return strings.HasPrefix(key, state.FormerSecrets) && !secrets[key]
+	})
+	deleteUnused(&p, v.Networks, func(key string) bool { return !nets[key] })
 	for name, n := range v.Networks.All() {
 		next := n.Value
 		next.Subnets = maps.Clone(next.Subnets)
@@ -84,11 +89,11 @@ func Collect(v *state.View) Plan {
 			p.Items = append(p.Items, state.Item{state.Put(name, n.Version, next)})
 		}
 	}
-	left := map[bool]int{true: -state.KeepEvents, false: -state.KeepEvents} // by whether a person did it
+	left := map[bool]int{true: -state.KeepEvents, false: -state.KeepEvents} // user events are counted separately
 	for _, e := range v.Events.All() {
 		left[e.Value.From != ""]++
 	}
-	drop(&p, v.Events, func(key string) bool {
+	deleteUnused(&p, v.Events, func(key string) bool {
 		e, _ := v.Events.Get(key)
 		left[e.Value.From != ""]--
 		return left[e.Value.From != ""] >= 0
@@ -96,10 +101,10 @@ func Collect(v *state.View) Plan {
 	return p
 }
 
-// hashLen is the length of a hash in hex: what keys of images begin with.
+// hashLen is the length of the spec hash that starts each image key.
 const hashLen = 64
 
-func drop[T state.Object](p *Plan, t state.Table[T], unused func(key string) bool) {
+func deleteUnused[T state.Object](p *Plan, t state.Table[T], unused func(key string) bool) {
 	for key, e := range t.All() {
 		if unused(key) {
 			p.Items = append(p.Items, state.Item{state.Delete[T](key, e.Version)})
@@ -107,7 +112,7 @@ func drop[T state.Object](p *Plan, t state.Table[T], unused func(key string) boo
 	}
 }
 
-// Blobs lists the digests of the files that kept releases mount or confine their containers with, sorted: the others may be removed.
+// Blobs returns the sorted digests of all files that stored specs use. Other blobs may be deleted.
 func Blobs(v *state.View) []string {
 	set := map[string]bool{}
 	for _, s := range v.Specs.All() {
@@ -118,7 +123,8 @@ func Blobs(v *state.View) []string {
 	return state.Keys(set)
 }
 
-// BlobsOf lists the digests of the files that a service mounts or confines its containers with; some may be there twice.
+// BlobsOf returns the digests of a service's mounted files and seccomp profiles, possibly with
+// duplicates.
 func BlobsOf(s *manifest.Service) []string {
 	var out []string
 	for i := range s.Containers {
@@ -128,5 +134,5 @@ func BlobsOf(s *manifest.Service) []string {
 		}
 		out = append(out, c.SeccompDigest())
 	}
-	return slices.DeleteFunc(out, func(digest string) bool { return digest == "" }) // of what is no content
+	return slices.DeleteFunc(out, func(digest string) bool { return digest == "" }) // mounts without content
 }

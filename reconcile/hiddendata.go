@@ -11,7 +11,7 @@ import (
 const ReasonDataHidden = "data.hidden"
 
 // checkHiddenData reports whether the revision hides data that a deployed service uses.
-func (a *accepting) checkHiddenData() (state.Reason, bool) {
+func (a *acceptance) checkHiddenData() (state.Reason, bool) {
 	var hidden []string
 	for i := range a.in.Bundle.Stacks {
 		next := &a.in.Bundle.Stacks[i]
@@ -36,7 +36,7 @@ func (a *accepting) checkHiddenData() (state.Reason, bool) {
 }
 
 // hiddenMounts describes the content mounts of next that replace data of the applied release.
-func (a *accepting) hiddenMounts(applied string, next *manifest.Stack) []string {
+func (a *acceptance) hiddenMounts(applied string, next *manifest.Stack) []string {
 	rel, _ := a.v.Releases.Get(applied)
 	var out []string
 	for i := range next.Services {
@@ -54,7 +54,7 @@ func (a *accepting) hiddenMounts(applied string, next *manifest.Stack) []string 
 
 // hidesData reports whether a content mount takes the place of data: in the same container at the
 // same target, or in any service at the same relative path.
-func (a *accepting) hidesData(applied *state.Release, container string, m manifest.Mount) bool {
+func (a *acceptance) hidesData(applied *state.Release, container string, m manifest.Mount) bool {
 	asData := m
 	asData.Kind, asData.ReadOnly = manifest.MountData, false
 	source, _ := dataMountOf(&applied.Stack, container, asData)
@@ -66,7 +66,8 @@ func (a *accepting) hidesData(applied *state.Release, container string, m manife
 			continue
 		}
 		sameMount := func(o manifest.Mount) bool { return o.Kind == m.Kind && o.Target == m.Target && o.Seed == m.Seed }
-		if old := containerOf(&spec.Value.Service, container); old != nil && slices.ContainsFunc(old.Mounts, sameMount) {
+		if old := containerOf(&spec.Value.Service, container); old != nil &&
+			slices.ContainsFunc(old.Mounts, sameMount) {
 			return false
 		}
 		var volumes map[string][]string

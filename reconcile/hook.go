@@ -7,26 +7,28 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds when the hooks of a stack have their turn, and what waits for them. A hook is a job; that it runs once for each release is in its spec ([manifest.Service].Release).
-// Whose turn has not come stays what it is, and what runs of it is healed.
+// This file orders a stack's hooks and services. A hook is a job whose spec includes the release
+// ([manifest.Service].Release), so it runs once per release. A service that awaits its turn keeps
+// its current spec and is still healed.
 
-// turn says whether a service may become what the release asks for.
+// turn says whether a service may start its update.
 type turn int
 
 const (
 	turnNow   turn = iota
-	turnWaits      // for a hook, or a hook for services
-	turnNever      // in this release, as it stands
+	turnWaits      // waiting for a hook or for services
+	turnNever      // not in this release
 )
 
-// turnOf says whether the turn of a service has come. It goes by what is in the log: what this plan changes is looked at with the next.
+// turnOf returns a service's turn. It reads the log, so changes in this plan count from the next
+// one.
 func (s *stackRun) turnOf(name string) turn {
 	h := s.release.Stack.Hooks
 	switch {
 	case h == nil || s.dry != nil:
 		return turnNow
 	case name == h.OnFailure:
-		if failedToComeUp(&s.entry.Value) {
+		if hasRolloutFailed(&s.entry.Value) {
 			return turnNow
 		}
 		return turnNever
@@ -34,41 +36,44 @@ func (s *stackRun) turnOf(name string) turn {
 		out := turnNow
 		for _, other := range s.names {
 			if other != name && other != h.OnFailure {
-				out = max(out, s.settled(other))
+				out = max(out, s.rolloutResult(other))
 			}
 		}
 		return out
-	case h.PreDeploy == "" || name == h.PreDeploy || s.needs(h.PreDeploy, name):
+	case h.PreDeploy == "" || name == h.PreDeploy || s.dependsOn(h.PreDeploy, name):
 		return turnNow
 	}
-	return s.settled(h.PreDeploy)
+	return s.rolloutResult(h.PreDeploy)
 }
 
-// failedToComeUp says whether the rollout of the applied release failed: the hook for that has its turn.
-func failedToComeUp(s *state.Stack) bool {
-	return s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Stalled && !stalledLater(s)
+// hasRolloutFailed reports whether the applied release failed, which triggers the onFailure hook.
+func hasRolloutFailed(s *state.Stack) bool {
+	return s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Stalled && !stalledByOutage(s)
 }
 
-// settled says whether a service became what the release asks for: turnNever if that failed.
-func (s *stackRun) settled(name string) turn {
+// rolloutResult returns turnNow if a service reached the release's spec, and turnNever if it failed
+// to.
+func (s *stackRun) rolloutResult(name string) turn {
 	e, ok := s.v.Services.Get(state.ServiceKey(s.name, name))
 	svc, want := &e.Value, s.release.Services[name]
+	targeted := ok && svc.Target == want
 	switch {
-	case ok && svc.Bad == want, ok && svc.Target == want && svc.Step == state.StepPaused:
+	case ok && svc.Bad == want, targeted && svc.Step == state.StepPaused:
 		return turnNever
-	case ok && !svc.Removing && svc.Target == want && svc.Step == state.StepDone:
-		t, _ := s.completed(name, *svc)
+	case targeted && !svc.Removing && svc.Step == state.StepDone:
+		t, _ := s.hookResult(name, *svc)
 		return t
 	}
 	return turnWaits
 }
 
-// completed says whether a hook that was rolled out did its work, too: turnNever if it failed, with the reason. Of other services it is not asked.
-func (s *stackRun) completed(name string, svc state.Service) (turn, state.Reason) {
+// hookResult returns turnWaits while a hook runs, and turnNever with a reason if it failed. It
+// returns turnNow otherwise.
+func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reason) {
 	if h := s.release.Stack.Hooks; h == nil || name != h.PreDeploy && name != h.PostDeploy {
 		return turnNow, state.Reason{}
 	}
-	goesOn, failed := s.runOf(name, svc)
+	goesOn, failed := s.jobProgress(name, svc)
 	switch {
 	case goesOn:
 		return turnWaits, state.Reason{}
@@ -78,14 +83,17 @@ func (s *stackRun) completed(name string, svc state.Service) (turn, state.Reason
 	return turnNow, state.Reason{}
 }
 
-// needs says whether a service depends on another one, or on one that does.
-func (s *stackRun) needs(name, other string) bool {
+// dependsOn reports whether a service depends on another, directly or transitively.
+func (s *stackRun) dependsOn(name, other string) bool {
 	spec, ok := s.spec(s.release.Services[name])
-	return ok && slices.ContainsFunc(spec.DependsOn, func(d manifest.Dependency) bool { return d.Service == other || s.needs(d.Service, other) })
+	return ok && slices.ContainsFunc(spec.DependsOn, func(d manifest.Dependency) bool {
+		return d.Service == other || s.dependsOn(d.Service, other)
+	})
 }
 
-// afterwards says whether a service is the hook that runs after a failure: what becomes of it says nothing of the release.
-func (s *stackRun) afterwards(name string) bool {
+// isFailureHook reports whether a service is the onFailure hook, whose result does not affect the
+// outcome.
+func (s *stackRun) isFailureHook(name string) bool {
 	h := s.release.Stack.Hooks
 	return h != nil && name == h.OnFailure
 }

@@ -56,7 +56,8 @@ func currentDigest(v *state.View, stack, service string, c *manifest.Container) 
 		if spec == nil {
 			continue
 		}
-		if old := containerOf(&spec.Value.Service, c.Name); old != nil && old.Image == c.Image && old.Platform == c.Platform {
+		if old := containerOf(&spec.Value.Service, c.Name); old != nil && old.Image == c.Image &&
+			old.Platform == c.Platform {
 			return pinOf(v, stack, hash, c.Name)
 		}
 	}
@@ -73,7 +74,7 @@ func PinnedDigest(v *state.View, stack, service string, c *manifest.Container) s
 }
 
 // inheritDigests carries digests over to a service's new target.
-func (s *stackRun) inheritDigests(from *state.Service, to string) state.Item {
+func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 	old, next := s.index().spec(from.Target), s.index().spec(to)
 	if old == nil || next == nil {
 		return nil
@@ -112,7 +113,7 @@ func (s *stackRun) inheritDigests(from *state.Service, to string) state.Item {
 }
 
 // pinnedDigests returns the known digests of a spec's images, by container.
-func (s *stackRun) pinnedDigests(hash string, spec *manifest.Service) map[string]string {
+func (s *serviceRun) pinnedDigests(hash string, spec *manifest.Service) map[string]string {
 	var out map[string]string
 	for i := range spec.Containers {
 		name := spec.Containers[i].Name
@@ -164,7 +165,14 @@ func ImageRefs(v *state.View, stack, service string) []ImageRef {
 			continue
 		}
 		for _, c := range spec.Value.Service.Containers {
-			out = append(out, ImageRef{name, c.Name, c.Image, c.Platform, c.PullPolicy, pinOf(v, stack, e.Value.Target, c.Name)})
+			out = append(out, ImageRef{
+				name,
+				c.Name,
+				c.Image,
+				c.Platform,
+				c.PullPolicy,
+				pinOf(v, stack, e.Value.Target, c.Name),
+			})
 		}
 	}
 	return out
@@ -182,7 +190,10 @@ func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
 			continue
 		}
 		if ref.Digest != pinOf(v, stack, svc.Value.Target, c.Name) {
-			item = append(item, state.Set(pinKey(stack, svc.Value.Target, c.Name), state.Image{Ref: ref.Image, Digest: ref.Digest}))
+			item = append(item, state.Set(pinKey(stack, svc.Value.Target, c.Name), state.Image{
+				Ref:    ref.Image,
+				Digest: ref.Digest,
+			}))
 		}
 	}
 	return item
@@ -216,8 +227,9 @@ func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items
 	return items, cmp.Or(strings.Join(changed, "; "), "all images are up to date")
 }
 
-// learn records the digests that a node resolved the references of a spec to, so that all its tasks run the same bytes.
-func (d *decision) learn(t *rollout.Task, learnt map[string]bool) state.Item {
+// recordDigests stores the digests that a node resolved, so that all tasks of a spec run the same
+// image.
+func (d *decision) recordDigests(t *rollout.Task, learnt map[string]bool) state.Item {
 	var item state.Item
 	for _, name := range state.Keys(t.Report.Images) {
 		key := t.Spec + "/" + name
@@ -227,7 +239,9 @@ func (d *decision) learn(t *rollout.Task, learnt map[string]bool) state.Item {
 		learnt[key] = true
 		ref := ""
 		if spec, ok := d.spec(t.Spec); ok {
-			if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
+			if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool {
+				return c.Name == name
+			}); at >= 0 {
 				ref = spec.Containers[at].Image
 			}
 		}

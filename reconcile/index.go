@@ -15,14 +15,14 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Index is what decisions derive from a View, kept from one to the next, so that a decision costs what changed and not the whole state. All of it follows from the view
-// alone: an index that was advanced over many views equals a new one of the last. A decision works on it and takes back all that it handed out: that becomes true only
-// when the log has it, and comes in with the next view.
+// Index caches data derived from a View, so that a decision's cost depends on what changed. An
+// index advanced over many views equals a new index of the last one. A decision undoes its
+// allocations; they return with the view that contains them.
 //
-// Its parts are built when first asked for, and each of them is a sum over the objects of the view: to advance takes out the old object and puts in the new one. Specs and
-// releases, which are named by their hashes, and nodes count for many objects: where one that was asked for changed, the index begins anew.
+// Each part is built on first use and updated by subtracting the old object and adding the new one.
+// A change to a node, or to a cached spec or release, resets the index.
 //
-// The zero Index is ready to be advanced to its first view. It is for one decision at a time.
+// The zero Index is ready for Advance. An Index serves one decision at a time.
 type Index struct {
 	v *state.View
 
@@ -30,21 +30,21 @@ type Index struct {
 	specs    lookups[state.Spec]
 	releases lookups[state.Release]
 
-	tasks    *tasksIndex
-	even     *evenBoard
-	addrs    *addressIndex
-	subnets  map[string][]part // by node, in order of their addresses
-	asked    *wants
-	services *servicesIndex
-	volumes  *volumesIndex
+	tasks     *tasksIndex
+	projected *projectedBoard
+	addrs     *addressIndex
+	subnets   map[string][]part // by node, in order of their addresses
+	demand    *networkDemand
+	services  *servicesIndex
+	volumes   *volumesIndex
 }
 
 // NewIndex makes an index of a view.
 func NewIndex(v *state.View) *Index { return &Index{v: v} }
 
-// Advance brings the index to a newer view of the same state. Where it can't be brought there from where it is, it begins anew.
+// Advance moves the index to a newer view of the same state, or resets it if that is not possible.
 func (ix *Index) Advance(v *state.View) {
-	if ix.v == nil || v.Index < ix.v.Index || ix.outdated(v) {
+	if ix.v == nil || v.Index < ix.v.Index || ix.needsRebuild(v) {
 		*ix = Index{v: v}
 		return
 	}
@@ -71,23 +71,24 @@ func (ix *Index) Advance(v *state.View) {
 	slots := map[string]bool{}
 	for id, e := range changes(was, v, "tasks", was.Tasks, v.Tasks) {
 		old, now := e.old.Value, e.now.Value
-		if old.Node != now.Node || old.Spec != now.Spec || (old.Desired == state.DesiredStop) != (now.Desired == state.DesiredStop) ||
+		stopChanged := (old.Desired == state.DesiredStop) != (now.Desired == state.DesiredStop)
+		if old.Node != now.Node || old.Spec != now.Spec || stopChanged ||
 			old.Ended.IsZero() != now.Ended.IsZero() || !maps.Equal(old.Addrs, now.Addrs) {
 			ix.countTask(was, old, -1)
 			ix.countTask(v, now, 1)
 		}
 		slots[id[:max(0, strings.LastIndexByte(id, '.'))]] = true
 	}
-	if ix.even != nil {
+	if ix.projected != nil {
 		for _, slot := range state.Keys(slots) {
-			ix.even.count(ix, was, slot, -1)
-			ix.even.count(ix, v, slot, 1)
+			ix.projected.count(ix, was, slot, -1)
+			ix.projected.count(ix, v, slot, 1)
 		}
 	}
 }
 
-// outdated says whether something changed that counts for more than its own place in the index, or it is not known what did.
-func (ix *Index) outdated(v *state.View) bool {
+// needsRebuild reports whether the changes up to v are unknown or cannot be applied incrementally.
+func (ix *Index) needsRebuild(v *state.View) bool {
 	nodes, complete := v.Since(ix.v.Index, "nodes")
 	if !complete || len(nodes) > 0 {
 		return true
@@ -97,7 +98,7 @@ func (ix *Index) outdated(v *state.View) bool {
 	return ix.specs.outdated(v.Specs, specs) || ix.releases.outdated(v.Releases, releases)
 }
 
-// lookups are the objects of a table that were asked for; nil = there is none of that key.
+// lookups caches objects of a table by key. A nil value caches a miss.
 type lookups[T state.Object] map[string]*T
 
 func (l *lookups[T]) get(t state.Table[T], key string) *T {
@@ -114,13 +115,16 @@ func (l *lookups[T]) get(t state.Table[T], key string) *T {
 	return o
 }
 
-// outdated says whether one of the keys that changed has another answer now.
+// outdated reports whether a cached object among the changed keys differs from the table.
 func (l lookups[T]) outdated(t state.Table[T], changed []string) bool {
 	var now lookups[T]
-	return slices.ContainsFunc(changed, func(key string) bool { was, asked := l[key]; return asked && !reflect.DeepEqual(was, now.get(t, key)) })
+	return slices.ContainsFunc(changed, func(key string) bool {
+		was, asked := l[key]
+		return asked && !reflect.DeepEqual(was, now.get(t, key))
+	})
 }
 
-// change is an object before and after; of version 0 where there is none.
+// change is an object before and after a write. Version 0 means absent.
 type change[T any] struct{ old, now state.Entry[T] }
 
 // changes walks what changed in a table between two views.
@@ -138,10 +142,10 @@ func changes[T state.Object](was, v *state.View, table string, old, now state.Ta
 	}
 }
 
-// entry is a spec by its hash; nil = there is none.
+// entry returns a spec by hash, or nil.
 func (ix *Index) entry(hash string) *state.Spec { return ix.specs.get(ix.v.Specs, hash) }
 
-// spec is the service of a spec; nil = there is none.
+// spec returns the service of a spec, or nil.
 func (ix *Index) spec(hash string) *manifest.Service {
 	if s := ix.entry(hash); s != nil {
 		return &s.Service
@@ -149,7 +153,7 @@ func (ix *Index) spec(hash string) *manifest.Service {
 	return nil
 }
 
-// platforms are those that the images of a spec run on; empty = not known.
+// platforms returns the platforms of a spec's images, or nil if they are unknown.
 func (ix *Index) platforms(hash string) []string {
 	if s := ix.entry(hash); s != nil {
 		return s.Platforms
@@ -157,10 +161,10 @@ func (ix *Index) platforms(hash string) []string {
 	return nil
 }
 
-// release is a release by its hash; nil = there is none.
+// release returns a release by hash, or nil.
 func (ix *Index) release(hash string) *state.Release { return ix.releases.get(ix.v.Releases, hash) }
 
-// applied is the applied release of a stack; nil = it has none.
+// applied returns a stack's applied release, or nil.
 func (ix *Index) applied(s state.Stack) *state.Release {
 	if s.Applied == nil {
 		return nil
@@ -168,7 +172,7 @@ func (ix *Index) applied(s state.Stack) *state.Release {
 	return ix.release(s.Applied.Release)
 }
 
-// tally counts names, in their order.
+// tally is a sorted multiset of names.
 type tally []counted
 
 type counted struct {
@@ -185,7 +189,7 @@ func (t tally) has(name string) bool {
 	return there
 }
 
-// other is the last name that is not the one given; empty = there is none.
+// other returns the last name that differs from the given one, or "".
 func (t tally) other(name string) string {
 	for _, c := range slices.Backward(t) {
 		if c.name != name {
@@ -195,7 +199,7 @@ func (t tally) other(name string) string {
 	return ""
 }
 
-// count adds to what is counted of a name. The tally it is called on is not to be used any more.
+// count adjusts the count of a name. Like append, it may reuse the receiver's storage.
 func (t tally) count(name string, by int) tally {
 	at, there := t.find(name)
 	if !there {
@@ -207,7 +211,7 @@ func (t tally) count(name string, by int) tally {
 	return t
 }
 
-// countIn counts in a tally of a map, which has none that is empty.
+// countIn adjusts a tally in a map and deletes it when it becomes empty.
 func countIn[K comparable](m map[K]tally, key K, name string, by int) {
 	if t := m[key].count(name, by); len(t) > 0 {
 		m[key] = t
@@ -216,20 +220,20 @@ func countIn[K comparable](m map[K]tally, key K, name string, by int) {
 	}
 }
 
-// add adds to a number of a map, which has none that is 0.
-func add[K comparable](m map[K]int, key K, by int) {
+// addCount adjusts a counter in a map and deletes it at zero.
+func addCount[K comparable](m map[K]int, key K, by int) {
 	if m[key] += by; m[key] == 0 {
 		delete(m, key)
 	}
 }
 
-// tasksIndex is the nodes with the tasks that are on them.
+// tasksIndex tracks the tasks on each node.
 type tasksIndex struct {
 	board   *schedule.Board
 	leaving map[string]int // tasks that are told to stop, by node
 }
 
-func (ix *Index) onNodes() *tasksIndex {
+func (ix *Index) taskIndex() *tasksIndex {
 	if ix.tasks != nil {
 		return ix.tasks
 	}
@@ -246,7 +250,7 @@ func (ix *Index) onNodes() *tasksIndex {
 	return ix.tasks
 }
 
-// quota is that of the applied release.
+// quota returns the quota of a stack's applied release.
 func (ix *Index) quota(s state.Stack) manifest.Quota {
 	if rel := ix.applied(s); rel != nil {
 		return rel.Stack.Quota
@@ -254,7 +258,7 @@ func (ix *Index) quota(s state.Stack) manifest.Quota {
 	return manifest.Quota{}
 }
 
-// count counts a task on the board. Its node has the images of its spec, or will have. One that is over takes no room.
+// count adds a task and its images to the board, or removes them. An ended task reserves nothing.
 func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
 	if !t.Ended.IsZero() {
 		if spec := ix.spec(t.Spec); spec != nil {
@@ -264,7 +268,7 @@ func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
 	}
 	leaves := t.Desired == state.DesiredStop
 	if leaves {
-		add(x.leaving, t.Node, by)
+		addCount(x.leaving, t.Node, by)
 	}
 	spec := ix.spec(t.Spec)
 	if spec == nil {
@@ -283,7 +287,7 @@ func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
 	}
 }
 
-// countTask counts a task in all parts that tasks count in, as the networks of a view are.
+// countTask updates every part of the index that tracks tasks, using the networks of v.
 func (ix *Index) countTask(v *state.View, t state.Task, by int) {
 	if t.ID == "" {
 		return
@@ -296,7 +300,7 @@ func (ix *Index) countTask(v *state.View, t state.Task, by int) {
 	}
 }
 
-// node is a node as the scheduler sees it; nil = there is none of that id.
+// node returns the scheduler's view of a node, or nil.
 func (ix *Index) node(id string) *schedule.Node {
 	if n, ok := ix.hosts[id]; ok {
 		return n
@@ -307,19 +311,24 @@ func (ix *Index) node(id string) *schedule.Node {
 	}
 	n := &schedule.Node{Name: e.Value.Name, CPU: e.Value.CPU, Memory: e.Value.Memory, Generic: e.Value.Generic}
 	n.Facts = manifest.Facts{
-		ID: id, Hostname: cmp.Or(e.Value.Hostname, e.Value.Name, id), Addr: e.Value.Addr, Worker: e.Value.Role == state.RoleWorker,
-		Platform: e.Value.Platform, Labels: e.Value.Labels, EngineLabels: e.Value.EngineLabels,
+		ID:           id,
+		Hostname:     cmp.Or(e.Value.Hostname, e.Value.Name, id),
+		Addr:         e.Value.Addr,
+		Worker:       e.Value.Role == state.RoleWorker,
+		Platform:     e.Value.Platform,
+		Labels:       e.Value.Labels,
+		EngineLabels: e.Value.EngineLabels,
 	}
 	if e.Value.Stuck != "" {
 		n.Availability = schedule.Stuck
 	}
-	switch e.Value.Availability { // a person's word is the stronger one
+	switch e.Value.Availability { // the operator's setting takes precedence
 	case state.Paused:
 		n.Availability = schedule.Paused
 	case state.Drained:
 		n.Availability = schedule.Drains
 	}
-	if e.Value.Gone != nil || e.Value.Joining() { // who only has a token's word did not run yet
+	if e.Value.Gone != nil || e.Value.Joining() { // a joining node cannot run tasks yet
 		n.Availability = schedule.Gone
 	}
 	if ix.hosts == nil {
@@ -329,7 +338,7 @@ func (ix *Index) node(id string) *schedule.Node {
 	return n
 }
 
-// nodes are all of them.
+// nodes returns the scheduler's view of all nodes.
 func (ix *Index) nodes() []schedule.Node {
 	nodes := make([]schedule.Node, 0, ix.v.Nodes.Len())
 	for id := range ix.v.Nodes.All() {
@@ -342,7 +351,7 @@ func (ix *Index) nodes() []schedule.Node {
 type addressIndex struct {
 	holders map[place]map[string]tally // the services that hold each address
 	tasks   map[string]int             // by network
-	busy    map[string]int             // of these, those on nodes that there are
+	busy    map[string]int             // the same, without tasks of removed nodes
 	nodes   state.Table[state.Node]
 }
 
@@ -363,18 +372,18 @@ func (x *addressIndex) count(v *state.View, t state.Task, by int) {
 	}
 }
 
-// holding is that a service has an address on a node more, or less often.
+// holding is a change in how many tasks of a service hold an address.
 type holding struct {
 	place
-	alone         bool // nobody may have it on another node
+	alone         bool // the address is unique across nodes
 	addr, service string
 	by            int
 }
 
 func (x *addressIndex) use(h holding) {
-	add(x.tasks, h.network, h.by)
+	addCount(x.tasks, h.network, h.by)
 	if has(x.nodes, h.node) {
-		add(x.busy, h.network, h.by)
+		addCount(x.busy, h.network, h.by)
 	}
 	x.hold(h.place, h.addr, h.service, h.by)
 	if h.alone {
@@ -394,7 +403,8 @@ func (x *addressIndex) hold(where place, addr, service string, by int) {
 }
 
 func (ix *Index) changeNetwork(name string, old, now state.Network) {
-	if ix.addrs != nil && (old.Subnet == "") != (now.Subnet == "") && ix.addrs.tasks[name] > 0 { // its addresses have another scope
+	// its addresses have another scope
+	if ix.addrs != nil && (old.Subnet == "") != (now.Subnet == "") && ix.addrs.tasks[name] > 0 {
 		ix.addrs = nil
 	}
 	if ix.subnets == nil {
@@ -412,7 +422,7 @@ func (ix *Index) changeNetwork(name string, old, now state.Network) {
 	}
 }
 
-// parts are the subnets of a node, by address.
+// parts returns a node's subnets in address order.
 func (ix *Index) parts(node string) []part {
 	if ix.subnets == nil {
 		ix.subnets = map[string][]part{}
@@ -442,24 +452,24 @@ func (ix *Index) countSubnet(network, node, subnet string, by int) {
 	}
 }
 
-// wants is what all stacks ask of networks.
-type wants struct {
-	declared map[string]tally          // the stacks whose own it is
-	tasks    map[string]int            // of all services on it
-	fixed    map[string]map[string]int // addresses that services ask for
+// networkDemand sums up what the stacks need from each network.
+type networkDemand struct {
+	declared map[string]tally          // stacks that declare the network
+	tasks    map[string]int            // tasks to reserve addresses for
+	fixed    map[string]map[string]int // fixed addresses
 }
 
-func (ix *Index) wants() *wants {
-	if ix.asked == nil {
-		ix.asked = &wants{map[string]tally{}, map[string]int{}, map[string]map[string]int{}}
+func (ix *Index) wants() *networkDemand {
+	if ix.demand == nil {
+		ix.demand = &networkDemand{map[string]tally{}, map[string]int{}, map[string]map[string]int{}}
 		for name, e := range ix.v.Stacks.All() {
-			ix.asked.count(ix, name, e.Value, 1)
+			ix.demand.count(ix, name, e.Value, 1)
 		}
 	}
-	return ix.asked
+	return ix.demand
 }
 
-func (x *wants) count(ix *Index, name string, s state.Stack, by int) {
+func (x *networkDemand) count(ix *Index, name string, s state.Stack, by int) {
 	rel := ix.applied(s)
 	if rel == nil || s.Removing {
 		return
@@ -474,27 +484,27 @@ func (x *wants) count(ix *Index, name string, s state.Stack, by int) {
 		if spec == nil {
 			continue
 		}
-		tasks := 1 // on a node
-		if !everywhere(spec) {
+		tasks := 1 // per node
+		if !isGlobal(spec) {
 			tasks = spec.Replicas
 		}
 		if spec.Autoscale != nil {
 			_, tasks = spec.Autoscale.Bounds()
 		}
-		if spec.Schedule != nil { // those that are over keep their addresses
+		if spec.Schedule != nil { // finished runs keep their addresses
 			tasks = spec.Schedule.History + 2
 		} else if spec.Job() {
-			tasks += mostEarlier / 2 // there is room for twice as many
+			tasks += maxRetainedTasks / 2 // subnet sizing doubles the count
 		}
 		for _, at := range spec.Networks {
-			add(x.tasks, at.Network, by*tasks)
+			addCount(x.tasks, at.Network, by*tasks)
 			if at.IPv4 == "" {
 				continue
 			}
 			if x.fixed[at.Network] == nil {
 				x.fixed[at.Network] = map[string]int{}
 			}
-			if add(x.fixed[at.Network], at.IPv4, by); len(x.fixed[at.Network]) == 0 {
+			if addCount(x.fixed[at.Network], at.IPv4, by); len(x.fixed[at.Network]) == 0 {
 				delete(x.fixed, at.Network)
 			}
 		}
@@ -502,22 +512,22 @@ func (x *wants) count(ix *Index, name string, s state.Stack, by int) {
 }
 
 func (ix *Index) changeStack(name string, old, now state.Stack) {
-	if ix.tasks != nil && ix.quota(old) != ix.quota(now) { // the board counts only for who has one
+	if ix.tasks != nil && ix.quota(old) != ix.quota(now) { // the board tracks usage only for stacks with a quota
 		ix.tasks = nil
 	}
-	if ix.asked != nil && (ix.applied(old) != ix.applied(now) || old.Removing != now.Removing) {
-		ix.asked.count(ix, name, old, -1)
-		ix.asked.count(ix, name, now, 1)
+	if ix.demand != nil && (ix.applied(old) != ix.applied(now) || old.Removing != now.Removing) {
+		ix.demand.count(ix, name, old, -1)
+		ix.demand.count(ix, name, now, 1)
 	}
 }
 
-// servicesIndex is what is asked of all services.
+// servicesIndex aggregates over all services.
 type servicesIndex struct {
 	ports map[uint16]int // host ports that are named or chosen
-	watch tally          // stacks with services that wait for a place or may have a better one
+	watch tally          // stacks to decide again when resources are freed
 }
 
-func (ix *Index) served() *servicesIndex {
+func (ix *Index) serviceIndex() *servicesIndex {
 	if ix.services == nil {
 		ix.services = &servicesIndex{ports: map[uint16]int{}}
 		for key, e := range ix.v.Services.All() {
@@ -529,26 +539,26 @@ func (ix *Index) served() *servicesIndex {
 
 func (x *servicesIndex) count(ix *Index, key string, s state.Service, by int) {
 	for _, name := range state.Keys(s.Ports) {
-		add(x.ports, s.Ports[name], by)
+		addCount(x.ports, s.Ports[name], by)
 	}
 	if spec := ix.spec(s.Target); spec != nil {
 		for _, p := range spec.Ports {
-			add(x.ports, p.Published, by)
+			addCount(x.ports, p.Published, by)
 		}
 	}
-	if noPlace(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
+	if isUnschedulable(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
 		stack, _, _ := strings.Cut(key, "/")
 		x.watch = x.watch.count(stack, by)
 	}
 }
 
-// volumesIndex is where data are.
+// volumesIndex tracks which nodes hold which data.
 type volumesIndex struct {
-	nodes    map[string]tally // by kind and name, and by what the names of all anonymous volumes of a slot begin with
-	removing tally            // keys of those that their nodes are to remove
+	nodes    map[string]tally // by data key, and by the common prefix of a slot's anonymous volumes
+	removing tally            // keys of the volumes being deleted
 }
 
-func (ix *Index) data() *volumesIndex {
+func (ix *Index) volumeIndex() *volumesIndex {
 	if ix.volumes == nil {
 		ix.volumes = &volumesIndex{nodes: map[string]tally{}}
 		for key, e := range ix.v.Volumes.All() {
@@ -559,7 +569,7 @@ func (ix *Index) data() *volumesIndex {
 }
 
 func (x *volumesIndex) count(key string, v state.Volume, by int) {
-	if v.Node == "" { // there is none
+	if v.Node == "" { // no such volume
 		return
 	}
 	_, name, _ := strings.Cut(key, "/")

@@ -9,49 +9,53 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file turns what gossip says of nodes, and what people do, into what the log says of them. What follows for tasks is in gone.go.
+// This file turns gossip observations and operator commands into node records. See nodeloss.go for
+// the effect on tasks.
 //
-// Gossip observes and may be wrong; the log decides. A node that gossip holds for gone is Gone in the log, and what it ran is replaced, until gossip hears it again. Two
-// things are not taken for a node's death. An agent that said goodbye is restarted or upgraded, and its containers run on: it has LeftGrace to come back. So has one that
-// may have said it before the leader's agent was there to hear it, as when all are restarted or all machines boot. And when many nodes go at once, it is the network that failed, or this part of the
-// cluster that is cut off, and not they: then nothing is replaced until a person says so.
+// Gossip may be wrong, so only the log counts. A node that gossip declares dead is marked Gone
+// until it is seen again, with two exceptions. An agent that left gracefully, or that this leader
+// has never seen, gets [LeftGrace] to return, because its containers may still run. If many nodes
+// fail at once, the network is the likely cause, and their tasks are held until an operator
+// confirms.
 //
-// A node that gossip hears may still not get the log, which goes by TCP and by certificates. It would never start a new task: it counts as stuck.
+// A node can answer gossip and still not replicate the log, which needs TCP and certificates. It is
+// marked Stuck.
 
-// Presence is what gossip says of a node.
+// Presence is a node's liveness according to gossip.
 type Presence string
 
-// The presences. One that is suspected may be either: it changes nothing by itself.
+// The presences. Suspicion alone changes nothing.
 const (
 	PresenceAlive     Presence = "alive"
 	PresenceSuspected Presence = "suspected"
 	PresenceGone      Presence = "gone"
-	PresenceLeft      Presence = "left"    // it said goodbye
-	PresenceUnheard   Presence = "unheard" // it is gone, and was never heard by the leader's agent, which started after it went
+	PresenceLeft      Presence = "left"    // left gracefully
+	PresenceUnheard   Presence = "unheard" // not seen since the leader's agent started
 )
 
-// Sighting is what gossip says of a node to the leader, which says of itself that it is alive.
+// Sighting is the leader's liveness observation of one node, itself included.
 type Sighting struct {
 	Node        string
-	Incarnation uint64 // of its agent, that this is about
+	Incarnation uint64 // of the observed agent
 	Presence    Presence
-	For         time.Duration // since when that is so, on the clock of who saw it
-	Unreached   time.Duration // for how long the leader has not got the log there; 0 = it reaches the node
+	For         time.Duration // how long the presence has lasted
+	Unreached   time.Duration // how long replication to the node has been failing
 }
 
 const (
-	// LeftGrace is how long an agent that said goodbye may stay away before its node counts as gone. A package upgrade with a restart of the service takes some seconds on
-	// a fast machine and half a minute on a small one; a reboot takes longer, and then the tasks are down and worth moving.
+	// LeftGrace is how long an agent that left gracefully may stay away. It covers a package
+	// upgrade on a slow machine, but not a reboot, which stops the tasks.
 	LeftGrace = time.Minute
-	// reachGrace is how long a node that is heard may be without the log before it counts as stuck. An agent that has just started has it within a second or two.
+	// reachGrace is how long replication to a live node may fail before the node is marked stuck.
 	reachGrace = 10 * time.Second
-	// Nodes that go within massWindow, at least massLeast and more than one in massShare of all, go for a common reason.
-	massWindow = 30 * time.Second
-	massLeast  = 2
-	massShare  = 5
-	// hesitation is how long a node that is gone may wait for the verdict on others that are suspected, where they are enough to make it one of many: when a switch fails,
-	// its nodes are not found out at the same moment.
-	hesitation = time.Second
+	// A mass failure is the loss, within massFailureWindow, of at least massFailureMinimum nodes
+	// and more than one in massFailureShare.
+	massFailureWindow  = 30 * time.Second
+	massFailureMinimum = 2
+	massFailureShare   = 5
+	// massFailureDelay postpones marking a node gone while enough others are suspected to make it a
+	// mass failure. Gossip does not detect them all at once.
+	massFailureDelay = time.Second
 )
 
 // Reasons that are given for nodes.
@@ -62,15 +66,17 @@ const (
 	ReasonUnreached = "node.unreached"
 )
 
-// unreached is why a node is stuck that the leader hears and can't get the log to. The node takes that back itself, as soon as it reads it.
-const unreached = "the log does not reach it, though it is heard: is its clock right, does a firewall let the servers through to its port, and does its disk write?"
+// stuckNotReplicating marks a live node that does not replicate the log. The node clears it on
+// reading it. Stored logs contain this exact text and older nodes compare it, so it must not
+// change; see [StuckMessage].
+const stuckNotReplicating = "the log does not reach it, though it is heard: is its clock right, " +
+	"does a firewall let the servers through to its port, and does its disk write?"
 
-// many says whether so many nodes of all went for a common reason.
-func many(n, all int) bool { return n >= massLeast && n*massShare > all }
+// isMassFailure reports whether n lost nodes out of all suggest a common cause.
+func isMassFailure(n, all int) bool { return n >= massFailureMinimum && n*massFailureShare > all }
 
-// Observe says what the log has to say of nodes after what gossip says of them now: who is gone, who is back. wake is when time alone changes that; zero = never. There is
-// one sighting for a node at most; of a node without one nothing is known, and nothing changes. What was seen of an earlier run of an agent than the log knows is old, and
-// passed over, and so are nodes that are not in the cluster.
+// Observe plans the node changes that follow from the sightings, of which each node has at most
+// one. It ignores unknown nodes and outdated incarnations. wake is when to call it again, or zero.
 func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time) {
 	later := func(d time.Duration) {
 		if at := now.Log.Add(d); wake.IsZero() || at.Before(wake) {
@@ -89,7 +95,9 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation {
 				back[s.Node] = true
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation
-				plan.node(ActReturn, s.Node, e, state.Reason{ID: ReasonReturned, Message: fmt.Sprintf("%s is back after %s", nodeName(v, s.Node), now.Log.Sub(was.Since).Round(time.Second))})
+				plan.addNodeChange(ActReturn, s.Node, e,
+					reasonf(ReasonReturned, "%s is back after %s",
+						nodeName(v, s.Node), now.Log.Sub(was.Since).Round(time.Second)))
 			}
 		case (s.Presence == PresenceLeft || s.Presence == PresenceUnheard) && s.For < LeftGrace:
 			later(LeftGrace - s.For)
@@ -102,34 +110,38 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				later(wait)
 				continue
 			}
-			e.Value.Stuck = unreached
-			plan.node(ActStuck, s.Node, e, state.Reason{ID: ReasonUnreached, Message: nodeName(v, s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck)})
+			e.Value.Stuck = stuckNotReplicating
+			plan.addNodeChange(ActStuck, s.Node, e, state.Reason{
+				ID:      ReasonUnreached,
+				Message: nodeName(v, s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
+			})
 		}
 	}
-	var lately []string // those that the log knows to be gone
+	var lately []string // nodes that were recently marked gone
 	for id, e := range v.Nodes.All() {
-		if g := e.Value.Gone; g != nil && !back[id] && now.Log.Before(g.Since.Add(massWindow)) {
+		if g := e.Value.Gone; g != nil && !back[id] && now.Log.Before(g.Since.Add(massFailureWindow)) {
 			lately = append(lately, id)
 		}
 	}
 	all := v.Nodes.Len()
-	held := many(len(lately)+len(went), all)
-	if !held && many(len(lately)+len(went)+suspected, all) {
+	held := isMassFailure(len(lately)+len(went), all)
+	if !held && isMassFailure(len(lately)+len(went)+suspected, all) {
 		went = slices.DeleteFunc(went, func(s Sighting) bool {
-			if s.For < hesitation {
-				later(hesitation - s.For)
+			if s.For < massFailureDelay {
+				later(massFailureDelay - s.For)
 			}
-			return s.For < hesitation
+			return s.For < massFailureDelay
 		})
 	}
 	for _, s := range went {
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
-		why := state.Reason{ID: ReasonGone, Message: fmt.Sprintf("%s is unreachable", nodeName(v, s.Node))}
+		why := reasonf(ReasonGone, "%s is unreachable", nodeName(v, s.Node))
 		if s.Presence == PresenceLeft {
-			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s", nodeName(v, s.Node), LeftGrace)
+			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s",
+				nodeName(v, s.Node), LeftGrace)
 		}
-		plan.node(ActGone, s.Node, e, hold(v, s.Node, held, why))
+		plan.addNodeChange(ActGone, s.Node, e, withHoldNotice(v, s.Node, held, why))
 	}
 	if held && len(went) > 0 {
 		for _, id := range lately {
@@ -137,59 +149,68 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if g := *e.Value.Gone; !g.Held && !g.Confirmed {
 				g.Held = true
 				e.Value.Gone = &g
-				plan.node(ActGone, id, e, hold(v, id, true, state.Reason{ID: ReasonGone, Message: nodeName(v, id) + " is also unreachable"}))
+				plan.addNodeChange(ActGone, id, e, withHoldNotice(v, id, true, state.Reason{
+					ID:      ReasonGone,
+					Message: nodeName(v, id) + " is also unreachable",
+				}))
 			}
 		}
 	}
 	return plan, wake
 }
 
-// hold adds to why a node is gone that it went with others, where it did.
-func hold(v *state.View, id string, held bool, why state.Reason) state.Reason {
+// withHoldNotice adds the mass failure and its remedy to the reason of a held node.
+func withHoldNotice(v *state.View, id string, held bool, why state.Reason) state.Reason {
 	if !held {
 		return why
 	}
-	return state.Reason{ID: ReasonHeld, Message: fmt.Sprintf("%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, or run `gitopsctl node confirm-gone %s` if the node is down",
-		why.Message, nodeName(v, id))}
+	return reasonf(ReasonHeld,
+		"%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, "+
+			"or run `gitopsctl node confirm-gone %s` if the node is down",
+		why.Message, nodeName(v, id))
 }
 
-// node adds the change of a node to a plan.
-func (p *Plan) node(what Action, id string, e state.Entry[state.Node], why state.Reason) {
+// addNodeChange adds the change of a node to a plan.
+func (p *Plan) addNodeChange(what Action, id string, e state.Entry[state.Node], why state.Reason) {
 	p.Items = append(p.Items, state.Item{state.Put(id, e.Version, e.Value)})
 	p.Steps = append(p.Steps, Step{Action: what, Cause: CauseHeal, Node: id, Reason: why})
 }
 
-// nodeName is what people call a node, and its id where the log does not know it any more.
+// nodeName returns a node's name, or its ID if the name is unknown.
 func nodeName(v *state.View, id string) string {
 	e, _ := v.Nodes.Get(id)
 	r, _ := v.Removed.Get(id)
 	return cmp.Or(e.Value.Name, r.Value.Name, id)
 }
 
-// ConfirmGone is what changes when a person says that a node which went with many others is truly gone: what it ran is replaced. message tells what was done; no item means
-// that there was nothing to do. The error says why that can't be said of the node.
+// ConfirmGone returns the change that releases a held node's tasks for rescheduling, and a message
+// for the user. The item is empty if the node is not held.
 func ConfirmGone(v *state.View, id string) (item state.Item, message string, err error) {
 	e, known := v.Nodes.Get(id)
 	switch {
 	case !known:
 		return nil, "", fmt.Errorf("node %s not found", id)
 	case e.Value.Gone == nil:
-		return nil, "", fmt.Errorf("%s is reachable: to move its tasks, run `gitopsctl node drain %s`", nodeName(v, id), nodeName(v, id))
+		return nil, "", fmt.Errorf("%s is reachable: to move its tasks, run `gitopsctl node drain %s`",
+			nodeName(v, id), nodeName(v, id))
 	case !e.Value.Gone.Held:
-		return nil, fmt.Sprintf("%s needs no confirmation: its tasks are already rescheduled where possible", nodeName(v, id)), nil
+		return nil, fmt.Sprintf("%s needs no confirmation: its tasks are already rescheduled where possible",
+			nodeName(v, id)), nil
 	}
 	g := *e.Value.Gone
 	g.Held, g.Confirmed = false, true
 	e.Value.Gone = &g
-	return state.Item{state.Put(id, e.Version, e.Value)}, fmt.Sprintf("%s is confirmed gone: its tasks will be rescheduled", nodeName(v, id)), nil
+	return state.Item{state.Put(id, e.Version, e.Value)}, fmt.Sprintf("%s is confirmed gone: "+
+		"its tasks will be rescheduled", nodeName(v, id)), nil
 }
 
-// removedFor is how long a removed node is remembered after its certificate ended. Certificates live shorter, so whatever copy of one turns up, it is refused by name.
-const removedFor = 90 * 24 * time.Hour
+// removedRetention is how long a removed node is remembered after its certificate expires. It
+// exceeds any certificate's lifetime.
+const removedRetention = 90 * 24 * time.Hour
 
-// RemoveNode is what changes when a person takes a node out of the cluster. Its tasks count as lost, and are replaced where they can be; data on it stay recorded, so that
-// the slots that have them wait until a person says `volume forget`. It is refused while the node has tasks, unless it is gone or forced: Swarm, too, refuses to remove a
-// node that is not down without --force. One that was drained may go as it is.
+// RemoveNode returns the change that removes a node from the cluster. Without force, it refuses a
+// node that holds data, or that is reachable and has tasks. The tasks are rescheduled. Volume
+// records stay, so their slots wait for `volume forget`.
 func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item, message string, err error) {
 	e, known := v.Nodes.Get(id)
 	if !known {
@@ -199,13 +220,14 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	if v.Nodes.Len() == 1 {
 		return nil, "", fmt.Errorf("cannot remove %s: it is the only node of the cluster", name)
 	}
-	if why := leased(v, id, now); why != nil {
+	if why := checkLeasesExpired(v, id, now); why != nil {
 		return nil, "", why
 	}
 	runs := 0
 	var data []string
 	for task, t := range v.Tasks.All() {
-		if r, _ := v.Reports.Get(task); t.Value.Node == id && t.Value.Desired != state.DesiredStop && !over(r.Value) {
+		if r, _ := v.Reports.Get(task); t.Value.Node == id && t.Value.Desired != state.DesiredStop &&
+			!hasEnded(r.Value) {
 			runs++
 		}
 	}
@@ -215,15 +237,17 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 		}
 	}
 	if len(data) > 0 && !force {
-		return nil, "", fmt.Errorf("%s holds local data (%s): copy it to another node and run `gitopsctl volume forget`, or use --force to remove the node anyway", name, listSome(data))
+		return nil, "", fmt.Errorf("%s holds local data (%s): copy it to another node and run `gitopsctl volume "+
+			"forget`, or use --force to remove the node anyway", name, listSome(data))
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
-		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, which reschedules the tasks but leaves their containers running on the node",
+		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+
+			"which reschedules the tasks but leaves their containers running on the node",
 			name, state.Count(runs, "task"), name)
 	}
-	out := state.Removed{Name: e.Value.Name, At: now.Wall.UTC(), Ends: now.Wall.UTC().Add(removedFor)}
+	out := state.Removed{Name: e.Value.Name, At: now.Wall.UTC(), Ends: now.Wall.UTC().Add(removedRetention)}
 	if c := e.Value.Certificate; c != nil {
-		out.Ends = c.Ends.UTC().Add(removedFor)
+		out.Ends = c.Ends.UTC().Add(removedRetention)
 	}
 	was, _ := v.Removed.Get(id)
 	message = fmt.Sprintf("%s is removed", name)
@@ -231,14 +255,15 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 		message += fmt.Sprintf("; %s will be rescheduled", state.Count(runs, "task"))
 	}
 	if len(data) > 0 {
-		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until you run `gitopsctl volume forget`", state.Count(len(data), "volume"))
+		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until you run `gitopsctl volume "+
+			"forget`", state.Count(len(data), "volume"))
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }
 
 // StuckMessage returns the text to show for a [state.Node.Stuck] value.
 func StuckMessage(stuck string) string {
-	if stuck == unreached {
+	if stuck == stuckNotReplicating {
 		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk"
 	}
 	return stuck

@@ -18,7 +18,7 @@ import (
 func hasStarted(t *rollout.Task) bool {
 	r := &t.Report
 	exited := r.Ended.ID != "" || r.Reason.ID == converge.ReasonExit || r.Phase == state.PhaseComplete
-	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && begun(*r))
+	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && hasBegun(*r))
 }
 
 // mayHaveMigrated reports whether an image other than the stable one has run on the local data of
@@ -97,8 +97,10 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		if svc.BadReason.Message != "" {
 			cause = " (" + svc.BadReason.Message + ")"
 		}
-		why.Message = fmt.Sprintf("rollback failed: the update to %s failed first%s, then the previous version did (%s); "+
-			"run `gitopsctl retry %s` to deploy the update again, or push a fix", svc.BadRevision, cause, why.Message, key)
+		why.Message = fmt.Sprintf("rollback failed: the update to %s failed first%s, "+
+			"then the previous version did (%s); "+
+			"run `gitopsctl retry %s` to deploy the update again, or push a fix", svc.BadRevision, cause, why.Message,
+			key)
 	case svc.Stable != svc.Target && mustNotDowngrade(v, key, svc, &target.Value.Service):
 		why.Message += notRolledBack("abort " + key)
 	}
@@ -122,7 +124,8 @@ func (s *stackRun) explainSecretRollback(svc *state.Service) state.Reason {
 		}
 	}
 	if len(names) > 0 {
-		why.Message = fmt.Sprintf("the new value of secret %s failed; the previous value is in use: %s", strings.Join(names, ", "), why.Message)
+		why.Message = fmt.Sprintf("the new value of secret %s failed; the previous value is in use: %s",
+			strings.Join(names, ", "), why.Message)
 	}
 	return why
 }

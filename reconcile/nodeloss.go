@@ -12,69 +12,73 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds what follows for tasks when their nodes are gone, and when nodes were removed.
+// This file handles the tasks of lost and removed nodes.
 //
-// A task of a node that is gone is replaced at once, whatever the update policy says, and nothing of that is a failure of a rollout. The task itself is told to stop in the
-// same plan, so that its node, which may run it still, ends it when it returns: the replacement is kept. Nobody waits for that, and its address is not given to another.
-// Where the service says disconnect: keep-original, the task is not told to stop, and when its node returned and it is well again, the replacement is.
-// Where there is no place for the replacement, the task is not told to stop, and counts again when its node returns.
+// A task on a lost node is replaced at once, regardless of the update policy, and this is not a
+// rollout failure. The same plan tells the old task to stop, which its node does on returning; its
+// address stays reserved until then. With disconnect: keep-original, the replacement is stopped
+// instead once the original is healthy again. If the replacement fits nowhere, the old task is left
+// alone.
 //
-// Three kinds of tasks are waited for instead, with a sentence: those with local data there, those with a fixed address, which two must not have, and those of nodes that are
-// held. An exclusive task is waited for until its lease is surely over, and then replaced: leases are given by the leader to nodes that are not gone, and the node's keeper
-// kills what has none. Of a service with a task on each node nothing moves: while a node is gone, its slot is nobody's business.
+// Tasks with local data or a fixed address, and tasks on held nodes, wait for their node. An
+// exclusive task waits until its lease has expired. Tasks of global services never move.
 //
-// A node that was removed does not return: its tasks are forgotten, but for those that ended for good.
+// The unfinished tasks of a removed node are deleted.
 //
-// A node that is stuck, as its disk is full, runs on what it has. What it never learns of (deaf) counts as on a node that is gone: a task that it was given at the last
-// moment is replaced, and nobody waits for one that is told to stop. Where it is stuck since the log does not reach it, its exclusive tasks get no leases, and count so too.
+// A stuck node keeps running its tasks. A task whose assignment or stop it has not acknowledged
+// counts as lost. So do its exclusive tasks if it does not replicate the log, because they get no
+// leases.
 
 // ReasonNodeGone is given for tasks whose node is gone.
 const ReasonNodeGone = "task.node-gone"
 
-// absences is what nodes that are not there mean for the service that is decided.
-type absences struct {
-	why     state.Reason           // why slots of it wait for their nodes
-	lost    map[int][]rollout.Task // by slot: to be stopped once the slot has another task
-	nowhere bool                   // there is no place for one of those
-	served  []rollout.Task         // to be stopped now: their slots have another task
-	forget  []rollout.Task         // of nodes that were removed
-	kept    map[string]bool        // of lost and served: not to be stopped, by id
-	settled []settled
+// nodeLoss classifies one service's tasks on lost nodes.
+type nodeLoss struct {
+	why        state.Reason           // why slots wait for their nodes
+	lost       map[int][]rollout.Task // by slot: to be stopped once the slot has another task
+	unplaced   bool                   // a lost task's replacement fits nowhere
+	replaced   []rollout.Task         // to be stopped now: their slots have another task
+	orphaned   []rollout.Task         // of nodes that were removed
+	kept       map[string]bool        // IDs of lost or replaced tasks that must not be stopped
+	duplicates []duplicateTask
 }
 
-// settled is a task that is to be stopped since another one of its slot is back, or was found not to come back.
-type settled struct {
+// duplicateTask is a task to stop because its slot has two after a node returned.
+type duplicateTask struct {
 	task rollout.Task
 	why  string
 }
 
-// absent says whether a node is gone or was removed.
-func (d *decision) absent(id string) bool { return isAbsent(d.node(id)) }
+// isNodeAbsent reports whether a node is gone or was removed.
+func (d *decision) isNodeAbsent(id string) bool { return isAbsent(d.node(id)) }
 
 func isAbsent(n *schedule.Node) bool { return n == nil || n.Availability == schedule.Gone }
 
-// stuck says whether a node can't do what the log says.
-func stuck(v *state.View, id string) bool {
-	e := v.Nodes.Ref(id) // it is asked for each task
+// isStuck reports whether a node cannot carry out its assignments.
+func isStuck(v *state.View, id string) bool {
+	e := v.Nodes.Ref(id) // called for every task, so avoid a copy
 	return e != nil && e.Value.Stuck != ""
 }
 
-// cutOff says whether the log does not reach a node that is heard: what it told last is old, and it gets no leases, so that its keeper kills what is exclusive there.
-func cutOff(v *state.View, id string) bool {
+// isCutOff reports whether a live node does not replicate the log. Its reports are stale and it
+// gets no leases.
+func isCutOff(v *state.View, id string) bool {
 	e := v.Nodes.Ref(id)
-	return e != nil && e.Value.Stuck == unreached
+	return e != nil && e.Value.Stuck == stuckNotReplicating
 }
 
-// deaf says whether a node that is stuck does not know what a task there is told: to run, since it never told of it, or to stop.
-func deaf(v *state.View, t state.Task, r state.Report) bool {
-	return stuck(v, t.Node) && (t.Desired == state.DesiredStop && r.Phase != state.PhaseGone || r.Phase == "")
+// isTaskUnacknowledged reports whether a stuck node has not confirmed a task's assignment or stop.
+func isTaskUnacknowledged(v *state.View, t state.Task, r state.Report) bool {
+	stopPending := t.Desired == state.DesiredStop && r.Phase != state.PhaseGone
+	return isStuck(v, t.Node) && (stopPending || r.Phase == "")
 }
 
-// stamp is how sentences tell a time.
-const stamp = "2006-01-02 15:04:05 UTC"
+// timeLayout formats times in messages.
+const timeLayout = "2006-01-02 15:04:05 UTC"
 
-// absence is a node that is not there, in words. Since when is not said: the log's own time is late by all the time that nobody led, and only the API tells it by the clocks.
-func absence(v *state.View, id string) string {
+// describeAbsentNode names a node and its state. It omits the time of a loss, because log time lags
+// wall time.
+func describeAbsentNode(v *state.View, id string) string {
 	e, known := v.Nodes.Get(id)
 	if known && e.Value.Gone != nil {
 		return nodeName(v, id) + ", which is unreachable"
@@ -83,51 +87,54 @@ func absence(v *state.View, id string) string {
 		return nodeName(v, id) + ", which is stuck"
 	}
 	if r, ok := v.Removed.Get(id); ok {
-		return fmt.Sprintf("%s, removed from the cluster on %s", nodeName(v, id), r.Value.At.UTC().Format(stamp))
+		return fmt.Sprintf("%s, removed from the cluster on %s", nodeName(v, id), r.Value.At.UTC().Format(timeLayout))
 	}
 	return id + ", no longer in the cluster"
 }
 
-// settleAbsent sorts out the tasks whose nodes are not there, by slot: gone has those that were meant to run.
-func (s *stackRun) settleAbsent(slots []rollout.Slot, gone map[int][]rollout.Task, target *manifest.Service) []rollout.Slot {
-	if s.pins != nil { // of a service with a task on each node, nothing of a node that is gone or stuck is looked at
+// classifyLostTasks decides for each slot whether to replace its lost tasks or wait. gone holds
+// those tasks by slot.
+func (s *serviceRun) classifyLostTasks(
+	slots []rollout.Slot, gone map[int][]rollout.Task, target *manifest.Service,
+) []rollout.Slot {
+	if s.slotNodes != nil { // a global service ignores lost and stuck nodes
 		return slices.DeleteFunc(slots, func(slot rollout.Slot) bool {
-			return !slot.Extra && (s.absent(s.pins[slot.Number]) || stuck(s.v, s.pins[slot.Number]))
+			return !slot.Extra && (s.isNodeAbsent(s.slotNodes[slot.Number]) || isStuck(s.v, s.slotNodes[slot.Number]))
 		})
 	}
 	waiting, first, says := 0, 0, state.Reason{}
 	for i := range slots {
 		slot := &slots[i]
-		if slot.Extra { // nobody waits for what is too much, and what is away serves nobody
+		if slot.Extra { // a surplus slot is not waited for
 			for i := range slot.Tasks {
-				if t := &slot.Tasks[i]; s.absent(t.Node) {
-					t.Report = unknown(t.Report, state.Reason{})
+				if t := &slot.Tasks[i]; s.isNodeAbsent(t.Node) {
+					t.Report = withUnknownPhase(t.Report, state.Reason{})
 				}
 			}
 			continue
 		}
-		here, serves := false, false // a task that is to live, and one of the target
+		here, serves := false, false // the slot has a live task; it has a current one
 		for _, t := range slot.Tasks {
 			here = here || t.Desired != state.DesiredStop
 			serves = serves || t.Desired != state.DesiredStop && t.Current
 		}
 		away := gone[slot.Number]
 		s.keepOriginal(slot, away, target)
-		s.settleReturned(slot, target)
+		s.resolveReturnedTask(slot, target)
 		var why state.Reason
 		if !serves {
-			why = s.dataAway(slot.Number, here, target)
+			why = s.checkDataNode(slot.Number, here, target)
 		}
 		if why.ID == "" {
 			if len(away) == 0 {
 				continue
 			}
-			why = s.waits(away, target)
+			why = s.replacementBlocker(away, target)
 		}
 		switch {
 		case why.ID != "":
 			for _, t := range away {
-				t.Report = unknown(t.Report, state.Reason{})
+				t.Report = withUnknownPhase(t.Report, state.Reason{})
 				slot.Tasks = append(slot.Tasks, t)
 			}
 			if slot.Away = !serves; slot.Away {
@@ -136,12 +143,12 @@ func (s *stackRun) settleAbsent(slots []rollout.Slot, gone map[int][]rollout.Tas
 				}
 			}
 		case here:
-			s.away.served = append(s.away.served, away...)
+			s.loss.replaced = append(s.loss.replaced, away...)
 		case len(away) > 0:
-			if s.away.lost == nil {
-				s.away.lost = map[int][]rollout.Task{}
+			if s.loss.lost == nil {
+				s.loss.lost = map[int][]rollout.Task{}
 			}
-			s.away.lost[slot.Number], slot.Lost = away, true
+			s.loss.lost[slot.Number], slot.Lost = away, true
 		}
 	}
 	if waiting > 0 {
@@ -149,42 +156,52 @@ func (s *stackRun) settleAbsent(slots []rollout.Slot, gone map[int][]rollout.Tas
 		if waiting > 1 {
 			who = fmt.Sprintf("%d tasks of %s are not rescheduled", waiting, s.key)
 		}
-		s.away.why = state.Reason{ID: says.ID, Message: who + ": " + says.Message}
+		s.loss.why = state.Reason{ID: says.ID, Message: who + ": " + says.Message}
 	}
 	return slots
 }
 
-// keepOriginal has the first of the tasks of a slot whose nodes are gone stay, where that is how the service settles: the one that was well, of what is asked for, and
-// before any that there is elsewhere.
-func (s *stackRun) keepOriginal(slot *rollout.Slot, away []rollout.Task, target *manifest.Service) {
+// keepOriginal implements disconnect: keep-original. It protects the oldest lost task that was
+// current and ready, unless an older one runs elsewhere.
+func (s *serviceRun) keepOriginal(slot *rollout.Slot, away []rollout.Task, target *manifest.Service) {
 	if len(away) == 0 {
 		return
 	}
 	away = slices.SortedFunc(slices.Values(away), func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	at := slices.IndexFunc(away, func(t rollout.Task) bool { return t.Current && t.Desired == state.DesiredRun && !t.Done.IsZero() })
-	if target.Disconnect != manifest.KeepOriginal || at < 0 || s.homeVolume(target, slot.Number) != nil ||
-		slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool { return t.Desired != state.DesiredStop && t.Gen < away[at].Gen }) {
+	at := slices.IndexFunc(away, func(t rollout.Task) bool {
+		return t.Current && t.Desired == state.DesiredRun && !t.Done.IsZero()
+	})
+	if target.Disconnect != manifest.KeepOriginal || at < 0 {
 		return
 	}
-	if s.away.kept == nil {
-		s.away.kept = map[string]bool{}
+	hasOlder := slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool {
+		return t.Desired != state.DesiredStop && t.Gen < away[at].Gen
+	})
+	if s.homeVolume(target, slot.Number) != nil || hasOlder {
+		return
 	}
-	s.away.kept[away[at].ID] = true
+	if s.loss.kept == nil {
+		s.loss.kept = map[string]bool{}
+	}
+	s.loss.kept[away[at].ID] = true
 }
 
-// returnTrust is how long after its node returned the last report of a task is not taken for what it does now: the agent may have been started anew, and has more to tell.
-const returnTrust = 5 * time.Second
+// reportGrace is how long a returned node has to refresh its reports before they are trusted.
+const reportGrace = 5 * time.Second
 
-// settleReturned finds a slot with a task whose node is back and the one that replaced it, and has one of them stopped: the replacement once the original is well, where
-// the service wants that; else, or when the original does not get well within the deadline of the update policy, the original, though none that serves before the replacement
-// does. Until then only the replacement counts.
-func (s *stackRun) settleReturned(slot *rollout.Slot, target *manifest.Service) {
+// resolveReturnedTask picks which task to stop when both the original and its replacement exist.
+// With keep-original, the replacement stops if the original is healthy within the progress
+// deadline. Otherwise the original stops, but not while it is the only one serving.
+func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Service) {
 	if len(slot.Tasks) < 2 {
 		return
 	}
-	live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool { return t.Desired == state.DesiredStop })
+	live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool {
+		return t.Desired == state.DesiredStop
+	})
 	slices.SortFunc(live, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	if len(live) < 2 || live[0].Done.IsZero() || !slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == ReasonNodeGone }) {
+	if len(live) < 2 || live[0].Done.IsZero() ||
+		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == ReasonNodeGone }) {
 		return
 	}
 	original, replacement := live[0], live[len(live)-1]
@@ -194,143 +211,160 @@ func (s *stackRun) settleReturned(slot *rollout.Slot, target *manifest.Service) 
 			slot.Tasks = slices.Delete(slot.Tasks, at, at+1)
 			return
 		}
-		slot.Tasks[at].Desired = state.DesiredStop // the slot is full as long as it leaves
-		s.away.settled = append(s.away.settled, settled{t, why})
+		slot.Tasks[at].Desired = state.DesiredStop // it occupies the slot until it is gone
+		s.loss.duplicates = append(s.loss.duplicates, duplicateTask{t, why})
 	}
 	node, _ := s.v.Nodes.Get(original.Node)
-	trusted, end := node.At.Add(returnTrust), node.At.Add(max(target.Update.Deadline.Std(), returnTrust))
+	trusted, end := node.At.Add(reportGrace), node.At.Add(max(target.Update.Deadline.Std(), reportGrace))
 	well := original.Report.Ready() && !original.Since.Before(node.Value.Booted)
-	switch kept := target.Disconnect == manifest.KeepOriginal && len(live) == 2 && original.Current && s.displaced[original.ID] == ""; {
+	canStay := original.Current && s.displaced[original.ID] == ""
+	switch kept := target.Disconnect == manifest.KeepOriginal && len(live) == 2 && canStay; {
 	case kept && well && !s.now.Log.Before(trusted):
-		without(replacement, fmt.Sprintf("%s is back on %s (disconnect: keep-original)", original.ID, nodeName(s.v, original.Node)))
+		without(replacement,
+			fmt.Sprintf("%s is back on %s (disconnect: keep-original)", original.ID, nodeName(s.v, original.Node)))
 	case kept && s.now.Log.Before(end):
 		without(original, "")
 		wake := end
 		if s.now.Log.Before(trusted) {
 			wake = trusted
 		}
-		s.plan.wake(s.name, wake)
+		s.plan.wakeAt(s.name, wake)
 	case well && !replacement.Report.Ready(): // it serves until the replacement does
 	default:
 		without(original, fmt.Sprintf("replaced by %s while its node was unreachable", replacement.ID))
 	}
 }
 
-// settle stops those of the tasks that settleReturned chose.
-func (s *stackRun) settle(name string) state.Item {
+// stopDuplicates stops the tasks that resolveReturnedTask picked.
+func (s *serviceRun) stopDuplicates() state.Item {
 	var item state.Item
-	for _, o := range s.away.settled {
+	for _, o := range s.loss.duplicates {
 		o.task.Desired, o.task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonReturned, Message: o.why}
-		s.step(Step{Action: ActStop, Cause: CauseHeal, Service: name, Task: o.task.ID, Node: o.task.Node, Revision: o.task.Revision, Reason: o.task.StopWhy})
+		s.addStep(taskStep(ActStop, CauseHeal, &o.task.Task, o.task.StopWhy))
 		item = append(item, state.Put(o.task.ID, o.task.Version, o.task.Task))
 	}
 	return item
 }
 
-// dataAway says why a slot without a task of the target can't have one, as its data are on a node that takes none; empty = there is no such reason. here = it has another task.
-func (s *stackRun) dataAway(slot int, here bool, target *manifest.Service) state.Reason {
+// checkDataNode returns a reason if a slot's data is on a lost or stuck node. here is set if the
+// slot has a live task.
+func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service) state.Reason {
 	vol := s.homeVolume(target, slot)
 	if vol == nil {
 		return state.Reason{}
 	}
-	absent := s.absent(vol.Node)
-	if absent && here || !absent && !stuck(s.v, vol.Node) {
+	absent := s.isNodeAbsent(vol.Node)
+	runsElsewhere := absent && here
+	nodeWorks := !absent && !isStuck(s.v, vol.Node)
+	if runsElsewhere || nodeWorks {
 		return state.Reason{}
 	}
-	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, absence(s.v, vol.Node))
+	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, describeAbsentNode(s.v, vol.Node))
 	if !absent {
-		return away("%s. See `gitopsctl node ls` for the node's problem", out)
+		return awaitNodeReason("%s. See `gitopsctl node ls` for the node's problem", out)
 	}
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
-	return away("%s. To abandon the data and start empty on another node, run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
+	return awaitNodeReason("%s. To abandon the data and start empty on another node, "+
+		"run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }
 
-func away(format string, args ...any) state.Reason {
-	return state.Reason{ID: rollout.ReasonAway, Message: fmt.Sprintf(format, args...)}
+func awaitNodeReason(format string, args ...any) state.Reason {
+	return reasonf(rollout.ReasonAway, format, args...)
 }
 
-// waits says why the tasks of a slot whose nodes are not there are not replaced; empty = there is no such reason.
-func (s *stackRun) waits(gone []rollout.Task, target *manifest.Service) state.Reason {
+// replacementBlocker returns why a slot's lost tasks must not be replaced yet, or the zero Reason.
+func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Service) state.Reason {
 	for _, t := range gone {
 		e, _ := s.v.Nodes.Get(t.Node)
 		name := nodeName(s.v, t.Node)
 		switch {
 		case e.Value.Gone != nil && e.Value.Gone.Held:
-			return away("%s. Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", describeHeldNodes(s.v), name)
-		case target.Exclusive && !s.exclusive(t.Spec):
-			return away("%s was created before the service became exclusive and may still run on %s. Bring the node back, or run `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
-		case target.FixedAddress() && t.Desired != state.DesiredReady: // it gets that when it is to run
-			return away("%s may still hold its fixed address on %s. Bring the node back, or run `gitopsctl node rm %s`", t.ID, absence(s.v, t.Node), name)
+			return awaitNodeReason("%s. Restore the connection, "+
+				"or run `gitopsctl node confirm-gone %s` if the node is down", describeHeldNodes(s.v), name)
+		case target.Exclusive && !s.isExclusive(t.Spec):
+			return awaitNodeReason("%s was created before the service became exclusive and may still run on %s. "+
+				"Bring the node back, or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name)
+		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
+			return awaitNodeReason("%s may still hold its fixed address on %s. Bring the node back, "+
+				"or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name)
 		}
-		if end := s.leaseEnds(t.Task); !end.IsZero() {
-			s.plan.wake(s.name, end)
-			return state.Reason{ID: rollout.ReasonLease, Message: fmt.Sprintf("exclusive task %s may still run on %s. It is replaced when its lease expires", t.ID, absence(s.v, t.Node))}
+		if end := s.leaseExpiry(t.Task); !end.IsZero() {
+			s.plan.wakeAt(s.name, end)
+			return reasonf(rollout.ReasonLease,
+				"exclusive task %s may still run on %s. It is replaced when its lease expires",
+				t.ID, describeAbsentNode(s.v, t.Node))
 		}
 	}
 	return state.Reason{}
 }
 
-// unknown is what can be said of a task whose node is gone: nothing, but that it ended if it did.
-func unknown(r state.Report, why state.Reason) state.Report {
-	if over(r) || r.Phase == state.PhaseGone {
+// withUnknownPhase marks the report of a task on a lost node as unknown, unless the task had ended.
+func withUnknownPhase(r state.Report, why state.Reason) state.Report {
+	if hasEnded(r) || r.Phase == state.PhaseGone {
 		return r
 	}
 	r.Phase, r.Health, r.Reason = state.PhaseUnknown, state.HealthUnknown, why
 	return r
 }
 
-// clear forgets the tasks of nodes that were removed, and stops those that are not needed any more.
-func (s *stackRun) clear(name string) state.Item {
+// cleanUpLostTasks deletes the tasks of removed nodes and stops lost tasks that have been replaced.
+func (s *serviceRun) cleanUpLostTasks() state.Item {
 	var item state.Item
-	for _, t := range s.away.forget {
-		item = append(item, forget(s.v, t.ID, t.Version)...)
+	for _, t := range s.loss.orphaned {
+		item = append(item, deleteTask(s.v, t.ID, t.Version)...)
 	}
-	for _, t := range s.away.served {
-		if !s.away.kept[t.ID] {
-			item = append(item, s.giveUp(name, t)...)
+	for _, t := range s.loss.replaced {
+		if !s.loss.kept[t.ID] {
+			item = append(item, s.abandonTask(t)...)
 		}
 	}
 	return item
 }
 
-// giveUp has a task on a node that is gone stopped, when the node returns.
-func (s *stackRun) giveUp(name string, t rollout.Task) state.Item {
-	why := state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("replaced because it is on %s", absence(s.v, t.Node))}
+// abandonTask tells a task on a lost node to stop when the node returns.
+func (s *serviceRun) abandonTask(t rollout.Task) state.Item {
+	why := reasonf(ReasonNodeGone, "replaced because it is on %s", describeAbsentNode(s.v, t.Node))
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, why
-	s.step(Step{Action: ActStop, Cause: CauseHeal, Service: name, Task: t.ID, Node: t.Node, Revision: t.Revision, Reason: why})
+	s.addStep(taskStep(ActStop, CauseHeal, &t.Task, why))
 	return state.Item{state.Put(t.ID, t.Version, t.Task)}
 }
 
-// whyLost is the reason of a task that replaces one whose node is gone.
-func (s *stackRun) whyLost(slot int, why state.Reason) state.Reason {
-	lost := s.away.lost[slot]
+// replacementReason returns the reason for a new task, naming the lost task that it replaces, if
+// any.
+func (s *serviceRun) replacementReason(slot int, why state.Reason) state.Reason {
+	lost := s.loss.lost[slot]
 	if len(lost) == 0 {
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return state.Reason{ID: ReasonNodeGone, Message: fmt.Sprintf("replaces %s on %s", last.ID, absence(s.v, last.Node))}
+	return reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, describeAbsentNode(s.v, last.Node))
 }
 
-// tellAway has the service say which of its slots wait for their nodes. What a rollout ended with tells more, and so does that there is no room.
-func (s *stackRun) tellAway(name string, svc *state.Service) {
+// reportAwaitedNodes sets the service's reason to the nodes it waits for. Rollout and placement
+// failures take precedence.
+func (s *serviceRun) reportAwaitedNodes(svc *state.Service) {
 	was := svc.Reason
+	pausedOtherwise := svc.Step == state.StepPaused && was.ID != rollout.ReasonAway
 	switch {
-	case svc.Bad != "" || len(s.nowhere) > 0 || svc.Step == state.StepPaused && was.ID != rollout.ReasonAway:
-	case s.away.why.ID != "":
-		if svc.Reason = s.away.why; was != svc.Reason {
-			s.step(Step{Action: ActRefuse, Service: name, Revision: svc.Revision, Reason: svc.Reason})
+	case svc.Bad != "" || len(s.unplacedSlots) > 0 || pausedOtherwise:
+	case s.loss.why.ID != "":
+		if svc.Reason = s.loss.why; was != svc.Reason {
+			s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Reason})
 		}
 	case rollout.Awaits(was) && svc.Step != state.StepPaused:
 		svc.Reason = state.Reason{}
 	}
 }
 
-// passedOver says whether a rollout ended without a slot whose node was gone, and it is back with a task of a spec before.
-func passedOver(slots []rollout.Slot) bool {
+// hasSkippedSlot reports whether a node that missed a rollout has returned with an outdated task.
+func hasSkippedSlot(slots []rollout.Slot) bool {
 	return slices.ContainsFunc(slots, func(slot rollout.Slot) bool {
-		return !slot.Extra && !slot.Away && slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool { return t.Desired != state.DesiredStop && !t.Current })
+		return !slot.Extra && !slot.Away &&
+			slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool {
+				return t.Desired != state.DesiredStop && !t.Current
+			})
 	})
 }
 

@@ -16,91 +16,97 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Host ports for ports that name none are chosen from this range, as Swarm does.
+// Unspecified host ports are allocated from this range, as in Swarm.
 const (
 	firstPort = 30000
 	lastPort  = 32767
 )
 
-// Where tasks of a service failed so often so lately, a new one goes only when no other node takes it, as in Swarm.
+// A node with this many recent failures of a service is its last choice, as in Swarm.
 const (
-	manyFailures = 5
-	lately       = 5 * time.Minute
+	manyFailures  = 5
+	failureWindow = 5 * time.Minute
 )
 
-// board is the nodes with the tasks that are on them, and those that this plan puts there.
+// board returns the scheduler state, including this plan's placements.
 func (d *decision) board() *schedule.Board {
 	if d.placed == nil {
-		d.placed = d.index().onNodes().board
+		d.placed = d.index().taskIndex().board
 		d.placed.Try()
 	}
 	return d.placed
 }
 
-// node is a node as the scheduler sees it; nil = there is none of that id.
+// node returns the scheduler's view of a node, or nil.
 func (d *decision) node(id string) *schedule.Node { return d.index().node(id) }
 
-// held are the tasks of a slot, with the nodes that they are on, but for those that are over.
-func (s *stackRun) held(key string, slot int) []schedule.Held {
+// slotOccupants returns the unfinished tasks of a slot with their nodes.
+func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
 	var out []schedule.Held
 	for _, t := range s.v.TasksIn(state.SlotKey(key, slot)) {
-		if s.dry != nil && s.preempted[key] && s.dry.gone[t.Value.ID] { // another one has its room
+		if s.dry != nil && s.preempted[key] && s.dry.gone[t.Value.ID] { // already preempted
 			continue
 		}
 		if spec, ok := s.spec(t.Value.Spec); ok && t.Value.Ended.IsZero() {
-			out = append(out, schedule.Held{Node: t.Value.Node, Spec: spec, Leaving: t.Value.Desired == state.DesiredStop})
+			out = append(out, schedule.Held{
+				Node:    t.Value.Node,
+				Spec:    spec,
+				Leaving: t.Value.Desired == state.DesiredStop,
+			})
 		}
 	}
 	return out
 }
 
-// home is the node that holds the slot's local data.
-func (s *stackRun) home(target *manifest.Service, slot int) string {
+// homeNode is the node that holds the slot's local data.
+func (s *serviceRun) homeNode(target *manifest.Service, slot int) string {
 	if vol := s.homeVolume(target, slot); vol != nil {
 		return vol.Node
 	}
 	return ""
 }
 
-// homeVolume is the first of the slot's local data; nil = it has none. Services, and slots, that name one volume are where it is, also if this plan places the first of
-// them. Where several nodes have it, as when a service with a task on each shares it, a slot stays where it was. A node that was removed still holds what it had.
-func (s *stackRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
-	if everywhere(target) {
-		return nil // a slot of it is that of a node
+// homeVolume returns the first volume that binds a slot to a node, or nil. Slots that share a
+// volume go to the same node, even within one plan. If several nodes have it, the slot stays where
+// it is. A removed node still counts.
+func (s *serviceRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
+	if isGlobal(target) {
+		return nil // its slots are bound to nodes anyway
 	}
 	for i := range target.Containers {
 		c := &target.Containers[i]
-		all := dataKey(manifest.MountAnonymous, SlotVolumes(s.name, c.Name, slot)) // those of the image, too, which its node knows of
-		if id := s.holder(target, slot, all); id != "" {
+		all := dataKey(manifest.MountAnonymous, SlotVolumes(s.name, c.Name, slot)) // includes the image's volumes
+		if id := s.nodeHolding(target, slot, all); id != "" {
 			for _, e := range s.v.Volumes.Below(id + "/" + all) {
 				return &e.Value
 			}
 		}
 		for _, m := range c.Mounts {
-			if !m.Local() || m.Kind == manifest.MountVolume && s.remote(m.Source) {
+			if !m.Local() || m.Kind == manifest.MountVolume && s.isRemoteVolume(m.Source) {
 				continue
 			}
 			name := dataKey(m.Kind, VolumeName(s.name, c.Name, slot, m))
-			id := s.holder(target, slot, name)
+			id := s.nodeHolding(target, slot, name)
 			if e, ok := s.v.Volumes.Get(id + "/" + name); ok {
 				return &e.Value
 			}
 			if id != "" {
-				return s.stored[id+"/"+name]
+				return s.newVolumes[id+"/"+name]
 			}
 		}
 	}
 	return nil
 }
 
-// dataKey is what keys of volumes have in common on all nodes.
+// dataKey is a volume's key without the node.
 func dataKey(kind manifest.MountKind, name string) string {
 	return strings.TrimPrefix(state.VolumeKey("", kind, name), "/")
 }
 
-// holder is the node that has data: of several the one that the slot is on, or else the first; empty = there is none. What this plan records counts.
-func (s *stackRun) holder(target *manifest.Service, slot int, data string) string {
-	have, here := s.index().data().nodes[data], s.storing[data]
+// nodeHolding returns a node that has the data, preferring the slot's current node, or "". Volumes
+// recorded by this plan count.
+func (s *stackRun) nodeHolding(target *manifest.Service, slot int, data string) string {
+	have, here := s.index().volumeIndex().nodes[data], s.newVolumeNodes[data]
 	if len(have)+len(here) == 0 {
 		return ""
 	}
@@ -118,7 +124,7 @@ func (s *stackRun) holder(target *manifest.Service, slot int, data string) strin
 	return min(have[0].name, here[0].name)
 }
 
-func holders(v *state.View) []string {
+func nodesWithData(v *state.View) []string {
 	set := map[string]bool{}
 	for _, e := range v.Volumes.All() {
 		set[e.Value.Node] = true
@@ -126,35 +132,37 @@ func holders(v *state.View) []string {
 	return state.Keys(set)
 }
 
-// volumes records the local data of a new task with its node, before the task first starts: from then on the slot belongs there.
-func (s *stackRun) volumes(node string, target *manifest.Service, slot int) state.Item {
+// recordVolumes records a new task's local data before the task starts, which binds the slot to the
+// node.
+func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot int) state.Item {
 	var item state.Item
 	for i := range target.Containers {
 		c := &target.Containers[i]
 		for _, m := range c.Mounts {
-			if !m.Local() || m.Kind == manifest.MountVolume && s.remote(m.Source) {
+			if !m.Local() || m.Kind == manifest.MountVolume && s.isRemoteVolume(m.Source) {
 				continue
 			}
 			name := VolumeName(s.name, c.Name, slot, m)
 			id := state.VolumeKey(node, m.Kind, name)
-			v := state.Volume{Name: name, Kind: m.Kind, Stack: s.name, Node: node, Own: owns(s.declares, m)}
+			v := state.Volume{Name: name, Kind: m.Kind, Stack: s.name, Node: node, Own: ownsData(s.declarations, m)}
 			e, known := s.v.Volumes.Get(id)
-			if known && !e.Value.Orphan && (e.Value.Own || !v.Own) || s.volumed[id] {
-				continue // of stacks that share it, it is the first one's that says that it is its own
+			recorded := known && !e.Value.Orphan && (e.Value.Own || !v.Own)
+			if recorded || s.changedVolumes[id] {
+				continue // a shared volume belongs to the first stack that declares it
 			}
-			s.volumed[id] = true
+			s.changedVolumes[id] = true
 			if m.Kind == manifest.MountAnonymous {
 				v.Service, v.Slot = target.Name, slot
 			}
-			s.stored[id] = &v
-			countIn(s.storing, dataKey(m.Kind, name), node, 1)
+			s.newVolumes[id] = &v
+			countIn(s.newVolumeNodes, dataKey(m.Kind, name), node, 1)
 			item = append(item, state.Set(id, v))
 		}
 	}
 	return item
 }
 
-// stackOf is what the stack declared beside its services when a service had a spec.
+// stackOf returns the stack-level declarations of the release in which a service had the spec.
 func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 	if s.release.Services[service] == spec {
 		return &s.release.Stack
@@ -162,13 +170,16 @@ func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 	return &s.v.ReleaseOf(&s.next, service, spec).Stack
 }
 
-// remote says whether a volume is not of the node that mounts it, as one on a file server.
-func (s *stackRun) remote(volume string) bool {
-	return slices.ContainsFunc(cmp.Or(s.declares, &s.release.Stack).Volumes, func(v manifest.Volume) bool { return v.Name == volume && !v.Local() })
+// isRemoteVolume reports whether a volume is on a file server.
+func (s *serviceRun) isRemoteVolume(volume string) bool {
+	return slices.ContainsFunc(cmp.Or(s.declarations, &s.release.Stack).Volumes, func(v manifest.Volume) bool {
+		return v.Name == volume && !v.Local()
+	})
 }
 
-// VolumeName names the data of a mount within its kind: a named volume by its real name, an anonymous one by its container's slot and target, a data path by
-// stack and path, a bind by its path.
+// VolumeName names the data of a mount within its kind: a named volume by its real name, an
+// anonymous one by its container's slot and target, a data path by stack and path, a bind by its
+// path.
 func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 	switch m.Kind {
 	case manifest.MountAnonymous:
@@ -179,12 +190,12 @@ func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 	return m.Source
 }
 
-// SlotVolumes is what the names of all anonymous volumes of a container in a slot begin with.
+// SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.
 func SlotVolumes(stack, container string, slot int) string {
 	return stack + "/" + container + "." + strconv.Itoa(slot) + "/"
 }
 
-// hostPorts chooses a host port for each published port that names none, and keeps it for good.
+// hostPorts allocates a host port for each port that specifies none, keeping earlier allocations.
 func (s *stackRun) hostPorts(have map[string]uint16, target *manifest.Service) map[string]uint16 {
 	var out map[string]uint16
 	for _, p := range target.Ports {
@@ -203,9 +214,9 @@ func (s *stackRun) hostPorts(have map[string]uint16, target *manifest.Service) m
 	return out
 }
 
-// freePort is the lowest port of the range that nobody has, 0 when all are taken.
+// freePort returns the lowest unused port of the range, or 0.
 func (d *decision) freePort() uint16 {
-	used := d.index().served().ports
+	used := d.index().serviceIndex().ports
 	for p := uint16(firstPort); p <= lastPort; p++ {
 		if used[p] == 0 && !d.ports[p] {
 			return p
@@ -214,39 +225,44 @@ func (d *decision) freePort() uint16 {
 	return 0
 }
 
-// noPlace says whether a reason is why a task can't be made anywhere.
-func noPlace(why state.Reason) bool {
+// isUnschedulable reports whether a reason explains why a task cannot be created.
+func isUnschedulable(why state.Reason) bool {
 	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse
 }
 
-// unplaced says whether a rollout stopped since a task had no place, and not since one failed.
-func unplaced(svc *state.Service) bool {
-	return svc.Step == state.StepPaused && noPlace(svc.Reason) && len(svc.Failed) == 0
+// isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
+func isPausedForPlacement(svc *state.Service) bool {
+	return svc.Step == state.StepPaused && isUnschedulable(svc.Reason) && len(svc.Failed) == 0
 }
 
-// refuse records why a task has no place. It is told once, not at each try, and of several slots the first one's is: those of others may differ, and would take turns.
-func (s *stackRun) refuse(name string, svc *state.Service, slot int, why state.Reason) {
-	if s.nowhere == nil {
-		s.nowhere = map[int]bool{}
+// recordUnplaced records why a slot has no node. It emits one event per change, and keeps the first
+// slot's reason so that reasons do not alternate.
+func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reason) {
+	if s.unplacedSlots == nil {
+		s.unplacedSlots = map[int]bool{}
 	}
-	told := len(s.nowhere) > 0 && noPlace(svc.Reason)
-	s.nowhere[slot] = true
-	s.noteNowhere(s.key, slot)
-	lost := len(s.away.lost[slot]) > 0
-	s.away.nowhere = s.away.nowhere || lost
-	if told || svc.Reason == why && s.dry == nil || lost && svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway {
+	told := len(s.unplacedSlots) > 0 && isUnschedulable(svc.Reason)
+	s.unplacedSlots[slot] = true
+	s.noteUnplaced(s.key, slot)
+	lost := len(s.loss.lost[slot]) > 0
+	s.loss.unplaced = s.loss.unplaced || lost
+	repeated := svc.Reason == why && s.dry == nil
+	awaitsNode := lost && svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway
+	if told || repeated || awaitsNode {
 		return
 	}
 	svc.Reason = why
-	s.step(Step{Action: ActRefuse, Service: name, Revision: svc.Revision, Reason: why})
+	s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: why})
 }
 
-// giveUpPlacing ends a rollout that finds no place for a task until the deadline: it goes back where it can and that helps, else it is paused, and goes on as soon as there is
-// room. What a node that is gone leaves without a place is no fault of the revision: that never goes back for it. moved = this plan changes tasks of
-// the service already: it goes back with the next one. It says whether the rollout ended.
-func (s *stackRun) giveUpPlacing(name string, svc *state.Service, target *manifest.Service, moved bool) bool {
-	waits := svc.Step == state.StepPaused // for room, also for the spec before
-	if len(s.nowhere) == 0 || svc.Step == state.StepDone || waits && (!unplaced(svc) || s.dry != nil) {
+// checkPlacementDeadline handles a rollout that is still unplaced at its deadline. It rolls back if
+// that would help, and otherwise pauses until there is room. Node loss never causes a rollback.
+// moved is set if this plan already changes the service's tasks. The result reports whether the
+// rollout ended.
+func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest.Service, moved bool) bool {
+	waits := svc.Step == state.StepPaused // already paused for placement
+	staysPaused := waits && (!isPausedForPlacement(svc) || s.dry != nil)
+	if len(s.unplacedSlots) == 0 || svc.Step == state.StepDone || staysPaused {
 		return false
 	}
 	policy := target.Update
@@ -254,31 +270,33 @@ func (s *stackRun) giveUpPlacing(name string, svc *state.Service, target *manife
 		policy = target.Rollback
 	}
 	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) {
-		s.plan.wake(s.name, end)
+		s.plan.wakeAt(s.name, end)
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
 	back = back && !mustNotDowngrade(s.v, s.key, svc, target)
-	if back && !s.away.nowhere && svc.Step != state.StepRollback && s.canRollBack(*svc) && s.hadPlace(name, svc) {
-		if moved { // as the disruption budget of this spec allows, and that of the one before may not
-			s.plan.wake(s.name, s.now.Log)
+	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
+	if back && updateAtFault && s.canRollBack(*svc) && s.wouldStableFit(svc) {
+		if moved { // those changes used this spec's disruption budget; roll back in the next plan
+			s.plan.wakeAt(s.name, s.now.Log)
 			return false
 		}
-		s.rollback(name, svc)
+		s.rollback(svc)
 		return false
 	}
 	if waits {
 		return false
 	}
 	svc.Step, svc.Failed = state.StepPaused, nil
-	if s.away.nowhere {
-		svc.Reason.ID = rollout.ReasonAway // so that it goes on when there is room, or the node is back
+	if s.loss.unplaced {
+		svc.Reason.ID = rollout.ReasonAway // resumes when there is room or the node returns
 	}
 	return true
 }
 
-// moved names data of a service that are elsewhere as its stack declares them now, though the service itself is the same; empty = there are none.
-func moved(was, next *manifest.Stack, spec *manifest.Service) string {
+// relocatedData names a mount whose location differs between two versions of a stack, or returns
+// "".
+func relocatedData(was, next *manifest.Stack, spec *manifest.Service) string {
 	options := func(st *manifest.Stack, volume string) map[string]string {
 		if i := slices.IndexFunc(st.Volumes, func(v manifest.Volume) bool { return v.Name == volume }); i >= 0 {
 			return st.Volumes[i].Options
@@ -302,8 +320,8 @@ func moved(was, next *manifest.Stack, spec *manifest.Service) string {
 	return ""
 }
 
-// Move is the change that replaces the tasks of those services whose data are elsewhere in the release that their stack follows now. Without it a task would find them
-// there when it happens to start again, maybe much later, and others of its service would still write to the old place.
+// Move returns the changes that restart unchanged services whose data has a new location in the
+// release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
 func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {
 	if stack.Applied == nil {
 		return nil
@@ -312,8 +330,9 @@ func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) st
 	for _, name := range to.Names() {
 		e, ok := v.Services.Get(state.ServiceKey(stack.Name, name))
 		spec, known := v.Specs.Get(to.Services[name])
-		if !ok || !known || e.Value.Target != to.Services[name] || spec.Value.Service.Job() ||
-			moved(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
+		specChanged := !ok || !known || e.Value.Target != to.Services[name]
+		if specChanged || spec.Value.Service.Job() ||
+			relocatedData(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
 			continue
 		}
 		next := e.Value
@@ -326,7 +345,7 @@ func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) st
 
 // placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
 // That keeps node-local ports and cached images in use.
-func (s *stackRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
+func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
 	bound := ask.Node != "" || ask.Home != ""
 	portsCollide := ask.Spec.NetworkMode == "host" && len(ask.Beside) > 0
 	if bound || portsCollide || ask.Spec.Job() {
@@ -335,7 +354,7 @@ func (s *stackRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.P
 	same, oldest := ask, 0
 	for id, e := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
 		t, r := &e.Value, s.v.Reports.Ref(id)
-		failing := r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(lately))
+		failing := r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow))
 		if t.Desired == state.DesiredStop || failing {
 			continue
 		}
@@ -352,7 +371,7 @@ func (s *stackRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.P
 }
 
 // inactiveHome explains that a slot's data is on a drained or paused node. It returns "" otherwise.
-func (s *stackRun) inactiveHome(ask schedule.Ask, slot int) string {
+func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) string {
 	e, _ := s.v.Nodes.Get(ask.Home)
 	status := "drained"
 	if e.Value.Availability == state.Paused && !ask.Stays {
@@ -360,5 +379,6 @@ func (s *stackRun) inactiveHome(ask schedule.Ask, slot int) string {
 	} else if e.Value.Availability != state.Drained {
 		return ""
 	}
-	return fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`", state.SlotKey(s.key, slot), nodeName(s.v, ask.Home), status)
+	return fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
+		state.SlotKey(s.key, slot), nodeName(s.v, ask.Home), status)
 }

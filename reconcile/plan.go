@@ -1,13 +1,15 @@
-// Package reconcile decides: from what Git asks and what nodes report, to what has to change.
+// Package reconcile plans the changes that make the cluster match Git.
 //
-// The flow: [Accept] takes a judged revision and says which stacks follow it, which are blocked and which wait for a person; [Decide] compares what was
-// accepted with the tasks that there are, service by service, through rollout (how many may change now) and schedule (where), and returns a [Plan];
-// [Observe] says which nodes are gone and which are back, after what gossip says; [Preview] is acceptance and decision as a dry run for a plan in a pull
-// request; [Stack] and its siblings in status.go tell what is true of a stack right now. The plan is data: steps for people, and items for the log. Whoever
-// leads proposes the items and calls again when the log moved or the plan's wake time came, until there is nothing to do. It carries an [Index] from one decision to the
-// next, so that each costs what changed.
+// [Accept] decides which stacks follow a reviewed revision. [Decide] compares the accepted releases
+// with the existing tasks, using package rollout for pacing and package schedule for placement.
+// [Observe] turns gossip observations into node records. [Preview] runs Accept and Decide as a dry
+// run, and [StatusOf] derives a stack's status.
 //
-// Everything here is a function of a View and a time. There is no clock, no goroutine and no log.
+// A [Plan] is data: steps for users and items for the Raft log. The leader proposes the items and
+// decides again when the log advances or a wake time arrives. It keeps an [Index] between
+// decisions, so that their cost depends on what changed.
+//
+// Everything is a pure function of a View and a time. There are no clocks, goroutines or logging.
 package reconcile
 
 import (
@@ -18,17 +20,19 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Now is the time that decisions are made at. Log time rules all waits; wall time dates events and ends exemptions.
+// Now is the time of a decision. Waits use log time; events, schedules and exemptions use wall
+// time.
 type Now struct {
 	Log  time.Time
 	Wall time.Time
-	// Led is the log time at which whoever decides began to lead. What leaders before it did last may have been done then. Zero = there was none.
+	// Led is the log time at which this leader was elected. An earlier leader may have acted until
+	// then.
 	Led time.Time
-	// Calendar reads schedules and sync windows, against Wall; nil = nothing runs by a schedule, and no window opens.
+	// Calendar evaluates schedules and sync windows. If it is nil, neither ever fires.
 	Calendar manifest.Calendar
 }
 
-// Action is what a step of a plan does, as people see it.
+// Action is the kind of a plan step.
 type Action string
 
 // The actions.
@@ -42,17 +46,17 @@ const (
 	ActAccept   Action = "accept"   // a stack follows a revision
 	ActBlock    Action = "block"    // a stack may not follow it
 	ActFail     Action = "fail"     // a stack does not render
-	ActWait     Action = "wait"     // for a person's word
-	ActRollback Action = "rollback" // a service or stack goes back
+	ActWait     Action = "wait"     // for approval, a sync window or another stack
+	ActRollback Action = "rollback" // a service or stack
 	ActFinish   Action = "finish"   // a rollout ended
 	ActRefuse   Action = "refuse"   // a task has no place to run
-	ActGone     Action = "gone"     // a node is not heard any more
-	ActReturn   Action = "return"   // a node is heard again
-	ActStuck    Action = "stuck"    // a node is heard, and the log does not reach it
-	ActScale    Action = "scale"    // a service has more or fewer tasks from now on, by what was measured
+	ActGone     Action = "gone"     // a node became unreachable
+	ActReturn   Action = "return"   // a node is reachable again
+	ActStuck    Action = "stuck"    // a live node does not replicate the log
+	ActScale    Action = "scale"    // autoscaling changed the replica count
 )
 
-// Cause is what a step comes from. Policy at the plan gate judges only what a revision, a prune or a person caused.
+// Cause is the origin of a step. Policy does not evaluate steps caused by healing.
 type Cause string
 
 // The causes.
@@ -72,12 +76,12 @@ type Step struct {
 	Service  string            `json:"service,omitempty"`
 	Task     string            `json:"task,omitempty"`
 	Node     string            `json:"node,omitempty"`     // id
-	NodeName string            `json:"nodeName,omitempty"` // what people call it; only dry runs have it
-	Volume   string            `json:"volume,omitempty"`   // the name of data that go with the stack or service
+	NodeName string            `json:"nodeName,omitempty"` // dry runs only
+	Volume   string            `json:"volume,omitempty"`   // a volume deleted with the stack or service
 	Revision manifest.Revision `json:"revision,omitzero"`
 	Reason   state.Reason      `json:"reason,omitzero"`
 	Fields   []manifest.Change `json:"fields,omitempty"`
-	// Places are where the tasks of a service that are made or replaced would go; only dry runs have them, and only where there is more than one node.
+	// Places lists the nodes of the new tasks. Only dry runs on several nodes set it.
 	Places []Placement `json:"places,omitempty"`
 	// Warnings lists the risks of this step. Only dry runs have them.
 	Warnings []state.Reason `json:"warnings,omitempty"`
@@ -86,24 +90,24 @@ type Step struct {
 // Placement is a task of a service with its node.
 type Placement struct {
 	Slot int    `json:"slot"`
-	Node string `json:"node,omitempty"` // id; empty = there is no place for it
+	Node string `json:"node,omitempty"` // ID; empty if no node fits
 	Name string `json:"name,omitempty"` // of the node
-	From string `json:"from,omitempty"` // name of the node that it leaves, where that is another
+	From string `json:"from,omitempty"` // name of the previous node, if it differs
 }
 
 // Plan is what has to change, and why.
 type Plan struct {
 	Steps []Step       `json:"steps"`
 	Items []state.Item `json:"-"`
-	// Wakes tells for each stack that was decided when time alone changes the answer; a stack that is not in it waits for a change only.
+	// Wakes holds, by stack, when to decide again even if nothing changes.
 	Wakes map[string]time.Time `json:"-"`
 }
 
-// Empty says that there is nothing to do.
+// Empty reports whether the plan changes nothing.
 func (p *Plan) Empty() bool { return len(p.Items) == 0 }
 
-// wake asks to decide a stack again at that time, or earlier.
-func (p *Plan) wake(stack string, at time.Time) {
+// wakeAt requests a new decision for a stack no later than the given time.
+func (p *Plan) wakeAt(stack string, at time.Time) {
 	if at.IsZero() {
 		return
 	}
@@ -115,8 +119,8 @@ func (p *Plan) wake(stack string, at time.Time) {
 	}
 }
 
-// Commands cuts the plan's items into log entries that stand alone, with the events that tell of its steps. The commands carry the term that they were decided
-// in, so that a leader that lost its term writes nothing.
+// Commands splits the plan's items and events into independent log entries. They carry the leader's
+// term, so a deposed leader writes nothing.
 func (p *Plan) Commands(term uint64, index uint64, now Now) []state.Command {
 	var out []state.Command
 	var items []state.Item
@@ -146,8 +150,17 @@ func (p *Plan) Commands(term uint64, index uint64, now Now) []state.Command {
 func (p *Plan) events(now Now) []state.Item {
 	var out []state.Item
 	for i, s := range p.Steps {
-		e := state.Event{Time: now.Wall.UTC(), Kind: string(s.Action), Source: s.Source, Stack: s.Stack, Service: s.Service, Task: s.Task, Revision: s.Revision, Reason: s.Reason}
-		if s.Volume != "" { // an event has no other place for its name
+		e := state.Event{
+			Time:     now.Wall.UTC(),
+			Kind:     string(s.Action),
+			Source:   s.Source,
+			Stack:    s.Stack,
+			Service:  s.Service,
+			Task:     s.Task,
+			Revision: s.Revision,
+			Reason:   s.Reason,
+		}
+		if s.Volume != "" { // events have no volume field
 			e.Reason.Message = fmt.Sprintf("volume %s on %s, %s", s.Volume, s.Node, s.Reason.Message)
 		}
 		out = append(out, state.Item{state.Set(state.EventKey(now.Log, i), e)})
@@ -158,4 +171,18 @@ func (p *Plan) events(now Now) []state.Item {
 // reasonf builds a reason with a formatted message.
 func reasonf(id, format string, args ...any) state.Reason {
 	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
+}
+
+// taskStep builds the step for an action on one task.
+func taskStep(action Action, cause Cause, t *state.Task, why state.Reason) Step {
+	return Step{
+		Action:   action,
+		Cause:    cause,
+		Stack:    t.Stack,
+		Service:  t.Service,
+		Task:     t.ID,
+		Node:     t.Node,
+		Revision: t.Revision,
+		Reason:   why,
+	}
 }

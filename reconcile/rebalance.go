@@ -1,18 +1,17 @@
 package reconcile
 
 import (
-	"fmt"
-
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file moves running tasks of services that ask for it to where they are spread more evenly, as after a node joined or came back.
+// This file spreads tasks more evenly, for services that opt in.
 //
-// A plan moves one task at most, where nothing is missing, in the order of its service's update policy, and over all services few move at once. What counts is how the tasks
-// would be spread once all that is under way has ended. A move improves that by two at least, so that moving comes to an end. Nothing moves that has local data or is exclusive.
+// A plan moves at most one task, of a fully healthy service, in the order of its update policy. The
+// spread is measured as it will be after all moves in progress. Each move must close a gap of at
+// least two tasks, so rebalancing terminates. Exclusive tasks and tasks with local data never move.
 
 // ReasonRebalanced is given when a task moves for a more even spread.
 const ReasonRebalanced = "task.rebalanced"
@@ -20,15 +19,15 @@ const ReasonRebalanced = "task.rebalanced"
 // maxRebalance bounds the tasks that move at once, over all services.
 const maxRebalance = 3
 
-// evenBoard is the nodes with the tasks that will be on them once those that are replaced have left.
-type evenBoard struct {
+// projectedBoard is the scheduler state after all replacements in progress have finished.
+type projectedBoard struct {
 	*schedule.Board
-	newest map[string]stand // of each slot
-	moving int              // slots that have a task besides the one that was moved
+	newest map[string]slotPosition // of each slot
+	moving int                     // slots with a move in progress
 }
 
-// stand is where the newest task of a slot is.
-type stand struct {
+// slotPosition is where the newest task of a slot is.
+type slotPosition struct {
 	node, service string
 	gen           int
 	spec          *manifest.Service
@@ -36,31 +35,36 @@ type stand struct {
 
 func slotKey(t state.Task) string { return state.SlotKey(t.Key(), t.Slot) }
 
-// evened is the board of what the view says, without what a plan does.
-func (ix *Index) evened() *evenBoard {
-	if ix.even != nil {
-		return ix.even
+// projection returns the projected board of the view, without the current plan's changes.
+func (ix *Index) projection() *projectedBoard {
+	if ix.projected != nil {
+		return ix.projected
 	}
-	ix.even = &evenBoard{Board: schedule.NewBoard(ix.nodes(), schedule.Options{}), newest: map[string]stand{}}
+	ix.projected = &projectedBoard{
+		Board:  schedule.NewBoard(ix.nodes(), schedule.Options{}),
+		newest: map[string]slotPosition{},
+	}
 	last := ""
 	for _, t := range ix.v.Tasks.All() {
 		slot := slotKey(t.Value)
-		if _, counted := ix.even.newest[slot]; slot != last && !counted { // tasks of api.1 may come between those of a slot of api
-			ix.even.count(ix, ix.v, slot, 1)
+		// tasks of service api.1 can sort between those of api
+		if _, counted := ix.projected.newest[slot]; slot != last && !counted {
+			ix.projected.count(ix, ix.v, slot, 1)
 		}
 		last = slot
 	}
-	return ix.even
+	return ix.projected
 }
 
-// count counts a slot, as it is in a view.
-func (e *evenBoard) count(ix *Index, v *state.View, slot string, by int) {
-	var newest stand
+// count adds or subtracts a slot as it is in v.
+func (e *projectedBoard) count(ix *Index, v *state.View, slot string, by int) {
+	var newest slotPosition
 	tasks, moved := 0, false
 	for _, t := range v.TasksIn(slot) {
 		tasks++
-		if spec := ix.spec(t.Value.Spec); spec != nil && t.Value.Desired != state.DesiredStop && (newest.spec == nil || t.Value.Gen >= newest.gen) {
-			newest, moved = stand{t.Value.Node, t.Value.Key(), t.Value.Gen, spec}, t.Value.Why.ID == ReasonRebalanced
+		if spec := ix.spec(t.Value.Spec); spec != nil && t.Value.Desired != state.DesiredStop &&
+			(newest.spec == nil || t.Value.Gen >= newest.gen) {
+			newest, moved = slotPosition{t.Value.Node, t.Value.Key(), t.Value.Gen, spec}, t.Value.Why.ID == ReasonRebalanced
 		}
 	}
 	if moved && tasks > 1 {
@@ -77,24 +81,28 @@ func (e *evenBoard) count(ix *Index, v *state.View, slot string, by int) {
 	}
 }
 
-// rebalance moves one task of a service that is as it should be, if that is worth it.
-func (s *stackRun) rebalance(name string, svc *state.Service, target *manifest.Service, slots []rollout.Slot) state.Item {
-	if !target.Placement.Rebalance || target.Exclusive || target.Job() || everywhere(target) || svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != "" || s.dry != nil ||
-		s.denied().ID != "" {
+// rebalance moves one task of a settled service if that improves the spread.
+func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slots []rollout.Slot) state.Item {
+	immovable := target.Exclusive || target.Job() || isGlobal(target)
+	unsettled := svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != ""
+	if !target.Placement.Rebalance || immovable || unsettled || s.dry != nil ||
+		s.policyDenial().ID != "" {
 		return nil
 	}
 	for _, slot := range slots {
 		if slot.Extra || slot.Away || len(slot.Tasks) != 1 {
 			return nil
 		}
-		if t := slot.Tasks[0]; !t.Current || t.Done.IsZero() || t.Desired != state.DesiredRun || !t.Report.Ready() || s.displaced[t.ID] != "" {
+		t := slot.Tasks[0]
+		notReady := t.Done.IsZero() || t.Desired != state.DesiredRun || !t.Report.Ready()
+		if !t.Current || notReady || s.displaced[t.ID] != "" {
 			return nil
 		}
 	}
-	if s.seated { // the next plan sees how that is spread
+	if s.createdTask { // the projection lacks this plan's new task
 		return nil
 	}
-	even := s.index().evened()
+	even := s.index().projection()
 	if even.moving >= maxRebalance {
 		return nil
 	}
@@ -104,7 +112,9 @@ func (s *stackRun) rebalance(name string, svc *state.Service, target *manifest.S
 	for _, slot := range slots {
 		t := slot.Tasks[0]
 		spec, ok := s.spec(t.Spec)
-		if n := s.node(t.Node); !ok || slot.Held != nil || n == nil || n.Availability != schedule.Active || asked[t.Node] || s.home(target, slot.Number) != "" {
+		n := s.node(t.Node)
+		nodeInactive := n == nil || n.Availability != schedule.Active
+		if !ok || slot.Held != nil || nodeInactive || asked[t.Node] || s.homeNode(target, slot.Number) != "" {
 			continue
 		}
 		asked[t.Node] = true
@@ -119,10 +129,16 @@ func (s *stackRun) rebalance(name string, svc *state.Service, target *manifest.S
 			ask.Instead = []schedule.Held{held}
 		}
 		if s.board().Place(ask).Node == "" {
-			continue // there is no room today
+			continue // no room at the moment
 		}
-		why := state.Reason{ID: ReasonRebalanced, Message: fmt.Sprintf("replaces %s: moving to %s from %s spreads the tasks more evenly", t.ID, nodeName(s.v, to), nodeName(s.v, t.Node))}
-		if item, none := s.seat(name, svc, target, rollout.Move{Verb: rollout.Make, Slot: slot.Number, Ready: !first, Why: why}, to); none.ID == "" {
+		why := reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
+			t.ID, nodeName(s.v, to), nodeName(s.v, t.Node))
+		if item, none := s.assignTask(svc, target, rollout.Move{
+			Verb:  rollout.Make,
+			Slot:  slot.Number,
+			Ready: !first,
+			Why:   why,
+		}, to); none.ID == "" {
 			return item
 		}
 	}

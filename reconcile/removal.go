@@ -14,7 +14,7 @@ import (
 const ReasonPruneWaiting = "prune.waiting"
 
 // unlisted returns the sorted names of the source's stacks that the revision does not contain.
-func (a *accepting) unlisted() []string {
+func (a *acceptance) unlisted() []string {
 	if a.missing != nil {
 		return a.missing
 	}
@@ -31,21 +31,21 @@ func (a *accepting) unlisted() []string {
 	return a.missing
 }
 
-// removed returns the unlisted stacks that may be pruned now. A revision that cannot be read as a
+// prunableStacks returns the unlisted stacks that may be pruned now. A revision that cannot be read as a
 // whole removes nothing.
-func (a *accepting) removed() []string {
-	if a.in.Unsigned != nil || a.broken() != nil {
+func (a *acceptance) prunableStacks() []string {
+	if a.in.Unsigned != nil || a.revisionError() != nil {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(a.unlisted()), func(name string) bool {
 		s := a.v.Stacks.Ref(name).Value
-		return a.pruneOff(s) || len(a.successors(s)) > 0
+		return a.isPruneOff(s) || len(a.successors(s)) > 0
 	})
 }
 
 // successors lists the stacks that cannot be deployed and may be old under a new name. A stack that
 // was already broken before old disappeared from Git is unrelated.
-func (a *accepting) successors(old state.Stack) []string {
+func (a *acceptance) successors(old state.Stack) []string {
 	var out []string
 	for _, f := range a.in.Bundle.Found {
 		next := a.rendered(f.Name)
@@ -60,7 +60,7 @@ func (a *accepting) successors(old state.Stack) []string {
 			sameName := func(o manifest.FoundStack) bool { return o.Name == f.Name && o.Dir != f.Dir }
 			related = neverRan || slices.ContainsFunc(a.in.Bundle.Found, sameName)
 		case next != nil || !known || a.wasSuccessor(old, f.Name):
-			related = neverRan && a.alike(old, next)
+			related = neverRan && a.looksLike(old, next)
 		}
 		if related {
 			out = append(out, f.Name)
@@ -72,7 +72,7 @@ func (a *accepting) successors(old state.Stack) []string {
 
 // wasSuccessor reports whether the removal of old was already waiting for the named stack. Formats
 // before 5 do not record which stack a removal waits for, so every candidate counts.
-func (a *accepting) wasSuccessor(old state.Stack, name string) bool {
+func (a *acceptance) wasSuccessor(old state.Stack, name string) bool {
 	if old.Unlisted {
 		return slices.Contains(old.Successors, name)
 	}
@@ -86,7 +86,7 @@ func awaitsSuccessor(w state.Wanted) bool {
 
 // prune records what happens to each unlisted stack. Decide stops the tasks. The changes go first in
 // the plan, so that a renamed stack is never in the log before its old name is marked.
-func (a *accepting) prune(gone []string) {
+func (a *acceptance) prune(gone []string) {
 	var items []state.Item
 	for _, name := range a.unlisted() {
 		e := a.v.Stacks.Ref(name)
@@ -121,16 +121,24 @@ func isSameRemoval(old, next state.Wanted) bool {
 }
 
 // markRetained keeps an unlisted stack, because pruning is off or it may have been renamed.
-func (a *accepting) markRetained(s *state.Stack, successors []string) Step {
-	if a.pruneOff(*s) {
+func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
+	if a.isPruneOff(*s) {
 		if pending := s.Wanted.Removal() || awaitsSuccessor(s.Wanted); pending && s.Applied != nil {
-			s.Wanted = state.Wanted{Revision: s.Applied.Revision, Release: s.Applied.Release, Decision: state.DecisionAccepted}
+			s.Wanted = state.Wanted{
+				Revision: s.Applied.Revision,
+				Release:  s.Applied.Release,
+				Decision: state.DecisionAccepted,
+			}
 		}
 		return Step{}
 	}
 	why := reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
 		"which cannot be deployed; fix or remove that stack", s.Name, listSome(successors))
-	s.Wanted = state.Wanted{Revision: a.in.Bundle.Revision, Decision: state.DecisionBlocked, Reasons: []state.Reason{why}}
+	s.Wanted = state.Wanted{
+		Revision: a.in.Bundle.Revision,
+		Decision: state.DecisionBlocked,
+		Reasons:  []state.Reason{why},
+	}
 	if a.v.Format >= formatDataSafety {
 		s.Successors = successors
 	}
@@ -138,27 +146,27 @@ func (a *accepting) markRetained(s *state.Stack, successors []string) Step {
 }
 
 // markRemoved starts the removal of a stack, unless policy, a suspension or a gate delays it.
-func (a *accepting) markRemoved(s *state.Stack) Step {
+func (a *acceptance) markRemoved(s *state.Stack) Step {
 	rev := a.in.Bundle.Revision
 	if WentBack(*s) {
 		s.Pinned = nil
 	}
 	if review := a.in.Reviews[s.Name]; review.Deny {
 		s.Wanted = state.Wanted{Revision: rev}
-		review.judge(&s.Wanted)
+		review.applyTo(&s.Wanted)
 		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
 	why := reasonf(ReasonPruned, "removed from Git in %s", rev)
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
-	switch held := a.held(*s, nil); {
+	switch held := a.freezeReason(*s, nil); {
 	case s.Applied == nil:
 	case held != nil:
 		s.Wanted = pending
 		return Step{Action: ActWait, Reason: *held}
-	case a.gated(*s) && !a.yes():
+	case a.isGated(*s) && !a.isApproved():
 		s.Wanted = pending
 		return Step{} // Decide reports what the gate waits for
 	}
-	s.Removing, s.WithVolumes = true, a.withVolumes(*s)
+	s.Removing, s.WithVolumes = true, a.prunesVolumes(*s)
 	return Step{Action: ActRemove, Reason: why}
 }

@@ -63,13 +63,13 @@ func (d *decision) addUnlistedWriters(service string, retained bool) {
 
 // newlyMounted lists the data that the target writes to and the stable spec did not. Services that
 // already ran side by side on the same data share it on purpose.
-func (s *stackRun) newlyMounted(svc *state.Service, target *manifest.Service) []dataMount {
+func (s *serviceRun) newlyMounted(svc *state.Service, target *manifest.Service) []dataMount {
 	if target.ShareData {
 		return nil
 	}
-	data := dataMounts(s.declares, target, nil)
+	data := dataMounts(s.declarations, target, nil)
 	if stable, ok := s.spec(svc.Stable); ok && len(data) > 0 {
-		had := dataMounts(s.declares, stable, nil)
+		had := dataMounts(s.declarations, stable, nil)
 		data = slices.DeleteFunc(data, func(m dataMount) bool { return slices.ContainsFunc(had, m.overlaps) })
 	}
 	return data
@@ -86,7 +86,7 @@ func sharedMount(data, others []dataMount, sameNode bool) (dataMount, bool) {
 }
 
 // dataInUse returns why a task cannot be created on a node yet, or the zero Reason.
-func (s *stackRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
+func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
 	data := s.newlyMounted(svc, target)
 	if len(data) == 0 {
 		return state.Reason{}
@@ -94,7 +94,7 @@ func (s *stackRun) dataInUse(node string, svc *state.Service, target *manifest.S
 	for _, w := range s.unlistedWriters() {
 		ownStack := w.task.Stack == s.name
 		// Within a stack, the handover stops the old task once the new one is ready to start.
-		handedOver := ownStack && !s.release.Stack.PruneOff && !s.absent(w.task.Node)
+		handedOver := ownStack && !s.release.Stack.PruneOff && !s.isNodeAbsent(w.task.Node)
 		sibling := ownStack && (s.release.Services[w.task.Service] != "" || target.Job())
 		goneAfterPlan := s.dry != nil && !w.retained
 		if handedOver || sibling || goneAfterPlan {
@@ -106,9 +106,11 @@ func (s *stackRun) dataInUse(node string, svc *state.Service, target *manifest.S
 		}
 		if w.retained {
 			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s; "+
-				"remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Key(), m.target, w.task.Stack)
+				"remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Key(), m.target,
+				w.task.Stack)
 		}
-		return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", w.task.ID, m.target)
+		return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s",
+			w.task.ID, m.target)
 	}
 	return state.Reason{}
 }

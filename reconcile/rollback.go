@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,9 +12,10 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds how services and stacks go back to what ran well before.
+// This file rolls services and stacks back to their stable versions.
 
-// Abort is the change that takes a service back to its stable spec because a person says so, with its stack where that is what goes back; empty = there is nothing to abort.
+// Abort returns the change that rolls a service back at a user's request, and its stack too with
+// rollback: stack. It is empty if there is nothing to abort.
 func Abort(v *state.View, stack, service string, why state.Reason, now time.Time) state.Item {
 	key := state.ServiceKey(stack, service)
 	st, _ := v.Stacks.Get(stack)
@@ -32,13 +32,13 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 	rollout.GoBack(&e.Value, &target.Value.Service, tasksOf(v, key), now)
 	item := state.Item{state.Put(key, e.Version, e.Value)}
 	if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Stack.RollbackStack && st.Value.Back == nil {
-		st.Value.Back = backFor(service, why)
+		st.Value.Back = stackRollbackReason(service, why)
 		item = append(item, state.Put(stack, st.Version, st.Value))
 	}
 	return item
 }
 
-// tasksOf are the tasks of a service on nodes that are there, with what these said of them.
+// tasksOf returns a service's tasks on reachable nodes, with their reports.
 func tasksOf(v *state.View, key string) []rollout.Task {
 	var out []rollout.Task
 	for _, e := range v.TasksOf(key) {
@@ -50,13 +50,14 @@ func tasksOf(v *state.View, key string) []rollout.Task {
 	return out
 }
 
-// backFor is why a whole stack goes back: one of its services did.
-func backFor(service string, why state.Reason) *state.Reason {
+// stackRollbackReason attributes a stack's rollback to the service that failed.
+func stackRollbackReason(service string, why state.Reason) *state.Reason {
 	return &state.Reason{ID: why.ID, Message: service + ": " + why.Message}
 }
 
-// whyBack is why a service does not run what Git wants, as the stack's outcome has it: its own reason has told since why a task had no place.
-func (s *stackRun) whyBack(name string, svc state.Service) state.Reason {
+// rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
+// Before format 5, only the stack's outcome has it.
+func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
 	switch o := s.next.Outcome; {
 	case svc.Bad == "":
 		return state.Reason{}
@@ -65,7 +66,7 @@ func (s *stackRun) whyBack(name string, svc state.Service) state.Reason {
 	case o.Kind != state.RolledBack:
 		return svc.Reason
 	default:
-		return state.Reason{ID: o.Reason.ID, Message: strings.TrimPrefix(o.Reason.Message, name+": ")}
+		return state.Reason{ID: o.Reason.ID, Message: strings.TrimPrefix(o.Reason.Message, s.service+": ")}
 	}
 }
 
@@ -73,20 +74,30 @@ func (s *stackRun) canRollBack(svc state.Service) bool {
 	return canRollBack(s.index(), s.entry.Value, svc)
 }
 
-// canRollBack says whether a service of a stack has a stable spec, other than its target, that may run again.
+// canRollBack reports whether a service has a different stable spec that policy still allows.
 func canRollBack(ix *Index, stack state.Stack, svc state.Service) bool {
 	return svc.Stable != "" && svc.Stable != svc.Target && stack.Banned == nil && ix.spec(svc.Stable) != nil
 }
 
-// hadPlace says whether the spec before does without what this one finds no place for: it has no such slot, a task in it, or room for one. Else something took the room from
-// both, as a drained node or a more important service does, and to go back would not bring it.
-func (s *stackRun) hadPlace(name string, svc *state.Service) bool {
+// wouldStableFit reports whether a rollback would help an unplaced slot: the stable spec does not
+// need the slot, still has a task in it, or fits. After a drain or a preemption, neither spec may
+// fit.
+func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 	stable, known := s.spec(svc.Stable)
-	for _, slot := range state.Keys(s.nowhere) {
-		if !known || !everywhere(stable) && slot > svc.Replicas(stable) || slices.ContainsFunc(s.held(s.key, slot), func(h schedule.Held) bool { return !h.Leaving }) {
+	for _, slot := range state.Keys(s.unplacedSlots) {
+		newSlot := known && !isGlobal(stable) && slot > svc.Replicas(stable)
+		if !known || newSlot || slices.ContainsFunc(s.slotOccupants(s.key, slot), func(h schedule.Held) bool {
+			return !h.Leaving
+		}) {
 			return true
 		}
-		ask := schedule.Ask{Service: s.key, Home: s.home(stable, slot), Node: s.pins[slot], Spec: stable, Platforms: s.index().platforms(svc.Stable)}
+		ask := schedule.Ask{
+			Service:   s.key,
+			Home:      s.homeNode(stable, slot),
+			Node:      s.slotNodes[slot],
+			Spec:      stable,
+			Platforms: s.index().platforms(svc.Stable),
+		}
 		if s.board().Place(ask).Node != "" {
 			return true
 		}
@@ -94,29 +105,32 @@ func (s *stackRun) hadPlace(name string, svc *state.Service) bool {
 	return false
 }
 
-// goesBack says whether a service goes back because another one failed: its stack goes back as a whole (rollback: stack), or it depends on one that went back, and would meet a version that it was not
-// made for. It prepares the service for that. The hook that runs after a failure has its turn then, and never goes back itself.
-func (s *stackRun) goesBack(name string, svc *state.Service) bool {
-	if s.afterwards(name) || s.entry.Value.Banned != nil || svc.Target != s.release.Services[name] || svc.Bad != "" {
+// prepareJointRollback reports whether the service must roll back with its stack (rollback: stack)
+// or with a dependency, and sets its reason and stable spec if so. The failure hook never rolls
+// back.
+func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
+	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != ""
+	if s.isFailureHook(s.service) || s.entry.Value.Banned != nil || notUpdating {
 		return false
 	}
 	if !s.release.Stack.RollbackStack {
-		other := s.badFor(svc.Target)
+		other := s.rollbackTrigger(svc.Target)
 		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
 			return false
 		}
 		if mustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
 			return false
 		}
-		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: fmt.Sprintf("dependency %s was rolled back", other)}
+		svc.Reason = reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
 		return true
 	}
 	back := s.entry.Value.Back
-	if back == nil || s.next.Stable == nil || s.badFor(svc.Target) == "" { // what failed may have been started again since
+	// the failed service may have been retried
+	if back == nil || s.next.Stable == nil || s.rollbackTrigger(svc.Target) == "" {
 		return false
 	}
 	stable, ok := s.v.Releases.Get(s.next.Stable.Release)
-	was := stable.Value.Services[name]
+	was := stable.Value.Services[s.service]
 	if !ok || was == "" || was == svc.Target || !has(s.v.Specs, was) {
 		return false
 	}
@@ -124,86 +138,80 @@ func (s *stackRun) goesBack(name string, svc *state.Service) bool {
 	return true
 }
 
-// takesBack has the stack go back where a service failed that has nothing to go back to itself, as a job or a new one, and the stack's settings say so.
-func (s *stackRun) takesBack(name string, svc *state.Service, target *manifest.Service) {
+// requestStackRollback triggers rollback: stack for a failed job or new service, which cannot roll
+// back by itself.
+func (s *serviceRun) requestStackRollback(svc *state.Service, target *manifest.Service) {
 	alone := target.Job() || svc.Stable == "" && target.Update.FailureAction != manifest.ActionPause
-	if alone && !s.afterwards(name) && svc.Step == state.StepPaused && len(svc.Failed) > 0 && s.release.Stack.RollbackStack && s.next.Back == nil && s.next.Stable != nil {
-		s.next.Back = backFor(name, svc.Reason)
-		s.plan.wake(s.name, s.now.Log)
+	stackCanRollBack := s.release.Stack.RollbackStack && s.next.Back == nil && s.next.Stable != nil
+	if alone && !s.isFailureHook(s.service) && hasFailed(svc) && stackCanRollBack {
+		s.next.Back = stackRollbackReason(s.service, svc.Reason)
+		s.plan.wakeAt(s.name, s.now.Log)
 	}
 }
 
-// goesAlong takes a service back where another one failed; see [stackRun.goesBack].
-func (s *stackRun) goesAlong(name string, version uint64, svc state.Service, item state.Item) bool {
-	if !s.goesBack(name, &svc) {
-		return false
-	}
-	svc.Along = svc.Step != state.StepPaused || len(svc.Failed) == 0 // else it is a job that failed itself
-	s.rollback(name, &svc)
-	back := svc // so that only a service that goes back is copied to the heap
-	s.services[name] = &back
-	s.plan.Items = append(s.plan.Items, append(item, state.Put(state.ServiceKey(s.name, name), version, svc)))
-	return true
-}
-
-// badFor names a service that failed as the release wants it, and has one with that spec go back with it; empty = there is none.
-func (s *stackRun) badFor(spec string) string {
+// rollbackTrigger returns the failed service that forces a service with this spec to roll back, or
+// "".
+func (s *stackRun) rollbackTrigger(spec string) string {
 	if !s.release.Stack.RollbackStack {
 		target, ok := s.spec(spec)
 		if !ok {
 			return ""
 		}
-		for _, dep := range target.DependsOn { // decided before it
-			if bad := s.will(dep.Service).Bad; bad != "" && bad == s.release.Services[dep.Service] {
+		for _, dep := range target.DependsOn { // dependencies are decided first
+			if bad := s.plannedService(dep.Service).Bad; bad != "" && bad == s.release.Services[dep.Service] {
 				return dep.Service
 			}
 		}
 		return ""
 	}
 	for _, name := range s.names {
-		svc := s.will(name)
-		if s.services[name] == nil { // not decided yet: as the log has it
+		svc := s.plannedService(name)
+		if s.services[name] == nil { // not decided yet, so use the stored state
 			if e := s.v.Services.Ref(state.ServiceKey(s.name, name)); e != nil {
 				svc = &e.Value
 			}
 		}
 		want := s.release.Services[name]
-		if !svc.Along && (svc.Bad == want || svc.Target == want && svc.Step == state.StepPaused && len(svc.Failed) > 0) {
+		failed := svc.Target == want && hasFailed(svc)
+		if !svc.Along && (svc.Bad == want || failed) {
 			return name
 		}
 	}
 	return ""
 }
 
-// rollback makes the stable spec the target again and remembers the bad one, so that it is not tried again until Git changes.
-func (s *stackRun) rollback(name string, svc *state.Service) {
+// rollback makes the stable spec the target again and remembers the bad one, so that it is not
+// tried again until Git changes.
+func (s *serviceRun) rollback(svc *state.Service) {
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {
-		s.next.Back = backFor(name, why)
+		s.next.Back = stackRollbackReason(s.service, why)
 	}
 	from, _ := s.spec(svc.Target)
 	recordRollbackCause(s.v, svc)
-	rollout.GoBack(svc, from, tasksOf(s.v, state.ServiceKey(s.name, name)), s.now.Log)
-	s.step(Step{Action: ActRollback, Cause: CauseRevision, Service: name, Revision: svc.Revision, Reason: why})
-	s.plan.wake(s.name, s.now.Log)
+	rollout.GoBack(svc, from, tasksOf(s.v, s.key), s.now.Log)
+	s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
+	s.plan.wakeAt(s.name, s.now.Log)
 }
 
-// NotUndone says what going back from one release of a stack to another leaves as it is: what jobs did that only the first one has. Empty = none of them ran.
+// NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,
+// or "" if none ran.
 func NotUndone(v *state.View, stack, from, to string) string {
 	was, _ := v.Releases.Get(from)
 	next, _ := v.Releases.Get(to)
 	var did []string
 	for _, name := range was.Value.Names() {
-		if h := was.Value.Stack.Hooks; h != nil && name == h.OnFailure { // what it did is about the failure
+		if h := was.Value.Stack.Hooks; h != nil && name == h.OnFailure { // it only reacted to the failure
 			continue
 		}
 		hash := was.Value.Services[name]
 		spec, ok := v.Specs.Get(hash)
-		if !ok || !spec.Value.Service.Job() || spec.Value.Service.Schedule != nil || next.Value.Services[name] == hash {
+		if !ok || !isOneTimeJob(&spec.Value.Service) || next.Value.Services[name] == hash {
 			continue
 		}
 		for id, t := range v.TasksOf(state.ServiceKey(stack, name)) {
-			if r, _ := v.Reports.Get(id); t.Value.Spec == hash && r.Value.Attempt > 0 && t.Value.Desired != state.DesiredReady {
+			if r, _ := v.Reports.Get(id); t.Value.Spec == hash && r.Value.Attempt > 0 &&
+				t.Value.Desired != state.DesiredReady {
 				did = append(did, name)
 				break
 			}
@@ -221,3 +229,16 @@ func recordRollbackCause(v *state.View, svc *state.Service) {
 		svc.BadReason = svc.Reason
 	}
 }
+
+// rollBackWithOthers rolls the service back if another service's failure requires it.
+func (s *serviceRun) rollBackWithOthers(svc *state.Service) bool {
+	if !s.prepareJointRollback(svc) {
+		return false
+	}
+	svc.Along = !hasFailed(svc) // otherwise it failed itself
+	s.rollback(svc)
+	return true
+}
+
+// hasFailed reports whether a rollout is paused because tasks failed.
+func hasFailed(svc *state.Service) bool { return svc.Step == state.StepPaused && len(svc.Failed) > 0 }

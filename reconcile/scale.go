@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds how the number of a service's tasks follows what is measured of it. Who leads measures, and remembers what it found. Into the log goes only a new number, and
-// that something can't be measured, or can again: of a service whose load does not change, nothing.
+// This file applies autoscaling. The leader keeps measurements in memory. Only a new replica count,
+// and the start or end of a measurement problem, are written to the log.
 
 // Reasons that Scale gives.
 const (
@@ -21,12 +20,16 @@ const (
 	ReasonUnmeasured = "autoscale.unmeasured"
 )
 
-// Scale says what follows for a service from samples of its metrics, in their order, and what to remember for the next ones.
-func Scale(v *state.View, key string, samples []autoscale.Sample, memory autoscale.Memory, now Now) (Plan, autoscale.Memory) {
+// Scale plans a service's replica count from one sample per metric, and returns the memory for the
+// next call.
+func Scale(
+	v *state.View, key string, samples []autoscale.Sample, memory autoscale.Memory, now Now,
+) (Plan, autoscale.Memory) {
 	e, _ := v.Services.Get(key)
 	spec, _ := v.Specs.Get(e.Value.Target)
 	policy := spec.Value.Service.Autoscale
-	if policy == nil || len(policy.Metrics) != len(samples) || e.Value.Removing { // it changed while it was measured
+	// the spec changed during the measurement
+	if policy == nil || len(policy.Metrics) != len(samples) || e.Value.Removing {
 		return Plan{}, autoscale.Memory{}
 	}
 	scale := state.Scale{}
@@ -34,9 +37,17 @@ func Scale(v *state.View, key string, samples []autoscale.Sample, memory autosca
 		scale = *e.Value.Scale
 	}
 	scale.Count = e.Value.Replicas(&spec.Value.Service)
-	out := autoscale.Next(autoscale.Input{Policy: inForce(policy, now), Count: scale.Count, Changes: scale.Changes, Memory: memory, Samples: samples, Now: now.Log})
+	out := autoscale.Next(autoscale.Input{
+		Policy:  activePolicy(policy, now),
+		Count:   scale.Count,
+		Changes: scale.Changes,
+		Memory:  memory,
+		Samples: samples,
+		Now:     now.Log,
+	})
 	told := out.Trouble + "; scaling down is suspended"
-	begins := out.Trouble != "" && (scale.Trouble == nil || out.Lasting && scale.Trouble.Message != told)
+	newTrouble := scale.Trouble == nil || (out.Lasting && scale.Trouble.Message != told)
+	begins := out.Trouble != "" && newTrouble
 	ends := out.Memory.Failures == 0 && scale.Trouble != nil
 	if out.Count == scale.Count && !begins && !ends {
 		return Plan{}, out.Memory
@@ -44,8 +55,15 @@ func Scale(v *state.View, key string, samples []autoscale.Sample, memory autosca
 	stack, name, _ := strings.Cut(key, "/")
 	var plan Plan
 	tell := func(id, format string, args ...any) state.Reason {
-		why := state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
-		plan.Steps = append(plan.Steps, Step{Action: ActScale, Cause: CauseHeal, Stack: stack, Service: name, Revision: e.Value.Revision, Reason: why})
+		why := reasonf(id, format, args...)
+		plan.Steps = append(plan.Steps, Step{
+			Action:   ActScale,
+			Cause:    CauseHeal,
+			Stack:    stack,
+			Service:  name,
+			Revision: e.Value.Revision,
+			Reason:   why,
+		})
 		return why
 	}
 	switch {
@@ -58,12 +76,15 @@ func Scale(v *state.View, key string, samples []autoscale.Sample, memory autosca
 	if out.Count != scale.Count {
 		scale.Reason = tell(ReasonAutoscale, "%s: %d → %d", out.Why, scale.Count, out.Count)
 		since := now.Log.Add(-max(policy.Up.Period, policy.Down.Period).Std())
-		scale.Changes = slices.DeleteFunc(slices.Clone(scale.Changes), func(c state.ScaleChange) bool { return !c.At.After(since) })
+		scale.Changes = slices.DeleteFunc(slices.Clone(scale.Changes), func(c state.ScaleChange) bool {
+			return !c.At.After(since)
+		})
 		scale.Changes = append(scale.Changes, state.ScaleChange{At: now.Log, By: out.Count - scale.Count})
 		scale.Count = out.Count
 	}
 	next := e.Value
-	if next.Replicas(&spec.Value.Service) == 0 && next.Step == state.StepUpdating { // there was nothing to try its new version on: the time for that begins
+	// the rollout's clock starts with the first task
+	if next.Replicas(&spec.Value.Service) == 0 && next.Step == state.StepUpdating {
 		next.Started = now.Log
 	}
 	next.Scale = &scale
@@ -71,8 +92,8 @@ func Scale(v *state.View, key string, samples []autoscale.Sample, memory autosca
 	return plan, out.Memory
 }
 
-// inForce is a policy with the bounds that its schedule gives it now.
-func inForce(policy *manifest.Autoscale, now Now) *manifest.Autoscale {
+// activePolicy returns the policy with the bounds that its schedule sets now.
+func activePolicy(policy *manifest.Autoscale, now Now) *manifest.Autoscale {
 	out, latest := *policy, time.Time{}
 	if now.Calendar == nil {
 		return policy
@@ -85,8 +106,9 @@ func inForce(policy *manifest.Autoscale, now Now) *manifest.Autoscale {
 	return &out
 }
 
-// wantedAgain says whether a slot was scaled away, and its service has more to do before the tasks there have ended their work: a new one does not wait for them.
-func (s *stackRun) wantedAgain(target *manifest.Service, slot int) bool {
+// isScaledBackUp reports whether a slot is needed again while its scaled-down tasks are still
+// draining. The new task does not wait for them.
+func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
 	cannotOverlap := target.Single() || target.NetworkMode == "host" || s.exclusion != rollout.ExcludeNone
 	if target.Autoscale == nil || cannotOverlap {
 		return false
@@ -95,16 +117,19 @@ func (s *stackRun) wantedAgain(target *manifest.Service, slot int) bool {
 		if r, _ := s.v.Reports.Get(id); r.Value.Phase == state.PhaseGone {
 			continue
 		}
-		if spec, ok := s.spec(t.Value.Spec); !ok || spec.Single() || t.Value.Desired != state.DesiredStop || t.Value.StopWhy.ID != rollout.ReasonScale {
+		notScaledAway := t.Value.Desired != state.DesiredStop || t.Value.StopWhy.ID != rollout.ReasonScale
+		if spec, ok := s.spec(t.Value.Spec); !ok || spec.Single() || notScaledAway {
 			return false
 		}
 	}
 	return true
 }
 
-// scaleFrom is what a service that is to have another spec begins with: the tasks that it has, where nothing that was measured changed their number before.
-func scaleFrom(svc state.Service, was, next *manifest.Service) *state.Scale {
-	if svc.Scale != nil || next.Autoscale == nil || everywhere(was) || was.Autoscale != nil && was.Replicas == next.Replicas {
+// initialScale returns the scaling state for a new spec. A service that has never been scaled
+// starts from its current replica count.
+func initialScale(svc state.Service, was, next *manifest.Service) *state.Scale {
+	sameStart := was.Autoscale != nil && was.Replicas == next.Replicas
+	if svc.Scale != nil || next.Autoscale == nil || isGlobal(was) || sameStart {
 		return svc.Scale
 	}
 	return &state.Scale{Count: was.Replicas}

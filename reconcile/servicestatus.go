@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -43,7 +45,14 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	}
 	b := statusBuilder{v: v, svc: svc}
 	st := &b.st
-	*st = ServiceStatus{Name: name, Stack: stack.Name, Step: svc.Step, Revision: svc.Revision, Bad: svc.BadRevision, Reason: svc.Reason}
+	*st = ServiceStatus{
+		Name:     name,
+		Stack:    stack.Name,
+		Step:     svc.Step,
+		Revision: svc.Revision,
+		Bad:      svc.BadRevision,
+		Reason:   svc.Reason,
+	}
 	spec := v.Specs.Ref(svc.Target)
 	if spec == nil {
 		st.Health = Progressing
@@ -62,7 +71,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		scheduleStatus(st, svc, b.target.Schedule)
 		return *st
 	}
-	awaited := awaitedBy(v, stack, *st, svc, b.target)
+	awaited := awaitedDependency(v, stack, *st, svc, b.target)
 	b.chooseReason(key, awaited)
 	pending := wanted != svc.Target && wanted != svc.Bad && stack.Outcome.Kind == ""
 	if pending && st.Step == state.StepDone {
@@ -80,7 +89,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 
 // addTasks lists the tasks of the service and counts the current ones.
 func (b *statusBuilder) addTasks(key string) {
-	v, runs := b.v, runsOf(b.v, key, b.target)
+	v, runs := b.v, latestRunsOf(b.v, key, b.target)
 	for id, t := range v.TasksOf(key) {
 		r, _ := v.Reports.Get(id)
 		node, _ := v.Nodes.Get(t.Value.Node)
@@ -88,23 +97,25 @@ func (b *statusBuilder) addTasks(key string) {
 			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
 			r.Value.Reason = reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
 		}
-		nodeLost := node.Version == 0 || node.Value.Gone != nil || cutOff(v, t.Value.Node)
+		nodeLost := node.Version == 0 || node.Value.Gone != nil || isCutOff(v, t.Value.Node)
 		if nodeLost {
-			r.Value = unknown(r.Value, reasonf(ReasonNodeGone, "state unknown: it is on %s", absence(v, t.Value.Node)))
+			r.Value = withUnknownPhase(r.Value,
+				reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: nodeName(v, t.Value.Node), Since: r.At}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
 			ts.Image = spec.Value.Service.Main().Image
 		}
-		ts.Earlier = runs.earlier(t.Value, r.Value)
+		ts.Earlier = runs.isEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)
 		switch absent := isAbsentNode(node); {
 		case ts.Earlier:
 		case ts.Desired == state.DesiredStop:
 			if nodeLost && b.svc.Removing {
-				b.problem = reasonf(ReasonNodeGone, "removal is waiting for %s on %s", id, absence(v, ts.Node))
+				b.problem = reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
+					id, describeAbsentNode(v, ts.Node))
 			}
-		case absent && everywhere(b.target): // Desired does not count this node either
+		case absent && isGlobal(b.target): // Desired does not count this node either
 		default:
 			b.countTask(&ts)
 		}
@@ -217,13 +228,190 @@ func (b *statusBuilder) addAutoscale() {
 // notice returns information about a service that has no problem. It does not affect health.
 func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why state.Reason) {
 	if b.st.Step == state.StepDone {
-		why = keptBack(b.st, b.svc, b.target)
+		why = partitionNotice(b.st, b.svc, b.target)
 	}
-	if b.st.Desired == 0 && everywhere(b.target) && !b.svc.Removing {
-		why = cmp.Or(why, nowhere(b.v, spec))
+	if b.st.Desired == 0 && isGlobal(b.target) && !b.svc.Removing {
+		why = cmp.Or(why, explainNoEligibleNode(b.v, spec))
 	}
 	if b.svc.Step == state.StepUpdating {
-		why = cmp.Or(why, drains(b.v, b.st), awaited)
+		why = cmp.Or(why, drainingTask(b.v, b.st), awaited)
 	}
 	return why
+}
+
+// awaitedDependency returns the dependency that an unfinished rollout is waiting for, if any.
+func awaitedDependency(
+	v *state.View, stack state.Stack, st ServiceStatus, svc state.Service, target *manifest.Service,
+) state.Reason {
+	if svc.Step != state.StepUpdating || st.Updated >= st.Desired || len(target.DependsOn) == 0 ||
+		stack.Applied == nil {
+		return state.Reason{}
+	}
+	s := stackRun{decision: &decision{v: v}, name: stack.Name, next: stack, services: map[string]*state.Service{}}
+	for _, dep := range target.DependsOn {
+		if e := v.Services.Ref(state.ServiceKey(stack.Name, dep.Service)); e != nil {
+			s.services[dep.Service] = &e.Value
+		}
+	}
+	if why := s.holdReason(&svc, target); why.ID == ReasonDependency {
+		return why
+	}
+	return state.Reason{}
+}
+
+// drainingTask returns a reason if a rollout is waiting for a task's drain command.
+func drainingTask(v *state.View, st ServiceStatus) state.Reason {
+	for _, t := range st.Tasks {
+		spec, _ := v.Specs.Get(t.Spec)
+		if d := spec.Value.Service.Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
+			len(d.Command) > 0 {
+			return reasonf(ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
+		}
+	}
+	return state.Reason{}
+}
+
+// partitionNotice describes the tasks that a partition keeps on older versions, if any.
+func partitionNotice(st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
+	n, what, rev := 0, "", manifest.Revision{}
+	for _, t := range st.Tasks {
+		if t.Desired != state.DesiredStop && t.Slot <= target.Partition && t.Spec != svc.Target {
+			if n == 0 {
+				what, rev = "the version of "+t.Revision.String(), t.Revision
+			} else if t.Revision != rev {
+				what = "older versions"
+			}
+			n++
+		}
+	}
+	if n == 0 {
+		return state.Reason{}
+	}
+	return reasonf(rollout.ReasonPartition, "%d of %s kept at %s (partition: %d)",
+		n, state.Count(st.Desired, "task"), what, target.Partition)
+}
+
+// scheduleStatus fills in the status of a scheduled service. It is healthy unless a run is being
+// retried or cannot start, or the last one failed or was missed.
+func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedule) {
+	st.Schedule, st.Desired, st.Ready, st.Updated, st.Completed, st.Drifted, st.Health = sched, 0, 0, 0, 0, 0, Healthy
+	if svc.Ticks != nil {
+		st.Next = svc.Ticks.Next
+	}
+	slices.SortFunc(st.Tasks, func(a, b TaskStatus) int { return cmp.Compare(a.Gen, b.Gen) })
+	last := LastRun(st.Tasks)
+	again := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool {
+		return t.Report.Failures > 0 && !t.Over() && t.Desired != state.DesiredStop && t.Report.Reason.ID != ""
+	})
+	waits := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool {
+		return t.Report.Retry && t.Report.Reason.ID != "" && !hasBegun(t.Report) && t.Desired == state.DesiredRun
+	})
+	switch {
+	case svc.Removing:
+		st.Health = Progressing
+	case isUnschedulable(svc.Reason), svc.Reason.ID == ReasonMissed:
+		st.Health = Degraded
+	case again >= 0:
+		t := &st.Tasks[again]
+		st.Health, st.Reason = Degraded, reasonf(ReasonJobFailed,
+			"run failed and will be retried: %s; see `gitopsctl job logs %s %d`",
+			t.Report.Reason.Message, t.Key(), t.Gen)
+	case waits >= 0:
+		t := &st.Tasks[waits]
+		st.Health, st.Reason = Degraded, reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: %s",
+			t.ID, t.Report.Reason.Message)
+	case last != nil && hasRunFailed(last.Task, last.Report):
+		st.Health, st.Reason = Degraded, runFailureReason(last.Report)
+		if st.Reason.ID == ReasonJobFailed {
+			st.Reason.Message = fmt.Sprintf("%s; see `gitopsctl job logs %s %d`",
+				st.Reason.Message, last.Key(), last.Gen)
+		}
+	}
+}
+
+// LastRun returns the newest finished run, or nil. The runs must be in order of creation.
+func LastRun(runs []TaskStatus) *TaskStatus {
+	for i := range slices.Backward(runs) {
+		if t := &runs[i]; hasEnded(t.Report) && t.Desired != state.DesiredStop {
+			return t
+		}
+	}
+	return nil
+}
+
+// toWallTime converts a log time to wall time. The newest event has both, which gives the offset.
+func toWallTime(v *state.View, at time.Time) time.Time {
+	key, e, _ := v.Events.Last()
+	if logged, ok := state.EventTime(key); ok && !e.Value.Time.IsZero() {
+		return at.Add(e.Value.Time.Sub(logged))
+	}
+	return at
+}
+
+// canaryStep describes the current step and what it waits for.
+func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
+	why := reasonf(rollout.ReasonCanary, "step %d of %d: %d of %d tasks run %s",
+		svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)
+	until := rollout.PausedUntil(svc, target)
+	told, waits := rollout.Analysis(svc, target)
+	if told != "" {
+		why.Message += "; " + told
+	}
+	switch {
+	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
+		return reasonf(rollout.ReasonPromote,
+			"new version %s is ready and receives no traffic; run `gitopsctl promote %s/%s` to switch, "+
+				"or abort to discard it", svc.Revision, st.Stack, st.Name)
+	case rollout.Steps(target)[svc.Stage].Promote || waits:
+		why.ID = rollout.ReasonPromote
+		why.Message += fmt.Sprintf("; run `gitopsctl promote %s/%s` to continue, or abort to roll back",
+			st.Stack, st.Name)
+	case !until.IsZero():
+		at := toWallTime(v, until).UTC().Format(timeLayout)
+		older := func(t TaskStatus) bool { return t.Spec != svc.Target && t.Desired == state.DesiredRun }
+		switch last := svc.Stage == len(rollout.Steps(target))-1 && target.BlueGreen != nil; {
+		case !last:
+			why.Message += "; next step at " + at
+		case slices.ContainsFunc(st.Tasks, older):
+			why.Message += "; the previous version is kept until " + at
+		default: // the old tasks were drained
+			why.Message += "; finishes at " + at
+		}
+	}
+	return why
+}
+
+func serviceHealth(svc state.Service, st ServiceStatus) Health {
+	moving := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring || svc.Step == state.StepRollback
+	switch {
+	case svc.Removing:
+		return Progressing
+	case st.Ready >= st.Desired && !moving && svc.Step != state.StepPaused:
+		return Healthy
+	case st.Ready >= st.Desired && svc.Step == state.StepPaused:
+		return Degraded
+	case moving && st.Reason.ID == "", moving && st.Ready >= st.Desired:
+		return Progressing
+	case moving && len(svc.Failed) == 0, !moving && isScalingOrMoving(svc, st):
+		return Progressing
+	case len(st.Tasks) == 0:
+		return Missing
+	}
+	return Degraded
+}
+
+// isScalingOrMoving reports whether the only unready tasks are starting because of autoscaling or a
+// move between nodes.
+func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
+	blocked := isUnschedulable(svc.Reason) || (st.Completed > 0 && st.Reason.ID != "")
+	empty := len(st.Tasks) == 0 && st.Autoscale == nil
+	if svc.Step != state.StepDone || blocked || empty {
+		return false
+	}
+	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
+		scaledUp := st.Autoscale != nil && t.Why.ID == rollout.ReasonMissing
+		asked := t.Why.ID == ReasonRebalanced || t.Why.ID == ReasonDisplaced || scaledUp
+		fresh := t.Done.IsZero() && asked && t.Report.Failures == 0 && t.Report.Reason.ID == ""
+		return t.Desired != state.DesiredStop && !t.Report.Ready() && !fresh
+	})
 }

@@ -6,82 +6,64 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file has what a rollout looks at: the tasks of a service by slot, with what the log knows of them.
+// This file builds the input of a rollout from tasks and reports.
 
-// slots gathers the service's tasks by slot, and those whose spec changed in ways that need no new task.
-func (s *stackRun) slots(key string, svc state.Service, target *manifest.Service) (slots []rollout.Slot, adopt []rollout.Task) {
+// gatherSlots groups the service's tasks by slot. It also returns the tasks to update in place.
+func (s *serviceRun) gatherSlots(
+	svc state.Service, target *manifest.Service,
+) (slots []rollout.Slot, adopt []rollout.Task) {
 	at := map[int]int{}
-	numbers := s.numbers(key, &svc, target)
+	numbers := s.slotNumbers(&svc, target)
 	slots = make([]rollout.Slot, len(numbers))
-	s.room = slices.Grow(s.room[:0], len(numbers))[:len(numbers)]
-	clear(s.room)
-	room := s.room
+	s.taskBuffer = slices.Grow(s.taskBuffer[:0], len(numbers))[:len(numbers)]
+	clear(s.taskBuffer)
+	room := s.taskBuffer
 	for i, n := range numbers {
 		slots[i].Number, at[n] = n, i
 	}
-	s.displaced, s.away, s.earlier, s.unpublished = nil, absences{}, nil, false
-	runs := runsOf(s.v, key, target)
+	runs := latestRunsOf(s.v, s.key, target)
 	gone := map[int][]rollout.Task{}
-	effects := map[string]manifest.Effect{} // of what changed between a spec and the target
-	for _, e := range s.v.TasksOf(key) {
+	effects := map[string]manifest.Effect{} // by spec hash
+	for _, e := range s.v.TasksOf(s.key) {
 		t := rollout.Task{Task: e.Value, Version: e.Version}
 		if r, ok := s.v.Reports.Get(t.ID); ok {
 			t.Report, t.Since = r.Value, r.At
-			s.askAnew(&t)
-			if t.Report.Failures >= manyFailures && s.now.Log.Before(r.At.Add(lately)) {
-				s.board().Fail(t.Node, key, t.Report.Failures)
+			s.recheckDependency(&t)
+			if t.Report.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow)) {
+				s.board().Fail(t.Node, s.key, t.Report.Failures)
 			}
 		}
-		if runs.earlier(t.Task, t.Report) {
-			s.earlier = append(s.earlier, t)
+		if runs.isEarlier(t.Task, t.Report) {
+			s.earlierRuns = append(s.earlierRuns, t)
 			continue
 		}
 		node := s.node(t.Node)
-		absent := isAbsent(node) || deaf(s.v, t.Task, t.Report) || cutOff(s.v, t.Node) && s.exclusive(t.Spec)
+		leaseLost := isCutOff(s.v, t.Node) && s.isExclusive(t.Spec)
+		absent := isAbsent(node) || isTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
 		switch {
-		case !absent || over(t.Report) && t.Desired != state.DesiredStop:
+		case !absent || hasEnded(t.Report) && t.Desired != state.DesiredStop:
 			absent = false
 		case node == nil:
-			s.away.forget = append(s.away.forget, t)
+			s.loss.orphaned = append(s.loss.orphaned, t)
 			continue
-		case t.Desired == state.DesiredStop && t.Report.Phase != state.PhaseGone: // nobody waits for it, unless it is exclusive
-			end := s.leaseEnds(t.Task)
+			// only an exclusive task is waited for
+		case t.Desired == state.DesiredStop && t.Report.Phase != state.PhaseGone:
+			end := s.leaseExpiry(t.Task)
 			if end.IsZero() {
 				continue
 			}
-			s.plan.wake(s.name, end)
+			s.plan.wakeAt(s.name, end)
 		}
 		t.Current = t.Restart >= svc.Restart
 		t.Outdated = !t.Current
-		if why := s.unfit(target, node); why != "" && t.Desired != state.DesiredStop && !over(t.Report) {
-			if s.displaced == nil {
-				s.displaced = map[string]string{}
-			}
-			s.displaced[t.ID] = why
-			// While a rollout goes on, or waits to do that, it replaces the task. Else evacuate does, and nothing of that is the rollout's.
-			t.Displaced = active(svc.Step) || svc.Step == state.StepPaused && (svc.Reason.ID == rollout.ReasonLeaving || twofold(svc, target) && t.Spec == svc.Stable)
-			t.Current = t.Current && !t.Displaced
-		}
+		s.markDisplaced(&t, &svc, target, node)
 		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead {
-			was, ok := s.spec(t.Spec)
-			t.Alone = ok && t.Current && was.Exclusive
-			effect, compared := effects[t.Spec]
-			if !compared {
-				effect = manifest.Replace
-				if ok {
-					effect = manifest.EffectOf(was, target)
-				}
-				effects[t.Spec] = effect
-			}
-			t.Outdated = effect == manifest.Replace
-			t.Current = t.Current && !t.Outdated
-			if t.Current && !slices.Equal(was.Ports, target.Ports) && !s.board().Publish(t.Node, key, target) {
-				t.Current, s.unpublished = false, true
-			}
+			s.compareWithTarget(&t, target, effects)
 			if t.Current && t.Desired != state.DesiredStop && !absent {
 				adopt = append(adopt, t)
 			}
@@ -101,19 +83,22 @@ func (s *stackRun) slots(key string, svc state.Service, target *manifest.Service
 		}
 		slots[i].Tasks = append(slots[i].Tasks, t)
 	}
-	slices.SortFunc(slots, func(a, b rollout.Slot) int { return cmp.Compare(a.Number, b.Number) }) // extra ones came as their ids are sorted: 10 before 9
+	// extra slots arrive in string order
+	slices.SortFunc(slots, func(a, b rollout.Slot) int { return cmp.Compare(a.Number, b.Number) })
 	rollout.Keep(svc, target, slots, gone)
-	slots = s.settleAbsent(slots, gone, target)
+	slots = s.classifyLostTasks(slots, gone, target)
 	for i := range slots {
 		slices.SortFunc(slots[i].Tasks, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	}
 	return slots, adopt
 }
 
-// askAnew puts right what the node of a task said of a service that the task depends on: that it failed. What failed may have been mended since, and the node tells of that a moment later than the log
-// knows it. Of what is in other stacks it has the last word: a stack is not decided anew whenever another one changes.
-func (s *stackRun) askAnew(t *rollout.Task) {
-	if t.Report.Phase != state.PhaseWaiting || t.Report.Reason.ID != converge.ReasonDependedOn || converge.OfStack(t.Report.Reason) {
+// recheckDependency drops a reported dependency failure that the log shows to be resolved, since
+// reports lag. Reports about other stacks are kept, because a change in another stack does not
+// trigger a decision.
+func (s *stackRun) recheckDependency(t *rollout.Task) {
+	if t.Report.Phase != state.PhaseWaiting || t.Report.Reason.ID != converge.ReasonDependedOn ||
+		converge.OfStack(t.Report.Reason) {
 		return
 	}
 	spec, ok := s.spec(t.Spec)
@@ -123,5 +108,41 @@ func (s *stackRun) askAnew(t *rollout.Task) {
 	}
 	if ok && converge.GateInStack(s.v, t.Task, spec, report).ID != converge.ReasonDependedOn {
 		t.Report.Reason = state.Reason{}
+	}
+}
+
+// markDisplaced records that a task must leave its node.
+func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *manifest.Service, node *schedule.Node) {
+	if why := s.displacementReason(target, node); why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) {
+		if s.displaced == nil {
+			s.displaced = map[string]string{}
+		}
+		s.displaced[t.ID] = why
+		// An active or waiting rollout replaces the task. Otherwise evacuate does.
+		servesUntilSwitch := isBlueGreenActive(*svc, target) && t.Spec == svc.Stable
+		replacesWhilePaused := svc.Step == state.StepPaused &&
+			(svc.Reason.ID == rollout.ReasonLeaving || servesUntilSwitch)
+		t.Displaced = isRollingOut(svc.Step) || replacesWhilePaused
+		t.Current = t.Current && !t.Displaced
+	}
+}
+
+// compareWithTarget decides whether a task of another spec can be updated in place. effects caches
+// the comparison by spec.
+func (s *serviceRun) compareWithTarget(t *rollout.Task, target *manifest.Service, effects map[string]manifest.Effect) {
+	was, ok := s.spec(t.Spec)
+	t.Alone = ok && t.Current && was.Exclusive
+	effect, compared := effects[t.Spec]
+	if !compared {
+		effect = manifest.Replace
+		if ok {
+			effect = manifest.EffectOf(was, target)
+		}
+		effects[t.Spec] = effect
+	}
+	t.Outdated = effect == manifest.Replace
+	t.Current = t.Current && !t.Outdated
+	if t.Current && !slices.Equal(was.Ports, target.Ports) && !s.board().Publish(t.Node, s.key, target) {
+		t.Current, s.portConflict = false, true
 	}
 }

@@ -10,15 +10,16 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds what follows for data on nodes when what used them is pruned.
+// This file handles the data of pruned services and stacks.
 //
-// Volumes are kept, and their records are marked as orphans, unless the stack, or else its source, says pruneVolumes. Then those that were made for the stack, that
-// nobody else uses, go last: after the last task of the service or stack. Only named and anonymous volumes do; data directories, paths of the host, external volumes and
-// what driver options name never do. Deciding marks the record; the node that holds the data removes them, and then the record. Until then no task that would mount
-// the volume is made.
+// By default, volumes are kept and marked as orphans. With pruneVolumes, the unused named and
+// anonymous volumes that were created for the stack are deleted after its last task. Data
+// directories, host paths, external volumes and volumes with driver options never are. The leader
+// marks the record, and the node deletes the data and then the record. No task that mounts the
+// volume is created meanwhile.
 
-// VolumeUsers names who uses the volume of that key: the services, as stack/service, of what stacks are told to be now, and the tasks on its node that are not gone yet.
-// Both are sorted.
+// VolumeUsers returns the sorted keys of the services, and the sorted IDs of the remaining tasks,
+// that use a volume.
 func VolumeUsers(v *state.View, key string) (services, tasks []string) {
 	e, ok := v.Volumes.Get(key)
 	if !ok {
@@ -30,15 +31,16 @@ func VolumeUsers(v *state.View, key string) (services, tasks []string) {
 		}
 		r, _ := v.Reports.Get(id)
 		gone := t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone
-		if spec, known := v.Specs.Get(t.Value.Spec); known && !gone && uses(t.Value.Stack, &spec.Value.Service, e.Value) {
+		if spec, known := v.Specs.Get(t.Value.Spec); known && !gone &&
+			usesVolume(t.Value.Stack, &spec.Value.Service, e.Value) {
 			tasks = append(tasks, id)
 		}
 	}
-	return named(v, e.Value), tasks
+	return servicesUsing(v, e.Value), tasks
 }
 
-// named lists the services that use a volume by what their stacks are told to be, and by what they were rolled back to.
-func named(v *state.View, vol state.Volume) []string {
+// servicesUsing lists the services whose applied or rolled-back spec uses a volume.
+func servicesUsing(v *state.View, vol state.Volume) []string {
 	var out []string
 	for stack, st := range v.Stacks.All() {
 		if st.Value.Removing || st.Value.Applied == nil {
@@ -50,7 +52,7 @@ func named(v *state.View, vol state.Volume) []string {
 			svc, _ := v.Services.Get(key)
 			asked, _ := v.Specs.Get(rel.Value.Services[name])
 			has, _ := v.Specs.Get(svc.Value.Target)
-			if uses(stack, &asked.Value.Service, vol) || uses(stack, &has.Value.Service, vol) {
+			if usesVolume(stack, &asked.Value.Service, vol) || usesVolume(stack, &has.Value.Service, vol) {
 				out = append(out, key)
 			}
 		}
@@ -58,8 +60,8 @@ func named(v *state.View, vol state.Volume) []string {
 	return out
 }
 
-// uses says whether a service of a stack has a volume: on a slot of its own, or by a mount.
-func uses(stack string, spec *manifest.Service, vol state.Volume) bool {
+// usesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.
+func usesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 	if vol.Kind == manifest.MountAnonymous {
 		return vol.Stack == stack && vol.Service == spec.Name
 	}
@@ -67,8 +69,10 @@ func uses(stack string, spec *manifest.Service, vol state.Volume) bool {
 		for _, m := range spec.Containers[i].Mounts {
 			name := VolumeName(stack, "", 0, m)
 			switch vol.Kind {
-			case manifest.MountData, manifest.MountContent: // one may hold the other
-				if (m.Kind == manifest.MountData || m.Kind == manifest.MountContent && m.Seed) && (below(name, vol.Name) || below(vol.Name, name)) {
+			case manifest.MountData, manifest.MountContent: // the paths may be nested
+				seeded := m.Kind == manifest.MountContent && m.Seed
+				nested := isWithin(name, vol.Name) || isWithin(vol.Name, name)
+				if (m.Kind == manifest.MountData || seeded) && nested {
 					return true
 				}
 			default:
@@ -81,15 +85,14 @@ func uses(stack string, spec *manifest.Service, vol state.Volume) bool {
 	return false
 }
 
-// below says whether a path is a directory or lies in it.
-func below(name, dir string) bool {
+// isWithin reports whether a path equals dir or is inside it.
+func isWithin(name, dir string) bool {
 	name, dir = path.Clean(name), path.Clean(dir)
 	return name == dir || strings.HasPrefix(name, dir+"/")
 }
 
-// owns says whether the data of a mount are made for the stack, so that they can be removed: not those that are external, that driver options or the host's paths
-// name, or that are below a data root of the stack's own.
-func owns(st *manifest.Stack, m manifest.Mount) bool {
+// ownsData reports whether a mount's data is created for the stack and may be deleted with it.
+func ownsData(st *manifest.Stack, m manifest.Mount) bool {
 	switch m.Kind {
 	case manifest.MountAnonymous:
 		return true
@@ -101,103 +104,122 @@ func owns(st *manifest.Stack, m manifest.Mount) bool {
 	return false
 }
 
-// withVolumes says whether volumes go with what is pruned of a stack: by the stack's own word, or else by its source's.
-func withVolumes(rel state.Release, source bool) bool {
+// prunesVolumes reports whether pruning deletes volumes. The stack's setting overrides the
+// source's.
+func prunesVolumes(rel state.Release, source bool) bool {
 	if own := rel.Stack.PruneVolumes; own != nil {
 		return *own
 	}
 	return source
 }
 
-// prunable says whether a volume of a stack may go with it, if nobody uses it. What an orphan is was decided when it became one.
-func prunable(rel state.Release, vol state.Volume) bool {
-	external := slices.ContainsFunc(rel.Stack.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Name && !v.Own() })
-	return vol.Own && !vol.Orphan && vol.Removing == nil && (vol.Kind == manifest.MountAnonymous || vol.Kind == manifest.MountVolume && !external)
+// isPrunable reports whether an unused volume may be deleted with its stack. An existing orphan may
+// not.
+func isPrunable(rel state.Release, vol state.Volume) bool {
+	external := slices.ContainsFunc(rel.Stack.Volumes, func(v manifest.Volume) bool {
+		return v.Name == vol.Name && !v.Own()
+	})
+	ownNamed := vol.Kind == manifest.MountVolume && !external
+	managed := vol.Own && !vol.Orphan && vol.Removing == nil
+	return managed && (vol.Kind == manifest.MountAnonymous || ownNamed)
 }
 
-// left lists the volumes of a stack that a pruned service leaves, or with an empty name the stack as a whole.
-func left(v *state.View, stack, service string) []string {
+// volumesLeftBy lists the volumes of a pruned service, or of the whole stack if service is empty.
+func volumesLeftBy(v *state.View, stack, service string) []string {
 	var out []string
 	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
 	spec, _ := v.Specs.Get(svc.Value.Target)
 	for key, vol := range v.Volumes.All() {
-		if vol.Value.Stack == stack && !vol.Value.Orphan && vol.Value.Removing == nil && (service == "" || uses(stack, &spec.Value.Service, vol.Value)) {
+		live := !vol.Value.Orphan && vol.Value.Removing == nil
+		if vol.Value.Stack == stack && live && (service == "" || usesVolume(stack, &spec.Value.Service, vol.Value)) {
 			out = append(out, key)
 		}
 	}
 	return out
 }
 
-// leave says what becomes of the volumes of what is gone of the stack: a service, or with an empty name all of it. What another one uses stays; if it was the stack's,
-// it is the other's from now on.
-func (s *stackRun) leave(service string, rel state.Release, goes bool, why state.Reason) state.Item {
+// releaseVolumes orphans or deletes the volumes of a pruned service, or of the whole stack if
+// service is empty. A volume that another stack uses passes to that stack.
+func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, why state.Reason) state.Item {
 	var item state.Item
-	for _, key := range left(s.v, s.name, service) {
+	for _, key := range volumesLeftBy(s.v, s.name, service) {
 		e, _ := s.v.Volumes.Get(key)
 		next := e.Value
 		users, tasks := VolumeUsers(s.v, key)
 		switch {
-		case s.volumed[key]:
+		case s.changedVolumes[key]:
 			continue
 		case len(users) > 0 && service == "":
 			next.Stack, _, _ = strings.Cut(users[0], "/")
 			next.Own = declaresVolume(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue
-		case goes && prunable(rel, e.Value) && !s.othersWait():
+		case goes && isPrunable(rel, e.Value) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
-			s.step(Step{Action: ActRemove, Cause: CausePrune, Service: service, Volume: next.Name, Node: next.Node, Reason: state.Reason{ID: why.ID, Message: "with its data: " + why.Message}})
+			s.addStep(Step{
+				Action:  ActRemove,
+				Cause:   CausePrune,
+				Service: service,
+				Volume:  next.Name,
+				Node:    next.Node,
+				Reason:  state.Reason{ID: why.ID, Message: "with its data: " + why.Message},
+			})
 		default:
 			next.Orphan = true
 		}
-		s.volumed[key] = true
+		s.changedVolumes[key] = true
 		item = append(item, state.Put(key, e.Version, next))
 	}
 	return item
 }
 
-// othersWait says whether another stack of the source does not run what Git asks of it: it may be the one that the data have moved to.
-func (s *stackRun) othersWait() bool {
+// hasPendingSibling reports whether another stack of the source has not applied its wanted release.
+// That release may need the data.
+func (s *stackRun) hasPendingSibling() bool {
 	for name, e := range s.v.Stacks.All() {
 		st := e.Value
-		if name != s.name && st.Source == s.entry.Value.Source && !st.Removing && !st.Wanted.Removal() &&
-			(st.Wanted.Decision != state.DecisionAccepted || st.Applied == nil || st.Applied.Release != st.Wanted.Release) {
+		sibling := name != s.name && st.Source == s.entry.Value.Source
+		behind := st.Wanted.Decision != state.DecisionAccepted || st.Applied == nil ||
+			st.Applied.Release != st.Wanted.Release
+		if sibling && !st.Removing && !st.Wanted.Removal() && behind {
 			return true
 		}
 	}
 	return false
 }
 
-// declaresVolume says whether the stack of a volume declares it as its own.
+// declaresVolume reports whether the stack of a volume declares it as its own.
 func declaresVolume(v *state.View, vol state.Volume) bool {
 	st, _ := v.Stacks.Get(vol.Stack)
 	if st.Value.Applied == nil {
 		return false
 	}
 	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	return owns(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
+	return ownsData(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
 }
 
-// leaveService is leave for a service that the release no longer names.
-func (s *stackRun) leaveService(name string, why state.Reason) state.Item {
+// releaseServiceVolumes releases the volumes of a pruned service.
+func (s *stackRun) releaseServiceVolumes(name string, why state.Reason) state.Item {
 	src, _ := s.v.Sources.Get(s.entry.Value.Source)
-	return s.leave(name, s.release, withVolumes(s.release, src.Value.PruneVolumes), why)
+	return s.releaseVolumes(name, s.release, prunesVolumes(s.release, src.Value.PruneVolumes), why)
 }
 
-// leaving says which of the slot's volumes is being removed by its node, if one is: its data must be gone before the slot may start anew.
-func (s *stackRun) leaving(target *manifest.Service, slot int) string {
-	for _, c := range s.index().data().removing {
+// pendingVolumeRemoval returns a message if one of the slot's volumes is still being deleted, or
+// "".
+func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) string {
+	for _, c := range s.index().volumeIndex().removing {
 		e, _ := s.v.Volumes.Get(c.name)
 		vol := e.Value
-		if uses(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
-			return fmt.Sprintf("volume %s on %s is being deleted, and the task starts afterwards; run `gitopsctl volume forget %s` to stop waiting", vol.Name, vol.Node, vol.Name)
+		if usesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
+			return fmt.Sprintf("volume %s on %s is being deleted, and the task starts afterwards; "+
+				"run `gitopsctl volume forget %s` to stop waiting", vol.Name, vol.Node, vol.Name)
 		}
 	}
 	return ""
 }
 
-// pruned adds the volumes that would go to a plan's steps, when a service or, with an empty name, the whole of a stack is pruned as the view says.
-func pruned(out []Step, v *state.View, step Step) []Step {
+// appendVolumeRemovals appends a step for each volume that the pruning step would delete.
+func appendVolumeRemovals(out []Step, v *state.View, step Step) []Step {
 	st, _ := v.Stacks.Get(step.Stack)
 	if st.Value.Applied == nil {
 		return out
@@ -206,12 +228,15 @@ func pruned(out []Step, v *state.View, step Step) []Step {
 	src, _ := v.Sources.Get(st.Value.Source)
 	goes := st.Value.WithVolumes
 	if !st.Value.Removing {
-		goes = withVolumes(rel.Value, src.Value.PruneVolumes)
+		goes = prunesVolumes(rel.Value, src.Value.PruneVolumes)
 	}
-	for _, key := range left(v, step.Stack, step.Service) {
+	for _, key := range volumesLeftBy(v, step.Stack, step.Service) {
 		e, _ := v.Volumes.Get(key)
-		told := slices.ContainsFunc(out, func(s Step) bool { return s.Volume == e.Value.Name && s.Node == e.Value.Node }) // by another service that has it
-		if !goes || told || !prunable(rel.Value, e.Value) || len(named(v, e.Value)) > 0 {
+		// listed for another service
+		told := slices.ContainsFunc(out, func(s Step) bool {
+			return s.Volume == e.Value.Name && s.Node == e.Value.Node
+		})
+		if !goes || told || !isPrunable(rel.Value, e.Value) || len(servicesUsing(v, e.Value)) > 0 {
 			continue
 		}
 		one := step
@@ -222,15 +247,16 @@ func pruned(out []Step, v *state.View, step Step) []Step {
 	return out
 }
 
-// lostVolumes lists the volumes that a revision would remove, and counts those of the source's stacks that it could.
-func (a *accepting) lostVolumes(gone []string) (lost []string, of int) {
+// lostVolumes lists the volumes that the revision would delete, and counts the source's prunable
+// volumes.
+func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 	for key, vol := range a.v.Volumes.All() {
 		st, ok := a.v.Stacks.Get(vol.Value.Stack)
 		if !ok || st.Value.Source != a.in.Source || st.Value.Removing || st.Value.Applied == nil {
 			continue
 		}
 		rel, _ := a.v.Releases.Get(st.Value.Applied.Release)
-		if !prunable(rel.Value, vol.Value) {
+		if !isPrunable(rel.Value, vol.Value) {
 			continue
 		}
 		of++
@@ -238,57 +264,66 @@ func (a *accepting) lostVolumes(gone []string) (lost []string, of int) {
 		kept := a.rendered(vol.Value.Stack)
 		switch {
 		case slices.Contains(gone, vol.Value.Stack):
-		case kept == nil || kept.PruneOff || !a.dropped(vol.Value, kept, rel.Value):
+		case kept == nil || kept.PruneOff || !a.dropsVolume(vol.Value, kept, rel.Value):
 			continue
 		default:
 			next.Stack = *kept
 		}
-		if withVolumes(next, a.in.Bundle.Settings.PruneVolumes) && !slices.ContainsFunc(named(a.v, vol.Value), func(user string) bool {
-			return !strings.HasPrefix(user, vol.Value.Stack+"/")
-		}) {
+		if prunesVolumes(next, a.in.Bundle.Settings.PruneVolumes) &&
+			!slices.ContainsFunc(servicesUsing(a.v, vol.Value), func(user string) bool {
+				return !strings.HasPrefix(user, vol.Value.Stack+"/")
+			}) {
 			lost = append(lost, key)
 		}
 	}
 	return lost, of
 }
 
-// dropped says whether a service that a revision drops from a stack has a volume that none of those has which stay.
-func (a *accepting) dropped(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
+// dropsVolume reports whether only services that the revision removes use the volume.
+func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
 	drops := false
 	for _, name := range rel.Names() {
 		spec, _ := a.v.Specs.Get(rel.Services[name])
-		drops = drops || next.Service(name) == nil && uses(next.Name, &spec.Value.Service, vol)
+		drops = drops || next.Service(name) == nil && usesVolume(next.Name, &spec.Value.Service, vol)
 	}
-	return drops && !slices.ContainsFunc(next.Services, func(svc manifest.Service) bool { return uses(next.Name, &svc, vol) })
+	return drops && !slices.ContainsFunc(next.Services, func(svc manifest.Service) bool {
+		return usesVolume(next.Name, &svc, vol)
+	})
 }
 
-// holder is the stack that has a volume by its real name. Own: it declares it as its own; else it is external to all, as one that a person made.
-type holder struct {
+// volumeOwner is the stack that a named volume belongs to. own is false if every stack declares it
+// as external.
+type volumeOwner struct {
 	stack, source string
 	own           bool
 }
 
-// taken says that a volume of a stack is that of another source's: by a name alone no project may read what another one keeps. Stacks of one source share on purpose.
-// So do all sources what is external to each of them.
-func (a *accepting) taken(spec *manifest.Stack) *state.Reason {
-	if a.holders == nil && len(spec.Volumes) > 0 {
-		a.holders = volumeHolders(a.v)
+// checkVolumeOwners returns a reason if a stack names a volume of another source. Stacks of one
+// source may share volumes, and all sources may share external ones.
+func (a *acceptance) checkVolumeOwners(spec *manifest.Stack) *state.Reason {
+	if a.owners == nil && len(spec.Volumes) > 0 {
+		a.owners = volumeOwners(a.v)
 	}
 	for _, vol := range spec.Volumes {
-		if h, ok := a.holders[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
-			return &state.Reason{ID: ReasonVolume, Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, or keep both stacks in one source", vol.Name, h.stack, h.source)}
+		if h, ok := a.owners[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
+			return &state.Reason{
+				ID: ReasonVolume,
+				Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, "+
+					"or keep both stacks in one source", vol.Name, h.stack, h.source),
+			}
 		}
 	}
 	return nil
 }
 
-// volumeHolders finds who has each named volume: whose data are on a node, else who declares it as its own, else who names it.
-func volumeHolders(v *state.View) map[string]holder {
-	out := map[string]holder{}
+// volumeOwners finds the owner of each named volume: the stack that created its data, else one that
+// declares it, else one that refers to it.
+func volumeOwners(v *state.View) map[string]volumeOwner {
+	out := map[string]volumeOwner{}
 	add := func(volume, stack string, own bool) {
 		st, ok := v.Stacks.Get(stack)
 		if _, known := out[volume]; ok && !known && !st.Value.Removing {
-			out[volume] = holder{stack, st.Value.Source, own}
+			out[volume] = volumeOwner{stack, st.Value.Source, own}
 		}
 	}
 	for _, vol := range v.Volumes.All() {

@@ -9,11 +9,12 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds the steps of a rollout that measure the new version. Who leads measures what is [Due] and records what came of it ([Measured]); Next only counts. The limits
-// mean what they do in Argo Rollouts: more failures than failureLimit take the new version back at once, more inconclusive measurements than inconclusiveLimit are for a person
-// to judge. A measurement that can't be made says nothing of the new version: it is tried again, and after a few of them a person is told.
+// This file evaluates analysis steps. The leader takes the measurements that are [Due] and records
+// them with [Measured]. As in Argo Rollouts, exceeding failureLimit fails the rollout, and
+// exceeding inconclusiveLimit waits for the user. A measurement error says nothing about the new
+// version: it is retried, and reported if it persists.
 
-// Finding is what one measurement says.
+// Finding is the result of one measurement.
 type Finding string
 
 // The findings.
@@ -21,27 +22,29 @@ const (
 	Succeeded    Finding = "succeeded"
 	Failed       Finding = "failed"
 	Inconclusive Finding = "inconclusive"
-	Unmeasured   Finding = "" // it could not be made
+	Unmeasured   Finding = "" // the measurement could not be taken
 )
 
 const (
-	// errorLimit is how many measurements in a row may not be possible before a rollout says that it waits for that: Argo's consecutiveErrorLimit.
+	// errorLimit is the number of consecutive errors tolerated before the rollout asks for
+	// attention (Argo's consecutiveErrorLimit).
 	errorLimit = 4
-	// retryError is when one is tried again at the latest, as Argo does it.
-	retryError = 10 * time.Second
+	// errorRetryDelay is the longest wait before retrying after an error.
+	errorRetryDelay = 10 * time.Second
 )
 
-// Due lists the metrics, by their place in the step, that are to be measured now, and when the next one is; zero = none before something changes.
+// Due returns the indexes of the metrics to measure now, and the time of the next measurement, or
+// zero.
 func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int, wake time.Time) {
 	if !Canary(svc, target) || svc.Step == state.StepPaused {
 		return nil, time.Time{}
 	}
 	step := Steps(target)[svc.Stage].Analysis
-	if verdict, _ := analysed(step, svc.Metrics); verdict != Unmeasured {
+	if verdict, _ := evaluateAnalysis(step, svc.Metrics); verdict != Unmeasured {
 		return nil, time.Time{}
 	}
 	for i := range step {
-		m := measured(svc.Metrics, i)
+		m := countsAt(svc.Metrics, i)
 		if m.total() >= step[i].Count {
 			continue
 		}
@@ -50,7 +53,7 @@ func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int,
 			at = svc.StageAt
 		}
 		if m.Errors > 0 {
-			wait = min(wait, retryError)
+			wait = min(wait, errorRetryDelay)
 		}
 		switch at = at.Add(wait); {
 		case !now.Before(at):
@@ -62,7 +65,7 @@ func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int,
 	return due, wake
 }
 
-// Measured records what a measurement found, in words, of the metric in that place of the step.
+// Measured records a measurement of the metric at the given index. last describes it.
 func Measured(svc *state.Service, target *manifest.Service, metric int, found Finding, last string, now time.Time) {
 	list := make([]state.Metric, len(Steps(target)[svc.Stage].Analysis))
 	copy(list, svc.Metrics)
@@ -84,7 +87,7 @@ func Measured(svc *state.Service, target *manifest.Service, metric int, found Fi
 	svc.Metrics = list
 }
 
-func measured(list []state.Metric, i int) counts {
+func countsAt(list []state.Metric, i int) counts {
 	if i < len(list) {
 		return counts(list[i])
 	}
@@ -93,16 +96,21 @@ func measured(list []state.Metric, i int) counts {
 
 type counts state.Metric
 
-// total is how many measurements count.
+// total returns the number of measurements, not counting errors.
 func (c counts) total() int { return c.Succeeded + c.Failed + c.Inconclusive }
 
-// analysed says what an analysis found, and of what it found that: Unmeasured = it goes on.
-func analysed(step []manifest.Metric, list []state.Metric) (Finding, state.Reason) {
+// evaluateAnalysis returns the result of an analysis and its reason. Unmeasured means still
+// running.
+func evaluateAnalysis(step []manifest.Metric, list []state.Metric) (Finding, state.Reason) {
 	all, unclear := true, state.Reason{}
 	for i := range step {
-		of, m := &step[i], measured(list, i)
+		of, m := &step[i], countsAt(list, i)
 		why := func(what string, n, limit int) state.Reason {
-			return state.Reason{ID: ReasonAnalysis, Message: fmt.Sprintf("analysis %s: %d of %d measurements %s (limit %d): %s", of.Name, n, of.Count, what, limit, m.Last)}
+			return state.Reason{
+				ID: ReasonAnalysis,
+				Message: fmt.Sprintf("analysis %s: %d of %d measurements %s (limit %d): %s",
+					of.Name, n, of.Count, what, limit, m.Last),
+			}
 		}
 		if m.Failed > of.FailureLimit {
 			return Failed, why("failed", m.Failed, of.FailureLimit)
@@ -121,14 +129,15 @@ func analysed(step []manifest.Metric, list []state.Metric) (Finding, state.Reaso
 	return Unmeasured, state.Reason{}
 }
 
-// Analysis tells how far the measurements of the step are that a rollout is in, and whether it waits for a person; empty = the step has none.
+// Analysis describes the progress of the current step's measurements, if any, and reports whether
+// the step waits for the user.
 func Analysis(svc state.Service, target *manifest.Service) (told string, waits bool) {
 	step := Steps(target)[svc.Stage].Analysis
-	if found, why := analysed(step, svc.Metrics); found == Inconclusive {
+	if found, why := evaluateAnalysis(step, svc.Metrics); found == Inconclusive {
 		return why.Message, true
 	}
 	for i := range step {
-		m := measured(svc.Metrics, i)
+		m := countsAt(svc.Metrics, i)
 		if told != "" {
 			told += "; "
 		}
@@ -144,20 +153,22 @@ func Analysis(svc state.Service, target *manifest.Service) (told string, waits b
 	return told, waits
 }
 
-// condemned says whether the analysis of the step took the new version back.
-func (m *machine) condemned() bool {
+// checkAnalysis reports whether the current analysis failed, and sets the service's reason if so.
+func (m *machine) checkAnalysis() bool {
 	svc := &m.out.Service
 	if !m.canary {
 		return false
 	}
-	found, why := analysed(Steps(&m.in.Target)[svc.Stage].Analysis, svc.Metrics)
+	found, why := evaluateAnalysis(Steps(&m.in.Target)[svc.Stage].Analysis, svc.Metrics)
 	if found == Failed {
 		svc.Reason = why
 	}
 	return found == Failed
 }
 
-// Analyses says whether any step of a service's rollout measures something.
+// Analyses reports whether any rollout step of a service has an analysis.
+//
+// Deprecated: Inspect the result of [Steps] instead.
 func Analyses(target *manifest.Service) bool {
 	return slices.ContainsFunc(Steps(target), func(s manifest.CanaryStep) bool { return len(s.Analysis) > 0 })
 }

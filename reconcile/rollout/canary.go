@@ -9,16 +9,16 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// A canary replaces some of the tasks first and watches them: [manifest.CanaryStep] says how many, and for how long. The other slots are held: they keep the stable spec, and
-// what is lost of them is made anew of that one. A task of the new spec that fails before the last step is over fails the rollout, however long it was well. After the last
-// step the rest follows as in any other rollout.
+// A canary updates some slots first, as its [manifest.CanaryStep] list says. The other slots are
+// held on the stable spec, also when their tasks are recreated. Any failure of a new task before
+// the last step ends fails the rollout. Then the remaining slots are updated normally. Traffic is
+// split in proportion to the healthy tasks.
 //
-// The share of the tasks is the share of the requests, since each healthy task of a service gets as many.
-//
-// A blue-green rollout has steps, too: all new tasks are made beside the old ones and watched, then names and ports lead to them at once, and after a while the old ones are
-// stopped. state.Service.Aside says which of the two get no requests.
+// A blue-green rollout starts all new tasks beside the old ones, switches traffic at once, and
+// stops the old tasks later. [state.Service.Aside] lists the specs on standby.
 
-// Steps are those of the target's canary, or those that a blue-green rollout comes to. The last of the latter begins when names and ports lead to the new tasks.
+// Steps returns the canary steps, or the equivalent steps of a blue-green rollout, whose last step
+// begins with the traffic switch.
 func Steps(target *manifest.Service) []manifest.CanaryStep {
 	bg := target.BlueGreen
 	if bg == nil {
@@ -34,33 +34,34 @@ func Steps(target *manifest.Service) []manifest.CanaryStep {
 	return append(steps, manifest.CanaryStep{Pause: bg.Keep})
 }
 
-// Hold marks the slots that keep the stable spec at this step, and their tasks as what they should be. A slot that has the new one keeps that. It is for services that can
-// roll back: else there is no stable spec to keep.
+// Hold marks the slots that stay on the stable spec during the current step. Updated slots stay
+// updated. The service must be able to roll back.
 func Hold(svc state.Service, target *manifest.Service, slots []Slot) {
 	if !Canary(svc, target) {
 		return
 	}
 	total, fresh, moved := 0, 0, false
 	for _, slot := range slots {
-		if slot.Extra || slot.Held != nil { // the partition keeps it from all steps
+		if slot.Extra || slot.Held != nil { // surplus, or held by the partition
 			continue
 		}
 		total++
-		if cur, old := split(slot.Tasks); cur != nil {
+		if cur, old := splitCurrent(slot.Tasks); cur != nil {
 			fresh++
 			moved = moved || len(old) > 0 || !cur.Made.Before(svc.Started)
 		}
 	}
-	if fresh == total && !moved { // the change was set on the tasks in place: nothing is there to try
+	if fresh == total && !moved { // an in-place update needs no canary
 		return
 	}
-	room := share(target, svc.Stage, total) - fresh
+	room := canarySize(target, svc.Stage, total) - fresh
 	for i := range slots {
 		slot := &slots[i]
-		if target.Stateful || target.Autoscale != nil { // its updates begin with the last one; and what is tried leaves first when fewer are needed, not what serves
+		// stateful updates start at the last slot, and scaling down removes canaries first
+		if target.Stateful || target.Autoscale != nil {
 			slot = &slots[len(slots)-1-i]
 		}
-		if cur, _ := split(slot.Tasks); slot.Extra || slot.Held != nil || cur != nil {
+		if cur, _ := splitCurrent(slot.Tasks); slot.Extra || slot.Held != nil || cur != nil {
 			continue
 		}
 		if room > 0 {
@@ -68,23 +69,25 @@ func Hold(svc state.Service, target *manifest.Service, slots []Slot) {
 			continue
 		}
 		keeps := state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
-		if svc.Kept != nil && first(slot.Tasks, func(t *Task) bool { return t.Spec == svc.Kept.Spec && t.Desired != state.DesiredStop }) != nil {
+		if svc.Kept != nil && findTask(slot.Tasks, func(t *Task) bool {
+			return t.Spec == svc.Kept.Spec && t.Desired != state.DesiredStop
+		}) != nil {
 			keeps = *svc.Kept
 		}
 		slot.keep(svc, keeps, nil)
 	}
 }
 
-// Keep marks the slots that the partition of a stateful service leaves at the version that they have, and their tasks as what they should be. That is the version of the slot's
-// newest task that came up, unless it was rolled back from; without one, it is that of the other slots that are kept. gone are the tasks on nodes that are gone, by slot. The
-// first version of a service comes to all slots: there is no other.
+// Keep marks the slots that a partition holds back. Each keeps the spec of its newest task that
+// became ready and was not rolled back, or otherwise that of the other held slots. gone holds the
+// tasks on lost nodes, by slot. The first deployment ignores the partition.
 func Keep(svc state.Service, target *manifest.Service, slots []Slot, gone map[int][]Task) {
 	if target.Partition == 0 || svc.Stable == "" {
 		return
 	}
 	for i := range slots {
 		slot := &slots[i]
-		if cur, _ := split(slot.Tasks); slot.Extra || slot.Number > target.Partition || cur != nil {
+		if cur, _ := splitCurrent(slot.Tasks); slot.Extra || slot.Number > target.Partition || cur != nil {
 			continue
 		}
 		keeps, gen := state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}, 0
@@ -104,7 +107,7 @@ func Keep(svc state.Service, target *manifest.Service, slots []Slot, gone map[in
 	}
 }
 
-// keep has a slot keep a spec, with its tasks on nodes that are gone.
+// keep holds a slot, including its lost tasks, on a spec.
 func (s *Slot) keep(svc state.Service, spec state.Kept, gone []Task) {
 	s.Held = &spec
 	for _, tasks := range [][]Task{s.Tasks, gone} {
@@ -115,13 +118,14 @@ func (s *Slot) keep(svc state.Service, spec state.Kept, gone []Task) {
 	}
 }
 
-// Canary says whether a service is in a step of a canary, or of a blue-green rollout. The first spec of a service is none: there is nothing to compare it with.
+// Canary reports whether a service is in a canary or blue-green step. A first deployment never is.
 func Canary(svc state.Service, target *manifest.Service) bool {
-	return svc.Stage < len(Steps(target)) && svc.Stable != "" && svc.Stable != svc.Target && svc.Bad == "" && svc.Step != state.StepDone
+	isUpdate := svc.Stable != "" && svc.Stable != svc.Target && svc.Bad == ""
+	return svc.Stage < len(Steps(target)) && isUpdate && svc.Step != state.StepDone
 }
 
-// share is how many slots are to have the new spec at a step: what the last step up to it says that says something of that.
-func share(target *manifest.Service, stage, total int) int {
+// canarySize returns how many slots run the new spec at a step.
+func canarySize(target *manifest.Service, stage, total int) int {
 	n := 0
 	for _, step := range Steps(target)[:stage+1] {
 		switch {
@@ -134,124 +138,128 @@ func share(target *manifest.Service, stage, total int) int {
 	return n
 }
 
-// inStep says whether a step of a canary is under way, which a change that was set in place does not have.
-func (m *machine) inStep() bool {
+// isInStep reports whether a canary step is in progress. In-place updates have none.
+func (m *machine) isInStep() bool {
 	if !m.in.CanRollBack || !Canary(m.out.Service, &m.in.Target) {
 		return false
 	}
-	if m.idle() {
+	if m.isScaledToZero() {
 		return true
 	}
 	for _, slot := range m.in.Slots {
 		if slot.Held != nil && slot.Number <= m.in.Target.Partition {
 			continue
 		}
-		if cur, old := split(slot.Tasks); !slot.Extra && (slot.Held != nil || cur == nil || len(old) > 0 || !m.adopted(cur)) {
+		if cur, old := splitCurrent(slot.Tasks); !slot.Extra &&
+			(slot.Held != nil || cur == nil || len(old) > 0 || !m.isAdopted(cur)) {
 			return true
 		}
 	}
 	return false
 }
 
-// idle says whether a service that is scaled has no tasks for now: there is nothing to try the new version on, unless it needs no new tasks.
-func (m *machine) idle() bool {
+// isScaledToZero reports whether a canary must wait because autoscaling has left no task to test.
+func (m *machine) isScaledToZero() bool {
 	return m.in.Target.Autoscale != nil && m.in.Target.BlueGreen == nil && !m.in.InPlace && m.in.Target.Replicas == 0
 }
 
-// advance ends a step whose tasks are there and well, once its time is over or a person says so.
-func (m *machine) advance() {
+// finishStep advances past a healthy step once its pause and analysis are over.
+func (m *machine) finishStep() {
 	svc := &m.out.Service
 	step := Steps(&m.in.Target)[svc.Stage]
-	if step.Promote || svc.Halted != nil || m.idle() {
+	if step.Promote || svc.Halted != nil || m.isScaledToZero() {
 		return
 	}
-	if found, _ := analysed(step.Analysis, svc.Metrics); found == Unmeasured || found == Inconclusive {
+	if found, _ := evaluateAnalysis(step.Analysis, svc.Metrics); found == Unmeasured || found == Inconclusive {
 		return
 	}
 	if end := PausedUntil(*svc, &m.in.Target); m.in.Now.Before(end) {
-		m.wake(end)
+		m.wakeAt(end)
 		return
 	}
-	next(svc, m.in.Now)
-	m.wake(m.in.Now)
+	advanceStage(svc, m.in.Now)
+	m.wakeAt(m.in.Now)
 }
 
-// stands says whether every slot has a new task that is well and was watched.
-func (m *machine) stands() bool {
-	if m.unmade > 0 || len(m.out.Moves) > 0 {
+// isGreenReady reports whether every slot has a ready new task that has passed the monitor period.
+func (m *machine) isGreenReady() bool {
+	if m.outdated > 0 || len(m.out.Moves) > 0 {
 		return false
 	}
 	all := true
 	for _, slot := range m.in.Slots {
-		cur, _ := split(slot.Tasks)
+		cur, _ := splitCurrent(slot.Tasks)
 		if slot.Extra || slot.Away {
 			continue
 		}
 		if cur == nil || cur.Done.IsZero() || !cur.Report.Ready() {
 			return false
 		}
-		if end := m.from(cur, cur.Done).Add(m.policy.Monitor.Std()); m.in.Now.Before(end) {
-			m.wake(end)
+		if end := m.startOf(cur, cur.Done).Add(m.policy.Monitor.Std()); m.in.Now.Before(end) {
+			m.wakeAt(end)
 			all = false
 		}
 	}
 	return all
 }
 
-// part says which tasks of a blue-green rollout get no requests.
-func (m *machine) part() {
+// updateStandby sets which specs of a blue-green rollout receive no traffic.
+func (m *machine) updateStandby() {
 	svc := &m.out.Service
 	if m.in.Target.BlueGreen == nil || svc.Bad != "" || svc.Step == state.StepDone {
-		return // what GoBack said, or what is left of another rollout, is true until the end
+		return // the current list holds until the rollout ends
 	}
 	last := len(Steps(&m.in.Target)) - 1
-	if m.beside && svc.Stage > last { // the old ones are stopped next, and get no request before that
+	if m.blueGreen && svc.Stage > last { // the old tasks stay on standby until they stop
 		return
 	}
 	was := svc.Aside
 	svc.Aside = nil
-	if !m.inStep() {
+	if !m.isInStep() {
 		return
 	}
-	aside, serve := []string{svc.Target}, m.servedBefore()
+	aside, serve := []string{svc.Target}, m.isBeforeSwitch()
 	if svc.Stage == last {
 		aside, serve = nil, false
 	}
 	for _, slot := range m.in.Slots {
-		_, old := split(slot.Tasks)
+		_, old := splitCurrent(slot.Tasks)
 		for _, t := range old {
-			if t.Spec == svc.Target { // it is to be restarted, and is no other version
+			if t.Spec == svc.Target { // a restart, not another version
 				continue
 			}
 			if svc.Stage < last && !slices.Contains(was, t.Spec) {
 				serve = true
-			} else if at, there := slices.BinarySearch(aside, t.Spec); !there { // what got no requests before a newer version came gets none because of that
+				// a superseded standby version stays on standby
+			} else if at, there := slices.BinarySearch(aside, t.Spec); !there {
 				aside = slices.Insert(aside, at, t.Spec)
 			}
 		}
 	}
-	if serve || svc.Stage == last { // else there is nobody else to serve
+	if serve || svc.Stage == last { // otherwise only the new tasks can serve
 		svc.Aside = aside
 	}
 }
 
-// servedBefore says whether names and ports lead to the version before the one of a blue-green rollout, and will until that is over.
-func (m *machine) servedBefore() bool {
+// isBeforeSwitch reports whether the stable version of a blue-green rollout still receives the
+// traffic.
+func (m *machine) isBeforeSwitch() bool {
 	svc := &m.in.Service
-	return m.beside && !m.in.InPlace && svc.Stage < len(Steps(&m.in.Target))-1 && slices.Contains(svc.Aside, svc.Target) && !slices.Contains(svc.Aside, svc.Stable)
+	targetOnStandby := slices.Contains(svc.Aside, svc.Target) && !slices.Contains(svc.Aside, svc.Stable)
+	return m.blueGreen && !m.in.InPlace && svc.Stage < len(Steps(&m.in.Target))-1 && targetOnStandby
 }
 
-// switched says whether names and ports lead to the new tasks of a blue-green rollout, while the old ones are kept for a while.
-func (m *machine) switched() bool {
+// isAfterSwitch reports whether the new version receives the traffic while the old tasks are kept.
+func (m *machine) isAfterSwitch() bool {
 	svc := &m.in.Service
-	return m.beside && svc.Stage == len(Steps(&m.in.Target))-1 && !slices.Contains(svc.Aside, svc.Target)
+	return m.blueGreen && svc.Stage == len(Steps(&m.in.Target))-1 && !slices.Contains(svc.Aside, svc.Target)
 }
 
-// servesOn has the version before serve on in a slot, until names and ports lead to the new tasks of a blue-green rollout: its task there may be lost or have to leave its
-// node, or the slot may be a new one. It says whether the slot waits for that.
-func (m *machine) servesOn(slot Slot, cur *Task, old []*Task) bool {
+// keepStableServing makes sure that a slot has a stable task before the switch, after node loss, a
+// drain or scaling up. It reports whether the slot is waiting for that task.
+func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 	svc := &m.in.Service
-	if !m.servedBefore() {
+	if !m.isBeforeSwitch() {
 		return false
 	}
 	var serves *Task
@@ -260,28 +268,46 @@ func (m *machine) servesOn(slot Slot, cur *Task, old []*Task) bool {
 			serves = t
 		}
 	}
+	starting := serves != nil && serves.Done.IsZero() && !serves.Report.Ready()
+	ready := serves != nil && serves.Report.Ready()
 	switch {
 	case serves == nil && !Full(slot.Tasks):
-		if live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t Task) bool { return t.Desired == state.DesiredStop }); len(live) > 1 { // there are never more than two
+		// a slot has at most two live tasks
+		if live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t Task) bool {
+			return t.Desired == state.DesiredStop
+		}); len(live) > 1 {
 			for i := range live {
 				if t := &live[i]; slices.Contains(svc.Aside, t.Spec) {
-					m.stop(slot, []*Task{t}, state.Reason{ID: ReasonSuperseded, Message: "will be recreated once the previous version serves its slot again"})
+					m.stop(slot, []*Task{t}, state.Reason{
+						ID:      ReasonSuperseded,
+						Message: "will be recreated once the previous version serves its slot again",
+					})
 				}
 			}
 		}
-		why := state.Reason{ID: ReasonMissing, Message: fmt.Sprintf("%s serves traffic until the switch to the new version", svc.StableRevision)}
-		m.add(Move{Verb: Make, Slot: slot.Number, Held: &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}, Why: why})
+		why := state.Reason{
+			ID:      ReasonMissing,
+			Message: fmt.Sprintf("%s serves traffic until the switch to the new version", svc.StableRevision),
+		}
+		m.addMove(Move{
+			Verb: Make,
+			Slot: slot.Number,
+			Held: &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision},
+			Why:  why,
+		})
 		return true
-	case serves != nil && serves.Done.IsZero() && !serves.Report.Ready() && cur == nil && len(old) > 1 && !m.overdue(serves): // the new version comes when that took the other one's place
+	case starting && cur == nil && len(old) > 1 && !m.isOverdue(serves): // finish moving the stable task first
 		return true
-	case serves != nil && serves.Report.Ready() && (cur != nil || svc.Step == state.StepPaused): // else replace does that
-		m.stop(slot, slices.DeleteFunc(slices.Clone(old), func(t *Task) bool { return t == serves || !t.Displaced || slices.Contains(svc.Aside, t.Spec) }),
+	case ready && (cur != nil || svc.Step == state.StepPaused): // otherwise startReplacement stops them
+		m.stop(slot, slices.DeleteFunc(slices.Clone(old), func(t *Task) bool {
+			return t == serves || !t.Displaced || slices.Contains(svc.Aside, t.Spec)
+		}),
 			state.Reason{ID: ReasonUpdate, Message: "replaced by " + serves.ID})
 	}
 	return false
 }
 
-// PausedUntil is when the pause of the step that a canary is in is over: log time. Other steps are over when their tasks are well.
+// PausedUntil returns the log time at which the current step's pause ends, or zero if it has none.
 func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 	pause := Steps(target)[svc.Stage].Pause.Std()
 	if pause == 0 {
@@ -293,8 +319,8 @@ func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 	return svc.StageAt.Add(pause)
 }
 
-// GoBack makes the stable spec the target again, instead of the one given. The service's Reason says why; tasks are those of the service on nodes that are
-// there.
+// GoBack starts a rollback from the given spec to the stable one. The caller sets the service's
+// Reason. tasks are the service's tasks on reachable nodes.
 func GoBack(svc *state.Service, from *manifest.Service, tasks []Task, now time.Time) {
 	svc.Bad, svc.BadRevision = svc.Target, svc.Revision
 	svc.Target, svc.Revision = svc.Stable, svc.StableRevision
@@ -302,29 +328,29 @@ func GoBack(svc *state.Service, from *manifest.Service, tasks []Task, now time.T
 	if from.BlueGreen != nil && slices.Contains(svc.Aside, svc.Stable) {
 		served := !slices.Contains(svc.Aside, svc.Bad)
 		svc.Aside = nil
-		if !served || covers(tasks, svc.Target, svc.Bad) { // else each of the new ones serves on until its slot has an old one again
+		if !served || coversSlots(tasks, svc.Target, svc.Bad) { // otherwise the new tasks serve until they are replaced
 			svc.Aside = []string{svc.Bad}
 		}
 	}
 }
 
-// covers says whether tasks of one spec are well in each slot that tasks of the other serve in.
-func covers(tasks []Task, spec, other string) bool {
+// coversSlots reports whether spec has a serving task in every slot in which other has one.
+func coversSlots(tasks []Task, spec, other string) bool {
 	well := map[int]bool{}
 	for i := range tasks {
-		if tasks[i].Spec == spec && serving(tasks[i:i+1]) {
+		if tasks[i].Spec == spec && anyServing(tasks[i:i+1]) {
 			well[tasks[i].Slot] = true
 		}
 	}
 	for i := range tasks {
-		if tasks[i].Spec == other && serving(tasks[i:i+1]) && !well[tasks[i].Slot] {
+		if tasks[i].Spec == other && anyServing(tasks[i:i+1]) && !well[tasks[i].Slot] {
 			return false
 		}
 	}
 	return true
 }
 
-// Pause keeps a rollout where it is, as a person says, until [Promote]. It says whether one is under way; what goes back goes on.
+// Pause halts an update until [Promote], and reports whether it did. A rollback cannot be paused.
 func Pause(svc *state.Service, why state.Reason) bool {
 	if svc.Step != state.StepUpdating && svc.Step != state.StepMonitoring || svc.Halted != nil {
 		return false
@@ -333,22 +359,24 @@ func Pause(svc *state.Service, why state.Reason) bool {
 	return true
 }
 
-// Promote lets a rollout go on that a person paused; else it ends the step that a canary is in, or all of them. It says whether there was anything to do: names and ports are
-// not led to new tasks of a blue-green rollout that are not well yet.
+// Promote resumes a halted rollout, or otherwise ends the current step, or all steps if full is
+// set. It reports whether anything changed. It never switches traffic to blue-green tasks that are
+// not ready.
 func Promote(svc *state.Service, target *manifest.Service, full bool, now time.Time) bool {
 	halted := svc.Halted != nil
 	if svc.Halted = nil; halted && !full {
 		return true
 	}
 	steps := Steps(target)
-	if !Canary(*svc, target) || svc.Step == state.StepPaused || target.BlueGreen != nil && svc.Stage == 0 {
+	greenStarting := target.BlueGreen != nil && svc.Stage == 0
+	if !Canary(*svc, target) || svc.Step == state.StepPaused || greenStarting {
 		return halted
 	}
-	next(svc, now)
+	advanceStage(svc, now)
 	switch {
 	case full && target.BlueGreen == nil:
 		svc.Stage = len(steps)
-	case full: // names and ports lead to the new tasks; the old ones run on for a while all the same
+	case full: // switch traffic, but still keep the old tasks
 		svc.Stage = max(svc.Stage, len(steps)-1)
 	}
 	return true
@@ -360,7 +388,7 @@ func Retry(svc *state.Service) {
 	svc.BadReason = state.Reason{}
 }
 
-func next(svc *state.Service, now time.Time) {
+func advanceStage(svc *state.Service, now time.Time) {
 	svc.Stage++
 	svc.StageAt, svc.Metrics, svc.Step = now, nil, state.StepUpdating
 }

@@ -7,84 +7,91 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file holds how a rollout comes to its end: all slots have what they should, and were watched; or nothing more can be done.
+// This file decides when a rollout is complete or paused.
 
-// finish moves the service's step on.
-func (m *machine) finish() {
+// updateStep advances the service's step.
+func (m *machine) updateStep() {
 	svc := &m.out.Service
-	if !m.active() {
-		m.recover()
+	if !m.isActive() {
+		m.recoverFromPause()
 		return
 	}
-	if why := m.stuck(); why.ID != "" {
+	if why := m.blockedReason(); why.ID != "" {
 		svc.Step, svc.Reason = state.StepPaused, why
 		m.out.Ended = true
 		return
 	}
-	if m.beside && m.stands() {
-		m.advance()
+	if m.blueGreen && m.isGreenReady() {
+		m.finishStep()
 		return
 	}
-	lost := m.lost > 0 || m.broken > 0 && m.broken == m.unwell && (m.beside || !m.inFlight())
-	if m.unmade == m.queued && lost && m.busy == 0 && len(m.out.Moves) == 0 {
+	onlyBrokenLeft := m.broken > 0 && m.broken == m.unready
+	lost := m.lost > 0 || onlyBrokenLeft && (m.blueGreen || !m.hasSurplusTasks())
+	quiet := m.busy == 0 && len(m.out.Moves) == 0
+	if m.outdated == m.queued && lost && quiet {
 		svc.Step = state.StepPaused
 		m.out.Ended = true
 		return
 	}
-	if m.unmade > 0 || m.unwell > 0 || len(m.out.Moves) > 0 || m.inFlight() {
+	if m.hasWorkLeft() {
 		if svc.Step == state.StepMonitoring {
 			svc.Step = state.StepUpdating
 		}
 		return
 	}
-	if until := m.watched(); m.in.Now.Before(until) {
+	if until := m.monitorEnd(); m.in.Now.Before(until) {
 		if svc.Step == state.StepUpdating {
 			svc.Step = state.StepMonitoring
 		}
-		m.wake(until)
+		m.wakeAt(until)
 		return
 	}
-	if m.in.Away.ID == ReasonLease { // that is a matter of seconds, and then the slot gets another task
+	if m.in.Away.ID == ReasonLease { // the lease expires within seconds
 		return
 	}
-	if unreached(m.in.Slots) {
+	if hasUnreachedSlot(m.in.Slots) {
 		svc.Step, svc.Reason = state.StepPaused, m.in.Away
 		m.out.Ended = true
 		return
 	}
 	if m.canary {
-		m.advance()
+		m.finishStep()
 		return
 	}
-	m.done()
+	m.complete()
 }
 
-// recover ends a paused rollout that became well after all. A canary does that only where nothing of the version before is left: there is nothing to compare with any more.
-func (m *machine) recover() {
-	tries := m.canary && (m.idle() || slices.ContainsFunc(m.in.Slots, func(s Slot) bool { return s.Held != nil && s.Number > m.in.Target.Partition }))
-	if m.out.Service.Step != state.StepPaused || tries || m.unmade > 0 || m.unwell > 0 || len(m.out.Moves) > 0 || m.inFlight() || m.works() || m.in.Away.ID == ReasonLease || unreached(m.in.Slots) {
+// recoverFromPause completes a paused rollout whose tasks have become healthy. A canary recovers
+// only if no stable task is left.
+func (m *machine) recoverFromPause() {
+	tries := m.canary && (m.isScaledToZero() ||
+		slices.ContainsFunc(m.in.Slots, func(s Slot) bool { return s.Held != nil && s.Number > m.in.Target.Partition }))
+	if m.out.Service.Step != state.StepPaused || tries || m.hasWorkLeft() {
 		return
 	}
-	for _, slot := range m.in.Slots { // what crashes again and again is well for a moment each time
+	if awaitsNode := m.in.Away.ID == ReasonLease || hasUnreachedSlot(m.in.Slots); awaitsNode || m.hasRunningJob() {
+		return
+	}
+	for _, slot := range m.in.Slots { // a crash-looping task is briefly healthy each time
 		for _, t := range slot.Tasks {
 			if end := t.Since.Add(m.policy.Monitor.Std()); m.in.Now.Before(end) {
-				m.wake(end)
+				m.wakeAt(end)
 				return
 			}
 		}
 	}
-	m.done()
+	m.complete()
 }
 
-func (m *machine) done() {
+func (m *machine) complete() {
 	svc := &m.out.Service
-	if svc.Bad == "" { // else it says why the bad spec was left, as long as Git asks for that
+	if svc.Bad == "" { // a rolled-back service keeps the cause
 		svc.Reason = state.Reason{}
 	}
 	svc.Step, svc.Migrated = state.StepDone, false
 	svc.Failed, svc.Stage, svc.StageAt, svc.Metrics, svc.Aside, svc.Halted = nil, 0, time.Time{}, nil, nil, nil
 	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
-	for _, slot := range m.in.Slots { // where they differ, that of the last one: an update that may have to go back comes to it first
+	for _, slot := range m.in.Slots { // the last held slot wins, because updates reach it first
 		if slot.Held != nil {
 			svc.Kept = slot.Held
 		}
@@ -92,17 +99,18 @@ func (m *machine) done() {
 	m.out.Ended = true
 }
 
-// watched is when the last task has been watched for as long as the policy says: a job until it completes, and if that takes longer than a task has to be ready, so long.
-func (m *machine) watched() (until time.Time) {
+// monitorEnd returns when the last monitor period ends. A job is monitored until it completes or
+// reaches the progress deadline.
+func (m *machine) monitorEnd() (until time.Time) {
 	for _, slot := range m.in.Slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			end := m.from(t, t.Done).Add(m.policy.Monitor.Std())
+			end := m.startOf(t, t.Done).Add(m.policy.Monitor.Std())
 			if m.in.Target.Job() {
-				if ended(&t.Report) {
+				if hasEnded(&t.Report) {
 					continue
 				}
-				end = m.due(t)
+				end = m.deadlineOf(t)
 			}
 			if end.After(until) {
 				until = end
@@ -112,18 +120,18 @@ func (m *machine) watched() (until time.Time) {
 	return until
 }
 
-// works says whether a job has tasks that did not complete.
-func (m *machine) works() bool {
+// hasRunningJob reports whether a job has tasks that did not complete.
+func (m *machine) hasRunningJob() bool {
 	return m.in.Target.Job() && slices.ContainsFunc(m.in.Slots, func(slot Slot) bool {
-		return first(slot.Tasks, func(t *Task) bool {
+		return findTask(slot.Tasks, func(t *Task) bool {
 			return t.Current && t.Desired == state.DesiredRun && t.Report.Phase != state.PhaseComplete
 		}) != nil
 	})
 }
 
-// inFlight says whether any slot still holds more than its one task. What had its time to stop, and does not, is its node's matter: it gets no requests, and a rollout that waited
-// for it might never end.
-func (m *machine) inFlight() bool {
+// hasSurplusTasks reports whether a slot still has more tasks than it should. A task that has
+// overrun its time to stop is ignored: it gets no traffic and might block the rollout forever.
+func (m *machine) hasSurplusTasks() bool {
 	limit, waits := m.in.Target.StopLimit().Std()+m.policy.Deadline.Std(), false
 	for _, slot := range m.in.Slots {
 		if slot.Away || slices.Contains(m.needed, slot.Number) {
@@ -139,11 +147,30 @@ func (m *machine) inFlight() bool {
 				if !m.in.Now.Before(end) {
 					continue
 				}
-				m.wake(end)
+				m.wakeAt(end)
 			}
 			live++
 		}
-		waits = waits || slot.Extra && live > 0 || live > 1
+		extraInUse := slot.Extra && live > 0
+		waits = waits || extraInUse || live > 1
 	}
 	return waits
+}
+
+// blockedReason returns why the rollout cannot continue. After a policy denial, replacements in
+// progress finish first.
+func (m *machine) blockedReason() state.Reason {
+	begun := m.in.Hold.ID == ReasonPolicy && (m.busy > 0 || len(m.out.Moves) > 0)
+	if isExternalCause(m.in.Hold) && m.outdated > 0 && !begun {
+		return m.in.Hold
+	}
+	if why := gateReason(m.in.Slots, isExternalCause); why.ID != "" || len(m.out.Moves) > 0 {
+		return why
+	}
+	return m.blocked
+}
+
+// hasWorkLeft reports whether any slot is outdated, unready or changing.
+func (m *machine) hasWorkLeft() bool {
+	return m.outdated > 0 || m.unready > 0 || len(m.out.Moves) > 0 || m.hasSurplusTasks()
 }

@@ -26,7 +26,8 @@ const ReasonDataAwaited = "task.data-awaited"
 
 // AwaitsData reports whether the task's node delays its start until another task has stopped.
 func (t *Task) AwaitsData() bool {
-	return t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting && t.Report.Reason.ID == ReasonDataAwaited
+	return t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting &&
+		t.Report.Reason.ID == ReasonDataAwaited
 }
 
 // SkipOverlappingSteps ends the canary or blue-green steps that would run old and new tasks on
@@ -51,12 +52,12 @@ func (m *machine) applyExclusion() {
 	}
 	for _, slot := range m.in.Slots {
 		for i := range slot.Tasks {
-			if t := &slot.Tasks[i]; t.Outdated && slot.Held == nil && !ended(&t.Report) {
+			if t := &slot.Tasks[i]; t.Outdated && slot.Held == nil && !hasEnded(&t.Report) {
 				m.dataHolder = t
 			}
 		}
 	}
-	hasOutdated := func(s Slot) bool { return first(s.Tasks, func(t *Task) bool { return t.Outdated }) != nil }
+	hasOutdated := func(s Slot) bool { return findTask(s.Tasks, func(t *Task) bool { return t.Outdated }) != nil }
 	if slices.ContainsFunc(m.in.Slots, hasOutdated) {
 		m.policy.Parallelism, m.policy.Delay, m.spare = 0, 0, math.MaxInt32
 	}

@@ -207,7 +207,7 @@ func TestObjectsAreWrittenInTheirCanonicalForm(t *testing.T) {
 func isCanonical[T Object](t *testing.T) {
 	t.Helper()
 	check := func(name string, obj T) {
-		if got, want := written(&obj), manifest.Canonical(&obj); !bytes.Equal(got, want) {
+		if got, want := encodeObject(&obj), manifest.Canonical(&obj); !bytes.Equal(got, want) {
 			t.Errorf("%s with %s:\n got %s\nwant %s", obj.table(), name, got, want)
 		}
 	}

@@ -1,14 +1,15 @@
-// Package state holds the replicated facts of a cluster: what was decided, and what nodes reported of it.
+// Package state is the replicated state machine: the leader's decisions and the nodes' reports.
 //
-// The flow: whoever decides makes a [Command] out of whole objects and the versions they replace; the log orders commands; each node calls
-// [State.Apply] for each entry, in order, and so holds the same facts; readers take a [View], an immutable snapshot that costs nothing to make.
+// A [Command] carries whole objects and the versions they replace. Raft orders the commands, every
+// node calls [State.Apply] for each, and readers take a [View], a cheap immutable snapshot.
 //
-// Apply never judges. It is compare-and-set of whole objects, item by item: an item whose versions are not the current ones is refused and named in
-// the [Result], the others go in. Rules live in package reconcile and its siblings, so that a newer version of them never reads an old log differently.
-// An entry of an unknown format, table or field stops applying ([ErrHalt]); containers run on.
+// Apply only does compare-and-set. It refuses an item with a stale version and applies the others.
+// All rules live in package reconcile, so a new version never interprets an old log differently. An
+// unknown format, table or field halts the state machine ([ErrHalt]), but containers keep running.
 //
-// Words: a table holds objects of one kind by key; the version of an object is the index of the entry that wrote it last; log time is the stamp that
-// entries carry, which only moves forward and only while there is a leader.
+// A table holds objects of one kind by key. An object's version is the index of the entry that last
+// wrote it. Log time is the timestamp in the entries; it is monotonic and advances only while there
+// is a leader.
 package state
 
 import (
@@ -22,9 +23,10 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// Format is the newest format of the log that this build reads. Released formats never change: a new table or field is a new format, and is written only where
-// [View.Format] has come to it. How a cluster of several builds gets there: each node's record says what its build reads, and once all read more, the node that leads
-// writes the first entry of the new format. Builds that do not read it are refused from then on.
+// Format is the newest log format that this build reads. Released formats never change: a new table
+// or field needs a new format, and may be written only once [View.Format] has reached it. The
+// leader raises the format when every node reports support for it. Older builds are rejected from
+// then on.
 //
 //	1  one machine
 //	2  clusters
@@ -36,23 +38,24 @@ const Format = 5
 // MaxEntry is the largest command that may be proposed, in bytes.
 const MaxEntry = 256 << 10
 
-// Batch is how much of an entry many changes fill together, by their Size. The rest is for what Size does not count, and for the last of them.
+// Batch is the target total of [Change.Size] per entry. The rest of [MaxEntry] is headroom.
 const Batch = MaxEntry * 3 / 4
 
-// ErrHalt is wrapped by Apply's error when an entry can't be read by this build. Nothing after it may be applied.
+// ErrHalt is wrapped by Apply's error when an entry can't be read by this build. Nothing after it
+// may be applied.
 var ErrHalt = errors.New("this version cannot read the Raft log: upgrade gitopsd on this node")
 
 // Command is one entry of the log.
 type Command struct {
-	Format  int       `json:"format"`            // 0 = the first. One that is newer than the log's raises the log to it
-	Term    uint64    `json:"term,omitempty"`    // the term it was decided in; 0 = valid in any (a node's report, a person's word)
-	Request string    `json:"request,omitempty"` // a repeated one changes nothing and gets the first answer
+	Format  int       `json:"format"`            // 0 means 1; a newer format raises the log's
+	Term    uint64    `json:"term,omitempty"`    // required term; 0 means any
+	Request string    `json:"request,omitempty"` // idempotency key
 	At      time.Time `json:"at"`                // log time of the proposal
-	Actor   string    `json:"actor,omitempty"`   // who asked: leader, node/ID, user
+	Actor   string    `json:"actor,omitempty"`   // leader, node/ID or a user
 	Items   []Item    `json:"items"`
 }
 
-// Item is a set of changes that go in together or not at all.
+// Item is a set of changes that are applied atomically.
 type Item []Change
 
 // Change replaces one object.
@@ -61,13 +64,13 @@ type Change struct {
 	Key     string          `json:"key"`
 	Version uint64          `json:"version"`          // the version it replaces; 0 = there must be none
 	Object  json.RawMessage `json:"object,omitempty"` // absent = remove
-	Force   bool            `json:"force,omitempty"`  // whatever the version: for objects with one writer, such as a node's reports
+	Force   bool            `json:"force,omitempty"`  // skip the version check; for single-writer objects
 }
 
 // Size is about how many bytes of an entry the change takes.
 func (c Change) Size() int { return len(c.Object) + len(c.Key) + 64 }
 
-// Result is what became of a command.
+// Result is the outcome of applying a command.
 type Result struct {
 	Index   uint64 `json:"index"`
 	Refused []int  `json:"refused,omitempty"` // items whose versions were not current, by position
@@ -78,14 +81,14 @@ type Result struct {
 // Put makes the change that writes an object, replacing the version given.
 func Put[T Object](key string, version uint64, obj T) Change { return PutRef(key, version, &obj) }
 
-// PutRef is Put for objects that are large: Put copies them. The change has the object as it is now.
+// PutRef is [Put] without copying the object. It encodes the object immediately.
 func PutRef[T Object](key string, version uint64, obj *T) Change {
-	return Change{Table: (*obj).table(), Key: key, Version: version, Object: written(obj)}
+	return Change{Table: (*obj).table(), Key: key, Version: version, Object: encodeObject(obj)}
 }
 
-// Set makes the change that writes an object whatever is there.
+// Set makes the change that writes an object without a version check.
 func Set[T Object](key string, obj T) Change {
-	return Change{Table: obj.table(), Key: key, Object: written(&obj), Force: true}
+	return Change{Table: obj.table(), Key: key, Object: encodeObject(&obj), Force: true}
 }
 
 // Delete makes the change that removes an object of the version given.
@@ -97,8 +100,8 @@ func Delete[T Object](key string, version uint64) Change {
 // State applies the log. One goroutine owns it; views may go anywhere.
 type State struct {
 	view     View
-	requests map[string]Result // request id -> its first answer, the last keepRequests ones
-	order    []string          // the same, oldest first
+	requests map[string]Result // results of the last keepRequests requests, by ID
+	order    []string          // their IDs, oldest first
 }
 
 const keepRequests = 4096
@@ -108,7 +111,7 @@ func New() *State {
 	return &State{view: View{Format: 1}, requests: map[string]Result{}}
 }
 
-// Fork makes a state of its own that begins as the view is: for trying out what commands would do. The view's own state never sees it.
+// Fork returns an independent state that starts from a view, for dry runs.
 func Fork(v *View) *State {
 	s := New()
 	s.view = *v
@@ -116,15 +119,16 @@ func Fork(v *View) *State {
 	return s
 }
 
-// View is a snapshot of the facts as of the last entry applied.
+// View returns a snapshot as of the last applied entry.
 func (s *State) View() *View {
 	v := s.view
 	return &v
 }
 
-// Apply takes one entry of the log. index must grow; term is the entry's own. An error wraps ErrHalt: the entry was not applied and no later one may be.
+// Apply takes one entry of the log. index must grow; term is the entry's own. An error wraps
+// ErrHalt: the entry was not applied and no later one may be.
 func (s *State) Apply(index, term uint64, data []byte) (Result, error) {
-	cmd, err := command(data)
+	cmd, err := decodeEnvelope(data)
 	if err != nil {
 		return Result{}, fmt.Errorf("apply entry %d: %w: %w", index, ErrHalt, err)
 	}
@@ -148,7 +152,7 @@ func (s *State) Apply(index, term uint64, data []byte) (Result, error) {
 	return res, nil
 }
 
-// commit puts items in at an index. With an error, nothing was put in.
+// commit applies items at an index. On error, the state is unchanged.
 func (s *State) commit(index, term uint64, at time.Time, items []Item) (Result, error) {
 	res := Result{Index: index}
 	next := s.view
@@ -169,12 +173,12 @@ func (s *State) commit(index, term uint64, at time.Time, items []Item) (Result, 
 	return res, nil
 }
 
-// Try puts items into a fork as the next entry would, whatever their size.
+// Try applies items to a fork as its next entry, without a size limit.
 func (s *State) Try(at time.Time, items []Item) (Result, error) {
 	return s.commit(s.view.Index+1, s.view.Term, at, items)
 }
 
-// Answer is what became of a request, while that is remembered.
+// Answer returns the result of a recent request.
 func (s *State) Answer(request string) (Result, bool) {
 	res, ok := s.requests[request]
 	return res, ok
@@ -192,7 +196,7 @@ func (s *State) remember(request string, first Result) {
 	}
 }
 
-// apply puts one item in, or says that its versions are not current.
+// apply applies one item. It returns false if a version is stale.
 func (v *View) apply(item Item) (bool, error) {
 	for _, c := range item {
 		t, ok := tables[c.Table]
@@ -207,7 +211,7 @@ func (v *View) apply(item Item) (bool, error) {
 		if err := tables[c.Table].set(v, c.Key, c.Object); err != nil {
 			return false, err
 		}
-		v.note(c.Table, c.Key)
+		v.recordChange(c.Table, c.Key)
 	}
 	return true, nil
 }
@@ -225,10 +229,10 @@ func Encode(c Command) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a log entry, strictly, with the objects in it: of what it takes, Apply can read all. So who takes entries from others and proposes them checks them by it: one that
-// can't be read ends the log for every node.
+// Decode parses an entry and its objects as strictly as Apply does. Validate forwarded entries with
+// it before proposing them, because an unreadable entry halts every node.
 func Decode(data []byte) (Command, error) {
-	c, err := command(data)
+	c, err := decodeEnvelope(data)
 	if err != nil {
 		return c, err
 	}
@@ -246,7 +250,7 @@ func Decode(data []byte) (Command, error) {
 	return c, nil
 }
 
-func command(data []byte) (c Command, err error) {
+func decodeEnvelope(data []byte) (c Command, err error) {
 	if err := decode(data, &c); err != nil {
 		return c, fmt.Errorf("decode command: %w", err)
 	}
@@ -256,7 +260,7 @@ func command(data []byte) (c Command, err error) {
 	return c, nil
 }
 
-// asWritten reads JSON as encoding/json does, which wrote it, and refuses fields that the type does not have. Each node reads every entry of the log: this package takes half the time.
-var asWritten = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
+// strictJSON decodes like encoding/json in half the time, and rejects unknown fields.
+var strictJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
 
-func decode(data []byte, into any) error { return jsonv2.Unmarshal(data, into, asWritten) }
+func decode(data []byte, into any) error { return jsonv2.Unmarshal(data, into, strictJSON) }

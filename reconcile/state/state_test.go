@@ -221,7 +221,7 @@ func viewText(v *View) string {
 // Since says so when it no longer knows, and is right about what it does know.
 func TestSinceForgets(t *testing.T) {
 	s := New()
-	for i := range uint64(3 * keepTouched / 2) {
+	for i := range uint64(3 * maxChangeRecords / 2) {
 		c := Command{At: epoch, Items: []Item{{Set(fmt.Sprintf("%06d", i), Volume{})}, {Set("x", Volume{})}}}
 		apply(t, s, i+1, 1, encode(t, c))
 	}

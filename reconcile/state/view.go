@@ -18,12 +18,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// View is an immutable snapshot of the facts. What its tables hand out is shared: nobody may change it.
+// View is an immutable snapshot of the cluster state. The objects it returns are shared and must
+// not be modified.
 type View struct {
 	Index  uint64    // of the last entry applied
 	Term   uint64    // of that entry
 	At     time.Time // log time
-	Format int       // of the log: every node reads it. What a later format brought must not be written
+	Format int       // fields of later formats must not be written
 
 	Clusters Table[Cluster]
 	Nodes    Table[Node]
@@ -44,46 +45,51 @@ type View struct {
 	Removed  Table[Removed]
 	Access   Table[Access]
 
-	log []touched // what changed, oldest first: the last of it
-	cut uint64    // log is complete after this index
+	log      []changeRecord // recent changes, oldest first
+	logStart uint64         // log is complete after this index
 }
 
-type touched struct {
+type changeRecord struct {
 	index      uint64
 	table, key string
 }
 
-const keepTouched = 8192
+const maxChangeRecords = 8192
 
-func (v *View) note(table, key string) {
-	if len(v.log) >= keepTouched {
-		v.cut = v.log[len(v.log)/2-1].index
+func (v *View) recordChange(table, key string) {
+	if len(v.log) >= maxChangeRecords {
+		v.logStart = v.log[len(v.log)/2-1].index
 		v.log = slices.Clone(v.log[len(v.log)/2:])
 	}
-	// Only the owner of the State appends, so views share the array: each sees its own length of it.
-	v.log = append(v.log, touched{v.Index, table, key})
+	// Only the owner of the State appends, so views share the array: each sees its own length of
+	// it.
+	v.log = append(v.log, changeRecord{v.Index, table, key})
 }
 
-// Since lists the keys of a table that changed after the index, each once, sorted. complete is false when that lies too far back to know.
+// Since returns the sorted keys of a table that changed after the index. complete is false if the
+// history does not reach back that far.
 func (v *View) Since(index uint64, table string) (keys []string, complete bool) {
-	from, _ := slices.BinarySearchFunc(v.log, index+1, func(t touched, i uint64) int { return int(int64(t.index) - int64(i)) })
+	from, _ := slices.BinarySearchFunc(v.log, index+1, func(t changeRecord, i uint64) int {
+		return int(int64(t.index) - int64(i))
+	})
 	for _, t := range v.log[from:] {
 		if t.table == table {
 			keys = append(keys, t.key)
 		}
 	}
 	slices.Sort(keys)
-	return slices.Compact(keys), index >= v.cut
+	return slices.Compact(keys), index >= v.logStart
 }
 
-// FormerSecrets is what the keys of former values of secrets begin with. They stay while something that may run again was accepted with them.
+// FormerSecrets is the key prefix of earlier secret values. They are kept while a stored spec
+// refers to them.
 const FormerSecrets = ".former/"
 
-// FormerSecret is the key of a secret's former value, by the reference of that.
+// FormerSecret returns the key of an earlier secret value.
 func FormerSecret(name, ref string) string { return FormerSecrets + name + "@" + ref }
 
-// SecretOf finds the value of a secret that a container was accepted with: not the newest, where a task starts again or goes back to an earlier revision.
-// Of a log that has no such value it is what there is.
+// SecretOf returns the secret value that a container was accepted with, or the current one if that
+// is no longer stored.
 func (v *View) SecretOf(use manifest.SecretUse) (key string, e Entry[Secret], ok bool) {
 	if e, ok = v.Secrets.Get(use.Secret); e.Value.Ref != use.Ref {
 		key = FormerSecret(use.Secret, use.Ref)
@@ -94,8 +100,8 @@ func (v *View) SecretOf(use manifest.SecretUse) (key string, e Entry[Secret], ok
 	return use.Secret, e, ok
 }
 
-// ReleaseOf is the newest release of a stack in which a service has a spec: a task that starts again, or goes back, finds its volumes as its own revision declares
-// them. Where there is none any more it is the one that the stack was told to be.
+// ReleaseOf returns the newest release of a stack in which a service has the spec, or otherwise the
+// applied release. A restarted or rolled-back task uses that release's volume declarations.
 func (v *View) ReleaseOf(st *Stack, service, spec string) *Release {
 	all := []string{st.Applied.Release}
 	if st.Stable != nil {
@@ -115,7 +121,7 @@ func (v *View) ReleaseOf(st *Stack, service, spec string) *Release {
 	return &Release{}
 }
 
-// Readable is the newest format of the log that every node reads, as a node knows it that has this build.
+// Readable returns the newest log format that every node reads. self is the ID of the calling node.
 func (v *View) Readable(self string) int {
 	least := Format
 	for id, e := range v.Nodes.All() {
@@ -126,8 +132,8 @@ func (v *View) Readable(self string) int {
 	return least
 }
 
-// Hash identifies the facts: equal on all nodes at the same index. It costs a walk over all objects, which who asks pays, and not each entry on each node. It is the
-// exclusive or of the objects' own sums.
+// Hash returns the XOR of all object checksums, which is equal on all nodes at the same index. It
+// walks the whole state.
 func (v *View) Hash() string {
 	var all [32]byte
 	for _, name := range tableNames {
@@ -140,7 +146,7 @@ func (v *View) Hash() string {
 	return hex.EncodeToString(all[:])
 }
 
-// Entry is an object with what the log knows of it.
+// Entry is an object with its version and write time.
 type Entry[T any] struct {
 	Version uint64    // index of the entry that wrote it last; 0 = there is no such object
 	At      time.Time // log time of that entry
@@ -158,7 +164,7 @@ func (t Table[T]) Get(key string) (e Entry[T], ok bool) {
 	return e, false
 }
 
-// Ref is the entry itself, which nobody may change, or nil where there is none. It is for objects that are large: Get copies them.
+// Ref returns the shared entry without copying it, or nil. The caller must not modify it.
 func (t Table[T]) Ref(key string) *Entry[T] {
 	if t.tree == nil {
 		return nil
@@ -196,35 +202,39 @@ func (t Table[T]) Below(prefix string) iter.Seq2[string, Entry[T]] {
 		if t.tree == nil {
 			return
 		}
-		t.tree.Root().WalkPrefix([]byte(prefix), func(k []byte, e *Entry[T]) (stop bool) { return !yield(string(k), *e) })
+		t.tree.Root().WalkPrefix([]byte(prefix), func(k []byte, e *Entry[T]) (stop bool) {
+			return !yield(string(k), *e)
+		})
 	}
 }
 
 // TasksOf walks the tasks of a service, whose key is given, in the order of their ids.
-func (v *View) TasksOf(service string) iter.Seq2[string, Entry[Task]] { return v.numbered(service, 2) }
+func (v *View) TasksOf(service string) iter.Seq2[string, Entry[Task]] {
+	return v.tasksWithPrefix(service, 2)
+}
 
 // TasksIn walks the tasks in a slot, as [SlotKey] names it.
-func (v *View) TasksIn(slot string) iter.Seq2[string, Entry[Task]] { return v.numbered(slot, 1) }
+func (v *View) TasksIn(slot string) iter.Seq2[string, Entry[Task]] { return v.tasksWithPrefix(slot, 1) }
 
-func (v *View) numbered(key string, numbers int) iter.Seq2[string, Entry[Task]] {
+func (v *View) tasksWithPrefix(key string, numbers int) iter.Seq2[string, Entry[Task]] {
 	return func(yield func(string, Entry[Task]) bool) {
 		for id, t := range v.Tasks.Below(key + ".") {
-			if numbered(id, key, numbers) && !yield(id, t) {
+			if hasNumberedSuffix(id, key, numbers) && !yield(id, t) {
 				return
 			}
 		}
 	}
 }
 
-// ops lets Apply and the snapshot codec treat tables alike.
-type ops struct {
+// tableOps lets Apply and the snapshot codec treat tables alike.
+type tableOps struct {
 	version func(v *View, key string) uint64
 	set     func(v *View, key string, object json.RawMessage) error
 	restore func(v *View, key string, version uint64, at time.Time, object json.RawMessage) error
 	records func(v *View) iter.Seq[record]
 }
 
-func opsOf[T Object](of func(*View) *Table[T]) ops {
+func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
 	var zero T
 	name := zero.table()
 	put := func(v *View, key string, version uint64, at time.Time, object json.RawMessage) error {
@@ -243,7 +253,7 @@ func opsOf[T Object](of func(*View) *Table[T]) ops {
 		t.tree, _, _ = t.tree.Insert([]byte(key), e)
 		return nil
 	}
-	return ops{
+	return tableOps{
 		version: func(v *View, key string) uint64 {
 			if e := of(v).Ref(key); e != nil {
 				return e.Version
@@ -257,7 +267,13 @@ func opsOf[T Object](of func(*View) *Table[T]) ops {
 		records: func(v *View) iter.Seq[record] {
 			return func(yield func(record) bool) {
 				for k, e := range of(v).All() {
-					if !yield(record{Table: name, Key: k, Version: e.Version, At: e.At, Object: written(&e.Value)}) {
+					if !yield(record{
+						Table:   name,
+						Key:     k,
+						Version: e.Version,
+						At:      e.At,
+						Object:  encodeObject(&e.Value),
+					}) {
 						return
 					}
 				}
@@ -285,7 +301,7 @@ type header struct {
 	Requests []request `json:"requests,omitempty"`
 }
 
-// sum is what the object adds to the hash of the state.
+// sum returns the object's checksum for [View.Hash].
 func (r record) sum() [32]byte {
 	h := sha256.New()
 	fmt.Fprintf(h, "%s\x00%s\x00%d\x00", r.Table, r.Key, r.Version)
@@ -293,14 +309,15 @@ func (r record) sum() [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// request is one that was answered, with its first answer.
+// request is the stored result of an applied request.
 type request struct {
 	ID      string `json:"id"`
 	Index   uint64 `json:"index"`
 	Refused []int  `json:"refused,omitempty"`
 }
 
-// Snapshot writes the state as JSON lines: a header, then each object. It reads only what does not change, so Apply may go on after Freeze.
+// Snapshot is a frozen state that can be written as JSON lines, a header and then each object,
+// while Apply continues.
 type Snapshot struct {
 	view     View
 	requests []request
@@ -347,7 +364,8 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 				return nil, fmt.Errorf("restore snapshot: header: %w: %w", ErrHalt, err)
 			}
 			if h.Format < 1 || h.Format > Format {
-				return nil, fmt.Errorf("restore snapshot: unsupported format %d (this version reads 1 to %d): %w", h.Format, Format, ErrHalt)
+				return nil, fmt.Errorf("restore snapshot: unsupported format %d (this version reads 1 to %d): %w",
+					h.Format, Format, ErrHalt)
 			}
 			continue
 		}
@@ -367,7 +385,7 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 		return nil, fmt.Errorf("restore snapshot: the snapshot is empty: %w", ErrHalt)
 	}
 	v := &s.view
-	v.Index, v.Term, v.At, v.Format, v.cut = h.Index, h.Term, h.At, h.Format, h.Index
+	v.Index, v.Term, v.At, v.Format, v.logStart = h.Index, h.Term, h.At, h.Format, h.Index
 	for _, r := range h.Requests {
 		s.remember(r.ID, Result{Index: r.Index, Refused: r.Refused})
 	}
@@ -377,7 +395,8 @@ func Restore(lines iter.Seq[[]byte]) (*State, error) {
 	return s, nil
 }
 
-// Keys are those of a map, sorted: nothing that is decided may depend on the order of a map. Most maps of tasks and services are empty, which costs nothing.
+// Keys returns the sorted keys of a map, so that decisions do not depend on iteration order. It
+// does not allocate for an empty map.
 func Keys[K cmp.Ordered, V any](m map[K]V) []K {
 	if len(m) == 0 {
 		return nil

@@ -1,0 +1,217 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides whether a revision needs approval before any stack follows it.
+
+// approvalReasons lists why the whole revision is held. An approval covers one commit.
+func (a *acceptance) approvalReasons(gone []string) []state.Reason {
+	if a.in.Unsigned != nil {
+		return []state.Reason{*a.in.Unsigned}
+	}
+	rev := a.in.Bundle.Revision
+	if a.isApproved() {
+		return nil
+	}
+	approve := "gitopsctl approve " + a.in.Source
+	if rev.Commit != "" { // a plan of uncommitted files has no commit
+		approve += " --revision " + shortCommit(rev)
+	}
+	var why []state.Reason
+	if a.src.Accepted.Commit == "" && !a.src.Yes {
+		why = append(why, state.Reason{
+			ID: ReasonFirst,
+			Message: "the first revision of a new source needs approval: review `gitopsctl plan`, then run `" +
+				approve + "`",
+		})
+	}
+	switch a.in.Relation {
+	case RelationRewind:
+		why = append(why,
+			reasonf(ReasonRewind,
+				"%s is older than the deployed commit %s because %s was moved back; if this is intended, run `%s`, "+
+					"otherwise push the newer commit again",
+				rev, shortCommit(a.src.Accepted), rev.Ref, approve))
+	case RelationUnknown:
+		why = append(why,
+			reasonf(ReasonRewind,
+				"cannot determine whether %s is older than the deployed commit %s: "+
+					"the commits between them are missing; review `gitopsctl plan`, then run `%s`",
+				rev, shortCommit(a.src.Accepted), approve))
+	}
+	if r, yes := a.checkRename(gone); yes {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
+	if r, hides := a.checkHiddenData(); hides {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
+	if r, over := a.checkPruneBudget(gone); over {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
+	if r, over := a.checkChangeBudget(); over {
+		r.Message += "; review `gitopsctl plan`, then run `" + approve + "`"
+		why = append(why, r)
+	}
+	return why
+}
+
+// isApproved reports whether a user approved this commit.
+func (a *acceptance) isApproved() bool {
+	rev := a.in.Bundle.Revision
+	return a.in.approved || rev.Commit != "" && a.src.Approved == rev.Commit
+}
+
+// checkChangeBudget reports whether the revision changes too many deployed services. New services
+// do not count.
+func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
+	budget := a.in.Bundle.Settings.ChangeBudget
+	if budget == 0 {
+		return state.Reason{}, false
+	}
+	changed, services := 0, 0
+	for i := range a.in.Bundle.Stacks {
+		spec := &a.in.Bundle.Stacks[i]
+		e, _ := a.v.Stacks.Get(spec.Name)
+		if e.Value.Applied == nil || e.Value.Source != a.in.Source {
+			continue
+		}
+		runs, _ := a.v.Releases.Get(e.Value.Applied.Release)
+		services += len(runs.Value.Services)
+		if a.in.Unchanged[spec.Name] {
+			continue
+		}
+		next := releaseOf(spec)
+		for _, name := range runs.Value.Names() {
+			if to := next.Services[name]; to != "" && to != runs.Value.Services[name] {
+				changed++
+			}
+		}
+	}
+	return reasonf(ReasonChanges, "the revision changes %d of %d services, more than the changeBudget of %d%%",
+		changed, services, budget), changed*100 > services*budget
+}
+
+// checkRename reports whether a removed stack appears to be renamed and would leave its data
+// behind.
+func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
+	for _, name := range gone {
+		old, _ := a.v.Stacks.Get(name)
+		for _, f := range a.in.Bundle.Found {
+			next := a.rendered(f.Name)
+			isNew := !has(a.v.Stacks, f.Name) || slices.Contains(old.Value.Successors, f.Name)
+			if !isNew || (f.Dir != old.Value.Dir && !a.looksLike(old.Value, next)) {
+				continue
+			}
+			for _, vol := range a.v.Volumes.All() {
+				follows := vol.Value.Kind == manifest.MountVolume && next != nil &&
+					slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Value.Name })
+				if vol.Value.Stack == name && vol.Value.Kind != manifest.MountBind && !follows {
+					stay := "stays under the old name"
+					if a.prunesVolumes(old.Value) {
+						stay = "would be deleted with the old stack"
+					}
+					return reasonf(ReasonRenamed,
+						"stack %s appears to be renamed to %s; its data (including %s) %s, "+
+							"and %s would start empty: keep the old name with `name: %s`",
+						name, f.Name, vol.Value.Name, stay, f.Name, name), true
+				}
+			}
+		}
+	}
+	return state.Reason{}, false
+}
+
+// looksLike reports whether a new stack has the same services and volumes as an old one. A stack
+// that does not render matches any.
+func (a *acceptance) looksLike(old state.Stack, next *manifest.Stack) bool {
+	if old.Applied == nil || next == nil {
+		return old.Applied != nil
+	}
+	rel, _ := a.v.Releases.Get(old.Applied.Release)
+	return len(rel.Value.Services) == len(next.Services) && len(rel.Value.Stack.Volumes) == len(next.Volumes) &&
+		!slices.ContainsFunc(next.Services, func(s manifest.Service) bool {
+			return rel.Value.Services[s.Name] == ""
+		}) &&
+		!slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool {
+			return !slices.ContainsFunc(rel.Value.Stack.Volumes, func(o manifest.Volume) bool { return o.Key == v.Key })
+		})
+}
+
+// checkPruneBudget reports whether the revision removes all of the source's stacks, services or
+// volumes, or more of them than the budget allows.
+func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
+	if len(gone) == 0 && !a.dropsServices() {
+		return state.Reason{}, false
+	}
+	budget := a.in.Bundle.Settings.PruneBudget
+	if budget == 0 {
+		budget = manifest.DefaultPruneBudget
+	}
+	gone = slices.DeleteFunc(slices.Clone(gone), func(name string) bool { // stacks that never ran do not count
+		s, _ := a.v.Stacks.Get(name)
+		return s.Value.Applied == nil
+	})
+	stacks, services, lost := 0, 0, 0
+	for name, s := range a.v.Stacks.All() {
+		if s.Value.Source != a.in.Source || s.Value.Removing || s.Value.Applied == nil {
+			continue
+		}
+		stacks++
+		rel, _ := a.v.Releases.Get(s.Value.Applied.Release)
+		services += len(rel.Value.Services)
+		if slices.Contains(gone, name) {
+			lost += len(rel.Value.Services)
+			continue
+		}
+		next := a.rendered(name)
+		if next == nil || next.PruneOff {
+			continue
+		}
+		for _, svc := range rel.Value.Names() {
+			if next.Service(svc) == nil {
+				lost++
+			}
+		}
+	}
+	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
+	switch {
+	case over(len(gone), stacks):
+		return reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); the prune budget is %d%%",
+			len(gone), stacks, strings.Join(gone, ", "), budget), true
+	case over(lost, services):
+		return reasonf(ReasonBudget, "the revision removes %d of %d services; the prune budget is %d%%",
+			lost, services, budget), true
+	}
+	if data, of := a.lostVolumes(gone); over(len(data), of) {
+		return reasonf(ReasonBudget,
+			"the revision deletes %d of %d volumes with their data (%s); the prune budget is %d%%",
+			len(data), of, strings.Join(data, ", "), budget), true
+	}
+	return state.Reason{}, false
+}
+
+// dropsServices reports whether the revision removes a service from a stack that it keeps.
+func (a *acceptance) dropsServices() bool {
+	for i := range a.in.Bundle.Stacks {
+		next := &a.in.Bundle.Stacks[i]
+		if a.in.Unchanged[next.Name] {
+			continue
+		}
+		if e := a.v.Stacks.Ref(next.Name); e != nil && e.Value.Applied != nil {
+			rel, _ := a.v.Releases.Get(e.Value.Applied.Release)
+			if slices.ContainsFunc(rel.Value.Names(), func(name string) bool { return next.Service(name) == nil }) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,109 @@
+package reconcile
+
+import (
+	"cmp"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file orders the rollouts of services that depend on each other.
+
+// restartAfterDependencies implements depends_on with restart: true. It restarts the service after
+// a dependency's tasks were replaced by a finished update or rollback. Healing and scaling do not
+// count.
+func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manifest.Service) {
+	was := svc.After
+	svc.After = nil
+	for _, dep := range target.DependsOn {
+		if !dep.Restart {
+			continue
+		}
+		newest := 0
+		for _, t := range s.v.TasksOf(state.ServiceKey(s.name, dep.Service)) {
+			if t.Value.Why.ID == rollout.ReasonUpdate && t.Value.Desired == state.DesiredRun {
+				newest = max(newest, t.Value.Gen)
+			}
+		}
+		seen, known := was[dep.Service]
+		if !known {
+			seen = newest
+		}
+		if newest > seen && s.plannedService(dep.Service).Step == state.StepDone && s.policyDenial().ID == "" {
+			seen = newest
+			svc.Restart++
+			svc.Started, svc.Failed = s.now.Log, nil
+			if svc.Step != state.StepRollback {
+				svc.Step = state.StepUpdating
+			}
+			if svc.Bad == "" {
+				svc.Reason = state.Reason{}
+			}
+			s.addStep(Step{Action: ActReplace, Cause: CauseRevision, Service: s.service, Revision: svc.Revision,
+				Reason: reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
+					dep.Service)})
+		}
+		if svc.After == nil {
+			svc.After = map[string]int{}
+		}
+		svc.After[dep.Service] = seen
+	}
+}
+
+// holdReason returns why running tasks must not be replaced now: a policy denial, a manual pause,
+// or a dependency that is updating or stalled.
+func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) state.Reason {
+	if svc.Halted != nil {
+		return *svc.Halted
+	}
+	stalled := s.policyDenial()
+	for _, dep := range target.DependsOn {
+		up := s.plannedService(dep.Service)
+		updating := up.Step == state.StepUpdating && !s.isScaledToZero(up)
+		monitored := up.Step == state.StepMonitoring && !s.needsOnlyStart(dep, up)
+		switch {
+		case up.Step == state.StepRollback, // the dependent may have to roll back too
+			svc.Step != state.StepRollback && (updating || monitored): // a rollback does not wait for an update
+			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
+		case up.Step == state.StepPaused:
+			stalled = reasonf(converge.ReasonDependedOn, "dependency %s stalled: %s", dep.Service, up.Reason.Message)
+		case dep.Condition == manifest.Completed:
+			switch why := s.awaitCompletion(dep.Service, *up); {
+			case why.ID != ReasonDependency:
+				stalled = cmp.Or(why, stalled)
+			case svc.Step != state.StepRollback: // a rollback does not wait for a job
+				return why
+			}
+		}
+	}
+	return stalled
+}
+
+// isScaledToZero reports whether autoscaling has removed all tasks. Dependents do not wait for such
+// a service.
+func (s *stackRun) isScaledToZero(svc *state.Service) bool {
+	spec, ok := s.spec(svc.Target)
+	return ok && spec.Autoscale != nil && svc.Replicas(spec) == 0
+}
+
+// needsOnlyStart reports whether a dependency is a job that only has to start, not to complete.
+func (s *stackRun) needsOnlyStart(dep manifest.Dependency, job *state.Service) bool {
+	spec, ok := s.spec(job.Target)
+	return ok && spec.Job() && dep.Condition != manifest.Completed
+}
+
+// awaitCompletion returns a reason while a job that must complete is still running or has failed.
+func (s *stackRun) awaitCompletion(job string, svc state.Service) state.Reason {
+	if spec, ok := s.spec(svc.Target); !ok || !spec.Job() {
+		return state.Reason{}
+	}
+	switch goesOn, failed := s.jobProgress(job, svc); {
+	case goesOn:
+		return reasonf(ReasonDependency, "waiting for %s to complete", job)
+	case failed != nil:
+		return reasonf(converge.ReasonDependedOn, "dependency %s failed: %s", job, failed.Message)
+	}
+	return state.Reason{}
+}

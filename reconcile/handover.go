@@ -1,0 +1,270 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file hands ports, addresses and data from a removed service to its successor in the same
+// stack, as after a rename. The new task is prepared first. When it could start, only the old tasks
+// that block it are stopped.
+
+// outgoingTasks returns the tasks of the stack's services that are waiting to be pruned.
+func (s *stackRun) outgoingTasks() []evictionCandidate {
+	if s.outgoingCache != nil || s.release.Stack.PruneOff {
+		return s.outgoingCache
+	}
+	s.outgoingCache = []evictionCandidate{}
+	for key := range s.v.Services.Below(s.name + "/") {
+		if _, kept := s.release.Services[key[len(s.name)+1:]]; kept {
+			continue
+		}
+		for _, t := range s.v.TasksOf(key) {
+			spec, known := s.spec(t.Value.Spec)
+			if !known || !t.Value.Ended.IsZero() || s.isNodeAbsent(t.Value.Node) {
+				continue
+			}
+			r := evictionCandidate{task: t.Value, version: t.Version}
+			r.Service, r.Held = key, schedule.Held{
+				Node:    t.Value.Node,
+				Spec:    spec,
+				Leaving: t.Value.Desired == state.DesiredStop,
+			}
+			s.outgoingCache = append(s.outgoingCache, r)
+		}
+	}
+	return s.outgoingCache
+}
+
+// placeWithoutOutgoing places a task as if the outgoing tasks were gone.
+func (s *stackRun) placeWithoutOutgoing(ask schedule.Ask) schedule.Placement {
+	b := s.board()
+	for _, r := range s.outgoingTasks() {
+		if r.Leaving {
+			b.Leave(r.Node, r.Service, r.Spec)
+		} else {
+			b.Release(r.Node, r.Service, r.Spec)
+		}
+	}
+	place := b.Place(ask)
+	for _, r := range s.outgoingTasks() {
+		if r.Leaving {
+			b.Hold(r.Node, r.Service, r.Spec)
+		} else {
+			b.Take(r.Node, r.Service, r.Spec)
+		}
+	}
+	return place
+}
+
+// predecessors returns the outgoing tasks that hold a new task's fixed address or write to its
+// newly mounted data. Jobs are exempt from the data rule, because they may exist to work on that
+// data.
+func (s *serviceRun) predecessors(node string, svc *state.Service, target *manifest.Service) []evictionCandidate {
+	if len(s.outgoingTasks()) == 0 {
+		return nil
+	}
+	var data []dataMount
+	if !target.Job() {
+		data = s.newlyMounted(svc, target)
+	}
+	var out []evictionCandidate
+	for _, r := range s.outgoingTasks() {
+		addressed := slices.ContainsFunc(target.Networks, func(at manifest.Attachment) bool {
+			return at.IPv4 != "" && r.task.Addrs[at.Network] == at.IPv4
+		})
+		_, sharesData := sharedMount(data, dataMounts(stackOfTask(s.v, &r.task), r.Spec, nil), r.Node == node)
+		if addressed || (sharesData && !r.Spec.Job()) {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// goes reports whether a service of the stack is waiting to be pruned.
+func (s *stackRun) goes(key string) bool {
+	return slices.ContainsFunc(s.outgoingTasks(), func(r evictionCandidate) bool { return r.Service == key })
+}
+
+// markPredecessors makes prepared slots wait for the outgoing tasks that are stopping for them. If
+// such a task never stops, the rollout fails.
+func (s *serviceRun) markPredecessors(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
+	for i := range slots {
+		if len(slots[i].Tasks) == 0 {
+			continue
+		}
+		t := &slots[i].Tasks[len(slots[i].Tasks)-1]
+		if t.Desired != state.DesiredReady || t.Report.Phase != state.PhaseCreated || len(s.outgoingTasks()) == 0 {
+			continue
+		}
+		for _, r := range s.blockingTasks(t.Task, svc, target) {
+			if rep, _ := s.v.Reports.Get(r.task.ID); r.Leaving && rep.Value.Phase != state.PhaseGone {
+				slots[i].Behind = &rollout.Task{
+					Task:   r.task,
+					Report: rep.Value,
+					Since:  rep.At,
+					Limit:  r.Spec.StopLimit().Std(),
+				}
+			}
+		}
+	}
+}
+
+// stopPredecessors stops the outgoing tasks that block a prepared task, and reports whether it must
+// wait.
+func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target *manifest.Service) (state.Item, bool) {
+	if len(s.outgoingTasks()) == 0 {
+		return nil, false
+	}
+	inWay := s.blockingTasks(t.Task, svc, target)
+	var item state.Item
+	for _, r := range inWay {
+		e, _ := s.v.Services.Get(r.Service)
+		if r.Leaving || e.Value.Removing || s.handedOver[r.task.ID] {
+			continue
+		}
+		if s.handedOver == nil {
+			s.handedOver = map[string]bool{}
+		}
+		s.handedOver[r.task.ID] = true
+		if !wasHandedOver(&e.Value) && !s.handedOver[r.Service] {
+			s.handedOver[r.Service] = true
+			was := e.Value
+			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
+			item = append(item, state.Put(r.Service, e.Version, was))
+		}
+		next := r.task
+		next.Desired = state.DesiredStop
+		next.StopWhy = reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+			s.next.Applied.Revision, t.ID)
+		item = append(item, state.Put(next.ID, r.version, next))
+		s.addStep(taskStep(ActStop, CausePrune, &next, next.StopWhy))
+	}
+	return item, len(inWay) > 0
+}
+
+// wasHandedOver reports whether a removed service was stopped for a successor. If it returns to
+// Git, it starts as a new service.
+func wasHandedOver(svc *state.Service) bool { return svc.Step == state.StepDone && svc.Stable == "" }
+
+// revertHandover rolls the whole stack back if a successor failed. The successor has no stable
+// spec, and its predecessor cannot run beside it. The stack follows Git again at the next change.
+// The result reports whether the rest of the stack's decision is left to the next plan.
+func (s *stackRun) revertHandover() bool {
+	to := s.next.Stable
+	if s.dry != nil || to == nil || to.Release == s.next.Applied.Release || s.next.Banned != nil {
+		return false
+	}
+	stable := s.index().release(to.Release)
+	if stable == nil {
+		return false
+	}
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		target, known := s.spec(svc.Target)
+		noRollback := !known || target.Job() || target.Update.FailureAction == manifest.ActionPause ||
+			s.isFailureHook(name)
+		if !hasFailed(svc) || noRollback {
+			continue
+		}
+		switch {
+		// only its data moved
+		case svc.Stable == svc.Target && stable.Services[name] == svc.Target &&
+			relocatedData(&stable.Stack, &s.release.Stack, target) != "":
+		case svc.Stable != "" || !slices.ContainsFunc(stable.Names(), func(other string) bool {
+			return s.handedOverTo(other, stable.Services[other], target)
+		}):
+			continue
+		}
+		if target.Update.FailureAction == "" && s.migratedFromRelease(name, target, stable) {
+			continue
+		}
+		back := Move(s.v, &s.next, *stable, s.now.Log)
+		if slices.ContainsFunc(back, func(c state.Change) bool {
+			return !s.v.Services.Ref(c.Key).Value.Equal(s.plannedService(strings.TrimPrefix(c.Key, s.name+"/")))
+		}) {
+			return true // this plan already writes these services
+		}
+		if s.next.Outcome.Kind != state.RolledBack {
+			why := stackRollbackReason(name, svc.Reason)
+			why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
+			s.recordOutcome(state.RolledBack, *why, to.Revision)
+		}
+		if h := s.release.Stack.Hooks; h != nil && h.OnFailure != "" && s.policyDenial().ID == "" &&
+			s.rolloutResult(h.OnFailure) == turnWaits {
+			return true // the failed release's hook runs first
+		}
+		pinned := state.Reason{ID: ReasonRolledBack, Message: describeRollback(s.next.Outcome)}
+		s.relocations = back
+		Follow(&s.next, *to, s.now.Log)
+		s.next.Pinned = &pinned
+		return true
+	}
+	return false
+}
+
+// handedOverTo reports whether a removed service gave its data, port or address to next.
+func (s *stackRun) handedOverTo(name, spec string, next *manifest.Service) bool {
+	if _, kept := s.release.Services[name]; kept {
+		return false
+	}
+	e := s.v.Services.Ref(state.ServiceKey(s.name, name))
+	was, known := s.spec(spec)
+	if e == nil || !wasHandedOver(&e.Value) || !known {
+		return false
+	}
+	_, sharesData := sharedMount(dataMounts(s.stackOf(name, spec), was, nil), dataMounts(&s.release.Stack, next, nil),
+		true)
+	return sharesData ||
+		slices.ContainsFunc(next.Ports, func(p manifest.Port) bool {
+			return p.Published != 0 &&
+				slices.ContainsFunc(was.Ports, func(o manifest.Port) bool {
+					return schedule.PortKey(o) == schedule.PortKey(p)
+				})
+		}) ||
+		slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
+			return at.IPv4 != "" &&
+				slices.ContainsFunc(was.Networks, func(o manifest.Attachment) bool {
+					return o.Network == at.Network && o.IPv4 == at.IPv4
+				})
+		})
+}
+
+// blockingTasks returns the outgoing tasks, stopping or not, that keep a task from running on its
+// node.
+func (s *serviceRun) blockingTasks(t state.Task, svc *state.Service, target *manifest.Service) []evictionCandidate {
+	out := s.predecessors(t.Node, svc, target)
+	ask := s.recheckRequest(t, target)
+	if s.board().Place(ask).Node != "" || s.placeWithoutOutgoing(ask).Node == "" {
+		return out
+	}
+	var list []schedule.Evictable
+	for _, r := range s.outgoingTasks() {
+		list = append(list, r.Evictable)
+	}
+	e := s.board().Evict(ask, list)
+	for i, r := range s.outgoingTasks() {
+		leavingHere := r.Leaving && r.Node == t.Node
+		// no node means that the stack's quota is the limit
+		if e.Node == "" || slices.Contains(e.Tasks, i) || leavingHere {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// recheckRequest builds a request that tests whether an assigned task still fits on its node.
+func (s *stackRun) recheckRequest(t state.Task, spec *manifest.Service) schedule.Ask {
+	return schedule.Ask{
+		Service: t.Key(),
+		Spec:    spec,
+		Node:    t.Node,
+		Stays:   true,
+		Instead: []schedule.Held{{Node: t.Node, Spec: spec}},
+	}
+}

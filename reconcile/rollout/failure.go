@@ -1,0 +1,170 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file detects failed tasks and applies the failure action.
+
+// evaluateFailures records newly failed tasks and applies the failure action.
+func (m *machine) evaluateFailures() {
+	svc := &m.out.Service
+	if !m.isActive() {
+		return
+	}
+	total := 0
+	for _, slot := range m.in.Slots {
+		if slot.Extra {
+			continue
+		}
+		total++
+		if slot.Held != nil { // not part of this rollout
+			continue
+		}
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			if slot.Away || !t.Current || t.Desired == state.DesiredStop || slices.Contains(svc.Failed, t.ID) {
+				continue
+			}
+			if why, bad := m.checkTask(t); bad {
+				svc.Failed = slices.Clone(svc.Failed)
+				at, _ := slices.BinarySearch(svc.Failed, t.ID)
+				svc.Failed = slices.Insert(svc.Failed, at, t.ID)
+				svc.Reason = why
+			}
+		}
+	}
+	held := m.failedOnDependency()
+	withinRatio := !held && int64(len(svc.Failed))*1e6 <= int64(m.policy.MaxFailures)*int64(total)
+	few := len(svc.Failed) == 0 || total == 0 || withinRatio
+	action := m.failureAction()
+	ignoresFailures := action == manifest.ActionContinue && !held
+	goesOn := few && !m.checkAnalysis() || ignoresFailures
+	switch {
+	case goesOn && !m.checkRolloutDeadline(): // the deadline also applies to failure_action: continue
+		return
+	case action == manifest.ActionRollback:
+		m.out.Rollback = true
+		return
+	case held:
+		svc.Reason.ID = converge.ReasonDependedOn // resumes when the dependency recovers
+	}
+	svc.Step, m.out.Ended = state.StepPaused, true
+}
+
+// checkRolloutDeadline reports whether the whole rollout is overdue, and sets the service's reason
+// if so.
+func (m *machine) checkRolloutDeadline() bool {
+	svc, limit := &m.out.Service, m.in.Target.RolloutDeadline
+	idleCanary := m.canary && m.isScaledToZero()
+	if limit == 0 || svc.Step == state.StepRollback || Waits(svc) || idleCanary {
+		return false
+	}
+	if end := svc.Started.Add(limit.Std()); m.in.Now.Before(end) {
+		m.wakeAt(end)
+		return false
+	}
+	svc.Reason = state.Reason{
+		ID:      ReasonDeadline,
+		Message: fmt.Sprintf("the rollout did not finish within its deadline of %s", limit),
+	}
+	return true
+}
+
+// failedOnDependency reports whether a failed task never started because of a dependency. The
+// remaining slots would wait too, so no failure policy continues to them.
+func (m *machine) failedOnDependency() bool {
+	return slices.ContainsFunc(m.in.Slots, func(slot Slot) bool {
+		return !slot.Extra && findTask(slot.Tasks, func(t *Task) bool {
+			return t.Current && t.Desired == state.DesiredRun && slices.Contains(m.out.Service.Failed, t.ID) &&
+				t.Report.Phase == state.PhaseWaiting && t.Report.Failures == 0 && converge.Gated(t.Report.Reason)
+		}) != nil
+	})
+}
+
+func (m *machine) failureAction() manifest.FailureAction {
+	a := m.policy.FailureAction
+	if m.in.Service.Step == state.StepRollback && a == manifest.ActionRollback {
+		a = "" // a rollback is never rolled back
+	}
+	switch {
+	case a == manifest.ActionRollback && !m.in.CanRollBack:
+		return manifest.ActionPause
+	case a != "":
+		return a
+	case m.in.CanRollBack && !m.in.Migrated && m.in.Service.Step != state.StepRollback:
+		return manifest.ActionRollback
+	}
+	return manifest.ActionPause
+}
+
+// isAdopted reports whether a task predates this rollout and was updated in place.
+func (m *machine) isAdopted(t *Task) bool { return t.Made.Before(m.in.Service.Started) }
+
+// startOf returns at, or for an adopted task the start of the rollout if that is later.
+func (m *machine) startOf(t *Task, at time.Time) time.Time {
+	if m.isAdopted(t) && at.Before(m.in.Service.Started) {
+		return m.in.Service.Started
+	}
+	return at
+}
+
+// deadlineOf returns when a task must be ready. A prepared task's clock restarts when it is told to
+// run.
+func (m *machine) deadlineOf(t *Task) time.Time {
+	return m.startOf(t, t.Made).Add(m.policy.Deadline.Std())
+}
+
+// checkTask reports whether a task has failed: it exited or turned unhealthy before the monitor
+// period ended, or missed the progress deadline.
+func (m *machine) checkTask(t *Task) (state.Reason, bool) {
+	watched := t.Done.IsZero() || m.in.Now.Before(m.startOf(t, t.Done).Add(m.policy.Monitor.Std()))
+	if watched || m.canary || m.in.Target.Job() {
+		// As in SwarmKit, exit code 0 is a failure for a task that must always run.
+		exited := watched && t.Report.Ended.ID == converge.ReasonExit &&
+			m.in.Target.Restart.Condition == manifest.RestartAny
+		bad := t.Report.Failures > 0 || exited
+		if m.in.Target.Job() { // a job may retry
+			bad = false
+		} else if m.isAdopted(t) { // earlier failures do not count
+			bad = t.Report.Health == state.HealthUnhealthy
+		}
+		if bad || t.Report.Phase == state.PhaseFailed {
+			why := t.Report.Reason
+			if why.Message == "" {
+				why = state.Reason{ID: ReasonFailed, Message: fmt.Sprintf("exit code %d", t.Report.ExitCode)}
+			}
+			if t.Report.Phase == state.PhaseFailed && isExternalCause(why) { // a failed task does not resume by itself
+				why.ID = ReasonFailed
+			}
+			return state.Reason{ID: why.ID, Message: fmt.Sprintf("%s: %s", t.ID, why.Message)}, true
+		}
+	}
+	retrying := t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun
+	if m.in.Target.Job() && retrying && m.isOverdue(t) {
+		return state.Reason{
+			ID: ReasonDeadline,
+			Message: fmt.Sprintf("%s failed %s and did not complete within %s (progressDeadline): %s",
+				t.ID, state.Count(t.Report.Failures, "time"), m.policy.Deadline,
+				cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message)),
+		}, true
+	}
+	if !t.Done.IsZero() {
+		return state.Reason{}, false
+	}
+	if t.Desired == state.DesiredRun && !t.Report.Ready() && m.isOverdue(t) {
+		msg := fmt.Sprintf("%s did not become healthy within %s (progressDeadline)", t.ID, m.policy.Deadline)
+		if r := t.Report.Reason.Message; r != "" {
+			msg += ": " + r
+		}
+		return state.Reason{ID: ReasonDeadline, Message: msg}, true
+	}
+	return state.Reason{}, false
+}

@@ -1,0 +1,472 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file chooses the next move for each slot.
+
+// planMoves advances each slot. It replaces empty slots first, then unready ones, then the rest.
+func (m *machine) planMoves() {
+	var waiting []Slot
+	for i, slot := range m.in.Slots {
+		if slot.Extra {
+			if !m.in.Target.Stateful ||
+				!slices.ContainsFunc(m.in.Slots[i+1:], func(s Slot) bool { return s.Extra && len(s.Tasks) > 0 }) {
+				m.scaleDown(slot)
+			}
+			continue
+		}
+		if slot.Away {
+			continue
+		}
+		cur, old := splitCurrent(slot.Tasks)
+		if m.keepStableServing(slot, cur, old) {
+			m.outdated++
+			continue
+		}
+		if cur != nil && m.settleSlot(slot, cur, old) {
+			continue
+		}
+		if cur != nil {
+			relapsed := !cur.Done.IsZero() && !cur.Report.Ready()
+			switch {
+			case slices.Contains(m.out.Service.Failed, cur.ID):
+				m.lost++ // the batch continues; the task may still recover
+			case m.isActive() && relapsed && m.isOverdue(cur): // a rollback returned to a task that is no longer ready
+				m.lost++
+				m.recordCause(cur)
+			default:
+				m.busy++
+			}
+			m.continueReplacement(slot, cur, old)
+			continue
+		}
+		m.outdated++
+		waiting = append(waiting, slot)
+	}
+	if m.in.Target.Stateful {
+		waiting = m.orderStateful(waiting)
+	}
+	slices.SortStableFunc(waiting, func(a, b Slot) int { return replacementRank(a) - replacementRank(b) })
+	for _, slot := range waiting {
+		m.startReplacement(slot)
+	}
+}
+
+// orderStateful orders a stateful service's slots. The lowest empty slot is filled once all before
+// it serve. Updates go from the last slot to the first.
+func (m *machine) orderStateful(waiting []Slot) []Slot {
+	slices.Reverse(waiting)
+	well := true // all earlier slots serve
+	for _, slot := range m.in.Slots {
+		if slot.Extra || slot.Away {
+			continue
+		}
+		if cur, old := splitCurrent(slot.Tasks); cur == nil && len(old) == 0 {
+			next := slices.DeleteFunc(slices.Clone(waiting), func(s Slot) bool {
+				return replacementRank(s) == 0 && (s.Number != slot.Number || !well)
+			})
+			if !well {
+				m.queued = len(waiting) - len(next)
+			}
+			return next
+		}
+		well = well && anyServing(slot.Tasks)
+	}
+	return waiting
+}
+
+// replacementRank sorts empty and unready slots before serving ones.
+func replacementRank(s Slot) int {
+	_, old := splitCurrent(s.Tasks)
+	switch {
+	case len(old) == 0:
+		return 0
+	case !slices.ContainsFunc(old, func(t *Task) bool { return t.Report.Ready() }):
+		return 1
+	}
+	return 2
+}
+
+// splitCurrent returns the newest current task and all other tasks that have not been told to stop.
+func splitCurrent(tasks []Task) (cur *Task, old []*Task) {
+	for i := range tasks {
+		t := &tasks[i]
+		if t.Desired == state.DesiredStop {
+			continue
+		}
+		if t.Current {
+			if cur != nil {
+				old = append(old, cur)
+			}
+			cur = t
+			continue
+		}
+		old = append(old, t)
+	}
+	return cur, old
+}
+
+// stoppingTask returns a task that was told to stop and is not gone yet, or nil.
+func stoppingTask(tasks []Task) *Task {
+	return findTask(tasks, func(t *Task) bool {
+		return t.Desired == state.DesiredStop && t.Report.Phase != state.PhaseGone
+	})
+}
+
+// Full reports whether a slot must wait for a stopping task before it gets a new one. A new task
+// may join at most two others, or three if none serves, so that a hung stop cannot keep the slot
+// down.
+func Full(tasks []Task) bool {
+	most, there := 2, 0
+	if !anyServing(tasks) {
+		most++
+	}
+	for i := range tasks {
+		if !hasEnded(&tasks[i].Report) {
+			there++
+		}
+	}
+	return there > most
+}
+
+// hasEnded reports whether a task will never run again.
+func hasEnded(r *state.Report) bool {
+	return r.Phase == state.PhaseGone || r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed
+}
+
+// scaleDown stops the tasks of a surplus slot once the disruption budget allows it.
+func (m *machine) scaleDown(slot Slot) {
+	if m.spare < 0 && anyServing(slot.Tasks) && !m.in.Dry {
+		m.spare++
+		m.needed = append(m.needed, slot.Number)
+		return
+	}
+	for _, t := range slot.Tasks {
+		if t.Desired != state.DesiredStop {
+			m.addMove(Move{
+				Verb: Stop,
+				Slot: slot.Number,
+				Task: t.ID,
+				Why: state.Reason{
+					ID:      ReasonScale,
+					Message: "the service has " + state.Count(m.in.Target.Replicas, "replica"),
+				},
+			})
+		}
+	}
+}
+
+// settleSlot handles a slot whose current task has no old task left to replace. It reports whether
+// the slot needs no further moves.
+func (m *machine) settleSlot(slot Slot, cur *Task, old []*Task) bool {
+	if len(old) > 0 && !m.blueGreen {
+		return false
+	}
+	if cur.Desired != state.DesiredRun { // waiting for a stopping task
+		m.unready++
+		return false
+	}
+	failed := slices.Contains(m.out.Service.Failed, cur.ID)
+	switch {
+	case cur.Report.Ready() && cur.Done.IsZero():
+		m.addMove(Move{Verb: Done, Slot: slot.Number, Task: cur.ID})
+		fallthrough
+	case cur.Report.Ready():
+		m.applyDelay(cur)
+		if m.isAfterSwitch() { // standby tasks must not block a drain
+			m.stop(slot, slices.DeleteFunc(slices.Clone(old), func(t *Task) bool {
+				return !t.Displaced
+			}), state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
+		}
+		return true
+	case !cur.Done.IsZero() || failed || slot.Held != nil && m.isOverdue(cur):
+		// The node keeps applying the restart policy, but the rollout no longer waits.
+		m.unready++
+		if failed || m.isActive() && m.isOverdue(cur) {
+			m.broken++
+			m.recordCause(cur)
+		}
+		return true
+	}
+	m.unready++
+	return false
+}
+
+// isOverdue reports whether a task's progress deadline has passed, and otherwise schedules a
+// wakeup.
+func (m *machine) isOverdue(t *Task) bool {
+	end := m.deadlineOf(t)
+	if m.in.Now.Before(end) {
+		m.wakeAt(end)
+		return false
+	}
+	return true
+}
+
+// recordCause names an unready task as the service's reason, unless there already is one.
+func (m *machine) recordCause(t *Task) {
+	svc, why := &m.out.Service, t.Report.Reason
+	switch {
+	case !m.isActive() || svc.Reason.ID != "":
+	case t.Done.IsZero() && converge.Gated(why): // resumes when the dependency recovers
+		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: t.ID + " " + why.Message}
+	case t.Done.IsZero():
+		svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s is not healthy: %s", t.ID, why.Message)}
+	default:
+		svc.Reason = state.Reason{
+			ID:      ReasonDeadline,
+			Message: fmt.Sprintf("%s is no longer healthy: %s", t.ID, why.Message),
+		}
+	}
+}
+
+// applyDelay keeps an updated slot busy for update_config.delay.
+func (m *machine) applyDelay(t *Task) {
+	done := t.Done
+	if done.IsZero() {
+		done = m.in.Now
+	}
+	if !m.isActive() {
+		return
+	}
+	if d := m.policy.Delay.Std(); d > 0 && !t.Made.Before(m.in.Service.Started) && m.in.Now.Before(done.Add(d)) {
+		m.busy++
+		m.wakeAt(done.Add(d))
+	}
+}
+
+// continueReplacement advances a slot whose new task exists.
+func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
+	switch {
+	case cur.Desired == state.DesiredReady:
+		if cur.Report.Phase != state.PhaseCreated {
+			m.failAfter(cur, m.deadlineOf(cur), "could not be prepared within %s (progressDeadline): %s",
+				m.policy.Deadline, cur.Report.Reason.Message)
+			return // the old task serves until the new one is prepared
+		}
+		if len(old) > 0 {
+			if m.takeDisruption(slot, cur) {
+				m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
+			}
+			return
+		}
+		last := cmp.Or(stoppingTask(slot.Tasks), slot.Behind, m.dataHolder)
+		switch {
+		case last == nil:
+			m.addMove(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
+		case last.Report.Phase == state.PhaseStopping:
+			end := last.Since.Add(cmp.Or(last.Limit, m.in.Target.StopLimit().Std()))
+			m.failAfter(cur, end.Add(m.policy.Deadline.Std()), "is waiting for %s, which has not stopped: %s",
+				last.ID, last.Report.Reason.Message)
+			switch svc := &m.out.Service; {
+			case svc.Step != state.StepDone || svc.Reason.ID != "": // the rollout reports it
+			case m.in.Now.Before(end):
+				m.wakeAt(end)
+			default:
+				svc.Reason = state.Reason{
+					ID:      ReasonLeaving,
+					Message: fmt.Sprintf("%s is waiting for %s, which has not stopped", cur.ID, last.ID),
+				}
+			}
+		}
+	case cur.AwaitsData() && len(old) > 0:
+		if m.takeDisruption(slot, cur) {
+			m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
+		}
+	case cur.Report.Ready() && len(old) > 0:
+		m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
+	default:
+		m.stop(slot, m.neverReady(old), state.Reason{
+			ID:      ReasonSuperseded,
+			Message: "never became ready; replaced by " + cur.ID,
+		})
+	}
+}
+
+// takeDisruption reports whether the disruption budget lets a slot stop serving, and charges it if
+// so. A slot that waits past its deadline pauses the rollout.
+func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
+	if !anyServing(slot.Tasks) {
+		return true
+	}
+	if m.spare > 0 {
+		m.spare--
+		return true
+	}
+	if m.isOverdue(cur) {
+		m.blocked = state.Reason{
+			ID:      ReasonDisruption,
+			Message: fmt.Sprintf("%s cannot start: stopping the old task would exceed the disruption budget", cur.ID),
+		}
+	}
+	return false
+}
+
+// failAfter fails a replacement that is still unable to start at the given time.
+func (m *machine) failAfter(t *Task, end time.Time, format string, args ...any) {
+	svc := &m.out.Service
+	if m.in.Now.Before(end) {
+		m.wakeAt(end)
+		return
+	}
+	if m.isActive() && !slices.Contains(svc.Failed, t.ID) {
+		svc.Failed = append(slices.Clone(svc.Failed), t.ID)
+		slices.Sort(svc.Failed)
+		svc.Reason = state.Reason{
+			ID:      ReasonDeadline,
+			Message: t.ID + " " + strings.TrimSuffix(fmt.Sprintf(format, args...), ": "),
+		}
+		m.wakeAt(m.in.Now)
+	}
+}
+
+func (m *machine) stop(slot Slot, tasks []*Task, why state.Reason) {
+	for _, t := range tasks {
+		if m.in.Target.Job() && hasEnded(&t.Report) && t.Report.Phase != state.PhaseGone {
+			continue // a finished run is retained with its log
+		}
+		m.addMove(Move{Verb: Stop, Slot: slot.Number, Task: t.ID, Why: why})
+	}
+}
+
+// startReplacement creates a task for an outdated or empty slot if the update policy allows.
+func (m *machine) startReplacement(slot Slot) {
+	_, old := splitCurrent(slot.Tasks)
+	full := Full(slot.Tasks) && !m.in.Dry
+	if len(old) == 0 {
+		m.busy++
+		if full {
+			m.awaitStoppingTasks(slot)
+			return
+		}
+		why := state.Reason{ID: ReasonMissing, Message: "the slot has no task"}
+		mustWait := (stoppingTask(slot.Tasks) != nil && !m.policy.StartFirst) || m.dataHolder != nil
+		m.addMove(Move{Verb: Make, Slot: slot.Number, Ready: mustWait, Held: slot.Held, Why: why})
+		return
+	}
+	paused := m.out.Service.Step == state.StepPaused && !m.in.Unplaced
+	if m.in.Hold.ID != "" || paused || m.out.Service.Step == state.StepDone {
+		return
+	}
+	if p := m.policy.Parallelism; p > 0 && m.busy >= p {
+		return
+	}
+	m.busy++
+	if full {
+		m.awaitStoppingTasks(slot)
+	} else {
+		m.addMove(Move{
+			Verb:  Make,
+			Slot:  slot.Number,
+			Ready: !m.policy.StartFirst,
+			Held:  slot.Held,
+			Why:   state.Reason{ID: ReasonUpdate, Message: "replaces " + old[len(old)-1].ID},
+		})
+	}
+	if m.in.Target.Job() {
+		m.stop(slot, old, state.Reason{
+			ID:      ReasonSuperseded,
+			Message: fmt.Sprintf("superseded by a new run for %s", m.in.Service.Revision),
+		})
+		return
+	}
+	m.stop(slot, m.neverReady(old), state.Reason{ID: ReasonSuperseded, Message: "never became ready"})
+	m.stop(slot, redundantTasks(old, m.in.Service.Aside), state.Reason{
+		ID:      ReasonSuperseded,
+		Message: "another task of the slot serves until it is replaced",
+	})
+}
+
+// awaitStoppingTasks reports the tasks that a full slot waits for. If they overrun their time to
+// stop, the rollout pauses until one is gone.
+func (m *machine) awaitStoppingTasks(slot Slot) {
+	var who []string
+	var end time.Time // zero until a node reports that it is stopping one
+	for _, t := range slot.Tasks {
+		if t.Desired != state.DesiredStop || hasEnded(&t.Report) {
+			continue
+		}
+		who = append(who, t.ID)
+		if at := t.Since.Add(m.in.Target.StopLimit().
+			Std() + m.policy.Deadline.Std()); t.Report.Phase == state.PhaseStopping && at.After(end) {
+			end = at
+		}
+	}
+	if len(who) == 0 { // this plan stops the surplus tasks
+		return
+	}
+	why := state.Reason{
+		ID: ReasonLeaving,
+		Message: fmt.Sprintf("slot %d is waiting for one of these tasks to stop: %s",
+			slot.Number, strings.Join(who, ", ")),
+	}
+	svc := &m.out.Service
+	failed := len(svc.Failed) > len(m.in.Service.Failed) // a new failure keeps its reason for the next decision
+	explainsOutage := svc.Bad == "" && !failed && !anyServing(slot.Tasks)
+	if svc.Step != state.StepPaused && (svc.Reason.ID == "" || explainsOutage) {
+		svc.Reason = why
+	}
+	switch {
+	case end.IsZero():
+	case m.in.Now.Before(end):
+		m.wakeAt(end)
+	default:
+		m.blocked = why
+	}
+}
+
+// redundantTasks returns the once-ready tasks other than the best one to keep serving. They occur
+// when a rollout supersedes another.
+func redundantTasks(tasks []*Task, aside []string) []*Task {
+	var keep *Task
+	var out []*Task
+	for _, t := range tasks {
+		if t.Report.Ready() && (keep == nil || !slices.Contains(aside, t.Spec)) {
+			keep = t
+		}
+	}
+	// prefer the task that gets the traffic, even if it is unready
+	if keep != nil && slices.Contains(aside, keep.Spec) {
+		for _, t := range tasks {
+			if !t.Done.IsZero() && !slices.Contains(aside, t.Spec) {
+				keep = t
+			}
+		}
+	}
+	for _, t := range tasks {
+		switch {
+		case t.Done.IsZero() && !t.Report.Ready(): // see neverReady
+		case keep == nil:
+			keep = t
+		case t != keep:
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// neverReady returns the old tasks that never became ready. Before a blue-green switch, a starting
+// stable task is spared unless another one can serve.
+func (m *machine) neverReady(tasks []*Task) []*Task {
+	var out []*Task
+	before := m.isBeforeSwitch()
+	for _, t := range tasks {
+		if t.Report.Ready() || !t.Done.IsZero() {
+			continue
+		}
+		served := func(o *Task) bool { return o.Spec == t.Spec && !o.Done.IsZero() && !o.Displaced }
+		if !before || t.Spec != m.in.Service.Stable || slices.ContainsFunc(tasks, served) {
+			out = append(out, t)
+		}
+	}
+	return out
+}

@@ -1,0 +1,297 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// serviceRun decides one service of a stack.
+type serviceRun struct {
+	*stackRun
+	service string // name of the service
+	key     string // "stack/service"
+
+	declarations  *manifest.Stack   // volumes and other declarations of the target's release
+	constraints   *schedule.Terms   // placement constraints, built on first use
+	slotNodes     map[int]string    // node of each slot of a global service
+	displaced     map[string]string // why a task must leave its node, by task ID
+	unplacedSlots map[int]bool      // slots that this plan could not place
+	cannotPreempt bool              // no task can be preempted for this service
+	portConflict  bool              // another service holds a port that an in-place update needs
+	exclusion     rollout.Exclusion
+	digests       map[string]string // image pins that this plan changes, by key
+	loss          nodeLoss
+	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
+	run           state.Task     // tick or request to copy into new job tasks
+}
+
+func (s *stackRun) newServiceRun(name string) *serviceRun {
+	return &serviceRun{stackRun: s, service: name, key: state.ServiceKey(s.name, name)}
+}
+
+// decideService plans the next changes of the service.
+func (s *serviceRun) decideService() {
+	e := s.v.Services.Ref(s.key)
+	known := e != nil
+	if !known {
+		e = &state.Entry[state.Service]{}
+	}
+	svc, want := e.Value, s.release.Services[s.service]
+	if s.preempted[s.key] && s.dry == nil { // this plan already changes its tasks
+		if svc.Target != want && svc.Bad != want {
+			svc.Step = state.StepUpdating // dependents must not take the new spec as deployed
+		}
+		s.services[s.service] = &svc
+		return
+	}
+	if !s.selectTarget(&svc, known, want) {
+		return
+	}
+	target, ok := s.spec(svc.Target)
+	if !ok {
+		return
+	}
+	var item state.Item
+	if known && svc.Target != e.Value.Target {
+		item = s.inheritDigests(&e.Value, svc.Target)
+	}
+	s.declarations = s.stackOf(s.service, svc.Target)
+	svc.Ports = s.hostPorts(svc.Ports, target)
+	s.vips.assign(s.v, s.key, &svc, target)
+	if target.Schedule != nil {
+		item = append(item, s.decideSchedule(&svc, target)...)
+	} else {
+		item = s.decideTasks(&svc, target, item)
+	}
+	s.services[s.service] = &svc
+	if !known || !svc.Equal(&e.Value) {
+		item = append(item, state.PutRef(s.key, e.Version, &svc))
+	}
+	if len(item) > 0 {
+		s.plan.Items = append(s.plan.Items, item)
+	}
+}
+
+// selectTarget points the service at the wanted spec if its rollout may start. It returns false if
+// the service does not run yet and may not start.
+func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
+	held := s.policyDenial().ID != "" || s.turnOf(s.service) != turnNow
+	returning := svc.Removing || (known && wasHandedOver(svc))
+	if svc.Along && s.rollbackTrigger(want) == "" {
+		rollout.Retry(svc)
+		s.next.Back = nil // a new failure gets its own reason
+	}
+	revision := s.next.Applied.Revision
+	switch {
+	case (!known || returning) && held:
+		return false
+	case held && svc.Target != want: // keep healing the current spec
+	case !known:
+		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired}
+		beginRollout(svc, s.now.Log)
+	case returning:
+		*svc = state.Service{
+			Target:   want,
+			Revision: revision,
+			Restart:  svc.Restart,
+			Gen:      svc.Gen,
+			Ticks:    suspendedTicks(svc.Ticks),
+		}
+		beginRollout(svc, s.now.Log)
+	case svc.Target != want && svc.Bad != want:
+		s.beginUpdate(svc, want)
+	case svc.Bad != "" && svc.Bad != want: // Git was reverted, so the failed spec may be tried again
+		rollout.Retry(svc)
+		svc.Revision = revision
+		if svc.Step != state.StepDone {
+			beginRollout(svc, s.now.Log)
+		}
+	}
+	return true
+}
+
+// beginUpdate starts the rollout of another spec.
+func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
+	old, next := s.index().spec(svc.Target), s.index().spec(want)
+	if old != nil && next != nil {
+		svc.Scale = initialScale(*svc, old, next)
+	}
+	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
+	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
+	rollout.Retry(svc)
+	beginRollout(svc, s.now.Log)
+	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
+	if isOneTimeJob(next) && !alreadyRan {
+		if _, failed := s.lastRun(s.key, last); failed {
+			svc.Restart++ // even an in-place change retries a failed job
+		}
+	}
+	if alreadyRan && last != want {
+		svc.Step, svc.Instead, svc.Stable, svc.StableRevision = state.StepDone, last, want, svc.Revision
+	}
+}
+
+// decideTasks advances a service that has no schedule, and appends the task changes to item.
+func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, item state.Item) state.Item {
+	svc.Ticks = suspendedTicks(svc.Ticks)
+	if target.Autoscale == nil && svc.Step == state.StepDone && svc.Bad == "" {
+		svc.Scale = nil
+	}
+	if target.Job() {
+		s.prepareJob(svc)
+	}
+	s.restartAfterDependencies(svc, target)
+	slots, inPlace := s.gatherSlots(*svc, target)
+	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
+		beginRollout(svc, s.now.Log)
+	}
+	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
+	migrated := !target.Job() && mayHaveMigrated(s.v, s.key, svc)
+	svc.Migrated = migrated && s.v.Format >= formatDataSafety
+	s.exclusion = exclusionOf(s.index(), s.declarations, target, slots).scope
+	if s.rollBackWithOthers(svc) {
+		return item
+	}
+	failedBefore := len(svc.Failed)
+	out := s.stepRollout(svc, target, slots, migrated)
+	*svc = out.Service
+	svc.Watches = target.Placement.Rebalance || s.portConflict
+	s.plan.wakeAt(s.name, out.Wake)
+	if out.Rollback {
+		s.rollback(svc)
+	} else if len(inPlace) == 0 || s.dry != nil { // a plan can write each task only once
+		item = s.changeTasks(svc, target, slots, out.Moves, item)
+		if out.Ended && s.dry == nil {
+			s.requestStackRollback(svc, target)
+		}
+		if len(svc.Failed) <= failedBefore { // a new failure keeps its reason for the next decision
+			s.reportAwaitedNodes(svc)
+		}
+		out.Ended = s.checkPlacementDeadline(svc, target, len(item) > 0) || out.Ended
+	}
+	if out.Ended {
+		s.reportRolloutEnd(*svc)
+	}
+	return item
+}
+
+// updateInPlace gives the target spec to tasks that need no restart, and appends the changes to item.
+func (s *serviceRun) updateInPlace(
+	svc *state.Service, target *manifest.Service, tasks []rollout.Task, item state.Item,
+) state.Item {
+	var fields []manifest.Change
+	becomesJob := false
+	for i, t := range tasks {
+		if s.isItemFull(item) {
+			break
+		}
+		if i == 0 || t.Spec != tasks[i-1].Spec {
+			old, _ := s.spec(t.Spec)
+			_, fields = manifest.Compare(old, target)
+			becomesJob = !old.Job() && target.Job()
+		}
+		if becomesJob && !hasEnded(t.Report) { // the job's deadline starts now
+			t.Made = s.now.Log
+		}
+		s.simulateUpdate(t.Task, target)
+		t.Spec, t.Revision = svc.Target, svc.Revision
+		item = append(item, state.Put(t.ID, t.Version, t.Task))
+		step := taskStep(ActUpdate, CauseRevision, &t.Task, inPlaceReason)
+		step.Fields = fields
+		s.addStep(step)
+	}
+	return item
+}
+
+// stepRollout runs the rollout state machine once.
+func (s *serviceRun) stepRollout(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, migrated bool,
+) rollout.Output {
+	in := rollout.Input{
+		Target:      *target,
+		Service:     *svc,
+		Slots:       slots,
+		Hold:        s.holdReason(svc, target),
+		Away:        s.loss.why,
+		Unplaced:    isPausedForPlacement(svc) && s.dry == nil,
+		CanRollBack: s.canRollBack(*svc) && !target.Job(),
+		Exclusion:   s.exclusion,
+		Migrated:    migrated,
+		Now:         s.now.Log,
+	}
+	in.Target.Replicas = svc.Replicas(target)
+	in.SkipOverlappingSteps()
+	if s.dry != nil { // a dry run replaces everything at once
+		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, s.policyDenial()
+		in.Target.Canary, in.Target.BlueGreen, in.Dry = nil, nil, true
+		return rollout.Next(in)
+	}
+	s.markPredecessors(svc, target, slots)
+	if in.CanRollBack {
+		rollout.Hold(in.Service, target, slots)
+		if stable, ok := s.spec(svc.Stable); ok && (target.BlueGreen != nil || target.Autoscale != nil) {
+			in.InPlace = manifest.EffectOf(stable, target) != manifest.Replace
+		}
+	}
+	return rollout.Next(in)
+}
+
+// changeTasks appends the rollout's moves to item, then evacuation, rebalancing and job cleanup.
+func (s *serviceRun) changeTasks(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
+) state.Item {
+	item = append(item, s.stopDuplicates()...)
+	item = append(item, s.applyMoves(svc, target, slots, moves)...)
+	item = append(item, s.evacuate(svc, target, slots, moves)...)
+	if len(item) == 0 {
+		item = s.rebalance(svc, target, slots)
+	}
+	if svc.Step == state.StepDone && isUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
+		svc.Reason = s.rollbackReason(*svc)
+	}
+	if target.Job() && s.dry == nil {
+		item = append(item, s.endJobs(svc, target, slots, item)...)
+		item = append(item, s.trimRunHistory()...)
+	}
+	return item
+}
+
+// beginRollout starts a new rollout of the service's target.
+func beginRollout(svc *state.Service, now time.Time) {
+	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
+}
+
+func (s *serviceRun) reportRolloutEnd(svc state.Service) {
+	st := Step{
+		Action:   ActFinish,
+		Cause:    CauseRevision,
+		Service:  s.service,
+		Revision: svc.Revision,
+		Reason:   state.Reason{ID: ReasonDone, Message: "all tasks are healthy"},
+	}
+	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
+		st.Reason.Message = "all tasks completed"
+		if goesOn, _ := s.jobProgress(s.service, svc); goesOn {
+			st.Reason.Message = "the job is still running; the rollout no longer waits for it"
+		}
+	}
+	switch {
+	case svc.Step == state.StepPaused:
+		st.Reason = state.Reason{
+			ID:      cmp.Or(svc.Reason.ID, rollout.ReasonPaused),
+			Message: "rollout paused: " + explainPause(s.v, s.key, &svc).Message,
+		}
+	case svc.Bad != "":
+		st.Reason = state.Reason{
+			ID:      cmp.Or(svc.Reason.ID, ReasonRolledBack),
+			Message: fmt.Sprintf("rolled back to %s: %s", svc.Revision, svc.Reason.Message),
+		}
+	}
+	s.addStep(st)
+}

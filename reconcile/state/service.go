@@ -1,0 +1,158 @@
+package state
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Step is the phase of a service's rollout.
+type Step string
+
+// The steps of a rollout.
+const (
+	StepDone       Step = ""           // all tasks are current and healthy
+	StepUpdating   Step = "updating"   // tasks are being replaced
+	StepMonitoring Step = "monitoring" // all are replaced, the last are watched
+	StepPaused     Step = "paused"     // failed or blocked
+	StepRollback   Step = "rollback"   // returning to the stable spec
+)
+
+// Service is the rollout state of a service, keyed by "stack/service".
+type Service struct {
+	Target         string            `json:"target"` // spec that its tasks should have
+	Revision       manifest.Revision `json:"revision"`
+	Stable         string            `json:"stable,omitempty"` // spec of the last successful rollout
+	StableRevision manifest.Revision `json:"stableRevision,omitzero"`
+	// Kept is the spec of the slots that a partition holds back, or nil.
+	Kept    *Kept     `json:"kept,omitempty"`
+	Step    Step      `json:"step,omitempty"`
+	Started time.Time `json:"started,omitzero"` // log time
+	Failed  []string  `json:"failed,omitempty"` // tasks of this rollout that failed, sorted
+	// spec that was rolled back from: not tried again until Git changes
+	Bad         string            `json:"bad,omitempty"`
+	BadRevision manifest.Revision `json:"badRevision,omitzero"`
+	Along       bool              `json:"along,omitzero"` // rolled back with another service, and retried with it
+	// Aside lists the sorted specs whose tasks receive no traffic during a blue-green rollout.
+	Aside []string `json:"aside,omitempty"`
+	// Instead is the spec that a job was rolled back from. Its tasks stand in for the target's,
+	// because a rollback does not run a job again.
+	Instead string    `json:"instead,omitempty"`
+	Stage   int       `json:"stage,omitempty"`   // number of finished canary steps
+	StageAt time.Time `json:"stageAt,omitzero"`  // log time when the last step finished
+	Metrics []Metric  `json:"metrics,omitempty"` // results of the current analysis step
+	// Halted is set while a user has paused the rollout. Replacements in progress finish.
+	Halted  *Reason `json:"halted,omitempty"`
+	Reason  Reason  `json:"reason,omitzero"`
+	Restart uint64  `json:"restart,omitempty"` // counts `gitopsctl restart`: tasks of a lower generation are replaced
+	// After maps each dependency with restart: true to the newest task generation that has been
+	// handled.
+	After    map[string]int `json:"after,omitempty"`
+	Removing bool           `json:"removing,omitempty"`
+	// Watches requests a new decision whenever tasks of other services change.
+	Watches bool `json:"watches,omitempty"`
+	// generation of the newest task; that of the first is above Retired.Gen
+	Gen int `json:"gen,omitempty"`
+	// host ports chosen for ports that name none, by "protocol/target"
+	Ports map[string]uint16 `json:"ports,omitempty"`
+	Ticks *Ticks            `json:"ticks,omitempty"` // nil = it never had a schedule
+	Asked *Asked            `json:"asked,omitempty"` // a pending manual run
+	Scale *Scale            `json:"scale,omitempty"` // nil unless autoscaled
+	// Balanced enables virtual IPs, the routing mesh and Docker's DNS names. It is false for a
+	// service deployed before format 5 until an operator enables it.
+	Balanced bool `json:"balanced,omitempty"`
+	// VIPs maps each network to the service's virtual IP. Format 5.
+	VIPs map[string]string `json:"vips,omitempty"`
+	// Migrated records that an image other than the stable one has run on local data. Format 5.
+	Migrated bool `json:"migrated,omitempty"`
+	// BadReason is the failure that caused the rollback from Bad. Format 5.
+	BadReason Reason `json:"badReason,omitzero"`
+}
+
+// Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
+// tenth of a decision.
+func (s *Service) Equal(o *Service) bool {
+	return s.Target == o.Target && s.Revision == o.Revision && s.Stable == o.Stable &&
+		s.StableRevision == o.StableRevision && equalPointees(s.Kept, o.Kept) && s.Step == o.Step &&
+		s.Started.Equal(o.Started) && slices.Equal(s.Failed, o.Failed) && s.Bad == o.Bad &&
+		s.BadRevision == o.BadRevision && s.Along == o.Along &&
+		slices.Equal(s.Aside, o.Aside) && s.Instead == o.Instead && s.Stage == o.Stage && s.StageAt.Equal(o.StageAt) &&
+		(len(s.Metrics)+len(o.Metrics) == 0 || reflect.DeepEqual(s.Metrics, o.Metrics)) &&
+		equalPointees(s.Halted, o.Halted) && s.Reason == o.Reason &&
+		s.Restart == o.Restart && maps.Equal(s.After, o.After) && s.Removing == o.Removing && s.Watches == o.Watches &&
+		s.Gen == o.Gen &&
+		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
+		equalPointees(s.Scale, o.Scale) &&
+		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason
+}
+
+// Kept is a spec, with its revision, on which some slots are held.
+type Kept struct {
+	Spec     string            `json:"spec"`
+	Revision manifest.Revision `json:"revision"`
+}
+
+func equalPointees[T any](a, b *T) bool { return a == b || reflect.DeepEqual(a, b) }
+
+// Replicas returns the replica count of a replicated service, taking autoscaling into account.
+func (s *Service) Replicas(spec *manifest.Service) int {
+	a := spec.Autoscale
+	if a == nil || s.Scale == nil {
+		return spec.Replicas
+	}
+	least, most := a.Bounds()
+	return min(max(s.Scale.Count, least), most)
+}
+
+// Scale is a service's autoscaling state. It outlives revisions.
+type Scale struct {
+	Count   int           `json:"count"`
+	Reason  Reason        `json:"reason,omitzero"`   // of the last change
+	Changes []ScaleChange `json:"changes,omitempty"` // recent changes for rate limits, oldest first
+	Trouble *Reason       `json:"trouble,omitempty"` // set while a metric cannot be measured
+}
+
+// ScaleChange is a change of the number of tasks.
+type ScaleChange struct {
+	At time.Time `json:"at"` // log time
+	By int       `json:"by"`
+}
+
+// Ticks is the progress of a schedule, in wall time. Each tick is handled once, by the write that
+// runs or skips it.
+type Ticks struct {
+	Of    string    `json:"of,omitempty"`  // time zone and cron line; empty while suspended
+	Until time.Time `json:"until"`         // ticks up to this time are handled
+	Next  time.Time `json:"next,omitzero"` // the first tick after that; zero = none comes
+}
+
+// Asked is a manual request to run a job.
+type Asked struct {
+	Request string `json:"request"` // the id of the operation
+	Why     Reason `json:"why"`
+}
+
+// Metric counts the measurements of one analysis metric.
+type Metric struct {
+	Succeeded    int       `json:"succeeded,omitempty"`
+	Failed       int       `json:"failed,omitempty"`
+	Inconclusive int       `json:"inconclusive,omitempty"`
+	Errors       int       `json:"errors,omitempty"` // consecutive measurement errors
+	Last         string    `json:"last,omitempty"`   // describes the last measurement
+	At           time.Time `json:"at,omitzero"`      // of the last one: log time
+}
+
+// Retired prevents the reuse of task IDs when a deleted service is created again. Its key is
+// [RetiredKey].
+type Retired struct {
+	Gen int `json:"gen"` // the highest generation of their tasks
+}
+
+// RetiredKey is the key of the one Retired object.
+const RetiredKey = "services"
+
+// ServiceKey is the key of a service.
+func ServiceKey(stack, service string) string { return stack + "/" + service }

@@ -1,0 +1,153 @@
+package state
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Source is a Git repository that the cluster follows, by name.
+type Source struct {
+	Name     string            `json:"name"`
+	URL      string            `json:"url"` // without credentials
+	Branch   string            `json:"branch,omitempty"`
+	Tag      string            `json:"tag,omitempty"`
+	Path     string            `json:"path,omitempty"`
+	Interval manifest.Duration `json:"interval"`
+	Verify   string            `json:"verify,omitempty"`  // "", ssh or gpg
+	Signers  string            `json:"signers,omitempty"` // allowed signers or an armored key ring: public
+	Known    string            `json:"knownHosts,omitempty"`
+	Auth     string            `json:"auth,omitempty"` // name of the Secret with the credentials
+	Yes      bool              `json:"yes,omitempty"`  // the first revision needs no approval
+	// Policy marks the source that holds policy instead of stacks. There is at most one.
+	Policy     bool   `json:"policy,omitempty"`
+	PolicyHash string `json:"policyHash,omitempty"` // hash of the accepted policy
+
+	Seen     manifest.Revision `json:"seen,omitzero"`      // newest tip that was fetched and reviewed
+	Accepted manifest.Revision `json:"accepted,omitzero"`  // newest one that the stacks follow
+	Approved string            `json:"approved,omitempty"` // commit that a user approved
+	// PruneVolumes is the accepted revision's default for deleting volumes on prune.
+	PruneVolumes bool               `json:"pruneVolumes,omitempty"`
+	Waiting      []Reason           `json:"waiting,omitempty"` // why Seen is not Accepted
+	Trouble      *Reason            `json:"trouble,omitempty"` // the last fetch failed
+	Removing     bool               `json:"removing,omitempty"`
+	Problems     []manifest.Problem `json:"problems,omitempty"` // of the revision as a whole
+}
+
+// Decision is the result of reviewing a stack in a revision.
+type Decision string
+
+// The decisions.
+const (
+	DecisionAccepted Decision = "accepted"
+	DecisionBlocked  Decision = "blocked" // policy, signature, prune budget, approval
+	DecisionFailed   Decision = "failed"  // does not render
+)
+
+// Wanted is a stack's state in the newest reviewed revision, with the review's result.
+type Wanted struct {
+	Revision manifest.Revision  `json:"revision"`
+	Release  string             `json:"release,omitempty"` // empty when it does not render, or is to be removed
+	Decision Decision           `json:"decision"`
+	Reasons  []Reason           `json:"reasons,omitempty"`
+	Problems []manifest.Problem `json:"problems,omitempty"` // notices, warnings and errors, bounded
+	Verdict  Verdict            `json:"verdict,omitzero"`
+}
+
+// Removal reports whether the stack's removal is accepted and waiting to be applied.
+func (w Wanted) Removal() bool { return w.Decision == DecisionAccepted && w.Release == "" }
+
+// Approval returns the value of [Stack.Approved] that approves this change: the release, or the
+// commit of a removal.
+func (w Wanted) Approval() string {
+	if w.Removal() {
+		return w.Revision.Commit
+	}
+	return w.Release
+}
+
+// Verdict is the policy result for a stack and its expiry.
+type Verdict struct {
+	Policy string    `json:"policy,omitempty"` // hash of the evaluated policy
+	Deny   bool      `json:"deny,omitempty"`
+	Until  time.Time `json:"until,omitzero"` // when an exemption that was used ends
+}
+
+// Applied is a release together with the revision that deployed it.
+type Applied struct {
+	Revision manifest.Revision `json:"revision"`
+	Release  string            `json:"release"`
+}
+
+// Stack is a Compose project of the cluster, by name.
+type Stack struct {
+	Name      string    `json:"name"`
+	Source    string    `json:"source"`
+	Dir       string    `json:"dir,omitempty"`
+	Wanted    Wanted    `json:"wanted"`
+	Applied   *Applied  `json:"applied,omitempty"`   // the desired release
+	Stable    *Applied  `json:"stable,omitempty"`    // the newest one that became Ready
+	Outcome   Outcome   `json:"outcome,omitzero"`    // of Applied
+	History   []Outcome `json:"history,omitempty"`   // earlier ones, newest first
+	Waits     *Reason   `json:"waits,omitempty"`     // the approval or sync window that Wanted waits for
+	Approved  string    `json:"approved,omitempty"`  // see Wanted.Approval
+	Suspended *Reason   `json:"suspended,omitempty"` // set by a user
+	Pinned    *Reason   `json:"pinned,omitempty"`    // set by a rollback; Git is not followed meanwhile
+	Removing  bool      `json:"removing,omitempty"`  // being pruned
+	// WithVolumes is set if the removal also deletes the stack's volumes.
+	WithVolumes bool    `json:"withVolumes,omitempty"`
+	Back        *Reason `json:"back,omitempty"`   // why the whole stack is rolling back
+	Banned      *Reason `json:"banned,omitempty"` // policy now denies Stable, so rollbacks are refused
+	// Unlisted marks a stack that is no longer in Git but keeps running. Format 5.
+	Unlisted bool `json:"unlisted,omitempty"`
+	// Successors lists the undeployable stacks that may be this stack under a new name. Its
+	// removal waits for them. Format 5.
+	Successors []string `json:"successors,omitempty"`
+}
+
+// KeepHistory is the number of earlier outcomes that a stack remembers.
+const KeepHistory = 20
+
+// KeepFailures is the number of a stack's most recent failures for which nodes keep the task's log.
+const KeepFailures = 3
+
+// OutcomeKind is the result of deploying a revision to a stack.
+type OutcomeKind string
+
+// The outcomes. The empty kind means that the rollout is in progress.
+const (
+	Deployed   OutcomeKind = "Deployed"
+	RolledBack OutcomeKind = "RolledBack"
+	Superseded OutcomeKind = "Superseded"
+	Aborted    OutcomeKind = "Aborted"
+	Stalled    OutcomeKind = "Stalled"
+)
+
+// Outcome records the deployment of a revision to a stack.
+type Outcome struct {
+	Revision manifest.Revision `json:"revision"`
+	Release  string            `json:"release,omitempty"`
+	Kind     OutcomeKind       `json:"kind,omitempty"`
+	Reason   Reason            `json:"reason,omitzero"`
+	To       manifest.Revision `json:"to,omitzero"` // target of a rollback
+	Started  time.Time         `json:"started"`     // log time
+	Ended    time.Time         `json:"ended,omitzero"`
+}
+
+// Release is a rendered stack, by its hash: the stack without its services, and the hash of each
+// service's Spec.
+type Release struct {
+	Stack    manifest.Stack    `json:"stack"`
+	Services map[string]string `json:"services"`
+}
+
+// Names lists the services of the release, sorted.
+func (r Release) Names() []string { return Keys(r.Services) }
+
+// Spec is a rendered service, by its hash.
+type Spec struct {
+	Service manifest.Service `json:"service"`
+	// Platforms lists the sorted os/arch values that all its images support. It is empty if they
+	// are unknown, or were not needed because all nodes are alike.
+	Platforms []string `json:"platforms,omitempty"`
+}

@@ -1,0 +1,153 @@
+package state
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Desired is what a node is told to do with a task.
+type Desired string
+
+// The desired states. They only move down this list.
+const (
+	DesiredReady Desired = "ready" // pull and create, but do not start
+	DesiredRun   Desired = "run"
+	DesiredStop  Desired = "stop" // remove from DNS and ports, then stop and delete
+)
+
+// Task is one instance of a service on a node, by its id.
+type Task struct {
+	ID       string            `json:"id"` // stack/service.slot.generation
+	Stack    string            `json:"stack"`
+	Service  string            `json:"service"`
+	Slot     int               `json:"slot"`
+	Gen      int               `json:"gen"`
+	Node     string            `json:"node"`
+	Spec     string            `json:"spec"`     // hash of its Spec
+	Revision manifest.Revision `json:"revision"` // the accepted revision that requested it
+	Restart  uint64            `json:"restart,omitempty"`
+	Desired  Desired           `json:"desired"`
+	Images   map[string]string `json:"images,omitempty"` // digests known at creation, by container
+	Addrs    map[string]string `json:"addrs,omitempty"`  // network -> address
+	Made     time.Time         `json:"made"`             // log time
+	Done     time.Time         `json:"done,omitzero"`    // log time when it was first ready
+	Why      Reason            `json:"why"`              // why it was created
+	StopWhy  Reason            `json:"stopWhy,omitzero"`
+
+	Tick    time.Time `json:"tick,omitzero"`     // wall time of the schedule's tick
+	Request string    `json:"request,omitempty"` // request ID of a manual run
+	// End cancels a job's run. Unlike a stopped task, it keeps its log and counts as failed.
+	End   Reason    `json:"end,omitzero"`
+	Ended time.Time `json:"ended,omitzero"` // log time when a job's task finished and freed its resources
+}
+
+// TaskID derives the id of a task.
+func TaskID(stack, service string, slot, gen int) string {
+	return stack + "/" + service + "." + strconv.Itoa(slot) + "." + strconv.Itoa(gen)
+}
+
+// IsTaskID reports whether an id has the form of [TaskID].
+func IsTaskID(id string) bool {
+	stack, rest, _ := strings.Cut(id, "/")
+	parts := strings.Split(rest, ".")
+	n := len(parts)
+	return stack != "" && !strings.Contains(rest, "/") && n > 2 && parts[0] != "" && isNumber(parts[n-1]) &&
+		isNumber(parts[n-2])
+}
+
+func isNumber(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+
+// Task returns the first task ID of the stack in the message, or "". It depends only on the form of
+// the ID, not on the wording.
+func (r Reason) Task(stack string) string {
+	for _, word := range strings.Fields(r.Message) {
+		if id := strings.TrimRight(word, ".,:;)"); strings.HasPrefix(id, stack+"/") && IsTaskID(id) {
+			return id
+		}
+	}
+	return ""
+}
+
+// Key returns the key of the task's service.
+func (t Task) Key() string { return ServiceKey(t.Stack, t.Service) }
+
+// SlotKey names a slot of a service, whose key is given.
+func SlotKey(service string, slot int) string { return service + "." + strconv.Itoa(slot) }
+
+// IsTaskOf reports whether a task ID belongs to a service key. Names may contain dots:
+// `shop/api.v2.1.1` does not belong to `shop/api`.
+func IsTaskOf(id, service string) bool { return hasNumberedSuffix(id, service, 2) }
+
+// hasNumberedSuffix reports whether id is key followed by that many dot-separated parts.
+func hasNumberedSuffix(id, key string, numbers int) bool {
+	rest, ok := strings.CutPrefix(id, key)
+	return ok && strings.HasPrefix(rest, ".") && strings.Count(rest, ".") == numbers
+}
+
+// Phase is a task's lifecycle stage. It only moves forward within an attempt.
+type Phase string
+
+// The phases of a task, in order.
+const (
+	PhasePending  Phase = "" // not reported yet
+	PhasePulling  Phase = "pulling"
+	PhaseCreated  Phase = "created" // could start at once
+	PhaseWaiting  Phase = "waiting" // for a dependency, or for its restart
+	PhaseRunning  Phase = "running"
+	PhaseStopping Phase = "stopping"
+	PhaseComplete Phase = "complete" // exited with code 0 and is not restarted
+	PhaseFailed   Phase = "failed"   // ended, and will not be started again
+	PhaseGone     Phase = "gone"     // stopped and removed: nothing of it is left on the node
+	PhaseUnknown  Phase = "unknown"  // its node is lost; used in status, never in reports
+)
+
+// Health is what is known of a running task's health.
+type Health string
+
+// The health states. A task without a check is healthy as soon as it runs.
+const (
+	HealthUnknown   Health = ""
+	HealthStarting  Health = "starting"
+	HealthHealthy   Health = "healthy"
+	HealthUnhealthy Health = "unhealthy"
+	HealthUnready   Health = "unready" // healthy, but failing its readiness probe
+)
+
+// Report is a node's report on a task, keyed by task ID. Only that node writes it, and only on
+// change.
+type Report struct {
+	Node     string            `json:"node"`
+	Phase    Phase             `json:"phase,omitempty"`
+	Attempt  int               `json:"attempt,omitempty"` // from 1: starts of the main container
+	Health   Health            `json:"health,omitempty"`
+	ExitCode int               `json:"exitCode,omitempty"` // of the last exit
+	Reason   Reason            `json:"reason,omitzero"`    // why it is not running or not healthy
+	Ended    Reason            `json:"ended,omitzero"`     // how the attempt before this one ended
+	Failures int               `json:"failures,omitempty"` // failed attempts since the task was created
+	Images   map[string]string `json:"images,omitempty"`   // container -> digest that it was created from
+	Drift    []Drift           `json:"drift,omitempty"`    // found now and not healed
+	Retry    bool              `json:"retry,omitempty"`    // the node will retry
+	// Volumes maps a container to the clean, sorted paths that its image declares as VOLUME.
+	// Containers without any are omitted. Format 5.
+	Volumes map[string][]string `json:"volumes,omitempty"`
+}
+
+// Running reports whether the task's containers run.
+func (r Report) Running() bool { return r.Phase == PhaseRunning }
+
+// Ready reports whether the task is running and healthy, or has completed.
+func (r Report) Ready() bool {
+	return r.Phase == PhaseRunning && r.Health == HealthHealthy || r.Phase == PhaseComplete
+}
+
+// Drift is one difference between a running task and its spec.
+type Drift struct {
+	Kind string    `json:"kind"` // missing, extra, stopped, paused, limits, image, stranger
+	Path string    `json:"path,omitempty"`
+	Want string    `json:"want,omitempty"`
+	Have string    `json:"have,omitempty"`
+	Time time.Time `json:"time,omitzero"` // when it was first seen, log time
+}

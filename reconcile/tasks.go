@@ -1,0 +1,272 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file turns a rollout's moves into changes of tasks.
+
+// maxMoves limits the task creations, and separately the task updates, of one service in one plan.
+// This keeps log entries small; the next plan continues.
+const maxMoves = 100
+
+// isItemFull reports whether an item has reached maxMoves, and requests another decision if so.
+func (s *stackRun) isItemFull(item state.Item) bool {
+	if len(item) < maxMoves || s.dry != nil {
+		return false
+	}
+	s.plan.wakeAt(s.name, s.now.Log)
+	return true
+}
+
+// applyMoves turns the rollout's moves into changes of tasks.
+func (s *serviceRun) applyMoves(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move,
+) state.Item {
+	var item state.Item
+	tasks := map[string]*rollout.Task{}
+	learnt := map[string]bool{}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			if len(moves) > 0 {
+				tasks[t.ID] = t
+			}
+			item = append(item, s.recordDigests(t, learnt)...)
+			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
+				item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+			}
+		}
+	}
+	made := 0
+	for _, m := range moves {
+		var t rollout.Task // a copy: the slots stay as they are
+		if m.Verb != rollout.Make {
+			if s.isItemFull(item) {
+				continue
+			}
+			t = *tasks[m.Task]
+		}
+		switch m.Verb {
+		case rollout.Make:
+			if made == maxMoves && s.dry == nil {
+				s.plan.wakeAt(s.name, s.now.Log)
+				continue
+			}
+			if limit := target.JobLimit.Parallelism; limit > 0 && s.dry == nil &&
+				s.countActiveTasks(slots)+made >= limit {
+				continue
+			}
+			m.Why = s.replacementReason(m.Slot, m.Why)
+			task := s.createForSlot(svc, target, m)
+			item = append(item, task...)
+			if len(task) > 0 { // an unplaced task does not count toward the limit
+				made++
+				for _, t := range s.loss.lost[m.Slot] {
+					if s.loss.kept[t.ID] {
+						continue
+					}
+					item = append(item, s.abandonTask(t)...)
+				}
+			}
+		case rollout.Run:
+			if t.End.ID != "" || s.cancelReason(svc, t.Task).ID != "" { // see endJobs
+				continue
+			}
+			left, wait := s.stopPredecessors(t, svc, target)
+			item = append(item, left...)
+			if wait || s.awaitsEviction(t, target) {
+				svc.Watches = true
+				continue
+			}
+			t.Task.Desired, t.Task.Made = state.DesiredRun, s.now.Log // its deadline starts now
+			item = append(item, state.Put(t.ID, t.Version, t.Task))
+			s.addStep(taskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
+		case rollout.Done:
+			t.Task.Done = s.now.Log
+			item = append(item, state.Put(t.ID, t.Version, t.Task))
+		case rollout.Stop:
+			m.Why = s.stopReason(m)
+			t.Task.Desired, t.Task.StopWhy = state.DesiredStop, m.Why
+			item = append(item, state.Put(t.ID, t.Version, t.Task))
+			s.simulateStop(t.Task)
+			s.addStep(taskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
+		}
+	}
+	return item
+}
+
+// deleteTask deletes a task and its report.
+func deleteTask(v *state.View, id string, version uint64) state.Item {
+	item := state.Item{state.Delete[state.Task](id, version)}
+	if r, ok := v.Reports.Get(id); ok {
+		item = append(item, state.Delete[state.Report](id, r.Version))
+	}
+	return item
+}
+
+// createForSlot creates a task of the target, or of the spec on which the slot is held.
+func (s *serviceRun) createForSlot(svc *state.Service, target *manifest.Service, m rollout.Move) state.Item {
+	if m.Held == nil {
+		return s.createTask(svc, target, m)
+	}
+	kept, ok := s.spec(m.Held.Spec)
+	if !ok {
+		return nil
+	}
+	of := *svc
+	of.Target, of.Revision = m.Held.Spec, m.Held.Revision
+	item := s.createTask(&of, kept, m)
+	svc.Gen, svc.Reason = of.Gen, of.Reason
+	return item
+}
+
+// createTask places a new task and creates it. It returns nothing if the task has to wait.
+func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m rollout.Move) state.Item {
+	s.declarations = s.stackOf(s.service, svc.Target) // a held slot uses another release
+	if why := s.pendingVolumeRemoval(target, m.Slot); why != "" {
+		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+		return nil
+	}
+	ask := schedule.Ask{
+		Service:   s.key,
+		Home:      s.homeNode(target, m.Slot),
+		Node:      s.slotNodes[m.Slot],
+		Spec:      target,
+		Platforms: s.index().platforms(svc.Target),
+	}
+	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
+	m.Ready = m.Ready && !urgent
+	place := s.placeInSlot(&ask, &m, svc, urgent)
+	takesOver := false
+	if place.Node == "" && len(s.outgoingTasks()) > 0 {
+		if next := s.placeWithoutOutgoing(ask); next.Node != "" {
+			place, takesOver = next, true
+		}
+	}
+	var victims []evictionCandidate
+	if place.Node == "" && target.Placement.Preempt {
+		place, victims = s.preempt(ask, m.Slot, place)
+		m.Ready = true
+	}
+	if place.Node == "" {
+		s.recordUnplaced(svc, m.Slot, state.Reason{
+			ID:      ReasonNoPlace,
+			Message: cmp.Or(s.inactiveHome(ask, m.Slot), place.Refusal),
+		})
+		return nil
+	}
+	if why := s.dataInUse(place.Node, svc, target); why.ID != "" {
+		s.recordUnplaced(svc, m.Slot, why)
+		return nil
+	}
+	if takesOver || len(s.predecessors(place.Node, svc, target)) > 0 {
+		if s.dry == nil && s.holdReason(svc, target).ID != "" { // the predecessor serves until this can start
+			return nil
+		}
+		m.Ready = true
+	}
+	item, why := s.assignTask(svc, target, m, place.Node)
+	if why.ID != "" && urgent && !m.Ready { // wait for the address of a stopping task
+		m.Ready = true
+		item, why = s.assignTask(svc, target, m, place.Node)
+	}
+	if why.ID != "" {
+		s.recordUnplaced(svc, m.Slot, why)
+		return nil
+	}
+	if len(victims) > 0 {
+		item = append(item, s.evict(state.TaskID(s.name, s.service, m.Slot, svc.Gen), target, victims)...)
+	}
+	return item
+}
+
+// placeInSlot adds the slot's other tasks to the request and finds a node. It sets m.Ready if the
+// new task only fits after those tasks have stopped.
+func (s *serviceRun) placeInSlot(
+	ask *schedule.Ask, m *rollout.Move, svc *state.Service, urgent bool,
+) schedule.Placement {
+	held := s.slotOccupants(s.key, m.Slot)
+	bound := cmp.Or(ask.Node, ask.Home)
+	ask.Stays = slices.ContainsFunc(held, func(h schedule.Held) bool { return h.Node == bound && !h.Leaving })
+	for _, h := range held {
+		if m.Ready || s.isNodeAbsent(h.Node) {
+			ask.Instead = append(ask.Instead, h)
+		} else if !h.Leaving {
+			ask.Beside = append(ask.Beside, h)
+		}
+	}
+	place := s.placePreferringCurrent(*ask, m.Slot)
+	if place.Node == "" && urgent {
+		ask.Instead, m.Ready = held, true
+		place = s.board().Place(*ask)
+	}
+	blueGreenRollback := svc.Step == state.StepRollback && ask.Spec.BlueGreen != nil
+	if place.Node == "" && blueGreenRollback && len(ask.Beside) > 0 {
+		ask.Instead, ask.Beside, m.Ready = append(ask.Instead, ask.Beside...), nil, true
+		place = s.board().Place(*ask)
+	}
+	return place
+}
+
+// assignTask creates a task on a node. It returns a reason instead if no address is available.
+func (s *serviceRun) assignTask(
+	svc *state.Service, target *manifest.Service, m rollout.Move, node string,
+) (state.Item, state.Reason) {
+	addrs, why := s.addresses(node, target, m)
+	if why.ID != "" {
+		return nil, why
+	}
+	if isPausedForPlacement(svc) { // there is room again
+		svc.Step, svc.Started = state.StepUpdating, s.now.Log
+		if svc.Bad != "" {
+			svc.Step = state.StepRollback
+		}
+	}
+	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
+		beginRollout(svc, s.now.Log)
+	}
+	if isUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
+		svc.Reason = state.Reason{}
+	}
+	svc.Gen++
+	t := &state.Task{
+		ID:       state.TaskID(s.name, s.service, m.Slot, svc.Gen),
+		Stack:    s.name,
+		Service:  s.service,
+		Slot:     m.Slot,
+		Gen:      svc.Gen,
+		Node:     node,
+		Spec:     svc.Target,
+		Revision: svc.Revision,
+		Restart:  svc.Restart,
+		Desired:  state.DesiredRun,
+		Addrs:    addrs,
+		Made:     s.now.Log,
+		Why:      m.Why,
+		Images:   s.pinnedDigests(svc.Target, target),
+		Tick:     s.run.Tick,
+		Request:  s.run.Request,
+	}
+	if m.Ready {
+		t.Desired = state.DesiredReady
+	}
+	s.board().Take(node, s.key, target)
+	s.noteCreated(t, target)
+	item := append(s.recordVolumes(node, target, m.Slot), state.PutRef(t.ID, 0, t))
+	st := taskStep(ActCreate, causeOf(m.Why), t, m.Why)
+	switch {
+	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == CauseHeal:
+		st.Action = ActReplace
+	case svc.Step == state.StepDone:
+		st.Cause = CauseHeal
+	}
+	s.addStep(st)
+	return item, state.Reason{}
+}
