@@ -247,7 +247,7 @@ func TestDirectoryOfTheHostIsFilled(t *testing.T) {
 	if names, _ := filepath.Glob(empty + "/app*"); len(names) != 4 {
 		t.Errorf("of what 4 containers wrote there is %v", names)
 	}
-	if err := n.Create(n.ctx, on("bad", link)); err == nil || !strings.Contains(err.Error(), "a link was put there") {
+	if err := n.Create(n.ctx, on("bad", link)); err == nil || !strings.Contains(err.Error(), "replaced by a symbolic link") {
 		t.Errorf("a link in the way: %v", err)
 	}
 	if names, _ := os.ReadDir(secret); len(names) > 0 {

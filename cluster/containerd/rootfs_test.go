@@ -90,7 +90,7 @@ func TestALinkThatWasPutIntoAMount(t *testing.T) {
 		t.Errorf("another directory than the one that was judged: %v", err)
 	}
 	for i, source := range []string{dir + "/link", dir + "/link/file", dir + "/filelink"} {
-		if err := n.Create(n.ctx, on(fmt.Sprint("bad", i), source)); err == nil || !strings.Contains(err.Error(), "a link was put there") {
+		if err := n.Create(n.ctx, on(fmt.Sprint("bad", i), source)); err == nil || !strings.Contains(err.Error(), "replaced by a symbolic link") {
 			t.Errorf("%s: %v", source, err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestLinkThatTakesTheSourcesPlace(t *testing.T) {
 		s := n.spec(fmt.Sprint("app-", i), "sh", "-c", "ls /data")
 		s.Mounts = []worker.HostMount{{Type: "bind", Source: at, Target: "/data", Options: []string{"rbind", "ro"}, Real: true}}
 		if err := n.Create(n.ctx, s); err != nil {
-			if !strings.Contains(err.Error(), "just now") {
+			if !strings.Contains(err.Error(), "after validation") {
 				t.Fatal(err)
 			}
 			refused++
@@ -176,10 +176,10 @@ func TestMountErrorsTellTheWayOutAndNoPassword(t *testing.T) {
 		want      string
 		permanent bool
 	}{
-		{worker.FileSystem{Type: "nosuchfs", Device: "//nas/films", Options: []string{"password=hush"}}, "no file systems of the type nosuchfs: install", false},
+		{worker.FileSystem{Type: "nosuchfs", Device: "//nas/films", Options: []string{"password=hush"}}, "does not support file system type nosuchfs; install", false},
 		{worker.FileSystem{Type: "ext4", Device: "/no/such/device"}, "mount /no/such/device at /share: no such file", false},
-		{worker.FileSystem{Type: "tmpfs", Device: "x", Options: []string{"password=hush"}}, "does not take it with these options", false},
-		{worker.FileSystem{Type: "fuse3.touch", Device: "/tmp/run-by-a-volume"}, "FUSE file systems are not mounted here", true},
+		{worker.FileSystem{Type: "tmpfs", Device: "x", Options: []string{"password=hush"}}, "rejected the mount options", false},
+		{worker.FileSystem{Type: "fuse3.touch", Device: "/tmp/run-by-a-volume"}, "FUSE file systems are not supported", true},
 	} {
 		s := n.spec("app", "info")
 		s.Mounts = []worker.HostMount{{Type: "bind", Target: "/share", Options: []string{"rbind"}, From: &test.from}}
