@@ -117,3 +117,17 @@ func TestDenialHasItsReason(t *testing.T) {
 		t.Errorf("it is %s for %v", e.Value.Wanted.Decision, why)
 	}
 }
+
+// Stacks marked as unchanged are skipped, but still count toward the budgets.
+func TestUnchangedStacksDoNotAffectThePlan(t *testing.T) {
+	const same = "blog\n  www www:1\nwiki\n  www www:1\n"
+	w := judged(t, same+"shop\n  web web:1\n  db db:1")
+	for _, change := range []string{"", "shop\n  web web:2", "settings change-budget=30\nshop\n  web web:2\n  db db:1"} {
+		in := intake(t, "one", "c2", same+change)
+		want := reconcile.Accept(w.view(), in)
+		in.Unchanged = map[string]bool{"blog": true, "wiki": true}
+		if got := reconcile.Accept(w.view(), in); !samePlan(got, want) {
+			t.Errorf("%q: got %v, want %v", change, got.Steps, want.Steps)
+		}
+	}
+}

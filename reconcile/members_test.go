@@ -71,7 +71,7 @@ func TestServicesOutliveNodes(t *testing.T) {
 		w.outlives(rt, &data)
 		for _, st := range reconcile.Statuses(w.view()) {
 			gone := data != "" && !slices.Contains(w.up(), data) // the node that has the data was removed
-			if !st.Ready && !(gone && st.Outcome.Kind == state.Stalled) {
+			if !st.Ready && !(gone && st.Health == reconcile.Missing) {
 				rt.Fatalf("all are back: %s %s %v %v", st.Sync, st.Health, st.Outcome, st.Reasons)
 			}
 		}

@@ -635,16 +635,12 @@ func (w *world) decide() reconcile.Plan {
 	w.t.Helper()
 	p := reconcile.Decide(w.view(), w.time())
 	w.index.Advance(w.view())
-	if differs := w.index.Differs(); differs != "" {
-		w.t.Fatalf("the index is not what the view says: %s", differs)
-	}
+	w.checkIndex("after advancing")
 	again := w.index.Decide(w.time())
 	if !samePlan(p, again) {
 		w.t.Fatalf("decided twice, two plans:\n%+v\n%+v", p, again)
 	}
-	if differs := w.index.Differs(); differs != "" {
-		w.t.Fatalf("deciding left something in the index: %s", differs)
-	}
+	w.checkIndex("after deciding")
 	return p
 }
 
@@ -845,4 +841,16 @@ func step(s state.Step) string {
 		return ""
 	}
 	return ", " + string(s)
+}
+
+// checkIndex compares the index with a new one. That takes most of a test's time, so short mode
+// relies on the comparison of the plans.
+func (w *world) checkIndex(when string) {
+	w.t.Helper()
+	if testing.Short() {
+		return
+	}
+	if differs := w.index.Differs(); differs != "" {
+		w.t.Fatalf("the index differs from the view %s: %s", when, differs)
+	}
 }
