@@ -40,7 +40,8 @@ func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service
 	}
 	r := cronRun{serviceRun: s, svc: svc, target: target, changed: map[string]bool{}}
 	news := svc.Step != state.StepDone
-	svc.Step, svc.Failed, svc.Stage, svc.StageAt, svc.Aside, svc.After, svc.Watches = state.StepDone, nil, 0, time.Time{}, nil, nil, false
+	svc.Step, svc.Failed, svc.Stage, svc.StageAt = state.StepDone, nil, 0, time.Time{}
+	svc.Aside, svc.After, svc.Watches = nil, nil, false
 	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
 	if s.dry == nil {
 		r.loadRuns()

@@ -371,6 +371,9 @@ func Data(v *state.View, b *manifest.Bundle) []DataNote {
 		for k := range st.Services {
 			for c := range st.Services[k].Containers {
 				for _, m := range st.Services[k].Containers[c].Mounts {
+					if m.Seed { // it takes over a data directory of the same path
+						named[VolumeName(st.Name, "", 0, m)] = true
+					}
 					if m.Kind != manifest.MountVolume && m.Kind != manifest.MountData {
 						continue
 					}

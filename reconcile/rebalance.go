@@ -64,7 +64,8 @@ func (e *projectedBoard) count(ix *Index, v *state.View, slot string, by int) {
 		tasks++
 		if spec := ix.spec(t.Value.Spec); spec != nil && t.Value.Desired != state.DesiredStop &&
 			(newest.spec == nil || t.Value.Gen >= newest.gen) {
-			newest, moved = slotPosition{t.Value.Node, t.Value.Key(), t.Value.Gen, spec}, t.Value.Why.ID == ReasonRebalanced
+			newest = slotPosition{t.Value.Node, t.Value.Key(), t.Value.Gen, spec}
+			moved = t.Value.Why.ID == ReasonRebalanced
 		}
 	}
 	if moved && tasks > 1 {

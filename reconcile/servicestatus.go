@@ -411,7 +411,10 @@ func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
 	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		scaledUp := st.Autoscale != nil && t.Why.ID == rollout.ReasonMissing
 		asked := t.Why.ID == ReasonRebalanced || t.Why.ID == ReasonDisplaced || scaledUp
-		fresh := t.Done.IsZero() && asked && t.Report.Failures == 0 && t.Report.Reason.ID == ""
+		// A reason in these states only describes progress.
+		starting := t.Report.Health == state.HealthStarting || (t.Report.Phase == state.PhasePulling && !t.Report.Retry)
+		untroubled := t.Report.Failures == 0 && (starting || t.Report.Reason.ID == "")
+		fresh := t.Done.IsZero() && asked && untroubled
 		return t.Desired != state.DesiredStop && !t.Report.Ready() && !fresh
 	})
 }

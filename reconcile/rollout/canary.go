@@ -324,7 +324,8 @@ func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 func GoBack(svc *state.Service, from *manifest.Service, tasks []Task, now time.Time) {
 	svc.Bad, svc.BadRevision = svc.Target, svc.Revision
 	svc.Target, svc.Revision = svc.Stable, svc.StableRevision
-	svc.Step, svc.Started, svc.Failed, svc.Stage, svc.StageAt, svc.Metrics, svc.Halted = state.StepRollback, now, nil, 0, time.Time{}, nil, nil
+	svc.Step, svc.Started, svc.Failed = state.StepRollback, now, nil
+	svc.Stage, svc.StageAt, svc.Metrics, svc.Halted = 0, time.Time{}, nil, nil
 	if from.BlueGreen != nil && slices.Contains(svc.Aside, svc.Stable) {
 		served := !slices.Contains(svc.Aside, svc.Bad)
 		svc.Aside = nil

@@ -13,7 +13,8 @@ import (
 
 // Object is one of the kinds of objects that tables hold.
 type Object interface {
-	Cluster | Node | Source | Stack | Release | Spec | Service | Retired | Task | Report | Volume | Network | Image | Secret | Event | Token | Removed | Access
+	Cluster | Node | Source | Stack | Release | Spec | Service | Retired | Task | Report |
+		Volume | Network | Image | Secret | Event | Token | Removed | Access
 	table() string
 }
 
