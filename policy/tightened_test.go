@@ -56,7 +56,8 @@ func TestExemptionOfAnUnknownService(t *testing.T) {
 
 func TestOneMistakeGivesOneError(t *testing.T) {
 	for text, want := range map[string]string{
-		"exemptions:\n\t- rule: a\n":                                          "exemptions.yaml:2: indent with spaces, not with tabs",
+		"exemptions:\n\t- rule: a\n": "exemptions.yaml:2: indent with spaces, not with tabs",
+
 		"exemptions:\n- {rule: a, stack: b, reason: c,\n  until: 1.2.2099}\n": "exemptions.yaml:3: ",
 	} {
 		_, err := LoadSource(fstest.MapFS{ExemptionsFile: {Data: []byte(text)}})

@@ -266,7 +266,7 @@ func (w *listing) file(name string) error {
 	return w.add(entry)
 }
 
-// link keeps a symbolic link that stays inside the mounted directory, and takes a copy of what one elsewhere in the repository leads to.
+// link keeps a symbolic link within the mounted directory, and copies a target elsewhere in the repository.
 func (w *listing) link(name string) error {
 	real, err := w.tree.resolve(name)
 	if err != nil {

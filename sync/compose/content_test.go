@@ -13,20 +13,22 @@ import (
 // Not parallel: it reads the allocation counter of the process.
 func TestLargeMountedFilesAreStreamed(t *testing.T) {
 	root := writeTree(t, map[string]string{
-		"compose.yaml": webService + "    volumes: [./d:/d:ro, ./d/f:/f:ro]\n    configs: [c]\nconfigs: {c: {file: d/f}}\n",
-		"d/f":          "",
+		"compose.yaml": webService + "    volumes: [./d:/d:ro, ./d/f:/f:ro]\n" +
+			"    configs: [c]\nconfigs: {c: {file: d/f}}\n",
+		"d/f": "",
 	})
 	load(t, Options{Root: root}) // compiles the schema
 	const size = DefaultMountedFileSize + 1
 	if err := os.Truncate(filepath.Join(root, "d/f"), size); err != nil {
 		t.Fatal(err)
 	}
-	if b := load(t, Options{Root: root}); len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), raiseFileSize) {
+	b := load(t, Options{Root: root})
+	if len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), raiseFileSize) {
 		t.Errorf("one byte over the default limit: %v", b.Problems)
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	b := load(t, Options{Root: root, Limits: Limits{MountedFileSize: size}})
+	b = load(t, Options{Root: root, Limits: Limits{MountedFileSize: size}})
 	runtime.ReadMemStats(&after)
 	if len(b.Stacks) != 1 {
 		t.Fatal(b.Problems)
@@ -48,7 +50,8 @@ func TestOmittedEntriesAffectOnlyStacksThatMountThem(t *testing.T) {
 	for rule, stacks := range map[string]int{ruleSubmodule: 1, ruleTooLarge: 1, manifest.RuleTree + "symlink": 2} {
 		omitted := []manifest.Problem{{Rule: rule, File: "a/site/x"}}
 		b := load(t, Options{Root: root, Hash: hasher(t, root), Omitted: omitted})
-		if len(b.Stacks) != stacks || len(b.Problems) != 1 || !strings.HasPrefix(problemText(b.Problems), "a/compose.yaml:4") {
+		if len(b.Stacks) != stacks || len(b.Problems) != 1 ||
+			!strings.HasPrefix(problemText(b.Problems), "a/compose.yaml:4") {
 			t.Errorf("%s: %d stacks, %v", rule, len(b.Stacks), b.Problems)
 		}
 	}

@@ -214,7 +214,8 @@ func (c *converter) disruption(s *manifest.Service, x *disruptionExtension) {
 	}
 }
 
-// rolloutExtension is what a rollout does before it goes on by update_config, and how long it may take. The doc tags feed the schema and the manual.
+// rolloutExtension is what a rollout does before it goes on by update_config, and how long it may take.
+// The doc tags feed the schema and the manual.
 type rolloutExtension struct {
 	Canary    *canaryExtension    `yaml:"canary" doc:"Update some tasks first, in steps."`
 	BlueGreen *blueGreenExtension `yaml:"blueGreen" doc:"Start all new tasks next to the old ones, then switch traffic at once."`

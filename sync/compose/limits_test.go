@@ -173,7 +173,8 @@ func TestParseVars(t *testing.T) {
 // FuzzEnv checks that any env file gives bounded values or an error on one of its lines.
 func FuzzEnv(f *testing.F) {
 	for _, seed := range []string{
-		"A=1 # c\nexport B=\"$A\\n\\0044\"\n", "\ufeffA: '\n'\nSET\n", "A=${B:-${SET:+x}}${C:?why}", "A=\"\\", "A=$A$A\r\n",
+		"A=1 # c\nexport B=\"$A\\n\\0044\"\n", "\ufeffA: '\n'\nSET\n",
+		"A=${B:-${SET:+x}}${C:?why}", "A=\"\\", "A=$A$A\r\n",
 	} {
 		f.Add([]byte(seed))
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// locate finds where a path of the merged model is written: in the last file that sets it. It returns the place of the deepest part
-// of the path that is written anywhere, and whether that is the whole.
+// locate returns the position of the longest prefix of a path of the merged model, in the last file that
+// sets it, and whether that prefix is the whole path.
 func (s *scanner) locate(parts ...string) (manifest.Pos, bool) {
 	best, depth := manifest.Pos{}, -1
 	for i := len(s.tops) - 1; i >= 0; i-- {
@@ -73,7 +73,7 @@ func (u *unit) descend(parts []string) (manifest.Pos, int) {
 	return pos, len(parts)
 }
 
-// element finds the element of a list that a part of a path means: by position, by what it names, or by what it has below.
+// element finds the list element that a part of a path refers to: by name, by position or by its keys.
 func (u *unit) element(list *yaml.Node, part string, rest []string) *yaml.Node {
 	if part == "[]" {
 		for _, e := range list.Content {

@@ -244,7 +244,7 @@ func (s *scanner) schemaProblem(u *unit, e *jsonschema.ValidationError) {
 	case *kind.Maximum:
 		say("must be at most %s", k.Want.RatString())
 	case *kind.UniqueItems:
-		s.add(manifest.Notice, "schema", pos, service, "%s has a duplicate entry, which is ignored", name) // as in Docker Compose, which merges the list with itself
+		s.add(manifest.Notice, "schema", pos, service, "%s has a duplicate entry, which is ignored", name) // as in Compose
 	case *kind.Enum:
 		var want []string
 		for _, w := range k.Want {

@@ -23,7 +23,8 @@ type variables struct {
 // maxExpanded bounds what variables expand to, in bytes: a few lines that name each other would else fill the memory.
 const maxExpanded = 4 << 20
 
-var errExpanded = fmt.Errorf("variables expand to more than %d MiB; use fewer references or shorter values", maxExpanded>>20)
+var errExpanded = fmt.Errorf("variables expand to more than %d MiB; use fewer references or shorter values",
+	maxExpanded>>20)
 
 // maxNesting bounds defaults within defaults, as in ${A:-${B:-x}}.
 const maxNesting = 32
