@@ -32,8 +32,9 @@ import (
 
 const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] -- COMMAND… | logs DIR | names FILE | tunnel FILE | lease FILE | vouch PIDFILE"
 
-// tunnelMemory bounds what the tunnel takes, in bytes: under load its buffers would grow to several hundred megabytes.
-const tunnelMemory = 64 << 20
+// tunnelMemory is a soft limit in bytes. It must exceed the buffers of a full TCP window, or the
+// collector runs constantly. The tunnel releases them after a burst.
+const tunnelMemory = 512 << 20
 
 func main() {
 	sidecar.Dispatch()
