@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/store"
-	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
+	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -159,7 +159,7 @@ func (o *options) initial() ([]cluster.Source, error) {
 	}
 	s.Token = strings.TrimSpace(s.Token)
 	src := cluster.SourceOf(s)
-	if err := errors.Join(s.Check(), gitsources.Validate(src)); err != nil {
+	if err := errors.Join(s.Check(), sources.Validate(src)); err != nil {
 		return nil, err
 	}
 	return []cluster.Source{src}, nil
@@ -257,7 +257,7 @@ func (o *options) validate() error {
 	if o.restartGrace < 0 || o.restartGrace > maxRestartGrace {
 		return fmt.Errorf("--restart-grace %s: must be between 0s and %s", o.restartGrace, maxRestartGrace)
 	}
-	return nil
+	return o.fetch.validate()
 }
 
 // newNetwork returns the network manager for the current overlay settings. It changes nothing yet.

@@ -21,7 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
+	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -63,7 +63,7 @@ func agent(t *testing.T, dir string) (node *cluster.Node, stop func()) {
 			t.Fatal(err)
 		}
 	}
-	src, err := gitsources.Open(gitsources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
+	src, err := sources.Open(sources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
 	must(err)
 	st, err := store.Open(store.Options{Dir: filepath.Join(dir, "log"), ID: "n1"})
 	must(err)
@@ -185,7 +185,7 @@ func TestSourceThatCantBeFollowed(t *testing.T) {
 	dir := t.TempDir()
 	apps := repo.New(t, filepath.Join(dir, "apps.git"))
 	commit := apps.Commit("a stack", repo.Files{"shop/compose.yaml": "services:\n  web:\n    image: web:1\n"})
-	src, err := gitsources.Open(gitsources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
+	src, err := sources.Open(sources.Config{Dir: filepath.Join(dir, "git"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +241,7 @@ func TestSyncedAndTakenBack(t *testing.T) {
 
 // A source that can never work is refused when it is added, with the way out; one that is only out of reach is followed.
 func TestSourceThatIsRefused(t *testing.T) {
-	src, err := gitsources.Open(gitsources.Config{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	src, err := sources.Open(sources.Config{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

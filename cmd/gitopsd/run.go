@@ -13,9 +13,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker"
-	gitsources "github.com/gitopsd/gitopsd/cmd/internal/sources"
+	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 	"github.com/gitopsd/gitopsd/sync/cron"
 )
@@ -33,8 +34,8 @@ type daemon struct {
 	config  cluster.Config // filled in by the steps of open
 	nets    *network.Manager
 	runtime *containerd.Runtime
-	sources *gitsources.Sources
-	webhook *gitsources.Webhook
+	sources *sources.Sources
+	webhook *sources.Webhook
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
 }
@@ -84,6 +85,8 @@ func (d *daemon) workerConfig() worker.Config {
 // wire connects the opened parts. It starts nothing.
 func (d *daemon) wire() (*cluster.Node, *api.Server) {
 	d.standby = supervisor.NewStandby(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
+	d.config.Member.Standby = d.standby
+	d.config.Member.GossipTiming = gossip.TimingFor(d.opts.failureTimeout)
 	d.config.Sources, d.config.Images = d.sources, d.runtime
 	node := cluster.New(d.config, d.workerConfig())
 	server := api.NewServer(api.Config{
