@@ -286,7 +286,7 @@ func TestMaterialise(t *testing.T) {
 	for path, want := range map[string]struct {
 		text string
 		mode os.FileMode
-	}{"run.sh": {"#!/bin/sh\n", 0o555}, "conf.d/site.conf": {"conf", 0o444}, "current/site.conf": {"conf", 0o444}} {
+	}{"run.sh": {"#!/bin/sh\n", 0o755}, "conf.d/site.conf": {"conf", 0o644}, "current/site.conf": {"conf", 0o644}} {
 		got, err := os.ReadFile(filepath.Join(dir, path))
 		if err != nil || string(got) != want.text {
 			t.Errorf("%s: %q, %v", path, got, err)
@@ -308,7 +308,7 @@ func TestMaterialise(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o555 {
+	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o755 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 	if plain, err := s.MaterialiseFile(run, false); err != nil || plain == file {

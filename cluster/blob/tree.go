@@ -98,7 +98,7 @@ func escapes(dir, link string) bool {
 }
 
 // Materialise lays out a content directory from its listing and returns its path, for read-only mounting. It is complete or not there: what is there
-// already is used again. The files are read-only, executable where the listing says so. A blob that is missing or damaged is told of by its path.
+// already is used again. Files have mode 0644 or 0755, as in a Git checkout. A blob that is missing or damaged is told of by its path.
 func (s *Store) Materialise(listing string) (string, error) {
 	list, err := s.ReadListing(listing)
 	if err != nil {
@@ -205,9 +205,9 @@ func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
 		return err
 	}
 	defer r.Close()
-	mode := fs.FileMode(0o444)
+	mode := fs.FileMode(0o644)
 	if e.Exec {
-		mode = 0o555
+		mode = 0o755
 	}
 	f, err := root.OpenFile(e.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
