@@ -1,7 +1,6 @@
 package rollout
 
 import (
-	"math"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,6 +58,6 @@ func (m *machine) applyExclusion() {
 	}
 	hasOutdated := func(s Slot) bool { return findTask(s.Tasks, func(t *Task) bool { return t.Outdated }) != nil }
 	if slices.ContainsFunc(m.in.Slots, hasOutdated) {
-		m.policy.Parallelism, m.policy.Delay, m.spare = 0, 0, math.MaxInt32
+		m.policy.Parallelism, m.policy.Delay, m.spare = 0, 0, len(m.in.Slots)
 	}
 }
