@@ -423,6 +423,11 @@ func (c *converter) image(in types.ServiceConfig) string {
 		return ""
 	}
 	named, err := reference.ParseNormalizedNamed(in.Image)
+	if _, afterAt, _ := strings.Cut(in.Image, "@"); err != nil && strings.Contains(afterAt, "/") {
+		c.say(manifest.Error, "image", in.Name, "image",
+			"the image reference contains credentials; remove them and use `gitopsctl registry login`")
+		return ""
+	}
 	if err != nil {
 		c.say(manifest.Error,
 			"image", in.Name, "image", "invalid image reference %q (check for empty variables): %v", in.Image, err)

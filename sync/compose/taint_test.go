@@ -58,6 +58,7 @@ func TestProblemsQuoteNoSecret(t *testing.T) {
 	for _, text := range []string{
 		"include: [https://bot:hunter2@example.com/a.git]\n",
 		webService + "    environment: {PASSWORD: 'hunter${2'}\n",
+		"services: {web: {image: 'bot:hunter2@example.com/web:1'}}\n",
 		webService + "    restart: $TOKEN\n",
 		webService + "    x-gitops: {autoscale: {max: 2, target: 1, query: up, prometheus: 'htp://a:hunter2@b'}}\n",
 	} {

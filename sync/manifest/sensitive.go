@@ -72,14 +72,6 @@ func (s *Service) isSensitive(path string) bool {
 	return found
 }
 
-// IsSensitiveEnv reports whether an environment variable of any container must be masked, because of
-// its name or the origin of its value.
-func (s *Service) IsSensitiveEnv(name string) bool {
-	return Sensitive("env."+name) || slices.ContainsFunc(s.Containers, func(c Container) bool {
-		return s.isSensitive("containers[" + c.Name + "].env." + name)
-	})
-}
-
 // hidden is a string that compares by its value and prints as [Masked].
 type hidden string
 
