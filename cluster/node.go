@@ -110,7 +110,10 @@ func New(cfg Config, w worker.Config) *Node {
 	}
 	transfers := replication.Config{ID: cfg.ID, Peers: n.peers, Raft: n, Blobs: cfg.Blobs, LocalImages: w.Images, Images: cfg.Images, Logger: n.log}
 	n.files, n.images = replication.NewFiles(s, transfers), replication.NewImages(s, transfers)
-	n.reviewer = admission.NewReviewer(s, admission.Config{ID: cfg.ID, Sources: cfg.Sources, Blobs: cfg.Blobs, Files: n.files, Secrets: n.secrets, Images: w.Images, Policy: cfg.Policy, Harden: cfg.Harden, Initial: cfg.Initial, Now: cfg.Now, Logger: n.log})
+	if cfg.Member != nil && cfg.Images != nil {
+		w.Peers = n.images
+	}
+	n.reviewer = admission.NewReviewer(s, admission.Config{ID: cfg.ID, Sources: cfg.Sources, Blobs: cfg.Blobs, Files: n.files, Secrets: n.secrets, Images: w.Images, PeerImages: w.Peers, Policy: cfg.Policy, Harden: cfg.Harden, Initial: cfg.Initial, Now: cfg.Now, Logger: n.log})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
 	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})

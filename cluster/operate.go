@@ -39,7 +39,8 @@ var handlers = map[api.OperationKind]handler{
 	api.OpResume:   inLoop((*leader).setTracking),
 	api.OpUnpin:    inLoop((*leader).setTracking),
 	api.OpRollback: inLoop((*leader).setTracking),
-	api.OpRestart:  inLoop((*leader).restartServices),
+	api.OpRestart:  (*Node).restart,
+	api.OpRefresh:  (*Node).refreshImages,
 	api.OpJobRun:   inLoop((*leader).runJob),
 	api.OpExec:     inLoop((*leader).auditExec),
 

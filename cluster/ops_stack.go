@@ -130,7 +130,7 @@ func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision strin
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
 // skipped, because they must not run twice.
-func (l *leader) restartServices(ctx context.Context, op api.Operation) (api.Result, error) {
+func (l *leader) restartServices(ctx context.Context, op api.Operation, images []reconcile.ImageRef) (api.Result, error) {
 	v := l.View()
 	st, ok := v.Stacks.Get(op.Stack)
 	if !ok {
@@ -165,6 +165,7 @@ func (l *leader) restartServices(ctx context.Context, op api.Operation) (api.Res
 	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), asked); err != nil {
 		return api.Result{}, err
 	}
+	items[0] = append(reconcile.PinImages(v, op.Stack, images), items[0]...)
 	what := op.Stack
 	if op.Service != "" {
 		what += "/" + op.Service

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,8 +219,9 @@ func (s shelf) Describe(_ context.Context, ref, _ string) (worker.Image, error) 
 	}
 	s.far.mu.Lock()
 	defer s.far.mu.Unlock()
-	s.far.asked = append(s.far.asked, ref)
-	digest, user, _ := strings.Cut(s.far.images[ref], " ")
+	tag, _, _ := strings.Cut(ref, "@")
+	s.far.asked = append(s.far.asked, tag)
+	digest, user, _ := strings.Cut(cmp.Or(s.far.images[ref], s.far.images[tag]), " ")
 	if digest == "" {
 		return worker.Image{}, errors.New("registry of " + ref + " does not answer")
 	}

@@ -13,9 +13,6 @@ func (n *Node) newWorker(w worker.Config) *worker.Worker {
 	if n.cfg.Leases != nil {
 		w.Leases = n.cfg.Leases
 	}
-	if n.cfg.Member != nil && n.cfg.Images != nil {
-		w.Peers = n.images
-	}
 	return worker.New(w)
 }
 

@@ -35,17 +35,18 @@ const (
 
 // Config holds the dependencies of a [Reviewer].
 type Config struct {
-	ID      string
-	Sources Sources
-	Blobs   *blob.Store
-	Files   *replication.Files
-	Secrets *secrets.Vault
-	Images  worker.Images
-	Policy  *policy.Engine // applies while there is no policy source
-	Harden  policy.Defaults
-	Initial []Source // sources that the first leader adds
-	Now     func() time.Time
-	Logger  *slog.Logger
+	ID         string
+	Sources    Sources
+	Blobs      *blob.Store
+	Files      *replication.Files
+	Secrets    *secrets.Vault
+	Images     worker.Images
+	PeerImages worker.Peers   // nil on a standalone node
+	Policy     *policy.Engine // applies while there is no policy source
+	Harden     policy.Defaults
+	Initial    []Source // sources that the first leader adds
+	Now        func() time.Time
+	Logger     *slog.Logger
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,7 +30,18 @@ const (
 type imageInfo struct{ digest, user, failure string }
 
 // imageQuery is an image whose default user the policy needs.
-type imageQuery struct{ ref, platform string }
+type imageQuery struct {
+	ref, platform string
+	digest        string // set if the tag is pinned
+}
+
+// target returns the reference of the image that will run.
+func (q imageQuery) target() string {
+	if q.digest == "" || strings.Contains(q.ref, "@") {
+		return q.ref
+	}
+	return q.ref + "@" + q.digest
+}
 
 // imageUsers returns the default user of each image, from earlier lookups or the local image store.
 // It also returns lookup errors and the images still to look up. It contacts no registry.
@@ -49,7 +61,8 @@ func (rv *Reviewer) imageUsers(ctx context.Context, engine *policy.Engine, st *m
 				users[c.Image] = d.user
 				continue
 			}
-			if img, err := rv.cfg.Images.Local(ctx, c.Image, c.Platform); err == nil {
+			query := imageQuery{c.Image, c.Platform, reconcile.PinnedDigest(rv.View(), st.Name, st.Services[i].Name, c)}
+			if img, err := rv.cfg.Images.Local(ctx, query.target(), c.Platform); err == nil {
 				users[c.Image] = img.Config.User
 				continue
 			}
@@ -57,7 +70,7 @@ func (rv *Reviewer) imageUsers(ctx context.Context, engine *policy.Engine, st *m
 				failures[c.Image] = d.failure
 			}
 			if c.PullPolicy != "never" {
-				unresolved = append(unresolved, imageQuery{c.Image, c.Platform})
+				unresolved = append(unresolved, query)
 			}
 		}
 	}
@@ -83,7 +96,7 @@ func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in,
 	}
 	var mu sync.Mutex
 	forEachLookup(ctx, stacks, func(ctx context.Context, query imageQuery, names []string) {
-		img, err := rv.cfg.Images.Describe(ctx, query.ref, query.platform)
+		img, err := rv.cfg.Images.Describe(ctx, query.target(), query.platform)
 		d := imageInfo{digest: img.Digest, user: img.Config.User}
 		switch {
 		case err != nil && ctx.Err() != nil:

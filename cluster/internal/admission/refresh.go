@@ -1,0 +1,91 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ResolveImages returns the references with the digests that their tags point to now, after
+// checking those images against policy. It must not run in the decision loop.
+func (rv *Reviewer) ResolveImages(ctx context.Context, stack manifest.Stack, refs []reconcile.ImageRef) ([]reconcile.ImageRef, error) {
+	if len(refs) == 0 {
+		return nil, nil
+	}
+	engine, err := rv.activePolicy()
+	if err != nil {
+		return nil, api.Deniedf(ReasonNoPolicy, "%v", err)
+	}
+	// Services that share a tag share one lookup, and so get the same digest.
+	positions := map[reconcile.ImageRef][]int{}
+	for i, ref := range refs {
+		key := reconcile.ImageRef{Image: ref.Image, Platform: ref.Platform, PullPolicy: ref.PullPolicy}
+		positions[key] = append(positions[key], i)
+	}
+	needsUser := engine.ReadsImages(&stack)
+	results, errs := make([]imageInfo, len(refs)), make([]error, len(refs))
+	forEachLookup(ctx, positions, func(ctx context.Context, ref reconcile.ImageRef, at []int) {
+		info, err := rv.resolveImage(ctx, ref, needsUser)
+		for _, i := range at {
+			results[i], errs[i] = info, err
+		}
+	})
+	resolved, images := slices.Clone(refs), map[string]imageInfo{}
+	for i, ref := range refs {
+		if errs[i] != nil {
+			return nil, api.Conflictf("%s/%s: cannot resolve image %s: %v", stack.Name, ref.Service, ref.Image, errs[i])
+		}
+		resolved[i].Digest, images[ref.Image] = results[i].digest, results[i]
+	}
+	if !needsUser {
+		return resolved, nil
+	}
+	// Policy sees the whole stack, including the images that are not being refreshed.
+	_, _, others := rv.imageUsers(ctx, engine, &stack, images)
+	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, query := range others {
+		if img, err := rv.cfg.Images.Describe(lookupCtx, query.target(), query.platform); err == nil {
+			images[query.ref] = imageInfo{digest: img.Digest, user: img.Config.User}
+		}
+	}
+	review, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: stack}, images)
+	if err != nil {
+		return nil, err
+	}
+	if review.Deny {
+		return nil, api.Deniedf(reconcile.ReasonPolicy, "policy denies the new images: %s", firstError(review))
+	}
+	return resolved, nil
+}
+
+// resolveImage resolves a tag in the order that workers use: an imported image, the registry, then
+// other nodes. Unlike a worker it does not fall back to an earlier pull, which would hide a failure.
+func (rv *Reviewer) resolveImage(ctx context.Context, ref reconcile.ImageRef, needsUser bool) (imageInfo, error) {
+	always, never := ref.PullPolicy == manifest.PullAlways, ref.PullPolicy == manifest.PullNever
+	img, err := rv.cfg.Images.Local(ctx, ref.Image, ref.Platform)
+	isLocal := err == nil
+	if preferLocal := never || (img.Imported && !always); !preferLocal {
+		// Leave time for the peers if the registry hangs.
+		registryCtx, cancel := context.WithTimeout(ctx, lookupTimeout*3/4)
+		defer cancel()
+		img, err = rv.cfg.Images.Describe(registryCtx, ref.Image, ref.Platform)
+	}
+	mayUsePeers := !always && !isLocal && rv.cfg.PeerImages != nil
+	if err == nil || !mayUsePeers {
+		return imageInfo{digest: img.Digest, user: img.Config.User}, err
+	}
+	digest, peerErr := rv.cfg.PeerImages.Resolve(ctx, ref.Image, ref.Platform)
+	switch {
+	case peerErr != nil:
+		return imageInfo{}, err
+	case needsUser:
+		return imageInfo{}, errors.New("policy must inspect it, but only other nodes have it; import it on the leader")
+	}
+	return imageInfo{digest: digest}, nil
+}

@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// refreshImages resolves the image tags of a stack or service again and rolls out those that moved.
+func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := n.View()
+	st, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	spec := admission.AppliedSpec(v, st.Value)
+	refs, err := n.reviewer.ResolveImages(ctx, spec, reconcile.ImageRefs(v, op.Stack, op.Service))
+	if err != nil {
+		return api.Result{}, err
+	}
+	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+		v := l.View()
+		items, message := reconcile.Refresh(v, op.Stack, refs, l.Now().Log)
+		if len(items) == 0 {
+			return api.Result{Index: v.Index, Message: message}, nil
+		}
+		var actions []policy.Item
+		for i, ref := range refs {
+			if len(reconcile.PinImages(v, op.Stack, refs[i:i+1])) > 0 {
+				actions = append(actions, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: ref.Service, Cause: policy.CausePerson})
+			}
+		}
+		if err := l.reviewer.CheckOperation(ctx, spec, slices.Compact(actions)); err != nil {
+			return api.Result{}, err
+		}
+		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, message, items...)
+	})
+}
+
+// restart resolves the images with pull_policy: always and restarts the services. If that lookup
+// fails, the tasks restart with their current images.
+func (n *Node) restart(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := n.View()
+	st, _ := v.Stacks.Get(op.Stack)
+	refs := slices.DeleteFunc(reconcile.ImageRefs(v, op.Stack, op.Service), func(ref reconcile.ImageRef) bool {
+		return ref.PullPolicy != manifest.PullAlways
+	})
+	refs, lookupErr := n.reviewer.ResolveImages(ctx, admission.AppliedSpec(v, st.Value), refs)
+	res, err := n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+		return l.restartServices(ctx, op, refs)
+	})
+	if err == nil && lookupErr != nil {
+		res.Message += "; keeping the current images: " + lookupErr.Error()
+	}
+	return res, err
+}
