@@ -72,7 +72,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 	c, _ := view.Clusters.Get("cluster")
 	self, _ := view.Nodes.Get(s.cfg.ID)
 	h := backup.Header{Version: s.cfg.Version, Made: s.Now().Wall.UTC(), Cluster: c.Value.ID, Node: self.Value.Name, Index: view.Index}
-	return api.Backup{Missing: len(missing), Write: func(w io.Writer) error { return backup.Write(w, req.To, h, snapshot, digests, s.cfg.Blobs.Read) }}, nil
+	return api.Backup{Missing: len(missing), Write: func(w io.Writer) error { return backup.WriteFrom(w, req.To, h, snapshot, digests, s.cfg.Blobs.Open) }}, nil
 }
 
 // serverNames returns the sorted names of all servers.
