@@ -20,7 +20,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/google/renameio/v2/maybe"
 )
+
 
 // Key is a node's private key for certificates (ECDSA, P-256). It never leaves the node.
 type Key struct{ private *ecdsa.PrivateKey }
@@ -302,19 +305,13 @@ func (i *Identity) save(path string) error {
 		return err
 	}
 	defer clear(text)
-	f, err := os.CreateTemp(filepath.Dir(path), ".identity-*") // mode 0600
-	if err != nil {
+	data := slices.Concat(text, pem.EncodeToMemory(&pem.Block{Type: typeCertificate, Bytes: i.leaf.Raw}), i.roots.PEM())
+	defer clear(data)
+	// WriteFile keeps the mode of an existing file, which must not expose the new key.
+	if err := os.Chmod(path, 0o600); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	defer os.Remove(f.Name()) // which fails after the rename
-	for _, b := range [][]byte{text, pem.EncodeToMemory(&pem.Block{Type: typeCertificate, Bytes: i.leaf.Raw}), i.roots.PEM()} {
-		_, err1 := f.Write(b)
-		err = errors.Join(err, err1)
-	}
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	if err := maybe.WriteFile(path, data, 0o600); err != nil {
 		return err
 	}
 	d, err := os.Open(filepath.Dir(path))

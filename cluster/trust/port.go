@@ -176,6 +176,8 @@ func (p *Port) Revoke(nodes, serials []string) {
 }
 
 // CloseNode closes the connections from and to a node. It may open others.
+//
+// Deprecated: Use [Port.Revoke], which also keeps the node from reconnecting.
 func (p *Port) CloseNode(node string) {
 	p.cut(func(c *conn) error {
 		if c.peer == nil || c.peer.Node != node {
