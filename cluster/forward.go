@@ -16,7 +16,7 @@ import (
 // forwardTimeout is how long the leader has to respond to a forwarded request.
 const forwardTimeout = 4 * time.Second
 
-var errLeaderChanged = errors.New("the node that was asked leads the cluster no more")
+var errLeaderChanged = errors.New("the leader changed during the request")
 
 // leaderClient returns a client for the leader. Requests from other nodes are not forwarded again.
 func (n *Node) leaderClient(ctx context.Context) (*api.Client, error) {
@@ -49,7 +49,7 @@ func (n *Node) remotePlanner(ctx context.Context) (*api.Client, error) {
 func (n *Node) forwardOperation(ctx context.Context, op api.Operation) (api.Result, error) {
 	c, err := n.leaderClient(ctx)
 	if err != nil {
-		return api.Result{}, api.NoQuorumf("this node does not lead the cluster now: %v: try again in a moment", err)
+		return api.Result{}, api.NoQuorumf("no leader is available: %v; try again in a moment", err)
 	}
 	asked, _, _ := n.cfg.Store.Leader()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -78,9 +78,9 @@ func (n *Node) forwardOperation(ctx context.Context, op api.Operation) (api.Resu
 	switch {
 	case err == nil:
 	case errors.Is(context.Cause(ctx), errLeaderChanged), errors.Is(err, api.ErrGone):
-		err = api.Unknownf("%v; the request may be sent again with id %s", cmp.Or(context.Cause(ctx), err), op.ID)
+		err = api.Unknownf("%v; retry with request ID %s", cmp.Or(context.Cause(ctx), err), op.ID)
 	case errors.Is(err, api.ErrUnreachable):
-		err = api.NoQuorumf("%v; the request may be sent again with id %s", err, op.ID)
+		err = api.NoQuorumf("%v; retry with request ID %s", err, op.ID)
 	}
 	control.Await(ctx, nodeState{n}, res.Index)
 	return res, err
@@ -145,7 +145,7 @@ func (n *Node) Consistent(ctx context.Context) error {
 		if why := n.member.Eviction(); why != "" {
 			return api.Conflictf("%s", why)
 		}
-		return api.NoQuorumf("no node leads the cluster now")
+		return api.NoQuorumf("the cluster has no leader")
 	}
 	c, _, err := n.member.NewClient(id)
 	if err != nil {
@@ -159,12 +159,12 @@ func (n *Node) Consistent(ctx context.Context) error {
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && wait.Err() != nil: // the leader just failed, or this node is partitioned
-		return api.NoQuorumf("the node that leads does not answer: another one leads in some seconds, where most servers are up")
+		return api.NoQuorumf("the leader is not responding; if a majority of servers is up, try again in a few seconds")
 	default:
 		return err
 	}
 	if control.Await(wait, nodeState{n}, v.Index); ctx.Err() == nil && wait.Err() != nil {
-		return api.NoQuorumf("this node has not got all that was decided: try again, or ask another one")
+		return api.NoQuorumf("this node has not caught up with the leader; try again or use another node")
 	}
 	return ctx.Err()
 }

@@ -53,7 +53,7 @@ func (l *leader) beginTerm(ctx context.Context) error {
 		return fmt.Errorf("register the node: %w", err)
 	}
 	if err := l.recordLeaderlessPeriod(ctx); err != nil {
-		return fmt.Errorf("tell that nobody led: %w", err)
+		return fmt.Errorf("record the period without a leader: %w", err)
 	}
 	return nil
 }
@@ -95,10 +95,10 @@ func (n *Node) runInLeaderLoop(ctx context.Context, f func(*leader) error) error
 			taken = true
 		case <-poll.C:
 			if _, isLeader := n.cfg.Store.Leading(); !isLeader { // no loop will receive the request
-				return cmp.Or(n.cfg.Store.Fault(), error(api.NoQuorumf("this node does not lead the cluster any more")))
+				return cmp.Or(n.cfg.Store.Fault(), error(api.NoQuorumf("this node is no longer the leader")))
 			}
 		case <-ctx.Done():
-			return api.NoQuorumf("no node leads the cluster: %v", context.Cause(ctx))
+			return api.NoQuorumf("the cluster has no leader: %v", context.Cause(ctx))
 		}
 	}
 	select {
@@ -132,7 +132,7 @@ func (l *leader) bootstrap(ctx context.Context) error {
 	}
 	if l.cfg.Member != nil {
 		if err := l.members.Bootstrap(ctx); err != nil {
-			return fmt.Errorf("make the cluster's keys: %w", err)
+			return fmt.Errorf("create cluster keys: %w", err)
 		}
 	}
 	for _, src := range l.cfg.Initial {
@@ -166,7 +166,7 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	}
 	event := state.Set(state.EventKey(now.Log, 0), state.Event{
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
-		Reason: state.Reason{ID: ReasonStandstill, Message: fmt.Sprintf("nobody led for %s, or a clock was set forward: nothing was decided meanwhile, and what ran, ran on where its machine was up", gap.Round(time.Second))},
+		Reason: state.Reason{ID: ReasonStandstill, Message: fmt.Sprintf("no leader for %s (or the clock jumped forward); scheduling was paused, and tasks on running nodes continued", gap.Round(time.Second))},
 	})
 	_, err := l.propose(ctx, state.Command{Term: l.term, Actor: "leader", Items: []state.Item{{event}}})
 	return err

@@ -71,7 +71,7 @@ func (l *leader) resolvePendingGrants(ctx context.Context) error {
 		return nil
 	}
 	if _, err := l.propose(ctx, state.Command{Term: l.term, Actor: "leader"}); err != nil {
-		return fmt.Errorf("find out what became of a proposal: %w", err)
+		return fmt.Errorf("resolve a pending proposal: %w", err)
 	}
 	l.grants.resolve()
 	return nil
@@ -115,7 +115,7 @@ func (n *Node) runLeaseRenewal(ctx context.Context, _ control.State) error {
 		if due && len(tasks) > 0 {
 			err := n.renewLeases(ctx, tasks)
 			if err != nil && !failed && ctx.Err() == nil {
-				n.log.Warn("renew the leases of exclusive tasks", "err", err)
+				n.log.Warn("failed to renew leases of exclusive tasks", "err", err)
 			}
 			failed, due = err != nil, false
 			pause.Reset(leaseRenewInterval)

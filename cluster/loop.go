@@ -160,7 +160,7 @@ func (l *leader) collectGarbage(ctx context.Context) error {
 		return err
 	}
 	if err := l.cfg.Sources.Tidy(); err != nil {
-		l.log.Warn("remove old checkouts", "err", err)
+		l.log.Warn("failed to remove old checkouts", "err", err)
 	}
 	return nil
 }

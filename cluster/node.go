@@ -174,7 +174,7 @@ func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, er
 		return res, err
 	}
 	if res.Stale { // leadership was lost, and possibly regained, since the decision
-		return res, fmt.Errorf("%w: it was decided in an earlier term", store.ErrNotLeader)
+		return res, fmt.Errorf("%w: the command is from an earlier term", store.ErrNotLeader)
 	}
 	if len(res.Refused) > 0 {
 		return res, control.ErrConflict

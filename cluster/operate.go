@@ -98,7 +98,7 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 		case retryable && sent && kind != api.Unknown: // an earlier attempt may have been applied
 			err = api.Unknownf("%v", err)
 		case retryable && kind == api.Internal: // let a forwarding node recognize it as temporary
-			err = api.NoQuorumf("%v; the request may be sent again with id %s", err, op.ID)
+			err = api.NoQuorumf("%v; retry with request ID %s", err, op.ID)
 		}
 		if !retryable || api.CallerOf(ctx).Node != "" || left <= 0 { // a forwarding node retries by itself
 			return res, err
@@ -142,7 +142,7 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	}
 	handle, ok := handlers[op.Kind]
 	if !ok {
-		return api.Result{}, api.Invalidf("operation %q is not known to this version", op.Kind)
+		return api.Result{}, api.Invalidf("unsupported operation %q; upgrade gitopsd on the leader", op.Kind)
 	}
 	return handle(n, ctx, op)
 }
@@ -167,7 +167,7 @@ func (n *Node) operateInLoop(ctx context.Context, op api.Operation, do loopHandl
 			}
 			try.ID += "+" // The conflict is recorded under the old ID. A resent request repeats the same ID sequence.
 		}
-		return api.Conflictf("%s: it changed again and again meanwhile; try again", op.Kind)
+		return api.Conflictf("%s: conflict with concurrent updates; try again", op.Kind)
 	})
 	select {
 	case res = <-done:
@@ -185,7 +185,7 @@ func (n *Node) previousResult(op api.Operation) (api.Result, bool) {
 	for id := "op/" + op.ID; ; id += "+" {
 		res, known := n.cfg.Store.Answer(id)
 		if !known || len(res.Refused) == 0 {
-			return api.Result{Index: res.Index, Again: true, Message: string(op.Kind) + " was done already, by this request"}, known
+			return api.Result{Index: res.Index, Again: true, Message: string(op.Kind) + " was already applied by this request"}, known
 		}
 	}
 }

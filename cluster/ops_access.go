@@ -32,7 +32,7 @@ func (l *leader) changeAccess(ctx context.Context, op api.Operation) (api.Result
 // createToken creates a join token and waits for the cluster port to open.
 func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, error) {
 	if n.cfg.Member == nil || n.cfg.Record.Port == "" {
-		return api.Result{}, api.Conflictf("this node has no address that others reach: start gitopsd with --advertise")
+		return api.Result{}, api.Conflictf("this node has no advertised address; start gitopsd with --advertise")
 	}
 	var secret api.Word
 	var res api.Result
@@ -47,7 +47,7 @@ func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, e
 		return api.Result{}, err
 	}
 	if res.Again {
-		return res, api.Conflictf("this request made a token already, which is told once: make another, and remove that one with `gitopsctl token rm`")
+		return res, api.Conflictf("this request already created a token, which cannot be shown again; remove it with `gitopsctl token rm` and create another")
 	}
 	c, _ := n.View().Clusters.Get("cluster")
 	res.Secret, res.Address, res.Overlay = secret, n.cfg.Record.Port, c.Value.Overlay

@@ -53,13 +53,13 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 		on = next.Node
 	}
 	if op.Kind == api.OpVolumeForget {
-		message := fmt.Sprintf("volume %s on %s is forgotten; its data stay there", next.Name, on)
+		message := fmt.Sprintf("forgot volume %s on %s; its data stays on disk", next.Name, on)
 		if services, _ := reconcile.VolumeUsers(v, op.Volume); len(services) > 0 {
-			message += fmt.Sprintf(", and the next task of %s may start without them on any node", strings.Join(services, ", "))
+			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node", strings.Join(services, ", "))
 		}
 		return l.commit(ctx, op, message, state.Item{state.Delete[state.Volume](op.Volume, e.Version)})
 	}
-	message := fmt.Sprintf("%s removes volume %s with its data", on, next.Name)
+	message := fmt.Sprintf("%s is deleting volume %s and its data", on, next.Name)
 	if next.Removing != nil {
 		return api.Result{Index: v.Index, Message: message}, nil
 	}

@@ -43,7 +43,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		case op.Kind == api.OpAbort:
 			item = reconcile.Abort(v, op.Stack, name, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor)}, now)
 		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted,
-			Message: fmt.Sprintf("paused: %s; `gitopsctl promote %s` goes on", cmp.Or(op.Reason, "by "+op.Actor), key)}):
+			Message: fmt.Sprintf("paused: %s; run `gitopsctl promote %s` to continue", cmp.Or(op.Reason, "by "+op.Actor), key)}):
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
@@ -69,18 +69,18 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	case op.Service != "" && !slices.Contains(known, op.Service):
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	case len(items) == 0 && op.Kind == api.OpRetry:
-		return api.Result{}, api.Conflictf("nothing of %s was rolled back: `gitopsctl restart %s` replaces the tasks that run", what, what)
+		return api.Result{}, api.Conflictf("%s has no rolled-back update to retry; run `gitopsctl restart %s` to replace its tasks", what, what)
 	case len(items) == 0 && op.Kind == api.OpPromote:
-		return api.Result{}, api.Conflictf("no rollout of %s has a step that can be ended now: `gitopsctl status %s` shows how far they are", what, op.Stack)
+		return api.Result{}, api.Conflictf("%s has no rollout step to promote; see `gitopsctl status %s`", what, op.Stack)
 	case len(items) == 0 && op.Kind == api.OpPause && halted:
-		return api.Result{}, api.Conflictf("the rollout of %s is paused already: `gitopsctl promote %s` lets it go on", what, what)
+		return api.Result{}, api.Conflictf("the rollout of %s is already paused; run `gitopsctl promote %s` to continue", what, what)
 	case len(items) == 0 && op.Kind == api.OpPause:
-		return api.Result{}, api.Conflictf("no rollout of %s is under way: to keep %s from following Git, say `gitopsctl suspend %s`", what, op.Stack, op.Stack)
+		return api.Result{}, api.Conflictf("%s has no rollout in progress; to stop syncing %s, run `gitopsctl suspend %s`", what, op.Stack, op.Stack)
 	case len(items) == 0:
-		return api.Result{}, api.Conflictf("no rollout of %s is under way that could go back: to go back to an earlier revision, say `gitopsctl rollback %s`", what, op.Stack)
+		return api.Result{}, api.Conflictf("%s has no rollout to abort; to return to an earlier revision, run `gitopsctl rollback %s`", what, op.Stack)
 	}
 	message := map[api.OperationKind]string{
-		api.OpPromote: "the rollout of %s goes on", api.OpPause: "the rollout of %s is paused", api.OpAbort: "%s goes back to what ran before", api.OpRetry: "what was rolled back of %s is tried again",
+		api.OpPromote: "promoted the rollout of %s", api.OpPause: "paused the rollout of %s", api.OpAbort: "aborted the rollout of %s; rolling back", api.OpRetry: "retrying the rollout of %s",
 	}[op.Kind]
 	if op.Kind == api.OpRetry { // reset the outcome
 		next := st.Value

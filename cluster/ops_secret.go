@@ -17,7 +17,7 @@ import (
 func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, error) {
 	name := op.Secret.Name
 	if e, ok := n.View().Secrets.Get(name); ok && e.Value.Stack != "" {
-		return api.Result{}, api.Conflictf("secret %s comes with the revision of stack %s: change it there", name, e.Value.Stack)
+		return api.Result{}, api.Conflictf("secret %s is defined by stack %s; change it in Git", name, e.Value.Stack)
 	}
 	ref, err := n.secrets.Ref(ctx, name, op.Secret.Value)
 	if err != nil {
@@ -74,18 +74,18 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 		rel, _ := v.Releases.Get(st.Value.Applied.Release)
 		for _, s := range rel.Value.Stack.Secrets {
 			if s.Name == op.Secret.Name {
-				return api.Result{}, api.Conflictf("stack %s uses secret %s: take it out of the stack first", name, op.Secret.Name)
+				return api.Result{}, api.Conflictf("stack %s uses secret %s; remove it from the stack first", name, op.Secret.Name)
 			}
 		}
 	}
 	if service := secrets.ServiceUsing(v, op.Secret.Name); service != "" {
-		return api.Result{}, api.Conflictf("service %s runs with secret %s, or may go back to it: wait until its rollout is over", service, op.Secret.Name)
+		return api.Result{}, api.Conflictf("service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, op.Secret.Name)
 	}
 	item := state.Item{state.Delete[state.Secret](op.Secret.Name, e.Version)}
 	for key, former := range v.Secrets.Below(state.FormerSecret(op.Secret.Name, "")) {
 		item = append(item, state.Delete[state.Secret](key, former.Version))
 	}
-	return l.commit(ctx, op, "secret "+op.Secret.Name+" is removed", item)
+	return l.commit(ctx, op, "secret "+op.Secret.Name+" removed", item)
 }
 
 func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Result, error) {
@@ -93,7 +93,7 @@ func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Resul
 	if err != nil {
 		return api.Result{}, err
 	}
-	message := "all nodes log in to " + op.Secret.Name
+	message := "saved the cluster login for " + op.Secret.Name
 	if op.User != "" {
 		message += " as " + op.User
 	}
@@ -109,7 +109,7 @@ func (l *leader) registryLogout(ctx context.Context, op api.Operation) (api.Resu
 		for _, r := range api.Registries(v) {
 			have = append(have, r.Name)
 		}
-		return api.Result{}, api.NotFoundf("login of registry", op.Secret.Name, have)
+		return api.Result{}, api.NotFoundf("registry login", op.Secret.Name, have)
 	}
-	return l.commit(ctx, op, "no node logs in to "+op.Secret.Name+" any more by a login of the cluster", state.Item{state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version)})
+	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed", state.Item{state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version)})
 }

@@ -58,7 +58,7 @@ func (n *Node) syncSource(ctx context.Context, name string) (rev manifest.Revisi
 			return rev, err
 		}
 	}
-	return rev, api.Conflictf("source %s: it changed again and again meanwhile; try again", name)
+	return rev, api.Conflictf("source %s: conflict with concurrent updates; try again", name)
 }
 
 func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, error) {
@@ -109,16 +109,16 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	case !ok:
 		return api.Result{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	case len(e.Value.Waiting) == 0:
-		return api.Result{}, api.Conflictf("nothing of source %s waits for approval", name)
+		return api.Result{}, api.Conflictf("source %s has no revision waiting for approval", name)
 	case e.Value.Waiting[0].ID == reconcile.ReasonUnsigned:
-		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned, "a missing or unknown signature can't be approved: sign the commit, or let its signer in with `gitopsctl source add --signers-file`")
+		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned, "a commit with a missing or unknown signature cannot be approved; sign it, or allow its signer with `gitopsctl source add --signers-file`")
 	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):
-		return api.Result{}, api.Conflictf("the revision that waits is %s, not %s: look at its plan, then approve that one", e.Value.Seen, op.Revision)
+		return api.Result{}, api.Conflictf("the pending revision is %s, not %s; review its plan and approve that revision", e.Value.Seen, op.Revision)
 	}
 	next := e.Value
 	next.Approved = e.Value.Seen.Commit
 	op.Source = name
-	res, err := l.commitRevision(ctx, op, e.Value.Seen, fmt.Sprintf("%s of source %s is approved", e.Value.Seen, name), state.Item{state.Put(name, e.Version, next)})
+	res, err := l.commitRevision(ctx, op, e.Value.Seen, fmt.Sprintf("approved %s of source %s", e.Value.Seen, name), state.Item{state.Put(name, e.Version, next)})
 	if err != nil {
 		return res, err
 	}
@@ -130,11 +130,11 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 func (l *leader) approveStack(ctx context.Context, op api.Operation, e state.Entry[state.Stack]) (api.Result, error) {
 	next, rev := e.Value, e.Value.Wanted.Revision
 	if !strings.HasPrefix(rev.Commit, op.Revision) {
-		return api.Result{}, api.Conflictf("%s waits with %s, not %s: look at its plan, then approve that one", next.Name, rev, op.Revision)
+		return api.Result{}, api.Conflictf("the pending revision of %s is %s, not %s; review its plan and approve that revision", next.Name, rev, op.Revision)
 	}
 	next.Approved = next.Wanted.Approval()
 	op.Source, op.Stack = "", next.Name
-	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("%s follows %s now", next.Name, rev), state.Item{state.Put(next.Name, e.Version, next)})
+	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("approved stack %s for %s", next.Name, rev), state.Item{state.Put(next.Name, e.Version, next)})
 	res.Source, res.Revision = next.Source, rev
 	return res, err
 }
@@ -150,7 +150,7 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
-	return api.Result{Index: n.View().Index, Source: src.Name, Message: fmt.Sprintf("source %s is followed from now on", src.Name)}, nil
+	return api.Result{Index: n.View().Index, Source: src.Name, Message: fmt.Sprintf("source %s added", src.Name)}, nil
 }
 
 // putSource stores a source and its credentials atomically, so that credentials are never sent to
@@ -194,16 +194,16 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 // checkSourceKind ensures that a source keeps its kind and that policy comes from only one place.
 func (n *Node) checkSourceKind(next, old state.Source, known bool) error {
 	if known && old.Policy != next.Policy {
-		return api.Conflictf("source %s holds %s: remove it first, or give the new one another name", old.Name, map[bool]string{true: "policy", false: "stacks"}[old.Policy])
+		return api.Conflictf("source %s already exists and contains %s; remove it first or choose another name", old.Name, map[bool]string{true: "policy", false: "stacks"}[old.Policy])
 	}
 	if !next.Policy {
 		return nil
 	}
 	if have, ok := admission.PolicySource(n.View()); ok && have.Name != next.Name {
-		return api.Conflictf("source %s is the policy source already, and there is one: remove it first", have.Name)
+		return api.Conflictf("source %s is already the policy source and only one is allowed; remove it first", have.Name)
 	}
 	if n.cfg.OwnPolicy {
-		return api.Conflictf("this node reads its policy from the directory of --policy: start it without that first")
+		return api.Conflictf("this node reads its policy from the --policy directory; restart it without that flag first")
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	if sec, ok := v.Secrets.Get(e.Value.Auth); ok && e.Value.Auth != "" {
 		item = append(item, state.Delete[state.Secret](e.Value.Auth, sec.Version))
 	}
-	res, err := l.commit(ctx, op, fmt.Sprintf("source %s is not followed any more; its %d stacks are removed, their volumes stay", op.Source, n), item)
+	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and keeping their volumes", op.Source, n), item)
 	if err != nil {
 		return res, err
 	}

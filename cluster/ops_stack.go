@@ -31,11 +31,11 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
-		next.Suspended = &state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason + "; `gitopsctl resume " + op.Stack + "` follows Git again"}
-		message = op.Stack + " does not follow Git any more; what runs is still healed"
+		next.Suspended = &state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason + "; run `gitopsctl resume " + op.Stack + "` to sync from Git again"}
+		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
 		if next.Suspended == nil {
-			return api.Result{}, api.Conflictf("%s is not suspended by a person; if Git says suspend, change it there", op.Stack)
+			return api.Result{}, api.Conflictf("%s was not suspended with gitopsctl; if Git sets suspend, change it there", op.Stack)
 		}
 		next.Suspended = nil
 	case api.OpUnpin, api.OpRetry:
@@ -49,7 +49,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 			if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
 				return res, nil
 			}
-			return api.Result{}, api.Conflictf("%s was rolled back already, and stays at %s: to go elsewhere, name a revision, `gitopsctl rollback %s REVISION`; `gitopsctl history %s` lists them",
+			return api.Result{}, api.Conflictf("%s is already rolled back and pinned to %s; choose a revision with `gitopsctl rollback %s REVISION` (see `gitopsctl history %s`)",
 				op.Stack, next.Applied.Revision, op.Stack, op.Stack)
 		}
 		to, err := l.rollbackTarget(ctx, e.Value, op.Revision)
@@ -63,14 +63,14 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		rel, _ := v.Releases.Get(to.Release)
 		item = reconcile.Move(v, &next, rel.Value, l.Now().Log)
 		reconcile.Follow(&next, to, l.Now().Log)
-		next.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: %s; `gitopsctl unpin %s` follows Git again", to.Revision, reason, op.Stack)}
-		message = fmt.Sprintf("%s goes back to %s and stays there until it is unpinned%s", op.Stack, to.Revision, undone)
+		next.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision, reason, op.Stack)}
+		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision, undone)
 	}
 	if message == "" { // resume or unpin
-		message = op.Stack + " follows Git again"
+		message = op.Stack + " syncs from Git again"
 		for _, still := range []*state.Reason{next.Suspended, next.Pinned} {
 			if still != nil {
-				message = op.Stack + " does not follow Git yet: " + still.Message
+				message = op.Stack + " is still not syncing from Git: " + still.Message
 			}
 		}
 	}
@@ -106,13 +106,13 @@ func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision strin
 	}
 	if to == nil {
 		if revision == "" {
-			return state.Applied{}, api.Conflictf("%s has no earlier revision that was Deployed", s.Name)
+			return state.Applied{}, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
 		}
-		return state.Applied{}, api.Conflictf("%s is none of the last revisions of %s: `gitopsctl history %s` lists them", revision, s.Name, s.Name)
+		return state.Applied{}, api.Conflictf("revision %s is not in the recent history of %s; see `gitopsctl history %s`", revision, s.Name, s.Name)
 	}
 	spec, ok := reconcile.Rendered(v, to.Release)
 	if !ok {
-		return *to, api.Conflictf("what %s rendered to is not kept any more", to.Revision)
+		return *to, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
 	}
 	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
 	if err != nil {
@@ -158,7 +158,7 @@ func (l *leader) restartServices(ctx context.Context, op api.Operation, images [
 	}
 	switch {
 	case len(items) == 0 && jobs > 0:
-		return api.Result{}, api.Conflictf("nothing of it runs all the time: `gitopsctl job run %s/%s` has a job run now", op.Stack, cmp.Or(op.Service, "SERVICE"))
+		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s/%s`", op.Stack, cmp.Or(op.Service, "SERVICE"))
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
@@ -174,13 +174,13 @@ func (l *leader) restartServices(ctx context.Context, op api.Operation, images [
 	if st.Value.Applied != nil {
 		rev = st.Value.Applied.Revision
 	}
-	return l.commitRevision(ctx, op, rev, "the tasks of "+what+" are replaced, as its update policy says", items...)
+	return l.commitRevision(ctx, op, rev, "restarting "+what+" according to its update policy", items...)
 }
 
 // runJob starts a run of a job.
 func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := l.View()
-	why := state.Reason{ID: ReasonByPerson, Message: "asked for by " + op.Actor}
+	why := state.Reason{ID: ReasonByPerson, Message: "requested by " + op.Actor}
 	if op.Reason != "" {
 		why.Message += ": " + op.Reason
 	}
@@ -200,5 +200,5 @@ func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, erro
 
 // auditExec records an exec session before it starts.
 func (l *leader) auditExec(ctx context.Context, op api.Operation) (api.Result, error) {
-	return l.commit(ctx, op, "a command is run in the task")
+	return l.commit(ctx, op, "exec session started")
 }

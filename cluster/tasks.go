@@ -34,7 +34,7 @@ func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error)
 		}
 		remote, err := c.Drift(ctx, stack)
 		if err != nil {
-			return nil, fmt.Errorf("ask node %s: %w", id, err)
+			return nil, fmt.Errorf("query node %s: %w", id, err)
 		}
 		out = append(out, remote...)
 	}
@@ -69,7 +69,7 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 		return 0, err
 	}
 	if c.Phase != worker.Running {
-		return 0, api.Conflictf("task %s does not run now (%s)", req.Task, c.Phase)
+		return 0, api.Conflictf("task %s is not running (%s)", req.Task, c.Phase)
 	}
 	sctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -41,7 +41,7 @@ type Leader interface {
 }
 
 // ErrConflict reports that an object changed after it was read. Read it again and retry.
-var ErrConflict = errors.New("what it was based on changed meanwhile")
+var ErrConflict = errors.New("conflict with a concurrent update")
 
 const (
 	// MaxAttempts limits how often a change is attempted while it fails with [ErrConflict].

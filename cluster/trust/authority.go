@@ -58,7 +58,7 @@ func (f Fingerprint) MarshalText() ([]byte, error) { return []byte(f.String()), 
 func (f *Fingerprint) UnmarshalText(text []byte) error {
 	b, err := encoding.DecodeString(string(text))
 	if err != nil || len(b) != len(f) || encoding.EncodeToString(b) != string(text) {
-		return fmt.Errorf("read a fingerprint: %d characters are not 52 of a to z and 2 to 7", len(text))
+		return fmt.Errorf("invalid fingerprint of %d characters (expected 52 from a-z and 2-7)", len(text))
 	}
 	copy(f[:], b)
 	return nil
@@ -78,14 +78,14 @@ func ParseRole(s string) (Role, error) {
 	if r := Role(s); r == RoleServer || r == RoleWorker {
 		return r, nil
 	}
-	return "", fmt.Errorf("%q is no role: there are %s and %s", s, RoleServer, RoleWorker)
+	return "", fmt.Errorf("unknown role %q (valid roles: %s, %s)", s, RoleServer, RoleWorker)
 }
 
 // checkID refuses ids of clusters and nodes that could be read as more than an id, in a URI or on a terminal.
 func checkID(what, id string) error {
 	odd := func(c rune) bool { return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') }
 	if id == "" || len(id) > 64 || strings.ContainsFunc(id, odd) {
-		return fmt.Errorf("%q is no id of a %s: one has 1 to 64 small letters, digits and dashes", id, what)
+		return fmt.Errorf("%q is not a valid %s ID: use 1 to 64 lowercase letters, digits and dashes", id, what)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ const (
 func ParseRoots(text []byte) (*Roots, error) {
 	r, err := parseRoots(text)
 	if err != nil {
-		return nil, fmt.Errorf("read the cluster's roots: %w", err)
+		return nil, fmt.Errorf("parse root certificates: %w", err)
 	}
 	return r, nil
 }
@@ -127,7 +127,7 @@ func parseRoots(text []byte) (*Roots, error) {
 	for rest := bytes.TrimSpace(text); len(rest) > 0; {
 		block, more := pem.Decode(rest)
 		if block == nil || block.Type != typeCertificate {
-			return nil, errors.New("there is something else than certificates in PEM form")
+			return nil, errors.New("found data other than PEM certificates")
 		}
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
@@ -137,12 +137,12 @@ func parseRoots(text []byte) (*Roots, error) {
 		rest = bytes.TrimSpace(more)
 	}
 	if len(certs) != 1 && len(certs) != 3 {
-		return nil, fmt.Errorf("there are %d certificates, not one root, or two roots and their bridge", len(certs))
+		return nil, fmt.Errorf("found %d certificates; expected one root, or two roots and a cross-signed certificate", len(certs))
 	}
 	signers := []int{0, 1, 0} // the roots signed themselves, the older one the bridge
 	for i, c := range certs {
 		if cluster, err := rootCluster(c); err != nil || cluster != certs[0].URIs[0].Host {
-			return nil, cmp.Or(err, errors.New("the certificates are of different clusters"))
+			return nil, cmp.Or(err, errors.New("the certificates belong to different clusters"))
 		}
 		if err := c.CheckSignatureFrom(certs[signers[i]]); err != nil {
 			return nil, fmt.Errorf("certificate %d: %w", i+1, err)
@@ -153,7 +153,7 @@ func parseRoots(text []byte) (*Roots, error) {
 	}
 	bridge := certs[2]
 	if !bytes.Equal(bridge.RawSubjectPublicKeyInfo, certs[1].RawSubjectPublicKeyInfo) {
-		return nil, errors.New("the bridge is not of the newer root's key")
+		return nil, errors.New("the cross-signed certificate does not match the newer root's key")
 	}
 	return newRoots(certs[:2], bridge), nil
 }
@@ -161,7 +161,7 @@ func parseRoots(text []byte) (*Roots, error) {
 // rootCluster is the id of the cluster whose root, or bridge, a certificate is.
 func rootCluster(c *x509.Certificate) (string, error) {
 	if !c.IsCA || len(c.URIs) != 1 || c.URIs[0].Scheme != scheme || c.URIs[0].String() != scheme+"://"+c.URIs[0].Host {
-		return "", errors.New("a certificate is not the root of a cluster")
+		return "", errors.New("a certificate is not a cluster root")
 	}
 	return c.URIs[0].Host, checkID("cluster", c.URIs[0].Host)
 }
@@ -224,7 +224,7 @@ func (r *Roots) Retire(now time.Time, held []Held) (*Roots, error) {
 	}
 	old := sha256.Sum256(r.certs[0].Raw)
 	if until := r.Since().Add(Life); now.Before(until) {
-		return nil, fmt.Errorf("the older root %s goes at %s at the earliest: until then certificates that it signed may be good",
+		return nil, fmt.Errorf("old root %s is kept until at least %s, when its certificates have expired",
 			Fingerprint(old).Short(), stamp(until))
 	}
 	var needs []string
@@ -244,7 +244,7 @@ func (r *Roots) Retire(now time.Time, held []Held) (*Roots, error) {
 	}
 	slices.Sort(needs)
 	count, some := len(needs), needs[:min(len(needs), 5)]
-	return nil, fmt.Errorf("the older root %s is needed by %d of %d nodes, until they renew or %s at the latest: %s; a node that does not come back is removed with `gitopsctl node rm`",
+	return nil, fmt.Errorf("old root %s is needed by %d of %d nodes until they renew, or until %s: %s; remove lost nodes with `gitopsctl node rm`",
 		Fingerprint(old).Short(), count, len(held), stamp(until), strings.Join(some, ", "))
 }
 
@@ -257,11 +257,11 @@ type Authority struct {
 // NewAuthority makes the authority of a new cluster.
 func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 	if err := checkID("cluster", cluster); err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("create the cluster CA: %w", err)
 	}
 	root, key, err := makeRoot(cluster, now)
 	if err != nil {
-		return nil, fmt.Errorf("make the authority of cluster %s: %w", cluster, err)
+		return nil, fmt.Errorf("create the CA of cluster %s: %w", cluster, err)
 	}
 	return &Authority{newRoots([]*x509.Certificate{root}, nil), key}, nil
 }
@@ -304,10 +304,10 @@ func sign(template, parent *x509.Certificate, public *ecdsa.PublicKey, key *ecds
 func OpenAuthority(roots *Roots, key []byte) (*Authority, error) {
 	k, err := parseKey(key)
 	if err != nil {
-		return nil, fmt.Errorf("open the authority of cluster %s: %w", roots.cluster, err)
+		return nil, fmt.Errorf("open the CA of cluster %s: %w", roots.cluster, err)
 	}
 	if !k.PublicKey.Equal(roots.newest().PublicKey) {
-		return nil, fmt.Errorf("open the authority of cluster %s: the key is not that of the newest root %s", roots.cluster, roots.Newest().Short())
+		return nil, fmt.Errorf("open the CA of cluster %s: the key does not match the newest root %s", roots.cluster, roots.Newest().Short())
 	}
 	return &Authority{roots, k}, nil
 }
@@ -329,14 +329,14 @@ func (a *Authority) GoString() string { return a.String() }
 func (a *Authority) Rotate(now time.Time) (*Authority, error) {
 	next, err := a.rotate(now)
 	if err != nil {
-		return nil, fmt.Errorf("rotate the authority of cluster %s: %w", a.roots.cluster, err)
+		return nil, fmt.Errorf("rotate the CA of cluster %s: %w", a.roots.cluster, err)
 	}
 	return next, nil
 }
 
 func (a *Authority) rotate(now time.Time) (*Authority, error) {
 	if len(a.roots.certs) > 1 {
-		return nil, errors.New("the rotation before is not over: the older root is still trusted")
+		return nil, errors.New("the previous rotation has not finished: the old root is still trusted")
 	}
 	old := a.roots.newest()
 	if err := a.checkClock(now); err != nil {
@@ -359,7 +359,7 @@ func (a *Authority) rotate(now time.Time) (*Authority, error) {
 // checkClock refuses to sign what could not be verified: certificates that end before their root begins.
 func (a *Authority) checkClock(now time.Time) error {
 	if made := a.roots.newest().NotBefore; now.Before(made) {
-		return Refuse(CodeClock, "this server's clock says %s, but the cluster's authority was made after %s: set the clock", stamp(now), stamp(made))
+		return Refuse(CodeClock, "this server's clock reads %s, but the cluster CA was created after %s; set the clock", stamp(now), stamp(made))
 	}
 	return nil
 }

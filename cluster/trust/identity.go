@@ -32,7 +32,7 @@ type Key struct{ private *ecdsa.PrivateKey }
 func NewKey() (*Key, error) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key for a certificate: %w", err)
+		return nil, fmt.Errorf("generate certificate key: %w", err)
 	}
 	return &Key{k}, nil
 }
@@ -41,11 +41,11 @@ func NewKey() (*Key, error) {
 func ParseKey(text []byte) (*Key, error) {
 	block, rest := pem.Decode(text)
 	if block == nil || block.Type != typeKey || len(bytes.TrimSpace(rest)) > 0 {
-		return nil, errors.New("read the key of a certificate: it is not a private key in PEM form")
+		return nil, errors.New("parse certificate key: not a PEM private key")
 	}
 	k, err := parseKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the key of a certificate: %w", err)
+		return nil, fmt.Errorf("parse certificate key: %w", err)
 	}
 	return &Key{k}, nil
 }
@@ -54,7 +54,7 @@ func parseKey(der []byte) (*ecdsa.PrivateKey, error) {
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	k, ok := parsed.(*ecdsa.PrivateKey)
 	if err != nil || !ok || k.Curve != elliptic.P256() {
-		return nil, errors.New("it is damaged, or of another kind than ECDSA P-256") // the error of crypto/x509 could quote it
+		return nil, errors.New("the key is damaged or not ECDSA P-256") // the error of crypto/x509 could quote it
 	}
 	return k, nil
 }
@@ -63,7 +63,7 @@ func parseKey(der []byte) (*ecdsa.PrivateKey, error) {
 func (k *Key) PEM() ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(k.private)
 	if err != nil {
-		return nil, fmt.Errorf("write the key of a certificate: %w", err)
+		return nil, fmt.Errorf("encode certificate key: %w", err)
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: typeKey, Bytes: der}), nil
 }
@@ -72,7 +72,7 @@ func (k *Key) PEM() ([]byte, error) {
 func (k *Key) Request() ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "gitopsd"}}, k.private)
 	if err != nil {
-		return nil, fmt.Errorf("ask for a certificate: %w", err)
+		return nil, fmt.Errorf("create certificate request: %w", err)
 	}
 	return der, nil
 }
@@ -89,18 +89,18 @@ const maxRequest = 4 << 10
 // requestKey is the key that a request proves to hold.
 func requestKey(request []byte) (*ecdsa.PublicKey, error) {
 	if len(request) > maxRequest {
-		return nil, Refuse(CodeRequest, "the request for a certificate has %d bytes, more than %d", len(request), maxRequest)
+		return nil, Refuse(CodeRequest, "certificate request of %d bytes exceeds the limit of %d", len(request), maxRequest)
 	}
 	csr, err := x509.ParseCertificateRequest(request)
 	if err == nil {
 		err = csr.CheckSignature()
 	}
 	if err != nil {
-		return nil, Refuse(CodeRequest, "the request for a certificate is damaged or not signed by its own key")
+		return nil, Refuse(CodeRequest, "certificate request is damaged or not signed by its own key")
 	}
 	public, ok := csr.PublicKey.(*ecdsa.PublicKey)
 	if !ok || public.Curve != elliptic.P256() {
-		return nil, Refuse(CodeRequest, "the request for a certificate has a key of another kind than ECDSA P-256")
+		return nil, Refuse(CodeRequest, "certificate request must use an ECDSA P-256 key")
 	}
 	return public, nil
 }
@@ -139,10 +139,10 @@ const maxChain = 4
 // for checkTime to say, in words.
 func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer, error) {
 	if len(chain) == 0 {
-		return Peer{}, Refuse(CodeNoCertificate, "a certificate of cluster %s is needed here: this machine has shown none", r.cluster)
+		return Peer{}, Refuse(CodeNoCertificate, "a certificate of cluster %s is required, but none was presented", r.cluster)
 	}
 	if len(chain) > maxChain {
-		return Peer{}, Refuse(CodeNotNode, "%d certificates were shown, more than %d", len(chain), maxChain)
+		return Peer{}, Refuse(CodeNotNode, "chain of %d certificates exceeds the limit of %d", len(chain), maxChain)
 	}
 	leaf := chain[0]
 	p, err := peerOf(leaf)
@@ -150,7 +150,7 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 		return Peer{}, err
 	}
 	if p.Cluster != r.cluster {
-		return Peer{}, Refuse(CodeOtherCluster, "node %s is of cluster %s, not of cluster %s: is the address right? To move it here, reset it and join it with a token",
+		return Peer{}, Refuse(CodeOtherCluster, "node %s belongs to cluster %s, not cluster %s; check the address, or reset it and join it with a token",
 			p.Node, p.Cluster, r.cluster)
 	}
 	opts := x509.VerifyOptions{
@@ -162,8 +162,8 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 	}
 	chains, err := leaf.Verify(opts)
 	if err != nil {
-		return Peer{}, Refuse(CodeOtherCluster, "the certificate of node %s was not signed by an authority that cluster %s trusts (%s): it is of another cluster of that name, "+
-			"or was signed by a root that is trusted no more; join the node again with a token", p.Node, r.cluster, r.Newest().Short())
+		return Peer{}, Refuse(CodeOtherCluster, "the certificate of node %s is not signed by a CA that cluster %s trusts (%s): it is from another cluster with that ID "+
+			"or from a retired root; join the node again with a token", p.Node, r.cluster, r.Newest().Short())
 	}
 	// The shortest goes back to the root that signed it, rather than to the one that it reaches over the bridge.
 	shortest := slices.MinFunc(chains, func(a, b []*x509.Certificate) int { return len(a) - len(b) })
@@ -182,7 +182,7 @@ func peerOf(leaf *x509.Certificate) (Peer, error) {
 	_, badRole := ParseRole(string(p.Role))
 	if badRole != nil || checkID("node", p.Node) != nil || checkID("cluster", p.Cluster) != nil ||
 		leaf.URIs[0].String() != scheme+"://"+p.Cluster+"/"+string(p.Role)+"/"+p.Node {
-		return Peer{}, Refuse(CodeNotNode, "the certificate names no node of a gitopsd cluster")
+		return Peer{}, Refuse(CodeNotNode, "the certificate does not identify a gitopsd node")
 	}
 	return p, nil
 }
@@ -190,12 +190,12 @@ func peerOf(leaf *x509.Certificate) (Peer, error) {
 // checkTime refuses a certificate that is not in force by the clock of this side. One that ended less than grace ago passes.
 func (p Peer) checkTime(now time.Time, grace time.Duration) error {
 	if now.Before(p.NotBefore) {
-		return Refuse(CodeNotYetValid, "the certificate of node %s begins at %s, but the clock of the machine that refuses it says %s: one of the two clocks is wrong",
+		return Refuse(CodeNotYetValid, "the certificate of node %s is not valid until %s, but the verifying machine's clock reads %s; check both clocks",
 			p.Node, stamp(p.NotBefore), stamp(now))
 	}
 	if now.After(p.NotAfter.Add(grace)) {
-		return Refuse(CodeExpired, "the certificate of node %s ended at %s, and the clock of the machine that refuses it says %s: one of the two clocks is wrong, "+
-			"or the node could reach no server to renew it; one that was away for more than %d days joins again with a token",
+		return Refuse(CodeExpired, "the certificate of node %s expired at %s, and the verifying machine's clock reads %s; check both clocks "+
+			"and that the node can reach a server; after more than %d days offline, join it again with a token",
 			p.Node, stamp(p.NotAfter), stamp(now), RenewGrace/(24*time.Hour))
 	}
 	return nil
@@ -213,7 +213,7 @@ type Identity struct {
 func NewIdentity(key *Key, certificate []byte, roots *Roots) (*Identity, error) {
 	id, err := newIdentity(key, certificate, roots)
 	if err != nil {
-		return nil, fmt.Errorf("take a certificate of cluster %s: %w", roots.cluster, err)
+		return nil, fmt.Errorf("install certificate of cluster %s: %w", roots.cluster, err)
 	}
 	return id, nil
 }
@@ -224,7 +224,7 @@ func newIdentity(key *Key, certificate []byte, roots *Roots) (*Identity, error) 
 		return nil, err
 	}
 	if !key.private.PublicKey.Equal(leaf.PublicKey) {
-		return nil, errors.New("it is of another key than this node's")
+		return nil, errors.New("the certificate does not match this node's key")
 	}
 	chain := []*x509.Certificate{leaf}
 	if roots.bridge != nil {
@@ -289,12 +289,12 @@ func (i *Identity) certificate(withRoots bool) tls.Certificate {
 }
 
 // ErrNoIdentity says that there is no identity on disk: this machine has not joined.
-var ErrNoIdentity = errors.New("this machine is not in a cluster: join it with a token of `gitopsctl token create`")
+var ErrNoIdentity = errors.New("this machine is not in a cluster; join it with a token from `gitopsctl token create`")
 
 // Save writes the identity to a file that only its owner reads. A crash leaves the old file or the new one.
 func (i *Identity) Save(path string) error {
 	if err := i.save(path); err != nil {
-		return fmt.Errorf("keep the identity of node %s: %w", i.peer.Node, err)
+		return fmt.Errorf("save the identity of node %s: %w", i.peer.Node, err)
 	}
 	return nil
 }
@@ -344,7 +344,7 @@ func loadIdentity(path string) (*Identity, error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("others may read it (mode %04o): if nobody did, run chmod 600", info.Mode().Perm())
+		return nil, fmt.Errorf("the file is readable by other users (mode %04o); if it was not compromised, run chmod 600", info.Mode().Perm())
 	}
 	_, rest := pem.Decode(text)
 	key, err := ParseKey(text[:len(text)-len(rest)])
@@ -353,7 +353,7 @@ func loadIdentity(path string) (*Identity, error) {
 	}
 	leaf, rest := pem.Decode(rest)
 	if leaf == nil || leaf.Type != typeCertificate {
-		return nil, errors.New("it has no certificate after the key")
+		return nil, errors.New("the file has no certificate after the key")
 	}
 	roots, err := parseRoots(rest)
 	if err != nil {

@@ -64,7 +64,7 @@ func writeFrame(w io.Writer, limit int, v any) error {
 		return err
 	}
 	if len(b) > limit {
-		return Refuse(CodeRequest, "a message of %d bytes is longer than %d", len(b), limit)
+		return Refuse(CodeRequest, "message of %d bytes exceeds the limit of %d", len(b), limit)
 	}
 	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...))
 	return err
@@ -78,14 +78,14 @@ func readFrame(r io.Reader, limit int, v any) error {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > uint32(limit) {
-		return Refuse(CodeRequest, "a message of %d bytes is longer than %d", n, limit)
+		return Refuse(CodeRequest, "message of %d bytes exceeds the limit of %d", n, limit)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return Refuse(CodeRequest, "a message makes no sense") // the error of encoding/json quotes it
+		return Refuse(CodeRequest, "malformed message") // the error of encoding/json quotes it
 	}
 	return nil
 }
@@ -200,10 +200,10 @@ func (r *Registrar) join(ctx context.Context, c net.Conn) error {
 		}
 		odd := func(c rune) bool { return !unicode.IsPrint(c) }
 		if q.Name == "" || len(q.Name) > 64 || len(q.Version) > 64 || strings.ContainsFunc(q.Name+q.Version, odd) {
-			return Admission{}, Refuse(CodeRequest, "the name of the machine must have 1 to 64 characters, its version at most 64, all printable; they have %d and %d", len(q.Name), len(q.Version))
+			return Admission{}, Refuse(CodeRequest, "the node name must have 1 to 64 printable characters and the version at most 64; got %d and %d", len(q.Name), len(q.Version))
 		}
 		if len(q.Facts) > MaxFacts {
-			return Admission{}, Refuse(CodeRequest, "the machine says %d bytes of itself, more than %d", len(q.Facts), MaxFacts)
+			return Admission{}, Refuse(CodeRequest, "node attributes of %d bytes exceed the limit of %d", len(q.Facts), MaxFacts)
 		}
 		return r.Backend.Admit(ctx, Candidate{
 			Token: t, Key: key, Node: NodeID(key), Name: q.Name, Version: q.Version, Address: c.RemoteAddr().String(), Facts: q.Facts,
@@ -215,7 +215,7 @@ func (r *Registrar) join(ctx context.Context, c net.Conn) error {
 func (r *Registrar) renew(ctx context.Context, c net.Conn) error {
 	peer, ok := PeerOf(c)
 	if !ok {
-		return errors.New("the route must ask for certificates")
+		return errors.New("the route must require client certificates")
 	}
 	var seal func([]byte) ([]byte, error)
 	if r.Seal != nil {
@@ -238,7 +238,7 @@ func (r *Registrar) answer(c net.Conn, seal func([]byte) ([]byte, error), judge 
 	if err != nil {
 		refused, ok := errors.AsType[*Refusal](err)
 		if !ok {
-			refused = Refuse(CodeUnavailable, "the server could not do it now: try again, with the same token and key; its log says why")
+			refused = Refuse(CodeUnavailable, "the server failed to process the request; check its log and try again with the same token and key")
 		}
 		a = answer{Refused: refused}
 	}
@@ -274,7 +274,7 @@ func (r *Registrar) decide(c net.Conn, judge func(ask, Fingerprint) (Admission, 
 }
 
 func wrongExchange(n int, theirs, ours string) error {
-	return Refuse(CodeVersion, "the new machine runs gitopsd %.40q, which speaks version %d of the exchange; the cluster runs %.40q, which speaks version %d: install the same version on both",
+	return Refuse(CodeVersion, "the joining node runs gitopsd %.40q (join protocol %d), but the cluster runs %.40q (join protocol %d); install the same version on both",
 		theirs, n, ours, exchange)
 }
 
@@ -362,12 +362,12 @@ func pinned(chain []*x509.Certificate, pin Fingerprint) (Peer, error) {
 		}
 		p, err := newRoots([]*x509.Certificate{c}, nil).verify(chain, x509.ExtKeyUsageServerAuth)
 		if err == nil && p.Role != RoleServer {
-			err = Refuse(CodeRole, "node %s answers there, which is a %s: join at the address of a server", p.Node, p.Role)
+			err = Refuse(CodeRole, "node %s at this address is a %s; join at the address of a server", p.Node, p.Role)
 		}
 		return p, err
 	}
-	return Peer{}, Refuse(CodeOtherCluster, "the machine at this address is not of the token's cluster (root %s): is the address right? "+
-		"Where the authority was rotated since, make another token with `gitopsctl token create`", pin.Short())
+	return Peer{}, Refuse(CodeOtherCluster, "the machine at this address is not in the token's cluster (root %s); check the address. "+
+		"If the CA was rotated, create a new token with `gitopsctl token create`", pin.Short())
 }
 
 // obtain asks for a certificate and makes an identity of the answer. open is as in Renew.
@@ -387,7 +387,7 @@ func obtain(c net.Conn, q ask, key *Key, cluster string, open func([]byte) ([]by
 		return nil, a, err
 	}
 	if roots.cluster != cluster {
-		return nil, a, Refuse(CodeOtherCluster, "a server of cluster %s answered with roots of cluster %s", cluster, roots.cluster)
+		return nil, a, Refuse(CodeOtherCluster, "a server of cluster %s returned roots of cluster %s", cluster, roots.cluster)
 	}
 	if a.Sealed != nil && open != nil {
 		if a.Certificate, err = open(a.Sealed); err != nil {
@@ -427,7 +427,7 @@ func renew(ctx context.Context, p *Port, address, version string, open func([]by
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
 	// A worker has no business to say which roots are to be trusted.
 	if peer, _ := PeerOf(c); peer.Role != RoleServer {
-		return nil, Refuse(CodeRole, "node %s at %s is a %s: certificates come from servers", peer.Node, address, peer.Role)
+		return nil, Refuse(CodeRole, "node %s at %s is a %s; only servers issue certificates", peer.Node, address, peer.Role)
 	}
 	self := p.Identity().peer
 	id, _, err := obtain(c, ask{Exchange: exchange, Version: version, Time: p.opts.Now().UTC(), Request: request}, key, self.Cluster, open)
@@ -480,7 +480,7 @@ func (r *Renewer) Run(ctx context.Context) error {
 			}
 			asked = time.Now()
 			if err != nil && ctx.Err() == nil && time.Since(told) >= askAgain {
-				log.Warn("the node's certificate could not be renewed, or not be kept; it is tried again", "ends", id.peer.NotAfter, "error", err)
+				log.Warn("failed to renew or save the node certificate; retrying", "ends", id.peer.NotAfter, "error", err)
 				told = time.Now()
 			}
 		}

@@ -34,9 +34,9 @@ func (w *Crowd) Enter(c net.Conn) error {
 	}
 	switch {
 	case len(w.in) >= w.most:
-		return Refuse(CodeBusy, "%d connections are being made already", len(w.in))
+		return Refuse(CodeBusy, "too many pending connections (%d)", len(w.in))
 	case same >= w.mostAddress:
-		return Refuse(CodeBusy, "%d connections from %s are being made already", same, from)
+		return Refuse(CodeBusy, "too many pending connections (%d) from %s", same, from)
 	}
 	w.in[c] = from
 	return nil
@@ -89,9 +89,9 @@ func (r *refusals) say(remote, proto string, err error) {
 	}
 	r.mu.Unlock()
 	if skipped > 0 {
-		r.log.Warn("more connections were refused than were logged", "not_logged", skipped)
+		r.log.Warn("suppressed log messages about refused connections", "not_logged", skipped)
 	}
 	if !silent {
-		r.log.Warn("a connection was refused", "from", remote, "route", proto, "code", CodeOf(err), "error", err)
+		r.log.Warn("refused connection", "from", remote, "route", proto, "code", CodeOf(err), "error", err)
 	}
 }

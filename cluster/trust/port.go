@@ -72,7 +72,7 @@ type Port struct {
 // NewPort makes a port. Connections are taken while it runs, and opened until it ends.
 func NewPort(opts Options, routes ...Route) (*Port, error) {
 	if opts.Listener == nil || opts.Identity == nil {
-		return nil, errors.New("make the port: a listener and an identity are needed")
+		return nil, errors.New("create cluster port: a listener and an identity are required")
 	}
 	if opts.Dial == nil {
 		opts.Dial = new(net.Dialer).DialContext
@@ -92,7 +92,7 @@ func NewPort(opts Options, routes ...Route) (*Port, error) {
 	}
 	for _, r := range routes {
 		if p.routes[r.Proto] != nil || r.Proto == "" {
-			return nil, fmt.Errorf("make the port: the route %q is there twice, or has no name", r.Proto)
+			return nil, fmt.Errorf("create cluster port: route %q is duplicated or unnamed", r.Proto)
 		}
 		p.routes[r.Proto] = &listener{Route: r, addr: opts.Listener.Addr(), queue: make(chan net.Conn, 64), done: make(chan struct{})}
 	}
@@ -183,7 +183,7 @@ func (p *Port) CloseNode(node string) {
 		if c.peer == nil || c.peer.Node != node {
 			return nil
 		}
-		return errors.New("its connections are closed on request")
+		return errors.New("connections closed on request")
 	})
 }
 
@@ -201,7 +201,7 @@ func (p *Port) cut(against func(*conn) error) {
 	}
 	p.mu.Unlock()
 	for node, err := range why {
-		p.opts.Logger.Info("the connections of a node were closed", "node", node, "connections", count[node], "error", err)
+		p.opts.Logger.Info("closed node connections", "node", node, "connections", count[node], "error", err)
 	}
 }
 
@@ -320,10 +320,10 @@ func (p *Port) barred(c *conn) error {
 	switch {
 	case c.peer == nil:
 	case p.nodes[c.peer.Node] || p.serials[c.peer.Serial]:
-		return Refuse(CodeRevoked, "node %s, or its certificate %s, was removed from cluster %s: to bring the machine back, reset it and join it with a token",
+		return Refuse(CodeRevoked, "node %s or its certificate %s was removed from cluster %s; reset the machine and join it with a token",
 			c.peer.Node, c.peer.Serial, c.peer.Cluster)
 	case !p.identity.roots.Trust(c.peer.Root):
-		return Refuse(CodeOtherCluster, "the root %s of the certificate of node %s is trusted no more: a node that has a new one connects again, any other one joins again with a token", c.peer.Root.Short(), c.peer.Node)
+		return Refuse(CodeOtherCluster, "root %s of the certificate of node %s is no longer trusted; unless the node has a new certificate, join it again with a token", c.peer.Root.Short(), c.peer.Node)
 	}
 	return nil
 }
@@ -335,7 +335,7 @@ func (p *Port) Run(ctx context.Context) error {
 	p.ran = true
 	p.mu.Unlock()
 	if again {
-		return errors.New("run the port: it has been run before")
+		return errors.New("run cluster port: already started")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -355,7 +355,7 @@ func (p *Port) Run(ctx context.Context) error {
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			cancel()
-			return fmt.Errorf("run the port %s: %w", p.opts.Listener.Addr(), err)
+			return fmt.Errorf("run cluster port %s: %w", p.opts.Listener.Addr(), err)
 		default: // as with too many open files
 			p.log.say(p.opts.Listener.Addr().String(), "", err)
 			select {
@@ -406,7 +406,7 @@ func (p *Port) closeEnded() {
 		if c.peer == nil || !now.After(c.peer.NotAfter.Add(c.grace)) {
 			return nil
 		}
-		return fmt.Errorf("the certificate that they were opened with ended at %s", stamp(c.peer.NotAfter))
+		return fmt.Errorf("the connection's certificate expired at %s", stamp(c.peer.NotAfter))
 	})
 }
 
@@ -448,7 +448,7 @@ func (p *Port) serve(ctx context.Context, raw net.Conn) {
 		_ = c.Close()
 	case <-late.C:
 		_ = c.Close()
-		p.log.say(raw.RemoteAddr().String(), l.Proto, Refuse(CodeBusy, "nobody took the connection in time"))
+		p.log.say(raw.RemoteAddr().String(), l.Proto, Refuse(CodeBusy, "timed out waiting for the connection to be accepted"))
 	}
 }
 
@@ -462,7 +462,7 @@ func (p *Port) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		}
 	}
 	if len(hello.SupportedProtos) == 0 {
-		return nil, errors.New("the client names no protocol (ALPN)")
+		return nil, errors.New("the client did not specify a protocol (ALPN)")
 	}
 	return &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{ProtoJoin}}, nil
 }
@@ -506,10 +506,10 @@ func (p *Port) judge(l *listener, c *conn, chain []*x509.Certificate) error {
 		return err
 	}
 	if !slices.Contains(l.From, peer.Role) {
-		return Refuse(CodeRole, "node %s is a %s, and %s takes only nodes of the role %v", peer.Node, peer.Role, l.Proto, l.From)
+		return Refuse(CodeRole, "node %s is a %s, but %s requires role %v", peer.Node, peer.Role, l.Proto, l.From)
 	}
 	if l.closed() {
-		return Refuse(CodeNoRoute, "node %s does not serve %s now", self.peer.Node, l.Proto)
+		return Refuse(CodeNoRoute, "node %s is not serving %s", self.peer.Node, l.Proto)
 	}
 	c.peer = &peer
 	return p.track(c)
@@ -541,7 +541,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 				err = peer.checkTime(p.opts.Now(), 0)
 			}
 			if err == nil && node != "" && peer.Node != node {
-				err = Refuse(CodeOtherNode, "node %s answers there, not %s: the address was given to another machine", peer.Node, node)
+				err = Refuse(CodeOtherNode, "found node %s instead of %s: the address now belongs to another machine", peer.Node, node)
 			}
 			c.peer = &peer
 			return err
@@ -555,7 +555,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	err = c.greet(ctx)
 	if !stop() {
-		err = fmt.Errorf("no answer in time: %w", ctx.Err())
+		err = fmt.Errorf("timed out: %w", ctx.Err())
 	}
 	if err == nil {
 		err = p.track(c)

@@ -81,24 +81,24 @@ func clocks(machine, cluster time.Time) error {
 	if off < 0 {
 		direction = "behind"
 	}
-	return Refuse(CodeClock, "the clock of the new machine is %s %s the cluster's: it says %s, the cluster says %s, and more than %s apart is refused; "+
-		"set it, with `timedatectl set-ntp true` for instance, and try again", off.Abs(), direction, stamp(machine), stamp(cluster), MaxSkew)
+	return Refuse(CodeClock, "the joining node's clock is %s %s the cluster's (node %s, cluster %s, limit %s); "+
+		"set it, for example with `timedatectl set-ntp true`, and try again", off.Abs(), direction, stamp(machine), stamp(cluster), MaxSkew)
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-const notServed = "the other side does not serve what was asked for: it is another program, a gitopsd of another version, or a worker where a server was meant"
+const notServed = "the peer does not support the requested protocol; check that it is a gitopsd server of a compatible version"
 
 // alerts are the TLS alerts (RFC 8446, section 6.2) that the other side may end a handshake with, as sentences for the one who gets them.
 var alerts = map[tls.AlertError]*Refusal{
-	40: {CodeVersion, "the two sides found no common way to encrypt: is it a gitopsd, and of about this version?"},
-	42: {CodeNotAccepted, "who called does not accept this node: it looks for another one at this address, as after machines got other addresses, or it is of another cluster or " +
-		"has another clock; its log says which"},
-	45:  {CodeExpired, "the other side says that this side's certificate has ended: a machine's clock is wrong, or the certificate could not be renewed in time"},
-	48:  {CodeOtherCluster, "the other side does not know the authority of this side's certificate: it is of another cluster"},
-	70:  {CodeVersion, "the other side does not speak TLS 1.3: it is not a gitopsd"},
+	40: {CodeVersion, "TLS negotiation failed; check that the peer is a gitopsd of a compatible version"},
+	42: {CodeNotAccepted, "the client rejected this node's certificate: it expects another node at this address, belongs to another cluster or " +
+		"has a wrong clock; check its log"},
+	45:  {CodeExpired, "the peer reports that this node's certificate has expired; check both clocks and certificate renewal"},
+	48:  {CodeOtherCluster, "the peer does not trust this node's CA: it belongs to another cluster"},
+	70:  {CodeVersion, "the peer does not support TLS 1.3, so it is not a gitopsd; check the address"},
 	80:  {CodeNoRoute, notServed},
-	116: {CodeNoCertificate, "the other side wants a certificate of its cluster and got none: this machine has not joined"},
+	116: {CodeNoCertificate, "the peer requires a cluster certificate, but this machine has not joined"},
 	120: {CodeNoRoute, notServed},
 }
 
@@ -118,9 +118,9 @@ func explain(err error) error {
 			}
 		}
 	case isRecord:
-		said = Refuse(CodeVersion, "what the other side sends is not TLS: is it the cluster's port of a gitopsd?")
+		said = Refuse(CodeVersion, "the peer's data is not TLS; check that the address is a gitopsd cluster port")
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
-		said = Refuse(CodeBusy, "the other side closed the connection before it said a word: it is stopping, or has too many connections; its log says which")
+		said = Refuse(CodeBusy, "the peer closed the connection before the handshake; it is stopping or has too many connections (check its log)")
 	}
 	if said == nil {
 		return err

@@ -50,13 +50,13 @@ func (t Token) ID() string { return t.hash()[:8] }
 func (t Token) hash() string { return Fingerprint(sha256.Sum256(t.secret[:])).String() }
 
 // errNewToken is the way out of a token that can't be read.
-const errNewToken = "copy it again, or make another with `gitopsctl token create`"
+const errNewToken = "copy it again, or create a new one with `gitopsctl token create`"
 
 // ParseToken reads a token as it is printed; white space around it and capitals don't matter. Errors say what is wrong and never quote it.
 func ParseToken(word string) (Token, error) {
 	t, err := parseToken(strings.ToLower(strings.TrimSpace(word)))
 	if err != nil {
-		return Token{}, fmt.Errorf("read the join token: %w", err)
+		return Token{}, fmt.Errorf("invalid join token: %w", err)
 	}
 	return t, nil
 }
@@ -66,17 +66,17 @@ func parseToken(word string) (Token, error) {
 	version, ours := strings.CutPrefix(parts[0], tokenName)
 	switch {
 	case word == "":
-		return Token{}, errors.New("it is empty: " + errNewToken)
+		return Token{}, errors.New("the token is empty; " + errNewToken)
 	case !ours || version == "" || strings.Trim(version, "0123456789") != "":
-		return Token{}, errors.New("it is no join token, which begins with " + tokenName + tokenVersion + "-: " + errNewToken)
+		return Token{}, errors.New("expected the prefix " + tokenName + tokenVersion + "-: " + errNewToken)
 	case version != tokenVersion:
-		return Token{}, fmt.Errorf("it is of version %.9s, this gitopsd reads version %s: install the version of gitopsd that the cluster has", version, tokenVersion)
+		return Token{}, fmt.Errorf("token version %.9s is not supported (expected version %s); install the cluster's version of gitopsd", version, tokenVersion)
 	case len(word) < tokenLength:
-		return Token{}, fmt.Errorf("it is cut off: it has %d characters of %d; %s", len(word), tokenLength, errNewToken)
+		return Token{}, fmt.Errorf("the token is truncated (%d of %d characters); %s", len(word), tokenLength, errNewToken)
 	case len(word) > tokenLength:
-		return Token{}, fmt.Errorf("it is too long: it has %d characters, not %d; %s", len(word), tokenLength, errNewToken)
+		return Token{}, fmt.Errorf("the token is too long (%d characters, expected %d); %s", len(word), tokenLength, errNewToken)
 	}
-	typo := errors.New("it is typed wrong: its sum does not match; " + errNewToken)
+	typo := errors.New("checksum mismatch; " + errNewToken)
 	if len(parts) != 5 {
 		return Token{}, typo
 	}
@@ -107,7 +107,7 @@ type Record struct {
 // NewToken makes a token that pins the newest root, and what the log keeps of it.
 func NewToken(role Role, roots *Roots, expires time.Time) (Token, Record, error) {
 	if _, err := ParseRole(string(role)); err != nil {
-		return Token{}, Record{}, fmt.Errorf("make a join token: %w", err)
+		return Token{}, Record{}, fmt.Errorf("create join token: %w", err)
 	}
 	t := Token{Role: role, Root: roots.Newest()}
 	rand.Read(t.secret[:])
@@ -122,14 +122,14 @@ func (r Record) ID() string { return r.Hash[:min(len(r.Hash), 8)] }
 func (r *Record) Check(t Token, key Fingerprint, roots *Roots, now time.Time) error {
 	switch {
 	case !roots.Trust(t.Root):
-		return Refuse(CodeOtherCluster, "the token %s is of another cluster, or older than the last rotation of this one's authority: make one here with `gitopsctl token create`", t.ID())
+		return Refuse(CodeOtherCluster, "token %s is from another cluster or predates the last CA rotation; create a new one with `gitopsctl token create`", t.ID())
 	case r == nil, subtle.ConstantTimeCompare([]byte(r.Hash), []byte(t.hash())) == 0:
-		return Refuse(CodeTokenUnknown, "the cluster knows no token %s: it was removed, or is of a cluster that was; make another with `gitopsctl token create`", t.ID())
+		return Refuse(CodeTokenUnknown, "token %s is unknown or was removed; create a new one with `gitopsctl token create`", t.ID())
 	case r.UsedBy != "" && subtle.ConstantTimeCompare(r.UsedKey[:], key[:]) == 0:
-		return Refuse(CodeTokenUsed, "the token %s was used by node %s at %s, and lets one machine join: make another with `gitopsctl token create`; if nobody of yours did that, "+
-			"remove the node with `gitopsctl node rm %s`", t.ID(), r.UsedBy, stamp(r.UsedAt), r.UsedBy)
+		return Refuse(CodeTokenUsed, "single-use token %s was used by node %s at %s; create a new one with `gitopsctl token create`. If you do not recognize that node, "+
+			"remove it with `gitopsctl node rm %s`", t.ID(), r.UsedBy, stamp(r.UsedAt), r.UsedBy)
 	case r.UsedBy == "" && !now.Before(r.Expires):
-		return Refuse(CodeTokenExpired, "the token %s ended at %s: make another with `gitopsctl token create`", t.ID(), stamp(r.Expires))
+		return Refuse(CodeTokenExpired, "token %s expired at %s; create a new one with `gitopsctl token create`", t.ID(), stamp(r.Expires))
 	}
 	return nil
 }

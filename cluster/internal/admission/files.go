@@ -67,7 +67,7 @@ func (p *Pipeline) RunFileRetention(ctx context.Context, _ control.Leader) error
 			return ctx.Err()
 		case <-retry.C:
 			if err := p.RetainPendingFiles(ctx); err != nil && ctx.Err() == nil {
-				p.cfg.Logger.Warn("keep the files of revisions that wait", "err", err)
+				p.cfg.Logger.Warn("failed to retain files of pending revisions", "err", err)
 			}
 		}
 	}

@@ -100,7 +100,7 @@ func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in,
 		d := imageInfo{digest: img.Digest, user: img.Config.User}
 		switch {
 		case err != nil && ctx.Err() != nil:
-			d.failure = fmt.Sprintf("look up image %s: no answer from its registry within %s", query.ref, lookupTimeout)
+			d.failure = fmt.Sprintf("look up image %s: the registry did not respond within %s", query.ref, lookupTimeout)
 		case err != nil:
 			d.failure = err.Error()
 		}

@@ -76,7 +76,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 		return ctx.Err()
 	}
 	if t.Err != nil {
-		p.cfg.Logger.Warn("source", "source", t.Source, "err", t.Err)
+		p.cfg.Logger.Warn("failed to sync source", "source", t.Source, "err", t.Err)
 		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, t.Err) }))
 	}
 	return nil
@@ -101,7 +101,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			if newest, err := p.ResolveTip(ctx, s); err != nil {
 				return err
 			} else if newest != rev {
-				return fmt.Errorf("take %s: %w", s.Name, control.ErrConflict)
+				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
 		}
 		stale := false
@@ -109,7 +109,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			now, ok := p.View().Sources.Get(s.Name)
 			overtaken := now.Value.Accepted != s.Accepted || now.Value.Seen != s.Seen
 			if !ok || overtaken || !reflect.DeepEqual(settingsOf(now.Value), settingsOf(s)) {
-				return fmt.Errorf("take %s: %w", s.Name, control.ErrConflict)
+				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
 			if stale = !s.Policy && cached.policy != p.PolicyHash(); stale {
 				return nil

@@ -23,7 +23,7 @@ func (rv *Reviewer) reviewPlan(ctx context.Context, v *state.View, in reconcile.
 	}
 	plan, err := reconcile.Preview(v, in, rv.Now())
 	if err != nil {
-		return nil, fmt.Errorf("judge what %s changes: %w", in.Bundle.Revision, err)
+		return nil, fmt.Errorf("evaluate policy for the plan of %s: %w", in.Bundle.Revision, err)
 	}
 	reviews := maps.Clone(in.Reviews)
 	add := func(name string, found []manifest.Problem) {
@@ -117,7 +117,7 @@ func (rv *Reviewer) CheckOperation(ctx context.Context, spec manifest.Stack, ite
 	if err != nil || !r.Deny {
 		return err
 	}
-	return api.Deniedf(reconcile.ReasonPolicy, "policy does not allow it: %s", firstError(r))
+	return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", firstError(r))
 }
 
 // AppliedSpec returns the applied release of a stack, or only its name if it has none.

@@ -13,7 +13,7 @@ import (
 )
 
 // errNoPolicy reports that the policy source has not been loaded.
-var errNoPolicy = errors.New("its policy is not known yet")
+var errNoPolicy = errors.New("policy is not loaded")
 
 // PolicySource returns the source that holds the policy, if there is one.
 func PolicySource(v *state.View) (state.Source, bool) {
@@ -30,7 +30,7 @@ func (rv *Reviewer) activePolicy() (*policy.Engine, error) {
 		return e, nil
 	}
 	src, _ := PolicySource(rv.View())
-	return nil, fmt.Errorf("source %s, which holds the policy, was not read since this agent started, and nothing new runs before that: `gitopsctl source test %s` says what is wrong with it: %w",
+	return nil, fmt.Errorf("deployments are waiting for policy source %s (check it with `gitopsctl source test %s`): %w",
 		src.Name, src.Name, errNoPolicy)
 }
 
@@ -85,7 +85,7 @@ func (p *Pipeline) reloadPolicy(ctx context.Context) error {
 		if in, err = p.prepare(ctx, s, s.Accepted); err == nil && in.engine != nil {
 			return p.Do(ctx, func() error { return p.activateIfAccepted(ctx, s.Name, in) })
 		}
-		p.cfg.Logger.Warn("the policy that was in force can't be read again; asking its source", "source", s.Name, "revision", s.Accepted.String(), "err", err)
+		p.cfg.Logger.Warn("failed to reload the accepted policy; fetching its source", "source", s.Name, "revision", s.Accepted.String(), "err", err)
 	}
 	if err == nil || s.Accepted.Commit != "" {
 		tip.Revision, err = p.cfg.Sources.Newest(ctx, src)
@@ -108,7 +108,7 @@ func (p *Pipeline) activateIfAccepted(ctx context.Context, source string, in *re
 		next.PolicyHash = hash
 		plan := reconcile.Plan{
 			Steps: []reconcile.Step{{Action: reconcile.ActAccept, Cause: reconcile.CauseRevision, Source: source, Revision: rev,
-				Reason: state.Reason{ID: ReasonNewPolicy, Message: fmt.Sprintf("policy %.12s of %s is in force", hash, rev)}}},
+				Reason: state.Reason{ID: ReasonNewPolicy, Message: fmt.Sprintf("activated policy %.12s from %s", hash, rev)}}},
 			Items: []state.Item{{state.Put(source, e.Version, next)}},
 		}
 		if err := p.ProposePlan(ctx, &plan, p.View()); err != nil {

@@ -37,7 +37,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 		return api.Preview{}, api.NotFoundf("source", source, stackSources(rv.View()))
 	}
 	if e.Value.Policy {
-		return api.Preview{}, api.Invalidf("source %s holds policy, not stacks: `gitopsctl policy check PATH --policy DIR` tries one", source)
+		return api.Preview{}, api.Invalidf("source %s contains policy, not stacks; test it with `gitopsctl policy check PATH --policy DIR`", source)
 	}
 	src, err := rv.OpenSource(e.Value)
 	if err != nil {
@@ -117,7 +117,7 @@ func unsetSecretWarnings(v *state.View, st *manifest.Stack) []manifest.Problem {
 	for _, sec := range st.Secrets {
 		if _, ok := v.Secrets.Get(sec.Name); sec.External && !ok {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "secret-unset", Stack: st.Name,
-				Message: fmt.Sprintf("the external secret %s has no value yet: tasks that need it wait until `gitopsctl secret set %s`", sec.Name, sec.Name)})
+				Message: fmt.Sprintf("external secret %s is not set; tasks that use it wait until you run `gitopsctl secret set %s`", sec.Name, sec.Name)})
 		}
 	}
 	return out
@@ -140,9 +140,9 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 			switch {
 			case f.is == f.wanted:
 			case f.is == "":
-				keeps = append(keeps, "no ipam "+f.key+" of the file")
+				keeps = append(keeps, "its default ipam "+f.key)
 			default:
-				keeps = append(keeps, "the ipam "+f.key+" "+f.is)
+				keeps = append(keeps, "ipam "+f.key+" "+f.is)
 			}
 		}
 		on := ""
@@ -154,7 +154,7 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 		}
 		if len(keeps) > 0 && on != "" {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "network-kept", Stack: st.Name, Message: fmt.Sprintf(
-				"the network %s keeps %s as long as a task is on it, such as %s: set the replicas of its services to 0 and back, or give it another name under networks.%s.name",
+				"network %s keeps %s while tasks such as %s are attached; scale its services to 0 and back, or rename it with networks.%s.name",
 				n.Name, strings.Join(keeps, ", "), on, n.Key)})
 		}
 	}

@@ -128,7 +128,7 @@ func (p *Pipeline) reviewRollbackTargets(ctx context.Context, stacks []string) e
 		var banned *state.Reason
 		if spec, ok := reconcile.Earlier(v, name); ok {
 			var err error
-			if banned, err = p.DenialOf(ctx, spec, "what it would go back to"); err != nil {
+			if banned, err = p.DenialOf(ctx, spec, "the rollback target"); err != nil {
 				return err
 			}
 		}

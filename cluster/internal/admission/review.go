@@ -103,7 +103,7 @@ func (rv *Reviewer) DenialOf(ctx context.Context, spec manifest.Stack, what stri
 	if err != nil || !r.Deny {
 		return nil, err
 	}
-	return &state.Reason{ID: reconcile.ReasonPolicy, Message: fmt.Sprintf("policy denies %s today: %s", what, firstError(r))}, nil
+	return &state.Reason{ID: reconcile.ReasonPolicy, Message: fmt.Sprintf("current policy denies %s: %s", what, firstError(r))}, nil
 }
 
 func firstError(r reconcile.Review) string {
@@ -112,5 +112,5 @@ func firstError(r reconcile.Review) string {
 			return p.String()
 		}
 	}
-	return "it gives no reason"
+	return "no reason given"
 }

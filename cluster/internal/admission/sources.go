@@ -144,7 +144,7 @@ func (p *Pipeline) updateWatches() error {
 		}
 		src, err := p.OpenSource(s.Value)
 		if err != nil {
-			p.cfg.Logger.Error("open the credentials of a source", "source", s.Value.Name, "err", err)
+			p.cfg.Logger.Error("failed to decrypt source credentials", "source", s.Value.Name, "err", err)
 			continue
 		}
 		want = append(want, src)
@@ -154,7 +154,7 @@ func (p *Pipeline) updateWatches() error {
 	}
 	if err := p.cfg.Sources.Follow(want); err != nil {
 		p.watchedIndex = 0 // retry on the next call
-		return fmt.Errorf("follow the sources: %w", err)
+		return fmt.Errorf("watch sources: %w", err)
 	}
 	p.watched = want
 	return nil

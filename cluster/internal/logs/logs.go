@@ -66,7 +66,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		err = rd.readRemovedTask(ctx, v, q, line)
 	default:
 		none := api.NotFoundf("log", q.Service, nil)
-		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") + " has no log: nothing of it ran yet, or it keeps none (`logging: {driver: none}`)"
+		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") + " has no logs: no task has run on a reachable node, or logging is disabled (`logging: {driver: none}`)"
 		return none
 	}
 	if err == nil && waits { // the client ends a following query

@@ -43,7 +43,7 @@ func (c *controller) startAnalyses(ctx context.Context, g *errgroup.Group, view 
 				found, detail := c.evaluateMetric(ctx, view, m)
 				err := c.recordFinding(ctx, m, svc.Value.Started, found, detail)
 				if err != nil && ctx.Err() == nil {
-					c.cfg.Logger.Warn("record a measurement", "service", key, "err", err)
+					c.cfg.Logger.Warn("failed to record a measurement", "service", key, "err", err)
 					err = nil
 				}
 				c.post(ctx, func() { delete(c.busy, m) })
@@ -85,7 +85,7 @@ func (c *controller) evaluateMetric(ctx context.Context, view *state.View, m mea
 			return rollout.Inconclusive, "no stable task is left to compare with"
 		}
 		if stable, bad, err = c.meanOfSpec(ctx, view, m, metric, svc.Value.Stable); bad != "" { // This is not a failure of the new version.
-			err = fmt.Errorf("the stable version: %s", bad)
+			err = fmt.Errorf("stable version: %s", bad)
 		}
 	}
 	switch {

@@ -68,7 +68,7 @@ func (c *controller) startScaling(ctx context.Context, g *errgroup.Group, view *
 				return c.ProposePlan(ctx, &plan, view)
 			})
 			if err != nil && ctx.Err() == nil {
-				c.cfg.Logger.Warn("scale a service", "service", key, "err", err)
+				c.cfg.Logger.Warn("failed to scale service", "service", key, "err", err)
 				err = nil
 			}
 			c.post(ctx, func() { s.busy = false })
@@ -198,7 +198,7 @@ func (c *controller) sampleTasks(ctx context.Context, view *state.View, key stri
 	}
 	*previous = now
 	if known == 0 {
-		return out, cmp.Or(errors.Join(errs...), errors.New("no task has a figure"))
+		return out, cmp.Or(errors.Join(errs...), errors.New("no task has reported a value yet"))
 	}
 	if m.Average {
 		out.Sum /= float64(known)

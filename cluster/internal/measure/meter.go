@@ -64,7 +64,7 @@ func (mt *Meter) Measure(ctx context.Context, req api.MeasureRequest) (api.Measu
 	steps := rollout.Steps(&of.Value.Service)
 	isCurrent := ok && known && svc.Value.Target == req.Target
 	if !isCurrent || !hasIndex(steps, req.Step) || !hasIndex(steps[req.Step].Analysis, req.Metric) {
-		return api.Measurement{}, api.Conflictf("the log of this node does not say that %s is measured", req.Task)
+		return api.Measurement{}, api.Conflictf("task %s has no such analysis metric in this node's state", req.Task)
 	}
 	m := &steps[req.Step].Analysis[req.Metric]
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout.Std())
@@ -73,7 +73,7 @@ func (mt *Meter) Measure(ctx context.Context, req api.MeasureRequest) (api.Measu
 		code, err := mt.cfg.Exec(ctx, api.ExecRequest{Task: req.Task, Command: m.Exec}, api.ExecStreams{Stdout: io.Discard, Stderr: io.Discard})
 		switch {
 		case ctx.Err() != nil:
-			return api.Measurement{Bad: fmt.Sprintf("%s took longer than %s", m.Exec[0], m.Timeout)}, nil
+			return api.Measurement{Bad: fmt.Sprintf("%s timed out after %s", m.Exec[0], m.Timeout)}, nil
 		case api.KindOf(err) == api.Invalid: // for example, the program does not exist
 			return api.Measurement{Bad: err.Error()}, nil
 		}
@@ -94,7 +94,7 @@ func (mt *Meter) measureLoad(ctx context.Context, req api.MeasureRequest) (api.M
 	task, _ := view.Tasks.Get(req.Task)
 	own, known := view.Specs.Get(task.Value.Spec)
 	policy := spec.Value.Service.Autoscale
-	unknown := api.Conflictf("the log of this node does not say that %s is scaled by %s", req.Scales, req.Task)
+	unknown := api.Conflictf("service %s has no such autoscaling metric for task %s in this node's state", req.Scales, req.Task)
 	if !known || policy == nil || !hasIndex(policy.Metrics, req.Metric) {
 		return api.Measurement{}, unknown
 	}
@@ -105,7 +105,7 @@ func (mt *Meter) measureLoad(ctx context.Context, req api.MeasureRequest) (api.M
 			return api.Measurement{Bad: err.Error()}, nil
 		}
 		if got.Hidden > got.Plain {
-			return api.Measurement{Bad: "most of what it gets is encrypted or HTTP/2, where requests can't be counted; take query"}, nil
+			return api.Measurement{Bad: "cannot count requests because most traffic is encrypted or HTTP/2; use a query metric instead"}, nil
 		}
 		return api.Measurement{Value: float64(got.Plain)}, nil
 	}

@@ -157,7 +157,7 @@ func (mt *Meter) Usage(ctx context.Context, stack string) ([]api.ContainerUse, e
 		}
 		remote, err := c.Usage(ctx, stack)
 		if err != nil {
-			return nil, fmt.Errorf("ask node %s: %w", id, err)
+			return nil, fmt.Errorf("query node %s: %w", id, err)
 		}
 		for _, u := range remote {
 			combine(u)

@@ -19,7 +19,7 @@ func (m *Manager) CA(v *state.View) (*trust.Authority, error) {
 	c, _ := v.Clusters.Get("cluster")
 	s, ok := v.Secrets.Get(secrets.CAKey)
 	if !ok || c.Value.Roots == "" {
-		return nil, errors.New("the cluster has no authority yet: no node leads")
+		return nil, errors.New("the cluster has no certificate authority yet; wait for a leader")
 	}
 	roots, err := trust.ParseRoots([]byte(c.Value.Roots))
 	if err != nil {
@@ -128,7 +128,7 @@ func (m *Manager) renewCertificate(ctx context.Context) (*trust.Identity, error)
 	if old != nil {
 		return old, nil
 	}
-	return nil, errors.Join(append(errs, errors.New("no server gave it"))...)
+	return nil, errors.Join(append(errs, errors.New("no server issued a certificate"))...)
 }
 
 // serverAddresses returns candidate addresses from gossip, the state and [Member.Server]. The state
@@ -179,7 +179,7 @@ func (m *Manager) sealCertificate(p trust.Peer, certificate []byte) ([]byte, err
 func (m *Manager) OpenCertificate(b []byte) ([]byte, error) {
 	var sealed state.Secret
 	if err := json.Unmarshal(b, &sealed); err != nil || sealed.Name != certificateName {
-		return nil, errors.New("what a server gave is no certificate")
+		return nil, errors.New("the server returned an invalid certificate")
 	}
 	return m.cfg.Key.Open(sealed, m.cfg.ID)
 }

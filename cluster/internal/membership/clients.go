@@ -40,11 +40,11 @@ func (m *Manager) NewClient(id string) (c *api.Client, address string, err error
 	e, ok := m.View().Nodes.Get(id)
 	switch {
 	case port == nil:
-		return nil, "", errors.New("this node is alone: it has no port to others")
+		return nil, "", errors.New("this node's cluster port is not open")
 	case !ok:
-		return nil, "", fmt.Errorf("the cluster has no node %s", id)
+		return nil, "", fmt.Errorf("node %s is not a cluster member", id)
 	case e.Value.Port == "":
-		return nil, "", fmt.Errorf("node %s does not say where it is reached", e.Value.Name)
+		return nil, "", fmt.Errorf("node %s has no advertised address", e.Value.Name)
 	}
 	address = e.Value.Port
 	where := fmt.Sprintf("node %s at %s", e.Value.Name, address)

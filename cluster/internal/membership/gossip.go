@@ -39,9 +39,9 @@ func (m *Manager) watchState(ctx context.Context) error {
 			if c, ok := view.Clusters.Get("cluster"); ok && c.Value.Roots != roots {
 				r, err := trust.ParseRoots([]byte(c.Value.Roots))
 				if err != nil {
-					m.cfg.Logger.Error("read the cluster's roots", "err", err)
+					m.cfg.Logger.Error("failed to parse root certificates", "err", err)
 				} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
-					m.cfg.Logger.Warn("take the cluster's roots", "err", err)
+					m.cfg.Logger.Warn("failed to install root certificates", "err", err)
 				}
 				if err == nil || m.IsCaughtUp() { // A new node that replays the log may see roots older than its certificate; retry those.
 					roots = c.Value.Roots
@@ -55,7 +55,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 							return err
 						}
 					} else if err := next.install(m.Gossip(), had); err != nil {
-						m.cfg.Logger.Error("take the gossip keys", "err", err)
+						m.cfg.Logger.Error("failed to install gossip keys", "err", err)
 					}
 					had, sealed, early = next, e.Value.Sealed, false
 				}
@@ -126,7 +126,7 @@ func (m *Manager) updateGossipPeers(v *state.View, since uint64) {
 			continue
 		}
 		if err := pool.Expect(id, e.Value.Incarnation, at, gossip.Role(roleOf(e.Value))); err != nil {
-			m.cfg.Logger.Warn("expect a node in the gossip", "other", id, "err", err)
+			m.cfg.Logger.Warn("failed to add gossip peer", "other", id, "err", err)
 		}
 	}
 	for _, id := range removedIDs(v) {

@@ -74,7 +74,7 @@ func (l *Leader) RunRaftConfig(ctx context.Context, _ control.Leader) error {
 				if err = l.applyConfigChange(ctx, next); err == nil {
 					continue
 				}
-				l.cfg.Logger.Warn("change the members of the log", "err", err)
+				l.cfg.Logger.Warn("failed to update the Raft configuration", "err", err)
 			}
 		}
 		var retry <-chan time.Time
@@ -92,10 +92,10 @@ func (l *Leader) RunRaftConfig(ctx context.Context, _ control.Leader) error {
 
 func (l *Leader) applyConfigChange(ctx context.Context, next configChange) error {
 	if next.remove != "" {
-		l.cfg.Logger.Info("a node leaves the log", "other", next.remove)
+		l.cfg.Logger.Info("removing Raft member", "other", next.remove)
 		return l.cfg.Store.RemoveServer(ctx, next.remove)
 	}
-	l.cfg.Logger.Info("a node takes part in the log", "other", next.put.ID, "address", next.put.Address, "votes", next.put.Voter)
+	l.cfg.Logger.Info("updating Raft member", "other", next.put.ID, "address", next.put.Address, "votes", next.put.Voter)
 	return l.cfg.Store.PutServer(ctx, next.put)
 }
 
@@ -119,8 +119,8 @@ func (l *Leader) RemoveNode(ctx context.Context, op api.Operation) (Change, erro
 	}
 	item = slices.Concat(item, ring, l.rotateOverlayKeys(v))
 	if e, _ := v.Nodes.Get(id); e.Value.Role != state.RoleWorker {
-		message += "; as a server it has held the key of the cluster's authority and the credentials of sources and registries: if the machine is in other hands, change these, " +
-			"and `gitopsctl rotate authority --now`"
+		message += "; this server held the CA key and the source and registry credentials: if it is compromised, change the credentials " +
+			"and run `gitopsctl rotate authority --now`"
 	}
 	return newChange(message, item)
 }
@@ -161,11 +161,11 @@ func (l *Leader) checkQuorumWithout(ctx context.Context, v *state.View, id strin
 	case able > others/2:
 		return nil
 	case others == 0:
-		return fmt.Errorf("%s is the only server that votes, and without it nothing could be decided any more: have servers join until there are 3, then remove it", e.Value.Name)
+		return fmt.Errorf("cannot remove %s: it is the only voter; join servers until there are 3, then remove it", e.Value.Name)
 	case able+len(refuse) > others/2:
-		return fmt.Errorf("without %s nothing could be decided any more, as the log does not reach %s: is there room on its disk, is its clock right, and does its firewall let the servers through? Mend that first",
+		return fmt.Errorf("removing %s would lose quorum because replication to %s is failing; check disk space, clock and firewall there first",
 			e.Value.Name, strings.Join(refuse, " and "))
 	default:
-		return fmt.Errorf("of the %d other servers that vote only %d answer, and without %s nothing could be decided any more: remove those that are gone first", others, able+len(refuse), e.Value.Name)
+		return fmt.Errorf("of the %d other voters only %d are reachable, so removing %s would lose quorum; remove the unreachable servers first", others, able+len(refuse), e.Value.Name)
 	}
 }

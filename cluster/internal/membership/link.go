@@ -66,7 +66,7 @@ func (l *Link) Dial(id, address string, timeout time.Duration) (net.Conn, error)
 	n, where := l.network, l.where
 	l.mu.Unlock()
 	if n == nil {
-		return nil, fmt.Errorf("dial %s at %s: this node has no port yet", id, address)
+		return nil, fmt.Errorf("dial %s at %s: this node's cluster port is not open yet", id, address)
 	}
 	return n.Dial(id, where(id, address), timeout)
 }

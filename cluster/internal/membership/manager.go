@@ -152,7 +152,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		view := m.View()
 		if expectsPeers(view, m.cfg.Now()) {
 			if err := m.enroll(view); err != nil {
-				m.cfg.Logger.Warn("this node can't open its port yet", "err", err)
+				m.cfg.Logger.Warn("failed to issue the node certificate; the cluster port stays closed", "err", err)
 			} else {
 				break
 			}
@@ -166,7 +166,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	if m.isServer() {
 		if now := m.cfg.Now(); m.Identity.RenewAfter(now) == 0 {
 			if err := m.enroll(m.View()); err != nil { // the renewer will try another server
-				m.cfg.Logger.Debug("this server can't renew its certificate by itself yet", "err", err)
+				m.cfg.Logger.Debug("cannot renew the server certificate locally yet", "err", err)
 			}
 		}
 	}
@@ -184,8 +184,8 @@ func (m *Manager) listen(ctx context.Context) (net.Listener, error) {
 		if err == nil {
 			return l, nil
 		}
-		err = fmt.Errorf("open the port of the cluster: %w: is it in use? Another one is named with --bind", err)
-		m.cfg.Logger.Error("the port of the cluster is closed", "err", err)
+		err = fmt.Errorf("open the cluster port: %w; if it is in use, choose another with --bind", err)
+		m.cfg.Logger.Error("failed to open the cluster port; retrying", "err", err)
 		m.mu.Lock()
 		m.listenErr = err
 		m.mu.Unlock()
@@ -213,7 +213,7 @@ func (m *Manager) AwaitPort(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return api.Conflictf("the token is made, but no machine can join: %v", cmp.Or(m.listenErr, errors.New("the port of the cluster is not open yet")))
+	return api.Conflictf("the token was created, but nodes cannot join: %v", cmp.Or(m.listenErr, errors.New("the cluster port is not open yet")))
 }
 
 func (m *Manager) isServer() bool { return m.Identity.Peer().Role == trust.RoleServer }
@@ -226,7 +226,7 @@ func (m *Manager) servePort(ctx context.Context, l net.Listener) error {
 		return err
 	}
 	m.port.Store(port)
-	m.cfg.Logger.Info("the port of the cluster is open", "listen", l.Addr().String(), "others_reach_it_at", m.cfg.Record.Port)
+	m.cfg.Logger.Info("cluster port is open", "listen", l.Addr().String(), "others_reach_it_at", m.cfg.Record.Port)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return port.Run(ctx) })
 	m.Link.open(port.Network(ProtoRaft), m.raftAddress)

@@ -16,17 +16,17 @@ func (m *Manager) CheckProposal(ctx context.Context, from string, cmd *state.Com
 	v := m.View()
 	e, ok := v.Nodes.Get(from)
 	if !ok {
-		return api.Deniedf("", "node %s is not of the cluster", from)
+		return api.Deniedf("", "node %s is not a cluster member", from)
 	}
 	for _, item := range cmd.Items {
 		for i := range item {
 			item[i] = rebaseAddressChange(e, from, item[i])
 			c := item[i]
 			if e.Value.Role == state.RoleWorker && !isOwnChange(v, from, c) {
-				return api.Deniedf("", "node %s is a worker: it may not change %s %s", from, c.Table, c.Key)
+				return api.Deniedf("", "node %s is a worker and may not change %s %s", from, c.Table, c.Key)
 			}
 			if other := m.displacedNode(ctx, v, from, c); other != "" {
-				return api.Deniedf("", "node %s would be where node %s is, or have its key of the overlay: name this machine's own address with --advertise, or remove that node", from, other)
+				return api.Deniedf("", "node %s claims the address or overlay key of node %s; set its own address with --advertise, or remove the other node", from, other)
 			}
 		}
 	}

@@ -117,7 +117,7 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 			m.eviction.Store(nil)
 		case ctx.Err() == nil && m.IsCaughtUp():
 			if !warned {
-				m.cfg.Logger.Warn("tell the cluster of this node", "err", err)
+				m.cfg.Logger.Warn("failed to register node", "err", err)
 				warned = true
 			}
 			if m.eviction.Load() == nil && time.Since(checkedAt) >= CatchUpTimeout { // repeat after a partition
@@ -139,11 +139,11 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 			case now.Index != seen || m.IsCaughtUp():
 			case now.Nodes.Len() > 0:
 				m.MarkCaughtUp()
-				m.cfg.Logger.Warn("no leader was found; what this node knows is run on", "after", CatchUpTimeout.String())
+				m.cfg.Logger.Warn("no leader found; running tasks from local state", "after", CatchUpTimeout.String())
 				m.checkEviction(ctx)
 			case m.Port() != nil:
-				m.cfg.Logger.Error("this machine has joined, but no server reaches it: let the ports of the cluster through to it; where its address is wrong, remove it with `gitopsctl node rm` "+
-					"on another node, reset it, and join it with --advertise", "others_reach_it_at", m.cfg.Record.Port)
+				m.cfg.Logger.Error("node joined, but no server can reach it; open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
+					"on another node, reset this machine and join it with --advertise", "others_reach_it_at", m.cfg.Record.Port)
 			}
 		}
 	}
@@ -170,14 +170,14 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		var why string
 		switch trust.CodeOf(err) {
 		case trust.CodeRevoked:
-			why = "this node was removed from the cluster, and what it runs is nobody's; `gitopsd teardown` removes it"
+			why = "this node was removed from the cluster and its containers are unmanaged; run `gitopsd teardown` to remove them"
 		case trust.CodeOtherCluster:
-			why = "the cluster's authority was replaced while this node was away, and they are strangers now: remove it with `gitopsctl node rm` on another node, " +
+			why = "the cluster's CA was replaced while this node was offline; run `gitopsctl node rm` on another node, " +
 				"then reset this machine and join it with a token"
 		default:
 			continue
 		}
-		m.cfg.Logger.Error("this node is not of the cluster any more", "problem", why, "err", err)
+		m.cfg.Logger.Error("node is no longer a cluster member", "problem", why, "err", err)
 		m.eviction.Store(&why)
 		return
 	}

@@ -22,7 +22,7 @@ func (l *Leader) Rotate(_ context.Context, op api.Operation) (Change, error) {
 		if err != nil {
 			return Change{}, err
 		}
-		return newChange("the gossip gets a new key; all nodes write with it in some seconds", item)
+		return newChange("rotating the gossip key; all nodes will use the new key within seconds", item)
 	case api.RotateAuthority:
 		if op.Force {
 			return l.revokeOldRoot()
@@ -39,15 +39,15 @@ func (l *Leader) Rotate(_ context.Context, op api.Operation) (Change, error) {
 		if err != nil {
 			return Change{}, err
 		}
-		return newChange("a new authority signs from now on; the old one is trusted until no node needs it, a day at least", item)
+		return newChange("created a new CA; the old one stays trusted for at least a day, until no node needs it", item)
 	case api.RotateOverlay:
 		item := l.rotateOverlayKeys(v)
 		if len(item) == 0 {
-			return Change{}, api.Conflictf("this cluster's overlay has no keys: nothing is encrypted between tasks of different nodes")
+			return Change{}, api.Conflictf("the overlay network is unencrypted and has no keys to rotate")
 		}
-		return newChange("each node makes a new key for the overlay, now or when it is back", item)
+		return newChange("rotating overlay keys; offline nodes rotate theirs when they return", item)
 	}
-	return Change{}, api.Invalidf("%q can't be rotated", op.What)
+	return Change{}, api.Invalidf("cannot rotate %q (valid values: authority, gossip, overlay)", op.What)
 }
 
 // rotateGossipKey returns the change that starts a gossip key rotation, withholding the key from a
@@ -86,7 +86,7 @@ func (l *Leader) RunKeys(ctx context.Context, _ control.Leader) error {
 		if prune || control.TablesChanged(view, seen, "nodes", "secrets", "clusters") || l.cfg.Secrets.HasMissingRecipient(view, seen) {
 			wait, err = l.reconcileKeys(ctx, view, prune)
 			if err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
-				l.cfg.Logger.Warn("keep the keys of the cluster", "err", err)
+				l.cfg.Logger.Warn("failed to update cluster keys", "err", err)
 				wait = retryInterval
 			}
 			if wait == 0 && err == nil {
@@ -123,7 +123,7 @@ const resealDelayPerNode = 5 * time.Millisecond
 func (l *Leader) reconcileKeys(ctx context.Context, v *state.View, prune bool) (time.Duration, error) {
 	items, err := l.cfg.Secrets.Reseal(v, prune)
 	if err != nil { // continue with the other secrets, and retry after the next change
-		l.cfg.Logger.Warn("seal secrets to the nodes that they are for", "err", err)
+		l.cfg.Logger.Warn("failed to reseal secrets", "err", err)
 	}
 	var wait time.Duration
 	if e, ok := v.Secrets.Get(secrets.GossipKeys); ok && len(items) == 0 {
@@ -193,7 +193,7 @@ func (l *Leader) revokeOldRoot() (Change, error) {
 	case err != nil:
 		return Change{}, err
 	case len(roots.Fingerprints()) < 2: // older versions forward the request without starting a rotation
-		return Change{}, api.Conflictf("no new authority was made for this request, or another one ended its rotation: do it again, on a node whose gitopsd is not older than that of the node that leads")
+		return Change{}, api.Conflictf("no CA rotation is in progress; repeat the command on a node whose gitopsd is at least as new as the leader's")
 	case len(up) > 0: // a node has returned, or the requester's view was stale
 		return Change{}, notRenewedError(up)
 	}
@@ -235,8 +235,8 @@ func (m *Manager) AwaitRenewal(ctx context.Context) (string, error) {
 }
 
 func notRenewedError(names []string) error {
-	return api.Conflictf("no certificate of the new authority yet: %s; and so the old one is trusted still: see why in the log there, or remove the node with `gitopsctl node rm`, "+
-		"then do this again", strings.Join(names, ", "))
+	return api.Conflictf("the old CA is still trusted because these nodes have no new certificate yet: %s; check their logs or remove them with `gitopsctl node rm`, "+
+		"then try again", strings.Join(names, ", "))
 }
 
 // Unrenewed returns the names of the live and the gone nodes that lack a certificate from the
@@ -260,9 +260,9 @@ func Unrenewed(v *state.View) (up, gone []string, err error) {
 
 // revocationMessage describes the consequences of revoking the old root.
 func revocationMessage(gone []string) string {
-	message := "nothing that the old authority signed is trusted any more; join tokens of before are removed, and access tokens of before pin it: remove them, too, and make new ones"
+	message := "revoked the old CA and deleted unused join tokens; existing access tokens pin the old CA, so remove and recreate them"
 	if len(gone) > 0 {
-		message += "; nodes that were away are refused now: remove them with `gitopsctl node rm`, and have them join again: " + strings.Join(gone, ", ")
+		message += "; these offline nodes are locked out, so remove them with `gitopsctl node rm` and join them again: " + strings.Join(gone, ", ")
 	}
 	return message
 }

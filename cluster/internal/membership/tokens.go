@@ -24,7 +24,7 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 		return Change{}, "", err
 	}
 	stored := state.Token{Hash: record.Hash, Role: role, Made: now, Expires: record.Expires.UTC(), By: op.Actor}
-	message := fmt.Sprintf("one machine may join as a %s until %s, with token %s", role, stored.Expires.Format(time.RFC3339), token.ID())
+	message := fmt.Sprintf("one node can join as a %s until %s with token %s", role, stored.Expires.Format(time.RFC3339), token.ID())
 	return Change{Message: message, Item: state.Item{state.Put(token.ID(), 0, stored)}}, api.Word(token.Word()), nil
 }
 
@@ -35,7 +35,7 @@ func (l *Leader) RemoveToken(_ context.Context, op api.Operation) (Change, error
 	if !ok {
 		return Change{}, api.NotFoundf("token", op.Token, control.Keys(v.Tokens))
 	}
-	return newChange("token "+op.Token+" lets nobody join any more", state.Item{state.Delete[state.Token](op.Token, e.Version)})
+	return newChange("token "+op.Token+" removed", state.Item{state.Delete[state.Token](op.Token, e.Version)})
 }
 
 // deleteUnusedTokens returns the changes that delete unused join tokens created before a time. They

@@ -13,7 +13,7 @@ import (
 const StallTimeout = 5 * time.Second
 
 // ErrStalled reports that a transfer made no progress for [StallTimeout].
-var ErrStalled = fmt.Errorf("it said nothing for %s", StallTimeout)
+var ErrStalled = fmt.Errorf("transfer stalled for %s", StallTimeout)
 
 // OpenStream opens a stream from a peer. Opening and reading fail with [ErrStalled] if the peer
 // stops sending.

@@ -47,12 +47,12 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 		return no, api.Invalidf("%v", err)
 	}
 	if e, _ := s.View().Nodes.Get(s.cfg.ID); e.Value.Role == state.RoleWorker {
-		return no, api.Conflictf("%s is a worker, and has no keys of the cluster: make the backup on a server: %s", e.Value.Name, strings.Join(serverNames(s.View()), ", "))
+		return no, api.Conflictf("%s is a worker and lacks the cluster keys; run the backup on a server: %s", e.Value.Name, strings.Join(serverNames(s.View()), ", "))
 	}
 	if err := s.cfg.Consistent(ctx); err != nil {
 		return no, err
 	}
-	event := state.Event{Time: s.Now().Wall.UTC(), Kind: "backup", Actor: req.Actor, From: req.From, Reason: state.Reason{ID: control.ReasonByOperator, Message: "a backup is made, for " + req.To}}
+	event := state.Event{Time: s.Now().Wall.UTC(), Kind: "backup", Actor: req.Actor, From: req.From, Reason: state.Reason{ID: control.ReasonByOperator, Message: "backup created for recipient " + req.To}}
 	_, err := s.Propose(ctx, state.Command{Request: "op/" + req.ID, Actor: req.Actor, Items: []state.Item{{state.Set(state.EventKey(s.Now().Log, 0), event)}}})
 	if err != nil {
 		return no, err
@@ -64,7 +64,7 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 	}
 	want := reconcile.Blobs(view)
 	if err := s.cfg.Files.FetchSpecs(ctx, view, 0); err != nil {
-		s.cfg.Logger.Warn("a backup is made without some files of the repositories: no node has them", "err", err)
+		s.cfg.Logger.Warn("backup is incomplete: failed to fetch some repository files", "err", err)
 	}
 	digests := slices.DeleteFunc(slices.Sorted(maps.Keys(s.cfg.Files.Expand(want))), func(d string) bool { return !blob.Valid(d) })
 	missing := s.cfg.Blobs.Missing(digests)

@@ -55,17 +55,17 @@ func NewSurvey(log *store.Survivor, node string, blobs *blob.Store) (Survey, err
 	c, _ := v.Clusters.Get("cluster")
 	s := Survey{Cluster: cmp.Or(c.Value.Name, c.Value.ID), Node: self.Value.Name, At: api.WallTime(v, v.At), Uncertain: log.Uncertain()}
 	if !known {
-		return s, fmt.Errorf("this node (%s) was let into a cluster, and never got its log: there is nothing to recover from", node)
+		return s, fmt.Errorf("cannot recover from node %s: it joined but never received the Raft log; use another server", node)
 	}
 	ca, made := v.Secrets.Get(secrets.CAKey)
 	if self.Value.Role == state.RoleWorker || (made && ca.Value.Keys[node] == nil) {
-		return s, errors.New("this node is a worker, or a server that joined a moment before: it has the log, but not the keys with which the cluster lets nodes in and reads its sources. " +
-			"Recover on a server, even on one that did not vote. If there is none left, restore a backup with `gitopsd restore`, or begin a new cluster with `gitopsd run --source`: " +
-			"Git says what should run, and secrets that were set by hand must be set again. What runs here runs on meanwhile")
+		return s, errors.New("this node is a worker or a newly joined server and lacks the cluster keys. " +
+			"Recover on a server, even a non-voter. If none is left, restore a backup with `gitopsd restore`, or create a new cluster with `gitopsd run --source` " +
+			"and set external secrets again. Tasks on this node keep running")
 	}
 	voters := slices.DeleteFunc(slices.Clone(log.Members()), func(m store.Server) bool { return !m.Voter })
 	if len(voters) == 1 && voters[0].ID == node {
-		return s, fmt.Errorf("%s is the only server that votes: it needs no other one to decide. Start it with `gitopsd run`", self.Value.Name)
+		return s, fmt.Errorf("%s is the only voter and needs no recovery; start it with `gitopsd run`", self.Value.Name)
 	}
 	for id, e := range v.Nodes.All() {
 		switch {
@@ -87,7 +87,7 @@ func Recover(log *store.Survivor, node, aside string, now time.Time) error {
 	v := log.View()
 	self, _ := v.Nodes.Get(node)
 	event := state.Event{Time: now.UTC(), Kind: "recover", Actor: "root", From: self.Value.Name, Reason: state.Reason{
-		ID: control.ReasonByOperator, Message: fmt.Sprintf("the cluster goes on from %s alone: what only the other servers had is lost", self.Value.Name),
+		ID: control.ReasonByOperator, Message: fmt.Sprintf("recovered the cluster from %s; entries that only other servers had are lost", self.Value.Name),
 	}}
 	item := state.Item{state.Set(state.EventKey(v.At, 0), event)}
 	isOtherServer := func(id string, n state.Node) bool { return id != node && n.Role != state.RoleWorker }
@@ -131,7 +131,7 @@ func missingFiles(v *state.View, blobs *blob.Store) []MissingFile {
 				findMissingInMount(m, blobs, found)
 			}
 			if digest := svc.Containers[i].SeccompDigest(); digest != "" && !blobs.Has(digest) {
-				found("its seccomp profile", digest)
+				found("seccomp profile", digest)
 			}
 		}
 	}

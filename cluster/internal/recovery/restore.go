@@ -56,7 +56,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	v := restored.View()
 	c, ok := v.Clusters.Get("cluster")
 	if !ok {
-		return out, errors.New("the backup says of no cluster that it is of it")
+		return out, errors.New("the backup contains no cluster record")
 	}
 	out = Restored{Backup: h, Cluster: c.Value.ID, Stacks: v.Stacks.Len(), Sources: v.Sources.Len(), Data: v.Volumes.Len(), Missing: missingFiles(v, to.Blobs)}
 	for name := range v.Secrets.All() {
@@ -68,7 +68,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 		out.Nodes = append(out.Nodes, e.Value.Name)
 	}
 	items := []state.Item{{state.Set(state.EventKey(v.At, 0), state.Event{Time: to.Now.UTC(), Kind: "restore", Actor: "root", From: to.Log.ID, Reason: state.Reason{
-		ID: control.ReasonByOperator, Message: fmt.Sprintf("restored from the backup of %s that %s made on %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339)),
+		ID: control.ReasonByOperator, Message: fmt.Sprintf("restored the backup of cluster %s created by %s at %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339)),
 	}})}}
 	for id, e := range v.Tokens.All() { // join tokens do not survive a restore
 		items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
@@ -83,7 +83,7 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 		items = append(items, to.resetIdentity(v, c)...)
 	}
 	if res, err := restored.Try(v.At, items); err != nil || len(res.Refused) > 0 {
-		return out, errors.Join(err, fmt.Errorf("%d changes of the facts were refused", len(res.Refused)))
+		return out, errors.Join(err, fmt.Errorf("%d state changes were rejected", len(res.Refused)))
 	}
 	return out, store.Begin(to.Log, restored)
 }

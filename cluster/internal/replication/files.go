@@ -76,7 +76,7 @@ func (f *Files) Run(ctx context.Context, _ control.State) error {
 			if err := f.FetchSpecs(ctx, view, seen); err == nil {
 				seen = view.Index
 			} else if ctx.Err() == nil {
-				f.cfg.Logger.Warn("get the files of the repositories", "err", err)
+				f.cfg.Logger.Warn("failed to fetch repository files", "err", err)
 				retry = time.After(fetchRetryInterval)
 			}
 		}
@@ -87,7 +87,7 @@ func (f *Files) Run(ctx context.Context, _ control.State) error {
 		case <-f.Changed(view.Index):
 		case <-gc.C:
 			if removed, err := f.cfg.Blobs.GC(f.Expand(reconcile.Blobs(f.View())), blobGrace); err != nil {
-				f.cfg.Logger.Warn("remove unused repository files", "err", err)
+				f.cfg.Logger.Warn("failed to remove unused repository files", "err", err)
 			} else if removed > 0 {
 				f.cfg.Logger.Debug("removed unused repository files", "count", removed)
 			}
@@ -113,7 +113,7 @@ func (f *Files) FetchSpecs(ctx context.Context, v *state.View, after uint64) err
 func (f *Files) Keep(ctx context.Context, digests []string) error {
 	if from := api.CallerOf(ctx).Node; from != "" {
 		if e, ok := f.View().Nodes.Get(from); !ok || e.Value.Role == state.RoleWorker { // Each unknown digest costs a request to every server.
-			return api.Deniedf("", "node %s is no server: it has no files to keep here", from)
+			return api.Deniedf("", "node %s is not a server and may not request file replication", from)
 		}
 	}
 	err := f.fetchAll(ctx, digests)
@@ -154,7 +154,7 @@ func (f *Files) Replicate(ctx context.Context, digests []string) error {
 			return nil
 		}
 	}
-	return api.NoQuorumf("keep files of the repository on a majority of the %d servers: %v", len(voters), errors.Join(errs...))
+	return api.NoQuorumf("store repository files on a majority of the %d servers: %v", len(voters), errors.Join(errs...))
 }
 
 // Expand returns the digests together with those of the files in the directories among them.
@@ -217,7 +217,7 @@ func (f *Files) fetchAll(ctx context.Context, digests []string) error {
 	stalled := map[string]bool{}
 	for _, digest := range f.cfg.Blobs.Missing(digests) {
 		if err := f.fetchOne(ctx, digest, stalled); err != nil {
-			errs = append(errs, fmt.Errorf("fetch the repository file %s: %w", digest, err))
+			errs = append(errs, fmt.Errorf("fetch repository file %s: %w", digest, err))
 		}
 	}
 	return errors.Join(errs...)

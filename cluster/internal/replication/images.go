@@ -118,7 +118,7 @@ func (im *Images) rank(other string) int {
 func (im *Images) Resolve(ctx context.Context, ref, platform string) (string, error) {
 	have := im.findHolders(ctx, ref, platform)
 	if len(have) == 0 {
-		return "", fmt.Errorf("no other node has it: %w", worker.ErrNotFound)
+		return "", fmt.Errorf("no other node has the image: %w", worker.ErrNotFound)
 	}
 	// Peers may have different images under one tag. Choose deterministically, preferring servers.
 	return slices.MinFunc(have, func(a, b holder) int {
@@ -135,11 +135,11 @@ func (im *Images) Fetch(ctx context.Context, ref, digest, platform string) (work
 	if !strings.Contains(ref, "@") {
 		pinned += "@" + digest
 	}
-	errs := []error{fmt.Errorf("no other node has it: %w", worker.ErrNotFound)}
+	errs := []error{fmt.Errorf("no other node has the image: %w", worker.ErrNotFound)}
 	for _, h := range im.findHolders(ctx, pinned, platform) {
 		img, err := im.cfg.Images.Take(ctx, ref, digest, platform, h.content)
 		if err == nil {
-			im.cfg.Logger.Info("took an image from another node", "image", ref, "digest", digest, "from", h.name)
+			im.cfg.Logger.Info("copied image from another node", "image", ref, "digest", digest, "from", h.name)
 			return img, nil
 		}
 		errs[0] = nil

@@ -207,7 +207,7 @@ func (vt *Vault) GrantForPlan(plan *reconcile.Plan, v *state.View) {
 	}
 	items, err := vt.grantToTasks(v, tasks)
 	if err != nil {
-		vt.cfg.Logger.Warn("let tasks read their secrets", "err", err)
+		vt.cfg.Logger.Warn("failed to seal secrets for new tasks", "err", err)
 	}
 	plan.Items = append(items, plan.Items...)
 }

@@ -100,7 +100,7 @@ func (vt *Vault) Ref(ctx context.Context, name string, value []byte) (string, er
 	for ; !ok; e, ok = view.Secrets.Get(seal.HashKeyName) {
 		select {
 		case <-ctx.Done():
-			return "", errors.New("the cluster's hash key is not in the log yet: no node leads")
+			return "", errors.New("the cluster's secret hash key does not exist yet; wait for a leader and try again")
 		case <-vt.Changed(view.Index):
 			view = vt.View()
 		}
@@ -116,7 +116,7 @@ func (vt *Vault) Ref(ctx context.Context, name string, value []byte) (string, er
 func (vt *Vault) OpenJSON(secret string, into any) error {
 	e, ok := vt.View().Secrets.Get(secret)
 	if !ok {
-		return fmt.Errorf("secret %s is not in the log", secret)
+		return fmt.Errorf("secret %s does not exist", secret)
 	}
 	b, err := vt.cfg.Key.Open(e.Value, vt.cfg.ID)
 	if err != nil {
