@@ -49,7 +49,7 @@ func (n *Node) remotePlanner(ctx context.Context) (*api.Client, error) {
 func (n *Node) forwardOperation(ctx context.Context, op api.Operation) (api.Result, error) {
 	c, err := n.leaderClient(ctx)
 	if err != nil {
-		return api.Result{}, api.NoQuorumf("no leader is available: %v; try again in a moment", err)
+		return api.Result{}, n.noQuorumError()
 	}
 	asked, _, _ := n.cfg.Store.Leader()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -145,7 +145,7 @@ func (n *Node) Consistent(ctx context.Context) error {
 		if why := n.member.Eviction(); why != "" {
 			return api.Conflictf("%s", why)
 		}
-		return api.NoQuorumf("the cluster has no leader")
+		return n.noQuorumError()
 	}
 	c, _, err := n.member.NewClient(id)
 	if err != nil {

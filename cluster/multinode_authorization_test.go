@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -150,4 +151,26 @@ func TestCallersThatAreRefused(t *testing.T) {
 	if control.TablesChanged(now, was.Index, "tokens", "secrets", "clusters", "volumes") || own.Value.Role != state.RoleWorker {
 		t.Error("a refusal changed the log")
 	}
+}
+
+func TestAuditKeepsCallerAddress(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		for want, m := range map[string]*machine{
+			"192.0.2.7":       a.join("b", state.RoleServer),
+			"192.0.2.7 via c": a.join("c", state.RoleWorker),
+		} {
+			m.do(label("a", "by", m.name))
+			time.Sleep(time.Second) // event keys are timestamps
+			var got string
+			for _, e := range a.View().Events.All() {
+				if e.Value.Kind == string(api.OpNodeLabel) {
+					got = e.Value.From
+				}
+			}
+			if got != want {
+				t.Errorf("through %s the origin is %q, want %q", m.name, got, want)
+			}
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/gossip"
@@ -159,4 +160,18 @@ func TestAllNodesLogIn(t *testing.T) {
 	if api.KindOf(err) != api.NotFound || !strings.Contains(err.Error(), "there is r.example:5000") {
 		t.Errorf("a logout of what is not there: %v", err)
 	}
+}
+
+func TestJoinKeepsSecretSetTime(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		a.do(api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "db", Value: []byte("v")}})
+		set, _ := a.View().Secrets.Get("db")
+		time.Sleep(time.Second)
+		b := a.join("b", state.RoleServer)
+		a.until("the secret is resealed", func(v *state.View) bool { return mustSecret(t, v, "db").Keys[b.id()] != nil })
+		if got := mustSecret(t, a.View(), "db").SetAt; !got.Equal(set.At) {
+			t.Errorf("set at %s, want %s", got, set.At)
+		}
+	})
 }

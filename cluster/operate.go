@@ -135,7 +135,12 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 		return res, cmp.Or(n.cfg.Store.Fault(), err)
 	}
 	if e, ok := n.View().Nodes.Get(api.CallerOf(ctx).Node); ok && e.Value.Role == state.RoleWorker {
-		op.From = e.Value.Name
+		// A worker's claim about its caller is unverified, so the audit log also names the worker.
+		if op.From == "" || op.From == e.Value.Name {
+			op.From = e.Value.Name
+		} else {
+			op.From += " via " + e.Value.Name
+		}
 	}
 	if res, done := n.previousResult(op); done {
 		return res, nil

@@ -32,8 +32,13 @@ func (m *Manager) CaughtUp() <-chan struct{} { return m.caughtUp }
 // MarkCaughtUp declares the replica current. It may be called repeatedly.
 func (m *Manager) MarkCaughtUp() { m.caughtUpOnce.Do(func() { close(m.caughtUp) }) }
 
+const removedMessage = "this node was removed from the cluster and its containers are unmanaged; run `gitopsd teardown` to remove them"
+
 // Eviction returns why the cluster no longer accepts this node, or "".
 func (m *Manager) Eviction() string {
+	if m.View().Removed.Ref(m.cfg.ID) != nil {
+		return removedMessage
+	}
 	if why := m.eviction.Load(); why != nil {
 		return *why
 	}
@@ -170,7 +175,7 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		var why string
 		switch trust.CodeOf(err) {
 		case trust.CodeRevoked:
-			why = "this node was removed from the cluster and its containers are unmanaged; run `gitopsd teardown` to remove them"
+			why = removedMessage
 		case trust.CodeOtherCluster:
 			why = "the cluster's CA was replaced while this node was offline; run `gitopsctl node rm` on another node, " +
 				"then reset this machine and join it with a token"

@@ -94,7 +94,7 @@ func (vt *Vault) setOwner(ctx context.Context, leader control.State, name string
 	if e.Value.Stack == stack {
 		return nil
 	}
-	e.Value.Stack = stack
+	e.Value.Stack, e.Value.SetAt = stack, preservedSetTime(vt.View(), e)
 	_, err := leader.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(name, e.Version, e.Value)}}})
 	return err
 }

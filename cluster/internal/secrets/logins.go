@@ -41,5 +41,7 @@ func (vt *Vault) SealJSON(name string, value any) (state.Secret, error) {
 		return state.Secret{}, err
 	}
 	defer clear(b)
-	return seal.Seal(name, b, vt.Recipients(name))
+	sealed, err := seal.Seal(name, b, vt.Recipients(name))
+	sealed.SetAt = vt.setTime()
+	return sealed, err
 }

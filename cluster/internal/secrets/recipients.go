@@ -148,7 +148,7 @@ func (vt *Vault) sealTo(v *state.View, name string, to map[string]string) (state
 		}
 		maps.Copy(keys, next.Keys)
 	}
-	next.Keys = keys
+	next.Keys, next.SetAt = keys, preservedSetTime(v, e)
 	return state.Item{state.Put(name, e.Version, next)}, nil
 }
 

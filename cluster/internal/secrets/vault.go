@@ -60,7 +60,7 @@ func (vt *Vault) Put(ctx context.Context, s Write) error {
 	if err != nil {
 		return err
 	}
-	sealed.Ref, sealed.Stack = s.Ref, s.Stack
+	sealed.Ref, sealed.Stack, sealed.SetAt = s.Ref, s.Stack, vt.setTime()
 	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref { // A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}
 		if _, err := vt.Propose(ctx, state.Command{Actor: s.Actor, Items: []state.Item{former}}); err != nil {
@@ -128,3 +128,22 @@ func (vt *Vault) OpenJSON(secret string, into any) error {
 
 // Open unseals a secret. The caller owns the bytes.
 func (vt *Vault) Open(s state.Secret) ([]byte, error) { return vt.cfg.Key.Open(s, vt.cfg.ID) }
+
+// setAtFormat is the first log format with Secret.SetAt.
+const setAtFormat = 5
+
+// setTime returns SetAt for a new value.
+func (vt *Vault) setTime() time.Time {
+	if vt.View().Format < setAtFormat {
+		return time.Time{}
+	}
+	return vt.Now().Log
+}
+
+// preservedSetTime returns SetAt for rewriting an entry without changing its value.
+func preservedSetTime(v *state.View, e state.Entry[state.Secret]) time.Time {
+	if v.Format >= setAtFormat && e.Value.SetAt.IsZero() {
+		return e.At
+	}
+	return e.Value.SetAt
+}

@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// ReasonEvicted is the reason ID for a node that its cluster no longer accepts.
+const ReasonEvicted = "node.evicted"
+
+// Conditions returns the problems that affect this node's view of all stacks. See
+// [api.ConditionReporter].
+func (n *Node) Conditions() []state.Reason {
+	if why := n.member.Eviction(); why != "" {
+		return []state.Reason{{ID: ReasonEvicted, Message: why}}
+	}
+	return nil
+}
+
+// noQuorumError explains a missing leader, naming the voters that this node cannot reach.
+func (n *Node) noQuorumError() error {
+	_, voters := n.Voters()
+	var down []string
+	for _, id := range n.Silent() {
+		if slices.Contains(voters, id) {
+			e, _ := n.View().Nodes.Get(id)
+			down = append(down, cmp.Or(e.Value.Name, id))
+		}
+	}
+	if len(down) == 0 || len(voters)-len(down) > len(voters)/2 {
+		return api.NoQuorumf("no quorum: the cluster has no leader; try again in a moment, or check the servers with `gitopsctl node ls`")
+	}
+	slices.Sort(down)
+	return api.NoQuorumf("no quorum: %s unreachable; bring a majority of the servers back, or see `gitopsd recover --help`", strings.Join(down, ", "))
+}
