@@ -149,3 +149,8 @@ func (n *Node) TestSource(ctx context.Context, s api.SourceSpec) (api.SourceRepo
 	}
 	return n.reviewer.TestSource(ctx, s)
 }
+
+// AuthorizeNode checks whether another node may call an API route. See [api.NodeAuthorizer].
+func (n *Node) AuthorizeNode(node, pattern string) error {
+	return membership.AuthorizeRoute(n.View(), node, pattern)
+}

@@ -242,9 +242,31 @@ func (m *machine) present(to *machine, token trust.Token, change func(*Facts)) (
 // join is a machine that joins by another one, and has the log when it is returned.
 func (m *machine) join(name string, role state.Role) *machine {
 	m.w.t.Helper()
+	return m.joinWith(name, m.word(role))
+}
+
+func (m *machine) joinRestricted(name string) *machine {
+	m.w.t.Helper()
+	token, err := trust.ParseToken(string(m.do(api.Operation{Kind: api.OpTokenCreate, Restricted: true}).Secret))
+	if err != nil {
+		m.w.t.Fatal(err)
+	}
+	return m.joinWith(name, token)
+}
+
+// put commits changes directly.
+func (m *machine) put(changes ...state.Change) {
+	m.w.t.Helper()
+	if _, err := m.propose(m.w.t.Context(), state.Command{Items: []state.Item{changes}}); err != nil {
+		m.w.t.Fatal(err)
+	}
+}
+
+func (m *machine) joinWith(name string, token trust.Token) *machine {
+	m.w.t.Helper()
 	j := m.w.machine(name)
 	var err error
-	if j.held, err = j.present(m, m.word(role), nil); err != nil {
+	if j.held, err = j.present(m, token, nil); err != nil {
 		m.w.t.Fatal(err)
 	}
 	j.start()

@@ -109,6 +109,7 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 	if err != nil {
 		return no, nil, err
 	}
+	node.Restricted = e.Value.Restricted
 	// Rewriting the cluster object serializes joins across servers, which keeps names, addresses and blocks unique.
 	cl, _ := v.Clusters.Get("cluster")
 	used := e.Value

@@ -18,6 +18,11 @@ func (m *Manager) CheckProposal(ctx context.Context, from string, cmd *state.Com
 	if !ok {
 		return api.Deniedf("", "node %s is not a cluster member", from)
 	}
+	if e.Value.Restricted {
+		if err := restrictCommand(v, from, cmd); err != nil {
+			return err
+		}
+	}
 	for _, item := range cmd.Items {
 		for i := range item {
 			item[i] = rebaseAddressChange(e, from, item[i])
@@ -118,4 +123,9 @@ func (m *Manager) isReachableAt(ctx context.Context, id, address string) bool {
 func copyProtectedFields(record *state.Node, was state.Node) {
 	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name // Fixed when the node joins.
 	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone            // Set by operators and the leader.
+	record.Restricted = was.Restricted
+	if was.Restricted {
+		// Placement constraints match these, so changing them could attract tasks and their secrets.
+		record.Hostname, record.EngineLabels = was.Hostname, was.EngineLabels
+	}
 }

@@ -14,6 +14,9 @@ import (
 
 // NewToken prepares a single-use join token and returns its secret form, which is stored nowhere.
 func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
+	if op.Restricted && l.View().Format < restrictedFormat {
+		return Change{}, "", api.Conflictf("restricted workers need a newer gitopsd on every node; upgrade all nodes first (see `gitopsctl node ls`)")
+	}
 	ca, err := l.CA(l.View())
 	if err != nil {
 		return Change{}, "", err
@@ -23,8 +26,12 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	if err != nil {
 		return Change{}, "", err
 	}
-	stored := state.Token{Hash: record.Hash, Role: role, Made: now, Expires: record.Expires.UTC(), By: op.Actor}
-	message := fmt.Sprintf("one node can join as a %s until %s with token %s", role, stored.Expires.Format(time.RFC3339), token.ID())
+	stored := state.Token{Hash: record.Hash, Role: role, Made: now, Expires: record.Expires.UTC(), By: op.Actor, Restricted: op.Restricted}
+	kind := string(role)
+	if op.Restricted {
+		kind = "restricted " + kind
+	}
+	message := fmt.Sprintf("one node can join as a %s until %s with token %s", kind, stored.Expires.Format(time.RFC3339), token.ID())
 	return Change{Message: message, Item: state.Item{state.Put(token.ID(), 0, stored)}}, api.Word(token.Word()), nil
 }
 

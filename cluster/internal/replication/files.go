@@ -174,7 +174,10 @@ func (f *Files) Expand(digests []string) map[string]bool {
 }
 
 // Blob opens a local file for a peer. See [api.Peers].
-func (f *Files) Blob(_ context.Context, digest string) (io.ReadCloser, error) {
+func (f *Files) Blob(ctx context.Context, digest string) (io.ReadCloser, error) {
+	if err := f.authorizeBlob(ctx, digest); err != nil {
+		return nil, err
+	}
 	r, err := f.cfg.Blobs.Open(digest)
 	if errors.Is(err, blob.ErrMissing) {
 		return nil, fmt.Errorf("%w: %w", err, fs.ErrNotExist)

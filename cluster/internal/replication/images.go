@@ -39,6 +39,9 @@ func NewImages(s control.State, cfg Config) *Images { return &Images{State: s, c
 
 // Image returns the digest of a local image. See [api.Peers].
 func (im *Images) Image(ctx context.Context, ref, platform string) (string, error) {
+	if err := im.authorizeImage(ctx, ref); err != nil {
+		return "", err
+	}
 	img, err := im.cfg.LocalImages.Local(ctx, ref, platform)
 	if errors.Is(err, worker.ErrNotFound) {
 		return "", fmt.Errorf("%w: %w", err, fs.ErrNotExist)
@@ -81,7 +84,9 @@ func (im *Images) findHolders(ctx context.Context, ref, platform string) []holde
 	answers := make(chan holder)
 	asked := 0
 	for id, e := range im.View().Nodes.All() {
-		if id == im.cfg.ID || e.Value.Gone != nil || e.Value.Joining() {
+		isUp := e.Value.Gone == nil && !e.Value.Joining()
+		// A restricted worker must not supply code to other nodes.
+		if id == im.cfg.ID || !isUp || e.Value.Restricted {
 			continue
 		}
 		c, err := im.cfg.Peers.Client(id)

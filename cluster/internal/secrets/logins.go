@@ -2,6 +2,8 @@ package secrets
 
 import (
 	"encoding/json"
+	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/seal"
@@ -44,4 +46,20 @@ func (vt *Vault) SealJSON(name string, value any) (state.Secret, error) {
 	sealed, err := seal.Seal(name, b, vt.Recipients(name))
 	sealed.SetAt = vt.setTime()
 	return sealed, err
+}
+
+// loginsFor returns the secret names under which the login for an image's registry may be stored.
+func loginsFor(image string) []string {
+	host, _, hasPath := strings.Cut(image, "/")
+	isHost := strings.ContainsAny(host, ".:") || host == "localhost"
+	if name := api.LoginPrefix + host; hasPath && isHost && !slices.Contains(dockerHubLogins, name) {
+		return []string{name}
+	}
+	return dockerHubLogins
+}
+
+var dockerHubLogins = []string{
+	api.LoginPrefix + "docker.io",
+	api.LoginPrefix + "index.docker.io",
+	api.LoginPrefix + "registry-1.docker.io",
 }

@@ -53,6 +53,7 @@ func indexRecipients(v *state.View) recipientIndex {
 func usedBySpec(v *state.View, spec string) (keys []string) {
 	e, _ := v.Specs.Get(spec)
 	for i := range e.Value.Service.Containers {
+		keys = append(keys, loginsFor(e.Value.Service.Containers[i].Image)...)
 		for _, s := range e.Value.Service.Containers[i].Secrets {
 			key, _, _ := v.SecretOf(s)
 			keys = append(keys, key, s.Secret)
@@ -82,7 +83,8 @@ func ServiceUsing(v *state.View, secret string) string {
 
 // IsAlwaysRecipient reports whether a node may open a secret regardless of its tasks.
 func IsAlwaysRecipient(name string, n state.Node) bool {
-	return n.Role != state.RoleWorker || name == GossipKeys || strings.HasPrefix(name, api.LoginPrefix)
+	isSharedLogin := strings.HasPrefix(name, api.LoginPrefix) && !n.Restricted
+	return n.Role != state.RoleWorker || name == GossipKeys || isSharedLogin
 }
 
 // of returns the public keys of a secret's recipients by node ID.
