@@ -150,8 +150,8 @@ func TestBackupToTheSameCluster(t *testing.T) {
 	far := a.join("far", state.RoleWorker)
 	person := newPerson(t)
 	file := a.backup(t, person)
-	a.do(label("far", "lost", "yes")) // after the backup
-	far.until("it has the label", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels["lost"] == "yes" })
+	a.do(label("far", "later", "yes")) // after the backup
+	far.until("it has the label", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels["later"] == "yes" })
 	a.stop()
 	b.stop()
 
@@ -162,9 +162,9 @@ func TestBackupToTheSameCluster(t *testing.T) {
 	z.start()
 	z.leads()
 	z.do(label("far", "kept", "yes"))
-	far.until("the worker follows, with what was restored", func(v *state.View) bool {
+	far.until("the worker follows, and keeps what changed after the backup", func(v *state.View) bool {
 		e, _ := v.Nodes.Get(far.id())
-		return e.Value.Labels["kept"] == "yes" && e.Value.Labels["lost"] == ""
+		return e.Value.Labels["kept"] == "yes" && e.Value.Labels["later"] == "yes"
 	})
 	z.hears(far.id(), gossip.Here)
 	z.until("the worker is not gone", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Gone == nil })
@@ -276,7 +276,7 @@ func TestTheSameBackupTwice(t *testing.T) {
 		m.do(label("far", name, "yes"))
 		far.until("the worker follows "+name, func(v *state.View) bool {
 			l := labels(v)
-			return len(l) == 2 && l["by"] == name && l[name] == "yes"
+			return l["y"] == "yes" && l["by"] == name && l[name] == "yes"
 		})
 		far.until("it has the facts of "+name, func(v *state.View) bool { return v.Index == m.View().Index && v.Hash() == m.View().Hash() })
 		m.stop()

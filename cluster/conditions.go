@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,6 +18,9 @@ const ReasonEvicted = "node.evicted"
 func (n *Node) Conditions() []state.Reason {
 	if why := n.member.Eviction(); why != "" {
 		return []state.Reason{{ID: ReasonEvicted, Message: why}}
+	}
+	if why, paused := recovery.Pending(n.View()); paused {
+		return []state.Reason{why}
 	}
 	return nil
 }

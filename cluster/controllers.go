@@ -28,11 +28,12 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("scheduler", l.runDecisionLoop),
 		control.OnLeader("admission", l.admission.Run),
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
-		control.OnLeader("measurement", l.meter.RunLeader),
+		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),
+		control.OnLeader("restore", l.restore.Run),
 	}
 	if l.cfg.Member != nil {
 		list = append(list,
-			control.OnLeader("raft-config", l.members.RunRaftConfig),
+			control.OnLeader("raft-config", l.restore.After(l.members.RunRaftConfig)),
 			control.OnLeader("keys", l.members.RunKeys),
 		)
 	}

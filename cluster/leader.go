@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -22,6 +23,7 @@ type leader struct {
 	electedAt time.Time // log time
 	admission *admission.Pipeline
 	members   *membership.Leader
+	restore   *recovery.Resumer
 
 	decided uint64               // index up to which all stacks were decided
 	wakes   map[string]time.Time // log time at which each stack is due again
@@ -35,6 +37,7 @@ func newLeader(n *Node, term uint64) *leader {
 	l := &leader{Node: n, term: term, electedAt: n.cfg.Store.Now(), wakes: map[string]time.Time{}}
 	l.admission = n.reviewer.NewPipeline(l)
 	l.members = &membership.Leader{Manager: n.member, Leader: l}
+	l.restore = n.recovery.NewResumer(l, l.admission.ReloadAll)
 	return l
 }
 
@@ -120,7 +123,7 @@ func (l *leader) bootstrap(ctx context.Context) error {
 		items = append(items, state.Item{state.Put("cluster", e.Version, c)})
 	}
 	if item := l.member.RecordUpdate(v); len(item) > 0 {
-		items = append(items, item)
+		items = append(items, append(item, recovery.RenamePredecessor(v, l.cfg.ID, l.cfg.Record.Name)...))
 	}
 	if len(items) > 0 {
 		if _, err := l.propose(ctx, state.Command{Term: l.term, Actor: "node/" + l.cfg.ID, Items: items}); err != nil {

@@ -35,10 +35,7 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 			return err
 		}
 		view := l.View()
-		moved, err := l.recordLiveness(ctx, view)
-		if err == nil && !moved {
-			moved, err = l.decideStacks(ctx, view)
-		}
+		moved, err := l.decide(ctx, view)
 		if err != nil {
 			return err
 		}
@@ -70,6 +67,17 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 			}
 		}
 	}
+}
+
+// decide makes one round of decisions and reports whether it proposed anything.
+func (l *leader) decide(ctx context.Context, view *state.View) (bool, error) {
+	if l.restore.IsPaused() {
+		return false, nil
+	}
+	if moved, err := l.recordLiveness(ctx, view); moved || err != nil {
+		return moved, err
+	}
+	return l.decideStacks(ctx, view)
 }
 
 // recordLiveness commits the node failures and returns that gossip detected. It reports whether it
@@ -153,6 +161,9 @@ func (l *leader) nextWake() time.Duration {
 
 // collectGarbage deletes unreferenced objects and old checkouts.
 func (l *leader) collectGarbage(ctx context.Context) error {
+	if l.restore.IsPaused() {
+		return nil
+	}
 	view := l.View()
 	plan := reconcile.Collect(view)
 	plan.Items = append(plan.Items, l.members.CollectExpired(view)...)

@@ -41,6 +41,7 @@ type world struct {
 	log    *slog.Logger
 
 	controllers []control.Controller
+	noWorkers   bool // workers never start, so the test reports for the tasks
 	inMemory    bool // the disks: one can't stand for those of a hundred machines
 
 	mu     sync.Mutex
@@ -329,7 +330,7 @@ func (m *machine) start() {
 		},
 	}
 	m.Node = New(cfg, worker.Config{
-		Node: id, Cluster: cl.ID, Runtime: idle{}, Images: m.images, Network: unwired{}, Logger: m.w.log,
+		Node: id, Cluster: cl.ID, Runtime: idle{}, Inspector: noStats{}, Images: m.images, Network: unwired{blocked: m.w.noWorkers}, Logger: m.w.log,
 		DataRoot: record.DataRoot, RunDir: m.run, LogDir: filepath.Join(m.dir, "logs"), CgroupParent: "/test", Domain: "test",
 	})
 	server := api.NewServer(api.Config{Version: "1.0.0", Node: id, Backend: m.Node, Live: m.Node, Planner: m.Node, Peers: m.Node, Now: m.clock, Log: m.w.log})
@@ -432,9 +433,18 @@ func (idle) Watch(ctx context.Context, changed func(worker.Event)) error {
 }
 
 // unwired is a network without links, but for one that somebody else made.
-type unwired struct{ worker.Network }
+type unwired struct {
+	worker.Network
+	blocked bool
+}
 
-func (unwired) Prepare(context.Context) (network.Neighbours, error) { return network.Neighbours{}, nil }
+func (u unwired) Prepare(ctx context.Context) (network.Neighbours, error) {
+	if u.blocked {
+		<-ctx.Done()
+	}
+	return network.Neighbours{}, ctx.Err()
+}
+
 func (unwired) List(context.Context) (network.State, error) {
 	return network.State{Strangers: []network.Stranger{{Network: "shop_default", Link: "veth7"}}}, nil
 }
@@ -455,4 +465,10 @@ func end(all ...*machine) {
 		g.Go(m.stop)
 	}
 	g.Wait()
+}
+
+type noStats struct{ worker.Inspector }
+
+func (noStats) Stats(context.Context, string) (worker.Stats, error) {
+	return worker.Stats{}, worker.ErrNotFound
 }

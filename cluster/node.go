@@ -117,7 +117,8 @@ func New(cfg Config, w worker.Config) *Node {
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
 	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
-	n.recovery = recovery.New(s, recovery.Config{ID: cfg.ID, Version: cfg.Version, Key: cfg.Key, Blobs: cfg.Blobs, Files: n.files, Consistent: n.Consistent, Logger: n.log})
+	n.recovery = recovery.New(s, recovery.Config{ID: cfg.ID, Version: cfg.Version, Key: cfg.Key, Blobs: cfg.Blobs, Files: n.files, Secrets: n.secrets, Dial: n.member.DialReplica, ResolveTip: n.reviewer.ResolveTip, Checkpoint: cfg.Store.Checkpoint, Consistent: n.Consistent, Logger: n.log})
+	n.member.ServeReplica = n.recovery.ServeReplica
 	return n
 }
 

@@ -66,11 +66,12 @@ var handlers = map[api.OperationKind]handler{
 	api.OpNodeConfirmGone: inLoop((*leader).confirmGone),
 	api.OpNodeRemove:      membershipHandler((*membership.Leader).RemoveNode),
 
-	api.OpAccessCreate: inLoop((*leader).changeAccess),
-	api.OpAccessRemove: inLoop((*leader).changeAccess),
-	api.OpTokenCreate:  (*Node).createToken,
-	api.OpTokenRemove:  membershipHandler((*membership.Leader).RemoveToken),
-	api.OpRotate:       membershipHandler((*membership.Leader).Rotate),
+	api.OpRestoreApprove: (*Node).approveRestore,
+	api.OpAccessCreate:   inLoop((*leader).changeAccess),
+	api.OpAccessRemove:   inLoop((*leader).changeAccess),
+	api.OpTokenCreate:    (*Node).createToken,
+	api.OpTokenRemove:    membershipHandler((*membership.Leader).RemoveToken),
+	api.OpRotate:         membershipHandler((*membership.Leader).Rotate),
 }
 
 // Operate executes a user's operation. It retries across a leader change; the request ID ensures
@@ -148,6 +149,9 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	handle, ok := handlers[op.Kind]
 	if !ok {
 		return api.Result{}, api.Invalidf("unsupported operation %q; upgrade gitopsd on the leader", op.Kind)
+	}
+	if err := n.awaitRestore(ctx, op.Kind); err != nil {
+		return api.Result{}, err
 	}
 	return handle(n, ctx, op)
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -635,5 +637,11 @@ func TestLoopWhileARepositoryIsSilent(t *testing.T) {
 	}
 	if err := r.runInLeaderLoop(ctx, func(*leader) error { return nil }); err != nil {
 		t.Errorf("the loop hangs: %v", err)
+	}
+}
+
+func TestEveryOperationHasAHandler(t *testing.T) {
+	if got, want := slices.Sorted(maps.Keys(handlers)), slices.Sorted(slices.Values(api.OperationKinds())); !slices.Equal(got, want) {
+		t.Errorf("handlers exist for %v, want %v", got, want)
 	}
 }

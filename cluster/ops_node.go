@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -27,6 +28,12 @@ func (l *leader) confirmGone(ctx context.Context, op api.Operation) (api.Result,
 	id, err := api.FindGone(v, op.Node)
 	if err != nil {
 		return api.Result{}, err
+	}
+	// The name of a live node may mean the lost node that it replaced.
+	if e, _ := v.Nodes.Get(id); e.Value.Gone == nil {
+		if old, err := api.FindNode(v, op.Node+recovery.PredecessorSuffix); err == nil {
+			id = old
+		}
 	}
 	item, message, err := reconcile.ConfirmGone(v, id)
 	if err != nil {

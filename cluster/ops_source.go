@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -159,7 +160,7 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 	next := src.Source
 	var sealed state.Secret
 	if src.Credentials != (Credentials{}) {
-		next.Auth = ".source/" + src.Name // the dot avoids collisions with stack secrets
+		next.Auth = secrets.SourcePrefix + src.Name
 		var err error
 		if sealed, err = l.secrets.SealJSON(next.Auth, src.Credentials); err != nil {
 			return err

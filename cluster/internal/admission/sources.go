@@ -196,3 +196,9 @@ func (p *Pipeline) RecordError(ctx context.Context, source string, cause error) 
 	}
 	return p.ProposePlan(ctx, &plan, p.View())
 }
+
+// ReloadAll has every source admitted again. It must run in the decision loop.
+func (p *Pipeline) ReloadAll() {
+	clear(p.revisions)
+	p.cfg.Sources.Trigger("")
+}

@@ -68,3 +68,13 @@ func (m *Manager) raftAddress(id, address string) string {
 	}
 	return address
 }
+
+// DialReplica connects to a node with [ProtoReplica], waiting for this node's port to open.
+func (m *Manager) DialReplica(ctx context.Context, id, address string) (net.Conn, error) {
+	select {
+	case <-m.portOpened:
+		return m.Port().Dial(ctx, ProtoReplica, address, id)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}

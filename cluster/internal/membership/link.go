@@ -11,9 +11,10 @@ import (
 
 // Protocols of the cluster port, in addition to those of package trust.
 const (
-	ProtoRaft = "gitopsd-raft/1" // Raft replication
-	ProtoNode = "gitopsd-node/1" // the API between nodes
-	ProtoAPI  = "gitopsd-api/1"  // the API for clients with an access token
+	ProtoRaft    = "gitopsd-raft/1"    // Raft replication
+	ProtoNode    = "gitopsd-node/1"    // the API between nodes
+	ProtoAPI     = "gitopsd-api/1"     // the API for clients with an access token
+	ProtoReplica = "gitopsd-replica/1" // a restored server reads the state of a surviving node
 )
 
 // Routes returns the protocols of the port and the roles that may use them.
@@ -21,6 +22,7 @@ func Routes() []trust.Route {
 	return append(trust.JoinRoutes(),
 		trust.Route{Proto: ProtoRaft, From: []trust.Role{trust.RoleServer}}, // workers only receive entries
 		trust.Route{Proto: ProtoNode, From: []trust.Role{trust.RoleServer, trust.RoleWorker}},
+		trust.Route{Proto: ProtoReplica, From: []trust.Role{trust.RoleServer}},
 		trust.Route{Proto: ProtoAPI})
 }
 

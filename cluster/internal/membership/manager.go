@@ -85,6 +85,8 @@ type Manager struct {
 	Member
 	// ServeAPI serves the API on a listener. It must be set before Run.
 	ServeAPI func(context.Context, net.Listener, func(net.Conn) api.Caller) error
+	// ServeReplica serves [ProtoReplica]. It must be set before Run.
+	ServeReplica func(context.Context, net.Listener) error
 
 	cfg           Config
 	admitLock     chan struct{} // serializes joins, which all change the same objects
@@ -233,6 +235,7 @@ func (m *Manager) servePort(ctx context.Context, l net.Listener) error {
 	close(m.portOpened)
 	g.Go(func() error { return m.ServeAPI(ctx, port.Listener(ProtoNode), api.Remote) })
 	g.Go(func() error { return m.ServeAPI(ctx, port.Listener(ProtoAPI), api.Remote) })
+	g.Go(func() error { return m.ServeReplica(ctx, port.Listener(ProtoReplica)) })
 	if m.isServer() {
 		g.Go(func() error {
 			r := &trust.Registrar{Port: port, Backend: Registrar{m}, Seal: m.sealCertificate, Version: m.cfg.Version, Now: m.cfg.Now, Logger: m.cfg.Logger}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 
@@ -13,9 +14,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/replication"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Config holds the dependencies of a [Service].
@@ -25,6 +28,13 @@ type Config struct {
 	Key     *seal.Key
 	Blobs   *blob.Store
 	Files   *replication.Files
+	Secrets *secrets.Vault
+	// Dial opens a connection to the [Service.ServeReplica] of a node.
+	Dial func(ctx context.Context, id, address string) (net.Conn, error)
+	// ResolveTip returns the latest commit of a source.
+	ResolveTip func(context.Context, state.Source) (manifest.Revision, error)
+	// Checkpoint takes a Raft snapshot.
+	Checkpoint func() error
 	// Consistent waits until the local view has all committed entries.
 	Consistent func(context.Context) error
 	Logger     *slog.Logger

@@ -7,6 +7,10 @@
 // [Restore] starts from a backup on a new node. By default it creates a new cluster with its own
 // ID, CA and gossip key, which cannot disturb the original. Restoring the same cluster keeps them,
 // so that surviving nodes rejoin.
+//
+// Those nodes may run newer releases than the backup, and their replicas record that. The restored
+// leader therefore starts paused: it neither schedules nor replicates to them, so they keep running
+// from their own state. A [Resumer] reads their replicas, adopts the newest and ends the pause.
 package recovery
 
 import (

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -67,9 +68,12 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	for _, e := range v.Nodes.All() {
 		out.Nodes = append(out.Nodes, e.Value.Name)
 	}
-	items := []state.Item{{state.Set(state.EventKey(v.At, 0), state.Event{Time: to.Now.UTC(), Kind: "restore", Actor: "root", From: to.Log.ID, Reason: state.Reason{
-		ID: control.ReasonByOperator, Message: fmt.Sprintf("restored the backup of cluster %s created by %s at %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339)),
-	}})}}
+	why := state.Reason{ID: control.ReasonByOperator, Message: fmt.Sprintf("restored the backup of cluster %s created by %s at %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339))}
+	if to.Cluster == "" {
+		why.ID = ReasonPending
+		why.Message += "; scheduling is paused while the surviving nodes are checked"
+	}
+	items := []state.Item{restoreEvent(reconcile.Now{Log: v.At, Wall: to.Now}, "root", to.Log.ID, why)}
 	for id, e := range v.Tokens.All() { // join tokens do not survive a restore
 		items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 	}
@@ -135,3 +139,34 @@ func cancelVolumeRemovals(v *state.View) state.Item {
 
 // removedRetention is how long the names of the old cluster's nodes are remembered.
 const removedRetention = 90 * 24 * time.Hour
+
+// PredecessorSuffix is appended to the name of a lost node when a restored server takes that name.
+const PredecessorSuffix = "-old"
+
+// RenamePredecessor returns the changes that keep node names unique when a restored server
+// registers for the first time.
+func RenamePredecessor(v *state.View, self, name string) state.Item {
+	if v.Nodes.Ref(self) != nil {
+		return nil
+	}
+	taken := map[string]bool{}
+	for _, e := range v.Nodes.All() {
+		taken[e.Value.Name] = true
+	}
+	var item state.Item
+	for id, e := range v.Nodes.All() {
+		if e.Value.Name == name {
+			item = append(item, state.Put(id, e.Version, withUniqueName(e.Value, taken)))
+		}
+	}
+	return item
+}
+
+func withUniqueName(n state.Node, taken map[string]bool) state.Node {
+	for taken[n.Name] {
+		n.Hostname = cmp.Or(n.Hostname, n.Name) // placement constraints keep matching
+		n.Name += PredecessorSuffix
+	}
+	taken[n.Name] = true
+	return n
+}

@@ -22,6 +22,7 @@ import (
 
 // Names of the cluster's own secrets. No stack's secret starts with a dot.
 const (
+	SourcePrefix  = ".source/" // credentials by source name
 	ClusterPrefix = ".cluster/"
 	CAKey         = ClusterPrefix + "ca"     // private key of the newest root, for servers
 	GossipKeys    = ClusterPrefix + "gossip" // gossip keyring, for all nodes
