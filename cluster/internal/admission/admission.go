@@ -73,11 +73,12 @@ func (rv *Reviewer) UseLocalPolicy() { rv.engine.Store(rv.cfg.Policy) }
 type Pipeline struct {
 	*Reviewer
 	control.Leader
-	revisions    map[string]*revision // latest reviewed revision by source
-	watched      []Source             // last argument of Sources.Follow
-	watchedIndex uint64               // index up to which source changes were applied to watched
-	reviewedAt   time.Time            // last review of all stacks; zero before the first in this term
-	reviewFailed bool                 // that review did not finish and must be repeated
+	revisions    map[string]*revision   // latest reviewed revision by source
+	accepted     map[string]*acceptance // by source
+	watched      []Source               // last argument of Sources.Follow
+	watchedIndex uint64                 // index up to which source changes were applied to watched
+	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
+	reviewFailed bool                   // that review did not finish and must be repeated
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -86,7 +87,7 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 	if s, ok := PolicySource(rv.View()); ok && rv.PolicyHash() != s.PolicyHash {
 		rv.engine.Store(nil)
 	}
-	return &Pipeline{Reviewer: rv, Leader: leader, revisions: map[string]*revision{}}
+	return &Pipeline{Reviewer: rv, Leader: leader, revisions: map[string]*revision{}, accepted: map[string]*acceptance{}}
 }
 
 // Run is the controller that loads the policy and then admits new commits.

@@ -85,8 +85,11 @@ func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in,
 	stacks := map[imageQuery][]string{} // stacks that need each lookup
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
+		if !engine.ReadsImages(st) {
+			continue
+		}
 		in.images[st.Name] = map[string]imageInfo{}
-		if before != nil && before.hashes[st.Name] == in.hashes[st.Name] && !before.reviews[st.Name].Deny {
+		if in.hasSameSpec(before, st.Name) && !before.reviews[st.Name].Deny {
 			maps.Copy(in.images[st.Name], before.images[st.Name])
 		}
 		_, _, unresolved := rv.imageUsers(ctx, engine, st, in.images[st.Name])
@@ -148,10 +151,14 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 	services := map[string][]string{} // by image
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
-		same := before != nil && before.hashes[st.Name] == in.hashes[st.Name]
+		same := in.hasSameSpec(before, st.Name)
 		for k := range st.Services {
 			svc := &st.Services[k]
 			key := state.ServiceKey(st.Name, svc.Name)
+			if same && len(before.platforms[key]) > 0 {
+				in.platforms[key] = before.platforms[key]
+				continue
+			}
 			known, _ := v.Specs.Get(manifest.Hash(svc))
 			if in.platforms[key] = known.Value.Platforms; same && len(known.Value.Platforms) == 0 {
 				in.platforms[key] = before.platforms[key]
@@ -190,7 +197,7 @@ func pinReviewedImages(v *state.View, in reconcile.Intake, images map[string]map
 	var items []state.Item
 	for i := range in.Bundle.Stacks {
 		st := &in.Bundle.Stacks[i]
-		if in.Reviews[st.Name].Deny {
+		if len(images[st.Name]) == 0 || in.Unchanged[st.Name] || in.Reviews[st.Name].Deny {
 			continue
 		}
 		for k := range st.Services {

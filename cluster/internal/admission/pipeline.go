@@ -19,10 +19,9 @@ import (
 type revision struct {
 	loaded  *Loaded
 	reviews map[string]reconcile.Review
-	policy  string                      // hash of the policy that reviewed it
-	applied map[string][]policy.Applied // hardening defaults by stack
-	hashes  map[string]string           // hash of each hardened stack
-	engine  *policy.Engine              // compiled policy, for a valid revision of a policy source
+	policy  string // hash of the policy that reviewed it
+	stacks  map[string]*hardenedStack
+	engine  *policy.Engine // compiled policy, for a valid revision of a policy source
 
 	images     map[string]map[string]imageInfo // registry results by stack and image reference
 	lookedUpAt time.Time
@@ -186,10 +185,13 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
 	}
+	input.Unchanged = p.accepted[source].unchangedStacks(p.View(), in, input)
+	delete(p.accepted, source)
 	for {
 		view := p.View()
 		plan := reconcile.Accept(view, input)
 		if plan.Empty() {
+			p.accepted[source] = newAcceptance(view, in, input)
 			return p.activateIfAccepted(ctx, source, in)
 		}
 		plan.Items = append(pinReviewedImages(view, input, in.images), plan.Items...)
@@ -210,6 +212,7 @@ func (p *Pipeline) Reaccept(ctx context.Context, source string) error {
 	if !ok || in == nil {
 		return nil
 	}
+	delete(p.accepted, source) // the state changed, so check every stack
 	relation := in.relation
 	if e.Value.Accepted.Commit != in.earlier {
 		var err error

@@ -76,6 +76,9 @@ func retainedWarnings(v *state.View, engine *policy.Engine, spec *manifest.Stack
 	if !ok || w.Decision != state.DecisionAccepted || w.Verdict.Policy != engine.Hash() {
 		return nil
 	}
+	if len(w.Problems) == 0 {
+		return nil
+	}
 	stored, kept := reconcile.Rendered(v, w.Release)
 	if !kept || manifest.Hash(&stored) != manifest.Hash(spec) {
 		return nil

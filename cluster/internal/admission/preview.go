@@ -93,7 +93,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		if _, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
 			continue
 		}
-		for _, a := range in.applied[st.Name] {
+		for _, a := range in.stacks[st.Name].applied {
 			out.Hardening = append(out.Hardening, api.Hardening{Stack: st.Name, Applied: a})
 		}
 	}

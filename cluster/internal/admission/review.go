@@ -3,8 +3,6 @@ package admission
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -15,15 +13,14 @@ import (
 // review hardens each stack, resolves its defaults and evaluates the revision gate. before is the
 // source's previous revision, or nil.
 func (rv *Reviewer) review(ctx context.Context, loaded *Loaded, before *revision) (*revision, error) {
-	in := &revision{loaded: loaded, applied: map[string][]policy.Applied{}, hashes: map[string]string{}}
+	in := &revision{loaded: loaded, stacks: make(map[string]*hardenedStack, len(loaded.Bundle.Stacks))}
 	for i := range loaded.Bundle.Stacks {
 		st := &loaded.Bundle.Stacks[i]
-		*st, in.applied[st.Name] = policy.Harden(*st, rv.cfg.Harden)
-		st.Services = slices.Clone(st.Services)
-		for k := range st.Services {
-			manifest.Resolve(&st.Services[k])
+		h := before.stack(st.Name)
+		if h == nil || !h.isFrom(st) {
+			h = harden(*st, rv.cfg.Harden)
 		}
-		in.hashes[st.Name] = manifest.Hash(st)
+		in.stacks[st.Name], *st = h, h.spec
 	}
 	return in, rv.reviewHardened(ctx, in, before)
 }
@@ -39,21 +36,18 @@ func (rv *Reviewer) reviewHardened(ctx context.Context, in, before *revision) er
 	return rv.evaluateStacks(ctx, in, before)
 }
 
-// evaluateStacks evaluates the revision gate. An unchanged stack without findings keeps its
-// verdict.
+// evaluateStacks evaluates the revision gate for the stacks that need a new verdict.
 func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) error {
 	engine, err := rv.activePolicy()
 	if err != nil {
 		return err
 	}
-	in.reviews, in.policy, in.unresolved = map[string]reconcile.Review{}, engine.Hash(), false
+	in.reviews, in.policy, in.unresolved = make(map[string]reconcile.Review, len(in.stacks)), engine.Hash(), false
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
-		if before != nil && before.policy == in.policy && before.hashes[st.Name] == in.hashes[st.Name] && maps.Equal(before.images[st.Name], in.images[st.Name]) {
-			if r, known := before.reviews[st.Name]; known && !r.Deny && len(r.Findings) == 0 && r.Until.IsZero() {
-				in.reviews[st.Name] = r
-				continue
-			}
+		if in.canReuseVerdict(before, st.Name) {
+			in.reviews[st.Name] = before.reviews[st.Name]
+			continue
 		}
 		images := in.images[st.Name]
 		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: *st}, images); err != nil {

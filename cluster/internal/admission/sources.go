@@ -62,6 +62,8 @@ type Sources interface {
 	Trigger(source string)
 	// Load fetches, verifies and renders a revision. Without a commit it resolves the ref, by default
 	// the followed one. For a policy source it reads the policy and reports errors in the Bundle.
+	// Two stacks may share an Origins map only if their services are equal: admission recognizes
+	// a cached rendering by it.
 	Load(ctx context.Context, src Source, rev manifest.Revision) (*Loaded, error)
 	// Newest resolves the tip of a source without fetching it.
 	Newest(ctx context.Context, src Source) (manifest.Revision, error)
@@ -161,7 +163,10 @@ func (p *Pipeline) updateWatches() error {
 }
 
 // Forget drops the cached revision of a source. It must run in the decision loop.
-func (p *Pipeline) Forget(source string) { delete(p.revisions, source) }
+func (p *Pipeline) Forget(source string) {
+	delete(p.revisions, source)
+	delete(p.accepted, source)
+}
 
 // Reload has a source fetched and verified again after it was rewritten. It must run in the
 // decision loop.
@@ -200,5 +205,6 @@ func (p *Pipeline) RecordError(ctx context.Context, source string, cause error) 
 // ReloadAll has every source admitted again. It must run in the decision loop.
 func (p *Pipeline) ReloadAll() {
 	clear(p.revisions)
+	clear(p.accepted)
 	p.cfg.Sources.Trigger("")
 }

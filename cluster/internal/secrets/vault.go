@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -38,7 +39,8 @@ type Config struct {
 // Vault reads and writes secrets with one node's key. It is safe for concurrent use.
 type Vault struct {
 	control.State
-	cfg Config
+	cfg    Config
+	hasher atomic.Pointer[seal.Hasher] // opened on first use; the hash key never changes
 }
 
 // New returns the vault of a node.
@@ -95,6 +97,9 @@ const hashKeyTimeout = 10 * time.Second
 
 // Ref returns the keyed hash of a secret's value. In a new cluster it waits for the hash key.
 func (vt *Vault) Ref(ctx context.Context, name string, value []byte) (string, error) {
+	if h := vt.hasher.Load(); h != nil {
+		return h.Ref(name, value), nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, hashKeyTimeout)
 	defer cancel()
 	view := vt.View()
@@ -111,6 +116,7 @@ func (vt *Vault) Ref(ctx context.Context, name string, value []byte) (string, er
 	if err != nil {
 		return "", err
 	}
+	vt.hasher.Store(h)
 	return h.Ref(name, value), nil
 }
 
