@@ -304,7 +304,7 @@ func TestBubbleStolenAuthority(t *testing.T) {
 			began := time.Now()
 			res := d.do(api.Operation{Kind: api.OpRotate, What: api.RotateAuthority, Force: true})
 			t.Logf("after %s: %s", time.Since(began), res.Message)
-			if !strings.HasSuffix(res.Message, "have them join again: e") {
+			if !strings.HasSuffix(res.Message, "join them again: e") {
 				t.Errorf("the answer does not end with who was away: %s", res.Message)
 			}
 			thief, err := stolen.Enroll(c.id(), trust.RoleServer, w.wall())
@@ -352,7 +352,7 @@ func TestBubbleStolenAuthority(t *testing.T) {
 				}
 			}
 		}
-		outside(e, "the cluster's authority was replaced while this node was away")
+		outside(e, "the cluster's CA was replaced while this node was offline")
 		d.cut(true)
 		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "d", Force: true})
 		time.Sleep(time.Minute)
@@ -385,7 +385,7 @@ func TestBubbleAuthorityInSteps(t *testing.T) {
 		}
 
 		replace.ID = "2"
-		if _, err := a.operateWithRetry(t.Context(), replace); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "no new authority was made") {
+		if _, err := a.operateWithRetry(t.Context(), replace); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "no CA rotation is in progress") {
 			t.Errorf("an end without a beginning, as by an older gitopsd: %v", err)
 		}
 		stolen, err := a.member.CA(a.View())
@@ -411,7 +411,7 @@ func TestBubbleAuthorityInSteps(t *testing.T) {
 				t.Errorf("who has the stolen key and was quicker than b has a new certificate of b: %v, %v", id, err)
 			}
 		})
-		if _, err := a.operateWithRetry(t.Context(), replace); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "no certificate of the new authority yet") || len(roots()) != 2 {
+		if _, err := a.operateWithRetry(t.Context(), replace); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "no new certificate yet") || len(roots()) != 2 {
 			t.Errorf("the end comes before b has a new certificate: %v", err)
 		}
 		forged := trust.Peer{Node: b.id(), Root: once[0]}
@@ -421,7 +421,7 @@ func TestBubbleAuthorityInSteps(t *testing.T) {
 		b.cut(false)
 		a.until("b has a new certificate", func(v *state.View) bool { up, _, err := membership.Unrenewed(v); return err == nil && len(up) == 0 })
 		_, err = (membership.Registrar{Manager: a.member}).Member(t.Context(), forged)
-		refused(t, "an old certificate of b", err, trust.CodeOtherCluster, "other hands")
+		refused(t, "an old certificate of b", err, trust.CodeOtherCluster, "compromised CA key")
 	})
 }
 
@@ -453,7 +453,7 @@ func TestBubbleLeaderIsSilent(t *testing.T) {
 		hearEachOther(a, b, c)
 		token := a.word(state.RoleWorker)
 		a.cut(true)
-		if err := b.Consistent(t.Context()); api.KindOf(err) != api.NoQuorum || !strings.Contains(err.Error(), "the node that leads does not answer") {
+		if err := b.Consistent(t.Context()); api.KindOf(err) != api.NoQuorum || !strings.Contains(err.Error(), "the leader is not responding") {
 			t.Errorf("a read: %v", err)
 		}
 		b.until("another one leads", func(*state.View) bool { id, _, ok := b.cfg.Store.Leader(); return ok && id != a.id() })
@@ -499,7 +499,7 @@ func TestBubbleNobodyReachesIt(t *testing.T) {
 		w.net.Cut(a.address, b.address)
 		b.start()
 		time.Sleep(membership.CatchUpTimeout + time.Second)
-		if !said.contain("no server reaches it") || !said.contain("others_reach_it_at="+b.at(b.port)) {
+		if !said.contain("no server can reach it") || !said.contain("others_reach_it_at="+b.at(b.port)) {
 			t.Error("it does not say that no server reaches it")
 		}
 		w.net.Mend(a.address, b.address)

@@ -427,8 +427,8 @@ func TestServerThatIsNeeded(t *testing.T) {
 	a.hears(c.id(), gossip.Here)
 	c.stop()
 	a.hears(c.id(), gossip.Left)
-	remove(a, "b", "gone first")
-	remove(b, "a", "gone first")
+	remove(a, "b", "unreachable servers first")
+	remove(b, "a", "unreachable servers first")
 	a.do(api.Operation{Kind: api.OpNodeRemove, Node: "c", Force: true})
 	votes, other := a, b
 	a.until("of two servers one votes", func(*state.View) bool {
@@ -441,7 +441,7 @@ func TestServerThatIsNeeded(t *testing.T) {
 		}
 		return true
 	})
-	remove(other, votes.name, "the only server that votes")
+	remove(other, votes.name, "the only voter")
 	other.do(label(votes.name, "x", "1"))
 }
 
@@ -453,7 +453,7 @@ func TestServerThatIsNeededByTheLog(t *testing.T) {
 		c.skew.Store(int64(3 * trust.Life))
 		time.Sleep(2 * time.Minute) // until it closes the connections whose certificates have ended, as it believes
 		remove := api.Operation{Kind: api.OpNodeRemove, ID: api.NewRequestID(), Node: "b", Force: true}
-		if _, err := a.Operate(t.Context(), remove); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "the log does not reach c") {
+		if _, err := a.Operate(t.Context(), remove); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "replication to c") {
 			t.Errorf("b is removed: %v", err)
 		}
 		c.skew.Store(0)

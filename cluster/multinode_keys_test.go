@@ -157,7 +157,7 @@ func TestAllNodesLogIn(t *testing.T) {
 		t.Errorf("after the logout: %s, %v", got, err)
 	}
 	_, err := a.Operate(t.Context(), api.Operation{Kind: api.OpRegistryLogout, ID: "again", Secret: &api.SecretValue{Name: "docker.oi"}})
-	if api.KindOf(err) != api.NotFound || !strings.Contains(err.Error(), "there is r.example:5000") {
+	if api.KindOf(err) != api.NotFound || !strings.Contains(err.Error(), "available: r.example:5000") {
 		t.Errorf("a logout of what is not there: %v", err)
 	}
 }

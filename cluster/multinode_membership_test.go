@@ -120,7 +120,7 @@ func TestMachinesThatAreRefused(t *testing.T) {
 		{"another overlay", fresh, func(f *Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
 		{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "reached"},
 		{"an address of another kind", fresh, func(f *Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
-		{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no addresses left"},
+		{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
 	} {
 		_, err := w.machine("x").present(a, c.token, c.change)
 		refused(t, c.what, err, c.code, c.word)
@@ -356,7 +356,7 @@ func TestAllWereOffForAWeek(t *testing.T) {
 		})
 	}
 	v := a.View()
-	if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "nobody led for 168h0m") {
+	if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
 		t.Errorf("the last event is %+v", last.Value)
 	}
 	if late := w.wall().Sub(api.WallTime(v, v.At)); late.Abs() > time.Minute {

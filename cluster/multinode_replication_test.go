@@ -101,7 +101,7 @@ func TestFilesComeToWhoLacksThem(t *testing.T) {
 	if got, err := os.ReadFile(filepath.Join(path, "www/index.html")); err != nil || string(got) != "<h1>hello</h1>" {
 		t.Errorf("the worker's file: %q, %v", got, err)
 	}
-	if _, err := c.files.Materialise(t.Context(), blob.Digest([]byte("nobody has it")), false, false); err == nil || !strings.Contains(err.Error(), "fetch the repository file") {
+	if _, err := c.files.Materialise(t.Context(), blob.Digest([]byte("nobody has it")), false, false); err == nil || !strings.Contains(err.Error(), "fetch repository file") {
 		t.Errorf("a file that nobody has: %v", err)
 	}
 	// A file that is lost on the leader comes from the other server.

@@ -397,7 +397,7 @@ func TestFullDiskBetweenElections(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err := r.Operate(ctx, api.Operation{Kind: api.OpSuspend, ID: api.NewRequestID(), Stack: "shop"})
 		cancel()
-		if errors.Is(err, store.ErrStorage) && strings.Contains(err.Error(), "make room") {
+		if errors.Is(err, store.ErrStorage) && strings.Contains(err.Error(), "free space") {
 			break
 		}
 		if _, leads := r.cfg.Store.Leading(); !leads || err == nil || strings.Contains(err.Error(), "try again in a moment") || time.Now().After(deadline) {
@@ -431,15 +431,15 @@ func TestPinnedAndSuspended(t *testing.T) {
 		kind api.OperationKind
 		want string
 	}{
-		{api.OpSuspend, "does not follow Git any more"},
-		{api.OpUnpin, "does not follow Git yet: suspended"},
-		{api.OpResume, "shop follows Git again"},
-		{api.OpSuspend, "does not follow Git any more"},
-		{api.OpResume, "does not follow Git yet: rolled back"},
-		{api.OpUnpin, "shop follows Git again"},
-		{api.OpSuspend, "does not follow Git any more"},
-		{api.OpResume, "does not follow Git yet: rolled back"},
-		{api.OpRetry, "shop follows Git again"},
+		{api.OpSuspend, "new commits are not applied"},
+		{api.OpUnpin, "is still not syncing from Git: suspended"},
+		{api.OpResume, "shop syncs from Git again"},
+		{api.OpSuspend, "new commits are not applied"},
+		{api.OpResume, "is still not syncing from Git: rolled back"},
+		{api.OpUnpin, "shop syncs from Git again"},
+		{api.OpSuspend, "new commits are not applied"},
+		{api.OpResume, "is still not syncing from Git: rolled back"},
+		{api.OpRetry, "shop syncs from Git again"},
 	} {
 		if step.kind == api.OpSuspend {
 			e, _ := r.View().Stacks.Get("shop")
@@ -476,7 +476,7 @@ func TestRollbackOfARollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	deployed("c1")
-	if _, err := back("2", ""); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "stays at main@sha1:c1") || !strings.Contains(err.Error(), "gitopsctl history shop") {
+	if _, err := back("2", ""); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "pinned to main@sha1:c1") || !strings.Contains(err.Error(), "gitopsctl history shop") {
 		t.Errorf("a second rollback: %v", err)
 	}
 	again := api.Operation{Kind: api.OpRollback, ID: "1", Actor: "ann", Stack: "shop"}
@@ -517,7 +517,7 @@ func TestPromoteAndAbort(t *testing.T) {
 	if err := say(api.OpPause, "web"); err != nil {
 		t.Errorf("pause: %v", err)
 	}
-	if err := say(api.OpPause, "web"); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "paused already") {
+	if err := say(api.OpPause, "web"); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "already paused") {
 		t.Errorf("pause what is paused: %v", err)
 	}
 }

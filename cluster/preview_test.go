@@ -38,8 +38,8 @@ func TestPlanTellsOfKeptNetworks(t *testing.T) {
 		return strings.Join(out, "\n")
 	}
 	for want, change := range map[string]func(*manifest.Network){
-		"keeps internal: false as long as a task is on it, such as shop/web.1.1: set the replicas": func(n *manifest.Network) { n.Internal = true },
-		"keeps no ipam subnet of the file, no ipam gateway of the file as long": func(n *manifest.Network) {
+		"keeps internal: false while tasks such as shop/web.1.1 are attached; scale": func(n *manifest.Network) { n.Internal = true },
+		"keeps its default ipam subnet, its default ipam gateway while": func(n *manifest.Network) {
 			n.Subnet, n.Gateway = "10.9.0.0/24", "10.9.0.9"
 		},
 	} {

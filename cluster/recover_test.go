@@ -150,7 +150,7 @@ func TestRecoverACluster(t *testing.T) {
 	}
 
 	c.recover()
-	if _, err := c.survey(); err == nil || !strings.Contains(err.Error(), "only server that votes") {
+	if _, err := c.survey(); err == nil || !strings.Contains(err.Error(), "only voter") {
 		t.Errorf("a second time: %v", err)
 	}
 	c.start()
@@ -204,7 +204,7 @@ func TestNothingToRecover(t *testing.T) {
 	log, blobs := a.survivor()
 	defer log.Close()
 	defer blobs.Close()
-	if _, err := NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never got its log") {
+	if _, err := NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never received the Raft log") {
 		t.Errorf("a node that the log does not know: %v", err)
 	}
 }

@@ -117,7 +117,7 @@ func TestAuthorityRefusesToSign(t *testing.T) {
 		t.Error("a certificate for the role boss")
 	}
 	_, err := a.Issue(good, "n-1", RoleServer, noon.AddDate(-50, 0, 0))
-	refused(t, err, CodeClock, "this server's clock says 1976-03-01", "set the clock")
+	refused(t, err, CodeClock, "this server's clock reads 1976-03-01", "set the clock")
 	if _, err := NewAuthority("C 1", noon); err == nil {
 		t.Error("an authority for the cluster \"C 1\"")
 	}
@@ -127,9 +127,9 @@ func TestACertificateOfAnotherClusterOfTheSameNameIsForeign(t *testing.T) {
 	a, twin := authority(t, "c-1"), authority(t, "c-1")
 	id := member(t, twin, "n-1", RoleServer, noon)
 	_, err := id.WithRoots(a.Roots())
-	refused(t, err, CodeOtherCluster, "not signed by an authority", a.Roots().Newest().Short())
+	refused(t, err, CodeOtherCluster, "not signed by a CA", a.Roots().Newest().Short())
 	_, err = member(t, authority(t, "c-2"), "n-1", RoleServer, noon).WithRoots(a.Roots())
-	refused(t, err, CodeOtherCluster, "of cluster c-2, not of cluster c-1")
+	refused(t, err, CodeOtherCluster, "to cluster c-2, not cluster c-1")
 }
 
 func TestANodeIsNoAuthority(t *testing.T) {
@@ -188,9 +188,9 @@ func TestTheOldRootGoesWhenNobodyNeedsIt(t *testing.T) {
 		held []Held
 		want string // of the error
 	}{
-		{"too early", noon.Add(Life - time.Second), nil, "goes at 2026-03-02 12:00:00 UTC at the earliest"},
+		{"too early", noon.Add(Life - time.Second), nil, "until at least 2026-03-02 12:00:00 UTC"},
 		{"all renewed", noon.Add(Life), []Held{{"n-1", newest, noon}, {"n-2", newest, noon}}, ""},
-		{"one has not", noon.Add(Life), []Held{{"n-1", old, noon.Add(Life)}, {"n-2", newest, noon}}, "needed by 1 of 2 nodes, until they renew or 2026-05-31 12:00:00 UTC at the latest: n-1;"},
+		{"one has not", noon.Add(Life), []Held{{"n-1", old, noon.Add(Life)}, {"n-2", newest, noon}}, "needed by 1 of 2 nodes until they renew, or until 2026-05-31 12:00:00 UTC: n-1;"},
 		{"one is not known", noon.Add(Life), []Held{{Node: "n-1", NotAfter: noon}}, "n-1"},
 		{"one is away for good", noon.Add(Life + RenewGrace), []Held{{"n-1", old, noon.Add(Life)}}, ""},
 	} {

@@ -95,19 +95,19 @@ func TestJoinsThatAreRefused(t *testing.T) {
 		code   Code
 		words  string
 	}{
-		{"a token that ended", short, nil, CodeTokenExpired, "ended at 2026-03-01 12:01:00 UTC"},
-		{"a token that was removed", removed, nil, CodeTokenUnknown, "knows no token " + removed.ID()},
-		{"a made-up secret", forged, nil, CodeTokenUnknown, "knows no token"},
-		{"a token of another cluster", other.ledger.token(t, RoleWorker, time.Hour), nil, CodeOtherCluster, "is not of the token's cluster"},
-		{"the address of another cluster", good, func(j *Joining) { j.Address = other.addr }, CodeOtherCluster, "is not of the token's cluster"},
+		{"a token that ended", short, nil, CodeTokenExpired, "expired at 2026-03-01 12:01:00 UTC"},
+		{"a token that was removed", removed, nil, CodeTokenUnknown, "token " + removed.ID() + " is unknown"},
+		{"a made-up secret", forged, nil, CodeTokenUnknown, "is unknown"},
+		{"a token of another cluster", other.ledger.token(t, RoleWorker, time.Hour), nil, CodeOtherCluster, "is not in the token's cluster"},
+		{"the address of another cluster", good, func(j *Joining) { j.Address = other.addr }, CodeOtherCluster, "is not in the token's cluster"},
 		{"a name that is taken", good, func(j *Joining) { j.Name = "first" }, CodeNameTaken, "the name first is node n-1's"},
-		{"no name", good, func(j *Joining) { j.Name = "" }, CodeRequest, "1 to 64 characters, its version at most 64, all printable; they have 0 and 2"},
-		{"a long name", good, func(j *Joining) { j.Name = strings.Repeat("x", 65) }, CodeRequest, "they have 65 and 2"},
+		{"no name", good, func(j *Joining) { j.Name = "" }, CodeRequest, "1 to 64 printable characters and the version at most 64; got 0 and 2"},
+		{"a long name", good, func(j *Joining) { j.Name = strings.Repeat("x", 65) }, CodeRequest, "got 65 and 2"},
 		{"a name for terminals", good, func(j *Joining) { j.Name = "a\x1b[2J" }, CodeRequest, "printable"},
-		{"a lot to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", MaxFacts) + `"`) }, CodeRequest, "more than 16384"},
-		{"too much to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", maxAsk) + `"`) }, CodeRequest, "is longer than 32768"},
+		{"a lot to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", MaxFacts) + `"`) }, CodeRequest, "limit of 16384"},
+		{"too much to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", maxAsk) + `"`) }, CodeRequest, "limit of 32768"},
 		{"a clock ahead", good, func(j *Joining) { j.Now = clockAt(noon.Add(3 * time.Hour)).Now }, CodeClock, "is 2h59m0s ahead of the cluster's"},
-		{"a clock behind by a year", good, func(j *Joining) { j.Now = clockAt(noon.AddDate(-1, 0, 0)).Now }, CodeClock, "behind the cluster's: it says 2025-03-01"},
+		{"a clock behind by a year", good, func(j *Joining) { j.Now = clockAt(noon.AddDate(-1, 0, 0)).Now }, CodeClock, "behind the cluster's (node 2025-03-01"},
 	} {
 		j := x.joining(t, c.tok, "new")
 		if c.change != nil {
@@ -155,7 +155,7 @@ func TestTroubleOfTheServerIsNotTold(t *testing.T) {
 	x.ledger.err = errors.New("canary: the disk is full")
 	j := x.joining(t, x.ledger.token(t, RoleWorker, time.Hour), "new")
 	_, err := join(t, j)
-	refused(t, err, CodeUnavailable, "try again, with the same token and key")
+	refused(t, err, CodeUnavailable, "try again with the same token and key")
 	if strings.Contains(err.Error(), "canary") {
 		t.Errorf("told: %v", err)
 	}
@@ -275,17 +275,17 @@ func TestHostileJoinRequests(t *testing.T) {
 	}{
 		{"nothing", nil, CodeUnavailable, ""},
 		{"half a frame", frame(good)[:100], CodeUnavailable, ""},
-		{"a frame of 4 GiB", binary.BigEndian.AppendUint32(nil, 1<<32-1), CodeRequest, "a message of 4294967295 bytes"},
-		{"no JSON", append(binary.BigEndian.AppendUint32(nil, 3), "abc"...), CodeRequest, "makes no sense"},
-		{"deep JSON", append(binary.BigEndian.AppendUint32(nil, 20000), strings.Repeat("[", 20000)...), CodeRequest, "makes no sense"},
-		{"another type", frame([]int{1}), CodeRequest, "makes no sense"},
-		{"an older version", with(func(q *ask) { q.Exchange = 0; q.Version = "v0" }), CodeVersion, `the new machine runs gitopsd "v0", which speaks version 0 of the exchange; the cluster runs "v1"`},
+		{"a frame of 4 GiB", binary.BigEndian.AppendUint32(nil, 1<<32-1), CodeRequest, "message of 4294967295 bytes"},
+		{"no JSON", append(binary.BigEndian.AppendUint32(nil, 3), "abc"...), CodeRequest, "malformed message"},
+		{"deep JSON", append(binary.BigEndian.AppendUint32(nil, 20000), strings.Repeat("[", 20000)...), CodeRequest, "malformed message"},
+		{"another type", frame([]int{1}), CodeRequest, "malformed message"},
+		{"an older version", with(func(q *ask) { q.Exchange = 0; q.Version = "v0" }), CodeVersion, `the joining node runs gitopsd "v0" (join protocol 0), but the cluster runs "v1"`},
 		{"a newer version", with(func(q *ask) { q.Exchange = 2 }), CodeVersion, "install the same version on both"},
 		{"another clock", with(func(q *ask) { q.Time = noon.Add(MaxSkew + time.Second) }), CodeClock, "5m1s ahead"},
 		{"no time", with(func(q *ask) { q.Time = time.Time{} }), CodeClock, "behind"},
 		{"no request", with(func(q *ask) { q.Request = nil }), CodeRequest, "damaged"},
 		{"no token", with(func(q *ask) { q.Token = "" }), CodeTokenUnknown, "is empty"},
-		{"a cut token", with(func(q *ask) { q.Token = q.Token[:50] }), CodeTokenUnknown, "cut off"},
+		{"a cut token", with(func(q *ask) { q.Token = q.Token[:50] }), CodeTokenUnknown, "truncated"},
 	} {
 		a, err := rawJoin(t, x, c.send)
 		if err != nil || a.Refused == nil || a.Refused.Code != c.code || !strings.Contains(a.Refused.Message, c.words) || a.Certificate != nil {
@@ -311,10 +311,10 @@ func TestWhatAServerAnswersIsChecked(t *testing.T) {
 		want string
 	}{
 		"nothing":                      {answer{}, "roots"},
-		"no certificate":               {answer{Roots: string(a.Roots().PEM())}, "take a certificate"},
-		"roots of another":             {answer{Roots: string(other.Roots().PEM()), Certificate: foreign}, "with roots of cluster c-2"},
-		"a certificate of another":     {answer{Roots: string(a.Roots().PEM()), Certificate: foreign}, "of cluster c-2, not of cluster c-1"},
-		"a certificate of another key": {answer{Roots: string(a.Roots().PEM()), Certificate: member(t, a, "n-3", RoleWorker, noon).leaf.Raw}, "of another key"},
+		"no certificate":               {answer{Roots: string(a.Roots().PEM())}, "install certificate"},
+		"roots of another":             {answer{Roots: string(other.Roots().PEM()), Certificate: foreign}, "returned roots of cluster c-2"},
+		"a certificate of another":     {answer{Roots: string(a.Roots().PEM()), Certificate: foreign}, "to cluster c-2, not cluster c-1"},
+		"a certificate of another key": {answer{Roots: string(a.Roots().PEM()), Certificate: member(t, a, "n-3", RoleWorker, noon).leaf.Raw}, "does not match this node's key"},
 		"control characters":           {answer{Refused: &Refusal{"x", "no \x1b[2J\nway"}}, "no  [2J way"},
 	} {
 		near, far := net.Pipe()
@@ -367,7 +367,7 @@ func TestRenewal(t *testing.T) {
 	x.clock.add(RenewGrace)
 	x.Use(member(t, x.a, "n-1", RoleServer, x.clock.Now()))
 	_, err = Renew(t.Context(), node.Port, x.addr, "v1", nil)
-	refused(t, err, CodeExpired, "more than 90 days joins again with a token", "renew the certificate of node n-2")
+	refused(t, err, CodeExpired, "more than 90 days offline, join it again with a token", "renew the certificate of node n-2")
 
 	delete(x.ledger.nodes, "n-2")
 	node.Use(id)
@@ -379,7 +379,7 @@ func TestRenewal(t *testing.T) {
 	worker := run(t, member(t, x.a, "n-3", RoleWorker, x.clock.Now()), x.clock)
 	worker.register(t, x.ledger, x.clock)
 	_, err = Renew(t.Context(), node.Port, worker.addr, "v1", nil)
-	refused(t, err, CodeRole, "certificates come from servers")
+	refused(t, err, CodeRole, "only servers issue certificates")
 }
 
 func TestRenewerRenewsAndKeepsTheNodesOwnRoots(t *testing.T) {

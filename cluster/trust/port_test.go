@@ -60,17 +60,17 @@ func TestConnectionsThatAreRefusedAreToldWhy(t *testing.T) {
 		words  []string
 		logged string // at the listening side
 	}{
-		{"a worker on the servers' route", member(t, a, "n-2", RoleWorker, noon), c, protoRaft, "n-1", CodeRole, []string{"node n-2 is a worker", "takes only nodes of the role [server]"}, "code=role"},
+		{"a worker on the servers' route", member(t, a, "n-2", RoleWorker, noon), c, protoRaft, "n-1", CodeRole, []string{"node n-2 is a worker", "requires role [server]"}, "code=role"},
 		{"a certificate that ended", member(t, a, "n-2", RoleServer, noon.Add(-48*time.Hour)), c, protoAPI, "n-1", CodeExpired,
-			[]string{"node n-2 ended at 2026-02-28 12:00:00 UTC", "says 2026-03-01 12:00:00 UTC", "clocks is wrong"}, "code=expired"},
+			[]string{"node n-2 expired at 2026-02-28 12:00:00 UTC", "reads 2026-03-01 12:00:00 UTC", "check both clocks"}, "code=expired"},
 		{"a certificate of the future", member(t, a, "n-2", RoleServer, noon.Add(3*time.Hour)), c, protoAPI, "n-1", CodeNotYetValid,
-			[]string{"node n-2 begins at 2026-03-01 14:00:00 UTC"}, "code=not-yet-valid"},
+			[]string{"node n-2 is not valid until 2026-03-01 14:00:00 UTC"}, "code=not-yet-valid"},
 		{"a clock ahead", member(t, a, "n-2", RoleServer, noon), late, protoAPI, "n-1", CodeExpired,
-			[]string{"node n-1 ended at 2026-03-02 12:00:00 UTC", "says 2026-03-02 13:00:00 UTC"}, "code=not-accepted"},
-		{"a clock behind", member(t, a, "n-2", RoleServer, noon), early, protoAPI, "n-1", CodeNotYetValid, []string{"node n-1 begins at 2026-03-01 11:00:00 UTC"}, "bad certificate"},
-		{"another cluster", member(t, authority(t, "c-2"), "n-2", RoleServer, noon), c, protoAPI, "n-1", CodeOtherCluster, []string{"node n-1 is of cluster c-1, not of cluster c-2"}, "code=not-accepted"},
-		{"another node", member(t, a, "n-2", RoleServer, noon), c, protoAPI, "n-9", CodeOtherNode, []string{"node n-1 answers there, not n-9"}, "it looks for another one at this address"},
-		{"another protocol", member(t, a, "n-2", RoleServer, noon), c, "gitopsd-web/9", "n-1", CodeNoRoute, []string{"does not serve"}, ""},
+			[]string{"node n-1 expired at 2026-03-02 12:00:00 UTC", "reads 2026-03-02 13:00:00 UTC"}, "code=not-accepted"},
+		{"a clock behind", member(t, a, "n-2", RoleServer, noon), early, protoAPI, "n-1", CodeNotYetValid, []string{"node n-1 is not valid until 2026-03-01 11:00:00 UTC"}, "bad certificate"},
+		{"another cluster", member(t, authority(t, "c-2"), "n-2", RoleServer, noon), c, protoAPI, "n-1", CodeOtherCluster, []string{"node n-1 belongs to cluster c-1, not cluster c-2"}, "code=not-accepted"},
+		{"another node", member(t, a, "n-2", RoleServer, noon), c, protoAPI, "n-9", CodeOtherNode, []string{"found node n-1 instead of n-9"}, "it expects another node at this address"},
+		{"another protocol", member(t, a, "n-2", RoleServer, noon), c, "gitopsd-web/9", "n-1", CodeNoRoute, []string{"does not support"}, ""},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			client := run(t, x.id, x.clock)
@@ -379,13 +379,13 @@ func TestOneAddressDoesNotFillThePort(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	refused(t, enter("10.0.0.1:3"), CodeBusy, "2 connections from 10.0.0.1 are")
-	refused(t, enter("[::ffff:10.0.0.1]:4"), CodeBusy, "from 10.0.0.1 are")
-	refused(t, enter("[2001:db8::3]:1"), CodeBusy, "2 connections from 2001:db8::/64 are")
+	refused(t, enter("10.0.0.1:3"), CodeBusy, "(2) from 10.0.0.1")
+	refused(t, enter("[::ffff:10.0.0.1]:4"), CodeBusy, "from 10.0.0.1")
+	refused(t, enter("[2001:db8::3]:1"), CodeBusy, "(2) from 2001:db8::/64")
 	if err := enter("node-in-memory"); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, enter("10.0.0.2:1"), CodeBusy, "5 connections are")
+	refused(t, enter("10.0.0.2:1"), CodeBusy, "connections (5)")
 	w.Leave(in[0])
 	if err := enter("10.0.0.1:5"); err != nil {
 		t.Error(err)
@@ -467,7 +467,7 @@ func TestAClosedRouteSaysSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := client.dial(t, protoRaft, server, "n-1")
-	refused(t, err, CodeNoRoute, "node n-1 does not serve gitopsd-raft/1 now")
+	refused(t, err, CodeNoRoute, "node n-1 is not serving gitopsd-raft/1")
 	defer func() {
 		if recover() == nil {
 			t.Error("a route that there is not was given")
@@ -501,7 +501,7 @@ func TestRefusalsDoNotFloodTheLog(t *testing.T) {
 	for range 10 * maxLines {
 		r.say("10.0.0.1:1", protoAPI, Refuse(CodeRevoked, "no"))
 	}
-	if n := strings.Count(j.String(), "a connection was refused"); n != maxLines {
+	if n := strings.Count(j.String(), "refused connection"); n != maxLines {
 		t.Errorf("%d lines", n)
 	}
 	r.since = r.since.Add(-time.Hour)

@@ -53,17 +53,17 @@ func TestTokenErrorsSayWhatIsWrong(t *testing.T) {
 	for what, c := range map[string]struct{ word, want string }{
 		"empty":           {"", "is empty"},
 		"blank":           {" \n", "is empty"},
-		"something else":  {"SWMTKN-1-abc", "is no join token, which begins with gitopsd1-"},
-		"no version":      {"gitopsd-worker", "is no join token"},
-		"another version": {"gitopsd2-worker-x", "is of version 2, this gitopsd reads version 1: install"},
-		"cut off":         {word[:60], "is cut off: it has 60 characters of 103"},
-		"the head only":   {"gitopsd1-", "is cut off"},
-		"twice":           {word + word, "is too long: it has 206"},
-		"a dash gone":     {strings.Replace(word, "-worker-", "-workera", 1), "typed wrong"},
-		"another role":    {reseal(strings.Replace(body, "worker", "bosses", 1)), "typed wrong"},
-		"other letters":   {reseal(strings.Replace(body, tok.Root.String(), strings.Repeat("1", 52), 1)), "typed wrong"},
-		"spare bits":      {reseal(body[:len(body)-1] + "z"), "typed wrong"},
-		"another secret":  {reseal(body[:len(body)-2] + "!!"), "typed wrong"},
+		"something else":  {"SWMTKN-1-abc", "expected the prefix gitopsd1-"},
+		"no version":      {"gitopsd-worker", "expected the prefix"},
+		"another version": {"gitopsd2-worker-x", "version 2 is not supported (expected version 1); install"},
+		"cut off":         {word[:60], "is truncated (60 of 103 characters)"},
+		"the head only":   {"gitopsd1-", "is truncated"},
+		"twice":           {word + word, "is too long (206"},
+		"a dash gone":     {strings.Replace(word, "-worker-", "-workera", 1), "checksum mismatch"},
+		"another role":    {reseal(strings.Replace(body, "worker", "bosses", 1)), "checksum mismatch"},
+		"other letters":   {reseal(strings.Replace(body, tok.Root.String(), strings.Repeat("1", 52), 1)), "checksum mismatch"},
+		"spare bits":      {reseal(body[:len(body)-1] + "z"), "checksum mismatch"},
+		"another secret":  {reseal(body[:len(body)-2] + "!!"), "checksum mismatch"},
 	} {
 		_, err := ParseToken(c.word)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -112,15 +112,15 @@ func TestCheckSaysWhyNot(t *testing.T) {
 	}{
 		{"good", &rec, tok, mine, a.Roots(), 0, "", ""},
 		{"good to the last second", &rec, tok, mine, a.Roots(), time.Hour - 1, "", ""},
-		{"ended", &rec, tok, mine, a.Roots(), time.Hour, CodeTokenExpired, "ended at 2026-03-01 13:00:00 UTC"},
-		{"not known", nil, tok, mine, a.Roots(), 0, CodeTokenUnknown, "knows no token " + tok.ID()},
+		{"ended", &rec, tok, mine, a.Roots(), time.Hour, CodeTokenExpired, "expired at 2026-03-01 13:00:00 UTC"},
+		{"not known", nil, tok, mine, a.Roots(), 0, CodeTokenUnknown, tok.ID() + " is unknown"},
 		{"another secret", &rec, stranger, mine, a.Roots(), 0, CodeTokenUnknown, stranger.ID()},
 		{"used", &used, tok, theirs, a.Roots(), 0, CodeTokenUsed, "used by node n-7 at 2026-03-01 12:00:00 UTC"},
 		{"again, the same key", &used, tok, mine, a.Roots(), time.Hour - 1, "", ""},
 		{"again, after its end", &used, tok, mine, a.Roots(), time.Hour, "", ""},
-		{"another cluster", nil, foreign, mine, a.Roots(), 0, CodeOtherCluster, "of another cluster"},
+		{"another cluster", nil, foreign, mine, a.Roots(), 0, CodeOtherCluster, "another cluster"},
 		{"during a rotation", &rec, tok, mine, rotated.Roots(), 0, "", ""},
-		{"after a rotation", &rec, tok, mine, rotated.Roots().OnlyNewest(), 0, CodeOtherCluster, "older than the last rotation"},
+		{"after a rotation", &rec, tok, mine, rotated.Roots().OnlyNewest(), 0, CodeOtherCluster, "predates the last CA rotation"},
 	} {
 		err := c.rec.Check(c.tok, c.key, c.roots, noon.Add(c.after))
 		if CodeOf(err) != c.code || (err != nil) != (c.code != "") || err != nil && !strings.Contains(err.Error(), c.words) {

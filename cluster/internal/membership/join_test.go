@@ -11,10 +11,10 @@ func TestStray(t *testing.T) {
 		{"10.0.0.2:7440", "10.0.0.1:7440", ""},
 		{"[fd00::2]:7440", "[fd00::1]:7440", ""},
 		{"127.0.0.1:7441", "127.0.0.1:7440", ""}, // all on one machine
-		{"127.0.0.1:7440", "10.0.0.1:7440", "where each machine reaches itself"},
-		{"[::1]:7440", "[fd00::1]:7440", "where each machine reaches itself"},
-		{"[fd00::2]:7440", "10.0.0.1:7440", "at addresses as 10.0.0.1:7440"},
-		{"10.0.0.2:7440", "[fd00::1]:7440", "at addresses as [fd00::1]:7440"},
+		{"127.0.0.1:7440", "10.0.0.1:7440", "is a loopback address"},
+		{"[::1]:7440", "[fd00::1]:7440", "is a loopback address"},
+		{"[fd00::2]:7440", "10.0.0.1:7440", "IP family of the server at 10.0.0.1:7440"},
+		{"10.0.0.2:7440", "[fd00::1]:7440", "IP family of the server at [fd00::1]:7440"},
 	} {
 		if got := advertiseProblem(c.port, c.ours); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s seen from %s: %q, want %q", c.port, c.ours, got, c.want)
