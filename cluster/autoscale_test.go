@@ -17,6 +17,10 @@ import (
 
 // A service follows what a server says there is to do, and nothing is written to the log while that stays the same.
 func TestScaledByAServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the default monitor period")
+	}
+	t.Parallel()
 	var jobs atomic.Int64
 	asked := make(chan struct{})
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

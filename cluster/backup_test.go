@@ -76,64 +76,65 @@ func (m *machine) restore(file []byte, person *seal.Key, cluster string) Restore
 // A backup of three servers, made by one that does not lead, becomes another cluster on a new machine: secrets open there and on machines that join, credentials too, and it
 // has keys of its own, which the old nodes know nothing of.
 func TestBackupToANewCluster(t *testing.T) {
-	w := newWorld(t)
-	a, b, _ := w.three()
-	a.do(api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "db", Value: []byte("c4n4ry")}})
-	a.do(api.Operation{Kind: api.OpSourceAdd, SourceSpec: &api.SourceSpec{Name: "fleet", URL: "/srv/fleet", Token: "t0k3n", Interval: 1 << 40}})
-	a.do(label("b", "disk", "ssd"))
-	a.word(state.RoleWorker)
-	if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{goes()}}); err != nil {
-		t.Fatal(err)
-	}
-	b.until("it knows the volume", func(v *state.View) bool { return v.Volumes.Len() == 1 })
-	person := newPerson(t)
-	file := b.backup(t, person)
-	old, err := a.member.CA(a.View())
-	if err != nil {
-		t.Fatal(err)
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a, b, _ := w.three()
+		a.do(api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "db", Value: []byte("c4n4ry")}})
+		a.do(api.Operation{Kind: api.OpSourceAdd, SourceSpec: &api.SourceSpec{Name: "fleet", URL: "/srv/fleet", Token: "t0k3n", Interval: 1 << 40}})
+		a.do(label("b", "disk", "ssd"))
+		a.word(state.RoleWorker)
+		if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{goes()}}); err != nil {
+			t.Fatal(err)
+		}
+		b.until("it knows the volume", func(v *state.View) bool { return v.Volumes.Len() == 1 })
+		person := newPerson(t)
+		file := b.backup(t, person)
+		old, err := a.member.CA(a.View())
+		if err != nil {
+			t.Fatal(err)
+		}
 
-	z := w.machine("z")
-	said := z.restore(file, person, "c-new")
-	if said.Cluster != "c-new" || said.Secrets != 1 || said.Sources != 1 || len(said.Nodes) != 3 || said.Backup.Node != "b" {
-		t.Errorf("it says: %+v", said)
-	}
-	z.start()
-	z.leads()
-	z.until("it has told of itself", func(v *state.View) bool { _, ok := v.Nodes.Get(z.id()); return ok })
-	v := z.View()
-	stays(t, v)
-	cl, _ := v.Clusters.Get("cluster")
-	if cl.Value.ID != "c-new" || v.Nodes.Len() != 1 || v.Removed.Len() != 3 || v.Tokens.Len() != 0 {
-		t.Errorf("cluster %+v with %d nodes and %d that were", cl.Value, v.Nodes.Len(), v.Removed.Len())
-	}
-	z.until("it has an authority", func(v *state.View) bool { _, err := z.member.CA(v); return err == nil })
-	if now, err := z.member.CA(z.View()); err != nil || now.Roots().Newest() == old.Roots().Newest() {
-		t.Errorf("its authority is the old one: %v", err)
-	}
-	y := z.join("y", state.RoleServer)
-	for _, m := range []*machine{z, y} {
-		m.until("secrets are sealed to "+m.name, func(v *state.View) bool { e, _ := v.Secrets.Get("db"); return e.Value.Keys[m.id()] != nil })
-		e, _ := m.View().Secrets.Get("db")
-		if value, err := m.cfg.Key.Open(e.Value, m.id()); err != nil || string(value) != "c4n4ry" {
-			t.Errorf("the secret does not open on %s: %v", m.name, err)
+		z := w.machine("z")
+		said := z.restore(file, person, "c-new")
+		if said.Cluster != "c-new" || said.Secrets != 1 || said.Sources != 1 || len(said.Nodes) != 3 || said.Backup.Node != "b" {
+			t.Errorf("it says: %+v", said)
 		}
-		src, _ := m.View().Sources.Get("fleet")
-		if src, err := m.reviewer.OpenSource(src.Value); err != nil || src.Credentials.Token != "t0k3n" {
-			t.Errorf("the credentials do not open on %s: %v", m.name, err)
+		z.start()
+		z.leads()
+		z.until("it has told of itself", func(v *state.View) bool { _, ok := v.Nodes.Get(z.id()); return ok })
+		v := z.View()
+		stays(t, v)
+		cl, _ := v.Clusters.Get("cluster")
+		if cl.Value.ID != "c-new" || v.Nodes.Len() != 1 || v.Removed.Len() != 3 || v.Tokens.Len() != 0 {
+			t.Errorf("cluster %+v with %d nodes and %d that were", cl.Value, v.Nodes.Len(), v.Removed.Len())
 		}
-	}
-	if refOld, refNew := ref(a.View()), ref(z.View()); refOld == "" || refOld != refNew {
-		t.Errorf("the secret counts as another one: %s, %s", refOld, refNew)
-	}
-	z.do(api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "new", Value: []byte("n")}})
-	if _, err := b.Backup(t.Context(), api.BackupRequest{ID: "x", To: "age1nobody"}); api.KindOf(err) != api.Invalid {
-		t.Errorf("for nobody: %v", err)
-	}
-	far := a.join("far", state.RoleWorker)
-	if _, err := far.Backup(t.Context(), api.BackupRequest{ID: "x", To: person.Public()}); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "a, b, c") {
-		t.Errorf("by a worker: %v", err)
-	}
+		z.until("it has an authority", func(v *state.View) bool { _, err := z.member.CA(v); return err == nil })
+		if now, err := z.member.CA(z.View()); err != nil || now.Roots().Newest() == old.Roots().Newest() {
+			t.Errorf("its authority is the old one: %v", err)
+		}
+		y := z.join("y", state.RoleServer)
+		for _, m := range []*machine{z, y} {
+			m.until("secrets are sealed to "+m.name, func(v *state.View) bool { e, _ := v.Secrets.Get("db"); return e.Value.Keys[m.id()] != nil })
+			e, _ := m.View().Secrets.Get("db")
+			if value, err := m.cfg.Key.Open(e.Value, m.id()); err != nil || string(value) != "c4n4ry" {
+				t.Errorf("the secret does not open on %s: %v", m.name, err)
+			}
+			src, _ := m.View().Sources.Get("fleet")
+			if src, err := m.reviewer.OpenSource(src.Value); err != nil || src.Credentials.Token != "t0k3n" {
+				t.Errorf("the credentials do not open on %s: %v", m.name, err)
+			}
+		}
+		if refOld, refNew := ref(a.View()), ref(z.View()); refOld == "" || refOld != refNew {
+			t.Errorf("the secret counts as another one: %s, %s", refOld, refNew)
+		}
+		z.do(api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "new", Value: []byte("n")}})
+		if _, err := b.Backup(t.Context(), api.BackupRequest{ID: "x", To: "age1nobody"}); api.KindOf(err) != api.Invalid {
+			t.Errorf("for nobody: %v", err)
+		}
+		far := a.join("far", state.RoleWorker)
+		if _, err := far.Backup(t.Context(), api.BackupRequest{ID: "x", To: person.Public()}); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "a, b, c") {
+			t.Errorf("by a worker: %v", err)
+		}
+	})
 }
 
 func ref(v *state.View) string {
@@ -144,38 +145,40 @@ func ref(v *state.View) string {
 // All servers are lost, a worker lives. The same cluster begins again on a new machine: the worker follows it, an old server that comes back does, too, and neither gets a
 // vote before it is heard.
 func TestBackupToTheSameCluster(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b := a.join("b", state.RoleServer)
-	far := a.join("far", state.RoleWorker)
-	person := newPerson(t)
-	file := a.backup(t, person)
-	a.do(label("far", "later", "yes")) // after the backup
-	far.until("it has the label", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels["later"] == "yes" })
-	a.stop()
-	b.stop()
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleServer)
+		far := a.join("far", state.RoleWorker)
+		person := newPerson(t)
+		file := a.backup(t, person)
+		time.Sleep(time.Second)
+		a.do(label("far", "later", "yes")) // after the backup
+		far.until("it has the label", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels["later"] == "yes" })
+		a.stop()
+		b.stop()
 
-	z := w.machine("z")
-	if said := z.restore(file, person, ""); said.Cluster != "c-test" {
-		t.Errorf("it says: %+v", said)
-	}
-	z.start()
-	z.leads()
-	z.do(label("far", "kept", "yes"))
-	far.until("the worker follows, and keeps what changed after the backup", func(v *state.View) bool {
-		e, _ := v.Nodes.Get(far.id())
-		return e.Value.Labels["kept"] == "yes" && e.Value.Labels["later"] == "yes"
-	})
-	z.hears(far.id(), gossip.Here)
-	z.until("the worker is not gone", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Gone == nil })
-	if got := z.votes(); len(got) != 1 || got[0] != "z" {
-		t.Errorf("%v vote", got)
-	}
-	b.start()
-	b.until("the old server follows", func(v *state.View) bool {
-		e, _ := v.Nodes.Get(b.id())
-		_, there := v.Nodes.Get(z.id())
-		return there && e.Value.Gone == nil && e.Value.Incarnation == b.starts
+		z := w.machine("z")
+		if said := z.restore(file, person, ""); said.Cluster != "c-test" {
+			t.Errorf("it says: %+v", said)
+		}
+		z.start()
+		z.leads()
+		z.do(label("far", "kept", "yes"))
+		far.until("the worker follows, and keeps what changed after the backup", func(v *state.View) bool {
+			e, _ := v.Nodes.Get(far.id())
+			return e.Value.Labels["kept"] == "yes" && e.Value.Labels["later"] == "yes"
+		})
+		z.hears(far.id(), gossip.Here)
+		z.until("the worker is not gone", func(v *state.View) bool { e, _ := v.Nodes.Get(far.id()); return e.Value.Gone == nil })
+		if got := z.votes(); len(got) != 1 || got[0] != "z" {
+			t.Errorf("%v vote", got)
+		}
+		b.start()
+		b.until("the old server follows", func(v *state.View) bool {
+			e, _ := v.Nodes.Get(b.id())
+			_, there := v.Nodes.Get(z.id())
+			return there && e.Value.Gone == nil && e.Value.Incarnation == b.starts
+		})
 	})
 }
 
@@ -260,64 +263,66 @@ func (r *rig) bare(id string, key *seal.Key) {
 // A backup is restored as the same cluster twice, since the first machine was lost, too. A node that followed the first one follows the second, and keeps nothing of what
 // was decided in between.
 func TestTheSameBackupTwice(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	far := a.join("far", state.RoleWorker)
-	person := newPerson(t)
-	file := a.backup(t, person)
-	a.stop()
-	labels := func(v *state.View) map[string]string { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels }
-	for _, name := range []string{"y", "z"} {
-		m := w.machine(name)
-		m.restore(file, person, "")
-		m.start()
-		m.leads()
-		m.do(label("far", "by", name))
-		m.do(label("far", name, "yes"))
-		far.until("the worker follows "+name, func(v *state.View) bool {
-			l := labels(v)
-			return l["y"] == "yes" && l["by"] == name && l[name] == "yes"
-		})
-		far.until("it has the facts of "+name, func(v *state.View) bool { return v.Index == m.View().Index && v.Hash() == m.View().Hash() })
-		m.stop()
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		far := a.join("far", state.RoleWorker)
+		person := newPerson(t)
+		file := a.backup(t, person)
+		a.stop()
+		labels := func(v *state.View) map[string]string { e, _ := v.Nodes.Get(far.id()); return e.Value.Labels }
+		for _, name := range []string{"y", "z"} {
+			m := w.machine(name)
+			m.restore(file, person, "")
+			m.start()
+			m.leads()
+			m.do(label("far", "by", name))
+			m.do(label("far", name, "yes"))
+			far.until("the worker follows "+name, func(v *state.View) bool {
+				l := labels(v)
+				return l["y"] == "yes" && l["by"] == name && l[name] == "yes"
+			})
+			far.until("it has the facts of "+name, func(v *state.View) bool { return v.Index == m.View().Index && v.Hash() == m.View().Hash() })
+			m.stop()
+		}
+	})
 }
 
 // A new machine has the address of the server that was lost, and a backup is restored there as the same cluster. Nodes that were there before and new ones reach it there,
 // whoever leads.
 func TestRestoreAtTheSameAddress(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	far := a.join("far", state.RoleWorker)
-	person := newPerson(t)
-	file := a.backup(t, person)
-	a.stop()
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		far := a.join("far", state.RoleWorker)
+		person := newPerson(t)
+		file := a.backup(t, person)
+		a.stop()
 
-	z := w.machine("z")
-	z.address = a.address
-	z.restore(file, person, "")
-	z.start()
-	z.leads()
-	d := z.join("d", state.RoleServer)
-	f := z.join("f", state.RoleServer)
-	for _, m := range []*machine{z, d, f} { // who adds a voter knows of it before the others
-		m.until("all three vote", func(*state.View) bool { return slices.Equal(m.votes(), []string{"d", "f", "z"}) })
-	}
-	defer end(z, d, f, far)
-	for range 3 { // another one leads, and reaches it there
-		if _, leads := z.cfg.Store.Leading(); !leads {
-			break
-		}
-		z.stop()
-		d.until("another one leads", func(*state.View) bool {
-			_, one := d.cfg.Store.Leading()
-			_, other := f.cfg.Store.Leading()
-			return one || other
-		})
+		z := w.machine("z")
+		z.address = a.address
+		z.restore(file, person, "")
 		z.start()
-	}
-	d.do(label("d", "by", "d"))
-	for _, m := range []*machine{z, far} {
-		m.until(m.name+" follows", func(v *state.View) bool { e, _ := v.Nodes.Get(d.id()); return e.Value.Labels["by"] == "d" })
-	}
+		z.leads()
+		d := z.join("d", state.RoleServer)
+		f := z.join("f", state.RoleServer)
+		for _, m := range []*machine{z, d, f} { // who adds a voter knows of it before the others
+			m.until("all three vote", func(*state.View) bool { return slices.Equal(m.votes(), []string{"d", "f", "z"}) })
+		}
+		defer end(z, d, f, far)
+		for range 3 { // another one leads, and reaches it there
+			if _, leads := z.cfg.Store.Leading(); !leads {
+				break
+			}
+			z.stop()
+			d.until("another one leads", func(*state.View) bool {
+				_, one := d.cfg.Store.Leading()
+				_, other := f.cfg.Store.Leading()
+				return one || other
+			})
+			z.start()
+		}
+		d.do(label("d", "by", "d"))
+		for _, m := range []*machine{z, far} {
+			m.until(m.name+" follows", func(v *state.View) bool { e, _ := v.Nodes.Get(d.id()); return e.Value.Labels["by"] == "d" })
+		}
+	})
 }

@@ -104,61 +104,63 @@ func TestLogsOfLaterTasksAreFollowed(t *testing.T) {
 
 // The logs of many tasks, here and on other nodes, come as one, in order of time, and as fast as they are taken.
 func TestLogsAreMerged(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b := a.join("b", state.RoleServer)
-	if _, err := a.propose(t.Context(), state.Command{Items: []state.Item{{state.Put("shop", 0, state.Stack{Name: "shop"})}}}); err != nil {
-		t.Fatal(err)
-	}
-	const each = 3 * logs.ReadAhead
-	begin := time.Now().Add(-time.Hour).Truncate(time.Second)
-	for slot, m := range []*machine{a, b, a, b} {
-		m.writes(m.has(slot+1), begin.Add(time.Duration(slot)*100*time.Millisecond), make([]string, each)...)
-	}
-	for _, m := range []*machine{a, b} {
-		m.until("the tasks are there", func(v *state.View) bool { return v.Tasks.Len() == 4 })
-		var got []api.LogLine
-		if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(l api.LogLine) error { got = append(got, l); return nil }); err != nil {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleServer)
+		if _, err := a.propose(t.Context(), state.Command{Items: []state.Item{{state.Put("shop", 0, state.Stack{Name: "shop"})}}}); err != nil {
 			t.Fatal(err)
 		}
-		if len(got) != 4*each || !slices.IsSortedFunc(got, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) }) {
-			t.Errorf("%s: %d lines of %d, or not in order of time", m.name, len(got), 4*each)
+		const each = 3 * logs.ReadAhead
+		begin := time.Now().Add(-time.Hour).Truncate(time.Second)
+		for slot, m := range []*machine{a, b, a, b} {
+			m.writes(m.has(slot+1), begin.Add(time.Duration(slot)*100*time.Millisecond), make([]string, each)...)
 		}
-		enough := errors.New("enough")
-		if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
-			t.Errorf("%s: who has enough gets %v", m.name, err)
+		for _, m := range []*machine{a, b} {
+			m.until("the tasks are there", func(v *state.View) bool { return v.Tasks.Len() == 4 })
+			var got []api.LogLine
+			if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(l api.LogLine) error { got = append(got, l); return nil }); err != nil {
+				t.Fatal(err)
+			}
+			if len(got) != 4*each || !slices.IsSortedFunc(got, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) }) {
+				t.Errorf("%s: %d lines of %d, or not in order of time", m.name, len(got), 4*each)
+			}
+			enough := errors.New("enough")
+			if err := m.Logs(t.Context(), api.LogQuery{Stack: "shop", Tail: -1}, func(api.LogLine) error { return enough }); !errors.Is(err, enough) {
+				t.Errorf("%s: who has enough gets %v", m.name, err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), logs.PollInterval/2)
+			if err := m.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true}, func(api.LogLine) error { return enough }); err != nil {
+				t.Errorf("%s: who wants none of the lines that there are gets %v", m.name, err)
+			}
+			cancel()
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), logs.PollInterval/2)
-		if err := m.Logs(ctx, api.LogQuery{Stack: "shop", Follow: true}, func(api.LogLine) error { return enough }); err != nil {
-			t.Errorf("%s: who wants none of the lines that there are gets %v", m.name, err)
-		}
-		cancel()
-	}
+	})
 }
 
 // What a task wrote is read through every node, though the task is gone, and some nodes have nothing of it.
 func TestLogsOfTasksThatAreGone(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
-	log, err := tasklog.Create(c.worker.LogDir("shop/web.1.2", "web"), tasklog.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	log.Add(time.Now(), tasklog.Stderr, false, []byte("no database"))
-	if err := log.Close(); err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range []*machine{a, b, c} {
-		var got []string
-		read := func(task string) error {
-			return m.Logs(t.Context(), api.LogQuery{Stack: "shop", Task: task, Tail: 10}, func(l api.LogLine) error { got = append(got, string(l.Text)); return nil })
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
+		log, err := tasklog.Create(c.worker.LogDir("shop/web.1.2", "web"), tasklog.Options{})
+		if err != nil {
+			t.Fatal(err)
 		}
-		if err := read("shop/web.1.2"); err != nil || !slices.Equal(got, []string{"no database"}) {
-			t.Errorf("%s reads %q, %v", m.name, got, err)
+		log.Add(time.Now(), tasklog.Stderr, false, []byte("no database"))
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
 		}
-		if err := read("shop/web.1.1"); api.KindOf(err) != api.NotFound {
-			t.Errorf("%s reads what nobody has: %v", m.name, err)
+		for _, m := range []*machine{a, b, c} {
+			var got []string
+			read := func(task string) error {
+				return m.Logs(t.Context(), api.LogQuery{Stack: "shop", Task: task, Tail: 10}, func(l api.LogLine) error { got = append(got, string(l.Text)); return nil })
+			}
+			if err := read("shop/web.1.2"); err != nil || !slices.Equal(got, []string{"no database"}) {
+				t.Errorf("%s reads %q, %v", m.name, got, err)
+			}
+			if err := read("shop/web.1.1"); api.KindOf(err) != api.NotFound {
+				t.Errorf("%s reads what nobody has: %v", m.name, err)
+			}
 		}
-	}
+	})
 }

@@ -19,65 +19,67 @@ import (
 // A worker may say where it is reached, but not that it is where another node is, nor that it has another's key of the overlay: nobody would reach that one any more. And it
 // has no server ask all others for files.
 func TestWhatAWorkerMayNot(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b := a.join("b", state.RoleServer)
-	far := a.join("far", state.RoleWorker)
-	defer end(a, b, far)
-	a.do(api.Operation{Kind: api.OpRotate, What: api.RotateOverlay})
-	b.until("the server has a key of the overlay", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Overlay != "" })
-	a.until("the leader knows it", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Overlay != "" })
-	server, _ := a.View().Nodes.Get(b.id())
-	for what, change := range map[string]func(*state.Node){
-		"port":    func(n *state.Node) { n.Port = server.Value.Port },
-		"gossip":  func(n *state.Node) { n.Gossip = server.Value.Gossip },
-		"overlay": func(n *state.Node) { n.Overlay = server.Value.Overlay },
-	} {
-		e, _ := a.View().Nodes.Get(far.id())
-		next := e.Value
-		change(&next)
-		cmd := state.Command{Actor: "node/" + far.id(), Items: []state.Item{{state.Put(far.id(), e.Version, next)}}}
-		if res, err := a.Propose(t.Context(), far.id(), cmd); api.KindOf(err) != api.Denied {
-			t.Errorf("a worker took the %s of a server: %+v, %v", what, res, err)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleServer)
+		far := a.join("far", state.RoleWorker)
+		defer end(a, b, far)
+		a.do(api.Operation{Kind: api.OpRotate, What: api.RotateOverlay})
+		b.until("the server has a key of the overlay", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Overlay != "" })
+		a.until("the leader knows it", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Overlay != "" })
+		server, _ := a.View().Nodes.Get(b.id())
+		for what, change := range map[string]func(*state.Node){
+			"port":    func(n *state.Node) { n.Port = server.Value.Port },
+			"gossip":  func(n *state.Node) { n.Gossip = server.Value.Gossip },
+			"overlay": func(n *state.Node) { n.Overlay = server.Value.Overlay },
+		} {
+			e, _ := a.View().Nodes.Get(far.id())
+			next := e.Value
+			change(&next)
+			cmd := state.Command{Actor: "node/" + far.id(), Items: []state.Item{{state.Put(far.id(), e.Version, next)}}}
+			if res, err := a.Propose(t.Context(), far.id(), cmd); api.KindOf(err) != api.Denied {
+				t.Errorf("a worker took the %s of a server: %+v, %v", what, res, err)
+			}
 		}
-	}
-	none := []string{"sha256:" + strings.Repeat("0", 64)}
-	for m, want := range map[*machine]api.Kind{far: api.Denied, b: api.NotFound} {
-		c, err := m.member.Client(a.id())
-		if err != nil {
-			t.Fatal(err)
+		none := []string{"sha256:" + strings.Repeat("0", 64)}
+		for m, want := range map[*machine]api.Kind{far: api.Denied, b: api.NotFound} {
+			c, err := m.member.Client(a.id())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := c.Keep(t.Context(), none); api.KindOf(err) != want {
+				t.Errorf("%s has files kept: %v", m.name, err)
+			}
 		}
-		if err := c.Keep(t.Context(), none); api.KindOf(err) != want {
-			t.Errorf("%s has files kept: %v", m.name, err)
-		}
-	}
+	})
 }
 
 // What a node proposes that this build can't read is refused: in the log, it would keep every node from applying anything more, for ever. So does one that was upgraded before the
 // leader no harm with what only it knows.
 func TestWhatNobodyReadsIsNotLogged(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	far := a.join("far", state.RoleWorker)
-	defer end(a, far)
-	to, err := far.member.Client(a.id())
-	if err != nil {
-		t.Fatal(err)
-	}
-	self, _ := a.View().Nodes.Get(far.id())
-	for what, change := range map[string]state.Change{
-		"a report":   {Table: "reports", Key: "shop/web.1.1", Object: []byte(`{"phase":"running","since":"the next version"}`), Force: true},
-		"an event":   {Table: "events", Key: "1", Object: []byte(`{"kind":"x","colour":"red"}`), Force: true},
-		"a volume":   {Table: "volumes", Key: far.id() + "/volume/x", Object: []byte(`[1]`), Force: true},
-		"its record": {Table: "nodes", Key: far.id(), Version: self.Version, Object: append(bytes.TrimSuffix(manifest.Canonical(self.Value), []byte("}")), []byte(`,"zeal":1}`)...)},
-	} {
-		if _, err := to.Propose(t.Context(), state.Command{Actor: "node/" + far.id(), Items: []state.Item{{change}}}); api.KindOf(err) != api.Invalid {
-			t.Errorf("%s that makes no sense: %v", what, err)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		far := a.join("far", state.RoleWorker)
+		defer end(a, far)
+		to, err := far.member.Client(a.id())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := a.cfg.Store.Halted(); err != nil {
-		t.Errorf("the log is at its end: %v", err)
-	}
+		self, _ := a.View().Nodes.Get(far.id())
+		for what, change := range map[string]state.Change{
+			"a report":   {Table: "reports", Key: "shop/web.1.1", Object: []byte(`{"phase":"running","since":"the next version"}`), Force: true},
+			"an event":   {Table: "events", Key: "1", Object: []byte(`{"kind":"x","colour":"red"}`), Force: true},
+			"a volume":   {Table: "volumes", Key: far.id() + "/volume/x", Object: []byte(`[1]`), Force: true},
+			"its record": {Table: "nodes", Key: far.id(), Version: self.Version, Object: append(bytes.TrimSuffix(manifest.Canonical(self.Value), []byte("}")), []byte(`,"zeal":1}`)...)},
+		} {
+			if _, err := to.Propose(t.Context(), state.Command{Actor: "node/" + far.id(), Items: []state.Item{{change}}}); api.KindOf(err) != api.Invalid {
+				t.Errorf("%s that makes no sense: %v", what, err)
+			}
+		}
+		if err := a.cfg.Store.Halted(); err != nil {
+			t.Errorf("the log is at its end: %v", err)
+		}
+	})
 }
 
 // A worker, a stranger and who has a certificate of another authority get nothing that is not theirs from the port.

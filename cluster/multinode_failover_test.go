@@ -183,6 +183,9 @@ func TestBubbleLeaveAndReturn(t *testing.T) {
 
 // A node that comes back over a slow way takes its replica for whole only when it has what was decided meanwhile: until then it would start tasks that were replaced.
 func TestBubbleSlowReturn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	inBubble(t, func(t *testing.T, w *world) {
 		a := w.first("a")
 		b := a.join("b", state.RoleWorker)
@@ -257,6 +260,9 @@ func TestBubbleRollingRestart(t *testing.T) {
 
 // All agents are restarted at nearly the same time, and one takes longer. Those who are back never heard it say goodbye, and give it the same minute. One that never comes is gone then.
 func TestBubbleRestartOfAll(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b, c := w.three()
 		hearEachOther(a, b, c)
@@ -286,6 +292,9 @@ func TestBubbleRestartOfAll(t *testing.T) {
 // The authority's key is in other hands. One command ends the trust in it, with no day to wait: also while a rotation is under way, and whoever is up stays. A machine that
 // was away is a stranger, and its name is told.
 func TestBubbleStolenAuthority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b, c := w.three()
 		d, e := a.join("d", state.RoleWorker), a.join("e", state.RoleWorker)
@@ -510,6 +519,9 @@ func TestBubbleNobodyReachesIt(t *testing.T) {
 // A node that is heard and that the log does not reach, as its clock is wrong or a firewall keeps the servers out, is stuck, and says why. That is said once, and taken back
 // when the log reaches it again.
 func TestBubbleLogDoesNotReachIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	for name, fault := range map[string]func(b *machine, shut *atomic.Bool, on bool){
 		"firewall": func(_ *machine, shut *atomic.Bool, on bool) { shut.Store(on) },
 		"clock": func(b *machine, _ *atomic.Bool, on bool) {

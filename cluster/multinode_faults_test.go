@@ -38,23 +38,24 @@ func (w *world) three() (a, b, c *machine) {
 
 // An operation that is sent again by its id gets the answer of the first time, although what it was about is not there any more.
 func TestOperationsThatAreSentAgain(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	a.join("b", state.RoleWorker)
-	for _, op := range []api.Operation{
-		{Kind: api.OpTokenRemove, Token: a.word(state.RoleWorker).ID()}, {Kind: api.OpNodeDrain, Node: "b"},
-		{Kind: api.OpRotate, What: api.RotateAuthority}, {Kind: api.OpRotate, What: api.RotateGossip},
-		{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "db", Value: []byte("v")}}, {Kind: api.OpSecretRemove, Secret: &api.SecretValue{Name: "db"}},
-		{Kind: api.OpRegistryLogin, User: "robot", Secret: &api.SecretValue{Name: "r.example", Value: []byte("v")}},
-		{Kind: api.OpRegistryLogout, Secret: &api.SecretValue{Name: "r.example"}},
-		{Kind: api.OpNodeRemove, Node: "b", Force: true},
-	} {
-		op.ID = api.NewRequestID()
-		first := a.do(op)
-		if again, err := a.Operate(t.Context(), op); err != nil || !again.Again {
-			t.Errorf("%s again: %+v, %v; first it was %+v", op.Kind, again, err, first)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		a.join("b", state.RoleWorker)
+		for _, op := range []api.Operation{
+			{Kind: api.OpTokenRemove, Token: a.word(state.RoleWorker).ID()}, {Kind: api.OpNodeDrain, Node: "b"},
+			{Kind: api.OpRotate, What: api.RotateAuthority}, {Kind: api.OpRotate, What: api.RotateGossip},
+			{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: "db", Value: []byte("v")}}, {Kind: api.OpSecretRemove, Secret: &api.SecretValue{Name: "db"}},
+			{Kind: api.OpRegistryLogin, User: "robot", Secret: &api.SecretValue{Name: "r.example", Value: []byte("v")}},
+			{Kind: api.OpRegistryLogout, Secret: &api.SecretValue{Name: "r.example"}},
+			{Kind: api.OpNodeRemove, Node: "b", Force: true},
+		} {
+			op.ID = api.NewRequestID()
+			first := a.do(op)
+			if again, err := a.Operate(t.Context(), op); err != nil || !again.Again {
+				t.Errorf("%s again: %+v, %v; first it was %+v", op.Kind, again, err, first)
+			}
 		}
-	}
+	})
 }
 
 // Who waits for the leader's loop when the term ends is told that nobody leads, and does not wait on.
@@ -108,32 +109,34 @@ func TestPortOfTheGossipIsTaken(t *testing.T) {
 
 // An address belongs to one node: a second one there would keep all later ones out of the log.
 func TestAddressIsTaken(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	token := a.word(state.RoleWorker)
-	_, err := w.machine("x").present(a, token, func(f *Facts) { f.Node.Port = a.at(a.port) })
-	refused(t, "an address that is taken", err, trust.CodeRequest, "--advertise")
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		token := a.word(state.RoleWorker)
+		_, err := w.machine("x").present(a, token, func(f *Facts) { f.Node.Port = a.at(a.port) })
+		refused(t, "an address that is taken", err, trust.CodeRequest, "--advertise")
+	})
 }
 
 // A node that starts at another address, as one that another lease gave to its machine, tells the leader itself: that looks for it where it was. What people said of it
 // meanwhile stays. It may be the address that another one had before.
 func TestNodeAtAnotherAddress(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	moves := []*machine{a.join("b", state.RoleServer), a.join("c", state.RoleWorker)}
-	end(moves...)
-	moves[0].address, moves[1].address = w.machine("x").address, moves[0].address
-	for _, m := range slices.Backward(moves) {
-		a.do(label(m.name, "rack", "7"))
-		m.start()
-	}
-	for _, m := range moves {
-		m.until(m.name+" follows the log there", func(v *state.View) bool {
-			e, _ := v.Nodes.Get(m.id())
-			return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Labels["rack"] == "7"
-		})
-		a.hears(m.id(), gossip.Here)
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		moves := []*machine{a.join("b", state.RoleServer), a.join("c", state.RoleWorker)}
+		end(moves...)
+		moves[0].address, moves[1].address = w.machine("x").address, moves[0].address
+		for _, m := range slices.Backward(moves) {
+			a.do(label(m.name, "rack", "7"))
+			m.start()
+		}
+		for _, m := range moves {
+			m.until(m.name+" follows the log there", func(v *state.View) bool {
+				e, _ := v.Nodes.Get(m.id())
+				return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Labels["rack"] == "7"
+			})
+			a.hears(m.id(), gossip.Here)
+		}
+	})
 }
 
 // Two workers that got each other's addresses are let there: each shows its certificate where the other one was. So is one at the address of a worker that is gone.
@@ -240,52 +243,54 @@ func TestGossipKeyIsNewSinceItWasOff(t *testing.T) {
 
 // Three servers that all got new addresses go on when two are told where the third is.
 func TestServersAtOtherAddresses(t *testing.T) {
-	w := newWorld(t)
-	a, b, c := w.three()
-	all := []*machine{a, b, c}
-	end(all...)
-	for _, m := range all {
-		m.address = w.machine("x").address
-	}
-	a.start()
-	for _, m := range all[1:] {
-		m.server = a.at(a.port)
-		m.start()
-	}
-	for _, m := range all {
-		a.until(m.name+" is found", func(v *state.View) bool {
-			e, _ := v.Nodes.Get(m.id())
-			return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Gone == nil
-		})
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a, b, c := w.three()
+		all := []*machine{a, b, c}
+		end(all...)
+		for _, m := range all {
+			m.address = w.machine("x").address
+		}
+		a.start()
+		for _, m := range all[1:] {
+			m.server = a.at(a.port)
+			m.start()
+		}
+		for _, m := range all {
+			a.until(m.name+" is found", func(v *state.View) bool {
+				e, _ := v.Nodes.Get(m.id())
+				return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Gone == nil
+			})
+		}
+	})
 }
 
 // All machines got new addresses, as from a new router: with a majority of the servers the cluster recovers on one, and the others are told where that is.
 func TestAllAtOtherAddresses(t *testing.T) {
-	w := newWorld(t)
-	a, b, c := w.three()
-	d := a.join("d", state.RoleWorker)
-	all := []*machine{a, b, c, d}
-	end(all...)
-	for _, m := range all {
-		m.address = w.machine("x").address
-	}
-	a.recover()
-	a.start()
-	a.leads()
-	for _, m := range all[1:] {
-		m.server = a.at(a.port)
-		m.start()
-	}
-	for _, m := range all[1:] {
-		a.until(m.name+" is found", func(v *state.View) bool {
-			e, _ := v.Nodes.Get(m.id())
-			return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Gone == nil
-		})
-	}
-	for _, m := range all { // who adds a voter knows of it before the others
-		m.until("all three vote", func(*state.View) bool { return slices.Equal(m.votes(), []string{"a", "b", "c"}) })
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a, b, c := w.three()
+		d := a.join("d", state.RoleWorker)
+		all := []*machine{a, b, c, d}
+		end(all...)
+		for _, m := range all {
+			m.address = w.machine("x").address
+		}
+		a.recover()
+		a.start()
+		a.leads()
+		for _, m := range all[1:] {
+			m.server = a.at(a.port)
+			m.start()
+		}
+		for _, m := range all[1:] {
+			a.until(m.name+" is found", func(v *state.View) bool {
+				e, _ := v.Nodes.Get(m.id())
+				return e.Value.Port == m.at(m.port) && e.Value.Incarnation == m.starts && e.Value.Gone == nil
+			})
+		}
+		for _, m := range all { // who adds a voter knows of it before the others
+			m.until("all three vote", func(*state.View) bool { return slices.Equal(m.votes(), []string{"a", "b", "c"}) })
+		}
+	})
 }
 
 // The only server got another address, as after a restore on another machine, while a worker was off whose certificate has ended since: the leader refuses that one, and so no log
@@ -315,77 +320,80 @@ func TestCertificateEndedAndServerMoved(t *testing.T) {
 
 // A machine that lost its power after its token was used, and before it had written down what it got, joins with the same token when it is back, days later.
 func TestJoinThatWasNotWrittenDown(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b, token := w.machine("b"), a.word(state.RoleWorker)
-	first, err := b.present(a, token, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.later(72 * time.Hour)
-	a.until("the server's own certificate is in force again", func(*state.View) bool { return a.member.Port().Identity().Peer().NotAfter.After(w.wall()) })
-	if err := a.runInLeaderLoop(t.Context(), func(l *leader) error { return l.collectGarbage(t.Context()) }); err != nil {
-		t.Fatal(err)
-	}
-	if b.held, err = b.present(a, token, nil); err != nil || b.held.Peer().Node != first.Peer().Node {
-		t.Fatalf("the same token again: %v", err)
-	}
-	b.start()
-	b.until("it has told of itself", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Incarnation > 0 })
-	if err := a.runInLeaderLoop(t.Context(), func(l *leader) error { return l.collectGarbage(t.Context()) }); err != nil {
-		t.Fatal(err)
-	}
-	if n := a.View().Tokens.Len(); n != 0 {
-		t.Errorf("%d tokens are kept that nobody needs", n)
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b, token := w.machine("b"), a.word(state.RoleWorker)
+		first, err := b.present(a, token, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.later(72 * time.Hour)
+		a.until("the server's own certificate is in force again", func(*state.View) bool { return a.member.Port().Identity().Peer().NotAfter.After(w.wall()) })
+		if err := a.runInLeaderLoop(t.Context(), func(l *leader) error { return l.collectGarbage(t.Context()) }); err != nil {
+			t.Fatal(err)
+		}
+		if b.held, err = b.present(a, token, nil); err != nil || b.held.Peer().Node != first.Peer().Node {
+			t.Fatalf("the same token again: %v", err)
+		}
+		b.start()
+		b.until("it has told of itself", func(v *state.View) bool { e, _ := v.Nodes.Get(b.id()); return e.Value.Incarnation > 0 })
+		if err := a.runInLeaderLoop(t.Context(), func(l *leader) error { return l.collectGarbage(t.Context()) }); err != nil {
+			t.Fatal(err)
+		}
+		if n := a.View().Tokens.Len(); n != 0 {
+			t.Errorf("%d tokens are kept that nobody needs", n)
+		}
+	})
 }
 
 // A machine whose first try to join was lost, and was removed by its name, has the key of that node still. It is told so before its next token is used up: it would be let in as
 // a node that all others refuse.
 func TestJoinWithTheKeyOfARemovedNode(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b := w.machine("b")
-	if _, err := b.present(a, a.word(state.RoleWorker), nil); err != nil {
-		t.Fatal(err)
-	}
-	a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"})
-	token := a.word(state.RoleWorker)
-	_, err := b.present(a, token, nil)
-	refused(t, "the key of a removed node", err, trust.CodeRevoked, "data directory")
-	if _, err := w.machine("b").present(a, token, nil); err != nil {
-		t.Errorf("with another key: %v", err)
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := w.machine("b")
+		if _, err := b.present(a, a.word(state.RoleWorker), nil); err != nil {
+			t.Fatal(err)
+		}
+		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"})
+		token := a.word(state.RoleWorker)
+		_, err := b.present(a, token, nil)
+		refused(t, "the key of a removed node", err, trust.CodeRevoked, "data directory")
+		if _, err := w.machine("b").present(a, token, nil); err != nil {
+			t.Errorf("with another key: %v", err)
+		}
+	})
 }
 
 // Of two servers that each let a machine in at the same moment, neither knowing of the other's, one looks again: the machines would have the same addresses for their tasks.
 func TestTwoMachinesAtOnce(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	var candidates []trust.Candidate
-	for _, name := range []string{"x", "y"} {
-		facts, err := json.Marshal(Facts{Node: w.machine(name).self(), Overlay: overlayOfTests})
-		if err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		var candidates []trust.Candidate
+		for _, name := range []string{"x", "y"} {
+			facts, err := json.Marshal(Facts{Node: w.machine(name).self(), Overlay: overlayOfTests})
+			if err != nil {
+				t.Fatal(err)
+			}
+			candidates = append(candidates, trust.Candidate{Token: a.word(state.RoleWorker), Node: "n-" + name, Name: name, Version: "1.0.0", Facts: facts})
 		}
-		candidates = append(candidates, trust.Candidate{Token: a.word(state.RoleWorker), Node: "n-" + name, Name: name, Version: "1.0.0", Facts: facts})
-	}
-	for view, i := a.View(), 0; i < len(candidates); i++ {
-		_, items, err := membership.Registrar{Manager: a.member}.PlanJoin(view, candidates[i])
-		if err != nil {
-			t.Fatal(err)
+		for view, i := a.View(), 0; i < len(candidates); i++ {
+			_, items, err := membership.Registrar{Manager: a.member}.PlanJoin(view, candidates[i])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: items}); errors.Is(err, control.ErrConflict) != (i == 1) {
+				t.Errorf("machine %d is let in by what was known before: %v", i+1, err)
+			}
 		}
-		if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: items}); errors.Is(err, control.ErrConflict) != (i == 1) {
-			t.Errorf("machine %d is let in by what was known before: %v", i+1, err)
+		if _, err := (membership.Registrar{Manager: a.member}).Admit(t.Context(), candidates[1]); err != nil {
+			t.Error(err)
 		}
-	}
-	if _, err := (membership.Registrar{Manager: a.member}).Admit(t.Context(), candidates[1]); err != nil {
-		t.Error(err)
-	}
-	x, _ := a.View().Nodes.Get("n-x")
-	if y, _ := a.View().Nodes.Get("n-y"); y.Value.Block == "" || x.Value.Block == y.Value.Block {
-		t.Errorf("the blocks are %q and %q", x.Value.Block, y.Value.Block)
-	}
+		x, _ := a.View().Nodes.Get("n-x")
+		if y, _ := a.View().Nodes.Get("n-y"); y.Value.Block == "" || x.Value.Block == y.Value.Block {
+			t.Errorf("the blocks are %q and %q", x.Value.Block, y.Value.Block)
+		}
+	})
 }
 
 // A server that is heard and does not take the log, here as its clock is wrong, gets no vote: with it the one that decides alone could decide nothing more, for good. It gets one
@@ -414,39 +422,43 @@ func TestNoVoteForWhoDoesNotTakeTheLog(t *testing.T) {
 
 // A server without which nothing could be decided any more is not removed.
 func TestServerThatIsNeeded(t *testing.T) {
-	w := newWorld(t)
-	a, b, c := w.three()
-	remove := func(by *machine, name, word string) {
-		t.Helper()
-		_, err := by.Operate(t.Context(), api.Operation{Kind: api.OpNodeRemove, ID: api.NewRequestID(), Node: name, Force: true})
-		if api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), word) {
-			t.Errorf("%s is removed: %v", name, err)
+	inBubble(t, func(t *testing.T, w *world) {
+		a, b, c := w.three()
+		remove := func(by *machine, name, word string) {
+			t.Helper()
+			_, err := by.Operate(t.Context(), api.Operation{Kind: api.OpNodeRemove, ID: api.NewRequestID(), Node: name, Force: true})
+			if api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), word) {
+				t.Errorf("%s is removed: %v", name, err)
+			}
 		}
-	}
-	a.hears(b.id(), gossip.Here)
-	a.hears(c.id(), gossip.Here)
-	c.stop()
-	a.hears(c.id(), gossip.Left)
-	remove(a, "b", "unreachable servers first")
-	remove(b, "a", "unreachable servers first")
-	a.do(api.Operation{Kind: api.OpNodeRemove, Node: "c", Force: true})
-	votes, other := a, b
-	a.until("of two servers one votes", func(*state.View) bool {
-		list, err := a.cfg.Store.Servers()
-		if err != nil || len(list) != 2 || list[0].Voter == list[1].Voter {
-			return false
-		}
-		if i := slices.IndexFunc(list, func(s store.Server) bool { return s.Voter }); list[i].ID == b.id() { // it came to lead meanwhile
-			votes, other = b, a
-		}
-		return true
+		a.hears(b.id(), gossip.Here)
+		a.hears(c.id(), gossip.Here)
+		c.stop()
+		a.hears(c.id(), gossip.Left)
+		remove(a, "b", "unreachable servers first")
+		remove(b, "a", "unreachable servers first")
+		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "c", Force: true})
+		votes, other := a, b
+		a.until("of two servers one votes", func(*state.View) bool {
+			list, err := a.cfg.Store.Servers()
+			if err != nil || len(list) != 2 || list[0].Voter == list[1].Voter {
+				return false
+			}
+			if i := slices.IndexFunc(list, func(s store.Server) bool { return s.Voter }); list[i].ID == b.id() { // it came to lead meanwhile
+				votes, other = b, a
+			}
+			return true
+		})
+		remove(other, votes.name, "the only voter")
+		other.do(label(votes.name, "x", "1"))
 	})
-	remove(other, votes.name, "the only voter")
-	other.do(label(votes.name, "x", "1"))
 }
 
 // Nor is one where the only other one is heard and does not take the log.
 func TestServerThatIsNeededByTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b, c := w.three()
 		hearEachOther(a, b, c)

@@ -54,6 +54,9 @@ var builtin = sync.OnceValues(func() (*policy.Engine, error) { return policy.New
 func newWorld(t testing.TB) *world {
 	t.Helper()
 	if t, is := t.(*testing.T); is {
+		if testing.Short() {
+			t.Skip("waits for real sockets and timers")
+		}
 		t.Parallel()
 	}
 	return newWorldOn(t, nil)
@@ -66,7 +69,7 @@ func newWorldOn(t testing.TB, net *bubble.Network) *world {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return &world{t: t, net: net, hub: &hub{heads: map[string]revision{}, kicks: make(chan struct{}, 1)}, engine: engine, log: log}
+	return &world{t: t, inMemory: net != nil, net: net, hub: &hub{heads: map[string]revision{}, kicks: make(chan struct{}, 1)}, engine: engine, log: log}
 }
 
 func (w *world) wall() time.Time {

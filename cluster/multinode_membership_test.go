@@ -77,72 +77,73 @@ func refused(t *testing.T, what string, err error, code trust.Code, word string)
 
 // Who may not join is told why, and nothing of the cluster changes.
 func TestMachinesThatAreRefused(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	used := a.word(state.RoleWorker)
-	fresh := a.word(state.RoleServer)
-	b := w.machine("b")
-	var err error
-	if b.held, err = b.present(a, used, nil); err != nil {
-		t.Fatal(err)
-	}
-	b.start()
-	b.until("b is there", func(v *state.View) bool {
-		e, ok := v.Nodes.Get(b.id())
-		return ok && e.Value.Incarnation == 1 && e.Value.Certificate != nil
-	})
-	was := a.View()
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		used := a.word(state.RoleWorker)
+		fresh := a.word(state.RoleServer)
+		b := w.machine("b")
+		var err error
+		if b.held, err = b.present(a, used, nil); err != nil {
+			t.Fatal(err)
+		}
+		b.start()
+		b.until("b is there", func(v *state.View) bool {
+			e, ok := v.Nodes.Get(b.id())
+			return ok && e.Value.Incarnation == 1 && e.Value.Certificate != nil
+		})
+		was := a.View()
 
-	foreign, err := trust.NewAuthority("c-other", w.wall())
-	if err != nil {
-		t.Fatal(err)
-	}
-	other, _, err := trust.NewToken(trust.RoleWorker, foreign.Roots(), w.wall().Add(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	unknown, _, err := trust.NewToken(trust.RoleWorker, a.member.Port().Identity().Roots(), w.wall().Add(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		what   string
-		token  trust.Token
-		change func(*Facts)
-		code   trust.Code
-		word   string
-	}{
-		{"a token that another machine used", used, nil, trust.CodeTokenUsed, "node rm"},
-		{"a token of another cluster", other, nil, trust.CodeOtherCluster, "token create"},
-		{"a token that nobody made", unknown, nil, trust.CodeTokenUnknown, "token create"},
-		{"a name that is taken", fresh, func(f *Facts) { f.Node.Name = "b" }, trust.CodeNameTaken, "--name"},
-		{"a log that it can't read", fresh, func(f *Facts) { f.Node.Format = state.Format - 1 }, trust.CodeVersion, "install gitopsd 1.0.0"},
-		{"another overlay", fresh, func(f *Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
-		{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "reached"},
-		{"an address of another kind", fresh, func(f *Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
-		{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
-	} {
-		_, err := w.machine("x").present(a, c.token, c.change)
-		refused(t, c.what, err, c.code, c.word)
-	}
-	if _, err = w.machine("x").present(b, fresh, nil); err == nil {
-		t.Error("a worker took a machine in")
-	} else {
-		refused(t, "a worker is asked", err, trust.CodeRole, "join at the address of a server")
-	}
-	again, err := b.present(a, used, nil)
-	if err != nil || again.Peer().Node != b.id() || again.Peer().Role != trust.RoleWorker {
-		t.Errorf("the same key with the same token: %v", err)
-	}
-	w.later(2 * time.Hour)
-	_, err = w.machine("x").present(a, fresh, nil)
-	refused(t, "a token that has ended", err, trust.CodeTokenExpired, "token create")
-	_, err = w.machine("x").present(a, used, nil)
-	refused(t, "a token that has ended and was used", err, trust.CodeTokenUsed, "node rm")
-	w.later(-2 * time.Hour)
-	if now := a.View(); control.TablesChanged(now, was.Index, "tokens", "secrets", "clusters", "removed") || now.Nodes.Len() != 2 {
-		t.Error("a refusal changed the log")
-	}
+		foreign, err := trust.NewAuthority("c-other", w.wall())
+		if err != nil {
+			t.Fatal(err)
+		}
+		other, _, err := trust.NewToken(trust.RoleWorker, foreign.Roots(), w.wall().Add(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		unknown, _, err := trust.NewToken(trust.RoleWorker, a.member.Port().Identity().Roots(), w.wall().Add(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []struct {
+			what   string
+			token  trust.Token
+			change func(*Facts)
+			code   trust.Code
+			word   string
+		}{
+			{"a token that another machine used", used, nil, trust.CodeTokenUsed, "node rm"},
+			{"a token of another cluster", other, nil, trust.CodeOtherCluster, "token create"},
+			{"a token that nobody made", unknown, nil, trust.CodeTokenUnknown, "token create"},
+			{"a name that is taken", fresh, func(f *Facts) { f.Node.Name = "b" }, trust.CodeNameTaken, "--name"},
+			{"a log that it can't read", fresh, func(f *Facts) { f.Node.Format = state.Format - 1 }, trust.CodeVersion, "install gitopsd 1.0.0"},
+			{"another overlay", fresh, func(f *Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
+			{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "reached"},
+			{"an address of another kind", fresh, func(f *Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
+			{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
+		} {
+			_, err := w.machine("x").present(a, c.token, c.change)
+			refused(t, c.what, err, c.code, c.word)
+		}
+		if _, err = w.machine("x").present(b, fresh, nil); err == nil {
+			t.Error("a worker took a machine in")
+		} else {
+			refused(t, "a worker is asked", err, trust.CodeRole, "join at the address of a server")
+		}
+		again, err := b.present(a, used, nil)
+		if err != nil || again.Peer().Node != b.id() || again.Peer().Role != trust.RoleWorker {
+			t.Errorf("the same key with the same token: %v", err)
+		}
+		w.later(2 * time.Hour)
+		_, err = w.machine("x").present(a, fresh, nil)
+		refused(t, "a token that has ended", err, trust.CodeTokenExpired, "token create")
+		_, err = w.machine("x").present(a, used, nil)
+		refused(t, "a token that has ended and was used", err, trust.CodeTokenUsed, "node rm")
+		w.later(-2 * time.Hour)
+		if now := a.View(); control.TablesChanged(now, was.Index, "tokens", "secrets", "clusters", "removed") || now.Nodes.Len() != 2 {
+			t.Error("a refusal changed the log")
+		}
+	})
 }
 
 // A node that is removed is cut off: from the port, the log, the gossip and what is sealed from then on. The gossip's key is another one when that has ended.
@@ -231,58 +232,59 @@ func mustSecret(t *testing.T, v *state.View, name string) state.Secret {
 
 // The leader stops. Who asks for something meanwhile is told so, and that the same id may be sent again; it is done once.
 func TestLeaderStopsWhileAWriteIsPending(t *testing.T) {
-	w := newWorld(t)
-	a, b, c := w.three()
-	op := label("c", "x", "1")
-	b.do(label("c", "x", "0")) // the way is open
-	op.ID = api.NewRequestID()
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		a.stop()
-	}()
-	for deadline := time.Now().Add(soon); ; {
-		ctx, cancel := context.WithTimeout(t.Context(), soon)
-		_, err := b.Operate(ctx, op)
-		cancel()
-		if err == nil {
-			if _, leads := a.cfg.Store.Leading(); !leads {
-				break
+	inBubble(t, func(t *testing.T, w *world) {
+		a, b, c := w.three()
+		op := label("c", "x", "1")
+		b.do(label("c", "x", "0")) // the way is open
+		op.ID = api.NewRequestID()
+		gone := make(chan struct{})
+		go func() {
+			defer close(gone)
+			a.stop()
+		}()
+		for deadline := time.Now().Add(soon); ; {
+			ctx, cancel := context.WithTimeout(t.Context(), soon)
+			_, err := b.Operate(ctx, op)
+			cancel()
+			if err == nil {
+				if _, leads := a.cfg.Store.Leading(); !leads {
+					break
+				}
+				continue // it was too fast: the same again
 			}
-			continue // it was too fast: the same again
+			if kind := api.KindOf(err); kind != api.NoQuorum && kind != api.Unknown {
+				t.Fatalf("while nobody leads: %v (kind %v)", err, kind)
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("not in time: %v", err)
+			}
 		}
-		if kind := api.KindOf(err); kind != api.NoQuorum && kind != api.Unknown {
-			t.Fatalf("while nobody leads: %v (kind %v)", err, kind)
+		<-gone
+		if res := c.do(op); !res.Again { // as one whose answer was lost, by another node
+			t.Errorf("the same request again: %+v", res)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %v", err)
+		for _, m := range []*machine{b, c} {
+			m.until("the write is seen", func(v *state.View) bool {
+				e, _ := v.Nodes.Get(c.id())
+				return e.Value.Labels["x"] == "1"
+			})
+			times := 0
+			for _, e := range m.View().Events.All() {
+				if e.Value.Kind == string(api.OpNodeLabel) {
+					times++
+				}
+			}
+			if times != 2 {
+				t.Errorf("the history on %s has %d changes of labels, not 2", m.name, times)
+			}
 		}
-	}
-	<-gone
-	if res := c.do(op); !res.Again { // as one whose answer was lost, by another node
-		t.Errorf("the same request again: %+v", res)
-	}
-	for _, m := range []*machine{b, c} {
-		m.until("the write is seen", func(v *state.View) bool {
-			e, _ := v.Nodes.Get(c.id())
-			return e.Value.Labels["x"] == "1"
+		a.start() // and is a member again
+		a.until("a has told of its start", func(v *state.View) bool {
+			e, _ := v.Nodes.Get(a.id())
+			return e.Value.Incarnation == 2
 		})
-		times := 0
-		for _, e := range m.View().Events.All() {
-			if e.Value.Kind == string(api.OpNodeLabel) {
-				times++
-			}
-		}
-		if times != 2 {
-			t.Errorf("the history on %s has %d changes of labels, not 2", m.name, times)
-		}
-	}
-	a.start() // and is a member again
-	a.until("a has told of its start", func(v *state.View) bool {
-		e, _ := v.Nodes.Get(a.id())
-		return e.Value.Incarnation == 2
+		a.do(label("c", "x", "2"))
 	})
-	a.do(label("c", "x", "2"))
 }
 
 // A node that is alone opens no port. One that is taken when the first token is made is told of, and opened when it is free.
@@ -337,37 +339,38 @@ func TestStrangerOnANetwork(t *testing.T) {
 
 // A cluster that was switched off for a week, with all certificates ended, finds together again by itself.
 func TestAllWereOffForAWeek(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b := a.join("b", state.RoleServer)
-	c := a.join("c", state.RoleWorker)
-	all := []*machine{a, b, c}
-	for _, m := range all {
-		m.stop()
-	}
-	w.later(7 * 24 * time.Hour)
-	for _, m := range all {
-		m.start()
-	}
-	for _, m := range all {
-		a.until("the log has the start of "+m.name+", and its new certificate", func(v *state.View) bool {
-			e, _ := v.Nodes.Get(m.id())
-			return e.Value.Incarnation == 2 && e.Value.Certificate != nil && e.Value.Certificate.Ends.After(w.wall())
-		})
-	}
-	v := a.View()
-	if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
-		t.Errorf("the last event is %+v", last.Value)
-	}
-	if late := w.wall().Sub(api.WallTime(v, v.At)); late.Abs() > time.Minute {
-		t.Errorf("what was decided now is told as %s ago", late)
-	}
-	c.do(label("a", "x", "1"))
-	for _, m := range all {
-		for _, o := range all {
-			if o != m {
-				m.hears(o.id(), gossip.Here)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleServer)
+		c := a.join("c", state.RoleWorker)
+		all := []*machine{a, b, c}
+		for _, m := range all {
+			m.stop()
+		}
+		w.later(7 * 24 * time.Hour)
+		for _, m := range all {
+			m.start()
+		}
+		for _, m := range all {
+			a.until("the log has the start of "+m.name+", and its new certificate", func(v *state.View) bool {
+				e, _ := v.Nodes.Get(m.id())
+				return e.Value.Incarnation == 2 && e.Value.Certificate != nil && e.Value.Certificate.Ends.After(w.wall())
+			})
+		}
+		v := a.View()
+		if _, last, ok := v.Events.Last(); !ok || last.Value.Reason.ID != ReasonStandstill || !strings.Contains(last.Value.Reason.Message, "no leader for 168h0m") {
+			t.Errorf("the last event is %+v", last.Value)
+		}
+		if late := w.wall().Sub(api.WallTime(v, v.At)); late.Abs() > time.Minute {
+			t.Errorf("what was decided now is told as %s ago", late)
+		}
+		c.do(label("a", "x", "1"))
+		for _, m := range all {
+			for _, o := range all {
+				if o != m {
+					m.hears(o.id(), gossip.Here)
+				}
 			}
 		}
-	}
+	})
 }

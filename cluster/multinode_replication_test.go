@@ -70,81 +70,83 @@ func TestNodeThatSaysNothing(t *testing.T) {
 
 // The files of kept releases come to every server by themselves, and to a worker when a task needs them.
 func TestFilesComeToWhoLacksThem(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	put := func(text string) string {
-		t.Helper()
-		digest, err := a.cfg.Blobs.Put(strings.NewReader(text))
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		put := func(text string) string {
+			t.Helper()
+			digest, err := a.cfg.Blobs.Put(strings.NewReader(text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return digest
+		}
+		file, inside := put("worker_processes 1;"), put("<h1>hello</h1>")
+		dir := put(string(blob.Listing([]manifest.ListingEntry{{Path: "www/index.html", Digest: inside}})))
+		spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "web:1", Mounts: []manifest.Mount{
+			{Kind: manifest.MountContent, Target: "/etc/nginx.conf", Digest: file}, {Kind: manifest.MountContent, Target: "/srv", Digest: dir, Dir: true},
+		}}}}}
+		if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{{state.Put("spec-1", 0, spec)}}}); err != nil {
+			t.Fatal(err)
+		}
+		b := a.join("b", state.RoleServer)
+		c := a.join("c", state.RoleWorker)
+		b.until("the server has all files", func(*state.View) bool { return len(b.cfg.Blobs.Missing([]string{file, dir, inside})) == 0 })
+		if n := len(c.cfg.Blobs.Missing([]string{file, dir, inside})); n != 3 {
+			t.Errorf("the worker has %d files that no task of it mounts", 3-n)
+		}
+		path, err := c.files.Materialise(t.Context(), dir, true, false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return digest
-	}
-	file, inside := put("worker_processes 1;"), put("<h1>hello</h1>")
-	dir := put(string(blob.Listing([]manifest.ListingEntry{{Path: "www/index.html", Digest: inside}})))
-	spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "web:1", Mounts: []manifest.Mount{
-		{Kind: manifest.MountContent, Target: "/etc/nginx.conf", Digest: file}, {Kind: manifest.MountContent, Target: "/srv", Digest: dir, Dir: true},
-	}}}}}
-	if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{{state.Put("spec-1", 0, spec)}}}); err != nil {
-		t.Fatal(err)
-	}
-	b := a.join("b", state.RoleServer)
-	c := a.join("c", state.RoleWorker)
-	b.until("the server has all files", func(*state.View) bool { return len(b.cfg.Blobs.Missing([]string{file, dir, inside})) == 0 })
-	if n := len(c.cfg.Blobs.Missing([]string{file, dir, inside})); n != 3 {
-		t.Errorf("the worker has %d files that no task of it mounts", 3-n)
-	}
-	path, err := c.files.Materialise(t.Context(), dir, true, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := os.ReadFile(filepath.Join(path, "www/index.html")); err != nil || string(got) != "<h1>hello</h1>" {
-		t.Errorf("the worker's file: %q, %v", got, err)
-	}
-	if _, err := c.files.Materialise(t.Context(), blob.Digest([]byte("nobody has it")), false, false); err == nil || !strings.Contains(err.Error(), "fetch repository file") {
-		t.Errorf("a file that nobody has: %v", err)
-	}
-	// A file that is lost on the leader comes from the other server.
-	if err := os.RemoveAll(filepath.Join(a.dir, "blobs")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.files.Materialise(t.Context(), file, false, false); err != nil {
-		t.Errorf("the leader lacks the file, the other server has it: %v", err)
-	}
+		if got, err := os.ReadFile(filepath.Join(path, "www/index.html")); err != nil || string(got) != "<h1>hello</h1>" {
+			t.Errorf("the worker's file: %q, %v", got, err)
+		}
+		if _, err := c.files.Materialise(t.Context(), blob.Digest([]byte("nobody has it")), false, false); err == nil || !strings.Contains(err.Error(), "fetch repository file") {
+			t.Errorf("a file that nobody has: %v", err)
+		}
+		// A file that is lost on the leader comes from the other server.
+		if err := os.RemoveAll(filepath.Join(a.dir, "blobs")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.files.Materialise(t.Context(), file, false, false); err != nil {
+			t.Errorf("the leader lacks the file, the other server has it: %v", err)
+		}
+	})
 }
 
 // An image that one node has comes to another one, and the nodes that have different ones by one name are of one mind.
 func TestImagesComeFromWhoHasThem(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
-	of := func(name string) string { return blob.Digest([]byte(name)) }
-	if _, err := c.Node.images.Resolve(t.Context(), "web:1", ""); !errors.Is(err, worker.ErrNotFound) {
-		t.Errorf("nobody has it: %v", err)
-	}
-	if _, err := c.Node.images.Fetch(t.Context(), "web:1", of("w"), ""); !errors.Is(err, worker.ErrNotFound) {
-		t.Errorf("nobody has it: %v", err)
-	}
-	for _, m := range []*machine{a, b} {
-		m.images.mu.Lock()
-		m.images.here["web:1"], m.images.here["own:1"] = of("w"), of(m.name)
-		m.images.mu.Unlock()
-	}
-	if digest, err := c.Node.images.Resolve(t.Context(), "web:1", ""); err != nil || digest != of("w") {
-		t.Errorf("web:1 is %q, %v", digest, err)
-	}
-	first := map[bool]string{true: of("a"), false: of("b")}[a.id() < b.id()]
-	if digest, err := c.Node.images.Resolve(t.Context(), "own:1", ""); err != nil || digest != first {
-		t.Errorf("own:1 is %q, %v, want %s", digest, err, first)
-	}
-	for _, digest := range []string{of("a"), of("b")} { // whoever has it
-		if img, err := c.Node.images.Fetch(t.Context(), "own:1", digest, ""); err != nil || img.Digest != digest {
-			t.Errorf("took %+v, %v", img, err)
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b, c := a.join("b", state.RoleServer), a.join("c", state.RoleWorker)
+		of := func(name string) string { return blob.Digest([]byte(name)) }
+		if _, err := c.Node.images.Resolve(t.Context(), "web:1", ""); !errors.Is(err, worker.ErrNotFound) {
+			t.Errorf("nobody has it: %v", err)
 		}
-	}
-	if !slices.Equal(c.images.taken, []string{of("a"), of("b")}) {
-		t.Errorf("took %v", c.images.taken)
-	}
+		if _, err := c.Node.images.Fetch(t.Context(), "web:1", of("w"), ""); !errors.Is(err, worker.ErrNotFound) {
+			t.Errorf("nobody has it: %v", err)
+		}
+		for _, m := range []*machine{a, b} {
+			m.images.mu.Lock()
+			m.images.here["web:1"], m.images.here["own:1"] = of("w"), of(m.name)
+			m.images.mu.Unlock()
+		}
+		if digest, err := c.Node.images.Resolve(t.Context(), "web:1", ""); err != nil || digest != of("w") {
+			t.Errorf("web:1 is %q, %v", digest, err)
+		}
+		first := map[bool]string{true: of("a"), false: of("b")}[a.id() < b.id()]
+		if digest, err := c.Node.images.Resolve(t.Context(), "own:1", ""); err != nil || digest != first {
+			t.Errorf("own:1 is %q, %v, want %s", digest, err, first)
+		}
+		for _, digest := range []string{of("a"), of("b")} { // whoever has it
+			if img, err := c.Node.images.Fetch(t.Context(), "own:1", digest, ""); err != nil || img.Digest != digest {
+				t.Errorf("took %+v, %v", img, err)
+			}
+		}
+		if !slices.Equal(c.images.taken, []string{of("a"), of("b")}) {
+			t.Errorf("took %v", c.images.taken)
+		}
+	})
 }
 
 // What a revision mounts is on a majority of the servers before the log names it, and stays there for as long as the revision waits for a person's word.
@@ -204,18 +206,19 @@ func TestFilesComeBeforeTheRevision(t *testing.T) {
 
 // One file that nobody has keeps no other one from a server.
 func TestFileThatNobodyHas(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	there, err := a.cfg.Blobs.Put(strings.NewReader("here"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "web:1", Mounts: []manifest.Mount{
-		{Kind: manifest.MountContent, Target: "/a", Digest: there}, {Kind: manifest.MountContent, Target: "/b", Digest: "sha256:" + strings.Repeat("0", 64)},
-	}}}}}
-	if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{{state.Put("spec-1", 0, spec)}}}); err != nil {
-		t.Fatal(err)
-	}
-	b := a.join("b", state.RoleServer)
-	b.until("the server has the other file", func(*state.View) bool { return b.cfg.Blobs.Has(there) })
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		there, err := a.cfg.Blobs.Put(strings.NewReader("here"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		spec := state.Spec{Service: manifest.Service{Name: "web", Containers: []manifest.Container{{Name: "web", Image: "web:1", Mounts: []manifest.Mount{
+			{Kind: manifest.MountContent, Target: "/a", Digest: there}, {Kind: manifest.MountContent, Target: "/b", Digest: "sha256:" + strings.Repeat("0", 64)},
+		}}}}}
+		if _, err := a.propose(t.Context(), state.Command{Actor: "test", Items: []state.Item{{state.Put("spec-1", 0, spec)}}}); err != nil {
+			t.Fatal(err)
+		}
+		b := a.join("b", state.RoleServer)
+		b.until("the server has the other file", func(*state.View) bool { return b.cfg.Blobs.Has(there) })
+	})
 }

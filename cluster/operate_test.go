@@ -26,6 +26,7 @@ import (
 
 // A stack that was pushed a moment ago is found by fetching; a source that fails meanwhile holds it up no more than a stack that nobody has.
 func TestSyncOfAStackNotKnownYet(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	r.push("away", revision{id: "c1", stacks: "far\n  web web:1"})
@@ -65,6 +66,7 @@ func TestSyncOfAStackNotKnownYet(t *testing.T) {
 
 // A source whose settings were changed is fetched and verified by the new ones, although its commit stays the same: nothing that was found by the old ones counts.
 func TestChangedSourceIsVerifiedAgain(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1", unsigned: true})
 	r.start(setup{sources: []state.Source{{Name: "fleet", Verify: "ssh", Signers: "a"}}})
@@ -86,6 +88,7 @@ func TestChangedSourceIsVerifiedAgain(t *testing.T) {
 
 // What is fetched while the settings of its source change is not accepted by the old ones. Who had it fetched gets what the new ones say.
 func TestSourceChangedWhileItIsFetched(t *testing.T) {
+	t.Parallel()
 	t.Run("told", func(t *testing.T) {
 		changedWhileFetched(t, func(r *rig, next revision) error { r.push("fleet", next); return nil })
 	})
@@ -132,6 +135,7 @@ func changedWhileFetched(t *testing.T, fetch func(r *rig, next revision) error) 
 
 // A commit that was slow to be taken in, or that was told of late, does not take the place of a newer one that was accepted meanwhile.
 func TestOvertakenCommit(t *testing.T) {
+	t.Parallel()
 	accepted := func(r *rig, id string) {
 		t.Helper()
 		r.until(id+" is accepted", func(v *state.View) bool {
@@ -227,6 +231,7 @@ func (r *rig) verify(source, mode, signers string) {
 
 // A source that could never be followed is refused before anything of it is written down, and one that is followed already stays as it is.
 func TestSourceThatCanNotWork(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
 	r.until("fleet is followed", func(v *state.View) bool { _, ok := v.Sources.Get("fleet"); return ok })
@@ -254,6 +259,7 @@ func TestSourceThatCanNotWork(t *testing.T) {
 
 // The credentials of a source change together with it, or not at all: a new token is never sent to the old URL, nor one that was refused to the source that works.
 func TestCredentialsChangeWithTheirSource(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.start(setup{})
 	r.leads()
@@ -310,6 +316,7 @@ func (n noticed) Done() <-chan struct{} {
 
 // A secret may be the very first thing that a new cluster is told: it waits for the key that the leader makes first.
 func TestSecretBeforeTheHashKey(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	leads, begin := make(chan struct{}), make(chan struct{})
 	leading := sync.OnceFunc(func() { close(leads) })
@@ -423,6 +430,7 @@ func TestFullDiskDuringSync(t *testing.T) {
 
 // A stack that is pinned and suspended follows Git again when both are over, and not before.
 func TestPinnedAndSuspended(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
@@ -455,6 +463,7 @@ func TestPinnedAndSuspended(t *testing.T) {
 
 // A second rollback that names no revision would go to the release that the first one left: it is refused. The first one may be sent again.
 func TestRollbackOfARollback(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
@@ -493,6 +502,7 @@ func TestRollbackOfARollback(t *testing.T) {
 
 // A person's word on a rollout is refused where there is none, and for services that are not there.
 func TestPromoteAndAbort(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 replicas=2"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
@@ -524,6 +534,7 @@ func TestPromoteAndAbort(t *testing.T) {
 
 // TestJobsOfPeopleAndSchedules: a tick makes a run where the node reads schedules, and a person's word makes one that carries the id of the operation.
 func TestJobsOfPeopleAndSchedules(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1\n  backup done:1 schedule=0_3_*_*_*\n  report done:1 schedule=0_3_*_*_* suspended"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
@@ -564,6 +575,7 @@ func TestJobsOfPeopleAndSchedules(t *testing.T) {
 
 // A source that is added again as it is, now with --yes, goes on: nobody else would look at it before the next commit.
 func TestSourceAddedAgainAsItIs(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{})
@@ -582,6 +594,7 @@ func TestSourceAddedAgainAsItIs(t *testing.T) {
 
 // A secret that a person changes reaches a stack that does not follow Git now, when its tasks start again.
 func TestSecretOfAStackThatIsPinned(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.start(setup{})
 	set := func(value string) {
@@ -611,6 +624,7 @@ func TestSecretOfAStackThatIsPinned(t *testing.T) {
 
 // While a repository does not answer, the leader's loop goes on: a word of a person about a revision that waits asks the repository nothing again.
 func TestLoopWhileARepositoryIsSilent(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	var silent atomic.Bool
 	r.relates = func(ctx context.Context) error {
@@ -641,6 +655,7 @@ func TestLoopWhileARepositoryIsSilent(t *testing.T) {
 }
 
 func TestEveryOperationHasAHandler(t *testing.T) {
+	t.Parallel()
 	if got, want := slices.Sorted(maps.Keys(handlers)), slices.Sorted(slices.Values(api.OperationKinds())); !slices.Equal(got, want) {
 		t.Errorf("handlers exist for %v, want %v", got, want)
 	}

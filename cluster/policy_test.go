@@ -41,6 +41,7 @@ deny contains {"message": "shop would be removed."} if {
 // What a user's rule at the plan gate denies is not begun: the stack is Blocked with the rule's words, everything else goes on, what runs is healed, and the gate is asked
 // again as time passes.
 func TestPlanGate(t *testing.T) {
+	t.Parallel()
 	src, err := policy.LoadSource(fstest.MapFS{"fridays.rego": noFridays})
 	if err != nil {
 		t.Fatal(err)
@@ -48,11 +49,11 @@ func TestPlanGate(t *testing.T) {
 	s := setup{policy: policy.Options{Source: src}, sources: []state.Source{{Name: "fleet"}}}
 	r := newRig(t)
 	r.at(friday)
-	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms\nblog\n  www www:1 monitor=1ms\nwiki\n  w w:1"})
+	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms\nblog\n  www www:1 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	r.start(s)
 	r.status("shop", reconcile.Synced, "")
 	r.status("blog", reconcile.Synced, "")
-	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1"})
+	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1 monitor=1ms\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	st := r.status("shop", reconcile.Blocked, "web would be replaced on a Friday. Wait until Monday. [custom/fridays]")
 	if st.Reasons[0].ID != reconcile.ReasonPolicy || st.Health != reconcile.Healthy {
 		t.Errorf("%+v", st)
@@ -81,12 +82,12 @@ func TestPlanGate(t *testing.T) {
 		t.Errorf("the plan does not show the denial: %v %v", p, err)
 	}
 	// A prune of the whole stack, and a person who takes the source away.
-	r.push("fleet", revision{id: "c3", stacks: "blog\n  www www:2 monitor=1ms\nwiki\n  w w:1"})
+	r.push("fleet", revision{id: "c3", stacks: "blog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	r.status("shop", reconcile.Blocked, "shop would be removed")
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSourceRemove, ID: "3", Source: "fleet"}); api.KindOf(err) != api.Denied {
 		t.Errorf("a source that holds shop was removed: %v", err)
 	}
-	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1"})
+	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms\n  new new:1 monitor=1ms\nblog\n  www www:2 monitor=1ms\nwiki\n  w w:1 monitor=1ms"})
 	r.status("shop", reconcile.Blocked, "on a Friday")
 	index := r.View().Index
 	r.at(monday)
@@ -101,6 +102,7 @@ func TestPlanGate(t *testing.T) {
 
 // A warning about what is done to a stack is of a moment; it stays to be seen, in whatever is looked at again, until the stack is told to be something else.
 func TestPlanWarningStays(t *testing.T) {
+	t.Parallel()
 	src, err := policy.LoadSource(fstest.MapFS{"busy.rego": rule("busy", `
 warn contains {"service": step.service, "message": sprintf("%s is replaced at a busy hour.", [step.service])} if {
 	some step in input.plan
@@ -164,6 +166,7 @@ warn contains {"service": step.service, "message": sprintf("%s is replaced at a 
 
 // An agent that comes back with another policy while Git is out of reach judges what runs from the log, and what runs goes on.
 func TestNewPolicyWithoutGit(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	stacks := "shop\n  web web:1 monitor=1ms\nblog\n  www www:1 monitor=1ms"
 	r.push("fleet", revision{id: "c1", stacks: stacks})
@@ -199,6 +202,7 @@ deny contains {"service": service.name, "message": "web:1 is too old."} if {
 
 // The policy source judges before anything is accepted, its newest good revision is in force, and what runs is judged by it at once.
 func TestPolicySource(t *testing.T) {
+	t.Parallel()
 	noWeb := rule("noweb", `deny contains {"service": s.name, "message": "web:1 is old."} if { some s in input.stack.services; s.containers[_].image == "web:1" }`)
 	s := setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}}
 	r := newRig(t)
@@ -280,6 +284,7 @@ func TestPolicySource(t *testing.T) {
 
 // When an exemption ends, what used it is judged again: not at the next look at Git, and not ten minutes later.
 func TestAnExemptionEnds(t *testing.T) {
+	t.Parallel()
 	src, err := policy.LoadSource(fstest.MapFS{
 		"noweb.rego":      rule("noweb", `deny contains {"service": "web", "message": "web."} if input.stack.name == "shop"`),
 		"exemptions.yaml": &fstest.MapFile{Data: []byte("exemptions:\n  - {rule: custom/noweb, stack: shop, reason: until Friday, until: 2030-01-03}")},
@@ -300,6 +305,7 @@ func TestAnExemptionEnds(t *testing.T) {
 
 // Neither a failed rollout nor a person starts again what policy denies today.
 func TestNoRollbackToWhatPolicyDenies(t *testing.T) {
+	t.Parallel()
 	old := rule("old", `deny contains {"service": s.name, "message": "web:1 is old."} if { some s in input.stack.services; s.containers[_].image == "web:1" }`)
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
@@ -338,6 +344,7 @@ func TestNoRollbackToWhatPolicyDenies(t *testing.T) {
 
 // The users of images that are on the node count for the rules about them.
 func TestImageUsers(t *testing.T) {
+	t.Parallel()
 	src, err := policy.LoadSource(fstest.MapFS{"policy.yaml": &fstest.MapFile{Data: []byte("sets: {restricted: warn}")}})
 	if err != nil {
 		t.Fatal(err)
@@ -372,6 +379,7 @@ deny contains {"service": service.name, "message": sprintf("not known: %s.", [tr
 
 // Images that were never pulled are judged by what their registry says of them. It is asked once; again only where it did not answer, and where its answer was denied.
 func TestImagesAreLookedUp(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	far := &registries{images: map[string]string{"user:1": "sha256:u 1000", "root:1": "sha256:r"}}
 	asked := 0
@@ -425,9 +433,10 @@ func TestImagesAreLookedUp(t *testing.T) {
 
 // Once nodes have several platforms, registries are asked what images run on, each once, and tasks are placed there. One that nobody can tell of may run anywhere.
 func TestPlatformsOfImages(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	far := &registries{runOn: map[string][]string{"arm:1": {"linux/arm64"}, "both:1": {"linux/amd64", "linux/arm64"}}}
-	r.push("fleet", revision{id: "c1", stacks: "a\n  a arm:1\nb\n  b both:1\nc\n  c down:1"})
+	r.push("fleet", revision{id: "c1", stacks: "a\n  a arm:1 monitor=1ms\nb\n  b both:1 monitor=1ms\nc\n  c down:1 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}, far: far})
 	r.status("a", reconcile.Synced, "") // nothing else is there
 	if got := far.questions(); got != "" {
@@ -449,7 +458,7 @@ func TestPlatformsOfImages(t *testing.T) {
 	if got := far.questions(); got != "arm:1 both:1 down:1" {
 		t.Errorf("asked was for %q", got)
 	}
-	r.push("fleet", revision{id: "c2", stacks: "a\n  a arm:1\nb\n  b both:1\nc\n  c down:1\nd\n  d arm:1 replicas=4"})
+	r.push("fleet", revision{id: "c2", stacks: "a\n  a arm:1 monitor=1ms\nb\n  b both:1 monitor=1ms\nc\n  c down:1 monitor=1ms\nd\n  d arm:1 replicas=4"})
 	r.status("d", reconcile.Synced, "")
 	for id, task := range r.View().Tasks.Below("d/") {
 		if task.Value.Node != "n2" {
@@ -463,10 +472,11 @@ func TestPlatformsOfImages(t *testing.T) {
 
 // A policy that begins to ask about images has registries asked about what runs, too.
 func TestNewPolicyLooksImagesUp(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	far := &registries{images: map[string]string{"user:1": "sha256:u 1000", "root:1": "sha256:r"}}
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{}})
-	r.push("fleet", revision{id: "c1", stacks: "a\n  a user:1\nb\n  b root:1\n"})
+	r.push("fleet", revision{id: "c1", stacks: "a\n  a user:1 monitor=1ms\nb\n  b root:1 monitor=1ms\n"})
 	r.start(setup{sources: []state.Source{{Name: "rules", Policy: true}, {Name: "fleet"}}, far: far})
 	r.status("a", reconcile.Synced, "")
 	r.status("b", reconcile.Synced, "")

@@ -12,6 +12,7 @@ import (
 
 // A network whose settings were changed while tasks are on it stays as it is. The plan says so, and what to do.
 func TestPlanTellsOfKeptNetworks(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})

@@ -194,17 +194,18 @@ func TestRecoverACluster(t *testing.T) {
 
 // A node that never got the log, and one that needs nobody to decide, are not recovered.
 func TestNothingToRecover(t *testing.T) {
-	w := newWorld(t)
-	a := w.first("a")
-	a.until("it is in the log", func(v *state.View) bool { return v.Nodes.Len() == 1 })
-	a.stop()
-	if _, err := a.survey(); err == nil || !strings.Contains(err.Error(), "gitopsd run") {
-		t.Errorf("a node that is alone: %v", err)
-	}
-	log, blobs := a.survivor()
-	defer log.Close()
-	defer blobs.Close()
-	if _, err := NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never received the Raft log") {
-		t.Errorf("a node that the log does not know: %v", err)
-	}
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		a.until("it is in the log", func(v *state.View) bool { return v.Nodes.Len() == 1 })
+		a.stop()
+		if _, err := a.survey(); err == nil || !strings.Contains(err.Error(), "gitopsd run") {
+			t.Errorf("a node that is alone: %v", err)
+		}
+		log, blobs := a.survivor()
+		defer log.Close()
+		defer blobs.Close()
+		if _, err := NewSurvey(log, "n-stranger", blobs); err == nil || !strings.Contains(err.Error(), "never received the Raft log") {
+			t.Errorf("a node that the log does not know: %v", err)
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 )
 
 func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
+	t.Parallel()
 	src, err := policy.LoadSource(fstest.MapFS{"r.rego": noRoot})
 	if err != nil {
 		t.Fatal(err)

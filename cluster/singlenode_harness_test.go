@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -287,7 +288,10 @@ func (r *rig) start(s setup) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	engine, err := policy.New(r.t.Context(), s.policy)
+	engine, err := builtin()
+	if !reflect.ValueOf(s.policy).IsZero() {
+		engine, err = policy.New(r.t.Context(), s.policy)
+	}
 	if err != nil {
 		r.t.Fatal(err)
 	}

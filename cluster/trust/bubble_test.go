@@ -16,6 +16,9 @@ import (
 
 // A week of a server and two workers, with a rotation: certificates are renewed in time, and connections end with theirs and not before.
 func TestAWeek(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a long period, which takes seconds of CPU time")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var work sync.WaitGroup
