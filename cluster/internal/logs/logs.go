@@ -58,6 +58,9 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	waits := q.Follow
 	q.Follow = false // no more output is expected
 	dirs, others := rd.logDirs(v, q), rd.peersFor(ctx, v, q)
+	if len(dirs)+len(others) == 0 {
+		dirs, others = rd.retainedLogs(ctx, v, q)
+	}
 	var err error
 	switch {
 	case len(dirs)+len(others) > 0:
