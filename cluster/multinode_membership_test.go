@@ -118,7 +118,7 @@ func TestMachinesThatAreRefused(t *testing.T) {
 			{"a name that is taken", fresh, func(f *Facts) { f.Node.Name = "b" }, trust.CodeNameTaken, "--name"},
 			{"a log that it can't read", fresh, func(f *Facts) { f.Node.Format = state.Format - 1 }, trust.CodeVersion, "install gitopsd 1.0.0"},
 			{"another overlay", fresh, func(f *Facts) { f.Overlay = "routes" }, trust.CodeRequest, "--overlay"},
-			{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "reached"},
+			{"no address", fresh, func(f *Facts) { f.Node.Port = "" }, trust.CodeRequest, "lacks an address"},
 			{"an address of another kind", fresh, func(f *Facts) { f.Node.Port = "[fd00::7]:7440" }, trust.CodeRequest, "--advertise"},
 			{"no room for its tasks", fresh, func(f *Facts) { f.Taken = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} }, trust.CodeRequest, "no free address block"},
 		} {

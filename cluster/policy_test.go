@@ -300,7 +300,7 @@ func TestAnExemptionEnds(t *testing.T) {
 		e, _ := v.Stacks.Get("shop")
 		return e.Value.Wanted.Decision == state.DecisionAccepted && !e.Value.Wanted.Verdict.Until.IsZero()
 	})
-	r.status("shop", reconcile.Blocked, "Its exemption ended on 2030-01-03.")
+	r.status("shop", reconcile.Blocked, "Its exemption expired on 2030-01-03.")
 }
 
 // Neither a failed rollout nor a person starts again what policy denies today.
@@ -361,7 +361,7 @@ func TestImageUsers(t *testing.T) {
 		}
 	}
 	text := strings.Join(got, "\n")
-	if !strings.Contains(text, "neither the file nor the image names a user") || !strings.Contains(text, "c: c may run as root: the file names no user, and the image's is not known: registry unknown:1 does not answer.") || strings.Contains(text, "b:") {
+	if !strings.Contains(text, "neither the service nor the image sets a user") || !strings.Contains(text, "c: c may run as root: the service sets no user and the image's user is not known: registry unknown:1 does not answer.") || strings.Contains(text, "b:") {
 		t.Errorf("findings about users:\n%s", text)
 	}
 }

@@ -185,7 +185,7 @@ func TestRecoverACluster(t *testing.T) {
 	c.do(api.Operation{Kind: api.OpNodeRemove, Node: "b", Force: true})
 	told := false
 	for _, e := range a.View().Events.All() {
-		told = told || e.Value.Kind == "recover" && strings.Contains(e.Value.Reason.Message, "from c alone")
+		told = told || e.Value.Kind == "recover" && strings.Contains(e.Value.Reason.Message, "the cluster from c")
 	}
 	if !told {
 		t.Error("the history does not tell of it")
