@@ -36,8 +36,11 @@ func (n *Node) noQuorumError() error {
 		}
 	}
 	if len(down) == 0 || len(voters)-len(down) > len(voters)/2 {
-		return api.NoQuorumf("no quorum: the cluster has no leader; try again in a moment, or check the servers with `gitopsctl node ls`")
+		return api.NoQuorumf("no quorum: the cluster has no leader; try again in a moment, " +
+			"or check the servers with `gitopsctl node ls`")
 	}
 	slices.Sort(down)
-	return api.NoQuorumf("no quorum: %s unreachable; bring a majority of the servers back, or see `gitopsd recover --help`", strings.Join(down, ", "))
+	return api.NoQuorumf(
+		"no quorum: %s unreachable; bring a majority of the servers back, or see `gitopsd recover --help`",
+		strings.Join(down, ", "))
 }

@@ -169,7 +169,11 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 	}
 	event := state.Set(state.EventKey(now.Log, 0), state.Event{
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
-		Reason: state.Reason{ID: ReasonStandstill, Message: fmt.Sprintf("no leader for %s (or the clock jumped forward); scheduling was paused, and tasks on running nodes continued", gap.Round(time.Second))},
+		Reason: state.Reason{
+			ID: ReasonStandstill,
+			Message: fmt.Sprintf("no leader for %s (or the clock jumped forward); scheduling was paused, "+
+				"and tasks on running nodes continued", gap.Round(time.Second)),
+		},
 	})
 	_, err := l.propose(ctx, state.Command{Term: l.term, Actor: "leader", Items: []state.Item{{event}}})
 	return err

@@ -94,7 +94,8 @@ func (l *leader) recordLiveness(ctx context.Context, v *state.View) (bool, error
 	}
 	l.gossipChanged = pool.Changed() // subscribe before reading Members
 	plan := l.grants.fence(func() (plan reconcile.Plan) {
-		plan, l.nodesWake = reconcile.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(), l.cfg.Now()), l.Now())
+		plan, l.nodesWake = reconcile.Observe(v, membership.Liveness(pool.Members(), l.cfg.Store.Unreached(),
+			l.cfg.Now()), l.Now())
 		return plan
 	})
 	if plan.Empty() {
@@ -130,7 +131,8 @@ func (l *leader) decideStacks(ctx context.Context, view *state.View) (bool, erro
 // ProposePlan commits a plan. Conflicting items are skipped and decided again from the newer view.
 func (l *leader) ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error {
 	for _, s := range plan.Steps {
-		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service, "task", s.Task, "revision", s.Revision.String(), "reason", s.Reason.ID, "message", s.Reason.Message)
+		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service,
+			"task", s.Task, "revision", s.Revision.String(), "reason", s.Reason.ID, "message", s.Reason.Message)
 	}
 	l.secrets.GrantForPlan(plan, view)
 	for _, cmd := range plan.Commands(l.term, view.Index, l.Now()) {
@@ -151,7 +153,8 @@ func (l *leader) nextWake() time.Duration {
 		waits = append(waits, l.nodesWake.Sub(l.cfg.Store.Now()))
 	}
 	if len(l.wakes) > 0 {
-		waits = append(waits, slices.MinFunc(slices.Collect(maps.Values(l.wakes)), time.Time.Compare).Sub(l.cfg.Store.Now()))
+		waits = append(waits, slices.MinFunc(slices.Collect(maps.Values(l.wakes)),
+			time.Time.Compare).Sub(l.cfg.Store.Now()))
 	}
 	if len(waits) == 0 {
 		return 0

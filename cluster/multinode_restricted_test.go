@@ -32,8 +32,9 @@ func TestRestrictedWorkerRequests(t *testing.T) {
 				t.Errorf("status from %s: %v", target.name, err)
 			}
 			for name, err := range map[string]error{
-				"token":       errorOf(c.Operate(ctx, api.Operation{Kind: api.OpTokenCreate, ID: "1"})),
-				"exec":        errorOf(c.Exec(ctx, api.ExecRequest{Task: task, Command: []string{"id"}}, api.ClientStreams{})),
+				"token": errorOf(c.Operate(ctx, api.Operation{Kind: api.OpTokenCreate, ID: "1"})),
+				"exec": errorOf(c.Exec(ctx, api.ExecRequest{Task: task, Command: []string{"id"}},
+					api.ClientStreams{})),
 				"inspect":     errorOf(c.Inspect(ctx, task)),
 				"measure":     errorOf(c.Measure(ctx, api.MeasureRequest{Task: task})),
 				"source test": errorOf(c.TestSource(ctx, api.SourceSpec{Name: "s", URL: "/srv/s"})),
@@ -62,7 +63,12 @@ func TestRestrictedWorkerRequests(t *testing.T) {
 		}
 		edge.put(state.Set(task, state.Report{Node: edge.id()}))
 		edge.put(state.Set("shop/future.1.1", state.Report{Node: edge.id()}))
-		edge.put(state.Set(edge.id()+"/volume/db", state.Volume{Node: edge.id(), Kind: manifest.MountVolume, Name: "db", Stack: "shop"}))
+		edge.put(state.Set(edge.id()+"/volume/db", state.Volume{
+			Node:  edge.id(),
+			Kind:  manifest.MountVolume,
+			Name:  "db",
+			Stack: "shop",
+		}))
 		if v := a.View(); v.Reports.Len()+v.Volumes.Len() > 0 {
 			t.Error("it wrote records for tasks that are not its own")
 		}
@@ -87,7 +93,14 @@ func TestRestrictedWorkerGetsOnlyWhatItsTasksUse(t *testing.T) {
 			t.Errorf("files without a task: got %v, want a denial", err)
 		}
 		spec.Service.Containers[0].Image = "used.example/web:1"
-		task := state.Task{ID: "shop/web.1.1", Stack: "shop", Service: "web", Node: edge.id(), Spec: "s", Desired: state.DesiredStop}
+		task := state.Task{
+			ID:      "shop/web.1.1",
+			Stack:   "shop",
+			Service: "web",
+			Node:    edge.id(),
+			Spec:    "s",
+			Desired: state.DesiredStop,
+		}
 		a.put(state.Set("s", spec), state.Set(task.ID, task))
 		edge.until("it can open its registry's login", func(*state.View) bool {
 			login, _ := edge.Login("used.example")

@@ -53,7 +53,8 @@ type Config struct {
 	Sources Sources
 	Blobs   *blob.Store
 	Key     *seal.Key
-	// Policy applies while there is no policy source. OwnPolicy reports that it has custom rules, which rules out adding a policy source.
+	// Policy applies while there is no policy source. OwnPolicy reports that it has custom rules,
+	// which rules out adding a policy source.
 	Policy    *policy.Engine
 	OwnPolicy bool
 	Harden    policy.Defaults
@@ -103,21 +104,60 @@ func New(cfg Config, w worker.Config) *Node {
 	n := &Node{cfg: cfg, log: cfg.Logger.With("node", cfg.ID), requests: make(chan func(*leader))}
 	s := nodeState{n}
 	n.secrets = secrets.New(s, secrets.Config{ID: cfg.ID, Key: cfg.Key, Logger: n.log})
-	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version, Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent, RuntimeFault: func() error { return n.worker.Fault() }, UnreachablePeers: func() []string { return n.worker.UnreachablePeers() }, Now: cfg.Now, Logger: n.log, BaseLogger: cfg.Logger})
+	n.member = membership.New(s, membership.Config{ID: cfg.ID, Record: cfg.Record, Version: cfg.Version,
+		Member: cfg.Member, Store: cfg.Store, Key: cfg.Key, Secrets: n.secrets, Consistent: n.Consistent,
+		RuntimeFault: func() error {
+			return n.worker.Fault()
+		}, UnreachablePeers: func() []string {
+			return n.worker.UnreachablePeers()
+		}, Now: cfg.Now, Logger: n.log, BaseLogger: cfg.Logger})
 	n.peers = peer.Set{Self: cfg.ID}
 	if cfg.Member != nil {
 		n.peers.Dialer = n.member
 	}
-	transfers := replication.Config{ID: cfg.ID, Peers: n.peers, Raft: n, Blobs: cfg.Blobs, LocalImages: w.Images, Images: cfg.Images, Logger: n.log}
+	transfers := replication.Config{
+		ID:          cfg.ID,
+		Peers:       n.peers,
+		Raft:        n,
+		Blobs:       cfg.Blobs,
+		LocalImages: w.Images,
+		Images:      cfg.Images,
+		Logger:      n.log,
+	}
 	n.files, n.images = replication.NewFiles(s, transfers), replication.NewImages(s, transfers)
 	if cfg.Member != nil && cfg.Images != nil {
 		w.Peers = n.images
 	}
-	n.reviewer = admission.NewReviewer(s, admission.Config{ID: cfg.ID, Sources: cfg.Sources, Blobs: cfg.Blobs, Files: n.files, Secrets: n.secrets, Images: w.Images, PeerImages: w.Peers, Policy: cfg.Policy, Harden: cfg.Harden, Initial: cfg.Initial, Now: cfg.Now, Logger: n.log})
+	n.reviewer = admission.NewReviewer(s, admission.Config{
+		ID:         cfg.ID,
+		Sources:    cfg.Sources,
+		Blobs:      cfg.Blobs,
+		Files:      n.files,
+		Secrets:    n.secrets,
+		Images:     w.Images,
+		PeerImages: w.Peers,
+		Policy:     cfg.Policy,
+		Harden:     cfg.Harden,
+		Initial:    cfg.Initial,
+		Now:        cfg.Now,
+		Logger:     n.log,
+	})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
 	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
-	n.recovery = recovery.New(s, recovery.Config{ID: cfg.ID, Version: cfg.Version, Key: cfg.Key, Blobs: cfg.Blobs, Files: n.files, Secrets: n.secrets, Dial: n.member.DialReplica, ResolveTip: n.reviewer.ResolveTip, Checkpoint: cfg.Store.Checkpoint, Consistent: n.Consistent, Logger: n.log})
+	n.recovery = recovery.New(s, recovery.Config{
+		ID:         cfg.ID,
+		Version:    cfg.Version,
+		Key:        cfg.Key,
+		Blobs:      cfg.Blobs,
+		Files:      n.files,
+		Secrets:    n.secrets,
+		Dial:       n.member.DialReplica,
+		ResolveTip: n.reviewer.ResolveTip,
+		Checkpoint: cfg.Store.Checkpoint,
+		Consistent: n.Consistent,
+		Logger:     n.log,
+	})
 	n.member.ServeReplica = n.recovery.ServeReplica
 	return n
 }
@@ -164,7 +204,8 @@ func (n *Node) Changed(after uint64) <-chan struct{} { return n.cfg.Store.Change
 
 // propose commits a command. A command without a term is forwarded to the leader if necessary.
 func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
-	if v := n.View(); cmd.Term != 0 && v.Format < state.Format { // The leader raises the log format once all nodes support it.
+	if v := n.View(); cmd.Term != 0 && v.Format < state.Format {
+		// The leader raises the log format once all nodes support it.
 		cmd.Format = v.Readable(n.cfg.ID)
 	}
 	res, err := n.cfg.Store.Propose(ctx, cmd)

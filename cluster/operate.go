@@ -174,7 +174,9 @@ func (n *Node) operateInLoop(ctx context.Context, op api.Operation, do loopHandl
 				done <- res
 				return err
 			}
-			try.ID += "+" // The conflict is recorded under the old ID. A resent request repeats the same ID sequence.
+			// The conflict is recorded under the old ID. A resent request repeats the same ID
+			// sequence.
+			try.ID += "+"
 		}
 		return api.Conflictf("%s: conflict with concurrent updates; try again", op.Kind)
 	})
@@ -194,18 +196,26 @@ func (n *Node) previousResult(op api.Operation) (api.Result, bool) {
 	for id := "op/" + op.ID; ; id += "+" {
 		res, known := n.cfg.Store.Answer(id)
 		if !known || len(res.Refused) == 0 {
-			return api.Result{Index: res.Index, Again: true, Message: string(op.Kind) + " was already applied by this request"}, known
+			return api.Result{
+				Index:   res.Index,
+				Again:   true,
+				Message: string(op.Kind) + " was already applied by this request",
+			}, known
 		}
 	}
 }
 
 // commit proposes the changes of an operation together with its audit event.
-func (l *leader) commit(ctx context.Context, op api.Operation, message string, items ...state.Item) (api.Result, error) {
+func (l *leader) commit(
+	ctx context.Context, op api.Operation, message string, items ...state.Item,
+) (api.Result, error) {
 	return l.commitRevision(ctx, op, manifest.Revision{}, message, items...)
 }
 
 // commitRevision is commit for an operation that concerns a revision.
-func (l *leader) commitRevision(ctx context.Context, op api.Operation, rev manifest.Revision, message string, items ...state.Item) (api.Result, error) {
+func (l *leader) commitRevision(
+	ctx context.Context, op api.Operation, rev manifest.Revision, message string, items ...state.Item,
+) (api.Result, error) {
 	event := state.Set(state.EventKey(l.Now().Log, 0), l.auditEvent(op, rev, message))
 	if len(items) == 0 {
 		items = []state.Item{{}}
@@ -216,6 +226,7 @@ func (l *leader) commitRevision(ctx context.Context, op api.Operation, rev manif
 }
 
 func (n *Node) auditEvent(op api.Operation, rev manifest.Revision, message string) state.Event {
-	return state.Event{Time: n.cfg.Now().UTC(), Kind: string(op.Kind), Source: op.Source, Stack: op.Stack, Service: op.Service, Task: op.Task, Revision: rev, Actor: op.Actor, From: op.From,
+	return state.Event{Time: n.cfg.Now().UTC(), Kind: string(op.Kind), Source: op.Source, Stack: op.Stack,
+		Service: op.Service, Task: op.Task, Revision: rev, Actor: op.Actor, From: op.From,
 		Reason: state.Reason{ID: ReasonByPerson, Message: message}}
 }

@@ -54,7 +54,8 @@ func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, e
 		return api.Result{}, err
 	}
 	if res.Again {
-		return res, api.Conflictf("this request already created a token, which cannot be shown again; remove it with `gitopsctl token rm` and create another")
+		return res, api.Conflictf("this request already created a token, which cannot be shown again; " +
+			"remove it with `gitopsctl token rm` and create another")
 	}
 	c, _ := n.View().Clusters.Get("cluster")
 	res.Secret, res.Address, res.Overlay = secret, n.cfg.Record.Port, c.Value.Overlay

@@ -33,7 +33,12 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 		var actions []policy.Item
 		for i, ref := range refs {
 			if len(reconcile.PinImages(v, op.Stack, refs[i:i+1])) > 0 {
-				actions = append(actions, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: ref.Service, Cause: policy.CausePerson})
+				actions = append(actions, policy.Item{
+					Action:  policy.ActionReplace,
+					Stack:   op.Stack,
+					Service: ref.Service,
+					Cause:   policy.CausePerson,
+				})
 			}
 		}
 		if err := l.reviewer.CheckOperation(ctx, spec, slices.Compact(actions)); err != nil {

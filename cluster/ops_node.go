@@ -62,7 +62,8 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 	if op.Kind == api.OpVolumeForget {
 		message := fmt.Sprintf("forgot volume %s on %s; its data stays on disk", next.Name, on)
 		if services, _ := reconcile.VolumeUsers(v, op.Volume); len(services) > 0 {
-			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node", strings.Join(services, ", "))
+			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node",
+				strings.Join(services, ", "))
 		}
 		return l.commit(ctx, op, message, state.Item{state.Delete[state.Volume](op.Volume, e.Version)})
 	}

@@ -41,9 +41,13 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		var item state.Item
 		switch {
 		case op.Kind == api.OpAbort:
-			item = reconcile.Abort(v, op.Stack, name, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor)}, now)
+			item = reconcile.Abort(v, op.Stack, name, state.Reason{
+				ID:      rollout.ReasonAborted,
+				Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor),
+			}, now)
 		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted,
-			Message: fmt.Sprintf("paused: %s; run `gitopsctl promote %s` to continue", cmp.Or(op.Reason, "by "+op.Actor), key)}):
+			Message: fmt.Sprintf("paused: %s; run `gitopsctl promote %s` to continue",
+				cmp.Or(op.Reason, "by "+op.Actor), key)}):
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
@@ -69,18 +73,26 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	case op.Service != "" && !slices.Contains(known, op.Service):
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	case len(items) == 0 && op.Kind == api.OpRetry:
-		return api.Result{}, api.Conflictf("%s has no rolled-back update to retry; run `gitopsctl restart %s` to replace its tasks", what, what)
+		return api.Result{}, api.Conflictf(
+			"%s has no rolled-back update to retry; run `gitopsctl restart %s` to replace its tasks", what, what)
 	case len(items) == 0 && op.Kind == api.OpPromote:
-		return api.Result{}, api.Conflictf("%s has no rollout step to promote; see `gitopsctl status %s`", what, op.Stack)
+		return api.Result{}, api.Conflictf("%s has no rollout step to promote; see `gitopsctl status %s`", what,
+			op.Stack)
 	case len(items) == 0 && op.Kind == api.OpPause && halted:
-		return api.Result{}, api.Conflictf("the rollout of %s is already paused; run `gitopsctl promote %s` to continue", what, what)
+		return api.Result{}, api.Conflictf(
+			"the rollout of %s is already paused; run `gitopsctl promote %s` to continue", what, what)
 	case len(items) == 0 && op.Kind == api.OpPause:
-		return api.Result{}, api.Conflictf("%s has no rollout in progress; to stop syncing %s, run `gitopsctl suspend %s`", what, op.Stack, op.Stack)
+		return api.Result{}, api.Conflictf(
+			"%s has no rollout in progress; to stop syncing %s, run `gitopsctl suspend %s`", what, op.Stack, op.Stack)
 	case len(items) == 0:
-		return api.Result{}, api.Conflictf("%s has no rollout to abort; to return to an earlier revision, run `gitopsctl rollback %s`", what, op.Stack)
+		return api.Result{}, api.Conflictf(
+			"%s has no rollout to abort; to return to an earlier revision, run `gitopsctl rollback %s`", what, op.Stack)
 	}
 	message := map[api.OperationKind]string{
-		api.OpPromote: "promoted the rollout of %s", api.OpPause: "paused the rollout of %s", api.OpAbort: "aborted the rollout of %s; rolling back", api.OpRetry: "retrying the rollout of %s",
+		api.OpPromote: "promoted the rollout of %s",
+		api.OpPause:   "paused the rollout of %s",
+		api.OpAbort:   "aborted the rollout of %s; rolling back",
+		api.OpRetry:   "retrying the rollout of %s",
 	}[op.Kind]
 	if op.Kind == api.OpRetry { // reset the outcome
 		next := st.Value

@@ -24,7 +24,14 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 		return api.Result{}, err
 	}
 	event := n.auditEvent(op, manifest.Revision{}, "secret "+name+" is set")
-	write := secrets.Write{Name: name, Value: op.Secret.Value, Ref: ref, Actor: op.Actor, Request: "op/" + op.ID, Event: &event}
+	write := secrets.Write{
+		Name:    name,
+		Value:   op.Secret.Value,
+		Ref:     ref,
+		Actor:   op.Actor,
+		Request: "op/" + op.ID,
+		Event:   &event,
+	}
 	if err := n.secrets.Put(ctx, write); err != nil {
 		return api.Result{}, err
 	}
@@ -65,7 +72,10 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 	v := l.View()
 	e, ok := v.Secrets.Get(op.Secret.Name)
 	if !ok {
-		return api.Result{}, api.NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(control.Keys(v.Secrets), func(n string) bool { return strings.HasPrefix(n, ".") }))
+		return api.Result{}, api.NotFoundf("secret", op.Secret.Name,
+			slices.DeleteFunc(control.Keys(v.Secrets), func(n string) bool {
+				return strings.HasPrefix(n, ".")
+			}))
 	}
 	for name, st := range v.Stacks.All() {
 		if st.Value.Applied == nil {
@@ -74,12 +84,14 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 		rel, _ := v.Releases.Get(st.Value.Applied.Release)
 		for _, s := range rel.Value.Stack.Secrets {
 			if s.Name == op.Secret.Name {
-				return api.Result{}, api.Conflictf("stack %s uses secret %s; remove it from the stack first", name, op.Secret.Name)
+				return api.Result{}, api.Conflictf("stack %s uses secret %s; remove it from the stack first", name,
+					op.Secret.Name)
 			}
 		}
 	}
 	if service := secrets.ServiceUsing(v, op.Secret.Name); service != "" {
-		return api.Result{}, api.Conflictf("service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, op.Secret.Name)
+		return api.Result{}, api.Conflictf(
+			"service %s uses secret %s or may roll back to it; wait for its rollout to finish", service, op.Secret.Name)
 	}
 	item := state.Item{state.Delete[state.Secret](op.Secret.Name, e.Version)}
 	for key, former := range v.Secrets.Below(state.FormerSecret(op.Secret.Name, "")) {
@@ -111,5 +123,7 @@ func (l *leader) registryLogout(ctx context.Context, op api.Operation) (api.Resu
 		}
 		return api.Result{}, api.NotFoundf("registry login", op.Secret.Name, have)
 	}
-	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed", state.Item{state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version)})
+	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed", state.Item{
+		state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version),
+	})
 }

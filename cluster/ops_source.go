@@ -80,12 +80,16 @@ func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, er
 	}
 	if err != nil {
 		cause := err
-		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause), n.runInLeaderLoop(ctx, func(l *leader) error { return l.admission.RecordError(ctx, name, cause) }))
+		return rev, errors.Join(api.Invalidf("source %s: %v", name, cause),
+			n.runInLeaderLoop(ctx, func(l *leader) error {
+				return l.admission.RecordError(ctx, name, cause)
+			}))
 	}
 	if rev != e.Value.Seen { // the watcher must see this commit in case the branch moves back
 		n.cfg.Sources.Trigger(name)
 	}
-	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil { // a policy source has no stack to show the error
+	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil {
+		// A policy source has no stack to show the error.
 		return rev, api.Deniedf(e.Value.Trouble.ID, "source %s: %s", name, e.Value.Trouble.Message)
 	}
 	return rev, nil
@@ -112,14 +116,18 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	case len(e.Value.Waiting) == 0:
 		return api.Result{}, api.Conflictf("source %s has no revision waiting for approval", name)
 	case e.Value.Waiting[0].ID == reconcile.ReasonUnsigned:
-		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned, "a commit with a missing or unknown signature cannot be approved; sign it, or allow its signer with `gitopsctl source add --signers-file`")
+		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned,
+			"a commit with a missing or unknown signature cannot be approved; sign it, "+
+				"or allow its signer with `gitopsctl source add --signers-file`")
 	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):
-		return api.Result{}, api.Conflictf("the pending revision is %s, not %s; review its plan and approve that revision", e.Value.Seen, op.Revision)
+		return api.Result{}, api.Conflictf(
+			"the pending revision is %s, not %s; review its plan and approve that revision", e.Value.Seen, op.Revision)
 	}
 	next := e.Value
 	next.Approved = e.Value.Seen.Commit
 	op.Source = name
-	res, err := l.commitRevision(ctx, op, e.Value.Seen, fmt.Sprintf("approved %s of source %s", e.Value.Seen, name), state.Item{state.Put(name, e.Version, next)})
+	res, err := l.commitRevision(ctx, op, e.Value.Seen, fmt.Sprintf("approved %s of source %s", e.Value.Seen, name),
+		state.Item{state.Put(name, e.Version, next)})
 	if err != nil {
 		return res, err
 	}
@@ -131,11 +139,14 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 func (l *leader) approveStack(ctx context.Context, op api.Operation, e state.Entry[state.Stack]) (api.Result, error) {
 	next, rev := e.Value, e.Value.Wanted.Revision
 	if !strings.HasPrefix(rev.Commit, op.Revision) {
-		return api.Result{}, api.Conflictf("the pending revision of %s is %s, not %s; review its plan and approve that revision", next.Name, rev, op.Revision)
+		return api.Result{}, api.Conflictf(
+			"the pending revision of %s is %s, not %s; review its plan and approve that revision", next.Name, rev,
+			op.Revision)
 	}
 	next.Approved = next.Wanted.Approval()
 	op.Source, op.Stack = "", next.Name
-	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("approved stack %s for %s", next.Name, rev), state.Item{state.Put(next.Name, e.Version, next)})
+	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("approved stack %s for %s", next.Name, rev),
+		state.Item{state.Put(next.Name, e.Version, next)})
 	res.Source, res.Revision = next.Source, rev
 	return res, err
 }
@@ -182,7 +193,13 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 		} else if old, ok := l.View().Secrets.Get(e.Value.Auth); ok {
 			item = append(item, state.Delete[state.Secret](e.Value.Auth, old.Version))
 		}
-		op := api.Operation{Kind: api.OpSourceAdd, Source: src.Name, Actor: op.Actor, From: op.From, ID: fmt.Sprintf("source/%s/%d", src.Name, l.View().Index)}
+		op := api.Operation{
+			Kind:   api.OpSourceAdd,
+			Source: src.Name,
+			Actor:  op.Actor,
+			From:   op.From,
+			ID:     fmt.Sprintf("source/%s/%d", src.Name, l.View().Index),
+		}
 		_, err := l.commit(ctx, op, "source "+src.Name+" follows "+src.URL, item)
 		if !errors.Is(err, control.ErrConflict) {
 			l.admission.Reload(next, src.Credentials)
@@ -195,16 +212,19 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 // checkSourceKind ensures that a source keeps its kind and that policy comes from only one place.
 func (n *Node) checkSourceKind(next, old state.Source, known bool) error {
 	if known && old.Policy != next.Policy {
-		return api.Conflictf("source %s already exists and contains %s; remove it first or choose another name", old.Name, map[bool]string{true: "policy", false: "stacks"}[old.Policy])
+		return api.Conflictf("source %s already exists and contains %s; remove it first or choose another name",
+			old.Name, map[bool]string{true: "policy", false: "stacks"}[old.Policy])
 	}
 	if !next.Policy {
 		return nil
 	}
 	if have, ok := admission.PolicySource(n.View()); ok && have.Name != next.Name {
-		return api.Conflictf("source %s is already the policy source and only one is allowed; remove it first", have.Name)
+		return api.Conflictf("source %s is already the policy source and only one is allowed; remove it first",
+			have.Name)
 	}
 	if n.cfg.OwnPolicy {
-		return api.Conflictf("this node reads its policy from the --policy directory; restart it without that flag first")
+		return api.Conflictf(
+			"this node reads its policy from the --policy directory; restart it without that flag first")
 	}
 	return nil
 }
@@ -221,12 +241,14 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	for name, st := range v.Stacks.All() {
 		if st.Value.Source == op.Source {
 			removal := policy.Item{Action: policy.ActionRemove, Stack: name, Cause: policy.CausePerson}
-			if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{removal}); err != nil {
+			if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value),
+				[]policy.Item{removal}); err != nil {
 				return api.Result{}, err
 			}
 			next := st.Value
 			next.Removing = true
-			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil // Dropping these lets the stacks of a large source fit in one entry.
+			// Dropping these lets the stacks of a large source fit in one entry.
+			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil
 			item = append(item, state.Put(name, st.Version, next))
 			n++
 		}
@@ -234,7 +256,8 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	if sec, ok := v.Secrets.Get(e.Value.Auth); ok && e.Value.Auth != "" {
 		item = append(item, state.Delete[state.Secret](e.Value.Auth, sec.Version))
 	}
-	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and keeping their volumes", op.Source, n), item)
+	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and keeping their volumes",
+		op.Source, n), item)
 	if err != nil {
 		return res, err
 	}

@@ -31,11 +31,15 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
-		next.Suspended = &state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason + "; run `gitopsctl resume " + op.Stack + "` to sync from Git again"}
+		next.Suspended = &state.Reason{
+			ID:      reconcile.ReasonSuspended,
+			Message: "suspended: " + reason + "; run `gitopsctl resume " + op.Stack + "` to sync from Git again",
+		}
 		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
 		if next.Suspended == nil {
-			return api.Result{}, api.Conflictf("%s was not suspended with gitopsctl; if Git sets suspend, change it there", op.Stack)
+			return api.Result{}, api.Conflictf(
+				"%s was not suspended with gitopsctl; if Git sets suspend, change it there", op.Stack)
 		}
 		next.Suspended = nil
 	case api.OpUnpin, api.OpRetry:
@@ -45,11 +49,13 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		next.Pinned = nil
 	case api.OpRollback:
 		isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
-		if isRolledBack && op.Revision == "" { // The default target would be the revision that was just rolled back.
+		if isRolledBack && op.Revision == "" {
+			// The default target would be the revision that was just rolled back.
 			if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
 				return res, nil
 			}
-			return api.Result{}, api.Conflictf("%s is already rolled back and pinned to %s; choose a revision with `gitopsctl rollback %s REVISION` (see `gitopsctl history %s`)",
+			return api.Result{}, api.Conflictf("%s is already rolled back and pinned to %s; "+
+				"choose a revision with `gitopsctl rollback %s REVISION` (see `gitopsctl history %s`)",
 				op.Stack, next.Applied.Revision, op.Stack, op.Stack)
 		}
 		to, err := l.rollbackTarget(ctx, e.Value, op.Revision)
@@ -63,8 +69,13 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		rel, _ := v.Releases.Get(to.Release)
 		item = reconcile.Move(v, &next, rel.Value, l.Now().Log)
 		reconcile.Follow(&next, to, l.Now().Log)
-		next.Pinned = &state.Reason{ID: reconcile.ReasonPinned, Message: fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision, reason, op.Stack)}
-		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision, undone)
+		next.Pinned = &state.Reason{
+			ID: reconcile.ReasonPinned,
+			Message: fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision,
+				reason, op.Stack),
+		}
+		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision,
+			undone)
 	}
 	if message == "" { // resume or unpin
 		message = op.Stack + " syncs from Git again"
@@ -108,7 +119,8 @@ func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision strin
 		if revision == "" {
 			return state.Applied{}, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
 		}
-		return state.Applied{}, api.Conflictf("revision %s is not in the recent history of %s; see `gitopsctl history %s`", revision, s.Name, s.Name)
+		return state.Applied{}, api.Conflictf(
+			"revision %s is not in the recent history of %s; see `gitopsctl history %s`", revision, s.Name, s.Name)
 	}
 	spec, ok := reconcile.Rendered(v, to.Release)
 	if !ok {
@@ -130,7 +142,9 @@ func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision strin
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
 // skipped, because they must not run twice.
-func (l *leader) restartServices(ctx context.Context, op api.Operation, images []reconcile.ImageRef) (api.Result, error) {
+func (l *leader) restartServices(
+	ctx context.Context, op api.Operation, images []reconcile.ImageRef,
+) (api.Result, error) {
 	v := l.View()
 	st, ok := v.Stacks.Get(op.Stack)
 	if !ok {
@@ -154,11 +168,17 @@ func (l *leader) restartServices(ctx context.Context, op api.Operation, images [
 		next.Restart++
 		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
-		asked = append(asked, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
+		asked = append(asked, policy.Item{
+			Action:  policy.ActionReplace,
+			Stack:   op.Stack,
+			Service: name,
+			Cause:   policy.CausePerson,
+		})
 	}
 	switch {
 	case len(items) == 0 && jobs > 0:
-		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s/%s`", op.Stack, cmp.Or(op.Service, "SERVICE"))
+		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s/%s`",
+			op.Stack, cmp.Or(op.Service, "SERVICE"))
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}

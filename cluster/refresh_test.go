@@ -37,7 +37,8 @@ func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
 			t.Errorf("%+v: %v", step, err)
 		}
 		svc, _ := r.View().Services.Get("shop/web")
-		if got := reconcile.ImageRefs(r.View(), "shop", "")[0].Digest; got != step.digest || svc.Value.Restart != step.restarts {
+		if got := reconcile.ImageRefs(r.View(), "shop", "")[0].Digest; got != step.digest ||
+			svc.Value.Restart != step.restarts {
 			t.Errorf("%+v: pinned %s after %d restarts", step, got, svc.Value.Restart)
 		}
 	}

@@ -112,7 +112,9 @@ func (o *outage) expectPause(cause string) {
 
 func (o *outage) expectAdoption(t *testing.T) {
 	t.Helper()
-	o.worker.until("it follows the restored server", func(v *state.View) bool { return v.Nodes.Ref(o.restored.id()) != nil })
+	o.worker.until("it follows the restored server", func(v *state.View) bool {
+		return v.Nodes.Ref(o.restored.id()) != nil
+	})
 	time.Sleep(10 * time.Second)
 	if o.disturbed.Load() {
 		t.Errorf("the worker's tasks changed from %v; now %v", o.tasks, control.Keys(o.worker.View().Tasks))
@@ -122,7 +124,8 @@ func (o *outage) expectAdoption(t *testing.T) {
 			t.Errorf("%s lacks the login that was set after the backup: %v", m.name, err)
 		}
 	}
-	if why, paused := recovery.Pending(o.restored.View()); paused || !strings.HasSuffix(why.Message, "set again: unused") {
+	if why, paused := recovery.Pending(o.restored.View()); paused ||
+		!strings.HasSuffix(why.Message, "set again: unused") {
 		t.Errorf("the restore ended with %v", why)
 	}
 }

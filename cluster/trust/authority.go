@@ -137,7 +137,8 @@ func parseRoots(text []byte) (*Roots, error) {
 		rest = bytes.TrimSpace(more)
 	}
 	if len(certs) != 1 && len(certs) != 3 {
-		return nil, fmt.Errorf("found %d certificates; expected one root, or two roots and a cross-signed certificate", len(certs))
+		return nil, fmt.Errorf("found %d certificates; expected one root, or two roots and a cross-signed certificate",
+			len(certs))
 	}
 	signers := []int{0, 1, 0} // the roots signed themselves, the older one the bridge
 	for i, c := range certs {
@@ -244,7 +245,8 @@ func (r *Roots) Retire(now time.Time, held []Held) (*Roots, error) {
 	}
 	slices.Sort(needs)
 	count, some := len(needs), needs[:min(len(needs), 5)]
-	return nil, fmt.Errorf("old root %s is needed by %d of %d nodes until they renew, or until %s: %s; remove lost nodes with `gitopsctl node rm`",
+	return nil, fmt.Errorf("old root %s is needed by %d of %d nodes until they renew, or until %s: %s; "+
+		"remove lost nodes with `gitopsctl node rm`",
 		Fingerprint(old).Short(), count, len(held), stamp(until), strings.Join(some, ", "))
 }
 
@@ -307,7 +309,8 @@ func OpenAuthority(roots *Roots, key []byte) (*Authority, error) {
 		return nil, fmt.Errorf("open the CA of cluster %s: %w", roots.cluster, err)
 	}
 	if !k.PublicKey.Equal(roots.newest().PublicKey) {
-		return nil, fmt.Errorf("open the CA of cluster %s: the key does not match the newest root %s", roots.cluster, roots.Newest().Short())
+		return nil, fmt.Errorf("open the CA of cluster %s: the key does not match the newest root %s", roots.cluster,
+			roots.Newest().Short())
 	}
 	return &Authority{roots, k}, nil
 }
@@ -359,7 +362,8 @@ func (a *Authority) rotate(now time.Time) (*Authority, error) {
 // checkClock refuses to sign what could not be verified: certificates that end before their root begins.
 func (a *Authority) checkClock(now time.Time) error {
 	if made := a.roots.newest().NotBefore; now.Before(made) {
-		return Refuse(CodeClock, "this server's clock reads %s, but the cluster CA was created after %s; set the clock", stamp(now), stamp(made))
+		return Refuse(CodeClock, "this server's clock reads %s, but the cluster CA was created after %s; set the clock",
+			stamp(now), stamp(made))
 	}
 	return nil
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/google/renameio/v2/maybe"
 )
 
-
 // Key is a node's private key for certificates (ECDSA, P-256). It never leaves the node.
 type Key struct{ private *ecdsa.PrivateKey }
 
@@ -89,7 +88,8 @@ const maxRequest = 4 << 10
 // requestKey is the key that a request proves to hold.
 func requestKey(request []byte) (*ecdsa.PublicKey, error) {
 	if len(request) > maxRequest {
-		return nil, Refuse(CodeRequest, "certificate request of %d bytes exceeds the limit of %d", len(request), maxRequest)
+		return nil, Refuse(CodeRequest, "certificate request of %d bytes exceeds the limit of %d", len(request),
+			maxRequest)
 	}
 	csr, err := x509.ParseCertificateRequest(request)
 	if err == nil {
@@ -139,7 +139,8 @@ const maxChain = 4
 // for checkTime to say, in words.
 func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer, error) {
 	if len(chain) == 0 {
-		return Peer{}, Refuse(CodeNoCertificate, "a certificate of cluster %s is required, but none was presented", r.cluster)
+		return Peer{}, Refuse(CodeNoCertificate, "a certificate of cluster %s is required, but none was presented",
+			r.cluster)
 	}
 	if len(chain) > maxChain {
 		return Peer{}, Refuse(CodeNotNode, "chain of %d certificates exceeds the limit of %d", len(chain), maxChain)
@@ -150,7 +151,8 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 		return Peer{}, err
 	}
 	if p.Cluster != r.cluster {
-		return Peer{}, Refuse(CodeOtherCluster, "node %s belongs to cluster %s, not cluster %s; check the address, or reset it and join it with a token",
+		return Peer{}, Refuse(CodeOtherCluster,
+			"node %s belongs to cluster %s, not cluster %s; check the address, or reset it and join it with a token",
 			p.Node, p.Cluster, r.cluster)
 	}
 	opts := x509.VerifyOptions{
@@ -162,7 +164,8 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 	}
 	chains, err := leaf.Verify(opts)
 	if err != nil {
-		return Peer{}, Refuse(CodeOtherCluster, "the certificate of node %s is not signed by a CA that cluster %s trusts (%s): it is from another cluster with that ID "+
+		return Peer{}, Refuse(CodeOtherCluster, "the certificate of node %s is not signed by a CA that cluster %s "+
+			"trusts (%s): it is from another cluster with that ID "+
 			"or from a retired root; join the node again with a token", p.Node, r.cluster, r.Newest().Short())
 	}
 	// The shortest goes back to the root that signed it, rather than to the one that it reaches over the bridge.
@@ -190,11 +193,13 @@ func peerOf(leaf *x509.Certificate) (Peer, error) {
 // checkTime refuses a certificate that is not in force by the clock of this side. One that ended less than grace ago passes.
 func (p Peer) checkTime(now time.Time, grace time.Duration) error {
 	if now.Before(p.NotBefore) {
-		return Refuse(CodeNotYetValid, "the certificate of node %s is not valid until %s, but the verifying machine's clock reads %s; check both clocks",
+		return Refuse(CodeNotYetValid, "the certificate of node %s is not valid until %s, "+
+			"but the verifying machine's clock reads %s; check both clocks",
 			p.Node, stamp(p.NotBefore), stamp(now))
 	}
 	if now.After(p.NotAfter.Add(grace)) {
-		return Refuse(CodeExpired, "the certificate of node %s expired at %s, and the verifying machine's clock reads %s; check both clocks "+
+		return Refuse(CodeExpired, "the certificate of node %s expired at %s, "+
+			"and the verifying machine's clock reads %s; check both clocks "+
 			"and that the node can reach a server; after more than %d days offline, join it again with a token",
 			p.Node, stamp(p.NotAfter), stamp(now), RenewGrace/(24*time.Hour))
 	}
@@ -344,7 +349,9 @@ func loadIdentity(path string) (*Identity, error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("the file is readable by other users (mode %04o); if it was not compromised, run chmod 600", info.Mode().Perm())
+		return nil, fmt.Errorf(
+			"the file is readable by other users (mode %04o); if it was not compromised, run chmod 600",
+			info.Mode().Perm())
 	}
 	_, rest := pem.Decode(text)
 	key, err := ParseKey(text[:len(text)-len(rest)])

@@ -200,10 +200,13 @@ func (r *Registrar) join(ctx context.Context, c net.Conn) error {
 		}
 		odd := func(c rune) bool { return !unicode.IsPrint(c) }
 		if q.Name == "" || len(q.Name) > 64 || len(q.Version) > 64 || strings.ContainsFunc(q.Name+q.Version, odd) {
-			return Admission{}, Refuse(CodeRequest, "the node name must have 1 to 64 printable characters and the version at most 64; got %d and %d", len(q.Name), len(q.Version))
+			return Admission{}, Refuse(CodeRequest,
+				"the node name must have 1 to 64 printable characters and the version at most 64; got %d and %d",
+				len(q.Name), len(q.Version))
 		}
 		if len(q.Facts) > MaxFacts {
-			return Admission{}, Refuse(CodeRequest, "node attributes of %d bytes exceed the limit of %d", len(q.Facts), MaxFacts)
+			return Admission{}, Refuse(CodeRequest, "node attributes of %d bytes exceed the limit of %d", len(q.Facts),
+				MaxFacts)
 		}
 		return r.Backend.Admit(ctx, Candidate{
 			Token: t, Key: key, Node: NodeID(key), Name: q.Name, Version: q.Version, Address: c.RemoteAddr().String(), Facts: q.Facts,
@@ -238,7 +241,8 @@ func (r *Registrar) answer(c net.Conn, seal func([]byte) ([]byte, error), judge 
 	if err != nil {
 		refused, ok := errors.AsType[*Refusal](err)
 		if !ok {
-			refused = Refuse(CodeUnavailable, "the server failed to process the request; check its log and try again with the same token and key")
+			refused = Refuse(CodeUnavailable,
+				"the server failed to process the request; check its log and try again with the same token and key")
 		}
 		a = answer{Refused: refused}
 	}
@@ -274,7 +278,8 @@ func (r *Registrar) decide(c net.Conn, judge func(ask, Fingerprint) (Admission, 
 }
 
 func wrongExchange(n int, theirs, ours string) error {
-	return Refuse(CodeVersion, "the joining node runs gitopsd %.40q (join protocol %d), but the cluster runs %.40q (join protocol %d); install the same version on both",
+	return Refuse(CodeVersion, "the joining node runs gitopsd %.40q (join protocol %d), "+
+		"but the cluster runs %.40q (join protocol %d); install the same version on both",
 		theirs, n, ours, exchange)
 }
 
@@ -366,8 +371,9 @@ func pinned(chain []*x509.Certificate, pin Fingerprint) (Peer, error) {
 		}
 		return p, err
 	}
-	return Peer{}, Refuse(CodeOtherCluster, "the machine at this address is not in the token's cluster (root %s); check the address. "+
-		"If the CA was rotated, create a new token with `gitopsctl token create`", pin.Short())
+	return Peer{}, Refuse(CodeOtherCluster,
+		"the machine at this address is not in the token's cluster (root %s); check the address. "+
+			"If the CA was rotated, create a new token with `gitopsctl token create`", pin.Short())
 }
 
 // obtain asks for a certificate and makes an identity of the answer. open is as in Renew.
@@ -387,7 +393,8 @@ func obtain(c net.Conn, q ask, key *Key, cluster string, open func([]byte) ([]by
 		return nil, a, err
 	}
 	if roots.cluster != cluster {
-		return nil, a, Refuse(CodeOtherCluster, "a server of cluster %s returned roots of cluster %s", cluster, roots.cluster)
+		return nil, a, Refuse(CodeOtherCluster, "a server of cluster %s returned roots of cluster %s", cluster,
+			roots.cluster)
 	}
 	if a.Sealed != nil && open != nil {
 		if a.Certificate, err = open(a.Sealed); err != nil {
@@ -427,7 +434,8 @@ func renew(ctx context.Context, p *Port, address, version string, open func([]by
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
 	// A worker has no business to say which roots are to be trusted.
 	if peer, _ := PeerOf(c); peer.Role != RoleServer {
-		return nil, Refuse(CodeRole, "node %s at %s is a %s; only servers issue certificates", peer.Node, address, peer.Role)
+		return nil, Refuse(CodeRole, "node %s at %s is a %s; only servers issue certificates", peer.Node, address,
+			peer.Role)
 	}
 	self := p.Identity().peer
 	id, _, err := obtain(c, ask{Exchange: exchange, Version: version, Time: p.opts.Now().UTC(), Request: request}, key, self.Cluster, open)
@@ -480,7 +488,8 @@ func (r *Renewer) Run(ctx context.Context) error {
 			}
 			asked = time.Now()
 			if err != nil && ctx.Err() == nil && time.Since(told) >= askAgain {
-				log.Warn("failed to renew or save the node certificate; retrying", "ends", id.peer.NotAfter, "error", err)
+				log.Warn("failed to renew or save the node certificate; retrying", "ends", id.peer.NotAfter, "error",
+					err)
 				told = time.Now()
 			}
 		}

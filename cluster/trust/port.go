@@ -320,10 +320,12 @@ func (p *Port) barred(c *conn) error {
 	switch {
 	case c.peer == nil:
 	case p.nodes[c.peer.Node] || p.serials[c.peer.Serial]:
-		return Refuse(CodeRevoked, "node %s or its certificate %s was removed from cluster %s; reset the machine and join it with a token",
+		return Refuse(CodeRevoked,
+			"node %s or its certificate %s was removed from cluster %s; reset the machine and join it with a token",
 			c.peer.Node, c.peer.Serial, c.peer.Cluster)
 	case !p.identity.roots.Trust(c.peer.Root):
-		return Refuse(CodeOtherCluster, "root %s of the certificate of node %s is no longer trusted; unless the node has a new certificate, join it again with a token", c.peer.Root.Short(), c.peer.Node)
+		return Refuse(CodeOtherCluster, "root %s of the certificate of node %s is no longer trusted; "+
+			"unless the node has a new certificate, join it again with a token", c.peer.Root.Short(), c.peer.Node)
 	}
 	return nil
 }
@@ -448,7 +450,8 @@ func (p *Port) serve(ctx context.Context, raw net.Conn) {
 		_ = c.Close()
 	case <-late.C:
 		_ = c.Close()
-		p.log.say(raw.RemoteAddr().String(), l.Proto, Refuse(CodeBusy, "timed out waiting for the connection to be accepted"))
+		p.log.say(raw.RemoteAddr().String(), l.Proto,
+			Refuse(CodeBusy, "timed out waiting for the connection to be accepted"))
 	}
 }
 
@@ -541,7 +544,8 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 				err = peer.checkTime(p.opts.Now(), 0)
 			}
 			if err == nil && node != "" && peer.Node != node {
-				err = Refuse(CodeOtherNode, "found node %s instead of %s: the address now belongs to another machine", peer.Node, node)
+				err = Refuse(CodeOtherNode, "found node %s instead of %s: the address now belongs to another machine",
+					peer.Node, node)
 			}
 			c.peer = &peer
 			return err

@@ -82,19 +82,25 @@ func clocks(machine, cluster time.Time) error {
 		direction = "behind"
 	}
 	return Refuse(CodeClock, "the joining node's clock is %s %s the cluster's (node %s, cluster %s, limit %s); "+
-		"set it, for example with `timedatectl set-ntp true`, and try again", off.Abs(), direction, stamp(machine), stamp(cluster), MaxSkew)
+		"set it, for example with `timedatectl set-ntp true`, and try again", off.Abs(), direction, stamp(machine),
+		stamp(cluster), MaxSkew)
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-const notServed = "the peer does not support the requested protocol; check that it is a gitopsd server of a compatible version"
+const notServed = "the peer does not support the requested protocol; " +
+	"check that it is a gitopsd server of a compatible version"
 
 // alerts are the TLS alerts (RFC 8446, section 6.2) that the other side may end a handshake with, as sentences for the one who gets them.
 var alerts = map[tls.AlertError]*Refusal{
 	40: {CodeVersion, "TLS negotiation failed; check that the peer is a gitopsd of a compatible version"},
-	42: {CodeNotAccepted, "the client rejected this node's certificate: it expects another node at this address, belongs to another cluster or " +
+	42: {CodeNotAccepted, "the client rejected this node's certificate: it expects another node at this address, " +
+		"belongs to another cluster or " +
 		"has a wrong clock; check its log"},
-	45:  {CodeExpired, "the peer reports that this node's certificate has expired; check both clocks and certificate renewal"},
+	45: {
+		CodeExpired,
+		"the peer reports that this node's certificate has expired; check both clocks and certificate renewal",
+	},
 	48:  {CodeOtherCluster, "the peer does not trust this node's CA: it belongs to another cluster"},
 	70:  {CodeVersion, "the peer does not support TLS 1.3, so it is not a gitopsd; check the address"},
 	80:  {CodeNoRoute, notServed},
@@ -120,7 +126,8 @@ func explain(err error) error {
 	case isRecord:
 		said = Refuse(CodeVersion, "the peer's data is not TLS; check that the address is a gitopsd cluster port")
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
-		said = Refuse(CodeBusy, "the peer closed the connection before the handshake; it is stopping or has too many connections (check its log)")
+		said = Refuse(CodeBusy, "the peer closed the connection before the handshake; "+
+			"it is stopping or has too many connections (check its log)")
 	}
 	if said == nil {
 		return err

@@ -70,11 +70,15 @@ func parseToken(word string) (Token, error) {
 	case !ours || version == "" || strings.Trim(version, "0123456789") != "":
 		return Token{}, errors.New("expected the prefix " + tokenName + tokenVersion + "-: " + errNewToken)
 	case version != tokenVersion:
-		return Token{}, fmt.Errorf("token version %.9s is not supported (expected version %s); install the cluster's version of gitopsd", version, tokenVersion)
+		return Token{}, fmt.Errorf(
+			"token version %.9s is not supported (expected version %s); install the cluster's version of gitopsd",
+			version, tokenVersion)
 	case len(word) < tokenLength:
-		return Token{}, fmt.Errorf("the token is truncated (%d of %d characters); %s", len(word), tokenLength, errNewToken)
+		return Token{}, fmt.Errorf("the token is truncated (%d of %d characters); %s", len(word), tokenLength,
+			errNewToken)
 	case len(word) > tokenLength:
-		return Token{}, fmt.Errorf("the token is too long (%d characters, expected %d); %s", len(word), tokenLength, errNewToken)
+		return Token{}, fmt.Errorf("the token is too long (%d characters, expected %d); %s", len(word), tokenLength,
+			errNewToken)
 	}
 	typo := errors.New("checksum mismatch; " + errNewToken)
 	if len(parts) != 5 {
@@ -122,14 +126,18 @@ func (r Record) ID() string { return r.Hash[:min(len(r.Hash), 8)] }
 func (r *Record) Check(t Token, key Fingerprint, roots *Roots, now time.Time) error {
 	switch {
 	case !roots.Trust(t.Root):
-		return Refuse(CodeOtherCluster, "token %s is from another cluster or predates the last CA rotation; create a new one with `gitopsctl token create`", t.ID())
+		return Refuse(CodeOtherCluster, "token %s is from another cluster or predates the last CA rotation; "+
+			"create a new one with `gitopsctl token create`", t.ID())
 	case r == nil, subtle.ConstantTimeCompare([]byte(r.Hash), []byte(t.hash())) == 0:
-		return Refuse(CodeTokenUnknown, "token %s is unknown or was removed; create a new one with `gitopsctl token create`", t.ID())
+		return Refuse(CodeTokenUnknown,
+			"token %s is unknown or was removed; create a new one with `gitopsctl token create`", t.ID())
 	case r.UsedBy != "" && subtle.ConstantTimeCompare(r.UsedKey[:], key[:]) == 0:
-		return Refuse(CodeTokenUsed, "single-use token %s was used by node %s at %s; create a new one with `gitopsctl token create`. If you do not recognize that node, "+
+		return Refuse(CodeTokenUsed, "single-use token %s was used by node %s at %s; "+
+			"create a new one with `gitopsctl token create`. If you do not recognize that node, "+
 			"remove it with `gitopsctl node rm %s`", t.ID(), r.UsedBy, stamp(r.UsedAt), r.UsedBy)
 	case r.UsedBy == "" && !now.Before(r.Expires):
-		return Refuse(CodeTokenExpired, "token %s expired at %s; create a new one with `gitopsctl token create`", t.ID(), stamp(r.Expires))
+		return Refuse(CodeTokenExpired, "token %s expired at %s; create a new one with `gitopsctl token create`",
+			t.ID(), stamp(r.Expires))
 	}
 	return nil
 }

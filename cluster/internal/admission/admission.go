@@ -87,7 +87,12 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 	if s, ok := PolicySource(rv.View()); ok && rv.PolicyHash() != s.PolicyHash {
 		rv.engine.Store(nil)
 	}
-	return &Pipeline{Reviewer: rv, Leader: leader, revisions: map[string]*revision{}, accepted: map[string]*acceptance{}}
+	return &Pipeline{
+		Reviewer:  rv,
+		Leader:    leader,
+		revisions: map[string]*revision{},
+		accepted:  map[string]*acceptance{},
+	}
 }
 
 // Run is the controller that loads the policy and then admits new commits.

@@ -91,7 +91,9 @@ func (p *Pipeline) RetainPendingFiles(ctx context.Context) error {
 	}
 	var errs []error
 	for _, loaded := range rendered {
-		waiting := slices.DeleteFunc(slices.Collect(maps.Keys(loaded.Bundle.Blobs)), func(digest string) bool { return named[digest] })
+		waiting := slices.DeleteFunc(slices.Collect(maps.Keys(loaded.Bundle.Blobs)), func(digest string) bool {
+			return named[digest]
+		})
 		if len(waiting) == 0 {
 			continue
 		}

@@ -45,7 +45,9 @@ func (q imageQuery) target() string {
 
 // imageUsers returns the default user of each image, from earlier lookups or the local image store.
 // It also returns lookup errors and the images still to look up. It contacts no registry.
-func (rv *Reviewer) imageUsers(ctx context.Context, engine *policy.Engine, st *manifest.Stack, images map[string]imageInfo) (users, failures map[string]string, unresolved []imageQuery) {
+func (rv *Reviewer) imageUsers(
+	ctx context.Context, engine *policy.Engine, st *manifest.Stack, images map[string]imageInfo,
+) (users, failures map[string]string, unresolved []imageQuery) {
 	if !engine.ReadsImages(st) {
 		return nil, nil, nil
 	}
@@ -103,7 +105,8 @@ func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in,
 		d := imageInfo{digest: img.Digest, user: img.Config.User}
 		switch {
 		case err != nil && ctx.Err() != nil:
-			d.failure = fmt.Sprintf("look up image %s: the registry did not respond within %s", query.ref, lookupTimeout)
+			d.failure = fmt.Sprintf("look up image %s: the registry did not respond within %s", query.ref,
+				lookupTimeout)
 		case err != nil:
 			d.failure = err.Error()
 		}
@@ -184,8 +187,11 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 		for _, key := range keys {
 			if was := in.platforms[key]; was == nil {
 				in.platforms[key] = runs
-			} else { // An empty intersection is non-nil and stays empty.
-				in.platforms[key] = slices.DeleteFunc(slices.Clone(was), func(p string) bool { return !slices.Contains(runs, p) })
+			} else {
+				// An empty intersection is non-nil and stays empty.
+				in.platforms[key] = slices.DeleteFunc(slices.Clone(was), func(p string) bool {
+					return !slices.Contains(runs, p)
+				})
 			}
 		}
 	})

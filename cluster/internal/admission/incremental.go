@@ -34,7 +34,8 @@ func harden(rendered manifest.Stack, defaults policy.Defaults) *hardenedStack {
 
 // isFrom reports whether a stack is the cached rendering that h was made from. See [Sources].
 func (h *hardenedStack) isFrom(rendered *manifest.Stack) bool {
-	if rendered.Origins == nil || reflect.ValueOf(rendered.Origins).Pointer() != reflect.ValueOf(h.header.Origins).Pointer() {
+	sharesOrigins := reflect.ValueOf(rendered.Origins).Pointer() == reflect.ValueOf(h.header.Origins).Pointer()
+	if rendered.Origins == nil || !sharesOrigins {
 		return false
 	}
 	header := *rendered
@@ -57,7 +58,8 @@ func (in *revision) hasSameSpec(before *revision, name string) bool {
 
 // canReuseVerdict reports whether the previous revision's verdict still holds for a stack.
 func (in *revision) canReuseVerdict(before *revision, name string) bool {
-	if !in.hasSameSpec(before, name) || before.policy != in.policy || !maps.Equal(before.images[name], in.images[name]) {
+	if !in.hasSameSpec(before, name) || before.policy != in.policy ||
+		!maps.Equal(before.images[name], in.images[name]) {
 		return false
 	}
 	r, known := before.reviews[name]
@@ -99,11 +101,15 @@ func (a *acceptance) unchangedStacks(v *state.View, in *revision, input reconcil
 	for i := range input.Bundle.Stacks {
 		st := &input.Bundle.Stacks[i]
 		name := st.Name
-		if a.revision.stacks[name] != in.stacks[name] || !isStillApplied(a.stacks.Ref(name), v.Stacks.Ref(name), input.Source) {
+		if a.revision.stacks[name] != in.stacks[name] ||
+			!isStillApplied(a.stacks.Ref(name), v.Stacks.Ref(name), input.Source) {
 			continue
 		}
-		sameSecrets := slices.EqualFunc(st.Secrets, previous[name].Secrets, func(a, b manifest.Secret) bool { return a.Ref == b.Ref })
-		sameResults := slices.Equal(problems[name], previousProblems[name]) && isSameReview(input.Reviews[name], a.input.Reviews[name])
+		sameSecrets := slices.EqualFunc(st.Secrets, previous[name].Secrets, func(a, b manifest.Secret) bool {
+			return a.Ref == b.Ref
+		})
+		sameResults := slices.Equal(problems[name], previousProblems[name]) &&
+			isSameReview(input.Reviews[name], a.input.Reviews[name])
 		if sameSecrets && sameResults {
 			unchanged[name] = true
 		}

@@ -68,7 +68,8 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			break
 		}
 	}
-	if t.Err == nil && t.Revision != reported { // Have the reported commit delivered again in case the branch returns to it.
+	if t.Err == nil && t.Revision != reported {
+		// Have the reported commit delivered again in case the branch returns to it.
 		return control.ErrConflict
 	}
 	if ctx.Err() != nil {
@@ -94,9 +95,11 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if err != nil {
 			return err
 		}
-		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame || relation == reconcile.RelationForward
+		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame ||
+			relation == reconcile.RelationForward
 		otherIsWaiting := s.Seen != s.Accepted && s.Seen != rev
-		if !isForward || otherIsWaiting { // Distinguish a rewind from a late notification.
+		if !isForward || otherIsWaiting {
+			// Distinguish a rewind from a late notification.
 			if newest, err := p.ResolveTip(ctx, s); err != nil {
 				return err
 			} else if newest != rev {
@@ -181,7 +184,16 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		return err
 	}
 	bundle = reconcile.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
-	input := reconcile.Intake{Source: source, Bundle: bundle, Reviews: in.reviews, Relation: relation, Unsigned: in.loaded.Unsigned, Now: p.Now().Log, Platforms: in.platforms, Format: p.View().Readable(p.cfg.ID)}
+	input := reconcile.Intake{
+		Source:    source,
+		Bundle:    bundle,
+		Reviews:   in.reviews,
+		Relation:  relation,
+		Unsigned:  in.loaded.Unsigned,
+		Now:       p.Now().Log,
+		Platforms: in.platforms,
+		Format:    p.View().Readable(p.cfg.ID),
+	}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
 	}

@@ -16,7 +16,9 @@ import (
 
 // reviewPlan evaluates the plan gate for each stack that a revision changes, and returns the
 // combined reviews.
-func (rv *Reviewer) reviewPlan(ctx context.Context, v *state.View, in reconcile.Intake, images map[string]map[string]imageInfo) (map[string]reconcile.Review, error) {
+func (rv *Reviewer) reviewPlan(
+	ctx context.Context, v *state.View, in reconcile.Intake, images map[string]map[string]imageInfo,
+) (map[string]reconcile.Review, error) {
 	engine := rv.engine.Load()
 	if _, ok := v.Sources.Get(in.Source); !ok || engine == nil || !engine.JudgesPlans() {
 		return in.Reviews, nil
@@ -90,7 +92,10 @@ func retainedWarnings(v *state.View, engine *policy.Engine, spec *manifest.Stack
 
 // policyActions maps the reviewed plan actions to their names in policy input.
 var policyActions = map[reconcile.Action]string{
-	reconcile.ActCreate: policy.ActionStart, reconcile.ActReplace: policy.ActionReplace, reconcile.ActUpdate: policy.ActionUpdate, reconcile.ActRemove: policy.ActionRemove,
+	reconcile.ActCreate:  policy.ActionStart,
+	reconcile.ActReplace: policy.ActionReplace,
+	reconcile.ActUpdate:  policy.ActionUpdate,
+	reconcile.ActRemove:  policy.ActionRemove,
 }
 
 // PolicyItems returns the steps that change a stack's services or remove the stack.
@@ -100,7 +105,12 @@ func PolicyItems(steps []reconcile.Step, stack string) []policy.Item {
 		action, ok := policyActions[s.Action]
 		affectsTasks := s.Service != "" || s.Action == reconcile.ActRemove
 		if ok && s.Stack == stack && affectsTasks {
-			items = append(items, policy.Item{Action: action, Stack: stack, Service: s.Service, Cause: policy.Cause(s.Cause)})
+			items = append(items, policy.Item{
+				Action:  action,
+				Stack:   stack,
+				Service: s.Service,
+				Cause:   policy.Cause(s.Cause),
+			})
 		}
 	}
 	return items

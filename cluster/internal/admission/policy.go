@@ -30,7 +30,8 @@ func (rv *Reviewer) activePolicy() (*policy.Engine, error) {
 		return e, nil
 	}
 	src, _ := PolicySource(rv.View())
-	return nil, fmt.Errorf("deployments are waiting for policy source %s (check it with `gitopsctl source test %s`): %w",
+	return nil, fmt.Errorf(
+		"deployments are waiting for policy source %s (check it with `gitopsctl source test %s`): %w",
 		src.Name, src.Name, errNoPolicy)
 }
 
@@ -85,7 +86,8 @@ func (p *Pipeline) reloadPolicy(ctx context.Context) error {
 		if in, err = p.prepare(ctx, s, s.Accepted); err == nil && in.engine != nil {
 			return p.Do(ctx, func() error { return p.activateIfAccepted(ctx, s.Name, in) })
 		}
-		p.cfg.Logger.Warn("failed to reload the accepted policy; fetching its source", "source", s.Name, "revision", s.Accepted.String(), "err", err)
+		p.cfg.Logger.Warn("failed to reload the accepted policy; fetching its source", "source", s.Name, "revision",
+			s.Accepted.String(), "err", err)
 	}
 	if err == nil || s.Accepted.Commit != "" {
 		tip.Revision, err = p.cfg.Sources.Newest(ctx, src)
@@ -107,8 +109,12 @@ func (p *Pipeline) activateIfAccepted(ctx context.Context, source string, in *re
 		next := e.Value
 		next.PolicyHash = hash
 		plan := reconcile.Plan{
-			Steps: []reconcile.Step{{Action: reconcile.ActAccept, Cause: reconcile.CauseRevision, Source: source, Revision: rev,
-				Reason: state.Reason{ID: ReasonNewPolicy, Message: fmt.Sprintf("activated policy %.12s from %s", hash, rev)}}},
+			Steps: []reconcile.Step{{Action: reconcile.ActAccept, Cause: reconcile.CauseRevision, Source: source,
+				Revision: rev,
+				Reason: state.Reason{
+					ID:      ReasonNewPolicy,
+					Message: fmt.Sprintf("activated policy %.12s from %s", hash, rev),
+				}}},
 			Items: []state.Item{{state.Put(source, e.Version, next)}},
 		}
 		if err := p.ProposePlan(ctx, &plan, p.View()); err != nil {

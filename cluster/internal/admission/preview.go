@@ -37,7 +37,8 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 		return api.Preview{}, api.NotFoundf("source", source, stackSources(rv.View()))
 	}
 	if e.Value.Policy {
-		return api.Preview{}, api.Invalidf("source %s contains policy, not stacks; test it with `gitopsctl policy check PATH --policy DIR`", source)
+		return api.Preview{}, api.Invalidf(
+			"source %s contains policy, not stacks; test it with `gitopsctl policy check PATH --policy DIR`", source)
 	}
 	src, err := rv.OpenSource(e.Value)
 	if err != nil {
@@ -77,7 +78,16 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		return api.Preview{}, err
 	}
 	b = reconcile.CarryOver(v, b, v.Readable(rv.cfg.ID))
-	input := reconcile.Intake{Source: b.Source, Bundle: b, Reviews: in.reviews, Relation: relation, Unsigned: in.loaded.Unsigned, Now: rv.Now().Log, Platforms: in.platforms, Format: rv.View().Readable(rv.cfg.ID)}
+	input := reconcile.Intake{
+		Source:    b.Source,
+		Bundle:    b,
+		Reviews:   in.reviews,
+		Relation:  relation,
+		Unsigned:  in.loaded.Unsigned,
+		Now:       rv.Now().Log,
+		Platforms: in.platforms,
+		Format:    rv.View().Readable(rv.cfg.ID),
+	}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err
 	}
@@ -85,7 +95,13 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)
 	}
-	out := api.Preview{Source: b.Source, Revision: b.Revision, Steps: plan.Steps, Problems: slices.Clone(b.Problems), Summary: api.Summarize(plan.Steps)}
+	out := api.Preview{
+		Source:   b.Source,
+		Revision: b.Revision,
+		Steps:    plan.Steps,
+		Problems: slices.Clone(b.Problems),
+		Summary:  api.Summarize(plan.Steps),
+	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
@@ -98,7 +114,13 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		}
 	}
 	for _, d := range reconcile.Data(v, b) {
-		out.Data = append(out.Data, api.DataNote{Stack: d.Stack, Name: d.Name, Kind: string(d.Kind), Node: d.Node, Message: d.Message})
+		out.Data = append(out.Data, api.DataNote{
+			Stack:   d.Stack,
+			Name:    d.Name,
+			Kind:    string(d.Kind),
+			Node:    d.Node,
+			Message: d.Message,
+		})
 	}
 	return out, nil
 }
@@ -117,7 +139,9 @@ func unsetSecretWarnings(v *state.View, st *manifest.Stack) []manifest.Problem {
 	for _, sec := range st.Secrets {
 		if _, ok := v.Secrets.Get(sec.Name); sec.External && !ok {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "secret-unset", Stack: st.Name,
-				Message: fmt.Sprintf("external secret %s is not set; tasks that use it wait until you run `gitopsctl secret set %s`", sec.Name, sec.Name)})
+				Message: fmt.Sprintf(
+					"external secret %s is not set; tasks that use it wait until you run `gitopsctl secret set %s`",
+					sec.Name, sec.Name)})
 		}
 	}
 	return out
@@ -136,7 +160,9 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 		if is := has.Value.Internal; is != n.Internal {
 			keeps = append(keeps, fmt.Sprintf("internal: %t", is))
 		}
-		for _, f := range []struct{ key, is, wanted string }{{"subnet", has.Value.Subnet, n.Subnet}, {"gateway", has.Value.Gateway, n.Gateway}} {
+		for _, f := range []struct {
+			key, is, wanted string
+		}{{"subnet", has.Value.Subnet, n.Subnet}, {"gateway", has.Value.Gateway, n.Gateway}} {
 			switch {
 			case f.is == f.wanted:
 			case f.is == "":
@@ -153,9 +179,11 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 			}
 		}
 		if len(keeps) > 0 && on != "" {
-			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "network-kept", Stack: st.Name, Message: fmt.Sprintf(
-				"network %s keeps %s while tasks such as %s are attached; scale its services to 0 and back, or rename it with networks.%s.name",
-				n.Name, strings.Join(keeps, ", "), on, n.Key)})
+			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "network-kept", Stack: st.Name,
+				Message: fmt.Sprintf(
+					"network %s keeps %s while tasks such as %s are attached; scale its services to 0 and back, "+
+						"or rename it with networks.%s.name",
+					n.Name, strings.Join(keeps, ", "), on, n.Key)})
 		}
 	}
 	return out

@@ -13,7 +13,9 @@ import (
 
 // ResolveImages returns the references with the digests that their tags point to now, after
 // checking those images against policy. It must not run in the decision loop.
-func (rv *Reviewer) ResolveImages(ctx context.Context, stack manifest.Stack, refs []reconcile.ImageRef) ([]reconcile.ImageRef, error) {
+func (rv *Reviewer) ResolveImages(
+	ctx context.Context, stack manifest.Stack, refs []reconcile.ImageRef,
+) ([]reconcile.ImageRef, error) {
 	if len(refs) == 0 {
 		return nil, nil
 	}

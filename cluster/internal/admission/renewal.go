@@ -24,7 +24,8 @@ func (p *Pipeline) NextRenewal() time.Time {
 	at := e.Renew(p.reviewedAt)
 	multiPlatform := isMultiPlatform(p.View())
 	for _, in := range p.revisions {
-		if retry := in.lookedUpAt.Add(lookupRetryInterval); in.needsLookup(multiPlatform) && (at.IsZero() || retry.Before(at)) {
+		if retry := in.lookedUpAt.Add(lookupRetryInterval); in.needsLookup(multiPlatform) &&
+			(at.IsZero() || retry.Before(at)) {
 			at = retry
 		}
 	}
@@ -64,7 +65,8 @@ func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
 		if err := p.evaluateStacks(ctx, &updated, nil); err != nil {
 			return err
 		}
-		if updated.policy != p.revisions[source].policy { // A new policy may need more image metadata immediately.
+		if updated.policy != p.revisions[source].policy {
+			// A new policy may need more image metadata immediately.
 			updated.lookedUpAt = time.Time{}
 		}
 		p.revisions[source] = &updated
@@ -106,7 +108,16 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 		next.Wanted.Verdict = state.Verdict{Policy: r.Policy, Deny: true, Until: r.Until}
 		next.Wanted.Reasons = []state.Reason{{ID: reconcile.ReasonPolicy, Message: firstError(r)}}
 		plan := reconcile.Plan{
-			Steps: []reconcile.Step{{Action: reconcile.ActBlock, Cause: reconcile.CauseRevision, Source: next.Source, Stack: name, Revision: w.Revision, Reason: next.Wanted.Reasons[0]}},
+			Steps: []reconcile.Step{
+				{
+					Action:   reconcile.ActBlock,
+					Cause:    reconcile.CauseRevision,
+					Source:   next.Source,
+					Stack:    name,
+					Revision: w.Revision,
+					Reason:   next.Wanted.Reasons[0],
+				},
+			},
 			Items: []state.Item{{state.Put(name, e.Version, next)}},
 		}
 		if err := p.ProposePlan(ctx, &plan, p.View()); err != nil {

@@ -50,7 +50,8 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 			continue
 		}
 		images := in.images[st.Name]
-		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: *st}, images); err != nil {
+		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: *st},
+			images); err != nil {
 			return err
 		}
 		_, _, unresolved := rv.imageUsers(ctx, engine, st, images)
@@ -61,7 +62,9 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 
 // evaluate runs the policy once. A rule that fails counts as a denial; the only error is the
 // context's.
-func (rv *Reviewer) evaluate(ctx context.Context, engine *policy.Engine, in policy.Input, images map[string]imageInfo) (reconcile.Review, error) {
+func (rv *Reviewer) evaluate(
+	ctx context.Context, engine *policy.Engine, in policy.Input, images map[string]imageInfo,
+) (reconcile.Review, error) {
 	in.Now = rv.cfg.Now()
 	in.Deployed = func() (manifest.Stack, bool) {
 		v := rv.View()
@@ -81,7 +84,12 @@ func (rv *Reviewer) evaluate(ctx context.Context, engine *policy.Engine, in poli
 		r.Findings = append(r.Findings, f.Problem())
 	}
 	if err != nil {
-		r.Findings = append(r.Findings, manifest.Problem{Severity: manifest.Error, Rule: "policy/error", Stack: in.Stack.Name, Message: err.Error()})
+		r.Findings = append(r.Findings, manifest.Problem{
+			Severity: manifest.Error,
+			Rule:     "policy/error",
+			Stack:    in.Stack.Name,
+			Message:  err.Error(),
+		})
 	}
 	return r, nil
 }
@@ -97,7 +105,10 @@ func (rv *Reviewer) DenialOf(ctx context.Context, spec manifest.Stack, what stri
 	if err != nil || !r.Deny {
 		return nil, err
 	}
-	return &state.Reason{ID: reconcile.ReasonPolicy, Message: fmt.Sprintf("current policy denies %s: %s", what, firstError(r))}, nil
+	return &state.Reason{
+		ID:      reconcile.ReasonPolicy,
+		Message: fmt.Sprintf("current policy denies %s: %s", what, firstError(r)),
+	}, nil
 }
 
 func firstError(r reconcile.Review) string {

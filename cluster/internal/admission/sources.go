@@ -83,7 +83,19 @@ func SourceOf(s api.SourceSpec) Source {
 		verify = ""
 	}
 	return Source{
-		Source: state.Source{Name: s.Name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval, Verify: verify, Signers: s.Signers, Known: s.KnownHosts, Yes: s.Yes || s.Policy, Policy: s.Policy},
+		Source: state.Source{
+			Name:     s.Name,
+			URL:      s.URL,
+			Branch:   s.Branch,
+			Tag:      s.Tag,
+			Path:     s.Path,
+			Interval: s.Interval,
+			Verify:   verify,
+			Signers:  s.Signers,
+			Known:    s.KnownHosts,
+			Yes:      s.Yes || s.Policy,
+			Policy:   s.Policy,
+		},
 		Credentials: Credentials{
 			Username: s.Username, Token: s.Token, PrivateKey: s.Key, Passphrase: s.Passphrase, CA: s.CA,
 		},
@@ -92,7 +104,19 @@ func SourceOf(s api.SourceSpec) Source {
 
 // settingsOf strips the sync progress from a source, so that its settings can be compared.
 func settingsOf(s state.Source) state.Source {
-	return state.Source{Name: s.Name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval, Verify: s.Verify, Signers: s.Signers, Known: s.Known, Auth: s.Auth, Policy: s.Policy}
+	return state.Source{
+		Name:     s.Name,
+		URL:      s.URL,
+		Branch:   s.Branch,
+		Tag:      s.Tag,
+		Path:     s.Path,
+		Interval: s.Interval,
+		Verify:   s.Verify,
+		Signers:  s.Signers,
+		Known:    s.Known,
+		Auth:     s.Auth,
+		Policy:   s.Policy,
+	}
 }
 
 // OpenSource returns the settings of a source together with its unsealed credentials.

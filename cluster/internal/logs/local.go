@@ -82,5 +82,12 @@ func (rd *Reader) taskLogs(task string, attempts tasklog.Attempts) []logDir {
 }
 
 func logLine(task string, e tasklog.Entry) api.LogLine {
-	return api.LogLine{Task: task, Time: e.Time, Stream: string(e.Stream), Attempt: e.Attempt, Partial: e.Partial, Text: slices.Clone(e.Text)}
+	return api.LogLine{
+		Task:    task,
+		Time:    e.Time,
+		Stream:  string(e.Stream),
+		Attempt: e.Attempt,
+		Partial: e.Partial,
+		Text:    slices.Clone(e.Text),
+	}
 }

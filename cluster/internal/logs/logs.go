@@ -43,13 +43,14 @@ func New(s control.State, cfg Config) *Reader { return &Reader{State: s, cfg: cf
 // reads each slot's previous attempt, or else its previous task.
 func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
 	v := rd.View()
-	_, there := v.Tasks.Get(q.Task)
+	_, exists := v.Tasks.Get(q.Task)
 	if q.Task == "" {
 		if err := checkTarget(v, q); err != nil {
 			return err
 		}
 	}
-	if q.Follow && !q.Previous && (there || q.Task == "") {
+	canGrow := !q.Previous && (exists || q.Task == "")
+	if q.Follow && canGrow {
 		return rd.followTasks(ctx, q, line)
 	}
 	if q.Tail == 0 && !q.Follow {
@@ -69,7 +70,8 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		err = rd.readRemovedTask(ctx, v, q, line)
 	default:
 		none := api.NotFoundf("log", q.Service, nil)
-		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") + " has no logs: no task has run on a reachable node, or logging is disabled (`logging: {driver: none}`)"
+		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") +
+			" has no logs: no task has run on a reachable node, or logging is disabled (`logging: {driver: none}`)"
 		return none
 	}
 	if err == nil && waits { // the client ends a following query
@@ -107,7 +109,9 @@ var errElsewhere = errors.New("another node has this log")
 
 // readRemovedTask reads the retained log of a removed task. Its node is no longer recorded, so all
 // nodes are queried.
-func (rd *Reader) readRemovedTask(ctx context.Context, v *state.View, q api.LogQuery, line func(api.LogLine) error) error {
+func (rd *Reader) readRemovedTask(
+	ctx context.Context, v *state.View, q api.LogQuery, line func(api.LogLine) error,
+) error {
 	missing := error(api.NotFoundf("task", q.Task, control.Keys(v.Tasks)))
 	if !rd.cfg.Peers.CanForward(ctx) {
 		return missing

@@ -21,7 +21,9 @@ type bufferedLog struct {
 }
 
 // readMerged reads local and remote logs in time order, with bounded memory.
-func (rd *Reader) readMerged(ctx context.Context, dirs []logDir, others []string, q api.LogQuery, line func(api.LogLine) error) error {
+func (rd *Reader) readMerged(
+	ctx context.Context, dirs []logDir, others []string, q api.LogQuery, line func(api.LogLine) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -44,7 +46,13 @@ func (rd *Reader) readMerged(ctx context.Context, dirs []logDir, others []string
 	}
 	for _, d := range dirs {
 		open(func(line func(api.LogLine) error) error {
-			err := tasklog.Read(ctx, d.path, tasklog.Query{Since: q.Since, Tail: q.Tail, Attempts: d.attempts}, func(e tasklog.Entry) error { return line(logLine(d.task, e)) })
+			err := tasklog.Read(ctx, d.path, tasklog.Query{
+				Since:    q.Since,
+				Tail:     q.Tail,
+				Attempts: d.attempts,
+			}, func(e tasklog.Entry) error {
+				return line(logLine(d.task, e))
+			})
 			if err != nil {
 				return fmt.Errorf("read the log of %s: %w", d.task, err)
 			}

@@ -55,7 +55,9 @@ func (c *controller) startAnalyses(ctx context.Context, g *errgroup.Group, view 
 }
 
 // recordFinding commits a result unless the rollout has moved on.
-func (c *controller) recordFinding(ctx context.Context, m measurement, started time.Time, found rollout.Finding, detail string) error {
+func (c *controller) recordFinding(
+	ctx context.Context, m measurement, started time.Time, found rollout.Finding, detail string,
+) error {
 	return c.Do(ctx, func() error {
 		view := c.View()
 		e, _ := view.Services.Get(m.service)
@@ -81,10 +83,12 @@ func (c *controller) evaluateMetric(ctx context.Context, view *state.View, m mea
 	value, bad, err := c.meanOfSpec(ctx, view, m, metric, m.target)
 	var stable float64
 	if err == nil && bad == "" && metric.Relative() {
-		if !hasTaskOfSpec(view, m.service, svc.Value.Stable) { // Retrying would not help, for example after scaling down to one task.
+		if !hasTaskOfSpec(view, m.service, svc.Value.Stable) {
+			// Retrying would not help, for example after scaling down to one task.
 			return rollout.Inconclusive, "no stable task is left to compare with"
 		}
-		if stable, bad, err = c.meanOfSpec(ctx, view, m, metric, svc.Value.Stable); bad != "" { // This is not a failure of the new version.
+		if stable, bad, err = c.meanOfSpec(ctx, view, m, metric, svc.Value.Stable); bad != "" {
+			// This is not a failure of the new version.
 			err = fmt.Errorf("stable version: %s", bad)
 		}
 	}
@@ -118,7 +122,9 @@ func truncate(message string) string {
 
 // meanOfSpec returns the mean over the ready tasks of a spec. bad describes a task whose probe
 // failed.
-func (c *controller) meanOfSpec(ctx context.Context, view *state.View, m measurement, metric *manifest.Metric, spec string) (value float64, bad string, err error) {
+func (c *controller) meanOfSpec(
+	ctx context.Context, view *state.View, m measurement, metric *manifest.Metric, spec string,
+) (value float64, bad string, err error) {
 	var tasks, addresses []string
 	for id, t := range view.TasksOf(m.service) {
 		r, _ := view.Reports.Get(id)
@@ -138,7 +144,12 @@ func (c *controller) meanOfSpec(ctx context.Context, view *state.View, m measure
 	g, ctx := errgroup.WithContext(ctx)
 	for i, task := range tasks {
 		g.Go(func() (err error) {
-			answers[i], err = c.Measure(ctx, api.MeasureRequest{Task: task, Target: m.target, Step: m.stage, Metric: m.metric})
+			answers[i], err = c.Measure(ctx, api.MeasureRequest{
+				Task:   task,
+				Target: m.target,
+				Step:   m.stage,
+				Metric: m.metric,
+			})
 			return err
 		})
 	}

@@ -151,7 +151,9 @@ func (c *controller) sampleService(ctx context.Context, view *state.View, key st
 
 // sampleTasks samples each serving task. CPU and requests are counters, so their rate needs the
 // previous readings, which it updates.
-func (c *controller) sampleTasks(ctx context.Context, view *state.View, key string, metric int, previous *map[string]counter) (autoscale.Sample, error) {
+func (c *controller) sampleTasks(
+	ctx context.Context, view *state.View, key string, metric int, previous *map[string]counter,
+) (autoscale.Sample, error) {
 	svc, _ := view.Services.Get(key)
 	spec, _ := view.Specs.Get(svc.Value.Target)
 	m := &spec.Value.Service.Autoscale.Metrics[metric]

@@ -70,7 +70,8 @@ func (mt *Meter) Measure(ctx context.Context, req api.MeasureRequest) (api.Measu
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout.Std())
 	defer cancel()
 	if len(m.Exec) > 0 {
-		code, err := mt.cfg.Exec(ctx, api.ExecRequest{Task: req.Task, Command: m.Exec}, api.ExecStreams{Stdout: io.Discard, Stderr: io.Discard})
+		code, err := mt.cfg.Exec(ctx, api.ExecRequest{Task: req.Task, Command: m.Exec},
+			api.ExecStreams{Stdout: io.Discard, Stderr: io.Discard})
 		switch {
 		case ctx.Err() != nil:
 			return api.Measurement{Bad: fmt.Sprintf("%s timed out after %s", m.Exec[0], m.Timeout)}, nil
@@ -94,7 +95,8 @@ func (mt *Meter) measureLoad(ctx context.Context, req api.MeasureRequest) (api.M
 	task, _ := view.Tasks.Get(req.Task)
 	own, known := view.Specs.Get(task.Value.Spec)
 	policy := spec.Value.Service.Autoscale
-	unknown := api.Conflictf("service %s has no such autoscaling metric for task %s in this node's state", req.Scales, req.Task)
+	unknown := api.Conflictf("service %s has no such autoscaling metric for task %s in this node's state", req.Scales,
+		req.Task)
 	if !known || policy == nil || !hasIndex(policy.Metrics, req.Metric) {
 		return api.Measurement{}, unknown
 	}
@@ -105,7 +107,9 @@ func (mt *Meter) measureLoad(ctx context.Context, req api.MeasureRequest) (api.M
 			return api.Measurement{Bad: err.Error()}, nil
 		}
 		if got.Hidden > got.Plain {
-			return api.Measurement{Bad: "cannot count requests because most traffic is encrypted or HTTP/2; use a query metric instead"}, nil
+			return api.Measurement{
+				Bad: "cannot count requests because most traffic is encrypted or HTTP/2; use a query metric instead",
+			}, nil
 		}
 		return api.Measurement{Value: float64(got.Plain)}, nil
 	}
@@ -130,7 +134,8 @@ func (mt *Meter) measureLoad(ctx context.Context, req api.MeasureRequest) (api.M
 	if err != nil || m.HTTP == "" || task.Value.Key() != state.ServiceKey(stack, m.Service()) {
 		return api.Measurement{}, unknown
 	}
-	to.Host = net.JoinHostPort(addressOf(task.Value, &own.Value.Service), cmp.Or(to.Port(), map[string]string{"http": "80", "https": "443"}[to.Scheme]))
+	to.Host = net.JoinHostPort(addressOf(task.Value, &own.Value.Service),
+		cmp.Or(to.Port(), map[string]string{"http": "80", "https": "443"}[to.Scheme]))
 	value, err := analysis.Number(ctx, to.String(), m.JSON)
 	if err != nil {
 		return api.Measurement{Bad: err.Error()}, nil

@@ -69,7 +69,12 @@ func (h *history) used() autoscale.Used {
 	}
 	cpu, cpuPeak := of(func(m minute) uint32 { return m.cpu })
 	memory, memoryPeak := of(func(m minute) uint32 { return m.memory })
-	return autoscale.Used{CPU: manifest.CPU(cpu * 1e6), CPUPeak: manifest.CPU(cpuPeak * 1e6), Memory: manifest.Bytes(memory << 10), MemoryPeak: manifest.Bytes(memoryPeak << 10)}
+	return autoscale.Used{
+		CPU:        manifest.CPU(cpu * 1e6),
+		CPUPeak:    manifest.CPU(cpuPeak * 1e6),
+		Memory:     manifest.Bytes(memory << 10),
+		MemoryPeak: manifest.Bytes(memoryPeak << 10),
+	}
 }
 
 // RunUsage is the controller that samples local containers.
@@ -109,7 +114,10 @@ func (mt *Meter) sampleUsage(ctx context.Context, view *state.View, before map[s
 			total[key] = now
 			if was, seen := before[key]; seen && now.total >= was.total {
 				cores := (now.total - was.total) / now.at.Sub(was.at).Seconds()
-				mt.usage.add(containerKey{t.Value.Stack, t.Value.Service, name}, now.at, minute{uint32(cores * 1000), uint32(s.Memory >> 10)})
+				mt.usage.add(containerKey{t.Value.Stack, t.Value.Service, name}, now.at, minute{
+					uint32(cores * 1000),
+					uint32(s.Memory >> 10),
+				})
 			}
 		}
 	}
@@ -146,7 +154,13 @@ func (mt *Meter) Usage(ctx context.Context, stack string) ([]api.ContainerUse, e
 	mt.usage.mu.Lock()
 	for c, h := range mt.usage.of {
 		if c.stack == stack {
-			combine(api.ContainerUse{Stack: c.stack, Service: c.service, Container: c.container, Minutes: len(h.minutes), Used: h.used()})
+			combine(api.ContainerUse{
+				Stack:     c.stack,
+				Service:   c.service,
+				Container: c.container,
+				Minutes:   len(h.minutes),
+				Used:      h.used(),
+			})
 		}
 	}
 	mt.usage.mu.Unlock()
@@ -167,12 +181,19 @@ func (mt *Meter) Usage(ctx context.Context, stack string) ([]api.ContainerUse, e
 	for _, u := range all {
 		svc, _ := view.Services.Get(state.ServiceKey(u.Stack, u.Service))
 		spec, _ := view.Specs.Get(svc.Value.Target)
-		at := slices.IndexFunc(spec.Value.Service.Containers, func(c manifest.Container) bool { return c.Name == u.Container })
+		at := slices.IndexFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
+			return c.Name == u.Container
+		})
 		if at < 0 {
 			continue
 		}
 		r := spec.Value.Service.Containers[at].Resources
-		u.Has = manifest.Resources{ReserveCPU: r.ReserveCPU, CPU: r.CPU, ReserveMemory: r.ReserveMemory, Memory: r.Memory}
+		u.Has = manifest.Resources{
+			ReserveCPU:    r.ReserveCPU,
+			CPU:           r.CPU,
+			ReserveMemory: r.ReserveMemory,
+			Memory:        r.Memory,
+		}
 		u.Advice = manifest.Resources{}
 		if u.Minutes >= api.AdviceAfter {
 			u.Advice = autoscale.Size(u.Used, u.Has)

@@ -103,7 +103,8 @@ func (m *Manager) renewCertificate(ctx context.Context) (*trust.Identity, error)
 		var silent <-chan time.Time
 		if asked < len(servers) {
 			address := servers[asked]
-			m.renewals.Go(func() { // Slow requests are not canceled, because the server logs aborted ones as refused.
+			// Slow requests are not canceled, because the server logs aborted ones as refused.
+			m.renewals.Go(func() {
 				id, err := trust.Renew(ctx, port, address, m.cfg.Version, m.OpenCertificate)
 				answers <- answer{id, err}
 			})
@@ -149,7 +150,9 @@ func (m *Manager) serverAddresses(v *state.View) []string {
 	}
 	list = append(list, m.Server)
 	slices.Sort(list)
-	return slices.DeleteFunc(slices.Compact(list), func(address string) bool { return address == "" || address == m.cfg.Record.Port })
+	return slices.DeleteFunc(slices.Compact(list), func(address string) bool {
+		return address == "" || address == m.cfg.Record.Port
+	})
 }
 
 // certificateName is the name under which a renewed certificate is sealed in transit.

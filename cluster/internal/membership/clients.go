@@ -48,7 +48,9 @@ func (m *Manager) NewClient(id string) (c *api.Client, address string, err error
 	}
 	address = e.Value.Port
 	where := fmt.Sprintf("node %s at %s", e.Value.Name, address)
-	return api.NewClientTo(where, func(ctx context.Context) (net.Conn, error) { return port.Dial(ctx, ProtoNode, address, id) }), address, nil
+	return api.NewClientTo(where, func(ctx context.Context) (net.Conn, error) {
+		return port.Dial(ctx, ProtoNode, address, id)
+	}), address, nil
 }
 
 // raftAddress returns the current Raft address of a node. Gossip takes precedence, because servers

@@ -26,13 +26,13 @@ const leaderlessGossipDelay = time.Second
 func (m *Manager) watchState(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var (
-		seen   uint64
-		met    uint64 // index up to which nodes were passed to the gossip
-		roots  string
-		had    Keyring
-		sealed []byte // sealed form of the installed keyring
+		seen       uint64
+		peersIndex uint64 // index up to which nodes were passed to the gossip
+		roots      string
+		installed  Keyring
+		sealed     []byte // sealed form of the installed keyring
 	)
-	settled, leaderless, early := m.caughtUp, time.After(leaderlessGossipDelay), false
+	caughtUp, leaderless, early := m.caughtUp, time.After(leaderlessGossipDelay), false
 	for {
 		view := m.View()
 		if control.TablesChanged(view, seen, "clusters", "nodes", "removed", "secrets") {
@@ -43,36 +43,40 @@ func (m *Manager) watchState(ctx context.Context) error {
 				} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
 					m.cfg.Logger.Warn("failed to install root certificates", "err", err)
 				}
-				if err == nil || m.IsCaughtUp() { // A new node that replays the log may see roots older than its certificate; retry those.
+				// A new node that replays the log may see roots older than its certificate; retry
+				// those.
+				if err == nil || m.IsCaughtUp() {
 					roots = c.Value.Roots
 				}
 			}
 			m.Port().Revoke(removedIDs(view), nil)
-			if e, _ := view.Secrets.Get(secrets.GossipKeys); (m.IsCaughtUp() || early) && !bytes.Equal(e.Value.Sealed, sealed) { // Peers would reject outdated keys from a replica that is still catching up.
+			// Peers would reject outdated keys from a replica that is still catching up.
+			keysAreUsable := m.IsCaughtUp() || early
+			if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && !bytes.Equal(e.Value.Sealed, sealed) {
 				if next, err := m.OpenKeyring(view); err == nil {
 					if m.Gossip() == nil {
 						if err := m.startGossip(ctx, g, next.Keys); err != nil {
 							return err
 						}
-					} else if err := next.install(m.Gossip(), had); err != nil {
+					} else if err := next.install(m.Gossip(), installed); err != nil {
 						m.cfg.Logger.Error("failed to install gossip keys", "err", err)
 					}
-					had, sealed, early = next, e.Value.Sealed, false
+					installed, sealed, early = next, e.Value.Sealed, false
 				}
 			}
 			if m.Gossip() != nil {
-				m.updateGossipPeers(view, met)
-				met = view.Index
+				m.updateGossipPeers(view, peersIndex)
+				peersIndex = view.Index
 			}
 			seen = view.Index
 		}
 		select {
 		case <-ctx.Done():
 			return g.Wait()
-		case <-settled:
-			settled, seen = nil, 0
+		case <-caughtUp:
+			caughtUp, seen = nil, 0
 		case <-leaderless:
-			if _, _, led := m.cfg.Store.Leader(); !led && m.Gossip() == nil {
+			if _, _, hasLeader := m.cfg.Store.Leader(); !hasLeader && m.Gossip() == nil {
 				early, seen = true, 0
 			}
 		case <-m.Changed(view.Index):
@@ -100,8 +104,24 @@ func (m *Manager) startGossip(ctx context.Context, g *errgroup.Group, keys [][]b
 		}
 	}
 	pool, err := gossip.Open(gossip.Config{
-		ID: m.cfg.ID, Incarnation: m.Incarnation, Cluster: m.Identity.Peer().Cluster, Bind: m.GossipBind, Advertise: m.cfg.Record.Gossip, Keys: keys, Seeds: seeds,
-		Meta: gossip.Meta{Role: role, Version: m.cfg.Version, Format: uint32(state.Format), API: m.cfg.Record.Port, Raft: m.cfg.Record.Port}, Transport: m.Transport, Timing: m.GossipTiming, Standby: m.Standby, Logger: m.cfg.BaseLogger,
+		ID:          m.cfg.ID,
+		Incarnation: m.Incarnation,
+		Cluster:     m.Identity.Peer().Cluster,
+		Bind:        m.GossipBind,
+		Advertise:   m.cfg.Record.Gossip,
+		Keys:        keys,
+		Seeds:       seeds,
+		Meta: gossip.Meta{
+			Role:    role,
+			Version: m.cfg.Version,
+			Format:  uint32(state.Format),
+			API:     m.cfg.Record.Port,
+			Raft:    m.cfg.Record.Port,
+		},
+		Transport: m.Transport,
+		Timing:    m.GossipTiming,
+		Standby:   m.Standby,
+		Logger:    m.cfg.BaseLogger,
 	})
 	if err != nil {
 		return err
@@ -135,14 +155,23 @@ func (m *Manager) updateGossipPeers(v *state.View, since uint64) {
 }
 
 var presences = map[gossip.State]reconcile.Presence{
-	gossip.Here: reconcile.PresenceAlive, gossip.Suspected: reconcile.PresenceSuspected, gossip.Gone: reconcile.PresenceGone, gossip.Left: reconcile.PresenceLeft,
+	gossip.Here:      reconcile.PresenceAlive,
+	gossip.Suspected: reconcile.PresenceSuspected,
+	gossip.Gone:      reconcile.PresenceGone,
+	gossip.Left:      reconcile.PresenceLeft,
 }
 
 // Liveness converts gossip and replication status to the scheduler's input.
 func Liveness(members []gossip.Member, unreached map[string]time.Duration, now time.Time) []reconcile.Sighting {
 	list := make([]reconcile.Sighting, len(members))
 	for i, m := range members {
-		list[i] = reconcile.Sighting{Node: m.ID, Incarnation: m.Incarnation, Presence: presences[m.State], For: max(0, now.Sub(m.Since)), Unreached: unreached[m.ID]}
+		list[i] = reconcile.Sighting{
+			Node:        m.ID,
+			Incarnation: m.Incarnation,
+			Presence:    presences[m.State],
+			For:         max(0, now.Sub(m.Since)),
+			Unreached:   unreached[m.ID],
+		}
 		if m.State == gossip.Gone && !m.Heard {
 			list[i].Presence = reconcile.PresenceUnheard
 		}
@@ -153,7 +182,7 @@ func Liveness(members []gossip.Member, unreached map[string]time.Duration, now t
 // Silent returns the nodes that gossip reports as down while there is no leader. See [api.Fresh].
 func (m *Manager) Silent() (ids []string) {
 	pool := m.Gossip()
-	if _, _, led := m.cfg.Store.Leader(); led || pool == nil {
+	if _, _, hasLeader := m.cfg.Store.Leader(); hasLeader || pool == nil {
 		return nil
 	}
 	for _, other := range pool.Members() {

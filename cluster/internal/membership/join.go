@@ -34,7 +34,8 @@ func (rg Registrar) Member(_ context.Context, p trust.Peer) (trust.Role, error) 
 	v := rg.View()
 	e, ok := v.Nodes.Get(p.Node)
 	if !ok {
-		return "", trust.Refuse(trust.CodeRevoked, "node %s is no longer a cluster member; reset the machine and join it with a new token", p.Node)
+		return "", trust.Refuse(trust.CodeRevoked,
+			"node %s is no longer a cluster member; reset the machine and join it with a new token", p.Node)
 	}
 	roots, err := Roots(v)
 	if err != nil {
@@ -42,7 +43,9 @@ func (rg Registrar) Member(_ context.Context, p trust.Peer) (trust.Role, error) 
 	}
 	newest, cert := roots.Newest(), e.Value.Certificate
 	if cert != nil && cert.Root == newest.String() && p.Root != newest {
-		return "", trust.Refuse(trust.CodeOtherCluster, "node %s presented a certificate from the old CA but already has a new one; check for a cloned machine or a compromised CA key", p.Node)
+		return "", trust.Refuse(trust.CodeOtherCluster,
+			"node %s presented a certificate from the old CA but already has a new one; "+
+				"check for a cloned machine or a compromised CA key", p.Node)
 	}
 	return roleOf(e.Value), nil
 }
@@ -64,7 +67,8 @@ func (rg Registrar) Admit(ctx context.Context, c trust.Candidate) (trust.Admissi
 	}
 	for ctx.Err() == nil { // among concurrent joins, one always succeeds
 		if err := rg.cfg.Consistent(ctx); err != nil { // a new token may not have been replicated yet
-			return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "the server cannot reach the leader: %v; try again", err)
+			return trust.Admission{}, trust.Refuse(trust.CodeUnavailable,
+				"the server cannot reach the leader: %v; try again", err)
 		}
 		admission, items, err := rg.PlanJoin(rg.View(), c)
 		if err != nil || len(items) == 0 {
@@ -75,7 +79,8 @@ func (rg Registrar) Admit(ctx context.Context, c trust.Candidate) (trust.Admissi
 			return admission, err
 		}
 	}
-	return trust.Admission{}, trust.Refuse(trust.CodeUnavailable, "the join conflicted with concurrent updates; try again")
+	return trust.Admission{}, trust.Refuse(trust.CodeUnavailable,
+		"the join conflicted with concurrent updates; try again")
 }
 
 // PlanJoin validates a candidate. It returns no items if the node has already joined.
@@ -101,7 +106,8 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 	role := state.Role(record.Role)
 	if record.UsedBy != "" {
 		if _, still := v.Nodes.Get(record.UsedBy); !still {
-			return no, nil, trust.Refuse(trust.CodeRevoked, "node %s was removed from the cluster; reset the machine and join it with a new token", record.UsedBy)
+			return no, nil, trust.Refuse(trust.CodeRevoked,
+				"node %s was removed from the cluster; reset the machine and join it with a new token", record.UsedBy)
 		}
 		return trust.Admission{Node: record.UsedBy, Role: record.Role}, nil, nil
 	}
@@ -110,15 +116,24 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 		return no, nil, err
 	}
 	node.Restricted = e.Value.Restricted
-	// Rewriting the cluster object serializes joins across servers, which keeps names, addresses and blocks unique.
+	// Rewriting the cluster object serializes joins across servers, which keeps names, addresses
+	// and blocks unique.
 	cl, _ := v.Clusters.Get("cluster")
 	used := e.Value
 	used.UsedBy, used.UsedKey, used.UsedAt = c.Node, c.Key.String(), now.UTC()
 	event := state.Event{
 		Time: now.UTC(), Kind: "node-join", Actor: e.Value.By, From: c.Address,
-		Reason: state.Reason{ID: control.ReasonByOperator, Message: fmt.Sprintf("node %s (%s) joined as a %s with token %s", c.Name, c.Node, role, c.Token.ID())},
+		Reason: state.Reason{
+			ID:      control.ReasonByOperator,
+			Message: fmt.Sprintf("node %s (%s) joined as a %s with token %s", c.Name, c.Node, role, c.Token.ID()),
+		},
 	}
-	item := state.Item{state.Put("cluster", cl.Version, cl.Value), state.Put(c.Node, 0, node), state.Put(c.Token.ID(), e.Version, used), state.Set(state.EventKey(rg.Now().Log, 0), event)}
+	item := state.Item{
+		state.Put("cluster", cl.Version, cl.Value),
+		state.Put(c.Node, 0, node),
+		state.Put(c.Token.ID(), e.Version, used),
+		state.Set(state.EventKey(rg.Now().Log, 0), event),
+	}
 	return trust.Admission{Node: c.Node, Role: record.Role}, []state.Item{item}, nil
 }
 
@@ -135,22 +150,28 @@ func tokenRecord(t state.Token) (trust.Record, error) {
 func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (state.Node, error) {
 	var f Facts
 	if err := json.Unmarshal(c.Facts, &f); err != nil {
-		return state.Node{}, trust.Refuse(trust.CodeRequest, "invalid node attributes; install the same version of gitopsd on both machines")
+		return state.Node{}, trust.Refuse(trust.CodeRequest,
+			"invalid node attributes; install the same version of gitopsd on both machines")
 	}
 	if f.Node.Format < v.Format {
-		return state.Node{}, trust.Refuse(trust.CodeVersion, "gitopsd %.40s on the joining node supports log format %d, but the cluster uses format %d; install gitopsd %s",
+		return state.Node{}, trust.Refuse(trust.CodeVersion,
+			"gitopsd %.40s on the joining node supports log format %d, but the cluster uses format %d; "+
+				"install gitopsd %s",
 			c.Version, max(f.Node.Format, 1), v.Format, rg.cfg.Version)
 	}
 	cl, _ := v.Clusters.Get("cluster")
 	if used := cl.Value.Overlay; f.Overlay != used {
-		return state.Node{}, trust.Refuse(trust.CodeRequest, "the joining node uses overlay %.60s, but the cluster uses %s; start it with the same --overlay and --overlay-port", f.Overlay, used)
+		return state.Node{}, trust.Refuse(trust.CodeRequest,
+			"the joining node uses overlay %.60s, but the cluster uses %s; "+
+				"start it with the same --overlay and --overlay-port", f.Overlay, used)
 	}
 	if _, known := v.Nodes.Get(c.Node); known {
 		return state.Node{}, trust.Refuse(trust.CodeNameTaken, "node %s already exists", c.Node)
 	}
 	if _, was := v.Removed.Get(c.Node); was { // its certificates remain revoked
-		return state.Node{}, trust.Refuse(trust.CodeRevoked, "this machine has the key of node %s, which was removed from the cluster; move its data directory away "+
-			"and join again with the same token", c.Node)
+		return state.Node{}, trust.Refuse(trust.CodeRevoked,
+			"this machine has the key of node %s, which was removed from the cluster; move its data directory away "+
+				"and join again with the same token", c.Node)
 	}
 	if why := advertiseProblem(f.Node.Port, rg.cfg.Record.Port); why != "" {
 		return state.Node{}, trust.Refuse(trust.CodeRequest, "%s", why)
@@ -158,14 +179,17 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 	blocks := slices.Clone(f.Taken)
 	for id, e := range v.Nodes.All() {
 		if e.Value.Name == c.Name {
-			return state.Node{}, trust.Refuse(trust.CodeNameTaken, "node %s is already named %s; choose another name with --name, or remove that node", id, c.Name)
+			return state.Node{}, trust.Refuse(trust.CodeNameTaken,
+				"node %s is already named %s; choose another name with --name, or remove that node", id, c.Name)
 		}
 		at := e.Value
 		if id == rg.cfg.ID { // this node's new port may not be registered yet
 			at.Port, at.Gossip = rg.cfg.Record.Port, rg.cfg.Record.Gossip
 		}
 		if at.Port == f.Node.Port || at.Gossip == f.Node.Gossip { // Raft addresses must be unique
-			return state.Node{}, trust.Refuse(trust.CodeRequest, "node %s already uses address %s; set this machine's address with --advertise, or remove that node", at.Name, f.Node.Port)
+			return state.Node{}, trust.Refuse(trust.CodeRequest,
+				"node %s already uses address %s; set this machine's address with --advertise, or remove that node",
+				at.Name, f.Node.Port)
 		}
 		if p, err := netip.ParsePrefix(e.Value.Block); err == nil {
 			blocks = append(blocks, p)
@@ -177,7 +201,8 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 		}
 	}
 	if slices.Contains([]string{f.Node.Port, f.Node.Gossip, f.Node.SealKey, f.Node.DataRoot}, "") {
-		return state.Node{}, trust.Refuse(trust.CodeRequest, "the join request lacks an address or key; install the same version of gitopsd on both machines")
+		return state.Node{}, trust.Refuse(trust.CodeRequest,
+			"the join request lacks an address or key; install the same version of gitopsd on both machines")
 	}
 	var pool []netip.Prefix
 	for _, s := range cl.Value.Pool {
@@ -210,7 +235,8 @@ func advertiseProblem(port, ours string) string {
 	case at.Addr().IsLoopback() && !here.Addr().IsLoopback():
 		return fmt.Sprintf("advertised address %s is a loopback address; set a reachable one with --advertise", port)
 	case at.Addr().Unmap().Is4() != here.Addr().Unmap().Is4():
-		return fmt.Sprintf("advertised address %s is not in the IP family of the server at %s; set a matching one with --bind or --advertise", port, ours)
+		return fmt.Sprintf("advertised address %s is not in the IP family of the server at %s; "+
+			"set a matching one with --bind or --advertise", port, ours)
 	}
 	return ""
 }

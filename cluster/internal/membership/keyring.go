@@ -21,7 +21,8 @@ const gossipKeySize = 32
 // Keyring holds the gossip keys. The first key encrypts and all keys decrypt.
 type Keyring struct {
 	Keys [][]byte `json:"keys"`
-	// Turn is the rotation step: 0 for none, 1 while the new key is last and only decrypts, and 2 once it is first.
+	// Turn is the rotation step: 0 for none, 1 while the new key is last and only decrypts, and 2
+	// once it is first.
 	Turn int `json:"turn,omitempty"`
 }
 
@@ -52,13 +53,13 @@ func (r Keyring) nextStep() (Keyring, bool) {
 }
 
 // install applies the keyring to the gossip and removes keys that only the previous keyring had.
-func (r Keyring) install(g *gossip.Gossip, had Keyring) error {
+func (r Keyring) install(g *gossip.Gossip, installed Keyring) error {
 	var errs []error
 	for _, k := range r.Keys {
 		errs = append(errs, g.AddKey(k))
 	}
 	errs = append(errs, g.UseKey(r.Keys[0]))
-	for _, k := range had.Keys {
+	for _, k := range installed.Keys {
 		if !slices.ContainsFunc(r.Keys, func(have []byte) bool { return slices.Equal(have, k) }) {
 			errs = append(errs, g.RemoveKey(k))
 		}

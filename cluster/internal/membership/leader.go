@@ -49,7 +49,8 @@ func (l *Leader) Bootstrap(ctx context.Context) error {
 		items = append(items, item)
 	}
 	if _, ok := v.Secrets.Get(secrets.GossipKeys); !ok {
-		item, err := l.putKeyring(v, Keyring{Keys: [][]byte{newGossipKey()}}, l.cfg.Secrets.Recipients(secrets.GossipKeys))
+		item, err := l.putKeyring(v, Keyring{Keys: [][]byte{newGossipKey()}},
+			l.cfg.Secrets.Recipients(secrets.GossipKeys))
 		if err != nil {
 			return err
 		}
@@ -95,7 +96,8 @@ func (l *Leader) applyConfigChange(ctx context.Context, next configChange) error
 		l.cfg.Logger.Info("removing Raft member", "other", next.remove)
 		return l.cfg.Store.RemoveServer(ctx, next.remove)
 	}
-	l.cfg.Logger.Info("updating Raft member", "other", next.put.ID, "address", next.put.Address, "votes", next.put.Voter)
+	l.cfg.Logger.Info("updating Raft member", "other", next.put.ID, "address", next.put.Address, "votes",
+		next.put.Voter)
 	return l.cfg.Store.PutServer(ctx, next.put)
 }
 
@@ -119,7 +121,8 @@ func (l *Leader) RemoveNode(ctx context.Context, op api.Operation) (Change, erro
 	}
 	item = slices.Concat(item, ring, l.rotateOverlayKeys(v))
 	if e, _ := v.Nodes.Get(id); e.Value.Role != state.RoleWorker {
-		message += "; this server held the CA key and the source and registry credentials: if it is compromised, change the credentials " +
+		message += "; this server held the CA key and the source and registry credentials: if it is compromised, " +
+			"change the credentials " +
 			"and run `gitopsctl rotate authority --now`"
 	}
 	return newChange(message, item)
@@ -161,11 +164,14 @@ func (l *Leader) checkQuorumWithout(ctx context.Context, v *state.View, id strin
 	case able > others/2:
 		return nil
 	case others == 0:
-		return fmt.Errorf("cannot remove %s: it is the only voter; join servers until there are 3, then remove it", e.Value.Name)
+		return fmt.Errorf("cannot remove %s: it is the only voter; join servers until there are 3, then remove it",
+			e.Value.Name)
 	case able+len(refuse) > others/2:
-		return fmt.Errorf("removing %s would lose quorum because replication to %s is failing; check disk space, clock and firewall there first",
+		return fmt.Errorf("removing %s would lose quorum because replication to %s is failing; check disk space, "+
+			"clock and firewall there first",
 			e.Value.Name, strings.Join(refuse, " and "))
 	default:
-		return fmt.Errorf("of the %d other voters only %d are reachable, so removing %s would lose quorum; remove the unreachable servers first", others, able+len(refuse), e.Value.Name)
+		return fmt.Errorf("of the %d other voters only %d are reachable, so removing %s would lose quorum; "+
+			"remove the unreachable servers first", others, able+len(refuse), e.Value.Name)
 	}
 }

@@ -34,7 +34,8 @@ import (
 
 // Member is the configuration that a node needs to be part of a multi-node cluster.
 type Member struct {
-	// Identity is the stored certificate and key. If it is nil, the node issues one when the first join token is created.
+	// Identity is the stored certificate and key. If it is nil, the node issues one when the first
+	// join token is created.
 	Identity     *trust.Identity
 	IdentityFile string // path of the stored identity
 	Incarnation  uint64 // counts agent starts, from 1
@@ -44,7 +45,8 @@ type Member struct {
 	Server       string // optional host:port of a server, in case the stored addresses are outdated
 	// PickBlock allocates a node's address block from the pool, avoiding taken prefixes.
 	PickBlock func(pool, taken []netip.Prefix) (netip.Prefix, error)
-	// NewOverlayKey creates an overlay key and returns its public half. It is nil if the overlay is unencrypted.
+	// NewOverlayKey creates an overlay key and returns its public half. It is nil if the overlay is
+	// unencrypted.
 	NewOverlayKey func(ctx context.Context) (string, error)
 
 	// GossipTiming sets how fast a failed node is detected. The zero value means gossip.LAN.
@@ -215,14 +217,21 @@ func (m *Manager) AwaitPort(ctx context.Context) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return api.Conflictf("the token was created, but nodes cannot join: %v", cmp.Or(m.listenErr, errors.New("the cluster port is not open yet")))
+	return api.Conflictf("the token was created, but nodes cannot join: %v",
+		cmp.Or(m.listenErr, errors.New("the cluster port is not open yet")))
 }
 
 func (m *Manager) isServer() bool { return m.Identity.Peer().Role == trust.RoleServer }
 
 // servePort runs the port and every service on it.
 func (m *Manager) servePort(ctx context.Context, l net.Listener) error {
-	port, err := trust.NewPort(trust.Options{Listener: l, Identity: m.Identity, Dial: m.Dial, Now: m.cfg.Now, Logger: m.cfg.BaseLogger}, Routes()...)
+	port, err := trust.NewPort(trust.Options{
+		Listener: l,
+		Identity: m.Identity,
+		Dial:     m.Dial,
+		Now:      m.cfg.Now,
+		Logger:   m.cfg.BaseLogger,
+	}, Routes()...)
 	if err != nil {
 		_ = l.Close()
 		return err
@@ -238,12 +247,21 @@ func (m *Manager) servePort(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return m.ServeReplica(ctx, port.Listener(ProtoReplica)) })
 	if m.isServer() {
 		g.Go(func() error {
-			r := &trust.Registrar{Port: port, Backend: Registrar{m}, Seal: m.sealCertificate, Version: m.cfg.Version, Now: m.cfg.Now, Logger: m.cfg.Logger}
+			r := &trust.Registrar{
+				Port:    port,
+				Backend: Registrar{m},
+				Seal:    m.sealCertificate,
+				Version: m.cfg.Version,
+				Now:     m.cfg.Now,
+				Logger:  m.cfg.Logger,
+			}
 			return r.Run(ctx)
 		})
 	}
 	g.Go(func() error {
-		r := &trust.Renewer{Port: port, Ask: m.renewCertificate, Save: func(id *trust.Identity) error { return id.Save(m.IdentityFile) }, Logger: m.cfg.Logger}
+		r := &trust.Renewer{Port: port, Ask: m.renewCertificate, Save: func(id *trust.Identity) error {
+			return id.Save(m.IdentityFile)
+		}, Logger: m.cfg.Logger}
 		defer m.renewals.Wait()
 		return r.Run(ctx)
 	})

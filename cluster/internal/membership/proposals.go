@@ -31,7 +31,8 @@ func (m *Manager) CheckProposal(ctx context.Context, from string, cmd *state.Com
 				return api.Deniedf("", "node %s is a worker and may not change %s %s", from, c.Table, c.Key)
 			}
 			if other := m.displacedNode(ctx, v, from, c); other != "" {
-				return api.Deniedf("", "node %s claims the address or overlay key of node %s; set its own address with --advertise, or remove the other node", from, other)
+				return api.Deniedf("", "node %s claims the address or overlay key of node %s; "+
+					"set its own address with --advertise, or remove the other node", from, other)
 			}
 		}
 	}
@@ -121,8 +122,10 @@ func (m *Manager) isReachableAt(ctx context.Context, id, address string) bool {
 
 // copyProtectedFields copies the fields that a node may not change in its own record.
 func copyProtectedFields(record *state.Node, was state.Node) {
-	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name // Fixed when the node joins.
-	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone            // Set by operators and the leader.
+	// Fixed when the node joins.
+	record.Role, record.Block, record.SealKey, record.Name = was.Role, was.Block, was.SealKey, was.Name
+	// Set by operators and the leader.
+	record.Labels, record.Availability, record.Gone = was.Labels, was.Availability, was.Gone
 	record.Restricted = was.Restricted
 	if was.Restricted {
 		// Placement constraints match these, so changing them could attract tasks and their secrets.

@@ -32,7 +32,8 @@ func (m *Manager) CaughtUp() <-chan struct{} { return m.caughtUp }
 // MarkCaughtUp declares the replica current. It may be called repeatedly.
 func (m *Manager) MarkCaughtUp() { m.caughtUpOnce.Do(func() { close(m.caughtUp) }) }
 
-const removedMessage = "this node was removed from the cluster and its containers are unmanaged; run `gitopsd teardown` to remove them"
+const removedMessage = "this node was removed from the cluster and its containers are unmanaged; " +
+	"run `gitopsd teardown` to remove them"
 
 // Eviction returns why the cluster no longer accepts this node, or "".
 func (m *Manager) Eviction() string {
@@ -147,8 +148,10 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 				m.cfg.Logger.Warn("no leader found; running tasks from local state", "after", CatchUpTimeout.String())
 				m.checkEviction(ctx)
 			case m.Port() != nil:
-				m.cfg.Logger.Error("node joined, but no server can reach it; open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
-					"on another node, reset this machine and join it with --advertise", "others_reach_it_at", m.cfg.Record.Port)
+				m.cfg.Logger.Error("node joined, but no server can reach it; "+
+					"open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
+					"on another node, reset this machine and join it with --advertise", "others_reach_it_at",
+					m.cfg.Record.Port)
 			}
 		}
 	}
@@ -177,7 +180,8 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		case trust.CodeRevoked:
 			why = removedMessage
 		case trust.CodeOtherCluster:
-			why = "the cluster's CA was replaced while this node was offline; run `gitopsctl node rm` on another node, " +
+			why = "the cluster's CA was replaced while this node was offline; " +
+				"run `gitopsctl node rm` on another node, " +
 				"then reset this machine and join it with a token"
 		default:
 			continue
@@ -223,7 +227,9 @@ func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *st
 
 // announceAddress sends a changed address to every known server. The leader still replicates to the
 // old address, so this node cannot know which server leads.
-func (m *Manager) announceAddress(ctx context.Context, v *state.View, self state.Entry[state.Node], last *state.Item) error {
+func (m *Manager) announceAddress(
+	ctx context.Context, v *state.View, self state.Entry[state.Node], last *state.Item,
+) error {
 	next := self.Value
 	next.Addr, next.Port, next.Gossip = m.cfg.Record.Addr, m.cfg.Record.Port, m.cfg.Record.Gossip
 	item := state.Item{state.Put(m.cfg.ID, self.Version, next)}

@@ -40,7 +40,8 @@ func AuthorizeRoute(v *state.View, node, pattern string) error {
 	case !known:
 		return api.Deniedf("", "node %s is not a cluster member; if it just joined, try again", node)
 	}
-	return api.Deniedf(ReasonRestricted, "node %s is a restricted worker and may not call %s; run the command on a server", e.Value.Name, pattern)
+	return api.Deniedf(ReasonRestricted,
+		"node %s is a restricted worker and may not call %s; run the command on a server", e.Value.Name, pattern)
 }
 
 // restrictCommand limits a restricted worker's command to its own tasks, in addition to the checks

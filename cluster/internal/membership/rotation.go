@@ -83,7 +83,8 @@ func (l *Leader) RunKeys(ctx context.Context, _ control.Leader) error {
 		view := l.View()
 		var wait time.Duration
 		var err error
-		if prune || control.TablesChanged(view, seen, "nodes", "secrets", "clusters") || l.cfg.Secrets.HasMissingRecipient(view, seen) {
+		if prune || control.TablesChanged(view, seen, "nodes", "secrets", "clusters") ||
+			l.cfg.Secrets.HasMissingRecipient(view, seen) {
 			wait, err = l.reconcileKeys(ctx, view, prune)
 			if err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
 				l.cfg.Logger.Warn("failed to update cluster keys", "err", err)
@@ -193,7 +194,8 @@ func (l *Leader) revokeOldRoot() (Change, error) {
 	case err != nil:
 		return Change{}, err
 	case len(roots.Fingerprints()) < 2: // older versions forward the request without starting a rotation
-		return Change{}, api.Conflictf("no CA rotation is in progress; repeat the command on a node whose gitopsd is at least as new as the leader's")
+		return Change{}, api.Conflictf("no CA rotation is in progress; " +
+			"repeat the command on a node whose gitopsd is at least as new as the leader's")
 	case len(up) > 0: // a node has returned, or the requester's view was stale
 		return Change{}, notRenewedError(up)
 	}
@@ -235,7 +237,8 @@ func (m *Manager) AwaitRenewal(ctx context.Context) (string, error) {
 }
 
 func notRenewedError(names []string) error {
-	return api.Conflictf("the old CA is still trusted because these nodes have no new certificate yet: %s; check their logs or remove them with `gitopsctl node rm`, "+
+	return api.Conflictf("the old CA is still trusted because these nodes have no new certificate yet: %s; "+
+		"check their logs or remove them with `gitopsctl node rm`, "+
 		"then try again", strings.Join(names, ", "))
 }
 
@@ -248,7 +251,8 @@ func Unrenewed(v *state.View) (up, gone []string, err error) {
 	}
 	for _, e := range v.Nodes.All() {
 		switch cert := e.Value.Certificate; {
-		case e.Value.Port == "", cert != nil && cert.Root == roots.Newest().String(): // a single node has no certificate
+		case e.Value.Port == "", cert != nil && cert.Root == roots.Newest().String():
+			// A single node has no certificate.
 		case e.Value.Gone != nil:
 			gone = append(gone, e.Value.Name)
 		default:
@@ -260,9 +264,11 @@ func Unrenewed(v *state.View) (up, gone []string, err error) {
 
 // revocationMessage describes the consequences of revoking the old root.
 func revocationMessage(gone []string) string {
-	message := "revoked the old CA and deleted unused join tokens; existing access tokens pin the old CA, so remove and recreate them"
+	message := "revoked the old CA and deleted unused join tokens; existing access tokens pin the old CA, " +
+		"so remove and recreate them"
 	if len(gone) > 0 {
-		message += "; these offline nodes are locked out, so remove them with `gitopsctl node rm` and join them again: " + strings.Join(gone, ", ")
+		message += "; these offline nodes are locked out, so remove them with `gitopsctl node rm` and join them " +
+			"again: " + strings.Join(gone, ", ")
 	}
 	return message
 }

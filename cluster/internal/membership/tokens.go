@@ -15,7 +15,8 @@ import (
 // NewToken prepares a single-use join token and returns its secret form, which is stored nowhere.
 func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	if op.Restricted && l.View().Format < restrictedFormat {
-		return Change{}, "", api.Conflictf("restricted workers need a newer gitopsd on every node; upgrade all nodes first (see `gitopsctl node ls`)")
+		return Change{}, "", api.Conflictf("restricted workers need a newer gitopsd on every node; " +
+			"upgrade all nodes first (see `gitopsctl node ls`)")
 	}
 	ca, err := l.CA(l.View())
 	if err != nil {
@@ -26,12 +27,20 @@ func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
 	if err != nil {
 		return Change{}, "", err
 	}
-	stored := state.Token{Hash: record.Hash, Role: role, Made: now, Expires: record.Expires.UTC(), By: op.Actor, Restricted: op.Restricted}
+	stored := state.Token{
+		Hash:       record.Hash,
+		Role:       role,
+		Made:       now,
+		Expires:    record.Expires.UTC(),
+		By:         op.Actor,
+		Restricted: op.Restricted,
+	}
 	kind := string(role)
 	if op.Restricted {
 		kind = "restricted " + kind
 	}
-	message := fmt.Sprintf("one node can join as a %s until %s with token %s", kind, stored.Expires.Format(time.RFC3339), token.ID())
+	message := fmt.Sprintf("one node can join as a %s until %s with token %s", kind,
+		stored.Expires.Format(time.RFC3339), token.ID())
 	return Change{Message: message, Item: state.Item{state.Put(token.ID(), 0, stored)}}, api.Word(token.Word()), nil
 }
 
@@ -66,7 +75,8 @@ func (l *Leader) CollectExpired(v *state.View) []state.Item {
 	var items []state.Item
 	for id, e := range v.Tokens.All() {
 		by, _ := v.Nodes.Get(e.Value.UsedBy)
-		if now.After(e.Value.Expires.Add(tokenRetention)) && !by.Value.Joining() { // A joining node may have to present its token again.
+		// A joining node may have to present its token again.
+		if now.After(e.Value.Expires.Add(tokenRetention)) && !by.Value.Joining() {
 			items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 		}
 	}

@@ -31,7 +31,9 @@ type configChange struct {
 // non-voter is removed to free its address, and a gone node whose address was reused is not added.
 // The first server stays the only voter until concurrently joining nodes have the log; otherwise
 // every commit would wait for their catch-up. unreached comes from [store.Store.Unreached].
-func nextConfigChange(v *state.View, members []store.Server, unreached map[string]time.Duration, self string, now time.Time) (configChange, bool) {
+func nextConfigChange(
+	v *state.View, members []store.Server, unreached map[string]time.Duration, self string, now time.Time,
+) (configChange, bool) {
 	at := map[string]store.Server{}
 	for _, m := range members {
 		if _, known := v.Nodes.Get(m.ID); !known {

@@ -39,7 +39,9 @@ func (s Set) WithTasks(ctx context.Context, v *state.View, matches func(state.Ta
 	}
 	has := map[string]bool{}
 	for _, t := range v.Tasks.All() {
-		if e, ok := v.Nodes.Get(t.Value.Node); ok && e.Value.Gone == nil && t.Value.Node != s.Self && matches(t.Value) {
+		e, ok := v.Nodes.Get(t.Value.Node)
+		isLivePeer := ok && e.Value.Gone == nil && t.Value.Node != s.Self
+		if isLivePeer && matches(t.Value) {
 			has[t.Value.Node] = true
 		}
 	}

@@ -19,7 +19,9 @@ var ErrStalled = fmt.Errorf("transfer stalled for %s", StallTimeout)
 // stops sending.
 func OpenStream(ctx context.Context, open func(context.Context) (io.ReadCloser, error)) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	h := &watchedStream{ctx: ctx, end: func() { cancel(nil) }, deadline: time.AfterFunc(StallTimeout, func() { cancel(ErrStalled) })}
+	h := &watchedStream{ctx: ctx, end: func() { cancel(nil) }, deadline: time.AfterFunc(StallTimeout, func() {
+		cancel(ErrStalled)
+	})}
 	r, err := open(ctx)
 	h.deadline.Stop()
 	if err != nil {

@@ -54,10 +54,12 @@ func (a *adoption) add(c state.Change) { a.items = append(a.items, state.Item{c}
 func (a *adoption) describe() string {
 	message := "scheduling resumed with the newer state of node " + a.newest.name
 	if len(a.lostSecrets) > 0 {
-		message += "; these secrets changed after the backup and must be set again: " + strings.Join(a.lostSecrets, ", ")
+		message += "; these secrets changed after the backup and must be set again: " +
+			strings.Join(a.lostSecrets, ", ")
 	}
 	if len(a.skippedNodes) > 0 {
-		message += "; these nodes have this server's address block and must be reset and joined again: " + strings.Join(a.skippedNodes, ", ")
+		message += "; these nodes have this server's address block and must be reset and joined again: " +
+			strings.Join(a.skippedNodes, ", ")
 	}
 	return message
 }
@@ -210,7 +212,8 @@ func dropOutdatedServices(v *state.View) []state.Item {
 		item := state.Item{state.Delete[state.Service](key, svc.Version)}
 		for id, task := range v.TasksOf(key) {
 			report, _ := v.Reports.Get(id)
-			item = append(item, state.Delete[state.Task](id, task.Version), state.Delete[state.Report](id, report.Version))
+			item = append(item, state.Delete[state.Task](id, task.Version),
+				state.Delete[state.Report](id, report.Version))
 		}
 		items = append(items, item)
 	}

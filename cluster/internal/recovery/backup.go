@@ -57,13 +57,24 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 		return no, api.Invalidf("%v", err)
 	}
 	if e, _ := s.View().Nodes.Get(s.cfg.ID); e.Value.Role == state.RoleWorker {
-		return no, api.Conflictf("%s is a worker and lacks the cluster keys; run the backup on a server: %s", e.Value.Name, strings.Join(serverNames(s.View()), ", "))
+		return no, api.Conflictf("%s is a worker and lacks the cluster keys; run the backup on a server: %s",
+			e.Value.Name, strings.Join(serverNames(s.View()), ", "))
 	}
 	if err := s.cfg.Consistent(ctx); err != nil {
 		return no, err
 	}
-	event := state.Event{Time: s.Now().Wall.UTC(), Kind: "backup", Actor: req.Actor, From: req.From, Reason: state.Reason{ID: control.ReasonByOperator, Message: "backup created for recipient " + req.To}}
-	_, err := s.Propose(ctx, state.Command{Request: "op/" + req.ID, Actor: req.Actor, Items: []state.Item{{state.Set(state.EventKey(s.Now().Log, 0), event)}}})
+	event := state.Event{
+		Time:   s.Now().Wall.UTC(),
+		Kind:   "backup",
+		Actor:  req.Actor,
+		From:   req.From,
+		Reason: state.Reason{ID: control.ReasonByOperator, Message: "backup created for recipient " + req.To},
+	}
+	_, err := s.Propose(ctx, state.Command{
+		Request: "op/" + req.ID,
+		Actor:   req.Actor,
+		Items:   []state.Item{{state.Set(state.EventKey(s.Now().Log, 0), event)}},
+	})
 	if err != nil {
 		return no, err
 	}
@@ -76,13 +87,23 @@ func (s *Service) Backup(ctx context.Context, req api.BackupRequest) (api.Backup
 	if err := s.cfg.Files.FetchSpecs(ctx, view, 0); err != nil {
 		s.cfg.Logger.Warn("backup is incomplete: failed to fetch some repository files", "err", err)
 	}
-	digests := slices.DeleteFunc(slices.Sorted(maps.Keys(s.cfg.Files.Expand(want))), func(d string) bool { return !blob.Valid(d) })
+	digests := slices.DeleteFunc(slices.Sorted(maps.Keys(s.cfg.Files.Expand(want))), func(d string) bool {
+		return !blob.Valid(d)
+	})
 	missing := s.cfg.Blobs.Missing(digests)
 	digests = slices.DeleteFunc(digests, func(d string) bool { return slices.Contains(missing, d) })
 	c, _ := view.Clusters.Get("cluster")
 	self, _ := view.Nodes.Get(s.cfg.ID)
-	h := backup.Header{Version: s.cfg.Version, Made: s.Now().Wall.UTC(), Cluster: c.Value.ID, Node: self.Value.Name, Index: view.Index}
-	return api.Backup{Missing: len(missing), Write: func(w io.Writer) error { return backup.WriteFrom(w, req.To, h, snapshot, digests, s.cfg.Blobs.Open) }}, nil
+	h := backup.Header{
+		Version: s.cfg.Version,
+		Made:    s.Now().Wall.UTC(),
+		Cluster: c.Value.ID,
+		Node:    self.Value.Name,
+		Index:   view.Index,
+	}
+	return api.Backup{Missing: len(missing), Write: func(w io.Writer) error {
+		return backup.WriteFrom(w, req.To, h, snapshot, digests, s.cfg.Blobs.Open)
+	}}, nil
 }
 
 // serverNames returns the sorted names of all servers.

@@ -57,14 +57,21 @@ func NewSurvey(log *store.Survivor, node string, blobs *blob.Store) (Survey, err
 	v := log.View()
 	self, known := v.Nodes.Get(node)
 	c, _ := v.Clusters.Get("cluster")
-	s := Survey{Cluster: cmp.Or(c.Value.Name, c.Value.ID), Node: self.Value.Name, At: api.WallTime(v, v.At), Uncertain: log.Uncertain()}
+	s := Survey{
+		Cluster:   cmp.Or(c.Value.Name, c.Value.ID),
+		Node:      self.Value.Name,
+		At:        api.WallTime(v, v.At),
+		Uncertain: log.Uncertain(),
+	}
 	if !known {
-		return s, fmt.Errorf("cannot recover from node %s: it joined but never received the Raft log; use another server", node)
+		return s, fmt.Errorf(
+			"cannot recover from node %s: it joined but never received the Raft log; use another server", node)
 	}
 	ca, made := v.Secrets.Get(secrets.CAKey)
 	if self.Value.Role == state.RoleWorker || (made && ca.Value.Keys[node] == nil) {
 		return s, errors.New("this node is a worker or a newly joined server and lacks the cluster keys. " +
-			"Recover on a server, even a non-voter. If none is left, restore a backup with `gitopsd restore`, or create a new cluster with `gitopsd run --source` " +
+			"Recover on a server, even a non-voter. If none is left, restore a backup with `gitopsd restore`, " +
+			"or create a new cluster with `gitopsd run --source` " +
 			"and set external secrets again. Tasks on this node keep running")
 	}
 	voters := slices.DeleteFunc(slices.Clone(log.Members()), func(m store.Server) bool { return !m.Voter })
@@ -91,7 +98,9 @@ func Recover(log *store.Survivor, node, aside string, now time.Time) error {
 	v := log.View()
 	self, _ := v.Nodes.Get(node)
 	event := state.Event{Time: now.UTC(), Kind: "recover", Actor: "root", From: self.Value.Name, Reason: state.Reason{
-		ID: control.ReasonByOperator, Message: fmt.Sprintf("recovered the cluster from %s; entries that only other servers had are lost", self.Value.Name),
+		ID: control.ReasonByOperator,
+		Message: fmt.Sprintf("recovered the cluster from %s; entries that only other servers had are lost",
+			self.Value.Name),
 	}}
 	item := state.Item{state.Set(state.EventKey(v.At, 0), event)}
 	isOtherServer := func(id string, n state.Node) bool { return id != node && n.Role != state.RoleWorker }
@@ -156,7 +165,8 @@ func missingFiles(v *state.View, blobs *blob.Store) []MissingFile {
 		checkSpec(t.Value.Stack, t.Value.Spec)
 	}
 	slices.SortFunc(out, func(a, b MissingFile) int {
-		return cmp.Or(strings.Compare(a.Stack, b.Stack), strings.Compare(a.Service, b.Service), strings.Compare(a.Path, b.Path), strings.Compare(a.Digest, b.Digest))
+		return cmp.Or(strings.Compare(a.Stack, b.Stack), strings.Compare(a.Service, b.Service),
+			strings.Compare(a.Path, b.Path), strings.Compare(a.Digest, b.Digest))
 	})
 	return slices.Compact(out)
 }

@@ -51,7 +51,8 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	if err != nil {
 		return out, err
 	}
-	if restored, err = backup.SealFor(restored.View(), to.Person, map[string]string{to.Log.ID: to.Key.Public()}); err != nil {
+	if restored, err = backup.SealFor(restored.View(), to.Person,
+		map[string]string{to.Log.ID: to.Key.Public()}); err != nil {
 		return out, err
 	}
 	v := restored.View()
@@ -59,7 +60,14 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	if !ok {
 		return out, errors.New("the backup contains no cluster record")
 	}
-	out = Restored{Backup: h, Cluster: c.Value.ID, Stacks: v.Stacks.Len(), Sources: v.Sources.Len(), Data: v.Volumes.Len(), Missing: missingFiles(v, to.Blobs)}
+	out = Restored{
+		Backup:  h,
+		Cluster: c.Value.ID,
+		Stacks:  v.Stacks.Len(),
+		Sources: v.Sources.Len(),
+		Data:    v.Volumes.Len(),
+		Missing: missingFiles(v, to.Blobs),
+	}
 	for name := range v.Secrets.All() {
 		if name[0] != '.' {
 			out.Secrets++
@@ -68,7 +76,11 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	for _, e := range v.Nodes.All() {
 		out.Nodes = append(out.Nodes, e.Value.Name)
 	}
-	why := state.Reason{ID: control.ReasonByOperator, Message: fmt.Sprintf("restored the backup of cluster %s created by %s at %s", h.Cluster, h.Node, h.Made.UTC().Format(time.RFC3339))}
+	why := state.Reason{
+		ID: control.ReasonByOperator,
+		Message: fmt.Sprintf("restored the backup of cluster %s created by %s at %s", h.Cluster, h.Node,
+			h.Made.UTC().Format(time.RFC3339)),
+	}
 	if to.Cluster == "" {
 		why.ID = ReasonPending
 		why.Message += "; scheduling is paused while the surviving nodes are checked"

@@ -15,8 +15,18 @@ func TestVolumesAreSpared(t *testing.T) {
 	facts := state.New()
 	db := state.Spec{Service: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "used"}}}}}}
 	why := &state.Reason{ID: reconcile.ReasonPruned}
-	removing := state.Volume{Name: "old", Kind: manifest.MountVolume, Stack: "gone", Own: true, Orphan: true, Removing: why, Stuck: why}
-	item := append(state.Item{state.Set("removing", removing)}, state.Set("s", db), state.Set("r", state.Release{Services: map[string]string{"db": "s"}}), state.Set("r-off", state.Release{Stack: manifest.Stack{PruneOff: true}}),
+	removing := state.Volume{
+		Name:     "old",
+		Kind:     manifest.MountVolume,
+		Stack:    "gone",
+		Own:      true,
+		Orphan:   true,
+		Removing: why,
+		Stuck:    why,
+	}
+	item := append(state.Item{state.Set("removing", removing)}, state.Set("s", db),
+		state.Set("r", state.Release{Services: map[string]string{"db": "s"}}),
+		state.Set("r-off", state.Release{Stack: manifest.Stack{PruneOff: true}}),
 		state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{Release: "r"}}), state.Set("off", state.Stack{Name: "off", Applied: &state.Applied{Release: "r-off"}}),
 		state.Set("old", state.Stack{Name: "old", Applied: &state.Applied{Release: "r"}, Removing: true, WithVolumes: true}))
 	want := map[string]bool{"used of shop": false, "dropped of shop": true, "kept of off": false, "data of old": true} // is it an orphan then?
@@ -27,10 +37,12 @@ func TestVolumesAreSpared(t *testing.T) {
 	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{item}); err != nil || len(res.Refused) > 0 {
 		t.Fatal(err, res.Refused)
 	}
-	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{cancelVolumeRemovals(facts.View())}); err != nil || len(res.Refused) > 0 {
+	if res, err := facts.Try(time.Unix(1, 0).UTC(), []state.Item{cancelVolumeRemovals(facts.View())}); err != nil ||
+		len(res.Refused) > 0 {
 		t.Fatal(err, res.Refused)
 	}
-	if e, _ := facts.View().Volumes.Get("removing"); e.Value.Removing != nil || e.Value.Stuck != nil || !e.Value.Orphan {
+	if e, _ := facts.View().Volumes.Get("removing"); e.Value.Removing != nil || e.Value.Stuck != nil ||
+		!e.Value.Orphan {
 		t.Errorf("the removal was not canceled: %+v", e.Value)
 	}
 	for key, orphan := range want {

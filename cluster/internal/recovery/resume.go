@@ -88,9 +88,11 @@ func (r *Resumer) Run(ctx context.Context, _ control.Leader) error {
 
 // findObstacle explains why resuming could downgrade a service or repeat a job, or returns "".
 func (r *Resumer) findObstacle(ctx context.Context, sv *survivors) string {
-	const approve = "run `gitopsctl approve --restore` to continue anyway, which may replace running tasks and repeat jobs"
+	const approve = "run `gitopsctl approve --restore` to continue anyway, " +
+		"which may replace running tasks and repeat jobs"
 	if name := sv.restrictedAhead(r.View()); name != "" {
-		return fmt.Sprintf("restricted worker %s has a newer state; if you trust that machine, adopt it with `gitopsctl approve --restore --trust %s`, or %s", name, name, approve)
+		return fmt.Sprintf("restricted worker %s has a newer state; if you trust that machine, "+
+			"adopt it with `gitopsctl approve --restore --trust %s`, or %s", name, name, approve)
 	}
 	missing := sv.missingWorkers(r.View())
 	if sv.confirmed && len(missing) == 0 {
@@ -102,7 +104,9 @@ func (r *Resumer) findObstacle(ctx context.Context, sv *survivors) string {
 	case problem == "":
 		return ""
 	case len(missing) > 0:
-		return fmt.Sprintf("%s, and the state of %s could not be read; bring those nodes back with this version of gitopsd, or %s", problem, strings.Join(missing, ", "), approve)
+		return fmt.Sprintf(
+			"%s, and the state of %s could not be read; bring those nodes back with this version of gitopsd, or %s",
+			problem, strings.Join(missing, ", "), approve)
 	}
 	return fmt.Sprintf("%s, and no surviving node confirms what was deployed; %s", problem, approve)
 }
@@ -211,7 +215,8 @@ func (r *Resumer) resume(ctx context.Context, sv *survivors, op api.Operation) (
 	if err := r.cfg.Checkpoint(); err != nil {
 		return "", err
 	}
-	event := restoreEvent(r.Now(), op.Actor, cmp.Or(op.From, r.cfg.ID), state.Reason{ID: ReasonResumed, Message: message})
+	event := restoreEvent(r.Now(), op.Actor, cmp.Or(op.From, r.cfg.ID),
+		state.Reason{ID: ReasonResumed, Message: message})
 	cmd := state.Command{Actor: op.Actor, Items: []state.Item{event}}
 	if op.ID != "" {
 		cmd.Request = "op/" + op.ID

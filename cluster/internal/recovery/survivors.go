@@ -43,7 +43,12 @@ func summarize(v *state.View) summary {
 }
 
 func newSurvivors(backupAt time.Time) *survivors {
-	return &survivors{backupAt: backupAt, responded: map[string]bool{}, wrappedKeys: map[string][]byte{}, restricted: map[string]summary{}}
+	return &survivors{
+		backupAt:    backupAt,
+		responded:   map[string]bool{},
+		wrappedKeys: map[string][]byte{},
+		restricted:  map[string]summary{},
+	}
 }
 
 // latest returns the newest trusted state.

@@ -41,6 +41,8 @@ func (f *Files) authorizeBlob(ctx context.Context, digest string) error {
 func (im *Images) authorizeImage(ctx context.Context, ref string) error {
 	tag, _, _ := strings.Cut(ref, "@")
 	return authorize(ctx, im.View(), ref, func(s *manifest.Service) bool {
-		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return c.Image == ref || c.Image == tag })
+		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
+			return c.Image == ref || c.Image == tag
+		})
 	})
 }

@@ -112,7 +112,8 @@ func (f *Files) FetchSpecs(ctx context.Context, v *state.View, after uint64) err
 // Keep fetches files and the contents of the directories among them. See [api.Peers].
 func (f *Files) Keep(ctx context.Context, digests []string) error {
 	if from := api.CallerOf(ctx).Node; from != "" {
-		if e, ok := f.View().Nodes.Get(from); !ok || e.Value.Role == state.RoleWorker { // Each unknown digest costs a request to every server.
+		if e, ok := f.View().Nodes.Get(from); !ok || e.Value.Role == state.RoleWorker {
+			// Each unknown digest costs a request to every server.
 			return api.Deniedf("", "node %s is not a server and may not request file replication", from)
 		}
 	}
@@ -154,7 +155,8 @@ func (f *Files) Replicate(ctx context.Context, digests []string) error {
 			return nil
 		}
 	}
-	return api.NoQuorumf("store repository files on a majority of the %d servers: %v", len(voters), errors.Join(errs...))
+	return api.NoQuorumf("store repository files on a majority of the %d servers: %v", len(voters),
+		errors.Join(errs...))
 }
 
 // Expand returns the digests together with those of the files in the directories among them.
@@ -252,7 +254,9 @@ func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]
 		c, err := f.cfg.Peers.Client(id)
 		if err == nil {
 			var r io.ReadCloser
-			if r, err = peer.OpenStream(ctx, func(ctx context.Context) (io.ReadCloser, error) { return c.Blob(ctx, digest) }); err == nil {
+			if r, err = peer.OpenStream(ctx, func(ctx context.Context) (io.ReadCloser, error) {
+				return c.Blob(ctx, digest)
+			}); err == nil {
 				err = errors.Join(f.cfg.Blobs.PutAs(digest, r), r.Close())
 			}
 		}

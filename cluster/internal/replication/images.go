@@ -22,10 +22,12 @@ import (
 // ImageShare exports and imports image content. All methods are safe for concurrent use and honor
 // their context.
 type ImageShare interface {
-	// Content opens a manifest or layer by digest and returns its size in bytes, or fs.ErrNotExist. The caller closes it.
+	// Content opens a manifest or layer by digest and returns its size in bytes, or fs.ErrNotExist.
+	// The caller closes it.
 	Content(ctx context.Context, digest string) (content io.ReadCloser, size int64, err error)
 	// Take imports an image from the content that open provides, verifying all digests.
-	Take(ctx context.Context, ref, digest, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error)
+	Take(ctx context.Context, ref, digest, platform string,
+		open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error)
 }
 
 // Images serves local images to peers and fetches images from them. It implements [worker.Peers].

@@ -12,7 +12,9 @@ import (
 
 // SealBundle stores the secret values of a bundle and returns a copy that refers to them by keyed
 // hash. It skips stacks that another source owns, because admission rejects them.
-func (vt *Vault) SealBundle(ctx context.Context, leader control.State, source string, b *manifest.Bundle) (*manifest.Bundle, error) {
+func (vt *Vault) SealBundle(
+	ctx context.Context, leader control.State, source string, b *manifest.Bundle,
+) (*manifest.Bundle, error) {
 	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
 		if e, ok := vt.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
 			return "", nil
@@ -35,7 +37,9 @@ func (vt *Vault) PreviewBundle(ctx context.Context, v *state.View, b *manifest.B
 }
 
 // withRefs returns a copy of the bundle with the reference set on each secret and each use of it.
-func withRefs(b *manifest.Bundle, refOf func(*manifest.Stack, manifest.Secret) (string, error)) (*manifest.Bundle, error) {
+func withRefs(
+	b *manifest.Bundle, refOf func(*manifest.Stack, manifest.Secret) (string, error),
+) (*manifest.Bundle, error) {
 	out := *b
 	out.Stacks = slices.Clone(b.Stacks)
 	for i := range out.Stacks {
@@ -70,7 +74,9 @@ func withRefs(b *manifest.Bundle, refOf func(*manifest.Stack, manifest.Secret) (
 }
 
 // sealStackSecret returns a secret's reference, first storing the value if the revision changed it.
-func (vt *Vault) sealStackSecret(ctx context.Context, leader control.State, st *manifest.Stack, sec manifest.Secret) (string, error) {
+func (vt *Vault) sealStackSecret(
+	ctx context.Context, leader control.State, st *manifest.Stack, sec manifest.Secret,
+) (string, error) {
 	have, known := vt.View().Secrets.Get(sec.Name)
 	value, supplied := st.SecretValues[sec.Name]
 	if sec.External || !supplied {
@@ -90,11 +96,16 @@ func (vt *Vault) sealStackSecret(ctx context.Context, leader control.State, st *
 }
 
 // setOwner records which stack supplies a secret. Users may set a secret that has no owner.
-func (vt *Vault) setOwner(ctx context.Context, leader control.State, name string, e state.Entry[state.Secret], stack string) error {
+func (vt *Vault) setOwner(
+	ctx context.Context, leader control.State, name string, e state.Entry[state.Secret], stack string,
+) error {
 	if e.Value.Stack == stack {
 		return nil
 	}
 	e.Value.Stack, e.Value.SetAt = stack, preservedSetTime(vt.View(), e)
-	_, err := leader.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(name, e.Version, e.Value)}}})
+	_, err := leader.Propose(ctx, state.Command{
+		Actor: "leader",
+		Items: []state.Item{{state.Put(name, e.Version, e.Value)}},
+	})
 	return err
 }

@@ -72,7 +72,9 @@ func ServiceUsing(v *state.View, secret string) string {
 		for _, hash := range specs {
 			spec, _ := v.Specs.Get(hash)
 			for i := range spec.Value.Service.Containers {
-				if slices.ContainsFunc(spec.Value.Service.Containers[i].Secrets, func(s manifest.SecretUse) bool { return s.Secret == secret }) {
+				if slices.ContainsFunc(spec.Value.Service.Containers[i].Secrets, func(s manifest.SecretUse) bool {
+					return s.Secret == secret
+				}) {
 					return key
 				}
 			}

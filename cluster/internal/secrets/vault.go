@@ -65,7 +65,8 @@ func (vt *Vault) Put(ctx context.Context, s Write) error {
 		return err
 	}
 	sealed.Ref, sealed.Stack, sealed.SetAt = s.Ref, s.Stack, vt.setTime()
-	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref { // A log entry has room for only one value.
+	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref {
+		// A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}
 		if _, err := vt.Propose(ctx, state.Command{Actor: s.Actor, Items: []state.Item{former}}); err != nil {
 			return err
@@ -88,7 +89,10 @@ func (vt *Vault) EnsureHashKey(ctx context.Context, leader control.State) error 
 	if err != nil {
 		return err
 	}
-	_, err = leader.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(seal.HashKeyName, 0, sealed)}}})
+	_, err = leader.Propose(ctx, state.Command{
+		Actor: "leader",
+		Items: []state.Item{{state.Put(seal.HashKeyName, 0, sealed)}},
+	})
 	return err
 }
 
