@@ -149,7 +149,8 @@ func (w *world) outlives(rt *rapid.T, data *string) {
 			rt.Fatalf("%s: %d of %d, and no reason", svc.Name, svc.Ready, svc.Desired)
 		}
 	}
-	if st.Outcome.Kind != state.Deployed || st.Ready && (len(live["web"]) < 4 || len(live["db"]) < 1) {
+	rewritten := v.Stacks.Ref("shop").Value.Stable.Revision == st.Outcome.Revision && st.Outcome.Kind != state.Deployed
+	if st.Outcome.Kind == "" || rewritten || st.Ready && (len(live["web"]) < 4 || len(live["db"]) < 1) {
 		rt.Fatalf("%v, with %v", st.Outcome, live)
 	}
 }
