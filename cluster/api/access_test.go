@@ -416,7 +416,7 @@ func TestAccessOverThePort(t *testing.T) {
 		"with roots":          {RemoteOptions{Token: token, Roots: authority.Roots()}, ""},
 		"another root pinned": {RemoteOptions{Token: AccessToken{other.Roots().Newest(), token.secret}}, "not belong to the token's cluster"},
 		"with other roots":    {RemoteOptions{Token: token, Roots: other.Roots()}, "cannot connect to gitopsd on 127.0.0.1:"},
-		"a wrong clock":       {RemoteOptions{Token: token, Now: func() time.Time { return noon.AddDate(1, 0, 0) }}, "ended"},
+		"a wrong clock":       {RemoteOptions{Token: token, Now: func() time.Time { return noon.AddDate(1, 0, 0) }}, "expired"},
 		"an unknown token":    {RemoteOptions{Token: stranger}, "unknown access token"},
 		"nobody there":        {RemoteOptions{Token: token, Addresses: []string{elsewhere}}, "cannot connect to gitopsd on " + elsewhere},
 	} {
