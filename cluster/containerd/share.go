@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/remotes"
@@ -36,11 +38,33 @@ func (r *Runtime) Content(ctx context.Context, dgst string) (piece io.ReadCloser
 	size = at.Size()
 	if large, ok := at.(streamOnly); ok {
 		size = large.ReaderAt.Size()
+		if file := r.openBlobFile(ctx, d, size); file != nil {
+			at.Close()
+			return file, size, nil
+		}
 	}
 	return struct {
 		io.Reader
 		io.Closer
 	}{content.NewReader(at), at}, size, nil
+}
+
+// openBlobFile opens a blob in containerd's content directory, or returns nil if that is not accessible. Reading a
+// layer through gRPC allocates its whole size in garbage, which grows the agent's heap during a transfer.
+func (r *Runtime) openBlobFile(ctx context.Context, d digest.Digest, size int64) *os.File {
+	got, err := r.client.IntrospectionService().Plugins(r.in(ctx), "type==io.containerd.content.v1")
+	if err != nil || len(got.Plugins) != 1 {
+		return nil
+	}
+	file, err := os.OpenInRoot(got.Plugins[0].Exports["root"], path.Join("blobs", d.Algorithm().String(), d.Encoded()))
+	if err != nil {
+		return nil
+	}
+	if info, err := file.Stat(); err != nil || info.Size() != size {
+		file.Close()
+		return nil
+	}
+	return file
 }
 
 // Take is Ensure with the image's pieces from where open finds them, and not from a registry. They are checked against their digests.
