@@ -246,7 +246,7 @@ func TestSourceThatIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer src.Close()
-	for url, want := range map[string]string{"::bad::": "Use https://", "/nowhere": "Give the directory", "https://127.0.0.1:1/a.git": ""} {
+	for url, want := range map[string]string{"::bad::": "Use https://", "/nowhere": "Use the directory", "https://127.0.0.1:1/a.git": ""} {
 		err := src.Check(cluster.Source{Source: state.Source{Name: "shop", URL: url}})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", url, err, want)
