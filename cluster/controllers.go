@@ -34,7 +34,7 @@ func (l *leader) leaderControllers() []control.Controller {
 	if l.cfg.Member != nil {
 		list = append(list,
 			control.OnLeader("raft-config", l.restore.After(l.members.RunRaftConfig)),
-			control.OnLeader("keys", l.members.RunKeys),
+			control.OnLeader("keys", l.restore.After(l.members.RunKeys)),
 		)
 	}
 	return append(list, l.cfg.Controllers...)
