@@ -1,0 +1,129 @@
+package sources
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// BenchmarkAdmission measures the time from the sync of a commit that changes one stack until its
+// release is in the Raft log. It uses real Git, Compose, policy and storage, and alternates between
+// a repository of 10 stacks and one of 1,000.
+func BenchmarkAdmission(b *testing.B) {
+	small, large := newFleet(b, 10), newFleet(b, 1000)
+	var few, many []time.Duration
+	for version := 1; b.Loop(); version++ {
+		few, many = append(few, small.change(b, version)), append(many, large.change(b, version))
+	}
+	median := func(d []time.Duration) float64 { slices.Sort(d); return d[len(d)/2].Seconds() * 1000 }
+	b.ReportMetric(median(many)/median(few), "ratio")
+	fmt.Printf("\nfigure admission: %.2f\npeer admission: %.2f\n", median(many), median(few))
+}
+
+type fleet struct {
+	node *cluster.Node
+	repo *repo.Repo
+}
+
+func fleetStack(i, version int) repo.Files {
+	text := "services:\n"
+	for s := range 5 {
+		text += fmt.Sprintf("  s%d: {image: 'app:%d', environment: {STACK: '%d'}, deploy: {replicas: 0}}\n", s, version, i)
+	}
+	return repo.Files{fmt.Sprintf("stack%d/compose.yaml", i): text}
+}
+
+// blockedNetwork keeps the worker from starting.
+type blockedNetwork struct{ worker.Network }
+
+func (blockedNetwork) Prepare(ctx context.Context) (network.Neighbours, error) {
+	<-ctx.Done()
+	return network.Neighbours{}, ctx.Err()
+}
+
+func newFleet(b *testing.B, stacks int) *fleet {
+	check := func(err error) {
+		b.Helper()
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	f, files := &fleet{repo: repo.New(b, b.TempDir())}, repo.Files{}
+	for i := range stacks {
+		maps.Copy(files, fleetStack(i, 0))
+	}
+	f.repo.Commit("first", files)
+	src, err := Open(Config{Dir: b.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	check(err)
+	log, err := store.Open(store.Options{Dir: b.TempDir(), ID: "n1"})
+	check(err)
+	blobs, err := blob.Open(blob.Options{Dir: b.TempDir()})
+	check(err)
+	key, err := seal.NewKey()
+	check(err)
+	engine, err := policy.New(b.Context(), policy.Options{})
+	check(err)
+	runDir, err := os.MkdirTemp("/dev/shm", "gitopsd-bench-")
+	check(err)
+	f.node = cluster.New(cluster.Config{
+		ID: "n1", Record: state.Node{Name: "n1", Block: "10.1.0.0/20", SealKey: key.Public()},
+		Store: log, Sources: unwatched{src}, Blobs: blobs, Key: key, Policy: engine, Now: time.Now,
+	}, worker.Config{Node: "n1", Network: blockedNetwork{}, RunDir: runDir, DataRoot: b.TempDir(), LogDir: b.TempDir()})
+	done := make(chan error, 1)
+	go func() { done <- f.node.Run(b.Context()) }()
+	b.Cleanup(func() { check(errors.Join(<-done, blobs.Close(), os.RemoveAll(runDir))) })
+	source := &api.SourceSpec{Name: "fleet", URL: f.repo.Dir(), Yes: true}
+	f.operate(b, api.Operation{Kind: api.OpSourceAdd, SourceSpec: source})
+	f.operate(b, api.Operation{Kind: api.OpSync})
+	for i := range stacks {
+		f.awaitDeployed(fmt.Sprint("stack", i))
+	}
+	return f
+}
+
+// unwatched does not poll, so that all the work happens within the timed sync.
+type unwatched struct{ *Sources }
+
+func (unwatched) Run(context.Context, func(context.Context, cluster.Tip) error) error { return nil }
+
+func (f *fleet) operate(b *testing.B, op api.Operation) {
+	op.ID = api.NewRequestID()
+	if _, err := f.node.Operate(b.Context(), op); err != nil {
+		b.Fatal(err)
+	}
+}
+
+func (f *fleet) awaitDeployed(stack string) {
+	for v := f.node.View(); v.Stacks.Ref(stack).Value.Outcome.Kind != state.Deployed; v = f.node.View() {
+		<-f.node.Changed(v.Index)
+	}
+}
+
+func (f *fleet) change(b *testing.B, version int) time.Duration {
+	commit := f.repo.Apply(repo.Change{Files: fleetStack(5, version)})
+	began := time.Now()
+	f.operate(b, api.Operation{Kind: api.OpSync})
+	took := time.Since(began)
+	if got := f.node.View().Stacks.Ref("stack5").Value.Applied.Revision; got.Commit != commit {
+		b.Fatalf("stack5 is at %s, want %s", got, commit)
+	}
+	f.awaitDeployed("stack5")
+	return took
+}
