@@ -60,6 +60,8 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 	defer retrying.Stop()
 	greet := time.NewTimer(greetAfter)
 	defer greet.Stop()
+	release := time.NewTicker(releaseInterval)
+	defer release.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -72,6 +74,9 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 			log.Warn("failed to watch the tunnel configuration; reloading it", "error", err)
 		case <-s.closed():
 			s.close() // the link went; it may come again
+		case <-release.C:
+			releaseBuffers()
+			continue
 		case <-retrying.C:
 		case <-greet.C:
 			if s.greet() {

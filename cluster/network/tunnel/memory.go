@@ -1,0 +1,23 @@
+package tunnel
+
+import (
+	"runtime"
+	"runtime/debug"
+	"time"
+)
+
+const (
+	releaseInterval = 15 * time.Second
+	// idleHeap is a little more than the buffers that an idle device holds, in bytes.
+	idleHeap = 40 << 20
+)
+
+// releaseBuffers returns the memory of a burst to the system. wireguard-go takes a 64 KiB buffer
+// from a sync.Pool for each packet in flight, so a tight memory limit would keep the collector
+// running and empty the pool. Two periodic collections drop only the buffers unused between them.
+func releaseBuffers() {
+	var stats runtime.MemStats
+	if runtime.ReadMemStats(&stats); stats.HeapSys-stats.HeapReleased > idleHeap {
+		debug.FreeOSMemory()
+	}
+}
