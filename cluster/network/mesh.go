@@ -2,7 +2,10 @@ package network
 
 import (
 	"encoding/binary"
+	"fmt"
+	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -23,6 +26,53 @@ const (
 	meshPeerSet = "meshpeers" // mesh addresses of the other nodes
 	exposedSet  = "exposed"   // task address . protocol . port
 )
+
+// acceptMeshHosts removes the addresses whose route would hide something else from this node.
+func acceptMeshHosts(peers []Peer) (problems []error) {
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return len(p.MeshHosts) > 0 }) {
+		return nil
+	}
+	local, err := net.InterfaceAddrs()
+	if err != nil {
+		problems = append(problems, fmt.Errorf("list the host's addresses: %w", err))
+	}
+	var taken []netip.Prefix
+	for _, a := range local {
+		if n, ok := a.(*net.IPNet); ok {
+			taken = append(taken, prefixOf(n))
+		}
+	}
+	for _, p := range peers {
+		taken = append(taken, p.Block, netip.PrefixFrom(p.Addr, p.Addr.BitLen()))
+	}
+	for i, p := range peers {
+		peers[i].MeshHosts = nil
+		for _, a := range p.MeshHosts {
+			route := netip.PrefixFrom(a, a.BitLen())
+			if !a.Is4() || slices.ContainsFunc(taken, route.Overlaps) {
+				problems = append(problems, fmt.Errorf("the routing mesh cannot reach %s on node %s: "+
+					"the address has another use on this node; change its subnet under ipam.config", a, p.Node))
+				continue
+			}
+			taken, peers[i].MeshHosts = append(taken, route), append(peers[i].MeshHosts, a)
+		}
+	}
+	return problems
+}
+
+// dropUnroutable removes the backends of remote services that no peer has. Their traffic would
+// otherwise leave by another route.
+func (m *Manager) dropUnroutable(services []Service) {
+	var routes []netip.Prefix
+	for _, p := range m.peers {
+		routes = append(routes, p.ranges()...)
+	}
+	for i, s := range services {
+		services[i].Backends = slices.DeleteFunc(s.Backends, func(a netip.Addr) bool {
+			return s.Remote && !slices.ContainsFunc(routes, func(p netip.Prefix) bool { return p.Contains(a) })
+		})
+	}
+}
 
 func (m *Manager) specMesh(spec *tableSpec) {
 	key := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService)

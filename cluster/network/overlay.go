@@ -52,6 +52,8 @@ type Peer struct {
 	Subnets map[string]netip.Prefix
 	// Hosts are the addresses of its tasks on the other networks, by network ID: those that have the same subnet on all nodes, because somebody chose it.
 	Hosts map[string][]netip.Addr
+	// MeshHosts are like Hosts, for networks that are not on this node. Only the routing mesh uses them.
+	MeshHosts []netip.Addr
 }
 
 // ranges are all addresses of the peer's tasks. They are the peer's alone.
@@ -61,6 +63,9 @@ func (p Peer) ranges() []netip.Prefix {
 		for _, a := range p.Hosts[id] {
 			out = append(out, netip.PrefixFrom(a, a.BitLen()))
 		}
+	}
+	for _, a := range p.MeshHosts {
+		out = append(out, netip.PrefixFrom(a, a.BitLen()))
 	}
 	return out
 }
@@ -135,6 +140,7 @@ func (m *Manager) accept(peers []Peer) (out []Peer, err error) {
 		out = append(out, p)
 	}
 	problems = append(problems, m.acceptHosts(out)...)
+	problems = append(problems, acceptMeshHosts(out)...)
 	return out, errors.Join(problems...)
 }
 

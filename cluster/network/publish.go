@@ -79,6 +79,7 @@ func (m *Manager) SetPublished(ctx context.Context, services []Service) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	accepted, problems := admit(services)
+	m.dropUnroutable(accepted)
 	held, err := m.leaveHeld(ctx, accepted)
 	if err != nil {
 		return errors.Join(err, problems)

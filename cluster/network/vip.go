@@ -168,7 +168,8 @@ func (m *Manager) vipIncomingRules() []ruleSpec {
 			payloadTo(netDst, 2),
 			&expr.Lookup{SourceRegister: 1, SetName: vipMap, IsDestRegSet: true},
 		})},
-		{text: "tcp to a virtual IP without backends: refuse", exprs: join(toVIP, protocol(unix.IPPROTO_TCP), refuse(TCP))},
+		{text: "tcp to a virtual IP without backends: refuse",
+			exprs: join(toVIP, protocol(unix.IPPROTO_TCP), refuse(TCP))},
 		{text: "to a virtual IP without backends: refuse", exprs: join(toVIP, refuse(UDP))},
 	}
 }
@@ -214,7 +215,7 @@ func (m *Manager) loadBridgeNetfilter(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, modprobeTimeout)
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, "modprobe", "br_netfilter").CombinedOutput(); err != nil {
-		m.log.Warn("failed to load br_netfilter; virtual IPs hide the address of clients on the same node until it is loaded",
+		m.log.Warn("failed to load br_netfilter; virtual IPs hide local client addresses until it is loaded",
 			"error", err, "output", strings.TrimSpace(string(out)))
 		return
 	}

@@ -203,11 +203,10 @@ func testMesh(t *testing.T, mode Overlay) {
 		Key:      "shop/web",
 		Ports:    []Port{tcp(8080, 80), {HostPort: 5353, Protocol: UDP, Target: 53}},
 		Backends: addrs(serverAddr),
-		Remote:   true,
 	}
 	for _, n := range nodes {
 		b := Balancing{Block: n.peer.Block, VirtualIPs: []VirtualIP{virtualIP("shop", "10.209.0.1", serverAddr)}}
-		if n == n2 {
+		if web.Remote = n != n2; !web.Remote {
 			b.Exposed = []Service{web}
 		}
 		n.do(order{Balancing: &b, Published: []Service{web}})
@@ -286,6 +285,21 @@ func testMesh(t *testing.T, mode Overlay) {
 			t.Errorf("got %q", why)
 		}
 	})
+}
+
+func TestMeshHostsHideNothing(t *testing.T) {
+	m := &Manager{peers: []Peer{{
+		Addr:      netip.MustParseAddr("203.0.113.2"),
+		Block:     netip.MustParsePrefix("10.210.0.0/19"),
+		MeshHosts: addrs("198.51.100.7", "198.51.100.7", "127.0.0.9", "203.0.113.2", "10.210.0.5"),
+	}}}
+	if problems := acceptMeshHosts(m.peers); len(problems) != 4 {
+		t.Errorf("got %v, want four problems", problems)
+	}
+	services := []Service{{Remote: true, Backends: addrs("198.51.100.7", "127.0.0.9")}}
+	if m.dropUnroutable(services); !slices.Equal(services[0].Backends, addrs("198.51.100.7")) {
+		t.Errorf("backends: %v", services[0].Backends)
+	}
 }
 
 func TestPathMTURisesOnlyAfterTwoProbes(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -116,6 +117,7 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	services := endpoints.Services(view, endpoints.Observer{Node: w.cfg.Node, Reports: w.last, Avoid: w.reach.avoid})
 	records, vips := w.discovery(view, services, peers)
 	published, exposed := w.publications(view, services)
+	w.addMeshHosts(view, published, peers)
 	self, _ := view.Nodes.Get(w.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
@@ -178,7 +180,7 @@ func (w *Worker) warnOnChange(last *string, component string, err error) {
 // node that was not told of with an address was never joined.
 func (w *Worker) peersOf(view *state.View) []network.Peer {
 	var out []network.Peer
-	hosts := w.hostsOf(view)
+	hosts := w.hostsOf(view, maps.Keys(w.networks))
 	for id, e := range view.Nodes.All() {
 		addr, err := netip.ParseAddr(e.Value.Addr)
 		if id == w.cfg.Node || err != nil {
@@ -203,11 +205,32 @@ func (w *Worker) peersOf(view *state.View) []network.Peer {
 	return out
 }
 
-// hostsOf are the addresses of tasks on other nodes, by node and network, on those of this node's networks that have a subnet of their own (ipam): it is the same
+// addMeshHosts adds the addresses of forwarded services on ipam networks that are not on this node.
+// They lie outside the peers' blocks, so they need routes of their own.
+func (w *Worker) addMeshHosts(view *state.View, published []network.Service, peers []network.Peer) {
+	absent := map[string]bool{}
+	for _, s := range published {
+		for _, t := range view.TasksOf(s.Key) {
+			for id := range t.Value.Addrs {
+				if _, here := w.networks[id]; !here && s.Remote {
+					absent[id] = true
+				}
+			}
+		}
+	}
+	hosts := w.hostsOf(view, maps.Keys(absent))
+	for i, p := range peers {
+		for _, id := range state.Keys(hosts[p.Node]) {
+			peers[i].MeshHosts = append(peers[i].MeshHosts, slices.DeleteFunc(hosts[p.Node][id], p.Block.Contains)...)
+		}
+	}
+}
+
+// hostsOf are the addresses of tasks on other nodes, by node and network, on those of the networks that have a subnet of their own (ipam): it is the same
 // on all nodes. A fixed address can be that of two tasks for a while, as when one replaces another: it leads to the one that is to run, and to the later one of these.
-func (w *Worker) hostsOf(view *state.View) map[string]map[string][]netip.Addr {
+func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string]map[string][]netip.Addr {
 	var own []string
-	for id := range w.networks {
+	for id := range networks {
 		if n, _ := view.Networks.Get(id); n.Value.Subnet != "" {
 			own = append(own, id)
 		}

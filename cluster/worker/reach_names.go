@@ -124,7 +124,8 @@ func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Re
 			r := names.Record{Stack: t.Stack, Qualified: true, Addrs: []netip.Addr{t.Addr(id)}}
 			if len(best) == 0 || slices.Contains(best, t) {
 				parts := []string{t.Stack, t.Service, strconv.Itoa(slot)}
-				r.Derived = append(names.TaskNames(t.Stack, t.Service, slot), strings.Join(parts, "-"), strings.Join(parts, "_"))
+				r.Derived = append(names.TaskNames(t.Stack, t.Service, slot),
+					strings.Join(parts, "-"), strings.Join(parts, "_"))
 			}
 			if t.Manifest.Stateful {
 				r.Names = names.TaskNames(t.Stack, t.Service, slot)
