@@ -54,7 +54,9 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 			unallocated = append(unallocated, key)
 		}
 	}
-	if v.Format >= balancingFormat {
+	// An idle cluster raises the log format only with its next command.
+	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= balancingFormat
+	if v.Format >= balancingFormat || allUpgraded {
 		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off. "+
 			"Run `gitopsctl network enable [STACK]`; it restarts nothing and opens published ports on every node")
 	}

@@ -122,7 +122,8 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
-		return fmt.Sprintf("fixed address %s on network %s is in use by %s; restart that service or choose another address",
+		return fmt.Sprintf("fixed address %s on network %s is in use by %s; "+
+			"restart that service or choose another address",
 			addr, where.network, holder)
 	case !contains(prefix, addr):
 		return fmt.Sprintf("fixed address %s is outside subnet %s of network %s on %s; "+
@@ -155,7 +156,8 @@ func (s *stackRun) attach(where place, n state.Network, service, addr string) {
 	if old.Subnets[where.node] == n.Subnets[where.node] {
 		return
 	}
-	parts := slices.DeleteFunc(slices.Clone(s.parts(where.node)), func(p part) bool { return p.network == where.network })
+	parts := slices.DeleteFunc(slices.Clone(s.parts(where.node)),
+		func(p part) bool { return p.network == where.network })
 	p := part{netip.MustParsePrefix(n.Subnets[where.node]), where.network}
 	at, _ := slices.BinarySearchFunc(parts, p, byAddress)
 	s.taken[where.node] = slices.Insert(parts, at, p)
@@ -203,14 +205,16 @@ func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip
 	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
 		return have, ""
 	}
-	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen), func(o part) bool { return o.network == where.network })
+	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen),
+		func(o part) bool { return o.network == where.network })
 	slices.SortFunc(others, byAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
 			return p, fmt.Sprintf("network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o part) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, fmt.Sprintf("subnet %s of network %s overlaps %s of network %s on %s; change it under ipam.config",
+			return p, fmt.Sprintf("subnet %s of network %s overlaps %s of network %s on %s; "+
+				"change it under ipam.config",
 				p, where.network, others[at].Prefix, others[at].network, nodeName(d.v, where.node))
 		}
 	} else {
@@ -323,7 +327,9 @@ func contains(p netip.Prefix, addr string) bool {
 
 // nextFreeAddress returns the first unused host address after the cursor, wrapping around, or "".
 // Clients may have cached the address of a replaced task, so those come last, oldest first.
-func nextFreeAddress(p netip.Prefix, n *state.Network, cursor string, used map[string]tally, fixed map[string]int) string {
+func nextFreeAddress(
+	p netip.Prefix, n *state.Network, cursor string, used map[string]tally, fixed map[string]int,
+) string {
 	first, end := span(p)
 	first, end = first+1, end-1 // the network and broadcast addresses
 	if n.Gateway == "" {
@@ -382,7 +388,8 @@ func (s *stackRun) leaveNetworks() {
 	for _, t := range s.v.Tasks.Below(s.name + "/") { // forgotten with this plan
 		for _, network := range state.Keys(t.Value.Addrs) {
 			n, _ := s.v.Networks.Get(network)
-			s.use(holding{place{t.Value.Node, network}, n.Value.Subnet != "", t.Value.Addrs[network], t.Value.Key(), -1})
+			where := place{t.Value.Node, network}
+			s.use(holding{where, n.Value.Subnet != "", t.Value.Addrs[network], t.Value.Key(), -1})
 		}
 	}
 	for name := range s.v.Networks.All() {

@@ -78,6 +78,7 @@ func oneService(name string, replicas int) manifest.Stack {
 // Whatever comes and goes: subnets on a node never overlap, none changes while a task is on it, each task has an address of its own in the subnets of its networks, or that of the one it replaces,
 // and when all is gone nothing is kept.
 func TestSubnetsNeverOverlap(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t, rapid.IntRange(1, 2).Draw(rt, "nodes"), rapid.SampledFrom([]int{23, 24}).Draw(rt, "block"))
 		last := map[string]string{} // network on a node -> its subnet, while a task is on it
