@@ -1,6 +1,7 @@
 package git
 
 import (
+	"bufio"
 	"cmp"
 	"compress/zlib"
 	"context"
@@ -105,6 +106,14 @@ func (s *objectStore) loadPacks() (err error) {
 	return err
 }
 
+// bufferedFile saves the index decoder a system call per field, and keeps Stat, which it uses to check sizes.
+type bufferedFile struct {
+	fs.File
+	buffer *bufio.Reader
+}
+
+func (f bufferedFile) Read(p []byte) (int, error) { return f.buffer.Read(p) }
+
 func (s *objectStore) loadPack(name string) error {
 	f, err := openRegular(s.root, name)
 	if err != nil {
@@ -112,7 +121,7 @@ func (s *objectStore) loadPack(name string) error {
 	}
 	defer f.Close()
 	p := &packFile{name: name, index: idxfile.NewMemoryIndex()}
-	if err := idxfile.NewDecoder(f).Decode(p.index); err != nil {
+	if err := idxfile.NewDecoder(bufferedFile{f, bufio.NewReader(f)}).Decode(p.index); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if p.file, err = openRegular(s.root, strings.TrimSuffix(name, ".idx")+".pack"); err == nil {
