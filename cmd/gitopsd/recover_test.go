@@ -101,7 +101,7 @@ func TestRecover(t *testing.T) {
 		t.Fatalf("%v\n%s", err, told)
 	}
 	told, err = gitopsd(t, dir, "recover", "--yes")
-	says(t, "again", told, err, "alpha is the only server that votes")
+	says(t, "again", told, err, "alpha is the only voter")
 
 	st, err := store.Open(store.Options{Dir: filepath.Join(dir, "log"), ID: "n-a"})
 	if err != nil {
