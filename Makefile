@@ -44,9 +44,10 @@ deps: check ## install containerd, runc and nftables where they are missing
 unit: check ## run the quick tests; needs no root and installs nothing
 	@GO=$(GO) .ci/test -short -timeout 5m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)')
 
-test: check ## run all package tests and, as root, the core of the lab
+test: check ## run the package tests, a short simulation and, as root, the core of the lab
 	@.ci/deps --optional
-	@GO=$(GO) .ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)')
+	@GO=$(GO) .ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
+	@GO=$(GO) .ci/test -short $(TESTFLAGS) ./$(sim)
 	@GO=$(GO) .ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab
 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
