@@ -49,7 +49,8 @@ func readKnownHosts(text string) (*knownHosts, error) {
 		if len(k.lines) == 0 {
 			return nil, fail(InvalidSource, "known_hosts has no valid entry", "each line is: host key-type key")
 		}
-		return k, k.load()
+		err := k.load()
+		return k, err
 	}
 	files, found := systemKnownHosts(), false
 	for _, name := range files {
@@ -66,7 +67,10 @@ func readKnownHosts(text string) (*knownHosts, error) {
 		return nil, fail(HostKeyUnknown, "there is no known_hosts file to verify the SSH server",
 			"use --known-hosts-file, or add the server's key to "+strings.Join(files, " or "))
 	}
-	return k, k.load()
+	if err := k.load(); err != nil {
+		return nil, err
+	}
+	return k, nil
 }
 
 // add keeps the valid lines of a file. Like OpenSSH, it skips the others, but a revocation is never skipped.
