@@ -89,12 +89,45 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 	return left == 0
 }
 
+// dependenciesInUse returns the services that a running task depends on. They stop after it, as under
+// `docker compose down`, so that an application can still write to its database while it shuts down.
+func (s *stackRun) dependenciesInUse() map[string]bool {
+	applied := s.entry.Value.Applied
+	if applied == nil || s.dry != nil { // a plan lists all removals at once
+		return nil
+	}
+	// Dependencies come from one release, because the specs of different releases could form a cycle.
+	release, _ := s.v.Releases.Get(applied.Release)
+	needed := map[string]bool{}
+	for key := range s.v.Services.Below(s.name + "/") {
+		if spec, ok := s.spec(release.Value.Services[key[len(s.name)+1:]]); ok && s.hasRunningTask(key) {
+			for _, dependency := range spec.DependsOn {
+				needed[dependency.Service] = true
+			}
+		}
+	}
+	return needed
+}
+
+// hasRunningTask reports whether a task of the service runs, or is still stopping, on a reachable node.
+func (s *stackRun) hasRunningTask(key string) bool {
+	for id, t := range s.v.TasksOf(key) {
+		r, _ := s.v.Reports.Get(id)
+		running := r.Value.Phase == state.PhaseRunning || r.Value.Phase == state.PhaseStopping
+		if node, known := s.v.Nodes.Get(t.Value.Node); running && known && node.Value.Gone == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
 	left := false
+	needed := s.dependenciesInUse()
 	for key := range s.v.Services.Below(s.name + "/") {
-		if !s.removeService(key[len(s.name)+1:], why) {
+		if name := key[len(s.name)+1:]; needed[name] || !s.removeService(name, why) {
 			left = true
 		}
 	}
