@@ -149,7 +149,7 @@ func TestCallersThatAreRefused(t *testing.T) {
 		t.Errorf("an access token that nobody gave: %v", err)
 	}
 	now := a.View()
-	own, _ = now.Nodes.Get(c.id()) // it tells of itself meanwhile, which it may
+	own, _ = now.Nodes.Get(c.id()) // the node may update its own record meanwhile
 	if control.TablesChanged(now, was.Index, "tokens", "secrets", "clusters", "volumes") || own.Value.Role != state.RoleWorker {
 		t.Error("a refusal changed the log")
 	}

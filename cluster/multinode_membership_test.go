@@ -75,7 +75,7 @@ func refused(t *testing.T, what string, err error, code trust.Code, word string)
 	}
 }
 
-// Who may not join is told why, and nothing of the cluster changes.
+// A rejected join reports its reason and does not change the cluster.
 func TestMachinesThatAreRefused(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a := w.first("a")
@@ -230,7 +230,7 @@ func mustSecret(t *testing.T, v *state.View, name string) state.Secret {
 	return e.Value
 }
 
-// The leader stops. Who asks for something meanwhile is told so, and that the same id may be sent again; it is done once.
+// A request that fails because the leader stopped can be retried with the same ID, and is applied once.
 func TestLeaderStopsWhileAWriteIsPending(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b, c := w.three()
@@ -287,7 +287,7 @@ func TestLeaderStopsWhileAWriteIsPending(t *testing.T) {
 	})
 }
 
-// A node that is alone opens no port. One that is taken when the first token is made is told of, and opened when it is free.
+// A single node opens no port. A port in use when the first token is created is reported, and opened once free.
 func TestNodeThatIsAlone(t *testing.T) {
 	w := newWorld(t)
 	a := w.first("a")

@@ -21,7 +21,7 @@ const (
 	EndStalled    Ending = Ending(state.Stalled)
 	EndBlocked    Ending = "Blocked"   // the revision, or the stack in it, may not run: policy, signature, budget, approval; or a canary waits for a person
 	EndFailed     Ending = "Failed"    // it does not render
-	EndSuspended  Ending = "Suspended" // the stack does not follow Git: a person's word, or that of its settings
+	EndSuspended  Ending = "Suspended" // suspended by an operator or by its settings
 	EndPinned     Ending = "Pinned"    // the stack was rolled back by a person
 	EndRemoved    Ending = "Removed"   // the revision no longer names it, and nothing of it is left
 )
@@ -34,7 +34,7 @@ type Progress struct {
 	To       manifest.Revision `json:"to,omitzero"` // RolledBack: to which
 	Reason   state.Reason      `json:"reason,omitzero"`
 	Services int               `json:"services"`
-	// Tasks: how many there should be, how many are of what the stack is told to be, and how many do their work. While it goes on, they are told of the revision.
+	// The numbers of desired, updated and ready tasks. During a rollout they refer to its revision.
 	Desired int `json:"desired"`
 	Updated int `json:"updated"`
 	Ready   int `json:"ready"`
@@ -160,7 +160,7 @@ func asked(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, 
 	return reconcile.Desired(v, s.Name, &spec.Value), 0, false
 }
 
-// superseded finds what became of the release that the journey goes to, now that the stack has another.
+// superseded finds the outcome of the awaited release after a newer one has replaced it.
 func (j *journey) superseded(s state.Stack, name string, p *Progress) {
 	for _, o := range s.History {
 		if o.Release == j.targets[name] {

@@ -98,7 +98,8 @@ func escapes(dir, link string) bool {
 }
 
 // Materialise lays out a content directory from its listing and returns its path, for read-only mounting. It is complete or not there: what is there
-// already is used again. Files have mode 0644 or 0755, as in a Git checkout. A blob that is missing or damaged is told of by its path.
+// already is used again. Files have mode 0644 or 0755, as in a Git checkout.
+// A missing or damaged blob is reported with its path.
 func (s *Store) Materialise(listing string) (string, error) {
 	list, err := s.ReadListing(listing)
 	if err != nil {

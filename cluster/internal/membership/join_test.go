@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A machine is told before its token is used that nobody would find it.
+// A machine with an unreachable address is rejected before its token is used.
 func TestStray(t *testing.T) {
 	for _, c := range []struct{ port, ours, want string }{
 		{"10.0.0.2:7440", "10.0.0.1:7440", ""},
