@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -158,11 +159,18 @@ func (p *port) post(client *http.Client, key string, body io.Reader, length int6
 
 const push = `{"zen":"no repository named: all sources are looked at"}`
 
+// requestGoroutines counts the goroutines of connections and those that their handlers started. A total would
+// also count long-lived goroutines, which may still be starting when the test begins.
+func requestGoroutines() int {
+	stacks := make([]byte, 4<<20)
+	perRequest := regexp.MustCompile(`created by (net/http\.|.*(ServeHTTP|[tT]rigger))`)
+	return len(perRequest.FindAll(stacks[:runtime.Stack(stacks, true)], -1))
+}
+
 // A flood of requests, signed and not, is one look that runs and one that waits; nothing of it is left when it is over, and the next push is heard.
 func TestWebhookFlood(t *testing.T) {
 	p := openPort(t, nil)
 	<-p.looks // the first one, at the start; it does not end yet
-	before := runtime.NumGoroutine()
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 20}}
 	var accepted, refused, limited, other atomic.Int32
 	var wg sync.WaitGroup
@@ -190,7 +198,7 @@ func TestWebhookFlood(t *testing.T) {
 		t.Errorf("of 1000 requests %d were accepted, %d refused, %d too many, %d answered otherwise", accepted.Load(), refused.Load(), limited.Load(), other.Load())
 	}
 	client.CloseIdleConnections()
-	settled(t, "the goroutines of the flood end", func() bool { return runtime.NumGoroutine() <= before && p.open.Load() == 0 })
+	settled(t, "the goroutines of the flood end", func() bool { return requestGoroutines() == 0 && p.open.Load() == 0 })
 	p.pass <- struct{}{}
 	<-p.looks // all that was accepted
 	p.pass <- struct{}{}
