@@ -19,6 +19,9 @@ func (n *Node) nodeControllers() []control.Controller {
 			control.OnNode("registration", n.member.RunRegistration),
 		)
 	}
+	for _, f := range n.features {
+		list = append(list, f.Controllers...)
+	}
 	return append(list, n.cfg.Controllers...)
 }
 
@@ -36,6 +39,11 @@ func (l *leader) leaderControllers() []control.Controller {
 			control.OnLeader("raft-config", l.restore.After(l.members.RunRaftConfig)),
 			control.OnLeader("keys", l.restore.After(l.members.RunKeys)),
 		)
+	}
+	for _, f := range l.features {
+		for _, c := range f.Controllers {
+			list = append(list, c.WrapLeader(l.restore.After))
+		}
 	}
 	return append(list, l.cfg.Controllers...)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/logs"
 	"github.com/gitopsd/gitopsd/cluster/internal/measure"
@@ -90,6 +91,7 @@ type Node struct {
 	meter    *measure.Meter
 	logs     *logs.Reader
 	recovery *recovery.Service
+	features []feature.Feature
 
 	requests chan func(*leader) // received by the decision loop of the current term
 	grants   grants
@@ -207,6 +209,9 @@ func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, er
 	if v := n.View(); cmd.Term != 0 && v.Format < state.Format {
 		// The leader raises the log format once all nodes support it.
 		cmd.Format = v.Readable(n.cfg.ID)
+	}
+	if max(n.View().Format, cmd.Format) < state.RecordsFormat && cmd.HasRecords() {
+		return state.Result{}, errOldNodes
 	}
 	res, err := n.cfg.Store.Propose(ctx, cmd)
 	if errors.Is(err, store.ErrNotLeader) && cmd.Term == 0 {

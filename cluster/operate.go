@@ -146,8 +146,8 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if res, done := n.previousResult(op); done {
 		return res, nil
 	}
-	handle, ok := handlers[op.Kind]
-	if !ok {
+	handle := n.handlerFor(op.Kind)
+	if handle == nil {
 		return api.Result{}, api.Invalidf("unsupported operation %q; upgrade gitopsd on the leader", op.Kind)
 	}
 	if err := n.awaitRestore(ctx, op.Kind); err != nil {

@@ -122,6 +122,7 @@ func (r Reader) addConditions(v *state.View, st *Status) {
 		st.Conditions = append(st.Conditions,
 			state.Reason{ID: ReasonStackMissing, Message: "no task is running for " + list})
 	}
+	st.Notices = append(st.Notices, r.featureNotices(v, st.Stacks)...)
 	isHidden := func(stack string) bool { return !r.caller.sees(stack) }
 	for _, notice := range reconcile.NetworkNotices(v) {
 		isAffected := func(s reconcile.StackStatus) bool { return slices.Contains(notice.Stacks, s.Name) }
@@ -129,4 +130,30 @@ func (r Reader) addConditions(v *state.View, st *Status) {
 			st.Notices = append(st.Notices, notice.Reason)
 		}
 	}
+}
+
+// Notice is a problem of a feature that `gitopsctl status` shows.
+type Notice struct {
+	Stack string // empty for a cluster-wide notice, which stack-scoped callers do not see
+	state.Reason
+}
+
+// NoticeReporter is a [Backend] with notices.
+type NoticeReporter interface {
+	Notices(*state.View) []Notice
+}
+
+// featureNotices returns the backend's notices about the cluster and the given stacks.
+func (r Reader) featureNotices(v *state.View, stacks []reconcile.StackStatus) (visible []state.Reason) {
+	reporter, ok := r.backend.(NoticeReporter)
+	if !ok {
+		return nil
+	}
+	for _, n := range reporter.Notices(v) {
+		isListed := slices.ContainsFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == n.Stack })
+		if isListed || (n.Stack == "" && len(r.caller.Stacks) == 0) {
+			visible = append(visible, n.Reason)
+		}
+	}
+	return visible
 }

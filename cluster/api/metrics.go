@@ -73,6 +73,9 @@ func newMetrics(c Config) *metrics {
 			Help: "Stacks rendered since the daemon started. Unchanged stacks are skipped.",
 		}, func() float64 { return float64(c.Rendered()) }))
 	}
+	if reporter, ok := c.Backend.(MetricReporter); ok {
+		reg.MustRegister(reporterCollector{reporter})
+	}
 	m.Handler = promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
 	return m
 }

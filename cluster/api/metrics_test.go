@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -85,6 +86,11 @@ func TestReferenceMetrics(t *testing.T) {
 		}
 		list = append(list, fmt.Sprintf("%s{%s} %s", name, strings.Join(labels, ","), kind))
 		page += fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, strings.Join(labels, ", "), help)
+	}
+	for _, m := range declaredMetrics {
+		kind, labels := strings.ToLower(m.kind.ToDTO().String()), slices.Sorted(slices.Values(m.labels))
+		list = append(list, fmt.Sprintf("%s{%s} %s", m.name, strings.Join(labels, ","), kind))
+		page += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, kind, strings.Join(labels, ", "), m.help)
 	}
 	described := make(chan *prometheus.Desc, 1000)
 	s.metrics.Describe(described)

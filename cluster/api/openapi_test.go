@@ -133,7 +133,7 @@ func (s schemas) of(t reflect.Type) object {
 		return object{"anyOf": []object{s.of(t.Elem()), {"type": "null"}}}
 	case t == reflect.TypeFor[time.Time]():
 		return object{"type": "string", "format": "date-time"}
-	case t == reflect.TypeFor[json.RawMessage](), kind == reflect.Interface:
+	case t == reflect.TypeFor[json.RawMessage](), t == reflect.TypeFor[Payload](), kind == reflect.Interface:
 		return object{}
 	case isText, kind == reflect.String:
 		return object{"type": "string"}
@@ -250,10 +250,37 @@ func typeName(schema object) string {
 	return fmt.Sprint(cmp.Or[any](schema["format"], schema["contentEncoding"], schema["type"], "any"))
 }
 
+func documentEndpoint(t *testing.T, e declaredEndpoint) endpoint {
+	doc := endpoint{pattern: e.pattern, summary: e.summary, response: reflect.Zero(e.out).Interface()}
+	if e.out == reflect.TypeFor[Stream]() {
+		doc.response, doc.stream = nil, mediaBytes
+	}
+	if e.hasBody() {
+		doc.request = reflect.Zero(e.in).Interface()
+		return doc
+	}
+	for f := range e.in.Fields() {
+		if f.Type.Kind() != reflect.String || parameterName(f) == "" {
+			t.Errorf("%s: parameter %s must be a string with a JSON name", e.pattern, f.Name)
+		}
+		doc.query += " " + parameterName(f) + "="
+	}
+	return doc
+}
+
 func TestReferenceOpenAPI(t *testing.T) {
 	s, paths, kinds := schemas{}, object{}, object{}
 	var routes, fields []string
-	for _, rt := range NewServer(config(newFake())).routes {
+	table, endpoints := NewServer(config(newFake())).routes, slices.Clone(endpoints)
+	for _, e := range declaredEndpoints {
+		table = append(table, route{pattern: e.pattern, least: e.least, scoped: e.scoped})
+		endpoints = append(endpoints, documentEndpoint(t, e))
+	}
+	for _, a := range actions {
+		kinds[string(a.kind)] = object{"role": a.least, "stackScoped": a.scoped, "payload": s.of(a.payload)}
+		routes = append(routes, fmt.Sprintf("operation %s role=%s scoped=%t", a.kind, a.least, a.scoped))
+	}
+	for _, rt := range table {
 		method, path, ok := strings.Cut(rt.pattern, " ")
 		if !ok {
 			continue // the fallback for unknown routes

@@ -65,7 +65,7 @@ var operations = []operation{
 	{OpRestoreApprove, RoleAdmin, clusterScope, nil},
 }
 
-// OperationKinds lists every kind of operation that a [Backend] has to handle.
+// OperationKinds lists the kinds of operation that every [Backend] handles. See also [Action].
 func OperationKinds() []OperationKind {
 	kinds := make([]OperationKind, len(operations))
 	for i, o := range operations {
@@ -75,6 +75,11 @@ func OperationKinds() []OperationKind {
 }
 
 func (k OperationKind) definition() (operation, error) {
+	for _, a := range actions {
+		if a.kind == k {
+			return a.operation, nil
+		}
+	}
 	i := slices.IndexFunc(operations, func(o operation) bool { return o.kind == k })
 	if i < 0 {
 		return operation{}, Invalidf("unknown operation %q (valid operations: %v)",

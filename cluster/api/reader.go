@@ -16,6 +16,7 @@ type Reader struct {
 	backend Backend
 	live    Live
 	caller  Caller
+	server  *Server // set for the handler of a Route
 }
 
 // NewReader returns a Reader for a caller. Only Drift, Usage and Inspect use live.
@@ -72,8 +73,11 @@ func (r Reader) Node(ref string) (NodeInfo, error) {
 	return nodeOf(v, nodesWithVotes(v, r.backend), ref)
 }
 
-// selectStacks returns the named stack, or all visible stacks if the name is empty.
-func (r Reader) selectStacks(stack string) ([]string, error) {
+// Sees reports whether a stack is within the caller's scope.
+func (r Reader) Sees(stack string) bool { return r.caller.sees(stack) }
+
+// Stacks returns the named stack, or all visible stacks if the name is empty.
+func (r Reader) Stacks(stack string) ([]string, error) {
 	if err := r.caller.authorize("reading stacks", RoleViewer, stackScope); err != nil {
 		return nil, err
 	}
@@ -92,7 +96,7 @@ func (r Reader) selectStacks(stack string) ([]string, error) {
 
 // Drift lists the tasks that differ from the applied revision of one or all visible stacks.
 func (r Reader) Drift(ctx context.Context, stack string) ([]TaskDrift, error) {
-	stacks, err := r.selectStacks(stack)
+	stacks, err := r.Stacks(stack)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +118,7 @@ func (r Reader) Drift(ctx context.Context, stack string) ([]TaskDrift, error) {
 
 // Usage returns the recent resource usage of the containers of one or all visible stacks.
 func (r Reader) Usage(ctx context.Context, stack string) ([]ContainerUse, error) {
-	stacks, err := r.selectStacks(stack)
+	stacks, err := r.Stacks(stack)
 	if err != nil {
 		return nil, err
 	}

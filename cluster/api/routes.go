@@ -86,7 +86,9 @@ func (s *Server) table() []route {
 }
 
 func (s *Server) readerFor(r *http.Request) Reader {
-	return NewReader(s.cfg.Backend, s.cfg.Live, CallerOf(r.Context()))
+	reader := NewReader(s.cfg.Backend, s.cfg.Live, CallerOf(r.Context()))
+	reader.server = s
+	return reader
 }
 
 // getView serves a cluster-wide list.

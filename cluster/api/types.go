@@ -91,6 +91,8 @@ type Operation struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// Network is the payload of network.enable.
 	Network NetworkSpec `json:"network,omitzero"`
+	// Payload holds the parameters of an [Action].
+	Payload Payload `json:"payload,omitzero"`
 }
 
 // NetworkSpec configures virtual IPs.

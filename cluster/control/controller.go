@@ -30,6 +30,17 @@ func OnLeader(name string, run func(context.Context, Leader) error) Controller {
 	return Controller{name: name, leader: run}
 }
 
+// LeaderLoop is the function of a controller that runs on the leader.
+type LeaderLoop = func(context.Context, Leader) error
+
+// WrapLeader returns the controller with wrap applied to its loop, if it runs on the leader.
+func (c Controller) WrapLeader(wrap func(LeaderLoop) LeaderLoop) Controller {
+	if c.leader != nil {
+		c.leader = wrap(c.leader)
+	}
+	return c
+}
+
 const (
 	minBackoff = time.Second
 	maxBackoff = 8 * time.Second

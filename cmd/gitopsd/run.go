@@ -36,6 +36,7 @@ type daemon struct {
 	runtime *containerd.Runtime
 	sources *sources.Sources
 	webhook *sources.Webhook
+	server  *api.Server // set after the features are created
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
 }
@@ -99,7 +100,9 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 		Peers:    node,
 		Rendered: d.sources.Rendered,
 		Log:      d.log,
+		Routes:   node.Add(d.features(node)...),
 	})
+	d.server = server
 	node.ServeBy(server.Serve)
 	d.runtime.UseLogins(node.Login)
 	d.webhook.SetNode(node, func() bool { _, leads := d.config.Store.Leading(); return leads })

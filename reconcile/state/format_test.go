@@ -3,6 +3,7 @@ package state
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -84,7 +85,7 @@ func writeLog(t *testing.T) {
 	for _, full := range []Change{
 		filled[Cluster](), filled[Node](), filled[Source](), filled[Stack](), filled[Release](), filled[Spec](), filled[Service](), filled[Retired](),
 		filled[Task](), filled[Report](), filled[Volume](), filled[Network](), filled[Image](), filled[Secret](), filled[Event](),
-		filled[Token](), filled[Removed](), filled[Access](),
+		filled[Token](), filled[Removed](), filled[Access](), filled[Record](),
 	} {
 		empty := full
 		empty.Key, empty.Object = full.Table+"/empty", []byte("{}")
@@ -135,6 +136,9 @@ func fill(v reflect.Value, depth int, path string) {
 		return
 	}
 	switch v.Interface().(type) {
+	case json.RawMessage:
+		v.SetBytes([]byte(`{"path":"` + path + `"}`))
+		return
 	case time.Time:
 		v.Set(reflect.ValueOf(epoch.Add(time.Duration(len(path)) * time.Millisecond)))
 		return

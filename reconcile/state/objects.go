@@ -14,7 +14,7 @@ import (
 // Object is one of the kinds of objects that tables hold.
 type Object interface {
 	Cluster | Node | Source | Stack | Release | Spec | Service | Retired | Task | Report |
-		Volume | Network | Image | Secret | Event | Token | Removed | Access
+		Volume | Network | Image | Secret | Event | Token | Removed | Access | Record
 	table() string
 }
 
@@ -56,6 +56,7 @@ var tables = map[string]tableOps{
 	"tokens":   tableOpsOf(func(v *View) *Table[Token] { return &v.Tokens }),
 	"removed":  tableOpsOf(func(v *View) *Table[Removed] { return &v.Removed }),
 	"access":   tableOpsOf(func(v *View) *Table[Access] { return &v.Access }),
+	"records":  tableOpsOf(func(v *View) *Table[Record] { return &v.Records }),
 }
 
 var tableNames = slices.Sorted(maps.Keys(tables))

@@ -32,7 +32,7 @@ import (
 //	2  clusters
 //	3  rollouts, jobs, schedules, autoscaling
 //	4  partitions, dependencies between the containers of one task, autoscaling by requests
-//	5  virtual IPs, image volumes, data safety, restricted workers
+//	5  virtual IPs, image volumes, data safety, restricted workers, feature records
 const Format = 5
 
 // MaxEntry is the largest command that may be proposed, in bytes.

@@ -44,6 +44,7 @@ type View struct {
 	Tokens   Table[Token]
 	Removed  Table[Removed]
 	Access   Table[Access]
+	Records  Table[Record]
 
 	log      []changeRecord // recent changes, oldest first
 	logStart uint64         // log is complete after this index

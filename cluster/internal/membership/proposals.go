@@ -63,6 +63,8 @@ func isOwnChange(v *state.View, node string, c state.Change) bool {
 		return !ok || t.Value.Node == node // reports of removed tasks are garbage-collected
 	case "volumes":
 		return strings.HasPrefix(c.Key, node+"/")
+	case "records":
+		return v.Format >= state.RecordsFormat && strings.HasPrefix(c.Key, state.NodeRecords(node))
 	case "nodes":
 		return c.Key == node && changesOnlyOwnFields(v, node, c.Object)
 	}

@@ -46,6 +46,7 @@ func adopt(local *state.View, sv *survivors, self string) *adoption {
 	mirror(a, local.Services, remote.Services, nil)
 	mirror(a, local.Tasks, remote.Tasks, nil)
 	mirror(a, local.Reports, remote.Reports, nil)
+	mirror(a, local.Records, remote.Records, nil)
 	return a
 }
 

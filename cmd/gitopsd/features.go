@@ -1,0 +1,18 @@
+package main
+
+import (
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+)
+
+// features returns the optional parts of the agent. Each is idle until it is used.
+func (d *daemon) features(node *cluster.Node) []feature.Feature {
+	constructors := []func(*cluster.Node) feature.Feature{
+		// Each feature is wired in a file of its own.
+	}
+	features := make([]feature.Feature, len(constructors))
+	for i, create := range constructors {
+		features[i] = create(node)
+	}
+	return features
+}
