@@ -189,18 +189,26 @@ func (g cgroup) frozen() bool {
 	return g.read("freezer", "freezer.state") == "FROZEN"
 }
 
-// Stats implements [worker.Inspector].
-func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
+// cgroupOf returns the control group of a container.
+func (r *Runtime) cgroupOf(ctx context.Context, id string) (cgroup, error) {
 	known, ok := r.groups.Load(id)
 	if !ok {
 		rec, err := r.client.ContainerService().Get(r.in(ctx), id)
 		if err != nil {
-			return worker.Stats{}, wrap(err, "read what container %s uses", id)
+			return cgroup{}, wrap(err, "read what container %s uses", id)
 		}
 		known = openCgroup(rec.Labels[cgroupLabel], r.host.unified)
 		r.groups.Store(id, known)
 	}
-	g := known.(cgroup)
+	return known.(cgroup), nil
+}
+
+// Stats implements [worker.Inspector].
+func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
+	g, err := r.cgroupOf(ctx, id)
+	if err != nil {
+		return worker.Stats{}, err
+	}
 	var s worker.Stats
 	var used, cache int64
 	if g.unified {

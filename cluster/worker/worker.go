@@ -122,6 +122,8 @@ type Worker struct {
 	tags   tags
 	// looks is since when the containers are looked at without an answer; nil = the last look had one.
 	looks atomic.Pointer[time.Time]
+	// running lists the containers that ran at the last observation.
+	running atomic.Pointer[[]Container]
 
 	// The loop owns what follows.
 	containers []converge.Container
@@ -422,6 +424,7 @@ func (w *Worker) observe(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(w.containers, compareContainers)
+	w.publishRunning()
 	return nil
 }
 
