@@ -14,7 +14,7 @@ import (
 func (n *Node) Host() feature.Host {
 	return feature.Host{
 		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n, Planner: n,
-		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Logger: n.log,
+		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Meter: n.meter, Logger: n.log,
 	}
 }
 

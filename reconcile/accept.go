@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -149,6 +150,7 @@ type acceptance struct {
 	byName  map[string]*manifest.Stack // built on first use
 	missing []string                   // cached result of unlisted
 	owners  map[string]volumeOwner     // by volume name, built on first use
+	claims  *routes.Claims             // built on first use
 }
 
 func (a *acceptance) run() {
@@ -320,6 +322,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		if why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec)); why != nil && !review.Deny {
 			next.Wanted.Decision, next.Wanted.Reasons = state.DecisionBlocked, []state.Reason{*why}
 		}
+		a.claimRoutes(spec, &next.Wanted)
 	}
 	if WentBack(old) && next.Wanted.Release != old.Wanted.Release {
 		next.Pinned = nil

@@ -64,7 +64,7 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
-	out := make([]int, svc.Replicas(target))
+	out := make([]int, svc.Replicas(target)+s.canarySlots(svc, target))
 	for i := range out {
 		out[i] = i + 1
 	}

@@ -149,6 +149,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 			step.Action = ActCreate
 			step.Reason = reasonf(ReasonRevision, "%s of %s",
 				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)
+			step.Reason.Message += describeRoutes(&spec.Value.Service)
 			out = append(out, step)
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/measure"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -30,6 +31,7 @@ type Host struct {
 	Secrets *secrets.Vault
 	Blobs   *blob.Store
 	Worker  *worker.Worker
+	Meter   *measure.Meter
 	Logger  *slog.Logger
 }
 

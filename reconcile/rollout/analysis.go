@@ -115,7 +115,9 @@ func evaluateAnalysis(step []manifest.Metric, list []state.Metric) (Finding, sta
 		if m.Failed > of.FailureLimit {
 			return Failed, why("failed", m.Failed, of.FailureLimit)
 		}
-		if m.Inconclusive > of.InconclusiveLimit {
+		// Too little traffic never passes, whatever the limit.
+		lacksTraffic := of.Traffic != "" && m.total() >= of.Count && m.Succeeded == 0
+		if m.Inconclusive > of.InconclusiveLimit || lacksTraffic {
 			unclear = why("were inconclusive", m.Inconclusive, of.InconclusiveLimit)
 		}
 		all = all && m.total() >= of.Count

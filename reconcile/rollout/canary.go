@@ -11,8 +11,8 @@ import (
 
 // A canary updates some slots first, as its [manifest.CanaryStep] list says. The other slots are
 // held on the stable spec, also when their tasks are recreated. Any failure of a new task before
-// the last step ends fails the rollout. Then the remaining slots are updated normally. Traffic is
-// split in proportion to the healthy tasks.
+// the last step ends fails the rollout. Then the remaining slots are updated normally. [Share]
+// splits the traffic.
 //
 // A blue-green rollout starts all new tasks beside the old ones, switches traffic at once, and
 // stops the old tasks later. [state.Service.Aside] lists the specs on standby.
@@ -58,7 +58,7 @@ func Hold(svc state.Service, target *manifest.Service, slots []Slot) {
 	for i := range slots {
 		slot := &slots[i]
 		// stateful updates start at the last slot, and scaling down removes canaries first
-		if target.Stateful || target.Autoscale != nil {
+		if target.Stateful || target.Autoscale != nil || target.AddsCanaryTask() {
 			slot = &slots[len(slots)-1-i]
 		}
 		if cur, _ := splitCurrent(slot.Tasks); slot.Extra || slot.Held != nil || cur != nil {
@@ -128,14 +128,32 @@ func Canary(svc state.Service, target *manifest.Service) bool {
 func canarySize(target *manifest.Service, stage, total int) int {
 	n := 0
 	for _, step := range Steps(target)[:stage+1] {
-		switch {
-		case step.Weight > 0:
-			n = (total*step.Weight + 99) / 100
-		case step.Replicas > 0:
-			n = min(step.Replicas, total)
+		if step.Weight > 0 || step.Replicas > 0 {
+			n = step.NewTasks(total)
 		}
 	}
 	return n
+}
+
+// Share returns the percentage of traffic for the canary, given the numbers of canary and stable
+// tasks that serve. If ok is false, all tasks get equal shares. Routes and virtual IPs both use it.
+func Share(svc *state.Service, target *manifest.Service, canary, stable int) (percent int, ok bool) {
+	hasBoth := canary > 0 && stable > 0
+	if !hasBoth || target.BlueGreen != nil || !Canary(*svc, target) {
+		return 0, false
+	}
+	for _, step := range target.Canary[:svc.Stage] {
+		if step.Weight > 0 || step.Replicas > 0 {
+			percent = step.Weight
+		}
+	}
+	switch step := target.Canary[svc.Stage]; {
+	case step.Replicas > 0:
+		return 0, false
+	case step.Weight > 0: // its tasks are still starting, so the share grows with them
+		percent = min(max(percent, 100*canary/(canary+stable)), step.Weight)
+	}
+	return percent, percent > 0
 }
 
 // isInStep reports whether a canary step is in progress. In-place updates have none.

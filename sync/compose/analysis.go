@@ -24,6 +24,9 @@ type metricExtension struct {
 	Prometheus string `yaml:"prometheus" doc:"URL of a Prometheus server."`
 	Query      string `yaml:"query" doc:"PromQL query that returns one number. {{tasks}} matches the addresses of the measured tasks."`
 
+	Traffic     string `yaml:"traffic" enum:"successRate p50 p90 p95 p99" doc:"Measure the requests on the service's routes: a ratio from 0 to 1, or a latency in seconds."`
+	MinRequests int    `yaml:"minRequests" min:"1" max:"100000000" doc:"Requests that a traffic measurement needs to be conclusive. Default 100."`
+
 	Success string `yaml:"success" doc:"Condition for success, such as < 0.05 or <= 1.2 * stable."`
 	Failure string `yaml:"failure" doc:"Condition for failure."`
 
@@ -83,6 +86,9 @@ func (r *metricReader) read(in *metricExtension) manifest.Metric {
 		m.Count = metricCount
 	}
 	var kinds []string
+	if r.traffic(in, &m); m.Traffic != "" {
+		kinds = append(kinds, m.Traffic)
+	}
 	for _, k := range []struct {
 		name string
 		set  bool
@@ -93,7 +99,7 @@ func (r *metricReader) read(in *metricExtension) manifest.Metric {
 	}
 	if len(kinds) != 1 {
 		r.refuse("", "an analysis entry needs exactly one of http (with port), tcp (with port), exec, "+
-			"or prometheus (with query)")
+			"traffic, or prometheus (with query)")
 		return m
 	}
 	if m.Name == "" {
@@ -144,7 +150,7 @@ func (r *metricReader) server(address, query string) {
 func (r *metricReader) thresholds(m *manifest.Metric) {
 	r.threshold("success", m.Success)
 	r.threshold("failure", m.Failure)
-	if m.Success == "" && m.Failure == "" && (m.Prometheus != "" || m.JSON != "") {
+	if m.Success == "" && m.Failure == "" && m.Prometheus+m.JSON+m.Traffic != "" {
 		r.refuse("", "%s has no threshold; set success: \"< 0.05\", failure: \"> 0.1\", or both", m.Name)
 	}
 	if m.Relative() && m.Prometheus != "" && !strings.Contains(m.Query, manifest.TasksWord) {

@@ -72,6 +72,7 @@ func (c *converter) stack() *manifest.Stack {
 			c.out.Services = append(c.out.Services, parts[name].service)
 		}
 	}
+	c.routes(parts)
 	c.rollouts(parts)
 	c.waves(parts)
 	if len(c.out.Services) == 0 {
@@ -322,7 +323,7 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	p := &part{compose: in}
 	name := in.Name
 	var x serviceExtension
-	c.extension(longSchedule(in.Extensions), &x, name, "services", name)
+	c.extension(longRoutes(longSchedule(in.Extensions)), &x, name, "services", name)
 	if x.Rollback == "stack" {
 		c.out.RollbackStack = true
 	}

@@ -52,6 +52,9 @@ type serviceExtension struct {
 	Stateful   statefulExtension `yaml:"stateful" doc:"Give each task a stable name and its own volumes, and start tasks in order. Also accepts true."`
 	Wave       int               `yaml:"wave" min:"-1000" max:"1000" doc:"Services in a lower wave must be healthy or completed first. Default 0."`
 
+	Route  *routeExtension   `yaml:"route" doc:"Serve the service over HTTPS on every node. Also accepts HOST[/PATH]."`
+	Routes []*routeExtension `yaml:"routes" doc:"Several routes."`
+
 	Disruption *disruptionExtension `yaml:"disruption" doc:"Availability to maintain during rollouts, drains and rebalancing."`
 	Drain      *drainExtension      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`
 	Autoscale  *autoscaleExtension  `yaml:"autoscale" doc:"Scale the service by metrics or by schedule."`
@@ -237,7 +240,7 @@ type canaryExtension struct {
 
 // canaryStep is one step: exactly one of its keys is written.
 type canaryStep struct {
-	Weight   int    `yaml:"setWeight" min:"1" max:"100" doc:"Percentage of tasks that run the new version."`
+	Weight   int    `yaml:"setWeight" min:"1" max:"100" doc:"Percentage of traffic for the new version. It gets that share of the tasks, rounded up."`
 	Replicas int    `yaml:"setReplicas" min:"1" max:"10000" doc:"Number of new tasks."`
 	Pause    string `yaml:"pause" doc:"Wait: a duration, or until promoted."`
 
@@ -423,7 +426,8 @@ func (c *converter) rollouts(parts map[string]*part) {
 		if c.usual != nil && parts[s.Name].extension.Rollout == nil {
 			c.usualRollout(s)
 		}
-		if len(s.Canary) > 0 && s.Mode == manifest.Replicated && s.Replicas == 1 && s.Autoscale == nil {
+		if len(s.Canary) > 0 && s.Mode == manifest.Replicated && s.Replicas == 1 && s.Autoscale == nil &&
+			!s.AddsCanaryTask() {
 			c.notice(s.Name, extensionKey+".rollout",
 				"with 1 replica the canary replaces the whole service; add replicas or use blueGreen")
 		}

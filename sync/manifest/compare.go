@@ -59,7 +59,7 @@ var inPlace = []string{
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn", "ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain", "rolloutDeadline",
 	"shareData", "keepUnhealthy", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod", "containers[].health.startInterval", "containers[].health.retries",
-	"containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy", "containers[].dependsOn",
+	"routes", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy", "containers[].dependsOn",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
 	"containers[].resources.generic",

@@ -181,8 +181,9 @@ type Service struct {
 
 	Networks []Attachment `json:"networks,omitempty"` // in order of priority, then name: the first gives the default route
 	// NetworkMode is "" (own namespace, Networks), "host", or "none".
-	NetworkMode string `json:"networkMode,omitempty"`
-	Ports       Ports  `json:"ports,omitempty"`
+	NetworkMode string  `json:"networkMode,omitempty"`
+	Ports       Ports   `json:"ports,omitempty"`
+	Routes      []Route `json:"routes,omitempty"` // x-gitops: route and routes
 
 	Hostname   string            `json:"hostname,omitempty"`
 	Domainname string            `json:"domainname,omitempty"`
@@ -643,6 +644,10 @@ type Metric struct {
 
 	Prometheus string `json:"prometheus,omitempty"` // base URL of a Prometheus server
 	Query      string `json:"query,omitempty"`      // PromQL; [TasksWord] in it stands for the tasks that are measured
+
+	// Traffic is measured on the service's routes, instead of the sources above: see [TrafficSuccessRate].
+	Traffic     string `json:"traffic,omitempty"`
+	MinRequests int    `json:"minRequests,omitzero"` // a smaller sample is inconclusive
 
 	// Success and Failure judge the value. One alone says the other, too; a value that neither is about is inconclusive. Both are empty only without Prometheus.
 	Success Threshold `json:"success,omitempty"`

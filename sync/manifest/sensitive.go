@@ -13,7 +13,9 @@ import (
 // This file masks values by their origin; mask.go masks them by name and shape.
 
 // freeText lists the JSON fields of a service that hold arbitrary strings.
-var freeText = []string{"env", "labels", "command", "entrypoint", "test", "exec", "http", "prometheus", "query"}
+var freeText = []string{
+	"env", "labels", "headers", "command", "entrypoint", "test", "exec", "http", "prometheus", "query",
+}
 
 // textField is one string in the JSON form of a service.
 type textField struct {

@@ -343,7 +343,7 @@ func (s *Stack) Obstacles(service *Service) []Obstacle {
 	if service.Job() {
 		return []Obstacle{{Why: "a job has no old tasks that keep running during a rollout", Out: "remove rollout"}}
 	}
-	var out []Obstacle
+	out := service.trafficObstacles()
 	if service.NetworkMode == "host" {
 		out = append(out, Obstacle{Why: "with network_mode: host, old and new tasks would conflict over host ports",
 			Out: "remove rollout, and use update_config"})
@@ -382,13 +382,16 @@ func (s *Service) incomparable() int {
 	if s.Mode == Global {
 		total = 1e6 // nodes are not known here: it takes all of them to leave no stable task
 	}
+	if s.AddsCanaryTask() {
+		total++
+	}
 	if total == 0 || s.Partition > 0 { // that keeps some
 		return 0
 	}
 	fresh := 0
 	for i, c := range s.Canary {
 		if c.Weight > 0 || c.Replicas > 0 {
-			fresh = c.tasks(total)
+			fresh = c.NewTasks(total)
 		}
 		if fresh >= total && slices.ContainsFunc(c.Analysis, func(m Metric) bool { return m.Relative() }) {
 			return i + 1

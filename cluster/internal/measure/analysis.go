@@ -80,6 +80,9 @@ func (c *controller) evaluateMetric(ctx context.Context, view *state.View, m mea
 	metric := &rollout.Steps(&spec.Value.Service)[m.stage].Analysis[m.metric]
 	ctx, cancel := context.WithTimeout(ctx, metric.Timeout.Std())
 	defer cancel()
+	if metric.Traffic != "" {
+		return c.evaluateTraffic(ctx, view, m)
+	}
 	value, bad, err := c.meanOfSpec(ctx, view, m, metric, m.target)
 	var stable float64
 	if err == nil && bad == "" && metric.Relative() {

@@ -40,6 +40,8 @@ type Meter struct {
 	control.State
 	cfg   Config
 	usage usage
+
+	traffic TrafficEvaluator
 }
 
 // New returns the meter of a node.

@@ -83,8 +83,14 @@ func ServiceUsing(v *state.View, secret string) string {
 	return ""
 }
 
+// ProxyPrefix begins the names of the secrets that the ingress proxy needs on every unrestricted node.
+const ProxyPrefix = ".ingress/proxy/"
+
 // IsAlwaysRecipient reports whether a node may open a secret regardless of its tasks.
 func IsAlwaysRecipient(name string, n state.Node) bool {
+	if strings.HasPrefix(name, ProxyPrefix) {
+		return !n.Restricted
+	}
 	isSharedLogin := strings.HasPrefix(name, api.LoginPrefix) && !n.Restricted
 	return n.Role != state.RoleWorker || name == GossipKeys || isSharedLogin
 }

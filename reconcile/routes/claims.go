@@ -1,0 +1,182 @@
+package routes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reasons for which a stack's routes or ports are rejected.
+const (
+	ReasonConflict = "route.conflict"
+	ReasonPort     = "route.port"
+)
+
+// claim is a stack's use of a route or a host port.
+type claim struct {
+	stack, source string
+	route         *manifest.Route // nil for a published port
+}
+
+// Claims records which stacks use which hosts, paths and ingress ports.
+type Claims struct {
+	settings  IngressSettings
+	hosts     map[string][]claim
+	routed    map[uint16]string // a stack whose routes need the port
+	published map[uint16]string // a stack that publishes the port
+}
+
+// Successor returns the rendering that is about to replace a deployed stack, an empty stack if it
+// is being removed, or nil if it stays as it is.
+type Successor func(*state.Stack) *manifest.Stack
+
+// NewClaims collects what the stacks run, are about to run or may roll back to. A stack with a
+// successor keeps only what the successor uses too, so that one commit can move a route.
+func NewClaims(v *state.View, successor Successor) *Claims {
+	c := newClaims(SettingsOf(v).Value)
+	for name := range v.Stacks.All() {
+		stack := &v.Stacks.Ref(name).Value
+		var kept *Claims
+		if next := successor(stack); next != nil {
+			kept = newClaims(c.settings)
+			kept.Add(stack.Source, next)
+		}
+		for _, hash := range specsInUse(v, stack) {
+			c.add(claim{stack: name, source: stack.Source}, specOf(v, hash), kept)
+		}
+	}
+	return c
+}
+
+func newClaims(settings IngressSettings) *Claims {
+	return &Claims{settings, map[string][]claim{}, map[uint16]string{}, map[uint16]string{}}
+}
+
+func specsInUse(v *state.View, stack *state.Stack) (hashes []string) {
+	for _, e := range v.Services.Below(stack.Name + "/") {
+		hashes = append(hashes, e.Value.Target, e.Value.Stable)
+	}
+	addRelease := func(hash string) {
+		release, _ := v.Releases.Get(hash)
+		for _, name := range release.Value.Names() {
+			hashes = append(hashes, release.Value.Services[name])
+		}
+	}
+	if stack.Applied != nil {
+		addRelease(stack.Applied.Release)
+	}
+	if stack.Wanted.Decision == state.DecisionAccepted {
+		addRelease(stack.Wanted.Release)
+	}
+	slices.Sort(hashes)
+	return slices.Compact(hashes)
+}
+
+// Add records the claims of an accepted stack.
+func (c *Claims) Add(source string, stack *manifest.Stack) {
+	for i := range stack.Services {
+		c.add(claim{stack: stack.Name, source: source}, &stack.Services[i], nil)
+	}
+}
+
+// add records the claims of a service. If kept is not nil, it skips those that kept lacks.
+func (c *Claims) add(owner claim, s *manifest.Service, kept *Claims) {
+	for _, p := range s.Ports {
+		if p.Proto() == "tcp" && (kept == nil || kept.published[p.Published] != "") {
+			c.published[p.Published] = owner.stack
+		}
+	}
+	for i := range s.Routes {
+		if owner.route = &s.Routes[i]; kept != nil {
+			owner.route = kept.held(owner.stack, owner.route)
+		}
+		if r := owner.route; r != nil && !r.Internal {
+			c.hosts[r.Host] = append(c.hosts[r.Host], owner)
+			for _, port := range c.settings.Ports(r) {
+				c.routed[port] = owner.stack
+			}
+		}
+	}
+}
+
+// held returns the stack's route with the same host and path, or nil.
+func (c *Claims) held(stack string, r *manifest.Route) *manifest.Route {
+	for _, other := range c.hosts[r.Host] {
+		if other.stack == stack && other.route.Path == r.Path {
+			return other.route
+		}
+	}
+	return nil
+}
+
+// Publisher returns a stack that publishes a TCP port, or "".
+func (c *Claims) Publisher(port uint16) string { return c.published[port] }
+
+// Check returns the first conflict between a stack and the claims, or nil.
+func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
+	const portFix = "remove one of them, or move the ingress with `gitopsctl ingress set`"
+	own := newClaims(c.settings)
+	own.Add(source, stack)
+	reject := func(id, field, format string, args ...any) *state.Reason {
+		return &state.Reason{ID: id, Message: Locate(stack.Origin(field), fmt.Sprintf(format, args...))}
+	}
+	for i := range stack.Services {
+		s := &stack.Services[i]
+		for k := range s.Routes {
+			r, field := &s.Routes[k], manifest.RouteField(s.Name, k)
+			if conflict := c.conflict(claim{stack.Name, source, r}); conflict != "" {
+				return reject(ReasonConflict, field, "route %s %s", r.URL(s.Name), conflict)
+			}
+			for _, port := range c.settings.Ports(r) {
+				if by := cmp.Or(c.published[port], own.published[port]); by != "" {
+					return reject(ReasonPort, field, "route %s needs port %d, which stack %s publishes; %s",
+						r.URL(s.Name), port, by, portFix)
+				}
+			}
+		}
+		for _, p := range s.Ports {
+			if by := c.routed[p.Published]; by != "" && p.Proto() == "tcp" {
+				return reject(ReasonPort, s.Name+".ports", "port %d serves the routes of stack %s; %s",
+					p.Published, by, portFix)
+			}
+		}
+	}
+	return nil
+}
+
+// conflict describes why a route cannot be claimed, or returns "". Stacks of one source may divide
+// a host among themselves. Another source may not take any request that a route already matches.
+func (c *Claims) conflict(next claim) string {
+	r := next.route
+	isHeld := c.held(next.stack, r) != nil
+	_, domain, _ := strings.Cut(r.Host, ".")
+	for _, others := range [][]claim{c.hosts[r.Host], c.hosts["*."+domain]} {
+		for _, other := range others {
+			if other.stack == next.stack {
+				continue
+			}
+			sameHost, sameSource := other.route.Host == r.Host, other.source == next.source
+			isEqual := sameHost && other.route.Path == r.Path
+			isCovered := !sameSource && strings.HasPrefix(r.Path+"/", other.route.Path+"/")
+			switch {
+			case !isHeld && (isEqual || isCovered):
+				return fmt.Sprintf("would take requests from stack %s; use another host or path", other.stack)
+			case sameHost && other.route.TLS != r.TLS:
+				return fmt.Sprintf("has other TLS settings than stack %s on that host; make them equal", other.stack)
+			}
+		}
+	}
+	return ""
+}
+
+// Locate prefixes a message with a position, if that is known.
+func Locate(pos manifest.Pos, message string) string {
+	if pos.File == "" {
+		return message
+	}
+	return fmt.Sprintf("%s:%d: %s", pos.File, pos.Line, message)
+}

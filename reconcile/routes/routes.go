@@ -1,0 +1,161 @@
+// Package routes derives the HTTP routes of a cluster from its state: which route serves a host and
+// path, which tasks it leads to, and whether a stack may claim it. The package is pure.
+package routes
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Index tracks the services that have routes, without scanning all services for each log entry.
+// The zero value is ready to use.
+type Index struct {
+	seen   uint64
+	routed map[string]bool
+}
+
+// Services returns the sorted keys of the services that have routes.
+func (x *Index) Services(v *state.View) []string {
+	changed, complete := v.Since(x.seen, "services")
+	if x.routed == nil || !complete {
+		x.routed, changed = map[string]bool{}, nil
+		for key := range v.Services.All() {
+			changed = append(changed, key)
+		}
+	}
+	x.seen = v.Index
+	for _, key := range changed {
+		delete(x.routed, key)
+		if e := v.Services.Ref(key); e != nil && len(specOf(v, e.Value.Target).Routes) > 0 {
+			x.routed[key] = true
+		}
+	}
+	return state.Keys(x.routed)
+}
+
+func specOf(v *state.View, hash string) *manifest.Service {
+	if e := v.Specs.Ref(hash); e != nil {
+		return &e.Value.Service
+	}
+	return &manifest.Service{}
+}
+
+// Route is a route of a deployed service. It points into the view and must not be modified.
+type Route struct {
+	*manifest.Route
+	Stack   string
+	Service *endpoints.Service
+	// ShadowedBy is the key of the service that receives the route's requests instead, or empty.
+	ShadowedBy string
+}
+
+// Address returns the URL of the route.
+func (r Route) Address() string { return r.URL(r.Service.Manifest.Name) }
+
+// List returns the routes of the services. Two services can have the same route while it moves
+// between them, or after a manual rollback. All but one are then shadowed.
+func List(v *state.View, o endpoints.Observer, keys []string) []Route {
+	services, ranks := make([]endpoints.Service, len(keys)), map[string]int{}
+	for i, key := range keys {
+		services[i] = endpoints.Find(v, o, key)
+		ranks[key] = rank(v, &services[i])
+	}
+	slices.SortStableFunc(services, func(a, b endpoints.Service) int { return cmp.Compare(ranks[a.Key], ranks[b.Key]) })
+	var out []Route
+	owners := map[string]string{}
+	for i := range services {
+		s := &services[i]
+		stack, _, _ := strings.Cut(s.Key, "/")
+		for k := range s.Manifest.Routes {
+			r := &s.Manifest.Routes[k]
+			match := r.Match(s.Key)
+			out = append(out, Route{Route: r, Stack: stack, Service: s, ShadowedBy: owners[match]})
+			owners[match] = cmp.Or(owners[match], s.Key)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b Route) int { return cmp.Compare(a.Service.Key, b.Service.Key) })
+	return out
+}
+
+// rank orders services that have the same route. The lowest serves it.
+func rank(v *state.View, s *endpoints.Service) int {
+	const current, leaving, unready, pinned = 0, 1, 2, 3
+	name, _, _ := strings.Cut(s.Key, "/")
+	stack := v.Stacks.Ref(name)
+	switch {
+	case stack == nil || stack.Value.Pinned != nil:
+		return pinned
+	case len(endpoints.Ready(s.Tasks)) == 0:
+		return unready
+	case stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil:
+		return leaving
+	}
+	if release, _ := v.Releases.Get(stack.Value.Applied.Release); release.Value.Services[s.Manifest.Name] != s.Target {
+		return leaving
+	}
+	return current
+}
+
+// On returns the route as a task's own spec defines it, so that an update can change the port.
+func (r Route) On(t endpoints.Task) *manifest.Route {
+	if t.Manifest == r.Service.Manifest || r.Internal {
+		return r.Route
+	}
+	for i := range t.Manifest.Routes {
+		own := &t.Manifest.Routes[i]
+		samePlace := own.Host == r.Host && own.Path == r.Path
+		if samePlace && own.Port != 0 && own.Match("") == r.Match("") {
+			return own
+		}
+	}
+	return r.Route
+}
+
+// AuthService returns the service for forward authentication. ok is false if the route has none,
+// or if it is in another stack and shares no network with the route's service.
+func (r Route) AuthService(v *state.View, o endpoints.Observer) (s endpoints.Service, ok bool) {
+	if r.ForwardAuth == nil {
+		return s, false
+	}
+	key := r.ForwardAuth.Service
+	if !strings.Contains(key, "/") {
+		key = state.ServiceKey(r.Stack, key)
+	}
+	if s = endpoints.Find(v, o, key); s.Manifest == nil {
+		return s, false
+	}
+	for _, own := range r.Service.Manifest.Networks {
+		if slices.ContainsFunc(s.Manifest.Networks, func(a manifest.Attachment) bool { return a.Network == own.Network }) {
+			return s, true
+		}
+	}
+	return s, strings.HasPrefix(key, r.Stack+"/")
+}
+
+// TaskAddr returns the address at which the proxy on a node reaches a task, or the zero Addr.
+func TaskAddr(v *state.View, t endpoints.Task, from string) (addr netip.Addr) {
+	if t.Manifest.NetworkMode == "host" {
+		if t.Node == from {
+			return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+		}
+		node, _ := v.Nodes.Get(t.Node)
+		addr, _ = netip.ParseAddr(node.Value.Addr)
+		return addr
+	}
+	for _, at := range t.Manifest.Networks {
+		n := v.Networks.Ref(at.Network)
+		if n == nil || !t.Addr(at.Network).IsValid() {
+			continue
+		}
+		if addr = t.Addr(at.Network); !n.Value.Internal { // replies follow the default route
+			break
+		}
+	}
+	return addr
+}

@@ -1,0 +1,223 @@
+package manifest
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Route sends HTTP requests to a service through the ingress proxy (x-gitops: route).
+type Route struct {
+	// Host is a lowercase name. A leading "*." matches one label. It is empty for an internal route.
+	Host string `json:"host,omitempty"`
+	// Internal routes handle the requests that other tasks send to Port of the service's virtual IP.
+	Internal bool              `json:"internal,omitzero"`
+	Path     string            `json:"path,omitempty"`    // prefix of whole segments, without a final slash
+	Headers  map[string]string `json:"headers,omitempty"` // required values by canonical name
+	Port     uint16            `json:"port,omitzero"`
+	H2C      bool              `json:"h2c,omitzero"` // the tasks speak HTTP/2 without TLS
+	TLS      RouteTLS          `json:"tls,omitzero"`
+
+	Redirect    Redirect     `json:"redirect,omitzero"`
+	StripPrefix bool         `json:"stripPrefix,omitzero"`
+	BasicAuth   string       `json:"basicAuth,omitempty"` // Secret.Name of an htpasswd file
+	ForwardAuth *ForwardAuth `json:"forwardAuth,omitempty"`
+	AllowFrom   []string     `json:"allowFrom,omitempty"` // CIDRs
+	RateLimit   RateLimit    `json:"rateLimit,omitzero"`
+	AccessLog   bool         `json:"accessLog,omitzero"`
+
+	Timeout Duration    `json:"timeout,omitzero"` // until the response header, over all attempts
+	Retry   *Retry      `json:"retry,omitempty"`  // nil means DefaultRetry
+	Limits  RouteLimits `json:"limits,omitzero"`
+	Outlier *Outlier    `json:"outlier,omitempty"` // nil means DefaultOutlier
+	// CanaryHeader and CanaryCookie select the canary with the value always, or stable with never.
+	CanaryHeader string `json:"canaryHeader,omitempty"`
+	CanaryCookie string `json:"canaryCookie,omitempty"`
+	Sticky       bool   `json:"sticky,omitzero"`
+}
+
+// Values of RouteTLS.Mode.
+const (
+	TLSAuto     = "" // ACME, or the internal CA for a name that no public CA accepts
+	TLSInternal = "internal"
+	TLSCustom   = "custom"
+	TLSOff      = "off"
+)
+
+// RouteTLS says where the certificate of a host comes from.
+type RouteTLS struct {
+	Mode        string `json:"mode,omitempty"`
+	Challenge   string `json:"challenge,omitempty"`   // ACME challenge type; empty selects one
+	Certificate string `json:"certificate,omitempty"` // Secret.Name, with TLSCustom
+	Key         string `json:"key,omitempty"`         // Secret.Name, with TLSCustom
+}
+
+// Redirect answers requests without contacting the service.
+type Redirect struct {
+	To     string `json:"to"`
+	Status int    `json:"status"`
+}
+
+// ForwardAuth has another service approve each request.
+type ForwardAuth struct {
+	Service     string   `json:"service"` // NAME in the same stack, or STACK/NAME
+	Port        uint16   `json:"port"`
+	Path        string   `json:"path"`
+	CopyHeaders []string `json:"copyHeaders,omitempty"`
+}
+
+// RateLimit is a token bucket for each client address on each node.
+type RateLimit struct {
+	Requests int      `json:"requests"`
+	Per      Duration `json:"per"`
+	Burst    int      `json:"burst"`
+}
+
+// Retry says when a failed request is sent again.
+type Retry struct {
+	Attempts      int      `json:"attempts"` // retries after the first try
+	PerTryTimeout Duration `json:"perTryTimeout,omitzero"`
+	Budget        int      `json:"budget"` // retries as a percentage of requests
+	AllMethods    bool     `json:"allMethods,omitzero"`
+}
+
+// DefaultRetry returns the policy of a route that sets none.
+func DefaultRetry() Retry { return Retry{Attempts: 2, Budget: 20} }
+
+// RouteLimits bound the load that one node puts on a route's tasks.
+type RouteLimits struct {
+	Connections int `json:"connections"`
+	Pending     int `json:"pending"`
+}
+
+// Outlier takes a failing task out of rotation for a while.
+type Outlier struct {
+	Errors     int      `json:"errors"` // consecutive; 0 disables ejection
+	Duration   Duration `json:"duration"`
+	MaxPercent int      `json:"maxPercent"`
+}
+
+// DefaultOutlier returns the policy of a route that sets none.
+func DefaultOutlier() Outlier { return Outlier{Errors: 5, Duration: 30e9, MaxPercent: 50} }
+
+// TrafficSuccessRate is the Metric.Traffic for the share of requests without a server error.
+// The other values are latency percentiles such as p99.
+const TrafficSuccessRate = "successRate"
+
+// URL returns the address of a route of the named service.
+func (r *Route) URL(service string) string {
+	switch {
+	case r.Internal:
+		return "http://" + service + ":" + strconv.Itoa(int(r.Port)) + r.Path
+	case r.TLS.Mode == TLSOff:
+		return "http://" + r.Host + r.Path
+	}
+	return "https://" + r.Host + r.Path
+}
+
+// Match identifies the requests that a route of the named service matches.
+func (r *Route) Match(service string) string {
+	key := r.Host + r.Path
+	if r.Internal {
+		key = r.URL(service)
+	}
+	if len(r.Headers) > 0 {
+		key += " " + Hash(r.Headers)[:12]
+	}
+	return key
+}
+
+// RouteField returns the field path of a route for [Stack.Origin].
+func RouteField(service string, index int) string {
+	return service + ".routes[" + strconv.Itoa(index) + "]"
+}
+
+// URLs returns the sorted addresses of the stack's public routes.
+func (s *Stack) URLs() []string {
+	urls := map[string]bool{}
+	for i := range s.Services {
+		for _, r := range s.Services[i].Routes {
+			if !r.Internal {
+				urls[r.URL("")] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(urls))
+}
+
+// MoveRoutes gives the public routes of a preview stack host names below domain, or removes them
+// if domain is empty. It copies the services first.
+func (s *Stack) MoveRoutes(domain string) {
+	labels := s.previewLabels()
+	s.Services = slices.Clone(s.Services)
+	for i := range s.Services {
+		var moved []Route
+		for _, r := range s.Services[i].Routes {
+			if r.TLS.Mode == TLSCustom { // the certificate is for the original host
+				r.TLS = RouteTLS{}
+			}
+			if !r.Internal {
+				r.Host = labels[r.Host] + "." + strings.ToLower(domain)
+			}
+			if r.Internal || domain != "" {
+				moved = append(moved, r)
+			}
+		}
+		s.Services[i].Routes = moved
+	}
+}
+
+// previewLabels maps each host of the stack to a distinct DNS label.
+func (s *Stack) previewLabels() map[string]string {
+	const maxLabel, hashLength = 63, 8
+	labels, taken := map[string]string{}, map[string]bool{}
+	for i := range s.Services {
+		for _, r := range s.Services[i].Routes {
+			labels[r.Host] = ""
+		}
+	}
+	delete(labels, "")
+	for _, host := range slices.Sorted(maps.Keys(labels)) {
+		label := strings.ReplaceAll(s.Name, "_", "-")
+		if len(labels) > 1 {
+			first, _, _ := strings.Cut(host, ".")
+			label = cmp.Or(strings.Trim(first, "*"), "any") + "-" + label
+		}
+		if len(label) > maxLabel || taken[label] {
+			label = label[:min(len(label), maxLabel-hashLength-1)] + "-" + Hash(host + " " + s.Name)[:hashLength]
+		}
+		labels[host], taken[label] = label, true
+	}
+	return labels
+}
+
+// AddsCanaryTask reports whether a canary runs beside the service's only task instead of replacing it.
+func (s *Service) AddsCanaryTask() bool {
+	hasOneTask := s.Mode == Replicated && s.Replicas == 1 && s.Autoscale == nil
+	return hasOneTask && len(s.Routes) > 0 && len(s.Canary) > 0 && !s.Single()
+}
+
+// NewTasks returns how many of total tasks run the new version after a setWeight or setReplicas
+// step. A weight below 100 leaves a stable task for the remaining traffic.
+func (c CanaryStep) NewTasks(total int) int {
+	if c.Weight > 0 && c.Weight < 100 && total > 1 {
+		return min(c.tasks(total), total-1)
+	}
+	return c.tasks(total)
+}
+
+// trafficObstacles reports an analysis of traffic that the new tasks would never receive.
+func (s *Service) trafficObstacles() []Obstacle {
+	isTraffic := func(m Metric) bool { return m.Traffic != "" }
+	if s.BlueGreen != nil && slices.ContainsFunc(s.BlueGreen.Analysis, isTraffic) {
+		return []Obstacle{{Why: "blueGreen tasks receive no traffic to analyze", Out: "use a canary or an http check"}}
+	}
+	for i, step := range s.Canary {
+		if len(s.Routes) == 0 && slices.ContainsFunc(step.Analysis, isTraffic) {
+			return []Obstacle{{"traffic is measured only on routes", "add a route, which may be internal", i + 1}}
+		}
+	}
+	return nil
+}
