@@ -1,0 +1,104 @@
+package api
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Stored variables and SOPS keys. The scope is in the payload, because values are best set before
+// their source or stack exists. An empty source means that of the stack, or else the only one.
+var (
+	// SetVariables adds variables to a scope, or replaces them, atomically.
+	SetVariables = newAction("var.set", RoleAdmin, clusterScope, validateVariables)
+	// RemoveVariables removes variables from a scope.
+	RemoveVariables = newAction("var.remove", RoleAdmin, clusterScope, validateVariableRemoval)
+	// ListValues lists stored variables and SOPS recipients. It returns no sealed value.
+	ListValues = newEndpoint[ValuesQuery, ValuesInfo]("GET /v1/values", RoleViewer, clusterScope,
+		"List stored variables and SOPS recipients")
+
+	// CreateSOPSKey generates an age key unless the cluster has one.
+	CreateSOPSKey = newAction[struct{}]("sops.create", RoleAdmin, clusterScope, nil)
+	// ImportSOPSKeys adds the keys of an age identity file.
+	ImportSOPSKeys = newAction[SOPSKeys]("sops.import", RoleAdmin, clusterScope, nil)
+	// RemoveSOPSKey deletes the key of a recipient.
+	RemoveSOPSKey = newAction[SOPSRecipient]("sops.remove", RoleAdmin, clusterScope, nil)
+)
+
+// VariableRemoval selects the variables to remove.
+type VariableRemoval struct {
+	manifest.VariableScope
+	Names []string `json:"names,omitempty"`
+	All   bool     `json:"all,omitzero"`
+}
+
+// ValuesQuery selects one source, or all if it is empty.
+type ValuesQuery struct {
+	Source string `json:"source"`
+}
+
+// ValuesInfo is what a client needs to render a source as the daemon does.
+type ValuesInfo struct {
+	Sets       []manifest.VariableSet   `json:"sets"`
+	Recipients []string                 `json:"recipients"`
+	Deployed   []manifest.DeployedStack `json:"deployed,omitempty"` // only for one source
+}
+
+// SOPSKeys is the text of an age identity file.
+type SOPSKeys struct {
+	Identities string `json:"identities"`
+}
+
+// SOPSRecipient is the public half of an age key.
+type SOPSRecipient struct {
+	Recipient string `json:"recipient"`
+}
+
+const (
+	maxVariableName = 200
+	maxVariableFile = 1024
+)
+
+var (
+	variableName  = regexp.MustCompile(`^[\pL\pN_.\[\]-]+$`)
+	variableOwner = regexp.MustCompile(`^([A-Za-z0-9][\w.-]*)?$`)
+)
+
+func validateVariableScope(s manifest.VariableScope) error {
+	for _, name := range []string{s.Source, s.Stack} {
+		if len(name) > maxVariableName || !variableOwner.MatchString(name) {
+			return Invalidf("invalid source or stack name %q; use letters, digits, - and _", clip(name, 100))
+		}
+	}
+	if len(s.File) > maxVariableFile || strings.ContainsFunc(s.File, unicode.IsControl) {
+		return Invalidf("invalid env_file path; use at most %d printable characters", maxVariableFile)
+	}
+	return nil
+}
+
+func validateVariables(_ Operation, set manifest.VariableSet) error {
+	for i, v := range set.Variables {
+		if len(v.Name) > maxVariableName || !variableName.MatchString(v.Name) { // not quoted: it may be a value
+			return Invalidf("variable %d has an invalid name; use at most %d letters, digits, ., - and _",
+				i+1, maxVariableName)
+		}
+		// JSON encoders replace invalid UTF-8 with RuneError.
+		if strings.ContainsRune(v.Value, 0) || strings.ContainsRune(v.Value, utf8.RuneError) {
+			return Invalidf("variable %s is not UTF-8 text; store binary data with `gitopsctl secret set`", v.Name)
+		}
+		if strings.HasPrefix(v.Value, "ENC[AES256_GCM,") {
+			return Invalidf("variable %s is SOPS ciphertext; commit the encrypted file, or decrypt it first", v.Name)
+		}
+	}
+	return validateVariableScope(set.VariableScope)
+}
+
+func validateVariableRemoval(op Operation, r VariableRemoval) error {
+	if err := op.require(r.All != (len(r.Names) > 0), "either variable names or --all"); err != nil {
+		return err
+	}
+	return validateVariableScope(r.VariableScope)
+}

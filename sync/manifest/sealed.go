@@ -1,0 +1,144 @@
+package manifest
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file describes values that are kept outside Git. A spec holds a placeholder for each sealed
+// value. The values of one container travel as one secret, and its node substitutes them.
+
+// VariableScope identifies a set of stored variables.
+type VariableScope struct {
+	Source string `json:"source,omitempty"`
+	Stack  string `json:"stack,omitempty"` // empty for all stacks of the source
+	// File is the env_file that the set supplies, relative to the stack's directory, or without a
+	// stack to the source's path. Empty means .env, which is also used for interpolation.
+	File    string `json:"file,omitempty"`
+	Preview bool   `json:"preview,omitzero"` // for the previews of pull requests only
+}
+
+// Variable is a value that the cluster stores.
+type Variable struct {
+	Name string `json:"name"`
+	// Value is empty in a listing unless the variable is plain.
+	Value string `json:"value,omitempty"`
+	// Plain allows the value in fields that are stored and shown in clear text.
+	Plain bool `json:"plain,omitzero"`
+}
+
+// ProjectSettings are the variables that configure a Compose project itself.
+var ProjectSettings = []string{
+	"COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR", "COMPOSE_PROFILES", "COMPOSE_PROJECT_NAME", "DOCKER_DEFAULT_PLATFORM",
+}
+
+// Normalized marks the values as plain that cannot be sealed: project settings, and the empty
+// string, which ${NAME:-default} must recognize.
+func (v Variable) Normalized() Variable {
+	v.Plain = v.Plain || v.Value == "" || slices.Contains(ProjectSettings, v.Name)
+	return v
+}
+
+// VariableSet is the variables of one scope.
+type VariableSet struct {
+	VariableScope
+	Variables []Variable `json:"variables"`
+}
+
+// DeployedStack is what rendering must know to keep the identity of a running stack.
+type DeployedStack struct {
+	Name string `json:"name"`
+	Dir  string `json:"dir"`
+	// Ignores lists the [ProjectSettings] that the stack was deployed without.
+	Ignores []string `json:"ignores,omitempty"`
+}
+
+// Values is what a cluster contributes to the rendering of one source.
+type Values struct {
+	Sets     []VariableSet
+	AgeKeys  []string               // private keys for SOPS files
+	Deployed func() []DeployedStack // may be nil; safe for concurrent use
+}
+
+// String hides the values.
+func (Values) String() string { return stars }
+
+const (
+	// SealedPrefix starts the names of the secrets that rendering derives from sealed values.
+	SealedPrefix = ".values/"
+	// ValuesTarget is the target of the secret that maps a container's placeholders to their values,
+	// as a JSON object. It is not mounted.
+	ValuesTarget = "/sealed-variables"
+
+	placeholderStart = "[[sealed."
+)
+
+// HoldsValues reports whether the secret holds the values of the container's placeholders.
+func (u SecretUse) HoldsValues() bool {
+	return u.Target == ValuesTarget && strings.HasPrefix(u.Secret, SealedPrefix)
+}
+
+// HasSealedValues reports whether a container has placeholders that its node must substitute.
+func HasSealedValues(c Container) bool { return slices.ContainsFunc(c.Secrets, SecretUse.HoldsValues) }
+
+var (
+	placeholderPattern = regexp.MustCompile(`\[\[sealed\.\w*\.[0-9a-f]+\]\]`)
+	nonWord            = regexp.MustCompile(`\W`)
+)
+
+// Placeholder returns the text that stands for a sealed variable. It does not depend on the value.
+func Placeholder(origin, name string) string {
+	return placeholderStart + nonWord.ReplaceAllString(name, "_") + "." + Hash([]string{origin, name})[:12] + "]]"
+}
+
+// Placeholders returns the placeholders in a text, with repetitions.
+func Placeholders(text string) []string {
+	if !strings.Contains(text, placeholderStart) {
+		return nil
+	}
+	return placeholderPattern.FindAllString(text, -1)
+}
+
+// SealedValues maps placeholders to values.
+type SealedValues map[string]string
+
+// Reveal substitutes the known placeholders in a text. Substituted values are not scanned again.
+func (v SealedValues) Reveal(text string) string {
+	if len(v) == 0 {
+		return text
+	}
+	return placeholderPattern.ReplaceAllStringFunc(text, func(placeholder string) string {
+		if value, ok := v[placeholder]; ok {
+			return value
+		}
+		return placeholder
+	})
+}
+
+// MapSealable returns a copy of the container with f applied to each text that may hold placeholders.
+func (c Container) MapSealable(f func(string) string) Container {
+	mapList := func(list []string) []string {
+		list = slices.Clone(list)
+		for i := range list {
+			list[i] = f(list[i])
+		}
+		return list
+	}
+	c.Env = maps.Clone(c.Env)
+	for _, name := range slices.Sorted(maps.Keys(c.Env)) {
+		c.Env[name] = f(c.Env[name])
+	}
+	if c.Command != nil {
+		c.Command = new(mapList(*c.Command))
+	}
+	if c.Entrypoint != nil {
+		c.Entrypoint = new(mapList(*c.Entrypoint))
+	}
+	if c.Health != nil {
+		c.Health = new(*c.Health)
+		c.Health.Test = mapList(c.Health.Test)
+	}
+	return c
+}
