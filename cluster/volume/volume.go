@@ -27,6 +27,39 @@ const (
 	dataDir    = "data"
 )
 
+// WorkDir is the directory, next to volumes, that holds their staged and replaced data.
+const WorkDir = ".gitopsd"
+
+// Base returns the directory that contains [Dir] and that no container can replace.
+func Base(root, own string, vol state.Volume) string {
+	switch {
+	case vol.Kind == manifest.MountVolume:
+		return filepath.Join(root, volumesDir)
+	case vol.Kind == manifest.MountAnonymous:
+		return filepath.Join(root, "anonymous")
+	case own != "" && !vol.Own:
+		return filepath.Clean(own)
+	}
+	return filepath.Join(root, dataDir)
+}
+
+// MarkMade records that this node created the directory of a named volume, so that [Remove] deletes it.
+func MarkMade(root, name string) error {
+	if err := os.MkdirAll(filepath.Join(root, madeDir), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(root, madeDir, name), nil, 0o600)
+}
+
+// CheckUnmounted returns an error if a file system is mounted at or below a path without symbolic links.
+func CheckUnmounted(path string) error {
+	mounted, err := mountsBelow(path)
+	if len(mounted) > 0 {
+		return fmt.Errorf("a file system is mounted at %s; unmount it first", mounted[0])
+	}
+	return err
+}
+
 // Dir is where a volume is on its node, whose data root is given. Own is the data root of the volume's stack, "" where it has none. A volume whose driver options say
 // where it is has no directory of its own; it is for the caller to know it.
 func Dir(root, own string, vol state.Volume) string {
@@ -46,7 +79,7 @@ func Dir(root, own string, vol state.Volume) string {
 
 // ValidName says whether the name of a named volume is that of one directory: nothing that leads to another place.
 func ValidName(name string) bool {
-	return filepath.IsLocal(name) && filepath.Base(name) == name && name != "."
+	return filepath.IsLocal(name) && filepath.Base(name) == name && name != "." && name != WorkDir
 }
 
 // anonymousDir is where an anonymous volume is, below the data root: one directory for its stack, its slot and its target, whatever they are called.
@@ -66,13 +99,10 @@ func Make(root, name string) error {
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
-	if err == nil {
-		err = os.MkdirAll(filepath.Join(root, madeDir), 0o700)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(root, madeDir, name), nil, 0o600)
-	}
-	return err
+	return MarkMade(root, name)
 }
 
 // Remove removes a volume's directory. That it is not there is no error. kept says that it was not made by this node, so that it stays. An error says why nothing, or

@@ -1,0 +1,170 @@
+// Package filetree copies a file or directory tree on Linux with its owners, modes, modification
+// times, hard and symbolic links, special files, extended attributes and holes. It never follows a
+// symbolic link inside the tree.
+//
+// A [Sender] and a [Receiver] copy a tree over a stream in passes. Each pass transfers only what
+// changed since the previous one, so the tree may be in use during all but the last. The receiver
+// reads back what it wrote and compares it with the sender's checksums and metadata.
+package filetree
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// blockSize is the unit in which changed files are compared and transferred.
+const blockSize = 1 << 20
+
+// entry announces a file. Parents precede their children, and an empty path ends a pass. Unless it is
+// unchanged or a hard link, a regular file is followed by its blocks and then by an empty block.
+type entry struct {
+	Path      string // "." for the root
+	Meta      metadata
+	LinkTo    string // earlier path of the same inode
+	Unchanged bool
+	Patch     bool // the blocks refer to the copy from the previous pass
+}
+
+// block is a range of a file. Ranges between blocks are holes.
+type block struct {
+	Offset, Length int64
+	Sum            []byte
+	Data           []byte // empty if the previous pass sent the same
+}
+
+func checksum(data []byte) []byte {
+	sum := sha256.Sum256(data)
+	return sum[:]
+}
+
+type metadata struct {
+	Mode, UID, GID uint32
+	Size           int64 // of a regular file
+	Device         uint64
+	Modified       unix.Timespec
+	Target         string // of a symbolic link
+	Xattrs         map[string]string
+}
+
+func (m metadata) kind() uint32 { return m.Mode & unix.S_IFMT }
+
+// Copy copies src to dst, which must not exist, and flushes it to disk. Nothing may write to src
+// meanwhile. After an error, dst may hold a partial copy.
+func Copy(ctx context.Context, src, dst string) error {
+	if _, err := os.Lstat(dst); err == nil {
+		return &fs.PathError{Op: "copy to", Path: dst, Err: fs.ErrExist}
+	}
+	r, w := io.Pipe()
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		w.CloseWithError(new(Sender).Send(ctx, w, src, Pass{}))
+	}()
+	err := new(Receiver).Receive(r, dst)
+	r.CloseWithError(err)
+	<-sent
+	if err != nil {
+		return fmt.Errorf("copy %s to %s: %w", src, dst, err)
+	}
+	_, err = Flush(filepath.Dir(dst))
+	return err
+}
+
+// timestampSlack covers file systems that store whole seconds.
+const timestampSlack = 2 * time.Second
+
+// Flush writes the file system of a directory to disk, and returns a value for [Pass.Settled]. A write
+// through a memory mapping updates timestamps only if its page was clean, which tmpfs never ensures.
+func Flush(dir string) (settled time.Time, err error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return settled, err
+	}
+	defer f.Close()
+	var info unix.Statfs_t
+	if unix.Fstatfs(int(f.Fd()), &info) == nil && info.Type != unix.TMPFS_MAGIC {
+		settled = time.Now().Add(-timestampSlack)
+	}
+	return settled, os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
+}
+
+func readMetadata(path string, st *unix.Stat_t) (m metadata, err error) {
+	m = metadata{Mode: st.Mode, UID: st.Uid, GID: st.Gid, Modified: st.Mtim}
+	switch m.kind() {
+	case unix.S_IFREG:
+		m.Size = st.Size
+	case unix.S_IFBLK, unix.S_IFCHR:
+		m.Device = st.Rdev
+	case unix.S_IFLNK:
+		if m.Target, err = os.Readlink(path); err != nil {
+			return m, err
+		}
+	}
+	m.Xattrs, err = readXattrs(path)
+	return m, err
+}
+
+// maxXattr is the kernel's limit for a value and for the list of names.
+const maxXattr = 64 << 10
+
+// readXattrs returns nil if there are none. It omits the SELinux label, which belongs to the host.
+func readXattrs(path string) (map[string]string, error) {
+	if n, err := unix.Llistxattr(path, nil); (err == nil && n == 0) || errors.Is(err, unix.ENOTSUP) {
+		return nil, nil
+	}
+	buf := make([]byte, maxXattr)
+	n, err := unix.Llistxattr(path, buf)
+	if err != nil {
+		return nil, fmt.Errorf("list extended attributes: %w", err)
+	}
+	var attrs map[string]string
+	for name := range strings.SplitSeq(string(buf[:n]), "\x00") {
+		if name == "" || name == "security.selinux" {
+			continue
+		}
+		if n, err = unix.Lgetxattr(path, name, buf); err != nil {
+			return nil, fmt.Errorf("read extended attribute %s: %w", name, err)
+		}
+		if attrs == nil {
+			attrs = map[string]string{}
+		}
+		attrs[name] = string(buf[:n])
+	}
+	return attrs, nil
+}
+
+// writeMetadata changes the owner first, because that clears set-ID bits and capabilities.
+func writeMetadata(path string, m metadata) error {
+	if err := os.Lchown(path, int(m.UID), int(m.GID)); err != nil {
+		return err
+	}
+	old, err := readXattrs(path)
+	for name := range old {
+		if _, keep := m.Xattrs[name]; !keep {
+			err = errors.Join(err, unix.Lremovexattr(path, name))
+		}
+	}
+	for name, value := range m.Xattrs {
+		err = errors.Join(err, unix.Lsetxattr(path, name, []byte(value), 0))
+	}
+	if err != nil {
+		return fmt.Errorf("set extended attributes: %w", err)
+	}
+	if m.kind() != unix.S_IFLNK {
+		if err := unix.Chmod(path, m.Mode&^unix.S_IFMT); err != nil {
+			return fmt.Errorf("set mode: %w", err)
+		}
+	}
+	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, m.Modified}
+	return os.NewSyscallError("utimensat", unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW))
+}
