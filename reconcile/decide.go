@@ -160,6 +160,8 @@ type stackRun struct {
 	// a successor.
 	outgoingCache []evictionCandidate
 	handedOver    map[string]bool
+
+	awaitsSnapshot bool // no update may start; see isSnapshotAwaited
 }
 
 // prepare loads the applied release and orders its services.
@@ -172,6 +174,7 @@ func (s *stackRun) prepare() {
 		return // the release arrives in a later entry
 	}
 	s.release = *rel
+	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && isSnapshotAwaited(s.v, &s.next)
 	s.names = rel.Names()
 	s.services = map[string]*state.Service{}
 	s.order, s.rank = s.orderServices(rel, s.names)

@@ -58,6 +58,9 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	if svc.Halted != nil {
 		return *svc.Halted
 	}
+	if s.awaitsSnapshot {
+		return snapshotAwaited
+	}
 	stalled := s.policyDenial()
 	for _, dep := range target.DependsOn {
 		up := s.plannedService(dep.Service)

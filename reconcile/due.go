@@ -53,6 +53,10 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	stacks, _ := v.Since(decided, "stacks") // a stack that returns to Git no longer blocks its data
+	for _, name := range stacksWithChangedHolds(v, decided) {
+		set[name] = true
+		stacks = append(stacks, name)
+	}
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
 		for _, stack := range ix.serviceIndex().watch {
 			set[stack.name] = true

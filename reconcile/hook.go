@@ -25,6 +25,8 @@ const (
 func (s *stackRun) turnOf(name string) turn {
 	h := s.release.Stack.Hooks
 	switch {
+	case s.awaitsSnapshot:
+		return turnWaits
 	case h == nil || s.dry != nil:
 		return turnNow
 	case name == h.OnFailure:

@@ -64,9 +64,11 @@ func (s *serviceRun) decideService() {
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(svc.Ports, target)
 	s.vips.assign(s.v, s.key, &svc, target)
-	if target.Schedule != nil {
+	switch {
+	case s.applyHolds(&svc, target, &item):
+	case target.Schedule != nil:
 		item = append(item, s.decideSchedule(&svc, target)...)
-	} else {
+	default:
 		item = s.decideTasks(&svc, target, item)
 	}
 	s.services[s.service] = &svc
@@ -81,7 +83,7 @@ func (s *serviceRun) decideService() {
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if
 // the service does not run yet and may not start.
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
-	held := s.policyDenial().ID != "" || s.turnOf(s.service) != turnNow
+	held := s.policyDenial().ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
 	returning := svc.Removing || (known && wasHandedOver(svc))
 	if svc.Along && s.rollbackTrigger(want) == "" {
 		rollout.Retry(svc)

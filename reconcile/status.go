@@ -141,6 +141,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	for _, svc := range rel.Names() {
 		one := serviceStatus(v, s, svc, rel.Services[svc])
+		addHoldStatus(v, &one)
 		if h := rel.Stack.Hooks; h != nil && svc == h.OnFailure && !hasRolloutFailed(&s) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
@@ -160,6 +161,9 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 			reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
 	}
 	var own []state.Reason
+	if rel.Stack.HasBackups && isSnapshotAwaited(v, &s) {
+		own = append(own, snapshotAwaited)
+	}
 	unwell := 0 // reasons of unhealthy services come first
 	for _, svc := range st.Services {
 		said := func(r state.Reason) bool {

@@ -130,7 +130,7 @@ func (s *serviceRun) createForSlot(svc *state.Service, target *manifest.Service,
 // createTask places a new task and creates it. It returns nothing if the task has to wait.
 func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m rollout.Move) state.Item {
 	s.declarations = s.stackOf(s.service, svc.Target) // a held slot uses another release
-	if why := s.pendingVolumeRemoval(target, m.Slot); why != "" {
+	if why := cmp.Or(s.pendingVolumeRemoval(target, m.Slot), s.lockedVolume(target, m.Slot)); why != "" {
 		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
 		return nil
 	}
@@ -195,6 +195,7 @@ func (s *serviceRun) placeInSlot(
 	held := s.slotOccupants(s.key, m.Slot)
 	bound := cmp.Or(ask.Node, ask.Home)
 	ask.Stays = slices.ContainsFunc(held, func(h schedule.Held) bool { return h.Node == bound && !h.Leaving })
+	ask.Stays = ask.Stays || svc.Hold == state.HoldResuming
 	for _, h := range held {
 		if m.Ready || s.isNodeAbsent(h.Node) {
 			ask.Instead = append(ask.Instead, h)

@@ -156,6 +156,7 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			continue
 		case goes && isPrunable(rel, e.Value) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
+			item = append(item, s.requestFinalSnapshot(key, next, service, rel)...)
 			s.addStep(Step{
 				Action:  ActRemove,
 				Cause:   CausePrune,

@@ -57,6 +57,9 @@ func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view 
 		if e.Value.Removing == nil || w.volumes.going[key] || now.Before(w.volumes.again[key]) {
 			continue
 		}
+		if view.Records.Ref(state.FinalSnapshots.Key(key)) != nil {
+			continue // the volume's record is written again after the snapshot
+		}
 		w.volumes.going[key] = true
 		delete(w.volumes.again, key)
 		group.Go(func() {

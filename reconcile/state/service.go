@@ -52,6 +52,8 @@ type Service struct {
 	// handled.
 	After    map[string]int `json:"after,omitempty"`
 	Removing bool           `json:"removing,omitempty"`
+	// Hold is set from the start of a [Hold] until the service is back. Format 5.
+	Hold HoldPhase `json:"hold,omitempty"`
 	// Watches requests a new decision whenever tasks of other services change.
 	Watches bool `json:"watches,omitempty"`
 	// generation of the newest task; that of the first is above Retired.Gen
@@ -83,7 +85,7 @@ func (s *Service) Equal(o *Service) bool {
 		(len(s.Metrics)+len(o.Metrics) == 0 || reflect.DeepEqual(s.Metrics, o.Metrics)) &&
 		equalPointees(s.Halted, o.Halted) && s.Reason == o.Reason &&
 		s.Restart == o.Restart && maps.Equal(s.After, o.After) && s.Removing == o.Removing && s.Watches == o.Watches &&
-		s.Gen == o.Gen &&
+		s.Gen == o.Gen && s.Hold == o.Hold &&
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason

@@ -79,6 +79,7 @@ func (c *converter) stack() *manifest.Stack {
 		c.add(manifest.Notice, "stack-empty", c.out.Origins[""], "",
 			"the stack has no enabled services%s", c.offProfiles())
 	}
+	c.warnAboutBackups()
 	c.uncounted()
 	c.hooks()
 	for i := range c.out.Services { // at last: that it is a job now is nothing that hooks run for
@@ -376,6 +377,7 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	p.extension = x
 	c.scheduling(s, &x)
 	c.disruption(s, x.Disruption)
+	c.backup(s, x.Backup)
 	c.drain(s, x.Drain)
 	c.network(in, p)
 	c.rollout(s, x.Rollout)

@@ -59,6 +59,8 @@ type serviceExtension struct {
 	Drain      *drainExtension      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`
 	Autoscale  *autoscaleExtension  `yaml:"autoscale" doc:"Scale the service by metrics or by schedule."`
 
+	Backup *backupExtension `yaml:"backup" doc:"Back up the service's volumes and data directories with restic."`
+
 	Schedule *scheduleExtension `yaml:"schedule" doc:"Run the service as a cron job. Also accepts the cron expression alone."`
 	Job      *jobExtension      `yaml:"job" doc:"Limits of a job."`
 

@@ -56,6 +56,7 @@ type Change struct {
 // and can be set on a running cgroup. What a health check asks is tried on a new task: set on those that run, one that is wrong would end them all at once. So would
 // less memory than they use: see lessMemory. A cpuset may name cores that a node has not, and no shares are not what a running cgroup can be given.
 var inPlace = []string{
+	"backup",
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn", "ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain", "rolloutDeadline",
 	"shareData", "keepUnhealthy", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod", "containers[].health.startInterval", "containers[].health.retries",

@@ -98,6 +98,9 @@ type Stack struct {
 	Windows       []Window `json:"windows,omitempty"` // when changes may begin; none = at any time
 	Hooks         *Hooks   `json:"hooks,omitempty"`
 
+	// HasBackups is set if a service has a backup policy, so that other stacks need no search.
+	HasBackups bool `json:"hasBackups,omitzero"`
+
 	// Origins tells where a field was written: key "web.privileged" (service, field path) or "" for the stack. Not part of the hash.
 	Origins map[string]Pos `json:"-"`
 	// Dir and Files are where the stack was found: a moved directory is no change.
@@ -226,6 +229,8 @@ type Service struct {
 	JobLimit JobLimit  `json:"jobLimit,omitzero"`  // x-gitops: job
 	// Release is that of a hook's stack, so that it runs once for each. See [Stack.MarkHooks].
 	Release string `json:"release,omitempty"`
+
+	Backup *Backup `json:"backup,omitempty"` // x-gitops: backup
 
 	// ShareData lets an old and a new task use the same local data during an update
 	// (x-gitops: shareData).

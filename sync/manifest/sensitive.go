@@ -14,7 +14,8 @@ import (
 
 // freeText lists the JSON fields of a service that hold arbitrary strings.
 var freeText = []string{
-	"env", "labels", "headers", "command", "entrypoint", "test", "exec", "http", "prometheus", "query",
+	"env", "labels", "headers", "command", "entrypoint", "test", "exec", "dump", "restore",
+	"http", "prometheus", "query",
 }
 
 // textField is one string in the JSON form of a service.

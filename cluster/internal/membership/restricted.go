@@ -25,6 +25,8 @@ var restrictedRoutes = []string{
 	"GET /v1/nodes",
 	"POST /v1/node/propose",
 	"POST /v1/node/lease",
+	"POST /v1/node/volume-copy",
+	"GET /v1/node/backup-repository",
 	"GET /v1/node/blob",
 	"GET /v1/node/image",
 	"GET /v1/node/content",

@@ -1,0 +1,193 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file makes updates and pruning wait for snapshots. A controller takes them.
+
+// ReasonSnapshotAwaited is given while an update waits for its beforeUpdate snapshot.
+const ReasonSnapshotAwaited = "rollout.snapshot-awaited"
+
+var snapshotAwaited = state.Reason{
+	ID:      ReasonSnapshotAwaited,
+	Message: "the update is waiting for a snapshot of the data; see `gitopsctl volume operations`",
+}
+
+// AwaitedGate returns the record that lets a stack's update start, and whether it waits for one.
+func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
+	if !isSnapshotAwaited(v, &stack) {
+		return state.UpdateGate{}, false
+	}
+	gate := state.UpdateGate{Release: stack.Applied.Release, Started: stack.Outcome.Started}
+	for key, e := range v.Services.Below(stack.Name + "/") {
+		gate.Digests = append(gate.Digests, refreshedDigests(v, key, &e.Value)...)
+	}
+	return gate, true
+}
+
+// isSnapshotAwaited reports whether new code is about to run in a stack that has beforeUpdate data.
+// Any service counts, because an application migrates its database over the network. A rollback
+// never waits: it must work while the repository is down.
+func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
+	if stack.Applied == nil || stack.Stable == nil {
+		return false
+	}
+	rel := v.Releases.Ref(stack.Applied.Release)
+	if rel == nil || !rel.Value.Stack.HasBackups || stack.Removing {
+		return false
+	}
+	gate, _ := state.UpdateGates.Get(v, stack.Name)
+	isTaken := gate.Value.Release == stack.Applied.Release && gate.Value.Started.Equal(stack.Outcome.Started)
+	isNewDigest := func(digest string) bool { return !slices.Contains(gate.Value.Digests, digest) }
+	protected, pending := false, false
+	for _, name := range rel.Value.Names() {
+		key, want := state.ServiceKey(stack.Name, name), rel.Value.Services[name]
+		spec, hooks := v.Specs.Ref(want), rel.Value.Stack.Hooks
+		if spec == nil || (hooks != nil && hooks.OnFailure == name) {
+			continue
+		}
+		next := &spec.Value.Service
+		protected = protected || (next.Backup != nil && next.Backup.BeforeUpdate)
+		svc, _ := v.Services.Get(key)
+		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && stack.Pinned == nil {
+			old := v.Specs.Ref(svc.Value.Target)
+			pending = pending || old == nil || runsNewCode(&old.Value.Service, next)
+		}
+		pending = pending || slices.ContainsFunc(refreshedDigests(v, key, &svc.Value), isNewDigest)
+	}
+	return protected && pending
+}
+
+// runsNewCode reports whether an update may start another image, or runs a job again.
+func runsNewCode(old, next *manifest.Service) bool {
+	mayChange := isOneTimeJob(next)
+	for i := range next.Containers {
+		c := &next.Containers[i]
+		if was := containerOf(old, c.Name); was == nil || was.Image != c.Image {
+			return true
+		}
+		mayChange = mayChange || followsTag(c)
+	}
+	return mayChange && manifest.EffectOf(old, next) == manifest.Replace
+}
+
+// refreshedDigests returns the digests that a restart is about to give to a service's tasks.
+func refreshedDigests(v *state.View, key string, svc *state.Service) (digests []string) {
+	if svc.Step != state.StepUpdating {
+		return nil
+	}
+	for id, e := range v.TasksOf(key) {
+		t := &e.Value
+		r, _ := v.Reports.Get(id)
+		if t.Spec != svc.Target || t.Restart >= svc.Restart || hasEnded(r.Value) {
+			continue
+		}
+		for _, container := range state.Keys(r.Value.Images) {
+			pin := pinOf(v, t.Stack, t.Spec, container)
+			if pin != "" && pin != r.Value.Images[container] && !slices.Contains(digests, pin) {
+				digests = append(digests, pin)
+			}
+		}
+	}
+	return digests
+}
+
+// IsBackedUp reports whether the backup policy of a service covers a volume.
+func IsBackedUp(stack *manifest.Stack, spec *manifest.Service, vol state.Volume) bool {
+	if spec.Backup == nil || vol.Stack != stack.Name || !IsPortable(stack, vol) {
+		return false
+	}
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		target, inSlot := strings.CutPrefix(vol.Name, SlotVolumes(stack.Name, c.Name, vol.Slot))
+		if vol.Kind == manifest.MountAnonymous && inSlot { // includes the volumes of the image
+			return !slices.Contains(spec.Backup.Exclude, "/"+target)
+		}
+		for _, m := range c.Mounts {
+			isMounted := m.Kind == vol.Kind && VolumeName(stack.Name, c.Name, vol.Slot, m) == vol.Name
+			if isMounted && !slices.Contains(spec.Backup.Exclude, m.Target) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// IsPortable reports whether a volume's location is managed by gitopsd, unlike a host path or device.
+func IsPortable(stack *manifest.Stack, vol state.Volume) bool {
+	return vol.Kind != manifest.MountBind && !slices.ContainsFunc(stack.Volumes, func(v manifest.Volume) bool {
+		hasDevice := v.Options["type"] != "" || v.Bind()
+		return vol.Kind == manifest.MountVolume && v.Name == vol.Name && hasDevice
+	})
+}
+
+// BackupOriginOf describes the code that last ran on a service's data. spec must have a policy.
+func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) state.BackupOrigin {
+	origin := state.BackupOrigin{Policy: *spec.Backup, Source: stack.Source, Service: spec.Name}
+	key, hash := state.ServiceKey(stack.Name, spec.Name), manifest.Hash(spec)
+	if svc := v.Services.Ref(key); svc != nil && has(v.Specs, svc.Value.Target) {
+		hash = svc.Value.Target
+		spec = &v.Specs.Ref(hash).Value.Service
+	}
+	origin.Revision, origin.DataRoot = stack.Applied.Revision, v.ReleaseOf(stack, spec.Name, hash).Stack.DataRoot
+	if notRunning := stack.Outcome.Kind == "" || stack.Outcome.Kind == state.RolledBack; notRunning && stack.Stable != nil {
+		origin.Revision = stack.Stable.Revision
+	}
+	origin.Images = map[string]string{}
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		digest := pinOf(v, stack.Name, hash, c.Name)
+		for id, t := range v.TasksOf(key) {
+			if r, _ := v.Reports.Get(id); t.Value.Spec == hash && r.Value.Running() {
+				digest = r.Value.Images[c.Name]
+			}
+		}
+		if origin.Images[c.Name] = c.Image; digest != "" && !strings.Contains(c.Image, "@") {
+			origin.Images[c.Name] += "@" + digest
+		}
+	}
+	return origin
+}
+
+// requestFinalSnapshot returns the change that delays the deletion of a backed-up volume. The service
+// with the policy may have been pruned just before the last user of the volume.
+func (s *stackRun) requestFinalSnapshot(key string, vol state.Volume, service string, rel state.Release) state.Item {
+	stack := &s.entry.Value
+	pruned, _ := s.v.Services.Get(state.ServiceKey(s.name, service))
+	specs := []string{pruned.Value.Target}
+	if service != "" && len(stack.History) > 0 {
+		previous, _ := s.v.Releases.Get(stack.History[0].Release)
+		rel.Services = previous.Value.Services
+	}
+	for _, name := range rel.Names() {
+		specs = append(specs, rel.Services[name])
+	}
+	for _, hash := range specs {
+		if spec, ok := s.spec(hash); ok && IsBackedUp(&rel.Stack, spec, vol) {
+			return state.Item{state.FinalSnapshots.Set(key, BackupOriginOf(s.v, stack, spec))}
+		}
+	}
+	return nil
+}
+
+// lockedVolume returns a message if a hold locks one of the slot's volumes, or "".
+func (s *stackRun) lockedVolume(target *manifest.Service, slot int) string {
+	if s.v.Records.Len() == 0 || s.dry != nil {
+		return ""
+	}
+	for _, hold := range state.Holds.All(s.v) {
+		for _, key := range hold.Value.Volumes {
+			e, ok := s.v.Volumes.Get(key)
+			inSlot := e.Value.Kind != manifest.MountAnonymous || e.Value.Slot == slot
+			if ok && inSlot && usesVolume(s.name, target, e.Value) {
+				return "volume " + e.Value.Name + " is locked; see `gitopsctl volume operations`"
+			}
+		}
+	}
+	return ""
+}

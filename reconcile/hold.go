@@ -1,0 +1,170 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps services stopped while a [state.Hold] covers them.
+
+// HoldsOn returns the holds that cover a service.
+func HoldsOn(v *state.View, stack, service string) []state.Hold {
+	if v.Records.Len() == 0 { // called for every service, so avoid building a key
+		return nil
+	}
+	var holds []state.Hold
+	for _, e := range state.Holds.Below(v, stack+"/") {
+		if e.Value.Covers(service) {
+			holds = append(holds, e.Value)
+		}
+	}
+	return holds
+}
+
+// UnstoppedTasks returns the tasks that a hold selects and that may still run, including those on
+// unreachable nodes.
+func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
+	var tasks []state.Task
+	for id, e := range v.Tasks.Below(stack + "/") {
+		r, _ := v.Reports.Get(id)
+		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !isFinishedRun(v, e.Value, r.Value) {
+			tasks = append(tasks, e.Value)
+		}
+	}
+	return tasks
+}
+
+// isFinishedRun reports whether a task has a result that a hold must keep.
+func isFinishedRun(v *state.View, t state.Task, r state.Report) bool {
+	spec := v.Specs.Ref(t.Spec)
+	if spec == nil || !hasEnded(r) {
+		return false
+	}
+	return r.Phase == state.PhaseComplete || spec.Value.Service.Job() || spec.Value.Service.Schedule != nil
+}
+
+// applyHolds appends the changes that stop a held service, and reports whether it is held.
+func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
+	holds := HoldsOn(s.v, s.name, s.service)
+	if len(holds) == 0 || s.dry != nil { // a plan shows what happens after the release
+		s.resumeAfterHold(svc, target)
+		return false
+	}
+	svc.Hold = state.HoldStopped
+	for id, e := range s.v.TasksOf(s.key) {
+		if s.isItemFull(*item) {
+			break
+		}
+		t := e.Value
+		r, _ := s.v.Reports.Get(id)
+		stopping := t.Desired == state.DesiredStop
+		at := slices.IndexFunc(holds, func(h state.Hold) bool { return h.Stops(t) })
+		switch {
+		case !stopping && isFinishedRun(s.v, t, r.Value):
+		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
+			*item = append(*item, deleteTask(s.v, id, e.Version)...)
+		case !stopping && at >= 0:
+			t.Desired, t.StopWhy = state.DesiredStop, holds[at].Reason
+			*item = append(*item, state.Put(id, e.Version, t))
+			s.addStep(taskStep(ActStop, CausePerson, &t, t.StopWhy))
+		}
+	}
+	return true
+}
+
+// resumeAfterHold restarts the clock of an interrupted rollout, and tracks the service's return.
+func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Service) {
+	if svc.Hold == "" {
+		return
+	}
+	if svc.Hold == state.HoldStopped && isRollingOut(svc.Step) {
+		svc.Started = s.now.Log
+	}
+	returned := map[int]bool{}
+	for _, e := range s.v.TasksOf(s.key) {
+		if e.Value.Desired == state.DesiredRun && (target.Job() || !e.Value.Done.IsZero()) {
+			returned[e.Value.Slot] = true
+		}
+	}
+	svc.Hold = state.HoldResuming
+	if len(returned) >= Desired(s.v, s.name, s.index().entry(svc.Target)) {
+		svc.Hold = ""
+	}
+}
+
+// skipsHooks reports whether the service takes its pinned spec without waiting for its turn.
+func (s *serviceRun) skipsHooks() bool {
+	return s.next.Pinned != nil && !s.isFailureHook(s.service) &&
+		slices.ContainsFunc(HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
+}
+
+// stacksWithChangedHolds returns the stacks whose holds or update gates changed after an index.
+func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
+	keys, _ := v.Since(after, "records")
+	for _, key := range keys {
+		kind, name, _ := strings.Cut(key, "/")
+		if kind == string(state.Holds) || kind == string(state.UpdateGates) {
+			stack, _, _ := strings.Cut(name, "/")
+			stacks = append(stacks, stack)
+		}
+	}
+	return stacks
+}
+
+// addHoldStatus shows a deliberate stop as Suspended and the start after it as Progressing.
+func addHoldStatus(v *state.View, st *ServiceStatus) {
+	if holds := HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
+		st.Health, st.Reason = Suspended, holds[0].Reason
+		return
+	}
+	if st.Health != Degraded && st.Health != Missing {
+		return
+	}
+	e, _ := v.Services.Get(state.ServiceKey(st.Stack, st.Name))
+	svc := e.Value
+	blocked := svc.Step == state.StepPaused || isUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
+	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
+		r := t.Report
+		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
+		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over())
+	})
+	if svc.Hold != "" && !blocked && !failing {
+		st.Health = Progressing
+	}
+}
+
+// CheckRestart returns why running tasks could not start again if a hold stopped them and the
+// changes were applied meanwhile. It returns "" if they could.
+func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
+	item := slices.Clone(changes)
+	for _, t := range tasks {
+		svc, _ := v.Services.Get(t.Key())
+		spec, _ := v.Specs.Get(t.Spec)
+		if node, _ := v.Nodes.Get(t.Node); isGlobal(&spec.Value.Service) && node.Value.Availability != state.Active {
+			return t.Key() + " is global, and " + nodeName(v, t.Node) + " accepts no new tasks"
+		}
+		task, _ := v.Tasks.Get(t.ID)
+		svc.Value.Hold = state.HoldStopped
+		item = append(append(item, state.Set(t.Key(), svc.Value)), deleteTask(v, t.ID, task.Version)...)
+	}
+	fork := state.Fork(v)
+	if err := applyToFork(fork, now, item); err != nil {
+		return err.Error()
+	}
+	d, _ := dryDecision(fork.View(), now, nil)
+	for _, step := range d.plan.Steps {
+		key := state.ServiceKey(step.Stack, step.Service)
+		isUnplaced := func(t state.Task) bool {
+			return t.Key() == key && slices.Contains(d.dry.places[key], Placement{Slot: t.Slot})
+		}
+		if step.Action == ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
+			return key + ": " + step.Reason.Message
+		}
+	}
+	return ""
+}

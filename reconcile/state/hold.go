@@ -1,0 +1,79 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Holds are named by [HoldName]. A hold may precede its stack, and lasts until its owner deletes it.
+const Holds Records[Hold] = "hold"
+
+// HoldName returns the record name of an owner's hold on a stack. Owners are independent: a service
+// runs only when no hold covers it.
+func HoldName(stack, owner string) string { return stack + "/" + owner }
+
+// Hold keeps services stopped. Their tasks are stopped, no task is created, and no rollout deadline
+// runs. Completed tasks and the finished runs of jobs are kept, so they do not run again.
+type Hold struct {
+	Reason  Reason       `json:"reason"`
+	Targets []HoldTarget `json:"targets,omitempty"` // empty means the whole stack
+	// Volumes lists the keys of volumes that no new task of any stack may mount.
+	Volumes []string `json:"volumes,omitempty"`
+	// SkipHooks gives the services of a pinned stack their pinned spec without waiting for hooks, so
+	// that the spec they were rolled back from never starts again.
+	SkipHooks bool `json:"skipHooks,omitempty"`
+}
+
+// HoldTarget selects the tasks of a service that a hold stops. The others keep running.
+type HoldTarget struct {
+	Service string `json:"service"`
+	Node    string `json:"node,omitempty"` // empty means all
+	Slot    int    `json:"slot,omitempty"` // 0 means all
+}
+
+// Covers reports whether the hold applies to a service of its stack.
+func (h Hold) Covers(service string) bool {
+	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool { return t.Service == service })
+}
+
+// Stops reports whether the hold selects a task of its stack.
+func (h Hold) Stops(task Task) bool {
+	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool {
+		onNode, inSlot := t.Node == "" || t.Node == task.Node, t.Slot == 0 || t.Slot == task.Slot
+		return t.Service == task.Service && onNode && inSlot
+	})
+}
+
+// HoldPhase is the effect of holds on a service. It is empty for a service that runs normally.
+type HoldPhase string
+
+// The hold phases.
+const (
+	HoldStopped  HoldPhase = "stopped"
+	HoldResuming HoldPhase = "resuming" // released, but some slot has not been ready since
+)
+
+// UpdateGates are named by stack.
+const UpdateGates Records[UpdateGate] = "update-gate"
+
+// UpdateGate identifies the update for which a stack's beforeUpdate snapshots have been taken.
+type UpdateGate struct {
+	Release string    `json:"release"`
+	Started time.Time `json:"started"`           // of the stack's outcome
+	Digests []string  `json:"digests,omitempty"` // pinned at that time
+}
+
+// FinalSnapshots are named by volume key. A node does not delete a volume that has one.
+const FinalSnapshots Records[BackupOrigin] = "final-snapshot"
+
+// BackupOrigin describes the service whose data a snapshot holds. It outlives the service.
+type BackupOrigin struct {
+	Policy   manifest.Backup   `json:"policy,omitzero"`
+	Source   string            `json:"source,omitempty"`
+	Service  string            `json:"service,omitempty"`
+	Revision manifest.Revision `json:"revision,omitzero"`
+	Images   map[string]string `json:"images,omitempty"`   // reference with digest, by container
+	DataRoot string            `json:"dataRoot,omitempty"` // of the stack
+}

@@ -1,0 +1,36 @@
+package manifest
+
+import "regexp"
+
+// Backup is the backup policy for a service's local data (x-gitops: backup).
+type Backup struct {
+	Repository  string      `json:"repository"`
+	Cron        string      `json:"cron,omitempty"` // empty means on request only
+	TimeZone    string      `json:"timeZone,omitempty"`
+	Consistency Consistency `json:"consistency"`
+	Dump        []string    `json:"dump,omitempty"`    // writes the data to standard output
+	Restore     []string    `json:"restore,omitempty"` // reads a dump from standard input
+	// A snapshot is kept if either rule matches. Without rules, all are kept.
+	KeepLast   int      `json:"keepLast,omitzero"`
+	KeepWithin Duration `json:"keepWithin,omitzero"`
+	// MaxDowntime limits how long a backup may keep the service stopped.
+	MaxDowntime  Duration `json:"maxDowntime,omitzero"`
+	Exclude      []string `json:"exclude,omitempty"` // mount targets
+	BeforeUpdate bool     `json:"beforeUpdate,omitzero"`
+	ClusterState bool     `json:"clusterState,omitzero"`
+}
+
+// Consistency is how a backup gets a usable copy of data that may be changing.
+type Consistency string
+
+// The consistency modes.
+const (
+	ConsistencyLive    Consistency = "live"
+	ConsistencyStopped Consistency = "stopped"
+	ConsistencyDump    Consistency = "dump"
+)
+
+var repositoryName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`)
+
+// IsRepositoryName reports whether name is valid for a backup repository.
+func IsRepositoryName(name string) bool { return len(name) <= 63 && repositoryName.MatchString(name) }
