@@ -40,7 +40,7 @@
 //	  - rule: baseline/engine-sockets
 //	    stack: proxy
 //	    service: traefik         # without it, all services
-//	    reason: Traefik reads its routes from the socket.
+//	    reason: Traefik routes to containers of the host's Docker.
 //	    until: 2027-01-31        # the last day on which it counts (UTC)
 //
 // # Own rules

@@ -46,6 +46,8 @@ type Source struct {
 type Scope struct {
 	Level Level            // empty: the enclosing scope's
 	Sets  map[string]Level // by set; missing: the enclosing scope's. In the end baseline and custom are enforced, restricted is off
+	// DockerAPI is what mounts of docker.sock may read. Empty means the enclosing scope's setting.
+	DockerAPI DockerAccess `json:",omitempty"`
 }
 
 // Module is one Rego file of the users' own rules.
@@ -231,7 +233,8 @@ func (s *Source) readSettings(file string, data []byte) error {
 	d, root := parseYAML(file, data)
 	scope := func(sc *Scope, more map[string]func(*yaml.Node)) map[string]func(*yaml.Node) {
 		fields := map[string]func(*yaml.Node){
-			"level": func(n *yaml.Node) { sc.Level = d.level(n) },
+			"level":     func(n *yaml.Node) { sc.Level = d.level(n) },
+			"dockerAPI": func(n *yaml.Node) { sc.DockerAPI = d.dockerAccess(n) },
 			"sets": func(n *yaml.Node) {
 				sc.Sets = map[string]Level{}
 				for name, v := range d.pairs(n) {

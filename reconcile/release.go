@@ -160,6 +160,7 @@ func unsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"x-gitops: init", some(func(c manifest.Container) bool { return c.InitContainer })}),
 			first(5, use{"x-gitops: route", len(s.Routes) > 0}),
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
+			first(5, use{"the read-only Docker API", s.UsesDockerAPI()}),
 			first(4, use{"x-gitops: stateful: partition", s.Partition > 0}, use{
 				"x-gitops: autoscale: requests",
 				s.Autoscale != nil &&

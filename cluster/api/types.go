@@ -357,6 +357,8 @@ type ContainerUse struct {
 
 // LogQuery says which lines of which tasks.
 type LogQuery struct {
+	Container string `json:"container,omitempty"` // of Task; empty = all
+
 	Stack    string    `json:"stack"`
 	Service  string    `json:"service,omitempty"` // empty = all
 	Task     string    `json:"task,omitempty"`    // id; wins over Service

@@ -213,6 +213,7 @@ func (j *job) perform(ctx context.Context) outcome {
 	case converge.Kill, converge.Stop:
 		return outcome{err: j.stopContainers(ctx, j.action.Containers)}
 	case converge.Remove:
+		j.drainProxies(ctx)
 		if !j.drainBalanced(ctx) {
 			j.drain(ctx)
 		}

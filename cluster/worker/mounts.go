@@ -131,6 +131,8 @@ func (j *job) mount(ctx context.Context, c *manifest.Container, m manifest.Mount
 	switch m.Kind {
 	case manifest.MountTmpfs:
 		return tmpfs(m), nil
+	case manifest.MountDockerAPI:
+		return j.dockerSocket(ctx, m)
 	case manifest.MountVolume:
 		return j.volume(ctx, c, m, h)
 	case manifest.MountAnonymous:
@@ -143,6 +145,9 @@ func (j *job) mount(ctx context.Context, c *manifest.Container, m manifest.Mount
 			return h, err
 		}
 		h.Real = true
+		if info, err := os.Stat(h.Source); err == nil && info.Mode().IsRegular() {
+			return h, nil // a file that was adopted from Docker
+		}
 		return h, os.MkdirAll(h.Source, 0o755)
 	case manifest.MountBind:
 		var err error

@@ -120,6 +120,8 @@ type Worker struct {
 	log    *slog.Logger
 	events chan func() // run by the loop, one after the other
 	tags   tags
+	// dockerAPI is nil unless UseDockerAPI was called.
+	dockerAPI DockerAPI
 	// looks is since when the containers are looked at without an answer; nil = the last look had one.
 	looks atomic.Pointer[time.Time]
 	// running lists the containers that ran at the last observation.
@@ -359,6 +361,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.untold = w.untold[max(0, len(w.untold)-state.KeepEvents):]
 	w.last = out.Reports
 	w.reportImageVolumes(view, assigned)
+	w.reportDockerFacts(view, assigned)
 	w.makeReachable(ctx, view, assigned)
 	w.forget(byID)
 	for _, a := range out.Actions {

@@ -4,6 +4,7 @@
 //	gitops-keeper init [-stdin] -- COMMAND   be a container's init process: pass signals on, reap orphans
 //	gitops-keeper exec [-stdin] -- COMMAND   open a standard input that never ends, then become the command
 //	gitops-keeper logs DIR                   write the logs of this node's containers; ends when DIR goes
+//	gitops-keeper sockets DIR                keep the tasks' Docker API sockets open while the agent restarts
 //	gitops-keeper names FILE                 answer the names that tasks on this node ask for
 //	gitops-keeper tunnel FILE                encrypt what goes to other nodes, where the kernel can't; ends when FILE goes
 //	gitops-keeper lease FILE                 kill exclusive tasks whose leases are over; ends when FILE goes
@@ -22,6 +23,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gitopsd/gitopsd/cluster/dockerapi/fdstore"
 	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
@@ -30,7 +32,7 @@ import (
 	"github.com/gitopsd/gitopsd/cmd/gitops-keeper/sidecar"
 )
 
-const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] -- COMMAND… | logs DIR | names FILE | tunnel FILE | lease FILE | vouch PIDFILE"
+const usage = "usage: gitops-keeper init [-stdin] -- COMMAND… | exec [-stdin] -- COMMAND… | logs DIR | sockets DIR | names FILE | tunnel FILE | lease FILE | vouch PIDFILE"
 
 // tunnelMemory is a soft limit in bytes. It must exceed the buffers of a full TCP window, or the
 // collector runs constantly. The tunnel releases them after a burst.
@@ -38,7 +40,7 @@ const tunnelMemory = 512 << 20
 
 func main() {
 	sidecar.Dispatch()
-	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "names", "tunnel", "lease", "vouch"}, os.Args[1]) {
+	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "sockets", "names", "tunnel", "lease", "vouch"}, os.Args[1]) {
 		fmt.Fprintln(os.Stderr, usage)
 		os.Exit(2)
 	}
@@ -50,6 +52,8 @@ func main() {
 	switch os.Args[1] {
 	case "logs":
 		err = tasklog.Keep(ctx, os.Args[2], logger)
+	case "sockets":
+		err = fdstore.Serve(ctx, os.Args[2])
 	case "tunnel":
 		debug.SetMemoryLimit(tunnelMemory)
 		err = tunnel.Serve(ctx, os.Args[2], logger)

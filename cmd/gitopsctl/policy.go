@@ -103,6 +103,7 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 	}
 	for _, s := range b.Stacks {
 		hard, _ := policy.Harden(s, policy.Defaults{})
+		hard, _ = engine.ResolveDockerSockets(hard)
 		v, err := engine.Review(ctx, policy.Input{Gate: policy.RevisionGate, Stack: hard, Now: c.now(), Sets: o.sets})
 		if err != nil {
 			return err

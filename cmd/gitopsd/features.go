@@ -9,6 +9,7 @@ import (
 func (d *daemon) features(node *cluster.Node) []feature.Feature {
 	constructors := []func(*cluster.Node) feature.Feature{
 		// Each feature is wired in a file of its own.
+		d.dockerAPI,
 		d.monitorFeature,
 	}
 	features := make([]feature.Feature, len(constructors))

@@ -41,7 +41,7 @@ func (o *options) vouchKeeper(log *slog.Logger) *supervisor.Keeper {
 // stopKeepers stops every keeper of this instance.
 func (o *options) stopKeepers(ctx context.Context, nets *network.Manager, log *slog.Logger) error {
 	var errs []error
-	for _, k := range append(o.lastingKeepers(nets, log), o.vouchKeeper(log)) {
+	for _, k := range append(o.lastingKeepers(nets, log), o.socketKeeper(log), o.vouchKeeper(log)) {
 		errs = append(errs, k.Stop(ctx))
 	}
 	return errors.Join(errs...)

@@ -133,6 +133,10 @@ type Report struct {
 	// Volumes maps a container to the clean, sorted paths that its image declares as VOLUME.
 	// Containers without any are omitted. Format 5.
 	Volumes map[string][]string `json:"volumes,omitempty"`
+	// Exposed maps a container to the ports that its image declares with EXPOSE. Format 5.
+	Exposed map[string][]string `json:"exposed,omitempty"`
+	// StartedUnix is when the main container last started, in seconds on the node's clock. Format 5.
+	StartedUnix int64 `json:"startedUnix,omitempty"`
 }
 
 // Running reports whether the task's containers run.

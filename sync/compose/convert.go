@@ -382,6 +382,7 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	c.network(in, p)
 	c.rollout(s, x.Rollout)
 	c.dependencies(in, s)
+	c.useDockerAPI(in, k.Mounts)
 	c.strangers(in, k)
 	return p
 }
@@ -739,12 +740,14 @@ func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
 }
 
 // readers are programs that read labels through an engine's API, by the start of the labels' names.
-var readers = []struct{ prefix, who string }{
-	{"traefik.", "traefik"}, {"caddy", "caddy"}, {"com.centurylinklabs.watchtower.", "watchtower"},
+var readers = []struct{ prefix, who, hint string }{
+	{"traefik.", "traefik", noProxyHint},
+	{"caddy", "caddy", noProxyHint},
+	{"com.centurylinklabs.watchtower.", "watchtower", "the Docker API is read-only; " + useImageUpdate},
 }
 
 // engineSockets are the APIs of container engines, which nothing here offers.
-var engineSockets = []string{"docker.sock", "containerd.sock", "podman.sock", "crio.sock"}
+var engineSockets = []string{"containerd.sock", "podman.sock", "crio.sock"}
 
 // strangers tells of what only an engine's API would make work.
 func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
@@ -757,8 +760,7 @@ func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
 		}
 		if key != "" {
 			c.say(manifest.Notice,
-				"labels-unread", in.Name, key, "%s labels have no effect, because gitopsd does not serve the Docker "+
-					"API; use a configuration file with service names as addresses", r.who)
+				"labels-unread", in.Name, key, "%s labels have no effect, because %s", r.who, r.hint)
 		}
 	}
 	for _, m := range k.Mounts {

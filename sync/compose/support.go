@@ -91,7 +91,7 @@ var supportTable = []support{
 	{"services.*.entrypoint", works, "", "resets the image's command, as in Docker"},
 	{"services.*.env_file", works, "[].path [].required [].format", ""},
 	{"services.*.environment", works, "*", ""},
-	{"services.*.expose", works, "", "informational; services on a network can reach all of each other's ports"},
+	{"services.*.expose", works, "", "shown by the Docker API; services on a network can reach all of each other's ports"},
 	{"services.*.extends", works, "file service", ""},
 	{"services.*.external_links", refused, "", "attach both stacks to one external network instead"},
 	{"services.*.extra_hosts", works, "*", ""},

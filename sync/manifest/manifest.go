@@ -103,6 +103,8 @@ type Stack struct {
 
 	// Origins tells where a field was written: key "web.privileged" (service, field path) or "" for the stack. Not part of the hash.
 	Origins map[string]Pos `json:"-"`
+	// Exposed lists the `expose` entries by container. Not part of the hash.
+	Exposed map[string][]string `json:"-"`
 	// Dir and Files are where the stack was found: a moved directory is no change.
 	Dir   string   `json:"-"`
 	Files []string `json:"-"`

@@ -108,6 +108,9 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 	if err := p.updateWatches(); err != nil {
 		return err
 	}
+	if err := p.publishDockerGrants(ctx); err != nil {
+		return err
+	}
 	if p.reviewFailed {
 		return p.reviewAll(ctx)
 	}

@@ -204,6 +204,9 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		plan := reconcile.Accept(view, input)
 		if plan.Empty() {
 			p.accepted[source] = newAcceptance(view, in, input)
+			if err := p.publishExposedPorts(ctx, bundle); err != nil {
+				return err
+			}
 			return p.activateIfAccepted(ctx, source, in)
 		}
 		plan.Items = append(pinReviewedImages(view, input, in.images), plan.Items...)

@@ -42,6 +42,7 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 	if err != nil {
 		return err
 	}
+	in.resolveDockerSockets(engine)
 	in.reviews, in.policy, in.unresolved = make(map[string]reconcile.Review, len(in.stacks)), engine.Hash(), false
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]

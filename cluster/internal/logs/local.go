@@ -25,7 +25,9 @@ func (rd *Reader) logDirs(v *state.View, q api.LogQuery) []logDir {
 		if q.Previous {
 			attempts = tasklog.Previous
 		}
-		return rd.taskLogs(q.Task, attempts)
+		return slices.DeleteFunc(rd.taskLogs(q.Task, attempts), func(d logDir) bool {
+			return q.Container != "" && filepath.Base(d.path) != q.Container
+		})
 	}
 	tasks := v.Tasks.Below(q.Stack + "/")
 	if q.Service != "" {

@@ -27,6 +27,7 @@ var restrictedRoutes = []string{
 	"POST /v1/node/lease",
 	"POST /v1/node/volume-copy",
 	"GET /v1/node/backup-repository",
+	"GET /v1/node/proxy-drain",
 	"GET /v1/node/blob",
 	"GET /v1/node/image",
 	"GET /v1/node/content",

@@ -5,8 +5,8 @@
 #   read-only mount does not prevent using the socket.
 # custom:
 #   way_out: >-
-#     Remove the mount; gitopsd does not serve the Docker API. To reach another engine on the host, add an exemption in
-#     the policy source.
+#     Mount /var/run/docker.sock to get gitopsd's read-only Docker API; where the host's socket is permitted, also set
+#     `dockerAPI: read` in policy.yaml. To reach another engine on the host, add an exemption in the policy source.
 package baseline.engine_sockets
 
 deny contains object.union(data.lib.report(mount, concat("", [", which ", why])), hint(mount)) if {

@@ -1,0 +1,194 @@
+package dockerapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+const (
+	apiVersion      = "1.47"
+	minMinorVersion = 24
+	// engineVersion is the Docker release with apiVersion. Clients compare it to enable features.
+	engineVersion = "27.5.0"
+
+	maxConnections = 2048 // per socket; docker stats opens one per container
+	maxHeaderBytes = 64 << 10
+	ioTimeout      = time.Minute
+	shutdownGrace  = time.Second
+)
+
+var versionPrefix = regexp.MustCompile(`^/v1\.(\d{1,4})/`)
+
+// client is the caller behind one socket.
+type client struct {
+	*server
+	task    string    // empty for root on the host
+	resumed time.Time // when the socket was taken over from an earlier agent
+
+	isKnown, isTraefik         atomic.Bool
+	containerList, serviceList atomic.Pointer[listing] // the latest of each
+}
+
+// listing records what a client was shown.
+type listing struct {
+	*snapshot
+	at time.Time
+}
+
+// request is one API call and the snapshot that answers it.
+type request struct {
+	*http.Request
+	*snapshot
+	client *client
+	w      http.ResponseWriter
+	sent   bool // the response has begun
+}
+
+var routes = map[string]func(*request) error{
+	"/_ping":                 (*request).ping,
+	"/version":               (*request).version,
+	"/info":                  (*request).info,
+	"/events":                (*request).streamEvents,
+	"/containers/json":       (*request).listContainers,
+	"/containers/{id}/json":  (*request).inspectContainer,
+	"/containers/{id}/logs":  (*request).streamLogs,
+	"/containers/{id}/stats": (*request).streamStats,
+	"/networks":              (*request).listNetworks,
+	"/networks/{id}":         (*request).inspectNetwork,
+	"/swarm":                 (*request).inspectSwarm,
+	"/services":              (*request).listServices,
+	"/services/{id}":         (*request).inspectService,
+	"/tasks":                 (*request).listTasks,
+	"/tasks/{id}":            (*request).inspectTask,
+	"/nodes":                 (*request).listNodes,
+	"/nodes/{id}":            (*request).inspectNode,
+	"/configs":               (*request).listNothing,
+	"/secrets":               (*request).listNothing,
+	"/containers/{id}/{rest...}": func(*request) error {
+		return api.Deniedf("", "gitopsd's Docker API does not expose the files or processes of containers; "+
+			"use `gitopsctl cp`, `top` or `exec`")
+	},
+	"/": func(r *request) error {
+		return &api.Error{Kind: api.NotFound, Message: fmt.Sprintf("gitopsd's Docker API has no %.100q", r.URL.Path)}
+	},
+}
+
+// serve answers requests until ctx ends, and closes the listener.
+func (c *client) serve(ctx context.Context, l net.Listener) error {
+	var open atomic.Int64
+	srv := &http.Server{
+		Handler:        c.handler(),
+		ReadTimeout:    ioTimeout,
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
+		BaseContext:    func(net.Listener) context.Context { return ctx },
+		ConnState: func(conn net.Conn, state http.ConnState) {
+			if state == http.StateClosed {
+				open.Add(-1)
+			} else if state == http.StateNew && open.Add(1) > maxConnections {
+				conn.Close()
+			}
+		},
+	}
+	defer srv.Close()
+	ended := make(chan error, 1)
+	go func() { ended <- srv.Serve(l) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
+	defer cancel()
+	_ = srv.Shutdown(grace) // Close ends the rest
+	<-ended
+	return nil
+}
+
+func (c *client) handler() http.Handler {
+	mux := http.NewServeMux()
+	for pattern, handle := range routes {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
+			r := &request{Request: req, client: c, w: w}
+			var err error
+			if r.snapshot, err = c.current(); err == nil {
+				err = handle(r)
+			}
+			if err != nil {
+				r.fail(err)
+			}
+		})
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		w.Header().Set("Api-Version", apiVersion)
+		w.Header().Set("Ostype", "linux")
+		w.Header().Set("Content-Type", "application/json")
+		if strings.HasPrefix(req.UserAgent(), "Traefik") {
+			c.isTraefik.Store(true)
+		}
+		c.isKnown.Store(true)
+		if prefix, err := admit(req); err != nil {
+			(&request{Request: req, w: w}).fail(err)
+		} else {
+			http.StripPrefix(prefix, mux).ServeHTTP(w, req)
+		}
+	})
+}
+
+// admit rejects writes and outdated clients, and returns the version prefix of the path.
+func admit(req *http.Request) (prefix string, err error) {
+	if req.Method != http.MethodGet && req.Method != http.MethodHead {
+		return "", api.Deniedf("", "gitopsd's Docker API is read-only, because Git defines what runs; "+
+			"commit the change, or use `gitopsctl stop`, `start`, `restart`, `refresh` or `exec`")
+	}
+	match := versionPrefix.FindStringSubmatch(req.URL.Path)
+	if match == nil {
+		return "", nil
+	}
+	if minor, _ := strconv.Atoi(match[1]); minor < minMinorVersion {
+		return "", api.Invalidf("client version 1.%d is too old; use API version 1.%d or later", minor, minMinorVersion)
+	}
+	return strings.TrimSuffix(match[0], "/"), nil
+}
+
+func (r *request) fail(err error) {
+	if r.sent {
+		panic(http.ErrAbortHandler) // a broken stream must not look complete
+	}
+	r.w.Header().Set("Content-Type", "application/json")
+	r.w.WriteHeader(int(api.KindOf(err)))
+	_ = r.send(map[string]string{"message": err.Error()}) // the client may be gone
+}
+
+// write sends part of the response at once. Only the write itself has a deadline.
+func (r *request) write(p []byte) error {
+	r.sent = true
+	rc := http.NewResponseController(r.w)
+	if err := rc.SetWriteDeadline(time.Now().Add(ioTimeout)); err != nil {
+		return err
+	}
+	_, err := r.w.Write(p)
+	return errors.Join(err, rc.Flush(), rc.SetWriteDeadline(time.Time{}))
+}
+
+func (r *request) send(value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return r.write(append(data, '\n'))
+}
+
+func (r *request) listNothing() error { return r.send([]struct{}{}) }

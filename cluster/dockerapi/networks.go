@@ -1,0 +1,119 @@
+package dockerapi
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/network"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// overlay is a network that a visible service is attached to.
+type overlay struct {
+	identity
+	state.Network
+	labels  map[string]string
+	changed time.Time
+}
+
+var networkFilters = filters[*overlay]{
+	"id":       hasIDPrefix[*overlay],
+	"name":     matchesName[*overlay],
+	"label":    func(n *overlay, v string) bool { return hasLabel(n.labels, v) },
+	"driver":   func(_ *overlay, v string) bool { return v == "overlay" },
+	"scope":    func(_ *overlay, v string) bool { return v == "swarm" },
+	"type":     func(_ *overlay, v string) bool { return v == "custom" },
+	"dangling": func(_ *overlay, v string) bool { return v == "false" || v == "0" },
+}
+
+func networkIdentity(name string) identity { return identity{objectID("network", name), name} }
+
+func (s *snapshot) addNetworks() {
+	names, stacks := map[string]bool{}, map[string]bool{}
+	for _, t := range s.tasks {
+		stacks[t.Stack] = true
+		for name := range t.Addrs {
+			names[name] = true
+		}
+	}
+	for _, name := range state.Keys(names) {
+		e, _ := s.view.Networks.Get(name)
+		n := &overlay{networkIdentity(name), e.Value, map[string]string{}, s.wall(e.At)}
+		if stack, _ := s.view.Stacks.Get(n.Stack); stacks[n.Stack] && stack.Value.Applied != nil {
+			release, _ := s.view.Releases.Get(stack.Value.Applied.Release)
+			n.addLabels(release.Value.Stack.Networks)
+		}
+		s.networks = append(s.networks, n)
+	}
+}
+
+func (n *overlay) addLabels(declared []manifest.Network) {
+	for _, d := range declared {
+		if d.Name == n.name {
+			n.labels = merge(d.Labels, map[string]string{
+				labelNamespace: n.Stack, labelProject: n.Stack, "com.docker.compose.network": d.Key,
+			})
+		}
+	}
+}
+
+// address returns a task's address with the length of its subnet, or an invalid prefix.
+func (s *snapshot) address(t *task, networkName string) netip.Prefix {
+	addr, _ := netip.ParseAddr(t.Addrs[networkName])
+	n, _ := s.view.Networks.Get(networkName)
+	if subnet, err := netip.ParsePrefix(n.Value.Subnets[t.Node]); err == nil {
+		return netip.PrefixFrom(addr, subnet.Bits())
+	}
+	return netip.PrefixFrom(addr, addr.BitLen())
+}
+
+func (s *snapshot) endpointsOf(c *instance) map[string]*network.EndpointSettings {
+	out := map[string]*network.EndpointSettings{}
+	if mode := c.task.spec.NetworkMode; mode != "" {
+		out[mode] = &network.EndpointSettings{NetworkID: networkIdentity(mode).id}
+	}
+	for _, attachment := range c.task.spec.Networks {
+		if addr := s.address(c.task, attachment.Network); addr.IsValid() {
+			out[attachment.Network] = &network.EndpointSettings{
+				NetworkID:   networkIdentity(attachment.Network).id,
+				IPAddress:   addr.Addr(),
+				IPPrefixLen: addr.Bits(),
+				Aliases:     append([]string{c.task.Service}, attachment.Aliases...),
+			}
+		}
+	}
+	return out
+}
+
+func (n *overlay) describe() network.Network {
+	out := network.Network{
+		ID: n.id, Name: n.name, Created: n.changed, Scope: "swarm", Driver: "overlay", EnableIPv4: true,
+		Internal: n.Internal, Labels: n.labels, Options: map[string]string{}, IPAM: network.IPAM{Driver: "default"},
+	}
+	for _, text := range slices.Compact(slices.Sorted(maps.Values(n.Subnets))) {
+		if subnet, err := netip.ParsePrefix(text); err == nil {
+			out.IPAM.Config = append(out.IPAM.Config, network.IPAMConfig{Subnet: subnet})
+		}
+	}
+	return out
+}
+
+func (r *request) listNetworks() error {
+	return sendList(r, r.networks, networkFilters, (*overlay).describe)
+}
+
+func (r *request) inspectNetwork() error {
+	return sendOne(r, r.networks, "network", func(n *overlay) network.Inspect {
+		out := network.Inspect{Network: n.describe(), Containers: map[string]network.EndpointResource{}}
+		for _, c := range r.containers {
+			if addr := r.address(c.task, n.name); addr.IsValid() && c.isRunning() {
+				out.Containers[c.id] = network.EndpointResource{Name: c.name, IPv4Address: addr}
+			}
+		}
+		return out
+	})
+}

@@ -1,0 +1,208 @@
+package dockerapi
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	allSources     = ""
+	shortIDLength  = 12
+	swarmIDLength  = 25
+	labelNamespace = "com.docker.stack.namespace"
+	labelProject   = "com.docker.compose.project"
+)
+
+// snapshot is what one source may see of a view. It is immutable.
+type snapshot struct {
+	view       *state.View
+	wall       func(logTime time.Time) time.Time
+	services   []*service
+	tasks      []*task
+	containers []*instance // newest first
+	networks   []*overlay
+}
+
+type service struct {
+	identity
+	endpoints.Service
+	stack  string
+	spec   *manifest.Service
+	labels map[string]string
+}
+
+type task struct {
+	identity
+	*state.Task
+	service *service
+	spec    *manifest.Service
+	report  state.Entry[state.Report] // At is wall time
+	created time.Time
+	isReady bool // it should receive traffic
+}
+
+// instance is one container of a task. It keeps its ID across restarts, as in Docker.
+type instance struct {
+	identity
+	task   *task
+	spec   *manifest.Container
+	labels map[string]string
+}
+
+// objectID derives 64 hex digits, because clients abbreviate IDs.
+func objectID(kind string, names ...string) string {
+	sum := sha256.Sum256([]byte(kind + "\x00" + strings.Join(names, "\x00")))
+	return hex.EncodeToString(sum[:])
+}
+
+func sourceOfTask(v *state.View, id string) string {
+	name, _, _ := strings.Cut(id, "/")
+	if stack := v.Stacks.Ref(name); stack != nil && v.Tasks.Ref(id) != nil {
+		return stack.Value.Source
+	}
+	return ""
+}
+
+// current returns the latest snapshot for the caller.
+func (c *client) current() (*snapshot, error) {
+	if c.task == "" {
+		return c.snapshotOf(allSources), nil
+	}
+	source := sourceOfTask(c.View(), c.task)
+	if source == "" {
+		return nil, api.Deniedf("", "task %s was removed", c.task)
+	}
+	return c.snapshotOf(source), nil
+}
+
+func (s *server) snapshotOf(source string) *snapshot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	view := s.View()
+	maps.DeleteFunc(s.snapshots, func(_ string, old *snapshot) bool { return old.view.Index != view.Index })
+	if s.snapshots[source] == nil {
+		s.snapshots[source] = buildSnapshot(view, source)
+	}
+	return s.snapshots[source]
+}
+
+func buildSnapshot(v *state.View, source string) *snapshot {
+	s := &snapshot{view: v, wall: api.WallClock(v)}
+	for name, stack := range v.Stacks.All() {
+		if source != allSources && stack.Value.Source != source {
+			continue
+		}
+		for key := range v.Services.Below(name + "/") {
+			if found := endpoints.Find(v, endpoints.Observer{}, key); found.Manifest != nil {
+				s.addService(name, found)
+			}
+		}
+	}
+	slices.SortStableFunc(s.containers, func(a, b *instance) int { return b.task.Made.Compare(a.task.Made) })
+	s.disambiguateNames()
+	s.addNetworks()
+	return s
+}
+
+func (s *snapshot) addService(stack string, found endpoints.Service) {
+	svc := &service{
+		identity: identity{objectID("service", found.Key)[:swarmIDLength], stack + "_" + found.Manifest.Name},
+		Service:  found,
+		stack:    stack,
+		spec:     found.Manifest,
+	}
+	svc.labels = merge(svc.spec.Labels, map[string]string{labelNamespace: stack})
+	s.services = append(s.services, svc)
+	isReady := map[string]bool{}
+	for _, t := range endpoints.Ready(found.Tasks) {
+		isReady[t.ID] = true
+	}
+	for _, candidate := range found.Tasks {
+		t := &task{Task: candidate.Task, service: svc, spec: candidate.Manifest, isReady: isReady[candidate.ID]}
+		t.id = objectID("task", t.ID)[:swarmIDLength]
+		t.name = fmt.Sprintf("%s.%d.%s", svc.name, t.Slot, t.id)
+		t.report, _ = s.view.Reports.Get(t.ID)
+		t.created, t.report.At = s.wall(t.Made), s.wall(t.report.At)
+		s.tasks = append(s.tasks, t)
+		if t.hasContainers() {
+			for i := range t.spec.Containers {
+				s.containers = append(s.containers, newInstance(t, &t.spec.Containers[i]))
+			}
+		}
+	}
+}
+
+func (t *task) hasContainers() bool {
+	phase := t.report.Value.Phase
+	return phase != state.PhasePending && phase != state.PhasePulling && phase != state.PhaseGone
+}
+
+func (t *task) containerID(name string) string { return objectID("container", t.ID, name) }
+
+// started returns the zero time for a task that has never run.
+func (t *task) started() time.Time {
+	if seconds := t.report.Value.StartedUnix; seconds != 0 {
+		return time.Unix(seconds, 0).UTC()
+	}
+	return time.Time{}
+}
+
+func newInstance(t *task, spec *manifest.Container) *instance {
+	slot := strconv.Itoa(t.Slot)
+	return &instance{
+		identity: identity{t.containerID(spec.Name), cmp.Or(spec.ContainerName, t.Stack+"-"+spec.Name+"-"+slot)},
+		task:     t,
+		spec:     spec,
+		labels: merge(spec.Labels, map[string]string{
+			labelProject:                          t.Stack,
+			"com.docker.compose.service":          spec.Name,
+			"com.docker.compose.container-number": slot,
+			"com.docker.compose.oneoff":           "False",
+			labelNamespace:                        t.Stack,
+			"com.docker.swarm.service.id":         t.service.id,
+			"com.docker.swarm.service.name":       t.service.name,
+			"com.docker.swarm.task.id":            t.id,
+			"com.docker.swarm.task.name":          t.name,
+			"com.docker.swarm.node.id":            nodeID(t.Node),
+			"gitops/task":                         t.ID,
+		}),
+	}
+}
+
+// disambiguateNames leaves a shared name to the newest ready container. The others get their short
+// ID as a prefix, as Compose does while it replaces a container.
+func (s *snapshot) disambiguateNames() {
+	owners := make(map[string]*instance, len(s.containers))
+	for _, c := range s.containers {
+		if owner := owners[c.name]; owner == nil || (c.task.isReady && !owner.task.isReady) {
+			owners[c.name] = c
+		}
+	}
+	for _, c := range s.containers {
+		if owners[c.name] != c {
+			c.name = c.id[:shortIDLength] + "_" + c.name
+		}
+	}
+}
+
+// merge adds the user's labels to the system's, which take precedence.
+func merge(user, system map[string]string) map[string]string {
+	for key, value := range user {
+		if _, reserved := system[key]; !reserved {
+			system[key] = value
+		}
+	}
+	return system
+}

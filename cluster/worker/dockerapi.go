@@ -1,0 +1,80 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// maxExposedPorts limits the ports of one image in a report.
+const maxExposedPorts = 64
+
+// DockerAPI is the read-only Docker API. Its methods are safe for concurrent use.
+type DockerAPI interface {
+	// Socket returns the host path of the socket that serves a task.
+	Socket(ctx context.Context, task string) (string, error)
+	// Drain waits, for a limited time, until no proxy routes to a stopping task.
+	Drain(ctx context.Context, task string)
+}
+
+// UseDockerAPI sets the API for mounts of docker.sock. Call it before [Worker.Run].
+func (w *Worker) UseDockerAPI(api DockerAPI) { w.dockerAPI = api }
+
+func (j *job) dockerSocket(ctx context.Context, m manifest.Mount) (HostMount, error) {
+	if j.dockerAPI == nil {
+		return HostMount{}, errors.New("this agent does not serve the Docker API")
+	}
+	path, err := j.dockerAPI.Socket(ctx, j.task.ID)
+	return HostMount{Type: "bind", Source: path, Target: m.Target, Options: []string{"bind", access(m.ReadOnly)}}, err
+}
+
+func (j *job) drainProxies(ctx context.Context) {
+	if j.dockerAPI != nil && len(j.action.Containers) > 0 {
+		j.dockerAPI.Drain(ctx, j.task.ID)
+	}
+}
+
+// reportDockerFacts adds the start time and the images' ports to the reports. They change only
+// while a task runs, so they cause no report of their own.
+func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignment) {
+	if view.Format < state.RecordsFormat {
+		return
+	}
+	for i := range assigned {
+		a := &assigned[i]
+		report := w.last[a.ID]
+		report.StartedUnix, report.Exposed = a.Last.StartedUnix, a.Last.Exposed
+		isKnown := a.Last.Running() && a.Last.Attempt == report.Attempt && a.Last.StartedUnix != 0
+		if report.Running() && !isKnown {
+			main := w.runtime[containerID(a.ID, a.Service, a.Service, report.Attempt)]
+			report.StartedUnix, report.Exposed = max(main.StartedAt.Unix(), 0), w.imagePorts(a.ID)
+		}
+		w.last[a.ID] = report
+	}
+}
+
+func (w *Worker) imagePorts(task string) (byContainer map[string][]string) {
+	for name, img := range w.remember(task).images {
+		if ports := img.Config.Ports; len(ports) > 0 {
+			if byContainer == nil {
+				byContainer = map[string][]string{}
+			}
+			byContainer[name] = ports[:min(len(ports), maxExposedPorts)]
+		}
+	}
+	return byContainer
+}
+
+// Hostname returns the host name of a task on any node.
+func Hostname(task *state.Task, spec *manifest.Service, node *state.Node) string {
+	if spec.Hostname == "" && spec.NetworkMode == "host" {
+		return cmp.Or(node.Hostname, node.Name)
+	}
+	j := job{Worker: &Worker{cfg: Config{Node: task.Node}}, node: *node}
+	j.task.Task, j.task.Spec = *task, *spec
+	return j.hostname()
+}
