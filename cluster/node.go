@@ -145,7 +145,8 @@ func New(cfg Config, w worker.Config) *Node {
 		Logger:     n.log,
 	})
 	n.worker = n.newWorker(w)
-	n.meter = measure.New(s, measure.Config{ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
+	n.meter = measure.New(s, measure.Config{
+		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
 	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
 	n.recovery = recovery.New(s, recovery.Config{
 		ID:         cfg.ID,

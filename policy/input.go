@@ -178,7 +178,7 @@ func mask(v any, kind string) {
 }
 
 // commandFields hold commands and URLs. Paths and options are not masked, because rules depend on them.
-var commandFields = []string{"command", "entrypoint", "test", "exec", "http", "prometheus"}
+var commandFields = []string{"command", "entrypoint", "test", "exec", "http", "prometheus", "receiver"}
 
 // maskCommands masks the commands and URLs below v, in place.
 func maskCommands(v any, isCommand bool) any {

@@ -50,6 +50,7 @@ type fixture struct {
 	Container  map[string]any    `yaml:"container"` // fields of the service's container
 	Service    map[string]any    `yaml:"service"`   // fields of the service
 	Volumes    []map[string]any  `yaml:"volumes"`
+	Networks   []map[string]any  `yaml:"networks"`
 	DataRoot   string            `yaml:"dataRoot"`
 	Images     map[string]string `yaml:"images"`
 	Troubles   map[string]string `yaml:"troubles"` // of images
@@ -82,7 +83,8 @@ func (f fixture) stack(t *testing.T) manifest.Stack {
 	}
 	container := merge(map[string]any{"name": "web", "image": "docker.io/library/web:1"}, f.Container)
 	service := merge(map[string]any{"name": "web", "containers": []any{container}}, f.Service)
-	data, err := json.Marshal(map[string]any{"name": "shop", "services": []any{service}, "volumes": f.Volumes, "dataRoot": f.DataRoot})
+	data, err := json.Marshal(map[string]any{"name": "shop", "services": []any{service}, "volumes": f.Volumes,
+		"networks": f.Networks, "dataRoot": f.DataRoot})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,7 +47,7 @@ func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
 
 func hasMarksOrSeeds(s manifest.Service) bool {
-	return hasMarks(s) || slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
+	return hasMarks(s) || s.ShipsLogs() || slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Seed })
 	})
 }
@@ -70,6 +70,7 @@ func (c *carrier) adapt(next *manifest.Stack, former []manifest.FormerMount) {
 	if known && len(former) > 0 {
 		c.keepFormerMounts(next, &previous, former)
 	}
+	c.deferLogSinks(next, &previous, stored.Wanted.Problems)
 	predatesMarks := known && !slices.ContainsFunc(previous.Services, hasMarks)
 	if slices.ContainsFunc(next.Services, hasMarks) && (predatesMarks || !c.canMark) {
 		unmarked := *next

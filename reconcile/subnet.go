@@ -85,7 +85,7 @@ func (s *stackRun) allocateAddress(
 ) (addr, why string) {
 	var fixed map[string]int
 	if n.Subnet != "" { // fixed addresses require ipam
-		fixed = s.index().wants().fixed[where.network]
+		fixed = reserveLANAddresses(s.v, n, s.index().wants().fixed[where.network])
 	}
 	in := scope(where.node, where.network, *n)
 	used := s.index().addresses().holders[in]
@@ -187,6 +187,7 @@ func (s *stackRun) network(name string) state.Network {
 	}
 	declared := asDeclared(s.name, s.release.Stack.Networks[at])
 	unchanged := n.Subnet == declared.Subnet && n.Gateway == declared.Gateway && n.Internal == declared.Internal
+	unchanged = unchanged && n.Macvlan.Equal(declared.Macvlan)
 	if known && (unchanged || s.index().addresses().busy[name] > 0) {
 		return n
 	}
@@ -195,7 +196,7 @@ func (s *stackRun) network(name string) state.Network {
 
 // asDeclared returns the initial state of a declared network.
 func asDeclared(stack string, n manifest.Network) state.Network {
-	return state.Network{Stack: stack, Internal: n.Internal, Subnet: n.Subnet, Gateway: n.Gateway}
+	return state.Network{Stack: stack, Internal: n.Internal, Subnet: n.Subnet, Gateway: n.Gateway, Macvlan: n.Macvlan}
 }
 
 // subnet returns the network's subnet on a node, and allocates it in n if necessary. chosen lists
@@ -335,7 +336,7 @@ func nextFreeAddress(
 	if n.Gateway == "" {
 		first++
 	}
-	if first >= end {
+	if first, end = limitToIPRange(n, first, end); first >= end {
 		return ""
 	}
 	start := first

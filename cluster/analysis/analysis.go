@@ -46,7 +46,7 @@ func Ask(ctx context.Context, m *manifest.Metric, address string) (float64, erro
 		}
 		return time.Since(began).Seconds(), conn.Close()
 	}
-	body, err := get(ctx, "http://"+at+m.HTTP, http.StatusBadRequest)
+	body, err := get(ctx, "http://"+at+m.HTTP, http.StatusBadRequest, Credentials{})
 	if err != nil || m.JSON == "" {
 		return time.Since(began).Seconds(), err
 	}
@@ -55,7 +55,7 @@ func Ask(ctx context.Context, m *manifest.Metric, address string) (float64, erro
 
 // Number asks an address for JSON, and finds a number in that: path has the keys, and the places in lists, with dots between them.
 func Number(ctx context.Context, address, path string) (float64, error) {
-	body, err := getMetric(ctx, address)
+	body, err := getMetric(ctx, address, Credentials{})
 	if err != nil {
 		return 0, err
 	}
@@ -67,7 +67,7 @@ const maxRequestTime = 5 * time.Minute
 
 // get returns the body of a response whose status is below failFrom. Its errors omit the user, password and query of
 // the URL, which may all be credentials.
-func get(ctx context.Context, address string, failFrom int) ([]byte, error) {
+func get(ctx context.Context, address string, failFrom int, creds Credentials) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxRequestTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
@@ -83,7 +83,7 @@ func get(ctx context.Context, address string, failFrom int) ([]byte, error) {
 		}
 		return fmt.Errorf("GET %s: %w", redacted(address), err)
 	}
-	resp, err := client.Do(req)
+	resp, err := creds.do(req)
 	if err != nil {
 		return nil, describe(err)
 	}
@@ -110,7 +110,7 @@ func redacted(address string) string {
 var pausedUntil sync.Map
 
 // getMetric is get for a metrics server. Unlike a task under test, it is given the pause that it asks for.
-func getMetric(ctx context.Context, address string) ([]byte, error) {
+func getMetric(ctx context.Context, address string, creds Credentials) ([]byte, error) {
 	server, _, _ := strings.Cut(address, "?")
 	stored, _ := pausedUntil.Load(server)
 	if until, _ := stored.(time.Time); time.Now().Before(until) {
@@ -118,7 +118,7 @@ func getMetric(ctx context.Context, address string) ([]byte, error) {
 			redacted(address), until.UTC().Format(time.RFC3339))
 	}
 	pausedUntil.CompareAndDelete(server, stored)
-	body, err := get(ctx, address, http.StatusMultipleChoices)
+	body, err := get(ctx, address, http.StatusMultipleChoices, creds)
 	if refused, ok := errors.AsType[*statusError](err); ok {
 		if wait, given := retryafter.Parse(refused.header, time.Now()); given {
 			pausedUntil.Store(server, time.Now().Add(wait))
@@ -169,7 +169,12 @@ func number(document []byte, path string) (float64, error) {
 
 // Query asks a Prometheus server for the one number that a query gives now, by its HTTP API (prometheus.io/docs/prometheus/latest/querying/api).
 func Query(ctx context.Context, server, query string) (float64, error) {
-	body, err := getMetric(ctx, server+"/api/v1/query?"+url.Values{"query": {query}}.Encode())
+	return Credentials{}.Query(ctx, server, query)
+}
+
+// Query is like the function [Query], with credentials.
+func (c Credentials) Query(ctx context.Context, server, query string) (float64, error) {
+	body, err := getMetric(ctx, server+"/api/v1/query?"+url.Values{"query": {query}}.Encode(), c)
 	var refused *statusError
 	if errors.As(err, &refused) {
 		body = refused.body // it may say why
@@ -191,7 +196,7 @@ func Query(ctx context.Context, server, query string) (float64, error) {
 		return 0, fmt.Errorf("%s did not return a Prometheus response; check the URL and credentials", redacted(server))
 	}
 	if answer.Status != "success" {
-		return 0, fmt.Errorf("the query failed: %s", answer.Error)
+		return 0, fmt.Errorf("the query failed: %s", c.mask(answer.Error))
 	}
 	var sample [2]any // a time, and the value as a text
 	switch answer.Data.Type {

@@ -117,7 +117,8 @@ func backendAddrs(v *state.View, tasks []Task) []netip.Addr {
 	for _, t := range tasks {
 		for _, at := range t.Manifest.Networks {
 			n, addr := v.Networks.Ref(at.Network), t.Addr(at.Network)
-			if n != nil && !n.Value.Internal && addr.IsValid() {
+			canPublish := n != nil && !n.Value.Internal && n.Value.Macvlan == nil
+			if canPublish && addr.IsValid() {
 				out = append(out, addr)
 				break
 			}

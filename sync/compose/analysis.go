@@ -27,6 +27,9 @@ type metricExtension struct {
 	Traffic     string `yaml:"traffic" enum:"successRate p50 p90 p95 p99" doc:"Measure the requests on the service's routes: a ratio from 0 to 1, or a latency in seconds."`
 	MinRequests int    `yaml:"minRequests" min:"1" max:"100000000" doc:"Requests that a traffic measurement needs to be conclusive. Default 100."`
 
+	TokenSecret string `yaml:"tokenSecret" doc:"Top-level secret with a bearer token for Prometheus."`
+	CASecret    string `yaml:"caSecret" doc:"Top-level secret with the CA certificates of Prometheus."`
+
 	Success string `yaml:"success" doc:"Condition for success, such as < 0.05 or <= 1.2 * stable."`
 	Failure string `yaml:"failure" doc:"Condition for failure."`
 
@@ -106,6 +109,7 @@ func (r *metricReader) read(in *metricExtension) manifest.Metric {
 		m.Name = kinds[0]
 	}
 	r.source(&m)
+	m.Auth = r.queryAuth(m.Prometheus, in.TokenSecret, in.CASecret)
 	r.thresholds(&m)
 	if m.FailureLimit >= m.Count {
 		r.refuse("failureLimit",

@@ -44,6 +44,9 @@ type scaleMetricExtension struct {
 	JSON       string `yaml:"json" doc:"Path of the number in the HTTP response, such as queue.depth."`
 	Target     scalar `yaml:"target" doc:"Target value per task for query and http."`
 	Average    bool   `yaml:"average" doc:"The value is already an average per task, not a total."`
+
+	TokenSecret string `yaml:"tokenSecret" doc:"Top-level secret with a bearer token for Prometheus."`
+	CASecret    string `yaml:"caSecret" doc:"Top-level secret with the CA certificates of Prometheus."`
 }
 
 // scaleRuleExtension bounds one direction.
@@ -152,6 +155,7 @@ func (r *metricReader) scaleRule(key string, in *scaleRuleExtension, out manifes
 // scaleMetric reads one thing that the service is scaled by.
 func (r *metricReader) scaleMetric(in *scaleMetricExtension) manifest.ScaleMetric {
 	m := manifest.ScaleMetric{Prometheus: strings.TrimSuffix(in.Prometheus, "/"), Query: in.Query, HTTP: in.HTTP, JSON: in.JSON, Target: string(in.Target), Average: in.Average}
+	m.Auth = r.queryAuth(m.Prometheus, in.TokenSecret, in.CASecret)
 	var kinds []string
 	for _, k := range []struct {
 		name string

@@ -162,6 +162,7 @@ func (c *converter) hooks() {
 		marked.Services = slices.Clone(c.out.Services)
 		for i := range marked.Services {
 			marked.Services[i], _ = c.out.Services[i].WithFormerMounts(c.former)
+			marked.Services[i] = marked.Services[i].WithoutLogSinks(manifest.Logging{})
 		}
 		marked.MarkHooks()
 		for i := range marked.Services {
@@ -380,6 +381,8 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	c.backup(s, x.Backup)
 	c.drain(s, x.Drain)
 	c.network(in, p)
+	c.dropMacvlanPorts(s)
+	c.allow(s, x.Allow)
 	c.rollout(s, x.Rollout)
 	c.dependencies(in, s)
 	c.useDockerAPI(in, k.Mounts)
@@ -659,6 +662,9 @@ func (c *converter) logging(in types.ServiceConfig) manifest.Logging {
 	var out manifest.Logging
 	if in.Logging == nil {
 		return out
+	}
+	if driver := shippingDriver(in.Logging.Driver); driver != "" {
+		return c.shippedLogging(in, driver)
 	}
 	switch in.Logging.Driver {
 	case "", "json-file", "local":

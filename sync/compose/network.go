@@ -26,12 +26,16 @@ func (c *converter) networks() {
 		}
 		switch in.Driver {
 		case "", "bridge", "overlay", "default":
+		case "macvlan":
+			if !in.External {
+				n.Macvlan = macvlanOf(in, refuse)
+			}
 		case "host":
 			refuse("driver", "driver host cannot be used for a stack's network; set network_mode: host on the services")
 		case "null":
 			refuse("driver", "driver null cannot be used for a stack's network; set network_mode: none on the services")
 		default:
-			refuse("driver", "driver %s is not supported; remove it, or use bridge or overlay", in.Driver)
+			refuse("driver", "driver %s is not supported; remove it, or use bridge, overlay or macvlan", in.Driver)
 		}
 		if in.EnableIPv6 != nil && *in.EnableIPv6 {
 			pos, _ := c.locate("networks", key, "enable_ipv6")

@@ -254,6 +254,9 @@ func (s *scanner) report(model map[string]any, unknown []loader.UnsupportedAttri
 	seen := map[manifest.Problem]bool{}
 	for _, a := range unknown {
 		parts := a.Path.Parts()
+		if isMacvlanKey(model, parts) {
+			continue
+		}
 		a := answer(a.Path)
 		key := strings.Join(slices.DeleteFunc(slices.Clone(parts), func(p string) bool { return p == "[]" }), ".")
 		service := ""

@@ -106,7 +106,8 @@ var supportTable = []support{
 	{"services.*.label_file", works, "", ""},
 	{"services.*.labels", works, "*", "stored with the service"},
 	{"services.*.links", works, "", "adds an alias and a start dependency"},
-	{"services.*.logging", works, "driver options options.*", "json-file, local and none; max-size and max-file"},
+	{"services.*.logging", works, "driver options options.*",
+		"json-file, local, none, syslog, journald and loki; see the logging guide for their options"},
 	{"services.*.mac_address", works, "", ""},
 	{"services.*.mem_limit", works, "", ""},
 	{"services.*.mem_reservation", works, "", ""},
@@ -171,7 +172,7 @@ var supportTable = []support{
 
 	{"networks", works, "*", ""},
 	{"networks.*.attachable", works, "", "always true; other stacks join with external: true"},
-	{"networks.*.driver", works, "", "bridge, overlay"},
+	{"networks.*.driver", works, "", "bridge, overlay, macvlan (with driver_opts, ip_range and aux_addresses)"},
 	{"networks.*.driver_opts", idle, "*", "Docker network driver options do not apply"},
 	{"networks.*.enable_ipv4", works, "", "true"},
 	{"networks.*.enable_ipv6", works, "", "false"},

@@ -78,6 +78,8 @@ type ScaleMetric struct {
 
 	Prometheus string `json:"prometheus,omitempty"` // base URL of a Prometheus server
 	Query      string `json:"query,omitempty"`      // PromQL that gives one number
+	// Auth applies to Prometheus.
+	Auth QueryAuth `json:"auth,omitzero"`
 
 	HTTP string `json:"http,omitempty"` // URL that answers with JSON; its host may be a service of the stack
 	JSON string `json:"json,omitempty"` // the number in the answer, as queue.depth or workers.0.busy

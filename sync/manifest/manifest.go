@@ -189,6 +189,7 @@ type Service struct {
 	NetworkMode string  `json:"networkMode,omitempty"`
 	Ports       Ports   `json:"ports,omitempty"`
 	Routes      []Route `json:"routes,omitempty"` // x-gitops: route and routes
+	Allow       *Allow  `json:"allow,omitempty"`  // x-gitops: allow
 
 	Hostname   string            `json:"hostname,omitempty"`
 	Domainname string            `json:"domainname,omitempty"`
@@ -430,6 +431,7 @@ type Network struct {
 	Internal bool              `json:"internal,omitzero"`
 	Subnet   string            `json:"subnet,omitempty"` // ipam: CIDR
 	Gateway  string            `json:"gateway,omitempty"`
+	Macvlan  *Macvlan          `json:"macvlan,omitempty"` // nil for a bridge
 	Labels   map[string]string `json:"labels,omitempty"`
 }
 
@@ -651,6 +653,8 @@ type Metric struct {
 
 	Prometheus string `json:"prometheus,omitempty"` // base URL of a Prometheus server
 	Query      string `json:"query,omitempty"`      // PromQL; [TasksWord] in it stands for the tasks that are measured
+	// Auth applies to Prometheus.
+	Auth QueryAuth `json:"auth,omitzero"`
 
 	// Traffic is measured on the service's routes, instead of the sources above: see [TrafficSuccessRate].
 	Traffic     string `json:"traffic,omitempty"`
@@ -770,11 +774,13 @@ type Ulimit struct {
 	Hard int64  `json:"hard"`
 }
 
-// Logging is how much of a container's output is kept. There is one driver here: a local one.
+// Logging is how much of a container's output is kept on the node, and where a copy is sent.
 type Logging struct {
 	MaxSize Bytes `json:"maxSize,omitzero"` // 0 = 10 MiB
 	MaxFile int   `json:"maxFile,omitzero"` // 0 = 5
 	Off     bool  `json:"off,omitzero"`     // driver none
+
+	Sink *LogSink `json:"sink,omitempty"`
 }
 
 // ListingEntry is one file of a content directory.

@@ -15,7 +15,7 @@ import (
 // freeText lists the JSON fields of a service that hold arbitrary strings.
 var freeText = []string{
 	"env", "labels", "headers", "command", "entrypoint", "test", "exec", "dump", "restore",
-	"http", "prometheus", "query",
+	"http", "prometheus", "query", "receiver",
 }
 
 // textField is one string in the JSON form of a service.

@@ -157,6 +157,9 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 			continue
 		}
 		var keeps []string
+		if !has.Value.Macvlan.Equal(n.Macvlan) {
+			keeps = append(keeps, "its driver settings")
+		}
 		if is := has.Value.Internal; is != n.Internal {
 			keeps = append(keeps, fmt.Sprintf("internal: %t", is))
 		}

@@ -140,7 +140,7 @@ func (c *controller) meanOfSpec(
 		return 0, "", errors.New("no task is ready")
 	}
 	if metric.Prometheus != "" {
-		value, err = analysis.Query(ctx, metric.Prometheus, analysis.Tasks(metric.Query, addresses))
+		value, err = c.queryPrometheus(ctx, metric.Prometheus, analysis.Tasks(metric.Query, addresses), metric.Auth)
 		return value, "", err
 	}
 	answers := make([]api.Measurement, len(tasks))

@@ -131,7 +131,7 @@ func (c *controller) sampleService(ctx context.Context, view *state.View, key st
 	spec, _ := view.Specs.Get(svc.Value.Target)
 	m := &spec.Value.Service.Autoscale.Metrics[metric]
 	if m.Query != "" {
-		return analysis.Query(ctx, m.Prometheus, m.Query)
+		return c.queryPrometheus(ctx, m.Prometheus, m.Query, m.Auth)
 	}
 	stack, _, _ := strings.Cut(key, "/")
 	other := state.ServiceKey(stack, m.Service())

@@ -30,6 +30,8 @@ type Config struct {
 	ID     string
 	Peers  peer.Set
 	Worker *worker.Worker
+	// OpenSecret unseals a secret on this node.
+	OpenSecret func(state.Secret) ([]byte, error)
 	// Exec runs a command in a task and returns its exit code.
 	Exec   func(context.Context, api.ExecRequest, api.ExecStreams) (int, error)
 	Logger *slog.Logger

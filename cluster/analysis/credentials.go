@@ -1,0 +1,39 @@
+package analysis
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net/http"
+	"strings"
+)
+
+// Credentials authenticate a Prometheus server and its client. Both fields are optional.
+type Credentials struct {
+	Token string // sent as a bearer token
+	CA    string // PEM certificates that replace the system's roots
+}
+
+func (c Credentials) do(req *http.Request) (*http.Response, error) {
+	if c.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+	if c.CA == "" {
+		return client.Do(req)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(c.CA)) {
+		return nil, errors.New("caSecret contains no PEM certificate")
+	}
+	trusting := *client
+	trusting.Transport = &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
+	return trusting.Do(req)
+}
+
+// mask hides the token in a server's message.
+func (c Credentials) mask(message string) string {
+	if c.Token == "" {
+		return message
+	}
+	return strings.ReplaceAll(message, c.Token, "***")
+}
