@@ -146,7 +146,8 @@ func New(cfg Config, w worker.Config) *Node {
 	})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{
-		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log})
+		OpenSecret: n.secrets.Open, ID: cfg.ID, Peers: n.peers, Worker: n.worker, Exec: n.Exec, Logger: n.log,
+	})
 	n.logs = logs.New(s, logs.Config{ID: cfg.ID, Peers: n.peers, Local: n.worker})
 	n.recovery = recovery.New(s, recovery.Config{
 		ID:         cfg.ID,

@@ -162,7 +162,8 @@ func unsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
 			first(5, use{"the read-only Docker API", s.UsesDockerAPI()}),
 			first(5, use{"x-gitops: allow", s.Allow != nil}, use{"tokenSecret or caSecret", s.HasQueryAuth()},
-				use{"driver: macvlan", slices.ContainsFunc(spec.Networks, isMacvlan)}),
+				use{"driver: macvlan", slices.ContainsFunc(spec.Networks, isMacvlan)},
+				use{"x-gitops: srv", len(s.SRV) > 0}),
 			first(4, use{"x-gitops: stateful: partition", s.Partition > 0}, use{
 				"x-gitops: autoscale: requests",
 				s.Autoscale != nil &&

@@ -29,6 +29,7 @@
 // [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one
 // exception to the isolation above: a node may reach the published ports of tasks on other nodes.
 // [Manager.ProbePeers] checks that the overlay works and follows the path MTU (probe.go).
+// [Manager.SetPolicy] filters connections (policy.go) and source addresses (guard.go).
 //
 // Containers have IPv4 addresses. The host's IPv6 addresses are served by the keeper's proxy.
 package network

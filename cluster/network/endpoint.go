@@ -33,6 +33,8 @@ type Interface struct {
 	Network string // ID of a network that was ensured
 	Address netip.Addr
 	MAC     string // empty = derived from the address
+	// LAN, if set, makes this a macvlan interface. Network must then be a [MacvlanBridge].
+	LAN LAN
 }
 
 var taskRE = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9_.-]*(/[a-zA-Z0-9_][a-zA-Z0-9_.-]*)*$`)
@@ -118,6 +120,9 @@ type wiring struct {
 func (m *Manager) plan(e Endpoint) ([]wiring, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err := m.policy.checkEnforced(e.Task); err != nil {
+		return nil, err
+	}
 	var out []wiring
 	parts := m.parts()
 	routed := false
@@ -126,26 +131,32 @@ func (m *Manager) plan(e Endpoint) ([]wiring, error) {
 		if !ok {
 			return nil, fmt.Errorf("attach task %s: network %s is not on this node", e.Task, i.Network)
 		}
-		if !b.Subnet.Contains(i.Address) || i.Address == b.Gateway {
-			return nil, fmt.Errorf("attach task %s: address %s is not a valid task address on network %s (%s)",
-				e.Task, i.Address, i.Network, b.Subnet)
+		subnet, router, bits := b.Subnet, b.Gateway, b.Subnet.Bits()
+		if i.LAN.isSet() { // the veth pair becomes the side link
+			subnet, router, bits, i.Name = i.LAN.Subnet, i.LAN.Router, 32, sidePrefix+i.Name
 		}
-		w := wiring{Interface: i, bridge: b, prefix: netip.PrefixFrom(i.Address, b.Subnet.Bits()), mac: hardwareAddr(i.Address), parts: parts[i.Network]}
-		w.host = m.cfg.Name + "-v" + shortHash(e.Task+" "+i.Name, 7)
+		if !subnet.Contains(i.Address) || i.Address == router {
+			return nil, fmt.Errorf("attach task %s: address %s is not a valid task address on network %s (%s)",
+				e.Task, i.Address, i.Network, subnet)
+		}
+		w := wiring{Interface: i, bridge: b, prefix: netip.PrefixFrom(i.Address, bits), parts: parts[i.Network]}
+		w.host, w.mac = m.hostLink(e.Task, i.Name), i.hardwareAddr()
 		w.alias = strings.TrimRight(fmt.Sprintf("%s endpoint %s %s %s %s %s", m.cfg.Name, e.Task, i.Name, i.Network, w.prefix, i.MAC), " ")
 		if len(w.alias) > 255 {
 			return nil, fmt.Errorf("attach task %s: the task name and network name %s are too long together; shorten one",
 				e.Task, i.Network)
 		}
-		if i.MAC != "" {
-			w.mac, _ = net.ParseMAC(i.MAC) // checked
-		}
-		if !b.Internal && !routed {
+		if hasRouter := !b.Internal || i.LAN.Router.IsValid(); hasRouter && !routed {
 			w.gateway, routed = true, true
 		}
 		out = append(out, w)
 	}
 	return out, nil
+}
+
+// hostLink returns the name of the host's end of a task's interface.
+func (m *Manager) hostLink(task, name string) string {
+	return m.cfg.Name + "-v" + shortHash(task+" "+name, 7)
 }
 
 // fixHostEnds deletes host links of the task that the plan does not have, of an interface it lost or one that changed, and puts the others
@@ -271,6 +282,9 @@ func (m *Manager) wireOne(p wiring, host, ns *os.File) error {
 			return fmt.Errorf("bring up: %w", err)
 		}
 	}
+	if p.LAN.isSet() {
+		return wireMacvlan(p, l, host, ns)
+	}
 	if !p.gateway {
 		return m.routeTask(&netlink.Handle{}, l, p.bridge.Gateway, p.parts)
 	}
@@ -328,6 +342,9 @@ func (m *Manager) mtuOf(h *netlink.Handle, bridge int) int {
 // Detach lets go of the task's namespace and deletes its links. The namespace is gone when the task's last process is. A task that is
 // not attached is no error. Deleting a link takes the kernel tens of milliseconds: it goes on behind the call, and [Manager.Sync] waits.
 func (m *Manager) Detach(ctx context.Context, task string) error {
+	if err := m.releaseMacvlans(task); err != nil {
+		return fmt.Errorf("detach task %s: %w", task, err)
+	}
 	m.mu.Lock()
 	links := m.veths[task]
 	delete(m.veths, task)

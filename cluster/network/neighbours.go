@@ -173,7 +173,9 @@ func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, hasRules bo
 		dns = append(dns, ruleSpec{text: tag + "names over " + string(p),
 			exprs: join(iif(ours), dnsMatch(p, ofIptables(c)), []expr.Any{&expr.Counter{}}, accept())})
 	}
-	return dns
+	// Only redirected packets have this destination: loopback-guard drops the others.
+	return append(dns, ruleSpec{text: tag + "internal routes",
+		exprs: join(iif(ours), isAddress(netDst, proxyAddr), []expr.Any{&expr.Counter{}}, accept())})
 }
 
 // dnsMatch matches destination port 53. iptables refuses to show a table that has native port matches, so it gets its own.

@@ -94,6 +94,8 @@ type Manager struct {
 	recheckRemote    bool               // the next SetPublished looks for host programs on remote services' ports
 	paths            map[string]pathMTU // by node
 
+	policy policyState
+
 	deleting sync.WaitGroup
 	failMu   sync.Mutex
 	failed   error // of deletions in the background
@@ -146,6 +148,9 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 		return Neighbours{}, err
 	}
 	near, err := m.EnsureForwarding(ctx)
+	if len(m.policy.Guarded) > 0 {
+		err = errors.Join(err, m.applyGuard())
+	}
 	if m.met {
 		way := m.join(false)
 		m.joined = m.joined && way == nil
@@ -456,6 +461,7 @@ type Names struct {
 	Resolvers []string                  // the upstream servers, host or host:port; empty = those of the host's resolv.conf
 	Records   map[string][]names.Record // by network ID
 	Clients   []names.Client            // tasks that are on several networks or have own resolvers
+	LANs      map[string]LAN            // of the macvlan networks, by ID
 }
 
 // NamesFile is where the names file is; the keeper watches it.
@@ -477,12 +483,13 @@ func (m *Manager) writeNames() error {
 	}
 	t := names.Table{Domain: m.names.Domain, Resolvers: m.names.Resolvers, Clients: m.names.Clients}
 	for _, id := range sortedKeys(m.networks) {
-		b := m.networks[id]
+		b, lan := m.networks[id], m.names.LANs[id]
 		t.Networks = append(t.Networks, names.Network{
-			ID: id, Gateway: b.Gateway, Subnet: b.Subnet, Internal: b.Internal, Records: m.names.Records[id],
+			ID: id, Gateway: b.Gateway, Subnet: b.Subnet, LAN: lan.Subnet, Records: m.names.Records[id],
+			Internal: b.Internal && !lan.Router.IsValid(),
 		})
 	}
-	t.Ports = proxied(m.services)
+	t.Ports = m.policy.limitProxy(proxied(m.services))
 	data, err := names.Encode(t)
 	if err != nil {
 		return fmt.Errorf("write the DNS table: %w", err)

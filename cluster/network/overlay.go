@@ -258,6 +258,7 @@ func (m *Manager) parts() map[string][]netip.Prefix {
 	for _, vip := range m.balancing.VirtualIPs {
 		out[vip.Network] = append(out[vip.Network], netip.PrefixFrom(vip.Addr, vip.Addr.BitLen()))
 	}
+	m.addMeshRoutes(out)
 	for _, parts := range out {
 		slices.SortFunc(parts, netip.Prefix.Compare)
 	}

@@ -37,6 +37,8 @@ type ruleSpec struct {
 	exprs []expr.Any
 	// spread is an anonymous map that exprs look up by number: the backends of a service.
 	spread []netip.Addr
+	// weight, if positive, is the size of an anonymous set that exprs look up instead.
+	weight int
 }
 
 type setSpec struct {
@@ -160,6 +162,7 @@ func (m *Manager) spec() tableSpec {
 	m.specPorts(&spec)
 	m.specVirtualIPs(&spec)
 	m.specMesh(&spec)
+	m.specPolicy(&spec)
 	return spec
 }
 
@@ -204,6 +207,7 @@ func (m *Manager) internalGuard() []ruleSpec {
 		{text: "established or related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctEstablished|ctRelated), accept())},
 		{text: "dns of a gateway: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())},
 		{text: "icmp: accept", exprs: join(protocol(unix.IPPROTO_ICMP), accept())},
+		acceptProxied(),
 		{text: "from an internal network to the host: drop", exprs: drop()},
 	}
 }

@@ -164,8 +164,11 @@ func named(table *nftables.Table, s setSpec) *nftables.Set {
 
 func addRule(conn *nftables.Conn, table *nftables.Table, chain *nftables.Chain, r ruleSpec) error {
 	exprs := slices.Clone(r.exprs)
-	if r.spread != nil {
+	if r.spread != nil || r.weight > 0 {
 		set, elems := spreadMap(table, r.spread)
+		if r.weight > 0 {
+			set, elems = weightSet(table, r.weight)
+		}
 		if err := conn.AddSet(set, elems); err != nil {
 			return err
 		}
@@ -233,7 +236,9 @@ func (m *Manager) differ(spec tableSpec) *difference {
 		m.differSet(d, s)
 	}
 	for _, name := range sortedKeys(m.have.sets) {
-		if _, ok := d.result.sets[name]; !ok {
+		if m.policy.isInherited(name) {
+			d.result.sets[name] = m.have.sets[name]
+		} else if _, ok := d.result.sets[name]; !ok {
 			d.dropSets = append(d.dropSets, name)
 		}
 	}
@@ -245,7 +250,7 @@ func (m *Manager) isInheritedChain(name string) bool {
 	if isPortChain(name) {
 		return !m.known
 	}
-	return isBalancingChain(name) && !m.balancingSet.Load()
+	return m.policy.isInherited(name) || (isBalancingChain(name) && !m.balancingSet.Load())
 }
 
 // isInheritedSet is the same for a set.
@@ -256,7 +261,7 @@ func (m *Manager) isInheritedSet(name string) bool {
 	case isPeerSet(name):
 		return !m.met
 	}
-	return isBalancingSet(name) && !m.balancingSet.Load()
+	return m.policy.isInherited(name) || (isBalancingSet(name) && !m.balancingSet.Load())
 }
 
 func (m *Manager) differSet(d *difference, s setSpec) {

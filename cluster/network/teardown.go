@@ -33,6 +33,8 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	note(m.Sync(ctx))
 	note(m.closeForwarding())
 	note(m.deleteTable())
+	m.policy = policyState{}
+	note(m.applyGuard())
 	note(m.restoreSysctls())
 	if err := os.Remove(m.NamesFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		note(fmt.Errorf("remove the DNS table: %w", err))

@@ -28,6 +28,11 @@ type VirtualIP struct {
 	Network  string
 	Addr     netip.Addr
 	Backends []netip.Addr // on any node; without one, connections are refused
+	// Canary lists the backends that together get Weight percent of the new connections. Without a
+	// weight, all backends get equal shares.
+	Canary  []netip.Addr
+	Weight  int
+	Proxied []ProxiedPort
 }
 
 // Balancing configures the virtual IPs and the routing mesh of a node.
@@ -37,6 +42,8 @@ type Balancing struct {
 	VirtualIPs []VirtualIP
 	// Exposed lists the local tasks and target ports that other nodes may forward to.
 	Exposed []Service
+	// ProxyPort is the port on 127.0.0.1 that [VirtualIP.Proxied] leads to.
+	ProxyPort uint16
 }
 
 const (
@@ -142,8 +149,7 @@ func (m *Manager) specVirtualIPs(spec *tableSpec) {
 			continue
 		}
 		name := vipChain + vip.Addr.String()
-		translate := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
-		spec.chains = append(spec.chains, chainSpec{name: name, rules: balanceRules(vip.Backends, "", translate)})
+		spec.chains = append(spec.chains, vip.chains(name, m.balancing.ProxyPort)...)
 		spec.add(vipMap, nftables.SetElement{
 			Key:         slices.Concat(ifname(b.link), vip.Addr.AsSlice()),
 			VerdictData: verdict(expr.VerdictGoto, name),

@@ -359,6 +359,9 @@ func (j *job) attach(ctx context.Context) (string, error) {
 		}
 		e.Interfaces = append(e.Interfaces, network.Interface{Name: fmt.Sprintf("eth%d", i), Network: at.Network, Address: addr, MAC: at.MAC})
 	}
+	if err := j.addLANs(e.Interfaces); err != nil {
+		return "", err
+	}
 	return j.cfg.Network.Attach(ctx, e)
 }
 

@@ -51,7 +51,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 	// First, because a new network may have the subnet of one that left it. While a task is still on one, the network refuses, and the next pass tries again.
 	for id, have := range w.networks {
 		e, _ := view.Networks.Get(id)
-		n, placed := parseNetwork(id, e.Value.Subnets[w.cfg.Node], e.Value.Gateway, e.Value.Internal)
+		n, placed := w.bridgeOf(id, e.Value)
 		if placed && n == have || !placed && want[id] {
 			continue
 		}
@@ -67,7 +67,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		if !ok {
 			continue
 		}
-		n, ok := parseNetwork(id, e.Value.Subnets[w.cfg.Node], e.Value.Gateway, e.Value.Internal)
+		n, ok := w.bridgeOf(id, e.Value)
 		if !ok || w.networks[id] == n {
 			continue
 		}
@@ -121,10 +121,13 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	self, _ := view.Nodes.Get(w.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
+	w.applyPolicy(ctx, view, services, peers)
 	w.applyPeers(ctx, peers)
 	w.applyBalancing(ctx, network.Balancing{Block: block, VirtualIPs: vips, Exposed: exposed})
 	w.applyPublished(ctx, published)
-	w.applyNames(ctx, network.Names{Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned)})
+	w.applyNames(ctx, network.Names{
+		Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned), LANs: w.localLANs(view),
+	})
 }
 
 func (w *Worker) applyPeers(ctx context.Context, peers []network.Peer) {
@@ -231,7 +234,7 @@ func (w *Worker) addMeshHosts(view *state.View, published []network.Service, pee
 func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string]map[string][]netip.Addr {
 	var own []string
 	for id := range networks {
-		if n, _ := view.Networks.Get(id); n.Value.Subnet != "" {
+		if n, _ := view.Networks.Get(id); n.Value.Subnet != "" && n.Value.Macvlan == nil {
 			own = append(own, id)
 		}
 	}

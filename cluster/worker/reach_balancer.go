@@ -25,6 +25,8 @@ var _ Balancer = (*network.Manager)(nil)
 type reachState struct {
 	balancing    *network.Balancing // last passed to the network
 	balancingErr string
+	policy       *network.Policy // last passed to the network
+	policyErr    string
 	publishedAt  time.Time
 	avoid        []string // node IDs
 	unreachable  atomic.Pointer[[]string]

@@ -28,17 +28,23 @@ func (w *Worker) discovery(
 	var vips []network.VirtualIP
 	for _, s := range services {
 		for _, id := range w.localNetworksOf(s) {
+			_, isMacvlan := lanOf(view, id)
 			routable := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool {
 				addr, peer := t.Addr(id), byNode[t.Node]
 				hasRoute := t.Node == w.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
-				return addr.IsValid() && hasRoute
+				return addr.IsValid() && (hasRoute || isMacvlan)
 			})
 			if !s.Balanced {
 				records[id] = append(records[id], legacyRecords(routable, id)...)
 				continue
 			}
 			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s, id)}
-			vip.Backends = endpoints.Addrs(endpoints.Resolve(routable), id)
+			if isMacvlan { // its traffic does not pass through the node
+				vip.Addr = netip.Addr{}
+			}
+			serving := endpoints.Resolve(routable)
+			vip.Backends = endpoints.Addrs(serving, id)
+			vip.Canary, vip.Weight = s.CanaryShare(serving, id)
 			if vip.Addr.IsValid() {
 				vips = append(vips, vip)
 			}
@@ -95,6 +101,7 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		Addrs:     vip.Backends,
 		VIP:       vip.Addr,
 		Members:   endpoints.Addrs(local, vip.Network),
+		Ports:     servicePorts(s.Manifest),
 	}
 	for _, spec := range specsOf(s) {
 		service.Names = append(service.Names, aliasesOf(spec, vip.Network)...)
@@ -103,6 +110,7 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		Stack:     stack,
 		Names:     []string{"tasks." + name + "." + stack, "tasks." + name},
 		Derived:   []string{"tasks." + stack + "_" + name},
+		Ports:     service.Ports,
 		Qualified: true,
 		Addrs:     vip.Backends,
 	}}
@@ -166,6 +174,7 @@ func legacyRecords(tasks []endpoints.Task, id string) []names.Record {
 		Stack: first.Stack,
 		Names: names.ServiceNames(first.Stack, first.Service, aliasesOf(first.Manifest, id)...),
 		Addrs: endpoints.Addrs(endpoints.Ready(tasks), id),
+		Ports: servicePorts(first.Manifest),
 	}}
 	for _, t := range tasks {
 		if t.Manifest.Stateful && t.Desired == state.DesiredRun {

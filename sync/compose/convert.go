@@ -383,6 +383,7 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	c.network(in, p)
 	c.dropMacvlanPorts(s)
 	c.allow(s, x.Allow)
+	s.SRV = c.srvPorts(name, x.SRV)
 	c.rollout(s, x.Rollout)
 	c.dependencies(in, s)
 	c.useDockerAPI(in, k.Mounts)

@@ -55,7 +55,8 @@ type serviceExtension struct {
 	Route  *routeExtension   `yaml:"route" doc:"Serve the service over HTTPS on every node. Also accepts HOST[/PATH]."`
 	Routes []*routeExtension `yaml:"routes" doc:"Several routes."`
 
-	Allow *allowExtension `yaml:"allow" doc:"Network policy: the connections that the service may accept and make."`
+	Allow *allowExtension   `yaml:"allow" doc:"Network policy: the connections that the service may accept and make."`
+	SRV   map[string]scalar `yaml:"srv" doc:"Named container ports for DNS SRV records, such as http: 8080."`
 
 	Disruption *disruptionExtension `yaml:"disruption" doc:"Availability to maintain during rollouts, drains and rebalancing."`
 	Drain      *drainExtension      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`

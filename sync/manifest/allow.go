@@ -90,3 +90,6 @@ func (p PortRange) String() string {
 	}
 	return fmt.Sprintf("%d-%d/%s", p.First, p.Last, p.Protocol)
 }
+
+// MaxSRVPorts limits both the named and the published ports in a service's SRV records.
+const MaxSRVPorts = 32

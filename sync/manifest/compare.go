@@ -61,7 +61,7 @@ var inPlace = []string{
 	"shareData", "keepUnhealthy", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod", "containers[].health.startInterval", "containers[].health.retries",
 	"routes", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy", "containers[].dependsOn",
-	"allow", "containers[].logging.sink",
+	"allow", "srv", "containers[].logging.sink",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
 	"containers[].resources.generic",

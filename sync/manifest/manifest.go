@@ -190,6 +190,8 @@ type Service struct {
 	Ports       Ports   `json:"ports,omitempty"`
 	Routes      []Route `json:"routes,omitempty"` // x-gitops: route and routes
 	Allow       *Allow  `json:"allow,omitempty"`  // x-gitops: allow
+	// SRV names single ports for DNS (x-gitops: srv).
+	SRV map[string]PortRange `json:"srv,omitempty"`
 
 	Hostname   string            `json:"hostname,omitempty"`
 	Domainname string            `json:"domainname,omitempty"`

@@ -77,6 +77,7 @@ func normal(name string) string { return strings.ToLower(strings.Trim(name, ".")
 type result struct {
 	rcode   int
 	answers []dns.RR
+	extra   []dns.RR
 	// forward: the query goes to resolvers; none = those of the table, or else of the host.
 	forward   bool
 	resolvers []string
@@ -86,7 +87,7 @@ type result struct {
 func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int) result {
 	z := d.gateways[gateway]
 	// The gateway itself is who asks from the host. All others have no business here: an open resolver serves attackers.
-	if z == nil || (source != gateway && !z.Subnet.Contains(source)) {
+	if z == nil || (source != gateway && !d.isOnNetwork(z, source)) {
 		return result{rcode: dns.RcodeRefused}
 	}
 	zones, stack, resolvers := []*zone{z}, "", []string(nil)
@@ -115,6 +116,9 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	if d.table.Domain == "" {
 		rest, below = name, false
 	}
+	if srv, known := d.answerSRV(zones, stack, rest, q); known {
+		return srv
+	}
 	if addrs, known := lookup(zones, stack, self, rest); known {
 		return result{answers: addressRecords(q, addrs, turn)}
 	}
@@ -125,6 +129,11 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 		return result{rcode: dns.RcodeNameError}
 	}
 	return up
+}
+
+// isOnNetwork reports whether an address may be a task of the zone. A LAN has other machines too.
+func (d *directory) isOnNetwork(z *zone, addr netip.Addr) bool {
+	return z.Subnet.Contains(addr) || (z.LAN.Contains(addr) && d.clients[addr] != nil)
 }
 
 // lookup returns the addresses of a name for a task of the stack that has the addresses self.
@@ -248,7 +257,7 @@ func (d *directory) reply(req *dns.Msg, r result) *dns.Msg {
 	m := new(dns.Msg)
 	m.SetRcode(req, r.rcode)
 	m.RecursionAvailable = true
-	m.Answer = r.answers
+	m.Answer, m.Extra = r.answers, r.extra
 	if r.rcode != dns.RcodeRefused {
 		m.Authoritative = true
 		if len(r.answers) == 0 {

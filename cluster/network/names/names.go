@@ -40,6 +40,8 @@ type Network struct {
 	Subnet   netip.Prefix `json:"subnet"`
 	Internal bool         `json:"internal,omitzero"`
 	Records  []Record     `json:"records,omitempty"`
+	// LAN holds the tasks of a macvlan network, whose Subnet has only the gateway.
+	LAN netip.Prefix `json:"lan,omitzero"`
 }
 
 // Record is a service, or a task, on a network: all its names lead to all its addresses.
@@ -57,6 +59,8 @@ type Record struct {
 	Derived []string `json:"derived,omitempty"`
 	// Qualified makes every name also resolve with the network as a suffix, as in web.shop_default.
 	Qualified bool `json:"qualified,omitzero"`
+	// Ports are announced in SRV records.
+	Ports []ServicePort `json:"ports,omitempty"`
 }
 
 // Client says more of a task than the network its query comes from: needed for a task on several networks, or with own resolvers, and to

@@ -1,0 +1,143 @@
+package worker
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strconv"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Firewall is an optional extension of [Network] that enforces network policy.
+type Firewall interface {
+	SetPolicy(ctx context.Context, p network.Policy) error
+}
+
+var _ Firewall = (*network.Manager)(nil)
+
+// applyPolicy runs before the tasks of the same pass are created or made reachable.
+func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoints.Service, peers []network.Peer) {
+	firewall, ok := w.cfg.Network.(Firewall)
+	if !ok {
+		return
+	}
+	var p network.Policy
+	if slices.ContainsFunc(all, hasNetworkPolicy) {
+		p = compilePolicy(w.cfg.Node, routableAttachments(view, w.cfg.Node, all, peers))
+	} else if !w.cfg.Log.Settled() {
+		return // a replica that is still catching up must not lift the rules of the previous run
+	}
+	if w.reach.policyErr != "" || !reflect.DeepEqual(&p, w.reach.policy) {
+		w.reach.policy = &p
+		w.warnOnChange(&w.reach.policyErr, "network policy", firewall.SetPolicy(ctx, p))
+	}
+}
+
+func hasNetworkPolicy(s endpoints.Service) bool {
+	return slices.ContainsFunc(s.Tasks, func(t endpoints.Task) bool { return t.Manifest.Allow != nil })
+}
+
+// attachment is one interface of a task.
+type attachment struct {
+	network.Interface
+	task endpoints.Task
+}
+
+// routableAttachments lists the interfaces that this node can exchange packets with. The address
+// of any other task may mean something else here.
+func routableAttachments(view *state.View, self string, all []endpoints.Service, peers []network.Peer) []attachment {
+	byNode := map[string]network.Peer{}
+	for _, p := range peers {
+		byNode[p.Node] = p
+	}
+	var out []attachment
+	for _, s := range all {
+		for _, t := range endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Ended.IsZero() }) {
+			for i, at := range t.Manifest.Networks {
+				addr, peer := t.Addr(at.Network), byNode[t.Node]
+				hasHostRoute := slices.Contains(peer.Hosts[at.Network], addr) || slices.Contains(peer.MeshHosts, addr)
+				hasRoute := t.Node == self || peer.Block.Contains(addr) || hasHostRoute
+				if _, isMacvlan := lanOf(view, at.Network); addr.Is4() && hasRoute && !isMacvlan {
+					in := network.Interface{Name: "eth" + strconv.Itoa(i), Network: at.Network, Address: addr, MAC: at.MAC}
+					out = append(out, attachment{in, t})
+				}
+			}
+		}
+	}
+	return out
+}
+
+// addressHolders returns one attachment for each address, sorted. During a replacement two tasks
+// may have the same address; the old one holds it until the new one is told to run.
+func addressHolders(all []attachment) []attachment {
+	rank := map[state.Desired]int{state.DesiredReady: 1, state.DesiredStop: 2, state.DesiredRun: 3}
+	holders := map[netip.Addr]attachment{}
+	for _, a := range all {
+		if old, held := holders[a.Address]; !held || rank[a.task.Desired] > rank[old.task.Desired] {
+			holders[a.Address] = a
+		}
+	}
+	return slices.SortedFunc(maps.Values(holders), func(a, b attachment) int { return a.Address.Compare(b.Address) })
+}
+
+// compilePolicy translates the rules of all tasks into addresses. It guards every network on which
+// an address has rules or is named by one.
+func compilePolicy(self string, all []attachment) network.Policy {
+	p := network.Policy{Groups: map[string][]netip.Addr{}}
+	holders, guarded := addressHolders(all), map[string]bool{}
+	for _, a := range holders {
+		allow := a.task.Manifest.Allow
+		if allow == nil {
+			continue
+		}
+		guarded[a.Network] = true
+		if allow.Ingress != nil {
+			p.Ingress = append(p.Ingress, a.filter(allow.Ingress, p.Groups))
+		}
+		if allow.Egress != nil && a.task.Node == self {
+			p.Egress = append(p.Egress, a.filter(allow.Egress, p.Groups))
+		}
+	}
+	for _, a := range holders {
+		for _, group := range endpoints.Selectors(a.task.Key()) {
+			if members, isNamed := p.Groups[group]; isNamed {
+				p.Groups[group], guarded[a.Network] = append(members, a.Address), true
+			}
+		}
+	}
+	for _, a := range all {
+		if a.task.Node == self && guarded[a.Network] {
+			p.Guarded = append(p.Guarded, network.Endpoint{Task: a.task.ID, Interfaces: []network.Interface{a.Interface}})
+		}
+	}
+	return p
+}
+
+// filter converts a list of rules, and adds the services that it names to groups.
+func (a attachment) filter(list *manifest.AllowList, groups map[string][]netip.Addr) network.Filter {
+	out := network.Filter{Addrs: []netip.Addr{a.Address}}
+	for _, r := range list.Rules {
+		cidr, _ := netip.ParsePrefix(r.CIDR)
+		if r.CIDR != "" && !cidr.Addr().Is4() {
+			continue // it matches nothing
+		}
+		rule := network.FilterRule{Group: r.Selector(a.task.Stack), CIDR: cidr}
+		if rule.Group != "" {
+			groups[rule.Group] = nil
+		}
+		if len(r.Ports) == 0 {
+			out.Rules = append(out.Rules, rule)
+		}
+		for _, ports := range r.Ports {
+			rule.Protocol, rule.First, rule.Last = network.Protocol(ports.Protocol), ports.First, ports.Last
+			out.Rules = append(out.Rules, rule)
+		}
+	}
+	return out
+}

@@ -1,0 +1,30 @@
+package compose
+
+import (
+	"regexp"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+var srvName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,61}$`)
+
+// srvPorts reads the named ports of a service.
+func (c *converter) srvPorts(service string, in map[string]scalar) map[string]manifest.PortRange {
+	const key = extensionKey + ".srv"
+	if len(in) == 0 {
+		return nil
+	}
+	if len(in) > manifest.MaxSRVPorts {
+		c.refuse(service, key, "has more than %d ports; query the others by number", manifest.MaxSRVPorts)
+		return nil
+	}
+	out := map[string]manifest.PortRange{}
+	for _, name := range sortedKeys(in) {
+		port, err := manifest.ParsePortRange(string(in[name]))
+		if err != nil || port.First != port.Last || !srvName.MatchString(name) {
+			c.refuse(service, key+"."+name, "use a lowercase name and one port, such as http: 8080 or dns: 53/udp")
+		}
+		out[name] = port
+	}
+	return out
+}
