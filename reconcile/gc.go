@@ -10,8 +10,8 @@ import (
 )
 
 // Collect plans the deletion of unreferenced objects: releases, specs, former secrets, digests,
-// networks, idle subnets, tasks of removed nodes, and the oldest events. It scans the whole state,
-// so call it only when the leader is idle.
+// networks, idle subnets, tasks and records of removed nodes, and the oldest events. It scans the
+// whole state, so call it only when the leader is idle.
 func Collect(v *state.View) Plan {
 	releases, specs := map[string]bool{}, map[string]bool{}
 	keep := func(release string) {
@@ -62,6 +62,10 @@ func Collect(v *state.View) Plan {
 		}
 	}
 	var p Plan
+	deleteUnused(&p, v.Records, func(key string) bool {
+		node, isOfNode := state.RecordNode(key)
+		return isOfNode && !has(v.Nodes, node)
+	})
 	// reported after the task was deleted
 	deleteUnused(&p, v.Reports, func(key string) bool { return !has(v.Tasks, key) })
 	// services kept by prune: false are no longer decided

@@ -23,6 +23,13 @@ func (Record) table() string { return "records" }
 // NodeRecords returns the key prefix of the only records that a worker may write.
 func NodeRecords(node string) string { return "node/" + node + "/" }
 
+// RecordNode returns the node that may write a record, if the key is among its [NodeRecords].
+func RecordNode(key string) (node string, ok bool) {
+	rest, ok := strings.CutPrefix(key, "node/")
+	node, _, _ = strings.Cut(rest, "/")
+	return node, ok
+}
+
 // Records gives typed access to the records of one kind. Its value is the kind, such as "notify".
 type Records[T any] string
 
