@@ -110,11 +110,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, who func(net.Conn) C
 // ServeMetrics serves GET /metrics, and no other route, over plain HTTP without authentication.
 // It closes the listener and returns when ctx ends.
 func (s *Server) ServeMetrics(ctx context.Context, l net.Listener) error {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
-		s.metrics.ServeHTTP(&recorder{ResponseWriter: w, patience: s.writeTimeout}, r)
-	})
-	return s.serve(ctx, l, func(net.Conn) Caller { return Caller{} }, mux)
+	return s.ServeMonitoring(ctx, l, Monitoring{})
 }
 
 func (s *Server) serve(ctx context.Context, l net.Listener, who func(net.Conn) Caller, mux *http.ServeMux) error {

@@ -47,7 +47,7 @@ type Writer struct {
 const flushAt = 32 << 10
 
 // Create begins a new attempt in dir, which is made where it is missing. The directory never holds more than MaxFiles times MaxSize
-// bytes; the oldest segments go first, those of earlier attempts too.
+// bytes; the oldest segments go first, those of earlier attempts too. [SaveCursor] raises that limit.
 func Create(dir string, o Options) (*Writer, error) {
 	w := &Writer{dir: dir, o: o.withDefaults()}
 	if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -117,6 +117,9 @@ func (w *Writer) prune() error {
 	}
 	for _, s := range list {
 		if sum <= w.o.MaxSize*int64(w.o.MaxFiles-1) && len(list) < max(w.o.MaxFiles, minFiles) {
+			return nil
+		}
+		if w.isBacklog(list, sum) {
 			return nil
 		}
 		if err := os.Remove(s.path(w.dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -104,6 +105,9 @@ func (w *Worker) tidyLogs(view *state.View) {
 		for _, t := range tasks {
 			i, id := strings.LastIndexByte(t.Name(), '.'), stack.Name()+"/"+t.Name()
 			if _, ok := view.Tasks.Get(id); ok || i < 0 || slices.Contains(failed, id) {
+				continue
+			}
+			if tasklog.HasCursor(w.logDir(id, "")) { // not shipped yet
 				continue
 			}
 			if gen, err := strconv.Atoi(t.Name()[i+1:]); err == nil {

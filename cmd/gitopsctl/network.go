@@ -1,6 +1,9 @@
 package main
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -21,7 +24,58 @@ No task restarts. Service names then resolve to task addresses, and a published 
 on the nodes that run a task of the service.`,
 		"  gitopsctl network disable shop/web")
 	enable.Args, disable.Args = cobra.MaximumNArgs(1), cobra.MaximumNArgs(1)
-	return parent("network", "Manage virtual IPs and the routing mesh",
+	return parent("network", "Manage virtual IPs and explain network policy",
 		`Manage virtual IPs and the routing mesh. New services use both. Services that were deployed by an
-earlier version keep their DNS answers and open ports until you run network enable.`, enable, disable)
+earlier version keep their DNS answers and open ports until you run network enable.`,
+		enable, disable, c.networkExplainCmd())
+}
+
+func (c *cli) networkExplainCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "explain FROM TO:PORT",
+		Short: "Explain whether network policy allows a connection",
+		Long: `Explain whether the deployed network policy allows a connection, and name the deciding rule. FROM
+and TO are services, tasks or IPv4 addresses. PORT is the container port, such as 5432 or 53/udp.
+No packet is sent.
+
+Exit codes: 0 allowed, 1 denied, 2 error.`,
+		Example: "  gitopsctl network explain shop/web shop/db:5432\n" +
+			"  gitopsctl network explain shop/web 192.0.2.7:53/udp",
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			to, port, ok := strings.Cut(args[1], ":")
+			if !ok {
+				return fmt.Errorf("%q has no port; use TO:PORT, such as shop/db:5432", args[1])
+			}
+			ctx, cancel := c.limit(cmd.Context(), readLimit)
+			defer cancel()
+			query := api.ConnectionQuery{From: args[0], To: to, Port: port}
+			verdict, err := api.ExplainConnection.Call(ctx, c.daemon(), query)
+			if err == nil {
+				err = c.printConnection(verdict)
+			}
+			if err == nil && !verdict.Allowed {
+				return exit(exitDifferent)
+			}
+			return err
+		},
+	}
+}
+
+func (c *cli) printConnection(v api.ConnectionVerdict) error {
+	if c.structured() {
+		return c.printData(v)
+	}
+	results := map[bool]string{true: c.paint(good, "allowed"), false: c.paint(bad, "denied")}
+	fmt.Fprintf(c.out, "%s: %s\n", results[v.Allowed], cleanLine(v.From+" -> "+v.To+":"+v.Port))
+	for _, check := range v.Checks {
+		fmt.Fprintf(c.out, "  %-8s %s: %s\n", check.Name, results[check.Allowed], cleanLine(check.Message))
+	}
+	if v.Mixed {
+		fmt.Fprintln(c.out, "Other tasks of these services may connect. Name single tasks to see which.")
+	}
+	return nil
 }

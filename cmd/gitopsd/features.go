@@ -11,6 +11,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		// Each feature is wired in a file of its own.
 		d.dockerAPI,
 		d.monitorFeature,
+		logShippingFeature,
+		networkPolicyFeature,
 	}
 	features := make([]feature.Feature, len(constructors))
 	for i, create := range constructors {

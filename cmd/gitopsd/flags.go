@@ -38,7 +38,9 @@ func (o *options) addGlobalFlags(f *pflag.FlagSet) {
 func (o *options) addAgentFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.socket, "socket", "", "path of the API socket (default RUN-DIR/gitopsd.sock)")
 	f.StringVar(&o.metrics, "metrics", "",
-		"`address` for Prometheus metrics over HTTP without authentication, such as 127.0.0.1:9440 (default off)")
+		"`address` for Prometheus metrics and service discovery over HTTP, such as 127.0.0.1:9440 (default off)")
+	f.StringVar(&o.metricsTokenFile, "metrics-token-file", "",
+		"file with the bearer token that the --metrics listener requires (default: no authentication)")
 	f.StringVar(&o.name, "name", "", "node name, fixed at the first start (default: the host name)")
 	f.StringToStringVar(&o.engineLabels, "engine-label", nil,
 		"machine label such as disk=ssd, matched by engine.labels.NAME in constraints")

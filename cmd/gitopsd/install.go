@@ -35,7 +35,7 @@ type installOptions struct {
 // pathFlags name files. They are saved as absolute paths, because the service runs in /.
 var pathFlags = []string{
 	"data-dir", "run-dir", "socket", "containerd", "keeper", "policy",
-	"signers-file", "token-file", "key-file", "known-hosts-file", "webhook-secret-file",
+	"signers-file", "token-file", "key-file", "known-hosts-file", "metrics-token-file", "webhook-secret-file",
 }
 
 func (o *options) service() service.Service {

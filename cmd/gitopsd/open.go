@@ -22,6 +22,7 @@ import (
 func (d *daemon) open(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		d.loadSettings,
+		d.loadMetricsToken,
 		d.lockInstance,
 		d.openSources,
 		d.openMetrics,

@@ -73,6 +73,8 @@ type options struct {
 
 	hookAddr   string
 	hookSecret string
+
+	metricsTokenFile string
 }
 
 var validInstance = regexp.MustCompile(`^[a-z][a-z0-9]{0,5}$`)

@@ -39,6 +39,8 @@ type daemon struct {
 	server  *api.Server // set after the features are created
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
+	// metricsToken is empty without --metrics-token-file.
+	metricsToken string
 }
 
 // run opens the parts of the agent, wires them together and serves until ctx ends.
@@ -118,7 +120,7 @@ func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Serv
 		parts = append(parts, keeper.Run)
 	}
 	if d.metrics != nil {
-		parts = append(parts, func(ctx context.Context) error { return server.ServeMetrics(ctx, d.metrics) })
+		parts = append(parts, d.serveMetrics)
 	}
 	for _, part := range parts {
 		d.group.Go(func() error { return part(ctx) })

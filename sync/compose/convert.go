@@ -89,6 +89,7 @@ func (c *converter) stack() *manifest.Stack {
 	}
 	c.out.Networks = slices.DeleteFunc(c.out.Networks, func(n manifest.Network) bool { return !c.used[n.Name] })
 	c.taint.mark(c.out)
+	c.checkScrapeLabels()
 	return c.out
 }
 

@@ -1,0 +1,135 @@
+package logship
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
+	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const maxResponseBytes = 64 << 10
+
+// lokiSession uses the JSON form of Loki's push API.
+type lokiSession struct {
+	client *http.Client
+	url    *url.URL
+	tenant string
+	labels map[string]string
+}
+
+type lokiStream struct {
+	Stream map[string]string `json:"stream"`
+	Values [][2]string       `json:"values"` // Unix nanoseconds and line
+}
+
+func connectLoki(src source) (session, error) {
+	config, err := src.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	address, err := url.Parse(src.Sink.Receiver)
+	if err != nil {
+		return nil, errors.New("invalid loki-url; percent-encode special characters in it")
+	}
+	// The legacy endpoint, which Docker's plugin accepts, expects different JSON.
+	if base, isLegacy := strings.CutSuffix(strings.TrimSuffix(address.Path, "/"), "/api/prom/push"); isLegacy || base == "" {
+		address.Path = base + "/loki/api/v1/push"
+	}
+	labels := map[string]string{"host": src.Host}
+	maps.Copy(labels, src.labels())
+	labels["compose_project"], labels["compose_service"] = src.Stack, src.Container
+	client := &http.Client{
+		Timeout:       callTimeout,
+		Transport:     &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return &lokiSession{client, address, src.Sink.Tenant, labels}, nil
+}
+
+func (s *lokiSession) send(ctx context.Context, entries []tasklog.Entry) (confirmed bool, err error) {
+	// Loki drops a line that repeats the time and text of another, so equal times are made distinct.
+	entries = slices.Clone(entries)
+	var previous time.Time
+	for i, e := range entries {
+		if i > 0 && e.Time.Equal(previous) {
+			entries[i].Time = entries[i-1].Time.Add(time.Nanosecond)
+		}
+		previous = e.Time
+	}
+	return true, s.push(ctx, entries)
+}
+
+func (s *lokiSession) push(ctx context.Context, entries []tasklog.Entry) error {
+	code, header, err := s.post(ctx, entries)
+	if withURL, ok := errors.AsType[*url.Error](err); ok { // the URL may hold credentials
+		err = withURL.Err
+	}
+	switch half := len(entries) / 2; {
+	case err != nil:
+		return fmt.Errorf("push to Loki: %w", err)
+	case code/100 == 2:
+		return nil
+	case code == http.StatusRequestEntityTooLarge && half > 0:
+		if err = s.push(ctx, entries[:half]); err != nil && !errors.Is(err, errRejected) {
+			return err
+		}
+		return cmp.Or(s.push(ctx, entries[half:]), err)
+	case code == http.StatusRequestEntityTooLarge, code == http.StatusBadRequest:
+		return fmt.Errorf("%w with status %d; see Loki's log", errRejected, code)
+	}
+	wait, _ := retryafter.Parse(header, time.Now())
+	return &retryLater{fmt.Errorf("push to Loki: status %d %s", code, http.StatusText(code)), wait}
+}
+
+func (s *lokiSession) post(ctx context.Context, entries []tasklog.Entry) (int, http.Header, error) {
+	body, err := json.Marshal(map[string][]lokiStream{"streams": s.streamsOf(entries)})
+	if err != nil {
+		return 0, nil, err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url.String(), bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	if s.tenant != "" {
+		req.Header.Set("X-Scope-OrgID", s.tenant)
+	}
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer resp.Body.Close()
+	_, _ = io.CopyN(io.Discard, resp.Body, maxResponseBytes) // lets the connection be reused
+	return resp.StatusCode, resp.Header, nil
+}
+
+func (s *lokiSession) streamsOf(entries []tasklog.Entry) (out []lokiStream) {
+	values := map[tasklog.Stream][][2]string{}
+	for _, e := range entries {
+		values[e.Stream] = append(values[e.Stream], [2]string{strconv.FormatInt(e.Time.UnixNano(), 10), string(e.Text)})
+	}
+	for _, name := range state.Keys(values) {
+		labels := maps.Clone(s.labels)
+		labels["source"] = string(name)
+		out = append(out, lokiStream{labels, values[name]})
+	}
+	return out
+}
+
+func (*lokiSession) confirm(context.Context) error { return nil }
+
+func (s *lokiSession) close() { s.client.CloseIdleConnections() }
