@@ -57,6 +57,9 @@ var added = map[reflect.Type]map[string]reflect.Type{
 	reflect.TypeFor[manifest.Container](): {"imageRef": reflect.TypeFor[imageRef](), "secretEnv": reflect.TypeFor[[]string]()},
 	reflect.TypeFor[manifest.Mount]():     {"host": reflect.TypeFor[string](), "escapes": reflect.TypeFor[bool]()},
 	reflect.TypeFor[manifest.Volume]():    {"host": reflect.TypeFor[string]()},
+
+	reflect.TypeFor[manifest.Build]():         {"baseImageRefs": reflect.TypeFor[[]imageRef](), "secretEnv": reflect.TypeFor[[]string]()},
+	reflect.TypeFor[manifest.LifecycleHook](): {"secretEnv": reflect.TypeFor[[]string]()},
 }
 
 // inputValue makes the value that rules judge.
@@ -122,6 +125,7 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 			o["secretEnv"] = secretEnv(c.Env)
 			mask(o["env"], "env")
 			mask(o["labels"], "labels")
+			enrichBuilds(o, c)
 			mounts := objects(o["mounts"])
 			for k, m := range c.Mounts {
 				if host, escapes := hostOf(m, s.DataRoot); escapes {

@@ -327,8 +327,11 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	if WentBack(old) && next.Wanted.Release != old.Wanted.Release {
 		next.Pinned = nil
 	}
+	if isBuildBlocked(&old) && next.Wanted.Release != old.Wanted.Release {
+		next.Waits = nil
+	}
 	held := a.freezeReason(next, spec)
-	needsGate := spec != nil && spec.Gated() && !a.in.approved
+	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds()) && !a.in.approved
 	gated := held == nil && needsGate && !isUpToDate(old, next.Wanted)
 	byGit := held != nil && held.ID == ReasonSuspended && old.Suspended == nil
 	if byGit && next.Wanted.Decision == state.DecisionAccepted {

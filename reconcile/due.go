@@ -28,6 +28,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 			set[name] = true
 		}
 	}
+	addStacksWithChangedBuilds(v, decided, set)
 	nodes, _ := v.Since(decided, "nodes")
 	all = all || len(nodes) > 0
 	// Changes to tasks and networks can free capacity, ports and subnets.

@@ -20,13 +20,14 @@ func (s *stackRun) passGate() bool {
 	if w.Removal() { // a removal uses the applied settings
 		rel = s.index().applied(*st)
 	}
-	ungated := rel == nil || !rel.Stack.Gated()
+	isPending := rel != nil && !isUpToDate(*st, w)
+	gated := isPending && (rel.Stack.Gated() || hasBuilds(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
-	if ungated || isUpToDate(*st, w) || frozen {
+	if !gated || frozen {
 		st.Waits = nil
 		return false
 	}
-	why := s.gateReason(rel)
+	why := s.waitReason(rel)
 	if why == nil && w.Removal() {
 		src, _ := s.v.Sources.Get(st.Source)
 		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, prunesVolumes(*rel, src.Value.PruneVolumes), nil, ""
@@ -40,6 +41,7 @@ func (s *stackRun) passGate() bool {
 		return true
 	}
 	if why == nil {
+		s.recordBuildPlatforms()
 		s.relocations = Move(s.v, st, *rel, s.now.Log)
 		Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
 		st.Waits, st.Approved = nil, ""
@@ -54,7 +56,11 @@ func (s *stackRun) passGate() bool {
 	}
 	if st.Waits == nil || *st.Waits != *why {
 		st.Waits = why
-		s.addStep(Step{Action: ActWait, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
+		action := ActWait
+		if isBuildBlocked(st) {
+			action = ActBlock
+		}
+		s.addStep(Step{Action: action, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
 	}
 	return false
 }

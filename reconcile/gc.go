@@ -137,6 +137,7 @@ func BlobsOf(s *manifest.Service) []string {
 			out = append(out, m.Digest)
 		}
 		out = append(out, c.SeccompDigest())
+		out = append(out, c.BuildBlobs()...)
 	}
 	return slices.DeleteFunc(out, func(digest string) bool { return digest == "" }) // mounts without content
 }

@@ -121,7 +121,7 @@ func (s *serviceRun) pinnedDigests(hash string, spec *manifest.Service) map[stri
 		if !planned {
 			digest = pinOf(s.v, s.name, hash, name)
 		}
-		if digest == "" {
+		if digest == "" || spec.Containers[i].IsBuilt() { // nodes read that from the build record
 			continue
 		}
 		if out == nil {
@@ -165,6 +165,9 @@ func ImageRefs(v *state.View, stack, service string) []ImageRef {
 			continue
 		}
 		for _, c := range spec.Value.Service.Containers {
+			if c.IsBuilt() { // it has no tag to resolve
+				continue
+			}
 			out = append(out, ImageRef{
 				name,
 				c.Name,

@@ -146,6 +146,7 @@ func unsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 		s := &spec.Services[i]
 		some := func(has func(manifest.Container) bool) bool { return slices.ContainsFunc(s.Containers, has) }
 		key = cmp.Or(
+			newerContainerKey(s, format),
 			first(3, use{"x-gitops: rollout", len(s.Canary) > 0 || s.BlueGreen != nil ||
 				s.RolloutDeadline > 0}, use{"x-gitops: stateful", s.Stateful},
 				use{"x-gitops: schedule", s.Schedule != nil}, use{

@@ -154,7 +154,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
 	st.Sync, st.Reasons = syncOf(s, src.Value)
-	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && s.Waits == nil
+	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !isUpToDate(s, s.Wanted)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
@@ -271,7 +271,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return Blocked, s.Wanted.Reasons
 	case s.Pinned != nil:
 		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
-	case s.Waits != nil && s.Waits.ID == ReasonApproval:
+	case s.Waits != nil && s.Waits.ID == ReasonApproval, isBuildBlocked(&s):
 		return Blocked, append([]state.Reason{*s.Waits}, goes...)
 	case s.Waits != nil:
 		return OutOfSync, append([]state.Reason{*s.Waits}, goes...)

@@ -141,6 +141,10 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Spec:      target,
 		Platforms: s.index().platforms(svc.Target),
 	}
+	if why := s.colocate(&ask); why != "" {
+		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+		return nil
+	}
 	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
 	m.Ready = m.Ready && !urgent
 	place := s.placeInSlot(&ask, &m, svc, urgent)

@@ -62,7 +62,9 @@ func (j *journey) look(v *state.View) (all []Progress, done bool) {
 			if e.Value.Applied != nil {
 				j.targets[name] = e.Value.Applied.Release
 			}
-			if s := &e.Value; s.Wanted.Decision == state.DecisionAccepted && s.Pinned == nil && s.Suspended == nil && s.Waits == nil && !s.Removing {
+			s := &e.Value
+			isHeld := s.Pinned != nil || s.Suspended != nil || (s.Waits != nil && !reconcile.IsBuilding(s))
+			if s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing {
 				j.targets[name] = s.Wanted.Release // what has sync windows follows a moment after it was accepted
 			}
 		}
@@ -121,7 +123,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 		p.End, p.Reason = EndPinned, *s.Pinned
 	case !atTarget && s.Suspended != nil:
 		p.End, p.Reason = EndSuspended, *s.Suspended
-	case !atTarget && s.Waits != nil:
+	case !atTarget && s.Waits != nil && !reconcile.IsBuilding(&s):
 		p.End, p.Reason = EndBlocked, *s.Waits
 	case !atTarget && st.Suspended:
 		p.End, p.Reason = EndSuspended,

@@ -50,6 +50,9 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	oci, err := buildSpec(&spec, &img.config, users, r.host)
+	if err == nil {
+		err = errors.Join(r.joinNamespaces(ctx, &spec, oci), injectCDI(oci, r.o.CDIDirs, spec.Spec.CDIDevices))
+	}
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
@@ -282,6 +285,18 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 			return fmt.Errorf("stop container %s: %w", id, ctx.Err())
 		}
 	}
+}
+
+// Signal implements [worker.Signaler].
+func (r *Runtime) Signal(ctx context.Context, id, sig string) error {
+	number, err := signal.ParseSignal(sig)
+	if err != nil {
+		return permanent("signal container %s: %q is not a signal", id, sig)
+	}
+	ctx, cancel := context.WithTimeout(r.in(ctx), cleanupTime)
+	defer cancel()
+	_, err = r.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: uint32(number)})
+	return wrap(err, "signal container %s", id)
 }
 
 // signal sends a signal to the first process of a container, and says whether it could. To have runc do it means to start a program, which costs more than all else about

@@ -54,6 +54,8 @@ type Options struct {
 	Guest bool
 	// CredentialFiles are files in the form of docker's config.json, first match wins. They are read at each use.
 	CredentialFiles []string
+	// CDIDirs hold the specs of CDI devices. The default is /etc/cdi and /var/run/cdi.
+	CDIDirs []string
 	// PlainHTTP names registries (host or host:port) that speak HTTP without TLS. Those on a loopback address always may.
 	PlainHTTP []string
 	// Registries holds certificates, mirrors and deadlines.

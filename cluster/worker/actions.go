@@ -222,6 +222,8 @@ func (j *job) perform(ctx context.Context) outcome {
 			return outcome{err: ctx.Err()}
 		}
 		return outcome{err: j.remove(ctx), undrained: undrained}
+	case verbMaintain:
+		return outcome{err: j.maintainContainers(ctx)}
 	case converge.Limit:
 		return outcome{err: j.limit(ctx)}
 	case converge.Resume:
@@ -262,8 +264,8 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		out.err = fmt.Errorf("attach networks: %w", err)
 		return out
 	}
-	for i := range t.Spec.Containers {
-		c := &t.Spec.Containers[i]
+	_ = os.RemoveAll(j.hookDir()) // of the previous attempt
+	for _, c := range t.Spec.CreateOrder() {
 		img := j.images[c.Name]
 		if img.Digest == "" {
 			if img, err = j.image(ctx, c); err != nil {
@@ -301,6 +303,9 @@ func (j *job) create(ctx context.Context) (out outcome) {
 				labelSource: j.source, labelRevision: t.Revision.Commit, labelPolicy: j.policy,
 			},
 		}
+		if out.err = j.joinNamespaces(ctx, c, &spec); out.err != nil {
+			return out
+		}
 		if c.InitContainer {
 			spec.Labels[labelInit] = "yes"
 		}
@@ -310,7 +315,10 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		beginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
 		err = j.cfg.Runtime.Create(ctx, spec)
 		if errors.Is(err, ErrNotFound) { // a person removed the image, or the node did for want of room
-			if _, err = j.image(ctx, c); err == nil {
+			if img, err = j.image(ctx, c); err == nil {
+				maps.Copy(j.images, out.images)
+				j.images[c.Name] = img // an image that was built again has a new digest
+				spec.Digest, out.images = img.Digest, j.images
 				err = j.cfg.Runtime.Create(ctx, spec)
 			}
 		}
@@ -380,6 +388,9 @@ func (j *job) start(ctx context.Context) error {
 		if err := j.cfg.Runtime.Start(ctx, id); err != nil {
 			return fmt.Errorf("start container %s: %w", c.Name, err)
 		}
+		if err := j.postStart(ctx, c, id); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -393,6 +404,7 @@ func (j *job) stopContainers(ctx context.Context, ids []string) error {
 			if have != id {
 				continue
 			}
+			j.preStop(ctx, c, id)
 			sig := c.StopSignal
 			if sig == "" {
 				sig = j.images[c.Name].Config.StopSignal
@@ -430,6 +442,7 @@ func (j *job) reap(ctx context.Context) error {
 }
 
 func (j *job) removeFiles() error {
+	UnmountShm(j.cfg.RunDir, j.task.ID)
 	return errors.Join(os.RemoveAll(j.taskDir()), os.RemoveAll(j.secretDir()), os.RemoveAll(j.contentDir()))
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -30,6 +31,9 @@ func (w *Worker) tidyImages(ctx context.Context, group *sync.WaitGroup, view *st
 	var keep []string
 	for _, img := range view.Images.All() {
 		keep = append(keep, img.Value.Digest)
+	}
+	for _, build := range reconcile.Builds.All(view) {
+		keep = append(keep, build.Value.Digest)
 	}
 	for _, r := range view.Reports.All() {
 		keep = slices.AppendSeq(keep, maps.Values(r.Value.Images))

@@ -63,6 +63,10 @@ func (j *job) content(ctx context.Context, c *manifest.Container, m manifest.Mou
 		return h, err
 	}
 	h.Options = []string{"rbind", "ro"}
+	if c.Reloads(m) {
+		h.Source, err = j.reloadableCopy(ctx, c, m)
+		return h, err
+	}
 	h.Source, err = j.fetchContent(ctx, m)
 	if hasAttributes := m.Mode != 0 || m.UID != "" || m.GID != ""; err != nil || !hasAttributes {
 		return h, err

@@ -28,6 +28,9 @@ func (j *job) pull(ctx context.Context) outcome {
 }
 
 func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
+	if c.IsBuilt() {
+		return j.builtImage(ctx, c)
+	}
 	if c.PullPolicy == manifest.PullNever {
 		return j.imageWithoutRegistry(ctx, c)
 	}

@@ -36,7 +36,7 @@ func (j *job) createMountPoints(c *manifest.Container, workingDir string, mounts
 		if len(missing) == 0 {
 			continue
 		}
-		if isShared { // other tasks mount the same tree and must not see the additions
+		if isShared && !c.Reloads(m) { // other tasks mount the same tree and must not see the additions
 			parent.Source, err = linkTree(parent.Source, j.privateCopy(c, m))
 		}
 		if err == nil {

@@ -86,6 +86,11 @@ func (j *job) mounts(ctx context.Context, c *manifest.Container, img Image) ([]H
 		}
 		out = append(out, h)
 	}
+	shared, err := j.sharedMounts(ctx, c, taken)
+	if err != nil {
+		return nil, err
+	}
+	out = append(out, shared...)
 	for _, target := range volumePaths(img) {
 		if taken[target] {
 			continue

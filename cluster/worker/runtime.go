@@ -116,6 +116,9 @@ type ContainerSpec struct {
 	Sysctls  map[string]string
 	Cgroup   string // absolute cgroup path of the container
 
+	// PIDFrom and IPCFrom are the IDs of containers whose namespaces it joins.
+	PIDFrom, IPCFrom string
+
 	Seccomp string // the container's own seccomp profile, a file in Docker's format; "" = the runtime's, unless SecurityOpt says unconfined
 
 	LogDir string // where the keeper writes the container's log files

@@ -32,6 +32,8 @@ type stopPlan struct {
 	Grace      manifest.Duration `json:"grace"`
 	Drain      manifest.Drain    `json:"drain,omitzero"`
 	Exclusive  bool              `json:"exclusive,omitzero"`
+
+	PreStop map[string][]manifest.LifecycleHook `json:"preStop,omitempty"` // by container
 }
 
 func stopPlanFile(runDir, task string) string {
@@ -65,6 +67,7 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 	plan := stopPlan{
 		Stack: a.Stack, Service: a.Service, Stacks: stacks, Signals: map[string]string{},
 		Grace: a.Spec.StopGrace, Drain: a.Spec.Drain, Exclusive: a.Spec.Exclusive,
+		PreStop: map[string][]manifest.LifecycleHook{},
 	}
 	for _, dep := range a.Spec.DependsOn {
 		plan.Services = append(plan.Services, dep.Service)
@@ -72,6 +75,7 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 	for _, c := range a.Spec.StartOrder() {
 		plan.StartOrder = append(plan.StartOrder, c.Name)
 		plan.Signals[c.Name] = c.StopSignal
+		plan.PreStop[c.Name] = c.PreStop
 	}
 	file := stopPlanFile(runDir, a.ID)
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
@@ -181,7 +185,7 @@ func (t *stoppingTask) schedule(ctx context.Context, rt Stopper, tasks map[strin
 // stop runs the drain command and stops the containers in reverse start order.
 func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 	grace, drain := t.plan.Grace.Std(), t.plan.Drain
-	ctx, cancel := context.WithTimeout(ctx, shutdownDrainLimit+time.Duration(len(t.containers))*grace+stopCallLimit)
+	ctx, cancel := context.WithTimeout(ctx, shutdownDrainLimit+time.Duration(2*len(t.containers))*grace+stopCallLimit)
 	defer cancel()
 	for _, c := range t.containers {
 		if len(drain.Command) > 0 && c.Labels[labelContainer] == t.plan.Service {
@@ -199,6 +203,8 @@ func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 			img, _ := rt.Local(ctx, name+"@"+c.Digest, "") // without the image, the runtime sends SIGTERM
 			signal = img.Config.StopSignal
 		}
+		hooks := hookRun{exec: rt.Exec, kind: "pre_stop", container: c.ID, limit: grace}
+		_ = hooks.run(ctx, t.plan.PreStop[c.Labels[labelContainer]]) // best effort
 		err := rt.Stop(ctx, c.ID, signal, grace)
 		if err == nil {
 			err = rt.DiscardExit(ctx, c.ID)

@@ -158,6 +158,7 @@ type memory struct {
 
 	preparing       *preparation // nil unless a pull or create is in progress
 	stopPlanVersion [2]string    // spec and release of the stop plan on disk
+	maintainedSpec  string       // see Worker.maintain
 }
 
 // New makes a worker. Nothing is touched until Run.
@@ -344,6 +345,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.guard(assigned, now)
 	w.ensureNetworks(ctx, view, assigned)
 	w.checks(ctx, group, assigned)
+	w.maintain(ctx, group, view, assigned)
 	in := converge.Input{Node: w.cfg.Node, Assigned: assigned, Containers: w.containers, Memory: map[string]converge.Memory{}, Settled: w.cfg.Log.Settled(), Now: now}
 	for id, m := range w.memory {
 		m.Ended = w.last[id].Ended
@@ -360,6 +362,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	w.untold = w.untold[max(0, len(w.untold)-state.KeepEvents):]
 	w.last = out.Reports
+	w.reportFailedReloads()
 	w.reportImageVolumes(view, assigned)
 	w.reportDockerFacts(view, assigned)
 	w.makeReachable(ctx, view, assigned)

@@ -13,6 +13,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.monitorFeature,
 		logShippingFeature,
 		networkPolicyFeature,
+		d.buildFeature,
 	}
 	features := make([]feature.Feature, len(constructors))
 	for i, create := range constructors {

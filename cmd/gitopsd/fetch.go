@@ -23,6 +23,7 @@ type fetchOptions struct {
 	maxFileSize sizeFlag
 	maxRepoSize sizeFlag
 	gitTimeout  time.Duration
+	cdiDirs     []string
 }
 
 func (o *fetchOptions) addFlags(f *pflag.FlagSet) {
@@ -32,6 +33,8 @@ func (o *fetchOptions) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&o.gitTimeout, "git-timeout", sources.DefaultTimeout, "time limit of one Git fetch")
 	f.StringSliceVar(&o.registries.CertDirs, "registry-certs-dir", []string{"/etc/containerd/certs.d", "/etc/docker/certs.d"},
 		"directories with REGISTRY/hosts.toml or REGISTRY/ca.crt; the first match is used")
+	f.StringSliceVar(&o.cdiDirs, "cdi-spec-dir", []string{"/etc/cdi", "/var/run/cdi"},
+		"directories with CDI specs of GPUs and other devices")
 	f.StringSliceVar(&o.registries.Mirrors, "registry-mirror", nil,
 		"mirror to try first: a URL for Docker Hub, or REGISTRY=URL (repeatable)")
 	f.DurationVar(&o.registries.StallTimeout, "pull-stall-timeout", time.Minute,

@@ -30,6 +30,7 @@ func (o *options) runtimeOptions(address string, log *slog.Logger) containerd.Op
 		KeeperPath:      initProgram,
 		CredentialFiles: credentialFiles(o.dataDir),
 		PlainHTTP:       o.plainHTTP,
+		CDIDirs:         o.fetch.cdiDirs,
 		Registries:      o.fetch.registries,
 		Logger:          log,
 	}

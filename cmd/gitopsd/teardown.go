@@ -99,6 +99,8 @@ func teardown(ctx context.Context, o *options) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, containerdTimeout)
 	defer cancel()
+	o.removeBuildLeftovers()
+	worker.UnmountShm(o.runDir, "*")
 	var errs []error
 	sup := o.ownContainerd(log)
 	address := cmp.Or(home, o.containerdAddress())

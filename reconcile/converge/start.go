@@ -48,6 +48,16 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 		rep.Phase = state.PhaseCreated // the old task holds the address until it is gone
 		return rep
 	}
+	if p.a.Spec.JoinedService() != "" { // it can be created only once that service has started
+		if p.a.Desired != state.DesiredRun {
+			rep.Phase = state.PhaseCreated
+			return rep
+		}
+		if p.a.Gate.ID != "" {
+			rep.Phase, rep.Reason = state.PhaseWaiting, p.a.Gate
+			return rep
+		}
+	}
 	p.emit(Create, Action{Attempt: attempt, Streak: streak, Failures: failures, Containers: ids(p.all)})
 	return rep
 }

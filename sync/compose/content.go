@@ -66,7 +66,7 @@ func (t *checkout) readContent(rel string) (content, error) {
 	if err != nil {
 		real = rel
 	}
-	omitted, unusable := t.omittedAround(real)
+	omitted, unusable := t.omittedAround(real, nil)
 	if err := cmp.Or(unusable, err); err != nil {
 		return content{}, err
 	}
@@ -103,25 +103,26 @@ type unusableError struct{ rule, message string }
 func (e unusableError) Error() string { return e.message }
 
 // omittedAround returns the omitted entries at, above or below a path. Submodules and oversized files
-// are an error.
-func (t *checkout) omittedAround(rel string) ([]manifest.Problem, error) {
+// are an error, and so are LFS files that could not be fetched. skip may be nil.
+func (t *checkout) omittedAround(rel string, skip func(name string, isDir bool) bool) ([]manifest.Problem, error) {
 	var out []manifest.Problem
+	var unusable error
 	for _, p := range t.omitted {
-		if !isWithin(p.File, rel) && !isWithin(rel, p.File) {
+		isBelow := isWithin(p.File, rel) && (skip == nil || !skip(p.File, false))
+		if !isBelow && !isWithin(rel, p.File) {
 			continue
 		}
+		t.note(p.File) // has it fetched; see Options.Hash
 		switch p.Rule {
-		case ruleSubmodule:
-			return nil, unusableError{p.Rule, p.File + " is a Git submodule, and submodules are not fetched; " +
-				"commit its files (git subtree), or move them into an image"}
+		case ruleSubmodule, ruleLFS:
+			unusable = cmp.Or[error](unusable, unusableError{p.Rule, p.File + ": " + p.Message})
 		case ruleTooLarge:
-			return nil, t.fileTooLarge(p.File)
-		case ruleLFS: // the pointer is in the checkout, where hashFile finds it
+			unusable = cmp.Or(unusable, t.fileTooLarge(p.File))
 		default:
 			out = append(out, p)
 		}
 	}
-	return out, nil
+	return out, unusable
 }
 
 func isWithin(name, dir string) bool {
@@ -130,7 +131,7 @@ func isWithin(name, dir string) bool {
 
 var submodulePath = regexp.MustCompile(`(?m)^[ \t]*path[ \t]*=[ \t]*"?([^"\r\n]+)`)
 
-// submodules lists the submodules of a work tree, which a checkout of its commit would omit.
+// submodules lists the submodules of a work tree that are not checked out.
 func (t *checkout) submodules() []manifest.Problem {
 	data, _ := t.read(".gitmodules") // without the file there are none
 	var out []manifest.Problem
@@ -139,11 +140,9 @@ func (t *checkout) submodules() []manifest.Problem {
 		if err != nil || dir == "." {
 			continue
 		}
-		// An entry is stale if ordinary files have replaced the submodule.
-		list, err := os.ReadDir(t.abs(dir))
-		isRepository := slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() == ".git" })
-		if err == nil && (len(list) == 0 || isRepository) {
-			out = append(out, manifest.Problem{Rule: ruleSubmodule, File: dir})
+		if list, err := os.ReadDir(t.abs(dir)); err == nil && len(list) == 0 {
+			out = append(out, manifest.Problem{Rule: ruleSubmodule, File: dir,
+				Message: "the submodule is not checked out; run `git submodule update --init --recursive`"})
 		}
 	}
 	return out
@@ -155,8 +154,8 @@ const maxPointer = 1024
 // checkPointer refuses a Git LFS pointer, given at least the first maxPointer bytes of a file.
 func checkPointer(rel string, head []byte) error {
 	if len(head) < maxPointer && bytes.HasPrefix(head, []byte("version https://git-lfs.github.com/spec/")) {
-		return unusableError{ruleLFS, rel + " is a Git LFS pointer, and LFS objects are not fetched; " +
-			"commit the file itself (git lfs untrack), or move it into an image"}
+		return unusableError{ruleLFS, rel + " is a Git LFS pointer whose object is missing; " +
+			"run `git lfs pull` in a work tree, or see the source's notices in `gitopsctl status`"}
 	}
 	return nil
 }
@@ -209,6 +208,7 @@ type listing struct {
 	entries []manifest.ListingEntry
 	blobs   map[string]manifest.BlobRef
 	bytes   int64
+	skip    func(name string, isDir bool) bool // may be nil
 }
 
 func (w *listing) walk(dir string) error {
@@ -219,7 +219,7 @@ func (w *listing) walk(dir string) error {
 	for _, e := range list {
 		name := path.Join(dir, e.Name())
 		switch {
-		case e.Name() == ".git":
+		case e.Name() == ".git", w.skip != nil && w.skip(name, e.IsDir()):
 			continue
 		case e.IsDir():
 			if err := w.walk(name); err != nil {

@@ -65,6 +65,8 @@ func (c *converter) stack() *manifest.Stack {
 		parts[name] = p
 	}
 	c.links(parts)
+	c.builds(parts)
+	c.resolveSharing(parts)
 	c.join(parts)
 	c.once = awaited(parts)
 	for _, name := range sortedKeys(parts) {
@@ -355,6 +357,9 @@ func (c *converter) service(in types.ServiceConfig) *part {
 	k.Resources = c.resources(in)
 	k.Mounts = c.mounts(in, x)
 	k.Secrets = c.secretUses(in)
+	c.externalConfigs(in, &k)
+	c.cdiDevices(in, &k)
+	c.lifecycle(in, &x, &k)
 
 	s := &p.service
 	*s = manifest.Service{Name: name, Hostname: in.Hostname, Domainname: in.DomainName,
@@ -468,6 +473,7 @@ var shimName = regexp.MustCompile(`^io\.containerd\.[A-Za-z0-9_-]+\.v[0-9]+$`)
 func (c *converter) shim(in types.ServiceConfig) string {
 	switch r := in.Runtime; {
 	case r == "" || r == "runc" || r == "io.containerd.runc.v2":
+	case r == nvidia: // see cdiDevices
 	case shimName.MatchString(r) && !strings.HasPrefix(r, "io.containerd.runc."):
 		return r
 	case strings.HasPrefix(r, "io.containerd."):
@@ -487,15 +493,16 @@ func (c *converter) pullPolicy(in types.ServiceConfig) string {
 	case p == types.PullPolicyAlways || p == types.PullPolicyNever:
 		return p
 	case p == types.PullPolicyBuild:
-		c.notice(in.Name, "pull_policy",
-			"pull_policy: build is treated as missing, because gitopsd does not build images")
+		if in.Build == nil {
+			c.notice(in.Name, "pull_policy", "the service has no build section, so its image is pulled")
+		}
 	case p == "daily" || p == "weekly" || p == types.PullPolicyRefresh || strings.HasPrefix(p, "every_"):
 		c.notice(in.Name,
 			"pull_policy",
 			"pull_policy: %s is treated as missing; to update the image, change its tag or run `gitopsctl refresh`",
 			p)
 	default:
-		c.refuse(in.Name, "pull_policy", "unknown value %q; use always, missing or never", p)
+		c.refuse(in.Name, "pull_policy", "unknown value %q; use always, missing, never or build", p)
 	}
 	return ""
 }
@@ -589,6 +596,9 @@ func (c *converter) seccomp(service, file string) string {
 func (c *converter) devices(in types.ServiceConfig) []manifest.Device {
 	var out []manifest.Device
 	for _, d := range in.Devices {
+		if cdiName.MatchString(d.Source) {
+			continue // see cdiDevices
+		}
 		if !path.IsAbs(d.Source) {
 			c.refuse(in.Name, "devices", "%q is not a device file; use a path such as /dev/ttyUSB0", d.Source)
 			continue
@@ -719,7 +729,12 @@ func parseBytes(s string) (manifest.Bytes, error) {
 
 // namespaces reads pid, ipc, uts, cgroup and userns_mode.
 func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
-	const ownService = "sharing this namespace with another container is not supported; remove the key, or use host"
+	const ownService = "unknown value; use host or service:NAME, or remove the key"
+	for _, mode := range []*string{&in.Pid, &in.Ipc} {
+		if namesContainer(*mode) { // see resolveSharing
+			*mode = ""
+		}
+	}
 	switch in.Pid {
 	case "":
 	case "host":

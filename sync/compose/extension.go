@@ -45,6 +45,10 @@ type serviceExtension struct {
 	Storage   string          `yaml:"storage" enum:"local shared" doc:"With shared, all nodes see the same data, so mounts do not pin tasks to a node. Default local."`
 	Init      bool            `yaml:"init" doc:"Run this sidecar to completion before the other containers of its task start."`
 	Rollback  string          `yaml:"rollback" enum:"service stack" doc:"With stack, any failed service rolls back the whole stack. Default service."`
+
+	Reload       string `yaml:"reload" doc:"Signal to send when mounted repository files change, instead of replacing the task."`
+	BuildTimeout string `yaml:"buildTimeout" doc:"Time limit of the image build. Default 30m, at most 6h."`
+
 	// The others are of the task, see ofTask: of the service that others join.
 	Exclusive  bool              `yaml:"exclusive" doc:"Never run two tasks of a slot at once, even during a network partition."`
 	Disconnect string            `yaml:"disconnect" enum:"keep-original keep-replacement" doc:"Which task stays when a lost node returns. Default keep-replacement."`
@@ -108,7 +112,7 @@ func ofTask(x serviceExtension) []string {
 	var out []string
 	v := reflect.ValueOf(x)
 	for i, key := range keysOf(v.Type()) {
-		if !v.Field(i).IsZero() && !slices.Contains([]string{"probe", "seed", "init", "storage", "rollback"}, key) {
+		if !v.Field(i).IsZero() && !slices.Contains([]string{"probe", "seed", "init", "storage", "rollback", "reload", "buildTimeout"}, key) {
 			out = append(out, key)
 		}
 	}

@@ -452,10 +452,7 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 	}
 	at, _ := c.locate("configs", use.Source)
 	switch {
-	case bool(decl.External):
-		c.add(manifest.Error, "config-external", at, service,
-			"config %s is external, which is not supported; commit the file and use file: ./%s",
-			use.Source, use.Source)
+	case bool(decl.External): // see externalConfigs
 		return m, false
 	case decl.File != "":
 		name, inside := c.tree.rel(decl.File)

@@ -265,9 +265,6 @@ func (s *scanner) report(model map[string]any, unknown []loader.UnsupportedAttri
 			key = strings.TrimPrefix(key, "services."+service+".")
 		}
 		p := a.finding(key)
-		if a.path == "services.*.build" {
-			p = buildFinding(model, service)
-		}
 		pos, _ := s.locate(parts...)
 		p.Stack, p.Service, p.File, p.Line = s.stack, service, pos.File, pos.Line
 		if !seen[p] {
@@ -277,26 +274,8 @@ func (s *scanner) report(model map[string]any, unknown []loader.UnsupportedAttri
 	}
 }
 
-// RuleBuildOnly is the rule of a service that only says how to build its image.
+// RuleBuildOnly is the rule of a service whose image can be neither pulled nor built.
 const RuleBuildOnly = "build-only"
-
-// buildFinding tells what to do about build:, which never runs here.
-func buildFinding(model map[string]any, service string) manifest.Problem {
-	services, _ := model["services"].(map[string]any)
-	svc, _ := services[service].(map[string]any)
-	if image, _ := svc["image"].(string); image != "" {
-		if svc["pull_policy"] == types.PullPolicyNever {
-			return manifest.Problem{Severity: manifest.Notice, Rule: "build",
-				Message: fmt.Sprintf("build is ignored, and pull_policy is never; "+
-					"build %s yourself and load it with `gitopsd import`", image)}
-		}
-		return manifest.Problem{Severity: manifest.Notice, Rule: "build",
-			Message: fmt.Sprintf("build is ignored; build and push %s before deploying", image)}
-	}
-	return manifest.Problem{Severity: manifest.Error, Rule: RuleBuildOnly,
-		Message: "the service has build but no image, and gitopsd does not build images; build and push it in CI, " +
-			"then set image"}
-}
 
 // composeError makes a Problem of an error of compose-go.
 func (s *scanner) composeError(p plan, err error) {

@@ -64,7 +64,7 @@ var inPlace = []string{
 	"allow", "srv", "containers[].logging.sink",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
-	"containers[].resources.generic",
+	"containers[].resources.generic", "containers[].preStop",
 }
 
 // Compare says field by field what changed from old to new, in the order of the paths, and the greatest effect among them. The replicas of what is scaled by itself are not among
@@ -88,11 +88,13 @@ func Compare(old, new *Service) (Effect, []Change) {
 		}
 		changes = slices.Insert(changes, at, c)
 	}
-	effect := Same
+	effect, reloaded := Same, reloadedPaths(new)
 	for i := range changes {
 		changes[i].Effect = effectAt(changes[i].Path)
 		switch job := new.Job(); {
 		case seeds[changes[i].Path]: // a seed is copied only once
+			changes[i].Effect = InPlace
+		case reloaded[changes[i].Path]:
 			changes[i].Effect = InPlace
 		case lessMemory(changes[i]) && !job:
 			changes[i].Effect = Replace

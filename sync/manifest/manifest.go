@@ -263,7 +263,7 @@ type Drain struct {
 }
 
 // StopLimit is how long a task may take to stop.
-func (s *Service) StopLimit() Duration { return s.Drain.Deadline + s.StopGrace }
+func (s *Service) StopLimit() Duration { return s.Drain.Deadline + s.preStopLimit() + s.StopGrace }
 
 // Disruption bounds how many tasks of a service are away at once because of what is done to it: by its rollouts, by nodes that drain, by rebalancing. What fails by itself is away,
 // too, and stops nobody. The words and their meaning are those of Kubernetes' PodDisruptionBudget. At most one of the numbers is set.
@@ -375,6 +375,20 @@ type Container struct {
 	Platform   string `json:"platform,omitempty"`   // os/arch[/variant]; empty = the node's
 	Runtime    string `json:"runtime,omitempty"`    // containerd shim, as io.containerd.runsc.v1; empty = runc's
 	PullPolicy string `json:"pullPolicy,omitempty"` // "" (missing), always, never
+
+	// Builds produce the image. The last one yields it; the others are its additional contexts.
+	Builds []Build `json:"builds,omitempty"`
+
+	PostStart []LifecycleHook `json:"postStart,omitempty"`
+	PreStop   []LifecycleHook `json:"preStop,omitempty"`
+	// ReloadSignal is sent when mounted repository files change, instead of replacing the task.
+	ReloadSignal string `json:"reloadSignal,omitempty"`
+
+	PIDFrom     ContainerRef   `json:"pidFrom,omitzero"`
+	IPCFrom     ContainerRef   `json:"ipcFrom,omitzero"`
+	SharesIPC   bool           `json:"sharesIPC,omitzero"`    // another container joins its IPC namespace
+	VolumesFrom []ContainerRef `json:"volumesFrom,omitempty"` // for anonymous volumes; the others are in Mounts
+	CDIDevices  []string       `json:"cdiDevices,omitempty"`  // as VENDOR/CLASS=NAME, sorted
 
 	// Entrypoint and Command: nil = the image's; Entrypoint set resets the image's command (as Docker does).
 	Entrypoint *[]string         `json:"entrypoint,omitempty"`

@@ -55,7 +55,7 @@ func (rv *Reviewer) imageUsers(
 	for i := range st.Services {
 		for k := range st.Services[i].Containers {
 			c := &st.Services[i].Containers[k]
-			if c.User != "" {
+			if c.User != "" || c.IsBuilt() { // the tag of a built image may name an earlier build
 				continue
 			}
 			d, answered := images[c.Image]

@@ -10,6 +10,13 @@ package baseline.devices
 
 harmless := {"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
 
+deny contains object.union(data.lib.finding(c, "cdiDevices", message), {"way_out": way_out}) if {
+	some c in data.lib.containers
+	some device in c.container.cdiDevices
+	message := sprintf("%s uses the device %s.", [c.container.name, device])
+	way_out := "Remove the device request, or add an exemption in the policy source."
+}
+
 deny contains data.lib.finding(c, sprintf("devices[%s]", [device.target]), message) if {
 	some c in data.lib.containers
 	some device in c.container.devices

@@ -18,6 +18,14 @@ deny contains {
 	service[field] == "host"
 }
 
+deny contains object.union(data.lib.finding(c, "builds", message), {"way_out": way_out}) if {
+	some c in data.lib.containers
+	some build in c.container.builds
+	build.network == "host"
+	message := sprintf("the build of %s uses the host's network namespace.", [c.container.name])
+	way_out := "Remove `network` and `entitlements` from `build`; its own network reaches the outside."
+}
+
 # The network that Swarm calls host is the host's network namespace.
 deny contains {
 	"service": service.name,

@@ -8,6 +8,13 @@ containers := [{"service": service, "container": container} |
 	some container in service.containers
 ]
 
+# Each base image of a build, with the container that is built.
+base_images := [{"at": c, "image": build.baseImages[i], "ref": ref} |
+	some c in containers
+	some build in c.container.builds
+	some i, ref in build.baseImageRefs
+]
+
 # finding builds what a rule reports about a field of a container.
 finding(c, field, message) := {
 	"service": c.service.name,

@@ -12,3 +12,10 @@ deny contains data.lib.finding(c, "image", sprintf("the image of %s has no versi
 	c.container.imageRef.digest == ""
 	c.container.imageRef.tag in {"", "latest"}
 }
+
+deny contains data.lib.finding(base.at, "builds", message) if {
+	some base in data.lib.base_images
+	base.ref.digest == ""
+	base.ref.tag in {"", "latest"}
+	message := sprintf("a base image of %s has no version tag: %s.", [base.at.container.name, base.image])
+}

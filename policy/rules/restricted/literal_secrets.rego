@@ -20,6 +20,14 @@ is_new(name, value) := false if {
 	regex.match(first_names, lower(name))
 } else := value == "***"
 
+deny contains data.lib.finding(c, field, message) if {
+	some c in data.lib.containers
+	some field, key in {"builds": "build.args", "postStart": "post_start", "preStop": "pre_stop"}
+	some item in object.get(c.container, field, [])
+	some name in item.secretEnv
+	message := sprintf("%s sets %s in %s to a value that looks like a secret.", [c.container.name, name, key])
+}
+
 deny contains object.union(finding, {"tightened": is_new(name, c.container.env[name])}) if {
 	some c in data.lib.containers
 	some name in c.container.secretEnv

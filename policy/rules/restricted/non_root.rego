@@ -13,6 +13,13 @@ root(user) if regex.match(`^([+-]?0+|root)?(:.*)?$`, user)
 
 user(container) := trim_space(container.user)
 
+deny contains data.lib.finding(c, field, sprintf("a %s hook of %s runs as root.", [key, c.container.name])) if {
+	some c in data.lib.containers
+	some field, key in {"postStart": "post_start", "preStop": "pre_stop"}
+	some hook in object.get(c.container, field, [])
+	root(user(hook))
+}
+
 deny contains data.lib.finding(c, "user", sprintf("%s runs as root: user is %q.", [c.container.name, c.container.user])) if {
 	some c in data.lib.containers
 	root(user(c.container))

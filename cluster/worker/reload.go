@@ -1,0 +1,162 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/google/renameio/v2"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Signaler is an optional interface of a [Runtime]. Without it, files cannot be reloaded.
+type Signaler interface {
+	// Signal sends a signal to the first process of a running container.
+	Signal(ctx context.Context, id, signal string) error
+}
+
+// loadedMark is the file that holds the digest which a container has loaded from a mount.
+func (j *job) loadedMark(c *manifest.Container, m manifest.Mount) string {
+	return filepath.Join(j.contentDir(), c.Name, manifest.Hash(m.Target))
+}
+
+// reloadableCopy gives a new container its own copy of a mount, which reloads update.
+func (j *job) reloadableCopy(ctx context.Context, c *manifest.Container, m manifest.Mount) (string, error) {
+	src, err := j.fetchContent(ctx, m)
+	if err != nil {
+		return "", err
+	}
+	dst := j.privateCopy(c, m)
+	if m.Dir {
+		dst, err = linkTree(src, dst)
+	} else if err = writeOwned(dst, strings.NewReader(""), m.UID, m.GID, cmp.Or(m.Mode, 0o644)); err == nil {
+		err = overwriteFile(src, dst)
+	}
+	if err != nil {
+		return "", err
+	}
+	return dst, renameio.WriteFile(j.loadedMark(c, m), []byte(m.Digest), 0o600)
+}
+
+// reload updates the changed mounts of a container and then signals it once.
+func (j *job) reload(ctx context.Context, c *manifest.Container, now Container) error {
+	var changed []manifest.Mount
+	for _, m := range c.Mounts {
+		if loaded, _ := os.ReadFile(j.loadedMark(c, m)); !c.Reloads(m) || string(loaded) == m.Digest {
+			continue
+		}
+		if err := j.updateMount(ctx, c, m); err != nil {
+			return err
+		}
+		changed = append(changed, m)
+	}
+	if len(changed) > 0 && now.Phase != Created {
+		signaler, ok := j.cfg.Runtime.(Signaler)
+		if !ok {
+			return errors.ErrUnsupported
+		}
+		if err := signaler.Signal(ctx, now.ID, c.ReloadSignal); err != nil {
+			return err
+		}
+		j.log.Info("reloaded mounted files", "task", j.task.ID, "container", c.Name, "signal", c.ReloadSignal)
+	}
+	var errs []error
+	for _, m := range changed {
+		errs = append(errs, renameio.WriteFile(j.loadedMark(c, m), []byte(m.Digest), 0o600))
+	}
+	return errors.Join(errs...)
+}
+
+func (j *job) updateMount(ctx context.Context, c *manifest.Container, m manifest.Mount) error {
+	src, err := j.fetchContent(ctx, m)
+	if err != nil {
+		return err
+	}
+	if err := os.RemoveAll(j.loadedMark(c, m)); err != nil { // an interrupted update matches no digest
+		return err
+	}
+	if !m.Dir {
+		return overwriteFile(src, j.privateCopy(c, m))
+	}
+	targets := volumePaths(j.images[c.Name])
+	for _, other := range c.Mounts {
+		targets = append(targets, other.Target)
+	}
+	for _, secret := range c.Secrets {
+		targets = append(targets, secret.Target)
+	}
+	targets = append(targets, filepath.Join("/", cmp.Or(c.WorkingDir, j.images[c.Name].Config.WorkingDir)))
+	var pinned []string
+	for _, target := range targets {
+		if rel, isNested := strings.CutPrefix(target, m.Target+"/"); isNested {
+			pinned = append(pinned, rel)
+		}
+	}
+	return syncTree(src, j.privateCopy(c, m), pinned)
+}
+
+// overwriteFile keeps the inode of dst, because that is what a container has mounted.
+func overwriteFile(src, dst string) error {
+	in, err := os.Open(src)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(dst, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	size, err := io.Copy(out, in)
+	if err == nil {
+		err = out.Truncate(size)
+	}
+	return errors.Join(err, out.Close())
+}
+
+// syncTree makes dst equal to src, replacing each file atomically. The pinned paths are mount
+// points, which would be detached if they were replaced or removed.
+func syncTree(src, dst string, pinned []string) error {
+	root, err := os.OpenRoot(dst)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	isPinned := func(name string) bool {
+		return slices.ContainsFunc(pinned, func(p string) bool { return strings.HasPrefix(p+"/", name+"/") })
+	}
+	err = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || isPinned(name) {
+			return err
+		}
+		if info, err := os.Lstat(filepath.Join(src, name)); err == nil && info.IsDir() == e.IsDir() {
+			return nil
+		}
+		if err := root.RemoveAll(name); err != nil || !e.IsDir() {
+			return err
+		}
+		return fs.SkipDir
+	})
+	if err != nil {
+		return err
+	}
+	const incoming = ".gitopsd-incoming"
+	return fs.WalkDir(os.DirFS(src), ".", func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil || isPinned(name):
+			return err
+		case e.IsDir():
+			return mkdirReadable(root, name)
+		}
+		if err := copyEntry(root, incoming, filepath.Join(src, name), e); err != nil {
+			return err
+		}
+		return root.Rename(incoming, name)
+	})
+}

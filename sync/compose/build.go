@@ -1,0 +1,340 @@
+package compose
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/distribution/reference"
+	"github.com/moby/patternmatcher"
+	"github.com/moby/patternmatcher/ignorefile"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// buildKeys is what may stand below build. The converter reports those that do not apply, and only
+// if the image is built.
+const buildKeys = "context dockerfile dockerfile_inline target args args.* labels labels.* " +
+	"additional_contexts additional_contexts.* secrets secrets.[].source secrets.[].target secrets.[].uid " +
+	"secrets.[].gid secrets.[].mode network privileged entitlements pull no_cache no_cache_filter " +
+	"extra_hosts extra_hosts.* shm_size ulimits ulimits.* ulimits.*.soft ulimits.*.hard " +
+	"ssh ssh.* cache_from cache_to tags platforms isolation provenance sbom"
+
+const (
+	maxBuildTimeout = 6 * time.Hour
+	maxBuildChain   = 16 // builds for one image
+)
+
+// isBuilt reports whether a service's image is built instead of pulled.
+func (c *converter) isBuilt(in types.ServiceConfig) bool {
+	if in.Build == nil || in.Image == "" {
+		return in.Build != nil
+	}
+	dir, inside := c.tree.rel(in.Build.Context)
+	if in.PullPolicy != types.PullPolicyBuild || !inside {
+		return false
+	}
+	_, err := c.tree.stat(dir)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// builds gives a build to each service that has one, and to each that runs another service's image.
+func (c *converter) builds(parts map[string]*part) {
+	byImage := map[string]*manifest.Container{}
+	for _, name := range sortedKeys(parts) {
+		p, k := parts[name], parts[name].service.Main()
+		if !c.isBuilt(p.compose) {
+			c.reportUnbuilt(p.compose)
+			continue
+		}
+		c.at(name+".builds", "services", name, "build")
+		chain := buildChain{converter: c, platform: k.Platform, timeout: c.buildTimeout(p)}
+		if !chain.add(p.compose, nil) {
+			continue
+		}
+		last := &chain.builds[len(chain.builds)-1]
+		last.Service, last.Tag = "", k.Image
+		byImage[cmp.Or(k.Image, "docker.io/library/"+c.out.Name+"-"+name+":latest")] = k
+		k.Builds, k.PullPolicy = chain.builds, manifest.PullNever
+		k.Image = path.Join(manifest.BuildRegistry, imagePath(c.out.Name), imagePath(name)) +
+			":" + manifest.Hash(k.BuildBlobs())[:12]
+	}
+	for _, p := range parts {
+		k := p.service.Main()
+		if from := byImage[k.Image]; from != nil && k.PullPolicy != manifest.PullAlways {
+			k.Image, k.Builds, k.PullPolicy = from.Image, from.Builds, from.PullPolicy
+		}
+	}
+}
+
+var nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
+
+// imagePath turns a name into a component of an image reference.
+func imagePath(name string) string {
+	return cmp.Or(strings.Trim(nonAlphanumeric.ReplaceAllString(strings.ToLower(name), "-"), "-"), "x")
+}
+
+func (c *converter) reportUnbuilt(in types.ServiceConfig) {
+	switch {
+	case in.Build == nil:
+	case in.PullPolicy == types.PullPolicyBuild:
+		c.say(manifest.Notice, "build", in.Name, "build",
+			"the build context is not in the repository, so %s is pulled; commit the context to build it", in.Image)
+	case in.PullPolicy == types.PullPolicyNever:
+		c.say(manifest.Notice, "build", in.Name, "build", "build is ignored, and pull_policy is never; "+
+			"set pull_policy: build, or load %s with `gitopsd import`", in.Image)
+	default:
+		c.say(manifest.Notice, "build", in.Name, "build",
+			"build is ignored and %s is pulled; set pull_policy: build to build it", in.Image)
+	}
+}
+
+func (c *converter) buildTimeout(p *part) manifest.Duration {
+	text := p.extension.BuildTimeout
+	limit, err := time.ParseDuration(text)
+	if isValid := err == nil && limit > 0 && limit <= maxBuildTimeout; text != "" && !isValid {
+		c.refuse(p.compose.Name, extensionKey+".buildTimeout", "%q is not a duration of at most 6h, such as 45m", text)
+	}
+	return manifest.Duration(limit)
+}
+
+// buildChain collects the builds for one image, dependencies first.
+type buildChain struct {
+	*converter
+	platform string
+	timeout  manifest.Duration
+	builds   []manifest.Build
+}
+
+// add appends the build of a service. parents are the services that wait for it.
+func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
+	if slices.ContainsFunc(c.builds, func(b manifest.Build) bool { return b.Service == in.Name }) {
+		return true
+	}
+	if slices.Contains(parents, in.Name) || len(parents)+len(c.builds) >= maxBuildChain {
+		c.refuse(in.Name, "build.additional_contexts",
+			"the service: contexts form a cycle or need more than %d builds; remove one", maxBuildChain)
+		return false
+	}
+	b := c.buildOptions(in)
+	b.Timeout, b.Contexts = c.timeout, map[string]manifest.BuildContext{}
+	for _, name := range sortedKeys(in.Build.AdditionalContexts) {
+		b.Contexts[name] = c.additionalContext(in, in.Build.AdditionalContexts[name], parents)
+		if b.Contexts[name] == (manifest.BuildContext{}) {
+			return false
+		}
+	}
+	dir, ok := c.contextDir(in.Name, "build.context", in.Build.Context)
+	if !ok {
+		return false
+	}
+	file := path.Join(dir, cmp.Or(in.Build.Dockerfile, "Dockerfile"))
+	if _, err := c.tree.stat(file); errors.Is(err, fs.ErrNotExist) && path.Base(file) == "Dockerfile" {
+		lower := path.Join(path.Dir(file), "dockerfile")
+		if _, err := c.tree.stat(lower); err == nil {
+			file = lower
+		}
+	}
+	b.Context = c.hashContext(in.Name, dir, file+".dockerignore", path.Join(dir, ".dockerignore"))
+	if b.Context == "" || !c.readDockerfile(in, file, &b) {
+		return false
+	}
+	c.builds = append(c.builds, b)
+	return true
+}
+
+func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *manifest.Build) bool {
+	pos, _ := c.locate("services", in.Name, "build")
+	text := in.Build.DockerfileInline
+	if text == "" {
+		data, err := c.tree.read(file)
+		if err != nil {
+			c.unreadable(file, err, pos)
+			return false
+		}
+		text = string(data)
+	}
+	archs := []string{"amd64", "arm64"}
+	if parts := strings.Split(c.platform, "/"); len(parts) > 1 {
+		archs = parts[1:2]
+	}
+	parsed := parseDockerfile(text)
+	images, bad := parsed.baseImages(b, archs)
+	if bad != nil {
+		if in.Build.DockerfileInline == "" {
+			pos = manifest.Pos{File: file, Line: bad.line}
+		}
+		c.converter.add(manifest.Error, "dockerfile", pos, in.Name, "build of %s: %v", in.Name, bad)
+		return false
+	}
+	data := []byte(parsed.text)
+	b.BaseImages, b.Dockerfile = images, digest(data)
+	c.blobs[b.Dockerfile] = manifest.BlobRef{Data: data, Size: int64(len(data))}
+	return true
+}
+
+// additionalContext returns the zero value after reporting an error.
+func (c *buildChain) additionalContext(in types.ServiceConfig, value string, parents []string) manifest.BuildContext {
+	const key = "build.additional_contexts"
+	if name, ok := strings.CutPrefix(value, types.ServicePrefix); ok {
+		if other := c.project.AllServices()[name]; other.Build == nil {
+			c.refuse(in.Name, key, "%q is not a service with a build section; use docker-image:// for an image", name)
+		} else if c.add(other, append(slices.Clip(parents), in.Name)) {
+			return manifest.BuildContext{Service: name}
+		}
+	} else if image, ok := strings.CutPrefix(value, "docker-image://"); ok {
+		named, err := reference.ParseNormalizedNamed(image)
+		if err == nil {
+			return manifest.BuildContext{Image: reference.TagNameOnly(named).String()}
+		}
+		c.refuse(in.Name, key, "invalid image reference; use a value such as docker-image://alpine:3")
+	} else if dir, ok := c.contextDir(in.Name, key, value); ok {
+		return manifest.BuildContext{Digest: c.hashContext(in.Name, dir, path.Join(dir, ".dockerignore"))}
+	}
+	return manifest.BuildContext{}
+}
+
+func (c *converter) contextDir(service, key, context string) (string, bool) {
+	dir, inside := c.tree.rel(context)
+	if !inside {
+		c.say(manifest.Error, RuleBuildOnly, service, key,
+			"%s is not a directory of the repository; commit it or add it as a submodule, and use a relative path", key)
+	}
+	return dir, inside
+}
+
+// hashContext returns the digest of a context's listing, or "" after reporting an error. The first
+// of the ignore files that exists applies.
+func (c *converter) hashContext(service, dir string, ignoreFiles ...string) string {
+	pos, _ := c.locate("services", service, "build")
+	got, err := c.tree.buildContext(dir, ignoreFiles)
+	if err != nil {
+		c.unreadable(dir, err, pos)
+		return ""
+	}
+	for _, p := range got.omitted {
+		c.add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
+	}
+	if !c.charge(weight{bytes: len(got.blobs)}, pos) {
+		return ""
+	}
+	maps.Copy(c.blobs, got.blobs)
+	return got.digest
+}
+
+func (t *checkout) buildContext(dir string, ignoreFiles []string) (content, error) {
+	top, err := t.resolve(dir)
+	if err != nil {
+		_, unusable := t.omittedAround(dir, nil)
+		return content{}, cmp.Or(unusable, err)
+	}
+	ignore, err := t.readDockerignore(ignoreFiles)
+	if err != nil {
+		return content{}, err
+	}
+	w := listing{tree: t, top: top, blobs: map[string]manifest.BlobRef{}}
+	w.skip = func(name string, isDir bool) bool {
+		matches, _ := ignore.MatchesOrParentMatches(w.relative(name)) // a malformed pattern matches nothing
+		mayHaveExceptions := isDir && ignore.Exclusions()
+		return matches && !mayHaveExceptions
+	}
+	omitted, err := t.omittedAround(top, w.skip)
+	if err != nil {
+		return content{}, err
+	}
+	if err = w.walk(top); errors.As(err, new(tooBig)) {
+		err = tooBig{fmt.Sprintf("build context %s has more than %d files or %s, or a file over %s; "+
+			"exclude files with .dockerignore",
+			dir, t.limits.ContentFiles, manifest.Bytes(t.limits.ContentSize), manifest.Bytes(t.limits.MountedFileSize))}
+	}
+	return content{digest: w.store(), blobs: w.blobs, omitted: omitted}, err
+}
+
+func (t *checkout) readDockerignore(candidates []string) (*patternmatcher.PatternMatcher, error) {
+	for _, file := range candidates {
+		data, err := t.read(file)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		patterns, readErr := ignorefile.ReadAll(bytes.NewReader(data))
+		matcher, err := patternmatcher.New(patterns)
+		if err = cmp.Or(readErr, err); err != nil {
+			return nil, fmt.Errorf("%s: %w; correct the pattern", file, err)
+		}
+		return matcher, nil
+	}
+	return patternmatcher.New(nil)
+}
+
+// buildOptions converts the keys of a build that name no file.
+func (c *converter) buildOptions(in types.ServiceConfig) manifest.Build {
+	from := in.Build
+	b := manifest.Build{
+		Service: in.Name, Target: from.Target, Args: c.resolveMapping(from.Args), Labels: from.Labels,
+		Secrets: c.buildSecrets(in), Pull: from.Pull, NoCache: from.NoCache, NoCacheStages: from.NoCacheFilter,
+		ExtraHosts: sorted(from.ExtraHosts.AsList("=")), ShmSize: manifest.Bytes(from.ShmSize),
+		Privileged: from.Privileged || slices.Contains(from.Entitlements, "security.insecure"),
+	}
+	in.Ulimits = from.Ulimits
+	b.Ulimits = ulimits(in)
+	switch {
+	case from.Network == "host" || from.Network == "none":
+		b.Network = from.Network
+	case slices.Contains(from.Entitlements, "network.host"):
+		b.Network = "host"
+	case from.Network != "" && from.Network != "default":
+		c.refuse(in.Name, "build.network", "unknown value %q; use default, none or host", from.Network)
+	}
+	if len(from.SSH) > 0 {
+		c.refuse(in.Name, "build.ssh", "builds have no SSH agent; pass the key under build.secrets")
+	}
+	for _, key := range []string{"cache_from", "cache_to", "tags", "platforms", "isolation", "provenance", "sbom"} {
+		if c.written("services", in.Name, "build", key) {
+			c.notice(in.Name, "build."+key,
+				"build.%s is ignored: the image is built for one platform with a local cache, and is not pushed", key)
+		}
+	}
+	return b
+}
+
+func (c *converter) buildSecrets(in types.ServiceConfig) map[string]string {
+	out := map[string]string{}
+	for _, use := range in.Build.Secrets {
+		at := slices.IndexFunc(c.out.Secrets, func(s manifest.Secret) bool { return s.Key == use.Source })
+		id := cmp.Or(use.Target, use.Source)
+		switch {
+		case at < 0:
+			c.say(manifest.Error, "secret-unknown", in.Name, "build.secrets",
+				"undefined secret %q; declare it under the top-level secrets", use.Source)
+		case strings.ContainsAny(id, ",\"\r\n"):
+			c.refuse(in.Name, "build.secrets", "invalid target %q; remove commas and quotes", id)
+		default:
+			out[id] = c.out.Secrets[at].Name
+		}
+	}
+	return out
+}
+
+// resolveMapping takes the entries without a value from the stack's variables, or drops them.
+func (c *converter) resolveMapping(in types.MappingWithEquals) map[string]string {
+	out := map[string]string{}
+	for name, value := range in {
+		if value != nil {
+			out[name] = *value
+		} else if inherited, ok := c.vars.lookup(name); ok {
+			out[name] = inherited
+		}
+	}
+	return out
+}

@@ -1,0 +1,39 @@
+package compose
+
+import (
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/moby/sys/signal"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const hookKeys = "[].command [].user [].privileged [].working_dir [].environment [].environment.*"
+
+// lifecycle converts post_start, pre_stop and x-gitops reload.
+func (c *converter) lifecycle(in types.ServiceConfig, x *serviceExtension, k *manifest.Container) {
+	k.PostStart, k.PreStop = c.lifecycleHooks(in, "post_start", in.PostStart), c.lifecycleHooks(in, "pre_stop", in.PreStop)
+	c.at(in.Name+".postStart", "services", in.Name, "post_start")
+	c.at(in.Name+".preStop", "services", in.Name, "pre_stop")
+	k.ReloadSignal = x.Reload
+	if _, err := signal.ParseSignal(x.Reload); x.Reload != "" && err != nil {
+		c.refuse(in.Name, extensionKey+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
+	}
+}
+
+func (c *converter) lifecycleHooks(in types.ServiceConfig, key string, hooks []types.ServiceHook) []manifest.LifecycleHook {
+	var out []manifest.LifecycleHook
+	for _, h := range hooks {
+		if len(h.Command) == 0 {
+			c.notice(in.Name, key, "%s: a hook without a command does nothing; add one", key)
+			continue
+		}
+		if h.Privileged && !in.Privileged {
+			c.notice(in.Name, key, "%s: privileged is ignored, because a hook has the capabilities of its "+
+				"container; list those that it needs under cap_add", key)
+		}
+		out = append(out, manifest.LifecycleHook{
+			Command: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: c.resolveMapping(h.Environment),
+		})
+	}
+	return out
+}
