@@ -1,0 +1,2 @@
+TOKEN: canary-$flat
+DEBUG: true
