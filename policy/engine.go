@@ -367,6 +367,9 @@ func (e *Engine) Renew(made time.Time) time.Time {
 		at = made.Add(RenewEvery)
 	}
 	for _, x := range e.opts.Source.Exemptions {
+		if x.Until.Equal(permanent) {
+			continue
+		}
 		if x.Until.After(made) && (at.IsZero() || x.Until.Before(at)) {
 			at = x.Until
 		}
@@ -635,6 +638,10 @@ func (e *Engine) exempt(f *Finding, now time.Time, v *Verdict) {
 		return
 	}
 	f.Exempted, f.Severity = true, manifest.Notice
+	if used.Until.Equal(permanent) {
+		f.Until = time.Time{}
+		return
+	}
 	if v.Until.IsZero() || used.Until.Before(v.Until) {
 		v.Until = used.Until
 	}

@@ -305,6 +305,9 @@ func secretEnv(env map[string]string) []any {
 	out := []any{}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		v := strings.TrimSpace(env[name])
+		for _, placeholder := range manifest.Placeholders(v) { // a sealed value is not a literal
+			v = strings.Replace(v, placeholder, "", 1)
+		}
 		if address.MatchString(v) {
 			if hasPassword.MatchString(v) {
 				out = append(out, name)

@@ -155,7 +155,9 @@ type Finding struct {
 // Problem writes the finding as a problem of the revision, the form that validate and plan print.
 func (f Finding) Problem() manifest.Problem {
 	msg := f.Message
-	if f.Exempted {
+	if f.Exempted && f.Until.IsZero() {
+		msg += " Exempted permanently: " + f.Exemption
+	} else if f.Exempted {
 		msg += fmt.Sprintf(" Exempted until %s: %s", lastDay(f.Until), f.Exemption)
 	} else if f.WayOut != "" {
 		msg += " " + f.WayOut

@@ -56,7 +56,7 @@ type Module struct {
 	Source string
 }
 
-// Exemption lets one stack break one rule for a time.
+// Exemption lets one stack break one rule for a time. A permanent one ends in the year 9999.
 type Exemption struct {
 	Rule    string    `json:"rule"`
 	Stack   string    `json:"stack"`
@@ -72,6 +72,10 @@ func (e Exemption) covers(f Finding) bool {
 }
 
 const dayLayout = "2006-01-02"
+
+// permanent is the end of an exemption with `until: never`. It is also the latest end, because JSON
+// cannot encode a later year.
+var permanent = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 
 func lastDay(until time.Time) string { return until.Add(-time.Nanosecond).UTC().Format(dayLayout) }
 
@@ -415,8 +419,11 @@ func (d *document) level(n *yaml.Node) Level {
 
 func (d *document) day(n *yaml.Node) time.Time {
 	t, err := time.Parse(dayLayout, d.text(n))
+	if n.Value == "never" || t.Equal(permanent) {
+		return permanent
+	}
 	if err != nil {
-		d.fail(n, "invalid date %q; use the last valid day as YYYY-MM-DD, such as 2027-01-31", n.Value)
+		d.fail(n, "invalid date %q; use the last valid day as YYYY-MM-DD, such as 2027-01-31, or never", n.Value)
 		return time.Time{}
 	}
 	return t.AddDate(0, 0, 1)

@@ -82,7 +82,8 @@ func Collect(v *state.View) Plan {
 	deleteUnused(&p, v.Specs, func(key string) bool { return !specs[key] })
 	deleteUnused(&p, v.Images, func(key string) bool { return len(key) < hashLen || !specs[key[:hashLen]] })
 	deleteUnused(&p, v.Secrets, func(key string) bool {
-		return strings.HasPrefix(key, state.FormerSecrets) && !secrets[key]
+		isDerived := strings.HasPrefix(key, state.FormerSecrets) || strings.HasPrefix(key, manifest.SealedPrefix)
+		return isDerived && !secrets[key]
 	})
 	deleteUnused(&p, v.Networks, func(key string) bool { return !nets[key] })
 	for name, n := range v.Networks.All() {

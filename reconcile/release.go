@@ -161,6 +161,7 @@ func unsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"x-gitops: init", some(func(c manifest.Container) bool { return c.InitContainer })}),
 			first(5, use{"x-gitops: route", len(s.Routes) > 0}),
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
+			first(5, use{"sealed variables", some(manifest.HasSealedValues)}),
 			first(5, use{"the read-only Docker API", s.UsesDockerAPI()}),
 			first(5, use{"x-gitops: allow", s.Allow != nil}, use{"tokenSecret or caSecret", s.HasQueryAuth()},
 				use{"driver: macvlan", slices.ContainsFunc(spec.Networks, isMacvlan)},

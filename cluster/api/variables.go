@@ -17,7 +17,7 @@ var (
 	// RemoveVariables removes variables from a scope.
 	RemoveVariables = newAction("var.remove", RoleAdmin, clusterScope, validateVariableRemoval)
 	// ListValues lists stored variables and SOPS recipients. It returns no sealed value.
-	ListValues = newEndpoint[ValuesQuery, ValuesInfo]("GET /v1/values", RoleViewer, clusterScope,
+	ListValues = newEndpoint[ValuesQuery, ValuesInfo]("GET /v1/values", RoleViewer, stackScope,
 		"List stored variables and SOPS recipients")
 
 	// CreateSOPSKey generates an age key unless the cluster has one.

@@ -108,6 +108,7 @@ func (w *Worker) act(ctx context.Context, group *sync.WaitGroup, view *state.Vie
 	}
 	group.Go(func() {
 		out := j.perform(actionCtx)
+		out.err = w.maskError(&j.task, out.err)
 		if actionCtx.Err() != nil {
 			out.err = nil // a canceled action is not a failure of the task
 		}
@@ -293,6 +294,9 @@ func (j *job) create(ctx context.Context) (out outcome) {
 		id := containerID(t.ID, c.Name, t.Spec.Name, j.action.Attempt)
 		own := *c
 		own.Env = j.environment(c.Env)
+		if out.err = j.reveal(&own); out.err != nil {
+			return out
+		}
 		spec := ContainerSpec{
 			ID: id, Image: c.Image, Digest: img.Digest, Spec: own, Mounts: mounts, NetNS: ns, Hostname: j.hostname(), Domain: t.Spec.Domainname,
 			PIDMode: t.Spec.PID, IPCMode: t.Spec.IPC, UserNS: t.Spec.UserNS, Sysctls: t.Spec.Sysctls,
@@ -488,7 +492,8 @@ func (j *job) finishWork(ctx context.Context) error {
 		return nil
 	}
 	if left > 0 {
-		code, err = j.cfg.Inspector.Exec(ctx, id, ExecRequest{Command: drain.Command, Stdout: &out, Stderr: &out, Timeout: left, Once: "drain"})
+		code, err = j.execSealed(ctx, &j.task, id,
+			ExecRequest{Command: drain.Command, Stdout: &out, Stderr: &out, Timeout: left, Once: "drain"})
 	}
 	if ctx.Err() == nil && !errors.Is(err, ErrUnavailable) {
 		_ = os.WriteFile(j.drainMark(), []byte("over"), 0o600) // else it runs again if the agent is restarted before the task has ended

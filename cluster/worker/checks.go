@@ -259,7 +259,7 @@ func (w *Worker) asker(a *converge.Assignment, id string, spec manifest.Health, 
 			}
 			command = slices.Concat(shell, command)
 		}
-		return func(ctx context.Context) error { return w.checkExec(ctx, id, command, spec.Timeout.Std()) }
+		return func(ctx context.Context) error { return w.checkExec(ctx, a, id, command, spec.Timeout.Std()) }
 	}
 	host := "127.0.0.1"
 	if addr := probeAddr(a); addr.IsValid() {
@@ -281,9 +281,11 @@ func probeAddr(a *converge.Assignment) netip.Addr {
 	return netip.Addr{}
 }
 
-func (w *Worker) checkExec(ctx context.Context, id string, command []string, timeout time.Duration) error {
+func (w *Worker) checkExec(
+	ctx context.Context, a *converge.Assignment, id string, command []string, timeout time.Duration,
+) error {
 	var out tail
-	code, err := w.cfg.Inspector.Exec(ctx, id, ExecRequest{Command: command, Stdout: &out, Stderr: &out, Timeout: timeout})
+	code, err := w.execSealed(ctx, a, id, ExecRequest{Command: command, Stdout: &out, Stderr: &out, Timeout: timeout})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("the health check timed out after %s", timeout)

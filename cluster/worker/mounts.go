@@ -105,6 +105,9 @@ func (j *job) mounts(ctx context.Context, c *manifest.Container, img Image) ([]H
 		out = append(out, h)
 	}
 	for _, s := range c.Secrets {
+		if s.HoldsValues() {
+			continue
+		}
 		h, err := j.secretMount(c, s)
 		if err != nil {
 			return nil, fmt.Errorf("secret %s: %w", s.Secret, err)

@@ -101,7 +101,7 @@ func (c *cli) planPath(ctx context.Context, o planOptions) (api.Preview, error) 
 		}
 	}
 	o.render.source = o.source
-	b, err := o.render.load(ctx)
+	b, err := c.loadAsSource(ctx, o.render)
 	if err != nil {
 		return api.Preview{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -97,7 +98,8 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 	}
 	var findings []manifest.Problem
 	for _, p := range b.Problems {
-		if p.Severity == manifest.Error || len(b.Found) == 0 { // that nothing was there to judge is no pass
+		if p.Severity == manifest.Error || p.Rule == compose.RuleIgnored ||
+			len(b.Found) == 0 { // that nothing was there to judge is no pass
 			findings = append(findings, p)
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,48 +25,71 @@ type renderOptions struct {
 	cluster     string
 	profiles    []string
 	maxFileSize string
+	storedFiles []string
+	values      *manifest.Values // of the source that the path stands for; nil without a daemon
 }
 
 func (o *renderOptions) flags(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.vars, "var", nil, "set a variable as `KEY=VALUE` (repeatable)")
 	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from a `file` in .env syntax (repeatable)")
+	f.StringArrayVar(&o.storedFiles, "stored-file", nil,
+		"assume that the cluster stores the env_file at this `path`, relative to gitops.yaml (repeatable)")
 	f.StringVar(&o.cluster, "cluster", "", "apply the settings for this cluster `name` in gitops.yaml")
 	f.StringSliceVar(&o.profiles, "profile", nil, "enable a Compose `profile` (repeatable)")
 	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(compose.DefaultMountedFileSize).String(),
 		"`size` limit of a mounted repository file; use the daemon's value")
 }
 
-// load renders the directory or file that the path names.
-func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
+// options converts the flags. The notices say how the result may differ from that of a commit.
+func (o *renderOptions) options(ctx context.Context) (opts compose.Options, notices []manifest.Problem, err error) {
 	vars, err := o.variables()
 	if err != nil {
-		return nil, err
+		return opts, nil, err
 	}
 	root, rel, isDir, err := o.tree()
 	if err != nil {
-		return nil, err
+		return opts, nil, err
 	}
-	opts := compose.Options{Root: root, Source: o.source, Cluster: o.cluster, Vars: vars, Profiles: o.profiles}
-	if opts.Source == "" {
-		opts.Source = filepath.Base(root)
+	opts = compose.Options{
+		Root: root, Source: cmp.Or(o.source, filepath.Base(root)), Cluster: o.cluster, Vars: vars, Profiles: o.profiles,
+		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true,
+	}
+	for _, file := range o.storedFiles {
+		scope := manifest.VariableScope{File: filepath.ToSlash(file)}
+		opts.Values.Sets = append(opts.Values.Sets, manifest.VariableSet{VariableScope: scope})
 	}
 	if o.maxFileSize != "" {
 		if opts.Limits.MountedFileSize, err = compose.ParseSize(o.maxFileSize); err != nil {
-			return nil, fmt.Errorf("--max-file-size: %w", err)
+			return opts, nil, fmt.Errorf("--max-file-size: %w", err)
 		}
 	}
-	if isDir {
-		opts.Path = filepath.ToSlash(rel)
+	if rel = filepath.ToSlash(rel); isDir {
+		opts.Path = rel
 	} else {
-		opts.Files = []string{filepath.ToSlash(rel)}
+		opts.Files = []string{rel}
 	}
-	b, err := compose.Load(ctx, opts)
+	notices = hideIgnored(ctx, &opts, rel)
+	return opts, notices, nil
+}
+
+// load renders the directory or file that the path names.
+func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
+	opts, notices, err := o.options(ctx)
+	if err != nil {
+		return nil, err
+	}
+	load := loadWithin
+	if o.values != nil { // the daemon reads no gitops.yaml above a source's path
+		load = compose.Load
+	}
+	b, err := load(ctx, opts)
 	if errors.Is(err, context.DeadlineExceeded) { // not wrapped: that would be reported as a slow daemon
 		return nil, fmt.Errorf("read %s: timed out; raise --timeout", o.path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.path, err)
 	}
+	b.Problems = append(b.Problems, notices...)
 	return b, nil
 }
 

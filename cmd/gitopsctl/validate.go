@@ -15,7 +15,8 @@ func (c *cli) validateCmd() *cobra.Command {
 		Use:   "validate PATH",
 		Short: "Check Compose files for errors",
 		Long: `Render the Compose files in a directory, or one file, as the daemon would render a commit, and
-list each problem with its file and line. No daemon is needed.
+list each problem with its file and line. Files that Git ignores are left out. No daemon is needed,
+so stored variables count as unset; "gitopsctl plan" checks with them.
 
 With -o json, the output is {"problems": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
 

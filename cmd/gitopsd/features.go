@@ -11,6 +11,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		// Each feature is wired in a file of its own.
 		d.dockerAPI,
 		d.monitorFeature,
+		valuesFeature,
 		logShippingFeature,
 		networkPolicyFeature,
 		d.buildFeature,

@@ -105,6 +105,7 @@ func (l *loading) fork() *checkout {
 	t := *l.tree
 	t.noted, t.bytesRead = map[string]bool{}, 0
 	t.contents, t.hashed = map[string]content{}, map[string]manifest.ListingEntry{}
+	t.hidden, t.encrypted = map[string]bool{}, map[string]bool{}
 	return &t
 }
 
@@ -136,7 +137,11 @@ func (l *loading) reuse(p *plan) *rendering {
 }
 
 func (l *loading) isCurrent(e *cached, p *plan) bool {
-	return e.result != nil && e.sharedKey == l.sharedKey && reflect.DeepEqual(&e.plan, p) && l.unchanged(e.inputs)
+	if e.result == nil || e.sharedKey != l.sharedKey || !reflect.DeepEqual(&e.plan, p) {
+		return false
+	}
+	fails := func(condition func(*loading) bool) bool { return !condition(l) }
+	return l.unchanged(e.inputs) && !slices.ContainsFunc(e.result.conditions, fails)
 }
 
 // sharedSettingsKey identifies everything that reaches a rendering besides its plan and its files.
@@ -147,7 +152,7 @@ func (l *loading) sharedSettingsKey() string {
 		l.vars(stackEntry{}, nil), l.profiles(stackEntry{}), l.settingsPath(), pack, rebalance,
 		s.Defaults, s.Windows, s.Policy, s.DataRoot,
 		s.line("defaults", -1), s.line("policy", -1), s.line("dataRoot", -1),
-		o.Vars, o.Cluster, o.Source, o.Limits,
+		o.Vars, o.Cluster, o.Source, o.Limits, o.Values.AgeKeys, o.SkipDecryption, s.StrictVariables,
 	})
 }
 

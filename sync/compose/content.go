@@ -185,6 +185,7 @@ func (t *checkout) hashFile(rel string) (manifest.ListingEntry, error) {
 			return entry, fmt.Errorf("read %s: %w", rel, bare(err))
 		}
 		sum.Write(buf[:n])
+		t.noteCiphertext(real, buf[:n])
 		// A file of a work tree can grow while it is read.
 		if entry.Size += int64(n); max(entry.Size, info.Size()) > t.limits.MountedFileSize {
 			return entry, t.fileTooLarge(rel)
@@ -212,7 +213,7 @@ type listing struct {
 }
 
 func (w *listing) walk(dir string) error {
-	list, err := os.ReadDir(w.tree.abs(dir))
+	list, err := w.tree.readDir(dir)
 	if err != nil {
 		return fmt.Errorf("list %s: %w", dir, bare(err))
 	}

@@ -1,11 +1,8 @@
 package compose
 
 import (
-	"errors"
-	"io/fs"
 	"maps"
 	"math"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -300,53 +297,6 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 		env = nil
 	}
 	return env, unset
-}
-
-func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[string]string) {
-	name, inside := c.tree.rel(f.Path)
-	pos, _ := c.locate("services", in.Name, "env_file", path.Base(f.Path))
-	if at, whole := c.locate("services", in.Name, "env_file"); pos.Line == 0 && whole {
-		pos = at
-	}
-	if !inside {
-		c.add(manifest.Error,
-			"path-outside", pos, in.Name, "env_file is outside the repository; commit the file and use a relative path")
-		return
-	}
-	data, err := c.tree.read(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		if f.Required {
-			c.add(manifest.Error,
-				"file-missing", pos, in.Name,
-				"env_file %s is not in the repository; commit it, or use the long syntax with required: false",
-				name)
-		}
-		return
-	}
-	if err != nil {
-		c.unreadable(name, err, pos)
-		return
-	}
-	values := map[string]string{}
-	list, ok := c.loadEnv(name, data, values, f.Format, func(key string) (string, bool) {
-		if v, ok := c.vars.lookup(key); ok {
-			return v, true
-		}
-		if v := in.Environment[key]; v != nil {
-			return *v, true
-		}
-		v, ok := env[key]
-		return v, ok
-	}, pos)
-	if !ok {
-		return
-	}
-	for _, a := range list {
-		if _, own := in.Environment[a.name]; !own {
-			c.out.Origins[in.Name+".env."+a.name] = manifest.Pos{File: name, Line: a.line}
-		}
-	}
-	maps.Copy(env, values)
 }
 
 // labels merges the label files with the labels of the service, which win.

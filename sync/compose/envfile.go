@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
 
+	"github.com/gitopsd/gitopsd/sync/compose/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,10 +31,41 @@ const (
 // entries that vars already has. Errors name the file and line, and never quote a value.
 func ParseVars(file string, data []byte, vars map[string]string) error {
 	defer silence()()
+	if sops.HasCiphertext(data) {
+		return encryptedFileError(file)
+	}
 	if f := parseEnv(file, data, vars, "", func(string) (string, bool) { return "", false }); f != nil {
 		return fmt.Errorf("%s:%d: %s", file, f.line, f.msg)
 	}
 	return nil
+}
+
+func encryptedFileError(file string) error {
+	return fmt.Errorf("%s is encrypted with SOPS; commit it as it is, or decrypt it first", file)
+}
+
+// ParseEnvFile is like [ParseVars], but returns only the file's own variables, sorted. References are
+// resolved in outer first. It also returns the lines that refer to an unset variable.
+func ParseEnvFile(file string, data []byte, outer map[string]string) ([]manifest.Variable, []int, error) {
+	defer silence()()
+	if sops.HasCiphertext(data) {
+		return nil, nil, encryptedFileError(file)
+	}
+	values, missed := map[string]string{}, map[string]bool{}
+	if f := parseEnv(file, data, values, "", recordMisses(orMap(newVariables(outer).lookup, values), missed)); f != nil {
+		return nil, nil, fmt.Errorf("%s:%d: %s", file, f.line, f.msg)
+	}
+	var variables []manifest.Variable
+	for _, name := range sortedKeys(values) {
+		variables = append(variables, manifest.Variable{Name: name, Value: values[name]})
+	}
+	var unset []int
+	for _, a := range assignments(data) {
+		if slices.ContainsFunc(a.uses, func(name string) bool { return missed[name] }) {
+			unset = append(unset, a.line)
+		}
+	}
+	return variables, unset, nil
 }
 
 // parseEnv reads NAME=VALUE lines. References are resolved by lookup first, then by earlier lines.
@@ -70,12 +102,16 @@ func parseEnv(file string, data []byte, into map[string]string, format string, l
 func (s *scanner) loadEnv(
 	file string, data []byte, into map[string]string, format string, lookup dotenv.LookupFn, by manifest.Pos,
 ) ([]assignment, bool) {
+	if sops.HasCiphertext(data) {
+		return s.loadEncryptedEnv(file, data, into, lookup)
+	}
+	missed := map[string]bool{}
 	work, f := checkEnvSize(data)
 	if f == nil {
 		if !s.charge(weight{bytes: envByteCost * (len(data) + work)}, by) {
 			return nil, false
 		}
-		f = parseEnv(file, data, into, format, lookup)
+		f = parseEnv(file, data, into, format, recordMisses(orMap(lookup, into), missed))
 	}
 	if f != nil {
 		s.errorf(f.rule, manifest.Pos{File: file, Line: f.line}, "%s", f.msg)
@@ -86,6 +122,7 @@ func (s *scanner) loadEnv(
 		size += len(value)
 	}
 	s.taint.addEnvFile(list)
+	s.reportUnset(file, list, missed)
 	return list, s.charge(weight{values: len(into), bytes: size}, by)
 }
 
@@ -141,9 +178,10 @@ var (
 
 // assignment is one NAME=VALUE of an env file.
 type assignment struct {
-	name string
-	line int
-	uses []string // variables that the value refers to
+	name  string
+	line  int
+	uses  []string // variables that the value refers to
+	needs []string // those without a default
 }
 
 // assignments lists the assignments of an env file in one pass.
@@ -153,7 +191,7 @@ func assignments(data []byte) []assignment {
 		end := lineEnd(rest, 0)
 		if m := envName.FindSubmatchIndex(rest[:end]); m != nil {
 			end = valueEnd(rest, m[1])
-			a := assignment{name: string(rest[m[2]:m[3]]), line: number}
+			a := assignment{name: string(rest[m[2]:m[3]]), line: number, needs: withoutDefault(rest[m[1]:end])}
 			for _, use := range envUse.FindAllSubmatch(rest[m[1]:end], -1) {
 				a.uses = append(a.uses, string(use[1]))
 			}

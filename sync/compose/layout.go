@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -112,6 +111,8 @@ type walker struct {
 	seen     int
 	plans    []plan
 
+	seenForeign int
+
 	before, dirs map[string]*directory // of the previous load and of this one
 }
 
@@ -122,6 +123,11 @@ type directory struct {
 	files   []string // its Compose files
 	problem *manifest.Problem
 	name    *string // the name: in its files; nil if it was not read
+
+	envName      string   // COMPOSE_PROJECT_NAME in its .env; read with name
+	others       []string // Compose files besides files
+	foreign      []string // hidden and vendored subdirectories
+	isRepository bool
 }
 
 func (w *walker) walk(dir string) error {
@@ -133,7 +139,15 @@ func (w *walker) walk(dir string) error {
 	if err != nil {
 		return err
 	}
+	if d.isRepository && dir != w.base { // a submodule
+		w.walkForeign(dir, dir)
+		return nil
+	}
 	w.dirs[dir] = d
+	w.collect(d, "")
+	for _, name := range d.foreign {
+		w.walkForeign(name, name)
+	}
 	if !w.covered[dir] && len(d.files) > 0 {
 		w.add(dir, d)
 	}
@@ -159,15 +173,22 @@ func (w *walker) list(dir string) (*directory, error) {
 			return d, nil
 		}
 	}
-	list, err := os.ReadDir(w.tree.abs(dir))
+	list, err := w.tree.readDir(dir)
 	if err := cmp.Or(w.tree.canceled(), err); err != nil {
 		return nil, fmt.Errorf("list directory %s: %w", dir, bare(err))
 	}
 	d := &directory{hash: hash}
 	d.files, d.problem = w.pick(dir, list)
 	for _, e := range list {
-		if e.IsDir() && !strings.HasPrefix(e.Name(), ".") && !skipped[e.Name()] {
-			d.subdirs = append(d.subdirs, path.Join(dir, e.Name()))
+		switch name := path.Join(dir, e.Name()); {
+		case e.Name() == ".git":
+			d.isRepository = true
+		case e.IsDir() && (strings.HasPrefix(e.Name(), ".") || skipped[e.Name()]):
+			d.foreign = append(d.foreign, name)
+		case e.IsDir():
+			d.subdirs = append(d.subdirs, name)
+		case !slices.Contains(d.files, name) && isComposeFile(w.tree, name):
+			d.others = append(d.others, name)
 		}
 	}
 	if needsName {
@@ -188,6 +209,12 @@ func (w *walker) readName(d *directory) {
 		name, _ := topName(data)
 		*d.name = cmp.Or(name, *d.name)
 	}
+	if len(d.files) > 0 {
+		data, _ := tree.read(path.Join(path.Dir(d.files[0]), ".env"))
+		if m := projectNameLine.FindSubmatch(data); m != nil {
+			d.envName = string(m[1])
+		}
+	}
 }
 
 // below is a path relative to the source's path.
@@ -202,6 +229,9 @@ func (w *walker) add(dir string, d *directory) {
 	p, name := plan{dir: dir, files: d.files, problem: d.problem}, ""
 	if len(w.adjust) > 0 {
 		name = cmp.Or(*d.name, w.dirName(dir))
+		if _, ok := w.adjust[name]; !ok {
+			name = d.envName
+		}
 	}
 	if i, ok := w.adjust[name]; ok {
 		p.entry, p.line = w.settings.Stacks[i], w.settings.line("stacks", i)
@@ -215,7 +245,7 @@ func (w *walker) add(dir string, d *directory) {
 
 // candidates finds the Compose files of one directory.
 func (l *loading) candidates(dir string) ([]string, *manifest.Problem) {
-	list, err := os.ReadDir(l.tree.abs(dir))
+	list, err := l.tree.readDir(dir)
 	if err != nil {
 		return nil, nil
 	}
@@ -240,6 +270,9 @@ func (l *loading) pick(dir string, list []fs.DirEntry) ([]string, *manifest.Prob
 		}
 	}
 	if len(mains) == 0 {
+		if there[".env"] {
+			return l.pickByEnv(dir)
+		}
 		return nil, nil
 	}
 	files = append(files, path.Join(dir, mains[0]))

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,6 +43,15 @@ type Options struct {
 	Omitted []manifest.Problem
 
 	Limits Limits // zero fields have their defaults
+
+	// Values are the cluster's stored variables, SOPS keys and deployed stacks; may be nil.
+	Values *manifest.Values
+	// SkipDecryption renders SOPS files without their values, for checks that have no key.
+	SkipDecryption bool
+	// Ignored lists the files and directories of a work tree that a commit would lack, relative to Root.
+	Ignored []string
+	// Settings replaces the content of gitops.yaml unless it is nil.
+	Settings []byte
 }
 
 // Limits bound what a tree may ask for. A thing over its limit is a Problem, or an error of Load where no stack could be named.
@@ -98,14 +108,7 @@ func (l Limits) withDefaults() Limits {
 // A Problem without a stack (gitops.yaml does not read) means that the revision as a whole does not render: then Stacks is empty and Found
 // holds what the layout alone tells.
 func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
-	l, err := newLoader(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	if err := l.readSettings(); err != nil {
-		return nil, err
-	}
-	plans, err := l.layout()
+	l, plans, err := planStacks(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -114,6 +117,8 @@ func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
 		return nil, err
 	}
 	o.Cache.forget(plans)
+	l.problems = slices.Concat(l.problems, l.skippedNotices(l.unusedFiles(plans, rendered)),
+		ignoredNotice(l.ignoredByDiscovery()))
 	waves := map[string]int{}
 	for i, r := range rendered {
 		if wave := plans[i].entry.Wave; wave != 0 {
@@ -121,6 +126,19 @@ func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
 		}
 	}
 	return l.assemble(rendered, waves), nil
+}
+
+// planStacks reads gitops.yaml and finds the stacks.
+func planStacks(ctx context.Context, o Options) (*loading, []plan, error) {
+	l, err := newLoader(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := l.readSettings(); err != nil {
+		return nil, nil, err
+	}
+	plans, err := l.layout()
+	return l, plans, err
 }
 
 // inWaves has the stacks of each wave wait for those of the one before it, as if dependsOn named them.
@@ -150,6 +168,11 @@ type loading struct {
 	sharedKey string             // identifies the settings that apply to all stacks
 	problems  []manifest.Problem // of no single stack
 	broken    bool               // gitops.yaml does not read: nothing renders
+
+	sets      map[string][]manifest.VariableSet // by stack; "" for the source
+	deployed  func() []manifest.DeployedStack
+	seenFiles []candidate
+	needs     *needs // set during a survey
 }
 
 func newLoader(ctx context.Context, o Options) (*loading, error) {
@@ -162,6 +185,9 @@ func newLoader(ctx context.Context, o Options) (*loading, error) {
 	if o.Hash == nil {
 		t.omitted = slices.Concat(o.Omitted, t.submodules())
 	}
+	for _, name := range o.Ignored {
+		t.ignored[path.Clean(name)] = true
+	}
 	base := path.Clean("./" + o.Path)
 	real, err := t.resolve(base)
 	if errors.Is(err, errOutside) {
@@ -173,7 +199,16 @@ func newLoader(ctx context.Context, o Options) (*loading, error) {
 	if info, err := t.stat(real); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("path %s is not a directory in the repository: %w", o.Path, fs.ErrNotExist)
 	}
-	return &loading{opts: o, tree: t, base: real, settings: &settings{}}, nil
+	o.Values = cmp.Or(o.Values, &manifest.Values{})
+	l := &loading{opts: o, tree: t, base: real, settings: &settings{}, sets: map[string][]manifest.VariableSet{}}
+	for _, set := range o.Values.Sets {
+		l.sets[set.Stack] = append(l.sets[set.Stack], set)
+	}
+	l.deployed = func() []manifest.DeployedStack { return nil }
+	if o.Values.Deployed != nil {
+		l.deployed = sync.OnceValue(o.Values.Deployed)
+	}
+	return l, nil
 }
 
 // plan is one stack as the layout found it: which files make it, and what gitops.yaml says of it.
@@ -185,6 +220,9 @@ type plan struct {
 	line     int  // of the entry in gitops.yaml; 0 = found by the layout
 	declared bool // by gitops.yaml or Options.Files: never part of another stack
 	problem  *manifest.Problem
+
+	platform    string // for services that name none
+	isAmbiguous bool   // discovery alone cannot select its files
 }
 
 // rendering is the outcome of one plan.
@@ -198,6 +236,10 @@ type rendering struct {
 	unread   []byte   // the text of files that are no YAML: what they would include can only be guessed
 	declared bool
 	named    manifest.Pos // where the name was given
+
+	conditions []func(*loading) bool // on the cluster, under which it can be reused
+	dropped    bool                  // it turned out not to be a stack
+	survey     *StackSurvey
 }
 
 func (l *loading) renderAll(ctx context.Context, plans []plan) ([]*rendering, error) {
@@ -314,7 +356,9 @@ func withoutParts(all []*rendering) ([]*rendering, []manifest.Problem) {
 	owner := map[string]*rendering{} // by file
 	for _, r := range all {
 		for _, f := range r.found.Files {
-			owner[f] = r
+			if !slices.Contains(r.reads, f) || owner[f] == nil { // COMPOSE_FILE can name the file of another directory
+				owner[f] = r
+			}
 		}
 	}
 	into := map[*rendering]*rendering{} // part -> the stack that uses it
@@ -338,6 +382,12 @@ func withoutParts(all []*rendering) ([]*rendering, []manifest.Problem) {
 	var kept []*rendering
 	var notices []manifest.Problem
 	for _, r := range all {
+		if r.dropped {
+			notice := r.problems[0]
+			notice.Stack = ""
+			notices = append(notices, notice)
+			continue
+		}
 		user, steps := into[r], 0
 		for user != nil && into[user] != nil && steps < len(all) {
 			user, steps = into[user], steps+1

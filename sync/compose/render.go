@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"path"
 	"regexp"
@@ -14,7 +13,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
@@ -31,8 +29,9 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 	p.files = l.withOverrides(p)
 	r.found.Files = p.files
 	l.name(p, t, r)
-	s.stack = r.found.Name
+	vars := l.configure(&p, r, s)
 	defer func() {
+		r.problems = append(r.problems, ignoredNotice(sortedKeys(t.hidden))...)
 		for i := range r.problems {
 			r.problems[i].Stack = r.found.Name
 			s.taint.mask(&r.problems[i])
@@ -46,11 +45,10 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 		r.problems = append(r.problems, *p.problem)
 		return r
 	}
-	vars := l.stackVars(p, t, r, s.taint)
 	s.scan(p.files, p.dir, vars)
 	r.reads, r.unread = slices.Sorted(maps.Keys(s.reads)), s.unread
 	r.problems = append(r.problems, s.problems...)
-	r.problems = append(r.problems, vars.problems(r.found.Name)...)
+	r.problems = append(r.problems, s.variableProblems(vars)...)
 	if manifest.HasErrors(r.problems) || s.stopped() {
 		return r
 	}
@@ -63,8 +61,11 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 		s.errorf("limit", manifest.Pos{File: p.files[0]},
 			"the stack has %d services, more than the limit of %d; split it", n, l.opts.Limits.Services)
 	} else if project != nil {
+		setDefaultPlatform(project, p.platform)
 		c := &converter{scanner: s, loader: l, plan: p, project: project, vars: vars, blobs: r.blobs}
-		r.stack = c.stack()
+		if r.stack = c.stack(); r.stack != nil {
+			c.seal()
+		}
 		r.former = c.former
 	}
 	r.problems = append(r.problems, s.problems...)
@@ -152,60 +153,6 @@ func (l *loading) rename(p plan, r *rendering, s *scanner, vars *variables) {
 // maxName is the most that a stack's or service's name may have: as much as a DNS label.
 const maxName = 63
 
-// stackVars reads the .env beside the stack's first file and lays the settings over it.
-func (l *loading) stackVars(p plan, t *checkout, r *rendering, secrets *taint) *variables {
-	values := map[string]string{}
-	file := path.Join(p.dir, dotenv.DotEnv)
-	over := l.vars(p.entry, nil)
-	data, err := t.read(file)
-	if err == nil {
-		f := parseEnv(file, data, values, "", func(k string) (string, bool) {
-			if v, ok := over[k]; ok {
-				return v, true
-			}
-			v, ok := values[k]
-			return v, ok
-		})
-		if f != nil {
-			r.problems = append(r.problems,
-				manifest.Problem{Severity: manifest.Error, Rule: f.rule, File: file, Line: f.line, Message: f.msg})
-		}
-		secrets.addEnvFile(assignments(data))
-		r.problems = append(r.problems, withoutEffect(p, r.found.Name, file, data, values)...)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		s := newScanner(t, l.opts.Limits, r.found.Name)
-		s.unreadable(file, err, manifest.Pos{File: file})
-		r.problems = append(r.problems, s.problems...)
-	}
-	out := l.vars(p.entry, values)
-	out["COMPOSE_PROJECT_NAME"] = r.found.Name
-	return newVariables(out)
-}
-
-// withoutEffect tells which settings of Compose's command line in an .env would have made another stack than this one.
-func withoutEffect(p plan, name, file string, data []byte, values map[string]string) (notices []manifest.Problem) {
-	notice := func(key, format string, args ...any) {
-		notices = append(notices, manifest.Problem{Severity: manifest.Notice, Rule: "key-no-effect", File: file, Line: lineOf(data, key),
-			Message: key + " is ignored: " + fmt.Sprintf(format, args...)})
-	}
-	if v := values["COMPOSE_PROJECT_NAME"]; v != "" && v != name {
-		notice("COMPOSE_PROJECT_NAME", "the stack is named %s; set the top-level name to change that", name)
-	}
-	if v := values["COMPOSE_FILE"]; v != "" {
-		separator := cmp.Or(values["COMPOSE_PATH_SEPARATOR"], ":")
-		var files []string
-		for f := range strings.SplitSeq(v, separator) {
-			files = append(files, path.Join(p.dir, strings.TrimSpace(f)))
-		}
-		if !slices.Equal(files, p.files) {
-			notice("COMPOSE_FILE",
-				"the stack consists of %s; list its files under stacks: in gitops.yaml to change that",
-				strings.Join(p.files, ", "))
-		}
-	}
-	return notices
-}
-
 // project lets compose-go merge the files. Nil means that a Problem tells why not.
 func (s *scanner) project(ctx context.Context, l *loading, p plan, name string, vars *variables) (project *types.Project) {
 	// compose-go panics on some values that its schema lets through.
@@ -230,7 +177,7 @@ func (s *scanner) project(ctx context.Context, l *loading, p plan, name string, 
 		o.SkipResolveEnvironment = true
 		o.SkipResolveLabels = true
 		o.Profiles = append(l.profiles(p.entry), strings.FieldsFunc(vars.values["COMPOSE_PROFILES"], func(r rune) bool { return r == ',' || r == ' ' })...)
-		o.Interpolate.Substitute = s.substitute
+		o.Interpolate.Substitute = s.substituteCommitted
 		loader.WithSupportedAttributes(accepted(), func(found []loader.UnsupportedAttribute) { unknown = found })(o)
 	}
 	opts := loader.ToOptions(&details, []func(*loader.Options){configure})
@@ -241,6 +188,7 @@ func (s *scanner) project(ctx context.Context, l *loading, p plan, name string, 
 	}
 	s.report(model, unknown)
 	delete(model, "version")
+	s.replaceCiphertext(model)
 	project, err = loader.ModelToProject(model, opts, details)
 	if err != nil {
 		s.composeError(p, err)

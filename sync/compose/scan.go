@@ -64,11 +64,14 @@ type scanner struct {
 	spent    weight
 	errors   int
 	exceeded bool // a limit ended the rendering
+
+	outsideValues
 }
 
 func newScanner(t *checkout, limits Limits, stack string) *scanner {
 	return &scanner{tree: t, limits: limits, stack: stack, known: map[string]*unit{}, reads: map[string]bool{},
-		homes: map[string]string{}, hosts: map[string]bool{}, taint: newTaint()}
+		homes: map[string]string{}, hosts: map[string]bool{}, taint: newTaint(),
+		outsideValues: outsideValues{plainOf: map[string]string{}, unsetLevel: manifest.Warn}}
 }
 
 func (s *scanner) add(sev manifest.Severity, rule string, pos manifest.Pos, service, format string, args ...any) {
@@ -177,6 +180,10 @@ func (s *scanner) visit(file, base string, vars *variables, trail []string, by m
 		}
 	}()
 	if !s.charge(u.weigh(root), u.pos(u.heaviest())) {
+		return nil
+	}
+	if !s.checkSealed(u) {
+		s.unread = append(s.unread, data...) // its includes are not followed
 		return nil
 	}
 	if expanded {
@@ -371,6 +378,9 @@ func (s *scanner) checkServices(u *unit) {
 			if e.Kind == yaml.MappingNode {
 				file = child(e, "path")
 			}
+			if file != nil && path.IsAbs(u.text(file)) && !isWithin(path.Clean(u.text(file)), s.tree.root) {
+				continue // never read; the cluster can store its variables
+			}
 			s.confine(u, name, "env_file", file)
 		}
 		for _, e := range items(child(svc, "label_file")) {
@@ -494,6 +504,7 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 		s.homes[path.Clean(expanded)] = path.Join("home", strings.TrimLeft(strings.TrimPrefix(source, "~"), "/"))
 	case path.IsAbs(source):
 		s.hosts[path.Clean(source)] = true
+		s.checkHostRoot(u, service, v, source)
 	default:
 		if _, err := s.tree.resolve(path.Join(u.base, source)); errors.Is(err, errOutside) {
 			s.add(manifest.Error, "path-outside",
@@ -589,6 +600,8 @@ func (s *scanner) includeVars(u *unit, dir string, envNode *yaml.Node) (*variabl
 			s.unreadable(file, err, by)
 			return false
 		}
+		s.envUser = "include:" + scopeFile(s.envDir, u.file)
+		defer func() { s.envUser = "" }()
 		_, ok := s.loadEnv(file, data, values, "", lookup, by)
 		return ok
 	}

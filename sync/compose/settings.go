@@ -25,7 +25,7 @@ const settingsFile = "gitops.yaml"
 type settings struct {
 	Stacks   []stackEntry            `yaml:"stacks" doc:"Stacks that discovery does not find, and settings for those that it finds."`
 	Discover *bool                   `yaml:"discover" doc:"Whether each directory with a Compose file is a stack. With false, only the listed stacks exist. Default true."`
-	Exclude  []string                `yaml:"exclude" doc:"Directories to skip, as patterns relative to this file: old, */examples, **/test."`
+	Exclude  []string                `yaml:"exclude" doc:"Directories to skip and unused Compose files not to report, as patterns relative to this file: old, */examples, **/test."`
 	Vars     map[string]scalar       `yaml:"vars" doc:"Variables for all stacks. They override .env."`
 	Profiles []string                `yaml:"profiles" doc:"Compose profiles to enable."`
 	Clusters map[string]clusterEntry `yaml:"clusters" doc:"Overrides by cluster name."`
@@ -39,6 +39,8 @@ type settings struct {
 
 	Windows      []*windowEntry `yaml:"windows" doc:"Default sync windows: when changes may start."`
 	ChangeBudget int            `yaml:"changeBudget" min:"1" max:"100" doc:"Percentage of services that one revision may change without approval. Default 100."`
+
+	StrictVariables bool `yaml:"strictVariables" doc:"Fail a stack that uses an unset variable without a default. Default false."`
 
 	file  string
 	lines *yaml.Node
@@ -67,6 +69,10 @@ type stackEntry struct {
 	Windows   []*windowEntry          `yaml:"windows" doc:"Sync windows: when changes may start. They replace the default windows."`
 	Hooks     *hooksEntry             `yaml:"hooks" doc:"Jobs that run once for each release of the stack."`
 	Rollout   *rolloutExtension       `yaml:"rollout" doc:"Default rollout for services that define none."`
+
+	EnvFiles        []string `yaml:"envFiles" doc:"Env files for interpolation instead of .env, relative to the stack's directory. Later files win."`
+	StrictVariables *bool    `yaml:"strictVariables" doc:"Fail the stack if it uses an unset variable without a default. Default: the top-level value."`
+	KeepEncrypted   bool     `yaml:"keepEncrypted" doc:"Mount SOPS files without decrypting them, for programs that have their own key. Default false."`
 }
 
 // hooksEntry names services that are jobs.
@@ -191,6 +197,9 @@ func (l *loading) readSettings() error {
 			Message: fmt.Sprintf("this file is ignored; rename it to %s if it configures gitopsd", settingsFile)})
 	}
 	data, err := l.tree.read(file)
+	if l.opts.Settings != nil {
+		data, err = l.opts.Settings, nil
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -88,7 +88,7 @@ func (t *taint) walk(u *unit, n *yaml.Node, key string) {
 		}
 		track(t.byLine, u.pos(n), value)
 		track(t.byKey, key, value)
-		if key == "environment" || key == "labels" { // the list form, NAME=VALUE
+		if key == "environment" || key == "labels" || key == "args" { // the list form, NAME=VALUE
 			name, _, _ := strings.Cut(text, "=")
 			track(t.byKey, name, strings.TrimPrefix(value, name+"="))
 		}

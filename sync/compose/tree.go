@@ -41,12 +41,15 @@ type checkout struct {
 	hash     func(string) (string, bool)
 	omitted  []manifest.Problem // see Options.Omitted
 	canceled func() error       // the error of the load's context
+	ignored  map[string]bool    // see Options.Ignored
 
 	// The remaining fields belong to one rendering; see loading.fork.
 	noted     map[string]bool
 	contents  map[string]content
 	hashed    map[string]manifest.ListingEntry
 	bytesRead int64
+	hidden    map[string]bool // ignored paths that were requested
+	encrypted map[string]bool // mounted files with SOPS ciphertext
 }
 
 func newCheckout(root string, limits Limits, hash func(string) (string, bool)) (*checkout, error) {
@@ -57,7 +60,10 @@ func newCheckout(root string, limits Limits, hash func(string) (string, bool)) (
 	if real, err = filepath.Abs(real); err != nil {
 		return nil, fmt.Errorf("open the checkout: %w", err)
 	}
-	return &checkout{root: real, limits: limits, hash: hash, noted: map[string]bool{}}, nil
+	return &checkout{
+		root: real, limits: limits, hash: hash,
+		noted: map[string]bool{}, ignored: map[string]bool{}, hidden: map[string]bool{},
+	}, nil
 }
 
 // note remembers that the result depends on the path.
@@ -86,6 +92,9 @@ func (t *checkout) resolve(rel string) (string, error) {
 		return "", errOutside
 	}
 	t.note(rel)
+	if t.hides(rel) {
+		return "", fmt.Errorf("%s: %w", rel, fs.ErrNotExist)
+	}
 	real, err := filepath.EvalSymlinks(t.abs(rel))
 	if err != nil {
 		if strings.Contains(err.Error(), "too many links") {
@@ -113,6 +122,9 @@ func (t *checkout) resolve(rel string) (string, error) {
 		return "", errOutside
 	}
 	if out != rel {
+		if t.hides(out) {
+			return "", leftOut{rel}
+		}
 		// A changed link on the way changes the result as well.
 		t.note(out)
 		for p := path.Dir(rel); p != "."; p = path.Dir(p) {

@@ -273,8 +273,8 @@ func shorten(s string) string {
 	return s
 }
 
-// problems makes one error of all required variables that have no value, and one notice of the others.
-func (v *variables) problems(stack string) []manifest.Problem {
+// problems makes one error of all required variables that have no value, and one problem of the others.
+func (v *variables) problems(stack string, unsetLevel manifest.Severity) []manifest.Problem {
 	var out []manifest.Problem
 	if len(v.missing) > 0 {
 		names := sortedLacks(v.missing)
@@ -291,7 +291,7 @@ func (v *variables) problems(stack string) []manifest.Problem {
 		out = append(out,
 			manifest.Problem{Severity: manifest.Error, Rule: "variable-required", Stack: stack, File: first.File, Line: first.Line,
 				Message: fmt.Sprintf("%s not set: %s; set %s in the stack's .env, under vars: in gitops.yaml, "+
-					"or with --var NAME=VALUE",
+					"or with `gitopsctl var set`",
 					plural(len(list), "required variable", "required variables"), strings.Join(list, ", "),
 					plural(len(list), "it", "them"))})
 	}
@@ -305,9 +305,10 @@ func (v *variables) problems(stack string) []manifest.Problem {
 		names := sortedLacks(unset)
 		first := unset[names[0]].pos
 		out = append(out,
-			manifest.Problem{Severity: manifest.Notice, Rule: "variable-unset", Stack: stack, File: first.File, Line: first.Line,
-				Message: fmt.Sprintf("unset variables default to an empty string: %s; set %s in the stack's .env or "+
-					"under vars: in gitops.yaml, add a default with ${NAME:-value}, or use $$ for a literal $",
+			manifest.Problem{Severity: unsetLevel, Rule: "variable-unset", Stack: stack, File: first.File, Line: first.Line,
+				Message: fmt.Sprintf("unset variables default to an empty string: %s; set %s in the stack's .env, "+
+					"under vars: in gitops.yaml or with `gitopsctl var set`, add a default with ${NAME:-value}, "+
+					"or use $$ for a literal $",
 					strings.Join(names, ", "), plural(len(names), "it", "them"))})
 	}
 	return out

@@ -32,6 +32,8 @@ type revision struct {
 
 	relation reconcile.Relation // relation to the commit earlier
 	earlier  string             // accepted commit when relation was computed
+
+	requestedValues *string // newer version of the stored values for which a sync was triggered
 }
 
 // needsLookup reports whether registries must be queried again, for policy or because the cluster
@@ -113,7 +115,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			if !ok || overtaken || !reflect.DeepEqual(settingsOf(now.Value), settingsOf(s)) {
 				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
-			if stale = !s.Policy && cached.policy != p.PolicyHash(); stale {
+			if stale = p.hasOldValues(s.Name, cached) || (!s.Policy && cached.policy != p.PolicyHash()); stale {
 				return nil
 			}
 			updated := *cached
@@ -135,6 +137,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	}
 	// A tag can be signed later without changing the revision, so a rejection is not reused.
 	isCached := cached != nil && cached.loaded.Bundle.Revision == rev && cached.loaded.Unsigned == nil
+	isCached = isCached && !p.hasOldValues(s.Name, cached)
 	if isCached && (s.Policy || cached.policy == p.PolicyHash()) {
 		if !cached.mayChange(isMultiPlatform(p.View())) {
 			return cached, nil
@@ -146,7 +149,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	if err != nil {
 		return nil, err
 	}
-	loaded, err := p.cfg.Sources.Load(ctx, src, rev)
+	loaded, err := p.load(ctx, src, rev)
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, err
 	}
-	loaded, err := rv.cfg.Sources.Load(ctx, src, manifest.Revision{Ref: ref})
+	loaded, err := rv.load(ctx, src, manifest.Revision{Ref: ref})
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
 	}

@@ -20,6 +20,7 @@ import (
 type Source struct {
 	state.Source
 	Credentials Credentials
+	Values      *manifest.Values // set only for Load
 }
 
 // Credentials authenticate access to a source.
@@ -47,6 +48,8 @@ type Loaded struct {
 	Read func(ref manifest.BlobRef) ([]byte, error)
 	// Open streams a blob of the bundle. If it is nil, large files are read with Read too.
 	Open func(ref manifest.BlobRef) (io.ReadCloser, error)
+
+	valuesVersion string // of the stored values that it was rendered with
 }
 
 // Sources fetches and renders revisions. All methods are safe for concurrent use.
@@ -163,6 +166,7 @@ func (p *Pipeline) updateWatches() error {
 		}
 	}
 	p.watchedIndex = view.Index
+	p.syncChangedValues()
 	var want []Source
 	for _, s := range view.Sources.All() {
 		if s.Value.Removing {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,6 +19,9 @@ func (vt *Vault) SealBundle(
 	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
 		if e, ok := vt.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
 			return "", nil
+		}
+		if rest, ok := strings.CutPrefix(sec.Name, manifest.SealedPrefix); ok && !strings.HasPrefix(rest, st.Name+"/") {
+			return "", fmt.Errorf("the secret does not belong to stack %s", st.Name)
 		}
 		return vt.sealStackSecret(ctx, leader, st, sec)
 	})

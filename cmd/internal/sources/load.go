@@ -76,6 +76,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Revision: manifest.Revision{Ref: co.Ref, Commit: co.Commit},
 		Cluster:  s.config.Cluster,
 		Hash:     co.Hash,
+		Values:   src.Values,
 		Cache:    s.cache(src.Name),
 		Omitted:  omitted,
 		Limits:   compose.Limits{MountedFileSize: s.config.MaxFileSize},

@@ -1,0 +1,117 @@
+package secrets
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Secrets that only servers can open, to render revisions.
+const (
+	variablesPrefix = ".variables/"
+	SOPSPrefix      = ".sops/" // age keys by recipient, as JSON strings
+)
+
+// VariablesName returns the name of the secret that holds the [manifest.VariableSet] of a scope.
+func VariablesName(scope manifest.VariableScope) string {
+	return variablesOf(scope.Source, scope.Preview) + scope.Stack + "/" + scope.File
+}
+
+func variablesOf(source string, preview bool) string {
+	if preview {
+		source += "#"
+	}
+	return variablesPrefix + source + "/"
+}
+
+// valueSecrets returns the secrets that a source is rendered with. A preview, named SOURCE#NUMBER,
+// runs unmerged code, so it gets only the preview variables and no key.
+func valueSecrets(v *state.View, source string) (out []state.Secret) {
+	parent, _, isPreview := strings.Cut(source, "#")
+	for _, e := range v.Secrets.Below(variablesOf(parent, isPreview)) {
+		out = append(out, e.Value)
+	}
+	if !isPreview {
+		for _, e := range v.Secrets.Below(SOPSPrefix) {
+			out = append(out, e.Value)
+		}
+	}
+	return out
+}
+
+// ValuesVersion changes when the variables or keys of a source do. It decrypts nothing, and is empty
+// if there are none.
+func ValuesVersion(v *state.View, source string) string {
+	const nonceBytes = 25 // each encryption starts with a new nonce
+	var version []byte
+	for _, s := range valueSecrets(v, source) {
+		version = append(version, s.Sealed[:min(len(s.Sealed), nonceBytes)]...)
+	}
+	return string(version)
+}
+
+// Values unseals what a source is rendered with.
+func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) {
+	parent, _, _ := strings.Cut(source, "#")
+	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return DeployedStacks(vt.View(), parent) }}
+	for _, s := range valueSecrets(v, source) {
+		var err error
+		if strings.HasPrefix(s.Name, SOPSPrefix) {
+			var key string
+			err = vt.Decode(s, &key)
+			out.AgeKeys = append(out.AgeKeys, key)
+		} else {
+			var set manifest.VariableSet
+			err = vt.Decode(s, &set)
+			out.Sets = append(out.Sets, set)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// Decode unseals a secret that holds JSON. Its errors do not quote the content.
+func (vt *Vault) Decode(s state.Secret, into any) error {
+	data, err := vt.Open(s)
+	if err != nil {
+		return err
+	}
+	defer clear(data)
+	if json.Unmarshal(data, into) != nil {
+		return fmt.Errorf("secret %s has an unknown format; upgrade gitopsd on this node", s.Name)
+	}
+	return nil
+}
+
+// DeployedStacks describes the stacks of a source that have an applied release.
+func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack) {
+	for name, e := range v.Stacks.All() {
+		if st := &e.Value; st.Source == source && st.Applied != nil && !st.Removing {
+			out = append(out, manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)})
+		}
+	}
+	return out
+}
+
+func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
+	// Every version that ignored COMPOSE_FILE left this notice.
+	if slices.ContainsFunc(st.Wanted.Problems, func(p manifest.Problem) bool {
+		return p.Rule == "key-no-effect" && strings.HasPrefix(p.Message, "COMPOSE_FILE ")
+	}) {
+		out = append(out, "COMPOSE_FILE")
+	}
+	release, _ := v.Releases.Get(st.Applied.Release)
+	for _, hash := range release.Value.Services {
+		spec, _ := v.Specs.Get(hash)
+		if slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool { return c.Platform == "" }) {
+			return append(out, "DOCKER_DEFAULT_PLATFORM")
+		}
+	}
+	return out
+}

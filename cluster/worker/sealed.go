@@ -1,0 +1,125 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// sealedValues opens the values of the placeholders in a task. The task may be nil.
+func (w *Worker) sealedValues(a *converge.Assignment) (manifest.SealedValues, error) {
+	var values manifest.SealedValues
+	if a == nil {
+		return values, nil
+	}
+	for i := range a.Spec.Containers {
+		c := &a.Spec.Containers[i]
+		at := slices.IndexFunc(c.Secrets, manifest.SecretUse.HoldsValues)
+		if at < 0 {
+			continue
+		}
+		// Another version of the secret may lack a placeholder, which would become a password.
+		_, e, ok := w.cfg.Log.View().SecretOf(c.Secrets[at])
+		if !ok || e.Value.Ref != c.Secrets[at].Ref {
+			return nil, fmt.Errorf("the sealed variables of %s are not stored; run `gitopsctl sync`", c.Name)
+		}
+		data, err := w.cfg.OpenSecret(e.Value)
+		if err != nil {
+			return nil, err
+		}
+		err = json.Unmarshal(data, &values)
+		clear(data)
+		if err != nil {
+			return nil, fmt.Errorf("the sealed variables of %s have an unknown format; upgrade gitopsd", c.Name)
+		}
+	}
+	return values, nil
+}
+
+// reveal substitutes the placeholders of a container that is about to be created.
+func (j *job) reveal(c *manifest.Container) error {
+	values, err := j.sealedValues(&j.task)
+	if err != nil {
+		return &toldError{ReasonCreate, false, err}
+	}
+	if values != nil {
+		*c = c.MapSealable(values.Reveal)
+	}
+	return nil
+}
+
+// minMasked is the length below which a value cannot be told apart from the words of a message.
+const minMasked = 4
+
+// maskSealed hides each line of each value, plain or quoted.
+func maskSealed(values manifest.SealedValues, text string) string {
+	var secrets []string
+	for _, value := range values {
+		for line := range strings.Lines(value) {
+			if line = strings.TrimSpace(line); len(line) >= minMasked {
+				quoted := strconv.Quote(line)
+				secrets = append(secrets, line, quoted[1:len(quoted)-1])
+			}
+		}
+	}
+	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
+	for _, secret := range secrets {
+		text = strings.ReplaceAll(text, secret, "***")
+	}
+	return text
+}
+
+// maskedError has the identity of an error without its sealed values.
+type maskedError struct {
+	text string
+	err  error
+}
+
+func (e *maskedError) Error() string { return e.text }
+func (e *maskedError) Unwrap() error { return e.err }
+
+// maskError hides a task's sealed values in an error. The runtime's errors can quote the command.
+func (w *Worker) maskError(a *converge.Assignment, err error) error {
+	if err == nil {
+		return nil
+	}
+	values, _ := w.sealedValues(a) // without them the task was not created
+	if values == nil {
+		return err
+	}
+	return &maskedError{maskSealed(values, err.Error()), err}
+}
+
+// execSealed runs a command whose output may be reported to the cluster. For a task with sealed
+// values, it substitutes them and writes the masked end of both streams to req.Stdout.
+func (w *Worker) execSealed(ctx context.Context, a *converge.Assignment, id string, req ExecRequest) (int, error) {
+	values, err := w.sealedValues(a)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	if values == nil {
+		return w.cfg.Inspector.Exec(ctx, id, req)
+	}
+	var out tail
+	own := req
+	own.Command, own.Stdout, own.Stderr = nil, &out, &out
+	for _, arg := range req.Command {
+		own.Command = append(own.Command, values.Reveal(arg))
+	}
+	code, err := w.cfg.Inspector.Exec(ctx, id, own)
+	out.mu.Lock()
+	defer out.mu.Unlock()
+	text := string(out.buf)
+	if len(text) >= maxProbeBody { // the first line may start inside a value
+		_, text, _ = strings.Cut(text, "\n")
+	}
+	_, _ = io.WriteString(req.Stdout, maskSealed(values, text)) // a buffer
+	return code, w.maskError(a, err)
+}

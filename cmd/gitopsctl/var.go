@@ -1,0 +1,197 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func (c *cli) varCmd() *cobra.Command {
+	return parent("var", "Manage variables that are kept outside Git",
+		`Store variables for ${NAME} and for env files that Git ignores, per stack or source. Values are
+sealed like secrets. A change replaces only the tasks that use it.`,
+		c.varSetCmd(), c.varImportCmd(), c.varListCmd(), c.varRemoveCmd())
+}
+
+// withScope adds the flags that select the variables to change.
+func (c *cli) withScope(cmd *cobra.Command, scope *manifest.VariableScope) *cobra.Command {
+	f := cmd.Flags()
+	f.StringVar(&scope.Stack, "stack", "", "`name` of the stack; it need not exist yet")
+	f.StringVar(&scope.Source, "source", "", "`name` of the source; without --stack, for all of its stacks")
+	f.StringVar(&scope.File, "env-file", "",
+		"supply this env_file instead of .env; the `path` is relative to the stack or source")
+	f.BoolVar(&scope.Preview, "preview", false, "use the separate variables of pull request previews")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if scope.Stack == "" && scope.Source == "" {
+			return errors.New("specify --stack NAME, or --source NAME for all stacks of a source")
+		}
+		return c.only()
+	}
+	return cmd
+}
+
+func (c *cli) varSetCmd() *cobra.Command {
+	var set manifest.VariableSet
+	var plain bool
+	cmd := &cobra.Command{
+		Use:   "set NAME[=VALUE]...",
+		Short: "Set variables of a stack or source",
+		Long: `Set variables in one step. For a NAME alone, prompt for the value, or read it from standard input
+without the final newline.
+
+A sealed variable works in environment, env_file, command, entrypoint, healthcheck.test, configs and
+secrets. Other fields, such as image, labels and ports, need --plain.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl var set --stack shop DB_PASSWORD\n  gitopsctl var set --source home --plain DOMAIN=example.org",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			for _, arg := range args {
+				name, value, hasValue := strings.Cut(arg, "=")
+				if !hasValue {
+					if len(args) > 1 {
+						return errors.New("with several arguments, write each as NAME=VALUE")
+					}
+					data, err := c.readSecret(cmd.Context(), name)
+					if err != nil {
+						return err
+					}
+					value = strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r")
+				}
+				set.Variables = append(set.Variables, manifest.Variable{Name: name, Value: value, Plain: plain})
+			}
+			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{}, set))
+		},
+	}
+	cmd.Flags().BoolVar(&plain, "plain", false, "store the values in clear text, for use in any field")
+	return c.withScope(cmd, &set.VariableScope)
+}
+
+func (c *cli) varImportCmd() *cobra.Command {
+	var set manifest.VariableSet
+	var plain []string
+	cmd := &cobra.Command{
+		Use:   "import FILE",
+		Short: "Import variables from an env file",
+		Long: `Set all variables of a file in .env syntax in one step; - is standard input. Other stored variables
+are kept. References are resolved now: by earlier lines and, with --env-file, by the .env beside
+FILE. "gitopsctl init" lists the variables that need --plain.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl var import --stack shop --plain TAG,DOMAIN shop/.env\n" +
+			"  gitopsctl var import --stack shop --env-file db.env shop/db.env",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if set.Variables, err = c.readEnvFile(cmd.Context(), args[0], set.File != ""); err != nil {
+				return err
+			}
+			for _, name := range plain {
+				i := slices.IndexFunc(set.Variables, func(v manifest.Variable) bool { return v.Name == name })
+				if i < 0 {
+					return fmt.Errorf("--plain %s: %s does not set this variable; nothing was changed", name, args[0])
+				}
+				set.Variables[i].Plain = true
+			}
+			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{}, set))
+		},
+	}
+	cmd.Flags().StringSliceVar(&plain, "plain", nil, "store the variables with these `names` in clear text")
+	return c.withScope(cmd, &set.VariableScope)
+}
+
+// readValueFile reads a file of values, or standard input for "-".
+func (c *cli) readValueFile(ctx context.Context, file string) ([]byte, error) {
+	if file != "-" {
+		return readFile(file, maxVarFile)
+	}
+	data, err := interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(c.in, maxVarFile+1)) })
+	if err == nil && (len(data) == 0 || len(data) > maxVarFile) {
+		err = fmt.Errorf("standard input must have 1 to %d bytes; nothing was changed", maxVarFile)
+	}
+	return data, err
+}
+
+func (c *cli) readEnvFile(ctx context.Context, file string, withProject bool) ([]manifest.Variable, error) {
+	data, err := c.readValueFile(ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	outer, project := map[string]string{}, filepath.Join(filepath.Dir(file), ".env")
+	if withProject && file != "-" && project != filepath.Clean(file) {
+		text, err := readFile(project, maxVarFile)
+		if err = cmp.Or(err, compose.ParseVars(project, text, outer)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			c.note("WARNING: cannot resolve references with %s: %v", project, err)
+		}
+	}
+	variables, unset, err := compose.ParseEnvFile(file, data, outer)
+	for _, line := range unset {
+		c.note("WARNING: %s:%d refers to an unset variable; for a literal $, use single quotes", file, line)
+	}
+	return variables, err
+}
+
+func (c *cli) varRemoveCmd() *cobra.Command {
+	var removal api.VariableRemoval
+	cmd := &cobra.Command{
+		Use: "rm NAME...", Aliases: []string{"remove"}, Short: "Remove stored variables",
+		Long: `Remove variables. Services that use them are deployed again without them, unless they are required
+by ${NAME:?} or by strictVariables in gitops.yaml.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl var rm --stack shop OLD_TOKEN\n  gitopsctl var rm --stack shop --env-file db.env --all",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			removal.Names = args
+			return c.operate(cmd.Context(), api.RemoveVariables.With(api.Operation{}, removal))
+		},
+	}
+	cmd.Flags().BoolVar(&removal.All, "all", false, "remove all variables of the stack, source or env file")
+	return c.withScope(cmd, &removal.VariableScope)
+}
+
+// variableRow is one line of var ls.
+type variableRow struct {
+	manifest.VariableScope
+	manifest.Variable
+}
+
+func (c *cli) varListCmd() *cobra.Command {
+	var source, stack string
+	query := func(client *api.Client, ctx context.Context) (rows []variableRow, err error) {
+		info, err := api.ListValues.Call(ctx, client, api.ValuesQuery{Source: source})
+		for _, set := range info.Sets {
+			for _, v := range set.Variables {
+				if stack == "" || stack == set.Stack {
+					rows = append(rows, variableRow{set.VariableScope, v})
+				}
+			}
+		}
+		return rows, err
+	}
+	cmd := listCmd(c, "List stored variables", "List the stored variables. Sealed values are never shown.",
+		table{columns: []string{"VARIABLE", "SOURCE", "STACK", "FILE", "VALUE"}}, query, func(t *table, r variableRow) {
+			if !r.Plain {
+				r.Value = "(sealed)"
+			}
+			if r.Preview {
+				r.Source += " (previews)"
+			}
+			t.add(r.Name, text(r.Name), text(r.Source), text(r.Stack), text(cmp.Or(r.File, ".env")), text(r.Value))
+		})
+	cmd.Example = "  gitopsctl var ls --stack shop"
+	cmd.Flags().StringVar(&source, "source", "", "list only the source with this `name`")
+	cmd.Flags().StringVar(&stack, "stack", "", "list only the stack with this `name`")
+	return cmd
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file makes a work tree look to local checks as its next commit will to the daemon.
+
+// ignoredFiles lists the untracked files and directories that Git ignores, relative to the root of a
+// work tree. Outside a repository there are none.
+func ignoredFiles(ctx context.Context, root string) ([]string, error) {
+	info, err := os.Stat(filepath.Join(root, ".git"))
+	if err == nil && info.IsDir() {
+		_, err = os.Stat(filepath.Join(root, ".git", "HEAD"))
+	}
+	if os.IsNotExist(err) {
+		return nil, nil
+	}
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, "git", "-c", "core.fsmonitor=false",
+		"ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+	cmd.Dir, cmd.Stderr = root, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		line, _, _ := strings.Cut(stderr.String(), "\n")
+		return nil, fmt.Errorf("list the files that Git ignores: %w %s", err, line)
+	}
+	return strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }), nil
+}
+
+// hideIgnored sets opts.Ignored, or returns a notice that says why ignored files are read.
+func hideIgnored(ctx context.Context, opts *compose.Options, target string) []manifest.Problem {
+	ignored, err := ignoredFiles(ctx, opts.Root)
+	if slices.ContainsFunc(ignored, func(name string) bool { return isBelow(target, path.Clean(name)) }) {
+		err = fmt.Errorf("%s itself is ignored", target)
+	}
+	if err != nil {
+		return []manifest.Problem{{
+			Severity: manifest.Notice, Rule: compose.RuleIgnored,
+			Message: fmt.Sprintf("the result includes files that a commit may lack: %v", err),
+		}}
+	}
+	opts.Ignored = ignored
+	return nil
+}
+
+func isBelow(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
+
+// loadWithin renders the stacks of opts.Path with the nearest gitops.yaml in or above it.
+func loadWithin(ctx context.Context, opts compose.Options) (*manifest.Bundle, error) {
+	dir, outer := opts.Path, opts
+	for outer.Path = path.Clean(dir); ; outer.Path = path.Dir(outer.Path) {
+		if _, err := os.Stat(filepath.Join(opts.Root, outer.Path, "gitops.yaml")); err == nil {
+			break
+		} else if outer.Path == "." {
+			return compose.Load(ctx, opts)
+		}
+	}
+	b, err := compose.Load(ctx, outer)
+	if err != nil || outer.Path == path.Clean(dir) {
+		return b, err
+	}
+	b.Found = slices.DeleteFunc(b.Found, func(f manifest.FoundStack) bool { return !isBelow(f.Dir, dir) })
+	if len(b.Found) == 0 { // that gitops.yaml excludes the directory
+		return compose.Load(ctx, opts)
+	}
+	isSelected := map[string]bool{}
+	for _, f := range b.Found {
+		isSelected[f.Name] = true
+	}
+	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool { return !isSelected[s.Name] })
+	b.Problems = slices.DeleteFunc(b.Problems, func(p manifest.Problem) bool {
+		if p.Stack == "" {
+			return p.Severity != manifest.Error && !isBelow(p.File, dir)
+		}
+		return !isSelected[p.Stack]
+	})
+	return b, nil
+}
+
+// loadAsSource renders a directory as the given source of the cluster, with its stored variables.
+func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bundle, error) {
+	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: o.source})
+	if err != nil && api.KindOf(err) != api.NotFound { // an older daemon stores none
+		return nil, err
+	}
+	o.values = &manifest.Values{
+		Sets:     slices.DeleteFunc(info.Sets, func(set manifest.VariableSet) bool { return set.Preview }),
+		Deployed: func() []manifest.DeployedStack { return info.Deployed },
+	}
+	return o.load(ctx)
+}

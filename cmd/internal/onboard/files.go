@@ -1,0 +1,174 @@
+package onboard
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+var (
+	plainWord   = regexp.MustCompile(`^[\w./][\w./-]*$`)
+	globPattern = regexp.MustCompile(`[*?[\\]`)
+)
+
+// yamlList formats strings as the elements of a flow sequence, or one as a scalar.
+func yamlList(texts ...string) string {
+	texts = slices.Clone(texts)
+	for i, text := range texts {
+		if !plainWord.MatchString(text) || strings.EqualFold(text, "null") {
+			texts[i] = strconv.Quote(text)
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(oneLine(text), "'", `'\''`) + "'"
+}
+
+// oneLine keeps a file name or message from ending the comment that quotes it.
+func oneLine(text string) string {
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
+}
+
+func settingsText(entries []compose.ProposedStack) string {
+	var b strings.Builder
+	b.WriteString(`# The stacks of this repository. A stack's name is part of its volume names, so
+# choose it before the first deployment.
+
+# Fail a stack instead of deploying an empty value for an unset variable:
+# strictVariables: true
+
+stacks:
+`)
+	var excluded []string
+	for _, e := range entries {
+		indent := "  "
+		if e.Disabled != "" {
+			indent += "# "
+			fmt.Fprintf(&b, "  ## Not enabled, because %s:\n", oneLine(e.Disabled))
+			excluded = append(excluded, globPattern.ReplaceAllString(path.Join(e.Path, e.Files[len(e.Files)-1]), `\$0`))
+		}
+		fmt.Fprintf(&b, "%s- path: %s\n", indent, yamlList(e.Path))
+		if e.Name != "" {
+			fmt.Fprintf(&b, "%s  name: %s\n", indent, yamlList(e.Name))
+		}
+		if len(e.Files) > 0 {
+			fmt.Fprintf(&b, "%s  files: [%s]\n", indent, yamlList(e.Files...))
+		}
+		if len(e.EnvFiles) > 0 {
+			fmt.Fprintf(&b, "%s  envFiles: [%s]\n", indent, yamlList(e.EnvFiles...))
+		}
+	}
+	if len(excluded) > 0 {
+		b.WriteString("\n# Not reported as unused. An entry above can still use them.\nexclude:\n")
+	}
+	for _, file := range excluded {
+		fmt.Fprintf(&b, "  - %s\n", yamlList(file))
+	}
+	return b.String()
+}
+
+func exemptionsText(denials [][]policy.Finding) string {
+	var b strings.Builder
+	b.WriteString(`# Proposed exemptions from the baseline policy. They have no effect here.
+# Each one gives a service access to its host. Delete those that you do not want,
+# write your reason for the others, and copy them to the policy source.
+exemptions:
+`)
+	for _, findings := range denials {
+		for _, f := range findings {
+			fmt.Fprintf(&b, "  # %s:%d: %s\n", oneLine(f.File), f.Line, oneLine(f.Message))
+		}
+		f := findings[0]
+		fmt.Fprintf(&b, "  - rule: %s\n    stack: %s\n", f.Rule, yamlList(f.Stack))
+		if f.Service != "" {
+			fmt.Fprintf(&b, "    service: %s\n", yamlList(f.Service))
+		}
+		b.WriteString("    reason: Proposed by gitopsctl init; not reviewed.\n    until: never\n")
+	}
+	return b.String()
+}
+
+const valuesHeader = `# Values that are not in Git. Run these commands in the directory of gitops.yaml,
+# before you add the source. --plain marks variables in fields that are stored in
+# clear text, such as images, labels and ports.
+`
+
+// valueList builds the commands that store a source's values.
+type valueList struct {
+	source, base string
+	text         strings.Builder
+	count        int
+	stack        string // of the latest command
+}
+
+func (l *valueList) add(stack, command, comment string) {
+	if l.count++; l.stack != stack {
+		l.stack = stack
+		fmt.Fprintf(&l.text, "\n# %s\n", oneLine(stack))
+	}
+	fmt.Fprintf(&l.text, "gitopsctl %s  # %s\n", command, oneLine(comment))
+}
+
+func (l *valueList) scope(stack string) string {
+	return "--source " + shellWord(l.source) + " --stack " + shellWord(stack)
+}
+
+func (l *valueList) addStack(s *compose.StackSurvey) {
+	for _, set := range s.Local {
+		l.addImport(s, set.File, set.Variables, "ignored by Git")
+	}
+	for _, file := range s.MissingFiles {
+		l.addImport(s, file, nil, "not in this work tree")
+	}
+	for _, v := range s.Missing {
+		command := "var set " + l.scope(s.Name)
+		if v.Plain {
+			command += " --plain"
+		}
+		l.add(s.Name, command+" "+v.Name, fmt.Sprintf("%s:%d", v.Pos.File, v.Pos.Line))
+	}
+	if s.Stack == nil {
+		return
+	}
+	for _, secret := range s.Stack.Secrets {
+		if secret.External {
+			l.add(s.Name, "secret set "+shellWord(secret.Name), "secret "+secret.Key)
+		}
+	}
+}
+
+func (l *valueList) addImport(s *compose.StackSurvey, file string, variables []manifest.Variable, comment string) {
+	command := "var import " + l.scope(s.Name)
+	if file != "" {
+		command += " --env-file " + shellWord(file)
+	}
+	var plain []string
+	for _, v := range variables {
+		if v.Plain {
+			plain = append(plain, shellWord(v.Name))
+		}
+	}
+	if len(plain) > 0 {
+		command += " --plain " + strings.Join(plain, ",")
+	}
+	if !path.IsAbs(file) {
+		relative, _ := filepath.Rel(l.base, path.Join(s.Dir, cmp.Or(file, ".env"))) // both are relative
+		file = filepath.ToSlash(relative)
+	}
+	l.add(s.Name, command+" "+shellWord(file), comment)
+}

@@ -1,0 +1,124 @@
+// Package onboard works out what an existing Compose repository needs to be deployed: a gitops.yaml,
+// policy exemptions, and the values that are not in Git. It reads a work tree and writes nothing.
+package onboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Directory holds the files that a user reviews and then discards.
+const Directory = "gitops-init"
+
+const settingsFile = "gitops.yaml"
+
+// File is a file to write, relative to the source's path.
+type File struct {
+	Name    string `json:"name"`
+	Content string `json:"content"`
+}
+
+// Result is the outcome of [Inspect].
+type Result struct {
+	Files      []File                `json:"files"`
+	Stacks     []manifest.FoundStack `json:"stacks"`
+	Disabled   int                   `json:"disabled"` // entries of gitops.yaml that are commented out
+	Exemptions int                   `json:"exemptions"`
+	Values     int                   `json:"values"`             // variables, env files and secrets to store
+	Problems   []manifest.Problem    `json:"problems,omitempty"` // those that remain with all of that
+}
+
+// Inspect surveys a work tree. It proposes a gitops.yaml unless the tree or the options have one.
+func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, error) {
+	r := &Result{}
+	if _, err := os.Lstat(filepath.Join(o.Root, o.Path, settingsFile)); errors.Is(err, fs.ErrNotExist) && o.Settings == nil {
+		entries, err := compose.Propose(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		if len(entries) == 0 {
+			return nil, errors.New("no Compose file found; run init in the repository that holds them")
+		}
+		o.Settings = []byte(settingsText(entries))
+		r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
+		r.Disabled = len(slices.DeleteFunc(entries, func(e compose.ProposedStack) bool { return e.Disabled == "" }))
+	}
+	stacks, problems, err := compose.Survey(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(problems, func(p manifest.Problem) bool { return p.Severity == manifest.Error }); i >= 0 {
+		return nil, errors.New(problems[i].String())
+	}
+	denials, err := findDenials(ctx, stacks, now)
+	if err != nil {
+		return nil, err
+	}
+	for i := range stacks {
+		r.Stacks, problems = append(r.Stacks, stacks[i].FoundStack), append(problems, stacks[i].Problems...)
+		if stacks[i].Stack == nil {
+			problems = append(problems, notEvaluated(&stacks[i]))
+		}
+	}
+	manifest.SortProblems(problems)
+	values := valueList{source: o.Source, base: o.Path}
+	for i := range stacks {
+		values.addStack(&stacks[i])
+	}
+	r.Problems, r.Exemptions, r.Values = problems, len(denials), values.count
+	r.Files = append(r.Files, File{Directory + "/" + policy.ExemptionsFile, exemptionsText(denials)},
+		File{Directory + "/values.txt", valuesHeader + values.text.String()})
+	return r, nil
+}
+
+func notEvaluated(s *compose.StackSurvey) manifest.Problem {
+	hint := "fix its errors"
+	if len(s.Missing) > 0 {
+		hint += ", or pass its missing variables with --var (examples were used)"
+	}
+	return manifest.Problem{
+		Severity: manifest.Warn, Rule: "init-incomplete", Stack: s.Name,
+		Message: fmt.Sprintf("policy was not evaluated for this stack; %s, and run init again with --force", hint),
+	}
+}
+
+// findDenials returns the errors of the default policy, grouped by the exemption that covers them.
+func findDenials(ctx context.Context, stacks []compose.StackSurvey, now time.Time) ([][]policy.Finding, error) {
+	engine, err := policy.New(ctx, policy.Options{})
+	if err != nil {
+		return nil, err
+	}
+	var groups [][]policy.Finding
+	index := map[[3]string]int{}
+	for i := range stacks {
+		if stacks[i].Stack == nil {
+			continue
+		}
+		hardened, _ := policy.Harden(*stacks[i].Stack, policy.Defaults{})
+		verdict, err := engine.Review(ctx, policy.Input{Gate: policy.RevisionGate, Stack: hardened, Now: now})
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range verdict.Findings {
+			if f.Severity != manifest.Error {
+				continue
+			}
+			key := [3]string{f.Rule, f.Stack, f.Service}
+			if _, ok := index[key]; !ok {
+				index[key], groups = len(groups), append(groups, nil)
+			}
+			groups[index[key]] = append(groups[index[key]], f)
+		}
+	}
+	return groups, nil
+}
