@@ -1,0 +1,73 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+const (
+	maxBatch = 100
+	// maxChatText leaves room for a heading within Discord's 2,000 characters, the lowest limit.
+	maxChatText = 1800
+)
+
+// message is one delivery. Its JSON is the body of a webhook.
+type message struct {
+	Cluster       string         `json:"cluster,omitempty"`
+	Notifications []notification `json:"notifications"`
+}
+
+// firstBatch returns as many notifications as fit into one message, and at least one.
+func firstBatch(destinationType string, due []notification) []notification {
+	isChat := destinationType != api.NotifyWebhook && destinationType != api.NotifySMTP
+	size := 0
+	for i, n := range due {
+		size += len(n.text()) + len("\n\n")
+		if isFull := isChat && size > maxChatText; i == maxBatch || (isFull && i > 0) {
+			return due[:i]
+		}
+	}
+	return due
+}
+
+func (n notification) text() string {
+	text := fmt.Sprintf("[%s] %s", n.Severity, n.Title)
+	if n.Count > 1 {
+		text += fmt.Sprintf(" (latest of %d changes)", n.Count)
+	}
+	return strings.TrimSpace(text + "\n" + n.Message)
+}
+
+func (m message) text() string {
+	parts := make([]string, len(m.Notifications))
+	for i, n := range m.Notifications {
+		parts[i] = n.text()
+	}
+	return strings.Join(parts, "\n\n")
+}
+
+func (m message) origin() string { return strings.TrimSpace("gitopsd " + truncate(m.Cluster, 64)) }
+
+func (m message) mostSevere() notification {
+	return slices.MaxFunc(m.Notifications, func(a, b notification) int {
+		return cmp.Compare(a.Severity.Rank(), b.Severity.Rank())
+	})
+}
+
+// subject summarizes the message in one line.
+func (m message) subject() string {
+	subject := "[" + m.origin() + "] " + m.mostSevere().Title
+	if more := len(m.Notifications) - 1; more > 0 {
+		subject += fmt.Sprintf(" (and %d more)", more)
+	}
+	return strings.Join(strings.Fields(subject), " ")
+}
+
+// codeBlock returns Markdown in which the text cannot format, link or mention.
+func (m message) codeBlock() string {
+	return "```\n" + strings.ReplaceAll(m.origin()+"\n"+m.text(), "`", "'") + "\n```"
+}

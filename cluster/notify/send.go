@@ -1,0 +1,124 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const sendTimeout = 15 * time.Second
+
+// statusError is an unsuccessful HTTP response. It omits the body, which may repeat the secret URL.
+type statusError struct {
+	code       int
+	retryAfter time.Duration
+}
+
+func (e *statusError) Error() string {
+	text := fmt.Sprintf("the server responded with %d %s", e.code, http.StatusText(e.code))
+	if e.code < http.StatusInternalServerError && e.code != http.StatusTooManyRequests {
+		text += "; check the type, URL and credentials"
+	}
+	return text
+}
+
+// deliver makes one attempt to send a message. Its errors contain no credentials.
+func deliver(ctx context.Context, to api.NotifySpec, m message) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	u, err := url.Parse(string(to.URL))
+	if err != nil {
+		return errors.New("the stored URL is invalid; add the destination again")
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if to.CA != "" {
+		config.RootCAs = x509.NewCertPool()
+		config.RootCAs.AppendCertsFromPEM([]byte(to.CA))
+	}
+	if to.Type == api.NotifySMTP {
+		return sendMail(ctx, u, config, to, m)
+	}
+	err = post(ctx, u, config, to, m)
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		return withURL.Err
+	}
+	return err
+}
+
+func post(ctx context.Context, u *url.URL, config *tls.Config, to api.NotifySpec, m message) error {
+	if to.Type == api.NotifyDiscord { // otherwise Discord reports success before it has stored the message
+		query := u.Query()
+		query.Set("wait", "true")
+		u.RawQuery = query.Encode()
+	}
+	header, body := encode(to, m)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header = header
+	client := http.Client{
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true},
+		// A redirect would turn the POST into a GET, which would look like a delivery.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode >= http.StatusMultipleChoices {
+		return &statusError{resp.StatusCode, parseRetryAfter(resp.Header.Get("Retry-After"))}
+	}
+	return nil
+}
+
+func parseRetryAfter(value string) time.Duration {
+	if date, err := http.ParseTime(value); err == nil {
+		return time.Until(date)
+	}
+	delay, _ := time.ParseDuration(value + "s") // zero if it is missing or invalid
+	return delay
+}
+
+func encode(to api.NotifySpec, m message) (http.Header, []byte) {
+	header := http.Header{"Content-Type": {"application/json"}, "User-Agent": {"gitopsd"}}
+	switch to.Type {
+	case api.NotifySlack:
+		escaped := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(m.codeBlock())
+		return header, manifest.Canonical(map[string]any{"text": escaped, "unfurl_links": false})
+	case api.NotifyDiscord:
+		noMentions := map[string][]string{"parse": {}}
+		return header, manifest.Canonical(map[string]any{"content": m.codeBlock(), "allowed_mentions": noMentions})
+	case api.NotifyNtfy:
+		header.Set("Content-Type", "text/plain; charset=utf-8")
+		header.Set("Title", mime.BEncoding.Encode("UTF-8", m.subject()))
+		header.Set("Priority", strconv.Itoa(2+m.mostSevere().Severity.Rank())) // low, default, high
+		if to.Secret != "" {
+			header.Set("Authorization", "Bearer "+string(to.Secret))
+		}
+		return header, []byte(m.text())
+	}
+	body, timestamp := manifest.Canonical(m), strconv.FormatInt(time.Now().Unix(), 10)
+	mac := hmac.New(sha256.New, []byte(to.Secret))
+	mac.Write([]byte(timestamp + "."))
+	mac.Write(body)
+	header.Set("Gitopsd-Timestamp", timestamp)
+	header.Set("Gitopsd-Signature", "sha256="+hex.EncodeToString(mac.Sum(nil)))
+	return header, body
+}

@@ -1,0 +1,170 @@
+package notify
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The kinds of notifications.
+const (
+	kindDeployed   = "deployed"
+	kindRolledBack = "rolled-back"
+	kindBlocked    = "blocked"
+	kindDegraded   = "degraded"
+	kindRecovered  = "recovered"
+	kindDrift      = "drift"
+	kindNodeLost   = "node-lost"
+	kindBackup     = "backup"
+	kindNotice     = "notice"
+	kindTest       = "test"
+)
+
+const (
+	maxTitle           = 200  // bytes
+	maxText            = 1000 // bytes
+	maxPendingOutcomes = 20   // per stack; later ones are grouped
+	maxPendingChanges  = 2    // per subject: the first change and the latest
+	retention          = 7 * 24 * time.Hour
+)
+
+// notification is one reported change. Its JSON is the public webhook format.
+type notification struct {
+	ID       string             `json:"id"` // the same in every redelivery
+	Time     time.Time          `json:"time"`
+	Kind     string             `json:"kind"`
+	Severity api.NotifySeverity `json:"severity"`
+	Title    string             `json:"title"`
+	Message  string             `json:"message,omitempty"`
+	Reason   string             `json:"reason,omitempty"`
+	Stack    string             `json:"stack,omitempty"`
+	Node     string             `json:"node,omitempty"`
+	Commit   string             `json:"commit,omitempty"`
+	Count    int                `json:"count"` // of grouped changes; this is the latest
+}
+
+func (n notification) isOutcome() bool { return n.Kind == kindDeployed || n.Kind == kindRolledBack }
+
+func (n notification) sanitized() notification {
+	n.Title = truncate(n.Title, maxTitle)
+	n.Message = truncate(manifest.MaskText(strings.TrimSpace(n.Message)), maxText)
+	return n
+}
+
+func (d destination) accepts(n notification) bool {
+	matches := func(pattern string) bool {
+		ok, _ := path.Match(pattern, n.Stack) // validated by the API
+		return ok && n.Stack != ""
+	}
+	return n.Severity.Rank() >= d.Severity.Rank() && (len(d.Stacks) == 0 || slices.ContainsFunc(d.Stacks, matches))
+}
+
+// topic is the state of one subject for one destination.
+type topic struct {
+	Open       *problem       `json:"open,omitempty"`
+	Sequence   uint64         `json:"sequence,omitempty"` // of the last queued occurrence
+	Pending    []notification `json:"pending,omitempty"`
+	QuietUntil time.Time      `json:"quietUntil,omitzero"` // log time; changes are grouped until then
+}
+
+func (t topic) isEmpty() bool {
+	return t.Open == nil && t.Sequence == 0 && len(t.Pending) == 0 && t.QuietUntil.IsZero()
+}
+
+// advance returns the topic with the subject's changes queued.
+func (t topic) advance(d destination, subject string, o observation, now reconcile.Now) topic {
+	isExpired := func(n notification) bool { return now.Wall.Sub(n.Time) > retention }
+	t.Pending = slices.DeleteFunc(slices.Clone(t.Pending), isExpired)
+	if len(t.Pending) == 0 && !now.Log.Before(t.QuietUntil) {
+		t.QuietUntil = time.Time{}
+	}
+	s, exists := o[subject]
+	if !exists && !strings.HasPrefix(subject, noticePrefix) { // a removed stack or node has not recovered
+		t.Open, t.Sequence = nil, 0
+		return t
+	}
+	reported := t.Sequence
+	for _, e := range s.occurrences {
+		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
+			t.Sequence = max(t.Sequence, e.sequence)
+			t.enqueue(subject, e.notification, now)
+		}
+	}
+	if !s.unsettled {
+		t.trackProblem(d, subject, s, now)
+	}
+	return t
+}
+
+func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
+	switch {
+	case s.problem == nil:
+		if t.Open != nil && t.Open.Recovery != "" { // bypasses the severity filter, which the problem passed
+			n := t.Open.notification
+			n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
+			n.Title, n.Message = t.Open.Recovery, "Resolved: "+n.Message
+			t.enqueue(subject, n, now)
+		}
+		t.Open = nil
+	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
+		t.Open = nil
+	case t.Open == nil || t.Open.Fingerprint != s.problem.Fingerprint:
+		open := *s.problem
+		open.notification = open.sanitized()
+		t.Open = &open
+		t.enqueue(subject, open.notification, now)
+	}
+}
+
+// enqueue appends a notification, or groups it with the last one if the topic is quiet or full.
+func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
+	limit := maxPendingChanges
+	if n.isOutcome() {
+		limit = maxPendingOutcomes
+	} else if now.Log.Before(t.QuietUntil) {
+		limit = 1
+	}
+	n.Time, n.Count = now.Wall.UTC(), 1
+	if last := len(t.Pending) - 1; last+1 >= limit {
+		n.Count += t.Pending[last].Count
+		t.Pending = t.Pending[:last]
+	}
+	n.ID = shortHash(fmt.Sprintln(subject, now.Log.UnixNano(), len(t.Pending), n.Count))
+	t.Pending = append(t.Pending, n.sanitized())
+}
+
+// acknowledge removes the delivered notifications, and reports whether the topic had any of them.
+func (t *topic) acknowledge(d destination, batch []notification, now reconcile.Now) (changed bool) {
+	for _, sent := range batch {
+		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
+			t.Pending, changed = slices.Delete(t.Pending, i, i+1), true
+			if !sent.isOutcome() {
+				t.QuietUntil = now.Log.Add(time.Duration(cmp.Or(d.GroupWindow, defaultGroupWindow)))
+			}
+		}
+	}
+	return changed
+}
+
+func shortHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:12])
+}
+
+// truncate returns valid UTF-8 of at most limit bytes.
+func truncate(text string, limit int) string {
+	const ellipsis = "…"
+	if len(text) > limit {
+		text = text[:limit-len(ellipsis)] + ellipsis
+	}
+	return strings.ToValidUTF8(text, "")
+}

@@ -1,0 +1,9 @@
+package main
+
+import (
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/notify"
+)
+
+func notifyFeature(node *cluster.Node) feature.Feature { return notify.New(node.Host()) }
