@@ -97,7 +97,14 @@ func (s *Server) identify(r *http.Request) (Caller, error) {
 			"access token required: send the header Authorization: Bearer TOKEN; "+
 				"an admin creates one with `gitopsctl access create`")
 	}
-	t, err := ParseAccessToken(word)
+	c, err := s.Authenticate(word)
+	c.From = CallerOf(r.Context()).From
+	return c, err
+}
+
+// Authenticate returns the caller that an access token belongs to.
+func (s *Server) Authenticate(token string) (Caller, error) {
+	t, err := ParseAccessToken(token)
 	if err != nil {
 		return Caller{}, newError(Stranger, err.Error())
 	}
@@ -109,7 +116,7 @@ func (s *Server) identify(r *http.Request) (Caller, error) {
 	if err := s.holds(v, t.ID()); err != nil {
 		return Caller{}, err
 	}
-	return Caller{Name: e.Value.Name, From: CallerOf(r.Context()).From, Role: Role(e.Value.Role), Stacks: e.Value.Stacks, access: t.ID()}, nil
+	return Caller{Name: e.Value.Name, Role: Role(e.Value.Role), Stacks: e.Value.Stacks, access: t.ID()}, nil
 }
 
 func unknownAccess(id string) *Error {

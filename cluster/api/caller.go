@@ -37,7 +37,8 @@ type Caller struct {
 	Node   string   // id of the node that asks, for itself or for a caller of its own; empty for all others
 	Stacks []string // that it is for; empty = all
 
-	access string // id of its access token
+	access  string // id of its access token
+	session bool   // signed in to the web UI
 }
 
 type callerKey struct{}
@@ -81,7 +82,7 @@ func (c Caller) authorize(action string, least Role, scoped bool) error {
 // signs is who an operation is by, and where from, for the history. Root on the socket may name the person behind it, a node tells what its own caller was; what
 // others say of themselves does not count.
 func (c Caller) signs(actor, from string) (by, at string) {
-	if c.access != "" {
+	if c.access != "" || c.session {
 		actor = ""
 	}
 	if c.Node == "" {

@@ -10,6 +10,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 	constructors := []func(*cluster.Node) feature.Feature{
 		// Each feature is wired in a file of its own.
 		d.dockerAPI,
+		notifyFeature,
+		d.uiFeature,
 		d.monitorFeature,
 		valuesFeature,
 		logShippingFeature,

@@ -53,6 +53,7 @@ func (o *options) addAgentFlags(f *pflag.FlagSet) {
 		"memory limit for containers that set none, such as 512MiB (default unlimited)")
 	f.StringVar(&o.cpu, "default-cpu", "", "CPU limit in cores for containers that set none (default unlimited)")
 	o.addClusterFlags(f)
+	o.ui.addFlags(f)
 	o.addSourceFlags(f)
 	o.fetch.addFlags(f)
 }

@@ -36,6 +36,7 @@ type installOptions struct {
 var pathFlags = []string{
 	"data-dir", "run-dir", "socket", "containerd", "keeper", "policy",
 	"signers-file", "token-file", "key-file", "known-hosts-file", "metrics-token-file", "webhook-secret-file",
+	"ui-cert-file", "ui-key-file", "ui-oidc-secret-file",
 }
 
 func (o *options) service() service.Service {

@@ -25,6 +25,7 @@ func (d *daemon) open(ctx context.Context) error {
 		d.loadMetricsToken,
 		d.lockInstance,
 		d.openSources,
+		d.openUI,
 		d.openMetrics,
 		d.openIdentity,
 		d.openStorage,

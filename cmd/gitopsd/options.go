@@ -75,6 +75,8 @@ type options struct {
 	hookSecret string
 
 	metricsTokenFile string
+
+	ui uiOptions
 }
 
 var validInstance = regexp.MustCompile(`^[a-z][a-z0-9]{0,5}$`)
@@ -248,6 +250,9 @@ func (o *options) validate() error {
 		if kind == "" || n < 1 {
 			return fmt.Errorf("--generic-resource %s=%d: must be a name and a positive count, such as gpu=2", kind, n)
 		}
+	}
+	if err := o.ui.validate(); err != nil {
+		return err
 	}
 	if _, known := raftProfiles[o.raftProfile]; !known {
 		return fmt.Errorf("--raft-profile %q: must be lan or wan", o.raftProfile)

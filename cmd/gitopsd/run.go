@@ -36,6 +36,7 @@ type daemon struct {
 	runtime *containerd.Runtime
 	sources *sources.Sources
 	webhook *sources.Webhook
+	ui      *webUI      // nil without --ui
 	server  *api.Server // set after the features are created
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
@@ -115,7 +116,7 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Server) error {
 	d.log.Info("starting gitopsd", "version", d.config.Version, "node", d.config.ID,
 		"name", d.config.Record.Name, "data", d.opts.dataDir, "block", d.config.Record.Block)
-	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.standby.Run}
+	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.standby.Run, d.serveUI}
 	for _, keeper := range d.opts.lastingKeepers(d.nets, d.log) {
 		parts = append(parts, keeper.Run)
 	}

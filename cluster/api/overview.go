@@ -1,0 +1,133 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api/explain"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Routes that summarize the cluster.
+var (
+	GetIdentity = newEndpoint[struct{}, Identity]("GET /v1/whoami", RoleViewer, stackScope,
+		"Get the caller's name, role and permitted operations")
+	GetOverview = newEndpoint[struct{}, Overview]("GET /v1/overview", RoleViewer, stackScope,
+		"Get the status of all stacks without their services and tasks")
+	ListJobs = newEndpoint[StackQuery, []reconcile.ServiceStatus]("GET /v1/jobs", RoleViewer, stackScope,
+		"List jobs with their runs")
+	GetExplanation = newEndpoint[ExplainQuery, explain.Entry]("GET /v1/explain", RoleViewer, stackScope,
+		"Explain a reason ID")
+)
+
+// DashboardRoutes returns the read-only routes that dashboards need in addition to the built-in ones.
+func DashboardRoutes() []Route {
+	return []Route{
+		GetIdentity.Handle(identityOf),
+		GetOverview.Handle(overviewOf),
+		ListJobs.Handle(jobsOf),
+		GetExplanation.Handle(explanationOf),
+		GetStackDetail.Handle(stackDetailOf),
+		PlanRollback.Handle(planRollback),
+		PlanDrain.Handle(planDrain),
+	}
+}
+
+// Identity describes the caller and the node that answers.
+type Identity struct {
+	Name       string          `json:"name"`
+	Role       Role            `json:"role"`
+	Stacks     []string        `json:"stacks,omitempty"` // empty means all
+	Operations []OperationKind `json:"operations"`       // that the role and scope permit
+	Cluster    string          `json:"cluster,omitempty"`
+}
+
+func identityOf(_ context.Context, r Reader, _ struct{}) (Identity, error) {
+	c := r.caller
+	cluster, _ := r.backend.View().Clusters.Get("cluster")
+	id := Identity{Name: c.Name, Role: c.Role, Stacks: c.Stacks, Operations: []OperationKind{}, Cluster: cluster.Value.Name}
+	all := slices.Clone(operations)
+	for _, a := range actions {
+		all = append(all, a.operation)
+	}
+	for _, o := range all {
+		if c.authorize(string(o.kind), o.least, o.scoped) == nil {
+			id.Operations = append(id.Operations, o.kind)
+		}
+	}
+	return id, nil
+}
+
+// Overview is a [Status] whose size does not depend on the number of services and tasks.
+type Overview struct {
+	Stacks     []StackSummary `json:"stacks"`
+	Sources    []SourceStatus `json:"sources"`
+	NoQuorum   bool           `json:"noQuorum"`
+	Conditions []state.Reason `json:"conditions,omitempty"`
+	Notices    []state.Reason `json:"notices,omitempty"`
+}
+
+// StackSummary is one row of an [Overview].
+type StackSummary struct {
+	Name         string           `json:"name"`
+	Source       string           `json:"source"`
+	Sync         reconcile.Sync   `json:"sync"`
+	Health       reconcile.Health `json:"health"`
+	Outcome      state.Outcome    `json:"outcome"`
+	Reasons      []state.Reason   `json:"reasons,omitempty"`
+	ReadyTasks   int              `json:"readyTasks"` // jobs are not counted
+	DesiredTasks int              `json:"desiredTasks"`
+}
+
+func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
+	status, err := r.Status("")
+	o := Overview{
+		Stacks: make([]StackSummary, len(status.Stacks)), Sources: status.Sources,
+		NoQuorum: status.NoQuorum, Conditions: status.Conditions, Notices: status.Notices,
+	}
+	for i, s := range status.Stacks {
+		row := StackSummary{
+			Name: s.Name, Source: s.Source, Sync: s.Sync, Health: s.Health, Outcome: s.Outcome, Reasons: s.Reasons,
+		}
+		for _, svc := range s.Services {
+			if !isJobStatus(svc) {
+				row.ReadyTasks += svc.Ready
+				row.DesiredTasks += svc.Desired
+			}
+		}
+		o.Stacks[i] = row
+	}
+	return o, err
+}
+
+func isJobStatus(s reconcile.ServiceStatus) bool {
+	return s.Mode == manifest.ReplicatedJob || s.Mode == manifest.GlobalJob || s.Schedule != nil
+}
+
+func jobsOf(_ context.Context, r Reader, q StackQuery) ([]reconcile.ServiceStatus, error) {
+	status, err := r.Status(q.Stack)
+	jobs := []reconcile.ServiceStatus{}
+	for _, stack := range status.Stacks {
+		for _, svc := range stack.Services {
+			if isJobStatus(svc) {
+				jobs = append(jobs, svc)
+			}
+		}
+	}
+	return jobs, err
+}
+
+// ExplainQuery selects a reason.
+type ExplainQuery struct {
+	Reason string `json:"reason"`
+}
+
+func explanationOf(_ context.Context, _ Reader, q ExplainQuery) (explain.Entry, error) {
+	entry, ok := explain.Of(q.Reason)
+	if !ok {
+		return entry, newError(NotFound, "no explanation for this ID; for a policy rule, run `gitopsctl explain`")
+	}
+	return entry, nil
+}

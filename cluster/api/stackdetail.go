@@ -1,0 +1,178 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Routes that describe one stack, or preview an operation.
+var (
+	GetStackDetail = newEndpoint[StackQuery, StackDetail]("GET /v1/stack", RoleViewer, stackScope,
+		"Get a stack's status, structure, rollouts and pending changes")
+	ListCommits = newEndpoint[StackQuery, []CommitInfo]("GET /v1/commits", RoleViewer, stackScope,
+		"List the authors and subjects of the commits in a stack's history")
+	PlanRollback = newEndpoint[RollbackQuery, Preview]("GET /v1/plan/rollback", RoleViewer, stackScope,
+		"Preview a rollback")
+	PlanDrain = newEndpoint[DrainQuery, []string]("GET /v1/plan/drain", RoleViewer, clusterScope,
+		"List the outages that draining a node would cause")
+)
+
+// CommitInfo describes a commit.
+type CommitInfo struct {
+	Commit  string    `json:"commit"`
+	Author  string    `json:"author"`
+	Subject string    `json:"subject"`
+	Time    time.Time `json:"time,omitzero"`
+}
+
+// StackDetail is the status of a stack together with its structure.
+type StackDetail struct {
+	reconcile.StackStatus
+	Details map[string]ServiceDetail `json:"details"` // by service
+	Pinned  bool                     `json:"pinned,omitempty"`
+	Notices []state.Reason           `json:"notices,omitempty"` // of this stack only
+	// Pending is a rendered revision that the stack does not follow yet.
+	Pending *Preview `json:"pending,omitempty"`
+}
+
+// ServiceDetail describes a service's volumes and rollout.
+type ServiceDetail struct {
+	Target  string            `json:"target"` // the spec of its up-to-date tasks
+	Volumes []string          `json:"volumes,omitempty"`
+	Changes []manifest.Change `json:"changes,omitempty"` // from the stable spec to the target
+	Steps   []RolloutStep     `json:"steps,omitempty"`   // set during a canary or blue-green rollout
+	Stage   int               `json:"stage"`             // number of finished steps
+	Results []state.Metric    `json:"results,omitempty"` // of the current step's analysis
+}
+
+// RolloutStep is a canary step without the queries and commands of its analysis.
+type RolloutStep struct {
+	Weight   int               `json:"weight,omitempty"`
+	Replicas int               `json:"replicas,omitempty"`
+	Pause    manifest.Duration `json:"pause,omitempty"`
+	Promote  bool              `json:"promote,omitempty"`
+	Analysis []string          `json:"analysis,omitempty"` // metric names
+}
+
+// requiredStack returns a stack that the caller may see.
+func (r Reader) requiredStack(v *state.View, name string) (state.Stack, error) {
+	if err := r.caller.reach(name); err != nil {
+		return state.Stack{}, err
+	}
+	e, ok := v.Stacks.Get(name)
+	if !ok {
+		return state.Stack{}, r.caller.noStack(v, name)
+	}
+	return e.Value, nil
+}
+
+func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, error) {
+	v := r.backend.View()
+	stack, err := r.requiredStack(v, q.Stack)
+	if err != nil {
+		return StackDetail{}, err
+	}
+	status, _ := reconcile.StatusOf(v, q.Stack)
+	r.caller.Stacks = []string{q.Stack} // omits cluster-wide notices
+	d := StackDetail{
+		StackStatus: calendarOf(v).stack(whole(status)),
+		Details:     map[string]ServiceDetail{},
+		Pinned:      stack.Pinned != nil,
+		Notices:     r.featureNotices(v, []reconcile.StackStatus{status}),
+	}
+	for key, e := range v.Services.Below(q.Stack + "/") {
+		d.Details[key[len(q.Stack)+1:]] = serviceDetailOf(v, e.Value)
+	}
+	wanted := state.Applied{Revision: stack.Wanted.Revision, Release: stack.Wanted.Release}
+	isApplied := stack.Applied != nil && stack.Applied.Release == wanted.Release
+	if !isApplied && v.Releases.Ref(wanted.Release) != nil {
+		d.Pending = new(Preview)
+		*d.Pending, err = r.previewRelease(v, stack, wanted)
+	}
+	return d, err
+}
+
+func serviceDetailOf(v *state.View, svc state.Service) ServiceDetail {
+	spec, _ := v.Specs.Get(svc.Target)
+	target := &spec.Value.Service
+	d := ServiceDetail{Target: svc.Target, Volumes: mountedData(target), Stage: svc.Stage, Results: svc.Metrics}
+	if stable, ok := v.Specs.Get(svc.Stable); ok && svc.Stable != svc.Target {
+		_, changes := manifest.Compare(&stable.Value.Service, target)
+		for _, change := range changes {
+			d.Changes = append(d.Changes, maskChange(change))
+		}
+	}
+	if rollout.Canary(svc, target) {
+		for _, s := range rollout.Steps(target) {
+			step := RolloutStep{Weight: s.Weight, Replicas: s.Replicas, Pause: s.Pause, Promote: s.Promote}
+			for _, metric := range s.Analysis {
+				step.Analysis = append(step.Analysis, metric.Name)
+			}
+			d.Steps = append(d.Steps, step)
+		}
+	}
+	return d
+}
+
+// mountedData names the volumes and host directories of a service.
+func mountedData(svc *manifest.Service) (names []string) {
+	for _, c := range svc.Containers {
+		for _, m := range c.Mounts {
+			switch m.Kind {
+			case manifest.MountVolume, manifest.MountData, manifest.MountBind:
+				names = append(names, m.Source)
+			case manifest.MountAnonymous:
+				names = append(names, svc.Name+":"+m.Target)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (r Reader) previewRelease(v *state.View, stack state.Stack, to state.Applied) (Preview, error) {
+	steps, err := reconcile.Back(v, stack.Name, to, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
+	return finish(r.caller, Preview{Source: stack.Source, Revision: to.Revision, Steps: steps}), err
+}
+
+// RollbackQuery selects the target of a rollback.
+type RollbackQuery struct {
+	Stack    string `json:"stack"`
+	Revision string `json:"revision"` // a commit or its prefix; empty selects the last deployed one
+}
+
+func planRollback(_ context.Context, r Reader, q RollbackQuery) (Preview, error) {
+	v := r.backend.View()
+	stack, err := r.requiredStack(v, q.Stack)
+	if err != nil {
+		return Preview{}, err
+	}
+	for _, o := range stack.History {
+		matches := strings.HasPrefix(o.Revision.Commit, q.Revision) && (q.Revision != "" || o.Kind == state.Deployed)
+		if matches && v.Releases.Ref(o.Release) != nil {
+			return r.previewRelease(v, stack, state.Applied{Revision: o.Revision, Release: o.Release})
+		}
+	}
+	return Preview{}, Conflictf("%s has no such earlier revision; see `gitopsctl history %s`", q.Stack, q.Stack)
+}
+
+// DrainQuery selects a node by name or ID.
+type DrainQuery struct {
+	Node string `json:"node"`
+}
+
+func planDrain(_ context.Context, r Reader, q DrainQuery) ([]string, error) {
+	v := r.backend.View()
+	id, err := FindNode(v, q.Node)
+	if err != nil {
+		return nil, err
+	}
+	return append([]string{}, reconcile.DrainImpact(v, id, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})...), nil
+}

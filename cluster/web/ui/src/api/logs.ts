@@ -1,0 +1,99 @@
+import { useEffect, useState } from "preact/hooks";
+import { useStore } from "../store";
+import { APIError, readLines, sleep, toAPIError } from "./client";
+import { visible } from "./query";
+
+const maxLines = 200_000;
+const maxCharacters = 64 << 20;
+const renderInterval = 100;
+const retryDelay = 3000;
+
+export interface LogSource {
+  stack: string;
+  task?: string;
+  previous?: boolean;
+}
+
+export interface LogLine {
+  task: string;
+  time: string;
+  stream: string;
+  text: string;
+}
+
+interface Log {
+  lines: LogLine[];
+  state: "Connecting" | "Live" | "Ended" | "Reconnecting";
+  error?: string;
+}
+
+const decoder = new TextDecoder();
+// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences start with ESC
+const terminalControls = /\x1b\[[0-9;?]*[A-Za-z]|\r/g;
+
+function decodeText(base64: string): string {
+  const bytes = atob(base64);
+  const isASCII = !/[\x80-\xff]/.test(bytes);
+  const text = isASCII ? bytes : decoder.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)));
+  return text.replace(terminalControls, "");
+}
+
+/** Holds the newest lines within the limits. */
+class LogBuffer {
+  lines: LogLine[] = [];
+  private characters = 0;
+
+  add(json: string) {
+    const record = JSON.parse(json);
+    if (record.error) throw new APIError(record.error.error, record.kind);
+    record.text = decodeText(record.text ?? "");
+    this.lines.push(record);
+    this.characters += record.text.length;
+    if (this.lines.length > maxLines || this.characters > maxCharacters) {
+      for (const line of this.lines.splice(0, Math.ceil(this.lines.length / 10))) this.characters -= line.text.length;
+    }
+  }
+}
+
+async function follow(path: string, signal: AbortSignal, publish: (log: Log) => void) {
+  let log: Log = { lines: [], state: "Connecting" };
+  let timer = 0;
+  const update = (next: Log) => {
+    log = next;
+    if (timer) return;
+    timer = setTimeout(() => {
+      timer = 0;
+      if (!signal.aborted) publish(log);
+    }, renderInterval);
+  };
+  while (!signal.aborted) {
+    const buffer = new LogBuffer();
+    try {
+      await readLines(path, signal, (records) => {
+        for (const record of records) buffer.add(record);
+        update({ lines: buffer.lines, state: "Live" });
+      });
+      return update({ ...log, state: "Ended" });
+    } catch (cause) {
+      const error = toAPIError(cause);
+      update({ ...log, state: error.isTemporary ? "Reconnecting" : "Ended", error: error.message });
+      if (!error.isTemporary) return;
+      await sleep(retryDelay);
+    }
+  }
+}
+
+/** Follows a log, starting with the last lines of each task. Also returns a function that reconnects. */
+export function useLog(source: LogSource, tail: number): [Log, () => void] {
+  const [log, setLog] = useState<Log>({ lines: [], state: "Connecting" });
+  const [attempt, setAttempt] = useState(0);
+  const isVisible = useStore(visible);
+  const query = JSON.stringify({ ...source, tail, follow: !source.previous });
+  useEffect(() => {
+    if (!isVisible) return;
+    const controller = new AbortController();
+    follow(`/v1/logs?${new URLSearchParams({ query })}`, controller.signal, setLog);
+    return () => controller.abort();
+  }, [query, isVisible, attempt]);
+  return [log, () => setAttempt(attempt + 1)];
+}

@@ -1,0 +1,288 @@
+// The parts of docs/reference/openapi.json that the page reads.
+
+export interface Reason {
+  id: string;
+  message: string;
+}
+
+export interface Revision {
+  ref?: string;
+  commit?: string;
+}
+
+export interface Problem {
+  severity: string;
+  rule: string;
+  stack?: string;
+  file?: string;
+  line?: number;
+  message: string;
+}
+
+export interface Outcome {
+  revision: Revision;
+  kind?: string;
+  reason?: Reason;
+  to?: Revision;
+  started: string;
+  ended?: string;
+}
+
+export interface Identity {
+  name: string;
+  role: string;
+  stacks?: string[];
+  operations: string[];
+  cluster?: string;
+}
+
+export interface Source {
+  name: string;
+  url: string;
+  state: string;
+  seen?: Revision;
+  waiting?: Reason[];
+  trouble?: Reason;
+  stacks: number;
+}
+
+export interface StackState {
+  name: string;
+  source: string;
+  sync: string;
+  health: string;
+  outcome: Outcome;
+  reasons?: Reason[];
+}
+
+export interface StackSummary extends StackState {
+  readyTasks: number;
+  desiredTasks: number;
+}
+
+export interface Overview {
+  stacks: StackSummary[];
+  sources: Source[];
+  noQuorum: boolean;
+  conditions?: Reason[];
+  notices?: Reason[];
+}
+
+export interface Stack extends StackState {
+  services: Service[];
+  details: Record<string, ServiceDetail>;
+  problems?: Problem[];
+  notices?: Reason[];
+  suspended?: boolean;
+  pinned?: boolean;
+  pending?: Preview;
+}
+
+export interface Service {
+  name: string;
+  stack: string;
+  mode?: string;
+  desired: number;
+  ready: number;
+  updated: number;
+  health: string;
+  step?: string;
+  image: string;
+  ports?: { published?: number; target: number; protocol?: string }[];
+  revision: Revision;
+  reason?: Reason;
+  canary?: Reason;
+  tasks?: Task[];
+  schedule?: { cron: string; timeZone?: string };
+  next?: string;
+}
+
+export interface ServiceDetail {
+  target: string;
+  volumes?: string[];
+  changes?: Change[];
+  steps?: RolloutStep[];
+  stage: number;
+  results?: { succeeded?: number; failed?: number; inconclusive?: number; last?: string }[];
+}
+
+export interface RolloutStep {
+  weight?: number;
+  replicas?: number;
+  pause?: string;
+  promote?: boolean;
+  analysis?: string[];
+}
+
+export interface Task {
+  id: string;
+  service: string;
+  spec: string;
+  desired: string;
+  nodeName?: string;
+  image: string;
+  revision: Revision;
+  addrs?: Record<string, string>;
+  made: string;
+  report: { phase?: string; health?: string; attempt?: number; reason?: Reason };
+}
+
+export interface Change {
+  path: string;
+  old?: string;
+  new?: string;
+}
+
+export interface PlanStep {
+  action: string;
+  stack?: string;
+  service?: string;
+  volume?: string;
+  reason?: Reason;
+  fields?: Change[];
+  warnings?: Reason[];
+}
+
+export interface Preview {
+  revision?: Revision;
+  steps: PlanStep[];
+  data?: { stack: string; name: string; message: string }[];
+}
+
+export interface TaskDrift {
+  task: string;
+  nodeName?: string;
+  drift: { kind: string; path?: string; want?: string; have?: string }[];
+}
+
+export interface Commit {
+  commit: string;
+  author: string;
+  subject: string;
+}
+
+export interface ClusterNode {
+  id: string;
+  name: string;
+  addr?: string;
+  port?: string;
+  role?: string;
+  vote?: string;
+  availability?: string;
+  incarnation?: number;
+  platform: string;
+  labels?: Record<string, string>;
+  cpu: string;
+  memory: string;
+  reservedCPU: string;
+  reservedMemory: string;
+  tasks: string[];
+  finishedTasks?: number;
+  stuck?: string;
+  silent?: boolean;
+  gone?: { since: string; held?: boolean };
+}
+
+export interface Volume {
+  key: string;
+  name: string;
+  kind: string;
+  stack: string;
+  nodeName?: string;
+  path?: string;
+  orphan?: boolean;
+  since: string;
+}
+
+export interface ClusterEvent {
+  key: string;
+  time: string;
+  kind: string;
+  stack?: string;
+  service?: string;
+  task?: string;
+  source?: string;
+  actor?: string;
+  from?: string;
+  reason: Reason;
+}
+
+export interface Route {
+  url: string;
+  service: string;
+  host?: string;
+  path?: string;
+  tls: string;
+  weight?: number;
+  problems?: Reason[];
+}
+
+export interface VersionTraffic {
+  requests: number;
+  errors: number;
+  seconds: number;
+}
+
+export interface Traffic {
+  service: string;
+  weight: number;
+  canary: VersionTraffic;
+  stable: VersionTraffic;
+}
+
+export interface ContainerStats {
+  task: string;
+  container: string;
+  time: string;
+  cpuSeconds: number;
+  memoryWorkingSet: number;
+}
+
+export interface Stats {
+  containers: ContainerStats[] | null;
+  errors?: Record<string, string>;
+}
+
+export interface PullRequest {
+  source: string;
+  number: number;
+  title: string;
+  url: string;
+  author: string;
+  state: string;
+  check?: string;
+  summary?: string;
+  mergeCommit?: string;
+  previewStacks?: string[];
+}
+
+export interface Operation {
+  kind: string;
+  source?: string;
+  stack?: string;
+  service?: string;
+  node?: string;
+  revision?: string;
+  full?: boolean;
+}
+
+/** The responses of GET /v1/NAME. */
+export interface Responses {
+  whoami: Identity;
+  overview: Overview;
+  stack: Stack;
+  history: { outcomes: Outcome[] };
+  commits: Commit[];
+  drift: TaskDrift[];
+  nodes: ClusterNode[];
+  jobs: Service[];
+  volumes: Volume[];
+  events: ClusterEvent[];
+  explain: { title: string; text: string };
+  routes: Route[];
+  traffic: Traffic[];
+  stats: Stats;
+  "pull-requests": PullRequest[];
+  "plan/rollback": Preview;
+  "plan/drain": string[];
+}

@@ -1,0 +1,254 @@
+import type { ComponentChildren, FunctionComponent } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { post, toAPIError } from "../api/client";
+import { type Query, refresh, useQuery } from "../api/query";
+import type { Operation, Stack } from "../api/types";
+import { useCluster } from "../cluster";
+import { count, humanize } from "../format";
+import { Loaded } from "./layout";
+import { closeDialog, Dialog, dialog, toast } from "./overlay";
+import { Diff, Plan, useRevisionPlan } from "./Plan";
+import { CommitID, Message } from "./text";
+
+interface Props {
+  operation: Operation;
+}
+
+const labels: Record<string, string> = {
+  rollback: "Roll back",
+  "node.drain": "Drain",
+  "node.resume": "Resume",
+  "job.run": "Run now",
+};
+
+/** The operations that show their effect and ask for confirmation. */
+const confirmations: Record<string, FunctionComponent<Props>> = {
+  approve: ConfirmApproval,
+  rollback: ConfirmRollback,
+  abort: ConfirmAbort,
+  promote: ConfirmPromotion,
+  restart: ConfirmRestart,
+  resume: ConfirmPending,
+  unpin: ConfirmPending,
+  "node.drain": ConfirmDrain,
+  "job.run": ConfirmJobRun,
+};
+
+function labelOf({ kind, full }: Operation) {
+  return full ? "Promote fully" : (labels[kind] ?? humanize(kind));
+}
+
+/** Sends operations. After an unknown result it reuses the request ID, so a retry applies once. */
+function useOperation(onError: (message: string) => void) {
+  const [busy, setBusy] = useState(false);
+  const id = useRef("");
+  const run = async (operation: Operation) => {
+    id.current ||= crypto.randomUUID();
+    setBusy(true);
+    try {
+      const result = await post<{ message?: string }>("/v1/operations", { ...operation, id: id.current });
+      id.current = "";
+      toast.set({ tone: "good", text: result.message ?? "Done." });
+      refresh();
+      return true;
+    } catch (error) {
+      onError(toAPIError(error).message);
+      return false;
+    } finally {
+      setBusy(false);
+    }
+  };
+  return { busy, run };
+}
+
+/** A button for an operation. It is hidden unless the user's role permits the operation. */
+export function Action({ operation, primary }: Props & { primary?: boolean }) {
+  const { identity, overview } = useCluster();
+  const { busy, run } = useOperation((text) => toast.set({ tone: "bad", text }));
+  if (!identity.operations.includes(operation.kind)) return null;
+  const Confirmation = confirmations[operation.kind];
+  const start = () => (Confirmation ? dialog.set(<Confirmation operation={operation} />) : run(operation));
+  return (
+    <button type="button" class={primary ? "primary" : undefined} disabled={busy || overview.noQuorum} onClick={start}>
+      {labelOf(operation)}
+    </button>
+  );
+}
+
+interface ConfirmProps<T> extends Props {
+  effect: Query<T>;
+  subject?: string;
+  danger?: boolean;
+  children: (effect: T) => ComponentChildren;
+}
+
+function Confirm<T>({ operation, effect, subject, danger, children }: ConfirmProps<T>) {
+  const [error, setError] = useState("");
+  const { busy, run } = useOperation(setError);
+  const name = subject ?? [operation.source, operation.stack, operation.service].filter(Boolean).join("/");
+  const confirm = async () => {
+    if (await run(operation)) closeDialog();
+  };
+  const button = (
+    <button type="button" class={danger ? "danger" : "primary"} disabled={busy || !effect.data} onClick={confirm}>
+      {labelOf(operation)}
+    </button>
+  );
+  return (
+    <Dialog title={`${labelOf(operation)}: ${name}`} action={button}>
+      <Loaded query={effect}>{children}</Loaded>
+      {error && (
+        <p class="banner bad" role="alert">
+          <Message text={error} />
+        </p>
+      )}
+    </Dialog>
+  );
+}
+
+function useStack({ stack = "" }: Operation) {
+  return useQuery("stack", { stack }, "never");
+}
+
+function selectedServices(stack: Stack, { service }: Operation) {
+  return stack.services.filter(({ name }) => !service || name === service);
+}
+
+function ConfirmApproval({ operation }: Props) {
+  const plan = useRevisionPlan(operation.source, operation.revision);
+  if (operation.stack) return <ConfirmPending operation={operation} />;
+  return (
+    <Confirm operation={operation} effect={plan}>
+      {(preview) => <Plan preview={preview} />}
+    </Confirm>
+  );
+}
+
+function ConfirmPending({ operation }: Props) {
+  const stack = useStack(operation);
+  const revision = stack.data?.pending?.revision?.commit;
+  return (
+    <Confirm operation={{ ...operation, revision }} effect={stack}>
+      {({ pending, reasons }) =>
+        pending ? (
+          <>
+            <p>
+              The stack will follow <CommitID revision={pending.revision} />.
+            </p>
+            <Plan preview={pending} />
+          </>
+        ) : (
+          <>
+            <p>The stack will follow Git.</p>
+            {reasons?.map(({ id, message }) => (
+              <p class={id === "prune" ? "banner warn" : "muted"}>
+                <Message text={message} />
+              </p>
+            ))}
+          </>
+        )
+      }
+    </Confirm>
+  );
+}
+
+function ConfirmRollback({ operation }: Props) {
+  const plan = useQuery("plan/rollback", { stack: operation.stack ?? "", revision: operation.revision ?? "" }, "never");
+  return (
+    <Confirm operation={{ ...operation, revision: plan.data?.revision?.commit }} effect={plan} danger>
+      {(preview) => (
+        <>
+          <p>
+            The stack returns to <CommitID revision={preview.revision} /> and ignores new commits until you unpin it.
+            Data in volumes is not rolled back.
+          </p>
+          <Plan preview={preview} />
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+function ConfirmAbort({ operation }: Props) {
+  return (
+    <Confirm operation={operation} effect={useStack(operation)} danger>
+      {(stack) =>
+        selectedServices(stack, operation).map(({ name, updated }) => (
+          <>
+            <p>
+              This returns {count(updated, "updated task")} of {name} to the stable version. Services that roll back
+              with the stack return too.
+            </p>
+            <Diff changes={stack.details[name]?.changes?.map((c) => ({ path: c.path, old: c.new, new: c.old }))} />
+          </>
+        ))
+      }
+    </Confirm>
+  );
+}
+
+function ConfirmPromotion({ operation }: Props) {
+  const effect = operation.full ? "skips all remaining steps, including analyses" : "ends the current step or pause";
+  return (
+    <Confirm operation={operation} effect={useStack(operation)}>
+      {(stack) => (
+        <>
+          <p>This {effect}, and continues to roll out:</p>
+          <Diff changes={stack.details[operation.service ?? ""]?.changes} />
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+function ConfirmRestart({ operation }: Props) {
+  return (
+    <Confirm operation={operation} effect={useStack(operation)} danger>
+      {(stack) => (
+        <>
+          <p>These tasks are replaced according to their update policy. Volumes are kept.</p>
+          <ul>
+            {selectedServices(stack, operation)
+              .filter(({ mode }) => !mode?.endsWith("job"))
+              .map(({ name, desired }) => (
+                <li key={name}>
+                  <strong>{name}</strong>: {count(desired, "task")}
+                  {desired === 1 && ", so it may be briefly unavailable"}
+                </li>
+              ))}
+          </ul>
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+function ConfirmJobRun({ operation }: Props) {
+  return (
+    <Confirm operation={operation} effect={useStack(operation)}>
+      {(stack) => (
+        <p>
+          This starts an extra run with the image <code>{selectedServices(stack, operation)[0]?.image}</code>.
+        </p>
+      )}
+    </Confirm>
+  );
+}
+
+function ConfirmDrain({ operation }: Props) {
+  const node = useCluster().nodes.find(({ id }) => id === operation.node);
+  const impact = useQuery("plan/drain", { node: operation.node ?? "" }, "never");
+  return (
+    <Confirm operation={operation} effect={impact} subject={node?.name} danger>
+      {(outages) => (
+        <>
+          <p>Tasks move to other nodes, and this node gets no new ones until you resume it.</p>
+          {outages.length === 0 && <p class="banner good">No service will be stopped.</p>}
+          {outages.map((outage) => (
+            <p class="banner warn">{outage}</p>
+          ))}
+        </>
+      )}
+    </Confirm>
+  );
+}

@@ -1,0 +1,149 @@
+import type { Route, Service, Stack } from "../api/types";
+import { humanize } from "../format";
+import { href, taskHref } from "../router";
+import { type Tone, taskName, taskStatus, toneOf } from "../status";
+import { Icon, type IconName } from "./Icon";
+import { isWebURL } from "./text";
+
+const headings = { route: "Routes and ports", service: "Services", task: "Tasks", volumes: "Volumes" };
+const rowHeight = 60;
+const maxTasks = 8;
+// Horizontal measures are percentages of the graph's width.
+const gap = 5;
+
+interface Box {
+  kind: keyof typeof headings & IconName;
+  title: string;
+  detail: string;
+  tone: Tone;
+  link?: string;
+  row: number;
+}
+
+function entryBoxes(service: Service, routes: Route[]): Box[] {
+  const base = { kind: "route", row: 0 } as const;
+  return [
+    ...routes
+      .filter((route) => route.service === service.name)
+      .map(
+        (route): Box => ({
+          ...base,
+          title: route.url.replace(/^\w+:\/\/|\/$/g, ""),
+          detail:
+            route.problems?.[0]?.message ??
+            (route.tls === "off" ? "HTTP" : "HTTPS") + (route.weight ? ` · ${route.weight}% to canary` : ""),
+          tone: route.problems?.length ? "warn" : "busy",
+          link: isWebURL(route.url) ? route.url : undefined,
+        }),
+      ),
+    ...(service.ports ?? []).slice(0, maxTasks).map(
+      ({ published, target, protocol = "tcp" }): Box => ({
+        ...base,
+        title: `Port ${published ?? "not assigned"}`,
+        detail: `to ${target}/${protocol}`,
+        tone: "neutral",
+      }),
+    ),
+  ];
+}
+
+/** Returns the tasks of a service. If there are too many, healthy ones are left out first. */
+function taskBoxes({ stack, tasks = [] }: Service): Box[] {
+  const boxes = tasks.map(
+    (task): Box => ({
+      kind: "task",
+      row: 0,
+      title: taskName(task.id),
+      detail: `${humanize(taskStatus(task))} · ${task.nodeName ?? "no node"}`,
+      tone: toneOf(taskStatus(task)),
+      link: taskHref(task.id),
+    }),
+  );
+  if (boxes.length <= maxTasks) return boxes;
+  boxes.sort((a, b) => Number(a.tone === "good") - Number(b.tone === "good"));
+  const title = `${boxes.splice(maxTasks - 1).length} more`;
+  return [
+    ...boxes,
+    { kind: "task", row: 0, title, detail: "Show all tasks", tone: "neutral", link: href("stacks", stack, "tasks") },
+  ];
+}
+
+/** Gives each service a band of rows, and centers its boxes in it. A shared volume appears once. */
+function layOut(stack: Stack, routes: Route[]) {
+  const boxes: Box[] = [];
+  const edges: [Box, Box][] = [];
+  const connect = (from: Box[], to: Box[]) => {
+    for (const a of from) for (const b of to) edges.push([a, b]);
+  };
+  let rows = 0;
+  for (const service of stack.services) {
+    const entries = entryBoxes(service, routes);
+    const detail = service.schedule
+      ? `Schedule ${service.schedule.cron}`
+      : `${service.ready} of ${service.desired} ready`;
+    const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone: toneOf(service.health) }];
+    const tasks = taskBoxes(service);
+    const volumes = (stack.details[service.name]?.volumes ?? []).map(
+      (title): Box =>
+        boxes.find((box) => box.kind === "volumes" && box.title === title) ?? {
+          kind: "volumes",
+          row: 0,
+          title,
+          detail: title.startsWith("/") ? "Host path" : "Volume",
+          tone: "neutral",
+          link: href("stacks", stack.name, "volumes"),
+        },
+    );
+    const columns = [entries, own, tasks, volumes.filter((box) => !boxes.includes(box))];
+    const band = Math.max(...columns.map((column) => column.length));
+    for (const column of columns) {
+      for (const [i, box] of column.entries()) box.row = rows + (band - column.length) / 2 + i;
+      boxes.push(...column);
+    }
+    connect(entries, own);
+    connect(own, tasks);
+    connect(tasks.length > 0 ? tasks : own, volumes);
+    rows += band;
+  }
+  return { boxes, edges, height: rows * rowHeight };
+}
+
+export function Graph({ stack, routes }: { stack: Stack; routes: Route[] }) {
+  const { boxes, edges, height } = layOut(stack, routes);
+  const columns = Object.entries(headings).filter(([kind]) => boxes.some((box) => box.kind === kind));
+  const pitch = (100 + gap) / Math.max(columns.length, 3);
+  const left = (kind: string) => pitch * columns.findIndex(([k]) => k === kind);
+  const middle = (box: Box) => (box.row + 0.5) * rowHeight;
+  const curve = ([from, to]: [Box, Box]) => {
+    const bend = left(to.kind) - gap / 2;
+    return `M${left(from.kind) + pitch - gap} ${middle(from)}C${bend} ${middle(from)} ${bend} ${middle(to)} ${left(to.kind)} ${middle(to)}`;
+  };
+  return (
+    <div class="scroll canvas">
+      <div class="graph" style={{ height: `${height}px` }}>
+        {columns.map(([kind, heading]) => (
+          <h3 style={{ left: `${left(kind)}%` }}>{heading}</h3>
+        ))}
+        <svg viewBox={`0 0 100 ${height}`} preserveAspectRatio="none" aria-hidden="true">
+          <path d={edges.map(curve).join("")} />
+        </svg>
+        {boxes.map((box) => (
+          <a
+            class="box"
+            href={box.link}
+            title={`${box.title}: ${box.detail}`}
+            style={{ left: `${left(box.kind)}%`, top: `${middle(box)}px`, width: `${pitch - gap}%` }}
+          >
+            <span class={`emblem ${box.tone}`}>
+              <Icon name={box.kind} />
+            </span>
+            <span class="grow">
+              <strong>{box.title}</strong>
+              <small>{box.detail}</small>
+            </span>
+          </a>
+        ))}
+      </div>
+    </div>
+  );
+}

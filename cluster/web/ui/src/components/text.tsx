@@ -1,0 +1,68 @@
+import type { ComponentChildren } from "preact";
+import type { Revision } from "../api/types";
+import { formatDuration, humanize } from "../format";
+import { href } from "../router";
+import { toneOf } from "../status";
+
+export function Badge({ status }: { status: string }) {
+  return <span class={`badge ${toneOf(status)}`}>{humanize(status)}</span>;
+}
+
+export function Dash() {
+  return <span class="muted">–</span>;
+}
+
+export function Time({ at }: { at?: string }) {
+  const time = Date.parse(at ?? "");
+  if (!(time > 0)) return <Dash />;
+  const age = Date.now() - time;
+  const relative = age < 0 ? `in ${formatDuration(age)}` : `${formatDuration(age)} ago`;
+  return (
+    <time dateTime={at} title={new Date(time).toString()}>
+      {Math.abs(age) < 5000 ? "just now" : relative}
+    </time>
+  );
+}
+
+export function CommitID({ revision }: { revision?: Revision }) {
+  return revision?.commit ? <code title={revision.commit}>{revision.commit.slice(0, 7)}</code> : <Dash />;
+}
+
+/** Shows a message as text, with its `commands` in a fixed-width font. */
+export function Message({ text = "" }: { text?: string }) {
+  return <>{text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? <code>{part}</code> : part))}</>;
+}
+
+export function StackLink({ name }: { name: string }) {
+  return (
+    <a class="name" href={href("stacks", name)}>
+      {name}
+    </a>
+  );
+}
+
+export function isWebURL(url = "") {
+  return /^https?:\/\//.test(url);
+}
+
+/** Links to a URL from a repository or forge, unless it has an unsafe scheme. */
+export function ExternalLink({ url, children }: { url?: string; children: ComponentChildren }) {
+  return isWebURL(url) ? (
+    <a href={url} target="_blank" rel="noreferrer">
+      {children}
+    </a>
+  ) : (
+    <span>{children}</span>
+  );
+}
+
+export function Meter({ value, total, label, tone }: { value: number; total: number; label?: string; tone?: string }) {
+  return (
+    <span class={`meter ${tone ?? (value >= total ? "good" : "warn")}`}>
+      <span class="track">
+        <span style={{ width: `${total > 0 ? Math.min(100, (100 * value) / total) : 0}%` }} />
+      </span>
+      {label ?? `${value}/${total}`}
+    </span>
+  );
+}

@@ -1,0 +1,49 @@
+const byteUnits = ["B", "KiB", "MiB", "GiB", "TiB"];
+const timeUnits = [
+  ["d", 86_400],
+  ["h", 3600],
+  ["m", 60],
+] as const;
+
+export function count(n: number, noun: string) {
+  return `${n.toLocaleString("en-US")} ${noun}${n === 1 ? "" : "s"}`;
+}
+
+export function round(value: number) {
+  return String(Number(value.toPrecision(3)));
+}
+
+export function formatBytes(bytes: number) {
+  const exponent = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), byteUnits.length - 1);
+  return `${round(bytes / 1024 ** exponent)} ${byteUnits[exponent]}`;
+}
+
+/** Parses a size of the API, such as 512MiB. */
+export function parseBytes(text: string) {
+  return Number.parseFloat(text) * 1024 ** Math.max(byteUnits.indexOf(text.replace(/^[\d.]+/, "")), 0);
+}
+
+export function formatDuration(milliseconds: number) {
+  const seconds = Math.abs(milliseconds) / 1000;
+  const [unit, size] = timeUnits.find(([, size]) => seconds >= size) ?? ["s", 1];
+  return `${Math.floor(seconds / size)}${unit}`;
+}
+
+export function formatClock(time: string | number) {
+  return new Date(time).toTimeString().slice(0, 8);
+}
+
+/** Turns a status such as OutOfSync into "Out of sync". */
+export function humanize(word: string) {
+  return (
+    word.charAt(0).toUpperCase() +
+    word
+      .slice(1)
+      .replace(/([a-z])([A-Z])/g, "$1 $2")
+      .toLowerCase()
+  );
+}
+
+export function matches(search: string, ...fields: (string | undefined)[]) {
+  return fields.join(" ").toLowerCase().includes(search.trim().toLowerCase());
+}

@@ -1,0 +1,51 @@
+import { get } from "../api/client";
+import { useLoader, useQuery } from "../api/query";
+import type { Commit, Outcome, Stack } from "../api/types";
+import { Action } from "../components/Action";
+import { Card, Empty, Loaded, Table } from "../components/layout";
+import { Badge, CommitID, Dash, ExternalLink, Message, Time } from "../components/text";
+import { formatDuration } from "../format";
+
+export function History({ stack: { name: stack, outcome } }: { stack: Stack }) {
+  const history = useQuery("history", { stack });
+  const pulls = useQuery("pull-requests", { stack });
+  const path = `/v1/commits?${new URLSearchParams({ stack })}`;
+  const commits = useLoader(`${stack}@${outcome.revision.commit}`, (signal) => get<Commit[]>(path, signal), "never");
+  const commitOf = (o: Outcome) => commits.data?.find(({ commit }) => commit === o.revision.commit);
+  return (
+    <Card title="Deployments">
+      <Loaded query={history}>
+        {({ outcomes }) => (
+          <Table
+            rows={outcomes}
+            rowKey={(o) => o.started}
+            empty={<Empty icon="jobs" title="No deployments yet" />}
+            columns={{
+              Outcome: (o) => <Badge status={o.kind ?? "Progressing"} />,
+              Commit: (o) => (
+                <>
+                  <CommitID revision={o.revision} /> <strong>{commitOf(o)?.subject}</strong>
+                  <small>
+                    <Message text={o.reason?.message} />
+                  </small>
+                </>
+              ),
+              Author: (o) => commitOf(o)?.author.replace(/ <[^<]*>$/, "") ?? <Dash />,
+              "Pull request": (o) => {
+                const pull = pulls.data?.find(({ mergeCommit }) => mergeCommit === o.revision.commit);
+                return pull ? <ExternalLink url={pull.url}>#{pull.number}</ExternalLink> : <Dash />;
+              },
+              Started: (o) => <Time at={o.started} />,
+              Duration: (o) => (o.ended ? formatDuration(Date.parse(o.ended) - Date.parse(o.started)) : <Dash />),
+              Actions: (o) =>
+                o !== outcomes[0] &&
+                o.kind === "Deployed" && (
+                  <Action operation={{ kind: "rollback", stack, revision: o.revision.commit }} />
+                ),
+            }}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,61 @@
+import { useQuery } from "../api/query";
+import type { Service } from "../api/types";
+import { Action } from "../components/Action";
+import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
+import { Badge, Dash, StackLink, Time } from "../components/text";
+import { count } from "../format";
+import { taskStatus } from "../status";
+import { Tasks } from "./Task";
+
+function LastRun({ job }: { job: Service }) {
+  const run = job.tasks?.toSorted((a, b) => Date.parse(b.made) - Date.parse(a.made))[0];
+  return run ? (
+    <>
+      <Badge status={taskStatus(run)} /> <Time at={run.made} />
+    </>
+  ) : (
+    <Dash />
+  );
+}
+
+export function JobsPage() {
+  const empty = (
+    <Empty icon="jobs" title="No jobs">
+      Add <code>x-gitops: schedule</code> to a service to run it periodically.
+    </Empty>
+  );
+  return (
+    <>
+      <PageHeader title="Jobs">Scheduled and one-time work.</PageHeader>
+      <Loaded query={useQuery("jobs")}>
+        {(jobs) => (
+          <>
+            <Card title={count(jobs.length, "job")}>
+              <Table
+                rows={jobs}
+                rowKey={(j) => `${j.stack}/${j.name}`}
+                empty={empty}
+                columns={{
+                  Job: (j) => <strong>{j.name}</strong>,
+                  Stack: (j) => <StackLink name={j.stack} />,
+                  Schedule: ({ schedule }) =>
+                    schedule ? (
+                      <>
+                        <code>{schedule.cron}</code> {schedule.timeZone ?? "UTC"}
+                      </>
+                    ) : (
+                      "On deployment"
+                    ),
+                  "Last run": (j) => <LastRun job={j} />,
+                  "Next run": (j) => <Time at={j.next} />,
+                  Actions: (j) => <Action operation={{ kind: "job.run", stack: j.stack, service: j.name }} />,
+                }}
+              />
+            </Card>
+            {jobs.length > 0 && <Tasks title="Runs" services={jobs} />}
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}

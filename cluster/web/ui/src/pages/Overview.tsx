@@ -1,0 +1,145 @@
+import type { StackSummary } from "../api/types";
+import { concernsOf } from "../attention";
+import { useCluster } from "../cluster";
+import { Action } from "../components/Action";
+import { Concerns } from "../components/Concerns";
+import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
+import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
+import { count, humanize, matches } from "../format";
+import { href, useParameter } from "../router";
+import { diagnose, nodeStatus, toneOf, tones } from "../status";
+import { PullRequests } from "./Changes";
+
+function urgency(stack: StackSummary) {
+  return tones.indexOf(diagnose(stack)?.tone ?? toneOf(stack.health));
+}
+
+function Stacks() {
+  const { stacks } = useCluster().overview;
+  const [search] = useParameter("q");
+  const rows = stacks
+    .filter((s) => !search || matches(search, s.name, s.source, s.health, humanize(s.sync)))
+    .sort((a, b) => urgency(a) - urgency(b));
+  const empty =
+    stacks.length > 0 ? (
+      <Empty icon="search" title="No matching stacks">
+        Search by name, source or status.
+      </Empty>
+    ) : (
+      <Empty icon="service" title="No stacks yet">
+        Push a Compose file to Git, then run <code>gitopsctl source add NAME URL</code>.
+      </Empty>
+    );
+  return (
+    <Card title="Stacks" tools={<Search label="Filter stacks" />}>
+      <Table
+        rows={rows}
+        rowKey={(s) => s.name}
+        empty={empty}
+        columns={{
+          Stack: (s) => <StackLink name={s.name} />,
+          Health: (s) => <Badge status={s.health} />,
+          Sync: (s) => <Badge status={s.sync} />,
+          Tasks: (s) => (s.desiredTasks > 0 ? <Meter value={s.readyTasks} total={s.desiredTasks} /> : <Dash />),
+          "Last deployment": ({ outcome }) =>
+            outcome.revision.commit ? (
+              <>
+                <CommitID revision={outcome.revision} /> {humanize(outcome.kind ?? "Started")}{" "}
+                <Time at={outcome.ended ?? outcome.started} />
+              </>
+            ) : (
+              <Dash />
+            ),
+          Source: (s) => s.source,
+        }}
+      />
+    </Card>
+  );
+}
+
+function Sources() {
+  return (
+    <Card title="Sources">
+      <Table
+        rows={useCluster().overview.sources}
+        rowKey={(s) => s.name}
+        empty={<Empty icon="route" title="No sources" />}
+        columns={{
+          Source: (s) => (
+            <>
+              <strong>{s.name}</strong>
+              <small class="clip" title={s.url}>
+                {s.url}
+              </small>
+            </>
+          ),
+          State: (s) => <Badge status={s.state} />,
+          Revision: (s) => (
+            <>
+              <CommitID revision={s.seen} /> {s.seen?.ref}
+            </>
+          ),
+          Actions: (s) => <Action operation={{ kind: "sync", source: s.name }} />,
+        }}
+      />
+    </Card>
+  );
+}
+
+function Quorum() {
+  const { nodes, overview } = useCluster();
+  const voters = nodes.filter((node) => node.vote);
+  const reachable = voters.filter((node) => nodeStatus(node) !== "unreachable").length;
+  const spare = reachable - Math.floor(voters.length / 2) - 1;
+  const tolerance = spare > 0 ? `Tolerates the loss of ${count(spare, "voter")}.` : "Losing a voter stops deployments.";
+  return (
+    <Card title="Quorum" tools={<a href={href("nodes")}>{count(nodes.length, "node")}</a>}>
+      <div class="padded column tight">
+        {voters.map((node) => (
+          <div class="row" key={node.id}>
+            <strong>{node.name}</strong>
+            <span class="muted grow">{node.vote === "leads" ? "Leader" : "Voter"}</span>
+            <Badge status={nodeStatus(node)} />
+          </div>
+        ))}
+        <p class="muted">
+          {reachable} of {count(voters.length, "voter")} reachable.{" "}
+          {overview.noQuorum ? "There is no leader." : tolerance}
+        </p>
+      </div>
+    </Card>
+  );
+}
+
+export function OverviewPage() {
+  const cluster = useCluster();
+  const { stacks, noQuorum } = cluster.overview;
+  const concerns = concernsOf(cluster);
+  const healthy = stacks.filter((s) => s.health === "Healthy").length;
+  const tasks = stacks.reduce((sum, s) => sum + s.readyTasks, 0);
+  return (
+    <>
+      <PageHeader title="Overview">
+        {count(stacks.length, "stack")} · {healthy} healthy · {count(tasks, "task")} ready
+      </PageHeader>
+      {concerns.length > 0 && (
+        <Card title="Needs attention">
+          <Concerns concerns={concerns} />
+        </Card>
+      )}
+      {concerns.length === 0 && stacks.length > 0 && !noQuorum && (
+        <div class="card">
+          <Concerns concerns={[{ tone: "good", title: "Nothing needs attention" }]} />
+        </div>
+      )}
+      <Stacks />
+      <PullRequests />
+      {!cluster.identity.stacks && (
+        <div class="split">
+          <Sources />
+          <Quorum />
+        </div>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,128 @@
+import { type Query, useQuery } from "../api/query";
+import type { RolloutStep, Service, ServiceDetail, Stack, Traffic } from "../api/types";
+import { Action } from "../components/Action";
+import { sampleInterval } from "../components/Chart";
+import { Card, Empty } from "../components/layout";
+import { TrafficCharts, UsageCharts } from "../components/metrics";
+import { Diff } from "../components/Plan";
+import { Message } from "../components/text";
+import { count } from "../format";
+import { href } from "../router";
+
+function describeStep(step: RolloutStep) {
+  if (step.weight) return `Shift to ${step.weight}%`;
+  if (step.replicas) return `Update ${count(step.replicas, "task")}`;
+  if (step.analysis) return `Analyze ${step.analysis.join(", ")}`;
+  return step.promote ? "Wait for promotion" : `Pause ${step.pause ?? ""}`;
+}
+
+function Steps({ detail: { steps, stage, results } }: { detail: ServiceDetail }) {
+  if (!steps) return null;
+  return (
+    <>
+      <ol class="steps">
+        {[...steps.map(describeStep), "Complete"].map((label, i) => (
+          <li class={i < stage ? "done" : undefined} aria-current={i === stage ? "step" : undefined}>
+            <small>
+              Step {i + 1}
+              {i < stage && " · done"}
+              {i === stage && " · now"}
+            </small>
+            {label}
+          </li>
+        ))}
+      </ol>
+      {steps[stage]?.analysis?.map((name, i) => {
+        const { succeeded = 0, failed = 0, inconclusive = 0, last } = results?.[i] ?? {};
+        return (
+          <p class={`banner ${failed > 0 ? "warn" : "neutral"}`}>
+            <strong>{name}:</strong> {succeeded} passed, {failed} failed, {inconclusive} inconclusive. {last}
+          </p>
+        );
+      })}
+    </>
+  );
+}
+
+function Weights({ stable, canary, traffic }: { stable: number; canary: number; traffic?: number }) {
+  const percent = traffic ?? Math.round((100 * canary) / Math.max(stable + canary, 1));
+  const basis = traffic === undefined ? "of tasks" : "of requests";
+  return (
+    <div class="column tight">
+      <div class="row">
+        <span class="grow">
+          <strong>Stable {100 - percent}%</strong>{" "}
+          <span class="muted">
+            {basis} · {count(stable, "task")}
+          </span>
+        </span>
+        <span>
+          <strong>Canary {percent}%</strong>{" "}
+          <span class="muted">
+            {basis} · {count(canary, "task")}
+          </span>
+        </span>
+      </div>
+      <div class="weights">
+        <span style={{ width: `${percent}%` }} />
+      </div>
+    </div>
+  );
+}
+
+function Rollout({ service, detail, traffic }: { service: Service; detail: ServiceDetail; traffic: Query<Traffic> }) {
+  const target = { stack: service.stack, service: service.name };
+  const isRollback = service.step === "rollback";
+  const isHalted = service.reason?.id === "rollout.halted";
+  const running = service.tasks?.filter(({ desired }) => desired === "run") ?? [];
+  const current = running.filter(({ spec }) => spec === detail.target).map(({ id }) => id);
+  const outdated = running.filter(({ spec }) => spec !== detail.target).map(({ id }) => id);
+  const [stable, canary] = isRollback ? [current, outdated] : [outdated, current];
+  const actions = !isRollback && (
+    <>
+      <Action operation={{ kind: "abort", ...target }} />
+      {!isHalted && <Action operation={{ kind: "pause", ...target }} />}
+      {detail.steps && <Action operation={{ kind: "promote", full: true, ...target }} />}
+      {(detail.steps || isHalted) && <Action operation={{ kind: "promote", ...target }} primary />}
+    </>
+  );
+  const progress = `${service.updated} of ${count(service.desired, "task")} updated`;
+  return (
+    <Card title={`${isRollback ? "Rollback" : "Rollout"} of ${service.name}`} tools={actions}>
+      <div class="padded column">
+        <Steps detail={detail} />
+        <p class="muted">
+          <Message text={service.reason?.message ?? service.canary?.message ?? progress} />
+        </p>
+        <Weights stable={stable.length} canary={canary.length} traffic={detail.steps && traffic.data?.weight} />
+        <Diff changes={detail.changes} />
+      </div>
+      {traffic.data && <TrafficCharts traffic={traffic} />}
+      <UsageCharts scope={{ stack: service.stack }} groups={{ Stable: stable, Canary: canary }} />
+    </Card>
+  );
+}
+
+export function Rollouts({ stack }: { stack: Stack }) {
+  const active = stack.services.filter(({ step }) => step);
+  const traffic = useQuery("traffic", active.length > 0 ? { stack: stack.name } : null, sampleInterval);
+  if (active.length === 0)
+    return (
+      <div class="card">
+        <Empty icon="service" title="No rollout in progress">
+          Push a commit to start one, or see <a href={href("stacks", stack.name, "history")}>earlier deployments</a>.
+        </Empty>
+      </div>
+    );
+  return (
+    <>
+      {active.map((service) => {
+        const detail = stack.details[service.name];
+        const data = traffic.data?.find((t) => t.service === service.name);
+        return (
+          detail && <Rollout key={service.name} service={service} detail={detail} traffic={{ ...traffic, data }} />
+        );
+      })}
+    </>
+  );
+}

@@ -1,0 +1,87 @@
+import { useQuery } from "../api/query";
+import type { Service, Task } from "../api/types";
+import { Concerns } from "../components/Concerns";
+import { Logs } from "../components/Logs";
+import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
+import { UsageCharts } from "../components/metrics";
+import { Badge, CommitID, Dash, StackLink, Time } from "../components/text";
+import { taskHref, useParameter } from "../router";
+import { taskStatus } from "../status";
+
+const facts = {
+  Node: (t: Task) => t.nodeName ?? <Dash />,
+  Image: (t: Task) => <span class="mono">{t.image}</span>,
+  Revision: (t: Task) => <CommitID revision={t.revision} />,
+  Address: (t: Task) => Object.values(t.addrs ?? {}).join(", ") || <Dash />,
+  Restarts: (t: Task) => (t.report.attempt ?? 1) - 1,
+  Created: (t: Task) => <Time at={t.made} />,
+};
+
+export function Tasks({ title, services }: { title: string; services: Service[] }) {
+  return (
+    <Card title={title}>
+      <Table
+        rows={services.flatMap(({ tasks = [] }) => tasks)}
+        rowKey={(t) => t.id}
+        empty={<Empty icon="task" title={`No ${title.toLowerCase()} yet`} />}
+        columns={{
+          Task: (t) => (
+            <>
+              <a class="name" href={taskHref(t.id)}>
+                {t.id}
+              </a>
+              <small>{t.report.reason?.message}</small>
+            </>
+          ),
+          Status: (t) => <Badge status={taskStatus(t)} />,
+          ...facts,
+        }}
+      />
+    </Card>
+  );
+}
+
+function Details({ task }: { task: Task }) {
+  const { reason, phase } = task.report;
+  return (
+    <div class="card">
+      <dl class="facts padded">
+        {Object.entries(facts).map(([label, value]) => (
+          <div key={label}>
+            <dt>{label}</dt>
+            <dd>{value(task)}</dd>
+          </div>
+        ))}
+      </dl>
+      {reason && <Concerns concerns={[{ tone: "neutral", reason }]} />}
+      {phase === "running" && <UsageCharts scope={{ task: task.id }} groups={{ Now: [task.id] }} />}
+    </div>
+  );
+}
+
+export function TaskPage({ stack, name }: { stack: string; name: string }) {
+  const id = `${stack}/${name}`;
+  const [previous, setPrevious] = useParameter("previous");
+  const query = useQuery("stack", { stack });
+  const task = query.data?.services.flatMap(({ tasks = [] }) => tasks).find((t) => t.id === id);
+  const hasRestarted = (task?.report.attempt ?? 1) > 1;
+  const toggle = hasRestarted && (
+    <button type="button" aria-pressed={!!previous} onClick={() => setPrevious(previous ? "" : "1")}>
+      Logs of the previous attempt
+    </button>
+  );
+  return (
+    <Loaded query={query}>
+      {() => (
+        <>
+          <PageHeader title={name} badges={<Badge status={task ? taskStatus(task) : "Removed"} />} actions={toggle}>
+            Task of <StackLink name={stack} />
+            {!task && " · Logs of recent failures outlive their tasks."}
+          </PageHeader>
+          {task && <Details task={task} />}
+          <Logs source={{ stack, task: id, previous: !!previous }} />
+        </>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,52 @@
+import { useQuery } from "../api/query";
+import type { Volume } from "../api/types";
+import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
+import { Badge, Dash, StackLink, Time } from "../components/text";
+import { matches } from "../format";
+import { useParameter } from "../router";
+
+export function Volumes({ stack = "" }: { stack?: string }) {
+  const [search] = useParameter("q");
+  const isShown = (v: Volume) => (!stack || v.stack === stack) && matches(search, v.name, v.stack, v.nodeName);
+  return (
+    <Card title="Local data" tools={<Search label="Filter volumes" />}>
+      <Loaded query={useQuery("volumes")}>
+        {(volumes) => (
+          <Table
+            rows={volumes.filter(isShown)}
+            rowKey={(v) => v.key}
+            empty={
+              <Empty icon="volumes" title={search ? "No matching volumes" : "No volumes"}>
+                A volume appears when a task first mounts it.
+              </Empty>
+            }
+            columns={{
+              Volume: (v) => (
+                <>
+                  <strong>{v.name}</strong>
+                  <small class="clip" title={v.path}>
+                    {v.path}
+                  </small>
+                </>
+              ),
+              Stack: (v) => (v.orphan ? v.stack : <StackLink name={v.stack} />),
+              Kind: (v) => v.kind,
+              Node: (v) => v.nodeName ?? <Dash />,
+              State: (v) => <Badge status={v.orphan ? "Orphaned" : "InUse"} />,
+              Since: (v) => <Time at={v.since} />,
+            }}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+export function VolumesPage() {
+  return (
+    <>
+      <PageHeader title="Volumes">Data on the nodes, and its backups.</PageHeader>
+      <Volumes />
+    </>
+  );
+}

@@ -1,0 +1,43 @@
+import { Store, useStore } from "./store";
+
+function decode(segment: string) {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return segment;
+  }
+}
+
+function parse() {
+  const [path = "", query] = location.hash.slice(1).split("?");
+  return { path: path.split("/").filter(Boolean).map(decode), parameters: new URLSearchParams(query) };
+}
+
+/** The current page. It is kept in the URL's fragment, so every view has a link. */
+export const route = new Store(parse());
+addEventListener("hashchange", () => route.set(parse()));
+
+export function href(...path: string[]) {
+  return `#/${path.map(encodeURIComponent).join("/")}`;
+}
+
+export function taskHref(id: string) {
+  return href("tasks", ...id.split("/"));
+}
+
+/** Changes the page without adding to the browser's history. */
+export function replaceRoute(hash: string) {
+  history.replaceState(null, "", hash);
+  route.set(parse());
+}
+
+/** Like useState, for a value that belongs in the link. */
+export function useParameter(name: string): [string, (value: string) => void] {
+  const set = (value: string) => {
+    const { path, parameters } = parse();
+    if (value) parameters.set(name, value);
+    else parameters.delete(name);
+    replaceRoute(href(...path) + (parameters.size > 0 ? `?${parameters}` : ""));
+  };
+  return [useStore(route).parameters.get(name) ?? "", set];
+}

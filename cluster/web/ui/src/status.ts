@@ -1,0 +1,77 @@
+import type { ClusterNode, Reason, StackState, Task } from "./api/types";
+
+/** The colors of statuses, most urgent first. */
+export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
+export type Tone = (typeof tones)[number];
+
+const statusesByTone: Record<Tone, string> = {
+  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble",
+  busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
+  neutral: "",
+  good: "healthy synced deployed following alive complete success create recovered heal live inuse",
+};
+const toneByStatus = new Map(tones.flatMap((tone) => statusesByTone[tone].split(" ").map((word) => [word, tone])));
+
+export function toneOf(status: string): Tone {
+  return toneByStatus.get(status.toLowerCase()) ?? "neutral";
+}
+
+export function taskStatus({ report }: Task) {
+  return (report.phase === "running" && report.health) || report.phase || "pending";
+}
+
+export function taskName(id: string) {
+  return id.slice(id.indexOf("/") + 1);
+}
+
+export function nodeStatus(node: ClusterNode) {
+  if (node.port && !node.incarnation) return "joining";
+  if (node.gone || node.silent) return "unreachable";
+  return node.stuck ? "stuck" : "alive";
+}
+
+export function findReason(stack: StackState, ...ids: string[]) {
+  return stack.reasons?.find((reason) => ids.includes(reason.id));
+}
+
+/** Returns the ID of the task that a reason blames, if any. */
+export function blamedTask(stack: string, reason?: Reason) {
+  return reason?.message.match(/[\w.-]+\/[\w.-]+\.\d+\.\d+/g)?.find((id) => id.startsWith(`${stack}/`));
+}
+
+export interface Diagnosis {
+  tone: Tone;
+  headline: string;
+  reason?: Reason;
+  next: string;
+  tab?: string;
+}
+
+/** Says why a stack needs attention and where to continue, or returns undefined. */
+export function diagnose(stack: StackState): Diagnosis | undefined {
+  const reason = stack.reasons?.[0];
+  const paused = findReason(stack, "rollout.promote", "rollout.halted");
+  const drift = stack.reasons?.find(({ id }) => id.startsWith("drift."));
+  const failure = { tone: "bad", reason, next: "Investigate" } as const;
+  if (stack.health === "Degraded") return { ...failure, headline: "is degraded" };
+  if (stack.sync === "Failed") return { ...failure, headline: "has invalid files", next: "See errors", tab: "policy" };
+  if (findReason(stack, "policy.denied"))
+    return { tone: "warn", reason, headline: "is blocked by policy", next: "See findings", tab: "policy" };
+  if (stack.sync === "Blocked")
+    return { tone: "warn", reason, headline: "has a blocked change", next: "Review changes", tab: "changes" };
+  if (stack.health === "Missing") return { ...failure, headline: "is not running" };
+  if (stack.outcome.kind === "RolledBack") return { ...failure, headline: "was rolled back" };
+  if (paused)
+    return {
+      tone: "busy",
+      reason: paused,
+      headline: "is waiting for promotion",
+      next: "Review rollout",
+      tab: "rollout",
+    };
+  if (stack.outcome.kind === "Stalled") return { ...failure, headline: "has a stalled rollout" };
+  if (findReason(stack, "job.failed")) return { ...failure, headline: "has a failed job" };
+  if (drift) return { tone: "warn", reason: drift, headline: "has drifted", next: "See drift", tab: "changes" };
+  return undefined;
+}
