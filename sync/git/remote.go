@@ -239,7 +239,7 @@ func readAdvert(r io.Reader, service bool) (*advert, *pktReader, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		if flush || !bytes.HasPrefix(line, []byte("# service=git-upload-pack")) {
+		if flush || !bytes.HasPrefix(line, []byte("# service=git-")) {
 			return nil, nil, fail(Unreachable, "the server's response does not use the Git protocol",
 				"check the repository URL")
 		}

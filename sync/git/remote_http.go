@@ -25,6 +25,7 @@ type httpRemote struct {
 	limits         Limits
 	advert         *advert
 	spec           Spec
+	service        string // git-upload-pack, or git-receive-pack for a push
 }
 
 func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
@@ -33,6 +34,7 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
 	r := &httpRemote{base: base, user: l.user, password: l.password, limits: limits, spec: spec}
+	r.service = uploadPack
 	if spec.Auth.Token != "" {
 		r.user, r.password = cmp.Or(spec.Auth.Username, l.user), spec.Auth.Token
 	}
@@ -91,6 +93,9 @@ func (r *httpRemote) request(ctx context.Context, method, path string, body []by
 	if err := heldBy(r.spec.pollKey()); err != nil {
 		return nil, err
 	}
+	if err := r.renewToken(ctx); err != nil {
+		return nil, err
+	}
 	var rd io.Reader
 	if body != nil {
 		rd = bytes.NewReader(body)
@@ -101,8 +106,8 @@ func (r *httpRemote) request(ctx context.Context, method, path string, body []by
 	}
 	req.Header.Set("User-Agent", agentName)
 	if body != nil {
-		req.Header.Set("Content-Type", "application/x-git-upload-pack-request")
-		req.Header.Set("Accept", "application/x-git-upload-pack-result")
+		req.Header.Set("Content-Type", "application/x-"+r.service+"-request")
+		req.Header.Set("Accept", "application/x-"+r.service+"-result")
 	}
 	if r.user != "" || r.password != "" {
 		req.SetBasicAuth(r.user, r.password)
@@ -198,12 +203,12 @@ func httpError(err error) error {
 }
 
 func (r *httpRemote) refs(ctx context.Context) (*advert, error) {
-	res, err := r.request(ctx, http.MethodGet, "/info/refs?service=git-upload-pack", nil)
+	res, err := r.request(ctx, http.MethodGet, "/info/refs?service="+r.service, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
-	if ct := mediaType(res); ct != "application/x-git-upload-pack-advertisement" {
+	if ct := mediaType(res); ct != "application/x-"+r.service+"-advertisement" {
 		return nil, fail(Unreachable, "the server responded with "+printable(ct,
 			60)+", not with the smart Git protocol",
 			"check that the URL is a clone URL, not a web page")

@@ -31,6 +31,7 @@ type sshRemote struct {
 	reading *limitReader
 	stderr  *tailBuffer
 	advert  *advert
+	service string // empty, or git-receive-pack for a push
 }
 
 func openSSH(spec Spec, l location, limits Limits) (*sshRemote, error) {
@@ -116,7 +117,7 @@ func (r *sshRemote) connect(ctx context.Context) error {
 		dir = dir[1:] // relative to a home directory; see gitprotocol-pack(5)
 	}
 	// badRemotePath refuses every character that a shell could read as its own, so the quotes can't be left.
-	if err := session.Start("git-upload-pack '" + dir + "'"); err != nil {
+	if err := session.Start(cmp.Or(r.service, uploadPack) + " '" + dir + "'"); err != nil {
 		return r.sshError(ctx, err)
 	}
 	return nil

@@ -48,6 +48,8 @@ type Auth struct {
 	// KnownHosts is the text of a known_hosts file. If empty, ~/.ssh/known_hosts and
 	// /etc/ssh/ssh_known_hosts are used. A host that is in none of them is refused.
 	KnownHosts string
+	// Issuer supplies the token for https instead of Token, if it is set.
+	Issuer TokenIssuer
 }
 
 // Mode is the kind of signature that a source requires.
@@ -284,6 +286,9 @@ func (s Spec) pollKey() string {
 	h := sha256.New()
 	for _, v := range []string{s.URL, s.Auth.Username, s.Auth.Token, s.Auth.CA, s.Auth.PrivateKey, s.Auth.Passphrase, s.Auth.KnownHosts} {
 		fmt.Fprintf(h, "%d:%s,", len(v), v)
+	}
+	if s.Auth.Issuer != nil {
+		fmt.Fprintf(h, "%p", s.Auth.Issuer)
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }

@@ -1,0 +1,282 @@
+package git
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/go-git/go-git/v5/plumbing"
+)
+
+// Conflict means that two commits cannot be merged automatically.
+const Conflict Reason = "merge-conflict"
+
+const (
+	// maxMergePacks is the number of packs at which a repository that is used for merges starts over.
+	maxMergePacks = 256
+	// maxRenameCandidates limits the added files whose content is compared with a deleted one.
+	maxRenameCandidates = 200
+)
+
+func conflictIn(name string) error {
+	return failPath(Conflict, name, "merge conflict in "+printable(name, 200), "merge or rebase the branch")
+}
+
+// VisitMerge is like [Store.Visit], but the files are those of head merged into base. Everything else
+// in the Checkout, including the verified signature, is that of head. It may discard fetched history,
+// so do not use it on a Store that follows sources.
+func (s *Store) VisitMerge(
+	ctx context.Context, name string, spec Spec, base, head string, visit func(*Checkout) error,
+) error {
+	key := worktreeKey(name)
+	_, unlock, err := s.lockKey(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	var c *Checkout
+	err = s.withCommits(ctx, "merge", spec, []string{base, head}, func(ctx context.Context, r *onlineRepository) error {
+		tree, err := r.merge(ctx, plumbing.NewHash(base), plumbing.NewHash(head))
+		if err != nil {
+			return err
+		}
+		write := func(ctx context.Context, r *repository, _ plumbing.Hash) (string, *listing, error) {
+			list, err := s.updateWorktree(ctx, key, r.objects(), tree)
+			return s.worktreeDir(key), list, err
+		}
+		c, err = s.check(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	c.worktree = key
+	return visit(c)
+}
+
+// Parent returns the first parent of a commit, or the commit itself if it has none. It may discard
+// history like [Store.VisitMerge].
+func (s *Store) Parent(ctx context.Context, spec Spec, id string) (string, error) {
+	err := s.withCommits(ctx, "fetch", spec, []string{id}, func(_ context.Context, r *onlineRepository) error {
+		c, err := readCommit(r.objects(), plumbing.NewHash(id))
+		if err == nil && len(c.parents) > 0 {
+			id = c.parents[0].String()
+		}
+		return err
+	})
+	return id, err
+}
+
+// Contains reports whether a commit is tip or among its recent ancestors. It may discard history
+// like [Store.VisitMerge].
+func (s *Store) Contains(ctx context.Context, spec Spec, tip, id string) (found bool, err error) {
+	err = s.withCommits(ctx, "fetch", spec, []string{tip}, func(_ context.Context, r *onlineRepository) error {
+		reached, _ := r.ancestors(plumbing.NewHash(tip), nil)
+		found = reached[plumbing.NewHash(id)] != nil
+		return r.objects().ctx.Err()
+	})
+	return found, err
+}
+
+// onlineRepository is a locked repository together with its remote.
+type onlineRepository struct {
+	*repository
+	remote *lazyRemote
+	limits Limits
+}
+
+// withCommits fetches the commits that are missing and calls use.
+func (s *Store) withCommits(
+	ctx context.Context, verb string, spec Spec, ids []string, use func(context.Context, *onlineRepository) error,
+) (err error) {
+	ctx, done, loc, err := s.begin(ctx, verb, spec, &err)
+	if err != nil {
+		return err
+	}
+	defer done()
+	repo, unlock, err := s.lock(ctx, loc)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if repo.packs() >= maxMergePacks {
+		if err := repo.reset(); err != nil {
+			return err
+		}
+	}
+	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
+	defer remote.close()
+	for _, id := range ids {
+		if !isHexID(id) {
+			return fail(RefNotFound, fmt.Sprintf("%q is not a full commit ID", printable(id, 60)), "")
+		}
+		if repo.objects().has(plumbing.NewHash(id)) {
+			continue
+		}
+		if err := repo.fetchRecent(ctx, remote, Tip{Commit: id, Object: id}, s.limits); err != nil {
+			return err
+		}
+		remote.close() // a session serves one fetch
+	}
+	if err = use(ctx, &onlineRepository{repo, remote, s.limits}); errors.Is(err, Corrupt) {
+		_ = repo.reset() // the damage may be local; the next attempt fetches again
+	}
+	return err
+}
+
+// ancestors returns the stored commits that are reachable from start without passing one in stop.
+func (r *repository) ancestors(
+	start plumbing.Hash, stop map[plumbing.Hash]*commit,
+) (reached map[plumbing.Hash]*commit, complete bool) {
+	reached, complete = map[plumbing.Hash]*commit{}, true
+	for queue := []plumbing.Hash{start}; len(queue) > 0; queue = queue[1:] {
+		id := queue[0]
+		if reached[id] != nil {
+			continue
+		}
+		c, err := readCommit(r.objects(), id)
+		if err != nil {
+			complete = false
+			continue
+		}
+		reached[id] = &commit{tree: c.tree, when: c.when}
+		if stop[id] == nil {
+			queue = append(queue, c.parents...)
+		}
+	}
+	return reached, complete
+}
+
+// mergeBase returns the tree of the best stored common ancestor, and whether that result is certain.
+func (r *repository) mergeBase(base, head plumbing.Hash) (tree plumbing.Hash, certain bool) {
+	ofBase, _ := r.ancestors(base, nil)
+	common, complete := r.ancestors(head, ofBase)
+	maps.DeleteFunc(common, func(id plumbing.Hash, _ *commit) bool { return ofBase[id] == nil })
+	newestFirst := slices.SortedFunc(maps.Keys(common), func(a, b plumbing.Hash) int {
+		return cmp.Or(common[b].when.Compare(common[a].when), slices.Compare(a[:], b[:]))
+	})
+	for _, id := range newestFirst {
+		if common[id] != nil && len(common) > 1 {
+			older, _ := r.ancestors(id, nil)
+			maps.DeleteFunc(common, func(o plumbing.Hash, _ *commit) bool { return o != id && older[o] != nil })
+		}
+	}
+	for _, id := range newestFirst {
+		if c := common[id]; c != nil {
+			return c.tree, complete
+		}
+	}
+	return plumbing.ZeroHash, false
+}
+
+// merge stores the tree that results from merging head into base.
+func (r *onlineRepository) merge(ctx context.Context, base, head plumbing.Hash) (plumbing.Hash, error) {
+	origin, certain := r.mergeBase(base, head)
+	var trees []plumbing.Hash
+	for _, id := range []plumbing.Hash{base, head} {
+		if !certain && len(r.shallow) > 0 {
+			tip := Tip{Commit: id.String(), Object: id.String()}
+			if err := r.fetch(ctx, r.remote, tip, r.limits, fullDepth); err != nil {
+				return origin, err
+			}
+			r.remote.close()
+			origin, certain = r.mergeBase(base, head)
+		}
+		c, err := readCommit(r.objects(), id)
+		if err != nil {
+			return origin, err
+		}
+		trees = append(trees, c.tree)
+	}
+	if origin.IsZero() {
+		return origin, fail(Conflict, "the branch has no common history with its base", "rebase it")
+	}
+	if origin == trees[0] {
+		return trees[1], nil
+	}
+	e := newTreeEditor(r.objects(), r.limits)
+	tree, err := e.mergeTrees(origin, trees[0], trees[1])
+	if err != nil {
+		return tree, err
+	}
+	return tree, e.store()
+}
+
+func (e *treeEditor) mergeTrees(origin, base, head plumbing.Hash) (plumbing.Hash, error) {
+	ours, theirs, result := map[string]fileChange{}, map[string]fileChange{}, map[string]leaf{}
+	if err := cmp.Or(e.diff("", origin, base, ours), e.diff("", origin, head, theirs)); err != nil {
+		return base, err
+	}
+	for name, change := range theirs {
+		result[name] = change.new
+	}
+	for _, name := range slices.Sorted(maps.Keys(theirs)) {
+		our, both := ours[name]
+		their, target := theirs[name], name
+		switch {
+		case !both || our.new == their.new:
+			continue
+		case !our.new.exists():
+			target = e.findRename(our.old, ours, theirs)
+			our = ours[target]
+		case !their.new.exists():
+			target = e.findRename(our.old, theirs, ours)
+			their = theirs[target]
+		}
+		merged, ok := e.mergeFile(theirs[name].old, our.new, their.new)
+		if !ok {
+			return base, conflictIn(name)
+		}
+		result[name] = leaf{}
+		result[target] = merged
+	}
+	return e.apply(base, result)
+}
+
+// findRename returns the file that only one side added and that is most like a deleted one, or "".
+// As in Git, at least half of the content must be the same.
+func (e *treeEditor) findRename(deleted leaf, side, other map[string]fileChange) (best string) {
+	added := slices.DeleteFunc(slices.Sorted(maps.Keys(side)), func(name string) bool {
+		return side[name].old.exists() || other[name].new.exists()
+	})
+	if at := slices.IndexFunc(added, func(name string) bool { return side[name].new.id == deleted.id }); at >= 0 {
+		return added[at]
+	}
+	before, _ := e.readFile(deleted) // an unreadable file resembles nothing
+	bestScore := 49
+	for _, name := range added[:min(len(added), maxRenameCandidates)] {
+		after, _ := e.readFile(side[name].new)
+		if score := similarity(string(before), string(after)); score > bestScore {
+			best, bestScore = name, score
+		}
+	}
+	return best
+}
+
+func (e *treeEditor) mergeFile(origin, ours, theirs leaf) (merged leaf, ok bool) {
+	if !origin.isRegular() || !ours.isRegular() || !theirs.isRegular() {
+		return merged, false
+	}
+	if merged = ours; ours.mode == origin.mode {
+		merged.mode = theirs.mode
+	}
+	switch origin.id {
+	case ours.id:
+		return leaf{merged.mode, theirs.id}, true
+	case theirs.id:
+		return merged, true
+	}
+	var texts []string
+	for _, file := range []leaf{origin, ours, theirs} {
+		data, err := e.readFile(file)
+		if err != nil || slices.Contains(data, 0) {
+			return merged, false
+		}
+		texts = append(texts, string(data))
+	}
+	text, ok := mergeText(texts[0], texts[1], texts[2])
+	return leaf{merged.mode, e.create(plumbing.BlobObject, []byte(text))}, ok
+}

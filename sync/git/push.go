@@ -1,0 +1,212 @@
+package git
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha1"
+	"encoding/binary"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/hiddeco/sshsig"
+	"golang.org/x/crypto/ssh"
+)
+
+// Reasons why a push fails.
+const (
+	// BranchMoved means that the branch is not at the parent of the new commit.
+	BranchMoved Reason = "push-moved"
+	// PushRejected means that the server refused the commit, for example on a protected branch.
+	PushRejected Reason = "push-rejected"
+)
+
+// The services of the Git protocol.
+const (
+	uploadPack  = "git-upload-pack"
+	receivePack = "git-receive-pack"
+)
+
+// NewCommit is a commit to create and push.
+type NewCommit struct {
+	Parent     string
+	Branch     string            // is at Parent, or does not exist yet
+	Files      map[string][]byte // new content of existing regular files
+	Author     string            // "Name <address>"
+	Message    string
+	When       time.Time
+	SigningKey string // optional unencrypted SSH private key
+	Verify     bool   // refuse the commit unless Spec.Verify accepts it
+}
+
+// CheckSigningKey returns an error unless key can sign commits.
+func CheckSigningKey(key string) error {
+	_, err := parseSigningKey(key)
+	return err
+}
+
+func parseSigningKey(key string) (ssh.Signer, error) {
+	signer, err := ssh.ParsePrivateKey([]byte(key))
+	if err != nil {
+		return nil, fail(InvalidSource, "cannot parse the signing key", "use an SSH private key without a passphrase")
+	}
+	return signer, nil
+}
+
+// Push creates a commit and fast-forwards or creates its branch. It never overwrites a commit. It may
+// discard fetched history like [Store.VisitMerge].
+func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
+	if why := badRefName(c.Branch); why != "" {
+		return fail(InvalidSource, fmt.Sprintf("branch name %q %s", printable(c.Branch, 100), why), "")
+	}
+	return s.withCommits(ctx, "push", spec, []string{c.Parent}, func(ctx context.Context, r *onlineRepository) error {
+		e := newTreeEditor(r.objects(), s.limits)
+		id, err := e.commit(c)
+		if err == nil && c.Verify {
+			err = e.verify(spec, id)
+		}
+		if err != nil {
+			return err
+		}
+		rem, err := r.remote.get()
+		if err != nil {
+			return err
+		}
+		server, ok := rem.(receiver)
+		if !ok {
+			return fail(InvalidSource, "cannot push to a local directory", "use an https or ssh URL")
+		}
+		return pushPack(ctx, server, c, id, e.pack())
+	})
+}
+
+func pushPack(ctx context.Context, server receiver, c NewCommit, id plumbing.Hash, pack []byte) error {
+	a, err := server.startPush(ctx)
+	if err != nil {
+		return err
+	}
+	ref := "refs/heads/" + c.Branch
+	old, exists := a.refs[ref]
+	if !exists {
+		old = plumbing.ZeroHash.String()
+	} else if old != c.Parent {
+		return fail(BranchMoved, "branch "+c.Branch+" has other commits", "")
+	}
+	// The server updates the ref only if it still has the old value.
+	command := fmt.Sprintf("%s %s %s\x00report-status", old, id, ref)
+	return server.finishPush(ctx, fmt.Appendf(nil, "%04x%s0000%s", len(command)+4, command, pack))
+}
+
+func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
+	parent, err := readCommit(e.objects, plumbing.NewHash(c.Parent))
+	if err != nil {
+		return id, err
+	}
+	files := map[string]leaf{}
+	for name, data := range c.Files {
+		old, err := e.find(parent.tree, name)
+		if err != nil {
+			return id, err
+		}
+		if !old.isRegular() {
+			return id, failPath(PathNotFound, name, printable(name, 200)+" is not a regular file of the commit",
+				"move it out of the symbolic link or submodule")
+		}
+		files[name] = leaf{old.mode, e.create(plumbing.BlobObject, data)}
+	}
+	tree, err := e.apply(parent.tree, files)
+	if err != nil {
+		return id, err
+	}
+	person := fmt.Sprintf("%s %d +0000", c.Author, c.When.Unix())
+	header := fmt.Sprintf("tree %s\nparent %s\nauthor %s\ncommitter %[3]s\n", tree, c.Parent, person)
+	body := "\n" + strings.TrimSpace(c.Message) + "\n"
+	if c.SigningKey != "" {
+		signer, err := parseSigningKey(c.SigningKey)
+		if err != nil {
+			return id, err
+		}
+		signature, err := sshsig.Sign(strings.NewReader(header+body), signer, sshsig.HashSHA512, sshNamespace)
+		if err != nil {
+			return id, err
+		}
+		armored := strings.TrimSpace(string(sshsig.Armor(signature)))
+		header += "gpgsig " + strings.ReplaceAll(armored, "\n", "\n ") + "\n"
+	}
+	return e.create(plumbing.CommitObject, []byte(header+body)), nil
+}
+
+func (e *treeEditor) verify(spec Spec, id plumbing.Hash) error {
+	c, err := parseCommit(e.created[id].data)
+	if err != nil {
+		return err
+	}
+	if _, err := verifyTip(e.objects, spec, Tip{Commit: id.String(), Object: id.String()}, c); err != nil {
+		return fail(Unsigned, "the source would reject the commit's signature",
+			"set --commit-key-file to the key of an allowed SSH signer")
+	}
+	return nil
+}
+
+// pack encodes the created objects without deltas; see gitformat-pack(5).
+func (e *treeEditor) pack() []byte {
+	out := binary.BigEndian.AppendUint32([]byte("PACK\x00\x00\x00\x02"), uint32(len(e.created)))
+	for _, o := range e.created {
+		size := uint64(len(o.data))
+		// The type sits between the low four bits of the size and the rest.
+		out = binary.AppendUvarint(out, size>>4<<7|uint64(o.kind)<<4|size&0xf)
+		out = append(out, compressObject(o.data)...)
+	}
+	sum := sha1.Sum(out)
+	return append(out, sum[:]...)
+}
+
+// receiver is a remote that accepts one push.
+type receiver interface {
+	startPush(context.Context) (*advert, error)
+	finishPush(ctx context.Context, request []byte) error
+}
+
+func (r *httpRemote) startPush(ctx context.Context) (*advert, error) {
+	r.service = receivePack
+	return r.refs(ctx)
+}
+
+func (r *httpRemote) finishPush(ctx context.Context, request []byte) error {
+	res, err := r.request(ctx, http.MethodPost, "/"+receivePack, request)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	return readPushReport(newPktReader(res.Body))
+}
+
+func (r *sshRemote) startPush(ctx context.Context) (*advert, error) {
+	r.service = receivePack
+	return r.refs(ctx)
+}
+
+func (r *sshRemote) finishPush(ctx context.Context, request []byte) error {
+	if _, err := r.in.Write(request); err != nil {
+		return r.readError(ctx, err)
+	}
+	_ = r.in.Close()
+	defer r.ended() // lets the server finish its hooks
+	return readPushReport(r.out)
+}
+
+func readPushReport(r *pktReader) error {
+	for _, want := range []string{"unpack ok", "ok "} {
+		line, _, err := r.next()
+		if err != nil {
+			return streamError(err)
+		}
+		if !bytes.HasPrefix(line, []byte(want)) {
+			why := printable(strings.TrimSpace(strings.TrimPrefix(string(line), "ng ")), 300)
+			return fail(PushRejected, "the server rejected the push: "+why, "check the branch protection rules")
+		}
+	}
+	return nil
+}

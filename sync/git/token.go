@@ -1,0 +1,23 @@
+package git
+
+import "context"
+
+// TokenIssuer supplies short-lived access tokens, such as those of a GitHub App. Its values must be
+// pointers.
+type TokenIssuer interface {
+	Token(context.Context) (string, error)
+}
+
+// renewToken takes the credentials of the next request from the issuer, if there is one.
+func (r *httpRemote) renewToken(ctx context.Context) error {
+	isPrivate := r.base.Scheme == string(schemeHTTPS) || isLoopback(r.base.Hostname())
+	if r.spec.Auth.Issuer == nil || !isPrivate {
+		return nil
+	}
+	token, err := r.spec.Auth.Issuer.Token(ctx)
+	if err != nil {
+		return fail(AuthFailed, "cannot get an access token: "+err.Error(), "")
+	}
+	r.user, r.password = "x-access-token", token
+	return nil
+}
