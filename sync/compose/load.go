@@ -303,6 +303,7 @@ func (l *loading) assemble(all []*rendering, waves map[string]int) *manifest.Bun
 	problems = append(problems, sharedVolumes(b)...)
 	inWaves(b, waves)
 	problems = append(problems, unknownStacks(b)...)
+	problems = append(problems, l.settings.addAutomation(b)...)
 	problems = dropProxyNotices(b, problems)
 	manifest.SortProblems(problems)
 	b.Problems = slices.Compact(problems)

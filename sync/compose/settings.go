@@ -42,6 +42,9 @@ type settings struct {
 
 	StrictVariables bool `yaml:"strictVariables" doc:"Fail a stack that uses an unset variable without a default. Default false."`
 
+	ImageUpdates []imageUpdateEntry `yaml:"imageUpdates" doc:"Images that the agent keeps up to date in Git."`
+	Promotions   []promotionEntry   `yaml:"promotions" doc:"Pull requests that pin a healthy stack's digests elsewhere."`
+
 	file  string
 	lines *yaml.Node
 }
@@ -222,6 +225,7 @@ func (l *loading) readSettings() error {
 			faults = append(faults, yamlFault(err, data))
 		}
 		faults = append(faults, s.check()...)
+		faults = append(faults, s.checkAutomation()...)
 	}
 	for _, f := range faults {
 		l.fail(f.line, f.rule, f.msg)

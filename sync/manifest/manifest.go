@@ -24,6 +24,8 @@ type Bundle struct {
 	Found []FoundStack `json:"found,omitempty"`
 	// Settings are the source-wide ones of gitops.yaml.
 	Settings Settings `json:"settings,omitzero"`
+	// Automation holds the rules for writing back to Git.
+	Automation Automation `json:"-"`
 	// Blobs maps the digest of each file that the stacks mount to its place in the checkout. Not part of any hash.
 	Blobs map[string]BlobRef `json:"-"`
 	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.
