@@ -242,11 +242,11 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 		if st.Value.Source == op.Source {
 			removal := policy.Item{Action: policy.ActionRemove, Stack: name, Cause: policy.CausePerson}
 			if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value),
-				[]policy.Item{removal}); err != nil {
+				[]policy.Item{removal}); err != nil && !api.IsPreviewSource(op.Source) {
 				return api.Result{}, err
 			}
 			next := st.Value
-			next.Removing = true
+			next.Removing, next.WithVolumes = true, next.WithVolumes || api.IsPreviewSource(op.Source)
 			// Dropping these lets the stacks of a large source fit in one entry.
 			next.History, next.Wanted.Problems, next.Wanted.Reasons = nil, nil, nil
 			item = append(item, state.Put(name, st.Version, next))
@@ -256,8 +256,8 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	if sec, ok := v.Secrets.Get(e.Value.Auth); ok && e.Value.Auth != "" {
 		item = append(item, state.Delete[state.Secret](e.Value.Auth, sec.Version))
 	}
-	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and keeping their volumes",
-		op.Source, n), item)
+	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and %s their volumes",
+		op.Source, n, map[bool]string{false: "keeping", true: "deleting"}[api.IsPreviewSource(op.Source)]), item)
 	if err != nil {
 		return res, err
 	}

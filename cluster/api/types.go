@@ -183,6 +183,8 @@ type SourceSpec struct {
 	KnownHosts string            `json:"knownHosts,omitempty"`
 	CA         string            `json:"ca,omitempty"`  // PEM certificates that are trusted beside the system's
 	Yes        bool              `json:"yes,omitempty"` // its first revision needs no approval
+	// Forge enables pull request reviews and configures commits by the agent.
+	Forge *ForgeSpec `json:"forge,omitempty"`
 	// Policy says that it holds the policy (policy.yaml, exemptions.yaml, *.rego), and no stacks.
 	Policy bool `json:"policy,omitempty"`
 }

@@ -33,13 +33,28 @@ func Markdown(w io.Writer, p api.Preview) {
 }
 
 // fitting cuts a comment after a whole line, closes what is open there, and says that there is more.
-func fitting(comment string) string {
-	if len(comment) <= maxComment {
+func fitting(comment string) string { return Truncate(comment, maxComment) }
+
+// Escape returns untrusted text as one line of Markdown without markup, HTML or mentions.
+func Escape(text string) string { return md(text) }
+
+// Code is like [Escape], but formats the text as code.
+func Code(text string) string { return code(text) }
+
+// Verdict summarizes a plan in one line that has no text from the repository.
+func Verdict(p api.Preview) string {
+	verdict, _, _ := strings.Cut(verdictOf(p), ".")
+	return verdict + ". " + counts(p.Summary)
+}
+
+// Truncate shortens Markdown to whole lines within limit bytes, but not below 1,000, and adds a note.
+func Truncate(comment string, limit int) string {
+	if limit = max(limit, 1000); len(comment) <= limit {
 		return comment
 	}
 	const open, closed = "<details>", "\n</details>\n"
-	at := strings.LastIndexByte(comment[:maxComment-len(closed)-300], '\n') // with room for what is said below
-	if strings.HasPrefix(comment[at+1:], "|---") {                          // the line before it is a table's head
+	at := strings.LastIndexByte(comment[:limit-len(closed)-300], '\n') // with room for what is said below
+	if strings.HasPrefix(comment[at+1:], "|---") {                     // the line before it is a table's head
 		at = strings.LastIndexByte(comment[:at], '\n')
 	}
 	kept, left := comment[:at+1], comment[at+1:]

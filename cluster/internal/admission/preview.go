@@ -125,11 +125,11 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	return out, nil
 }
 
-// stackSources returns the names of all sources except the policy source.
+// stackSources returns the names of all sources except previews and the policy source.
 func stackSources(v *state.View) []string {
 	return slices.DeleteFunc(control.Keys(v.Sources), func(name string) bool {
 		e, _ := v.Sources.Get(name)
-		return e.Value.Policy
+		return e.Value.Policy || api.IsPreviewSource(name)
 	})
 }
 

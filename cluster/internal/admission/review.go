@@ -51,8 +51,8 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 			continue
 		}
 		images := in.images[st.Name]
-		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: *st},
-			images); err != nil {
+		input := policy.Input{Gate: policy.RevisionGate, Stack: *st, Sets: enforcedSets(in.loaded.Bundle.Source)}
+		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, input, images); err != nil {
 			return err
 		}
 		_, _, unresolved := rv.imageUsers(ctx, engine, st, images)

@@ -30,6 +30,7 @@ type Credentials struct {
 	PrivateKey string `json:"privateKey,omitempty"`
 	Passphrase string `json:"passphrase,omitempty"`
 	CA         string `json:"ca,omitempty"`
+	Forge      string `json:"forge,omitempty"` // an encoded [api.ForgeSpec]
 }
 
 // Tip is the latest commit of a source, or the error from polling it.
@@ -101,6 +102,7 @@ func SourceOf(s api.SourceSpec) Source {
 		},
 		Credentials: Credentials{
 			Username: s.Username, Token: s.Token, PrivateKey: s.Key, Passphrase: s.Passphrase, CA: s.CA,
+			Forge: s.Forge.Encode(),
 		},
 	}
 }

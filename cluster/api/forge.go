@@ -1,0 +1,85 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ForgeSpec configures pull request reviews and commits by the agent for a source. It is sealed
+// together with the source's credentials.
+type ForgeSpec struct {
+	Kind   string `json:"kind,omitempty"`   // github, gitlab, gitea or forgejo; empty disables reviews
+	API    string `json:"api,omitempty"`    // root of the REST API; derived from the source's URL by default
+	Token  string `json:"token,omitempty"`  // the source's token by default
+	AppID  string `json:"appId,omitempty"`  // of a GitHub App, instead of a token
+	AppKey string `json:"appKey,omitempty"` // its private key in PEM form
+
+	Previews PreviewSpec `json:"previews,omitzero"`
+
+	Author     string `json:"author,omitempty"`     // of commits, as "Name <address>"
+	SigningKey string `json:"signingKey,omitempty"` // SSH private key that signs them
+}
+
+// Format implements [fmt.Formatter] without showing credentials.
+func (s ForgeSpec) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "forge "+s.Kind) }
+
+// Encode returns the settings as JSON, or "" for nil.
+func (s *ForgeSpec) Encode() string {
+	if s == nil {
+		return ""
+	}
+	data, _ := json.Marshal(s) // plain data
+	return string(data)
+}
+
+// PreviewSpec configures preview stacks.
+type PreviewSpec struct {
+	Max    int               `json:"max,omitempty"`    // pull requests with a preview; 0 disables previews
+	TTL    manifest.Duration `json:"ttl,omitempty"`    // lifetime after the last push
+	Domain string            `json:"domain,omitempty"` // routes get host names below it
+	Quota  manifest.Quota    `json:"quota,omitzero"`   // for all stacks of one pull request
+}
+
+// PreviewSource returns the name of the source that owns the preview stacks of a pull request. Users
+// cannot create a source with such a name.
+func PreviewSource(source string, number int) string { return fmt.Sprintf("%s#%d", source, number) }
+
+// IsPreviewSource reports whether a name is one of [PreviewSource].
+func IsPreviewSource(name string) bool { return strings.Contains(name, "#") }
+
+// PullRequest is an open or recently merged pull request.
+type PullRequest struct {
+	Source        string   `json:"source"`
+	Number        int      `json:"number"`
+	Title         string   `json:"title"`
+	URL           string   `json:"url"`
+	Author        string   `json:"author"`
+	State         string   `json:"state"` // open or merged
+	Head          string   `json:"head"`
+	MergeCommit   string   `json:"mergeCommit,omitempty"`
+	Check         string   `json:"check"` // pending, success or failure
+	Summary       string   `json:"summary"`
+	Stacks        []string `json:"stacks,omitempty"` // that it changes
+	PreviewStacks []string `json:"previewStacks,omitempty"`
+	PreviewURLs   []string `json:"previewURLs,omitempty"`
+}
+
+// ListPullRequests lists the pull requests that change a visible stack, newest first.
+var ListPullRequests = newEndpoint[StackQuery, []PullRequest](
+	"GET /v1/pull-requests", RoleViewer, stackScope, "List open and recently merged pull requests")
+
+// ProgressOf returns how far a stack is with the newest revision of its source.
+func ProgressOf(v *state.View, stack string) Progress {
+	e, _ := v.Stacks.Get(stack)
+	src, _ := v.Sources.Get(e.Value.Source)
+	j := journey{revision: src.Value.Seen, targets: map[string]string{}}
+	if e.Value.Applied != nil {
+		j.targets[stack] = e.Value.Applied.Release
+	}
+	return j.progress(v, src.Value, stack)
+}

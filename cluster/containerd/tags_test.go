@@ -1,0 +1,36 @@
+package containerd
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/containerd/containerd/v2/core/remotes/docker"
+)
+
+func TestListTagsAuthenticatesAndFollowsPages(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/token" && r.FormValue("scope") == "repository:a/b:pull":
+			fmt.Fprint(w, `{"token": "t"}`)
+		case r.Header.Get("Authorization") != "Bearer t":
+			w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+r.Host+`/token",service="s"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		case r.FormValue("last") == "":
+			w.Header().Set("Link", `</v2/a/b/tags/list?last=2&n=2>; rel="next"`)
+			fmt.Fprint(w, `{"tags": ["1", "2"]}`)
+		default:
+			fmt.Fprint(w, `{"tags": ["3"]}`)
+		}
+	}))
+	defer server.Close()
+	tags, err := listTags(t.Context(), docker.RegistryHost{
+		Client: server.Client(), Scheme: "http", Host: server.Listener.Addr().String(), Path: "/v2",
+		Authorizer: docker.NewDockerAuthorizer(docker.WithAuthClient(server.Client())),
+	}, "a/b")
+	if err != nil || !slices.Equal(tags, []string{"1", "2", "3"}) {
+		t.Errorf("tags %v, error %v", tags, err)
+	}
+}

@@ -1,0 +1,293 @@
+package pullrequest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	defaultInterval = 30 * time.Second
+	// settleTime batches the webhooks and state changes that follow a pass.
+	settleTime = 100 * time.Millisecond
+	// pullTimeout bounds the work on one pull request in one pass.
+	pullTimeout = 5 * time.Minute
+	// keepMerged is the number of merged pull requests that a source remembers.
+	keepMerged = 200
+)
+
+// reviewer handles the pull requests of one source, one at a time.
+type reviewer struct {
+	*manager
+	source   string
+	interval time.Duration
+	previews api.PreviewSpec
+	client   forge.Client
+
+	self       string
+	pulls      map[int]*pull // open, or merged without a final outcome
+	closedAt   string        // the base commit when closed pull requests were last listed
+	listClosed bool          // list them once more, because a forge marks a merge after pushing it
+	polls      int
+}
+
+// pull is a pull request with the results that are cached during one term.
+type pull struct {
+	record
+	remote forge.PullRequest
+
+	planKey       string // the inputs of plan
+	plan          string // Markdown
+	isPlanned     bool   // Stacks belongs to Head, or after the merge to MergeCommit
+	labelChecked  bool
+	previewSynced string          // the commit that was admitted in this term
+	contained     map[string]bool // whether a commit contains the merge
+	published     string          // the text that the comment is known to have
+}
+
+func (p *pull) name() string { return api.PreviewSource(p.Source, p.Number) }
+
+func (m *manager) newReviewer(src forge.Source, client forge.Client) *reviewer {
+	r := &reviewer{
+		manager: m, source: src.Name, client: client, pulls: map[int]*pull{},
+		interval: cmp.Or(src.Interval.Std(), defaultInterval), previews: forge.Settings(src).Previews,
+	}
+	for _, e := range records.Below(m.leader.View(), src.Name+"#") {
+		if !e.Value.Final {
+			r.pulls[e.Value.Number] = &pull{record: e.Value}
+		}
+	}
+	return r
+}
+
+func (r *reviewer) run(ctx context.Context) {
+	for isWoken := false; ctx.Err() == nil; {
+		v := r.leader.View()
+		src, _ := v.Sources.Get(r.source)
+		err := r.expirePreviews(ctx)
+		isReady := src.Value.Seen.Commit != "" && r.repos.IsReady(r.source)
+		if isReady {
+			err = cmp.Or(err, r.poll(ctx, v, isWoken))
+			r.recordError(ctx, err)
+		}
+		isWoken = r.wait(ctx, v, isReady && err == nil)
+	}
+}
+
+// baseKey identifies the cluster state whose change renews all plans.
+func (r *reviewer) baseKey(v *state.View) string {
+	src, _ := v.Sources.Get(r.source)
+	policy, _ := admission.PolicySource(v)
+	return src.Value.Seen.Commit + src.Value.Accepted.Commit + policy.PolicyHash
+}
+
+// wait returns when the next poll is due, and reports whether that is before the interval ends. With
+// follow, it publishes the progress of previews and merges meanwhile.
+func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (isWoken bool) {
+	due := time.After(r.interval)
+	for seen := polled.Index; ; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(settleTime):
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-due:
+			return false
+		case <-r.repos.Wakeups(r.source):
+			return true
+		case <-r.leader.Changed(seen):
+		}
+		v := r.leader.View()
+		if r.baseKey(v) != r.baseKey(polled) {
+			return true
+		}
+		if follow && control.TablesChanged(v, seen, "sources", "stacks", "services") {
+			follow = r.reviewAll(ctx, v) == nil // the next poll retries and reports the error
+		}
+		seen = v.Index
+	}
+}
+
+func (r *reviewer) recordError(ctx context.Context, cause error) {
+	message := ""
+	if cause != nil {
+		message = fmt.Sprintf("%.1000s", cause)
+	}
+	e, ok := statuses.Get(r.leader.View(), r.source)
+	if !ok || e.Value.Error == message || ctx.Err() != nil {
+		return
+	}
+	if e.Value.Error = message; cause != nil {
+		r.host.Logger.Warn("failed to review pull requests", "source", r.source, "err", cause)
+	}
+	_ = r.propose(ctx, statuses.Put(r.source, e.Version, e.Value)) // the next poll tries again
+}
+
+func (r *reviewer) poll(ctx context.Context, v *state.View, isWoken bool) error {
+	if r.self == "" {
+		self, err := r.client.Self(ctx)
+		if err != nil {
+			return err
+		}
+		r.self = self
+	}
+	src, _ := v.Sources.Get(r.source)
+	current, err := r.list(ctx, src.Value.Seen.Commit)
+	if err != nil {
+		return err
+	}
+	for number, remote := range current {
+		if remote.Base != src.Value.Seen.Ref {
+			remote.State = forge.Closed
+		}
+		if r.pulls[number] == nil && remote.State != forge.Closed {
+			r.pulls[number] = &pull{record: record{PullRequest: api.PullRequest{Source: r.source, Number: number}}}
+		}
+		if p := r.pulls[number]; p != nil {
+			p.observe(remote, isWoken)
+		}
+	}
+	// Not every forge marks a pull request as updated when a comment is deleted, so check them in turn.
+	if numbers := slices.Sorted(maps.Keys(r.pulls)); len(numbers) > 0 && !isWoken {
+		r.polls++
+		p := r.pulls[numbers[r.polls%len(numbers)]]
+		p.published, p.labelChecked = "", false
+	}
+	return r.reviewAll(ctx, v)
+}
+
+// list returns the open pull requests, those that were open at the last poll, and unreported merges.
+func (r *reviewer) list(ctx context.Context, base string) (map[int]forge.PullRequest, error) {
+	open, err := r.client.ListOpen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	current := map[int]forge.PullRequest{}
+	for _, remote := range open {
+		current[remote.Number] = remote
+	}
+	for number, p := range r.pulls {
+		if _, isOpen := current[number]; isOpen || p.State != forge.Open {
+			continue
+		}
+		// A deleted pull request has no base, and so counts as closed.
+		if current[number], err = r.client.Get(ctx, number); err != nil && !forge.HasStatus(err, http.StatusNotFound) {
+			return nil, err
+		}
+	}
+	if r.closedAt == base && !r.listClosed {
+		return current, nil
+	}
+	closed, err := r.client.ListClosed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.closedAt, r.listClosed = base, r.closedAt != base
+	status, _ := statuses.Get(r.leader.View(), r.source)
+	for _, remote := range closed {
+		e, _ := records.Get(r.leader.View(), api.PreviewSource(r.source, remote.Number))
+		isRecent := !remote.MergedAt.Before(status.Value.Since) && time.Since(remote.MergedAt) < outcomeTimeout
+		if remote.State == forge.Merged && isRecent && !e.Value.Final {
+			current[remote.Number] = remote
+		}
+	}
+	return current, nil
+}
+
+// observe takes over what the forge reports.
+func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
+	isUpdated := !remote.Updated.Equal(p.remote.Updated) || !slices.Equal(remote.Labels, p.remote.Labels)
+	if isUpdated {
+		p.published = ""
+	}
+	p.labelChecked = p.labelChecked && !isUpdated && !isWoken
+	if remote.State != p.State {
+		p.isPlanned, p.planKey = false, ""
+	}
+	p.remote, p.State, p.MergeCommit = remote, remote.State, remote.MergeCommit
+	p.Title, p.URL, p.Author = fmt.Sprintf("%.200s", remote.Title), remote.URL, remote.Author.Name
+	if p.State == forge.Merged && p.MergedAt.IsZero() {
+		p.MergedAt = time.Now()
+	}
+}
+
+// reviewAll updates merges and new commits first, then the rest. It returns the first error, but stops
+// early only in an outage.
+func (r *reviewer) reviewAll(ctx context.Context, v *state.View) (first error) {
+	var urgent, rest []*pull
+	for _, number := range slices.Sorted(maps.Keys(r.pulls)) {
+		if p := r.pulls[number]; p.State != forge.Open || p.Head != p.remote.Head {
+			urgent = append(urgent, p)
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	for _, p := range append(urgent, rest...) {
+		if err := r.review(ctx, v, p); forge.IsOutage(err) || ctx.Err() != nil {
+			return err
+		} else if err != nil && first == nil {
+			first = fmt.Errorf("pull request %d: %w", p.Number, err)
+		}
+	}
+	return first
+}
+
+func (r *reviewer) review(ctx context.Context, v *state.View, p *pull) error {
+	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
+	defer cancel()
+	switch p.State {
+	case forge.Open:
+		return r.reviewOpen(ctx, v, p)
+	case forge.Merged:
+		return r.reviewMerged(ctx, v, p)
+	}
+	if err := r.forgetPull(ctx, p.name()); err != nil {
+		return err
+	}
+	delete(r.pulls, p.Number)
+	if p.Preview == nil {
+		return nil
+	}
+	return r.publishComment(ctx, p, "The preview was removed.")
+}
+
+// save replicates the record of a pull request if it changed.
+func (r *reviewer) save(ctx context.Context, p *pull) error {
+	if e, _ := r.leader.View().Records.Get(records.Key(p.name())); slices.Equal(
+		[]byte(e.Value.Data), manifest.Canonical(p.record)) {
+		return nil
+	}
+	return r.propose(ctx, records.Set(p.name(), p.record))
+}
+
+// trimMerged forgets the oldest merged pull requests.
+func (r *reviewer) trimMerged(ctx context.Context) error {
+	var merged []record
+	for _, e := range records.Below(r.leader.View(), r.source+"#") {
+		if e.Value.Final {
+			merged = append(merged, e.Value)
+		}
+	}
+	if len(merged) <= keepMerged {
+		return nil
+	}
+	oldest := slices.MinFunc(merged, func(a, b record) int { return a.MergedAt.Compare(b.MergedAt) })
+	status, _ := statuses.Get(r.leader.View(), r.source)
+	status.Value.Since = oldest.MergedAt.Add(time.Second) // or it would be reported again
+	return cmp.Or(r.propose(ctx, statuses.Set(r.source, status.Value)),
+		r.forgetPull(ctx, api.PreviewSource(r.source, oldest.Number)))
+}

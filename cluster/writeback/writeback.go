@@ -1,0 +1,240 @@
+// Package writeback proposes image updates and promotions by writing to Git.
+//
+// It never changes what runs. Each change is one commit on top of the accepted revision, pushed to the
+// source's branch or to a new branch with a pull request. Branch names are derived from the change, so
+// repeating a step after a failure or a leader change duplicates nothing.
+package writeback
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reason IDs of notices.
+const (
+	ReasonAvailable = "image.available"
+	ReasonFailed    = "writeback.failed"
+)
+
+const (
+	tickInterval  = time.Second // while any rule exists
+	retryInterval = time.Minute
+	ruleTimeout   = 5 * time.Minute
+	keepVersions  = 100 // proposed and rolled-back versions of one rule
+)
+
+// Errors of [Repositories.Push].
+var (
+	ErrUnchanged   = errors.New("the files already have these images")
+	ErrBranchMoved = errors.New("the branch has other commits")
+)
+
+// Change is a commit that sets images in a stack or in one file.
+type Change struct {
+	Source, Parent, Branch string
+	Subject, Body          string
+	Stack, File            string
+	Images                 map[string]string // by service
+}
+
+// Repositories reads rules from sources and writes to them. It is safe for concurrent use.
+type Repositories interface {
+	// Rules returns the rules of the revision that this node loaded last.
+	Rules(source string) (commit string, rules manifest.Automation)
+	// Loaded returns a channel that is closed when the next revision has been loaded.
+	Loaded() <-chan struct{}
+	Push(context.Context, Change) error
+	Forge(source string) (forge.Client, error)
+}
+
+// Registry queries image registries.
+type Registry interface {
+	Tags(ctx context.Context, image string) ([]string, error)
+	Resolve(ctx context.Context, image, platform string) (digest string, err error)
+}
+
+// record is the replicated state of one rule. Its name starts with "SOURCE/".
+type record struct {
+	Stack       string   `json:"stack"`
+	Error       string   `json:"error,omitempty"`
+	Proposed    []string `json:"proposed,omitempty"`
+	PullRequest int      `json:"pullRequest,omitempty"` // the latest one
+
+	Candidates map[string]candidate `json:"candidates,omitempty"` // by tag
+	RolledBack []string             `json:"rolledBack,omitempty"`
+	Available  string               `json:"available,omitempty"` // in mode notify
+
+	Healthy      string    `json:"healthy,omitempty"`     // hash of the healthy release and its digests
+	HealthySince time.Time `json:"healthySince,omitzero"` // log time
+}
+
+const (
+	updates    state.Records[record] = "image-update"
+	promotions state.Records[record] = "promotion"
+)
+
+// New returns the feature. Promotions have their own controller, so that a slow registry does not
+// interrupt their health checks.
+func New(repos Repositories, registry Registry) feature.Feature {
+	loop := func(records state.Records[record]) control.Controller {
+		return control.OnLeader(string(records), func(ctx context.Context, leader control.Leader) error {
+			c := &controller{State: leader, repos: repos, registry: registry, records: records}
+			return c.run(ctx)
+		})
+	}
+	return feature.Feature{Controllers: []control.Controller{loop(updates), loop(promotions)}, Notices: notices}
+}
+
+func notices(v *state.View) (out []api.Notice) {
+	add := func(stack, id, message string) {
+		out = append(out, api.Notice{Stack: stack, Reason: state.Reason{ID: id, Message: message}})
+	}
+	for _, records := range []state.Records[record]{updates, promotions} {
+		for name, e := range records.All(v) {
+			_, name, _ = strings.Cut(name, "/")
+			if r := e.Value; r.Error != "" {
+				add(r.Stack, ReasonFailed, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
+			}
+			if r := e.Value; r.Available != "" {
+				add(r.Stack, ReasonAvailable, fmt.Sprintf("%s can be updated to %s", name, r.Available))
+			}
+		}
+	}
+	return out
+}
+
+// controller runs the rules of one kind.
+type controller struct {
+	control.State
+	repos    Repositories
+	registry Registry
+	records  state.Records[record]
+	jobs     map[string]*job // by record name
+}
+
+// job is the state of a rule during one term.
+type job struct {
+	record
+	isDirty      bool
+	due          time.Time
+	rule         manifest.ImageUpdate // as last checked
+	stackVersion uint64               // as last searched for rollbacks
+	lostRaceAt   string               // the parent of a push that another commit overtook
+}
+
+func (c *controller) run(ctx context.Context) error {
+	for {
+		loaded, v := c.repos.Loaded(), c.View()
+		hasRules, err := c.pass(ctx, v)
+		if err != nil {
+			return err
+		}
+		var tick <-chan time.Time
+		if hasRules {
+			tick = time.After(tickInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-loaded:
+		case <-tick:
+		}
+	}
+}
+
+// pass advances every rule, and reports whether there are any rules or records.
+func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, err error) {
+	current, active := map[string]bool{}, map[string]bool{}
+	for source, e := range v.Sources.All() {
+		commit, rules := c.repos.Rules(source)
+		hasRules = hasRules || len(rules.ImageUpdates)+len(rules.Promotions) > 0
+		if commit == "" || commit != e.Value.Accepted.Commit || v.Format < state.RecordsFormat {
+			continue
+		}
+		current[source] = true
+		for name, advance := range c.steps(e.Value, rules) {
+			active[source+"/"+name] = true
+			err = cmp.Or(err, c.advance(ctx, source+"/"+name, advance))
+		}
+	}
+	for key, e := range v.Records.Below(c.records.Key("")) {
+		name := strings.TrimPrefix(key, c.records.Key(""))
+		source, _, _ := strings.Cut(name, "/")
+		hasRules = true
+		if _, exists := v.Sources.Get(source); !exists || (current[source] && !active[name]) {
+			delete(c.jobs, name)
+			err = cmp.Or(err, c.propose(ctx, c.records.Delete(name, e.Version)))
+		}
+	}
+	return hasRules, err
+}
+
+type step func(context.Context, *job)
+
+func (c *controller) steps(src state.Source, rules manifest.Automation) map[string]step {
+	steps := map[string]step{}
+	if c.records == updates {
+		for _, rule := range rules.ImageUpdates {
+			steps[rule.Stack+"/"+rule.Service] = func(ctx context.Context, j *job) { c.updateImage(ctx, j, src, rule) }
+		}
+		return steps
+	}
+	for _, rule := range rules.Promotions {
+		steps[rule.From+" to "+rule.To+rule.File] = func(ctx context.Context, j *job) { c.promote(ctx, j, src, rule) }
+	}
+	return steps
+}
+
+// advance runs one step of a rule and replicates its record if that changed.
+func (c *controller) advance(ctx context.Context, name string, advance step) error {
+	if c.jobs == nil {
+		c.jobs = map[string]*job{}
+	}
+	j := c.jobs[name]
+	if j == nil {
+		e, _ := c.records.Get(c.View(), name)
+		j = &job{record: e.Value}
+		c.jobs[name] = j
+	}
+	limited, cancel := context.WithTimeout(ctx, ruleTimeout)
+	defer cancel()
+	if advance(limited, j); !j.isDirty || ctx.Err() != nil {
+		return nil
+	}
+	j.isDirty = false
+	if e, _ := c.records.Get(c.View(), name); manifest.Hash(e.Value) == manifest.Hash(j.record) {
+		return nil
+	}
+	return c.propose(ctx, c.records.Set(name, j.record))
+}
+
+func (c *controller) propose(ctx context.Context, change state.Change) error {
+	_, err := c.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{change}}})
+	return err
+}
+
+// finish records the result of an attempt.
+func (j *job) finish(stack string, err error) {
+	if j.Stack, j.Error, j.isDirty = stack, "", true; err != nil {
+		j.Error = fmt.Sprintf("%.1000s", err)
+	}
+}
+
+func remember(versions []string, version string) []string {
+	if slices.Contains(versions, version) {
+		return versions
+	}
+	return append(versions[max(0, len(versions)+1-keepVersions):], version)
+}
