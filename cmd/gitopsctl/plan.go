@@ -95,7 +95,9 @@ func (c *cli) planPath(ctx context.Context, o planOptions) (api.Preview, error) 
 		if err != nil {
 			return api.Preview{}, err
 		}
-		stacks := slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool { return s.Policy })
+		stacks := slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool {
+			return s.Policy || api.IsPreviewSource(s.Name)
+		})
 		if len(stacks) == 1 {
 			o.source = stacks[0].Name
 		}

@@ -251,6 +251,8 @@ their help.`,
 			c.planCmd(),
 			c.initCmd(),
 			c.validateCmd(),
+			c.scaleCmd(),
+			c.setCmd(),
 			c.policyCmd(),
 		}},
 		{groupOperate, []*cobra.Command{

@@ -26,6 +26,7 @@ type sourceOptions struct {
 	ca         string
 	signers    string
 	test       bool
+	forge      forgeOptions
 }
 
 const maxCredential = 1 << 20
@@ -43,6 +44,7 @@ func (o *sourceOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "key-file", "", "ssh: private key file")
 	f.StringVar(&o.passphrase, "passphrase-file", "", "ssh: file with the key's passphrase; - reads standard input")
 	f.StringVar(&o.knownHosts, "known-hosts-file", "", "ssh: known_hosts file (default: the daemon's own)")
+	o.forge.flags(f)
 }
 
 // fill reads the files that the flags name.
@@ -69,7 +71,7 @@ func (o *sourceOptions) fill(ctx context.Context, in io.Reader) error {
 			*f.into = strings.TrimRight(*f.into, "\r\n")
 		}
 	}
-	return nil
+	return o.forge.fill(&o.spec)
 }
 
 // readCredential reads a file, or for - the standard input.
@@ -93,6 +95,8 @@ func (c *cli) sourceAddCmd() *cobra.Command {
 		Long: `Add a Git repository as a source, or replace the settings of the source with that name.
 URL is https://, ssh://, user@host:path, or a directory on the daemon's machine.
 The first revision waits for "gitopsctl approve" unless you pass --yes.
+
+With --forge, each pull request gets a comment with its plan and a commit status.
 
 With --policy, the repository holds the policy for all stacks (policy.yaml, exemptions.yaml and
 your own rules) instead of stacks. A cluster has one policy source, and its newest valid revision
@@ -147,7 +151,7 @@ func (c *cli) sourceTestCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test NAME | URL",
 		Short: "Test a source and show which step fails",
-		Long: `Test a source step by step: URL, credentials, server, ref, commit, signature and path.
+		Long: `Test a source step by step: URL, credentials, server, ref, commit, signature, path and forge.
 The commit is fetched and verified as in a sync, but nothing is deployed.
 NAME tests an existing source with its stored credentials. URL tests a new one.
 

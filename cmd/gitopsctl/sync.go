@@ -125,6 +125,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	sources, stack := sourceNames(st), ""
 	switch {
 	case o.target == "":
+		sources = slices.DeleteFunc(sources, api.IsPreviewSource) // a broken preview must not fail a deployment job
 	case slices.Contains(stackNames(st), o.target), !slices.Contains(sources, o.target): // a stack wins over a source of its name: it is the smaller of the two
 		sources, stack = []string{""}, o.target
 	default:

@@ -12,6 +12,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.dockerAPI,
 		notifyFeature,
 		d.uiFeature,
+		d.pullRequests,
+		d.writeBack,
 		d.monitorFeature,
 		valuesFeature,
 		logShippingFeature,

@@ -36,7 +36,8 @@ type daemon struct {
 	runtime *containerd.Runtime
 	sources *sources.Sources
 	webhook *sources.Webhook
-	ui      *webUI      // nil without --ui
+	ui      *webUI // nil without --ui
+	reviews *sources.Reviews
 	server  *api.Server // set after the features are created
 	standby *supervisor.Standby
 	metrics net.Listener // nil without --metrics
@@ -91,7 +92,8 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 	d.standby = supervisor.NewStandby(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
 	d.config.Member.Standby = d.standby
 	d.config.Member.GossipTiming = gossip.TimingFor(d.opts.failureTimeout)
-	d.config.Sources, d.config.Images = d.sources, d.runtime
+	d.reviews = sources.NewReviews(d.sources, d.config.Store.View)
+	d.config.Sources, d.config.Images = d.reviews, d.runtime
 	node := cluster.New(d.config, d.workerConfig())
 	server := api.NewServer(api.Config{
 		Socket:   d.opts.socket,
@@ -101,7 +103,7 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 		Live:     node,
 		Planner:  node,
 		Peers:    node,
-		Rendered: d.sources.Rendered,
+		Rendered: d.reviews.Rendered,
 		Log:      d.log,
 		Routes:   node.Add(d.features(node)...),
 	})

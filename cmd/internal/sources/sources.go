@@ -92,6 +92,7 @@ func spec(src cluster.Source) git.Spec {
 		Auth: git.Auth{
 			Username: src.Credentials.Username, Token: src.Credentials.Token, CA: src.Credentials.CA,
 			PrivateKey: src.Credentials.PrivateKey, Passphrase: src.Credentials.Passphrase, KnownHosts: src.Known,
+			Issuer: tokenIssuer(src),
 		},
 		Verify: git.Verify{Mode: git.Mode(src.Verify), AllowedSigners: src.Signers, Keyring: src.Signers},
 	}

@@ -40,6 +40,8 @@ type Webhook struct {
 	node  Node // of which this port is; nil = it follows the sources itself
 	leads func() bool
 
+	reviews *Reviews // may be nil
+
 	mu     sync.Mutex
 	pushed map[string]bool // sources that the node that leads is still to be told of
 	news   chan struct{}   // holds one when pushed has a new one
@@ -94,15 +96,28 @@ func (w *Webhook) SetNode(node Node, leads func() bool) {
 	}
 }
 
+// SetReviews makes webhooks also trigger a poll of pull requests. Call it before Run.
+func (w *Webhook) SetReviews(reviews *Reviews) {
+	if w != nil {
+		w.reviews = reviews
+	}
+}
+
 // trigger has the sources that match be looked at soon, by whoever follows them, and returns how many these are.
 func (w *Webhook) trigger(match func(git.Spec) bool) int {
 	if w.leads() {
+		if w.reviews != nil {
+			w.reviews.wakeMatching(match)
+		}
 		return w.src.watcher.Trigger(match)
 	}
 	n := 0
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, e := range w.node.View().Sources.All() {
+		if api.IsPreviewSource(name) {
+			continue
+		}
 		if match == nil || match(spec(cluster.Source{Source: e.Value})) {
 			w.pushed[name] = true
 			n++

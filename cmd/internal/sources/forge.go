@@ -1,0 +1,122 @@
+package sources
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/sync/git"
+)
+
+const (
+	maxPreviews      = 100
+	maxForgeSettings = 32 << 10 // bytes
+)
+
+var (
+	commitAuthor  = regexp.MustCompile(`^[^<>\pC]{1,100} <[^<>\s\pC]{1,200}>$`)
+	previewDomain = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){0,8}[a-z][a-z0-9-]{0,62}$`)
+)
+
+// forgeClients holds the latest client of each source, so that its token and rate limit outlive one operation.
+var forgeClients sync.Map
+
+type cachedClient struct {
+	forge.Client
+	url         string
+	credentials cluster.Credentials
+}
+
+func forgeClient(src cluster.Source) (forge.Client, error) {
+	stored, _ := forgeClients.Load(src.Name)
+	if c, ok := stored.(cachedClient); ok && c.url == src.URL && c.credentials == src.Credentials {
+		return c.Client, nil
+	}
+	client, err := forge.New(src)
+	if err == nil {
+		forgeClients.Store(src.Name, cachedClient{client, src.URL, src.Credentials})
+	}
+	return client, err
+}
+
+// tokenIssuer lets a source without a token of its own fetch with the forge's credentials.
+func tokenIssuer(src cluster.Source) git.TokenIssuer {
+	if src.Credentials.Forge == "" || src.Credentials.Token != "" {
+		return nil
+	}
+	if client, err := forgeClient(src); err == nil {
+		return client
+	}
+	return nil
+}
+
+// Check also validates the forge settings.
+func (r *Reviews) Check(src cluster.Source) error {
+	if err := checkForge(src); err != nil {
+		return fmt.Errorf("source %s: %w", src.Name, err)
+	}
+	return r.Sources.Check(src)
+}
+
+func checkForge(src cluster.Source) error {
+	settings := forge.Settings(src)
+	previews, quota := settings.Previews, settings.Previews.Quota
+	if settings.SigningKey != "" {
+		if err := git.CheckSigningKey(settings.SigningKey); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(src.Credentials.Forge) > maxForgeSettings:
+		return errors.New("the forge settings exceed 32 KiB; check the key and token files")
+	case settings.Author != "" && !commitAuthor.MatchString(settings.Author):
+		return errors.New(`invalid --commit-author; use "Name <address>"`)
+	case settings == api.ForgeSpec{Author: settings.Author, SigningKey: settings.SigningKey}:
+		return nil
+	case src.Tag != "" || src.Policy:
+		return errors.New("--forge needs a source of stacks that follows a branch; remove --tag or --policy")
+	case previews != api.PreviewSpec{} && (previews.Max < 1 || previews.Max > maxPreviews):
+		return fmt.Errorf("set --previews to a number from 1 to %d", maxPreviews)
+	case min(int64(previews.TTL), int64(quota.Tasks), int64(quota.CPU), int64(quota.Memory)) < 0:
+		return errors.New("the lifetime and quota of previews must be positive")
+	case previews.Domain != "" && !previewDomain.MatchString(previews.Domain):
+		return errors.New("invalid --preview-domain; use a lowercase name such as preview.example.org")
+	}
+	_, err := forge.New(src)
+	return err
+}
+
+// Test also checks the credentials and permissions on the forge.
+func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceReport, error) {
+	report, err := r.Sources.Test(ctx, src)
+	if err != nil || !report.OK() || src.Credentials.Forge == "" {
+		return report, err
+	}
+	detail, err := testForge(ctx, src)
+	if err != nil {
+		detail = strings.ReplaceAll(err.Error(), "\n", "; ")
+	}
+	report.Steps = append(report.Steps, api.SourceStep{Name: "forge", OK: err == nil, Detail: detail})
+	return report, nil
+}
+
+func testForge(ctx context.Context, src cluster.Source) (string, error) {
+	if err := checkForge(src); err != nil || forge.Settings(src).Kind == "" {
+		return "none", err
+	}
+	client, err := forge.New(src)
+	if err != nil {
+		return "", err
+	}
+	self, err := client.Self(ctx)
+	if !forge.IsOutage(err) {
+		err = errors.Join(err, client.CheckAccess(ctx))
+	}
+	return self + " can comment and set commit statuses", err
+}

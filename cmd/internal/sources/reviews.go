@@ -1,0 +1,302 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/pullrequest"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// previewCluster is the entry under clusters: in gitops.yaml that applies to previews.
+const previewCluster = "preview"
+
+// Reviews extends [Sources] with pull requests, previews and commits. These use their own stores and
+// render caches, so they never hold a lock that a deployment needs.
+type Reviews struct {
+	*Sources
+	view func() *state.View
+
+	stateMu   sync.Mutex
+	latest    map[string]loadedSource
+	stores    map[[2]string]*Sources // by source and purpose
+	wakeups   map[string]chan struct{}
+	triggered map[string]bool // preview sources
+	loaded    chan struct{}
+}
+
+// loadedSource is what the latest Load of a followed revision saw.
+type loadedSource struct {
+	cluster.Source
+	commit string
+	rules  manifest.Automation
+}
+
+// NewReviews wraps s. It opens nothing until it is used.
+func NewReviews(s *Sources, view func() *state.View) *Reviews {
+	return &Reviews{
+		Sources: s, view: view, loaded: make(chan struct{}),
+		latest: map[string]loadedSource{}, stores: map[[2]string]*Sources{},
+		wakeups: map[string]chan struct{}{}, triggered: map[string]bool{},
+	}
+}
+
+func (r *Reviews) latestOf(source string) loadedSource {
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	return r.latest[source]
+}
+
+// IsReady implements [pullrequest.Repositories].
+func (r *Reviews) IsReady(source string) bool { return r.latestOf(source).commit != "" }
+
+func (r *Reviews) storesDir() string { return filepath.Join(r.config.Dir, "reviews") }
+
+// open returns a source with its store for one purpose.
+func (r *Reviews) open(source, purpose string) (_ *Sources, _ cluster.Source, err error) {
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	src, ok := r.latest[source]
+	if !ok {
+		return nil, src.Source, errors.New("source " + source + " has not been fetched yet; try again")
+	}
+	key, config := [2]string{source, purpose}, r.config
+	if config.Dir = filepath.Join(r.storesDir(), source, purpose); purpose == previewCluster {
+		config.Cluster = previewCluster
+	}
+	if r.stores[key] == nil {
+		r.stores[key], err = Open(config)
+	}
+	return r.stores[key], src.Source, err
+}
+
+// Tidy also removes the stores of sources that no longer exist.
+func (r *Reviews) Tidy() error {
+	err := r.Sources.Tidy()
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	isGone := func(name string) bool { return r.view().Sources.Ref(name) == nil }
+	maps.DeleteFunc(r.latest, func(name string, _ loadedSource) bool { return isGone(name) })
+	maps.DeleteFunc(r.triggered, func(name string, _ bool) bool { return isGone(name) })
+	for key, s := range r.stores {
+		if s != nil && isGone(key[0]) {
+			err = errors.Join(err, s.Close())
+			delete(r.stores, key)
+		}
+	}
+	dirs, _ := os.ReadDir(r.storesDir()) // usually missing
+	for _, dir := range dirs {
+		if isGone(dir.Name()) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(r.storesDir(), dir.Name())))
+		}
+	}
+	return err
+}
+
+// Wakeups implements [pullrequest.Repositories].
+func (r *Reviews) Wakeups(source string) <-chan struct{} { return r.wakeupsOf(source) }
+
+func (r *Reviews) wakeupsOf(source string) chan struct{} {
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	if r.wakeups[source] == nil {
+		r.wakeups[source] = make(chan struct{}, 1)
+	}
+	return r.wakeups[source]
+}
+
+func (r *Reviews) wake(source string) {
+	select {
+	case r.wakeupsOf(source) <- struct{}{}:
+	default:
+	}
+}
+
+func (r *Reviews) wakeMatching(match func(git.Spec) bool) {
+	for name, e := range r.view().Sources.All() {
+		if e.Value.Auth != "" && (match == nil || match(git.Spec{URL: e.Value.URL})) {
+			r.wake(name)
+		}
+	}
+}
+
+// Trigger also marks preview sources, which the watcher does not follow.
+func (r *Reviews) Trigger(source string) {
+	r.Sources.Trigger(source)
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	for name := range r.view().Sources.Below(source) {
+		if api.IsPreviewSource(name) && (source == "" || name == source) {
+			r.triggered[name] = true
+		}
+	}
+}
+
+// TakeTrigger implements [pullrequest.Repositories].
+func (r *Reviews) TakeTrigger(source string) bool {
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	defer delete(r.triggered, source)
+	return r.triggered[source]
+}
+
+// Follow leaves out preview sources, whose commit the reviewer chooses.
+func (r *Reviews) Follow(list []cluster.Source) error {
+	isPreview := func(s cluster.Source) bool { return api.IsPreviewSource(s.Name) }
+	return r.Sources.Follow(slices.DeleteFunc(slices.Clone(list), isPreview))
+}
+
+// Newest also triggers a poll of pull requests, because other nodes relay webhooks as a sync.
+func (r *Reviews) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
+	if api.IsPreviewSource(src.Name) {
+		preview, err := pullrequest.PreviewOf(r.view(), src.Name)
+		return preview.Revision(), err
+	}
+	r.wake(src.Name)
+	return r.Sources.Newest(ctx, src)
+}
+
+// Relation allows a preview to follow a force push.
+func (r *Reviews) Relation(ctx context.Context, src cluster.Source, from, to string) (reconcile.Relation, error) {
+	if api.IsPreviewSource(src.Name) {
+		return reconcile.RelationForward, nil
+	}
+	return r.Sources.Relation(ctx, src, from, to)
+}
+
+// Load isolates the stacks of a preview source, and remembers the rules of any other.
+func (r *Reviews) Load(ctx context.Context, src cluster.Source, rev manifest.Revision) (*cluster.Loaded, error) {
+	if api.IsPreviewSource(src.Name) {
+		return r.loadPreview(ctx, src)
+	}
+	loaded, err := r.Sources.Load(ctx, src, rev)
+	if err != nil || rev.Commit == "" {
+		return loaded, err
+	}
+	if !r.IsReady(src.Name) {
+		defer r.wake(src.Name)
+	}
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	r.latest[src.Name] = loadedSource{src, rev.Commit, loaded.Bundle.Automation}
+	close(r.loaded)
+	r.loaded = make(chan struct{})
+	return loaded, nil
+}
+
+func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster.Loaded, error) {
+	preview, err := pullrequest.PreviewOf(r.view(), src.Name)
+	if err != nil {
+		return nil, err
+	}
+	s, parent, err := r.open(preview.Source, previewCluster)
+	if err != nil {
+		return nil, err
+	}
+	src.Source, src.Credentials = parent.Source, parent.Credentials // the stored values remain the preview's
+	loaded, err := s.renderMerge(ctx, src, preview.Commit, preview.Commit)
+	if why, bad := unsigned(err); bad {
+		loaded = &cluster.Loaded{Bundle: &manifest.Bundle{}, Unsigned: why}
+	} else if err != nil {
+		return nil, err
+	}
+	loaded.Bundle, err = preview.Isolate(loaded.Bundle, forge.Settings(parent).Previews)
+	return loaded, err
+}
+
+func (s *Sources) renderMerge(ctx context.Context, src cluster.Source, base, head string) (*cluster.Loaded, error) {
+	var loaded *cluster.Loaded
+	err := s.store.VisitMerge(ctx, src.Name, spec(src), base, head, func(co *git.Checkout) (err error) {
+		loaded, err = s.render(ctx, src, co)
+		return err
+	})
+	return loaded, err
+}
+
+// Merge implements [pullrequest.Repositories].
+func (r *Reviews) Merge(ctx context.Context, source, base, head string) (*manifest.Bundle, []string, error) {
+	s, src, err := r.open(source, "plan")
+	if err == nil && base == "" {
+		base, err = s.store.Parent(ctx, spec(src), head)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	src.Verify = "" // nothing runs, and it is the merge that must be signed
+	before, err := s.renderMerge(ctx, src, base, base)
+	if errors.Is(err, git.PathNotFound) {
+		before = &cluster.Loaded{Bundle: &manifest.Bundle{}}
+	} else if err != nil {
+		return nil, nil, err
+	}
+	after, err := s.renderMerge(ctx, src, base, head)
+	permanent := []git.Reason{git.Conflict, git.Hostile, git.TooLarge, git.PathNotFound}
+	if e, ok := errors.AsType[*git.Error](err); ok && slices.Contains(permanent, e.Reason) {
+		return nil, nil, pullrequest.CommitError(e.Text + "; " + cmp.Or(e.WayOut, "push a new commit"))
+	} else if err != nil {
+		return nil, nil, err
+	}
+	return after.Bundle, changedStacks(before.Bundle, after.Bundle), nil
+}
+
+// changedStacks returns the sorted names of the stacks that are added, removed or rendered differently.
+func changedStacks(before, after *manifest.Bundle) []string {
+	old, current := fingerprints(before), fingerprints(after)
+	all := maps.Clone(old)
+	maps.Copy(all, current)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return old[name] == current[name] })
+}
+
+func fingerprints(b *manifest.Bundle) map[string]string {
+	out := map[string]string{}
+	for _, found := range b.Found {
+		out[found.Name] = found.Dir
+	}
+	for i := range b.Stacks {
+		out[b.Stacks[i].Name] += manifest.Hash([]any{&b.Stacks[i], b.Stacks[i].SecretValues})
+	}
+	for _, p := range b.Problems {
+		if p.Stack != "" && p.Severity == manifest.Error {
+			out[p.Stack] += p.String()
+		}
+	}
+	return out
+}
+
+// Contains implements [pullrequest.Repositories].
+func (r *Reviews) Contains(ctx context.Context, source, tip, commit string) (bool, error) {
+	s, src, err := r.open(source, "plan")
+	if err != nil {
+		return false, err
+	}
+	found, err := s.store.Contains(ctx, spec(src), tip, commit)
+	if errors.Is(err, git.RefNotFound) && tip != r.latestOf(source).commit {
+		return false, nil // an old revision that the server no longer serves
+	}
+	return found, err
+}
+
+// Rendered also counts the stacks of plans and previews.
+func (r *Reviews) Rendered() int {
+	n := r.Sources.Rendered()
+	r.stateMu.Lock()
+	defer r.stateMu.Unlock()
+	for _, s := range r.stores {
+		if s != nil {
+			n += s.Rendered()
+		}
+	}
+	return n
+}

@@ -1,0 +1,315 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/pullrequest"
+	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/writeback"
+	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// forgeTest is a node without a container runtime, a Git server and a fake forge.
+type forgeTest struct {
+	*fakeForge
+	t       *testing.T
+	node    *cluster.Node
+	reviews *Reviews
+	repo    *repo.Repo
+	source  api.SourceSpec
+}
+
+func newForgeTest(t *testing.T, spec api.ForgeSpec, files repo.Files) *forgeTest {
+	t.Parallel()
+	f := &forgeTest{t: t, repo: repo.New(t, t.TempDir()+"/r.git")}
+	f.fakeForge = &fakeForge{isGitLab: spec.Kind == "gitlab", statuses: map[string]string{}}
+	f.repo.Commit("first", files)
+	f.repo.Git("config", "http.receivepack", "true")
+	f.repo.Git("config", "uploadpack.allowAnySHA1InWant", "true")
+	mux := http.NewServeMux()
+	mux.Handle("/o/", http.StripPrefix("/o", f.repo.Handler("token")))
+	f.servePulls(mux, f.repo.Tip)
+	f.serveReviews(mux)
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	f.startNode()
+	spec.Token = "token" // Git must use it too
+	f.source = api.SourceSpec{Name: "apps", URL: server.URL + "/o/r.git", Yes: true, Forge: &spec}
+	f.addSource()
+	return f
+}
+
+func (f *forgeTest) check(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *forgeTest) startNode() {
+	t := f.t
+	src, err := Open(Config{Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	f.check(err)
+	log, err := store.Open(store.Options{Dir: t.TempDir(), ID: "n1"})
+	f.check(err)
+	blobs, err := blob.Open(blob.Options{Dir: t.TempDir()})
+	f.check(err)
+	key, err := seal.NewKey()
+	f.check(err)
+	rules := policy.Source{Stacks: map[string]policy.Scope{
+		"lax": {Level: policy.Off}, "lax-pr-1": {Level: policy.Off, Sets: map[string]policy.Level{"baseline": policy.Off}},
+	}}
+	engine, err := policy.New(t.Context(), policy.Options{Source: rules})
+	f.check(err)
+	runDir, err := os.MkdirTemp("/dev/shm", "gitopsd-test-")
+	f.check(err)
+	f.reviews = NewReviews(src, log.View)
+	f.node = cluster.New(cluster.Config{
+		ID: "n1", Record: state.Node{Name: "n1", Block: "10.1.0.0/20", SealKey: key.Public()},
+		Store: log, Sources: f.reviews, Blobs: blobs, Key: key, Policy: engine, Now: time.Now,
+	}, worker.Config{Node: "n1", Network: blockedNetwork{}, RunDir: runDir, DataRoot: t.TempDir(), LogDir: t.TempDir()})
+	f.node.Add(pullrequest.New(f.node.Host(), f.reviews, "test"), writeback.New(f.reviews, fixedRegistry{}))
+	done := make(chan error, 1)
+	go func() { done <- f.node.Run(t.Context()) }()
+	t.Cleanup(func() { f.check(errors.Join(<-done, blobs.Close(), os.RemoveAll(runDir))) })
+	f.until("the node to lead", func() bool { return log.View().Nodes.Len() > 0 })
+}
+
+type fixedRegistry struct{}
+
+func (fixedRegistry) Tags(context.Context, string) ([]string, error) { return []string{"2", "3"}, nil }
+
+func (fixedRegistry) Resolve(context.Context, string, string) (string, error) {
+	return "sha256:" + strings.Repeat("a", 64), nil
+}
+
+func (f *forgeTest) operate(op api.Operation) {
+	f.t.Helper()
+	op.ID = api.NewRequestID()
+	_, err := f.node.Operate(f.t.Context(), op)
+	f.check(err)
+}
+
+func (f *forgeTest) addSource() {
+	f.operate(api.Operation{Kind: api.OpSourceAdd, SourceSpec: &f.source})
+	f.operate(api.Operation{Kind: api.OpSync, Source: f.source.Name})
+}
+
+func (f *forgeTest) commit(files repo.Files) string {
+	defer f.operate(api.Operation{Kind: api.OpSync, Source: "apps"})
+	return f.repo.Commit("change", files)
+}
+
+func (f *forgeTest) edit(p *fakePull, change func()) {
+	f.Lock()
+	defer f.Unlock()
+	change()
+	p.updates++
+}
+
+func (f *forgeTest) propose(author int, branch string, files repo.Files) *fakePull {
+	f.repo.Set("refs/heads/"+branch, f.repo.Tip("main"))
+	head := f.repo.Apply(repo.Change{Branch: branch, Files: files})
+	f.Lock()
+	defer f.Unlock()
+	return f.open(author, branch, head)
+}
+
+func (f *forgeTest) push(p *fakePull, files repo.Files) {
+	f.edit(p, func() { p.head = f.repo.Apply(repo.Change{Branch: p.branch, Files: files}) })
+}
+
+func (f *forgeTest) label(p *fakePull, by int, name string) {
+	f.edit(p, func() { p.labels, p.labeledBy = append(p.labels, name), append(p.labeledBy, by) })
+}
+
+// until sends webhooks until a condition on the forge or the cluster holds.
+func (f *forgeTest) until(what string, holds func() bool) {
+	f.t.Helper()
+	f.Lock()
+	defer f.Unlock()
+	for deadline := time.Now().Add(time.Minute); !holds(); f.Lock() {
+		if time.Now().After(deadline) {
+			for _, p := range f.pulls {
+				f.t.Logf("%+v", *p)
+			}
+			f.t.Fatalf("timed out waiting for %s; notices: %v", what, f.node.Notices(f.node.View()))
+		}
+		f.Unlock()
+		f.reviews.wakeMatching(nil)
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// expect waits for a commit status and for exactly one comment by the bot, which has all the texts.
+func (f *forgeTest) expect(p *fakePull, status string, texts ...string) (body string) {
+	f.t.Helper()
+	f.until(fmt.Sprint(status, texts), func() bool {
+		own := slices.DeleteFunc(slices.Clone(p.comments), func(c fakeComment) bool { return c.author != userBot })
+		if len(own) != 1 || !strings.HasPrefix(f.statuses[cmp.Or(p.mergeID, p.head)+" apps"], status) {
+			return false
+		}
+		body = own[0].body
+		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(body, text) })
+	})
+	return body
+}
+
+func idleStack(name, more string) repo.Files {
+	return repo.Files{name + "/compose.yaml": "services:\n  web:\n    image: app:1\n    scale: 0\n    " + more + "\n"}
+}
+
+func forEachForge(t *testing.T, test func(*forgeTest)) {
+	t.Parallel()
+	for _, kind := range []string{"github", "gitlab"} {
+		t.Run(kind, func(t *testing.T) { test(newForgeTest(t, api.ForgeSpec{Kind: kind}, idleStack("shop", ""))) })
+	}
+}
+
+func TestReviewFromLabelToDeployment(t *testing.T) {
+	forEachForge(t, func(f *forgeTest) {
+		if report, err := f.node.TestSource(f.t.Context(), f.source); err != nil || !report.OK() {
+			f.t.Errorf("source test: %+v, %v", report, err)
+		}
+		p := f.propose(userVisitor, "topic", idleStack("shop", "privileged: true"))
+		copied := fakeComment{userVisitor, f.expect(p, "pending", "gitopsd-plan")}
+		f.label(p, userVisitor, "gitopsd-plan")
+		f.edit(p, func() { p.comments = []fakeComment{copied, copied, copied} }) // and the bot's is deleted
+		f.expect(p, "pending", "gitopsd-plan")
+		f.label(p, userMaintainer, "gitopsd-plan")
+		f.expect(p, "fail", "baseline/privileged", "shop/compose.yaml:5")
+
+		fixed := idleStack("shop", "environment: {PASSWORD: hunter2}")
+		f.push(p, fixed)
+		f.expect(p, "pending", "gitopsd-plan")
+		f.commit(idleStack("broken", "privileged: true"))
+		f.label(p, userMaintainer, "gitopsd-plan")
+		if body := f.expect(p, "success", "PASSWORD"); strings.Contains(body, "hunter2") || strings.Contains(body, "broken") {
+			f.t.Errorf("the plan shows a secret or an unrelated stack:\n%s", body)
+		}
+		f.commit(idleStack("shop", "init: true"))
+		f.expect(p, "fail", "merge conflict in shop/compose.yaml")
+
+		fixed["gitops.yaml"] = "stacks: [{name: shop, approval: required}]"
+		merge := f.commit(fixed)
+		f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+		f.expect(p, "pending", "Awaiting approval")
+		f.operate(api.Operation{Kind: api.OpApprove, Stack: "shop"})
+		f.expect(p, "success", "Deployed")
+	})
+}
+
+func TestNewerImageSupersedesItsPullRequest(t *testing.T) {
+	forEachForge(t, func(f *forgeTest) {
+		for i, tag := range []string{"2", "3"} {
+			f.commit(repo.Files{"gitops.yaml": "imageUpdates: [{stack: shop, service: web, semver: " + tag + "}]"})
+			f.until("a pull request", func() bool { return len(f.pulls) == i+1 })
+			f.expect(f.pulls[i], "success", "app:"+tag)
+		}
+		f.until("the first to be closed", func() bool { return f.pulls[0].state == "closed" })
+	})
+}
+
+func TestPromotionWaitsForItsTime(t *testing.T) {
+	image := "app:2@sha256:" + strings.Repeat("b", 64)
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github"}, repo.Files{
+		"test/compose.yaml": "services: {web: {image: '" + image + "', scale: 0}, mock: {image: '" + image + "', scale: 0}}",
+		"later.yaml":        "services: {web: {image: app:1}}",
+		"now.yaml":          "services: {web: {image: app:1}, mock: {image: other}}",
+		"gitops.yaml":       "promotions: [{from: test, file: later.yaml, after: 9h}, {from: test, file: now.yaml, after: 1ms}]",
+	})
+	f.until("a pull request", func() bool { return len(f.pulls) > 0 })
+	f.expect(f.pulls[0], "success")
+	want := "services: {web: {image: " + image + "}, mock: {image: other}}"
+	if got := f.repo.Git("show", f.pulls[0].branch+":now.yaml"); got != want || len(f.pulls) != 1 {
+		t.Errorf("%d pull requests; the first has %s", len(f.pulls), got)
+	}
+}
+
+func TestSourcesOfOneRepositoryShareAComment(t *testing.T) {
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github"}, idleStack("shop", ""))
+	f.source.Name = "second"
+	f.addSource()
+	f.expect(f.propose(userMaintainer, "topic", idleStack("blog", "")), "success", "Plan of apps", "Plan of second")
+}
+
+const productionKeys = `ports: ["4321:80"]
+    volumes: [data:/data]
+    networks: [edge]
+    secrets: [db]
+    labels: {traefik.http.routers.a.rule: production}
+    x-gitops: {route: {host: production.test, port: 80, tls: "off"}}
+volumes: {data: {name: production, external: true}}
+networks: {edge: {external: true}}
+secrets: {db: {external: true}}`
+
+func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
+	previews := api.PreviewSpec{Max: 1, Domain: "preview.test"}
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: previews}, idleStack("lax", ""))
+	p := f.propose(userMaintainer, "topic", idleStack("lax", "privileged: true"))
+	f.label(p, userMaintainer, "gitopsd-preview")
+	f.expect(p, "success", "Blocked", "privileged")
+	f.push(p, idleStack("lax", "volumes: [/srv/lax:/data]"))
+	f.expect(p, "success", "lax/compose.yaml:5", "cannot use the path /srv/lax")
+	f.push(p, idleStack("lax", productionKeys))
+	f.expect(p, "success", "<http://lax-pr-1.preview.test>")
+	e, _ := f.node.View().Stacks.Get("lax-pr-1")
+	stack, _ := reconcile.Rendered(f.node.View(), e.Value.Applied.Release)
+	for _, shared := range []string{"production", ":4321", `"network":"edge"`, `"secret":"db"`, `"name":"db"`} {
+		if spec := string(manifest.Canonical(stack)); strings.Contains(spec, shared) {
+			t.Errorf("the preview shares %s: %s", shared, spec)
+		}
+	}
+
+	second := f.propose(userMaintainer, "second", idleStack("blog", ""))
+	f.label(second, userMaintainer, "gitopsd-preview")
+	f.expect(second, "success", "limit: 1")
+	f.source.Forge.Previews.TTL, f.source.Forge.Previews.Max = 1, 2
+	f.addSource()
+	f.expect(second, "success", "The preview expired")
+	f.edit(p, func() { p.state = "closed" })
+	f.expect(p, "success", "The preview was removed")
+	f.source.Forge, f.source.Token = nil, "token"
+	f.addSource()
+	f.until("previews and records to be removed", func() bool {
+		v := f.node.View()
+		return v.Stacks.Len() == 1 && v.Sources.Len() == 1 && v.Records.Ref("pull-request/apps#2") == nil
+	})
+}
+
+func TestInvalidForgeSettings(t *testing.T) {
+	for want, spec := range map[string]api.ForgeSpec{
+		"needs a token":    {Kind: "gitea"},
+		"unknown forge":    {Previews: api.PreviewSpec{Max: 1}},
+		"--previews":       {Kind: "gitea", Previews: api.PreviewSpec{Domain: "a.test"}},
+		"--preview-domain": {Kind: "gitea", Previews: api.PreviewSpec{Max: 1, Domain: "*.a.test"}},
+		"--commit-author":  {Author: "a <b>\nparent"},
+		"signing key":      {SigningKey: "text"},
+		"RSA private key":  {Kind: "github", AppID: "1"},
+	} {
+		err := checkForge(cluster.SourceOf(api.SourceSpec{URL: "https://git.test/o/r", Forge: &spec}))
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}
