@@ -83,3 +83,6 @@ func ProgressOf(v *state.View, stack string) Progress {
 	}
 	return j.progress(v, src.Value, stack)
 }
+
+// MaskSecrets hides secret values in a plan that comes from a [Planner] directly, as the server does.
+func (p Preview) MaskSecrets() { maskSteps(p.Steps) }

@@ -37,7 +37,7 @@ type Repositories interface {
 	IsReady(source string) bool
 	// Merge renders head merged into base and names the stacks that differ from base. An empty base
 	// is the parent of head. An error that only a new commit can fix is a [CommitError].
-	Merge(ctx context.Context, source, base, head string) (b *manifest.Bundle, changed []string, err error)
+	Merge(ctx context.Context, source, base, head string, values *manifest.Values) (*manifest.Bundle, []string, error)
 	// Contains reports whether a commit is tip or one of its recent ancestors.
 	Contains(ctx context.Context, source, tip, commit string) (bool, error)
 }

@@ -236,6 +236,9 @@ func (s *isolation) isolateContainer(c *manifest.Container) {
 		s.refuse(c.Name, "devices of the host")
 	}
 	for _, build := range c.Builds {
+		if build.Privileged || build.Network == "host" {
+			s.refuse(c.Name, "a build with access to the host")
+		}
 		for id, name := range build.Secrets {
 			build.Secrets[id] = s.secretName(name)
 		}

@@ -144,7 +144,7 @@ func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (re
 		return []result{heldResult(src)}, err
 	}
 	if !p.isPlanned { // the last push may not have been planned
-		_, changed, err := r.repos.Merge(ctx, r.source, "", p.MergeCommit)
+		_, changed, err := r.merge(ctx, v, "", p.MergeCommit)
 		if err != nil && !errors.As(err, new(CommitError)) {
 			return nil, err
 		}

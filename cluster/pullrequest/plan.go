@@ -67,7 +67,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		return nil
 	}
 	src, _ := v.Sources.Get(r.source)
-	bundle, changed, err := r.repos.Merge(ctx, r.source, src.Value.Seen.Commit, p.Head)
+	bundle, changed, err := r.merge(ctx, v, src.Value.Seen.Commit, p.Head)
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
 		p.planKey = r.baseKey(v)
@@ -99,6 +99,14 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	return nil
 }
 
+func (r *reviewer) merge(ctx context.Context, v *state.View, base, head string) (*manifest.Bundle, []string, error) {
+	values, err := r.host.Secrets.Values(v, r.source)
+	if err != nil {
+		return nil, nil, err
+	}
+	return r.repos.Merge(ctx, r.source, base, head, values)
+}
+
 func (p *pull) withoutPlan(check, summary, detail string) {
 	p.Check, p.Summary, p.isPlanned = check, summary, false
 	p.plan = fmt.Sprintf("### %s Plan of %s %s\n\n**%s** %s",
@@ -115,6 +123,7 @@ func publicPlan(plan api.Preview, changed []string) api.Preview {
 	plan.Findings = slices.DeleteFunc(plan.Findings, isOtherProblem)
 	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool { return isOther(d.Stack) })
 	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool { return isOther(h.Stack) })
+	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {
 		// These may repeat why an earlier revision failed.

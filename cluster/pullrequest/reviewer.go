@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -89,7 +90,8 @@ func (r *reviewer) run(ctx context.Context) {
 func (r *reviewer) baseKey(v *state.View) string {
 	src, _ := v.Sources.Get(r.source)
 	policy, _ := admission.PolicySource(v)
-	return src.Value.Seen.Commit + src.Value.Accepted.Commit + policy.PolicyHash
+	return fmt.Sprint(src.Value.Seen.Commit, src.Value.Accepted.Commit, policy.PolicyHash,
+		secrets.ValuesVersion(v, r.source))
 }
 
 // wait returns when the next poll is due, and reports whether that is before the interval ends. With

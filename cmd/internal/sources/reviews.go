@@ -226,7 +226,9 @@ func (s *Sources) renderMerge(ctx context.Context, src cluster.Source, base, hea
 }
 
 // Merge implements [pullrequest.Repositories].
-func (r *Reviews) Merge(ctx context.Context, source, base, head string) (*manifest.Bundle, []string, error) {
+func (r *Reviews) Merge(
+	ctx context.Context, source, base, head string, values *manifest.Values,
+) (*manifest.Bundle, []string, error) {
 	s, src, err := r.open(source, "plan")
 	if err == nil && base == "" {
 		base, err = s.store.Parent(ctx, spec(src), head)
@@ -234,6 +236,7 @@ func (r *Reviews) Merge(ctx context.Context, source, base, head string) (*manife
 	if err != nil {
 		return nil, nil, err
 	}
+	src.Values = values
 	src.Verify = "" // nothing runs, and it is the merge that must be signed
 	before, err := s.renderMerge(ctx, src, base, base)
 	if errors.Is(err, git.PathNotFound) {

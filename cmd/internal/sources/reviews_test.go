@@ -297,6 +297,28 @@ func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 	})
 }
 
+func TestPreviewAndPlanUseTheirOwnVariables(t *testing.T) {
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: api.PreviewSpec{Max: 1}}, idleStack("shop", ""))
+	set := func(value string, preview bool) {
+		f.operate(api.SetVariables.With(api.Operation{}, manifest.VariableSet{
+			VariableScope: manifest.VariableScope{Source: "apps", Preview: preview},
+			Variables:     []manifest.Variable{{Name: "DB", Value: value}},
+		}))
+	}
+	p := f.propose(userMaintainer, "topic", idleStack("shop", `environment: {A: "${DB:?}"}`))
+	f.expect(p, "fail")
+	set("production-value", false)
+	f.label(p, userMaintainer, "gitopsd-preview")
+	f.expect(p, "success", "❌ Failed")
+	set("preview-value", true)
+	body := f.expect(p, "success", "✅ Deployed")
+	e, _ := f.node.View().Secrets.Get(manifest.SealedPrefix + "shop-pr-1/web")
+	values, err := f.node.Host().Secrets.Open(e.Value)
+	if !strings.Contains(string(values), "preview-value") || strings.Contains(body, "-value") {
+		t.Errorf("the preview has the values %s (%v) and the comment\n%s", values, err, body)
+	}
+}
+
 func TestInvalidForgeSettings(t *testing.T) {
 	for want, spec := range map[string]api.ForgeSpec{
 		"needs a token":    {Kind: "gitea"},
