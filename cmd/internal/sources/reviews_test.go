@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/pullrequest"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/values"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/cluster/writeback"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
@@ -89,6 +90,7 @@ func (f *forgeTest) startNode() {
 		Store: log, Sources: f.reviews, Blobs: blobs, Key: key, Policy: engine, Now: time.Now,
 	}, worker.Config{Node: "n1", Network: blockedNetwork{}, RunDir: runDir, DataRoot: t.TempDir(), LogDir: t.TempDir()})
 	f.node.Add(pullrequest.New(f.node.Host(), f.reviews, "test"), writeback.New(f.reviews, fixedRegistry{}))
+	f.node.Add(values.New(f.node.Host()))
 	done := make(chan error, 1)
 	go func() { done <- f.node.Run(t.Context()) }()
 	t.Cleanup(func() { f.check(errors.Join(<-done, blobs.Close(), os.RemoveAll(runDir))) })
@@ -313,9 +315,9 @@ func TestPreviewAndPlanUseTheirOwnVariables(t *testing.T) {
 	set("preview-value", true)
 	body := f.expect(p, "success", "✅ Deployed")
 	e, _ := f.node.View().Secrets.Get(manifest.SealedPrefix + "shop-pr-1/web")
-	values, err := f.node.Host().Secrets.Open(e.Value)
-	if !strings.Contains(string(values), "preview-value") || strings.Contains(body, "-value") {
-		t.Errorf("the preview has the values %s (%v) and the comment\n%s", values, err, body)
+	opened, err := f.node.Host().Secrets.Open(e.Value)
+	if !strings.Contains(string(opened), "preview-value") || strings.Contains(body, "-value") {
+		t.Errorf("the preview has the values %s (%v) and the comment\n%s", opened, err, body)
 	}
 }
 
