@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -155,7 +153,7 @@ type Entry[T any] struct {
 }
 
 // Table holds the objects of one kind by key.
-type Table[T Object] struct{ tree *iradix.Tree[*Entry[T]] }
+type Table[T Object] struct{ tree tree }
 
 // Get looks an object up. Where there is none, the entry is zero and ok false.
 func (t Table[T]) Get(key string) (e Entry[T], ok bool) {
@@ -167,19 +165,13 @@ func (t Table[T]) Get(key string) (e Entry[T], ok bool) {
 
 // Ref returns the shared entry without copying it, or nil. The caller must not modify it.
 func (t Table[T]) Ref(key string) *Entry[T] {
-	if t.tree == nil {
-		return nil
-	}
-	found, _ := t.tree.Get([]byte(key))
+	found, _ := t.tree.get(key).(*Entry[T])
 	return found
 }
 
 // Len is the number of objects.
 func (t Table[T]) Len() int {
-	if t.tree == nil {
-		return 0
-	}
-	return t.tree.Len()
+	return t.tree.len()
 }
 
 // All walks the objects in the order of their keys.
@@ -187,24 +179,20 @@ func (t Table[T]) All() iter.Seq2[string, Entry[T]] { return t.Below("") }
 
 // Last is the object with the greatest key; ok is false when there is none.
 func (t Table[T]) Last() (key string, e Entry[T], ok bool) {
-	if t.tree == nil {
-		return "", e, false
-	}
-	k, found, ok := t.tree.Root().Maximum()
+	key, value := t.tree.last()
+	found, ok := value.(*Entry[T])
 	if ok {
 		e = *found
 	}
-	return string(k), e, ok
+	return key, e, ok
 }
 
 // Below walks the objects whose key has the prefix, in order.
 func (t Table[T]) Below(prefix string) iter.Seq2[string, Entry[T]] {
 	return func(yield func(string, Entry[T]) bool) {
-		if t.tree == nil {
-			return
-		}
-		t.tree.Root().WalkPrefix([]byte(prefix), func(k []byte, e *Entry[T]) (stop bool) {
-			return !yield(string(k), *e)
+		t.tree.walk(prefix, func(key string, value any) bool {
+			e, _ := value.(*Entry[T])
+			return yield(key, *e)
 		})
 	}
 }
@@ -240,18 +228,15 @@ func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
 	name := zero.table()
 	put := func(v *View, key string, version uint64, at time.Time, object json.RawMessage) error {
 		t := of(v)
-		if t.tree == nil {
-			t.tree = iradix.New[*Entry[T]]()
-		}
 		if len(object) == 0 {
-			t.tree, _, _ = t.tree.Delete([]byte(key))
+			t.tree = t.tree.delete(key)
 			return nil
 		}
 		e := &Entry[T]{Version: version, At: at}
 		if err := decode(object, &e.Value); err != nil {
 			return fmt.Errorf("read %s %s: %w", name, key, err)
 		}
-		t.tree, _, _ = t.tree.Insert([]byte(key), e)
+		t.tree = t.tree.insert(key, e)
 		return nil
 	}
 	return tableOps{
