@@ -45,7 +45,7 @@ func isFinishedRun(v *state.View, t state.Task, r state.Report) bool {
 	if spec == nil || !hasEnded(r) {
 		return false
 	}
-	return r.Phase == state.PhaseComplete || spec.Value.Service.Job() || spec.Value.Service.Schedule != nil
+	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
 }
 
 // applyHolds appends the changes that stop a held service, and reports whether it is held.
@@ -167,4 +167,9 @@ func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 		}
 	}
 	return ""
+}
+
+// CheckConstraints returns why a service's constraints exclude a node, or "".
+func CheckConstraints(v *state.View, spec *manifest.Service, node string) string {
+	return new(serviceRun).displacementReason(spec, NewIndex(v).node(node))
 }

@@ -16,13 +16,16 @@ import (
 
 func (c *cli) nodeDrainCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpNodeDrain}
-	var wait bool
+	var wait, moveVolumes bool
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all tasks off a node",
 		Long: `Move the tasks of a node to other nodes and schedule no new ones on it, for example before
 maintenance. A task that cannot move, such as one with a local volume, is stopped until the node is
 resumed. The command names these tasks.
+
+With --move-volumes, first move the volumes that are in use to other nodes. If a move fails, the
+node is not drained.
 
 With --wait, wait until no task runs on the node and the replacements have started. Scheduled
 job runs finish on the node first.
@@ -35,6 +38,11 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 			if err := c.only(); err != nil {
 				return err
 			}
+			if moveVolumes {
+				if err := c.moveVolumesOff(cmd.Context(), args[0]); err != nil {
+					return err
+				}
+			}
 			if op.Node = args[0]; wait {
 				return c.drainAndWait(cmd.Context(), op)
 			}
@@ -43,6 +51,7 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the node runs no tasks")
+	cmd.Flags().BoolVar(&moveVolumes, "move-volumes", false, "move the node's volumes to other nodes first")
 	return cmd
 }
 

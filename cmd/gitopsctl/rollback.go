@@ -8,12 +8,16 @@ import (
 
 func (c *cli) rollbackCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpRollback}
+	var withData, yes bool
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
 		Short: "Roll a stack back and pin it",
 		Long: `Roll a stack back to a revision in its history, by default the last Deployed one, following the
 rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
 further, specify a revision. A revision that the current policy denies is not started.
+
+With --with-data, also restore the snapshots that beforeUpdate took when the stack left that
+revision. The command states which writes this discards, and stops the stack for the swap.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl rollback shop\n" +
@@ -28,10 +32,15 @@ Exit codes: 0 success, 2 error.`,
 			if len(args) > 1 {
 				op.Revision = args[1]
 			}
+			if withData {
+				return c.rollBackWithData(cmd.Context(), op, yes)
+			}
 			return c.operate(cmd.Context(), op)
 		},
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
+	cmd.Flags().BoolVar(&withData, "with-data", false, "also restore the data from before the update")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt of --with-data")
 	return cmd
 }
 

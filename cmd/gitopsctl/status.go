@@ -72,6 +72,7 @@ func (c *cli) status(ctx context.Context, stack string) error {
 		return err
 	}
 	if c.isTable() {
+		c.writeBackups(ctx, stack)
 		for _, notice := range st.Notices {
 			fmt.Fprintf(c.out, "\nNote: %s\n", reason(notice))
 		}

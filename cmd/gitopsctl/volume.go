@@ -15,9 +15,11 @@ import (
 func (c *cli) volumeCmd() *cobra.Command {
 	return parent("volume", "Manage volumes and other local data",
 		`Manage the local data of tasks: volumes, data directories and writable host paths. A task with
-local data stays on its node. The data is kept when its stack is removed, unless gitops.yaml
-sets prune: {volumes: true}.`,
-		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd())
+local data stays on its node until the data is moved. The data is kept when its stack is removed,
+unless gitops.yaml sets prune: {volumes: true}.`,
+		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.repositoryCmd(),
+		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
+		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {

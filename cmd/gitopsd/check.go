@@ -71,7 +71,7 @@ func (o *options) checkMachine(ctx context.Context) ([]preflight.Result, error) 
 		address := fmt.Sprintf(":%d", o.overlayPort)
 		ports = append(ports, preflight.Port{Protocol: "udp", Address: address, Flag: "--overlay-port", ClusterOnly: true})
 	}
-	return preflight.Evaluate(preflight.Inspect(ctx, preflight.Config{
+	results := preflight.Evaluate(preflight.Inspect(ctx, preflight.Config{
 		DataDir:     o.dataDir,
 		Containerd:  o.containerdAddress(),
 		Snapshotter: o.snapshotter,
@@ -80,7 +80,8 @@ func (o *options) checkMachine(ctx context.Context) ([]preflight.Result, error) 
 		Ports:       slices.DeleteFunc(ports, func(p preflight.Port) bool { return p.Address == "" }),
 		Clustered:   o.join != "" || fileExists(filepath.Join(o.dataDir, "identity.pem")),
 		InUse:       fileExists(o.stateDir()),
-	}, nets)), nil
+	}, nets))
+	return append(results, checkRestic(ctx)), nil
 }
 
 func printResults(out io.Writer, results []preflight.Result) {

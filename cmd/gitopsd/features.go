@@ -16,6 +16,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.writeBack,
 		d.monitorFeature,
 		valuesFeature,
+		d.volumeFeature,
 		logShippingFeature,
 		networkPolicyFeature,
 		d.buildFeature,

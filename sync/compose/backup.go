@@ -79,7 +79,7 @@ func (c *converter) backup(s *manifest.Service, x *backupExtension) {
 		fail("consistency", "is %s; set a dump command for the mode dump, and only for it", mode)
 	case dumps && len(x.Restore) == 0:
 		fail("dump", "has no counterpart; add restore, a command that reads the dump from standard input")
-	case dumps && (s.Job() || s.Schedule != nil):
+	case dumps && s.Job():
 		fail("dump", "needs a running container; use consistency: stopped for a job")
 	}
 	for _, target := range x.Exclude {

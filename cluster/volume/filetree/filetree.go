@@ -33,13 +33,18 @@ type entry struct {
 	LinkTo    string // earlier path of the same inode
 	Unchanged bool
 	Patch     bool // the blocks refer to the copy from the previous pass
+	Failure   string
 }
+
+// failure takes the place of an entry or block if the sender cannot continue.
+type failure struct{ Failure string }
 
 // block is a range of a file. Ranges between blocks are holes.
 type block struct {
 	Offset, Length int64
 	Sum            []byte
 	Data           []byte // empty if the previous pass sent the same
+	Failure        string
 }
 
 func checksum(data []byte) []byte {

@@ -46,8 +46,8 @@ func (r *Receiver) Receive(in io.Reader, root string) error {
 	}
 	for {
 		var e entry
-		if err := p.dec.Decode(&e); err != nil {
-			return fmt.Errorf("transfer interrupted: %w", err)
+		if err := p.decode(&e, &e.Failure); err != nil {
+			return err
 		}
 		if e.Path == "" && len(p.kinds) > 0 {
 			break
@@ -60,6 +60,16 @@ func (r *Receiver) Receive(in io.Reader, root string) error {
 		if err := p.finishDir(dir); err != nil {
 			return fmt.Errorf("write %q: %w", dir.Path, err)
 		}
+	}
+	return nil
+}
+
+func (p *receiving) decode(message any, failure *string) error {
+	if err := p.dec.Decode(message); err != nil {
+		return fmt.Errorf("transfer interrupted: %w", err)
+	}
+	if *failure != "" {
+		return fmt.Errorf("the sender failed: %s", *failure)
 	}
 	return nil
 }
@@ -123,8 +133,8 @@ func (p *receiving) receiveFile(at string, e entry) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	for end := int64(0); ; {
 		b := block{Data: p.data[:0]}
-		if err := p.dec.Decode(&b); err != nil {
-			return fmt.Errorf("transfer interrupted: %w", err)
+		if err := p.decode(&b, &b.Failure); err != nil {
+			return err
 		}
 		if b.Length == 0 {
 			b.Offset = e.Meta.Size

@@ -61,6 +61,8 @@ func (s *Sender) Send(ctx context.Context, w io.Writer, root string, pass Pass) 
 	}
 	s.files = p.files
 	if err := p.sendTree(ctx, root, "."); err != nil {
+		_ = p.enc.Encode(failure{err.Error()}) // the stream itself may be what failed
+		_ = out.Flush()
 		return err
 	}
 	if err := p.encode(ctx, entry{}); err != nil {

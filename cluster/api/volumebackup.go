@@ -1,0 +1,285 @@
+package api
+
+import (
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Actions for backups of volumes. Those that start volume operations return before the operations end.
+var (
+	AddRepository    = newAction("repository.add", RoleAdmin, clusterScope, validateRepository)
+	RemoveRepository = newAction[RepositoryName]("repository.remove", RoleAdmin, clusterScope, nil)
+
+	BackUpVolumes  = newAction("volume.backup", RoleOperator, stackScope, requireVolumeStack[VolumeSelection])
+	VerifyVolumes  = newAction("volume.verify", RoleOperator, stackScope, validateOwnSnapshots)
+	RestoreVolumes = newAction("volume.restore", RoleOperator, stackScope, validateOwnSnapshots)
+	// ImportVolumes restores snapshots of another stack, source or repository.
+	ImportVolumes    = newAction("volume.import", RoleAdmin, clusterScope, validateSnapshots)
+	RollBackWithData = newAction("volume.rollback", RoleOperator, stackScope, requireVolumeStack[VolumeOperationRef])
+	// MoveVolume moves Operation.Volume to Operation.Node, or to any node that fits.
+	MoveVolume = newAction("volume.move", RoleAdmin, clusterScope, func(op Operation, _ VolumeMove) error {
+		return requireVolume(op)
+	})
+	CancelVolumeOperation = newAction[VolumeOperationRef]("volume.cancel", RoleOperator, stackScope, nil)
+	DiscardOldData        = newAction[VolumeOperationRef]("volume.discard", RoleAdmin, clusterScope, nil)
+)
+
+// Endpoints for backups of volumes.
+var (
+	ListRepositories = newEndpoint[struct{}, []Repository](
+		"GET /v1/repositories", RoleViewer, clusterScope, "List backup repositories")
+	PrepareRepository = newEndpoint[RepositorySpec, PreparedRepository](
+		"POST /v1/repositories/prepare", RoleAdmin, clusterScope, "Open a backup repository, creating it if needed")
+	ListVolumeBackups = newEndpoint[StackQuery, []VolumeBackup](
+		"GET /v1/volumes/backups", RoleViewer, stackScope, "Show the backup status of services")
+	ListSnapshots = newEndpoint[SnapshotQuery, []Snapshot](
+		"GET /v1/volumes/snapshots", RoleViewer, stackScope, "Read a stack's snapshots from its repositories")
+	ListVolumeOperations = newEndpoint[StackQuery, []VolumeOperation](
+		"GET /v1/volumes/operations", RoleViewer, stackScope, "List recent backups, restores and moves")
+	PlanDataRollback = newEndpoint[DataRollbackQuery, DataRollback](
+		"GET /v1/volumes/rollback", RoleViewer, stackScope, "Show what a rollback with data would discard")
+	NodeRepository = newEndpoint[RepositoryName, RepositorySpec](
+		"GET /v1/node/backup-repository", roleNode, clusterScope, "Get the credentials of a repository that a node uses")
+	NodeVolumeCopy = newEndpoint[VolumeCopyRequest, Stream](
+		"POST /v1/node/volume-copy", roleNode, clusterScope, "Send a volume to the node that it moves to")
+)
+
+// Metrics of backups.
+var (
+	MetricBackupSuccess = newGauge("gitopsd_backup_last_success_timestamp_seconds",
+		"Time of the last successful backup, or 0 if there was none.", "stack", "service", "replica")
+	MetricBackupFailing = newGauge("gitopsd_backup_failing",
+		"1 if the last backup failed.", "stack", "service", "replica")
+	MetricBackupSize = newGauge("gitopsd_backup_size_bytes",
+		"Size of the data in the last successful backup.", "stack", "service", "replica")
+)
+
+// Repository is a restic repository that stacks can name in their backup policies.
+type Repository struct {
+	Name   string   `json:"name"`
+	URL    string   `json:"url"`              // /PATH, s3:URL or sftp:USER@HOST:PATH
+	Stacks []string `json:"stacks,omitempty"` // that may use it; empty means all
+	// StateRecipient is the age public key that backups of the cluster state are encrypted to.
+	StateRecipient string `json:"stateRecipient,omitempty"`
+}
+
+// Allows reports whether a stack may use the repository.
+func (r Repository) Allows(stack string) bool {
+	return len(r.Stacks) == 0 || slices.Contains(r.Stacks, stack)
+}
+
+// RepositorySpec is a repository with its credentials.
+type RepositorySpec struct {
+	Repository
+	Password    Word   `json:"password"`
+	AccessKeyID string `json:"accessKeyId,omitempty"`
+	SecretKey   Word   `json:"secretKey,omitempty"`
+	Region      string `json:"region,omitempty"`
+	CACert      string `json:"caCert,omitempty"` // PEM
+	SSHKey      Word   `json:"sshKey,omitempty"`
+	KnownHosts  string `json:"knownHosts,omitempty"`
+}
+
+// RepositoryName selects a repository.
+type RepositoryName struct {
+	Name string `json:"name"`
+}
+
+// PreparedRepository is the result of [PrepareRepository].
+type PreparedRepository struct {
+	Created bool `json:"created"`
+}
+
+var sftpAddress = regexp.MustCompile(`^sftp:(//)?\w[\w.-]*@[\w\[][^\s@]*$`)
+
+// Check validates the name, the URL and the presence of the credentials that the URL needs.
+func (r RepositorySpec) Check() error {
+	address, isS3 := strings.CutPrefix(r.URL, "s3:")
+	bucket, err := url.Parse(address)
+	isS3 = isS3 && err == nil && !strings.Contains(address, "@") && len(bucket.Path) > 1 && bucket.RawQuery == ""
+	isSFTP := sftpAddress.MatchString(r.URL)
+	switch {
+	case !manifest.IsRepositoryName(r.Name):
+		return Invalidf("invalid repository name %q: use up to 63 lowercase letters, digits, - and _", clip(r.Name, 100))
+	case !isS3 && !isSFTP && !strings.HasPrefix(r.URL, "/"):
+		return Invalidf("invalid repository URL: use /PATH, s3:https://HOST/BUCKET or sftp:USER@HOST:PATH, " +
+			"without a password")
+	case r.Password == "":
+		return Invalidf("repository %s needs a password", r.Name)
+	case isS3 && (r.AccessKeyID == "" || r.SecretKey == ""):
+		return Invalidf("an S3 repository needs --access-key-id and --secret-key-file")
+	case isSFTP && (r.SSHKey == "" || r.KnownHosts == ""):
+		return Invalidf("an SFTP repository needs --ssh-key-file and --known-hosts-file")
+	case len(manifest.Canonical(r)) > manifest.MaxSecret:
+		return Invalidf("the settings of repository %s exceed %d bytes", r.Name, manifest.MaxSecret)
+	}
+	return nil
+}
+
+func validateRepository(_ Operation, r RepositorySpec) error { return r.Check() }
+
+func requireVolumeStack[P any](op Operation, _ P) error { return requireStack(op) }
+
+// VolumeSelection limits a backup to the replicas that use some volumes.
+type VolumeSelection struct {
+	Volumes []string `json:"volumes,omitempty"` // keys; empty means the whole stack
+}
+
+// VolumeMove holds the options of [MoveVolume].
+type VolumeMove struct {
+	Cold bool `json:"cold,omitempty"` // stop first and copy once
+}
+
+// SnapshotSelection assigns snapshots to volumes.
+type SnapshotSelection struct {
+	Items []SnapshotUse `json:"items"`
+	// Repository overrides the backup policy. Only [ImportVolumes] accepts it.
+	Repository string `json:"repository,omitempty"`
+}
+
+// SnapshotUse is a snapshot for some of the volumes of one [VolumeBackup].
+type SnapshotUse struct {
+	Snapshot string   `json:"snapshot"`
+	Service  string   `json:"service"`
+	Volumes  []string `json:"volumes"` // keys
+}
+
+// IsSnapshotID reports whether id is a restic snapshot ID or its short form.
+func IsSnapshotID(id string) bool {
+	return len(id) >= 8 && len(id) <= 64 && strings.Trim(id, "0123456789abcdef") == ""
+}
+
+func validateSnapshots(op Operation, s SnapshotSelection) error {
+	isInvalid := func(u SnapshotUse) bool { return !IsSnapshotID(u.Snapshot) || len(u.Volumes) == 0 }
+	if len(s.Items) == 0 || slices.ContainsFunc(s.Items, isInvalid) {
+		return Invalidf("%s needs volumes and snapshot IDs of 8 to 64 hex digits", op.Kind)
+	}
+	return requireStack(op)
+}
+
+func validateOwnSnapshots(op Operation, s SnapshotSelection) error {
+	if s.Repository != "" {
+		return Invalidf("%s uses the repository of the backup policy; only volume.import accepts another", op.Kind)
+	}
+	return validateSnapshots(op, s)
+}
+
+// VolumeBackup is the backup status of the volumes that go into one snapshot.
+type VolumeBackup struct {
+	Stack       string               `json:"stack"`
+	Service     string               `json:"service"`
+	Replica     string               `json:"replica,omitempty"` // slot or node ID, if replicas have their own data
+	Volumes     []state.Volume       `json:"volumes"`
+	Repository  string               `json:"repository"`
+	Consistency manifest.Consistency `json:"consistency"`
+	Next        time.Time            `json:"next,omitzero"`
+	BackupResult
+}
+
+// BackupResult describes the last successful backup, and any failure since.
+type BackupResult struct {
+	LastSuccess time.Time `json:"lastSuccess,omitzero"`
+	Snapshot    string    `json:"snapshot,omitempty"`
+	Bytes       int64     `json:"bytes,omitempty"`
+	Error       string    `json:"error,omitempty"`
+}
+
+// SnapshotQuery selects the snapshots of a stack.
+type SnapshotQuery struct {
+	Stack string `json:"stack"`
+	// Repository lets an admin list snapshots of any source, and of a stack that no longer exists.
+	Repository string `json:"repository"`
+}
+
+// Snapshot is a restic snapshot that gitopsd took.
+type Snapshot struct {
+	ID          string               `json:"id"`
+	Repository  string               `json:"repository"`
+	Time        time.Time            `json:"time"`
+	Bytes       int64                `json:"bytes"`
+	Cluster     string               `json:"cluster"`
+	Node        string               `json:"node"` // name
+	NodeID      string               `json:"nodeId"`
+	Source      string               `json:"source"`
+	Stack       string               `json:"stack"`
+	Service     string               `json:"service"`
+	Replica     string               `json:"replica,omitempty"`
+	Operation   string               `json:"operation"`
+	Trigger     string               `json:"trigger"` // manual, schedule, update or prune
+	Consistency manifest.Consistency `json:"consistency"`
+	Revision    manifest.Revision    `json:"revision"`
+	Images      map[string]string    `json:"images,omitempty"`  // by container
+	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
+}
+
+// SnapshotVolumeName identifies a volume in a snapshot, independently of its stack and node.
+func SnapshotVolumeName(vol state.Volume) string {
+	prefix := vol.Stack + "/"
+	if vol.Kind == manifest.MountVolume {
+		prefix = vol.Stack + "_"
+	}
+	if name, ok := strings.CutPrefix(vol.Name, prefix); ok {
+		return string(vol.Kind) + ":" + name
+	}
+	return "named:" + vol.Name
+}
+
+// VolumeOperation is the status of a backup, verification, restore or move.
+type VolumeOperation struct {
+	ID        string    `json:"id"`
+	Kind      string    `json:"kind"`
+	Trigger   string    `json:"trigger"`
+	Stack     string    `json:"stack"`
+	Summary   string    `json:"summary"`
+	Phase     string    `json:"phase"`
+	Finished  bool      `json:"finished"`
+	Error     string    `json:"error,omitempty"`
+	Warning   string    `json:"warning,omitempty"`
+	Started   time.Time `json:"started"`
+	Bytes     int64     `json:"bytes,omitempty"` // processed in this phase
+	Total     int64     `json:"total,omitempty"` // 0 if unknown
+	Snapshots []string  `json:"snapshots,omitempty"`
+	// Downtime is the time from the request to stop the services until they were ready again.
+	Downtime manifest.Duration `json:"downtime,omitzero"`
+	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
+}
+
+// VolumeOperationRef selects a volume operation.
+type VolumeOperationRef struct {
+	ID string `json:"id"`
+}
+
+// VolumeOperationID returns the prefix of the IDs of the volume operations that a request starts.
+func VolumeOperationID(request string) string {
+	return manifest.Hash(strings.TrimRight(request, "+"))[:12]
+}
+
+// DataRollbackQuery selects a rollback. An empty revision means the last deployed one.
+type DataRollbackQuery struct {
+	Stack    string `json:"stack"`
+	Revision string `json:"revision"`
+}
+
+// DataRollback describes a rollback with data.
+type DataRollback struct {
+	// Backup is the operation that took the snapshots. Pass it to RollBackWithData to confirm.
+	Backup    string            `json:"backup"`
+	Revision  manifest.Revision `json:"revision"`
+	Time      time.Time         `json:"time"` // later writes are discarded
+	Volumes   []string          `json:"volumes"`
+	Untouched []string          `json:"untouched,omitempty"` // the stack's other volumes
+}
+
+// VolumeCopyRequest asks the old node of a moving volume for the next pass of the copy.
+type VolumeCopyRequest struct {
+	Operation string `json:"operation"`
+	Volume    string `json:"volume"` // key
+	Index     uint64 `json:"index"`  // of the log, as the caller sees it
+	Final     bool   `json:"final"`
+}

@@ -1,0 +1,171 @@
+package restic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+// message holds the fields of restic's JSON lines that are used.
+type message struct {
+	Type     string `json:"message_type"`
+	Message  string `json:"message"`
+	Read     int64  `json:"bytes_done"`
+	Restored int64  `json:"bytes_restored"`
+	Total    int64  `json:"total_bytes"`
+	Size     int64  `json:"total_bytes_processed"`
+	Snapshot string `json:"snapshot_id"`
+	Error    struct {
+		Message string `json:"message"`
+	} `json:"error"`
+}
+
+// diagnostics keeps the first lines of standard error and the last one.
+type diagnostics []string
+
+func (d *diagnostics) add(line []byte) {
+	const keepFirst = 2
+	var m message
+	_ = json.Unmarshal(line, &m) // most lines are plain text
+	text := strings.Join(strings.Fields(cmp.Or(m.Error.Message, m.Message, string(line))), " ")
+	if text != "" {
+		*d = append((*d)[:min(len(*d), keepFirst)], text)
+	}
+}
+
+// Progress receives the bytes processed so far, and the total if it is known.
+type Progress func(done, total int64)
+
+// follow returns the writer that passes status lines to progress and stores the summary.
+func follow(progress Progress, summary *message) io.Writer {
+	return &lineWriter{handle: func(line []byte) {
+		var m message
+		if json.Unmarshal(line, &m) != nil {
+			return
+		}
+		switch m.Type {
+		case "status":
+			progress(m.Read+m.Restored, m.Total)
+		case "summary":
+			*summary = m
+		}
+	}}
+}
+
+// Prepare checks the credentials, and creates the repository if it does not exist.
+func (r *Repository) Prepare(ctx context.Context) (created bool, err error) {
+	if _, err := Version(ctx); err != nil {
+		return false, fmt.Errorf("%w; %s", err, InstallHint)
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	if err = r.run(ctx, nil, nil, "cat", "config", "--no-lock"); errors.Is(err, errNoRepository) {
+		return true, r.run(ctx, nil, nil, "init")
+	}
+	return false, err
+}
+
+// Input selects what a backup reads. The zero value reads the changed files of the snapshot's volumes.
+type Input struct {
+	// Reread ignores timestamps, which miss some writes through memory mappings.
+	Reread bool
+	// File is stored as Name instead of the volumes. Unlike a pipe, it cannot end early.
+	File *os.File
+	Name string
+}
+
+// Backup takes the snapshot that s describes, and sets its ID and size.
+func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, progress Progress) error {
+	args := []string{"backup", "--json", "--host=" + s.Node}
+	for _, tag := range encodeTags(s) {
+		args = append(args, "--tag="+tag)
+	}
+	if in.Reread {
+		args = append(args, "--force")
+	}
+	var stdin io.Reader
+	if in.File != nil {
+		args, stdin = append(args, "--stdin", "--stdin-filename="+in.Name), in.File
+	} else {
+		args = append(args, slices.Compact(slices.Sorted(maps.Values(s.Volumes)))...)
+	}
+	var summary message
+	err := r.run(ctx, stdin, follow(progress, &summary), args...)
+	if s.ID, s.Bytes = summary.Snapshot, summary.Size; err == nil && !api.IsSnapshotID(s.ID) {
+		return fmt.Errorf("repository %s: restic reported no snapshot", r.Name)
+	}
+	return err
+}
+
+// Snapshots lists the snapshots of a stack, oldest first.
+func (r *Repository) Snapshots(ctx context.Context, stack string) ([]api.Snapshot, error) {
+	return r.list(ctx, "--tag="+markerTag+","+encodeTag("stack", stack))
+}
+
+// Snapshot returns a snapshot by its ID.
+func (r *Repository) Snapshot(ctx context.Context, id string) (api.Snapshot, error) {
+	if api.IsSnapshotID(id) {
+		if found, err := r.list(ctx, id); err != nil || len(found) == 1 {
+			return append(found, api.Snapshot{})[0], err
+		}
+	}
+	return api.Snapshot{}, fmt.Errorf("repository %s: snapshot %.8s does not exist or is unreadable; "+
+		"see `gitopsctl volume snapshots`", r.Name, id)
+}
+
+func (r *Repository) list(ctx context.Context, filter string) (all []api.Snapshot, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	var stored []storedSnapshot
+	invalid := io.ErrUnexpectedEOF
+	out := &lineWriter{handle: func(line []byte) { invalid = json.Unmarshal(line, &stored) }}
+	if err := r.run(ctx, nil, out, "snapshots", "--json", "--no-lock", filter); err != nil {
+		return nil, err
+	}
+	if invalid != nil {
+		return nil, fmt.Errorf("repository %s: read the list of snapshots: %w", r.Name, invalid)
+	}
+	for _, s := range stored {
+		if api.IsSnapshotID(s.ID) && slices.Contains(s.Tags, markerTag) {
+			all = append(all, s.decode(r.Name))
+		}
+	}
+	slices.SortStableFunc(all, func(a, b api.Snapshot) int { return a.Time.Compare(b.Time) })
+	return all, nil
+}
+
+var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+
+// Restore writes one path of a snapshot into dir, under its base name, and verifies the files.
+func (r *Repository) Restore(ctx context.Context, id, path, dir string, progress Progress) error {
+	// Restoring the parent also restores the owner and mode of the path itself.
+	return r.run(ctx, nil, follow(progress, new(message)), "restore", "--json", "--sparse", "--verify",
+		"--target="+dir, "--include=/"+globEscaper.Replace(filepath.Base(path)), id+":"+filepath.Dir(path))
+}
+
+// Dump writes a file of a snapshot, or a directory as a tar archive. It bypasses the cache, so it
+// authenticates everything that it needs from the repository.
+func (r *Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
+	return r.run(ctx, nil, w, "dump", "--quiet", "--no-cache", id, path)
+}
+
+// Forget deletes snapshots. With prune, it also deletes the data that no snapshot needs any more.
+func (r *Repository) Forget(ctx context.Context, ids []string, prune bool) error {
+	const batch = 1000
+	for chunk := range slices.Chunk(ids, batch) {
+		if err := r.run(ctx, nil, nil, append([]string{"forget", fmt.Sprint("--prune=", prune)}, chunk...)...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

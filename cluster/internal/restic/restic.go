@@ -1,0 +1,208 @@
+// Package restic runs the restic program. Everything that gitopsd knows about a snapshot is in its
+// tags, so a repository stays usable with restic alone.
+package restic
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+// Exit codes of restic 0.17 and later.
+const (
+	exitIncomplete   = 3
+	exitNoRepository = 10
+	exitLocked       = 11
+	exitPassword     = 12
+)
+
+const (
+	// queryTimeout limits the commands that transfer no file data.
+	queryTimeout = 2 * time.Minute
+	// interruptGrace is how long an interrupted restic gets to remove its lock.
+	interruptGrace = 10 * time.Second
+)
+
+// Errors that callers act on.
+var (
+	ErrIncomplete   = errors.New("some files could not be read")
+	errNoRepository = errors.New("not found on this node; mount it, or run `gitopsctl volume repository add` there")
+	errLocked       = errors.New("locked by another process; a lock that is not renewed expires after 30 minutes")
+)
+
+// Repository is a restic repository.
+type Repository struct {
+	api.RepositorySpec
+	CacheDir string
+	LockWait time.Duration // for a lock that is not stale
+}
+
+// Version returns the installed version, or an error if restic is missing or too old.
+func Version(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "restic", "version").Output()
+	var major, minor int
+	if _, scanErr := fmt.Sscanf(string(out), "restic %d.%d", &major, &minor); err != nil || scanErr != nil {
+		return "", errors.New("restic is not installed")
+	}
+	version := strings.Fields(string(out))[1]
+	if major == 0 && minor < 17 {
+		return "", fmt.Errorf("restic %s is too old", version)
+	}
+	return version, nil
+}
+
+// InstallHint is the fix for an error of [Version].
+const InstallHint = "install restic 0.17 or newer in the PATH of gitopsd"
+
+// run runs one command. If the repository is locked, it removes stale locks and tries again.
+func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
+	err := r.runOnce(ctx, stdin, stdout, args)
+	if errors.Is(err, errLocked) {
+		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}); err == nil {
+			err = r.runOnce(ctx, stdin, stdout, append([]string{"--retry-lock=" + r.LockWait.String()}, args...))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("repository %s: %w", r.Name, err)
+	}
+	return nil
+}
+
+func (r *Repository) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, args []string) error {
+	var files memoryFiles
+	defer files.close()
+	var options []string
+	if r.CACert != "" {
+		options = append(options, "--cacert="+files.add(r.CACert))
+	}
+	if r.SSHKey != "" {
+		options = append(options, "--option=sftp.args=-F /dev/null -o BatchMode=yes -o IdentitiesOnly=yes "+
+			"-o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o ConnectTimeout=30 -o ServerAliveInterval=30 "+
+			"-o UserKnownHostsFile="+files.add(r.KnownHosts)+" -i "+files.add(string(r.SSHKey)))
+	}
+	if files.err != nil {
+		return fmt.Errorf("pass credentials to restic: %w", files.err)
+	}
+	var stderr diagnostics
+	lines := &lineWriter{handle: stderr.add}
+	cmd := exec.CommandContext(ctx, "restic", slices.Concat(options, args)...)
+	cmd.Env, cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = r.environment(), "/", stdin, stdout, lines
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
+	// restic must not outlive the agent, which will start a stopped service again. The signal is
+	// tied to the thread that starts the process.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := cmd.Run(); err != nil {
+		stderr.add(lines.rest)
+		return explain(ctx, err, cmd.ProcessState.ExitCode(), r.mask(strings.Join(stderr, "; ")))
+	}
+	return nil
+}
+
+func (r *Repository) environment() []string {
+	env := []string{
+		"RESTIC_REPOSITORY=" + r.URL,
+		"RESTIC_PASSWORD=" + string(r.Password),
+		"RESTIC_CACHE_DIR=" + r.CacheDir,
+		"RESTIC_PROGRESS_FPS=1",
+		"AWS_ACCESS_KEY_ID=" + r.AccessKeyID,
+		"AWS_SECRET_ACCESS_KEY=" + string(r.SecretKey),
+		"AWS_DEFAULT_REGION=" + r.Region,
+	}
+	for name := range strings.FieldsSeq("PATH TMPDIR HTTP_PROXY HTTPS_PROXY NO_PROXY http_proxy https_proxy no_proxy") {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env
+}
+
+func (r *Repository) mask(text string) string {
+	for _, secret := range []api.Word{r.Password, r.SecretKey} {
+		if secret != "" {
+			text = strings.ReplaceAll(text, string(secret), "***")
+		}
+	}
+	return text
+}
+
+func explain(ctx context.Context, err error, code int, output string) error {
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("restic did not finish: %w: %s", ctx.Err(), output)
+	case code == exitPassword:
+		return errors.New("wrong password; set the right one with `gitopsctl volume repository add`")
+	case code == exitNoRepository:
+		return errNoRepository
+	case code == exitLocked:
+		return fmt.Errorf("%w: %s", errLocked, output)
+	case code == exitIncomplete:
+		return fmt.Errorf("%w: %s", ErrIncomplete, output)
+	}
+	if _, err := Version(ctx); err != nil {
+		return fmt.Errorf("%w; %s", err, InstallHint)
+	}
+	return fmt.Errorf("restic failed (%w): %s", err, output)
+}
+
+// memoryFiles passes credentials by path without writing them to a disk.
+type memoryFiles struct {
+	open []*os.File
+	err  error
+}
+
+func (m *memoryFiles) add(content string) string {
+	fd, err := unix.MemfdCreate("restic", unix.MFD_CLOEXEC)
+	if err == nil {
+		f := os.NewFile(uintptr(fd), "restic")
+		m.open = append(m.open, f)
+		_, err = f.WriteString(content + "\n")
+		err = errors.Join(err, f.Chmod(0o600))
+	}
+	m.err = errors.Join(m.err, err)
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), fd) // ssh closes inherited descriptors
+}
+
+func (m *memoryFiles) close() {
+	for _, f := range m.open {
+		_ = f.Close() // nothing is stored
+	}
+}
+
+// maxLine limits a line of output. The list of snapshots is one line.
+const maxLine = 64 << 20
+
+// lineWriter calls handle for each complete line.
+type lineWriter struct {
+	handle func([]byte)
+	rest   []byte
+}
+
+func (w *lineWriter) Write(p []byte) (int, error) {
+	for line := range bytes.Lines(p) {
+		if w.rest = append(w.rest, line...); len(w.rest) > maxLine {
+			return 0, fmt.Errorf("restic printed a line of more than %d bytes", maxLine)
+		}
+		if line[len(line)-1] == '\n' {
+			w.handle(w.rest)
+			w.rest = w.rest[:0]
+		}
+	}
+	return len(p), nil
+}

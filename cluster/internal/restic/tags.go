@@ -1,0 +1,86 @@
+package restic
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+// markerTag distinguishes snapshots of gitopsd from others in the same repository.
+const markerTag = "gitopsd"
+
+// storedSnapshot is an element of the output of `restic snapshots --json`.
+type storedSnapshot struct {
+	ID       string    `json:"id"`
+	Time     time.Time `json:"time"`
+	Hostname string    `json:"hostname"`
+	Tags     []string  `json:"tags"`
+	Summary  message   `json:"summary"`
+}
+
+func taggedFields(s *api.Snapshot) (scalars map[string]*string, tables map[string]map[string]string) {
+	return map[string]*string{
+		"cluster":     &s.Cluster,
+		"node":        &s.NodeID,
+		"source":      &s.Source,
+		"stack":       &s.Stack,
+		"service":     &s.Service,
+		"replica":     &s.Replica,
+		"operation":   &s.Operation,
+		"trigger":     &s.Trigger,
+		"consistency": (*string)(&s.Consistency),
+		"ref":         &s.Revision.Ref,
+		"commit":      &s.Revision.Commit,
+	}, map[string]map[string]string{"image": s.Images, "volume": s.Volumes}
+}
+
+var keepReadable = strings.NewReplacer("%2F", "/", "%3A", ":", "%40", "@")
+
+// encodeTag joins fields with "=". restic splits tags at commas and trims spaces, so they are escaped.
+func encodeTag(fields ...string) string {
+	for i, field := range fields {
+		fields[i] = keepReadable.Replace(url.QueryEscape(field))
+	}
+	return strings.Join(fields, "=")
+}
+
+func encodeTags(s *api.Snapshot) []string {
+	tags := []string{markerTag}
+	scalars, tables := taggedFields(s)
+	for name, value := range scalars {
+		if *value != "" {
+			tags = append(tags, encodeTag(name, *value))
+		}
+	}
+	for name, table := range tables {
+		for key, value := range table {
+			tags = append(tags, encodeTag(name, key, value))
+		}
+	}
+	slices.Sort(tags)
+	return tags
+}
+
+func (stored storedSnapshot) decode(repository string) api.Snapshot {
+	s := api.Snapshot{
+		ID: stored.ID, Repository: repository, Time: stored.Time.UTC(), Node: stored.Hostname,
+		Bytes: stored.Summary.Size, Images: map[string]string{}, Volumes: map[string]string{},
+	}
+	scalars, tables := taggedFields(&s)
+	for _, tag := range stored.Tags {
+		fields := strings.Split(tag, "=")
+		for i := range fields {
+			fields[i], _ = url.QueryUnescape(fields[i]) // a tag that a user added may be anything
+		}
+		if scalar := scalars[fields[0]]; scalar != nil && len(fields) == 2 {
+			*scalar = fields[1]
+		}
+		if table := tables[fields[0]]; table != nil && len(fields) == 3 {
+			table[fields[1]] = fields[2]
+		}
+	}
+	return s
+}

@@ -1,0 +1,242 @@
+package volumeops
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file runs a node's share of each operation.
+
+const (
+	progressInterval = 2 * time.Second
+	reportRetry      = 250 * time.Millisecond
+	revertRetry      = 10 * time.Second
+)
+
+// job is this node's work in one phase of an operation.
+type job struct {
+	*service
+	op           workflow.Operation
+	stop         context.CancelFunc
+	bytes, total atomic.Int64
+	snapshots    map[int]workflow.Snapshot
+	attempt      string // distinguishes this job's reports from those of an earlier agent
+	interrupted  bool   // an earlier agent began the phase
+}
+
+// runAgent keeps one job per operation. A job ends before that of the next phase starts.
+func (s *service) runAgent(ctx context.Context, _ control.State) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	jobs, ended := map[string]*job{}, make(chan string)
+	for seen := uint64(0); ; {
+		v := s.View()
+		if workflow.Operations.Changed(v, seen) {
+			for _, j := range jobs {
+				if !j.isCurrent(v) {
+					j.stop()
+				}
+			}
+			for id, e := range workflow.Operations.All(v) {
+				r, _ := e.Value.ReportOf(v, s.ID)
+				if jobs[id] != nil || r.Done || !slices.Contains(e.Value.Workers(), s.ID) {
+					continue
+				}
+				jobCtx, stop := context.WithCancel(ctx)
+				j := &job{service: s, op: e.Value, stop: stop, snapshots: map[int]workflow.Snapshot{}}
+				jobs[id], j.attempt = j, api.NewRequestID()
+				group.Go(func() {
+					defer stop()
+					j.run(jobCtx)
+					select {
+					case ended <- id:
+					case <-ctx.Done():
+					}
+				})
+			}
+		}
+		seen = v.Index
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.Changed(v.Index):
+		case id := <-ended:
+			delete(jobs, id)
+			seen = 0
+		}
+	}
+}
+
+func (j *job) isCurrent(v *state.View) bool {
+	e, _ := workflow.Operations.Get(v, j.op.ID)
+	return e.Value.Phase == j.op.Phase && e.Value.Since.Equal(j.op.Since)
+}
+
+func (j *job) run(ctx context.Context) {
+	// The first report proves that the replica is current, so that a node that replays its log
+	// repeats nothing. It also reveals a crash to the next agent.
+	if !j.report(ctx, workflow.Report{}) {
+		return
+	}
+	err := errors.New("the agent restarted")
+	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting; repeatable || !j.interrupted {
+		err = j.performWithProgress(ctx)
+	}
+	r := workflow.Report{Done: true, Snapshots: j.snapshots}
+	if err != nil && ctx.Err() == nil {
+		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
+		r.Error = fmt.Sprintf("%.1000s", err)
+		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
+	}
+	if j.report(ctx, r) && !r.Done {
+		pause(ctx, revertRetry)
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// report commits a report and waits until the replica has it. It returns false if the phase is over.
+func (j *job) report(ctx context.Context, r workflow.Report) bool {
+	r.Phase, r.Attempt = j.op.Phase, j.attempt
+	reports := workflow.Reports.OnNode(j.ID)
+	for ; ctx.Err() == nil; pause(ctx, reportRetry) {
+		v := j.View()
+		last, begun := j.op.ReportOf(v, j.ID)
+		if last.Done || !j.isCurrent(v) {
+			return false
+		}
+		j.interrupted = j.interrupted || (begun && last.Attempt != j.attempt)
+		old, _ := reports.Get(v, j.op.ID)
+		res, err := j.Propose(ctx, state.Command{
+			Actor: "node/" + j.ID,
+			Items: []state.Item{{reports.Put(j.op.ID, old.Version, r)}},
+		})
+		if err == nil {
+			return j.await(ctx, func(v *state.View) bool { return v.Index >= res.Index }) && j.isCurrent(j.View())
+		}
+	}
+	return false
+}
+
+// await reports whether a condition came true before ctx ended.
+func (s *service) await(ctx context.Context, condition func(*state.View) bool) bool {
+	for v := s.View(); !condition(v); v = s.View() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-s.Changed(v.Index):
+		}
+	}
+	return true
+}
+
+func (j *job) setProgress(done, total int64) {
+	j.bytes.Store(done)
+	j.total.Store(total)
+}
+
+// Write counts bytes as progress.
+func (j *job) Write(p []byte) (int, error) {
+	j.bytes.Add(int64(len(p)))
+	return len(p), nil
+}
+
+func (j *job) performWithProgress(ctx context.Context) error {
+	result := make(chan error)
+	go func() { result <- j.perform(ctx) }()
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
+	for reported := int64(0); ; {
+		select {
+		case err := <-result:
+			return err
+		case <-ticker.C:
+			if bytes := j.bytes.Load(); bytes != reported {
+				reported = bytes
+				j.report(ctx, workflow.Report{Bytes: bytes, Total: j.total.Load()})
+			}
+		}
+	}
+}
+
+func (j *job) perform(ctx context.Context) (err error) {
+	for i, part := range j.op.Parts {
+		if part.Node != j.ID && j.op.To != j.ID {
+			continue
+		}
+		if err = errors.Join(err, j.performPart(ctx, i, part)); err != nil && !j.op.IsDecided() {
+			break
+		}
+	}
+	return err
+}
+
+func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (err error) {
+	switch kind, phase := j.op.Kind, j.op.Phase; {
+	case phase == workflow.Discarding:
+		return j.eachPlace(part, (*place).discard)
+	case phase == workflow.Cleaning:
+		return j.clean(ctx, part)
+	case phase == workflow.Swapping:
+		return j.eachPlace(part, (*place).swap)
+	case phase == workflow.Reverting:
+		return j.eachPlace(part, (*place).revert)
+	case phase == workflow.Loading:
+		return j.load(ctx, part)
+	case kind == workflow.Backup:
+		j.snapshots[index], err = j.backUp(ctx, part)
+		return err
+	case kind == workflow.Verify:
+		return j.verify(ctx, part)
+	case kind == workflow.Restore:
+		j.snapshots[index], err = j.stage(ctx, part)
+	default:
+		err = j.receive(ctx, part)
+	}
+	if err != nil {
+		// A full disk must be freed now: the node may be unable to replicate the next phase.
+		_ = j.eachPlace(part, (*place).dropStaged) // Cleaning tries again and reports errors
+	}
+	return err
+}
+
+func (j *job) clean(ctx context.Context, part workflow.Part) error {
+	switch j.op.Kind {
+	case workflow.Backup:
+		return j.expire(ctx, part)
+	case workflow.Move:
+		return j.eachPlace(part, j.finishMove)
+	case workflow.Restore:
+		return j.eachPlace(part, (*place).finish)
+	default:
+		return nil
+	}
+}
+
+func (j *job) eachPlace(part workflow.Part, f func(*place) error) error {
+	for _, vol := range part.Outermost() {
+		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
+		if err == nil {
+			err = f(p)
+		}
+		if err != nil {
+			return fmt.Errorf("volume %s: %w", vol.Name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package volumeops
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The single files of snapshots that hold no directories.
+const (
+	dumpFile  = "dump"
+	stateFile = "cluster.age"
+)
+
+const (
+	expireTimeout = 6 * time.Hour
+	// The runtime may drop output that is still in its pipes this long after a command has exited.
+	outputGrace  = 2 * time.Second
+	pipeCapacity = 1 << 20
+)
+
+// describe returns the metadata of a part's snapshot.
+func (j *job) describe(part workflow.Part) api.Snapshot {
+	cluster, _ := j.View().Clusters.Get("cluster")
+	self, _ := j.View().Nodes.Get(j.ID)
+	return api.Snapshot{
+		ID:          part.Snapshot.ID,
+		Time:        j.Now().Wall.UTC(),
+		Cluster:     cluster.Value.ID,
+		Node:        cmp.Or(self.Value.Name, j.ID),
+		NodeID:      j.ID,
+		Source:      part.Source,
+		Stack:       j.op.Stack,
+		Service:     part.Service,
+		Replica:     part.Replica,
+		Operation:   j.op.ID,
+		Trigger:     j.op.Trigger,
+		Consistency: part.Policy.Consistency,
+		Revision:    part.Revision,
+		Images:      part.Images,
+		Volumes:     map[string]string{},
+	}
+}
+
+// backUp takes a snapshot. Before a stop, it uploads the live data, which proves that the repository
+// works and leaves only the difference to upload during the stop.
+func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Snapshot, err error) {
+	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == workflow.Preparing
+	if early && !stopped {
+		return taken, nil
+	}
+	s := j.describe(part)
+	if err := j.addPaths(&s, part); err != nil || (len(s.Volumes) == 0 && part.Replica != workflow.ClusterState) {
+		return taken, err
+	}
+	repo, err := j.open(ctx, part.Policy.Repository)
+	if err != nil {
+		return taken, err
+	}
+	if early {
+		s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
+		if err := repo.Backup(ctx, &s, restic.Input{}, j.setProgress); !errors.Is(err, restic.ErrIncomplete) {
+			return taken, err
+		}
+		return taken, nil
+	}
+	if len(j.op.Stopped) > 0 {
+		repo.LockWait = stoppedLockWait
+	}
+	dump := s.Consistency == manifest.ConsistencyDump
+	switch {
+	case part.Replica == workflow.ClusterState:
+		err = j.backUpStream(ctx, repo, &s, stateFile, func(w io.Writer) error { return j.writeState(ctx, repo, w) })
+	case dump:
+		err = j.backUpStream(ctx, repo, &s, dumpFile, func(w io.Writer) error {
+			return j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
+		})
+	default:
+		err = repo.Backup(ctx, &s, restic.Input{Reread: stopped}, j.setProgress)
+	}
+	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
+		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
+	}
+	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump}, err
+}
+
+// addPaths lists the part's volumes. One that no task has created yet blocks no update or deletion.
+func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
+	for _, vol := range part.Volumes {
+		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
+		switch {
+		case err != nil:
+			return fmt.Errorf("volume %s: %w", vol.Name, err)
+		case exists(p.path):
+			s.Volumes[api.SnapshotVolumeName(vol)] = p.path
+		case j.op.Trigger != workflow.Update && j.op.Trigger != workflow.Prune:
+			return fmt.Errorf("volume %s: %s does not exist; check that the service has started", vol.Name, p.path)
+		}
+	}
+	return nil
+}
+
+// backUpStream stores what write produces. It spools the data, so that a failure leaves no snapshot.
+func (j *job) backUpStream(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, name string, write func(io.Writer) error,
+) error {
+	f, err := os.CreateTemp(j.cfg.DataRoot, ".spool-")
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := os.Remove(f.Name()); err != nil {
+		return err
+	}
+	out := &spool{to: io.MultiWriter(f, j)}
+	if err := write(out); err != nil || out.err != nil {
+		return cmp.Or(out.err, err)
+	}
+	if out.stalledAt > 0 && out.size-out.stalledAt < pipeCapacity {
+		return errors.New("the disk stalled at the end of the dump, which may be truncated; try again")
+	}
+	if out.size == 0 {
+		return errors.New("the dump command printed nothing; it must write the data to standard output")
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	return repo.Backup(ctx, s, restic.Input{File: f, Name: name}, j.setProgress)
+}
+
+// spool remembers a write error and discards the rest, so that the producer does not block.
+type spool struct {
+	to        io.Writer
+	size      int64
+	err       error
+	stalledAt int64 // size after the last slow write
+}
+
+func (s *spool) Write(p []byte) (int, error) {
+	if s.size += int64(len(p)); s.err == nil {
+		began := time.Now()
+		if _, s.err = s.to.Write(p); time.Since(began) > outputGrace {
+			s.stalledAt = s.size
+		}
+	}
+	return len(p), nil
+}
+
+func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writer) error {
+	if repo.StateRecipient == "" {
+		return fmt.Errorf("repository %s has no key for the cluster state; add it again with --state-to", repo.Name)
+	}
+	b, err := j.cfg.Cluster.Backup(ctx, api.BackupRequest{ID: "state-" + j.op.ID, To: repo.StateRecipient, Actor: j.op.Actor})
+	if err != nil {
+		return err
+	}
+	return b.Write(w)
+}
+
+// exec runs the dump or restore command in the task that has the part's data.
+func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req worker.ExecRequest) error {
+	v := j.View()
+	task := part.ReadyTask(v, j.op.Stack)
+	if task == nil {
+		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service), purpose)
+	}
+	container, err := j.Worker.Container(ctx, task.ID, "")
+	if err != nil {
+		return err
+	}
+	var stderr tail
+	req.Stderr = &stderr
+	code, err := j.Worker.Exec(ctx, container.ID, req)
+	if err == nil && code != 0 {
+		err = fmt.Errorf("exit code %d: %s", code, stderr.String())
+	}
+	if err != nil {
+		spec, _ := v.Specs.Get(task.Spec)
+		return fmt.Errorf("the %s command failed: %s", purpose, spec.Value.Service.MaskValues(err.Error()))
+	}
+	return nil
+}
+
+// tail keeps the last lines written to it. It drops whole lines, so that no secret is cut in two.
+type tail struct {
+	mu   sync.Mutex
+	data []byte
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	const limit = 700
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for t.data = append(t.data, p...); len(t.data) > limit; {
+		_, t.data, _ = bytes.Cut(t.data, []byte("\n"))
+	}
+	return len(p), nil
+}
+
+func (t *tail) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return string(bytes.TrimSpace(t.data))
+}
+
+// expire deletes temporary and expired snapshots, but only after a successful backup.
+func (j *job) expire(ctx context.Context, part workflow.Part) error {
+	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
+	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
+	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
+	if !succeeded || (!hasRules && !preuploaded) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
+	defer cancel()
+	repo, err := j.open(ctx, policy.Repository)
+	if err != nil {
+		return err
+	}
+	all, err := repo.Snapshots(ctx, j.op.Stack)
+	if err != nil {
+		return err
+	}
+	latest := j.describe(part)
+	expired := workflow.Expired(all, latest, policy)
+	var unusable []string
+	for _, s := range all {
+		if workflow.IsSameReplica(s, latest) && isPreupload(s) {
+			unusable = append(unusable, s.ID)
+		}
+	}
+	return repo.Forget(ctx, append(unusable, expired...), len(expired) > 0)
+}
+
+func isPreupload(s api.Snapshot) bool { return s.Trigger == workflow.Preupload }

@@ -1,0 +1,194 @@
+package volumeops
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	// secretPrefix names the sealed credentials. Workers request them from the leader when needed.
+	secretPrefix       = ".backup/"
+	credentialsTimeout = 30 * time.Second
+	listTimeout        = 3 * time.Minute
+	lockWait           = 10 * time.Minute
+	stoppedLockWait    = time.Minute
+)
+
+func (s *service) addRepository(ctx context.Context, r feature.Request, in api.RepositorySpec) (api.Result, error) {
+	if in.StateRecipient != "" {
+		if err := seal.CheckRecipient(in.StateRecipient); err != nil {
+			return api.Result{}, api.Invalidf("%v", err)
+		}
+	}
+	sealed, err := s.Secrets.SealJSON(secretPrefix+in.Name, in)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return r.Commit(ctx, "saved repository "+in.Name+"; keep its password outside the cluster",
+		workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))
+}
+
+func (s *service) removeRepository(ctx context.Context, r feature.Request, in api.RepositoryName) (api.Result, error) {
+	v := s.View()
+	e, ok := workflow.Repositories.Get(v, in.Name)
+	if !ok {
+		return api.Result{}, api.NotFoundf("repository", in.Name, nil)
+	}
+	if stack := userOf(v, in.Name, ""); stack != "" && !r.Force {
+		return api.Result{}, api.Conflictf("repository %s is used by %s; change that first, or pass --force", in.Name, stack)
+	}
+	secret, _ := v.Secrets.Get(secretPrefix + in.Name)
+	return r.Commit(ctx, "removed repository "+in.Name+"; its snapshots are kept",
+		workflow.Repositories.Delete(in.Name, e.Version), state.Delete[state.Secret](secretPrefix+in.Name, secret.Version))
+}
+
+// userOf returns a stack that uses a repository on a node, or on any node if that is empty.
+func userOf(v *state.View, repository, node string) string {
+	uses := func(p workflow.Part) bool { return p.Policy.Repository == repository && (node == "" || p.Node == node) }
+	for _, e := range workflow.Operations.All(v) {
+		if op := e.Value; len(op.Workers()) > 0 && slices.ContainsFunc(op.Parts, uses) {
+			return op.Stack
+		}
+	}
+	for _, stack := range control.Keys(v.Stacks) {
+		if slices.ContainsFunc(workflow.PartsOf(v, stack), uses) && workflow.CheckRepository(v, repository, stack) == nil {
+			return stack
+		}
+	}
+	return ""
+}
+
+func (s *service) listRepositories(context.Context, api.Reader, struct{}) ([]api.Repository, error) {
+	all := []api.Repository{}
+	for _, e := range workflow.Repositories.All(s.View()) {
+		all = append(all, e.Value)
+	}
+	return all, nil
+}
+
+func (s *service) prepareRepository(
+	ctx context.Context, _ api.Reader, in api.RepositorySpec,
+) (out api.PreparedRepository, err error) {
+	if err := in.Check(); err != nil {
+		return out, err
+	}
+	repo := restic.Repository{RepositorySpec: in, CacheDir: s.cfg.CacheDir}
+	if out.Created, err = repo.Prepare(ctx); err != nil {
+		return out, api.Conflictf("%v", err)
+	}
+	return out, nil
+}
+
+func (s *service) serveCredentials(
+	ctx context.Context, _ api.Reader, in api.RepositoryName,
+) (spec api.RepositorySpec, err error) {
+	if userOf(s.View(), in.Name, api.CallerOf(ctx).Node) == "" {
+		return spec, api.Deniedf("", "this worker has no volume in repository %.63q; run the command on a server", in.Name)
+	}
+	err = s.Secrets.OpenJSON(secretPrefix+in.Name, &spec)
+	return spec, err
+}
+
+// open returns a repository with its credentials.
+func (s *service) open(ctx context.Context, name string) (*restic.Repository, error) {
+	if _, ok := workflow.Repositories.Get(s.View(), name); !ok {
+		return nil, api.NotFoundf("repository", name, nil)
+	}
+	repo := &restic.Repository{CacheDir: s.cfg.CacheDir, LockWait: lockWait}
+	if self, _ := s.View().Nodes.Get(s.ID); self.Value.Role != state.RoleWorker {
+		return repo, s.Secrets.OpenJSON(secretPrefix+name, &repo.RepositorySpec)
+	}
+	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
+	defer cancel()
+	leader, _ := s.Fresh.Voters()
+	client, err := s.Peers.Client(leader)
+	if err == nil {
+		repo.RepositorySpec, err = api.NodeRepository.Call(ctx, client, api.RepositoryName{Name: name})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("get the credentials of repository %s from the leader: %w", name, err)
+	}
+	return repo, nil
+}
+
+func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.SnapshotQuery) ([]api.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	caller := api.CallerOf(ctx)
+	isAdmin := caller.Role == api.RoleAdmin && len(caller.Stacks) == 0
+	switch {
+	case q.Stack == "":
+		return nil, api.Invalidf("listing snapshots needs a stack")
+	case q.Repository != "" && !isAdmin && caller.Node == "":
+		return nil, api.Deniedf("", "choosing a repository needs the role admin")
+	case q.Repository != "":
+		return s.readSnapshots(ctx, s.ID, q)
+	}
+	if _, err := r.Stacks(q.Stack); err != nil {
+		return nil, err
+	}
+	v, all, read := s.View(), []api.Snapshot{}, map[string]bool{}
+	for _, part := range workflow.PartsOf(v, q.Stack) {
+		q.Repository = part.Policy.Repository
+		node, location := part.Node, q.Repository // the node of a volume has restic
+		if !workflow.IsReachable(v, node) {
+			node = s.ID
+		}
+		if e, _ := workflow.Repositories.Get(v, q.Repository); strings.HasPrefix(e.Value.URL, "/") {
+			location += "/" + node
+		}
+		if err := workflow.CheckRepository(v, q.Repository, q.Stack); err != nil {
+			return nil, err
+		}
+		if read[location] {
+			continue
+		}
+		found, err := s.readSnapshots(ctx, node, q)
+		if err != nil {
+			return nil, err
+		}
+		read[location] = true
+		all = append(all, slices.DeleteFunc(found, func(s api.Snapshot) bool { return s.Source != part.Source })...)
+	}
+	slices.SortFunc(all, func(a, b api.Snapshot) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
+	return slices.CompactFunc(all, func(a, b api.Snapshot) bool { return a.ID == b.ID }), nil
+}
+
+// readSnapshots lists the usable snapshots in one repository, as a node sees it.
+func (s *service) readSnapshots(ctx context.Context, node string, q api.SnapshotQuery) ([]api.Snapshot, error) {
+	if node != s.ID && s.Peers.CanForward(ctx) {
+		client, err := s.Peers.Client(node)
+		if err != nil {
+			return nil, err
+		}
+		return api.ListSnapshots.Call(ctx, client, q)
+	}
+	select {
+	case s.queries <- struct{}{}:
+		defer func() { <-s.queries }()
+	case <-ctx.Done():
+		return nil, errors.New("too many snapshot listings are running; try again")
+	}
+	repo, err := s.open(ctx, q.Repository)
+	if err != nil {
+		return nil, err
+	}
+	found, err := repo.Snapshots(ctx, q.Stack)
+	if err != nil {
+		return nil, api.Conflictf("%v", err)
+	}
+	return slices.DeleteFunc(append([]api.Snapshot{}, found...), isPreupload), nil
+}

@@ -1,0 +1,139 @@
+package volumeops
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file handles the requests that start, change and list operations.
+
+// maxUnfinished limits the operations of a stack that requests can queue up.
+const maxUnfinished = 100
+
+func (s *service) enqueue(
+	ctx context.Context, r feature.Request, stack, summary string, changes ...state.Change,
+) (api.Result, error) {
+	others := slices.DeleteFunc(workflow.All(s.View()), func(e state.Entry[workflow.Operation]) bool {
+		return e.Value.Stack != stack || e.Value.IsDecided()
+	})
+	if len(others) >= maxUnfinished {
+		return api.Result{}, api.Conflictf("%s has %d unfinished volume operations; wait for them, or cancel some",
+			stack, len(others))
+	}
+	return r.Commit(ctx, "started the "+summary, changes...)
+}
+
+func (s *service) start(ctx context.Context, r feature.Request, op workflow.Operation) (api.Result, error) {
+	op.ID, op.Actor = api.VolumeOperationID(r.ID), r.Actor
+	return s.enqueue(ctx, r, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
+}
+
+func (s *service) startBackup(ctx context.Context, r feature.Request, in api.VolumeSelection) (api.Result, error) {
+	isSelected := func(vol state.Volume) bool {
+		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
+	}
+	parts := slices.DeleteFunc(workflow.PartsOf(s.View(), r.Stack), func(p workflow.Part) bool {
+		return !slices.ContainsFunc(p.Volumes, isSelected)
+	})
+	if len(parts) == 0 {
+		return api.Result{}, api.Conflictf("%s has no such volume with a backup policy; "+
+			"add `x-gitops: backup` to the service", r.Stack)
+	}
+	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor, Stack: r.Stack}
+	return s.enqueue(ctx, r, r.Stack, "backup of "+r.Stack, workflow.CreateBackups(base, parts, s.ID, s.Now())...)
+}
+
+// useSnapshots starts a verification or restore. The node checks who owns the snapshots.
+func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.SnapshotSelection) (api.Result, error) {
+	parts, err := workflow.SelectParts(s.View(), r.Stack, in)
+	if err != nil {
+		return api.Result{}, err
+	}
+	op := workflow.Operation{Kind: workflow.Restore, Trigger: workflow.Manual, Stack: r.Stack, Parts: parts}
+	if op.Foreign = r.Kind == api.ImportVolumes.Kind; r.Kind == api.VerifyVolumes.Kind {
+		op.Kind = workflow.Verify
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) planRollback(_ context.Context, r api.Reader, q api.DataRollbackQuery) (api.DataRollback, error) {
+	if _, err := r.Stacks(q.Stack); err != nil {
+		return api.DataRollback{}, err
+	}
+	_, plan, err := workflow.PlanRollback(s.View(), q.Stack, q.Revision)
+	return plan, err
+}
+
+func (s *service) startRollback(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	op, plan, err := workflow.PlanRollback(s.View(), r.Stack, r.Revision)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if plan.Backup != in.ID {
+		return api.Result{}, api.Conflictf("the snapshot to restore is not the one that was confirmed; try again")
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startMove(ctx context.Context, r feature.Request, in api.VolumeMove) (res api.Result, err error) {
+	v, to := s.View(), ""
+	if r.Node != "" {
+		if to, err = api.FindNode(v, r.Node); err != nil {
+			return res, err
+		}
+	}
+	op, err := workflow.PlanMove(v, s.Now(), r.Volume, to)
+	if err != nil {
+		return res, err
+	}
+	op.Cold = in.Cold
+	return s.start(ctx, r, op)
+}
+
+func (s *service) cancel(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	e, ok := workflow.Operations.Get(s.View(), in.ID)
+	op := e.Value
+	switch {
+	case !ok || (r.Stack != "" && r.Stack != op.Stack):
+		return api.Result{}, api.NotFoundf("volume operation", in.ID, nil)
+	case op.IsDecided() || op.Error != "" || op.Phase == workflow.RollingBack:
+		return api.Result{}, api.Conflictf("operation %s is %s and can no longer be canceled", op.ID, op.Phase)
+	}
+	op.Abort = "canceled by " + r.Actor
+	return r.Commit(ctx, "canceled the "+op.Summary(s.View()), workflow.Operations.Put(op.ID, e.Version, op))
+}
+
+func (s *service) discard(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	e, _ := workflow.Operations.Get(s.View(), in.ID)
+	op := e.Value
+	if !op.OldData || op.Phase != workflow.Done {
+		return api.Result{}, api.Conflictf("operation %.40q keeps no old data or is not done; "+
+			"see `gitopsctl volume operations`", in.ID)
+	}
+	op.Phase, op.Since, op.Warning = workflow.Discarding, s.Now().Log, ""
+	return r.Commit(ctx, "deleting the old data of the "+op.Summary(s.View()), workflow.Operations.Put(op.ID, e.Version, op))
+}
+
+func (s *service) listOperations(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeOperation, error) {
+	v, all := s.View(), []api.VolumeOperation{}
+	for _, e := range workflow.All(v) { // includes removed stacks
+		if stack := e.Value.Stack; r.Sees(stack) && (q.Stack == "" || q.Stack == stack) {
+			all = append(all, e.Value.Status(v))
+		}
+	}
+	return all, nil
+}
+
+func (s *service) listBackups(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeBackup, error) {
+	stacks, err := r.Stacks(q.Stack)
+	v, all := s.View(), []api.VolumeBackup{}
+	for _, stack := range stacks {
+		all = append(all, workflow.Backups(v, s.Now(), stack)...)
+	}
+	return all, err
+}

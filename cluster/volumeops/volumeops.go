@@ -1,0 +1,181 @@
+// Package volumeops backs up, restores and moves volumes.
+//
+// Package workflow makes the decisions. This package proposes them on the leader, does each node's share
+// of the work, and serves the API. Backups are restic snapshots; a move copies from node to node.
+package volumeops
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Config holds what the feature needs besides its host.
+type Config struct {
+	DataRoot string
+	CacheDir string // for restic
+	Cluster  api.Backups
+}
+
+type service struct {
+	feature.Host
+	cfg     Config
+	queries chan struct{} // limits the restic processes that API requests start
+	senders sync.Map      // *sender by senderKey
+}
+
+const maxQueries = 2
+
+// New returns the feature.
+func New(host feature.Host, cfg Config) feature.Feature {
+	s := &service{Host: host, cfg: cfg, queries: make(chan struct{}, maxQueries)}
+	return feature.Feature{
+		Controllers: []control.Controller{
+			control.OnLeader("volume operations", s.runLeader),
+			control.OnNode("volume agent", s.runAgent),
+		},
+		Operations: []feature.Operation{
+			feature.On(api.AddRepository, s.addRepository),
+			feature.On(api.RemoveRepository, s.removeRepository),
+			feature.On(api.BackUpVolumes, s.startBackup),
+			feature.On(api.VerifyVolumes, s.useSnapshots),
+			feature.On(api.RestoreVolumes, s.useSnapshots),
+			feature.On(api.ImportVolumes, s.useSnapshots),
+			feature.On(api.RollBackWithData, s.startRollback),
+			feature.On(api.MoveVolume, s.startMove),
+			feature.On(api.CancelVolumeOperation, s.cancel),
+			feature.On(api.DiscardOldData, s.discard),
+		},
+		Routes: []api.Route{
+			api.ListRepositories.Handle(s.listRepositories),
+			api.PrepareRepository.Handle(s.prepareRepository),
+			api.NodeRepository.Handle(s.serveCredentials),
+			api.ListSnapshots.Handle(s.listSnapshots),
+			api.ListVolumeBackups.Handle(s.listBackups),
+			api.ListVolumeOperations.Handle(s.listOperations),
+			api.PlanDataRollback.Handle(s.planRollback),
+			api.NodeVolumeCopy.HandleStream(s.sendVolume),
+		},
+		Metrics: func(emit api.Emit) { workflow.Metrics(s.View(), emit) },
+		Notices: func(v *state.View) []api.Notice { return workflow.Notices(v, s.Now()) },
+	}
+}
+
+// CheckRestic returns the version of restic, or why it cannot be used and how to fix that.
+func CheckRestic(ctx context.Context) (version, fix string, err error) {
+	version, err = restic.Version(ctx)
+	return version, restic.InstallHint, err
+}
+
+// watcher tracks whether log entries concern volume operations.
+type watcher struct {
+	seen   uint64
+	stacks map[string]bool // with backup policies
+	active bool            // an operation is in progress
+}
+
+// observe reports whether the changes up to a view call for a step.
+func (w *watcher) observe(v *state.View) bool {
+	stacks, complete := v.Since(w.seen, "stacks")
+	due := !complete || w.seen == 0
+	if due {
+		stacks, w.stacks = control.Keys(v.Stacks), map[string]bool{}
+	}
+	services, _ := v.Since(w.seen, "services")
+	for _, key := range slices.Concat(stacks, services) {
+		stack, _, _ := strings.Cut(key, "/")
+		due = due || w.stacks[stack] || v.Stacks.Ref(stack) == nil
+		if delete(w.stacks, stack); workflow.HasBackups(v, stack) {
+			w.stacks[stack], due = true, true
+		}
+	}
+	if workflow.Operations.Changed(v, w.seen) {
+		due = true
+		w.active = slices.ContainsFunc(workflow.All(v), func(e state.Entry[workflow.Operation]) bool {
+			return e.Value.Phase != workflow.Done
+		})
+	}
+	due = due || w.active || state.FinalSnapshots.Changed(v, w.seen)
+	w.seen = v.Index
+	return due
+}
+
+func (s *service) runLeader(ctx context.Context, l control.Leader) error {
+	var w watcher
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for due := false; ; {
+		if v := l.View(); (w.observe(v) || due) && (len(w.stacks) > 0 || v.Records.Len() > 0) {
+			var err error
+			if due, err = s.step(ctx, l, state.Keys(w.stacks), timer); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-l.Changed(w.seen):
+		case <-timer.C:
+			due = true
+		}
+	}
+}
+
+// step proposes the next changes, sets the timer, and reports whether there were any.
+func (s *service) step(ctx context.Context, l control.Leader, stacks []string, timer *time.Timer) (bool, error) {
+	var changed bool
+	err := l.Do(ctx, func() error {
+		v, now := l.View(), l.Now()
+		items, wake := workflow.Step(v, now, s.ID, stacks)
+		if timer.Stop(); !wake.IsZero() {
+			timer.Reset(wake.Sub(now.Log))
+		}
+		changed = len(items) > 0
+		return l.ProposePlan(ctx, &reconcile.Plan{Items: items}, v)
+	})
+	if err != nil {
+		return false, err
+	}
+	return changed, s.rollBackStacks(ctx, l)
+}
+
+// rollBackStacks pins stacks whose data has been swapped. The ordinary operation applies policy.
+func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
+	v := l.View()
+	for id, e := range workflow.Operations.All(v) {
+		op := e.Value
+		if op.Phase != workflow.RollingBack || op.Abort != "" || op.IsRolledBack(v) {
+			continue
+		}
+		_, err := s.Backend.Operate(ctx, api.Operation{
+			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack,
+			Revision: op.Rollback.Revision.Commit, Reason: "with data, by " + op.Actor,
+		})
+		switch {
+		case op.IsRolledBack(l.View()):
+			continue
+		case err == nil:
+			op.Abort = "the stack was unpinned or removed during the rollback"
+		case slices.Contains([]api.Kind{api.Conflict, api.Denied, api.NotFound, api.Invalid}, api.KindOf(err)):
+			op.Abort = "the rollback was refused: " + err.Error()
+		default:
+			return err
+		}
+		err = control.ProposeAll(ctx, l, "leader", []state.Item{{workflow.Operations.Put(id, e.Version, op)}})
+		if err != nil && !errors.Is(err, control.ErrConflict) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,334 @@
+package workflow
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file starts backups and records their results.
+
+// retryDelay separates the attempts of a backup that an update or a deletion waits for.
+const retryDelay = 2 * time.Minute
+
+// jobPollInterval is how often a due backup checks whether a job still uses its data.
+const jobPollInterval = 10 * time.Second
+
+// history is the backup state of a service. Its times are wall times.
+type history struct {
+	Cron     string                      `json:"cron,omitempty"`
+	TimeZone string                      `json:"timeZone,omitempty"`
+	Since    time.Time                   `json:"since"`             // of this schedule
+	Tick     time.Time                   `json:"tick"`              // ticks up to this time are handled
+	Results  map[string]api.BackupResult `json:"results,omitempty"` // by replica
+}
+
+// HasBackups reports whether the applied release of a stack has a backup policy.
+func HasBackups(v *state.View, stack string) bool {
+	_, rel := applied(v, stack)
+	return rel.Stack.HasBackups
+}
+
+// CheckRepository returns an error unless a stack may use a repository.
+func CheckRepository(v *state.View, name, stack string) error {
+	if e, ok := Repositories.Get(v, name); !ok || !e.Value.Allows(stack) {
+		return api.Conflictf("repository %s does not exist or does not allow stack %s; "+
+			"an admin can change that with `gitopsctl volume repository add`", name, stack)
+	}
+	return nil
+}
+
+// PartsOf returns the backed-up volumes of a stack, grouped by snapshot.
+func PartsOf(v *state.View, name string) (parts []Part) {
+	stack, rel := applied(v, name)
+	if !rel.Stack.HasBackups {
+		return nil
+	}
+	for _, service := range rel.Names() {
+		if spec := specOf(v, rel.Services[service]); spec.Backup != nil {
+			parts = append(parts, serviceParts(v, stack, rel, spec)...)
+		}
+	}
+	return parts
+}
+
+// serviceParts returns a part for each slot with its own volumes. The shared volumes of a node join
+// its first slot.
+func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *manifest.Service) (parts []Part) {
+	origin := reconcile.BackupOriginOf(v, stack, spec)
+	for _, e := range v.Volumes.All() { // anonymous volumes come first on each node
+		vol := e.Value
+		if vol.Removing != nil || !reconcile.IsBackedUp(&rel.Stack, spec, vol) {
+			continue
+		}
+		at := slices.IndexFunc(parts, func(p Part) bool { return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot) })
+		if at < 0 {
+			part := Part{BackupOrigin: origin, Node: vol.Node, Slot: vol.Slot}
+			if isGlobal(spec) {
+				part.Replica = vol.Node
+			} else if vol.Slot > 0 {
+				part.Replica = strconv.Itoa(vol.Slot)
+			}
+			at, parts = len(parts), append(parts, part)
+		}
+		parts[at].Volumes = append(parts[at].Volumes, vol)
+	}
+	return parts
+}
+
+// relocate updates the parts whose volumes have moved.
+func relocate(v *state.View, parts []Part) {
+	for i := range parts {
+		p := &parts[i]
+		if len(p.Volumes) == 0 || p.Replica == p.Node || v.Volumes.Ref(Key(p.Volumes[0])) != nil {
+			continue
+		}
+		for node := range v.Nodes.All() {
+			first := p.Volumes[0]
+			if e, _ := v.Volumes.Get(state.VolumeKey(node, first.Kind, first.Name)); e.Value.Stack == first.Stack {
+				p.Node = node
+			}
+		}
+		p.Volumes = slices.Clone(p.Volumes)
+		for k := range p.Volumes {
+			p.Volumes[k].Node = p.Node
+		}
+	}
+}
+
+// ReadyTask returns a healthy task that runs on the part's data, or nil.
+func (p Part) ReadyTask(v *state.View, stack string) *state.Task {
+	for id, e := range v.TasksOf(state.ServiceKey(stack, p.Service)) {
+		r, _ := v.Reports.Get(id)
+		hasData := e.Value.Node == p.Node && (p.Slot == 0 || e.Value.Slot == p.Slot)
+		if healthy := r.Value.Running() && r.Value.Ready(); hasData && healthy && e.Value.Desired == state.DesiredRun {
+			return &e.Value
+		}
+	}
+	return nil
+}
+
+// CreateBackups queues one backup per part, so that replicas stop one at a time, and then those of the
+// cluster state, which the leader takes. base supplies the ID prefix, stack and trigger.
+func CreateBackups(base Operation, parts []Part, leader string, now reconcile.Now) (item state.Item) {
+	all := slices.Clone(parts)
+	for i, p := range parts {
+		if p.Policy.ClusterState && (i == 0 || parts[i-1].Service != p.Service) {
+			p.Policy.Consistency = manifest.ConsistencyLive
+			all = append(all, Part{BackupOrigin: p.BackupOrigin, Node: leader, Replica: ClusterState})
+		}
+	}
+	for i, p := range all {
+		op := base
+		op.ID, op.Kind, op.Parts = fmt.Sprintf("%s-%02d", base.ID, i+1), Backup, []Part{p}
+		item = append(item, Create(op, now))
+	}
+	return item
+}
+
+func (p *planner) newBackup(stack, trigger, subject string) Operation {
+	id := api.VolumeOperationID(fmt.Sprint(trigger, subject, p.now.Log.UnixNano()))
+	return Operation{ID: id, Kind: Backup, Trigger: trigger, Stack: stack}
+}
+
+// latest returns the newest operation that matches, or nil.
+func (p *planner) latest(stack, trigger string, matches func(*Operation) bool) *Operation {
+	for i := range slices.Backward(p.all) {
+		if op := &p.all[i].Value; op.Stack == stack && op.Trigger == trigger && matches(op) {
+			return op
+		}
+	}
+	return nil
+}
+
+func (p *planner) mayRetry(last *Operation) bool {
+	return last == nil || (last.IsDecided() && (last.Error == "" || p.hasPassed(last.Since.Add(retryDelay))))
+}
+
+// startScheduled handles each tick once. Ticks that pass without a leader result in one backup.
+func (p *planner) startScheduled(name string) {
+	stack, rel := applied(p.v, name)
+	wall := p.now.Wall.UTC()
+	for _, service := range rel.Names() {
+		spec, key := specOf(p.v, rel.Services[service]), state.ServiceKey(name, service)
+		if spec.Backup == nil {
+			continue
+		}
+		e, known := histories.Get(p.v, key)
+		h := e.Value
+		var item state.Item
+		isRunning := func(op *Operation) bool { return !op.IsDecided() && op.Parts[0].Service == service }
+		switch next := h.next(p.now, h.Tick); {
+		case !known || h.Cron != spec.Backup.Cron || h.TimeZone != spec.Backup.TimeZone:
+			h.Cron, h.TimeZone, h.Since = spec.Backup.Cron, spec.Backup.TimeZone, wall
+		case h.Tick.After(wall.Add(time.Hour)): // an earlier leader's clock was wrong
+		case next.IsZero():
+			continue
+		case wall.Before(next):
+			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
+			continue
+		case p.latest(name, Scheduled, isRunning) == nil:
+			parts := slices.DeleteFunc(serviceParts(p.v, stack, rel, spec), func(part Part) bool {
+				return isScaledAway(p.v, key, spec, part)
+			})
+			if wouldInterruptJob(p.v, &Operation{Kind: Backup, Stack: name, Parts: parts}) {
+				p.hasPassed(p.now.Log.Add(jobPollInterval))
+				continue
+			}
+			if item = CreateBackups(p.newBackup(name, Scheduled, key), parts, p.self, p.now); len(item) == 0 {
+				h.Results = map[string]api.BackupResult{"": {Error: "the service has no volume that can be backed up"}}
+			}
+		}
+		h.Tick = wall
+		p.items = append(p.items, append(item, histories.Put(key, e.Version, h)))
+	}
+}
+
+// isScaledAway reports whether a part belongs to a slot that no longer runs.
+func isScaledAway(v *state.View, key string, spec *manifest.Service, part Part) bool {
+	svc, _ := v.Services.Get(key)
+	return !isGlobal(spec) && part.Slot > max(1, svc.Value.Replicas(spec))
+}
+
+// next returns the first tick after a time, or zero if there is none.
+func (h history) next(now reconcile.Now, after time.Time) time.Time {
+	if h.Cron == "" || now.Calendar == nil || after.IsZero() {
+		return time.Time{}
+	}
+	return now.Calendar.Next(h.Cron, h.TimeZone, after)
+}
+
+func (p *planner) startBeforeUpdate(name string) {
+	stack, _ := applied(p.v, name)
+	gate, awaited := reconcile.AwaitedGate(p.v, *stack)
+	isSame := func(op *Operation) bool { return !op.IsDecided() || op.Gate.Started.Equal(gate.Started) }
+	if !awaited || !p.mayRetry(p.latest(name, Update, isSame)) {
+		return
+	}
+	op := p.newBackup(name, Update, name)
+	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
+	if len(op.Parts) == 0 {
+		p.items = append(p.items, state.Item{state.UpdateGates.Set(name, gate)})
+		return
+	}
+	op.Gate, op.Images = &gate, map[string]string{}
+	for key, e := range p.v.Services.Below(name + "/") {
+		op.Images[key[len(name)+1:]] = imagesOf(specOf(p.v, e.Value.Target))
+	}
+	p.items = append(p.items, state.Item{Create(op, p.now)})
+}
+
+func imagesOf(spec *manifest.Service) string {
+	var images []string
+	for i := range spec.Containers {
+		images = append(images, spec.Containers[i].Image)
+	}
+	return strings.Join(images, " ")
+}
+
+func (p *planner) startFinalSnapshots() {
+	for key, e := range state.FinalSnapshots.All(p.v) {
+		record, _ := p.v.Volumes.Get(key)
+		vol := record.Value
+		isSame := func(op *Operation) bool { return Key(op.Parts[0].Volumes[0]) == key }
+		switch {
+		case vol.Removing == nil: // forgotten
+			p.items = append(p.items, state.Item{state.FinalSnapshots.Delete(key, e.Version)})
+		case p.mayRetry(p.latest(vol.Stack, Prune, isSame)):
+			op := p.newBackup(vol.Stack, Prune, key)
+			op.Parts = []Part{{BackupOrigin: e.Value, Node: vol.Node, Slot: vol.Slot, Volumes: []state.Volume{vol}}}
+			p.items = append(p.items, state.Item{Create(op, p.now)})
+		}
+	}
+}
+
+// recordBackup stores the results of a backup and releases what waited for it.
+func (p *planner) recordBackup(op *Operation) (item state.Item) {
+	if op.Trigger == Prune {
+		return p.recordFinalSnapshot(op)
+	}
+	current := PartsOf(p.v, op.Stack)
+	for key, e := range histories.Below(p.v, op.Stack+"/") {
+		if h := e.Value; h.addResults(op, key[len(op.Stack)+1:], current) {
+			item = append(item, histories.Put(key, e.Version, h))
+		}
+	}
+	if op.Gate != nil && op.Error == "" {
+		item = append(item, state.UpdateGates.Set(op.Stack, *op.Gate), points.Set(op.Stack+"/"+op.ID, *op))
+		if older := sorted(p.v, points, op.Stack+"/"); len(older) > state.KeepHistory {
+			item = append(item, points.Delete(op.Stack+"/"+older[0].Value.ID, older[0].Version))
+		}
+	}
+	return item
+}
+
+// addResults reports whether the operation concerns the service. It drops replicas that are gone.
+func (h *history) addResults(op *Operation, service string, current []Part) (added bool) {
+	if h.Results == nil {
+		h.Results = map[string]api.BackupResult{}
+	}
+	for _, part := range op.Parts {
+		if part.Service != service {
+			continue
+		}
+		result, s := h.Results[part.Replica], part.Snapshot
+		if result.Error = op.Error; op.Error == "" && s.ID != "" {
+			result = api.BackupResult{LastSuccess: s.Time, Snapshot: s.ID, Bytes: s.Bytes}
+		}
+		h.Results[part.Replica], added = result, true
+	}
+	maps.DeleteFunc(h.Results, func(replica string, _ api.BackupResult) bool {
+		return !slices.ContainsFunc(current, func(p Part) bool {
+			isState := replica == ClusterState && p.Policy.ClusterState
+			return p.Service == service && (p.Replica == replica || isState)
+		})
+	})
+	return added
+}
+
+func (p *planner) recordFinalSnapshot(op *Operation) state.Item {
+	key := Key(op.Parts[0].Volumes[0])
+	vol, _ := p.v.Volumes.Get(key)
+	request, requested := state.FinalSnapshots.Get(p.v, key)
+	if !requested || vol.Value.Removing == nil {
+		return nil
+	}
+	if op.Error == "" {
+		vol.Value.Stuck = nil
+		return state.Item{state.FinalSnapshots.Delete(key, request.Version), state.Put(key, vol.Version, vol.Value)}
+	}
+	vol.Value.Stuck = &state.Reason{
+		ID:      ReasonBackup,
+		Message: "volume " + vol.Value.Name + " is kept until its last snapshot succeeds: " + op.Error,
+	}
+	return state.Item{state.Put(key, vol.Version, vol.Value)}
+}
+
+// collectRecords deletes the state of removed policies and stacks.
+func (p *planner) collectRecords() {
+	collect := func(prefix string, isNeeded func(stack, rest string) bool) {
+		for key, e := range p.v.Records.Below(prefix) {
+			if stack, rest, _ := strings.Cut(key[len(prefix):], "/"); !isNeeded(stack, rest) {
+				p.items = append(p.items, state.Item{state.Delete[state.Record](key, e.Version)})
+			}
+		}
+	}
+	for node := range p.v.Nodes.All() { // a node that replays its log may report on a deleted operation
+		collect(Reports.OnNode(node).Key(""), func(id, _ string) bool { return p.v.Records.Ref(Operations.Key(id)) != nil })
+	}
+	exists := func(stack, _ string) bool { return p.v.Stacks.Ref(stack) != nil }
+	collect(points.Key(""), exists)
+	collect(state.UpdateGates.Key(""), exists)
+	collect(histories.Key(""), func(stack, service string) bool {
+		_, rel := applied(p.v, stack)
+		return specOf(p.v, rel.Services[service]).Backup != nil
+	})
+}

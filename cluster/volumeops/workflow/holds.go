@@ -1,0 +1,221 @@
+package workflow
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file derives the holds of an operation from its phase and from the users of its volumes.
+
+// usersOf returns the keys of the services that use a volume or still have a task on it.
+func usersOf(v *state.View, vol state.Volume) []string {
+	services, tasks := reconcile.VolumeUsers(v, Key(vol))
+	for _, id := range tasks {
+		services = append(services, v.Tasks.Ref(id).Value.Key())
+	}
+	slices.Sort(services)
+	return slices.Compact(services)
+}
+
+// holdsOf returns, by stack, the holds that an operation needs while services are stopped.
+func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
+	holds, loading := map[string]state.Hold{}, loadingServices(v, op)
+	add := func(stack string, target state.HoldTarget) {
+		h := holds[stack]
+		h.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
+		if !loading[state.ServiceKey(stack, target.Service)] && !slices.Contains(h.Targets, target) {
+			h.Targets = append(h.Targets, target)
+			holds[stack] = h
+		}
+	}
+	add(op.Stack, state.HoldTarget{}) // matches nothing, unlike an empty list
+	var locked []string
+	for _, part := range op.Parts {
+		if !op.stops(part) {
+			continue
+		}
+		for _, vol := range part.Volumes {
+			locked = append(locked, Key(vol))
+			for _, key := range usersOf(v, vol) {
+				stack, service, _ := strings.Cut(key, "/")
+				add(stack, state.HoldTarget{Service: service, Node: vol.Node, Slot: vol.Slot})
+			}
+		}
+	}
+	for _, service := range clientsOf(v, op) {
+		add(op.Stack, state.HoldTarget{Service: service})
+	}
+	own := holds[op.Stack]
+	if own.SkipHooks = op.Rollback != nil; op.Phase != Loading {
+		own.Volumes = locked
+	}
+	holds[op.Stack] = own
+	return holds
+}
+
+// clientsOf returns the services that must stop because they could write over the network: to a
+// database that is being loaded, or with the code that is being rolled back.
+func clientsOf(v *state.View, op *Operation) []string {
+	if op.Rollback == nil && !op.loadsDump() {
+		return nil
+	}
+	_, rel := applied(v, op.Stack)
+	if op.Phase != RollingBack {
+		return rel.Names()
+	}
+	old, _ := v.Releases.Get(op.Rollback.Release)
+	return append(rel.Names(), old.Value.Names()...)
+}
+
+// loadingServices returns the keys of the services that must run so that dumps can be loaded.
+func loadingServices(v *state.View, op *Operation) map[string]bool {
+	_, rel := applied(v, op.Stack)
+	needed := map[string]bool{}
+	var add func(service string)
+	add = func(service string) {
+		if key := state.ServiceKey(op.Stack, service); !needed[key] {
+			needed[key] = true
+			for _, dep := range specOf(v, rel.Services[service]).DependsOn {
+				add(dep.Service)
+			}
+		}
+	}
+	for _, part := range op.Parts {
+		if op.Phase == Loading && part.Snapshot.Dump {
+			add(part.Service)
+		}
+	}
+	return needed
+}
+
+// syncHolds returns the changes that make the stored holds of an operation match its phase.
+func syncHolds(v *state.View, op *Operation) (item state.Item) {
+	if op.HeldAt.IsZero() {
+		return nil
+	}
+	owner, want := "volume-"+op.ID, map[string]state.Hold{}
+	if !op.IsDecided() {
+		want = holdsOf(v, op)
+	}
+	for name, e := range state.Holds.All(v) {
+		if stack, by, _ := strings.Cut(name, "/"); by == owner && want[stack].Targets == nil {
+			item = append(item, state.Holds.Delete(name, e.Version))
+		}
+	}
+	for _, stack := range state.Keys(want) {
+		name := state.HoldName(stack, owner)
+		if e, _ := state.Holds.Get(v, name); !reflect.DeepEqual(e.Value, want[stack]) {
+			item = append(item, state.Holds.Put(name, e.Version, want[stack]))
+		}
+	}
+	return item
+}
+
+// runningTasks returns the tasks that the operation has yet to stop.
+func runningTasks(v *state.View, op *Operation) (tasks []state.Task) {
+	holds := holdsOf(v, op)
+	for _, stack := range state.Keys(holds) {
+		tasks = append(tasks, reconcile.UnstoppedTasks(v, stack, holds[stack])...)
+	}
+	// A lost node never confirms a stop. Its tasks matter only if the data is there.
+	return slices.DeleteFunc(tasks, func(t state.Task) bool {
+		return !IsReachable(v, t.Node) && !slices.Contains(op.Nodes(), t.Node)
+	})
+}
+
+// runningUsers returns the running tasks that mount a volume of the operation.
+func runningUsers(v *state.View, op *Operation) []state.Task {
+	var users []string
+	for _, vol := range op.volumes() {
+		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		users = append(users, tasks...)
+	}
+	return slices.DeleteFunc(runningTasks(v, op), func(t state.Task) bool { return !slices.Contains(users, t.ID) })
+}
+
+// wouldInterruptJob reports whether an operation would stop a job that is running.
+func wouldInterruptJob(v *state.View, op *Operation) bool {
+	return slices.ContainsFunc(runningTasks(v, op), func(t state.Task) bool {
+		r, _ := v.Reports.Get(t.ID)
+		return r.Value.Running() && specOf(v, t.Spec).Job()
+	})
+}
+
+// unlistedService returns a service of the tasks that its stack no longer contains, or "".
+func unlistedService(v *state.View, tasks []state.Task) string {
+	for _, t := range tasks {
+		if _, rel := applied(v, t.Stack); rel.Services[t.Service] == "" && t.Desired != state.DesiredStop {
+			return t.Key()
+		}
+	}
+	return ""
+}
+
+// checkStop returns why the operation must not stop its services, or "".
+func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
+	tasks := runningTasks(v, op)
+	if key := unlistedService(v, tasks); key != "" {
+		return key + " uses the data but is no longer in Git, so it could not start again; prune it first"
+	}
+	var changes state.Item
+	if op.Kind == Move {
+		changes = reassignVolumes(v, op)
+	}
+	if len(tasks) == 0 || op.Rollback != nil { // other specs will start
+		return ""
+	}
+	if why := reconcile.CheckRestart(v, tasks, changes, now); why != "" {
+		return "a service could not start again: " + why
+	}
+	return ""
+}
+
+// unreadyServices returns the stopped services that have not come back.
+func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
+	for _, key := range op.Stopped {
+		stack, name, _ := strings.Cut(key, "/")
+		svc, _ := v.Services.Get(key)
+		if _, rel := applied(v, stack); svc.Value.Hold == "" || rel.Services[name] == "" {
+			continue
+		}
+		status, _ := reconcile.StatusOf(v, stack)
+		for _, s := range status.Services {
+			switch {
+			case s.Name != name, s.Health == reconcile.Healthy, s.Health == reconcile.Suspended:
+			case s.Health == reconcile.Progressing:
+				starting = append(starting, key)
+			default:
+				failed = append(failed, key)
+			}
+		}
+	}
+	return starting, failed
+}
+
+// measureDowntime returns the time from the start of the hold until the last task became ready.
+func measureDowntime(v *state.View, op *Operation) (downtime time.Duration) {
+	for _, key := range op.Stopped {
+		for _, e := range v.TasksOf(key) {
+			downtime = max(downtime, e.Value.Done.Sub(op.HeldAt))
+		}
+	}
+	return downtime
+}
+
+// specs returns the target specs of the services that use the operation's volumes, by service key.
+func (op *Operation) specs(v *state.View) map[string]*manifest.Service {
+	specs := map[string]*manifest.Service{}
+	for _, vol := range op.volumes() {
+		for _, key := range usersOf(v, vol) {
+			svc, _ := v.Services.Get(key)
+			specs[key] = specOf(v, svc.Value.Target)
+		}
+	}
+	return specs
+}

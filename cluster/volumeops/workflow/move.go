@@ -1,0 +1,182 @@
+package workflow
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Contains reports whether inner is the same data as outer or lies inside it, regardless of the node.
+func Contains(outer, inner state.Volume) bool {
+	isPath := func(vol state.Volume) bool {
+		return vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
+	}
+	if isPath(outer) && isPath(inner) {
+		return strings.HasPrefix(path.Clean(inner.Name)+"/", path.Clean(outer.Name)+"/")
+	}
+	return outer.Kind == inner.Kind && outer.Name == inner.Name
+}
+
+func overlaps(a, b state.Volume) bool { return Contains(a, b) || Contains(b, a) }
+
+// IsTracked reports whether a node has a record for any of a volume's data.
+func IsTracked(v *state.View, node string, vol state.Volume) bool {
+	for _, e := range v.Volumes.Below(node + "/") {
+		if overlaps(e.Value, vol) {
+			return true
+		}
+	}
+	return false
+}
+
+// Outermost returns the volumes of the part that no other of them contains.
+func (p Part) Outermost() (roots []state.Volume) {
+	for _, vol := range p.Volumes {
+		if !slices.ContainsFunc(roots, func(root state.Volume) bool { return Contains(root, vol) }) {
+			roots = append(slices.DeleteFunc(roots, func(root state.Volume) bool { return Contains(vol, root) }), vol)
+		}
+	}
+	return roots
+}
+
+// groupOf returns a volume and all that must be on the same node because a task uses them together.
+func groupOf(v *state.View, first state.Volume) []state.Volume {
+	var rest []state.Volume
+	users := map[string][]string{}
+	for key, e := range v.Volumes.Below(first.Node + "/") {
+		if users[key] = usersOf(v, e.Value); key != Key(first) {
+			rest = append(rest, e.Value)
+		}
+	}
+	group := []state.Volume{first}
+	for i := 0; i < len(group); i++ {
+		member := group[i]
+		isUser := func(service string) bool { return slices.Contains(users[Key(member)], service) }
+		rest = slices.DeleteFunc(rest, func(vol state.Volume) bool {
+			otherSlot := vol.Slot != 0 && member.Slot != 0 && vol.Slot != member.Slot
+			tied := overlaps(vol, member) || (!otherSlot && slices.ContainsFunc(users[Key(vol)], isUser))
+			if tied {
+				group = append(group, vol)
+			}
+			return tied
+		})
+	}
+	return group
+}
+
+// PlanMove returns the operation that moves a volume and its group. If to is empty, it picks the node
+// with the fewest volumes among those that fit. An error of kind Invalid means that it can never move.
+func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, error) {
+	e, ok := v.Volumes.Get(key)
+	if !ok {
+		return Operation{}, api.NotFoundf("volume", key, nil)
+	}
+	op := Operation{Kind: Move, Trigger: Manual, Stack: e.Value.Stack}
+	for _, vol := range groupOf(v, e.Value) {
+		_, rel := applied(v, vol.Stack)
+		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
+			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; use named volumes instead of "+
+				"host paths and driver options", e.Value.Name, vol.Name)
+		}
+		at := slices.IndexFunc(op.Parts, func(p Part) bool { return p.DataRoot == rel.Stack.DataRoot })
+		if at < 0 {
+			at = len(op.Parts)
+			op.Parts = append(op.Parts, Part{Node: vol.Node, BackupOrigin: state.BackupOrigin{DataRoot: rel.Stack.DataRoot}})
+		}
+		op.Parts[at].Volumes = append(op.Parts[at].Volumes, vol)
+	}
+	specs := op.specs(v)
+	for _, service := range state.Keys(specs) {
+		if isGlobal(specs[service]) {
+			return op, api.Invalidf("volume %s cannot move: %s is a global service", e.Value.Name, service)
+		}
+	}
+	why := "there is no other node"
+	for _, op.To = range destinations(v, e.Value.Node, to) {
+		if why = checkDestination(v, &op); why == "" {
+			if why = checkStop(v, &op, now); why == "" {
+				return op, nil
+			}
+		}
+	}
+	return op, api.Conflictf("volume %s cannot move: %s", e.Value.Name, why)
+}
+
+func destinations(v *state.View, from, to string) (nodes []string) {
+	if to != "" {
+		return []string{to}
+	}
+	volumes := map[string]int{}
+	for _, e := range v.Volumes.All() {
+		volumes[e.Value.Node]++
+	}
+	for id := range v.Nodes.All() {
+		if id != from {
+			nodes = append(nodes, id)
+		}
+	}
+	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(volumes[a], volumes[b]) })
+	return nodes
+}
+
+// checkDestination returns why the destination cannot take the volumes, or "".
+func checkDestination(v *state.View, op *Operation) string {
+	name := nodeName(v, op.To)
+	for _, vol := range op.volumes() {
+		if IsTracked(v, op.To, vol) {
+			return name + " already has " + vol.Name
+		}
+	}
+	if node, _ := v.Nodes.Get(op.To); !IsReachable(v, op.To) || node.Value.Availability != state.Active {
+		return name + " is unreachable or accepts no tasks"
+	}
+	specs := op.specs(v)
+	for _, service := range state.Keys(specs) {
+		if why := reconcile.CheckConstraints(v, specs[service], op.To); why != "" {
+			return service + ": " + why
+		}
+	}
+	return ""
+}
+
+func reassignVolumes(v *state.View, op *Operation) (item state.Item) {
+	for _, vol := range op.volumes() {
+		e, _ := v.Volumes.Get(Key(vol))
+		e.Value.Node = op.To
+		item = append(item, state.Delete[state.Volume](Key(vol), e.Version), state.Put(Key(e.Value), 0, e.Value))
+	}
+	return item
+}
+
+// commitMove returns the changes that make the copy authoritative, or why it must not be.
+func commitMove(v *state.View, op *Operation) (state.Item, string) {
+	moved := op.volumes()
+	isLeftBehind := func(vol state.Volume) bool {
+		return !slices.ContainsFunc(moved, func(m state.Volume) bool { return Key(m) == Key(vol) })
+	}
+	if len(runningTasks(v, op)) > 0 || slices.ContainsFunc(groupOf(v, moved[0]), isLeftBehind) {
+		return nil, "the services that use the volume changed during the move; try again"
+	}
+	if why := checkDestination(v, op); why != "" {
+		return nil, why
+	}
+	item, seen := reassignVolumes(v, op), map[string]bool{}
+	for _, vol := range moved {
+		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		for _, id := range tasks {
+			// A new restart policy would start a completed task again, on the old node.
+			if e, _ := v.Tasks.Get(id); !seen[id] && !specOf(v, e.Value.Spec).Job() {
+				e.Value.Desired = state.DesiredStop
+				e.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "its volume moved to " + nodeName(v, op.To)}
+				item, seen[id] = append(item, state.Put(id, e.Version, e.Value)), true
+			}
+		}
+	}
+	return item, ""
+}

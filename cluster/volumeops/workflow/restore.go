@@ -1,0 +1,140 @@
+package workflow
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file plans restores, and rollbacks that include data.
+
+// SelectParts returns the parts that a restore or verification uses.
+func SelectParts(v *state.View, stack string, selection api.SnapshotSelection) (parts []Part, err error) {
+	all := PartsOf(v, stack)
+	for _, use := range selection.Items {
+		found := 0
+		for _, part := range all {
+			part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
+				return part.Service != use.Service || !slices.Contains(use.Volumes, Key(vol))
+			})
+			if len(part.Volumes) > 0 {
+				part.Snapshot.ID = use.Snapshot
+				part.Policy.Repository = cmp.Or(selection.Repository, part.Policy.Repository)
+				parts, found = append(parts, part), found+len(part.Volumes)
+			}
+		}
+		if found != len(use.Volumes) {
+			return nil, api.Conflictf("the backup policy of %s/%s does not cover all selected volumes; "+
+				"see `gitopsctl status %[1]s`", stack, use.Service)
+		}
+	}
+	return withoutDuplicates(parts), nil
+}
+
+// withoutDuplicates keeps data that several services back up in one part only: the outermost, or the first.
+func withoutDuplicates(parts []Part) (unique []Part) {
+	for i, part := range parts {
+		for k, other := range parts {
+			part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
+				return k != i && other.Node == part.Node && slices.ContainsFunc(other.Volumes, func(o state.Volume) bool {
+					return Contains(o, vol) && (k < i || !Contains(vol, o))
+				})
+			})
+		}
+		if len(part.Volumes) > 0 {
+			unique = append(unique, part)
+		}
+	}
+	return unique
+}
+
+// PlanRollback returns the restore that takes a stack and its data back to a revision.
+func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.DataRollback, err error) {
+	stack, _ := applied(v, name)
+	if revision == "" && stack.Pinned != nil { // the code is back already
+		revision = stack.Applied.Revision.Commit
+	}
+	at := slices.IndexFunc(stack.History, func(o state.Outcome) bool {
+		isSelected := strings.HasPrefix(o.Revision.Commit, revision) && (revision != "" || o.Kind == state.Deployed)
+		return isSelected && v.Releases.Ref(o.Release) != nil
+	})
+	if at < 0 {
+		return op, plan, api.Conflictf("%s has no such earlier revision; see `gitopsctl history %[1]s`", name)
+	}
+	target := stack.History[at]
+	point := findPoint(v, name, target)
+	parts := withoutDuplicates(slices.DeleteFunc(point.Parts, func(p Part) bool { return p.Snapshot.ID == "" }))
+	if len(parts) == 0 {
+		return op, plan, api.Conflictf("%s has no beforeUpdate snapshot of %s; roll back without --with-data, "+
+			"then use `gitopsctl volume restore`", name, target.Revision)
+	}
+	relocate(v, parts)
+	op = Operation{Kind: Restore, Trigger: Manual, Stack: name, Parts: parts}
+	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
+	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
+	plan = api.DataRollback{Backup: point.ID, Revision: target.Revision, Time: oldest.Snapshot.Time}
+	for _, e := range v.Volumes.All() {
+		if slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool { return Contains(vol, e.Value) }) {
+			plan.Volumes = append(plan.Volumes, e.Value.Name)
+		} else if e.Value.Stack == name {
+			plan.Untouched = append(plan.Untouched, e.Value.Name)
+		}
+	}
+	return op, plan, nil
+}
+
+// findPoint returns the first backup after the stack left a revision. A later one may hold data that a
+// failed update changed. It returns nothing if other images had already run by then.
+func findPoint(v *state.View, stack string, target state.Outcome) Operation {
+	rel, _ := v.Releases.Get(target.Release)
+	for _, e := range sorted(v, points, stack+"/") {
+		point := e.Value
+		if !point.Gate.Started.After(target.Started) || point.Gate.Release == target.Release {
+			continue
+		}
+		for service, hash := range rel.Value.Services {
+			spec := specOf(v, hash)
+			if images, ran := point.Images[service]; ran && !spec.Job() && images != imagesOf(spec) {
+				return Operation{}
+			}
+		}
+		return point
+	}
+	return Operation{}
+}
+
+// IsRolledBack reports whether the stack is pinned to the operation's revision.
+func (op *Operation) IsRolledBack(v *state.View) bool {
+	stack, _ := applied(v, op.Stack)
+	return stack.Pinned != nil && stack.Applied.Revision.Commit == op.Rollback.Revision.Commit
+}
+
+// isRetargeted reports whether every service would start with the spec of the applied release.
+func isRetargeted(v *state.View, stack string) bool {
+	_, rel := applied(v, stack)
+	for name, want := range rel.Services {
+		svc, _ := v.Services.Get(state.ServiceKey(stack, name))
+		isFailureHook := rel.Stack.Hooks != nil && rel.Stack.Hooks.OnFailure == name
+		if svc.Value.Target != want && svc.Value.Bad != want && !isFailureHook {
+			return false
+		}
+	}
+	return true
+}
+
+// rerunJobs invalidates the runs of newer job versions, because the restore undid their effects.
+// Otherwise the next update would skip its migration.
+func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
+	for key, e := range v.Services.Below(stack + "/") {
+		if svc := e.Value; svc.Instead != "" {
+			svc.Restart++
+			svc.Instead, svc.Step, svc.Started, svc.Failed = "", state.StepUpdating, now, nil
+			item = append(item, state.Put(key, e.Version, svc))
+		}
+	}
+	return item
+}

@@ -1,0 +1,108 @@
+package workflow
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Status returns what users see of an operation. It omits the policy, whose commands may hold secrets.
+func (op *Operation) Status(v *state.View) api.VolumeOperation {
+	st := api.VolumeOperation{
+		ID: op.ID, Kind: string(op.Kind), Trigger: op.Trigger, Stack: op.Stack, Summary: op.Summary(v),
+		Phase: string(op.Phase), Finished: op.isFinished(v), Error: op.Error, Warning: op.Warning,
+		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
+	}
+	for _, node := range op.Workers() {
+		r, _ := op.ReportOf(v, node)
+		st.Bytes, st.Total, st.Warning = st.Bytes+r.Bytes, st.Total+r.Total, cmp.Or(st.Warning, r.Error)
+	}
+	for _, p := range op.Parts {
+		if p.Snapshot.ID != "" {
+			st.Snapshots = append(st.Snapshots, p.Snapshot.ID)
+		}
+	}
+	return st
+}
+
+// Backups returns the backup status of a stack.
+func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBackup) {
+	for _, p := range PartsOf(v, stack) {
+		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
+		all = append(all, api.VolumeBackup{
+			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
+			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
+			Next: e.Value.next(now, e.Value.Tick), BackupResult: e.Value.Results[p.Replica],
+		})
+	}
+	return all
+}
+
+// Metrics reports the result of each service's last backup.
+func Metrics(v *state.View, emit api.Emit) {
+	for key, e := range histories.All(v) {
+		stack, service, _ := strings.Cut(key, "/")
+		results := e.Value.Results
+		if len(results) == 0 {
+			results = map[string]api.BackupResult{"": {}}
+		}
+		for replica, r := range results {
+			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
+			emit(api.MetricBackupFailing, float64(min(1, len(r.Error))), stack, service, replica)
+			emit(api.MetricBackupSize, float64(r.Bytes), stack, service, replica)
+		}
+	}
+}
+
+// Notices lists the backups that failed, are overdue, or have no repository.
+func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
+	for key, e := range histories.All(v) {
+		stack, service, _ := strings.Cut(key, "/")
+		_, rel := applied(v, stack)
+		policy := specOf(v, rel.Services[service]).Backup
+		if policy == nil {
+			continue
+		}
+		why := e.Value.problem(key, now)
+		if err := CheckRepository(v, policy.Repository, stack); err != nil {
+			why = state.Reason{ID: ReasonBackup, Message: key + " cannot be backed up: " + err.Error()}
+		}
+		if why.ID != "" {
+			notices = append(notices, api.Notice{Stack: stack, Reason: why})
+		}
+	}
+	for key := range state.FinalSnapshots.All(v) {
+		if e, _ := v.Volumes.Get(key); e.Value.Stuck != nil { // the stack may be gone
+			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
+		}
+	}
+	return notices
+}
+
+// problem describes a failed backup, or two ticks without a successful one.
+func (h history) problem(key string, now reconcile.Now) state.Reason {
+	times := []time.Time{h.Since}
+	for _, replica := range state.Keys(h.Results) {
+		r := h.Results[replica]
+		if r.Error != "" {
+			subject := strings.TrimSpace(key + " " + replica)
+			return state.Reason{ID: ReasonBackup, Message: fmt.Sprintf("the backup of %s failed: %s", subject, r.Error)}
+		}
+		times = append(times, r.LastSuccess)
+	}
+	last := slices.MaxFunc(times, time.Time.Compare)
+	if due := h.next(now, h.next(now, last)); !due.IsZero() && now.Wall.After(due) {
+		return state.Reason{
+			ID:      ReasonOverdue,
+			Message: fmt.Sprintf("%s has not been backed up since %s", key, last.UTC().Format(time.RFC3339)),
+		}
+	}
+	return state.Reason{}
+}

@@ -1,0 +1,332 @@
+package workflow
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	phaseTimeout = 24 * time.Hour
+	stopTimeout  = time.Hour
+	startTimeout = 5 * time.Minute
+	// Beyond keepFinished per stack, a finished operation is kept only until its client has seen it.
+	keepFinished = 10
+	minKeep      = 5 * time.Minute
+	maxKeep      = 24 * time.Hour
+	// eventOffset separates the keys of these events from those of plans and nodes.
+	eventOffset = 7000
+)
+
+// planner is the state of one call of Step.
+type planner struct {
+	v     *state.View
+	now   reconcile.Now
+	self  string
+	all   []state.Entry[Operation]
+	items []state.Item
+	wake  time.Time
+}
+
+// Step returns the next changes, and the log time at which to call it again if nothing changes.
+// leader is the ID of the calling node, and stacks lists those with backup policies. No other
+// decision may be proposed between taking the view and proposing the items.
+func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (items []state.Item, wake time.Time) {
+	p := planner{v: v, now: now, self: leader, all: All(v)}
+	for i, e := range p.all {
+		if e.Value.Phase != Done {
+			p.advance(e, i)
+		}
+	}
+	for _, stack := range stacks {
+		p.startScheduled(stack)
+		p.startBeforeUpdate(stack)
+	}
+	p.startFinalSnapshots()
+	p.collectOperations()
+	p.collectRecords()
+	return p.items, p.wake
+}
+
+// hasPassed reports whether a log time has come, and otherwise schedules a wakeup for it.
+func (p *planner) hasPassed(at time.Time) bool {
+	if !p.now.Log.Before(at) {
+		return true
+	}
+	if p.wake.IsZero() || at.Before(p.wake) {
+		p.wake = at
+	}
+	return false
+}
+
+// advance moves an operation to its next phase if it can, and keeps its holds up to date.
+func (p *planner) advance(e state.Entry[Operation], position int) {
+	op := e.Value
+	op.Parts = slices.Clone(op.Parts)
+	var item state.Item
+	if op.Phase == Queued && op.Kind != Move {
+		relocate(p.v, op.Parts)
+	}
+	failure := p.findFailure(&op)
+	if failure == "" && p.isPhaseComplete(&op, position) {
+		item, failure = p.completePhase(&op)
+	}
+	if failure != "" {
+		op.fail(failure)
+	}
+	if op.IsDecided() && !e.Value.IsDecided() {
+		item = append(item, p.recordOutcome(&op)...)
+	}
+	if op.Phase != e.Value.Phase {
+		op.Since = p.now.Log
+	}
+	if item = append(item, syncHolds(p.v, &op)...); len(item) > 0 || op.Phase != e.Value.Phase {
+		p.items = append(p.items, append(item, Operations.Put(op.ID, e.Version, op)))
+	}
+}
+
+func (op *Operation) fail(cause string) {
+	if op.Error = cause; op.Phase == Loading && op.Rollback != nil {
+		op.Error += "; the stack stays pinned to " + op.Rollback.Revision.String() + ", with the newer data"
+	}
+	switch op.Phase {
+	case Queued:
+		op.Phase = Done
+	case Swapping, RollingBack, Loading:
+		op.Phase = Aborting
+	default:
+		op.Phase = Cleaning
+	}
+}
+
+// findFailure returns why an undecided operation cannot succeed, or "".
+func (p *planner) findFailure(op *Operation) string {
+	switch {
+	case op.IsDecided() || op.Error != "":
+		return ""
+	case op.Abort != "" || op.Phase == RollingBack: // the rollback may be committed at any moment
+		return op.Abort
+	}
+	for _, node := range op.Nodes() {
+		if !IsReachable(p.v, node) {
+			return "node " + nodeName(p.v, node) + " is unreachable"
+		}
+		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
+			return "on " + nodeName(p.v, node) + ": " + r.Error
+		}
+	}
+	for _, vol := range op.volumes() {
+		if e, ok := p.v.Volumes.Get(Key(vol)); !ok || (e.Value.Removing != nil && op.Trigger != Prune) {
+			return "volume " + vol.Name + " is no longer on " + nodeName(p.v, vol.Node)
+		}
+	}
+	return p.checkDeadlines(op)
+}
+
+func (p *planner) checkDeadlines(op *Operation) string {
+	limit := phaseTimeout
+	if op.Phase == Stopping {
+		limit = stopTimeout
+	}
+	if p.hasPassed(op.Since.Add(limit)) {
+		return fmt.Sprintf("phase %s timed out after %s", op.Phase, limit)
+	}
+	for _, part := range op.Parts {
+		limit := cmp.Or(part.Policy.MaxDowntime.Std(), stopTimeout)
+		if isHeld := op.stops(part) && !op.HeldAt.IsZero(); isHeld && op.Kind == Backup && p.hasPassed(op.HeldAt.Add(limit)) {
+			return fmt.Sprintf("the service was stopped for %s; raise backup.maxDowntime", limit)
+		}
+	}
+	return ""
+}
+
+func (p *planner) isPhaseComplete(op *Operation, position int) bool {
+	switch op.Phase {
+	case Queued:
+		// Concurrent requests can commit out of order, so a later operation may have started.
+		for i := range p.all {
+			other := &p.all[i].Value
+			if isAhead := i < position || other.Phase != Queued; isAhead && op.waitsFor(p.v, other) {
+				return false
+			}
+		}
+		return true
+	case Stopping:
+		return len(syncHolds(p.v, op)) == 0 && len(runningTasks(p.v, op)) == 0
+	case Aborting:
+		return len(runningUsers(p.v, op)) == 0
+	case RollingBack:
+		return op.IsRolledBack(p.v) && (isRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
+	case Starting:
+		starting, _ := unreadyServices(p.v, op)
+		return len(starting) == 0 || p.hasPassed(op.Since.Add(startTimeout))
+	default:
+		return len(op.pending(p.v)) == 0
+	}
+}
+
+// waitsFor reports whether an earlier operation must end first. Those of one stack run in order, and
+// a node runs one scheduled backup per repository.
+func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
+	if earlier.Phase == Done || earlier.Phase == Discarding {
+		return false
+	}
+	isOwnNode := func(node string) bool { return slices.Contains(op.Nodes(), node) }
+	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool {
+		return slices.ContainsFunc(earlier.volumes(), func(other state.Volume) bool { return overlaps(vol, other) })
+	})
+	if !related {
+		bothScheduled := op.Trigger == Scheduled && earlier.Trigger == Scheduled && earlier.Phase != Starting
+		sameRepository := op.Parts[0].Policy.Repository == earlier.Parts[0].Policy.Repository
+		return bothScheduled && sameRepository && slices.ContainsFunc(earlier.Nodes(), isOwnNode)
+	}
+	switch earlier.Phase {
+	case Cleaning:
+		return !earlier.isFinished(v) || slices.ContainsFunc(earlier.pending(v), isOwnNode)
+	case Starting: // replicas stop one at a time
+		return op.Kind == Backup && op.Trigger != Update
+	default:
+		return true
+	}
+}
+
+// isFinished reports whether nothing is left to do, except on unreachable nodes.
+func (op *Operation) isFinished(v *state.View) bool {
+	pending := op.pending(v)
+	canContinue := len(pending) == 0 || slices.ContainsFunc(pending, func(n string) bool { return IsReachable(v, n) })
+	return op.Phase == Done || (op.Phase == Cleaning && !canContinue)
+}
+
+// completePhase takes the results of the current phase and enters the next one, unless it returns a
+// failure.
+func (p *planner) completePhase(op *Operation) (item state.Item, failure string) {
+	warning := op.collectReports(p.v)
+	op.Warning = cmp.Or(warning, op.Warning)
+	switch op.Phase {
+	case Queued:
+		failure = p.admit(op)
+	case Syncing:
+		item, failure = commitMove(p.v, op)
+	case RollingBack:
+		item = rerunJobs(p.v, op.Stack, p.now.Log)
+	case Starting:
+		op.Downtime = measureDowntime(p.v, op)
+		if starting, failed := unreadyServices(p.v, op); len(starting)+len(failed) > 0 {
+			op.Warning = append(failed, starting...)[0] + " is not ready; see `gitopsctl status`"
+		}
+	case Discarding:
+		op.OldData, op.Warning = warning != "", warning
+		item = deleteReports(p.v, op) // so that the phase can be repeated
+	default:
+	}
+	next := op.nextPhase()
+	if failure == "" && next == Stopping {
+		failure = p.beginStop(op)
+	}
+	if failure == "" {
+		op.Phase = next
+	}
+	return item, failure
+}
+
+// collectReports copies the snapshots from the reports, and returns an error that one of them has.
+func (op *Operation) collectReports(v *state.View) (warning string) {
+	for _, node := range op.Workers() {
+		r, _ := op.ReportOf(v, node)
+		if r.Error != "" {
+			warning = fmt.Sprintf("%s failed on %s: %s", op.Phase, nodeName(v, node), r.Error)
+		}
+		for i := range op.Parts {
+			if s, ok := r.Snapshots[i]; ok && op.Parts[i].Node == node {
+				op.Parts[i].Snapshot = s
+			}
+		}
+	}
+	return warning
+}
+
+// admit checks the repositories, and adapts the backups that must not block a revision.
+func (p *planner) admit(op *Operation) string {
+	if op.Kind == Move {
+		return ""
+	}
+	for i := range op.Parts {
+		part := &op.Parts[i]
+		if err := CheckRepository(p.v, part.Policy.Repository, op.Stack); err != nil && !op.Foreign {
+			return err.Error()
+		}
+		cannotDump := part.Policy.Consistency == manifest.ConsistencyDump && part.ReadyTask(p.v, op.Stack) == nil
+		if op.Trigger == Prune || (op.Trigger == Update && cannotDump) {
+			part.Policy.Consistency = manifest.ConsistencyStopped
+		}
+	}
+	if unlisted := unlistedService(p.v, runningTasks(p.v, op)); unlisted != "" && op.Trigger == Update {
+		op.Warning = "the snapshot was taken live, because " + unlisted + " is no longer in Git and could not start again"
+		for i := range op.Parts {
+			if op.stops(op.Parts[i]) {
+				op.Parts[i].Policy.Consistency = manifest.ConsistencyLive
+			}
+		}
+	}
+	op.Cold = len(runningTasks(p.v, op)) == 0
+	return ""
+}
+
+// beginStop returns a failure instead of stopping tasks that could not start again.
+func (p *planner) beginStop(op *Operation) string {
+	if why := checkStop(p.v, op, p.now); why != "" {
+		return why
+	}
+	op.HeldAt = p.now.Log
+	for _, t := range runningTasks(p.v, op) {
+		if !slices.Contains(op.Stopped, t.Key()) {
+			op.Stopped = append(op.Stopped, t.Key())
+		}
+	}
+	return ""
+}
+
+// recordOutcome returns the event and the other effects of a decided operation.
+func (p *planner) recordOutcome(op *Operation) (item state.Item) {
+	why := state.Reason{ID: ReasonSucceeded, Message: op.Summary(p.v) + " succeeded"}
+	if op.Error != "" {
+		why = state.Reason{ID: ReasonFailed, Message: op.Summary(p.v) + " failed: " + op.Error}
+	}
+	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move)
+	if op.Kind == Backup {
+		item = p.recordBackup(op)
+	}
+	event := state.Event{Time: p.now.Wall.UTC(), Kind: "volume", Stack: op.Stack, Reason: why}
+	return append(item, state.Set(state.EventKey(p.now.Log, eventOffset+len(p.items)), event))
+}
+
+func deleteReports(v *state.View, op *Operation) (item state.Item) {
+	for _, node := range op.Nodes() {
+		if e, _ := Reports.OnNode(node).Get(v, op.ID); e.Version > 0 {
+			item = append(item, Reports.OnNode(node).Delete(op.ID, e.Version))
+		}
+	}
+	return item
+}
+
+// collectOperations deletes old operations, except those that keep replaced data.
+func (p *planner) collectOperations() {
+	finished := map[string]int{}
+	for _, e := range slices.Backward(p.all) {
+		op, keep := &e.Value, maxKeep
+		if op.Phase != Done || op.OldData {
+			continue
+		}
+		if finished[op.Stack]++; finished[op.Stack] > keepFinished {
+			keep = minKeep
+		}
+		if p.hasPassed(op.Since.Add(keep)) {
+			p.items = append(p.items, append(deleteReports(p.v, op), Operations.Delete(op.ID, e.Version)))
+		}
+	}
+}

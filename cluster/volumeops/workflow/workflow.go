@@ -1,0 +1,314 @@
+// Package workflow decides the steps of volume backups, restores and moves. It does no I/O.
+//
+// An [Operation] is a replicated record that passes through phases. The leader calls [Step] in its
+// decision loop; nodes do the work that [Operation.Workers] assigns and answer with a [Report]. A
+// change of phase is atomic with the holds that stop services, so no failure leaves a hold behind.
+//
+// The volume record says which copy of the data is authoritative. A move changes it in one log entry,
+// after the copy is verified and before any task starts.
+package workflow
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The replicated records of the feature.
+const (
+	Repositories state.Records[api.Repository] = "repository"
+	Operations   state.Records[Operation]      = "volume-operation"
+	Reports      state.Records[Report]         = "volume-report" // per node, by operation
+
+	histories state.Records[history]   = "backup-history" // by service key
+	points    state.Records[Operation] = "rollback-point" // beforeUpdate backups, by stack/ID
+)
+
+// Reasons in events, holds and notices.
+const (
+	ReasonHeld      = "volume.held"
+	ReasonSucceeded = "volume.succeeded"
+	ReasonFailed    = "volume.failed"
+	ReasonBackup    = "backup.failed"
+	ReasonOverdue   = "backup.overdue"
+)
+
+// Kind is what an operation does.
+type Kind string
+
+// The kinds of operations.
+const (
+	Backup  Kind = "backup"
+	Verify  Kind = "verify"
+	Restore Kind = "restore"
+	Move    Kind = "move"
+)
+
+// The triggers of operations.
+const (
+	Manual    = "manual"
+	Scheduled = "schedule"
+	Update    = "update"
+	Prune     = "prune"
+)
+
+// ClusterState is the replica name of the backup of the cluster state that accompanies a service's.
+const ClusterState = "cluster-state"
+
+// Phase is a step of an operation.
+type Phase string
+
+// The phases. Services are held from Stopping to Reverting.
+const (
+	Queued       Phase = "queued"
+	Preparing    Phase = "preparing" // work that needs no stop
+	Stopping     Phase = "stopping"
+	Snapshotting Phase = "snapshotting"
+	Syncing      Phase = "syncing" // copy the difference, verify it, and put the copy in place
+	Swapping     Phase = "swapping"
+	RollingBack  Phase = "rolling-back"
+	Loading      Phase = "loading" // feed a dump to the service
+	Aborting     Phase = "aborting"
+	Reverting    Phase = "reverting" // undo the swap
+	Cleaning     Phase = "cleaning"
+	Starting     Phase = "starting"
+	Done         Phase = "done"
+	Discarding   Phase = "discarding"
+)
+
+// Part is a set of volumes on one node. In a backup it becomes one snapshot.
+type Part struct {
+	state.BackupOrigin
+	Node     string         `json:"node"`
+	Slot     int            `json:"slot,omitempty"`
+	Replica  string         `json:"replica,omitempty"`
+	Volumes  []state.Volume `json:"volumes,omitempty"`
+	Snapshot Snapshot       `json:"snapshot,omitzero"`
+}
+
+// Snapshot is the snapshot that a part produced or uses.
+type Snapshot struct {
+	ID    string    `json:"id"`
+	Time  time.Time `json:"time,omitzero"`
+	Bytes int64     `json:"bytes,omitempty"`
+	Dump  bool      `json:"dump,omitempty"`
+}
+
+// Operation is a backup, verification, restore or move.
+type Operation struct {
+	ID      string `json:"id"`
+	Kind    Kind   `json:"kind"`
+	Trigger string `json:"trigger"`
+	Actor   string `json:"actor,omitempty"`
+	Stack   string `json:"stack"`
+	Parts   []Part `json:"parts"`
+
+	To       string            `json:"to,omitempty"`      // destination of a move
+	Cold     bool              `json:"cold,omitempty"`    // copy nothing before the stop
+	Foreign  bool              `json:"foreign,omitempty"` // an admin allows snapshots of others
+	Rollback *state.Applied    `json:"rollback,omitempty"`
+	Gate     *state.UpdateGate `json:"gate,omitempty"`   // opens after the backup
+	Images   map[string]string `json:"images,omitempty"` // of the stack before the update, by service
+
+	Phase    Phase         `json:"phase"`
+	Started  time.Time     `json:"started"` // wall time; the others are log times
+	Created  time.Time     `json:"created"`
+	Since    time.Time     `json:"since"` // start of the phase
+	HeldAt   time.Time     `json:"heldAt,omitzero"`
+	Stopped  []string      `json:"stopped,omitempty"` // service keys
+	Downtime time.Duration `json:"downtime,omitempty"`
+	Abort    string        `json:"abort,omitempty"` // a request to fail, with its cause
+	Error    string        `json:"error,omitempty"`
+	Warning  string        `json:"warning,omitempty"`
+	OldData  bool          `json:"oldData,omitempty"`
+}
+
+// Report is a node's progress in one phase.
+type Report struct {
+	Phase     Phase            `json:"phase"`
+	Attempt   string           `json:"attempt,omitempty"`
+	Done      bool             `json:"done,omitempty"`
+	Error     string           `json:"error,omitempty"`
+	Bytes     int64            `json:"bytes,omitempty"`
+	Total     int64            `json:"total,omitempty"`
+	Snapshots map[int]Snapshot `json:"snapshots,omitempty"` // by index of the part
+}
+
+// Key returns the key of a volume's record.
+func Key(vol state.Volume) string { return state.VolumeKey(vol.Node, vol.Kind, vol.Name) }
+
+// Create returns the change that queues an operation.
+func Create(op Operation, now reconcile.Now) state.Change {
+	op.Phase, op.Started, op.Created, op.Since = Queued, now.Wall.UTC(), now.Log, now.Log
+	return Operations.Put(op.ID, 0, op)
+}
+
+// All returns the operations, oldest first.
+func All(v *state.View) []state.Entry[Operation] { return sorted(v, Operations, "") }
+
+func sorted(v *state.View, kind state.Records[Operation], prefix string) (all []state.Entry[Operation]) {
+	for _, e := range kind.Below(v, prefix) {
+		all = append(all, e)
+	}
+	slices.SortStableFunc(all, func(a, b state.Entry[Operation]) int { return a.Value.Created.Compare(b.Value.Created) })
+	return all
+}
+
+// IsDecided reports whether the operation has succeeded or failed, and holds nothing any more.
+func (op *Operation) IsDecided() bool {
+	return slices.Contains([]Phase{Cleaning, Starting, Done, Discarding}, op.Phase)
+}
+
+// Nodes returns the nodes that take part in the operation.
+func (op *Operation) Nodes() (nodes []string) {
+	for _, p := range op.Parts {
+		nodes = append(nodes, p.Node)
+	}
+	if op.To != "" {
+		nodes = append(nodes, op.To)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// Workers returns the nodes that have work in the current phase.
+func (op *Operation) Workers() []string {
+	switch op.Phase {
+	case Preparing, Syncing:
+		if op.Kind == Move {
+			return []string{op.To}
+		}
+		return op.Nodes()
+	case Snapshotting, Swapping, Loading, Reverting, Cleaning, Discarding:
+		return op.Nodes()
+	default:
+		return nil
+	}
+}
+
+// ReportOf returns a node's report on the current phase, if it has begun the phase.
+func (op *Operation) ReportOf(v *state.View, node string) (Report, bool) {
+	if e, ok := Reports.OnNode(node).Get(v, op.ID); ok && e.Value.Phase == op.Phase {
+		return e.Value, true
+	}
+	return Report{}, false
+}
+
+// pending returns the nodes that the phase waits for. A removed node is not awaited, and neither is
+// the repair of data that an operator has abandoned.
+func (op *Operation) pending(v *state.View) []string {
+	return slices.DeleteFunc(op.Workers(), func(node string) bool {
+		r, _ := op.ReportOf(v, node)
+		isTracked := func(vol state.Volume) bool { return vol.Node == node && v.Volumes.Ref(Key(vol)) != nil }
+		abandoned := op.Phase == Reverting && !slices.ContainsFunc(op.volumes(), isTracked)
+		return r.Done || abandoned || v.Nodes.Ref(node) == nil
+	})
+}
+
+func (op *Operation) volumes() (all []state.Volume) {
+	for _, p := range op.Parts {
+		all = append(all, p.Volumes...)
+	}
+	return all
+}
+
+func (op *Operation) loadsDump() bool {
+	return op.Kind == Restore && slices.ContainsFunc(op.Parts, func(p Part) bool { return p.Snapshot.Dump })
+}
+
+// stops reports whether the operation stops the users of a part.
+func (op *Operation) stops(p Part) bool {
+	if op.Kind == Backup {
+		return p.Policy.Consistency == manifest.ConsistencyStopped
+	}
+	return op.Kind != Verify
+}
+
+// nextPhase returns the phase that follows the successful end of the current one.
+func (op *Operation) nextPhase() Phase {
+	stops := slices.ContainsFunc(op.Parts, op.stops)
+	type step struct {
+		phase  Phase
+		needed bool
+	}
+	steps := []step{
+		{Queued, true},
+		{Preparing, op.Kind != Backup || (stops && !op.Cold)},
+		{Stopping, stops},
+		{Snapshotting, op.Kind == Backup},
+		{Syncing, op.Kind == Move},
+		{Swapping, op.Kind == Restore},
+		{RollingBack, op.Rollback != nil},
+		{Loading, op.loadsDump()},
+		{Aborting, false},
+		{Reverting, op.Error != ""},
+		{Cleaning, true},
+		{Starting, !op.HeldAt.IsZero() && op.Error == "" && op.Trigger != Update},
+	}
+	reached := false
+	for _, s := range steps {
+		if reached && s.needed {
+			return s.phase
+		}
+		reached = reached || s.phase == op.Phase
+	}
+	return Done
+}
+
+// Summary describes the operation in a few words.
+func (op *Operation) Summary(v *state.View) string {
+	var names []string
+	for _, vol := range op.volumes() {
+		names = append(names, vol.Name)
+	}
+	if limit := 4; len(names) > limit {
+		names = append(names[:limit], "...")
+	}
+	what := string(op.Kind) + " of " + cmp.Or(strings.Join(names, ", "), "the cluster state")
+	switch {
+	case op.Kind == Move:
+		return what + " to " + nodeName(v, op.To)
+	case op.Rollback != nil:
+		return what + " with a rollback to " + op.Rollback.Revision.String()
+	}
+	return what
+}
+
+func nodeName(v *state.View, id string) string {
+	e, _ := v.Nodes.Get(id)
+	return cmp.Or(e.Value.Name, id)
+}
+
+// IsReachable reports whether a node is a member and has not been declared gone.
+func IsReachable(v *state.View, node string) bool {
+	e := v.Nodes.Ref(node)
+	return e != nil && e.Value.Gone == nil
+}
+
+// applied returns a stack and its applied release. Both are empty if there is none.
+func applied(v *state.View, name string) (*state.Stack, *state.Release) {
+	if e := v.Stacks.Ref(name); e != nil && e.Value.Applied != nil && !e.Value.Removing {
+		if rel := v.Releases.Ref(e.Value.Applied.Release); rel != nil {
+			return &e.Value, &rel.Value
+		}
+	}
+	return &state.Stack{}, &state.Release{}
+}
+
+// specOf returns a spec by hash, or an empty one.
+func specOf(v *state.View, hash string) *manifest.Service {
+	if e := v.Specs.Ref(hash); e != nil {
+		return &e.Value.Service
+	}
+	return &manifest.Service{}
+}
+
+func isGlobal(spec *manifest.Service) bool {
+	return spec.Mode == manifest.Global || spec.Mode == manifest.GlobalJob
+}

@@ -1,0 +1,310 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const backupTargetHelp = `
+
+TARGET is STACK, STACK/SERVICE or a volume. It needs a backup policy (x-gitops: backup).
+
+Exit codes: 0 success, 2 error.`
+
+func volumeKeys(volumes []state.Volume) (keys []string) {
+	for _, vol := range volumes {
+		keys = append(keys, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
+	}
+	return keys
+}
+
+// findBackups returns the backed-up volumes of a stack or service, or a single volume.
+func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBackup, error) {
+	ctx, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	all, err := api.ListVolumeBackups.Call(ctx, c.daemon(), api.StackQuery{})
+	if err != nil {
+		return nil, err
+	}
+	var found []api.VolumeBackup
+	var volumes []api.VolumeInfo
+	owners := map[string]api.VolumeBackup{}
+	for _, b := range all {
+		if b.Stack == target || state.ServiceKey(b.Stack, b.Service) == target {
+			found = append(found, b)
+		}
+		for i, key := range volumeKeys(b.Volumes) {
+			if _, seen := owners[key]; !seen {
+				owners[key], volumes = b, append(volumes, api.VolumeInfo{Key: key, Volume: b.Volumes[i]})
+			}
+		}
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	vol, err := api.FindVolume(volumes, target)
+	if api.KindOf(err) == api.NotFound {
+		return nil, fmt.Errorf("%s has no backed-up volume: check the name, and add `x-gitops: backup` to the service", target)
+	}
+	b := owners[vol.Key]
+	b.Volumes = []state.Volume{vol.Volume}
+	return []api.VolumeBackup{b}, err
+}
+
+func (c *cli) volumeBackupCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:               "backup TARGET",
+		Short:             "Back up volumes now",
+		Long:              `Take a snapshot with the consistency of the backup policy, and apply its retention.` + backupTargetHelp,
+		Example:           "  gitopsctl volume backup shop/db",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			backups, err := c.findBackups(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			var selection api.VolumeSelection
+			for _, b := range backups {
+				selection.Volumes = append(selection.Volumes, volumeKeys(b.Volumes)...)
+			}
+			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack}, selection))
+		},
+	}
+}
+
+func (c *cli) volumeSnapshotsCmd() *cobra.Command {
+	var repository string
+	cmd := &cobra.Command{
+		Use:   "snapshots TARGET",
+		Short: "List the snapshots of volumes",
+		Long: `List snapshots, oldest first. With --repository, an admin can list those of any stack, including
+one that no longer exists.` + backupTargetHelp,
+		Example:           "  gitopsctl volume snapshots shop -o wide",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only("wide", "name"); err != nil {
+				return err
+			}
+			all, err := c.findSnapshots(cmd.Context(), args[0], repository)
+			if err != nil {
+				return err
+			}
+			t := table{
+				columns: []string{"ID", "TAKEN", "SERVICE", "REPLICA", "TRIGGER", "CONSISTENCY", "SIZE", "REVISION"},
+				wide:    []string{"NODE", "IMAGE"},
+			}
+			for _, s := range all {
+				t.add(s.ID, text(fmt.Sprintf("%.8s", s.ID)), text(c.when(s.Time)), text(s.Service), text(s.Replica),
+					text(s.Trigger), text(string(s.Consistency)), text(output.Size(s.Bytes)), text(revision(s.Revision)),
+					text(s.Node), text(s.Images[s.Service]))
+			}
+			return c.print(&t, list(all))
+		},
+	}
+	cmd.Flags().StringVar(&repository, "repository", "", "read the repository of this `name`; TARGET is then a stack")
+	return cmd
+}
+
+func (c *cli) findSnapshots(ctx context.Context, target, repository string) ([]api.Snapshot, error) {
+	ctx, cancel := c.limit(ctx, waitLimit)
+	defer cancel()
+	if repository != "" {
+		return api.ListSnapshots.Call(ctx, c.daemon(), api.SnapshotQuery{Stack: target, Repository: repository})
+	}
+	backups, err := c.findBackups(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	all, err := api.ListSnapshots.Call(ctx, c.daemon(), api.SnapshotQuery{Stack: backups[0].Stack})
+	return slices.DeleteFunc(all, func(s api.Snapshot) bool {
+		matches := func(b api.VolumeBackup) bool { return len(volumesIn(s, b)) > 0 }
+		return target != s.Stack && !slices.ContainsFunc(backups, matches)
+	}), err
+}
+
+// volumesIn returns the volumes of b that a snapshot contains.
+func volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
+	return slices.DeleteFunc(slices.Clone(b.Volumes), func(vol state.Volume) bool {
+		return s.Volumes[api.SnapshotVolumeName(vol)] == ""
+	})
+}
+
+// snapshotChoice is the input and result of chooseSnapshots.
+type snapshotChoice struct {
+	from, repository string // overrides that need an admin
+
+	stack     string
+	selection api.SnapshotSelection
+	described []string
+}
+
+// chooseSnapshots resolves the arguments TARGET [SNAPSHOT].
+func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapshotChoice) error {
+	backups, err := c.findBackups(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	choice.stack = backups[0].Stack
+	if choice.from != "" || choice.repository != "" {
+		choice.selection.Repository = cmp.Or(choice.repository, backups[0].Repository)
+	}
+	all, err := c.findSnapshots(ctx, cmp.Or(choice.from, choice.stack), choice.selection.Repository)
+	if err != nil {
+		return err
+	}
+	id := strings.Join(args[1:], "")
+	if len(args) > 1 && !api.IsSnapshotID(id) {
+		return fmt.Errorf("invalid snapshot ID %q: use 8 to 64 hex digits", id)
+	}
+	all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
+	for _, b := range backups {
+		for _, vol := range choice.addNewest(all, b, id != "" && len(backups) == 1) {
+			if id == "" {
+				return fmt.Errorf("volume %s has no snapshot: select the volumes or the snapshot to use", vol.Name)
+			}
+		}
+	}
+	if len(choice.described) == 0 {
+		return fmt.Errorf("%s has no snapshot %s: see `gitopsctl volume snapshots %[1]s`", args[0], id)
+	}
+	return nil
+}
+
+// addNewest selects the newest snapshot of each volume, and returns the volumes without one. Unless
+// anyNode is set, a replica of a global service gets only the snapshots of its node.
+func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, anyNode bool) []state.Volume {
+	ownNodeOnly := !anyNode && b.Replica == b.Volumes[0].Node
+	for _, s := range slices.Backward(all) {
+		volumes := volumesIn(s, b)
+		otherNode := ownNodeOnly && s.NodeID != b.Replica
+		if len(volumes) == 0 || otherNode || s.Repository != cmp.Or(choice.selection.Repository, b.Repository) {
+			continue
+		}
+		use := api.SnapshotUse{Snapshot: s.ID, Service: b.Service, Volumes: volumeKeys(volumes)}
+		choice.selection.Items = append(choice.selection.Items, use)
+		for _, vol := range volumes {
+			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s)",
+				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision)))
+		}
+		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool { return slices.Contains(volumes, v) })
+	}
+	return b.Volumes
+}
+
+func (c *cli) volumeVerifyCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:               "verify TARGET [SNAPSHOT]",
+		Short:             "Check that a snapshot can be read",
+		Long:              `Download and authenticate all data of a snapshot, by default the newest one.` + backupTargetHelp,
+		Example:           "  gitopsctl volume verify shop/db",
+		Args:              cobra.RangeArgs(1, 2),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var choice snapshotChoice
+			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
+				return err
+			}
+			return c.runVolumeOperation(cmd.Context(), api.VerifyVolumes.With(api.Operation{Stack: choice.stack}, choice.selection))
+		},
+	}
+}
+
+func (c *cli) volumeRestoreCmd() *cobra.Command {
+	var choice snapshotChoice
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "restore TARGET [SNAPSHOT]",
+		Short: "Restore volumes from a snapshot",
+		Long: `Download a snapshot, by default the newest one, into a new directory. Then stop the services that
+use the volumes, swap the directories, and start the services. The old data is kept until you run
+volume discard.` + backupTargetHelp,
+		Example: "  gitopsctl volume restore shop/db 4f9a01c2\n" +
+			"  gitopsctl volume restore staging/db --from shop",
+		Args:              cobra.RangeArgs(1, 2),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
+				return err
+			}
+			loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
+			if err := c.confirmDataLoss(cmd.Context(), loss, yes); err != nil {
+				return err
+			}
+			action := api.RestoreVolumes
+			if choice.selection.Repository != "" {
+				action = api.ImportVolumes
+			}
+			return c.runVolumeOperation(cmd.Context(), action.With(api.Operation{Stack: choice.stack}, choice.selection))
+		},
+	}
+	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
+	cmd.Flags().StringVar(&choice.repository, "repository", "", "use the repository of this `name` (admin only)")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
+}
+
+// confirmDataLoss states the loss even if it is already confirmed.
+func (c *cli) confirmDataLoss(ctx context.Context, loss string, yes bool) error {
+	if !yes {
+		return c.ask(ctx, loss, "--yes")
+	}
+	c.note("%s", loss)
+	return nil
+}
+
+func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes bool) error {
+	limited, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	plan, err := api.PlanDataRollback.Call(limited, c.daemon(), api.DataRollbackQuery{Stack: op.Stack, Revision: op.Revision})
+	if err != nil {
+		return err
+	}
+	loss := fmt.Sprintf("rolling back to %s discards all writes to %s since %s",
+		plan.Revision, strings.Join(plan.Volumes, ", "), plan.Time.UTC().Format(time.RFC3339))
+	if len(plan.Untouched) > 0 {
+		loss += ", and does not restore " + strings.Join(plan.Untouched, ", ")
+	}
+	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
+		return err
+	}
+	op.Revision = plan.Revision.Commit
+	if err := c.runVolumeOperation(ctx, api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup})); err != nil {
+		return err
+	}
+	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)
+	return nil
+}
+
+// writeBackups adds the age of backups to the status. An older daemon has none to show.
+func (c *cli) writeBackups(ctx context.Context, stack string) {
+	all, err := api.ListVolumeBackups.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
+	if err != nil || len(all) == 0 {
+		return
+	}
+	t := table{columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "STATE"}}
+	for _, b := range all {
+		result := cell{"ok", good}
+		if b.Error != "" {
+			result = cell{"failed", bad}
+		} else if b.LastSuccess.IsZero() {
+			result = cell{"none yet", warn}
+		}
+		key := state.ServiceKey(b.Stack, b.Service)
+		t.add(key, text(key), text(b.Replica), text(b.Repository), text(c.when(b.LastSuccess)),
+			text(output.Size(b.Bytes)), text(c.ahead(b.Next)), result)
+	}
+	fmt.Fprintln(c.out)
+	c.writeTable(&t)
+}

@@ -1,0 +1,204 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
+)
+
+func (c *cli) volumeOperationsCmd() *cobra.Command {
+	return c.watchable(&cobra.Command{
+		Use:   "operations [STACK]",
+		Short: "List running and recent backups, restores and moves",
+		Long: `List volume operations with their progress. One that keeps old data is listed until that is
+discarded.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume operations shop --watch",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+	}, func(ctx context.Context, args []string) error {
+		if err := c.only("wide", "name"); err != nil {
+			return err
+		}
+		all, err := c.volumeOperations(ctx, strings.Join(args, ""), "")
+		if err != nil {
+			return err
+		}
+		t := table{columns: []string{"ID", "STARTED", "TRIGGER", "OPERATION", "PHASE", "OLD DATA", "PROBLEM"}}
+		for _, op := range all {
+			kept := ""
+			if op.OldData {
+				kept = "kept"
+			}
+			t.add(op.ID, text(op.ID), text(c.when(op.Started)), text(op.Trigger), text(op.Summary),
+				text(describeVolumeProgress(op)), text(kept), text(cmp.Or(op.Error, op.Warning)))
+		}
+		return c.print(&t, list(all))
+	})
+}
+
+func (c *cli) volumeOperations(ctx context.Context, stack, prefix string) ([]api.VolumeOperation, error) {
+	ctx, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	all, err := api.ListVolumeOperations.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
+	return slices.DeleteFunc(all, func(op api.VolumeOperation) bool { return !strings.HasPrefix(op.ID, prefix) }), err
+}
+
+func (c *cli) findVolumeOperation(ctx context.Context, id string) (op api.VolumeOperation, err error) {
+	if err := c.only(); err != nil {
+		return op, err
+	}
+	found, err := c.volumeOperations(ctx, "", id)
+	if err != nil {
+		return op, err
+	}
+	if len(found) != 1 || id == "" {
+		return op, fmt.Errorf("%q does not identify one operation: see `gitopsctl volume operations`", id)
+	}
+	return found[0], nil
+}
+
+func (c *cli) volumeCancelCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "cancel OPERATION",
+		Short: "Cancel a backup, restore or move",
+		Long: `Cancel a volume operation. Stopped services start again with the data that they had.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl volume cancel 7c01d2e94b3a",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			op, err := c.findVolumeOperation(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			request := api.CancelVolumeOperation.With(api.Operation{Stack: op.Stack}, api.VolumeOperationRef{ID: op.ID})
+			return c.operate(cmd.Context(), request)
+		},
+	}
+}
+
+func (c *cli) volumeDiscardCmd() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "discard OPERATION",
+		Short: "Delete the old data that a restore or move kept",
+		Long: `Delete the data that a restore replaced, or that a move left on the old node.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl volume discard 7c01d2e94b3a",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			op, err := c.findVolumeOperation(cmd.Context(), args[0])
+			if err == nil && !yes {
+				err = c.ask(cmd.Context(), "the data from before the "+op.Summary+" will be deleted", "--yes")
+			}
+			if err != nil {
+				return err
+			}
+			return c.operate(cmd.Context(), api.DiscardOldData.With(api.Operation{}, api.VolumeOperationRef{ID: op.ID}))
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
+}
+
+// runVolumeOperation sends a request, waits for the operations that it starts, and prints their results.
+func (c *cli) runVolumeOperation(ctx context.Context, request api.Operation) error {
+	if err := c.only(); err != nil {
+		return err
+	}
+	done, err := c.awaitVolumeOperation(ctx, request)
+	if c.structured() && len(done) > 0 {
+		return errors.Join(err, c.printData(done))
+	}
+	for _, op := range done {
+		if op.Error == "" {
+			fmt.Fprintln(c.out, cleanLine(describeVolumeResult(op)))
+		}
+	}
+	return err
+}
+
+var errVolumeOperationsDone = errors.New("all operations are finished")
+
+// awaitVolumeOperation shows progress on standard error. It returns the errors of the operations too.
+func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (all []api.VolumeOperation, err error) {
+	ctx, cancel := c.limit(ctx, 0)
+	defer cancel()
+	request.ID = cmp.Or(c.request, api.NewRequestID())
+	res, err := c.write(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	id, shown := api.VolumeOperationID(request.ID), map[string]string{}
+	poll := func(change api.Change) (err error) {
+		if all, err = c.volumeOperations(ctx, request.Stack, id); err != nil || change.Index < res.Index {
+			return err
+		}
+		for _, op := range all {
+			if line := describeVolumeProgress(op); !op.Finished && line != shown[op.ID] {
+				shown[op.ID] = line
+				c.note("%s: %s", op.Summary, line)
+			}
+		}
+		if slices.ContainsFunc(all, func(op api.VolumeOperation) bool { return !op.Finished }) {
+			return nil
+		}
+		return errVolumeOperationsDone
+	}
+	err = c.patient(ctx, func() error { return c.daemon().WatchChanges(ctx, poll) })
+	if !errors.Is(err, errVolumeOperationsDone) {
+		c.note("operation %s continues; see `gitopsctl volume operations`", id)
+		return nil, cmp.Or(err, api.ErrGone)
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("the result of operation %s is no longer stored: see `gitopsctl events`", id)
+	}
+	var failures []error
+	for _, op := range all {
+		if op.Warning != "" {
+			c.note("WARNING: %s", op.Warning)
+		}
+		if op.Error != "" {
+			failures = append(failures, fmt.Errorf("%s failed: %s", op.Summary, cleanLine(op.Error)))
+		}
+	}
+	return all, errors.Join(failures...)
+}
+
+func describeVolumeProgress(op api.VolumeOperation) string {
+	switch {
+	case op.Finished && op.Error != "":
+		return "failed"
+	case op.Total > 0:
+		return fmt.Sprintf("%s, %s of %s", op.Phase, output.Size(min(op.Bytes, op.Total)), output.Size(op.Total))
+	case op.Bytes > 0:
+		return op.Phase + ", " + output.Size(op.Bytes)
+	}
+	return op.Phase
+}
+
+func describeVolumeResult(op api.VolumeOperation) string {
+	parts := []string{op.Summary + " succeeded"}
+	for _, id := range op.Snapshots {
+		parts = append(parts, fmt.Sprintf("snapshot %.8s", id))
+	}
+	if op.Downtime > 0 {
+		parts = append(parts, "stopped for "+op.Downtime.Std().Round(10*time.Millisecond).String())
+	}
+	if op.OldData {
+		parts = append(parts, "delete the old data with `gitopsctl volume discard "+op.ID+"`")
+	}
+	return strings.Join(parts, "; ")
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func (c *cli) repositoryCmd() *cobra.Command {
+	return parent("repository", "Manage backup repositories",
+		`Add, list and remove the restic repositories that stacks name in x-gitops: backup.`,
+		c.repositoryAddCmd(), c.repositoryListCmd(), c.repositoryRemoveCmd())
+}
+
+func (c *cli) repositoryAddCmd() *cobra.Command {
+	var spec api.RepositorySpec
+	files := []struct {
+		flag, content string
+		into          *string
+	}{
+		{"password-file", "repository password", (*string)(&spec.Password)},
+		{"secret-key-file", "S3 secret key", (*string)(&spec.SecretKey)},
+		{"ca-file", "CA certificate of the S3 server", &spec.CACert},
+		{"ssh-key-file", "private SSH key", (*string)(&spec.SSHKey)},
+		{"known-hosts-file", "SSH host keys", &spec.KnownHosts},
+	}
+	cmd := &cobra.Command{
+		Use:   "add NAME URL",
+		Short: "Add a backup repository or replace its settings",
+		Long: `Open a restic repository from this node, create it if it does not exist, and store its credentials
+encrypted. URL is /PATH, s3:https://HOST/BUCKET, sftp:USER@HOST:PATH or sftp://USER@HOST:PORT//PATH.
+Without --password-file, the password is read from standard input.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl volume repository add nas /mnt/nas/backups --password-file password.txt",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			for _, f := range files {
+				if path := cmd.Flag(f.flag).Value.String(); path != "" {
+					data, err := readFile(path, manifest.MaxSecret)
+					if err != nil {
+						return fmt.Errorf("--%s: %w", f.flag, err)
+					}
+					*f.into = strings.TrimSpace(string(data)) // as restic reads a password file
+				}
+			}
+			if !cmd.Flag("password-file").Changed {
+				password, err := c.readSecret(cmd.Context(), "the repository password")
+				if err != nil {
+					return err
+				}
+				spec.Password = api.Word(strings.TrimSpace(string(password)))
+			}
+			spec.Name, spec.URL = args[0], args[1]
+			return c.addRepository(cmd.Context(), spec)
+		},
+	}
+	for _, f := range files {
+		cmd.Flags().String(f.flag, "", "read the "+f.content+" from this `file`")
+	}
+	cmd.Flags().StringVar(&spec.AccessKeyID, "access-key-id", "", "S3 access key `ID`")
+	cmd.Flags().StringVar(&spec.Region, "region", "", "S3 `region`")
+	cmd.Flags().StringSliceVar(&spec.Stacks, "stack", nil, "allow only these `stacks` (default all)")
+	cmd.Flags().StringVar(&spec.StateRecipient, "state-to", "",
+		"allow backups of the cluster state, encrypted to this age public `key`")
+	return cmd
+}
+
+func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error {
+	ctx, cancel := c.limit(ctx, waitLimit)
+	defer cancel()
+	prepared, err := api.PrepareRepository.Call(ctx, c.daemon(), spec)
+	if err != nil {
+		return err
+	}
+	if prepared.Created {
+		c.note("created an empty repository at %s", spec.URL)
+	}
+	return c.operate(ctx, api.AddRepository.With(api.Operation{}, spec))
+}
+
+func (c *cli) repositoryListCmd() *cobra.Command {
+	cmd := listCmd(c, "List backup repositories", "List the backup repositories, without their credentials.",
+		table{columns: []string{"NAME", "URL", "ONLY STACKS"}, wide: []string{"STATE KEY"}},
+		func(client *api.Client, ctx context.Context) ([]api.Repository, error) {
+			return api.ListRepositories.Call(ctx, client, struct{}{})
+		},
+		func(t *table, r api.Repository) {
+			t.add(r.Name, text(r.Name), text(r.URL), text(strings.Join(r.Stacks, ",")), text(r.StateRecipient))
+		})
+	cmd.Example = "  gitopsctl volume repository ls"
+	return cmd
+}
+
+func (c *cli) repositoryRemoveCmd() *cobra.Command {
+	var op api.Operation
+	cmd := &cobra.Command{
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a backup repository and keep its snapshots",
+		Long: `Delete the settings and credentials of a repository. Its snapshots are not touched.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl volume repository rm nas",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			return c.operate(cmd.Context(), api.RemoveRepository.With(op, api.RepositoryName{Name: args[0]}))
+		},
+	}
+	cmd.Flags().BoolVar(&op.Force, "force", false, "remove it even if a stack uses it")
+	return cmd
+}
