@@ -49,7 +49,8 @@ func (w writer) service(s *Service) writer {
 		valueIfSet("metrics", len(s.Metrics) > 0, s.Metrics)
 	w = w.valueIfSet("halted", s.Halted != nil, s.Halted).reasonIfSet("reason", s.Reason).
 		valueIfSet("restart", s.Restart != 0, s.Restart).valueIfSet("after", len(s.After) > 0, s.After)
-	w = w.valueIfSet("removing", s.Removing, true).valueIfSet("watches", s.Watches, true).numberIfSet("gen", s.Gen).
+	w = w.valueIfSet("removing", s.Removing, true).textIfSet("hold", string(s.Hold)).
+		valueIfSet("watches", s.Watches, true).numberIfSet("gen", s.Gen).
 		valueIfSet("ports", len(s.Ports) > 0, s.Ports)
 	w = w.valueIfSet("ticks", s.Ticks != nil, s.Ticks).valueIfSet("asked", s.Asked != nil, s.Asked).
 		valueIfSet("scale", s.Scale != nil, s.Scale)
