@@ -35,7 +35,7 @@ check:
 race-check:
 	@.ci/check-tools race
 
-build: check ## build gitopsd, gitopsctl and gitops-keeper into ./bin
+build: check ## build gitopsd, gitopsctl and their helper programs into ./bin
 	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
 
 deps: check ## install containerd, runc and nftables where they are missing

@@ -28,7 +28,7 @@ const (
 )
 
 // programs are installed together. gitops-init exists only in builds from source.
-var programs = []string{"gitops-init", "gitops-keeper", "gitopsctl", "gitopsd"}
+var programs = []string{"gitops-ingress", "gitops-init", "gitops-keeper", "gitopsctl", "gitopsd"}
 
 // sharedFiles match the man pages and completions, both in a release archive and under a prefix.
 var sharedFiles = []string{

@@ -28,7 +28,9 @@ func newMachine(t *testing.T, source string) (Service, *[]string) {
 		return "", nil
 	}
 	must(t, os.MkdirAll(s.path("/run/systemd/system"), 0o755))
-	for _, name := range []string{"gitopsd", "gitopsctl", "gitops-keeper", "share/man/man1/gitopsd.1.gz"} {
+	for _, name := range []string{
+		"gitopsd", "gitopsctl", "gitops-keeper", "gitops-ingress", "share/man/man1/gitopsd.1.gz",
+	} {
 		must(t, writeFile(s.path(source, name), strings.NewReader(name), 0o755))
 	}
 	return s, calls

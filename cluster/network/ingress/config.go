@@ -1,0 +1,149 @@
+package ingress
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// config is a compiled Table. It is immutable, but shares counters and connections with its
+// predecessor.
+type config struct {
+	*Table
+	hosts    map[string]*site
+	internal map[netip.AddrPort]*site
+
+	keyPairs map[string]*tls.Certificate // by PEM text
+	backends map[Backend]*backend
+	versions map[string]*versionCounters
+	counters map[routeID]*routeCounters // by URL
+	states   map[routeID]*routeState    // by match
+}
+
+type routeID struct{ service, name string }
+
+type route struct {
+	*Route
+	*routeState
+	counters       *routeCounters
+	pool, authPool *pool
+	allowed        []netip.Prefix
+	retry          manifest.Retry
+	outlier        manifest.Outlier
+}
+
+// routeState is what a route keeps across tables with equal limits.
+type routeState struct {
+	sequence  atomic.Uint64 // of weighted requests
+	retryDebt atomic.Int64
+	slots     chan struct{} // one element for each active request; nil without a limit
+	pending   atomic.Int64
+	rates     *rateLimiter // nil without a limit
+	logins    sync.Map     // user name to the digest of the last valid password
+	limits    manifest.RouteLimits
+	rateLimit manifest.RateLimit
+}
+
+// inherit returns next[key], which it first takes from previous or creates.
+func inherit[K comparable, V any](next, previous map[K]*V, key K) *V {
+	value := cmp.Or(next[key], previous[key])
+	if value == nil {
+		value = new(V)
+	}
+	next[key] = value
+	return value
+}
+
+func compile(t *Table, old *config) (*config, error) {
+	c := &config{
+		Table:    t,
+		hosts:    map[string]*site{},
+		internal: map[netip.AddrPort]*site{},
+		keyPairs: map[string]*tls.Certificate{},
+		backends: map[Backend]*backend{},
+		versions: map[string]*versionCounters{},
+		counters: map[routeID]*routeCounters{},
+		states:   map[routeID]*routeState{},
+	}
+	pools, empty := map[string]*pool{}, &pool{stable: &group{}, canary: &group{}}
+	for key, p := range t.Pools {
+		pools[key] = &pool{stable: c.group(p.Stable, old), canary: c.group(p.Canary, old), weight: uint64(p.Weight)}
+	}
+	for i := range t.Routes {
+		r := c.route(&t.Routes[i], old)
+		r.pool, r.authPool = cmp.Or(pools[r.Pool], empty), cmp.Or(pools[r.AuthPool], empty)
+		if !r.Internal {
+			inherit(c.hosts, nil, r.Host).add(r)
+		}
+		for _, vip := range r.VIPs {
+			inherit(c.internal, nil, netip.AddrPortFrom(vip, r.Port)).add(r)
+		}
+	}
+	for _, byHost := range []map[string]string{t.Certificates, t.ALPNChallenges} {
+		for host, text := range byHost {
+			if c.keyPairs[text] = old.keyPairs[text]; c.keyPairs[text] != nil {
+				continue
+			}
+			pair, err := tls.X509KeyPair([]byte(text), []byte(text))
+			if err != nil {
+				return nil, fmt.Errorf("load the certificate of %s: %w", host, err)
+			}
+			c.keyPairs[text] = &pair
+		}
+	}
+	return c, nil
+}
+
+func (c *config) group(g Group, old *config) *group {
+	out := &group{counters: inherit(c.versions, old.versions, g.Counter)}
+	for _, spec := range g.Backends {
+		b := cmp.Or(c.backends[spec], old.backends[spec])
+		if b == nil {
+			b = newBackend(spec)
+		}
+		c.backends[spec], out.backends = b, append(out.backends, b)
+	}
+	return out
+}
+
+func (c *config) route(spec *Route, old *config) *route {
+	_, name, _ := strings.Cut(spec.Service, "/")
+	id := routeID{spec.Service, spec.Match(name)}
+	r := &route{
+		Route:      spec,
+		routeState: old.states[id],
+		counters:   inherit(c.counters, old.counters, routeID{spec.Service, spec.URL(name)}),
+		retry:      *cmp.Or(spec.Retry, new(manifest.DefaultRetry())),
+		outlier:    *cmp.Or(spec.Outlier, new(manifest.DefaultOutlier())),
+	}
+	if r.routeState == nil || r.limits != spec.Limits || r.rateLimit != spec.RateLimit {
+		r.routeState = &routeState{limits: spec.Limits, rateLimit: spec.RateLimit, rates: newRateLimiter(spec.RateLimit)}
+		if spec.Limits.Connections > 0 {
+			r.slots = make(chan struct{}, spec.Limits.Connections)
+		}
+	}
+	c.states[id] = r.routeState
+	for _, text := range spec.AllowFrom {
+		prefix, _ := netip.ParsePrefix(text) // an invalid prefix contains no address
+		r.allowed = append(r.allowed, prefix)
+	}
+	return r
+}
+
+const acmeProtocol = "acme-tls/1"
+
+// certificate selects a stored certificate. A handshake never causes one to be ordered.
+func (c *config) certificate(hello *tls.ClientHelloInfo) *tls.Certificate {
+	host := strings.ToLower(hello.ServerName)
+	if slices.Contains(hello.SupportedProtos, acmeProtocol) {
+		return c.keyPairs[c.ALPNChallenges[host]]
+	}
+	return c.keyPairs[cmp.Or(c.Certificates[host], c.Certificates[wildcardOf(host)])]
+}

@@ -1,0 +1,53 @@
+package ingress
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+type routeCounters struct {
+	responses          [5]atomic.Uint64
+	microseconds       atomic.Int64
+	retries, ejections atomic.Uint64
+}
+
+func (c *routeCounters) observe(status int, elapsed time.Duration) {
+	c.responses[min(status/100, len(c.responses))-1].Add(1)
+	c.microseconds.Add(elapsed.Microseconds())
+}
+
+type versionCounters struct {
+	requests, errors atomic.Uint64
+	microseconds     atomic.Int64
+	latency          [buckets]atomic.Uint64
+}
+
+func (c *versionCounters) observeLatency(d time.Duration) {
+	c.latency[bucketOf(d)].Add(1)
+	c.microseconds.Add(d.Microseconds())
+}
+
+// Stats returns the counters of the current routes and versions.
+func (p *Proxy) Stats() Stats {
+	config := p.config.Load()
+	out := Stats{Versions: map[string]Sample{}}
+	for id, c := range config.counters {
+		r := RouteStats{Service: id.service, URL: id.name, Retries: c.retries.Load(), Ejections: c.ejections.Load()}
+		r.Seconds = float64(c.microseconds.Load()) / 1e6
+		for class := range c.responses {
+			r.Responses[class] = c.responses[class].Load()
+		}
+		out.Routes = append(out.Routes, r)
+	}
+	for key, c := range config.versions {
+		s := Sample{Errors: c.errors.Load(), Requests: c.requests.Load(), Latency: map[int]uint64{}}
+		s.Seconds = float64(c.microseconds.Load()) / 1e6
+		for bucket := range c.latency {
+			if n := c.latency[bucket].Load(); n > 0 {
+				s.Latency[bucket] = n
+			}
+		}
+		out.Versions[key] = s
+	}
+	return out
+}
