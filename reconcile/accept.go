@@ -151,6 +151,7 @@ type acceptance struct {
 	missing []string                   // cached result of unlisted
 	owners  map[string]volumeOwner     // by volume name, built on first use
 	claims  *routes.Claims             // built on first use
+	origins []state.Item               // see storeRouteOrigins
 }
 
 func (a *acceptance) run() {
@@ -198,6 +199,7 @@ func (a *acceptance) run() {
 		}
 		a.acceptStacks()
 		a.prune(gone)
+		a.plan.Items = append(a.plan.Items, a.origins...)
 	case !slices.Equal(next.Waiting, a.src.Waiting):
 		for _, why := range next.Waiting {
 			a.plan.Steps = append(a.plan.Steps, Step{

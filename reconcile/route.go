@@ -54,6 +54,7 @@ func (a *acceptance) nextRendering(s *state.Stack) *manifest.Stack {
 }
 
 // storeRouteOrigins records where routes are defined, for errors that appear after acceptance.
+// The records follow the stacks in the plan, because one without a stack is garbage.
 func (a *acceptance) storeRouteOrigins(spec *manifest.Stack) {
 	const maxBytes, overhead = 128 << 10, 30 // further routes are reported without a position
 	origins, size := map[string]manifest.Pos{}, 0
@@ -68,7 +69,7 @@ func (a *acceptance) storeRouteOrigins(spec *manifest.Stack) {
 	}
 	stored, _ := routes.Origins.Get(a.v, spec.Name)
 	if a.v.Format >= state.RecordsFormat && !maps.Equal(stored.Value, origins) {
-		a.plan.Items = append(a.plan.Items, state.Item{routes.Origins.Set(spec.Name, origins)})
+		a.origins = append(a.origins, state.Item{routes.Origins.Set(spec.Name, origins)})
 	}
 }
 

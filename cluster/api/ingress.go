@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -136,6 +137,8 @@ func validateIngress(_ Operation, update IngressUpdate) error {
 		return Invalidf("the PROXY protocol is accepted only from trusted proxies; set --trusted-proxies")
 	case s.ACMEDirectory != "" && (!isHTTPS || directory.User != nil):
 		return Invalidf("the ACME directory must be an https:// URL without credentials")
+	case strings.Contains(s.ACMERoots, "PRIVATE KEY"):
+		return Invalidf("the ACME roots contain a private key; pass only certificates")
 	case s.ACMERoots != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.ACMERoots)):
 		return Invalidf("the ACME roots contain no PEM certificate")
 	}

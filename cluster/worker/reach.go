@@ -117,13 +117,19 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	services := endpoints.Services(view, endpoints.Observer{Node: w.cfg.Node, Reports: w.last, Avoid: w.reach.avoid})
 	records, vips := w.discovery(view, services, peers)
 	published, exposed := w.publications(view, services)
-	w.addMeshHosts(view, published, peers)
+	routed, routedRemote := w.routedServices(view)
+	exposed = append(exposed, routed...)
+	w.redirectToProxy(services, vips)
+	w.addMeshHosts(view, append(routedRemote, published...), peers)
 	self, _ := view.Nodes.Get(w.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
 	w.applyPolicy(ctx, view, services, peers)
 	w.applyPeers(ctx, peers)
-	w.applyBalancing(ctx, network.Balancing{Block: block, VirtualIPs: vips, Exposed: exposed})
+	w.applyBalancing(ctx, network.Balancing{
+		Block: block, VirtualIPs: vips, Exposed: exposed, ProxyPort: w.reach.proxy.Port,
+	})
+	w.acknowledgeProxy()
 	w.applyPublished(ctx, published)
 	w.applyNames(ctx, network.Names{
 		Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned), LANs: w.localLANs(view),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 )
 
 // Balancer is an optional extension of [Network] for virtual IPs and the routing mesh.
@@ -30,4 +31,8 @@ type reachState struct {
 	publishedAt  time.Time
 	avoid        []string // node IDs
 	unreachable  atomic.Pointer[[]string]
+
+	routed       routes.Index
+	proxy        Proxy
+	proxyApplied chan struct{} // closed after the next network update
 }

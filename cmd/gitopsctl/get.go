@@ -18,11 +18,11 @@ import (
 // getOptions say of which kind, and of which stack; an empty one is all.
 type getOptions struct{ kind, stack string }
 
-var getKinds = []string{"stacks", "services", "tasks", "sources", "volumes", "nodes"}
+var getKinds = []string{"stacks", "services", "tasks", "sources", "volumes", "nodes", "routes"}
 
 func (c *cli) getCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
-		Use:   "get stacks|services|tasks|sources|volumes|nodes [STACK]",
+		Use:   "get stacks|services|tasks|sources|volumes|nodes|routes [STACK]",
 		Short: "List resources of one type",
 		Long: `List the resources of one type, for the cluster or for one stack.
 
@@ -52,6 +52,8 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
 	switch {
+	case kind == "routes":
+		return c.getRoutes(ctx, stack)
 	case kind == "volumes":
 		return c.getVolumes(ctx, stack)
 	case kind == "nodes" && stack != "":

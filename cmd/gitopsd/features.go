@@ -14,6 +14,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.uiFeature,
 		d.pullRequests,
 		d.writeBack,
+		d.ingressFeature,
 		d.monitorFeature,
 		valuesFeature,
 		d.volumeFeature,

@@ -40,7 +40,7 @@ func (o *options) vouchKeeper(log *slog.Logger) *supervisor.Keeper {
 
 // stopKeepers stops every keeper of this instance.
 func (o *options) stopKeepers(ctx context.Context, nets *network.Manager, log *slog.Logger) error {
-	var errs []error
+	errs := []error{o.ingressSupervisor().Stop(ctx)}
 	for _, k := range append(o.lastingKeepers(nets, log), o.socketKeeper(log), o.vouchKeeper(log)) {
 		errs = append(errs, k.Stop(ctx))
 	}

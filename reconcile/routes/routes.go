@@ -150,7 +150,7 @@ func TaskAddr(v *state.View, t endpoints.Task, from string) (addr netip.Addr) {
 	}
 	for _, at := range t.Manifest.Networks {
 		n := v.Networks.Ref(at.Network)
-		if n == nil || !t.Addr(at.Network).IsValid() {
+		if n == nil || n.Value.Macvlan != nil || !t.Addr(at.Network).IsValid() {
 			continue
 		}
 		if addr = t.Addr(at.Network); !n.Value.Internal { // replies follow the default route

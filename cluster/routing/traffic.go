@@ -1,0 +1,167 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/analysis"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/network/ingress"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const gatherTimeout = 5 * time.Second
+
+// nodeSamples holds counters by node ID.
+type nodeSamples map[string]api.NodeTraffic
+
+// sum adds up the growth of one counter since before, which may be nil.
+func (now nodeSamples) sum(counter string, before nodeSamples) (total ingress.Sample) {
+	for id, node := range now {
+		total.AddSince(ingress.Sample(node.Versions[counter]), ingress.Sample(before[id].Versions[counter]))
+	}
+	return total
+}
+
+func (r *router) localTraffic(ctx context.Context, q api.StackQuery) (api.NodeTraffic, error) {
+	out := api.NodeTraffic{Index: r.applied.Load(), Versions: map[string]api.TrafficSample{}}
+	stats, err := r.proxy.Stats(ctx)
+	for counter, sample := range stats.Versions {
+		if q.Stack == "" || strings.HasPrefix(counter, q.Stack+"/") {
+			out.Versions[counter] = api.TrafficSample(sample)
+		}
+	}
+	return out, err
+}
+
+// gather reads the counters of all live nodes but restricted workers, which could forge them.
+func (r *router) gather(ctx context.Context, v *state.View, stack string) (nodes nodeSamples, errs []error) {
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	nodes = nodeSamples{}
+	for id, e := range v.Nodes.All() {
+		if e.Value.Gone != nil || e.Value.Restricted || (id != r.ID && e.Value.Joining()) {
+			continue
+		}
+		calls.Go(func() {
+			traffic, err := r.nodeTraffic(ctx, id, api.StackQuery{Stack: stack})
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				errs = append(errs, fmt.Errorf("read the traffic of node %s: %w", e.Value.Name, err))
+				return
+			}
+			nodes[id] = traffic
+		})
+	}
+	calls.Wait()
+	return nodes, errs
+}
+
+func (r *router) nodeTraffic(ctx context.Context, id string, q api.StackQuery) (api.NodeTraffic, error) {
+	if id == r.ID {
+		return r.localTraffic(ctx, q)
+	}
+	if r.Peers.IsStandalone() {
+		return api.NodeTraffic{}, errors.New("this node has no cluster port")
+	}
+	client, err := r.Peers.Client(id)
+	if err != nil {
+		return api.NodeTraffic{}, err
+	}
+	return api.IngressNode.Call(ctx, client, q)
+}
+
+// windowKey identifies one metric of one rollout step.
+type windowKey struct {
+	service, counter string
+	metric           int
+}
+
+// evaluate measures the requests since the metric's last sufficient sample. A new leader starts
+// with all requests of the step.
+func (r *router) evaluate(ctx context.Context, v *state.View, service string, metric int) (rollout.Finding, string) {
+	stack, _, _ := strings.Cut(service, "/")
+	now, errs := r.gather(ctx, v, stack)
+	if len(errs) > 0 {
+		return rollout.Unmeasured, errs[0].Error()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.windows, func(key windowKey, _ nodeSamples) bool {
+		e, _ := v.Services.Get(key.service)
+		_, current := counterKeys(key.service, &e.Value)
+		return key.counter != current
+	})
+	s := endpoints.Find(v, endpoints.Observer{}, service)
+	m := &rollout.Steps(s.Manifest)[s.Stage].Analysis[metric]
+	stableKey, canaryKey := counterKeys(service, s.Service)
+	key := windowKey{service, canaryKey, metric}
+	canary, stable := now.sum(canaryKey, r.windows[key]), now.sum(stableKey, r.windows[key])
+	const tooFew = "too little traffic: the %s version answered %d of the required %d requests"
+	switch least := uint64(m.MinRequests); {
+	case canary.Requests < least:
+		return rollout.Inconclusive, fmt.Sprintf(tooFew, "new", canary.Requests, least)
+	case stable.Requests < least && m.Relative():
+		return rollout.Inconclusive, fmt.Sprintf(tooFew, "stable", stable.Requests, least)
+	}
+	r.windows[key] = now
+	found, detail := analysis.Judge(m, valueOf(&canary, m.Traffic), valueOf(&stable, m.Traffic))
+	return found, fmt.Sprintf("%s over %d requests", detail, canary.Requests)
+}
+
+func valueOf(s *ingress.Sample, traffic string) float64 {
+	if traffic == manifest.TrafficSuccessRate {
+		return float64(s.Requests-min(s.Errors, s.Requests)) / float64(max(s.Requests, 1))
+	}
+	percent, _ := strconv.ParseFloat(strings.TrimPrefix(traffic, "p"), 64) // validated when rendered
+	return s.Percentile(percent)
+}
+
+func (r *router) listTraffic(ctx context.Context, reader api.Reader, q api.StackQuery) ([]api.ServiceTraffic, error) {
+	stacks, err := reader.Stacks(q.Stack)
+	if err != nil {
+		return nil, err
+	}
+	v, out := r.View(), []api.ServiceTraffic{}
+	gather := sync.OnceValues(func() (nodeSamples, []error) { return r.gather(ctx, v, q.Stack) })
+	for _, key := range new(routes.Index).Services(v) {
+		stack, name, _ := strings.Cut(key, "/")
+		if !slices.Contains(stacks, stack) {
+			continue
+		}
+		nodes, errs := gather()
+		s := endpoints.Find(v, endpoints.Observer{}, key)
+		stable, canary := counterKeys(key, s.Service)
+		_, _, weight := splitVersions(&s)
+		out = append(out, api.ServiceTraffic{
+			Stack:       stack,
+			Service:     name,
+			Weight:      weight,
+			Canary:      summarize(nodes.sum(canary, nil)),
+			Stable:      summarize(nodes.sum(stable, nil)),
+			Unreachable: len(errs),
+		})
+	}
+	return out, nil
+}
+
+func summarize(s ingress.Sample) api.VersionTraffic {
+	return api.VersionTraffic{
+		Requests: s.Requests, Errors: s.Errors, Seconds: s.Seconds,
+		P50: s.Percentile(50), P95: s.Percentile(95), P99: s.Percentile(99),
+	}
+}

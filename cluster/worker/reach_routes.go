@@ -1,0 +1,108 @@
+package worker
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file connects the ingress proxies of all nodes to this node's tasks.
+
+// Proxy describes the internal routes that this node's ingress proxy is ready to serve.
+type Proxy struct {
+	Port         uint16           // on 127.0.0.1
+	Destinations []netip.AddrPort // ports of virtual IPs
+}
+
+// SetProxy redirects the destinations to the proxy, and returns after the next network update.
+func (w *Worker) SetProxy(ctx context.Context, p Proxy) error {
+	applied := make(chan struct{})
+	w.post(ctx, func() { w.reach.proxy, w.reach.proxyApplied = p, applied })
+	select {
+	case <-applied:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (w *Worker) acknowledgeProxy() {
+	if w.reach.proxyApplied != nil {
+		close(w.reach.proxyApplied)
+		w.reach.proxyApplied = nil
+	}
+}
+
+// routedServices returns the local task ports that other nodes' proxies use, and the services whose
+// remote tasks this node's proxy uses.
+func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Service) {
+	seen, isRemote := map[netip.AddrPort]bool{}, map[string]bool{}
+	add := func(t endpoints.Task, port uint16) {
+		addr := netip.AddrPortFrom(routes.TaskAddr(view, t, w.cfg.Node), port)
+		isUsable := addr.IsValid() && port != 0 && t.Manifest.NetworkMode == ""
+		if t.Node != w.cfg.Node {
+			isRemote[t.Key()] = true
+		} else if isUsable && !seen[addr] {
+			seen[addr] = true
+			ports := []network.Port{{Protocol: network.TCP, Target: port}}
+			exposed = append(exposed, network.Service{Key: t.Key(), Ports: ports, Backends: []netip.Addr{addr.Addr()}})
+		}
+	}
+	if view.Nodes.Len() < 2 {
+		return nil, nil
+	}
+	for _, r := range routes.List(view, endpoints.Observer{}, w.reach.routed.Services(view)) {
+		for _, t := range r.Service.Tasks {
+			add(t, r.On(t).Port)
+		}
+		if auth, ok := r.AuthService(view, endpoints.Observer{}); ok {
+			for _, t := range auth.Tasks {
+				add(t, r.ForwardAuth.Port)
+			}
+		}
+	}
+	for _, key := range state.Keys(isRemote) {
+		remote = append(remote, network.Service{Key: key, Remote: true})
+	}
+	return exposed, remote
+}
+
+// redirectToProxy marks the ports of virtual IPs that have an internal route.
+func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.VirtualIP) {
+	for _, destination := range w.reach.proxy.Destinations {
+		i := slices.IndexFunc(vips, func(vip network.VirtualIP) bool { return vip.Addr == destination.Addr() })
+		if i < 0 {
+			continue
+		}
+		vip, text := &vips[i], destination.Addr().String()
+		for _, s := range services {
+			if s.VIPs[vip.Network] == text {
+				clients := w.permittedClients(services, s, vip.Network, destination.Port())
+				vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
+			}
+		}
+	}
+}
+
+// permittedClients returns the local tasks that network policy lets reach every task of a service.
+// Other clients bypass the proxy, so the firewall decides about them.
+func (w *Worker) permittedClients(
+	services []endpoints.Service, target endpoints.Service, id string, port uint16,
+) (clients []netip.Addr) {
+	backends := endpoints.Resolve(target.Tasks)
+	for _, s := range services {
+		for _, client := range s.Tasks {
+			isDenied := func(t endpoints.Task) bool { return !endpoints.Permits(client, t, id, "tcp", port) }
+			isLocal := client.Node == w.cfg.Node && client.Addr(id).IsValid()
+			if isLocal && len(backends) > 0 && !slices.ContainsFunc(backends, isDenied) {
+				clients = append(clients, client.Addr(id))
+			}
+		}
+	}
+	return clients
+}

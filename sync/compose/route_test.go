@@ -1,0 +1,70 @@
+package compose
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func loadRoutes(t *testing.T, extension string) *manifest.Bundle {
+	return load(t, Options{Root: writeTree(t, map[string]string{
+		"shop/junk": "hunter2",
+		"shop/compose.yaml": "secrets: {junk: {file: junk}}\nservices:\n  web:\n    image: web:1\n" +
+			"    expose: [8080]\n    x-gitops:\n      " + extension + "\n",
+	})})
+}
+
+func TestRoutesAreRendered(t *testing.T) {
+	b := loadRoutes(t, `routes: [Shop.test/api/, {host: "*.shop.test", tls: off, headers: {x-beta: 1}},
+        {internal: true, protocol: grpc, retry: {attempts: 0}}]`)
+	if len(b.Stacks) != 1 {
+		t.Fatal(problemText(b.Problems))
+	}
+	const want = `[{"host":"shop.test","path":"/api","port":8080},` +
+		`{"host":"*.shop.test","headers":{"X-Beta":"1"},"port":8080,"tls":{"mode":"off"}},` +
+		`{"internal":true,"port":8080,"h2c":true,"retry":{"attempts":0,"budget":20}}]`
+	preview := b.Stacks[0]
+	preview.MoveRoutes("pr.test")
+	if got := strings.Join(preview.URLs(), " "); got != "http://any-shop.pr.test https://shop-shop.pr.test/api" {
+		t.Errorf("the preview is at %s", got)
+	}
+	if got := manifest.Canonical(b.Stacks[0].Services[0].Routes); string(got) != want {
+		t.Errorf("got %s", got)
+	}
+	if effect := manifest.EffectOf(&b.Stacks[0].Services[0], &preview.Services[0]); effect != manifest.InPlace {
+		t.Errorf("a route change has the effect %s", effect)
+	}
+}
+
+func TestInvalidRoutes(t *testing.T) {
+	const analysis = `analysis: [{traffic: p99, success: "< 1"}]`
+	for _, c := range [][2]string{
+		{"route: a.test:443", "use a DNS name"},
+		{"route: 192.0.2.1", "use a DNS name"},
+		{"routes: [null]", "use a DNS name"},
+		{"route: a.test/api/*", "use a prefix"},
+		{"route: a.test/x/../y", "use a prefix"},
+		{"routes: [a.test, a.test/]", "already routed to web"},
+		{"routes: [a.test/x, {host: a.test, tls: internal}]", "different TLS settings"},
+		{"route: {host: a.test, certificate: junk}", "certificate junk is invalid"},
+		{"route: {host: a.test, basicAuth: junk}", "line 1 is not USER:HASH"},
+		{"route: {host: a.test, basicAuth: 'u:hunter2'}", "not the name of a secret"},
+		{"route: {host: '*.a.test', challenge: http-01}", "needs the dns-01"},
+		{"route: {host: a.test, allowFrom: [office]}", "use an address"},
+		{"route: {host: a.test, allowFrom: []}", "allowFrom is empty"},
+		{"route: {host: a.test, timeout: 5}", "use a duration"},
+		{"route: {host: a.test, redirect: {to: b.test}}", "use a URL"},
+		{"route: {host: a.test, forwardAuth: {service: sso, port: 80}}", "use a service"},
+		{"route: {host: a.test, retry: {attempts: 99}}", "attempts"},
+		{"route: {host: a.test, internal: true}", "has no host"},
+		{"rollout: {canary: {steps: [{setWeight: 5}, {" + analysis + "}]}}", "only on routes"},
+		{"rollout: {blueGreen: {" + analysis + "}}", "receive no traffic"},
+	} {
+		got := problemText(loadRoutes(t, c[0]).Problems)
+		isLocated := strings.Contains(got, "shop/compose.yaml:7: error")
+		if !isLocated || !strings.Contains(got, c[1]) || strings.Contains(got, "hunter2") {
+			t.Errorf("%s: got %q, want %q", c[0], got, c[1])
+		}
+	}
+}
