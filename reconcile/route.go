@@ -1,10 +1,12 @@
 package reconcile
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -87,6 +89,20 @@ func describeRoutes(s *manifest.Service) string {
 		urls = append(urls, state.Count(more, "more route"))
 	}
 	return ", at " + strings.Join(urls, ", ")
+}
+
+// describeShare adds the canary's share of a routed service's requests to its status.
+func describeShare(svc *state.Service, target *manifest.Service, tasks []TaskStatus) string {
+	serving := map[bool]int{} // by whether the task is a canary
+	for i := range tasks {
+		if t := &tasks[i]; t.Desired == state.DesiredRun && t.Report.Ready() {
+			serving[t.Spec == svc.Target]++
+		}
+	}
+	if percent, ok := rollout.Share(svc, target, serving[true], serving[false]); ok && len(target.Routes) > 0 {
+		return fmt.Sprintf(", with %d%% of the requests", percent)
+	}
+	return ""
 }
 
 // canarySlots returns 1 while a service with a single task needs a second slot for its canary.

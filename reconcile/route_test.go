@@ -99,6 +99,9 @@ func TestWeightIsIndependentOfReplicas(t *testing.T) {
 			if got, _ := rollout.Share(s.Service, s.Manifest, canary, stable); got != weight {
 				t.Errorf("%d replicas: %d canary and %d stable tasks give %d%%", replicas, canary, stable, got)
 			}
+			if w.status("shop"); !strings.Contains(w.out.String(), fmt.Sprintf("with %d%% of the requests", weight)) {
+				t.Errorf("the status lacks the share:\n%s", w.out.String())
+			}
 			promoted := *s.Service
 			rollout.Promote(&promoted, s.Manifest, true, w.now)
 			w.put(state.Set(s.Key, promoted))

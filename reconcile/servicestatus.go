@@ -352,6 +352,7 @@ func toWallTime(v *state.View, at time.Time) time.Time {
 func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
 	why := reasonf(rollout.ReasonCanary, "step %d of %d: %d of %d tasks run %s",
 		svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)
+	why.Message += describeShare(&svc, target, st.Tasks)
 	until := rollout.PausedUntil(svc, target)
 	told, waits := rollout.Analysis(svc, target)
 	if told != "" {

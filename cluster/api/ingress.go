@@ -130,7 +130,8 @@ func validateIngress(_ Operation, update IngressUpdate) error {
 	isHTTPS := err == nil && directory.Scheme == "https" && directory.Host != ""
 	switch {
 	case len(manifest.Canonical(update)) > manifest.MaxSecret:
-		return Invalidf("the ingress settings exceed %s; list fewer proxies or roots", manifest.Bytes(manifest.MaxSecret))
+		return Invalidf("the ingress settings exceed %s; list fewer proxies or roots",
+			manifest.Bytes(manifest.MaxSecret))
 	case s.HTTPPort == 0 || s.HTTPSPort == 0 || s.HTTPPort == s.HTTPSPort:
 		return Invalidf("the HTTP and HTTPS ports must be two different numbers from 1 to 65535")
 	case s.ProxyProtocol && len(s.TrustedProxies) == 0:

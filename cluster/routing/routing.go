@@ -65,7 +65,10 @@ func New(host feature.Host, proxy Proxy, defaultDirectory string) feature.Featur
 			control.OnNode("ingress", r.runNode),
 			control.OnLeader("certificates", r.runIssuer),
 		},
-		Operations: []feature.Operation{feature.On(api.IngressSet, r.setSettings), feature.On(api.IngressRenew, r.renew)},
+		Operations: []feature.Operation{
+			feature.On(api.IngressSet, r.setSettings),
+			feature.On(api.IngressRenew, r.renew),
+		},
 		Routes: []api.Route{
 			api.IngressRoutes.Handle(r.listRoutes),
 			api.IngressTraffic.Handle(r.listTraffic),

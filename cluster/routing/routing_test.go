@@ -88,7 +88,8 @@ func (w *world) settle(wantNotices string) *ingress.Table {
 }
 
 func (w *world) setSecret(name, value string) {
-	must(0, w.issuer.Secrets.Put(w.t.Context(), secrets.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
+	must(0, w.issuer.Secrets.Put(w.t.Context(),
+		secrets.Write{Name: name, Value: []byte(value), Ref: manifest.Hash(value)}))
 }
 
 const day = 24 * time.Hour

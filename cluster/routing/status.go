@@ -121,7 +121,8 @@ func (d *describer) checkCertificate(info *api.RouteInfo) {
 		d.addProblem(info, ReasonCertificate, "failed to obtain the certificate: %s", c.Error)
 	}
 	if !c.NotAfter.IsZero() && c.NotAfter.Sub(d.now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/6) {
-		d.addProblem(info, ReasonExpiring, "the certificate is not valid after %s", c.NotAfter.UTC().Format(time.RFC3339))
+		d.addProblem(info, ReasonExpiring, "the certificate is not valid after %s",
+			c.NotAfter.UTC().Format(time.RFC3339))
 	}
 }
 

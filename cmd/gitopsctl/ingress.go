@@ -53,7 +53,7 @@ func ingressFlags(s *routes.IngressSettings) *pflag.FlagSet {
 	f := pflag.NewFlagSet("ingress", pflag.ContinueOnError)
 	f.Uint16Var(&s.HTTPPort, "http-port", s.HTTPPort, "`port` for HTTP on every node (initially 80)")
 	f.Uint16Var(&s.HTTPSPort, "https-port", s.HTTPSPort, "`port` for HTTPS on every node (initially 443)")
-	f.StringSliceVar(&s.TrustedProxies, "trusted-proxies", s.TrustedProxies, "`CIDRs` of load balancers before the nodes")
+	f.StringSliceVar(&s.TrustedProxies, "trusted-proxies", s.TrustedProxies, "`CIDRs` of your load balancers")
 	f.BoolVar(&s.ProxyProtocol, "proxy-protocol", s.ProxyProtocol, "require the PROXY protocol from trusted proxies")
 	f.StringVar(&s.ACMEDirectory, "acme-directory", s.ACMEDirectory, "`URL` of the CA (initially Let's Encrypt)")
 	f.StringVar(&s.ACMEEmail, "acme-email", s.ACMEEmail, "contact `address` for a new ACME account")

@@ -131,7 +131,8 @@ func (r Route) AuthService(v *state.View, o endpoints.Observer) (s endpoints.Ser
 		return s, false
 	}
 	for _, own := range r.Service.Manifest.Networks {
-		if slices.ContainsFunc(s.Manifest.Networks, func(a manifest.Attachment) bool { return a.Network == own.Network }) {
+		isShared := func(a manifest.Attachment) bool { return a.Network == own.Network }
+		if slices.ContainsFunc(s.Manifest.Networks, isShared) {
 			return s, true
 		}
 	}

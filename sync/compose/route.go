@@ -242,8 +242,8 @@ func (r *routeReader) readAccess() {
 		if limit.Requests == 0 {
 			r.refuse("rateLimit", "rateLimit has no requests; set the number of requests per period")
 		}
-		per := r.duration("rateLimit.per", cmp.Or(limit.Per, "1s"))
-		out.RateLimit = manifest.RateLimit{Requests: limit.Requests, Per: per, Burst: cmp.Or(limit.Burst, limit.Requests)}
+		per, burst := r.duration("rateLimit.per", cmp.Or(limit.Per, "1s")), cmp.Or(limit.Burst, limit.Requests)
+		out.RateLimit = manifest.RateLimit{Requests: limit.Requests, Per: per, Burst: burst}
 	}
 }
 

@@ -41,7 +41,8 @@ func TestCloudflare(t *testing.T) {
 		}
 		return 200, map[string]any{"success": true, "result": result}
 	})}
-	record, write := txtRecord{"shop.test.", "_acme-challenge.a.shop.test.", "proof"}, cloudflareWriter("good-token", client)
+	record := txtRecord{"shop.test.", "_acme-challenge.a.shop.test.", "proof"}
+	write := cloudflareWriter("good-token", client)
 	err := write(t.Context(), record, true)
 	if err != nil || stored["name"] != "_acme-challenge.a" || stored["content"] != `"proof"` {
 		t.Errorf("add: %v, stored %v", err, stored)

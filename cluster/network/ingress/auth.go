@@ -110,7 +110,8 @@ func (x *exchange) requestApproval(ctx context.Context, t *try) error {
 		if b == nil {
 			return errNoTask
 		}
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.host+x.route.ForwardAuth.Path, http.NoBody)
+		url := "http://" + b.host + x.route.ForwardAuth.Path
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 		if err != nil {
 			return err
 		}

@@ -48,7 +48,8 @@ func newBackend(spec Backend) *backend {
 	transport.Protocols.SetHTTP1(!spec.H2C)
 	transport.Protocols.SetUnencryptedHTTP2(spec.H2C)
 	sum := sha256.Sum256([]byte(spec.Task))
-	return &backend{task: spec.Task, host: spec.Addr.String(), session: hex.EncodeToString(sum[:8]), transport: transport}
+	session := hex.EncodeToString(sum[:8])
+	return &backend{task: spec.Task, host: spec.Addr.String(), session: session, transport: transport}
 }
 
 // retire closes connections as they become idle. A stopping task waits for that.

@@ -124,7 +124,8 @@ func (c *config) route(spec *Route, old *config) *route {
 		outlier:    *cmp.Or(spec.Outlier, new(manifest.DefaultOutlier())),
 	}
 	if r.routeState == nil || r.limits != spec.Limits || r.rateLimit != spec.RateLimit {
-		r.routeState = &routeState{limits: spec.Limits, rateLimit: spec.RateLimit, rates: newRateLimiter(spec.RateLimit)}
+		r.routeState = &routeState{limits: spec.Limits, rateLimit: spec.RateLimit}
+		r.rates = newRateLimiter(spec.RateLimit)
 		if spec.Limits.Connections > 0 {
 			r.slots = make(chan struct{}, spec.Limits.Connections)
 		}

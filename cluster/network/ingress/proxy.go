@@ -175,7 +175,9 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	u := r.Out.URL
 	u.Scheme, u.RawQuery = "http", r.In.URL.RawQuery
 	if prefix := x.route.Path; x.route.StripPrefix && prefix != "" {
-		u.RawPath = trimEscaped(u.EscapedPath(), len(prefix))
+		if u.RawPath = trimEscaped(u.EscapedPath(), len(prefix)); !strings.HasPrefix(u.RawPath, "/") {
+			u.RawPath = "" // the slash after the prefix was escaped
+		}
 		u.Path = cmp.Or(u.Path[len(prefix):], "/")
 		r.Out.Header.Set("X-Forwarded-Prefix", prefix)
 	}

@@ -161,6 +161,7 @@ func TestMatching(t *testing.T) {
 		"a.test/x//y;z":      "200 root /x//y;z",
 		"a.test/api":         "200 api / [/api]",
 		"a.test/%61pi/a%2Fb": "200 api /a%2Fb ",
+		"a.test/api%2Fx":     "200 api /x ",
 		"a.test/admin/x":     "403",
 		"a.test/%61dmin":     "403",
 		"a.test//admin":      "400",
@@ -237,7 +238,8 @@ func TestForwardAuth(t *testing.T) {
 	})
 	policy := &manifest.ForwardAuth{Path: "/verify", CopyHeaders: []string{"Remote-User", "Remote-Groups"}}
 	app := echo(t, "app", "Remote-User", "Remote-Groups", "Remote_User")
-	table := tableOf(manifest.Route{ForwardAuth: policy}, app).with(manifest.Route{Path: "/b", ForwardAuth: policy}, app)
+	table := tableOf(manifest.Route{ForwardAuth: policy}, app).
+		with(manifest.Route{Path: "/b", ForwardAuth: policy}, app)
 	table.Routes[0].AuthPool, table.Pools["auth"] = "auth", Pool{Stable: Group{Backends: []Backend{auth, refusing(t)}}}
 	r := newRig(t, table)
 	r.expect("401 /verify POST /x?y", "POST a.test/x?y data")
@@ -298,7 +300,8 @@ func TestGRPCAndTLS(t *testing.T) {
 	go server.Serve(l)
 	defer server.Stop()
 	table := tableOf(manifest.Route{H2C: true}, Backend{Addr: netip.MustParseAddrPort(l.Addr().String()), H2C: true})
-	table.Certificates = map[string]string{"a.test": must(certs.Issue(must(certs.NewCA(time.Now())), "a.test", time.Now()))}
+	ca := must(certs.NewCA(time.Now()))
+	table.Certificates = map[string]string{"a.test": must(certs.Issue(ca, "a.test", time.Now()))}
 	r := newRig(t, table)
 	if err := r.Update(&Table{Certificates: map[string]string{"a.test": "junk"}}); err == nil {
 		t.Error("an invalid certificate was accepted")
@@ -355,7 +358,8 @@ func TestSlowAndOversizedRequests(t *testing.T) {
 			t.Errorf("the connection stayed open after %q", text)
 		}
 	}
-	expectClose(newRig(t, table, func(p *Proxy) { p.server.ReadHeaderTimeout = time.Millisecond }), "GET / HTTP/1.1\r\n")
+	expectClose(newRig(t, table, func(p *Proxy) { p.server.ReadHeaderTimeout = time.Millisecond }),
+		"GET / HTTP/1.1\r\n")
 	r := newRig(t, table, func(p *Proxy) { p.stall = 20 * time.Millisecond })
 	for _, host := range []string{"a.test", "unknown.test"} {
 		expectClose(r, "POST / HTTP/1.1\r\nHost: "+host+"\r\nContent-Length: 9\r\n\r\nx")
@@ -391,7 +395,8 @@ func TestAccessLog(t *testing.T) {
 	r := newRig(t, tableOf(manifest.Route{AccessLog: true}, echo(t, "app")))
 	r.expect("200", "GET a.test/x?token=hidden")
 	line := <-r.log.lines
-	if s := string(line); !strings.Contains(s, `"/x","protocol":"HTTP/1.1","status":200`) || strings.Contains(s, "hidden") {
+	if s := string(line); !strings.Contains(s, `"/x","protocol":"HTTP/1.1","status":200`) ||
+		strings.Contains(s, "hidden") {
 		t.Errorf("logged %s", line)
 	}
 	r.log.path = filepath.Join(t.TempDir(), "access.log")

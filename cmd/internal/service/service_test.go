@@ -55,7 +55,7 @@ func TestUninstallUndoesInstall(t *testing.T) {
 		must(t, s.Install(t.Context(), s.path("/release"), "/opt/g"))
 	}
 	installed := files(s)
-	if len(installed) != len(before)+6 || prefixOf(s.path(unitDir, "gitopsd.service")) != "/opt/g" {
+	if len(installed) != len(before)+7 || prefixOf(s.path(unitDir, "gitopsd.service")) != "/opt/g" {
 		t.Errorf("installed %v", installed)
 	}
 	if err := s.Uninstall(t.Context(), func() error { return io.EOF }); err == nil || !slices.Equal(files(s), installed) {
