@@ -14,11 +14,11 @@ import (
 const dormantRule = "key-dormant"
 
 // ignoredKeyNotices start the notices by which earlier versions reported these keys.
-var ignoredKeyNotices = []string{"post_start is ignored", "pre_stop is ignored", "pull_policy: build is treated as"}
+var ignoredKeyNotices = []string{"post_start ", "pre_stop ", "pull_policy: build "}
 
 func showsDormantKeys(p manifest.Problem) bool {
 	startsWith := func(prefix string) bool { return strings.HasPrefix(p.Message, prefix) }
-	return p.Rule == dormantRule || slices.ContainsFunc(ignoredKeyNotices, startsWith)
+	return p.Rule == dormantRule || (p.Rule == "key-no-effect" && slices.ContainsFunc(ignoredKeyNotices, startsWith))
 }
 
 // keepKeysDormant returns the bundle without dormant keys. It does not modify b.
@@ -30,7 +30,10 @@ func keepKeysDormant(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 		if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsDormantKeys) {
 			continue
 		}
-		previous, _ := Rendered(v, e.Value.Wanted.Release)
+		previous, known := Rendered(v, e.Value.Wanted.Release)
+		if !known && e.Value.Applied != nil {
+			previous, _ = Rendered(v, e.Value.Applied.Release)
+		}
 		services := withoutDormantKeys(next, &previous, b.FormerMounts[next.Name])
 		if services == nil {
 			continue

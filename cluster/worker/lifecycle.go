@@ -120,7 +120,10 @@ func (j *job) hookDir() string { return filepath.Join(j.taskDir(), "hooks") }
 func (j *job) runHooks(
 	ctx context.Context, kind string, hooks []manifest.LifecycleHook, id string, limit time.Duration,
 ) error {
-	return hookRun{j.cfg.Inspector.Exec, j.hookDir(), kind, id, limit}.run(ctx, hooks)
+	exec := func(ctx context.Context, id string, req ExecRequest) (int, error) {
+		return j.execSealed(ctx, &j.task, id, req)
+	}
+	return hookRun{exec, j.hookDir(), kind, id, limit}.run(ctx, hooks)
 }
 
 // hookRun runs the hooks of one kind in one container.

@@ -75,7 +75,9 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 	for _, c := range a.Spec.StartOrder() {
 		plan.StartOrder = append(plan.StartOrder, c.Name)
 		plan.Signals[c.Name] = c.StopSignal
-		plan.PreStop[c.Name] = c.PreStop
+		if len(manifest.Placeholders(string(manifest.Canonical(c.PreStop)))) == 0 { // only the agent can unseal them
+			plan.PreStop[c.Name] = c.PreStop
+		}
 	}
 	file := stopPlanFile(runDir, a.ID)
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {

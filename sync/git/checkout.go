@@ -38,7 +38,8 @@ type Checkout struct {
 	list     *listing
 	store    *Store
 	spec     *Spec
-	worktree string // key of the work tree; "" for an immutable checkout
+	worktree string  // key of the work tree; "" for an immutable checkout
+	demand   *demand // nil for an immutable checkout
 }
 
 // Problem is an entry of a commit that is not in the checkout, or not as the commit has it.
@@ -54,7 +55,7 @@ type ProblemKind string
 // The classes of Problem.
 const (
 	ProblemSymlink   ProblemKind = "symlink"   // absolute, leaving the tree, dangling or looping; not written
-	ProblemSubmodule ProblemKind = "submodule" // mode 160000; not written
+	ProblemSubmodule ProblemKind = "submodule" // mode 160000; not written until it is fetched
 	ProblemCollision ProblemKind = "collision" // differs from another name only by case; neither is written
 	ProblemLFS       ProblemKind = "lfs"       // a Git LFS pointer stands where the file should be; written as it is
 	ProblemTooLarge  ProblemKind = "too-large" // over Limits.File; not written
@@ -65,18 +66,20 @@ const (
 // of an executable file; false if the commit has no such path. What has a hash and is not on disk was
 // left out, and is among the Problems. Two paths with the same hash have the same content, names, links
 // and executable bits, so what was rendered from one holds for the other. It costs one binary search.
+// Asking about a submodule or an LFS pointer requests it; see [Checkout.FetchRequested].
 func (c *Checkout) Hash(p string) (string, bool) {
 	if p = strings.TrimPrefix(path.Clean("/"+p), "/"); c.list == nil {
 		return "", false
 	}
 	e, ok := c.list.find(p)
+	failure := c.request(p, e)
 	switch {
 	case !ok:
 		return "", false
 	case e.Mode == modeExec:
-		return e.ID + "x", true // Git keeps the bit in the directory
+		return e.ID + e.Object.OID + failure + "x", true // Git keeps the bit in the directory
 	}
-	return e.ID, true
+	return e.ID + e.Object.OID + failure, true
 }
 
 // The files of one tree lie in checkouts/<tree>/files, and beside them, in index, what the tree holds.
@@ -273,7 +276,7 @@ func (s *shelf) share(tmp string, e *entry, prev *previous) bool {
 	return true
 }
 
-const lfsProblem = "the file is a Git LFS pointer, and LFS is not supported; commit the file, or put it in an image"
+const lfsProblem = "the file is a Git LFS pointer, whose object is fetched only when a stack uses it"
 
 var lfsStart = []byte("version https://git-lfs.github.com/spec/")
 

@@ -13,8 +13,8 @@
 // [Store.Relation] says whether a new tip follows the accepted
 // one, goes back before it, or belongs to another history.
 //
-// Nothing here trusts the repository. There is no work tree, no hook, no filter, no submodule, no
-// configuration read from the repository, and no program is started: the protocol is spoken in
+// Nothing here trusts the repository. Submodules and LFS objects are fetched only on request
+// ([Checkout.FetchRequested]). There is no hook and no filter, and no program is started: the protocol is spoken in
 // process, over HTTPS, over SSH, or by reading the objects of a repository on this machine. A pack is
 // read under limits of size and time and is checked before any object of it is used. Trees are judged
 // entry by entry: what could write outside the checkout (a name like "..", ".git" or one with a

@@ -135,7 +135,7 @@ func TestProblemEntries(t *testing.T) {
 		"tosub":       {ProblemSymlink, "which is not checked out"},
 		"zero":        {ProblemSymlink, "control character"},
 		"sub":         {ProblemSubmodule, "add that repository as a source of its own"},
-		"lfs.bin":     {ProblemLFS, "commit the file, or put it in an image"},
+		"lfs.bin":     {ProblemLFS, "fetched only when a stack uses it"},
 	}
 	for _, p := range c.Problems {
 		w, ok := want[p.Path]

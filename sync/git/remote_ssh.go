@@ -84,7 +84,8 @@ func parseKey(a Auth) (ssh.Signer, error) {
 	return nil, fail(AuthFailed, "cannot parse the private key", "pass the whole private key file, not the .pub file")
 }
 
-func (r *sshRemote) connect(ctx context.Context) error {
+// connect starts a command on the server. Its %s stands for the repository's path.
+func (r *sshRemote) connect(ctx context.Context, command string) error {
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
 		return httpError(err)
@@ -117,7 +118,7 @@ func (r *sshRemote) connect(ctx context.Context) error {
 		dir = dir[1:] // relative to a home directory; see gitprotocol-pack(5)
 	}
 	// badRemotePath refuses every character that a shell could read as its own, so the quotes can't be left.
-	if err := session.Start(cmp.Or(r.service, uploadPack) + " '" + dir + "'"); err != nil {
+	if err := session.Start(fmt.Sprintf(command, dir)); err != nil {
 		return r.sshError(ctx, err)
 	}
 	return nil
@@ -139,7 +140,7 @@ func (r *sshRemote) sshError(ctx context.Context, err error) error {
 }
 
 func (r *sshRemote) refs(ctx context.Context) (*advert, error) {
-	if err := r.connect(ctx); err != nil {
+	if err := r.connect(ctx, cmp.Or(r.service, uploadPack)+" '%s'"); err != nil {
 		return nil, err
 	}
 	a, out, err := readAdvert(r.reading, false)

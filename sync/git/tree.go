@@ -18,6 +18,9 @@ type entry struct {
 	Target string `json:"t,omitempty"` // of a link
 	LFS    bool   `json:"l,omitempty"` // a Git LFS pointer; known once the file was read
 	Absent bool   `json:"a,omitempty"` // not written, for a reason that is among the problems
+
+	// Object has replaced the pointer on disk. LFS is false then.
+	Object lfsPointer `json:"-"`
 }
 
 // listing is all of a commit's tree, sorted by path, with the root as "".
@@ -90,6 +93,9 @@ func (t *treeLister) takeOver(id plumbing.Hash, dir string) (bool, error) {
 		if !strings.HasPrefix(e.Path, prefix) {
 			break
 		}
+		if e.Path == dir+submoduleMark { // added again if the directory is still a submodule
+			continue
+		}
 		if e.Mode != modeDir && e.Mode != modeLink {
 			if err := t.count(e.Path, e.Size); err != nil {
 				return false, err
@@ -161,9 +167,7 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	case modeDir:
 		return t.dir(e.id, full, depth+1)
 	case modeSubmodule:
-		t.out.problem(full, ProblemSubmodule,
-			"submodules are not fetched; add that repository as a source of its own, or copy the files in (git subtree)")
-		return t.add(entry{Path: full, Mode: modeSubmodule, ID: e.id.String(), Absent: true})
+		return t.submodule(e.id, full, depth)
 	case modeLink:
 		raw, err := readObject(t.objects, plumbing.BlobObject, e.id, 4096)
 		if err != nil {

@@ -33,6 +33,7 @@ func (s *Store) Visit(ctx context.Context, name string, spec Spec, tip Tip, visi
 		return err
 	}
 	c.worktree = key
+	c.demand = &demand{requested: map[string]bool{}, failures: map[string]string{}}
 	return visit(c)
 }
 
@@ -98,7 +99,7 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 			at++
 		}
 		if at < len(kept) && isSameOnDisk(e, &next.Entries[at]) {
-			kept[at], next.Entries[at].LFS = true, e.LFS
+			kept[at], next.Entries[at].LFS, next.Entries[at].Object = true, e.LFS, e.Object
 		} else if !e.Absent {
 			if err := root.RemoveAll(e.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -157,6 +158,9 @@ func (c *Checkout) Open(ctx context.Context, name string) (file io.ReadCloser, e
 	if f := c.openOnDisk(e); f != nil {
 		return f, nil
 	}
+	if e.Object.OID != "" {
+		return os.Open(filepath.Join(c.lfsCache(), e.Object.OID))
+	}
 	ctx, done, loc, err := c.store.begin(ctx, "read "+printable(name, 200)+" from", *c.spec, &err)
 	if err != nil {
 		return nil, err
@@ -192,7 +196,7 @@ func (c *Checkout) openOnDisk(e *entry) *os.File {
 	c.store.mu.Lock()
 	defer c.store.mu.Unlock()
 	if c.worktree != "" {
-		if now, ok := c.store.worktrees[c.worktree].resolve(e.Path); !ok || now.ID != e.ID {
+		if now, ok := c.store.worktrees[c.worktree].resolve(e.Path); !ok || now.ID != e.ID || now.Object != e.Object {
 			return nil
 		}
 	}

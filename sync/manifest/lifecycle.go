@@ -1,6 +1,9 @@
 package manifest
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // LifecycleHook is a post_start or pre_stop command. It runs in the container.
 type LifecycleHook struct {
@@ -8,6 +11,22 @@ type LifecycleHook struct {
 	User       string            `json:"user,omitempty"` // empty = the container's
 	WorkingDir string            `json:"workingDir,omitempty"`
 	Env        map[string]string `json:"env,omitempty"`
+}
+
+// mapHooks returns a copy of the hooks with f applied to their arguments and variables.
+func mapHooks(hooks []LifecycleHook, f func(string) string) []LifecycleHook {
+	hooks = slices.Clone(hooks)
+	for i := range hooks {
+		h := &hooks[i]
+		h.Command, h.Env = slices.Clone(h.Command), maps.Clone(h.Env)
+		for k, arg := range h.Command {
+			h.Command[k] = f(arg)
+		}
+		for _, name := range slices.Sorted(maps.Keys(h.Env)) {
+			h.Env[name] = f(h.Env[name])
+		}
+	}
+	return hooks
 }
 
 // ContainerRef names a container of the same stack.

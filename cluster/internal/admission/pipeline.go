@@ -39,7 +39,7 @@ type revision struct {
 // needsLookup reports whether registries must be queried again, for policy or because the cluster
 // has become multi-platform.
 func (in *revision) needsLookup(multiPlatform bool) bool {
-	return in.unresolved || (multiPlatform && !in.multiPlatform)
+	return in.unresolved || in.loaded.Incomplete || (multiPlatform && !in.multiPlatform)
 }
 
 // mayChange reports whether new registry responses could change a verdict or a placement.
@@ -137,7 +137,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	}
 	// A tag can be signed later without changing the revision, so a rejection is not reused.
 	isCached := cached != nil && cached.loaded.Bundle.Revision == rev && cached.loaded.Unsigned == nil
-	isCached = isCached && !p.hasOldValues(s.Name, cached)
+	isCached = isCached && !cached.loaded.Incomplete && !p.hasOldValues(s.Name, cached)
 	if isCached && (s.Policy || cached.policy == p.PolicyHash()) {
 		if !cached.mayChange(isMultiPlatform(p.View())) {
 			return cached, nil

@@ -45,6 +45,8 @@ type Loaded struct {
 	Bundle   *manifest.Bundle
 	Policy   policy.Source // set for a policy source, whose Bundle has no stacks
 	Unsigned *state.Reason // set if the signature is missing or the signer is not allowed
+	// Incomplete is set if a submodule or LFS object could not be fetched. The load is then repeated.
+	Incomplete bool
 	// Read returns the bytes of a blob of the bundle.
 	Read func(ref manifest.BlobRef) ([]byte, error)
 	// Open streams a blob of the bundle. If it is nil, large files are read with Read too.

@@ -1,0 +1,3 @@
+container: {builds: [{network: host}]}
+want:
+  - "web.builds: the build of web uses the host's network namespace."

@@ -1,0 +1,3 @@
+container: {builds: [{baseImages: ["a:1", "b@sha256:0"]}]}
+want:
+  - "web.builds: a base image of web is not pinned: a:1."

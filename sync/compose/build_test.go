@@ -1,0 +1,107 @@
+package compose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestBaseImages(t *testing.T) {
+	for text, want := range map[string]string{
+		"from nginx as nginx\nCOPY --from=a:1 / /":                                 "a:1 nginx:latest",
+		"ARG V=1 W=\"x\"\nARG I=${W}:$V\nFROM --platform=$BUILDPLATFORM $I":        "x:2",
+		"FROM ${UNSET:-a}:1\r\nRUN --mount=type=bind,from=b:1,target=/b x\r\n":     "a:1 b:1",
+		"FROM a:1 AS unused\nFROM b:1\nFROM scratch\nCOPY --from=1 / /":            "b:1",
+		"FROM a:1 AS x-amd64\nFROM b:1 AS x-arm64\nFROM x-$TARGETARCH":             "a:1 b:1",
+		"FROM a:1\nRUN python <<-'END'\nfrom os import x\n\tEND\nRUN x \\\nfrom y": "a:1",
+		"FROM a:1\nRUN echo \"x <<y z\"\nFROM \\\n# comment\n b:1":                 "b:1",
+		"# syntax=docker/dockerfile:1.7\n# escape=`\nFROM `\n a:1":                 "a:1",
+		"# syntax=own/frontend:1\nFROM named\nCOPY --from=files / /":               "c:1 own/frontend:1",
+		"\nFROM a:$UNSET": "line 2",
+		"RUN true":        "line 0",
+		"\\\n\\\n":        "line 0",
+	} {
+		d := parseDockerfile(text)
+		images, err := d.baseImages(&manifest.Build{
+			Args:     map[string]string{"V": "2"},
+			Contexts: map[string]manifest.BuildContext{"named": {Image: "c:1"}, "files": {Digest: "sha256:0"}},
+		}, []string{"amd64", "arm64"})
+		got := strings.NewReplacer("docker.io/", "", "library/", "").Replace(strings.Join(images, " "))
+		if err != nil {
+			got = fmt.Sprint("line ", err.line)
+		}
+		if got != want || strings.Count(d.text, "\n") != strings.Count(text, "\n") {
+			t.Errorf("%q: %s, want %s; BuildKit gets %q", text, got, want, d.text)
+		}
+	}
+}
+
+func TestBuildKeyCoversExactlyTheInputs(t *testing.T) {
+	key := func(changed string) string {
+		files := map[string]string{
+			"compose.yaml": "services: {web: {build: {context: app, args: [A]}}, copy: {image: shop-web}}\n",
+			".env":         "A=1", "app/Dockerfile": "FROM a:1", "app/.dockerignore": "docs\n!docs/keep\nDockerfile\n",
+		}
+		files[changed] += "2"
+		b := load(t, Options{Root: writeTree(t, files), Source: "shop"})
+		if len(b.Problems) > 0 {
+			t.Fatal(b.Problems)
+		}
+		web := b.Stacks[0].Service("web").Main()
+		if other := b.Stacks[0].Service("copy").Main(); other.BuildKey() != web.BuildKey() {
+			t.Errorf("a service that names the built image runs %s", other.Image)
+		}
+		return web.BuildKey()
+	}
+	base := key("README")
+	for file, want := range map[string]bool{
+		".env": true, "app/Dockerfile": true, "app/main.go": true, "app/docs/keep": true, "app/docs/a": false,
+	} {
+		if got := key(file) != base; got != want {
+			t.Errorf("a change to %s rebuilds: %t, want %t", file, got, want)
+		}
+	}
+}
+
+// Each case is service b, and texts that the rendered stack or its problems must contain.
+func TestContainerKeys(t *testing.T) {
+	for service, want := range map[string][]string{
+		"image: x, build: .":                                       {`"image":"docker.io/library/x:latest"`, "[build]"},
+		"image: x, build: ., pull_policy: build":                   {`"image":"gitopsd.invalid/shop/b:`},
+		"image: x, build: absent, pull_policy: build":              {"notice: the build context is not in"},
+		"build: absent":                                            {"compose.yaml:3: error", "[file-missing]"},
+		"build: 'https://forge.test/x.git'":                        {"compose.yaml:3: error", "[build-only]"},
+		"build: {dockerfile: ../x}":                                {"[path-outside]"},
+		"build: {target: none}":                                    {"Dockerfile: error", "[dockerfile]"},
+		"build: {ssh: [default]}":                                  {"error: build.ssh"},
+		"build: {secrets: [none]}":                                 {"[secret-unknown]"},
+		"build: {additional_contexts: ['x=service:b']}":            {"form a cycle"},
+		"build: {entitlements: [network.host, security.insecure]}": {`"network":"host","privileged":true`},
+		"build: ., x-gitops: {buildTimeout: 7h}":                   {"error: x-gitops.buildTimeout"},
+
+		"image: x, gpus: all":           {`"cdiDevices":["nvidia.com/gpu=all"]`},
+		"image: x, runtime: nvidia":     {`"cdiDevices":["nvidia.com/gpu=all"]`},
+		"image: x, gpus: [{count: 2}]":  {`["nvidia.com/gpu=0","nvidia.com/gpu=1"]`},
+		"image: x, gpus: [{driver: y}]": {"unknown driver"},
+		"image: x, deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}": {"nvidia.com/gpu=all"},
+
+		"image: x, volumes_from: ['container:a:ro']":               {`"source":"/srv","readOnly":true`, `"dependsOn":[{"service":"a"`},
+		"image: x, volumes_from: ['container:none']":               {"error: volumes_from"},
+		"image: x, pid: 'container:b'":                             {"error: pid"},
+		"image: x, ipc: 'service:a'":                               {"set ipc: shareable"},
+		"image: x, x-gitops: {reload: NONE}":                       {"unknown signal"},
+		"image: x, post_start: [{command: a b, privileged: true}]": {`"command":["a","b"]`, "privileged is ignored"},
+	} {
+		b := load(t, Options{Source: "shop", Root: writeTree(t, map[string]string{
+			"compose.yaml": "services:\n  a: {image: a, ipc: private, volumes: ['/srv:/srv']}\n  b: {" + service + "}\n",
+			"Dockerfile":   "FROM a:1",
+		})})
+		got := problemText(b.Problems) + string(manifest.Canonical(b.Stacks))
+		if slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(got, text) }) {
+			t.Errorf("%s: %s\nwant %q", service, got, want)
+		}
+	}
+}
