@@ -144,7 +144,9 @@ func (b *builder) work(ctx context.Context, view *state.View) (waiting bool, err
 		build.Error = fmt.Sprintf("its server stopped during each of %d attempts; check the server's memory", maxStarts)
 	default:
 		build.Phase, build.Node, build.Starts, build.Declined = reconcile.BuildRunning, b.ID, build.Starts+1, nil
-		_ = os.Remove(b.logFile(name)) // readers must not follow the log of an earlier attempt
+		if build.Digest == "" {
+			_ = os.Remove(b.logFile(name)) // readers must not follow the log of an earlier attempt
+		}
 	}
 	if err := b.put(ctx, name, next.Version, build); err != nil || build.Phase != reconcile.BuildRunning {
 		return waiting, err

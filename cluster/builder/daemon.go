@@ -166,7 +166,7 @@ worker.containerd.enabled = false
 enabled = true
 networkMode = "host"
 defaultCgroupParent = %q
-`, filepath.Join(j.stackDir(j.record.Stack), "cache"), "unix://"+j.socket(),
+`, j.cacheDir(), "unix://"+j.socket(),
 		filepath.Join(j.cfg.socketDir(), "otel.sock"), j.cfg.CgroupParent)
 	if box.resolver.IsValid() {
 		config += fmt.Sprintf("[dns]\nnameservers = [%q]\n", box.resolver)

@@ -40,27 +40,38 @@ type job struct {
 // build returns the digest of the image, which is then in the node's image store.
 func (j *job) build(ctx context.Context) (digest string, err error) {
 	c := j.container
+	if known := j.record.Digest; known != "" {
+		if _, err := j.cfg.Images.Local(ctx, c.Image+"@"+known, j.record.Platform); err == nil {
+			return known, nil
+		}
+	}
 	if j.log, err = createLog(j.logFile(j.name), j.mask); err != nil {
 		return "", err
 	}
 	defer func() { j.log.close(err) }()
-	if known := j.record.Digest; known != "" {
-		if _, err := j.cfg.Images.Local(ctx, c.Image+"@"+known, j.record.Platform); err == nil {
-			fmt.Fprintln(j.log, "the image is already on this server")
-			return known, nil
-		}
-	}
 	j.Logger.Info("building an image", "stack", j.record.Stack, "service", c.Name, "revision", j.record.Revision)
 	limit := cmp.Or(c.Builds[0].Timeout, manifest.DefaultBuildTimeout)
 	ctx, cancel := context.WithTimeout(ctx, limit.Std())
 	defer cancel()
 	defer Cleanup(j.cfg)
+	diskErr := make(chan error)
+	go func() {
+		err := watchDisk(ctx, j.cfg.Dir, minFreeSpace)
+		cancel()
+		diskErr <- err
+	}()
 	digest, err = j.runSteps(ctx)
+	cancel()
+	if full := <-diskErr; full != nil && err != nil {
+		return "", errors.Join(full, os.RemoveAll(j.cacheDir()))
+	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("timed out after %s (raise `x-gitops: buildTimeout` if it needs longer)", limit)
 	}
 	return digest, err
 }
+
+func (j *job) cacheDir() string { return filepath.Join(j.stackDir(j.record.Stack), "cache") }
 
 func (j *job) runSteps(ctx context.Context) (string, error) {
 	j.results = map[string]layout{}

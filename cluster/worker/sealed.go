@@ -113,6 +113,10 @@ func (w *Worker) execSealed(ctx context.Context, a *converge.Assignment, id stri
 	for _, arg := range req.Command {
 		own.Command = append(own.Command, values.Reveal(arg))
 	}
+	own.Env = nil
+	for _, variable := range req.Env {
+		own.Env = append(own.Env, values.Reveal(variable))
+	}
 	code, err := w.cfg.Inspector.Exec(ctx, id, own)
 	out.mu.Lock()
 	defer out.mu.Unlock()

@@ -52,6 +52,7 @@ func (c *converter) builds(parts map[string]*part) {
 	byImage := map[string]*manifest.Container{}
 	for _, name := range sortedKeys(parts) {
 		p, k := parts[name], parts[name].service.Main()
+		c.refuseBuiltNames(name, "image", k.Image)
 		if !c.isBuilt(p.compose) {
 			c.reportUnbuilt(p.compose)
 			continue
@@ -72,6 +73,16 @@ func (c *converter) builds(parts map[string]*part) {
 		k := p.service.Main()
 		if from := byImage[k.Image]; from != nil && k.PullPolicy != manifest.PullAlways {
 			k.Image, k.Builds, k.PullPolicy = from.Image, from.Builds, from.PullPolicy
+		}
+	}
+}
+
+// refuseBuiltNames keeps a stack from naming the images that were built for another one.
+func (c *converter) refuseBuiltNames(service, key string, images ...string) {
+	for _, image := range images {
+		if strings.HasPrefix(image, manifest.BuildRegistry+"/") {
+			c.refuse(service, key, "%s is reserved for built images; use a build section or a service: context",
+				manifest.BuildRegistry)
 		}
 	}
 }
@@ -176,6 +187,7 @@ func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *mani
 		c.converter.add(manifest.Error, "dockerfile", pos, in.Name, "build of %s: %v", in.Name, bad)
 		return false
 	}
+	c.refuseBuiltNames(in.Name, "build", images...)
 	data := []byte(parsed.text)
 	b.BaseImages, b.Dockerfile = images, digest(data)
 	c.blobs[b.Dockerfile] = manifest.BlobRef{Data: data, Size: int64(len(data))}

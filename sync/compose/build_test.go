@@ -72,6 +72,7 @@ func TestContainerKeys(t *testing.T) {
 		"image: x, build: .":                                       {`"image":"docker.io/library/x:latest"`, "[build]"},
 		"image: x, build: ., pull_policy: build":                   {`"image":"gitopsd.invalid/shop/b:`},
 		"image: x, build: absent, pull_policy: build":              {"notice: the build context is not in"},
+		"image: gitopsd.invalid/other/web:1":                       {"is reserved"},
 		"build: absent":                                            {"compose.yaml:3: error", "[file-missing]"},
 		"build: 'https://forge.test/x.git'":                        {"compose.yaml:3: error", "[build-only]"},
 		"build: {dockerfile: ../x}":                                {"[path-outside]"},

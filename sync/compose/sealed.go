@@ -84,6 +84,8 @@ func isSealable(keys []string) bool {
 	switch keys[0] + "." + keys[2] {
 	case "services.environment", "services.command", "services.entrypoint", "configs.content":
 		return true
+	case "services.post_start", "services.pre_stop":
+		return len(keys) > 4 && (keys[4] == "command" || keys[4] == "environment")
 	case "services.healthcheck":
 		return len(keys) > 3 && keys[3] == "test"
 	}

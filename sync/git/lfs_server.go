@@ -64,7 +64,7 @@ func (o origin) connectLFS(ctx context.Context, configured string, limits Limits
 	}
 	s := &lfsServer{httpRemote: r, header: link.Header}
 	r.client.CheckRedirect = s.checkRedirect
-	return s, nil
+	return s, r.renewToken(ctx)
 }
 
 // authenticateLFS asks an SSH server for the address of its LFS server and a temporary token.

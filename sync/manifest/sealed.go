@@ -136,6 +136,7 @@ func (c Container) MapSealable(f func(string) string) Container {
 	if c.Entrypoint != nil {
 		c.Entrypoint = new(mapList(*c.Entrypoint))
 	}
+	c.PostStart, c.PreStop = mapHooks(c.PostStart, f), mapHooks(c.PreStop, f)
 	if c.Health != nil {
 		c.Health = new(*c.Health)
 		c.Health.Test = mapList(c.Health.Test)
