@@ -3,6 +3,7 @@ package compose
 import (
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -48,6 +49,12 @@ func (s *scanner) openSOPS(name string, data []byte) (*sops.File, []byte) {
 		return nil, nil
 	}
 	return f, plain
+}
+
+func (s *scanner) decryptionErrors() []manifest.Problem {
+	return slices.DeleteFunc(slices.Clone(s.problems), func(p manifest.Problem) bool {
+		return p.Rule != ruleSOPS || p.Severity != manifest.Error
+	})
 }
 
 // loadEncryptedEnv reads an encrypted env file. Each encrypted value becomes a placeholder.

@@ -39,8 +39,11 @@ func TestProjectSettings(t *testing.T) {
 			stored: storedSet("blog", "", "I=stored", "N=x"), want: []string{"found blog", "library/stored"}},
 		"skipped": {
 			files: tree{".ci/compose.yaml": web, "lib/.git": "", "lib/compose.yaml": web, "ci.yml": "services:\n- image: a",
-				"old.yml": web, "gitops.yaml": "exclude: [old.yml]"},
-			want: []string{"{files: [app/prod.yml]}", "files in .ci", "files in lib", "!found lib", "!ci.yml", "!old.yml"}},
+				"old.yml":     web,
+				"values.yaml": "replicas: 1\n" + web, "root.yml": "services: {web: {privileged: true}}",
+				"gitops.yaml": "exclude: [old.yml]"},
+			want: []string{"{files: [app/prod.yml]}", "files in .ci", "files in lib", "!found lib", "!ci.yml",
+				"!values.yaml", "[root.yml]", "!old.yml"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := tree{"app/compose.yaml": web, "app/prod.yml": "services: {web: {image: prod}}"}

@@ -187,7 +187,8 @@ func (l *loading) relate(ctx context.Context, p *proposal, all []*proposal) (isM
 			return false, err
 		}
 		if merged.stack != nil {
-			p.rendering, p.disabled = merged, "it is an overlay for "+bases[i].found.Files[0]
+			p.rendering = merged
+			p.disabled = "it is an overlay for " + bases[i].found.Files[0] + "; to use it, copy files: to that entry"
 			return false, nil
 		}
 	}

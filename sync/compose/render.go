@@ -45,8 +45,13 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 		r.problems = append(r.problems, *p.problem)
 		return r
 	}
+	decryptionErrors := s.decryptionErrors()
 	s.scan(p.files, p.dir, vars)
 	r.reads, r.unread = slices.Sorted(maps.Keys(s.reads)), s.unread
+	if len(decryptionErrors) > 0 { // other problems may only follow from the missing values
+		r.problems = append(r.problems, decryptionErrors...)
+		return r
+	}
 	r.problems = append(r.problems, s.problems...)
 	r.problems = append(r.problems, s.variableProblems(vars)...)
 	if manifest.HasErrors(r.problems) || s.stopped() {

@@ -181,7 +181,8 @@ func TestChangedVariableRendersOneStack(t *testing.T) {
 		}
 	}
 	o.Values.AgeKeys = nil
-	expectSealed(t, o, "no age key")
+	put(t, o.Root, "b/compose.yaml", "services: {web: {image: 'a:${TAG:?}'}}")
+	expectSealed(t, o, "no age key", "!variable-required")
 }
 
 func TestUnsetVariables(t *testing.T) {

@@ -3,9 +3,12 @@ package compose
 import (
 	"fmt"
 	"path"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -15,13 +18,12 @@ import (
 const maxSkippedNotices = 20
 
 var (
-	topServices   = regexp.MustCompile(`(?m)^\x{FEFF}?(\{\s*)?["']?services["']?[ \t]*:\s*(#.*\s*)*[^-\[\s#]`)
-	topInclude    = regexp.MustCompile(`(?m)^include[ \t]*:`)
-	otherTopKey   = regexp.MustCompile(`(?m)^([a-zA-Z][\w-]*)[ \t]*:`)
-	serviceFields = regexp.MustCompile(
-		`[\s{,"'](image|build|extends|ports|environment|volumes|deploy|command|networks|labels|restart)["']?[ \t]*:`)
+	topServices = regexp.MustCompile(`(?m)^\x{FEFF}?(\{\s*)?["']?services["']?[ \t]*:\s*(#.*\s*)*[^-\[\s#]`)
+	topInclude  = regexp.MustCompile(`(?m)^include[ \t]*:`)
+	otherTopKey = regexp.MustCompile(`(?m)^([a-zA-Z][\w-]*)[ \t]*:`)
+	nestedKey   = regexp.MustCompile(`[ {,"'](\w+)["']?[ \t]*:`)
 
-	topKeys = strings.Fields("version name include services networks volumes configs secrets models")
+	topKeys = strings.Fields("version name include services networks volumes configs secrets models jobs sops")
 )
 
 // isComposeFile recognizes a Compose file by its text, so that one with a syntax error counts too.
@@ -35,15 +37,26 @@ func isComposeFile(t *checkout, file string) bool {
 	case strings.Contains(path.Base(file), "compose"):
 		return err != nil || topServices.Match(data) || topInclude.Match(data)
 	case strings.Contains(string(data), "services") && topServices.Match(data):
-		return serviceFields.Match(data)
+		return hasOnlyComposeKeys(data) && hasServiceKey(data)
 	case !strings.Contains(string(data), "include") || !topInclude.Match(data):
 		return false
 	}
-	// CI systems have include: too.
-	return !strings.HasPrefix(path.Base(file), ".") &&
-		!slices.ContainsFunc(otherTopKey.FindAllStringSubmatch(string(data), -1), func(m []string) bool {
-			return !slices.Contains(topKeys, m[1]) && !strings.HasPrefix(m[1], "x-")
-		})
+	return !strings.HasPrefix(path.Base(file), ".") && hasOnlyComposeKeys(data) // CI systems have include: too
+}
+
+func hasOnlyComposeKeys(data []byte) bool {
+	return !slices.ContainsFunc(otherTopKey.FindAllStringSubmatch(string(data), -1), func(m []string) bool {
+		return !slices.Contains(topKeys, m[1]) && !strings.HasPrefix(m[1], "x-")
+	})
+}
+
+func hasServiceKey(data []byte) bool {
+	keys := map[string]bool{}
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[types.ServiceConfig]()) {
+		key, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+		keys[key] = key != "name"
+	}
+	return slices.ContainsFunc(nestedKey.FindAllSubmatch(data, -1), func(m [][]byte) bool { return keys[string(m[1])] })
 }
 
 // candidate is a Compose file that discovery saw.

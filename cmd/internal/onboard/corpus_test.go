@@ -24,6 +24,9 @@ const (
 	lacksFiles  = "not counted: a referenced file is not in the corpus"
 )
 
+// differences are the notices about storage and integrations that behave differently here.
+var differences = []string{"volume-driver", "data-outside", "path-home", "labels-unread", "docker-api-read-only"}
+
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -60,8 +63,10 @@ func TestCorpusAfterInit(t *testing.T) {
 		check(t, err)
 		outcomes := outcomesAfterInit(t, o)
 		for _, e := range entries { // a variant is measured as if the user had enabled it alone
-			if e.Disabled != "" {
-				file := path.Join(e.Path, e.Files[len(e.Files)-1])
+			if e.Disabled == "" {
+				continue
+			}
+			if file := path.Join(e.Path, e.Files[len(e.Files)-1]); slices.Contains(files, file) {
 				e.Disabled = ""
 				o.Settings = []byte(settingsText([]compose.ProposedStack{e}) + "discover: false\n")
 				outcomes[file] = outcomesAfterInit(t, o)[file]
@@ -72,12 +77,16 @@ func TestCorpusAfterInit(t *testing.T) {
 			byOutcome[outcome], total = append(byOutcome[outcome], repo+"/"+file), total+1
 		}
 	}
+	good := 0
 	for _, outcome := range slices.Sorted(maps.Keys(byOutcome)) {
+		if strings.HasPrefix(outcome, needsNoEdit) {
+			good += len(byOutcome[outcome])
+		}
 		if files := slices.Sorted(slices.Values(byOutcome[outcome])); outcome != needsNoEdit {
 			t.Logf("%s (%d): %s", outcome, len(files), strings.Join(files, " "))
 		}
 	}
-	good, counted := len(byOutcome[needsNoEdit]), total-len(byOutcome[lacksFiles])
+	counted := total - len(byOutcome[lacksFiles])
 	t.Logf("%d of %d files need no edit", good, counted)
 	if good == 0 || good*10 < counted*9 {
 		t.Error("that is less than 90%")
@@ -150,7 +159,9 @@ func outcomeOf(t *testing.T, stack string, problems []manifest.Problem) string {
 		switch {
 		case p.Stack != stack:
 		case p.Severity != manifest.Error:
-			t.Log("NOTE", p.Rule, p.Message) // DEBUG
+			if outcome == needsNoEdit && slices.Contains(differences, p.Rule) {
+				outcome = needsNoEdit + ", but differs: " + p.Rule
+			}
 		case p.Rule == "file-missing":
 			outcome = lacksFiles
 		default:
