@@ -61,7 +61,8 @@ func (s store) importKeys(ctx context.Context, r feature.Request, in api.SOPSKey
 	}
 	others := slices.DeleteFunc(recipients(s.View()), func(recipient string) bool { return keys[recipient] != "" })
 	if len(others)+len(keys) > maxKeys {
-		return api.Result{}, api.Invalidf("a cluster can have %d SOPS keys; remove one with `gitopsctl sops rm`", maxKeys)
+		return api.Result{}, api.Invalidf("a cluster can have %d SOPS keys; remove one with `gitopsctl sops rm`",
+			maxKeys)
 	}
 	var changes []state.Change
 	added := slices.Sorted(maps.Keys(keys))

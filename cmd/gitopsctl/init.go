@@ -44,7 +44,8 @@ Exit codes: 0 success, 1 some stacks have errors, 2 error.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.render.source, "source", "", "`name` that the source will have (default: the repository's directory)")
+	f.StringVar(&o.render.source, "source", "",
+		"`name` that the source will have (default: the repository's directory)")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the files instead of writing them")
 	f.BoolVar(&o.force, "force", false, "replace the files in gitops-init")
 	o.render.flags(f)
@@ -76,7 +77,8 @@ func (c *cli) initRepository(ctx context.Context, o initOptions) error {
 		err = c.printData(result)
 	} else {
 		c.writeProblems(result.Problems)
-		c.note("%s; %d commented out, %s to review, %s to store", foundSummary(result.Problems, "stack", len(result.Stacks)),
+		c.note("%s; %d commented out, %s to review, %s to store",
+			foundSummary(result.Problems, "stack", len(result.Stacks)),
 			result.Disabled, plural(result.Exemptions, "exemption"), plural(result.Values, "value"))
 	}
 	if err == nil && manifest.HasErrors(result.Problems) {

@@ -104,7 +104,8 @@ Exit codes: 0 success, 2 error.`,
 					return err
 				}
 			}
-			return c.operate(cmd.Context(), api.RemoveSOPSKey.With(api.Operation{}, api.SOPSRecipient{Recipient: args[0]}))
+			key := api.SOPSRecipient{Recipient: args[0]}
+			return c.operate(cmd.Context(), api.RemoveSOPSKey.With(api.Operation{}, key))
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")

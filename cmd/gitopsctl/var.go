@@ -55,8 +55,9 @@ A sealed variable works in environment, env_file, command, entrypoint, healthche
 secrets. Other fields, such as image, labels and ports, need --plain.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl var set --stack shop DB_PASSWORD\n  gitopsctl var set --source home --plain DOMAIN=example.org",
-		Args:    cobra.MinimumNArgs(1),
+		Example: "  gitopsctl var set --stack shop DB_PASSWORD\n" +
+			"  gitopsctl var set --source home --plain DOMAIN=example.org",
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, arg := range args {
 				name, value, hasValue := strings.Cut(arg, "=")

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	ruleSOPS          = "sops"
+	sopsRule          = "sops"
 	ciphertextMessage = "the value is SOPS ciphertext, which is not decrypted here; move it to an encrypted .env, " +
 		"env_file, secret or config"
 )
@@ -36,7 +36,7 @@ func (s *scanner) openSOPS(name string, data []byte) (*sops.File, []byte) {
 	var plain []byte
 	f, err := sops.Parse(name, data)
 	if err == nil && s.skipDecryption {
-		s.add(manifest.Notice, ruleSOPS, pos, "",
+		s.add(manifest.Notice, sopsRule, pos, "",
 			"the encrypted values are not verified or compared locally; push and run `gitopsctl plan --revision`")
 	} else if err == nil {
 		plain, err = f.Decrypt(s.ageKeys)
@@ -45,7 +45,7 @@ func (s *scanner) openSOPS(name string, data []byte) (*sops.File, []byte) {
 		if at, ok := errors.AsType[*sops.Error](err); ok {
 			pos.Line = at.Line
 		}
-		s.errorf(ruleSOPS, pos, "cannot decrypt: %v", err)
+		s.errorf(sopsRule, pos, "cannot decrypt: %v", err)
 		return nil, nil
 	}
 	return f, plain
@@ -53,7 +53,7 @@ func (s *scanner) openSOPS(name string, data []byte) (*sops.File, []byte) {
 
 func (s *scanner) decryptionErrors() []manifest.Problem {
 	return slices.DeleteFunc(slices.Clone(s.problems), func(p manifest.Problem) bool {
-		return p.Rule != ruleSOPS || p.Severity != manifest.Error
+		return p.Rule != sopsRule || p.Severity != manifest.Error
 	})
 }
 
@@ -72,7 +72,7 @@ func (s *scanner) loadEncryptedEnv(
 	for _, v := range f.Values {
 		pos := manifest.Pos{File: file, Line: v.Line}
 		if v.Name == "" || f.Format == sops.Binary {
-			s.errorf(ruleSOPS, pos, "an encrypted env file must be a flat list of variables; "+
+			s.errorf(sopsRule, pos, "an encrypted env file must be a flat list of variables; "+
 				"encrypt it with --input-type dotenv --output-type dotenv")
 			return nil, false
 		}
@@ -112,7 +112,7 @@ func (s *scanner) envValue(
 		return "", false
 	}
 	if sops.HasCiphertext([]byte(value)) {
-		s.errorf(ruleSOPS, pos, ciphertextMessage)
+		s.errorf(sopsRule, pos, ciphertextMessage)
 		return "", false
 	}
 	return value, s.charge(weight{values: 1, bytes: len(value)}, pos)

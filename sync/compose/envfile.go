@@ -52,7 +52,8 @@ func ParseEnvFile(file string, data []byte, outer map[string]string) ([]manifest
 		return nil, nil, encryptedFileError(file)
 	}
 	values, missed := map[string]string{}, map[string]bool{}
-	if f := parseEnv(file, data, values, "", recordMisses(orMap(newVariables(outer).lookup, values), missed)); f != nil {
+	lookup := recordMisses(orMap(newVariables(outer).lookup, values), missed)
+	if f := parseEnv(file, data, values, "", lookup); f != nil {
 		return nil, nil, fmt.Errorf("%s:%d: %s", file, f.line, f.msg)
 	}
 	var variables []manifest.Variable

@@ -25,7 +25,7 @@ const (
 	envSeparator   = "COMPOSE_PATH_SEPARATOR"
 	envPlatform    = "DOCKER_DEFAULT_PLATFORM"
 
-	ruleProjectFile = "layout-compose-file"
+	projectFileRule = "layout-compose-file"
 )
 
 // Discovery matches text, so that it still finds a stack whose .env is broken.
@@ -42,7 +42,7 @@ func (l *loading) pickByEnv(dir string) ([]string, *manifest.Problem) {
 		return nil, nil
 	}
 	return []string{file}, &manifest.Problem{
-		Severity: manifest.Error, Rule: ruleProjectFile, File: file, Line: lineOf(data, envComposeFile),
+		Severity: manifest.Error, Rule: projectFileRule, File: file, Line: lineOf(data, envComposeFile),
 		Message: "COMPOSE_FILE cannot be read; check the file's syntax, and do not encrypt this value",
 	}
 }
@@ -232,7 +232,7 @@ func (c *projectSetup) selectFiles(settings map[string]string) bool {
 	if stack := c.deployedWithoutFiles(elsewhere); stack != "" {
 		c.ignore(envComposeFile, "stack %s was deployed without it; list the files under stacks: in %s to apply it",
 			stack, settingsFile)
-		c.result.dropped = p.problem != nil && p.problem.Rule == ruleProjectFile
+		c.result.dropped = p.problem != nil && p.problem.Rule == projectFileRule
 		return false
 	}
 	*p, c.result.found.Files = next, next.files
@@ -258,7 +258,7 @@ func (c *projectSetup) checkSettings(settings, all map[string]string) {
 	s, name := c.scanner, c.result.found.Name
 	for _, key := range manifest.ProjectSettings {
 		if len(s.sealed.find(all[key])) > 0 {
-			s.errorf(ruleSealed, c.positionOf(key), "%s configures the project and cannot be sealed; "+
+			s.errorf(sealedRule, c.positionOf(key), "%s configures the project and cannot be sealed; "+
 				"leave it unencrypted with `sops --unencrypted-regex`", key)
 		}
 	}

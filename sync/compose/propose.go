@@ -113,7 +113,8 @@ func (l *loading) shapeOf(file string) fileShape {
 var (
 	genericWords = regexp.MustCompile(`(?i)(^|[._-])(docker[._-])?(compose|stack)($|[._-])`)
 	// auxiliaryWords mark a file that is not meant for servers.
-	auxiliaryWords = regexp.MustCompile(`(?i)(^|[._-])(dev|development|local|ci|tests?|example|sample|template)($|[._-])`)
+	auxiliaryWords = regexp.MustCompile(
+		`(?i)(^|[._-])(dev|development|local|ci|tests?|example|sample|template)($|[._-])`)
 )
 
 // isVariantOf reports whether a file looks like another version of the same application.
@@ -162,7 +163,9 @@ func (l *loading) surveyFiles(ctx context.Context, files ...string) (*rendering,
 }
 
 // incompleteRules are the errors of a file that needs another one before it.
-var incompleteRules = []string{"image", "depends-on-unknown", "network-unknown", "secret-unknown", "config-unknown", "volume"}
+var incompleteRules = []string{
+	"image", "depends-on-unknown", "network-unknown", "secret-unknown", "config-unknown", "volume",
+}
 
 // maxBases bounds the stacks that an incomplete file is tried with.
 const maxBases = 8
@@ -210,7 +213,9 @@ func withoutIncluded(all []*proposal) []*proposal {
 		}
 	}
 	kept, _ := withoutParts(enabled)
-	return slices.DeleteFunc(all, func(p *proposal) bool { return p.disabled == "" && !slices.Contains(kept, p.rendering) })
+	return slices.DeleteFunc(all, func(p *proposal) bool {
+		return p.disabled == "" && !slices.Contains(kept, p.rendering)
+	})
 }
 
 // entriesFor gives each proposal a unique name. Discovered stacks come first and keep theirs.

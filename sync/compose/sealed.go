@@ -18,7 +18,7 @@ import (
 // only placeholders, so no spec or message can contain a value. The last step moves the values into
 // Stack.SecretValues.
 
-const ruleSealed = "variable-sealed"
+const sealedRule = "variable-sealed"
 
 // maxRevealed bounds the bytes that the placeholders of one container expand to.
 const maxRevealed = 1 << 20
@@ -98,14 +98,14 @@ func (s *scanner) checkSealed(u *unit) bool {
 	walkScalars(u.root, nil, func(n *yaml.Node, keys []string) {
 		s.needs.addUses(u, n, keys)
 		if text := u.text(n); strings.Contains(text, sops.Marker) && sops.HasCiphertext([]byte(text)) {
-			s.errorf(ruleSOPS, u.pos(n), ciphertextMessage)
+			s.errorf(sopsRule, u.pos(n), ciphertextMessage)
 		}
 		for _, placeholder := range s.sealed.find(u.text(n)) {
 			switch field := strings.ReplaceAll(strings.Join(keys, "."), ".[]", ""); {
 			case !isSealable(keys):
 				s.refuseSealed(placeholder, field, u.pos(n))
 			case len(keys) == 3 && keys[0] == "services":
-				s.add(manifest.Notice, ruleSealed, u.pos(n), keys[1], "sealed variable %s is not split into words "+
+				s.add(manifest.Notice, sealedRule, u.pos(n), keys[1], "sealed variable %s is not split into words "+
 					"or unquoted in %s; if it holds several arguments, store it with --plain",
 					s.sealed.names[placeholder], keys[2])
 			}
@@ -116,7 +116,7 @@ func (s *scanner) checkSealed(u *unit) bool {
 
 func (s *scanner) refuseSealed(placeholder, field string, pos manifest.Pos) {
 	name := s.sealed.names[placeholder]
-	s.errorf(ruleSealed, pos, "variable %s is sealed, but %s is stored in clear text; if the value is not secret, "+
+	s.errorf(sealedRule, pos, "variable %s is sealed, but %s is stored in clear text; if the value is not secret, "+
 		"run `gitopsctl var set --stack %s --plain %s`", name, field, s.stack, name)
 }
 
@@ -159,7 +159,7 @@ func (c *converter) sealContainer(k *manifest.Container) manifest.Container {
 	pos := c.out.Origin(k.Name)
 	rest := k.MapSealable(func(text string) string {
 		if sops.HasCiphertext([]byte(text)) {
-			c.errorf(ruleSOPS, pos, ciphertextMessage)
+			c.errorf(sopsRule, pos, ciphertextMessage)
 		}
 		used = append(used, c.sealed.find(text)...)
 		return ""
@@ -185,7 +185,9 @@ func (c *converter) sealContainer(k *manifest.Container) manifest.Container {
 }
 
 // addSealed gives a container a derived secret. A nil value is unknown.
-func (c *converter) addSealed(k *manifest.Container, key string, use manifest.SecretUse, value []byte, at manifest.Pos) {
+func (c *converter) addSealed(
+	k *manifest.Container, key string, use manifest.SecretUse, value []byte, at manifest.Pos,
+) {
 	use.Secret = manifest.SealedPrefix + c.out.Name + "/" + key
 	k.Secrets = append(k.Secrets, use)
 	c.out.Secrets = append(c.out.Secrets, manifest.Secret{Name: use.Secret, Key: manifest.SealedPrefix + key})
@@ -232,7 +234,7 @@ func (c *converter) revealSecrets() {
 			c.setSecretValue(secret.Name, plain, pos)
 		case isFile:
 		case isEncrypted:
-			c.errorf(ruleSOPS, pos, ciphertextMessage)
+			c.errorf(sopsRule, pos, ciphertextMessage)
 		case len(c.sealed.find(string(value))) > 0:
 			c.setSecretValue(secret.Name, c.reveal(string(value), pos), pos)
 		}
@@ -267,7 +269,7 @@ func (c *converter) sealedContent(service string, m manifest.Mount, pos manifest
 		source, _ := c.tree.resolve(path.Join(c.plan.dir, m.Source))
 		for _, file := range slices.Sorted(maps.Keys(c.tree.encrypted)) {
 			if isWithin(file, source) {
-				c.add(manifest.Warn, ruleSOPS, pos, service, "%s stays encrypted in the mount at %s; "+
+				c.add(manifest.Warn, sopsRule, pos, service, "%s stays encrypted in the mount at %s; "+
 					"mount the file itself to decrypt it, or set keepEncrypted in %s", file, m.Target, settingsFile)
 				break
 			}

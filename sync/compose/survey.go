@@ -196,13 +196,16 @@ func (l *loading) survey(ctx context.Context, p plan) (*rendering, error) {
 		}
 		if len(local) > 0 {
 			out.Local = append(out.Local, local...)
-			own.sets = map[string][]manifest.VariableSet{"": l.sets[""], p.name: slices.Concat(l.sets[p.name], out.Local)}
+			own.sets = map[string][]manifest.VariableSet{
+				"": l.sets[""], p.name: slices.Concat(l.sets[p.name], out.Local),
+			}
 			continue
 		}
 		for _, name := range sortedLacks(own.needs.missing) {
 			example := exampleValue(name, own.needs.fields[name], len(out.Missing))
 			own.opts.Vars[name] = example
-			out.Missing = append(out.Missing, MissingVariable{Name: name, Pos: own.needs.missing[name].pos, Example: example})
+			out.Missing = append(out.Missing,
+				MissingVariable{Name: name, Pos: own.needs.missing[name].pos, Example: example})
 		}
 	}
 }

@@ -109,7 +109,9 @@ func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
 	release, _ := v.Releases.Get(st.Applied.Release)
 	for _, hash := range release.Value.Services {
 		spec, _ := v.Specs.Get(hash)
-		if slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool { return c.Platform == "" }) {
+		if slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
+			return c.Platform == ""
+		}) {
 			return append(out, "DOCKER_DEFAULT_PLATFORM")
 		}
 	}

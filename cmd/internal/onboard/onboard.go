@@ -41,7 +41,8 @@ type Result struct {
 // Inspect surveys a work tree. It proposes a gitops.yaml unless the tree or the options have one.
 func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, error) {
 	r := &Result{}
-	if _, err := os.Lstat(filepath.Join(o.Root, o.Path, settingsFile)); errors.Is(err, fs.ErrNotExist) && o.Settings == nil {
+	_, err := os.Lstat(filepath.Join(o.Root, o.Path, settingsFile))
+	if errors.Is(err, fs.ErrNotExist) && o.Settings == nil {
 		entries, err := compose.Propose(ctx, o)
 		if err != nil {
 			return nil, err

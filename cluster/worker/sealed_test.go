@@ -1,0 +1,59 @@
+package worker
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+type fixedView struct {
+	Log
+	view *state.View
+}
+
+func (l fixedView) View() *state.View { return l.view }
+
+// echoingInspector fails each command after printing it.
+type echoingInspector struct{ Inspector }
+
+func (echoingInspector) Exec(_ context.Context, _ string, req ExecRequest) (int, error) {
+	_, err := io.WriteString(req.Stderr, strings.Join(req.Command, " "))
+	return 1, err
+}
+
+func TestHealthCheckOutputHidesSealedValues(t *testing.T) {
+	placeholder := manifest.Placeholder("", "PW")
+	use := manifest.SecretUse{Secret: manifest.SealedPrefix + "shop/web", Target: manifest.ValuesTarget, Ref: "1"}
+	s := state.New()
+	command := state.Command{Format: 1, Items: []state.Item{{state.Set(use.Secret, state.Secret{Ref: use.Ref})}}}
+	if _, err := s.Apply(1, 1, manifest.Canonical(command)); err != nil {
+		t.Fatal(err)
+	}
+	var a converge.Assignment
+	a.Spec.Containers = []manifest.Container{{Name: "web", Secrets: []manifest.SecretUse{use}}}
+	w := New(Config{Log: fixedView{view: s.View()}, Inspector: echoingInspector{}})
+	for value, want := range map[string]string{
+		"canary":                       "1: login ***",
+		"first\ncanary":                "1: ***",
+		strings.Repeat("canary", 100):  "1: login ***",
+		strings.Repeat("canary", 1000): "exited with 1",
+	} {
+		w.cfg.OpenSecret = func(state.Secret) ([]byte, error) {
+			return manifest.Canonical(manifest.SealedValues{placeholder: value}), nil
+		}
+		err := w.checkExec(t.Context(), &a, "id", []string{"login", placeholder}, time.Minute)
+		if err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("a value of %d bytes: %v", len(value), err)
+		}
+	}
+	a.Spec.Containers[0].Secrets[0].Ref = "2"
+	if _, err := w.sealedValues(&a); err == nil {
+		t.Error("the values of another version were used")
+	}
+}
