@@ -70,6 +70,7 @@ func (l *loading) render(ctx context.Context, p plan, t *checkout) *rendering {
 		c := &converter{scanner: s, loader: l, plan: p, project: project, vars: vars, blobs: r.blobs}
 		if r.stack = c.stack(); r.stack != nil {
 			c.seal()
+			c.checkRouteSecrets()
 		}
 		r.former = c.former
 	}

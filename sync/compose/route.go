@@ -164,26 +164,47 @@ func (r *routeReader) readTLS() {
 		if out.Key = out.Certificate; in.Key != "" {
 			out.Key = r.secret("key", in.Key)
 		}
-		r.checkCertificate()
 	case in.Key != "":
 		r.refuse("key", "key requires certificate; name the secret that holds the certificate")
 	}
 }
 
-// checkCertificate validates a certificate that the revision contains. The leader validates the others.
-func (r *routeReader) checkCertificate() {
-	chain, key := r.c.out.SecretValues[r.out.TLS.Certificate], r.c.out.SecretValues[r.out.TLS.Key]
-	if len(chain) == 0 || len(key) == 0 {
-		return
+// checkRouteSecrets validates the certificates and user lists that the revision contains, once they
+// are decrypted. The leader validates the others.
+func (c *converter) checkRouteSecrets() {
+	values, seen := c.out.SecretValues, map[string]bool{}
+	isNew := func(key string) bool {
+		was := seen[key]
+		seen[key] = true
+		return !was
 	}
+	for i := range c.out.Services {
+		s := &c.out.Services[i]
+		for k := range s.Routes {
+			r, pos := &s.Routes[k], c.out.Origin(manifest.RouteField(s.Name, k))
+			if file := values[r.BasicAuth]; len(file) > 0 && isNew(r.BasicAuth) {
+				if _, err := manifest.ParseUsers(file); err != nil {
+					c.add(manifest.Error, "route", pos, s.Name, "secret %s: %v", r.BasicAuth, err)
+				}
+			}
+			chain, key := values[r.TLS.Certificate], values[r.TLS.Key]
+			if len(chain) == 0 || len(key) == 0 || !isNew(r.Host) {
+				continue
+			}
+			if err := checkCertificate(chain, key, r.Host); err != nil {
+				c.add(manifest.Error, "route", pos, s.Name,
+					"certificate %s is invalid: %v; supply a PEM chain and its key", r.TLS.Certificate, err)
+			}
+		}
+	}
+}
+
+func checkCertificate(chain, key []byte, host string) error {
 	pair, err := tls.X509KeyPair(chain, key)
-	if err == nil {
-		err = pair.Leaf.VerifyHostname(r.out.Host)
-	}
 	if err != nil {
-		r.refuse("certificate", "certificate %s is invalid: %v; supply a PEM chain for %s and its key",
-			r.in.Certificate, err, r.out.Host)
+		return err
 	}
+	return pair.Leaf.VerifyHostname(host)
 }
 
 // secret returns the real name of a top-level secret. The message omits the value, which may be
@@ -219,11 +240,6 @@ func (r *routeReader) readAccess() {
 	in, out := r.in, &r.out
 	if in.BasicAuth != "" {
 		out.BasicAuth = r.secret("basicAuth", in.BasicAuth)
-	}
-	if file := r.c.out.SecretValues[out.BasicAuth]; len(file) > 0 {
-		if _, err := manifest.ParseUsers(file); err != nil {
-			r.refuse("basicAuth", "secret %s: %v", in.BasicAuth, err)
-		}
 	}
 	if in.AllowFrom != nil && len(in.AllowFrom) == 0 {
 		r.refuse("allowFrom", "allowFrom is empty; list addresses, or remove it to admit all clients")

@@ -47,7 +47,7 @@ func TestInvalidRoutes(t *testing.T) {
 		{"route: a.test/x/../y", "use a prefix"},
 		{"routes: [a.test, a.test/]", "already routed to web"},
 		{"routes: [a.test/x, {host: a.test, tls: internal}]", "different TLS settings"},
-		{"route: {host: a.test, certificate: junk}", "certificate junk is invalid"},
+		{"route: {host: a.test, certificate: junk}", "certificate shop/junk is invalid"},
 		{"route: {host: a.test, basicAuth: junk}", "line 1 is not USER:HASH"},
 		{"route: {host: a.test, basicAuth: 'u:hunter2'}", "not the name of a secret"},
 		{"route: {host: '*.a.test', challenge: http-01}", "needs the dns-01"},
@@ -67,4 +67,11 @@ func TestInvalidRoutes(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", c[0], got, c[1])
 		}
 	}
+}
+
+func TestRouteSecretsAreCheckedAfterUnsealing(t *testing.T) {
+	files := map[string]string{"compose.yaml": "secrets: {users: {environment: USERS}}\n" +
+		"services: {web: {image: web, x-gitops: {route: {host: a.test, basicAuth: users}}}}\n"}
+	expectSealed(t, withValues(t, files, storedSet("", "", "USERS=canary:$2y$05$"+strings.Repeat("a", 53))), "!error")
+	expectSealed(t, withValues(t, files, storedSet("", "", "USERS=canary:plain")), "line 1 is not USER:HASH")
 }
