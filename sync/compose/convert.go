@@ -766,6 +766,8 @@ func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
 var readers = []struct{ prefix, who, hint string }{
 	{"traefik.", "traefik", noProxyHint},
 	{"caddy", "caddy", noProxyHint},
+	{"swarm.cronjob.", "swarm-cronjob", "the Docker API is read-only; " + useSchedule},
+	{"ofelia.", "ofelia", "the Docker API is read-only; " + useSchedule},
 	{"com.centurylinklabs.watchtower.", "watchtower", "the Docker API is read-only; " + useImageUpdate},
 }
 

@@ -37,6 +37,10 @@ var dockerWriters = []struct{ image, instead string }{
 
 // useDockerAPI turns binds of docker.sock into mounts of the read-only API, and records `expose` for it.
 func (c *converter) useDockerAPI(in types.ServiceConfig, mounts []manifest.Mount) {
+	if _, ok := in.Environment["VIRTUAL_HOST"]; ok {
+		c.say(manifest.Notice, "labels-unread", in.Name, "environment", "nginx-proxy cannot read VIRTUAL_HOST, "+
+			"because the Docker API hides the environment; use x-gitops: routes, or a proxy that reads labels")
+	}
 	if len(in.Expose) > 0 {
 		if c.out.Exposed == nil {
 			c.out.Exposed = map[string][]string{}
