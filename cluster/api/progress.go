@@ -137,6 +137,9 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 		for _, svc := range st.Services {
 			desired, updated, begun := asked(v, s, svc)
 			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
+			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
+				p.End, p.Reason = EndSuspended, svc.Reason // the rollout cannot finish before a start
+			}
 			if begun && (svc.Reason.ID == rollout.ReasonPromote || svc.Reason.ID == rollout.ReasonHalted) { // else it is an older revision's rollout that waits, and this one ends it
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}

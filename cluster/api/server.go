@@ -398,7 +398,8 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 	if err := op.Kind.authorize(c, op.Stack); err != nil {
 		return nil, err
 	}
-	if op.Stack != "" {
+	mayPrecedeTarget := op.Kind == Stop.Kind || op.Kind == Start.Kind // their handlers check it
+	if op.Stack != "" && !mayPrecedeTarget {
 		e, ok := v.Stacks.Get(op.Stack)
 		if !ok && op.Kind != OpSync { // a fetch may bring it
 			return nil, c.noStack(v, op.Stack)

@@ -1,0 +1,167 @@
+// Package adoption is the daemon's part of taking over a Docker Compose project: it describes where
+// data belongs, imports images, and starts the stack on the node that received the data.
+package adoption
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/taskops"
+	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+type handlers struct {
+	feature.Host
+	images worker.Images
+}
+
+// New returns the feature.
+func New(host feature.Host, images worker.Images) feature.Feature {
+	h := handlers{host, images}
+	return feature.Feature{
+		Operations: []feature.Operation{feature.On(api.Adopt, adopt)},
+		Routes:     []api.Route{api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages)},
+	}
+}
+
+func (h handlers) importImages(ctx context.Context, _ api.Reader, _ struct{}) (api.Transfer, error) {
+	if api.CallerOf(ctx).Node != "" {
+		return nil, api.Deniedf("", "a node may not import images on another node")
+	}
+	return func(ctx context.Context, in io.Reader, _ io.Writer) error {
+		refs, err := h.images.Import(ctx, in)
+		if err == nil {
+			h.Logger.Info("imported images", "images", refs, "actor", api.CallerOf(ctx).Name)
+			_, err = io.Copy(io.Discard, in)
+		}
+		return err
+	}, nil
+}
+
+func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (api.Layout, error) {
+	v := h.View()
+	node, _ := v.Nodes.Get(h.ID)
+	out := api.Layout{Node: h.ID, Boot: node.Value.Boot, DataRoot: node.Value.DataRoot}
+	stored, _ := v.Stacks.Get(q.Stack)
+	if applied := stored.Value.Applied; applied == nil || applied.Release != stored.Value.Wanted.Release {
+		return out, nil
+	}
+	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
+	out.Current, out.DependsOn, out.Containers = isComplete, stack.DependsOn, map[string]api.ContainerLayout{}
+	for i := range stack.Services {
+		for _, c := range stack.Services[i].StartOrder() {
+			mounts, err := h.mountsOf(ctx, out.DataRoot, &stack, c)
+			if err != nil {
+				return out, err
+			}
+			container := api.ContainerLayout{Service: stack.Services[i].Name, Mounts: mounts}
+			if len(c.Builds) == 0 {
+				container.Image = c.Image
+			}
+			out.Containers[c.Name] = container
+		}
+	}
+	return out, nil
+}
+
+func (h handlers) mountsOf(
+	ctx context.Context, root string, stack *manifest.Stack, c *manifest.Container,
+) (map[string]api.MountLayout, error) {
+	out := map[string]api.MountLayout{}
+	for _, use := range c.Secrets {
+		out[use.Target] = api.MountLayout{}
+		if h.View().Secrets.Ref(use.Secret) == nil {
+			out[use.Target] = api.MountLayout{Secret: use.Secret}
+		}
+	}
+	for _, m := range c.Mounts {
+		switch {
+		case m.Kind == manifest.MountAnonymous:
+		case m.Kind == manifest.MountContent && !m.Seed:
+			path, err := h.Worker.ContentPath(ctx, m)
+			if err != nil {
+				return nil, err
+			}
+			out[m.Target] = api.MountLayout{Committed: path}
+		default:
+			out[m.Target] = dataLayout(root, stack, m)
+		}
+	}
+	return out, nil
+}
+
+func dataLayout(root string, stack *manifest.Stack, m manifest.Mount) (out api.MountLayout) {
+	record := state.Volume{Name: reconcile.VolumeName(stack.Name, "", 0, m), Kind: m.Kind, Stack: stack.Name}
+	hasPath, isLocal := true, m.Local()
+	switch m.Kind {
+	case manifest.MountBind:
+	case manifest.MountData, manifest.MountContent:
+		record.Own = stack.DataRoot == ""
+	case manifest.MountVolume:
+		if i := slices.IndexFunc(stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source }); i >= 0 {
+			declared := stack.Volumes[i]
+			record.Own, isLocal = declared.Own(), isLocal && declared.Local()
+			hasPath = !declared.Bind() && declared.Options["type"] == ""
+		}
+	default:
+		return out
+	}
+	if hasPath {
+		out.Path = volume.Dir(root, stack.DataRoot, record)
+	}
+	if isLocal {
+		out.Volume = &record
+	}
+	return out
+}
+
+func adopt(ctx context.Context, r feature.Request, data api.AdoptedData) (api.Result, error) {
+	results := make(chan api.Result, 1)
+	err := r.Leader.Do(ctx, func() error {
+		changes, err := adoptionChanges(r.Leader, r.Operation, data.Volumes)
+		if err != nil {
+			return err
+		}
+		result, err := r.Commit(ctx, "started "+r.Stack+" with data from Docker", changes...)
+		results <- result
+		return err
+	})
+	if err != nil {
+		return api.Result{}, err
+	}
+	return <-results, nil
+}
+
+func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) (state.Item, error) {
+	v := s.View()
+	hold, isHeld := state.Holds.Get(v, taskops.HoldName(op.Stack))
+	if !isHeld || len(reconcile.UnstoppedTasks(v, op.Stack, state.Hold{})) > 0 {
+		return nil, api.Conflictf("stack %s was started during the adoption; stop it and try again", op.Stack)
+	}
+	if v.Nodes.Ref(op.Node) == nil {
+		return nil, api.NotFoundf("node", op.Node, control.Keys(v.Nodes))
+	}
+	changes := reconcile.ResetRollouts(v, op.Stack, s.Now().Log)
+	for _, vol := range volumes {
+		for id, node := range v.Nodes.All() {
+			hasCopy := id != op.Node && v.Volumes.Ref(state.VolumeKey(id, vol.Kind, vol.Name)) != nil
+			if hasCopy && vol.Kind != manifest.MountBind {
+				return nil, api.Conflictf("node %s also has volume %s; run `gitopsctl volume forget` for that copy",
+					node.Value.Name, vol.Name)
+			}
+		}
+		vol.Stack, vol.Node, vol.Removing = op.Stack, op.Node, nil
+		if key := state.VolumeKey(vol.Node, vol.Kind, vol.Name); v.Volumes.Ref(key) == nil {
+			changes = append(changes, state.Set(key, vol))
+		}
+	}
+	return append(changes, state.Holds.Delete(taskops.HoldName(op.Stack), hold.Version)), nil
+}

@@ -1,0 +1,108 @@
+package taskops
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// HoldName returns the name of the hold that stop and start manage for a stack.
+func HoldName(stack string) string { return state.HoldName(stack, "user") }
+
+// servicesOf lists the services of an operation's stack, after checking that its target exists.
+func servicesOf(v *state.View, op api.Operation) ([]string, error) {
+	stack, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		err := api.NotFoundf("stack", op.Stack, nil) // other stacks may be outside the caller's scope
+		err.Message = fmt.Sprintf("there is no stack %q; see `gitopsctl status`", op.Stack)
+		return nil, err
+	}
+	var names []string
+	if applied := stack.Value.Applied; applied != nil {
+		release, _ := v.Releases.Get(applied.Release)
+		names = release.Value.Names()
+	}
+	for key := range v.Services.Below(op.Stack + "/") {
+		names = append(names, path.Base(key))
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if op.Service != "" && !slices.Contains(names, op.Service) {
+		return nil, api.NotFoundf("service", op.Service, names)
+	}
+	return names, nil
+}
+
+func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	v := r.Leader.View()
+	if _, err := servicesOf(v, r.Operation); err != nil && (!r.Force || r.Service != "") {
+		return api.Result{}, err
+	}
+	e, exists := state.Holds.Get(v, HoldName(r.Stack))
+	hold := e.Value
+	if r.Service == "" {
+		hold.Targets = nil
+	} else if !exists || !hold.Covers(r.Service) {
+		hold.Targets = append(hold.Targets, state.HoldTarget{Service: r.Service})
+	}
+	why := ""
+	if r.Reason != "" {
+		why = " (" + r.Reason + ")"
+	}
+	hold.Reason = state.Reason{ID: api.ReasonStopped, Message: "stopped by " + r.Actor + why}
+	message := "stopped " + path.Join(r.Stack, r.Service) + why
+	return r.Commit(ctx, message, state.Holds.Put(HoldName(r.Stack), e.Version, hold))
+}
+
+func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	v, name, target := r.Leader.View(), HoldName(r.Stack), path.Join(r.Stack, r.Service)
+	e, exists := state.Holds.Get(v, name)
+	if exists && r.Service == "" {
+		return r.Commit(ctx, "started "+target, state.Holds.Delete(name, e.Version))
+	}
+	services, err := servicesOf(v, r.Operation)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if !exists || !e.Value.Covers(r.Service) {
+		return api.Result{Index: v.Index, Message: target + " is not stopped"}, nil
+	}
+	rest := state.Hold{Reason: e.Value.Reason}
+	for _, service := range services {
+		if service != r.Service && e.Value.Covers(service) {
+			rest.Targets = append(rest.Targets, state.HoldTarget{Service: service})
+		}
+	}
+	if len(rest.Targets) == 0 {
+		return r.Commit(ctx, "started "+target, state.Holds.Delete(name, e.Version))
+	}
+	return r.Commit(ctx, "started "+target, state.Holds.Put(name, e.Version, rest))
+}
+
+// runHoldCleanup deletes the hold of a stack when the stack is removed.
+func runHoldCleanup(ctx context.Context, leader control.Leader) error {
+	for index := leader.View().Index; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-leader.Changed(index):
+		}
+		v := leader.View()
+		changed, _ := v.Since(index, "stacks")
+		var items []state.Item
+		for _, stack := range changed {
+			if e, held := state.Holds.Get(v, HoldName(stack)); held && v.Stacks.Ref(stack) == nil {
+				items = append(items, state.Item{state.Holds.Delete(HoldName(stack), e.Version)})
+			}
+		}
+		if err := control.ProposeAll(ctx, leader, "leader", items); err != nil {
+			return err
+		}
+		index = v.Index
+	}
+}

@@ -1,0 +1,203 @@
+package adopt
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/distribution/reference"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+var anonymousName = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+type transfer struct{ From, To string }
+
+// plan maps what Docker runs to what the stack declares.
+type plan struct {
+	stack   string
+	project *project
+	layout  api.Layout
+
+	copies      []transfer
+	volumes     []state.Volume
+	images      map[string]string // reference to the ID that Docker runs
+	secrets     map[string]string // name to file
+	differences []string          // each needs --force
+}
+
+func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
+	p := &plan{stack: stack, project: from, layout: layout, images: map[string]string{}, secrets: map[string]string{}}
+	for _, c := range from.containers {
+		target, exists := layout.Containers[c.service()]
+		if !exists {
+			if c.State.Running {
+				p.differ("service %s is not in the stack; commit it, or enable its profile", c.service())
+			}
+			continue
+		}
+		p.addImage(c, target.Image)
+		for _, m := range c.Mounts {
+			if err := p.addMount(c, m, target); err != nil {
+				return nil, fmt.Errorf("service %s, mount %s: %w", c.service(), m.Destination, err)
+			}
+		}
+	}
+	return p, p.mergeCopies()
+}
+
+func (p *plan) differ(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(p.differences, text) {
+		p.differences = append(p.differences, text)
+	}
+}
+
+func normalizeImage(ref string) string {
+	if named, err := reference.ParseDockerRef(ref); err == nil {
+		return named.String()
+	}
+	return ref
+}
+
+func (p *plan) addImage(c container, wanted string) {
+	switch running := normalizeImage(c.Config.Image); {
+	case wanted == "":
+	case running != normalizeImage(wanted):
+		p.differ("service %s runs %s, but the commit has %s", c.service(), c.Config.Image, wanted)
+	case !strings.Contains(running, "@"): // docker save does not keep a registry's digest
+		p.images[running] = c.Image
+	}
+}
+
+func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error {
+	if m.Type != "volume" && m.Type != "bind" {
+		return nil
+	}
+	to, isDeclared := target.Mounts[filepath.Clean(m.Destination)]
+	if !isDeclared && anonymousName.MatchString(m.Name) {
+		to, isDeclared = p.anonymousVolume(c, m, target.Service), true
+	}
+	if to.Volume != nil && !slices.Contains(p.volumes, *to.Volume) {
+		p.volumes = append(p.volumes, *to.Volume)
+	}
+	source := cmp.Or(p.project.volumes[m.Name].Mountpoint, m.Source)
+	switch {
+	case !isDeclared:
+		p.differ("service %s mounts %s at %s, but the commit does not", c.service(), source, m.Destination)
+	case to.Secret != "":
+		p.secrets[to.Secret] = source
+	case to.Committed != "":
+		return p.compareWithCommit(source, to.Committed)
+	case to.Path == "" || isSameFile(source, to.Path):
+	case m.Type == "volume" && !p.project.volumes[m.Name].isDirectory():
+		p.differ("volume %s has a driver or options that the commit lacks, so it would start empty", m.Name)
+	default:
+		return p.addCopy(source, to.Path)
+	}
+	return nil
+}
+
+func (p *plan) anonymousVolume(c container, m mount, service string) api.MountLayout {
+	declared := manifest.Mount{Kind: manifest.MountAnonymous, Target: filepath.Clean(m.Destination)}
+	record := state.Volume{
+		Name: reconcile.VolumeName(p.stack, c.service(), c.slot(), declared),
+		Kind: declared.Kind, Stack: p.stack, Service: service, Slot: c.slot(), Own: true,
+	}
+	return api.MountLayout{Path: volume.Dir(p.layout.DataRoot, "", record), Volume: &record}
+}
+
+func (p *plan) addCopy(source, destination string) error {
+	resolved, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return fmt.Errorf("%w; run adopt as root on the machine that runs the project", err)
+	}
+	if isWithin(destination, resolved) {
+		return fmt.Errorf("cannot copy %s into itself; set another dataRoot", source)
+	}
+	if entries, err := os.ReadDir(destination); len(entries) > 0 || (err != nil && !os.IsNotExist(err)) {
+		return fmt.Errorf("%s already has data, which adopt never overwrites; move it away first", destination)
+	}
+	for _, other := range p.project.others {
+		if slices.ContainsFunc(other.Mounts, func(m mount) bool { return m.RW && isWithin(m.Source, source) }) {
+			p.differ("container %s also writes to %s and would keep using the old copy; stop it first",
+				strings.TrimPrefix(other.Name, "/"), source)
+		}
+	}
+	p.copies = append(p.copies, transfer{resolved, destination})
+	return nil
+}
+
+// mergeCopies drops the copies that another one includes.
+func (p *plan) mergeCopies() error {
+	slices.SortFunc(p.copies, func(a, b transfer) int { return cmp.Compare(a.To, b.To) })
+	var merged []transfer
+	for _, t := range p.copies {
+		i := slices.IndexFunc(merged, func(outer transfer) bool { return isWithin(t.To, outer.To) })
+		if i < 0 {
+			merged = append(merged, t)
+		} else if outer := merged[i]; t.From != outer.From+strings.TrimPrefix(t.To, outer.To) {
+			return fmt.Errorf("both %s and %s would be copied to %s; mount them from separate paths",
+				outer.From, t.From, t.To)
+		}
+	}
+	p.copies = merged
+	return nil
+}
+
+// compareWithCommit reports the first file of a mounted directory that the stack would not get.
+func (p *plan) compareWithCommit(source, committed string) error {
+	source, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return err
+	}
+	return filepath.WalkDir(source, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		isSeparate := name != source && (entry.Name() == ".git" || p.project.mounts(name))
+		if isSeparate && entry.IsDir() {
+			return fs.SkipDir
+		}
+		if isSeparate || !entry.Type().IsRegular() || hasSameContent(name, committed+name[len(source):]) {
+			return nil
+		}
+		p.differ("%s is not in the commit, or differs from it; commit it, or keep the mount's data with "+
+			"`x-gitops: seed`", name)
+		return fs.SkipAll
+	})
+}
+
+func (p *project) mounts(source string) bool {
+	return slices.ContainsFunc(p.containers, func(c container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m mount) bool { return m.Source == source })
+	})
+}
+
+func hasSameContent(name, committed string) bool {
+	want, err := os.ReadFile(committed) // limited like all repository files
+	info, statErr := os.Stat(name)
+	if err != nil || statErr != nil || info.Size() != int64(len(want)) {
+		return false
+	}
+	have, err := os.ReadFile(name)
+	return err == nil && bytes.Equal(have, want)
+}
+
+func isSameFile(a, b string) bool {
+	first, _ := os.Stat(a)
+	second, _ := os.Stat(b)
+	return filepath.Clean(a) == filepath.Clean(b) || os.SameFile(first, second)
+}
+
+func isWithin(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }

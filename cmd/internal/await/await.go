@@ -1,0 +1,54 @@
+// Package await waits for a stack to reach a state, across restarts of the daemon.
+package await
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const pollInterval = 200 * time.Millisecond
+
+// Condition returns what is still pending, or "" when the wait is over. An error ends the wait. The
+// status of a stack that does not exist is zero.
+type Condition func(reconcile.StackStatus) (pending string, err error)
+
+// Stack polls a stack until the condition is met. If ctx ends first, the error names what was pending.
+func Stack(ctx context.Context, c *api.Client, stack string, check Condition) error {
+	for pending := "the daemon has not responded"; ; {
+		status, err := c.Status(ctx, stack)
+		isTransient := errors.Is(err, api.ErrGone) || ctx.Err() != nil
+		if err == nil || api.KindOf(err) == api.NotFound {
+			if pending, err = check(append(status.Stacks, reconcile.StackStatus{})[0]); pending == "" || err != nil {
+				return err
+			}
+		} else if !isTransient {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("stopped waiting for stack %s: %s", stack, pending)
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// Stopped waits until no task of a service is left running. An empty service means all.
+func Stopped(ctx context.Context, c *api.Client, stack, service string) error {
+	return Stack(ctx, c, stack, func(status reconcile.StackStatus) (string, error) {
+		for _, s := range status.Services {
+			for _, t := range s.Tasks {
+				hasEnded := t.Over() && t.Desired != state.DesiredStop
+				if (service == "" || s.Name == service) && !hasEnded {
+					return fmt.Sprintf("task %s on node %s has not stopped", t.ID, t.NodeName), nil
+				}
+			}
+		}
+		return "", nil
+	})
+}
