@@ -8,11 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/dockerapi/fdstore"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -93,7 +95,12 @@ func (s *server) runTaskSockets(ctx context.Context, _ control.State) error {
 	t := &taskSockets{server: s, open: map[string]taskSocket{}}
 	defer t.running.Wait()
 	defer t.disconnect()
-	_ = t.connect(ctx) // there is no keeper unless an earlier agent left sockets
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// There is no keeper unless an earlier agent left sockets.
+	if err := t.connect(ctx); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) {
+		return fmt.Errorf("take over the Docker API sockets: %w", err)
+	}
 	for {
 		var changed <-chan struct{}
 		if t.store != nil || len(t.open) > 0 {
@@ -120,6 +127,9 @@ func (t *taskSockets) reconcile(ctx context.Context, view *state.View) error {
 	for task, socket := range t.open {
 		if view.Tasks.Ref(task) != nil {
 			continue
+		}
+		if _, err := t.Worker.Container(ctx, task, ""); !errors.Is(err, worker.ErrNotFound) {
+			continue // the replica may be behind after a restart, and a socket cannot be reopened
 		}
 		socket.stop()
 		delete(t.open, task)
