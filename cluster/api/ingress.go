@@ -25,8 +25,8 @@ var (
 	IngressNode = newEndpoint[StackQuery, NodeTraffic]("GET /v1/node/traffic", roleNode, clusterScope,
 		"Read the counters of one node's proxy")
 
-	IngressSet   = newAction("ingress-set", RoleAdmin, clusterScope, validateIngress)
-	IngressRenew = newAction[CertificateRenewal]("ingress-renew", RoleOperator, clusterScope, nil)
+	IngressSet   = newAction("ingress.set", RoleAdmin, clusterScope, validateIngress)
+	IngressRenew = newAction[CertificateRenewal]("ingress.renew", RoleOperator, clusterScope, nil)
 )
 
 // Metrics of the ingress. Each node reports the requests that it received.

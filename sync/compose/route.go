@@ -73,15 +73,15 @@ func (c *converter) routeReaders(service string, x *serviceExtension) (readers [
 		pos, _ := c.locate(append([]string{"services", service, extensionKey}, path...)...)
 		return pos
 	}
-	add := func(in *routeExtension, path ...string) {
+	appendReader := func(in *routeExtension, path ...string) {
 		base := metricReader{c: c, service: service, rule: "route", path: path, at: locate}
 		readers = append(readers, &routeReader{metricReader: base, in: in})
 	}
 	if x.Route != nil {
-		add(x.Route, "route")
+		appendReader(x.Route, "route")
 	}
 	for i, in := range x.Routes {
-		add(cmp.Or(in, &routeExtension{}), "routes", strconv.Itoa(i))
+		appendReader(cmp.Or(in, &routeExtension{}), "routes", strconv.Itoa(i))
 	}
 	return readers
 }
