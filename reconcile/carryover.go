@@ -22,7 +22,7 @@ const (
 // modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	c := carrier{view: v, canMark: format == 0 || format >= sensitiveFormat}
-	b = keepKeysDormant(v, b)
+	b = keepKeysDormant(v, keepUnfetchedFiles(v, b))
 	out, cloned := *b, false
 	for i := range b.Stacks {
 		former := b.FormerMounts[b.Stacks[i].Name]

@@ -30,11 +30,7 @@ func keepKeysDormant(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 		if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsDormantKeys) {
 			continue
 		}
-		previous, known := Rendered(v, e.Value.Wanted.Release)
-		if !known && e.Value.Applied != nil {
-			previous, _ = Rendered(v, e.Value.Applied.Release)
-		}
-		services := withoutDormantKeys(next, &previous, b.FormerMounts[next.Name])
+		services := withoutDormantKeys(next, lastRendering(v, &e.Value), b.FormerMounts[next.Name])
 		if services == nil {
 			continue
 		}
