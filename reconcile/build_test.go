@@ -35,7 +35,8 @@ func TestBuildGate(t *testing.T) {
 		st, _ := reconcile.StatusOf(w.view(), "shop")
 		if isApplied := stack().Applied.Release == stack().Wanted.Release; isApplied != (reason == "") ||
 			record().Phase != phase || (reason != "" && st.Reasons[0].ID != reason) {
-			t.Fatalf("applied: %t, build %+v, reasons %v; want %q and %q", isApplied, record(), st.Reasons, reason, phase)
+			t.Fatalf("applied: %t, build %+v, reasons %v; want %q and %q",
+				isApplied, record(), st.Reasons, reason, phase)
 		}
 	}
 

@@ -33,8 +33,9 @@ func (b *builder) list(_ context.Context, reader api.Reader, q api.StackQuery) (
 			node, _ := view.Nodes.Get(build.Node)
 			out = append(out, api.BuildInfo{
 				ID: path.Base(name), Stack: stack, Service: build.Container, Revision: build.Revision,
-				Platform: build.Platform, Phase: build.Phase, Since: e.At, NodeName: cmp.Or(node.Value.Name, build.Node),
-				Digest: build.Digest, Error: build.Error,
+				Platform: build.Platform, Phase: build.Phase, Since: e.At,
+				NodeName: cmp.Or(node.Value.Name, build.Node),
+				Digest:   build.Digest, Error: build.Error,
 			})
 		}
 	}

@@ -54,7 +54,8 @@ func (j *job) createSandbox(ctx context.Context) (box sandbox, remove func(), er
 		r := buildRanges[i/perRange]
 		first := netip.AddrFrom4([4]byte{r[0], r[1], r[2], byte(i % perRange * 4)})
 		box.resolver = first.Next()
-		err = nets.EnsureNetwork(ctx, network.Network{ID: id, Subnet: netip.PrefixFrom(first, 30), Gateway: box.resolver})
+		err = nets.EnsureNetwork(ctx,
+			network.Network{ID: id, Subnet: netip.PrefixFrom(first, 30), Gateway: box.resolver})
 		if err == nil {
 			box.namespace, err = nets.Attach(ctx, network.Endpoint{
 				Task: id, Interfaces: []network.Interface{{Name: "eth0", Network: id, Address: box.resolver.Next()}},
@@ -93,7 +94,9 @@ func (s sandbox) enter(f func() error) error {
 func (j *job) socket() string { return filepath.Join(j.cfg.socketDir(), "buildkitd.sock") }
 
 // withDaemon calls use while buildkitd runs. No process of the build is left when it returns.
-func (j *job) withDaemon(ctx context.Context, b *manifest.Build, images *mirror, use func(context.Context) error) error {
+func (j *job) withDaemon(
+	ctx context.Context, b *manifest.Build, images *mirror, use func(context.Context) error,
+) error {
 	var box sandbox
 	if b.Network != "host" {
 		created, remove, err := j.createSandbox(ctx)

@@ -21,7 +21,8 @@ func watchDisk(ctx context.Context, dir string, least manifest.Bytes) error {
 	for {
 		var fs unix.Statfs_t
 		if unix.Statfs(dir, &fs) == nil && manifest.Bytes(fs.Bavail)*manifest.Bytes(fs.Bsize) < least {
-			return fmt.Errorf("less than %s is free in %s (free some space, then run `gitopsctl build retry`)", least, dir)
+			return fmt.Errorf("less than %s is free in %s (free some space, then run `gitopsctl build retry`)",
+				least, dir)
 		}
 		select {
 		case <-ctx.Done():

@@ -8,7 +8,8 @@ import (
 func TestWatchDisk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if enough, full := watchDisk(ctx, t.TempDir(), 1), watchDisk(ctx, t.TempDir(), 1<<62); enough != nil || full == nil {
+	enough, full := watchDisk(ctx, t.TempDir(), 1), watchDisk(ctx, t.TempDir(), 1<<62)
+	if enough != nil || full == nil {
 		t.Errorf("with enough space: %v; without: %v", enough, full)
 	}
 }

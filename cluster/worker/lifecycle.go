@@ -32,7 +32,9 @@ const verbMaintain converge.Verb = "maintain"
 const maintainRetry = 5 * time.Second
 
 // maintain starts verbMaintain once for each adopted task and each spec change that may need it.
-func (w *Worker) maintain(ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment) {
+func (w *Worker) maintain(
+	ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment,
+) {
 	needsIt := func(c manifest.Container) bool { return c.ReloadSignal != "" || len(c.PostStart) > 0 }
 	for i := range assigned {
 		a, m := &assigned[i], w.remember(assigned[i].ID)

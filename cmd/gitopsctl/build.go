@@ -19,14 +19,15 @@ A server with BuildKit builds the images of an accepted revision before it is de
 }
 
 func (c *cli) buildListCmd() *cobra.Command {
-	query := func(client *api.Client, ctx context.Context) ([]api.BuildInfo, error) { //nolint:revive // as listCmd needs it
+	query := func(client *api.Client, ctx context.Context) ([]api.BuildInfo, error) { //nolint:revive // for listCmd
 		return api.ListBuilds.Call(ctx, client, api.StackQuery{})
 	}
 	head := table{
 		columns: []string{"ID", "SERVICE", "REVISION", "STATE", "NODE", "SINCE"},
 		wide:    []string{"PLATFORM", "DIGEST", "ERROR"},
 	}
-	cmd := listCmd(c, "List image builds", "List the builds of current and retained revisions, latest first.", head, query,
+	cmd := listCmd(c, "List image builds", "List the builds of current and retained revisions, latest first.",
+		head, query,
 		func(t *table, b api.BuildInfo) {
 			t.add(b.ID, text(fmt.Sprintf("%.12s", b.ID)), text(b.Stack+"/"+b.Service), text(revision(b.Revision)),
 				word(string(b.Phase)), text(b.NodeName), text(c.when(b.Since)),

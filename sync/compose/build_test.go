@@ -89,7 +89,9 @@ func TestContainerKeys(t *testing.T) {
 		"image: x, gpus: [{driver: y}]": {"unknown driver"},
 		"image: x, deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}": {"nvidia.com/gpu=all"},
 
-		"image: x, volumes_from: ['container:a:ro']":               {`"source":"/srv","readOnly":true`, `"dependsOn":[{"service":"a"`},
+		"image: x, volumes_from: ['container:a:ro']": {
+			`"source":"/srv","readOnly":true`, `"dependsOn":[{"service":"a"`,
+		},
 		"image: x, volumes_from: ['container:none']":               {"error: volumes_from"},
 		"image: x, pid: 'container:b'":                             {"error: pid"},
 		"image: x, ipc: 'service:a'":                               {"set ipc: shareable"},
@@ -97,8 +99,9 @@ func TestContainerKeys(t *testing.T) {
 		"image: x, post_start: [{command: a b, privileged: true}]": {`"command":["a","b"]`, "privileged is ignored"},
 	} {
 		b := load(t, Options{Source: "shop", Root: writeTree(t, map[string]string{
-			"compose.yaml": "services:\n  a: {image: a, ipc: private, volumes: ['/srv:/srv']}\n  b: {" + service + "}\n",
-			"Dockerfile":   "FROM a:1",
+			"compose.yaml": "services:\n  a: {image: a, ipc: private, volumes: ['/srv:/srv']}\n  b: {" +
+				service + "}\n",
+			"Dockerfile": "FROM a:1",
 		})})
 		got := problemText(b.Problems) + string(manifest.Canonical(b.Stacks))
 		if slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(got, text) }) {

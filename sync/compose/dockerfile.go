@@ -184,7 +184,9 @@ func (d *dockerfile) baseImages(b *manifest.Build, archs []string) ([]string, *d
 		f.visit(target)
 	}
 	if len(f.images) > maxBaseImages {
-		return nil, &dockerfileError{message: fmt.Sprintf("the build reads more than %d images; split it", maxBaseImages)}
+		return nil, &dockerfileError{
+			message: fmt.Sprintf("the build reads more than %d images; split it", maxBaseImages),
+		}
 	}
 	return slices.Sorted(maps.Keys(f.images)), f.err
 }

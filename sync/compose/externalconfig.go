@@ -26,7 +26,9 @@ func (c *converter) externalConfigs(in types.ServiceConfig, k *manifest.Containe
 		}
 		if !slices.Contains(c.out.Secrets, secret) {
 			c.out.Secrets = append(c.out.Secrets, secret)
-			slices.SortStableFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
+			slices.SortStableFunc(c.out.Secrets, func(a, b manifest.Secret) int {
+				return strings.Compare(a.Name, b.Name)
+			})
 			c.at("secrets."+secret.Key, "configs", use.Source)
 			pos, _ := c.locate("configs", use.Source)
 			c.add(manifest.Notice, "config-external", pos, "",

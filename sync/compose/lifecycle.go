@@ -11,7 +11,8 @@ const hookKeys = "[].command [].user [].privileged [].working_dir [].environment
 
 // lifecycle converts post_start, pre_stop and x-gitops reload.
 func (c *converter) lifecycle(in types.ServiceConfig, x *serviceExtension, k *manifest.Container) {
-	k.PostStart, k.PreStop = c.lifecycleHooks(in, "post_start", in.PostStart), c.lifecycleHooks(in, "pre_stop", in.PreStop)
+	k.PostStart = c.lifecycleHooks(in, "post_start", in.PostStart)
+	k.PreStop = c.lifecycleHooks(in, "pre_stop", in.PreStop)
 	c.at(in.Name+".postStart", "services", in.Name, "post_start")
 	c.at(in.Name+".preStop", "services", in.Name, "pre_stop")
 	k.ReloadSignal = x.Reload
@@ -20,7 +21,9 @@ func (c *converter) lifecycle(in types.ServiceConfig, x *serviceExtension, k *ma
 	}
 }
 
-func (c *converter) lifecycleHooks(in types.ServiceConfig, key string, hooks []types.ServiceHook) []manifest.LifecycleHook {
+func (c *converter) lifecycleHooks(
+	in types.ServiceConfig, key string, hooks []types.ServiceHook,
+) []manifest.LifecycleHook {
 	var out []manifest.LifecycleHook
 	for _, h := range hooks {
 		if len(h.Command) == 0 {

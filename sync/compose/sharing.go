@@ -50,14 +50,16 @@ func (s *sharing) find(p *part, key, value string) *part {
 	}
 	other := s.parts[name]
 	if done, started := s.done[name]; other == nil || (started && !done) {
-		s.refuse(p.compose.Name, key, "%q is not in this stack or forms a cycle; name another service of the stack", value)
+		s.refuse(p.compose.Name, key,
+			"%q is not in this stack or forms a cycle; name another service of the stack", value)
 		return nil
 	}
 	s.resolve(other)
 	at := slices.IndexFunc(p.service.DependsOn, func(d manifest.Dependency) bool { return d.Service == name })
 	if at < 0 {
 		at = len(p.service.DependsOn)
-		p.service.DependsOn = append(p.service.DependsOn, manifest.Dependency{Service: name, Condition: manifest.Started})
+		p.service.DependsOn = append(p.service.DependsOn,
+			manifest.Dependency{Service: name, Condition: manifest.Started})
 	}
 	if key != "volumes_from" { // a namespace ends with its container
 		p.service.DependsOn[at].Restart = true
@@ -104,7 +106,8 @@ func (s *sharing) shareIPC(p *part) {
 	case other.service.IPC == "host":
 		p.service.IPC = "host"
 	case other.service.IPC == "private" || other.service.IPC == "none":
-		s.refuse(p.compose.Name, "ipc", "%s has ipc: %s; set ipc: shareable there", other.compose.Name, other.service.IPC)
+		s.refuse(p.compose.Name, "ipc", "%s has ipc: %s; set ipc: shareable there",
+			other.compose.Name, other.service.IPC)
 	case other.service.Main().IPCFrom.Service != "":
 		p.service.Main().IPCFrom = other.service.Main().IPCFrom
 	default:

@@ -85,7 +85,8 @@ func (c *Checkout) readPointer(name string, room int64) (lfsPointer, error) {
 	size, _ := strconv.ParseInt(string(m[2]), 10, 64)
 	switch limits := c.store.limits; {
 	case size > limits.File:
-		return lfsPointer{}, fail(TooLarge, fmt.Sprintf("it is %s and the limit is %s", sizeText(size), sizeText(limits.File)),
+		return lfsPointer{}, fail(TooLarge,
+			fmt.Sprintf("it is %s and the limit is %s", sizeText(size), sizeText(limits.File)),
 			"raise --max-file-size, or use a volume or an image")
 	case size > room:
 		return lfsPointer{}, fail(TooLarge, "the LFS objects exceed "+sizeText(limits.Tree)+" together", hintTooLarge)
@@ -94,7 +95,9 @@ func (c *Checkout) readPointer(name string, room int64) (lfsPointer, error) {
 }
 
 // downloadLFS puts objects in the cache. It returns the error that affects all the remaining ones.
-func (c *Checkout) downloadLFS(ctx context.Context, dir string, batch []lfsPointer, failures map[lfsPointer]error) error {
+func (c *Checkout) downloadLFS(
+	ctx context.Context, dir string, batch []lfsPointer, failures map[lfsPointer]error,
+) error {
 	from, err := c.originOf(dir)
 	if err := cmp.Or(err, os.MkdirAll(c.lfsCache(), 0o700)); err != nil {
 		return err

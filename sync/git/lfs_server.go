@@ -50,7 +50,8 @@ func (o origin) connectLFS(ctx context.Context, configured string, limits Limits
 	}
 	loc, err := parseURL(link.Href)
 	if err != nil || (loc.scheme != schemeHTTPS && loc.scheme != schemeHTTP) {
-		return nil, fail(InvalidSource, "the URL of the LFS server is invalid", "set lfs.url in .lfsconfig to an https URL")
+		return nil, fail(InvalidSource, "the URL of the LFS server is invalid",
+			"set lfs.url in .lfsconfig to an https URL")
 	}
 	server := origin{Spec{Auth: Auth{CA: o.spec.Auth.CA}}, loc}
 	if isFromSSH := configured == "" && o.loc.scheme == schemeSSH; !isFromSSH || !isLoopback(loc.host) {
@@ -130,14 +131,17 @@ func (s *lfsServer) do(ctx context.Context, method string, link lfsLink, body []
 	}
 	if res.StatusCode != http.StatusOK {
 		res.Body.Close()
-		return nil, fail(RefNotFound, fmt.Sprintf("%s returned status %d", printable(req.URL.Host, 100), res.StatusCode),
+		return nil, fail(RefNotFound,
+			fmt.Sprintf("%s returned status %d", printable(req.URL.Host, 100), res.StatusCode),
 			"check that LFS is enabled; the source's credentials are sent only to its own server")
 	}
 	return res.Body, nil
 }
 
 func (s *lfsServer) requestBatch(ctx context.Context, batch []lfsPointer) error {
-	request, err := json.Marshal(map[string]any{"operation": "download", "transfers": []string{"basic"}, "objects": batch})
+	request, err := json.Marshal(map[string]any{
+		"operation": "download", "transfers": []string{"basic"}, "objects": batch,
+	})
 	if err != nil {
 		return err
 	}

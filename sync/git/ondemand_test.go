@@ -95,14 +95,17 @@ func TestLFSDownloads(t *testing.T) {
 		}
 		const object = `{"oid": %q, "actions": {"download": {"href": %q, "header": {%s}}}},`
 		fmt.Fprintf(w, `{"objects": [`+object+object+object+`{}]}`, oid("direct"), storage.URL+"/direct", "",
-			oid("redirected"), "http://"+r.Host+"/redirected", `"X-Token": "x"`, oid("tampered"), storage.URL+"/TAMPERED", "")
+			oid("redirected"), "http://"+r.Host+"/redirected", `"X-Token": "x"`,
+			oid("tampered"), storage.URL+"/TAMPERED", "")
 	}))
 	defer server.Close()
 	s := newStore(t, Limits{})
 	c := visitNeeding(t, s, b.spec())
 	c.spec = &Spec{URL: server.URL + "/apps", Auth: Auth{Token: "the-token"}}
 	c.fetchLFS(t.Context(), ".", []string{"direct", "redirected", "tampered", "missing", "large"})
-	for name, want := range map[string]string{"tampered": "does not match", "missing": "lfs push", "large": "--max-file-size"} {
+	for name, want := range map[string]string{
+		"tampered": "does not match", "missing": "lfs push", "large": "--max-file-size",
+	} {
 		if got := c.demand.failures[name]; !strings.Contains(got, want) {
 			t.Errorf("%s: error %q, want %q", name, got, want)
 		}

@@ -10,7 +10,9 @@ import (
 
 // renderFetching renders a checkout, and again after fetching the submodules and LFS files that the
 // rendering asked for. Only the stacks that use those are rendered twice.
-func renderFetching(ctx context.Context, co *git.Checkout, render func() (*cluster.Loaded, error)) (*cluster.Loaded, error) {
+func renderFetching(
+	ctx context.Context, co *git.Checkout, render func() (*cluster.Loaded, error),
+) (*cluster.Loaded, error) {
 	for {
 		loaded, err := render()
 		if err != nil {

@@ -29,13 +29,16 @@ func TestNestedSubmodulesAndLFS(t *testing.T) {
 	link := func(name, commit string) repo.Entry { return repo.Entry{Mode: "160000", Name: name, ID: commit} }
 	const content = "the large file"
 	oid := fmt.Sprintf("%x", sha256.Sum256([]byte(content)))
-	inner := push(nested, nested.File("big", "version https://git-lfs.github.com/spec/v1\noid sha256:"+oid+"\nsize 14\n"))
+	inner := push(nested,
+		nested.File("big", "version https://git-lfs.github.com/spec/v1\noid sha256:"+oid+"\nsize 14\n"))
 	outer := push(lib, lib.File(".gitmodules", module("nested", "nested")),
 		lib.File("compose.yaml", "services: {dev: {image: a}}\n"), link("nested", inner))
 	tree := func(settings string) []repo.Entry {
 		return []repo.Entry{
-			apps.File(".gitmodules", module("lib", "lib")+module("unused", "absent")), apps.File("gitops.yaml", settings),
-			link("lib", outer), apps.Subtree("shop", apps.File("compose.yaml", "services: {web: {image: a, volumes: ['../lib:/l:ro']}}\n")),
+			apps.File(".gitmodules", module("lib", "lib")+module("unused", "absent")),
+			apps.File("gitops.yaml", settings),
+			link("lib", outer),
+			apps.Subtree("shop", apps.File("compose.yaml", "services: {web: {image: a, volumes: ['../lib:/l:ro']}}\n")),
 			link("unused", strings.Repeat("1", 40)),
 		}
 	}
