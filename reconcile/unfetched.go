@@ -45,10 +45,15 @@ func keepUnfetchedFiles(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 		e, _ := v.Stacks.Get(out.Stacks[i].Name)
 		if services := withDeployedFiles(&out.Stacks[i], lastRendering(v, &e.Value)); services != nil {
 			out.Stacks[i].Services, isAffected = services, true
+			// The next commit may render the same stack. Losing this notice has it accepted again.
+			out.Problems = append(slices.Clip(out.Problems), manifest.Problem{
+				Severity: manifest.Notice, Rule: mountKeptRule, Stack: out.Stacks[i].Name,
+				Message: "the mounted files stay as they were deployed until the next commit",
+			})
 		}
 	}
 	if isAffected && !slices.Contains(b.Problems, unfetchedNotice) {
-		out.Problems = append([]manifest.Problem{unfetchedNotice}, b.Problems...)
+		out.Problems = append([]manifest.Problem{unfetchedNotice}, out.Problems...)
 	}
 	return &out
 }
