@@ -35,5 +35,5 @@ var (
 		"List image builds, latest first")
 	BuildLog = newEndpoint[BuildLogQuery, Stream]("GET /v1/builds/log", RoleViewer, stackScope,
 		"Stream the output of an image build")
-	RetryBuilds = newAction[struct{}]("build-retry", RoleOperator, stackScope, nil)
+	RetryBuilds = newAction[struct{}]("build.retry", RoleOperator, stackScope, nil)
 )
