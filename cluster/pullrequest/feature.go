@@ -56,7 +56,9 @@ type record struct {
 	Preview    *Preview  `json:"preview,omitempty"`
 	Expired    string    `json:"expired,omitempty"` // the commit whose preview expired
 	MergedAt   time.Time `json:"mergedAt,omitzero"`
-	Final      bool      `json:"final,omitempty"` // the outcome of the merge is published and cannot change
+	// Accepted is the first accepted commit with the merge. A later leader may not fetch that far back.
+	Accepted string `json:"accepted,omitempty"`
+	Final    bool   `json:"final,omitempty"` // the outcome of the merge is published and cannot change
 }
 
 // sourceStatus is the replicated state of a reviewer.

@@ -136,19 +136,20 @@ func (r *reviewer) reviewMerged(ctx context.Context, v *state.View, p *pull) err
 // mergeResults returns at least one result.
 func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (results []result, err error) {
 	e, _ := v.Sources.Get(r.source)
-	src := e.Value
-	if isSeen, err := r.containsMerge(ctx, p, src.Seen.Commit); !isSeen {
-		return []result{resultOf(api.Progress{})}, err
-	}
-	if isAccepted, err := r.containsMerge(ctx, p, src.Accepted.Commit); !isAccepted {
-		return []result{heldResult(src)}, err
-	}
-	if !p.isPlanned { // the last push may not have been planned
+	if src := e.Value; p.Accepted == "" {
+		if isSeen, err := r.containsMerge(ctx, p, src.Seen.Commit); !isSeen {
+			return []result{resultOf(api.Progress{})}, err
+		}
+		if isAccepted, err := r.containsMerge(ctx, p, src.Accepted.Commit); !isAccepted {
+			return []result{heldResult(src)}, err
+		}
+		// The last push may not have been planned.
 		_, changed, err := r.merge(ctx, v, "", p.MergeCommit)
 		if err != nil && !errors.As(err, new(CommitError)) {
 			return nil, err
 		}
-		p.Stacks, p.isPlanned = slices.Compact(slices.Sorted(slices.Values(append(changed, p.Stacks...)))), true
+		p.Stacks = slices.Compact(slices.Sorted(slices.Values(append(changed, p.Stacks...))))
+		p.Accepted = src.Accepted.Commit
 	}
 	for _, stack := range p.Stacks {
 		one, err := r.stackResult(ctx, v, p, stack)
@@ -199,8 +200,11 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 
 func (r *reviewer) containsMerge(ctx context.Context, p *pull, commit string) (bool, error) {
 	found, known := p.contained[commit]
-	if known || commit == "" || commit == p.MergeCommit {
-		return found || commit == p.MergeCommit, nil
+	if known || commit == "" {
+		return found, nil
+	}
+	if commit == p.MergeCommit || commit == p.Accepted {
+		return true, nil
 	}
 	found, err := r.repos.Contains(ctx, r.source, commit, p.MergeCommit)
 	if err != nil {

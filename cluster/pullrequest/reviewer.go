@@ -50,7 +50,7 @@ type pull struct {
 
 	planKey       string // the inputs of plan
 	plan          string // Markdown
-	isPlanned     bool   // Stacks belongs to Head, or after the merge to MergeCommit
+	isPlanned     bool   // Stacks belongs to Head
 	labelChecked  bool
 	previewSynced string          // the commit that was admitted in this term
 	contained     map[string]bool // whether a commit contains the merge
@@ -217,9 +217,6 @@ func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
 		p.published = ""
 	}
 	p.labelChecked = p.labelChecked && !isUpdated && !isWoken
-	if remote.State != p.State {
-		p.isPlanned, p.planKey = false, ""
-	}
 	p.remote, p.State, p.MergeCommit = remote, remote.State, remote.MergeCommit
 	p.Title, p.URL, p.Author = fmt.Sprintf("%.200s", remote.Title), remote.URL, remote.Author.Name
 	if p.State == forge.Merged && p.MergedAt.IsZero() {

@@ -70,10 +70,10 @@ func (s *Store) Parent(ctx context.Context, spec Spec, id string) (string, error
 	return id, err
 }
 
-// Contains reports whether a commit is tip or among its recent ancestors. It may discard history
-// like [Store.VisitMerge].
-func (s *Store) Contains(ctx context.Context, spec Spec, tip, id string) (found bool, err error) {
-	err = s.withCommits(ctx, "fetch", spec, []string{tip}, func(_ context.Context, r *onlineRepository) error {
+// Contains reports whether a commit is tip or one of its ancestors, as far as the recent history of
+// newest and earlier fetches show. It may discard history like [Store.VisitMerge].
+func (s *Store) Contains(ctx context.Context, spec Spec, newest, tip, id string) (found bool, err error) {
+	err = s.withCommits(ctx, "fetch", spec, []string{newest}, func(_ context.Context, r *onlineRepository) error {
 		reached, _ := r.ancestors(plumbing.NewHash(tip), nil)
 		found = reached[plumbing.NewHash(id)] != nil
 		return r.objects().ctx.Err()

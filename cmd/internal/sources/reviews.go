@@ -284,11 +284,7 @@ func (r *Reviews) Contains(ctx context.Context, source, tip, commit string) (boo
 	if err != nil {
 		return false, err
 	}
-	found, err := s.store.Contains(ctx, spec(src), tip, commit)
-	if errors.Is(err, git.RefNotFound) && tip != r.latestOf(source).commit {
-		return false, nil // an old revision that the server no longer serves
-	}
-	return found, err
+	return s.store.Contains(ctx, spec(src), r.latestOf(source).commit, tip, commit)
 }
 
 // Rendered also counts the stacks of plans and previews.

@@ -221,6 +221,19 @@ func TestReviewFromLabelToDeployment(t *testing.T) {
 	})
 }
 
+func TestMergeBetweenPollsIsReported(t *testing.T) {
+	forEachForge(t, func(f *forgeTest) {
+		f.expect(f.propose(userMaintainer, "other", repo.Files{"README": "text"}), "success", "Nothing changes")
+		merge := f.repo.Commit("merge", idleStack("shop", "privileged: true"))
+		f.Lock()
+		p := f.open(userMaintainer, "topic", merge)
+		p.state, p.mergeID = "merged", merge
+		f.Unlock()
+		f.commit(idleStack("blog", ""))
+		f.expect(p, "fail", "Blocked", "baseline/privileged")
+	})
+}
+
 func TestNewerImageSupersedesItsPullRequest(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
 		for i, tag := range []string{"2", "3"} {
