@@ -71,7 +71,7 @@ func (a *app) installationToken(ctx context.Context, t *transport) (string, erro
 		a.token, a.issued = result.Token, time.Now()
 	case time.Since(a.issued) < time.Hour: // the old token bridges an outage
 	case HasStatus(err, http.StatusNotFound):
-		return "", &Error{http.StatusUnauthorized, "GitHub App " + a.id + " has no access; install it on the repository"}
+		return "", &Error{http.StatusUnauthorized, "App " + a.id + " has no access; install it on the repository"}
 	default:
 		return "", err
 	}

@@ -151,7 +151,8 @@ func (s *isolation) volumeName(original string) string {
 
 // secretName maps external secrets to SOURCE.preview/NAME, which no stack can own.
 func (s *isolation) secretName(original string) string {
-	if slices.ContainsFunc(s.original.Secrets, func(o manifest.Secret) bool { return o.Name == original && o.External }) {
+	isExternal := func(o manifest.Secret) bool { return o.Name == original && o.External }
+	if slices.ContainsFunc(s.original.Secrets, isExternal) {
 		return s.Source + ".preview/" + strings.ReplaceAll(original, "/", ".")
 	}
 	rest, isSealed := strings.CutPrefix(original, manifest.SealedPrefix)
@@ -244,7 +245,8 @@ func (s *isolation) isolateContainer(c *manifest.Container) {
 		}
 	}
 	if c.IsBuilt() { // production must never find an image that a preview built
-		c.Image = manifest.BuildRegistry + "/preview/" + manifest.Hash(s.stack.Name + "/" + c.Name)[:16] + ":" + c.BuildKey()
+		owner := manifest.Hash(s.stack.Name + "/" + c.Name)[:16]
+		c.Image = manifest.BuildRegistry + "/preview/" + owner + ":" + c.BuildKey()
 	}
 	maps.DeleteFunc(c.Labels, isProxyLabel)
 	for i := range c.Secrets {

@@ -103,7 +103,8 @@ func formatResults(results []result) string {
 	var out strings.Builder
 	out.WriteString("| Stack | Outcome | Why |\n|---|---|---|\n")
 	for _, r := range results {
-		fmt.Fprintf(&out, "| %s | %s %s | %s |\n", report.Code(r.stack), checkSigns[r.check], r.label, report.Escape(r.why))
+		fmt.Fprintf(&out, "| %s | %s %s | %s |\n",
+			report.Code(r.stack), checkSigns[r.check], r.label, report.Escape(r.why))
 	}
 	return out.String()
 }

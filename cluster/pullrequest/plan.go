@@ -59,8 +59,8 @@ func (r *reviewer) updateTrust(ctx context.Context, p *pull) (err error) {
 
 func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error {
 	if !p.Trusted {
-		p.withoutPlan(forge.Pending, "Waiting for a maintainer's label.", "To plan this commit, review it and add the label "+
-			planLabel+". If the label is there already, remove it and add it again.")
+		p.withoutPlan(forge.Pending, "Waiting for a maintainer's label.", "To plan this commit, review it and "+
+			"add the label "+planLabel+". If the label is there already, remove and add it.")
 		return nil
 	}
 	if p.planKey == r.baseKey(v) {

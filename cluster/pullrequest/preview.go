@@ -89,7 +89,8 @@ func (r *reviewer) deployPreview(ctx context.Context, p *pull) error {
 	p.previewSynced = ""
 	parent, _ := v.Sources.Get(r.source)
 	next := e.Value
-	next.Name, next.URL, next.Path, next.Yes, next.Approved = p.name(), parent.Value.URL, parent.Value.Path, true, commit
+	next.Name, next.URL, next.Path = p.name(), parent.Value.URL, parent.Value.Path
+	next.Yes, next.Approved = true, commit
 	if err := r.propose(ctx, records.Set(p.name(), p.record), state.Put(p.name(), e.Version, next)); err != nil {
 		return err
 	}

@@ -114,7 +114,9 @@ func (c *controller) candidateTags(ctx context.Context, j *job, rule manifest.Im
 	if rule.Digest && current != "" {
 		tags = append(tags, current)
 	}
-	return slices.DeleteFunc(tags, func(tag string) bool { return slices.Contains(j.RolledBack, repository+":"+tag) }), err
+	return slices.DeleteFunc(tags, func(tag string) bool {
+		return slices.Contains(j.RolledBack, repository+":"+tag)
+	}), err
 }
 
 // noteRollbacks remembers the images that the stack was rolled back from, automatically or by a user.

@@ -97,7 +97,9 @@ func (w *world) expect(pushed string) {
 }
 
 func TestMinimumAgeCountsPerDigest(t *testing.T) {
-	w := newWorld(t, manifest.ImageUpdate{Semver: "*", MinAge: manifest.Duration(time.Hour), Mode: manifest.UpdateCommit})
+	w := newWorld(t, manifest.ImageUpdate{
+		Semver: "*", MinAge: manifest.Duration(time.Hour), Mode: manifest.UpdateCommit,
+	})
 	w.digests["2"] = "first"
 	w.expect("")
 	w.digests["2"] = "replaced"

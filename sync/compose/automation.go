@@ -142,7 +142,8 @@ func findContainer(b *manifest.Bundle, stack, name string) (*manifest.Stack, *ma
 		st := &b.Stacks[i]
 		for j := 0; st.Name == stack && j < len(st.Services); j++ {
 			svc := &st.Services[j]
-			if at := slices.IndexFunc(svc.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
+			at := slices.IndexFunc(svc.Containers, func(c manifest.Container) bool { return c.Name == name })
+			if at >= 0 {
 				return st, svc, &svc.Containers[at]
 			}
 		}

@@ -37,7 +37,8 @@ func TestEditorChangesOnlyTheValue(t *testing.T) {
 		{update, "services: {db: {image: &i a:1}, web: {image: %s}}", "*i", "a:2"},
 		{update, "services: {web: {image: \"${R:-docker.io}/a:%s\"}}", "1", "2"},
 		{update, "x-b: &b {image: a:1}\nservices:\n  web:%s    <<: *b\n", "\n", "\n    image: a:2\n"},
-		{update, "services:\n  web:\n    image: a:${TAG:-1}%s", "", "compose.yaml:3: image of web comes from a variable"},
+		{update, "services:\n  web:\n    image: a:${TAG:-1}%s", "",
+			"compose.yaml:3: image of web comes from a variable"},
 		{update, "services:\n  web:\n    image: >-\n      a:1%s", "", "cannot set image"},
 		{update, "services: {web: {image: b:1}}%s", "", "another image repository"},
 		{update, "services: {db: {image: a:1}}%s", "", "no such service"},
@@ -45,7 +46,8 @@ func TestEditorChangesOnlyTheValue(t *testing.T) {
 		{scale, "services: {web: {image: a, deploy: {replicas: %s}}}", "10", "3"},
 		{scale, "services: {web: {%s}}", "image: a", "deploy: {replicas: 3}, image: a"},
 		{scale, "services:\n  web:%s    # why\n    image: a\n", "\n", "\n    deploy:\n      replicas: 3\n"},
-		{scale, "x-b: &b {image: a, deploy: {labels: [a]}}\nservices: {web: {<<: *b}}%s", "", "cannot set deploy.replicas"},
+		{scale, "x-b: &b {image: a, deploy: {labels: [a]}}\nservices: {web: {<<: *b}}%s", "",
+			"cannot set deploy.replicas"},
 		{scale, "services: {web: {image: a, deploy: {mode: global}}}%s", "", "once per node"},
 	} {
 		e := editorOf(t, "compose.yaml", fmt.Sprintf(c.text, c.old))
@@ -85,7 +87,8 @@ func TestAutomationRulesAreChecked(t *testing.T) {
 		"promotions:\n- {from: s, file: ../x, after: 1h}": "outside",
 	} {
 		e := editorOf(t, "compose.yaml", "services: {web: {image: a:1}}", "gitops.yaml", text)
-		if got := fmt.Sprint(e.Bundle.Problems); !strings.Contains(got, want) || !strings.Contains(got, "gitops.yaml:2") {
+		got := fmt.Sprint(e.Bundle.Problems)
+		if !strings.Contains(got, want) || !strings.Contains(got, "gitops.yaml:2") {
 			t.Errorf("%q: %s, want %q with its line", text, got, want)
 		}
 	}

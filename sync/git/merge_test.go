@@ -74,7 +74,8 @@ func TestPushIsSignedAndNeverForced(t *testing.T) {
 	}
 	content := strings.Repeat("new", 2000)
 	c := NewCommit{
-		Parent: r.Commit("first", repo.Files{"a/f": "old", "a.b": "kept"}), Files: map[string][]byte{"a/f": []byte(content)},
+		Parent: r.Commit("first", repo.Files{"a/f": "old", "a.b": "kept"}),
+		Files:  map[string][]byte{"a/f": []byte(content)},
 		Author: "bot <bot@example.com>", Message: "Update", When: time.Now(), Verify: true,
 	}
 	for _, step := range []struct {

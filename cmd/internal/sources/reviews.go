@@ -259,7 +259,9 @@ func changedStacks(before, after *manifest.Bundle) []string {
 	old, current := fingerprints(before), fingerprints(after)
 	all := maps.Clone(old)
 	maps.Copy(all, current)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return old[name] == current[name] })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
+		return old[name] == current[name]
+	})
 }
 
 func fingerprints(b *manifest.Bundle) map[string]string {

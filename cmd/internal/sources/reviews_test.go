@@ -78,7 +78,8 @@ func (f *forgeTest) startNode() {
 	key, err := seal.NewKey()
 	f.check(err)
 	rules := policy.Source{Stacks: map[string]policy.Scope{
-		"lax": {Level: policy.Off}, "lax-pr-1": {Level: policy.Off, Sets: map[string]policy.Level{"baseline": policy.Off}},
+		"lax":      {Level: policy.Off},
+		"lax-pr-1": {Level: policy.Off, Sets: map[string]policy.Level{"baseline": policy.Off}},
 	}}
 	engine, err := policy.New(t.Context(), policy.Options{Source: rules})
 	f.check(err)
@@ -206,7 +207,8 @@ func TestReviewFromLabelToDeployment(t *testing.T) {
 		f.expect(p, "pending", "gitopsd-plan")
 		f.commit(idleStack("broken", "privileged: true"))
 		f.label(p, userMaintainer, "gitopsd-plan")
-		if body := f.expect(p, "success", "PASSWORD"); strings.Contains(body, "hunter2") || strings.Contains(body, "broken") {
+		body := f.expect(p, "success", "PASSWORD")
+		if strings.Contains(body, "hunter2") || strings.Contains(body, "broken") {
 			f.t.Errorf("the plan shows a secret or an unrelated stack:\n%s", body)
 		}
 		f.commit(idleStack("shop", "init: true"))
@@ -248,10 +250,12 @@ func TestNewerImageSupersedesItsPullRequest(t *testing.T) {
 func TestPromotionWaitsForItsTime(t *testing.T) {
 	image := "app:2@sha256:" + strings.Repeat("b", 64)
 	f := newForgeTest(t, api.ForgeSpec{Kind: "github"}, repo.Files{
-		"test/compose.yaml": "services: {web: {image: '" + image + "', scale: 0}, mock: {image: '" + image + "', scale: 0}}",
-		"later.yaml":        "services: {web: {image: app:1}}",
-		"now.yaml":          "services: {web: {image: app:1}, mock: {image: other}}",
-		"gitops.yaml":       "promotions: [{from: test, file: later.yaml, after: 9h}, {from: test, file: now.yaml, after: 1ms}]",
+		"test/compose.yaml": "services: {web: {image: '" + image + "', scale: 0}, " +
+			"mock: {image: '" + image + "', scale: 0}}",
+		"later.yaml": "services: {web: {image: app:1}}",
+		"now.yaml":   "services: {web: {image: app:1}, mock: {image: other}}",
+		"gitops.yaml": "promotions: [{from: test, file: later.yaml, after: 9h}, " +
+			"{from: test, file: now.yaml, after: 1ms}]",
 	})
 	f.until("a pull request", func() bool { return len(f.pulls) > 0 })
 	f.expect(f.pulls[0], "success")
