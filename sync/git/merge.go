@@ -47,13 +47,16 @@ func (s *Store) VisitMerge(
 			list, err := s.updateWorktree(ctx, key, r.objects(), tree)
 			return s.worktreeDir(key), list, err
 		}
-		c, err = s.check(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write)
+		if c, err = s.check(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write); err == nil {
+			c.Tree = tree.String()
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	c.worktree = key
+	c.demand = &demand{requested: map[string]bool{}, failures: map[string]string{}}
 	return visit(c)
 }
 

@@ -50,7 +50,9 @@ func TestVisitMergeAgreesWithGit(t *testing.T) {
 			defer server.Close()
 			spec := Spec{URL: server.URL + "/r.git"}
 			err := mergeStore(t).VisitMerge(t.Context(), "w", spec, base, head, func(co *Checkout) error {
-				got, _ = co.Hash("")
+				if got, _ = co.Hash(""); co.Tree != got {
+					t.Errorf("the checkout names tree %s but holds %s", co.Tree, got)
+				}
 				return nil
 			})
 			if c.conflict != errors.Is(err, Conflict) || (!c.conflict && got != r.Git("merge-tree", base, head)) {

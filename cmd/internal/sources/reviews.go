@@ -219,7 +219,7 @@ func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster
 func (s *Sources) renderMerge(ctx context.Context, src cluster.Source, base, head string) (*cluster.Loaded, error) {
 	var loaded *cluster.Loaded
 	err := s.store.VisitMerge(ctx, src.Name, spec(src), base, head, func(co *git.Checkout) (err error) {
-		loaded, err = s.render(ctx, src, co)
+		loaded, err = renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
 		return err
 	})
 	return loaded, err
@@ -250,6 +250,9 @@ func (r *Reviews) Merge(
 		return nil, nil, pullrequest.CommitError(e.Text + "; " + cmp.Or(e.WayOut, "push a new commit"))
 	} else if err != nil {
 		return nil, nil, err
+	}
+	if after.Incomplete && !before.Incomplete {
+		return nil, nil, errors.New("a submodule or LFS file cannot be fetched; see `gitopsctl plan --revision`")
 	}
 	return after.Bundle, changedStacks(before.Bundle, after.Bundle), nil
 }

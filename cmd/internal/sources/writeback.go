@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/writeback"
 	"github.com/gitopsd/gitopsd/sync/compose"
@@ -55,7 +56,7 @@ func (r *Reviews) Push(ctx context.Context, change writeback.Change) error {
 		Verify: change.Branch == e.Value.Accepted.Ref, // or the commit would block the source
 	}
 	err = s.store.VisitMerge(ctx, src.Name, spec(src), change.Parent, change.Parent, func(co *git.Checkout) error {
-		loaded, err := s.render(ctx, src, co)
+		loaded, err := renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
 		if err == nil {
 			commit.Files, err = editImages(co.Dir, loaded.Bundle, change)
 		}
