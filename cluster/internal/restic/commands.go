@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -69,10 +68,13 @@ func (r *Repository) Prepare(ctx context.Context) (created bool, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	if err = r.run(ctx, nil, nil, "cat", "config", "--no-lock"); errors.Is(err, errNoRepository) {
-		return true, r.run(ctx, nil, nil, "init")
+	// init comes first: it never overwrites a repository, and unlike other commands it does not retry
+	// for minutes if the bucket is missing or the credentials are wrong.
+	err = r.run(ctx, nil, nil, "init")
+	if err != nil && strings.Contains(err.Error(), " already ") {
+		return false, r.run(ctx, nil, nil, "cat", "config", "--no-lock")
 	}
-	return false, err
+	return err == nil, err
 }
 
 // Input selects what a backup reads. The zero value reads the changed files of the snapshot's volumes.
@@ -163,7 +165,8 @@ func (r *Repository) Dump(ctx context.Context, id, path string, w io.Writer) err
 func (r *Repository) Forget(ctx context.Context, ids []string, prune bool) error {
 	const batch = 1000
 	for chunk := range slices.Chunk(ids, batch) {
-		if err := r.run(ctx, nil, nil, append([]string{"forget", fmt.Sprint("--prune=", prune)}, chunk...)...); err != nil {
+		if err := r.run(ctx, nil, nil,
+			append([]string{"forget", fmt.Sprint("--prune=", prune)}, chunk...)...); err != nil {
 			return err
 		}
 	}
