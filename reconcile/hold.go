@@ -103,6 +103,16 @@ func (s *serviceRun) skipsHooks() bool {
 		slices.ContainsFunc(HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
 }
 
+// isRollingBackData reports whether a rollback of the stack also restores its data.
+func isRollingBackData(v *state.View, stack string) bool {
+	for _, e := range state.Holds.Below(v, stack+"/") {
+		if e.Value.SkipHooks {
+			return true
+		}
+	}
+	return false
+}
+
 // stacksWithChangedHolds returns the stacks whose holds or update gates changed after an index.
 func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")

@@ -197,6 +197,9 @@ func (s *serviceRun) rollback(svc *state.Service) {
 // NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,
 // or "" if none ran.
 func NotUndone(v *state.View, stack, from, to string) string {
+	if isRollingBackData(v, stack) {
+		return ""
+	}
 	was, _ := v.Releases.Get(from)
 	next, _ := v.Releases.Get(to)
 	var did []string
