@@ -135,7 +135,8 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 		spec = &v.Specs.Ref(hash).Value.Service
 	}
 	origin.Revision, origin.DataRoot = stack.Applied.Revision, v.ReleaseOf(stack, spec.Name, hash).Stack.DataRoot
-	if notRunning := stack.Outcome.Kind == "" || stack.Outcome.Kind == state.RolledBack; notRunning && stack.Stable != nil {
+	notRunning := stack.Outcome.Kind == "" || stack.Outcome.Kind == state.RolledBack
+	if notRunning && stack.Stable != nil {
 		origin.Revision = stack.Stable.Revision
 	}
 	origin.Images = map[string]string{}

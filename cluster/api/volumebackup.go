@@ -45,7 +45,8 @@ var (
 	PlanDataRollback = newEndpoint[DataRollbackQuery, DataRollback](
 		"GET /v1/volumes/rollback", RoleViewer, stackScope, "Show what a rollback with data would discard")
 	NodeRepository = newEndpoint[RepositoryName, RepositorySpec](
-		"GET /v1/node/backup-repository", roleNode, clusterScope, "Get the credentials of a repository that a node uses")
+		"GET /v1/node/backup-repository", roleNode, clusterScope,
+		"Get the credentials of a repository that a node uses")
 	NodeVolumeCopy = newEndpoint[VolumeCopyRequest, Stream](
 		"POST /v1/node/volume-copy", roleNode, clusterScope, "Send a volume to the node that it moves to")
 )
@@ -106,7 +107,8 @@ func (r RepositorySpec) Check() error {
 	isSFTP := sftpAddress.MatchString(r.URL)
 	switch {
 	case !manifest.IsRepositoryName(r.Name):
-		return Invalidf("invalid repository name %q: use up to 63 lowercase letters, digits, - and _", clip(r.Name, 100))
+		return Invalidf("invalid repository name %q: use up to 63 lowercase letters, digits, - and _",
+			clip(r.Name, 100))
 	case !isS3 && !isSFTP && !strings.HasPrefix(r.URL, "/"):
 		return Invalidf("invalid repository URL: use /PATH, s3:https://HOST/BUCKET or sftp:USER@HOST:PATH, " +
 			"without a password")

@@ -163,7 +163,8 @@ func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writ
 	if repo.StateRecipient == "" {
 		return fmt.Errorf("repository %s has no key for the cluster state; add it again with --state-to", repo.Name)
 	}
-	b, err := j.cfg.Cluster.Backup(ctx, api.BackupRequest{ID: "state-" + j.op.ID, To: repo.StateRecipient, Actor: j.op.Actor})
+	b, err := j.cfg.Cluster.Backup(ctx,
+		api.BackupRequest{ID: "state-" + j.op.ID, To: repo.StateRecipient, Actor: j.op.Actor})
 	if err != nil {
 		return err
 	}
@@ -175,7 +176,8 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 	v := j.View()
 	task := part.ReadyTask(v, j.op.Stack)
 	if task == nil {
-		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service), purpose)
+		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service),
+			purpose)
 	}
 	container, err := j.Worker.Container(ctx, task.ID, "")
 	if err != nil {
@@ -185,7 +187,7 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 	req.Stderr = &stderr
 	code, err := j.Worker.Exec(ctx, container.ID, req)
 	if err == nil && code != 0 {
-		err = fmt.Errorf("exit code %d: %s", code, stderr.String())
+		err = fmt.Errorf("exit code %d: %s", code, cmp.Or(stderr.String(), "no error output"))
 	}
 	if err != nil {
 		spec, _ := v.Specs.Get(task.Spec)

@@ -54,7 +54,8 @@ func locate(nodeRoot, stackRoot, operation string, vol state.Volume) (*place, er
 	for _, path := range []string{p.path, p.work} {
 		for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 			if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink != 0 {
-				return nil, fmt.Errorf("%s is a symbolic link, which is not followed; replace it with the directory", path)
+				return nil, fmt.Errorf("%s is a symbolic link, which is not followed; replace it with the directory",
+					path)
 			}
 		}
 	}

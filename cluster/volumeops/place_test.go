@@ -26,7 +26,8 @@ func stagedPlace(t *testing.T) *place {
 	t.Helper()
 	p, err := locate(t.TempDir(), "", "op", dataPath("db"))
 	must(t, err)
-	must(t, p.prepare(), os.WriteFile(p.path, []byte("old"), 0o600), os.WriteFile(p.file(stagedName), []byte("new"), 0o600))
+	must(t, p.prepare(), os.WriteFile(p.path, []byte("old"), 0o600),
+		os.WriteFile(p.file(stagedName), []byte("new"), 0o600))
 	return p
 }
 

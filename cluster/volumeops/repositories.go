@@ -48,11 +48,13 @@ func (s *service) removeRepository(ctx context.Context, r feature.Request, in ap
 		return api.Result{}, api.NotFoundf("repository", in.Name, nil)
 	}
 	if stack := userOf(v, in.Name, ""); stack != "" && !r.Force {
-		return api.Result{}, api.Conflictf("repository %s is used by %s; change that first, or pass --force", in.Name, stack)
+		return api.Result{}, api.Conflictf("repository %s is used by %s; change that first, or pass --force", in.Name,
+			stack)
 	}
 	secret, _ := v.Secrets.Get(secretPrefix + in.Name)
 	return r.Commit(ctx, "removed repository "+in.Name+"; its snapshots are kept",
-		workflow.Repositories.Delete(in.Name, e.Version), state.Delete[state.Secret](secretPrefix+in.Name, secret.Version))
+		workflow.Repositories.Delete(in.Name, e.Version),
+		state.Delete[state.Secret](secretPrefix+in.Name, secret.Version))
 }
 
 // userOf returns a stack that uses a repository on a node, or on any node if that is empty.
@@ -64,7 +66,8 @@ func userOf(v *state.View, repository, node string) string {
 		}
 	}
 	for _, stack := range control.Keys(v.Stacks) {
-		if slices.ContainsFunc(workflow.PartsOf(v, stack), uses) && workflow.CheckRepository(v, repository, stack) == nil {
+		if slices.ContainsFunc(workflow.PartsOf(v, stack), uses) &&
+			workflow.CheckRepository(v, repository, stack) == nil {
 			return stack
 		}
 	}
@@ -96,7 +99,8 @@ func (s *service) serveCredentials(
 	ctx context.Context, _ api.Reader, in api.RepositoryName,
 ) (spec api.RepositorySpec, err error) {
 	if userOf(s.View(), in.Name, api.CallerOf(ctx).Node) == "" {
-		return spec, api.Deniedf("", "this worker has no volume in repository %.63q; run the command on a server", in.Name)
+		return spec, api.Deniedf("", "this worker has no volume in repository %.63q; run the command on a server",
+			in.Name)
 	}
 	err = s.Secrets.OpenJSON(secretPrefix+in.Name, &spec)
 	return spec, err

@@ -44,7 +44,8 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 		return api.Result{}, api.Conflictf("%s has no such volume with a backup policy; "+
 			"add `x-gitops: backup` to the service", r.Stack)
 	}
-	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor, Stack: r.Stack}
+	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
+		Stack: r.Stack}
 	return s.enqueue(ctx, r, r.Stack, "backup of "+r.Stack, workflow.CreateBackups(base, parts, s.ID, s.Now())...)
 }
 
@@ -116,7 +117,8 @@ func (s *service) discard(ctx context.Context, r feature.Request, in api.VolumeO
 			"see `gitopsctl volume operations`", in.ID)
 	}
 	op.Phase, op.Since, op.Warning = workflow.Discarding, s.Now().Log, ""
-	return r.Commit(ctx, "deleting the old data of the "+op.Summary(s.View()), workflow.Operations.Put(op.ID, e.Version, op))
+	return r.Commit(ctx, "deleting the old data of the "+op.Summary(s.View()),
+		workflow.Operations.Put(op.ID, e.Version, op))
 }
 
 func (s *service) listOperations(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeOperation, error) {

@@ -23,7 +23,9 @@ import (
 const readyTimeout = 10 * time.Minute
 
 // openSnapshot returns a part's snapshot if the stack may use it.
-func (j *job) openSnapshot(ctx context.Context, part workflow.Part) (repo *restic.Repository, s api.Snapshot, err error) {
+func (j *job) openSnapshot(
+	ctx context.Context, part workflow.Part,
+) (repo *restic.Repository, s api.Snapshot, err error) {
 	if repo, err = j.open(ctx, part.Policy.Repository); err != nil {
 		return nil, s, err
 	}
@@ -101,7 +103,8 @@ func stageEmpty(p *place) error {
 		return fmt.Errorf("%s is not a directory; list its mount under backup.exclude", p.path)
 	}
 	dir := p.file(stagedName)
-	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)), syscall.Chmod(dir, st.Mode&0o7777))
+	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)),
+		syscall.Chmod(dir, st.Mode&0o7777))
 }
 
 func (j *job) stageDump(ctx context.Context, repo *restic.Repository, id string, p *place) error {

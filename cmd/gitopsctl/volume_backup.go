@@ -54,7 +54,8 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	}
 	vol, err := api.FindVolume(volumes, target)
 	if api.KindOf(err) == api.NotFound {
-		return nil, fmt.Errorf("%s has no backed-up volume: check the name, and add `x-gitops: backup` to the service", target)
+		return nil, fmt.Errorf("%s has no backed-up volume: check the name, and add `x-gitops: backup` to the service",
+			target)
 	}
 	b := owners[vol.Key]
 	b.Volumes = []state.Volume{vol.Volume}
@@ -63,9 +64,10 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 
 func (c *cli) volumeBackupCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:               "backup TARGET",
-		Short:             "Back up volumes now",
-		Long:              `Take a snapshot with the consistency of the backup policy, and apply its retention.` + backupTargetHelp,
+		Use:   "backup TARGET",
+		Short: "Back up volumes now",
+		Long: `Take a snapshot with the consistency of the backup policy, and apply its retention.` +
+			backupTargetHelp,
 		Example:           "  gitopsctl volume backup shop/db",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
@@ -78,7 +80,8 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 			for _, b := range backups {
 				selection.Volumes = append(selection.Volumes, volumeKeys(b.Volumes)...)
 			}
-			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack}, selection))
+			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack},
+				selection))
 		},
 	}
 }
@@ -107,7 +110,8 @@ one that no longer exists.` + backupTargetHelp,
 			}
 			for _, s := range all {
 				t.add(s.ID, text(fmt.Sprintf("%.8s", s.ID)), text(c.when(s.Time)), text(s.Service), text(s.Replica),
-					text(s.Trigger), text(string(s.Consistency)), text(output.Size(s.Bytes)), text(revision(s.Revision)),
+					text(s.Trigger), text(string(s.Consistency)), text(output.Size(s.Bytes)),
+					text(revision(s.Revision)),
 					text(s.Node), text(s.Images[s.Service]))
 			}
 			return c.print(&t, list(all))
@@ -198,16 +202,19 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s)",
 				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision)))
 		}
-		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool { return slices.Contains(volumes, v) })
+		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool {
+			return slices.Contains(volumes, v)
+		})
 	}
 	return b.Volumes
 }
 
 func (c *cli) volumeVerifyCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:               "verify TARGET [SNAPSHOT]",
-		Short:             "Check that a snapshot can be read",
-		Long:              `Download and authenticate all data of a snapshot, by default the newest one.` + backupTargetHelp,
+		Use:   "verify TARGET [SNAPSHOT]",
+		Short: "Check that a snapshot can be read",
+		Long: `Download and authenticate all data of a snapshot, by default the newest one.` +
+			backupTargetHelp,
 		Example:           "  gitopsctl volume verify shop/db",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
@@ -216,7 +223,8 @@ func (c *cli) volumeVerifyCmd() *cobra.Command {
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}
-			return c.runVolumeOperation(cmd.Context(), api.VerifyVolumes.With(api.Operation{Stack: choice.stack}, choice.selection))
+			return c.runVolumeOperation(cmd.Context(), api.VerifyVolumes.With(api.Operation{Stack: choice.stack},
+				choice.selection))
 		},
 	}
 }
@@ -246,7 +254,8 @@ volume discard.` + backupTargetHelp,
 			if choice.selection.Repository != "" {
 				action = api.ImportVolumes
 			}
-			return c.runVolumeOperation(cmd.Context(), action.With(api.Operation{Stack: choice.stack}, choice.selection))
+			return c.runVolumeOperation(cmd.Context(), action.With(api.Operation{Stack: choice.stack},
+				choice.selection))
 		},
 	}
 	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
@@ -267,7 +276,8 @@ func (c *cli) confirmDataLoss(ctx context.Context, loss string, yes bool) error 
 func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes bool) error {
 	limited, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	plan, err := api.PlanDataRollback.Call(limited, c.daemon(), api.DataRollbackQuery{Stack: op.Stack, Revision: op.Revision})
+	plan, err := api.PlanDataRollback.Call(limited, c.daemon(),
+		api.DataRollbackQuery{Stack: op.Stack, Revision: op.Revision})
 	if err != nil {
 		return err
 	}
@@ -280,7 +290,8 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes bool) 
 		return err
 	}
 	op.Revision = plan.Revision.Commit
-	if err := c.runVolumeOperation(ctx, api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup})); err != nil {
+	if err := c.runVolumeOperation(ctx,
+		api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup})); err != nil {
 		return err
 	}
 	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)

@@ -28,7 +28,8 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			return c.runVolumeOperation(cmd.Context(), api.MoveVolume.With(api.Operation{Volume: vol.Key, Node: args[1]}, options))
+			return c.runVolumeOperation(cmd.Context(), api.MoveVolume.With(api.Operation{Volume: vol.Key,
+				Node: args[1]}, options))
 		},
 	}
 	cmd.Flags().BoolVar(&options.Cold, "cold", false, "stop the services first and copy once")
@@ -48,12 +49,15 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 	}
 	for tried := map[string]bool{}; ; {
 		all, err := c.daemon().Volumes(ctx)
-		at := slices.IndexFunc(all, func(v api.VolumeInfo) bool { return v.Node == node.ID && !v.Orphan && !tried[v.Key] })
+		at := slices.IndexFunc(all, func(v api.VolumeInfo) bool {
+			return v.Node == node.ID && !v.Orphan && !tried[v.Key]
+		})
 		if err != nil || at < 0 {
 			return err
 		}
 		tried[all[at].Key] = true
-		done, err := c.awaitVolumeOperation(ctx, api.MoveVolume.With(api.Operation{Volume: all[at].Key}, api.VolumeMove{}))
+		done, err := c.awaitVolumeOperation(ctx,
+			api.MoveVolume.With(api.Operation{Volume: all[at].Key}, api.VolumeMove{}))
 		switch {
 		case api.KindOf(err) == api.Invalid:
 			c.note("WARNING: %v", err)

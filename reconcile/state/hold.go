@@ -35,7 +35,9 @@ type HoldTarget struct {
 
 // Covers reports whether the hold applies to a service of its stack.
 func (h Hold) Covers(service string) bool {
-	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool { return t.Service == service })
+	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool {
+		return t.Service == service
+	})
 }
 
 // Stops reports whether the hold selects a task of its stack.

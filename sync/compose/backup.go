@@ -103,9 +103,10 @@ func (c *converter) warnAboutMounts(s *manifest.Service) {
 	var covered []string
 	for i := range s.Containers {
 		for _, m := range s.Containers[i].Mounts {
-			hasDevice := m.Kind == manifest.MountVolume && slices.ContainsFunc(c.out.Volumes, func(v manifest.Volume) bool {
-				return v.Name == m.Source && (v.Options["type"] != "" || v.Bind())
-			})
+			hasDevice := m.Kind == manifest.MountVolume &&
+				slices.ContainsFunc(c.out.Volumes, func(v manifest.Volume) bool {
+					return v.Name == m.Source && (v.Options["type"] != "" || v.Bind())
+				})
 			switch {
 			case slices.Contains(s.Backup.Exclude, m.Target), !m.Local() && !m.Shared:
 			case m.Kind == manifest.MountBind || m.Shared || hasDevice:

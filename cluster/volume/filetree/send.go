@@ -120,7 +120,8 @@ func (p *sending) sendTree(ctx context.Context, at, name string) error {
 	slices.Sort(children)
 	for _, child := range children {
 		// The descriptor keeps a directory that is replaced by a link from leading out of the tree.
-		if err := p.sendTree(ctx, fmt.Sprintf("/proc/self/fd/%d/%s", f.Fd(), child), path.Join(name, child)); err != nil {
+		at := fmt.Sprintf("/proc/self/fd/%d/%s", f.Fd(), child)
+		if err := p.sendTree(ctx, at, path.Join(name, child)); err != nil {
 			return err
 		}
 	}

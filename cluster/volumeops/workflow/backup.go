@@ -69,7 +69,9 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 		if vol.Removing != nil || !reconcile.IsBackedUp(&rel.Stack, spec, vol) {
 			continue
 		}
-		at := slices.IndexFunc(parts, func(p Part) bool { return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot) })
+		at := slices.IndexFunc(parts, func(p Part) bool {
+			return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot)
+		})
 		if at < 0 {
 			part := Part{BackupOrigin: origin, Node: vol.Node, Slot: vol.Slot}
 			if isGlobal(spec) {
@@ -322,7 +324,9 @@ func (p *planner) collectRecords() {
 		}
 	}
 	for node := range p.v.Nodes.All() { // a node that replays its log may report on a deleted operation
-		collect(Reports.OnNode(node).Key(""), func(id, _ string) bool { return p.v.Records.Ref(Operations.Key(id)) != nil })
+		collect(Reports.OnNode(node).Key(""), func(id, _ string) bool {
+			return p.v.Records.Ref(Operations.Key(id)) != nil
+		})
 	}
 	exists := func(stack, _ string) bool { return p.v.Stacks.Ref(stack) != nil }
 	collect(points.Key(""), exists)

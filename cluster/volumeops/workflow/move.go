@@ -87,7 +87,8 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 		at := slices.IndexFunc(op.Parts, func(p Part) bool { return p.DataRoot == rel.Stack.DataRoot })
 		if at < 0 {
 			at = len(op.Parts)
-			op.Parts = append(op.Parts, Part{Node: vol.Node, BackupOrigin: state.BackupOrigin{DataRoot: rel.Stack.DataRoot}})
+			op.Parts = append(op.Parts,
+				Part{Node: vol.Node, BackupOrigin: state.BackupOrigin{DataRoot: rel.Stack.DataRoot}})
 		}
 		op.Parts[at].Volumes = append(op.Parts[at].Volumes, vol)
 	}

@@ -40,9 +40,10 @@ func withoutDuplicates(parts []Part) (unique []Part) {
 	for i, part := range parts {
 		for k, other := range parts {
 			part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
-				return k != i && other.Node == part.Node && slices.ContainsFunc(other.Volumes, func(o state.Volume) bool {
-					return Contains(o, vol) && (k < i || !Contains(vol, o))
-				})
+				return k != i && other.Node == part.Node &&
+					slices.ContainsFunc(other.Volumes, func(o state.Volume) bool {
+						return Contains(o, vol) && (k < i || !Contains(vol, o))
+					})
 			})
 		}
 		if len(part.Volumes) > 0 {

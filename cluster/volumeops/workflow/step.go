@@ -138,7 +138,8 @@ func (p *planner) checkDeadlines(op *Operation) string {
 	}
 	for _, part := range op.Parts {
 		limit := cmp.Or(part.Policy.MaxDowntime.Std(), stopTimeout)
-		if isHeld := op.stops(part) && !op.HeldAt.IsZero(); isHeld && op.Kind == Backup && p.hasPassed(op.HeldAt.Add(limit)) {
+		isHeld := op.stops(part) && !op.HeldAt.IsZero()
+		if isHeld && op.Kind == Backup && p.hasPassed(op.HeldAt.Add(limit)) {
 			return fmt.Sprintf("the service was stopped for %s; raise backup.maxDowntime", limit)
 		}
 	}
@@ -266,7 +267,8 @@ func (p *planner) admit(op *Operation) string {
 		}
 	}
 	if unlisted := unlistedService(p.v, runningTasks(p.v, op)); unlisted != "" && op.Trigger == Update {
-		op.Warning = "the snapshot was taken live, because " + unlisted + " is no longer in Git and could not start again"
+		op.Warning = "the snapshot was taken live, because " + unlisted +
+			" is no longer in Git and could not start again"
 		for i := range op.Parts {
 			if op.stops(op.Parts[i]) {
 				op.Parts[i].Policy.Consistency = manifest.ConsistencyLive

@@ -156,7 +156,8 @@ func sorted(v *state.View, kind state.Records[Operation], prefix string) (all []
 	for _, e := range kind.Below(v, prefix) {
 		all = append(all, e)
 	}
-	slices.SortStableFunc(all, func(a, b state.Entry[Operation]) int { return a.Value.Created.Compare(b.Value.Created) })
+	slices.SortStableFunc(all,
+		func(a, b state.Entry[Operation]) int { return a.Value.Created.Compare(b.Value.Created) })
 	return all
 }
 
