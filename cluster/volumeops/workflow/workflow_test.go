@@ -1,0 +1,355 @@
+package workflow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// world runs the scheduler and the workflow with nodes that respond at once. The service db of the
+// stack shop has the backup policy.
+type world struct {
+	*testing.T
+	state        *state.State
+	now          reconcile.Now
+	policy       manifest.Backup
+	fails, hangs Phase
+	trace        []string // starts of images, and phases that nodes worked on
+}
+
+type daily struct{}
+
+func (daily) Last(_, _ string, t time.Time) time.Time { return t.Truncate(24 * time.Hour) }
+func (daily) Next(_, _ string, t time.Time) time.Time {
+	return t.Truncate(24*time.Hour).AddDate(0, 0, 1)
+}
+
+func newWorld(t *testing.T, policy manifest.Backup, text string) *world {
+	t.Helper()
+	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	if policy.Repository = "nas"; policy.Consistency == "" {
+		policy.Consistency = manifest.ConsistencyStopped
+	}
+	w := &world{T: t, state: state.New(), policy: policy,
+		now: reconcile.Now{Log: start, Wall: start, Calendar: daily{}}}
+	w.apply(state.Item{state.Set("git", state.Source{Name: "git", Yes: true}),
+		Repositories.Set("nas", api.Repository{})})
+	w.setNode(1, state.Active)
+	w.push("a", text)
+	w.setNode(2, state.Active)
+	w.trace = nil
+	return w
+}
+
+func (w *world) view() *state.View { return w.state.View() }
+
+func (w *world) must(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *world) apply(items ...state.Item) {
+	if len(items) > 0 {
+		data, err := state.Encode(state.Command{Format: state.Format, At: w.now.Log, Items: items})
+		w.must(err)
+		_, err = w.state.Apply(w.view().Index+1, 1, data)
+		w.must(err)
+	}
+}
+
+func (w *world) setNode(n int, availability state.Availability) {
+	id := fmt.Sprint("n", n)
+	w.apply(state.Item{state.Set(id, state.Node{
+		Name: id, Block: fmt.Sprintf("10.%d.0.0/20", n), CPU: 4e9, Memory: 8 << 30 / manifest.Bytes(n),
+		Availability: availability,
+	})})
+}
+
+func (w *world) push(commit, text string) {
+	in, err := scenario.Intake("git", commit, text)
+	w.must(err)
+	for i := range in.Bundle.Stacks {
+		if stack, policy := &in.Bundle.Stacks[i], w.policy; stack.Service("db") != nil {
+			stack.Service("db").Backup, stack.HasBackups = &policy, true
+		}
+	}
+	src, _ := w.view().Sources.Get("git")
+	src.Value.Approved = in.Bundle.Revision.Commit
+	w.apply(state.Item{state.Set("git", src.Value)})
+	w.apply(reconcile.Accept(w.view(), in).Items...)
+	w.run(0)
+}
+
+// run skips some time, and then runs for a minute.
+func (w *world) run(skip time.Duration) {
+	w.now.Log = w.now.Log.Add(skip)
+	for range 60 {
+		w.now.Log = w.now.Log.Add(time.Second)
+		w.now.Wall = w.now.Log
+		w.apply(reconcile.Decide(w.view(), w.now).Items...)
+		items, _ := Step(w.view(), w.now, "n1", []string{"shop"})
+		w.apply(items...)
+		w.runTasks()
+		w.runAgents()
+	}
+}
+
+func (w *world) runTasks() {
+	for id, e := range w.view().Tasks.All() {
+		spec := specOf(w.view(), e.Value.Spec)
+		r := state.Report{Node: e.Value.Node, Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 1}
+		if r.Images = e.Value.Images; len(r.Images) == 0 {
+			r.Images = map[string]string{spec.Name: "sha256:" + spec.Main().Image}
+		}
+		switch {
+		case e.Value.Desired == state.DesiredStop:
+			r.Phase = state.PhaseGone
+		case e.Value.Desired == state.DesiredReady:
+			r.Phase = state.PhaseCreated
+		case spec.Job():
+			r.Phase = state.PhaseComplete
+		}
+		if old, _ := w.view().Reports.Get(id); old.Value.Phase != r.Phase {
+			if w.apply(state.Item{state.Set(id, r)}); r.Ready() {
+				w.trace = append(w.trace, spec.Main().Image)
+			}
+		}
+	}
+}
+
+func (w *world) runAgents() {
+	for id, e := range Operations.All(w.view()) {
+		op := &e.Value
+		if op.Phase == RollingBack && !op.IsRolledBack(w.view()) {
+			st, _ := w.view().Stacks.Get("shop")
+			reconcile.Follow(&st.Value, *op.Rollback, w.now.Log)
+			st.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+			w.apply(state.Item{state.Set("shop", st.Value)})
+		}
+		for _, node := range op.pending(w.view()) {
+			if op.Phase == w.hangs || (op.Phase == Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
+				continue
+			}
+			snapshot := Snapshot{ID: id, Time: w.now.Wall,
+				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
+			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}}
+			if op.Phase == w.fails {
+				r.Error = "disk full"
+			}
+			if w.apply(state.Item{Reports.OnNode(node).Set(id, r)}); op.Phase != Cleaning {
+				w.trace = append(w.trace, string(op.Phase))
+			}
+		}
+	}
+}
+
+func (w *world) start(op Operation) {
+	op.ID, op.Stack = fmt.Sprint("op", w.view().Index), "shop"
+	if op.Parts == nil {
+		op.Parts = PartsOf(w.view(), "shop")
+	}
+	w.apply(state.Item{Create(op, w.now)})
+	w.run(0)
+}
+
+// expect checks the trace since the last call, and the health of the stack.
+func (w *world) expect(trace string, health reconcile.Health) {
+	w.Helper()
+	st, _ := reconcile.StatusOf(w.view(), "shop")
+	if got := strings.Join(w.trace, " "); got != trace || st.Health != health {
+		w.Errorf("got %q, %s (%v); want %q, %s", got, st.Health, st.Reasons, trace, health)
+	}
+	w.trace = nil
+}
+
+func (w *world) expectNotice(id string) {
+	w.Helper()
+	if got := append(Notices(w.view(), w.now), api.Notice{})[0]; got.ID != id {
+		w.Errorf("got notice %v, want %q", got, id)
+	}
+}
+
+const shop = "shop\n  db db:1 volume=data\n  web web:1"
+
+func TestHoldsHaveIndependentOwnersAndNoDeadline(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop+"\n  seed seed:1 job")
+	w.apply(state.Item{state.Holds.Set("shop/user", state.Hold{})})
+	version := w.view().Index
+	w.run(0)
+	w.start(Operation{Kind: Backup})
+	w.expect("snapshotting", reconcile.Suspended)
+	w.push("b", "shop\n  db db:1 volume=data\n  web web:2 rollout-deadline=5m\n  seed seed:1 job")
+	w.run(time.Hour)
+	w.expect("", reconcile.Suspended)
+	w.apply(state.Item{state.Holds.Delete("shop/user", version)})
+	w.run(0)
+	w.expect("db:1 web:2", reconcile.Healthy)
+}
+
+func TestStoppedServiceStartsAgain(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	w.setNode(1, state.Paused)
+	for phase, trace := range map[Phase]string{Preparing: "preparing", Snapshotting: "preparing snapshotting db:1"} {
+		w.fails = phase
+		w.start(Operation{Kind: Backup})
+		w.expect(trace, reconcile.Healthy)
+		w.expectNotice(ReasonBackup)
+	}
+	w.fails, w.hangs = "", Snapshotting
+	w.start(Operation{Kind: Backup})
+	w.expect("preparing", reconcile.Suspended)
+	w.run(time.Hour)
+	w.expect("db:1", reconcile.Healthy)
+	w.hangs = ""
+	w.start(Operation{Kind: Backup})
+	w.expectNotice("")
+}
+
+func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Cron: "@daily", ClusterState: true}, "shop\n  db db:1 replicas=2 anonymous=/data")
+	w.now.Wall = w.now.Wall.AddDate(0, 0, 3)
+	w.expectNotice(ReasonOverdue)
+	w.run(72 * time.Hour)
+	w.run(time.Hour)
+	w.expect("preparing snapshotting db:1 preparing snapshotting db:1 snapshotting", reconcile.Healthy)
+	w.expectNotice("")
+	w.push("b", "shop\n  web web:1")
+	if w.run(25 * time.Hour); w.view().Records.Len() != 1 {
+		t.Errorf("%d records are left besides the repository", w.view().Records.Len()-1)
+	}
+}
+
+func TestUpdateWaitsForItsSnapshot(t *testing.T) {
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	w.push("b", shop+" env.A=1")
+	w.expect("web:1", reconcile.Healthy)
+	w.fails = Snapshotting
+	w.push("c", strings.ReplaceAll(shop, "web:1", "web:2"))
+	w.expect("snapshotting", reconcile.Progressing)
+	w.fails = ""
+	w.run(retryDelay)
+	w.expect("snapshotting web:2", reconcile.Healthy)
+
+	w.hangs = Snapshotting
+	moved := []reconcile.ImageRef{{Service: "db", Container: "db", Image: "db:1", Digest: "sha256:new"}}
+	items, _ := reconcile.Refresh(w.view(), "shop", moved, w.now.Log)
+	w.apply(items...)
+	w.run(0)
+	w.hangs = ""
+	w.run(0)
+	w.expect("snapshotting db:1", reconcile.Healthy)
+}
+
+func TestRollbackNeverStartsTheNewImageOnRestoredData(t *testing.T) {
+	version := func(n int) string {
+		return fmt.Sprintf("shop pre=migrate\n  db db:%d volume=data\n  migrate migrate:%[1]d job", n)
+	}
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, version(1))
+	w.push("b", version(2))
+	w.push("c", version(3))
+	w.expect("snapshotting migrate:2 db:2 snapshotting migrate:3 db:3", reconcile.Healthy)
+	op, plan, err := PlanRollback(w.view(), "shop", "a")
+	w.must(err)
+	first := sorted(w.view(), points, "")[0]
+	if plan.Backup != first.Value.ID || op.Parts[0].Images["db"] != "db:1@sha256:db:1" {
+		t.Errorf("chose %+v with %v", plan, op.Parts[0].Images)
+	}
+	w.start(op)
+	w.expect("preparing swapping db:1 migrate:1", reconcile.Healthy)
+	w.apply(state.Item{points.Delete("shop/"+plan.Backup, first.Version)})
+	if _, plan, err = PlanRollback(w.view(), "shop", "a"); err == nil {
+		t.Errorf("offered data that a newer image has changed: %+v", plan)
+	}
+}
+
+func TestDumpLoadsWithoutClientsAndRevertsOnFailure(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, shop)
+	for phase, trace := range map[Phase]string{
+		"":       "preparing swapping db:1 loading web:1",
+		Swapping: "preparing swapping reverting db:1 web:1",
+		Loading:  "preparing swapping db:1 loading reverting db:1 web:1",
+	} {
+		w.fails = phase
+		w.start(Operation{Kind: Restore})
+		w.expect(trace, reconcile.Healthy)
+	}
+}
+
+func TestPruningWaitsForALastSnapshot(t *testing.T) {
+	const settings = "settings prune-volumes=on\n"
+	for _, next := range []string{"shop\n  web web:1", "other\n  web web:1"} {
+		w := newWorld(t, manifest.Backup{}, settings+shop)
+		key, _, _ := w.view().Volumes.Last()
+		w.fails = Snapshotting
+		w.push("b", settings+next)
+		w.expectNotice(ReasonBackup)
+		w.fails = ""
+		w.run(retryDelay)
+		if _, waits := state.FinalSnapshots.Get(w.view(), key); waits ||
+			w.view().Volumes.Ref(key).Value.Removing == nil {
+			t.Errorf("%q: the volume is not released for deletion", next)
+		}
+	}
+}
+
+func TestMove(t *testing.T) {
+	for services, want := range map[string]string{
+		"db db:1 volume=a:/a volume=b:/b\n  x x:1 volume=b:/b data=c\n  y y:1 volume=d": "moved 3",
+		"db db:1 replicas=3 anonymous=/data":                                            "moved 1",
+		"db db:1 anonymous=/a bind=/srv":                                                "host paths",
+		"db db:1 global volume=a":                                                       "global",
+		"db db:1 volume=a reserve=6GiB":                                                 "could not start",
+	} {
+		w := newWorld(t, manifest.Backup{}, "shop\n  "+services)
+		op, err := PlanMove(w.view(), w.now, Key(PartsOf(w.view(), "shop")[0].Volumes[0]), "")
+		got := fmt.Sprint(err)
+		if err == nil {
+			w.start(op)
+			moved := 0
+			for range w.view().Volumes.Below("n2/") {
+				moved++
+			}
+			got = fmt.Sprint("moved ", moved)
+			w.trace = slices.DeleteFunc(w.trace, func(s string) bool { return s == "x:1" })
+			w.expect("preparing syncing db:1", reconcile.Healthy)
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", services, got, want)
+		}
+	}
+}
+
+func TestExpired(t *testing.T) {
+	all := []api.Snapshot{
+		{ID: "other-cluster", Cluster: "old"}, {ID: "other-replica", Replica: "2"}, {ID: "update", Trigger: Update},
+		{ID: "lost1", NodeID: "lost"}, {ID: "lost2", NodeID: "lost"},
+		{ID: "dropped", Volumes: map[string]string{"v": "/v"}},
+		{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "latest"}, {ID: "future"},
+	}
+	for i := range all {
+		all[i].Time = time.Unix(int64(i), 0)
+	}
+	for _, tt := range []struct {
+		last   int
+		within time.Duration
+		want   string
+	}{{0, 0, ""}, {2, 0, "b a lost1"}, {0, 1, "c b a lost1"}, {2, 2500 * time.Millisecond, "a lost1"}} {
+		policy := manifest.Backup{KeepLast: tt.last, KeepWithin: manifest.Duration(tt.within)}
+		if got := strings.Join(Expired(all, all[9], policy), " "); got != tt.want {
+			t.Errorf("%+v: got %q", tt, got)
+		}
+		if got := Expired(all, api.Snapshot{ID: "missing"}, policy); len(got) > 0 {
+			t.Errorf("expired %v without a good snapshot", got)
+		}
+	}
+}
