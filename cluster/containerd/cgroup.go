@@ -44,6 +44,7 @@ func swapLimits() bool {
 type cgroup struct {
 	path    string // as in the container's spec: absolute below the root of each hierarchy
 	unified bool
+	io      *processIO // set by cgroupOf
 }
 
 func openCgroup(p string, unified bool) cgroup { return cgroup{path: p, unified: unified} }
@@ -197,7 +198,7 @@ func (r *Runtime) cgroupOf(ctx context.Context, id string) (cgroup, error) {
 		if err != nil {
 			return cgroup{}, wrap(err, "read what container %s uses", id)
 		}
-		known = openCgroup(rec.Labels[cgroupLabel], r.host.unified)
+		known = cgroup{path: rec.Labels[cgroupLabel], unified: r.host.unified, io: new(processIO)}
 		r.groups.Store(id, known)
 	}
 	return known.(cgroup), nil

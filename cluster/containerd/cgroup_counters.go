@@ -36,6 +36,9 @@ func (r *Runtime) Counters(ctx context.Context, c worker.Container) (worker.Coun
 			out.Disks[i].Device = "/dev/" + path.Base(target)
 		}
 	}
+	if !g.unified && !countsBlockIO() {
+		out.Disks = []worker.DiskCounters{g.io.sample(g.processes())}
+	}
 	if table, err := readWhole("/proc/" + strconv.Itoa(c.PID) + "/net/dev"); err == nil {
 		out.Interfaces = parseInterfaces(string(table))
 	}

@@ -62,6 +62,9 @@ func emitSample(emit api.Emit, s worker.Sample, labels ...string) {
 		emit(api.MetricContainerTxErrors, float64(i.TxErrors), labels...)
 		emit(api.MetricContainerTxDropped, float64(i.TxDropped), labels...)
 	}
+	if len(s.Disks) == 0 { // no I/O so far is a rate of zero, not missing data
+		s.Disks = []worker.DiskCounters{{}}
+	}
 	for _, d := range s.Disks {
 		labels := append(slices.Clip(labels), d.Device)
 		emit(api.MetricContainerReadBytes, float64(d.ReadBytes), labels...)
