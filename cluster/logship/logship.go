@@ -9,6 +9,7 @@ package logship
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -119,6 +120,11 @@ func (s *shipper) followTask(ctx context.Context, view *state.View, id string) {
 			Container: c.Name, ContainerName: c.ContainerName, Image: c.Image, Host: node.Value.Name,
 			Sink: *c.Logging.Sink,
 		}
+		for _, use := range c.Secrets {
+			if use.HoldsValues() && len(manifest.Placeholders(src.Sink.Receiver)) > 0 {
+				src.Values = use
+			}
+		}
 		if old == nil || old.isDone() || manifest.Hash(old.source) != manifest.Hash(src) {
 			s.start(ctx, dir, src)
 		}
@@ -138,11 +144,27 @@ func (s *shipper) start(ctx context.Context, dir string, src source) {
 	st := &stream{
 		source: src, dir: dir, totals: s.totals[src.series()],
 		log:     s.Logger.With("task", src.Task, "container", src.Container, "driver", src.Sink.Driver),
-		connect: func(ctx context.Context) (session, error) { return connect(ctx, src) },
+		connect: s.connector(src),
 		isGone:  func() bool { return s.View().Tasks.Ref(src.Task) == nil },
 	}
 	s.streams[dir] = st
 	st.start(ctx)
+}
+
+// connector returns the function that opens a stream's sessions. It unseals the receiver's URL
+// once and keeps it in memory, because the secret may be deleted with the task.
+func (s *shipper) connector(src source) func(context.Context) (session, error) {
+	var values manifest.SealedValues
+	return func(ctx context.Context) (session, error) {
+		if src.Values.HoldsValues() && values == nil {
+			key, _, _ := s.View().SecretOf(src.Values)
+			if err := s.Secrets.OpenJSON(key, &values); err != nil {
+				return nil, fmt.Errorf("unseal the variables of the log driver: %w", err)
+			}
+			src.Sink.Receiver = values.Reveal(src.Sink.Receiver)
+		}
+		return connect(ctx, src)
+	}
 }
 
 func (s *shipper) forgetFinished() {

@@ -42,11 +42,12 @@ func connectLoki(src source) (session, error) {
 		return nil, err
 	}
 	address, err := url.Parse(src.Sink.Receiver)
-	if err != nil {
+	if err != nil || address.Hostname() == "" {
 		return nil, errors.New("invalid loki-url; percent-encode special characters in it")
 	}
 	// The legacy endpoint, which Docker's plugin accepts, expects different JSON.
-	if base, isLegacy := strings.CutSuffix(strings.TrimSuffix(address.Path, "/"), "/api/prom/push"); isLegacy || base == "" {
+	base, isLegacy := strings.CutSuffix(strings.TrimSuffix(address.Path, "/"), "/api/prom/push")
+	if isLegacy || base == "" {
 		address.Path = base + "/loki/api/v1/push"
 	}
 	labels := map[string]string{"host": src.Host}
@@ -75,12 +76,9 @@ func (s *lokiSession) send(ctx context.Context, entries []tasklog.Entry) (confir
 
 func (s *lokiSession) push(ctx context.Context, entries []tasklog.Entry) error {
 	code, header, err := s.post(ctx, entries)
-	if withURL, ok := errors.AsType[*url.Error](err); ok { // the URL may hold credentials
-		err = withURL.Err
-	}
 	switch half := len(entries) / 2; {
 	case err != nil:
-		return fmt.Errorf("push to Loki: %w", err)
+		return fmt.Errorf("push to Loki: %s", s.describe(err))
 	case code/100 == 2:
 		return nil
 	case code == http.StatusRequestEntityTooLarge && half > 0:
@@ -93,6 +91,14 @@ func (s *lokiSession) push(ctx context.Context, entries []tasklog.Entry) error {
 	}
 	wait, _ := retryafter.Parse(header, time.Now())
 	return &retryLater{fmt.Errorf("push to Loki: status %d %s", code, http.StatusText(code)), wait}
+}
+
+// describe returns the cause of an error without the URL, any part of which may be a secret.
+func (s *lokiSession) describe(err error) string {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return strings.ReplaceAll(err.Error(), s.url.Hostname(), "the host in loki-url")
 }
 
 func (s *lokiSession) post(ctx context.Context, entries []tasklog.Entry) (int, http.Header, error) {

@@ -64,6 +64,8 @@ type source struct {
 	Image         string           `json:"image"`
 	Host          string           `json:"host"`
 	Sink          manifest.LogSink `json:"sink"`
+	// Values is the secret with the sealed variables in Sink.Receiver, if it has any.
+	Values manifest.SecretUse `json:"values,omitzero"`
 }
 
 // name returns the name that Docker Compose gives the container.

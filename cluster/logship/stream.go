@@ -18,6 +18,8 @@ import (
 const (
 	sourceFile = "shipping.json"
 	batchBytes = 256 << 10
+	// maxUnconfirmed bounds the bytes that a slow receiver must read within callTimeout.
+	maxUnconfirmed = 1 << 20
 
 	pollInterval = 500 * time.Millisecond
 	// A session is confirmed when the log is idle or the session is old. Its lines may be sent twice.
@@ -137,7 +139,8 @@ func (s *stream) runSession(ctx context.Context, batch tasklog.Batch) error {
 		if !batch.More {
 			sleep(ctx, pollInterval)
 		}
-		if ctx.Err() != nil || time.Since(active) >= sessionIdle || time.Since(started) >= sessionAge {
+		isDue := time.Since(active) >= sessionIdle || time.Since(started) >= sessionAge
+		if isDue || sent.bytes >= maxUnconfirmed || ctx.Err() != nil {
 			break
 		}
 		if batch, err = tasklog.ReadFrom(s.dir, sent.next, batchBytes); err != nil {
@@ -155,6 +158,7 @@ func (s *stream) runSession(ctx context.Context, batch tasklog.Batch) error {
 type progress struct {
 	next  tasklog.Cursor
 	lines int
+	bytes int
 	gap   bool
 }
 
@@ -166,7 +170,7 @@ func (s *stream) send(ctx context.Context, receiver session, batch tasklog.Batch
 	} else if err != nil {
 		return err
 	}
-	*sent = progress{batch.Next, sent.lines + len(batch.Entries), sent.gap || batch.Gap}
+	*sent = progress{batch.Next, sent.lines + len(batch.Entries), sent.bytes + batch.Size, sent.gap || batch.Gap}
 	if confirmed {
 		s.commit(sent)
 	}
@@ -178,7 +182,7 @@ func (s *stream) commit(sent *progress) {
 		s.recordLoss(errors.New("they were rotated away; raise max-size or max-file"))
 	}
 	s.totals.lines.Add(int64(sent.lines))
-	s.delivered, sent.lines, sent.gap = sent.next, 0, false
+	s.delivered, *sent = sent.next, progress{next: sent.next}
 	if s.failure.Swap(nil) != nil {
 		s.log.Info("log shipping resumed")
 	}

@@ -74,6 +74,7 @@ func (w *Writer) isBacklog(list []segment, size int64) bool {
 // Batch is a run of consecutive entries.
 type Batch struct {
 	Entries []Entry
+	Size    int    // bytes on disk
 	Next    Cursor // the position after them
 	Gap     bool   // entries before them were rotated away
 	More    bool   // the limit was reached
@@ -86,7 +87,7 @@ func ReadFrom(dir string, from Cursor, limit int) (Batch, error) {
 	list, err := segments(dir) // first, because a segment is complete once it has a successor
 	list = slices.DeleteFunc(list, func(s segment) bool { return from.compare(s) > 0 })
 	if len(list) > 0 && from.compare(list[0]) != 0 {
-		b.Gap = from != Cursor{} || list[0].number > 1
+		b.Gap = from != Cursor{} || list[0].number > 1 // an unread log starts at segment 1
 	}
 	for _, s := range list {
 		if b.Next.compare(s) != 0 {
@@ -95,14 +96,14 @@ func ReadFrom(dir string, from Cursor, limit int) (Batch, error) {
 		if b.Next.Offset >= s.size {
 			continue
 		}
-		if b.More, err = b.readSegment(s.path(dir), &limit); b.More || err != nil {
+		if b.More, err = b.readSegment(s.path(dir), limit); b.More || err != nil {
 			return b, err
 		}
 	}
 	return b, err
 }
 
-func (b *Batch) readSegment(path string, room *int) (full bool, err error) {
+func (b *Batch) readSegment(path string, limit int) (full bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return false, fmt.Errorf("open a log segment: %w", err)
@@ -118,11 +119,11 @@ func (b *Batch) readSegment(path string, room *int) (full bool, err error) {
 			return false, fmt.Errorf("read a log segment: %w", err)
 		}
 		if e, ok := parseRecord(line[:len(line)-1]); ok {
-			if n := len(b.Entries); *room <= 0 && n > 0 && !e.Time.Equal(b.Entries[n-1].Time) {
+			if n := len(b.Entries); b.Size >= limit && n > 0 && !e.Time.Equal(b.Entries[n-1].Time) {
 				return true, nil
 			}
 			e.Attempt = b.Next.Attempt
-			b.Entries, *room = append(b.Entries, e), *room-len(line)
+			b.Entries, b.Size = append(b.Entries, e), b.Size+len(line)
 		}
 		b.Next.Offset += int64(len(line))
 	}

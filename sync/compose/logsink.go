@@ -112,7 +112,14 @@ func isSyslogAddress(address string) bool {
 
 func (o logOptions) readLoki(sink *manifest.LogSink) error {
 	sink.Receiver, sink.Tenant = o.take("loki-url"), o.take("loki-tenant-id")
-	u, err := url.Parse(sink.Receiver)
+	address := sink.Receiver
+	for _, sealed := range manifest.Placeholders(address) { // only the node learns these values
+		if strings.HasPrefix(address, sealed) {
+			address = "https://" + address
+		}
+		address = strings.Replace(address, sealed, "0", 1)
+	}
+	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https"}, u.Scheme) {
 		return errors.New("loki-url is missing or invalid; use a URL such as http://localhost:3100/loki/api/v1/push")
 	}

@@ -137,6 +137,10 @@ func (c Container) MapSealable(f func(string) string) Container {
 		c.Entrypoint = new(mapList(*c.Entrypoint))
 	}
 	c.PostStart, c.PreStop = mapHooks(c.PostStart, f), mapHooks(c.PreStop, f)
+	if sink := c.Logging.Sink; sink != nil && sink.Driver == LogLoki {
+		c.Logging.Sink = new(*sink)
+		c.Logging.Sink.Receiver = f(sink.Receiver)
+	}
 	if c.Health != nil {
 		c.Health = new(*c.Health)
 		c.Health.Test = mapList(c.Health.Test)
