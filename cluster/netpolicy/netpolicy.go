@@ -97,7 +97,8 @@ func findPath(v *state.View, from, to *end, port manifest.PortRange) api.Connect
 			return result(true, "%s is on the LAN through network %s", to.name, network)
 		}
 	}
-	if slices.ContainsFunc(to.task.Manifest.Ports, func(p manifest.Port) bool { return port.Contains(p.Proto(), p.Target) }) {
+	leadsToPort := func(p manifest.Port) bool { return port.Contains(p.Proto(), p.Target) }
+	if slices.ContainsFunc(to.task.Manifest.Ports, leadsToPort) {
 		return result(true, "only through the port that %s publishes", to.name)
 	}
 	return result(false, "they share no network, and %s does not publish %s", to.name, port)

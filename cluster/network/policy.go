@@ -106,7 +106,7 @@ func (m *Manager) specPolicy(spec *tableSpec) {
 	spec.addFilters(ingressMap, m.policy.Ingress, netSrc,
 		ruleSpec{text: "from a network that does not have the source: drop", exprs: join(iif(m.bridgePrefix()),
 			reverseRoute()[:1], []expr.Any{compare(expr.CmpOpEq, make([]byte, 4))}, drop())},
-		ruleSpec{text: "checked by the forwarding node: allow", exprs: join(payload(netSrc), inSet(meshPeerSet), pass())})
+		ruleSpec{text: "checked by the sending node: allow", exprs: join(payload(netSrc), inSet(meshPeerSet), pass())})
 	spec.chains = append(spec.chains, m.policyHooks()...)
 }
 
@@ -114,7 +114,9 @@ func (m *Manager) policyHooks() []chainSpec {
 	dispatch := func(address field, set string) []expr.Any {
 		return append(payload(address), &expr.Lookup{SourceRegister: 1, SetName: set, IsDestRegSet: true})
 	}
-	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, compare(expr.CmpOpEq, []byte{ctReplyDirection})}
+	isReply := []expr.Any{
+		&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, compare(expr.CmpOpEq, []byte{ctReplyDirection}),
+	}
 	hook := func(name string, at *nftables.ChainHook, rules ...ruleSpec) chainSpec {
 		return chainSpec{
 			name: policyPrefix + name,
@@ -125,9 +127,9 @@ func (m *Manager) policyHooks() []chainSpec {
 			}, rules...),
 		}
 	}
-	egress := ruleSpec{text: "egress rules of the client", exprs: join(iif(m.bridgePrefix()), dispatch(netSrc, egressMap))}
-	ingress := ruleSpec{text: "ingress rules of the server", exprs: dispatch(netDst, ingressMap)}
-	dns := ruleSpec{text: "dns of a gateway: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())}
+	egress := ruleSpec{text: "egress rules", exprs: join(iif(m.bridgePrefix()), dispatch(netSrc, egressMap))}
+	ingress := ruleSpec{text: "ingress rules", exprs: dispatch(netDst, ingressMap)}
+	dns := ruleSpec{text: "dns: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())}
 	return []chainSpec{
 		hook("forward", nftables.ChainHookForward, egress, ingress),
 		hook("input", nftables.ChainHookInput, dns, acceptProxied(), egress),

@@ -9,10 +9,14 @@ import (
 	"strconv"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+// ReasonPolicyFailed is the reason ID for network policy that a node could not install.
+const ReasonPolicyFailed = "network.policy-failed"
 
 // Firewall is an optional extension of [Network] that enforces network policy.
 type Firewall interface {
@@ -35,7 +39,25 @@ func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoi
 	}
 	if w.reach.policyErr != "" || !reflect.DeepEqual(&p, w.reach.policy) {
 		w.reach.policy = &p
-		w.warnOnChange(&w.reach.policyErr, "network policy", firewall.SetPolicy(ctx, p))
+		err := firewall.SetPolicy(ctx, p)
+		if err != nil && w.reach.policyErr == "" {
+			w.reportUnenforced(view, p, err)
+		}
+		w.warnOnChange(&w.reach.policyErr, "network policy", err)
+	}
+}
+
+// reportUnenforced records one event for each stack with a guarded task on this node.
+func (w *Worker) reportUnenforced(view *state.View, p network.Policy, cause error) {
+	why := state.Reason{ID: ReasonPolicyFailed, Message: "is not protected by network policy: " + cause.Error()}
+	reported := map[string]bool{}
+	for _, e := range p.Guarded {
+		if t, _ := view.Tasks.Get(e.Task); !reported[t.Value.Stack] {
+			reported[t.Value.Stack] = true
+			w.untold = append(w.untold, state.Event{
+				Kind: converge.EventTrouble, Stack: t.Value.Stack, Service: t.Value.Service, Task: e.Task, Reason: why,
+			})
+		}
 	}
 }
 
@@ -64,7 +86,8 @@ func routableAttachments(view *state.View, self string, all []endpoints.Service,
 				hasHostRoute := slices.Contains(peer.Hosts[at.Network], addr) || slices.Contains(peer.MeshHosts, addr)
 				hasRoute := t.Node == self || peer.Block.Contains(addr) || hasHostRoute
 				if _, isMacvlan := lanOf(view, at.Network); addr.Is4() && hasRoute && !isMacvlan {
-					in := network.Interface{Name: "eth" + strconv.Itoa(i), Network: at.Network, Address: addr, MAC: at.MAC}
+					name := "eth" + strconv.Itoa(i)
+					in := network.Interface{Name: name, Network: at.Network, Address: addr, MAC: at.MAC}
 					out = append(out, attachment{in, t})
 				}
 			}
@@ -113,7 +136,8 @@ func compilePolicy(self string, all []attachment) network.Policy {
 	}
 	for _, a := range all {
 		if a.task.Node == self && guarded[a.Network] {
-			p.Guarded = append(p.Guarded, network.Endpoint{Task: a.task.ID, Interfaces: []network.Interface{a.Interface}})
+			e := network.Endpoint{Task: a.task.ID, Interfaces: []network.Interface{a.Interface}}
+			p.Guarded = append(p.Guarded, e)
 		}
 	}
 	return p

@@ -86,6 +86,8 @@ func isSealable(keys []string) bool {
 		return true
 	case "services.post_start", "services.pre_stop":
 		return len(keys) > 4 && (keys[4] == "command" || keys[4] == "environment")
+	case "services.logging": // read by the container's node
+		return keys[len(keys)-1] == "loki-url"
 	case "services.healthcheck":
 		return len(keys) > 3 && keys[3] == "test"
 	}

@@ -28,7 +28,8 @@ func TestSRV(t *testing.T) {
 		r := query(name, dns.TypeSRV)
 		for _, rr := range r.answers {
 			ports = append(ports, rr.(*dns.SRV).Port)
-			if a := query(rr.(*dns.SRV).Target, dns.TypeA).answers; len(a) != 1 || a[0].String() != r.extra[0].String() {
+			a := query(rr.(*dns.SRV).Target, dns.TypeA).answers
+			if len(a) != 1 || a[0].String() != r.extra[0].String() {
 				t.Errorf("%s: the target resolves to %v, want %v", name, a, r.extra)
 			}
 		}
