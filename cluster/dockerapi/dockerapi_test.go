@@ -152,7 +152,8 @@ func TestRequests(t *testing.T) {
 	f.expect("GET /containers/web-1/json", 200, `"Name":"/proxy-web-1"`)
 	f.expect("GET /containers/"+foreign+"/json", 404, "No such container")
 	f.expect("GET /containers/"+foreign+"/stats", 404, "No such container")
-	f.expect("GET /containers/shop-web-1/stats?stream=false", 200, `"precpu_stats":{"cpu_usage":{"total_usage":2000000000`)
+	f.expect("GET /containers/shop-web-1/stats?stream=false", 200,
+		`"precpu_stats":{"cpu_usage":{"total_usage":2000000000`)
 	f.expect("GET /containers/shop-web-1/archive?path=/", 403, "gitopsctl cp")
 	f.expect("POST /containers/create", 403, "read-only")
 	f.expect("DELETE /containers/shop-web-1", 403, "read-only")

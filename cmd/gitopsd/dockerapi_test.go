@@ -27,7 +27,8 @@ func TestDockerSocketFollowsPolicy(t *testing.T) {
 		until(t, node, "the mount is a "+string(kind), func(v *state.View) bool {
 			e, _ := v.Stacks.Get("proxy")
 			stack, ok := reconcile.Rendered(v, e.Value.Wanted.Release)
-			return ok && e.Value.Wanted.Decision == state.DecisionAccepted && stack.Services[0].Main().Mounts[0].Kind == kind
+			return ok && e.Value.Wanted.Decision == state.DecisionAccepted &&
+				stack.Services[0].Main().Mounts[0].Kind == kind
 		})
 	}
 	add := func(s api.SourceSpec) { operate(t, node, api.Operation{Kind: api.OpSourceAdd, SourceSpec: &s}) }
