@@ -49,7 +49,7 @@ async function send(path: string, init: RequestInit): Promise<Response> {
 
 export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
   const response = await send(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(readTimeout)]) });
-  return response.json();
+  return (await response.json()) ?? []; // an empty list may be encoded as null
 }
 
 export async function post<T>(path: string, body: object, signal = AbortSignal.timeout(writeTimeout)): Promise<T> {

@@ -194,6 +194,39 @@ export interface Volume {
   since: string;
 }
 
+export interface Backup {
+  stack: string;
+  service: string;
+  replica?: string;
+  repository: string;
+  consistency: string;
+  next?: string;
+  lastSuccess?: string;
+  bytes?: number;
+  error?: string;
+}
+
+export interface Snapshot {
+  id: string;
+  service: string;
+  time: string;
+  trigger: string;
+  revision: Revision;
+  bytes: number;
+}
+
+export interface VolumeOperation {
+  id: string;
+  summary: string;
+  phase: string;
+  finished: boolean;
+  started: string;
+  error?: string;
+  warning?: string;
+  bytes?: number;
+  total?: number;
+}
+
 export interface ClusterEvent {
   key: string;
   time: string;
@@ -277,6 +310,9 @@ export interface Responses {
   nodes: ClusterNode[];
   jobs: Service[];
   volumes: Volume[];
+  "volumes/backups": Backup[];
+  "volumes/snapshots": Snapshot[];
+  "volumes/operations": VolumeOperation[];
   events: ClusterEvent[];
   explain: { title: string; text: string };
   routes: Route[];

@@ -19,6 +19,7 @@ const labels: Record<string, string> = {
   "node.drain": "Drain",
   "node.resume": "Resume",
   "job.run": "Run now",
+  "volume.backup": "Back up",
 };
 
 /** The operations that show their effect and ask for confirmation. */
@@ -32,6 +33,7 @@ const confirmations: Record<string, FunctionComponent<Props>> = {
   unpin: ConfirmPending,
   "node.drain": ConfirmDrain,
   "job.run": ConfirmJobRun,
+  "volume.backup": ConfirmBackup,
 };
 
 function labelOf({ kind, full }: Operation) {
@@ -231,6 +233,24 @@ function ConfirmJobRun({ operation }: Props) {
           This starts an extra run with the image <code>{selectedServices(stack, operation)[0]?.image}</code>.
         </p>
       )}
+    </Confirm>
+  );
+}
+
+function ConfirmBackup({ operation }: Props) {
+  const backups = useQuery("volumes/backups", { stack: operation.stack ?? "" }, "never");
+  return (
+    <Confirm operation={operation} effect={backups}>
+      {(all) =>
+        all.map(({ service, replica, repository, consistency }) => (
+          <p>
+            <strong>
+              {service} {replica}
+            </strong>{" "}
+            {consistency === "stopped" ? "is stopped" : "keeps running"} while it is backed up to {repository}.
+          </p>
+        ))
+      }
     </Confirm>
   );
 }

@@ -4,8 +4,9 @@ import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/la
 import { Badge, Dash, StackLink, Time } from "../components/text";
 import { matches } from "../format";
 import { useParameter } from "../router";
+import { Backups, VolumeOperations } from "./Backups";
 
-export function Volumes({ stack = "" }: { stack?: string }) {
+function LocalData({ stack }: { stack: string }) {
   const [search] = useParameter("q");
   const isShown = (v: Volume) => (!stack || v.stack === stack) && matches(search, v.name, v.stack, v.nodeName);
   return (
@@ -39,6 +40,16 @@ export function Volumes({ stack = "" }: { stack?: string }) {
         )}
       </Loaded>
     </Card>
+  );
+}
+
+export function Volumes({ stack = "" }: { stack?: string }) {
+  return (
+    <>
+      <LocalData stack={stack} />
+      <Backups stack={stack} />
+      <VolumeOperations stack={stack} />
+    </>
   );
 }
 

@@ -1,0 +1,124 @@
+import { useQuery } from "../api/query";
+import type { Backup, VolumeOperation } from "../api/types";
+import { Action } from "../components/Action";
+import { Card, Empty, Loaded, Table } from "../components/layout";
+import { Dialog, dialog } from "../components/overlay";
+import { Badge, CommitID, Dash, Message, Meter, StackLink, Time } from "../components/text";
+import { formatBytes } from "../format";
+
+function Snapshots({ stack }: { stack: string }) {
+  const query = useQuery("volumes/snapshots", { stack }, "never"); // each request runs restic
+  return (
+    <Dialog title={`Snapshots of ${stack}`}>
+      <Loaded query={query}>
+        {(snapshots) => (
+          <Table
+            rows={snapshots.toSorted((a, b) => Date.parse(b.time) - Date.parse(a.time))}
+            rowKey={(s) => s.id}
+            empty={<Empty icon="volumes" title="No snapshots yet" />}
+            columns={{
+              Snapshot: (s) => <code>{s.id.slice(0, 8)}</code>,
+              Service: (s) => s.service,
+              Taken: (s) => (
+                <>
+                  <Time at={s.time} />
+                  <small>{s.trigger}</small>
+                </>
+              ),
+              Revision: (s) => <CommitID revision={s.revision} />,
+              Size: (s) => formatBytes(s.bytes),
+            }}
+          />
+        )}
+      </Loaded>
+    </Dialog>
+  );
+}
+
+function BackupResult({ backup: { error, lastSuccess } }: { backup: Backup }) {
+  if (error)
+    return (
+      <>
+        <Badge status="Failed" />
+        <small>
+          <Message text={error} />
+        </small>
+      </>
+    );
+  return <Badge status={lastSuccess ? "Complete" : "NotRun"} />;
+}
+
+export function Backups({ stack }: { stack: string }) {
+  const empty = (
+    <Empty icon="audit" title="No backups configured">
+      Add <code>x-gitops: backup</code> to a service that has data.
+    </Empty>
+  );
+  return (
+    <Card title="Backups">
+      <Loaded query={useQuery("volumes/backups", { stack })}>
+        {(backups) => (
+          <Table
+            rows={backups}
+            rowKey={(b) => `${b.stack}/${b.service}/${b.replica}`}
+            empty={empty}
+            columns={{
+              Service: (b) => (
+                <>
+                  <StackLink name={b.stack} />/{b.service}
+                  <small>{b.replica}</small>
+                </>
+              ),
+              Repository: (b) => b.repository,
+              "Last attempt": (b) => <BackupResult backup={b} />,
+              "Last success": (b) => <Time at={b.lastSuccess} />,
+              Size: (b) => (b.lastSuccess ? formatBytes(b.bytes ?? 0) : <Dash />),
+              Next: (b) => <Time at={b.next} />,
+              Actions: (b) => (
+                <>
+                  <button type="button" onClick={() => dialog.set(<Snapshots stack={b.stack} />)}>
+                    Snapshots
+                  </button>{" "}
+                  <Action operation={{ kind: "volume.backup", stack: b.stack }} />
+                </>
+              ),
+            }}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Progress({ operation: { finished, error, phase, bytes = 0, total = 0 } }: { operation: VolumeOperation }) {
+  return finished ? (
+    <Badge status={error ? "Failed" : "Complete"} />
+  ) : (
+    <Meter tone="busy" value={bytes} total={total} label={phase} />
+  );
+}
+
+export function VolumeOperations({ stack }: { stack: string }) {
+  const operations = useQuery("volumes/operations", { stack }).data;
+  if (!operations?.length) return null;
+  return (
+    <Card title="Recent backups, restores and moves">
+      <Table
+        rows={operations.toSorted((a, b) => Date.parse(b.started) - Date.parse(a.started))}
+        rowKey={(o) => o.id}
+        columns={{
+          Started: (o) => <Time at={o.started} />,
+          Status: (o) => <Progress operation={o} />,
+          Message: (o) => (
+            <>
+              {o.summary}
+              <small>
+                <Message text={o.error ?? o.warning} />
+              </small>
+            </>
+          ),
+        }}
+      />
+    </Card>
+  );
+}
