@@ -23,9 +23,11 @@ var (
 )
 
 // DashboardRoutes returns the read-only routes that dashboards need in addition to the built-in ones.
-func DashboardRoutes() []Route {
+func DashboardRoutes(clusterName string) []Route {
 	return []Route{
-		GetIdentity.Handle(identityOf),
+		GetIdentity.Handle(func(_ context.Context, r Reader, _ struct{}) (Identity, error) {
+			return identityOf(r.caller, clusterName), nil
+		}),
 		GetOverview.Handle(overviewOf),
 		ListJobs.Handle(jobsOf),
 		GetExplanation.Handle(explanationOf),
@@ -44,10 +46,8 @@ type Identity struct {
 	Cluster    string          `json:"cluster,omitempty"`
 }
 
-func identityOf(_ context.Context, r Reader, _ struct{}) (Identity, error) {
-	c := r.caller
-	cluster, _ := r.backend.View().Clusters.Get("cluster")
-	id := Identity{Name: c.Name, Role: c.Role, Stacks: c.Stacks, Operations: []OperationKind{}, Cluster: cluster.Value.Name}
+func identityOf(c Caller, cluster string) Identity {
+	id := Identity{Name: c.Name, Role: c.Role, Stacks: c.Stacks, Operations: []OperationKind{}, Cluster: cluster}
 	all := slices.Clone(operations)
 	for _, a := range actions {
 		all = append(all, a.operation)
@@ -57,7 +57,7 @@ func identityOf(_ context.Context, r Reader, _ struct{}) (Identity, error) {
 			id.Operations = append(id.Operations, o.kind)
 		}
 	}
-	return id, nil
+	return id
 }
 
 // Overview is a [Status] whose size does not depend on the number of services and tasks.

@@ -45,11 +45,14 @@ type delivery struct {
 	Error    string    `json:"error,omitempty"`
 }
 
-type notifier struct{ host feature.Host }
+type notifier struct {
+	host    feature.Host
+	cluster string
+}
 
 // New returns the notification feature. It is idle until a destination exists.
-func New(host feature.Host) feature.Feature {
-	n := notifier{host}
+func New(host feature.Host, clusterName string) feature.Feature {
+	n := notifier{host, clusterName}
 	list := func(context.Context, api.Reader, struct{}) ([]api.NotifyInfo, error) {
 		return listDestinations(host.View()), nil
 	}
@@ -82,8 +85,7 @@ func (n notifier) send(ctx context.Context, to destination, batch []notification
 	if err := n.host.Secrets.OpenJSON(secretPrefix+to.Name, &spec.NotifyCredentials); err != nil {
 		return fmt.Errorf("read the credentials: %w", err)
 	}
-	cluster, _ := n.host.View().Clusters.Get("cluster")
-	return deliver(ctx, spec, message{Cluster: cluster.Value.Name, Notifications: batch})
+	return deliver(ctx, spec, message{Cluster: n.cluster, Notifications: batch})
 }
 
 func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpec) (api.Result, error) {
@@ -98,6 +100,9 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	}
 	u, _ := url.Parse(string(spec.URL)) // validated by the API
 	next := destination{NotifySettings: spec.NotifySettings, Host: u.Host, Since: r.Leader.Now().Log}
+	if exists { // include changes that the dispatcher has not seen yet, but not a wider filter's history
+		next.Since = next.Since.Add(-min(idleInterval, next.Since.Sub(old.Value.Since)))
+	}
 	next.Severity = cmp.Or(next.Severity, api.NotifySeverityInfo)
 	next.GroupWindow = cmp.Or(next.GroupWindow, defaultGroupWindow)
 	return r.Commit(ctx, "saved notification destination "+spec.Name,

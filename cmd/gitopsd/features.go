@@ -10,7 +10,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 	constructors := []func(*cluster.Node) feature.Feature{
 		// Each feature is wired in a file of its own.
 		d.dockerAPI,
-		notifyFeature,
+		d.notifyFeature,
 		d.uiFeature,
 		d.pullRequests,
 		d.writeBack,

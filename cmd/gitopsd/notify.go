@@ -6,4 +6,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/notify"
 )
 
-func notifyFeature(node *cluster.Node) feature.Feature { return notify.New(node.Host()) }
+func (d *daemon) notifyFeature(node *cluster.Node) feature.Feature {
+	return notify.New(node.Host(), d.opts.cluster)
+}

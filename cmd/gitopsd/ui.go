@@ -118,7 +118,8 @@ func (d *daemon) serveUI(ctx context.Context) error {
 }
 
 func (d *daemon) uiFeature(node *cluster.Node) feature.Feature {
-	routes := append(api.DashboardRoutes(), d.sources.CommitsRoute(node.Host()), api.CreateUILink.Handle(d.createUILink))
+	routes := append(api.DashboardRoutes(d.opts.cluster),
+		d.sources.CommitsRoute(node.Host()), api.CreateUILink.Handle(d.createUILink))
 	return feature.Feature{Routes: routes}
 }
 

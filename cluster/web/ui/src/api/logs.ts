@@ -12,6 +12,7 @@ export interface LogSource {
   stack: string;
   task?: string;
   previous?: boolean;
+  follow?: boolean;
 }
 
 export interface LogLine {
@@ -88,7 +89,7 @@ export function useLog(source: LogSource, tail: number): [Log, () => void] {
   const [log, setLog] = useState<Log>({ lines: [], state: "Connecting" });
   const [attempt, setAttempt] = useState(0);
   const isVisible = useStore(visible);
-  const query = JSON.stringify({ ...source, tail, follow: !source.previous });
+  const query = JSON.stringify({ follow: true, ...source, tail });
   useEffect(() => {
     if (!isVisible) return;
     const controller = new AbortController();

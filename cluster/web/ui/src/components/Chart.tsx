@@ -71,7 +71,12 @@ function createPlot(parent: HTMLElement, series: string[]) {
     ],
     series: [
       {},
-      ...series.map((_, i) => ({ stroke: colors[i], fill: `${colors[i]}18`, width: 2, points: { show: false } })),
+      ...series.map((_, i) => ({
+        stroke: colors[i],
+        fill: series.length === 1 ? `${colors[i]}18` : undefined,
+        width: 2,
+        points: { show: false },
+      })),
     ],
   };
   return new uPlot(options, [[], ...series.map(() => [])], parent);

@@ -21,29 +21,34 @@ function Explanation({ id }: { id: string }) {
   );
 }
 
+/** Without a title of its own, a concern takes that of its reason's explanation. */
+function Heading({ title, reason }: { title?: string; reason?: string }) {
+  const entry = useQuery("explain", !title && reason ? { reason } : null, "never");
+  return (
+    <div class="row">
+      <h3>{title ?? entry.data?.title ?? reason}</h3>
+      {reason && (
+        <button type="button" class="link" title={reason} onClick={() => dialog.set(<Explanation id={reason} />)}>
+          Explain
+        </button>
+      )}
+    </div>
+  );
+}
+
 export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, link, operation }) => (
-        <div class="concern" key={title ?? reason?.message}>
+      {shown.map(({ tone, title, reason, link, operation }, i) => (
+        <div class="concern" key={`${i} ${title ?? reason?.id}`}>
           <span class={`emblem ${tone}`}>
             <Icon name={tone} />
           </span>
           <div class="grow">
-            {title && <h3>{title}</h3>}
-            <p class={title && "muted"}>
-              <Message text={reason?.message} />{" "}
-              {reason?.id && (
-                <button
-                  type="button"
-                  class="link"
-                  title={reason.id}
-                  onClick={() => dialog.set(<Explanation id={reason.id} />)}
-                >
-                  Explain
-                </button>
-              )}
+            <Heading title={title} reason={reason?.id} />
+            <p class="muted">
+              <Message text={reason?.message} />
             </p>
           </div>
           {link && (

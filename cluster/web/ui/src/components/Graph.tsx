@@ -48,12 +48,12 @@ function entryBoxes(service: Service, routes: Route[]): Box[] {
 }
 
 /** Returns the tasks of a service. If there are too many, healthy ones are left out first. */
-function taskBoxes({ stack, tasks = [] }: Service): Box[] {
+function taskBoxes({ stack, tasks = [] }: Service, canary?: string): Box[] {
   const boxes = tasks.map(
     (task): Box => ({
       kind: "task",
       row: 0,
-      title: taskName(task.id),
+      title: taskName(task.id) + (task.spec === canary ? " (canary)" : ""),
       detail: `${humanize(taskStatus(task))} · ${task.nodeName ?? "no node"}`,
       tone: toneOf(taskStatus(task)),
       link: taskHref(task.id),
@@ -82,8 +82,9 @@ function layOut(stack: Stack, routes: Route[]) {
       ? `Schedule ${service.schedule.cron}`
       : `${service.ready} of ${service.desired} ready`;
     const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone: toneOf(service.health) }];
-    const tasks = taskBoxes(service);
-    const volumes = (stack.details[service.name]?.volumes ?? []).map(
+    const details = stack.details[service.name];
+    const tasks = taskBoxes(service, details?.steps && details.target);
+    const volumes = (details?.volumes ?? []).map(
       (title): Box =>
         boxes.find((box) => box.kind === "volumes" && box.title === title) ?? {
           kind: "volumes",

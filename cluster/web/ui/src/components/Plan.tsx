@@ -43,7 +43,7 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
         <div class="column tight">
           <div class="row">
             <Badge status={step.action} />
-            <strong>{[step.stack, step.service, step.volume].filter(Boolean).join("/")}</strong>
+            <strong>{[step.stack ?? "All stacks", step.service, step.volume].filter(Boolean).join("/")}</strong>
             <span class="muted">
               <Message text={step.reason?.message} />
             </span>

@@ -25,7 +25,7 @@ export function Time({ at }: { at?: string }) {
 }
 
 export function CommitID({ revision }: { revision?: Revision }) {
-  return revision?.commit ? <code title={revision.commit}>{revision.commit.slice(0, 7)}</code> : <Dash />;
+  return revision?.commit ? <code title={revision.commit}>{revision.commit.slice(0, 8)}</code> : <Dash />;
 }
 
 /** Shows a message as text, with its `commands` in a fixed-width font. */

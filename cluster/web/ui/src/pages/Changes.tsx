@@ -97,9 +97,9 @@ export function PullRequests({ stack = "" }: { stack?: string }) {
 export function Changes({ stack }: { stack: Stack }) {
   return (
     <>
+      <PullRequests stack={stack.name} />
       <PendingPlan stack={stack} />
       <Drift stack={stack.name} />
-      <PullRequests stack={stack.name} />
     </>
   );
 }

@@ -21,7 +21,7 @@ function Steps({ detail: { steps, stage, results } }: { detail: ServiceDetail })
   return (
     <>
       <ol class="steps">
-        {[...steps.map(describeStep), "Complete"].map((label, i) => (
+        {steps.map(describeStep).map((label, i) => (
           <li class={i < stage ? "done" : undefined} aria-current={i === stage ? "step" : undefined}>
             <small>
               Step {i + 1}

@@ -79,7 +79,7 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
             {!task && " · Logs of recent failures outlive their tasks."}
           </PageHeader>
           {task && <Details task={task} />}
-          <Logs source={{ stack, task: id, previous: !!previous }} />
+          <Logs source={{ stack, task: id, previous: !!previous, follow: !!task && !previous }} />
         </>
       )}
     </Loaded>
