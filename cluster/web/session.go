@@ -145,9 +145,9 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]string{"csrf": csrf})
 }
 
+// signOut leaves the now useless cookie, because a late response could delete a newer session's.
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	s.sessions.take(s.sessionSecret(r))
-	http.SetCookie(w, s.cookie("session", "", -time.Second))
 	writeJSON(w, http.StatusOK, struct{}{})
 }
 

@@ -18,6 +18,7 @@ export interface LogSource {
 export interface LogLine {
   task: string;
   time: string;
+  milliseconds: number;
   stream: string;
   text: string;
 }
@@ -48,6 +49,7 @@ class LogBuffer {
     const record = JSON.parse(json);
     if (record.error) throw new APIError(record.error.error, record.kind);
     record.text = decodeText(record.text ?? "");
+    record.milliseconds = Date.parse(record.time);
     this.lines.push(record);
     this.characters += record.text.length;
     if (this.lines.length > maxLines || this.characters > maxCharacters) {
@@ -64,6 +66,7 @@ async function follow(path: string, signal: AbortSignal, publish: (log: Log) => 
     if (timer) return;
     timer = setTimeout(() => {
       timer = 0;
+      log.lines.sort((a, b) => a.milliseconds - b.milliseconds); // nodes send their backlogs independently
       if (!signal.aborted) publish(log);
     }, renderInterval);
   };

@@ -141,7 +141,7 @@ function ConfirmPending({ operation }: Props) {
           </>
         ) : (
           <>
-            <p>The stack will follow Git.</p>
+            <p>The stack will follow Git, including all commits that were held in the meantime.</p>
             {reasons?.map(({ id, message }) => (
               <p class={id === "prune" ? "banner warn" : "muted"}>
                 <Message text={message} />

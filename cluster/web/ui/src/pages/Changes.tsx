@@ -12,11 +12,15 @@ function PendingPlan({ stack }: { stack: Stack }) {
   const needsPlanning = !stack.pending && stack.sync === "Blocked";
   const planned = useRevisionPlan(needsPlanning ? stack.source : undefined, source?.seen?.commit);
   const plan = stack.pending ? { data: stack.pending } : planned;
+  const isHeld = stack.suspended || stack.pinned;
   const why = <Message text={stack.reasons?.[0]?.message ?? "The stack follows the newest revision."} />;
   if (!stack.pending && !needsPlanning)
     return (
       <Card title="Pending plan">
-        <Empty icon={stack.sync === "Synced" ? "good" : "neutral"} title="No pending plan">
+        <Empty
+          icon={stack.sync === "Synced" ? "good" : "neutral"}
+          title={isHeld ? "New commits are held and not planned" : "No pending plan"}
+        >
           {why}
         </Empty>
       </Card>
