@@ -13,7 +13,9 @@ import (
 
 func (c *cli) repositoryCmd() *cobra.Command {
 	return parent("repository", "Manage backup repositories",
-		`Add, list and remove the restic repositories that stacks name in x-gitops: backup.`,
+		`Add, list and remove the restic repositories that stacks name in x-gitops: backup.
+
+Exit codes: 0 success, 2 error.`,
 		c.repositoryAddCmd(), c.repositoryListCmd(), c.repositoryRemoveCmd())
 }
 
