@@ -72,7 +72,7 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 	}
 	if early {
 		s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
-		if err := repo.Backup(ctx, &s, restic.Input{}, j.setProgress); !errors.Is(err, restic.ErrIncomplete) {
+		if err := j.backUpFiles(ctx, repo, &s, part); !errors.Is(err, restic.ErrIncomplete) {
 			return taken, err
 		}
 		return taken, nil
@@ -89,12 +89,27 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 			return j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
 		})
 	default:
-		err = repo.Backup(ctx, &s, restic.Input{Reread: stopped}, j.setProgress)
+		err = j.backUpFiles(ctx, repo, &s, part)
 	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
 	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump}, err
+}
+
+func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part) error {
+	bases := map[string]bool{}
+	err := j.eachPlace(part, func(p *place) error {
+		if exists(p.path) {
+			bases[p.base] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	in := restic.Input{Reread: s.Consistency == manifest.ConsistencyStopped}
+	return withoutSymlinks(state.Keys(bases), func() error { return repo.Backup(ctx, s, in, j.setProgress) })
 }
 
 // addPaths lists the part's volumes. One that no task has created yet blocks no update or deletion.
