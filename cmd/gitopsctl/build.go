@@ -19,7 +19,7 @@ A server with BuildKit builds the images of an accepted revision before it is de
 }
 
 func (c *cli) buildListCmd() *cobra.Command {
-	query := func(client *api.Client, ctx context.Context) ([]api.BuildInfo, error) { //nolint:revive // for listCmd
+	query := func(client *api.Client, ctx context.Context) ([]api.BuildInfo, error) {
 		return api.ListBuilds.Call(ctx, client, api.StackQuery{})
 	}
 	head := table{

@@ -121,7 +121,7 @@ func startWorld(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	w, err := newWorld(text)
 	ts.Check(err)
-	d := &daemon{world: w}
+	d := &daemon{world: w, dir: ts.Getenv("WORK")}
 	if was, there := daemons.Load(ts.Getenv("GITOPSCTL_SOCKET")); there {
 		was.(*daemon).stop(ts)
 	}
@@ -136,6 +136,7 @@ var daemons sync.Map
 // daemon is a world behind a socket.
 type daemon struct {
 	*world
+	dir    string // of the script
 	server *api.Server
 	cancel context.CancelFunc
 	ended  chan error
@@ -143,7 +144,8 @@ type daemon struct {
 
 func (d *daemon) start(ts *testscript.TestScript) {
 	socket := ts.Getenv("GITOPSCTL_SOCKET")
-	srv := api.NewServer(api.Config{Socket: socket, Version: "v1.0.0", Node: "n1", Backend: d, Live: d, Planner: d, Now: func() time.Time { return scriptNow }})
+	srv := api.NewServer(api.Config{Socket: socket, Version: "v1.0.0", Node: "n1", Backend: d, Live: d, Planner: d,
+		Routes: d.cannedRoutes(), Now: func() time.Time { return scriptNow }})
 	d.server = srv
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1) // a restart makes another one
@@ -246,8 +248,10 @@ func TestEveryCommandHasAScriptAndHelp(t *testing.T) {
 		if len(leaves) == 0 {
 			leaves = append(leaves, cmd)
 		}
-		for _, leaf := range leaves {
-			if !strings.Contains(leaf.Long, "Exit codes") {
+		for i := 0; i < len(leaves); i++ {
+			if leaf := leaves[i]; leaf.HasSubCommands() {
+				leaves = append(leaves, leaf.Commands()...)
+			} else if !strings.Contains(leaf.Long, "Exit codes") {
 				t.Errorf("the help of %q names no exit codes", leaf.CommandPath())
 			}
 		}

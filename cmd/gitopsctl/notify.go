@@ -82,7 +82,7 @@ func readNotifyFile(flag, path string) (string, error) {
 }
 
 func (c *cli) notifyListCmd() *cobra.Command {
-	list := func(client *api.Client, ctx context.Context) ([]api.NotifyInfo, error) { //nolint:revive // listCmd's order
+	list := func(client *api.Client, ctx context.Context) ([]api.NotifyInfo, error) {
 		return api.NotifyList.Call(ctx, client, struct{}{})
 	}
 	head := table{columns: []string{"NAME", "TYPE", "HOST", "STACKS", "SEVERITY", "PENDING", "LAST SENT", "ERROR"}}

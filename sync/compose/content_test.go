@@ -57,6 +57,20 @@ func TestOmittedEntriesAffectOnlyStacksThatMountThem(t *testing.T) {
 	}
 }
 
+func TestSubmoduleThatIsNotCheckedOutFailsItsStack(t *testing.T) {
+	t.Parallel()
+	root := writeTree(t, map[string]string{
+		".gitmodules":    "[submodule \"theme\"]\n\tpath = a/theme\n",
+		"a/compose.yaml": webService + "    volumes: [./theme:/s:ro]\n",
+	})
+	if err := os.Mkdir(root+"/a/theme", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if b := load(t, Options{Root: root}); len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), ruleSubmodule) {
+		t.Errorf("%d stacks, %v", len(b.Stacks), b.Problems)
+	}
+}
+
 func TestMountedRootKeepsDotFiles(t *testing.T) {
 	t.Parallel()
 	root := writeTree(t, map[string]string{"compose.yaml": webService + "    volumes: [.:/app:ro]\n", ".htaccess": ""})
