@@ -155,11 +155,12 @@ type Finding struct {
 // Problem writes the finding as a problem of the revision, the form that validate and plan print.
 func (f Finding) Problem() manifest.Problem {
 	msg := f.Message
-	if f.Exempted && f.Until.IsZero() {
+	switch {
+	case f.Exempted && f.Until.IsZero():
 		msg += " Exempted permanently: " + f.Exemption
-	} else if f.Exempted {
+	case f.Exempted:
 		msg += fmt.Sprintf(" Exempted until %s: %s", lastDay(f.Until), f.Exemption)
-	} else if f.WayOut != "" {
+	case f.WayOut != "":
 		msg += " " + f.WayOut
 	}
 	return manifest.Problem{Severity: f.Severity, Rule: f.Rule, Stack: f.Stack, Service: f.Service, File: f.File, Line: f.Line, Message: msg}

@@ -79,7 +79,7 @@ func (m *mirror) config(addr net.Addr) string {
 // ServeHTTP implements the pull side of the OCI distribution API.
 func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := mirrorPath.FindStringSubmatch(r.URL.Path)
-	if parts == nil || parts[1] != m.token {
+	if len(parts) == 0 || parts[1] != m.token {
 		http.NotFound(w, r)
 		return
 	}

@@ -23,8 +23,8 @@ const (
 
 // failureRecords has one record for each node with failures: the causes by service key.
 const (
-	failureRecords state.Records[map[string]string] = "log-shipping"
-	failureName                                     = "failures"
+	failureRecords = state.Records[map[string]string]("log-shipping")
+	failureName    = "failures"
 )
 
 // series holds the labels of the metrics.

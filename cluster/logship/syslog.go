@@ -49,7 +49,7 @@ func dialSyslog(ctx context.Context, src source, address *url.URL) (net.Conn, er
 }
 
 // unprintable matches what a field of a syslog header cannot hold.
-var unprintable = regexp.MustCompile(`[^!-~]`)
+var unprintable = regexp.MustCompile(`[^[:graph:]]`)
 
 // syslogEncoder writes Docker's formats. The process ID is the number of the container's start.
 func syslogEncoder(src source, scheme string) func([]byte, tasklog.Entry) []byte {

@@ -14,8 +14,8 @@ import (
 
 // listenerRecords holds the address of a node's metrics listener, if it has one.
 const (
-	listenerRecords state.Records[string] = "metrics"
-	listenerName                          = "listener"
+	listenerRecords = state.Records[string]("metrics")
+	listenerName    = "listener"
 )
 
 const announceRetry = 2 * time.Second

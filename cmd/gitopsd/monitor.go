@@ -19,7 +19,7 @@ import (
 
 const maxMetricsToken = 4096
 
-var validMetricsToken = regexp.MustCompile(`^[!-~]+$`)
+var validMetricsToken = regexp.MustCompile(`^[[:graph:]]+$`)
 
 func (d *daemon) monitorFeature(node *cluster.Node) feature.Feature {
 	listener := ""

@@ -70,7 +70,10 @@ func (o *uiOptions) oidc() (*web.OIDC, error) {
 		}
 		config.ClientSecret = strings.TrimSpace(string(secret))
 	}
-	return config, config.Check()
+	if err := config.Check(); err != nil {
+		return nil, err
+	}
+	return config, nil
 }
 
 // webUI is the enabled web UI.

@@ -256,7 +256,7 @@ func (f *File) unwrapWith(identity age.Identity, wrapped string) error {
 // open decrypts one value.
 func (f *File) open(stored, associated string) (text, kind string, ok bool) {
 	m := ciphertext.FindStringSubmatch(stored)
-	if m == nil || m[0] != stored {
+	if len(m) == 0 || m[0] != stored {
 		return "", "", false
 	}
 	data, errData := base64.StdEncoding.DecodeString(m[1])
