@@ -154,7 +154,7 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			next.Own = declaresVolume(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue
-		case goes && isPrunable(rel, e.Value) && !s.hasPendingSibling():
+		case goes && (isPrunable(rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
 			item = append(item, s.requestFinalSnapshot(key, next, service, rel)...)
 			s.addStep(Step{
@@ -172,6 +172,14 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 		item = append(item, state.Put(key, e.Version, next))
 	}
 	return item
+}
+
+// isPreviewData reports whether a volume is a data directory of a pull request's preview, whose source
+// is named SOURCE#NUMBER. Unlike other data directories, it is deleted with its stack.
+func (s *stackRun) isPreviewData(vol state.Volume) bool {
+	isData := vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
+	isRemovable := vol.Own && strings.HasPrefix(path.Clean(vol.Name), s.name+"/")
+	return isData && isRemovable && strings.Contains(s.entry.Value.Source, "#")
 }
 
 // hasPendingSibling reports whether another stack of the source has not applied its wanted release.

@@ -146,6 +146,7 @@ func (t *transport) send(ctx context.Context, token, method, path string, in fie
 		"Authorization": {"Bearer " + token}, "User-Agent": {"gitopsd"},
 		"Accept": {"application/json"}, "Content-Type": {"application/json"},
 	}
+	req.Header.Set("X-GitHub-Api-Version", "2022-11-28") // later versions drop fields; other forges ignore it
 	if etag := previous.header.Get("ETag"); etag != "" {
 		req.Header.Set("If-None-Match", etag)
 	}

@@ -141,6 +141,19 @@ var (
 	nodeBack = state.Set("n1", state.Node{Name: "n1"})
 )
 
+func TestPreviewsAreNotObserved(t *testing.T) {
+	s := state.New()
+	if _, err := s.Try(time.Now(), []state.Item{{
+		state.Set("apps#1", state.Source{Name: "apps#1", Trouble: &state.Reason{ID: "render.failed"}}),
+		state.Set("shop-pr-1", state.Stack{Name: "shop-pr-1", Source: "apps#1"}),
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := observe(s.View(), nil); len(got) > 0 {
+		t.Errorf("observed %v", got)
+	}
+}
+
 func TestDeliverySurvivesOutageAndLeaderChange(t *testing.T) {
 	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
 		c.locked(func() { c.failure = errors.New("connection refused") })

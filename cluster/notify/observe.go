@@ -43,13 +43,18 @@ type occurrence struct {
 func observe(v *state.View, notices []api.Notice) observation {
 	o := observation{}
 	for name, e := range v.Stacks.All() {
+		if api.IsPreviewSource(e.Value.Source) { // its pull request shows the outcome
+			continue
+		}
 		status, _ := reconcile.StatusOf(v, name)
 		o["deploy/"+name] = signal{occurrences: outcomes(v, e.Value)}
 		o["health/"+name] = healthSignal(status)
 		o["blocked/"+name] = blockedSignal(v, status)
 	}
 	for name, e := range v.Sources.All() {
-		o["source/"+name] = signal{problem: sourceProblem(e.Value)}
+		if !api.IsPreviewSource(name) {
+			o["source/"+name] = signal{problem: sourceProblem(e.Value)}
+		}
 	}
 	for id, e := range v.Nodes.All() {
 		o["node/"+id] = signal{problem: nodeProblem(e.Value)}

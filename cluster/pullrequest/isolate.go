@@ -33,6 +33,13 @@ func (p Preview) stackName(original string) string {
 	return original + suffix
 }
 
+// setSecretHint precedes the name of an external secret at the end of a notice.
+const setSecretHint = "set it with: gitopsctl secret set "
+
+func (p Preview) externalSecretName(original string) string {
+	return p.Source + ".preview/" + strings.ReplaceAll(original, "/", ".")
+}
+
 // networkName is the same for all stacks of a preview, so those that share a network still do.
 func (p Preview) networkName(original string) string {
 	return fmt.Sprintf("%s-pr-%d-%.6s", original, p.Number, manifest.Hash(p.Source))
@@ -54,6 +61,9 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 	for _, problem := range b.Problems {
 		if slices.Contains(p.Stacks, problem.Stack) {
 			problem.Stack = p.stackName(problem.Stack)
+			if text, name, ok := strings.Cut(problem.Message, setSecretHint); ok { // it names production's secret
+				problem.Message = text + setSecretHint + p.externalSecretName(name)
+			}
 		} else if problem.Stack != "" {
 			continue
 		}
@@ -142,9 +152,15 @@ func (s *isolation) run(domain string) error {
 
 func (s *isolation) volumeName(original string) string {
 	for _, v := range s.original.Volumes {
-		if v.Name == original {
-			return s.stack.Name + "_" + v.Key
+		if v.Name != original {
+			continue
 		}
+		// A name template gives each service its own volume under one key.
+		isSibling := func(o manifest.Volume) bool { return o.Key == v.Key && o.Name != v.Name }
+		if slices.ContainsFunc(s.original.Volumes, isSibling) {
+			return s.stack.Name + "_" + v.Key + "." + manifest.Hash(original)[:8]
+		}
+		return s.stack.Name + "_" + v.Key
 	}
 	return s.stack.Name + "_" + original
 }
@@ -153,7 +169,7 @@ func (s *isolation) volumeName(original string) string {
 func (s *isolation) secretName(original string) string {
 	isExternal := func(o manifest.Secret) bool { return o.Name == original && o.External }
 	if slices.ContainsFunc(s.original.Secrets, isExternal) {
-		return s.Source + ".preview/" + strings.ReplaceAll(original, "/", ".")
+		return s.externalSecretName(original)
 	}
 	rest, isSealed := strings.CutPrefix(original, manifest.SealedPrefix)
 	name := s.stack.Name + "/" + strings.TrimPrefix(rest, s.original.Name+"/")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,6 +25,25 @@ func TestRepositoryTextStaysText(t *testing.T) {
 	for _, markup := range []string{"\n/", "@", "<img", sectionStart, "]("} {
 		if strings.Contains(got, markup) {
 			t.Errorf("%q is in %s", markup, got)
+		}
+	}
+}
+
+func TestOnlyPreviewsLoseTheirDataDirectories(t *testing.T) {
+	for source, want := range map[string]bool{"s": false, api.PreviewSource("s", 1): true} {
+		s, now := state.New(), time.Now()
+		if _, err := s.Try(now, []state.Item{{
+			state.Set("a", state.Stack{Name: "a", Source: source, Removing: true, WithVolumes: true}),
+			state.Set("n/data/a/db", state.Volume{Name: "a/db", Kind: "data", Stack: "a", Node: "n", Own: true}),
+		}}); err != nil {
+			t.Fatal(err)
+		}
+		isDeleted := false
+		for _, step := range reconcile.Decide(s.View(), reconcile.Now{Log: now}).Steps {
+			isDeleted = isDeleted || step.Volume == "a/db"
+		}
+		if isDeleted != want {
+			t.Errorf("source %s: deleted is %t, want %t", source, isDeleted, want)
 		}
 	}
 }

@@ -316,6 +316,17 @@ func TestPreviewIsIsolatedLimitedAndRemoved(t *testing.T) {
 	})
 }
 
+func TestPreviewNoticeNamesItsOwnSecret(t *testing.T) {
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: api.PreviewSpec{Max: 1}}, idleStack("shop", ""))
+	p := f.propose(userMaintainer, "topic", idleStack("shop", "secrets: [db]\nsecrets: {db: {file: ./missing}}"))
+	f.label(p, userMaintainer, "gitopsd-preview")
+	f.until("the preview", func() bool { return f.node.View().Stacks.Ref("shop-pr-1") != nil })
+	e, _ := f.node.View().Stacks.Get("shop-pr-1")
+	if got := fmt.Sprint(e.Value.Wanted.Problems); !strings.Contains(got, "secret set apps.preview/shop.db") {
+		t.Errorf("notices: %s", got)
+	}
+}
+
 func TestPreviewAndPlanUseTheirOwnVariables(t *testing.T) {
 	f := newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: api.PreviewSpec{Max: 1}}, idleStack("shop", ""))
 	set := func(value string, preview bool) {
@@ -335,6 +346,19 @@ func TestPreviewAndPlanUseTheirOwnVariables(t *testing.T) {
 	opened, err := f.node.Host().Secrets.Open(e.Value)
 	if !strings.Contains(string(opened), "preview-value") || strings.Contains(body, "-value") {
 		t.Errorf("the preview has the values %s (%v) and the comment\n%s", opened, err, body)
+	}
+}
+
+func TestPreviewKeepsPerServiceVolumesApart(t *testing.T) {
+	volumes := []manifest.Volume{{Name: "shop_a", Key: "data"}, {Name: "shop_b", Key: "data"}}
+	bundle := &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Volumes: volumes}}}
+	preview := pullrequest.Preview{Source: "apps", Number: 1, Stacks: []string{"shop"}}
+	out, err := preview.Isolate(bundle, api.PreviewSpec{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := out.Stacks[0].Volumes; got[0].Name == got[1].Name {
+		t.Errorf("both services use %s", got[0].Name)
 	}
 }
 
