@@ -34,7 +34,7 @@ func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 // Any service counts, because an application migrates its database over the network. A rollback
 // never waits: it must work while the repository is down.
 func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
-	if stack.Applied == nil || stack.Stable == nil {
+	if isFirst := stack.Stable == nil && len(stack.History) == 0; stack.Applied == nil || isFirst {
 		return false
 	}
 	rel := v.Releases.Ref(stack.Applied.Release)
@@ -168,6 +168,14 @@ func (s *stackRun) requestFinalSnapshot(key string, vol state.Volume, service st
 	for _, name := range rel.Names() {
 		specs = append(specs, rel.Services[name])
 	}
+	if stack.Stable != nil { // its services run until a later release is deployed
+		stable, _ := s.v.Releases.Get(stack.Stable.Release)
+		for _, name := range stable.Value.Names() {
+			if rel.Services[name] == "" {
+				specs = append(specs, stable.Value.Services[name])
+			}
+		}
+	}
 	for _, hash := range specs {
 		if spec, ok := s.spec(hash); ok && IsBackedUp(&rel.Stack, spec, vol) {
 			return state.Item{state.FinalSnapshots.Set(key, BackupOriginOf(s.v, stack, spec))}
@@ -184,8 +192,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) string {
 	for _, hold := range state.Holds.All(s.v) {
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
-			inSlot := e.Value.Kind != manifest.MountAnonymous || e.Value.Slot == slot
-			if ok && inSlot && usesVolume(s.name, target, e.Value) {
+			if ok && !isOfOtherSlot(e.Value, target.Name, slot) && usesVolume(s.name, target, e.Value) {
 				return "volume " + e.Value.Name + " is locked; see `gitopsctl volume operations`"
 			}
 		}

@@ -26,7 +26,7 @@ func VolumeUsers(v *state.View, key string) (services, tasks []string) {
 		return nil, nil
 	}
 	for id, t := range v.Tasks.All() {
-		if t.Value.Node != e.Value.Node || e.Value.Kind == manifest.MountAnonymous && e.Value.Slot != t.Value.Slot {
+		if t.Value.Node != e.Value.Node || isOfOtherSlot(e.Value, t.Value.Service, t.Value.Slot) {
 			continue
 		}
 		r, _ := v.Reports.Get(id)
@@ -63,7 +63,7 @@ func servicesUsing(v *state.View, vol state.Volume) []string {
 // usesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.
 func usesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 	if vol.Kind == manifest.MountAnonymous {
-		return vol.Stack == stack && vol.Service == spec.Name
+		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service))
 	}
 	for i := range spec.Containers {
 		for _, m := range spec.Containers[i].Mounts {
@@ -83,6 +83,23 @@ func usesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 		}
 	}
 	return false
+}
+
+// hasVolumesFrom reports whether a spec mounts the anonymous volumes of a service.
+func hasVolumesFrom(spec *manifest.Service, service string) bool {
+	for i := range spec.Containers {
+		for _, ref := range spec.Containers[i].VolumesFrom {
+			if ref.Service == service {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isOfOtherSlot reports whether a volume belongs to another replica of the same service.
+func isOfOtherSlot(vol state.Volume, service string, slot int) bool {
+	return vol.Kind == manifest.MountAnonymous && vol.Service == service && vol.Slot != slot
 }
 
 // isWithin reports whether a path equals dir or is inside it.

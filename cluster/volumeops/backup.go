@@ -206,7 +206,7 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 	}
 	if err != nil {
 		spec, _ := v.Specs.Get(task.Spec)
-		return fmt.Errorf("the %s command failed: %s", purpose, spec.Value.Service.MaskValues(err.Error()))
+		return fmt.Errorf("the %s command failed: %s", purpose, j.Worker.MaskOutput(&spec.Value.Service, err.Error()))
 	}
 	return nil
 }

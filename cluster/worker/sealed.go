@@ -76,6 +76,15 @@ func maskSealed(values manifest.SealedValues, text string) string {
 	return text
 }
 
+// MaskOutput hides a service's sealed and sensitive values in the output of a command.
+func (w *Worker) MaskOutput(spec *manifest.Service, text string) string {
+	values, err := w.sealedValues(&converge.Assignment{Spec: *spec})
+	if err != nil {
+		return "its output cannot be masked: " + err.Error()
+	}
+	return spec.MaskValues(maskSealed(values, text))
+}
+
 // maskedError has the identity of an error without its sealed values.
 type maskedError struct {
 	text string

@@ -47,6 +47,9 @@ func TestHealthCheckOutputHidesSealedValues(t *testing.T) {
 		w.cfg.OpenSecret = func(state.Secret) ([]byte, error) {
 			return manifest.Canonical(manifest.SealedValues{placeholder: value}), nil
 		}
+		if text := w.MaskOutput(&a.Spec, "login "+value); strings.Contains(text, "canary") {
+			t.Errorf("a value of %d bytes is not masked", len(value))
+		}
 		err := w.checkExec(t.Context(), &a, "id", []string{"login", placeholder}, time.Minute)
 		if err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("a value of %d bytes: %v", len(value), err)

@@ -44,7 +44,11 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 			locked = append(locked, Key(vol))
 			for _, key := range usersOf(v, vol) {
 				stack, service, _ := strings.Cut(key, "/")
-				add(stack, state.HoldTarget{Service: service, Node: vol.Node, Slot: vol.Slot})
+				target := state.HoldTarget{Service: service, Node: vol.Node}
+				if service == vol.Service { // with volumes_from, every slot mounts it
+					target.Slot = vol.Slot
+				}
+				add(stack, target)
 			}
 		}
 	}

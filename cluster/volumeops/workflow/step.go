@@ -157,6 +157,8 @@ func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 			}
 		}
 		return true
+	case Preparing: // a job may have started since the backup was queued
+		return len(op.pending(p.v)) == 0 && (op.Trigger != Scheduled || !wouldInterruptJob(p.v, op))
 	case Stopping:
 		return len(syncHolds(p.v, op)) == 0 && len(runningTasks(p.v, op)) == 0
 	case Aborting:
@@ -262,7 +264,10 @@ func (p *planner) admit(op *Operation) string {
 			return err.Error()
 		}
 		cannotDump := part.Policy.Consistency == manifest.ConsistencyDump && part.ReadyTask(p.v, op.Stack) == nil
-		if op.Trigger == Prune || (op.Trigger == Update && cannotDump) {
+		_, rel := applied(p.v, op.Stack)
+		key, spec := state.ServiceKey(op.Stack, part.Service), specOf(p.v, rel.Services[part.Service])
+		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
+		if op.Trigger == Prune || (mayUseFiles && cannotDump) {
 			part.Policy.Consistency = manifest.ConsistencyStopped
 		}
 	}

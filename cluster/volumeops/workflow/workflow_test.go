@@ -22,6 +22,7 @@ type world struct {
 	now          reconcile.Now
 	policy       manifest.Backup
 	fails, hangs Phase
+	slowJobs     bool
 	trace        []string // starts of images, and phases that nodes worked on
 }
 
@@ -116,7 +117,7 @@ func (w *world) runTasks() {
 			r.Phase = state.PhaseGone
 		case e.Value.Desired == state.DesiredReady:
 			r.Phase = state.PhaseCreated
-		case spec.Job():
+		case spec.Job() && !w.slowJobs:
 			r.Phase = state.PhaseComplete
 		}
 		if old, _ := w.view().Reports.Get(id); old.Value.Phase != r.Phase {
@@ -215,6 +216,20 @@ func TestStoppedServiceStartsAgain(t *testing.T) {
 	w.expectNotice("")
 }
 
+func TestScheduledBackupWaitsForAJobThatStartsDuringTheUpload(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Cron: "@daily"}, shop)
+	w.hangs, w.slowJobs = Preparing, true
+	w.run(24 * time.Hour)
+	w.push("b", shop+"\n  report report:1 job volume=data")
+	w.hangs = ""
+	for _, running := range []bool{true, false} {
+		w.slowJobs = running
+		if w.run(0); slices.Contains(w.trace, string(Snapshotting)) == running {
+			t.Errorf("job running: %t, trace: %v", running, w.trace)
+		}
+	}
+}
+
 func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
 	w := newWorld(t, manifest.Backup{Cron: "@daily", ClusterState: true}, "shop\n  db db:1 replicas=2 anonymous=/data")
 	w.now.Wall = w.now.Wall.AddDate(0, 0, 3)
@@ -227,6 +242,13 @@ func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
 	if w.run(25 * time.Hour); w.view().Records.Len() != 1 {
 		t.Errorf("%d records are left besides the repository", w.view().Records.Len()-1)
 	}
+}
+
+func TestUpdateOfAPartlyDeployedStackTakesASnapshot(t *testing.T) {
+	policy := manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}
+	w := newWorld(t, policy, shop+"\n  big big:1 reserve=64GiB")
+	w.push("b", strings.ReplaceAll(shop, "db:1", "db:2"))
+	w.expect("snapshotting db:2", reconcile.Healthy)
 }
 
 func TestUpdateWaitsForItsSnapshot(t *testing.T) {
@@ -285,6 +307,16 @@ func TestDumpLoadsWithoutClientsAndRevertsOnFailure(t *testing.T) {
 	}
 }
 
+func TestLastSnapshotCoversAServiceThatAwaitedPruning(t *testing.T) {
+	const settings = "settings prune-volumes=on\n"
+	w := newWorld(t, manifest.Backup{}, settings+shop)
+	w.fails = Snapshotting
+	w.push("b", settings+"shop\n  web web:1\n  big big:1 reserve=64GiB")
+	w.expectNotice("")
+	w.push("c", settings+"other\n  web web:1")
+	w.expectNotice(ReasonBackup)
+}
+
 func TestPruningWaitsForALastSnapshot(t *testing.T) {
 	const settings = "settings prune-volumes=on\n"
 	for _, next := range []string{"shop\n  web web:1", "other\n  web web:1"} {
@@ -299,6 +331,17 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 			w.view().Volumes.Ref(key).Value.Removing == nil {
 			t.Errorf("%q: the volume is not released for deletion", next)
 		}
+	}
+}
+
+func TestHoldsCoverVolumesFrom(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, "shop\n  db db:1 anonymous=/data\n  web web:1 replicas=2")
+	_, rel := applied(w.view(), "shop")
+	web := specOf(w.view(), rel.Services["web"])
+	web.Containers[0].VolumesFrom = []manifest.ContainerRef{{Service: "db", Container: "db"}}
+	op := Operation{Kind: Restore, Stack: "shop", Parts: PartsOf(w.view(), "shop")}
+	if got := len(runningUsers(w.view(), &op)); got != 3 {
+		t.Errorf("a restore stops %d tasks, want 3", got)
 	}
 }
 
@@ -326,6 +369,16 @@ func TestMove(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", services, got, want)
 		}
+	}
+}
+
+func TestReplicaThatWasScaledAwayNeedsNoDump(t *testing.T) {
+	const db = "shop\n  db db:1 anonymous=/data replicas="
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, db+"2")
+	w.push("b", db+"1")
+	w.start(Operation{Kind: Backup, Trigger: Manual})
+	if got := All(w.view())[0].Value.Parts[1].Policy.Consistency; got != manifest.ConsistencyStopped {
+		t.Errorf("the second replica has the consistency %s", got)
 	}
 }
 
