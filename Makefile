@@ -58,7 +58,7 @@ compat: check ## compare exported Go names with the last release
 	@.ci/compat
 
 soak: check ## run 5000 simulation seeds, then each fuzz target for FUZZTIME
-	$(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+	SIM_MOVES=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \
 		$(GO) test -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) "./$${file%/*}" || exit; \
 	done

@@ -269,6 +269,9 @@ func TestHelp(t *testing.T) {
 		paths = append(paths, []string{cmd.Name()})
 		for _, sub := range cmd.Commands() {
 			paths = append(paths, []string{cmd.Name(), sub.Name()})
+			for _, leaf := range sub.Commands() {
+				paths = append(paths, []string{cmd.Name(), sub.Name(), leaf.Name()})
+			}
 		}
 	}
 	for _, p := range paths {
