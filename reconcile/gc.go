@@ -48,7 +48,7 @@ func Collect(v *state.View) Plan {
 			busy[place{t.Value.Node, n}] = true
 		}
 	}
-	nets, secrets := map[string]bool{}, map[string]bool{}
+	nets, secrets := map[string]bool{}, formerRouteSecrets(v, releases, specs)
 	for _, hash := range state.Keys(specs) {
 		spec, _ := v.Specs.Get(hash)
 		for _, at := range spec.Value.Service.Networks {
@@ -104,6 +104,26 @@ func Collect(v *state.View) Plan {
 		return left[e.Value.From != ""] >= 0
 	})
 	return p
+}
+
+// formerRouteSecrets returns the keys that keep the releases' user lists and certificates once they are replaced.
+func formerRouteSecrets(v *state.View, releases, specs map[string]bool) map[string]bool {
+	used, keys := map[string]bool{}, map[string]bool{}
+	for _, hash := range state.Keys(specs) {
+		spec, _ := v.Specs.Get(hash)
+		for i := range spec.Value.Service.Routes {
+			r := &spec.Value.Service.Routes[i]
+			used[r.BasicAuth], used[r.TLS.Certificate], used[r.TLS.Key] = true, true, true
+		}
+	}
+	for _, hash := range state.Keys(releases) {
+		for _, s := range v.Releases.Ref(hash).Value.Stack.Secrets {
+			if used[s.Name] {
+				keys[state.FormerSecret(s.Name, s.Ref)] = true
+			}
+		}
+	}
+	return keys
 }
 
 // hashLen is the length of the spec hash that starts each image key.

@@ -51,6 +51,8 @@ func TestRouteClaims(t *testing.T) {
 		{"old=a.test", "fleet", "new=a.test old", ""},
 		{"old=a.test", "other", "new=a.test/api", routes.ReasonConflict},
 		{"old=*.a.test", "other", "new=x.a.test", routes.ReasonConflict},
+		{"old=*.a.test/api", "other", "new=x.a.test", routes.ReasonConflict},
+		{"old=*.a.test/api", "other", "new=x.a.test/app", ""},
 		{"old=a.test/api", "other", "new=a.test/apis", ""},
 		{"old=443", "other", "new=a.test", routes.ReasonPort},
 		{"old=a.test", "other", "new=443", routes.ReasonPort},
@@ -67,6 +69,15 @@ func TestRouteClaims(t *testing.T) {
 		if old := w.view().Stacks.Ref("old").Value.Wanted; old.Decision != state.DecisionAccepted {
 			t.Errorf("%+v: the owner is %v", c, old.Reasons)
 		}
+	}
+}
+
+func TestRouteToTheIngressPortIsBlocked(t *testing.T) {
+	stack := &routedStacks("shop=a.test")[0]
+	stack.Services[0].NetworkMode = "host"
+	why := routes.NewClaims(state.New().View(), nil).Check("fleet", stack)
+	if why == nil || why.ID != routes.ReasonPort {
+		t.Errorf("got %v, want %s", why, routes.ReasonPort)
 	}
 }
 

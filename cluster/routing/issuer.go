@@ -71,8 +71,8 @@ func requestsOf(v *state.View, all []routes.Route) map[string]*request {
 		case modeACME:
 			req.source += " " + settings.Value.ACMEDirectory
 		case manifest.TLSCustom:
-			chain, _ := v.Secrets.Get(r.TLS.Certificate)
-			key, _ := v.Secrets.Get(r.TLS.Key)
+			chain, _ := appliedSecret(v, r.TLS.Certificate)
+			key, _ := appliedSecret(v, r.TLS.Key)
 			req.source += " " + chain.Value.Ref + " " + key.Value.Ref
 		}
 		req.attempt, out[r.Host] = fmt.Sprint(req.source, " ", r.TLS, " ", settings.Version), req

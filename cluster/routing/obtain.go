@@ -40,8 +40,25 @@ func (is *issuer) obtainLocally(ctx context.Context, v *state.View, req *request
 	return certs.Encode(pair)
 }
 
-func (is *issuer) openUserSecret(v *state.View, name string) ([]byte, error) {
+// appliedSecret returns the value of a secret in the applied release of the stack that defines it.
+// The latest value may come from a revision that is blocked, not yet approved or rolled back.
+func appliedSecret(v *state.View, name string) (state.Entry[state.Secret], bool) {
 	e, ok := v.Secrets.Get(name)
+	owner := v.Stacks.Ref(e.Value.Stack)
+	if owner == nil || owner.Value.Applied == nil {
+		return e, ok
+	}
+	release, _ := v.Releases.Get(owner.Value.Applied.Release)
+	for _, s := range release.Value.Stack.Secrets {
+		if s.Name == name {
+			_, e, ok = v.SecretOf(manifest.SecretUse{Secret: name, Ref: s.Ref})
+		}
+	}
+	return e, ok
+}
+
+func (is *issuer) openUserSecret(v *state.View, name string) ([]byte, error) {
+	e, ok := appliedSecret(v, name)
 	if !ok || name[0] == '.' {
 		return nil, fmt.Errorf("secret %s has no value; set it with `gitopsctl secret set %[1]s`", name)
 	}
@@ -143,7 +160,7 @@ func (is *issuer) userListChanges(v *state.View, all []routes.Route) (items []st
 		}
 	}
 	for name := range used {
-		source, _ := v.Secrets.Get(name)
+		source, _ := appliedSecret(v, name)
 		if e, ok := userLists.Get(v, name); ok && e.Value.Ref == source.Value.Ref {
 			continue
 		}

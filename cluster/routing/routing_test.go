@@ -149,6 +149,28 @@ func TestInvalidUsersAdmitNobody(t *testing.T) {
 	}
 }
 
+func TestUsersFollowTheAppliedRelease(t *testing.T) {
+	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test", BasicAuth: "users"}))
+	var history []state.Outcome
+	for _, user := range []string{"first", "second"} {
+		value := []byte(user + ":$2y$05$" + strings.Repeat("a", 53))
+		must(0, w.issuer.Secrets.Put(t.Context(), secrets.Write{Name: "users", Stack: "shop", Value: value, Ref: user}))
+		release := state.Release{Stack: manifest.Stack{Secrets: []manifest.Secret{{Name: "users", Ref: user}}}}
+		must(0, commit(t.Context(), w, state.Set(user, release)))
+		history = append(history, state.Outcome{Release: user})
+	}
+	for _, user := range []string{"first", "second", "first"} {
+		stack := state.Stack{Name: "shop", Applied: &state.Applied{Release: user}, History: history}
+		must(0, commit(t.Context(), w, state.Set("shop", stack)))
+		for _, item := range reconcile.Collect(w.View()).Items {
+			must(0, commit(t.Context(), w, item...))
+		}
+		if users := w.settle("").Routes[0].Users; users[user] == "" {
+			t.Errorf("the %s release admits %v", user, state.Keys(users))
+		}
+	}
+}
+
 func TestTrafficAnalysis(t *testing.T) {
 	const successRate, latency = 0, 1
 	w := newWorld(t, manifest.Service{Canary: []manifest.CanaryStep{{Analysis: []manifest.Metric{

@@ -132,6 +132,10 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 				return reject(ReasonConflict, field, "route %s %s", r.URL(s.Name), conflict)
 			}
 			for _, port := range c.settings.Ports(r) {
+				if s.NetworkMode == "host" && r.Port == port {
+					const loop = "route %s leads to host port %d, which the ingress itself uses; set the route's port"
+					return reject(ReasonPort, field, loop, r.URL(s.Name), port)
+				}
 				if by := cmp.Or(c.published[port], own.published[port]); by != "" {
 					return reject(ReasonPort, field, "route %s needs port %d, which stack %s publishes; %s",
 						r.URL(s.Name), port, by, portFix)
@@ -162,8 +166,10 @@ func (c *Claims) conflict(next claim) string {
 			sameHost, sameSource := other.route.Host == r.Host, other.source == next.source
 			isEqual := sameHost && other.route.Path == r.Path
 			isCovered := !sameSource && strings.HasPrefix(r.Path+"/", other.route.Path+"/")
+			// An exact host wins over a wildcard even if its path is shorter.
+			hidesWildcard := !sameSource && !sameHost && strings.HasPrefix(other.route.Path, r.Path+"/")
 			switch {
-			case !isHeld && (isEqual || isCovered):
+			case !isHeld && (isEqual || isCovered || hidesWildcard):
 				return fmt.Sprintf("would take requests from stack %s; use another host or path", other.stack)
 			case sameHost && other.route.TLS != r.TLS:
 				return fmt.Sprintf("has other TLS settings than stack %s on that host; make them equal", other.stack)

@@ -88,18 +88,20 @@ func rank(v *state.View, s *endpoints.Service) int {
 	const current, leaving, unready, pinned = 0, 1, 2, 3
 	name, _, _ := strings.Cut(s.Key, "/")
 	stack := v.Stacks.Ref(name)
+	base := 0 // a rollback can also move a route between the services of the pinned stack
+	if stack == nil || stack.Value.Pinned != nil {
+		base = pinned
+	}
 	switch {
-	case stack == nil || stack.Value.Pinned != nil:
-		return pinned
 	case len(endpoints.Ready(s.Tasks)) == 0:
-		return unready
-	case stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil:
-		return leaving
+		return base + unready
+	case stack == nil || stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil:
+		return base + leaving
 	}
 	if release, _ := v.Releases.Get(stack.Value.Applied.Release); release.Value.Services[s.Manifest.Name] != s.Target {
-		return leaving
+		return base + leaving
 	}
-	return current
+	return base + current
 }
 
 // On returns the route as a task's own spec defines it, so that an update can change the port.
