@@ -316,6 +316,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	case spec == nil:
 		next.Wanted.Decision = state.DecisionFailed
 		next.Wanted.Reasons = []state.Reason{{ID: ReasonRender, Message: firstError(problems)}}
+		next.Wanted.Problems = withDeferralNotices(next.Wanted.Problems, old.Wanted.Problems)
 	default:
 		release = releaseOf(spec)
 		next.Wanted.Release = manifest.Hash(release)
@@ -329,7 +330,8 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	if WentBack(old) && next.Wanted.Release != old.Wanted.Release {
 		next.Pinned = nil
 	}
-	if isBuildBlocked(&old) && next.Wanted.Release != old.Wanted.Release {
+	// PlanBuilds takes these reasons as proof that the wanted release is approved.
+	if (IsBuilding(&old) || isBuildBlocked(&old)) && next.Wanted.Release != old.Wanted.Release {
 		next.Waits = nil
 	}
 	held := a.freezeReason(next, spec)

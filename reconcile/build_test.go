@@ -8,6 +8,42 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+func TestCommitDuringBuildNeedsItsOwnApproval(t *testing.T) {
+	w := judged(t, "shop\n  web web:1")
+	push := func(commit string) {
+		in := intake(t, "one", commit, "shop\n  web web:"+commit)
+		spec := &in.Bundle.Stacks[0]
+		spec.Approval, spec.Services[0].Main().Builds = true, []manifest.Build{{Context: "sha256:" + commit}}
+		w.accept(in)
+	}
+	push("c2")
+	e, _ := w.view().Stacks.Get("shop")
+	e.Value.Approved, e.Value.Waits = e.Value.Wanted.Approval(), &state.Reason{ID: reconcile.ReasonBuilding}
+	w.put(state.Set("shop", e.Value))
+	push("c3")
+	if items := reconcile.PlanBuilds(w.view(), 0); len(items) > 0 {
+		t.Errorf("%d builds are queued for a commit that is not approved", len(items))
+	}
+}
+
+func TestKeysStayDormantAfterFailedRendering(t *testing.T) {
+	const text = "shop\n  web web:1"
+	w := judged(t, text)
+	before, _ := w.view().Stacks.Get("shop")
+	before.Value.Wanted.Problems = []manifest.Problem{
+		{Severity: manifest.Notice, Rule: "key-no-effect", Stack: "shop", Message: "post_start is ignored"},
+	}
+	w.put(state.Set("shop", before.Value))
+	failed := intake(t, "one", "c1", text)
+	failed.Bundle.Stacks = nil
+	w.accept(failed)
+	in := intake(t, "one", "c1", text)
+	in.Bundle.Stacks[0].Services[0].Main().PostStart = []manifest.LifecycleHook{{Command: []string{"true"}}}
+	if got := reconcile.CarryOver(w.view(), in.Bundle, 0); len(got.Stacks[0].Services[0].Main().PostStart) > 0 {
+		t.Error("post_start took effect without a commit")
+	}
+}
+
 func TestBuildGate(t *testing.T) {
 	w := judged(t, "shop\n  web web:1")
 	server := state.Node{Platform: "linux/arm64", Block: "10.0.0.0/19"}

@@ -21,6 +21,18 @@ func showsDormantKeys(p manifest.Problem) bool {
 	return p.Rule == dormantRule || (p.Rule == "key-no-effect" && slices.ContainsFunc(ignoredKeyNotices, startsWith))
 }
 
+// withDeferralNotices adds the earlier notices that keep keys and log drivers inactive. They must
+// outlast a failed rendering, or the next successful one would replace tasks.
+func withDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {
+	for _, p := range earlier {
+		defersLogs := p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
+		if (showsDormantKeys(p) || defersLogs) && !slices.Contains(problems, p) {
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}
+
 // keepKeysDormant returns the bundle without dormant keys. It does not modify b.
 func keepKeysDormant(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	out := b

@@ -103,7 +103,15 @@ func (s *scanner) envValue(
 		if work, _ := checkEnvSize(line); !s.charge(weight{bytes: work}, pos) {
 			return "", false
 		}
-		isValid = parseEnv(pos.File, line, parsed, "", lookup) == nil
+		missed := map[string]bool{}
+		isValid = parseEnv(pos.File, line, parsed, "", recordMisses(lookup, missed)) == nil
+		lacksDefault := func(unset string) bool {
+			return strings.Contains(value, "$"+unset) || strings.Contains(value, "${"+unset+"}")
+		}
+		if slices.ContainsFunc(sortedKeys(missed), lacksDefault) { // the unset name may be part of a password
+			s.add(s.unsetLevel, "variable-unset", pos, "", "the value of %s refers to an "+
+				"unset variable; set it, or put the value in single quotes to keep its $", shorten(name))
+		}
 		value = parsed[name]
 	}
 	if !isValid || !utf8.ValidString(value) || strings.ContainsRune(value, 0) {

@@ -198,6 +198,17 @@ func TestUnsetVariables(t *testing.T) {
 	expectSealed(t, o, "/srv/db", "!error")
 }
 
+func TestUnsetVariableInEncryptedFile(t *testing.T) {
+	o := withValues(t, map[string]string{
+		"compose.yaml": "services: {web: {image: a}}",
+		".env":         strings.Replace(sopsFixture(t, "encrypted/app.env"), "TAG=15", "TAG=x$canary", 1),
+	})
+	o.SkipDecryption = true // the edit invalidates the MAC
+	expectSealed(t, o, "warn: the value of TAG refers to an unset variable")
+	put(t, o.Root, "gitops.yaml", "strictVariables: true")
+	expectSealed(t, o, "error: the value of TAG refers to an unset variable")
+}
+
 func TestHostEnvFileIsNotRead(t *testing.T) {
 	file := writeTree(t, map[string]string{"host.env": "A=canary"}) + "/host.env"
 	expectSealed(t, withValues(t, map[string]string{
