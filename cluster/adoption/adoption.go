@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -62,7 +63,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 			if err != nil {
 				return out, err
 			}
-			container := api.ContainerLayout{Service: stack.Services[i].Name, Mounts: mounts}
+			container := api.ContainerLayout{Service: stack.Services[i].Name, Mounts: mounts, EnvHashes: envHashes(c)}
 			if len(c.Builds) == 0 {
 				container.Image = c.Image
 			}
@@ -70,6 +71,16 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 		}
 	}
 	return out, nil
+}
+
+func envHashes(c *manifest.Container) map[string]string {
+	out := map[string]string{}
+	for name, value := range c.Env {
+		if len(manifest.Placeholders(value)) == 0 && !strings.Contains(value, "{{") {
+			out[name] = manifest.Hash(value)
+		}
+	}
+	return out
 }
 
 func (h handlers) mountsOf(

@@ -36,6 +36,8 @@ type ContainerLayout struct {
 	Service string                 `json:"service"`
 	Image   string                 `json:"image,omitempty"`  // empty if it is built
 	Mounts  map[string]MountLayout `json:"mounts,omitempty"` // by target, without anonymous volumes
+	// EnvHashes has the hash of each environment value that is neither sealed nor a template.
+	EnvHashes map[string]string `json:"envHashes,omitempty"`
 }
 
 // MountLayout describes one mount. If all fields are empty, there is no data to move.

@@ -148,6 +148,7 @@ func TestRequests(t *testing.T) {
 	f.expect(list(`{"label":["com.docker.compose.project","none"]}`), 200, "^[]")
 	f.expect(list(`{"color":["red"]}`), 400, "invalid filter")
 	f.expect(list(`[`), 400, "invalid filters")
+	f.expect(list(`{"name":["a{1000}"]}`), 400, "counted repetition")
 	f.expect("GET /containers/"+shop[:12]+"/json", 200, `"Name":"/shop-web-1"`)
 	f.expect("GET /containers/web-1/json", 200, `"Name":"/proxy-web-1"`)
 	f.expect("GET /containers/"+foreign+"/json", 404, "No such container")

@@ -13,7 +13,15 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-const maxFilterBytes = 16 << 10
+const (
+	maxFilterBytes  = 16 << 10
+	maxPatternBytes = 256
+)
+
+// isCostlyPattern reports whether a name filter could compile to a large program.
+func isCostlyPattern(pattern string) bool {
+	return len(pattern) > maxPatternBytes || strings.Contains(pattern, "{")
+}
 
 // flag reads a boolean parameter as Docker does.
 func (r *request) flag(name string) bool {
@@ -54,6 +62,9 @@ func (f filters[T]) parse(r *request) (func(T) bool, error) {
 		if f[name] == nil {
 			return nil, api.Invalidf("invalid filter %.40q; use %s", name, strings.Join(state.Keys(f), ", "))
 		}
+	}
+	if slices.ContainsFunc(wanted["name"], isCostlyPattern) {
+		return nil, api.Invalidf("a name filter may have at most %d bytes and no counted repetition", maxPatternBytes)
 	}
 	return func(object T) bool {
 		for name, values := range wanted {

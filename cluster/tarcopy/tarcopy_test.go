@@ -63,6 +63,22 @@ func TestPathRules(t *testing.T) {
 	}
 }
 
+func TestLocalLinkIsNotReplaced(t *testing.T) {
+	dir := newTree(t, "old")
+	link := filepath.Join(dir, "stdout")
+	if err := os.Symlink("file", link); err != nil {
+		t.Fatal(err)
+	}
+	var archive bytes.Buffer
+	if err := Pack(&archive, Place{dir, "/file"}); err != nil {
+		t.Fatal(err)
+	}
+	err := Unpack(&archive, "/file", Place{Path: link}, false)
+	if target, _ := os.Readlink(link); err == nil || target != "file" {
+		t.Errorf("got link target %q and error %v", target, err)
+	}
+}
+
 func TestBadArchivesKeepExistingFiles(t *testing.T) {
 	top := tar.Header{Name: "dir", Typeflag: tar.TypeDir}
 	for name, headers := range map[string][]tar.Header{

@@ -88,6 +88,11 @@ func (p Place) openDestination(first *tar.Header) (*os.Root, string, error) {
 	if strings.HasSuffix(given, "/") && first.Typeflag != tar.TypeDir {
 		return nil, "", errors.New("no such directory")
 	}
+	if p.Root == "" && first.Typeflag == tar.TypeReg {
+		if info, err := os.Lstat(p.Path); err == nil && info.Mode().Type() == fs.ModeSymlink { // such as /dev/stdout
+			return nil, "", errors.New("the destination is a symbolic link; name a regular file or a directory")
+		}
+	}
 	parent, base := path.Split(strings.TrimRight(given, "/"))
 	root, dir, err := p.open(parent)
 	return root, path.Join(dir, base), err
@@ -98,6 +103,8 @@ func (u *unpacker) extract(target string, h *tar.Header, content io.Reader) erro
 	existing, err := u.root.Lstat(target)
 	exists, isDir := err == nil, h.Typeflag == tar.TypeDir
 	switch {
+	case exists && isSpecial(existing):
+		return errors.New("a device, socket or pipe cannot be replaced; choose another destination")
 	case exists && existing.IsDir() != isDir:
 		return errors.New("a file and a directory cannot replace each other; choose another destination")
 	case !isDir:

@@ -67,6 +67,7 @@ type container struct {
 	Config          struct {
 		Image  string
 		Labels map[string]string
+		Env    []string
 	}
 	Mounts []mount
 }

@@ -48,12 +48,14 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 			continue
 		}
 		p.addImage(c, target.Image)
+		p.compareEnv(c, target.EnvHashes)
 		for _, m := range c.Mounts {
 			if err := p.addMount(c, m, target); err != nil {
 				return nil, fmt.Errorf("service %s, mount %s: %w", c.service(), m.Destination, err)
 			}
 		}
 	}
+	p.checkUnmountedData()
 	return p, p.mergeCopies()
 }
 
@@ -63,11 +65,40 @@ func (p *plan) differ(format string, args ...any) {
 	}
 }
 
+// checkUnmountedData reports the data of services without a container, because data is found through mounts.
+func (p *plan) checkUnmountedData() {
+	for _, name := range state.Keys(p.layout.Containers) {
+		if slices.ContainsFunc(p.project.containers, func(c container) bool { return c.service() == name }) {
+			continue
+		}
+		mounts := p.layout.Containers[name].Mounts
+		for _, target := range state.Keys(mounts) {
+			to := mounts[target]
+			isCopied := slices.ContainsFunc(p.copies, func(t transfer) bool { return isWithin(to.Path, t.To) })
+			if to.Path != "" && to.Volume != nil && to.Volume.Kind != manifest.MountBind && !isCopied {
+				p.differ("service %s has no container, so its data at %s would not be copied; "+
+					"run `docker compose create --no-recreate %[1]s`", name, target)
+			}
+		}
+	}
+}
+
 func normalizeImage(ref string) string {
 	if named, err := reference.ParseDockerRef(ref); err == nil {
 		return named.String()
 	}
 	return ref
+}
+
+// compareEnv reports the variables whose value would change, for example after a local edit of a tracked .env.
+func (p *plan) compareEnv(c container, hashes map[string]string) {
+	for _, entry := range c.Config.Env {
+		name, value, _ := strings.Cut(entry, "=")
+		if hash, isKnown := hashes[name]; isKnown && hash != manifest.Hash(value) {
+			p.differ("service %s would get another value of %s; commit the running value, or store it with "+
+				"`gitopsctl var`", c.service(), name)
+		}
+	}
 }
 
 func (p *plan) addImage(c container, wanted string) {
@@ -99,6 +130,8 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 		p.secrets[to.Secret] = source
 	case to.Committed != "":
 		return p.compareWithCommit(source, to.Committed)
+	case to.Path == "" && p.project.volumes[m.Name].isDirectory():
+		p.differ("the commit mounts other storage in place of volume %s, so its data would not be copied", m.Name)
 	case to.Path == "" || isSameFile(source, to.Path):
 	case m.Type == "volume" && !p.project.volumes[m.Name].isDirectory():
 		p.differ("volume %s has a driver or options that the commit lacks, so it would start empty", m.Name)
@@ -129,13 +162,34 @@ func (p *plan) addCopy(source, destination string) error {
 		return fmt.Errorf("%s already has data, which adopt never overwrites; move it away first", destination)
 	}
 	for _, other := range p.project.others {
-		if slices.ContainsFunc(other.Mounts, func(m mount) bool { return m.RW && isWithin(m.Source, source) }) {
+		if slices.ContainsFunc(other.Mounts, func(m mount) bool { return m.RW && m.overlaps(source) }) {
 			p.differ("container %s also writes to %s and would keep using the old copy; stop it first",
 				strings.TrimPrefix(other.Name, "/"), source)
 		}
 	}
+	p.checkInPlaceMounts(source)
 	p.copies = append(p.copies, transfer{resolved, destination})
 	return nil
+}
+
+// overlaps reports whether a mount shows some of the files at a path. It ignores the system directories
+// that monitoring tools mount.
+func (m mount) overlaps(name string) bool {
+	isSystem := slices.Contains([]string{"", "/var/lib/docker"}, strings.TrimSuffix(m.Source, "/"))
+	return !isSystem && (isWithin(m.Source, name) || isWithin(name, m.Source))
+}
+
+// checkInPlaceMounts reports the project's services that reach copied data through an absolute path.
+func (p *plan) checkInPlaceMounts(source string) {
+	for _, c := range p.project.containers {
+		for _, m := range c.Mounts {
+			to := p.layout.Containers[c.service()].Mounts[filepath.Clean(m.Destination)]
+			if to.Path != "" && m.overlaps(source) && isSameFile(m.Source, to.Path) {
+				p.differ("service %s mounts %s and would keep using the old copy of %s; "+
+					"mount that data the same way in all services", c.service(), m.Source, source)
+			}
+		}
+	}
 }
 
 // mergeCopies drops the copies that another one includes.

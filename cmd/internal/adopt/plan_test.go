@@ -8,6 +8,7 @@ import (
 	"testing/fstest"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func newContainer(service, dependsOn string, mounts ...mount) container {
@@ -36,6 +37,17 @@ func TestPlan(t *testing.T) {
 		"runs app:2, but the commit":   func(p *project, _ targets) { p.containers[0].Config.Image = "app:2" },
 		"so it would start empty":      func(p *project, _ targets) { p.containers[0].Mounts[0].Type = "volume" },
 		"db is not in the stack":       func(p *project, _ targets) { p.add(newContainer("db", "")) },
+		"in place of volume db": func(p *project, m targets) {
+			p.volumes = map[string]dockerVolume{"db": {Driver: "local", Mountpoint: "old"}}
+			p.containers[0].Mounts[0], m["/a"] = mount{Type: "volume", Name: "db", Destination: "/a"}, at("")
+		},
+		"web has no container": func(p *project, m targets) {
+			p.containers, m["/a"] = nil, api.MountLayout{Path: "new", Volume: &state.Volume{}}
+		},
+		"keep using the old copy of old": func(_ *project, m targets) { m["/b"] = at("old/sub") },
+		"sync also writes to old/sub": func(p *project, _ targets) {
+			p.others = []container{newContainer("sync", "", outer)}
+		},
 		"cron also writes to old": func(p *project, _ targets) {
 			p.others = []container{newContainer("cron", "", outer)}
 		},
@@ -57,6 +69,15 @@ func TestPlan(t *testing.T) {
 }
 
 func at(path string) api.MountLayout { return api.MountLayout{Path: path} }
+
+func TestChangedEnvironment(t *testing.T) {
+	c, p := newContainer("web", ""), plan{}
+	c.Config.Env = []string{"KEY=private", "PATH=/bin"}
+	p.compareEnv(c, map[string]string{"KEY": "another hash"})
+	if got := fmt.Sprint(p.differences); len(p.differences) != 1 || strings.Contains(got, "private") {
+		t.Errorf("got %s", got)
+	}
+}
 
 func TestStartOrder(t *testing.T) {
 	got := ""
