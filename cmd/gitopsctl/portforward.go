@@ -88,11 +88,12 @@ func (f *portForwarder) run(ctx context.Context, pairs []string) error {
 func (f *portForwarder) accept(ctx context.Context, l net.Listener, port uint16) error {
 	for {
 		conn, err := l.Accept()
-		if err == nil {
+		switch {
+		case err == nil:
 			go f.forward(ctx, conn, port)
-		} else if ctx.Err() == nil {
+		case ctx.Err() == nil:
 			return err
-		} else {
+		default:
 			return nil
 		}
 	}

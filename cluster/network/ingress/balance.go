@@ -165,7 +165,8 @@ func (x *exchange) selectBackend(tried []*backend) (*group, *backend) {
 	default: // retries go to the stable version
 		g = p.stable
 	}
-	return g, g.pick(tried, x.start)
+	picked := g.pick(tried, x.start)
+	return g, picked
 }
 
 func (r *route) sessionCookie() string { return "gitopsd." + strings.ReplaceAll(r.Service, "/", ".") }

@@ -233,7 +233,8 @@ func TestBasicAuth(t *testing.T) {
 func TestForwardAuth(t *testing.T) {
 	auth := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if w.Header().Set("Remote-User", "u"); r.Header.Get("Cookie") != "s=1" {
-			http.Error(w, r.URL.Path+" "+r.Header.Get("X-Forwarded-Method")+" "+r.Header.Get("X-Forwarded-Uri"), 401)
+			http.Error(w, r.URL.Path+" "+r.Header.Get("X-Forwarded-Method")+" "+r.Header.Get("X-Forwarded-Uri"),
+				http.StatusUnauthorized)
 		}
 	})
 	policy := &manifest.ForwardAuth{Path: "/verify", CopyHeaders: []string{"Remote-User", "Remote-Groups"}}

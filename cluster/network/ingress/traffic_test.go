@@ -176,8 +176,8 @@ func TestRateLimit(t *testing.T) {
 
 func TestPercentiles(t *testing.T) {
 	s := Sample{Latency: map[int]uint64{}}
-	for ms := range time.Duration(1000) {
-		s.Latency[bucketOf(ms*time.Millisecond)]++
+	for ms := range 1000 {
+		s.Latency[bucketOf(time.Duration(ms)*time.Millisecond)]++
 	}
 	for _, percent := range []float64{50, 95, 99} {
 		if got := s.Percentile(percent); math.Abs(100*got/percent-1) > 0.09 {

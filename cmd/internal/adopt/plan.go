@@ -56,7 +56,8 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 		}
 	}
 	p.checkUnmountedData()
-	return p, p.mergeCopies()
+	err := p.mergeCopies()
+	return p, err
 }
 
 func (p *plan) differ(format string, args ...any) {
