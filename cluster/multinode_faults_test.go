@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -158,6 +159,7 @@ func TestWorkersSwapAddresses(t *testing.T) {
 		}
 		follows(b)
 		follows(c)
+		time.Sleep(reconcile.LeftGrace) // simulated; the grace period would use up the deadline below
 		a.until("the third is gone", func(v *state.View) bool { e, _ := v.Nodes.Get(d.id()); return e.Value.Gone != nil })
 		c.stop()
 		c.address = d.address

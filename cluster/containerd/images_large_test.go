@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"runtime"
 	"testing"
@@ -57,6 +58,9 @@ func TestLargeLayerIsImportedAndShared(t *testing.T) {
 	ctx, store, large := a.in(a.ctx), a.client.ContentStore(), 0
 	a.must(store.Walk(ctx, func(info content.Info) error {
 		blob, size, err := a.Content(ctx, info.Digest.String())
+		if errors.Is(err, fs.ErrNotExist) && info.Size <= maxDocument {
+			return nil // the archive's index is unreferenced, so containerd may collect it during the walk
+		}
 		a.must(err)
 		defer blob.Close()
 		if got, err := digest.FromReader(blob); got != info.Digest || size != info.Size {
