@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"sync"
-	"time"
 )
 
 // Session is a route that carries bytes in both directions after its JSON request, in the frames of
@@ -34,22 +33,7 @@ func (e Session[In]) Handle(accept func(context.Context, Reader, In) (Transfer, 
 		if err != nil {
 			return err
 		}
-		sessions := &servingOf(r).sessions
-		sessions.Add(1)
-		defer sessions.Done()
-		w.Header().Set("Connection", "Upgrade")
-		w.Header().Set("Upgrade", execProtocol)
-		w.WriteHeader(http.StatusSwitchingProtocols)
-		conn, buf, err := http.NewResponseController(w).Hijack()
-		if err != nil {
-			return fmt.Errorf("take over the connection: %w", err)
-		}
-		defer conn.Close()
-		if err := conn.SetDeadline(time.Time{}); err != nil {
-			return err
-		}
-		defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Second)) })()
-		return session(ctx, cancel, conn, buf.Reader, ExecRequest{Stdin: true}, transferCommand{run: transfer})
+		return upgradeToSession(ctx, cancel, w, r, ExecRequest{Stdin: true}, transferCommand{run: transfer})
 	})
 }
 

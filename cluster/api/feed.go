@@ -296,6 +296,13 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	if c.Node == "" { // another node has told of it
 		s.tellSession(ctx, v, op)
 	}
+	return upgradeToSession(ctx, cancel, w, r, req, s.cfg.Live)
+}
+
+// upgradeToSession takes over the request's connection and runs a session on it.
+func upgradeToSession(
+	ctx context.Context, cancel func(), w http.ResponseWriter, r *http.Request, req ExecRequest, live Live,
+) error {
 	sessions := &servingOf(r).sessions
 	sessions.Add(1)
 	defer sessions.Done()
@@ -311,7 +318,7 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Second)) })() // a client that was stopped reads nothing
-	return session(ctx, cancel, conn, buf.Reader, req, s.cfg.Live)
+	return session(ctx, cancel, conn, buf.Reader, req, live)
 }
 
 // sessionTold is how long a session waits until the history has it.
