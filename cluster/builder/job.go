@@ -33,7 +33,7 @@ type job struct {
 	service   *manifest.Service
 	container *manifest.Container
 	log       *buildLog
-	hidden    []string          // values to mask, longest first
+	hidden    manifest.Redactor
 	results   map[string]layout // by manifest.Build.Service
 }
 

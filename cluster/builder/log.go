@@ -6,8 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,26 +15,12 @@ const (
 	maxLog     = 8 << 20
 	maxLine    = 128 << 10
 	maxSummary = 600 // bytes of an error in the build record
-	minHidden  = 4   // shorter values cannot be told from ordinary output
 )
 
 // hide has a value masked in the log and in errors. Output is masked line by line.
-func (j *job) hide(value string) {
-	for line := range strings.Lines(value) {
-		if line = strings.TrimSpace(line); len(line) >= minHidden {
-			quoted := strconv.Quote(line)
-			j.hidden = append(j.hidden, line, quoted[1:len(quoted)-1])
-		}
-	}
-	slices.SortFunc(j.hidden, func(a, b string) int { return len(b) - len(a) })
-}
+func (j *job) hide(value string) { j.hidden.Add(value) }
 
-func (j *job) mask(text string) string {
-	for _, value := range j.hidden {
-		text = strings.ReplaceAll(text, value, "***")
-	}
-	return manifest.MaskText(text)
-}
+func (j *job) mask(text string) string { return manifest.MaskText(j.hidden.Redact(text)) }
 
 // summarize keeps both ends of a long error: the step and its exit code.
 func summarize(text string) string {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -55,25 +54,13 @@ func (j *job) reveal(c *manifest.Container) error {
 	return nil
 }
 
-// minMasked is the length below which a value cannot be told apart from the words of a message.
-const minMasked = 4
-
 // maskSealed hides each line of each value, plain or quoted.
 func maskSealed(values manifest.SealedValues, text string) string {
-	var secrets []string
+	var r manifest.Redactor
 	for _, value := range values {
-		for line := range strings.Lines(value) {
-			if line = strings.TrimSpace(line); len(line) >= minMasked {
-				quoted := strconv.Quote(line)
-				secrets = append(secrets, line, quoted[1:len(quoted)-1])
-			}
-		}
+		r.Add(value)
 	}
-	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
-	for _, secret := range secrets {
-		text = strings.ReplaceAll(text, secret, "***")
-	}
-	return text
+	return r.Redact(text)
 }
 
 // MaskOutput hides a service's sealed and sensitive values in the output of a command.
