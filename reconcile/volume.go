@@ -196,7 +196,8 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 func (s *stackRun) isPreviewData(vol state.Volume) bool {
 	isData := vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
 	isRemovable := vol.Own && strings.HasPrefix(path.Clean(vol.Name), s.name+"/")
-	return isData && isRemovable && strings.Contains(s.entry.Value.Source, "#")
+	_, isPreview := state.ParentSource(s.entry.Value.Source)
+	return isData && isRemovable && isPreview
 }
 
 // hasPendingSibling reports whether another stack of the source has not applied its wanted release.

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -50,7 +49,10 @@ type PreviewSpec struct {
 func PreviewSource(source string, number int) string { return fmt.Sprintf("%s#%d", source, number) }
 
 // IsPreviewSource reports whether a name is one of [PreviewSource].
-func IsPreviewSource(name string) bool { return strings.Contains(name, "#") }
+func IsPreviewSource(name string) bool {
+	_, isPreview := state.ParentSource(name)
+	return isPreview
+}
 
 // PullRequest is an open or recently merged pull request.
 type PullRequest struct {

@@ -78,14 +78,14 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 // preview has none, because its variables are set with Preview.
 func defaultSource(v *state.View, stack string) string {
 	if e, ok := v.Stacks.Get(stack); ok {
-		if strings.Contains(e.Value.Source, "#") {
+		if api.IsPreviewSource(e.Value.Source) {
 			return ""
 		}
 		return e.Value.Source
 	}
 	var names []string
 	for name, e := range v.Sources.All() {
-		if !e.Value.Policy && !strings.Contains(name, "#") {
+		if !e.Value.Policy && !api.IsPreviewSource(name) {
 			names = append(names, name)
 		}
 	}

@@ -31,7 +31,7 @@ func variablesOf(source string, preview bool) string {
 // valueSecrets returns the secrets that a source is rendered with. A preview, named SOURCE#NUMBER,
 // runs unmerged code, so it gets only the preview variables and no key.
 func valueSecrets(v *state.View, source string) (out []state.Secret) {
-	parent, _, isPreview := strings.Cut(source, "#")
+	parent, isPreview := state.ParentSource(source)
 	for _, e := range v.Secrets.Below(variablesOf(parent, isPreview)) {
 		out = append(out, e.Value)
 	}
@@ -56,7 +56,7 @@ func ValuesVersion(v *state.View, source string) string {
 
 // Values unseals what a source is rendered with.
 func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) {
-	parent, _, _ := strings.Cut(source, "#")
+	parent, _ := state.ParentSource(source)
 	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return DeployedStacks(vt.View(), parent) }}
 	for _, s := range valueSecrets(v, source) {
 		var err error
