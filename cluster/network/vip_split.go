@@ -13,7 +13,7 @@ import (
 
 // This file splits the connections of a virtual IP between the proxy, the canary and the rest.
 
-// ProxiedPort is a TCP port of a virtual IP that leads to the node's proxy for some local tasks.
+// ProxiedPort is a TCP port of a virtual IP that is redirected to the node's proxy for some local tasks.
 type ProxiedPort struct {
 	Port    uint16
 	Clients []netip.Addr
@@ -33,7 +33,7 @@ func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 	if vip.Weight <= 0 || len(vip.Canary) == 0 || len(stable) == 0 {
 		return []chainSpec{{name: name, rules: append(rules, balanceRules(vip.Backends, "", translate)...)}}
 	}
-	canary := name + "-canary" // sorts after name, so it is deleted after the rule that leads to it
+	canary := name + "-canary" // sorts after name, so it is deleted after the rule that jumps to it
 	rules = append(rules, ruleSpec{
 		text:   fmt.Sprintf("%d of %d connections: canary", vip.Weight, fullWeight),
 		weight: vip.Weight,

@@ -97,7 +97,7 @@ func routableAttachments(view *state.View, self string, all []endpoints.Service,
 }
 
 // addressHolders returns one attachment for each address, sorted. During a replacement two tasks
-// may have the same address; the old one holds it until the new one is told to run.
+// may have the same address; the old one holds it until the new one may start.
 func addressHolders(all []attachment) []attachment {
 	rank := map[state.Desired]int{state.DesiredReady: 1, state.DesiredStop: 2, state.DesiredRun: 3}
 	holders := map[netip.Addr]attachment{}
