@@ -74,6 +74,11 @@ func (l *leader) decide(ctx context.Context, view *state.View) (bool, error) {
 	if l.restore.IsPaused() {
 		return false, nil
 	}
+	if view.Format < state.Format && view.Format < view.Readable(l.cfg.ID) {
+		// Any command of the leader raises the log format, but an idle cluster has none.
+		_, err := l.Propose(ctx, state.Command{Actor: "leader"})
+		return true, err
+	}
 	if moved, err := l.recordLiveness(ctx, view); moved || err != nil {
 		return moved, err
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // membershipHandler returns a handler that commits a change prepared by package membership.
@@ -38,12 +37,6 @@ func (n *Node) createToken(ctx context.Context, op api.Operation) (api.Result, e
 	var secret api.Word
 	var res api.Result
 	err := n.runInLeaderLoop(ctx, func(l *leader) (err error) {
-		if v := l.View(); op.Restricted && v.Format < v.Readable(l.cfg.ID) {
-			// Raise the log format first: an idle cluster may not have done so since its upgrade.
-			if _, err := l.Propose(ctx, state.Command{Actor: "leader"}); err != nil {
-				return err
-			}
-		}
 		var change membership.Change
 		if change, secret, err = l.members.NewToken(op); err == nil {
 			res, err = l.commit(ctx, op, change.Message, change.Item)
