@@ -137,7 +137,7 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 			bad = t.Report.Health == state.HealthUnhealthy
 		}
 		if bad || t.Report.Phase == state.PhaseFailed {
-			why := t.Report.Reason
+			why := cmp.Or(t.Report.Reason, t.Report.Ended) // the task may already run again
 			if why.Message == "" {
 				why = state.Reason{ID: ReasonFailed, Message: fmt.Sprintf("exit code %d", t.Report.ExitCode)}
 			}
