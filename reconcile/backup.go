@@ -24,8 +24,9 @@ func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 		return state.UpdateGate{}, false
 	}
 	gate := state.UpdateGate{Release: stack.Applied.Release, Started: stack.Outcome.Started}
-	for key, e := range v.Services.Below(stack.Name + "/") {
-		gate.Digests = append(gate.Digests, refreshedDigests(v, key, &e.Value)...)
+	waiting, _ := pendingImages(v, stack.Name)
+	for _, ref := range waiting {
+		gate.Digests = append(gate.Digests, ref.Digest)
 	}
 	return gate, true
 }
@@ -34,17 +35,13 @@ func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 // Any service counts, because an application migrates its database over the network. A rollback
 // never waits: it must work while the repository is down.
 func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
-	if isFirst := stack.Stable == nil && len(stack.History) == 0; stack.Applied == nil || isFirst {
+	if !hasProtectedData(v, stack) {
 		return false
 	}
 	rel := v.Releases.Ref(stack.Applied.Release)
-	if rel == nil || !rel.Value.Stack.HasBackups || stack.Removing {
-		return false
-	}
 	gate, _ := state.UpdateGates.Get(v, stack.Name)
 	isTaken := gate.Value.Release == stack.Applied.Release && gate.Value.Started.Equal(stack.Outcome.Started)
-	isNewDigest := func(digest string) bool { return !slices.Contains(gate.Value.Digests, digest) }
-	protected, pending := false, false
+	pending, rollingBack := false, false
 	for _, name := range rel.Value.Names() {
 		key, want := state.ServiceKey(stack.Name, name), rel.Value.Services[name]
 		spec, hooks := v.Specs.Ref(want), rel.Value.Stack.Hooks
@@ -52,15 +49,34 @@ func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 			continue
 		}
 		next := &spec.Value.Service
-		protected = protected || (next.Backup != nil && next.Backup.BeforeUpdate)
 		svc, _ := v.Services.Get(key)
 		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && stack.Pinned == nil {
 			old := v.Specs.Ref(svc.Value.Target)
 			pending = pending || old == nil || runsNewCode(&old.Value.Service, next)
 		}
-		pending = pending || slices.ContainsFunc(refreshedDigests(v, key, &svc.Value), isNewDigest)
+		rollingBack = rollingBack || svc.Value.Step == state.StepRollback
 	}
-	return protected && pending
+	refreshed, _ := pendingImages(v, stack.Name)
+	return pending || (len(refreshed) > 0 && !rollingBack)
+}
+
+// hasProtectedData reports whether a stack is past its first rollout and has a beforeUpdate policy.
+func hasProtectedData(v *state.View, stack *state.Stack) bool {
+	if isFirst := stack.Stable == nil && len(stack.History) == 0; stack.Applied == nil || isFirst {
+		return false
+	}
+	rel := v.Releases.Ref(stack.Applied.Release)
+	if rel == nil || !rel.Value.Stack.HasBackups || stack.Removing {
+		return false
+	}
+	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
+		spec, hooks := v.Specs.Ref(rel.Value.Services[name]), rel.Value.Stack.Hooks
+		if spec == nil || (hooks != nil && hooks.OnFailure == name) {
+			return false
+		}
+		policy := spec.Value.Service.Backup
+		return policy != nil && policy.BeforeUpdate
+	})
 }
 
 // runsNewCode reports whether an update may start another image, or runs a job again.
@@ -74,27 +90,6 @@ func runsNewCode(old, next *manifest.Service) bool {
 		mayChange = mayChange || followsTag(c)
 	}
 	return mayChange && manifest.EffectOf(old, next) == manifest.Replace
-}
-
-// refreshedDigests returns the digests that a restart is about to give to a service's tasks.
-func refreshedDigests(v *state.View, key string, svc *state.Service) (digests []string) {
-	if svc.Step != state.StepUpdating {
-		return nil
-	}
-	for id, e := range v.TasksOf(key) {
-		t := &e.Value
-		r, _ := v.Reports.Get(id)
-		if t.Spec != svc.Target || t.Restart >= svc.Restart || hasEnded(r.Value) {
-			continue
-		}
-		for _, container := range state.Keys(r.Value.Images) {
-			pin := pinOf(v, t.Stack, t.Spec, container)
-			if pin != "" && pin != r.Value.Images[container] && !slices.Contains(digests, pin) {
-				digests = append(digests, pin)
-			}
-		}
-	}
-	return digests
 }
 
 // IsBackedUp reports whether the backup policy of a service covers a volume.

@@ -113,12 +113,13 @@ func isRollingBackData(v *state.View, stack string) bool {
 	return false
 }
 
-// stacksWithChangedHolds returns the stacks whose holds or update gates changed after an index.
+// stacksWithChangedHolds returns the stacks whose holds, update gates or pending images changed after
+// an index.
 func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		kind, name, _ := strings.Cut(key, "/")
-		if kind == string(state.Holds) || kind == string(state.UpdateGates) {
+		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) {
 			stack, _, _ := strings.Cut(name, "/")
 			stacks = append(stacks, stack)
 		}
@@ -126,8 +127,12 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	return stacks
 }
 
-// addHoldStatus shows a deliberate stop as Suspended and the start after it as Progressing.
+// addHoldStatus shows a deliberate stop as Suspended. The start after it and a refresh that waits for
+// a snapshot are Progressing.
 func addHoldStatus(v *state.View, st *ServiceStatus) {
+	if st.Step != state.StepRollback && hasPendingImage(v, st.Stack, st.Name) {
+		st.Health, st.Step = worse(st.Health, Progressing), state.StepUpdating
+	}
 	if holds := HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
 		st.Health, st.Reason = Suspended, holds[0].Reason
 		return

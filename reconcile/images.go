@@ -183,37 +183,55 @@ func ImageRefs(v *state.View, stack, service string) []ImageRef {
 
 // PinImages returns the changes that make future tasks use the given digests. It ignores a
 // reference that is already pinned to its digest, or that the service no longer uses.
+// In a stack with beforeUpdate data, the digests take effect after a snapshot.
 func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
 	var item state.Item
+	delay := delaysRefresh(v, stack)
 	for _, ref := range refs {
-		svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
-		spec, _ := v.Specs.Get(svc.Value.Target)
-		c := containerOf(&spec.Value.Service, ref.Container)
-		if c == nil || c.Image != ref.Image || ref.Digest == "" {
-			continue
-		}
-		if ref.Digest != pinOf(v, stack, svc.Value.Target, c.Name) {
-			item = append(item, state.Set(pinKey(stack, svc.Value.Target, c.Name), state.Image{
-				Ref:    ref.Image,
-				Digest: ref.Digest,
-			}))
-		}
+		changes, _ := pinImage(v, stack, ref, delay)
+		item = append(item, changes...)
 	}
 	return item
 }
 
+// pinImage pins a digest, or with delay stores it as pending. Either replaces an earlier pending
+// digest. moved reports whether the digest differs from the pinned one.
+func pinImage(v *state.View, stack string, ref ImageRef, delay bool) (item state.Item, moved bool) {
+	svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
+	spec, _ := v.Specs.Get(svc.Value.Target)
+	c, image := containerOf(&spec.Value.Service, ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
+	switch {
+	case c == nil || c.Image != ref.Image || ref.Digest == "":
+		return nil, false
+	case ref.Digest == pinOf(v, stack, svc.Value.Target, c.Name):
+		return deletePendingImage(v, stack, ref), false
+	case delay:
+		return state.Item{state.PendingImages.Set(pendingImageName(stack, ref), image)}, true
+	}
+	return append(deletePendingImage(v, stack, ref), state.Set(pinKey(stack, svc.Value.Target, c.Name), image)), true
+}
+
 // Refresh pins newly resolved digests and restarts the services whose images changed. A job uses
 // the new digest for its next run. It returns no items if every image is up to date.
+// In a stack with beforeUpdate data, both happen after a snapshot.
 func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items []state.Item, message string) {
+	return refresh(v, stack, refs, now, delaysRefresh(v, stack))
+}
+
+func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay bool) ([]state.Item, string) {
+	var items []state.Item
 	var changed []string
 	for key, e := range v.Services.Below(stack + "/") {
 		var item state.Item
+		restart := false
 		for _, ref := range refs {
 			if state.ServiceKey(stack, ref.Service) != key {
 				continue
 			}
-			if pin := PinImages(v, stack, []ImageRef{ref}); len(pin) > 0 {
-				item = append(item, pin...)
+			changes, moved := pinImage(v, stack, ref, delay)
+			item = append(item, changes...)
+			if moved {
+				restart = !delay
 				old := cmp.Or(pinOf(v, stack, e.Value.Target, ref.Container), "unresolved")
 				changed = append(changed, fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest))
 			}
@@ -221,11 +239,14 @@ func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items
 		if len(item) == 0 {
 			continue
 		}
-		if !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
+		if restart && !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
 			e.Value.Restart++
 			beginRollout(&e.Value, now)
 		}
 		items = append(items, append(item, state.Put(key, e.Version, e.Value)))
+	}
+	if delay && len(changed) > 0 {
+		changed = append(changed, snapshotAwaited.Message)
 	}
 	return items, cmp.Or(strings.Join(changed, "; "), "all images are up to date")
 }

@@ -106,7 +106,8 @@ func (w *watcher) observe(v *state.View) bool {
 			return e.Value.Phase != workflow.Done
 		})
 	}
-	due = due || w.active || state.FinalSnapshots.Changed(v, w.seen)
+	requested := state.FinalSnapshots.Changed(v, w.seen) || state.PendingImages.Changed(v, w.seen)
+	due = due || w.active || requested
 	w.seen = v.Index
 	return due
 }

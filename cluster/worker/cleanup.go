@@ -32,6 +32,9 @@ func (w *Worker) tidyImages(ctx context.Context, group *sync.WaitGroup, view *st
 	for _, img := range view.Images.All() {
 		keep = append(keep, img.Value.Digest)
 	}
+	for _, img := range state.PendingImages.All(view) {
+		keep = append(keep, img.Value.Digest)
+	}
 	for _, build := range reconcile.Builds.All(view) {
 		keep = append(keep, build.Value.Digest)
 	}

@@ -64,8 +64,12 @@ const UpdateGates Records[UpdateGate] = "update-gate"
 type UpdateGate struct {
 	Release string    `json:"release"`
 	Started time.Time `json:"started"`           // of the stack's outcome
-	Digests []string  `json:"digests,omitempty"` // pinned at that time
+	Digests []string  `json:"digests,omitempty"` // of the [PendingImages] at that time
 }
+
+// PendingImages are named "stack/service/container". Each is a refreshed digest that is pinned once
+// the stack's beforeUpdate snapshots have been taken.
+const PendingImages Records[Image] = "pending-image"
 
 // FinalSnapshots are named by volume key. A node does not delete a volume that has one.
 const FinalSnapshots Records[BackupOrigin] = "final-snapshot"

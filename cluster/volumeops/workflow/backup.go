@@ -218,7 +218,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	op := p.newBackup(name, Update, name)
 	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
 	if len(op.Parts) == 0 {
-		p.items = append(p.items, state.Item{state.UpdateGates.Set(name, gate)})
+		p.items = append(p.items, reconcile.OpenUpdateGate(p.v, name, gate, p.now.Log))
 		return
 	}
 	op.Gate, op.Images = &gate, map[string]string{}
@@ -264,7 +264,8 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 		}
 	}
 	if op.Gate != nil && op.Error == "" {
-		item = append(item, state.UpdateGates.Set(op.Stack, *op.Gate), points.Set(op.Stack+"/"+op.ID, *op))
+		item = append(item, reconcile.OpenUpdateGate(p.v, op.Stack, *op.Gate, p.now.Log)...)
+		item = append(item, points.Set(op.Stack+"/"+op.ID, *op))
 		if older := sorted(p.v, points, op.Stack+"/"); len(older) > state.KeepHistory {
 			item = append(item, points.Delete(op.Stack+"/"+older[0].Value.ID, older[0].Version))
 		}

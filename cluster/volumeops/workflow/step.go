@@ -47,6 +47,7 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 		p.startScheduled(stack)
 		p.startBeforeUpdate(stack)
 	}
+	p.items = append(p.items, reconcile.ResolvePendingImages(v, now.Log)...)
 	p.startFinalSnapshots()
 	p.collectOperations()
 	p.collectRecords()

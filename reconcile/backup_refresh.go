@@ -1,0 +1,111 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file delays a refresh until its beforeUpdate snapshot exists. The old digest stays pinned
+// until then, so no task can get the new one, whatever the reason for creating the task.
+
+func pendingImageName(stack string, ref ImageRef) string {
+	return state.ServiceKey(stack, ref.Service) + "/" + ref.Container
+}
+
+// deletePendingImage returns the change that cancels a container's waiting refresh, if it has one.
+func deletePendingImage(v *state.View, stack string, ref ImageRef) state.Item {
+	name := pendingImageName(stack, ref)
+	if e, ok := state.PendingImages.Get(v, name); ok {
+		return state.Item{state.PendingImages.Delete(name, e.Version)}
+	}
+	return nil
+}
+
+// pendingImages returns a stack's waiting refreshes, and separately those that a rollback, an update
+// or a removal has made obsolete.
+func pendingImages(v *state.View, name string) (waiting, obsolete []ImageRef) {
+	for key, e := range state.PendingImages.Below(v, name+"/") {
+		ref := ImageRef{Image: e.Value.Ref, Digest: e.Value.Digest}
+		ref.Service, ref.Container, _ = strings.Cut(key[len(name)+1:], "/")
+		stack, _ := v.Stacks.Get(name)
+		rolledBack := stack.Value.Pinned != nil && !e.At.After(stack.Value.Outcome.Started)
+		if rolledBack || !keepsImage(v, &stack.Value, ref) {
+			obsolete = append(obsolete, ref)
+		} else {
+			waiting = append(waiting, ref)
+		}
+	}
+	return waiting, obsolete
+}
+
+// keepsImage reports whether a container uses an image, and would inherit its digest in the applied
+// release.
+func keepsImage(v *state.View, stack *state.Stack, ref ImageRef) bool {
+	if stack.Applied == nil || stack.Removing {
+		return false
+	}
+	rel, _ := v.Releases.Get(stack.Applied.Release)
+	svc, _ := v.Services.Get(state.ServiceKey(stack.Name, ref.Service))
+	want := rel.Value.Services[ref.Service]
+	if want == svc.Value.Bad || want == "" {
+		want = svc.Value.Target
+	}
+	old, _ := v.Specs.Get(svc.Value.Target)
+	next, _ := v.Specs.Get(want)
+	usesImage := func(c *manifest.Container) bool { return c != nil && c.Image == ref.Image }
+	c := containerOf(&next.Value.Service, ref.Container)
+	if !usesImage(c) || !usesImage(containerOf(&old.Value.Service, ref.Container)) {
+		return false
+	}
+	return !followsTag(c) || manifest.EffectOf(&old.Value.Service, &next.Value.Service) != manifest.Replace
+}
+
+// OpenUpdateGate returns the changes that start the update and the refreshes that a snapshot covers.
+// Commit them together with the release of the snapshot's holds, so that services restart only once.
+func OpenUpdateGate(v *state.View, stack string, gate state.UpdateGate, now time.Time) state.Item {
+	covered, _ := pendingImages(v, stack)
+	covered = slices.DeleteFunc(covered, func(ref ImageRef) bool { return !slices.Contains(gate.Digests, ref.Digest) })
+	items, _ := refresh(v, stack, covered, now, false)
+	return append(slices.Concat(items...), state.UpdateGates.Set(stack, gate))
+}
+
+// ResolvePendingImages cancels obsolete refreshes, and starts those that no longer need a snapshot.
+func ResolvePendingImages(v *state.View, now time.Time) (items []state.Item) {
+	stacks := map[string]bool{}
+	for name := range state.PendingImages.All(v) {
+		stack, _, _ := strings.Cut(name, "/")
+		stacks[stack] = true
+	}
+	for _, stack := range state.Keys(stacks) {
+		waiting, obsolete := pendingImages(v, stack)
+		for _, ref := range obsolete {
+			items = append(items, deletePendingImage(v, stack, ref))
+		}
+		if !delaysRefresh(v, stack) {
+			started, _ := refresh(v, stack, waiting, now, false)
+			items = append(items, started...)
+		}
+	}
+	return items
+}
+
+// delaysRefresh reports whether new digests in a stack must wait for a snapshot.
+func delaysRefresh(v *state.View, stack string) bool {
+	e := v.Stacks.Ref(stack)
+	return e != nil && hasProtectedData(v, &e.Value)
+}
+
+// hasPendingImage reports whether a refresh of a service is waiting.
+func hasPendingImage(v *state.View, stack, service string) bool {
+	if v.Records.Len() == 0 { // called for every service, so avoid building a key
+		return false
+	}
+	for range state.PendingImages.Below(v, state.ServiceKey(stack, service)+"/") {
+		return true
+	}
+	return false
+}
