@@ -129,8 +129,11 @@ func withUnreadableStacks(v *state.View, in Intake) *manifest.Bundle {
 		for name, e := range v.Stacks.All() {
 			s := e.Value
 			elsewhere := s.Dir != p.File && !strings.HasPrefix(s.Dir, p.File+"/")
-			if s.Source != in.Source || s.Removing || elsewhere ||
-				slices.ContainsFunc(out.Found, func(f manifest.FoundStack) bool { return f.Name == name }) {
+			if s.Source != in.Source || s.Removing || elsewhere {
+				continue
+			}
+			isFound := slices.ContainsFunc(out.Found, func(f manifest.FoundStack) bool { return f.Name == name })
+			if isFound || isEntryRemoved(v, in.Bundle, &s, p) {
 				continue
 			}
 			p.Stack, p.Severity = name, manifest.Error
@@ -200,6 +203,7 @@ func (a *acceptance) run() {
 		a.acceptStacks()
 		a.prune(gone)
 		a.plan.Items = append(a.plan.Items, a.origins...)
+		a.recordSubmoduleStacks()
 	case !slices.Equal(next.Waiting, a.src.Waiting):
 		for _, why := range next.Waiting {
 			a.plan.Steps = append(a.plan.Steps, Step{

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -12,6 +13,63 @@ import (
 
 // ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
 const ReasonPruneWaiting = "prune.waiting"
+
+// submoduleStacks holds the directory of each stack that gitops.yaml listed inside a submodule. It
+// distinguishes a removed entry from a stack whose directory became a submodule.
+const submoduleStacks = state.Records[string]("submodule-stacks")
+
+func isInSubmodule(dir string, p manifest.Problem) bool {
+	return p.Rule == submoduleRule && strings.HasPrefix(dir+"/", p.File+"/")
+}
+
+// isEntryRemoved reports whether a stack that the bundle lacks is missing from the submodule of p
+// because gitops.yaml no longer lists it.
+func isEntryRemoved(v *state.View, b *manifest.Bundle, s *state.Stack, p manifest.Problem) bool {
+	if listed, _ := submoduleStacks.Get(v, s.Name); listed.Value != s.Dir || !isInSubmodule(s.Dir, p) {
+		return false
+	}
+	// An entry whose files cannot be read is named after its path, so it may be this stack.
+	return !slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool {
+		isRendering := func(r manifest.Stack) bool { return r.Name == f.Name }
+		e := v.Stacks.Ref(f.Name)
+		ranElsewhere := e != nil && e.Value.Applied != nil && e.Value.Dir == f.Dir && !isInSubmodule(f.Dir, p)
+		return !ranElsewhere && !slices.ContainsFunc(b.Stacks, isRendering)
+	})
+}
+
+// recordSubmoduleStacks updates [submoduleStacks]. It changes nothing for a known stack that fails.
+func (a *acceptance) recordSubmoduleStacks() {
+	if a.v.Format < state.RecordsFormat {
+		return
+	}
+	submodules := slices.DeleteFunc(slices.Clone(a.in.Bundle.Problems), func(p manifest.Problem) bool {
+		return p.Rule != submoduleRule
+	})
+	listed := map[string]string{}
+	for _, f := range a.in.Bundle.Found {
+		holdsStack := func(p manifest.Problem) bool { return isInSubmodule(f.Dir, p) }
+		if slices.ContainsFunc(submodules, holdsStack) && a.isLocated(f.Name) {
+			listed[f.Name] = f.Dir
+		}
+	}
+	for name, e := range submoduleStacks.All(a.v) {
+		isObsolete := !has(a.v.Stacks, name) || (a.rendered(name) != nil && a.isLocated(name))
+		if dir, ok := listed[name]; !ok && isObsolete {
+			a.plan.Items = append(a.plan.Items, state.Item{submoduleStacks.Delete(name, e.Version)})
+		} else if dir == e.Value {
+			delete(listed, name)
+		}
+	}
+	for _, name := range state.Keys(listed) {
+		a.plan.Items = append(a.plan.Items, state.Item{submoduleStacks.Set(name, listed[name])})
+	}
+}
+
+// isLocated reports whether the revision determines where a stack is: this source may own it, and
+// it renders or is new.
+func (a *acceptance) isLocated(name string) bool {
+	return a.checkStackOwner(name).ID == "" && (a.rendered(name) != nil || !has(a.v.Stacks, name))
+}
 
 // unlisted returns the sorted names of the source's stacks that the revision does not contain.
 func (a *acceptance) unlisted() []string {

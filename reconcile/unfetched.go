@@ -17,11 +17,14 @@ var unfetchedNotice = manifest.Problem{
 		"the next commit mounts them",
 }
 
-// unfetchedTexts are parts of the notices by which earlier versions reported such entries.
+// unfetchedTexts are parts of the notices that the released version stored for such entries. Current
+// notices have the same rules, so only the text identifies them. Do not reword it.
 var unfetchedTexts = []string{"this is a submodule, and", "this is a pointer of Git LFS"}
 
+const submoduleRule = manifest.RuleTree + "submodule"
+
 func isAboutFetching(p manifest.Problem) bool {
-	return p.Rule == manifest.RuleTree+"lfs" || p.Rule == manifest.RuleTree+"submodule"
+	return p.Rule == manifest.RuleTree+"lfs" || p.Rule == submoduleRule
 }
 
 func showsUnfetchedFiles(p manifest.Problem) bool {
