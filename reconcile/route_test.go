@@ -135,3 +135,53 @@ func TestTooLittleTrafficNeverPasses(t *testing.T) {
 		t.Errorf("the rollout continues: %s", text)
 	}
 }
+
+// A rollback that renames a service keeps the route on the old name until the new one is ready.
+func TestRouteFollowsARollback(t *testing.T) {
+	for _, names := range [][]string{{"a", "b"}, {"b", "a"}} { // equal ranks fall back to name order
+		w := vipWorld(t, state.Format)
+		var releases []state.Applied
+		for _, name := range names {
+			stacks := routedStacks("shop=a.test two three") // keeps the rename within the prune budget
+			spec := &stacks[0].Services[0]
+			spec.Name, spec.Containers[0].Name = name, name
+			w.deployRouted("fleet", stacks)
+			releases = append(releases, *w.view().Stacks.Ref("shop").Value.Applied)
+		}
+		stack := w.view().Stacks.Ref("shop").Value
+		changes := reconcile.Move(w.view(), &stack, w.view().Releases.Ref(releases[0].Release).Value, w.now)
+		reconcile.Follow(&stack, releases[0], w.now)
+		stack.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+		w.put(append(changes, state.Set("shop", stack))...)
+
+		var served []string // while both services have the route
+		w.rest(func(v *state.View) {
+			all := routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v))
+			for _, r := range all {
+				if len(all) == 2 && r.ShadowedBy == "" {
+					served = append(served, r.Service.Manifest.Name)
+					if len(endpoints.Ready(r.Service.Tasks)) == 0 {
+						t.Errorf("%v: %s serves the route without a ready task", names, r.Service.Key)
+					}
+				}
+			}
+		})
+		if got, want := slices.Compact(served), []string{names[1], names[0]}; !slices.Equal(got, want) {
+			t.Errorf("the route was served by %v, want %v", got, want)
+		}
+	}
+}
+
+// Origins without a stack are garbage-collected, and a large plan spans several log entries.
+func TestRouteOriginsFollowTheirStack(t *testing.T) {
+	w := vipWorld(t, state.Format)
+	for _, item := range reconcile.Accept(w.view(), w.routedIntake("fleet", routedStacks("shop=a.test"))).Items {
+		w.put(item...)
+		if _, ok := routes.Origins.Get(w.view(), "shop"); ok && w.view().Stacks.Ref("shop") == nil {
+			t.Fatal("the origins are stored before their stack")
+		}
+	}
+	if e, _ := routes.Origins.Get(w.view(), "shop"); e.Value["https://a.test"].Line != 7 {
+		t.Errorf("got the origins %v", e.Value)
+	}
+}
