@@ -13,7 +13,8 @@ import (
 
 const dormantRule = "key-dormant"
 
-// ignoredKeyNotices start the notices by which earlier versions reported these keys.
+// ignoredKeyNotices start the notices that the released version stored for these keys. Their rule
+// covers other keys too, so only the text identifies them. Do not reword it.
 var ignoredKeyNotices = []string{"post_start ", "pre_stop ", "pull_policy: build "}
 
 func showsDormantKeys(p manifest.Problem) bool {

@@ -33,8 +33,8 @@ func (p Preview) stackName(original string) string {
 	return original + suffix
 }
 
-// setSecretHint precedes the name of an external secret at the end of a notice.
-const setSecretHint = "set it with: gitopsctl secret set "
+// secretNoticeRules are the rules of the notices that ask the user to set a production secret.
+var secretNoticeRules = []string{"secret-elsewhere", "config-external"}
 
 func (p Preview) externalSecretName(original string) string {
 	return p.Source + ".preview/" + strings.ReplaceAll(original, "/", ".")
@@ -60,10 +60,10 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 	}
 	for _, problem := range b.Problems {
 		if slices.Contains(p.Stacks, problem.Stack) {
-			problem.Stack = p.stackName(problem.Stack)
-			if text, name, ok := strings.Cut(problem.Message, setSecretHint); ok { // it names production's secret
-				problem.Message = text + setSecretHint + p.externalSecretName(name)
+			if slices.Contains(secretNoticeRules, problem.Rule) {
+				continue // see secretNotices
 			}
+			problem.Stack = p.stackName(problem.Stack)
 		} else if problem.Stack != "" {
 			continue
 		}
@@ -77,6 +77,7 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 		if err := s.run(spec.Domain); err != nil {
 			return nil, err
 		}
+		out.Problems = append(out.Problems, p.secretNotices(s.original, b.Problems)...)
 		if out.Problems = append(out.Problems, s.problems...); len(s.problems) == 0 {
 			out.Stacks = append(out.Stacks, s.stack)
 		}
@@ -88,6 +89,26 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 			manifest.Problem{Severity: manifest.Error, Rule: RuleIsolation, Message: err.Error()})
 	}
 	return out, nil
+}
+
+// secretNotices restates a stack's notices about secrets without a value for the preview's secrets.
+func (p Preview) secretNotices(stack *manifest.Stack, problems []manifest.Problem) (out []manifest.Problem) {
+	for _, secret := range stack.Secrets {
+		pos := stack.Origins["secrets."+secret.Key]
+		i := slices.IndexFunc(problems, func(n manifest.Problem) bool {
+			isAtSecret := n.Stack == stack.Name && n.File == pos.File && n.Line == pos.Line
+			return isAtSecret && slices.Contains(secretNoticeRules, n.Rule)
+		})
+		if secret.External && i >= 0 {
+			notice := problems[i]
+			notice.Stack = p.stackName(stack.Name)
+			notice.Message = fmt.Sprintf(
+				"secret %s has no value in this revision; set it with: gitopsctl secret set %s",
+				secret.Key, p.externalSecretName(secret.Name))
+			out = append(out, notice)
+		}
+	}
+	return out
 }
 
 // isolation converts one stack.

@@ -763,12 +763,13 @@ func (c *converter) namespaces(in types.ServiceConfig, s *manifest.Service) {
 }
 
 // readers are programs that read labels through an engine's API, by the start of the labels' names.
-var readers = []struct{ prefix, who, hint string }{
-	{"traefik.", "traefik", noProxyHint},
-	{"caddy", "caddy", noProxyHint},
-	{"swarm.cronjob.", "swarm-cronjob", "the Docker API is read-only; " + useSchedule},
-	{"ofelia.", "ofelia", "the Docker API is read-only; " + useSchedule},
-	{"com.centurylinklabs.watchtower.", "watchtower", "the Docker API is read-only; " + useImageUpdate},
+var readers = []struct{ prefix, who, rule, hint string }{
+	{"traefik.", "traefik", proxyLabelsRule, noProxyHint},
+	{"caddy", "caddy", proxyLabelsRule, noProxyHint},
+	{"swarm.cronjob.", "swarm-cronjob", unreadLabelsRule, "the Docker API is read-only; " + useSchedule},
+	{"ofelia.", "ofelia", unreadLabelsRule, "the Docker API is read-only; " + useSchedule},
+	{"com.centurylinklabs.watchtower.", "watchtower", unreadLabelsRule,
+		"the Docker API is read-only; " + useImageUpdate},
 }
 
 // engineSockets are the APIs of container engines, which nothing here offers.
@@ -784,8 +785,7 @@ func (c *converter) strangers(in types.ServiceConfig, k manifest.Container) {
 			key = "deploy.labels"
 		}
 		if key != "" {
-			c.say(manifest.Notice,
-				"labels-unread", in.Name, key, "%s labels have no effect, because %s", r.who, r.hint)
+			c.say(manifest.Notice, r.rule, in.Name, key, "%s labels have no effect, because %s", r.who, r.hint)
 		}
 	}
 	for _, m := range k.Mounts {

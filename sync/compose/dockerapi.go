@@ -14,6 +14,10 @@ const (
 	// maxExposed limits the entries of `expose` that the Docker API reports for a container.
 	maxExposed = 64
 
+	unreadLabelsRule = "labels-unread"
+	// proxyLabelsRule marks the notices that a proxy in any stack resolves. It never leaves this package.
+	proxyLabelsRule = unreadLabelsRule + "/proxy"
+
 	noProxyHint    = "no service of this source mounts /var/run/docker.sock; add the proxy to this source"
 	useImageUpdate = "use imageUpdates in gitops.yaml, or `gitopsctl refresh`"
 	useWebUI       = "use gitopsd's web UI or gitopsctl"
@@ -38,7 +42,7 @@ var dockerWriters = []struct{ image, instead string }{
 // useDockerAPI turns binds of docker.sock into mounts of the read-only API, and records `expose` for it.
 func (c *converter) useDockerAPI(in types.ServiceConfig, mounts []manifest.Mount) {
 	if _, ok := in.Environment["VIRTUAL_HOST"]; ok {
-		c.say(manifest.Notice, "labels-unread", in.Name, "environment", "nginx-proxy cannot read VIRTUAL_HOST, "+
+		c.say(manifest.Notice, unreadLabelsRule, in.Name, "environment", "nginx-proxy cannot read VIRTUAL_HOST, "+
 			"because the Docker API hides the environment; use x-gitops: routes, or a proxy that reads labels")
 	}
 	if len(in.Expose) > 0 {
@@ -64,11 +68,20 @@ func (c *converter) useDockerAPI(in types.ServiceConfig, mounts []manifest.Mount
 
 // dropProxyNotices removes the notices about unread proxy labels if a service can read them.
 func dropProxyNotices(b *manifest.Bundle, problems []manifest.Problem) []manifest.Problem {
-	isProxyNotice := func(p manifest.Problem) bool {
-		return p.Rule == "labels-unread" && strings.HasSuffix(p.Message, noProxyHint)
-	}
+	isProxyNotice := func(p manifest.Problem) bool { return p.Rule == proxyLabelsRule }
 	if slices.ContainsFunc(problems, isProxyNotice) && b.UsesDockerAPI() {
 		return slices.DeleteFunc(problems, isProxyNotice)
+	}
+	return withPublicRules(problems)
+}
+
+// withPublicRules returns a copy of the problems with proxyLabelsRule replaced.
+func withPublicRules(problems []manifest.Problem) []manifest.Problem {
+	problems = slices.Clone(problems)
+	for i := range problems {
+		if problems[i].Rule == proxyLabelsRule {
+			problems[i].Rule = unreadLabelsRule
+		}
 	}
 	return problems
 }

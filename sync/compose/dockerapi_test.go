@@ -27,3 +27,14 @@ func TestDockerAPINotices(t *testing.T) {
 		}
 	}
 }
+
+func TestProxyNoticeKeepsItsRule(t *testing.T) {
+	root := writeTree(t, map[string]string{"compose.yaml": "services: {web: {image: web:1, labels: [caddy=a.test]}}"})
+	if b := load(t, Options{Root: root}); len(b.Problems) != 1 || b.Problems[0].Rule != "labels-unread" {
+		t.Errorf("got %v", b.Problems)
+	}
+	stacks, _, err := Survey(t.Context(), Options{Root: root})
+	if err != nil || len(stacks) != 1 || !strings.Contains(fmt.Sprint(stacks[0].Problems), "[labels-unread]") {
+		t.Errorf("the survey has %+v, %v", stacks, err)
+	}
+}

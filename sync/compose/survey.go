@@ -211,7 +211,7 @@ func (l *loading) survey(ctx context.Context, p plan) (*rendering, error) {
 }
 
 func (s *StackSurvey) finish(r *rendering, n *needs) {
-	r.survey, s.Stack, s.Problems = s, r.stack, r.problems
+	r.survey, s.Stack, s.Problems = s, r.stack, withPublicRules(r.problems)
 	for i := range s.Missing {
 		s.Missing[i].Plain = n.fields[s.Missing[i].Name] != ""
 	}

@@ -100,7 +100,8 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 }
 
 func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
-	// Every version that ignored COMPOSE_FILE left this notice.
+	// The released version stored this notice under a rule that covers other keys too, so only its
+	// first word identifies it. The renderer repeats that word for as long as it ignores the setting.
 	if slices.ContainsFunc(st.Wanted.Problems, func(p manifest.Problem) bool {
 		return p.Rule == "key-no-effect" && strings.HasPrefix(p.Message, "COMPOSE_FILE ")
 	}) {
