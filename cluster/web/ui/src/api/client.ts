@@ -62,12 +62,16 @@ export async function readLines(path: string, signal: AbortSignal, onLines: (lin
   const response = await send(path, { signal });
   if (!response.body) return;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  onLines([]);
-  let rest = "";
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (rest + chunk.value).split("\n");
-    rest = lines.pop() ?? "";
-    onLines(lines);
+  try {
+    onLines([]);
+    let rest = "";
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+      const lines = (rest + chunk.value).split("\n");
+      rest = lines.pop() ?? "";
+      onLines(lines);
+    }
+  } finally {
+    reader.cancel().catch(() => {}); // if onLines threw, the connection is still open
   }
 }
 

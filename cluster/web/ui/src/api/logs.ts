@@ -29,6 +29,8 @@ interface Log {
   error?: string;
 }
 
+const connecting: Log = { lines: [], state: "Connecting" };
+
 const decoder = new TextDecoder();
 // biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences start with ESC
 const terminalControls = /\x1b\[[0-9;?]*[A-Za-z]|\r/g;
@@ -59,7 +61,7 @@ class LogBuffer {
 }
 
 async function follow(path: string, signal: AbortSignal, publish: (log: Log) => void) {
-  let log: Log = { lines: [], state: "Connecting" };
+  let log = connecting;
   let timer = 0;
   const update = (next: Log) => {
     log = next;
@@ -89,15 +91,15 @@ async function follow(path: string, signal: AbortSignal, publish: (log: Log) => 
 
 /** Follows a log, starting with the last lines of each task. Also returns a function that reconnects. */
 export function useLog(source: LogSource, tail: number): [Log, () => void] {
-  const [log, setLog] = useState<Log>({ lines: [], state: "Connecting" });
+  const [log, setLog] = useState<Log & { query?: string }>(connecting);
   const [attempt, setAttempt] = useState(0);
   const isVisible = useStore(visible);
   const query = JSON.stringify({ follow: true, ...source, tail });
   useEffect(() => {
     if (!isVisible) return;
     const controller = new AbortController();
-    follow(`/v1/logs?${new URLSearchParams({ query })}`, controller.signal, setLog);
+    follow(`/v1/logs?${new URLSearchParams({ query })}`, controller.signal, (next) => setLog({ ...next, query }));
     return () => controller.abort();
   }, [query, isVisible, attempt]);
-  return [log, () => setAttempt(attempt + 1)];
+  return [log.query === query ? log : connecting, () => setAttempt(attempt + 1)];
 }

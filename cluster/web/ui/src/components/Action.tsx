@@ -1,10 +1,11 @@
 import type { ComponentChildren, FunctionComponent } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { post, toAPIError } from "../api/client";
+import { APIError, post, toAPIError } from "../api/client";
 import { type Query, refresh, useQuery } from "../api/query";
 import type { Operation, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { count, humanize } from "../format";
+import { findReason } from "../status";
 import { Loaded } from "./layout";
 import { closeDialog, Dialog, dialog, toast } from "./overlay";
 import { Diff, Plan, useRevisionPlan } from "./Plan";
@@ -86,10 +87,13 @@ interface ConfirmProps<T> extends Props {
 
 function Confirm<T>({ operation, effect, subject, danger, children }: ConfirmProps<T>) {
   const [error, setError] = useState("");
-  const { busy, run } = useOperation(setError);
+  // The user may close this dialog, and open another, before the response arrives.
+  const own = useRef(dialog.value);
+  const isOpen = () => dialog.value === own.current;
+  const { busy, run } = useOperation((text) => (isOpen() ? setError(text) : toast.set({ tone: "bad", text })));
   const name = subject ?? [operation.source, operation.stack, operation.service].filter(Boolean).join("/");
   const confirm = async () => {
-    if (await run(operation)) closeDialog();
+    if ((await run(operation)) && isOpen()) closeDialog();
   };
   const button = (
     <button type="button" class={danger ? "danger" : "primary"} disabled={busy || !effect.data} onClick={confirm}>
@@ -97,7 +101,7 @@ function Confirm<T>({ operation, effect, subject, danger, children }: ConfirmPro
     </button>
   );
   return (
-    <Dialog title={`${labelOf(operation)}: ${name}`} action={button}>
+    <Dialog title={`${labelOf(operation)}: ${name}`} action={button} busy={busy}>
       <Loaded query={effect}>{children}</Loaded>
       {error && (
         <p class="banner bad" role="alert">
@@ -129,8 +133,13 @@ function ConfirmApproval({ operation }: Props) {
 function ConfirmPending({ operation }: Props) {
   const stack = useStack(operation);
   const revision = stack.data?.pending?.revision?.commit;
+  // A removal has no revision to send, so the server would approve whatever is waiting by then.
+  const isUnbound = operation.kind === "approve" && stack.data && !revision;
+  const live = useQuery("stack", isUnbound ? { stack: operation.stack ?? "" } : null).data;
+  const isOutdated = live && (live.pending || !findReason(live, "stack.approval"));
+  const error = new APIError("The pending change is no longer the same. Close this dialog and review it again.", 409);
   return (
-    <Confirm operation={{ ...operation, revision }} effect={stack}>
+    <Confirm operation={{ ...operation, revision }} effect={isOutdated ? { error } : stack}>
       {({ pending, reasons }) =>
         pending ? (
           <>

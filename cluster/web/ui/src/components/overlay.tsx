@@ -20,10 +20,13 @@ route.subscribe(closeDialog);
 export function Dialog({
   title,
   action,
+  busy,
   children,
 }: {
   title: string;
   action?: ComponentChildren;
+  /** Whether the action was sent and can no longer be canceled. */
+  busy?: boolean;
   children: ComponentChildren;
 }) {
   const element = useRef<HTMLDialogElement>(null);
@@ -34,7 +37,7 @@ export function Dialog({
       <div class="content">{children}</div>
       <footer class="row">
         <button type="button" onClick={() => element.current?.close()}>
-          {action ? "Cancel" : "Close"}
+          {action && !busy ? "Cancel" : "Close"}
         </button>
         {action}
       </footer>
