@@ -104,40 +104,31 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 // rollbackTarget finds the release to roll back to and checks it against the current policy.
 func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision string) (state.Applied, error) {
 	v := n.View()
-	var to *state.Applied
-	for _, o := range s.History {
-		matches := o.Kind == state.Deployed
-		if revision != "" {
-			matches = strings.HasPrefix(o.Revision.Commit, revision)
-		}
-		if matches && v.Releases.Ref(o.Release) != nil {
-			to = &state.Applied{Revision: o.Revision, Release: o.Release}
-			break
-		}
-	}
-	if to == nil {
+	o, found := reconcile.RollbackTarget(v, s, revision)
+	if !found {
 		if revision == "" {
 			return state.Applied{}, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
 		}
 		return state.Applied{}, api.Conflictf(
 			"revision %s is not in the recent history of %s; see `gitopsctl history %s`", revision, s.Name, s.Name)
 	}
+	to := state.Applied{Revision: o.Revision, Release: o.Release}
 	spec, ok := reconcile.Rendered(v, to.Release)
 	if !ok {
-		return *to, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
+		return to, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
 	}
 	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
 	if err != nil {
-		return *to, err
+		return to, err
 	}
 	if why != nil {
-		return *to, api.Deniedf(why.ID, "%s", why.Message)
+		return to, api.Deniedf(why.ID, "%s", why.Message)
 	}
-	steps, err := reconcile.Back(v, s.Name, *to, n.now())
+	steps, err := reconcile.Back(v, s.Name, to, n.now())
 	if err != nil {
-		return *to, err
+		return to, err
 	}
-	return *to, n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
+	return to, n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
 }
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are

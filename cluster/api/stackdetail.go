@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -154,11 +153,8 @@ func planRollback(_ context.Context, r Reader, q RollbackQuery) (Preview, error)
 	if err != nil {
 		return Preview{}, err
 	}
-	for _, o := range stack.History {
-		matches := strings.HasPrefix(o.Revision.Commit, q.Revision) && (q.Revision != "" || o.Kind == state.Deployed)
-		if matches && v.Releases.Ref(o.Release) != nil {
-			return r.previewRelease(v, stack, state.Applied{Revision: o.Revision, Release: o.Release})
-		}
+	if o, found := reconcile.RollbackTarget(v, stack, q.Revision); found {
+		return r.previewRelease(v, stack, state.Applied{Revision: o.Revision, Release: o.Release})
 	}
 	return Preview{}, Conflictf("%s has no such earlier revision; see `gitopsctl history %s`", q.Stack, q.Stack)
 }

@@ -3,10 +3,10 @@ package workflow
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -59,14 +59,10 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	if revision == "" && stack.Pinned != nil { // the code is back already
 		revision = stack.Applied.Revision.Commit
 	}
-	at := slices.IndexFunc(stack.History, func(o state.Outcome) bool {
-		isSelected := strings.HasPrefix(o.Revision.Commit, revision) && (revision != "" || o.Kind == state.Deployed)
-		return isSelected && v.Releases.Ref(o.Release) != nil
-	})
-	if at < 0 {
+	target, found := reconcile.RollbackTarget(v, *stack, revision)
+	if !found {
 		return op, plan, api.Conflictf("%s has no such earlier revision; see `gitopsctl history %[1]s`", name)
 	}
-	target := stack.History[at]
 	point := findPoint(v, name, target)
 	parts := withoutDuplicates(slices.DeleteFunc(point.Parts, func(p Part) bool { return p.Snapshot.ID == "" }))
 	if len(parts) == 0 {

@@ -1,0 +1,31 @@
+package reconcile_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestRollbackTarget(t *testing.T) {
+	stack := state.Stack{History: []state.Outcome{
+		{Kind: state.Deployed, Revision: manifest.Revision{Commit: "cccc"}, Release: "collected"},
+		{Kind: state.RolledBack, Revision: manifest.Revision{Commit: "bbbb"}, Release: "bad commit"},
+		{Kind: state.RolledBack, Revision: manifest.Revision{Commit: "aaaa"}, Release: "bad variable"},
+		{Kind: state.Deployed, Revision: manifest.Revision{Commit: "aaaa"}, Release: "good"},
+	}}
+	store := state.New()
+	for _, o := range stack.History[1:] {
+		if _, err := store.Try(time.Unix(1, 0), []state.Item{{state.Set(o.Release, state.Release{})}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for commit, want := range map[string]string{"": "good", "aa": "good", "bb": "bad commit", "cc": "", "dd": ""} {
+		got, found := reconcile.RollbackTarget(store.View(), stack, commit)
+		if got.Release != want || found != (want != "") {
+			t.Errorf("commit %q selects %q (%t), want %q", commit, got.Release, found, want)
+		}
+	}
+}
