@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func rule(name, body string) *fstest.MapFile {
@@ -169,7 +170,13 @@ func TestNewPolicyWithoutGit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	stacks := "shop\n  web web:1 monitor=1ms\nblog\n  www www:1 monitor=1ms"
-	r.push("fleet", revision{id: "c1", stacks: stacks})
+	// Without these notices, the next sync would apply settings that an earlier version ignored.
+	deferrals := []manifest.Problem{
+		{Severity: manifest.Notice, Stack: "shop", Rule: "key-dormant"},
+		{Severity: manifest.Notice, Stack: "shop", Rule: "log-driver-pending"},
+		{Severity: manifest.Notice, Stack: "shop", Rule: "key-no-effect", Message: "COMPOSE_FILE has no effect"},
+	}
+	r.push("fleet", revision{id: "c1", stacks: stacks, problems: deferrals})
 	s := setup{sources: []state.Source{{Name: "fleet"}}}
 	r.start(s)
 	r.status("shop", reconcile.Synced, "")
@@ -191,6 +198,11 @@ deny contains {"service": service.name, "message": "web:1 is too old."} if {
 	st := r.status("shop", reconcile.Blocked, "web:1 is too old. Wait until Monday. [custom/noweb]")
 	if st.Health != reconcile.Healthy || r.tasks("shop") != "web:1" {
 		t.Errorf("what runs does not go on: %s, %s", st.Health, r.tasks("shop"))
+	}
+	for _, p := range deferrals {
+		if !slices.Contains(st.Problems, p) {
+			t.Errorf("the blocked stack lost the notice %s", p.Rule)
+		}
 	}
 	r.status("blog", reconcile.Synced, "")
 	r.push("fleet", revision{id: "c1", stacks: stacks})

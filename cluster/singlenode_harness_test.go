@@ -41,6 +41,7 @@ type hub struct {
 type revision struct {
 	id       string
 	stacks   string
+	problems []manifest.Problem
 	policy   fstest.MapFS
 	unsigned bool
 	file     string // it mounts one with this content, besides
@@ -134,6 +135,7 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 	if err != nil {
 		return nil, err
 	}
+	in.Bundle.Problems = append(in.Bundle.Problems, r.problems...)
 	out := &Loaded{Bundle: in.Bundle, Read: func(ref manifest.BlobRef) ([]byte, error) { return ref.Data, nil }}
 	if r.file != "" {
 		in.Bundle.Blobs = map[string]manifest.BlobRef{blob.Digest([]byte(r.file)): {Data: []byte(r.file), Size: int64(len(r.file))}}

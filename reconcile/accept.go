@@ -49,6 +49,8 @@ type Intake struct {
 	// Unchanged names stacks whose rendering, problems and review equal those already accepted and
 	// applied. Accept skips them.
 	Unchanged map[string]bool
+	// CarriedOver is set if Bundle is a result of [CarryOver], which Accept then does not repeat.
+	CarriedOver bool
 
 	approved bool // set for a preview, which assumes approval
 }
@@ -111,7 +113,9 @@ func Accept(v *state.View, in Intake) Plan {
 	if !ok {
 		return Plan{}
 	}
-	in.Bundle = CarryOver(v, in.Bundle, in.Format)
+	if !in.CarriedOver {
+		in.Bundle = CarryOver(v, in.Bundle, in.Format)
+	}
 	in.Bundle = withUnreadableStacks(v, in)
 	a := acceptance{v: v, in: in, src: src.Value, version: src.Version}
 	a.run()
@@ -320,7 +324,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	case spec == nil:
 		next.Wanted.Decision = state.DecisionFailed
 		next.Wanted.Reasons = []state.Reason{{ID: ReasonRender, Message: firstError(problems)}}
-		next.Wanted.Problems = withDeferralNotices(next.Wanted.Problems, old.Wanted.Problems)
+		next.Wanted.Problems = WithDeferralNotices(next.Wanted.Problems, old.Wanted.Problems)
 	default:
 		release = releaseOf(spec)
 		next.Wanted.Release = manifest.Hash(release)

@@ -9,8 +9,8 @@ import (
 
 const logDriverPendingRule = "log-driver-pending"
 
-// ignoredLogDriver matches the stored notice of the versions that did not ship logs.
-var ignoredLogDriver = regexp.MustCompile(`^log driver (syslog|journald|loki|grafana/loki)\S* is not supported`)
+// ignoredLogDriver matches the stored notice of the versions that did not ship logs. Do not reword it.
+var ignoredLogDriver = regexp.MustCompile(`^the log driver (syslog|journald|loki|grafana/loki)\S* is not here`)
 
 func shipsLogs(s manifest.Service) bool { return s.ShipsLogs() }
 

@@ -15,7 +15,9 @@ func TestCarryOverLogDrivers(t *testing.T) {
 		manifest.Resolve(&s)
 		return s
 	}
-	ignored := manifest.Problem{Message: "log driver loki is not supported; logs stay on the node"}
+	ignored := manifest.Problem{ // as c55b021 stored it
+		Message: "the log driver loki is not here: logs are kept on the node; see gitopsctl logs",
+	}
 	for name, c := range map[string]struct {
 		reported manifest.Problem
 		image    string

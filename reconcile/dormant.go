@@ -22,12 +22,21 @@ func showsDormantKeys(p manifest.Problem) bool {
 	return p.Rule == dormantRule || (p.Rule == "key-no-effect" && slices.ContainsFunc(ignoredKeyNotices, startsWith))
 }
 
-// withDeferralNotices adds the earlier notices that keep keys and log drivers inactive. They must
-// outlast a failed rendering, or the next successful one would replace tasks.
-func withDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {
+// IgnoresComposeFile reports whether a notice marks a stack that was deployed without COMPOSE_FILE.
+// The released version stored it under a rule that covers other keys too, so only its first word
+// identifies it. The renderer repeats that word for as long as it ignores the setting.
+func IgnoresComposeFile(p manifest.Problem) bool {
+	return p.Rule == "key-no-effect" && strings.HasPrefix(p.Message, "COMPOSE_FILE ")
+}
+
+// WithDeferralNotices adds the earlier notices that keep formerly ignored settings inactive. They must
+// outlast a failed rendering or a policy denial, or the next accepted revision would replace tasks.
+func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {
 	for _, p := range earlier {
 		defersLogs := p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
-		if (showsDormantKeys(p) || defersLogs) && !slices.Contains(problems, p) {
+		defersFiles := IgnoresComposeFile(p) && !slices.ContainsFunc(problems, IgnoresComposeFile)
+		isDeferral := showsDormantKeys(p) || defersLogs || defersFiles
+		if isDeferral && !slices.Contains(problems, p) {
 			problems = append(problems, p)
 		}
 	}

@@ -104,7 +104,8 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 			continue
 		}
 		next := e.Value
-		next.Wanted.Decision, next.Wanted.Problems = state.DecisionBlocked, r.Findings
+		next.Wanted.Decision = state.DecisionBlocked
+		next.Wanted.Problems = reconcile.WithDeferralNotices(slices.Clip(r.Findings), w.Problems)
 		next.Wanted.Verdict = state.Verdict{Policy: r.Policy, Deny: true, Until: r.Until}
 		next.Wanted.Reasons = []state.Reason{{ID: reconcile.ReasonPolicy, Message: firstError(r)}}
 		plan := reconcile.Plan{

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -100,11 +101,7 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 }
 
 func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
-	// The released version stored this notice under a rule that covers other keys too, so only its
-	// first word identifies it. The renderer repeats that word for as long as it ignores the setting.
-	if slices.ContainsFunc(st.Wanted.Problems, func(p manifest.Problem) bool {
-		return p.Rule == "key-no-effect" && strings.HasPrefix(p.Message, "COMPOSE_FILE ")
-	}) {
+	if slices.ContainsFunc(st.Wanted.Problems, reconcile.IgnoresComposeFile) {
 		out = append(out, "COMPOSE_FILE")
 	}
 	release, _ := v.Releases.Get(st.Applied.Release)
