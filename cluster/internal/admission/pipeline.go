@@ -196,6 +196,8 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		Now:       p.Now().Log,
 		Platforms: in.platforms,
 		Format:    p.View().Readable(p.cfg.ID),
+
+		CarriedOver: true,
 	}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
