@@ -39,6 +39,8 @@ type StackDetail struct {
 	Notices []state.Reason           `json:"notices,omitempty"` // of this stack only
 	// Pending is a rendered revision that the stack does not follow yet.
 	Pending *Preview `json:"pending,omitempty"`
+	// WantedCommit is the commit to name in an approval, also of a removal.
+	WantedCommit string `json:"wantedCommit,omitempty"`
 }
 
 // ServiceDetail describes a service's volumes and rollout.
@@ -81,10 +83,11 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 	status, _ := reconcile.StatusOf(v, q.Stack)
 	r.caller.Stacks = []string{q.Stack} // omits cluster-wide notices
 	d := StackDetail{
-		StackStatus: calendarOf(v).stack(whole(status)),
-		Details:     map[string]ServiceDetail{},
-		Pinned:      stack.Pinned != nil,
-		Notices:     r.featureNotices(v, []reconcile.StackStatus{status}),
+		StackStatus:  calendarOf(v).stack(whole(status)),
+		Details:      map[string]ServiceDetail{},
+		Pinned:       stack.Pinned != nil,
+		WantedCommit: stack.Wanted.Revision.Commit,
+		Notices:      r.featureNotices(v, []reconcile.StackStatus{status}),
 	}
 	for key, e := range v.Services.Below(q.Stack + "/") {
 		d.Details[key[len(q.Stack)+1:]] = serviceDetailOf(v, e.Value)

@@ -75,6 +75,7 @@ export interface Stack extends StackState {
   notices?: Reason[];
   suspended?: boolean;
   pinned?: boolean;
+  wantedCommit?: string;
   pending?: Preview;
 }
 

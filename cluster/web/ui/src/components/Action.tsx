@@ -1,11 +1,10 @@
 import type { ComponentChildren, FunctionComponent } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { APIError, post, toAPIError } from "../api/client";
+import { post, toAPIError } from "../api/client";
 import { type Query, refresh, useQuery } from "../api/query";
 import type { Operation, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { count, humanize } from "../format";
-import { findReason } from "../status";
 import { Loaded } from "./layout";
 import { closeDialog, Dialog, dialog, toast } from "./overlay";
 import { Diff, Plan, useRevisionPlan } from "./Plan";
@@ -132,14 +131,9 @@ function ConfirmApproval({ operation }: Props) {
 
 function ConfirmPending({ operation }: Props) {
   const stack = useStack(operation);
-  const revision = stack.data?.pending?.revision?.commit;
-  // A removal has no revision to send, so the server would approve whatever is waiting by then.
-  const isUnbound = operation.kind === "approve" && stack.data && !revision;
-  const live = useQuery("stack", isUnbound ? { stack: operation.stack ?? "" } : null).data;
-  const isOutdated = live && (live.pending || !findReason(live, "stack.approval"));
-  const error = new APIError("The pending change is no longer the same. Close this dialog and review it again.", 409);
+  const revision = stack.data?.wantedCommit;
   return (
-    <Confirm operation={{ ...operation, revision }} effect={isOutdated ? { error } : stack}>
+    <Confirm operation={{ ...operation, revision }} effect={stack}>
       {({ pending, reasons }) =>
         pending ? (
           <>
