@@ -41,8 +41,10 @@ build: check ## build gitopsd, gitopsctl and their helper programs into ./bin
 deps: check ## install containerd, runc and nftables where they are missing
 	@.ci/deps
 
+# Two packages per CPU, because many tests wait for timers and disks.
 unit: check ## run the quick tests; needs no root and installs nothing
-	@GO=$(GO) .ci/test -short -timeout 5m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)')
+	@GO=$(GO) GOGC=400 .ci/test -short -timeout 5m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+		$$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
 
 test: check ## run the package tests, a short simulation and, as root, the core of the lab
 	@.ci/deps --optional
