@@ -55,11 +55,11 @@ linters:
           deny:
             - {pkg: github.com/gitopsd/gitopsd/cluster, desc: "the direction is sync/manifest <- reconcile <- policy <- cluster <- cmd"}
         edges:
-          files: ["!**/cmd/**", "!**/sync/git/**", "!**/sync/compose/**", "!**/fixtures/**", "!$test"]
+          files: ["!**/cmd/**", "!**/sync/git/**", "!**/sync/compose/**", "!**/sync/internal/envfile/**", "!**/fixtures/**", "!$test"]
           deny:
             - {pkg: github.com/gitopsd/gitopsd/sync/git, desc: "an edge: only cmd imports it"}
             - {pkg: github.com/gitopsd/gitopsd/sync/compose, desc: "an edge: only cmd imports it"}
-            - {pkg: github.com/compose-spec/compose-go, desc: "only sync/compose uses it; its types stop there"}
+            - {pkg: github.com/compose-spec/compose-go, desc: "only sync/compose and sync/internal/envfile use it"}
             - {pkg: github.com/go-git/go-git, desc: "only sync/git uses it; its types stop there"}
         owners:
           files: ["!**/cluster/**", "!**/cmd/gitops-keeper/**", "!**/fixtures/**", "!$test"]

@@ -3,7 +3,7 @@
 # Debian's own Go may come first, all the more as sudo makes its own PATH: then the one of /usr/local/go is meant.
 export PATH := $(if $(shell .ci/check-tools 2>&1),/usr/local/go/bin:)$(PATH)
 GO        ?= go
-VERSION   ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION   ?= $(shell .ci/version)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
 TESTFLAGS ?=
 FUZZTIME  ?= 10m
@@ -12,6 +12,8 @@ SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
 # Tests, tools and programs use the same compiler settings, so that each package is compiled once.
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(GOFLAGS) -trimpath -buildvcs=false)
+# Property tests draw the same inputs in every run. `make soak` sets 0, which draws new ones.
+export RAPID_SEED ?= 1
 
 folders   := $(wildcard cmd sync reconcile cluster policy fixtures)
 # What needs root and containerd, and takes its time.
@@ -24,7 +26,7 @@ lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|
 as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
-.PHONY: help check race-check build deps unit test acceptance compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: help check race-check build deps unit test acceptance current compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -53,14 +55,21 @@ test: check ## run the package tests, a short simulation and, as root, the core 
 	@GO=$(GO) .ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab
 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
-	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 30m -skip '$(lab-core)' $(TESTFLAGS) \
+	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 45m -skip '$(lab-core)' $(TESTFLAGS) \
 		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab ./fixtures/demo/tour
 
-compat: check ## compare exported Go names with the last release
+current: check deps ## run the core of the lab, the host tests and adoption with containerd 2 and a current Docker
+	@GO=$(GO) .ci/peers .ci/current .ci/test -tags acceptance -count=1 -p 1 -timeout 30m \
+		-run '$(lab-core)|Host|Adopt' $(TESTFLAGS) ./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab
+	@GO=$(GO) .ci/current .ci/test -count=1 $(TESTFLAGS) ./cluster/containerd
+
+compat: check ## compare exported names with each release
 	@.ci/compat
 
-soak: check ## run 5000 simulation seeds, then each fuzz target for FUZZTIME
-	SIM_MOVES=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, then each fuzz target for FUZZTIME
+	SIM_MOVES=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
+	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \
 		$(GO) test -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) "./$${file%/*}" || exit; \
 	done
@@ -96,8 +105,9 @@ demo: deps build ## run the guided demo and leave it running; NODES=3 runs a clu
 demo-stop: build ## remove every trace of the demo, of either kind
 	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour stop
 
-vm: check ## test the demo, the package and a reboot in a fresh Debian 12 under qemu
+vm: check ## test the demo, the package and a reboot in Debian 12 and 13 and on arm64, under qemu
 	@.ci/vm
+	@.ci/vm-arm64
 
 ci: ## run all checks that a change must pass
 	@.ci/run

@@ -40,7 +40,8 @@ func TestScaledByAServer(t *testing.T) {
 
 	svc, _ := r.View().Services.Get("shop/web")
 	spec, _ := r.View().Specs.Get(svc.Value.Target)
-	spec.Value.Service.Autoscale = &manifest.Autoscale{Max: 5, Interval: manifest.Duration(5 * time.Millisecond), Up: manifest.DefaultUp, Down: manifest.DefaultDown,
+	// The interval is also the deadline of a measurement, and a missed one is written to the log.
+	spec.Value.Service.Autoscale = &manifest.Autoscale{Max: 5, Interval: manifest.Duration(500 * time.Millisecond), Up: manifest.DefaultUp, Down: manifest.DefaultDown,
 		Metrics: []manifest.ScaleMetric{{HTTP: srv.URL, JSON: "jobs", Target: "10"}}}
 	jobs.Store(25)
 	r.put(state.Set(svc.Value.Target, spec.Value), state.Set("shop/web", svc.Value))
@@ -55,7 +56,7 @@ func TestScaledByAServer(t *testing.T) {
 	}
 	has(3, "")
 	index := r.View().Index
-	for range 10 {
+	for range 4 {
 		<-asked
 	}
 	if now := r.View().Index; now != index {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -23,6 +24,25 @@ func (n *Node) Conditions() []state.Reason {
 		return []state.Reason{why}
 	}
 	return nil
+}
+
+// ReasonAgentStopped is the reason ID for a node whose agent has stopped and may still return in time.
+const ReasonAgentStopped = "node.agent-stopped"
+
+// stoppedAgents reports the nodes whose tasks nobody observes, until [reconcile.LeftGrace] ends and they are gone.
+func stoppedAgents(v *state.View, seen []reconcile.Sighting) (out []api.Notice) {
+	for _, s := range seen {
+		e, known := v.Nodes.Get(s.Node)
+		isCurrent := known && e.Value.Gone == nil && s.Incarnation >= e.Value.Incarnation
+		if !isCurrent || s.Presence != reconcile.PresenceLeft || e.Value.Availability == state.Drained {
+			continue
+		}
+		out = append(out, api.Notice{Node: e.Value.Name, Action: "start gitopsd there", Reason: state.Reason{
+			ID:      ReasonAgentStopped,
+			Message: "the agent of node " + e.Value.Name + " has stopped, so its tasks are neither checked nor restarted",
+		}})
+	}
+	return out
 }
 
 // noQuorumError explains a missing leader, naming the voters that this node cannot reach.

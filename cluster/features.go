@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -42,6 +43,9 @@ func (n *Node) Notices(v *state.View) (notices []api.Notice) {
 		if f.Notices != nil {
 			notices = append(notices, f.Notices(v)...)
 		}
+	}
+	if pool := n.member.Gossip(); pool != nil {
+		notices = append(notices, stoppedAgents(v, membership.Liveness(pool.Members(), nil, n.cfg.Now()))...)
 	}
 	return notices
 }

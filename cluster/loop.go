@@ -135,6 +135,7 @@ func (l *leader) decideStacks(ctx context.Context, view *state.View) (bool, erro
 
 // ProposePlan commits a plan. Conflicting items are skipped and decided again from the newer view.
 func (l *leader) ProposePlan(ctx context.Context, plan *reconcile.Plan, view *state.View) error {
+	reconcile.WordEvents(view, plan)
 	for _, s := range plan.Steps {
 		l.log.Info("plan", "action", string(s.Action), "source", s.Source, "stack", s.Stack, "service", s.Service,
 			"task", s.Task, "revision", s.Revision.String(), "reason", s.Reason.ID, "message", s.Reason.Message)

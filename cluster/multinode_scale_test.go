@@ -132,10 +132,12 @@ func hundredNodes(b *testing.B) {
 
 	debug.SetGCPercent(garbageAtRest)
 	pause(b, 10*time.Second)
-	const span = 30 * time.Second
-	shares := profiled(b, func() { pause(b, span) })
-	figure(roleLeader, 100*shares[roleLeader].Seconds()/span.Seconds())
-	figure(roleWorker, 100*shares[roleWorker].Seconds()/span.Seconds()/workersOf)
+	const span = 15 * time.Second
+	for range 3 {
+		shares := profiled(b, func() { pause(b, span) })
+		figure(roleLeader, 100*shares[roleLeader].Seconds()/span.Seconds())
+		figure(roleWorker, 100*shares[roleWorker].Seconds()/span.Seconds()/workersOf)
+	}
 	if _, leads := first.cfg.Store.Leading(); !leads {
 		b.Error("another node has come to lead meanwhile")
 	}

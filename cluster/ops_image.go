@@ -9,6 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -52,6 +54,9 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 // fails, the tasks restart with their current images.
 func (n *Node) restart(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := n.View()
+	if converge.FindHost(v, op.Stack, op.Service) != nil {
+		return n.operateInLoop(ctx, op, (*leader).restartJoined)
+	}
 	st, _ := v.Stacks.Get(op.Stack)
 	refs := slices.DeleteFunc(reconcile.ImageRefs(v, op.Stack, op.Service), func(ref reconcile.ImageRef) bool {
 		return ref.PullPolicy != manifest.PullAlways
@@ -64,4 +69,29 @@ func (n *Node) restart(ctx context.Context, op api.Operation) (api.Result, error
 		res.Message += "; keeping the current images: " + lookupErr.Error()
 	}
 	return res, err
+}
+
+// restartJoined recreates the containers of a joined service, without replacing the tasks that they run in.
+func (l *leader) restartJoined(ctx context.Context, op api.Operation) (api.Result, error) {
+	v, key := l.View(), state.ServiceKey(op.Stack, op.Service)
+	host := converge.FindHost(v, op.Stack, op.Service)
+	if host == nil { // a commit came in between
+		return l.restartServices(ctx, op, nil)
+	}
+	if err := converge.CheckJoined(v, op.Stack, host, op.Service); err != nil {
+		return api.Result{}, api.Conflictf("%v", err)
+	}
+	e, _ := converge.JoinedRequests.Get(v, key)
+	if e.Value.Stopped {
+		return api.Result{}, api.Conflictf("%s is stopped; run `gitopsctl start %s`", key, key)
+	}
+	st, _ := v.Stacks.Get(op.Stack)
+	action := policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: host.Name, Cause: policy.CausePerson}
+	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{action}); err != nil {
+		return api.Result{}, err
+	}
+	e.Value.Restart++
+	message := "restarting " + key + " in the running tasks of " + host.Name
+	change := converge.JoinedRequests.Put(key, e.Version, e.Value)
+	return l.commitRevision(ctx, op, st.Value.Outcome.Revision, message, state.Item{change})
 }

@@ -33,7 +33,7 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	var res api.Result
 	var failed []error
 	for _, name := range names {
-		rev, err := n.syncSource(ctx, name)
+		rev, err := n.syncSource(ctx, name, op.Force)
 		if err != nil {
 			failed = append(failed, err)
 		} else if st, ok := n.View().Stacks.Get(op.Stack); op.Stack == "" || (ok && st.Value.Source == name) {
@@ -52,23 +52,27 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	return res, errors.Join(failed...)
 }
 
-// syncSource syncs one source, starting over if its settings change meanwhile.
-func (n *Node) syncSource(ctx context.Context, name string) (rev manifest.Revision, err error) {
+// syncSource syncs one source, starting over if its settings change meanwhile. With offline, it
+// renders the accepted revision again without contacting the repository.
+func (n *Node) syncSource(ctx context.Context, name string, offline bool) (rev manifest.Revision, err error) {
 	for range control.MaxAttempts {
-		if rev, err = n.syncOnce(ctx, name); !errors.Is(err, control.ErrConflict) {
+		if rev, err = n.syncOnce(ctx, name, offline); !errors.Is(err, control.ErrConflict) {
 			return rev, err
 		}
 	}
 	return rev, api.Conflictf("source %s: conflict with concurrent updates; try again", name)
 }
 
-func (n *Node) syncOnce(ctx context.Context, name string) (manifest.Revision, error) {
+func (n *Node) syncOnce(ctx context.Context, name string, offline bool) (manifest.Revision, error) {
 	v := n.View()
 	e, ok := v.Sources.Get(name)
 	if !ok { // removed concurrently
 		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	}
-	rev, err := n.reviewer.ResolveTip(ctx, e.Value)
+	rev, err := e.Value.Accepted, error(nil)
+	if !offline || rev.Commit == "" {
+		rev, err = n.reviewer.ResolveTip(ctx, e.Value)
+	}
 	if err == nil {
 		var l *leader
 		if err = n.runInLeaderLoop(ctx, func(cur *leader) error { l = cur; return nil }); err == nil {

@@ -66,14 +66,9 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		if next.Applied != nil {
 			undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 		}
-		rel, _ := v.Releases.Get(to.Release)
-		item = reconcile.Move(v, &next, rel.Value, l.Now().Log)
-		reconcile.Follow(&next, to, l.Now().Log)
-		next.Pinned = &state.Reason{
-			ID: reconcile.ReasonPinned,
-			Message: fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision,
-				reason, op.Stack),
-		}
+		pin := fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision,
+			reason, op.Stack)
+		item = reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)
 		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision,
 			undone)
 	}
@@ -144,7 +139,7 @@ func (l *leader) restartServices(
 	var items []state.Item
 	var asked []policy.Item
 	var known []string
-	jobs := 0
+	jobs, delays := 0, ""
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -159,6 +154,9 @@ func (l *leader) restartServices(
 		next.Restart++
 		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
+		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" {
+			delays += "; " + name + " does not restart yet: " + why.Message
+		}
 		asked = append(asked, policy.Item{
 			Action:  policy.ActionReplace,
 			Stack:   op.Stack,
@@ -185,7 +183,7 @@ func (l *leader) restartServices(
 	if st.Value.Applied != nil {
 		rev = st.Value.Applied.Revision
 	}
-	return l.commitRevision(ctx, op, rev, "restarting "+what+" according to its update policy", items...)
+	return l.commitRevision(ctx, op, rev, "restarting "+what+" according to its update policy"+delays, items...)
 }
 
 // runJob starts a run of a job.

@@ -26,7 +26,10 @@ func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error)
 	if err != nil {
 		return nil, err
 	}
-	var out []api.TaskDrift
+	out, err := n.fileDrift(v, stack)
+	if err != nil {
+		return nil, err
+	}
 	for _, id := range n.peers.WithTasks(ctx, v, func(t state.Task) bool { return stack == "" || t.Stack == stack }) {
 		c, err := n.member.Client(id)
 		if err != nil {
@@ -68,7 +71,9 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 	if err != nil {
 		return 0, err
 	}
-	if c.Phase != worker.Running {
+	if c.Phase != worker.Running && req.Container != "" {
+		return 0, api.Conflictf("container %s of task %s is not running now", req.Container, req.Task)
+	} else if c.Phase != worker.Running {
 		return 0, api.Conflictf("task %s is not running (%s)", req.Task, c.Phase)
 	}
 	sctx, stop := context.WithCancel(ctx)

@@ -65,26 +65,7 @@
 //		not service.labels.team
 //	}
 //
-// All that a rule may know is its input:
-//
-//	input.gate      "revision" or "plan"
-//	input.now       the time, RFC 3339 in UTC
-//	input.stack     the stack: the fields of [manifest.Stack] and all below it, under their JSON names; fields that are not set are missing.
-//	                Sizes are texts ("64MiB": units.parse_bytes reads them), and so are cores ("0.5": to_number) and durations
-//	                ("10s": time.parse_duration_ns).
-//	                Values that are secret by their name or origin are "***"
-//	  …containers[_].imageRef    {name, tag, digest}: docker.io/library/nginx, 1.29, "" for what is not written
-//	  …containers[_].secretEnv   names of the variables whose value looks like a secret
-//	  …mounts[_].host            the real path of the host that a bind (or data or a seed below dataRoot) shows
-//	  …mounts[_].escapes         true: the source climbs out of its place by ..
-//	  .volumes[_].host           the real path of the host that the options of a volume hide
-//	input.images    image reference (as containers have it) to {user}, for images whose configuration is known, or to {trouble}: why the registry
-//	                did not tell it
-//	input.plan      at the plan gate, all that begins to change in the stack, by service:
-//	                {action: start, replace, update (in place) or remove; stack; service, missing when the whole stack is removed;
-//	                cause: revision, prune or person}. Heals, evacuations, automatic rollbacks and what follows from a change that was
-//	                allowed are never judged
-//	input.config    {registries, defaultCapabilities, private: the agent's own directories}
+// A rule knows only its input, which docs/reference/policy-input.md describes.
 //
 // A rule that reads input.plan judges what is done. Every other rule judges what would run, so at the plan gate its findings count only for
 // services of which the plan starts something: a stack that breaks a rule can always be removed.

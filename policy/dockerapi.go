@@ -10,19 +10,21 @@ import (
 )
 
 // DockerAccess is the value of `dockerAPI` in policy.yaml. If it is set, a mount of docker.sock gets
-// gitopsd's read-only API even where the host's socket would be permitted.
+// gitopsd's own API even where the host's socket would be permitted.
 type DockerAccess string
 
 // The values of `dockerAPI`.
 const (
 	DockerRead DockerAccess = "read" // everything except logs
 	DockerLogs DockerAccess = "logs" // also logs
+	// DockerControl also permits stop, start, restart, kill and exec in the stacks of the same source.
+	DockerControl DockerAccess = "control"
 )
 
 func (d *document) dockerAccess(n *yaml.Node) DockerAccess {
 	access := DockerAccess(d.text(n))
-	if access != DockerRead && access != DockerLogs && !d.failed(n.Line) {
-		d.fail(n, "unknown dockerAPI access %q; use read or logs", n.Value)
+	if access != DockerRead && access != DockerLogs && access != DockerControl && !d.failed(n.Line) {
+		d.fail(n, "unknown dockerAPI access %q; use read, logs or control", n.Value)
 	}
 	return access
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -158,6 +159,7 @@ type acceptance struct {
 	missing []string                   // cached result of unlisted
 	owners  map[string]volumeOwner     // by volume name, built on first use
 	claims  *routes.Claims             // built on first use
+	located *data.Locator              // see dataQueries
 	origins []state.Item               // see storeRouteOrigins
 }
 

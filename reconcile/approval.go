@@ -53,6 +53,10 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
+	if r, empties := a.checkEmptyStarts(gone); empties {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
 	if r, over := a.checkPruneBudget(gone); over {
 		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -84,7 +85,7 @@ func runsNewCode(old, next *manifest.Service) bool {
 	mayChange := isOneTimeJob(next)
 	for i := range next.Containers {
 		c := &next.Containers[i]
-		if was := containerOf(old, c.Name); was == nil || was.Image != c.Image {
+		if was := old.Container(c.Name); was == nil || was.Image != c.Image {
 			return true
 		}
 		mayChange = mayChange || followsTag(c)
@@ -94,17 +95,23 @@ func runsNewCode(old, next *manifest.Service) bool {
 
 // IsBackedUp reports whether the backup policy of a service covers a volume.
 func IsBackedUp(stack *manifest.Stack, spec *manifest.Service, vol state.Volume) bool {
-	if spec.Backup == nil || vol.Stack != stack.Name || !IsPortable(stack, vol) {
+	return vol.Stack == stack.Name && IsPortable(stack, vol) && IsInBackupPolicy(stack.Name, spec, vol)
+}
+
+// IsInBackupPolicy reports whether a service has a backup policy, and mounts a volume at a path that
+// the policy does not exclude.
+func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bool {
+	if spec.Backup == nil {
 		return false
 	}
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
-		target, inSlot := strings.CutPrefix(vol.Name, SlotVolumes(stack.Name, c.Name, vol.Slot))
+		target, inSlot := strings.CutPrefix(vol.Name, SlotVolumes(stack, c.Name, vol.Slot))
 		if vol.Kind == manifest.MountAnonymous && inSlot { // includes the volumes of the image
 			return !slices.Contains(spec.Backup.Exclude, "/"+target)
 		}
 		for _, m := range c.Mounts {
-			isMounted := m.Kind == vol.Kind && VolumeName(stack.Name, c.Name, vol.Slot, m) == vol.Name
+			isMounted := m.Kind == vol.Kind && VolumeName(stack, c.Name, vol.Slot, m) == vol.Name
 			if isMounted && !slices.Contains(spec.Backup.Exclude, m.Target) {
 				return true
 			}
@@ -133,6 +140,9 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 	notRunning := stack.Outcome.Kind == "" || stack.Outcome.Kind == state.RolledBack
 	if notRunning && stack.Stable != nil {
 		origin.Revision = stack.Stable.Revision
+	}
+	if stack.Outcome.Kind == "" && len(stack.History) > 0 && stack.History[0].Kind == state.Stalled {
+		origin.Revision = stack.History[0].Revision // it was not rolled back, and may have changed the data
 	}
 	origin.Images = map[string]string{}
 	for i := range spec.Containers {
@@ -173,10 +183,38 @@ func (s *stackRun) requestFinalSnapshot(key string, vol state.Volume, service st
 	}
 	for _, hash := range specs {
 		if spec, ok := s.spec(hash); ok && IsBackedUp(&rel.Stack, spec, vol) {
-			return state.Item{state.FinalSnapshots.Set(key, BackupOriginOf(s.v, stack, spec))}
+			earlier, _ := state.FinalSnapshots.Get(s.v, key)
+			return state.Item{state.FinalSnapshots.Put(key, earlier.Version, BackupOriginOf(s.v, stack, spec))}
 		}
 	}
 	return nil
+}
+
+// hasBackupPolicy reports whether a service of a volume's stack backs it up.
+func hasBackupPolicy(v *state.View, vol state.Volume) bool {
+	st, _ := v.Stacks.Get(vol.Stack)
+	if st.Value.Applied == nil {
+		return false
+	}
+	rel, _ := v.Releases.Get(st.Value.Applied.Release)
+	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
+		e, _ := v.Specs.Get(rel.Value.Services[name])
+		spec := &e.Value.Service
+		return IsInBackupPolicy(vol.Stack, spec, vol) &&
+			(IsPortable(&rel.Value.Stack, vol) || spec.Backup.Consistency == manifest.ConsistencyDump)
+	})
+}
+
+// recoveryHint returns the sentence that names the restore of a slot's data from a lost node, or "".
+// first is one of the slot's volumes.
+func (s *serviceRun) recoveryHint(target *manifest.Service, first *state.Volume) string {
+	for _, e := range s.v.Volumes.Below(first.Node + "/") {
+		if data.UsesVolume(s.name, target, e.Value) && hasBackupPolicy(s.v, e.Value) {
+			return ". If the node is lost, restore the last snapshot on another node with " +
+				"`gitopsctl volume restore " + e.Value.Stack + " --node-lost`"
+		}
+	}
+	return ""
 }
 
 // lockedVolume returns a message if a hold locks one of the slot's volumes, or "".
@@ -187,7 +225,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) string {
 	for _, hold := range state.Holds.All(s.v) {
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
-			if ok && !isOfOtherSlot(e.Value, target.Name, slot) && usesVolume(s.name, target, e.Value) {
+			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
 				return "volume " + e.Value.Name + " is locked; see `gitopsctl volume operations`"
 			}
 		}

@@ -57,8 +57,8 @@ func keepsImage(v *state.View, stack *state.Stack, ref ImageRef) bool {
 	old, _ := v.Specs.Get(svc.Value.Target)
 	next, _ := v.Specs.Get(want)
 	usesImage := func(c *manifest.Container) bool { return c != nil && c.Image == ref.Image }
-	c := containerOf(&next.Value.Service, ref.Container)
-	if !usesImage(c) || !usesImage(containerOf(&old.Value.Service, ref.Container)) {
+	c := next.Value.Service.Container(ref.Container)
+	if !usesImage(c) || !usesImage(old.Value.Service.Container(ref.Container)) {
 		return false
 	}
 	return !followsTag(c) || manifest.EffectOf(&old.Value.Service, &next.Value.Service) != manifest.Replace

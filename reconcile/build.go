@@ -62,7 +62,7 @@ func (b *Build) IsActive() bool { return b.Phase == BuildPending || b.Phase == B
 // Input returns the service and container that the build is for, or nils if the spec is gone.
 func (b *Build) Input(v *state.View) (*manifest.Service, *manifest.Container) {
 	if e := v.Specs.Ref(b.Spec); e != nil {
-		return &e.Value.Service, containerOf(&e.Value.Service, b.Container)
+		return &e.Value.Service, e.Value.Service.Container(b.Container)
 	}
 	return nil, nil
 }

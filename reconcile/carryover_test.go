@@ -65,3 +65,32 @@ func TestCarryOver(t *testing.T) {
 		})
 	}
 }
+
+func TestCarryOverKeepsAFormerVariable(t *testing.T) {
+	web := func(image, open string) manifest.Service {
+		return manifest.Service{Name: "web", Containers: []manifest.Container{
+			{Name: "web", Image: image, Env: map[string]string{"OPEN": open}},
+		}}
+	}
+	store := state.New()
+	if _, err := store.Try(time.Unix(1, 0), []state.Item{{
+		state.Set("s", state.Spec{Service: web("a", "False")}),
+		state.Set("r", state.Release{Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": "s"}}),
+		state.Set("shop", state.Stack{Name: "shop", Wanted: state.Wanted{Release: "r"}}),
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	for image, want := range map[string]string{"a": "False value-kept", "b": "false"} {
+		b := reconcile.CarryOver(store.View(), &manifest.Bundle{
+			Stacks:       []manifest.Stack{{Name: "shop", Services: []manifest.Service{web(image, "false")}}},
+			FormerMounts: map[string][]manifest.FormerMount{"shop": {{Container: "web", Env: "OPEN=False"}}},
+		}, 0)
+		got := b.Stacks[0].Services[0].Main().Env["OPEN"]
+		for _, p := range b.Problems {
+			got += " " + p.Rule
+		}
+		if got != want {
+			t.Errorf("image %s: got %s, want %s", image, got, want)
+		}
+	}
+}

@@ -66,7 +66,7 @@ func (w *world) runDataCommand(d *datadriven.TestData, arg func(int) string) {
 			w.say("%s %d/%d", s.Name, s.Updated, s.Desired)
 		}
 	default:
-		w.t.Fatalf("unknown command %s", d.Cmd)
+		w.runVolumeCommand(d, arg)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -70,15 +72,15 @@ type decision struct {
 	now  Now
 	plan Plan
 
-	ix     *Index                    // includes this plan's tentative changes
-	used   []holding                 // address changes to undo in the index
-	placed *schedule.Board           // the index's board, set on first use
-	taken  map[string][]part         // subnets of the nodes that this plan changes
-	nets   map[string]*state.Network // networks that this plan changes; nil = removes
-	// Volumes that this plan writes, the new ones among them, and the nodes of the new ones.
-	changedVolumes map[string]bool
-	newVolumes     map[string]*state.Volume
-	newVolumeNodes map[string]tally
+	ix     *Index                      // includes this plan's tentative changes
+	used   []holding                   // address changes to undo in the index
+	placed *schedule.Board             // the index's board, set on first use
+	taken  map[string][]address.Subnet // subnets of the nodes that this plan changes
+	nets   map[string]*state.Network   // networks that this plan changes; nil = removes
+
+	changedVolumes map[string]bool // keys of the volume records that this plan writes
+	located        *data.Locator   // set on first use
+	homeRecords    *bool           // whether any volume has one, set on first use
 	retired        int             // highest task generation of any deleted service
 	ports          map[uint16]bool // host ports that this plan chooses
 
@@ -87,7 +89,7 @@ type decision struct {
 	preempted   map[string]bool           // services that this plan takes tasks from
 	createdTask bool                      // this plan creates a task
 	taskBuffer  []rollout.Task            // reused for the slots of each service
-	vips        vipAllocator
+	vips        address.VIPAllocator
 	unlisted    []unlistedWriter // built on first use
 	dry         *dryRun          // nil unless this is a dry run
 }
@@ -101,11 +103,9 @@ func (ix *Index) decision(now Now) *decision {
 		ix:             ix,
 		now:            now,
 		retired:        retired.Value.Gen,
-		taken:          map[string][]part{},
+		taken:          map[string][]address.Subnet{},
 		nets:           map[string]*state.Network{},
 		changedVolumes: map[string]bool{},
-		newVolumes:     map[string]*state.Volume{},
-		newVolumeNodes: map[string]tally{},
 		ports:          map[uint16]bool{},
 	}
 }
@@ -161,12 +161,15 @@ type stackRun struct {
 	outgoingCache []evictionCandidate
 	handedOver    map[string]bool
 
+	// dataBlockers says why services keep their current spec; see checkUpdate.
+	dataBlockers map[string]state.Reason
+
 	awaitsSnapshot bool // no update may start; see isSnapshotAwaited
 }
 
 // prepare loads the applied release and orders its services.
 func (s *stackRun) prepare() {
-	if s.next.Removing || s.passGate() || s.next.Applied == nil {
+	if s.next.Removing || s.cancelVolumeRemovals() || s.passGate() || s.next.Applied == nil {
 		return
 	}
 	rel := s.index().applied(s.next)

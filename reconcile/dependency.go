@@ -63,10 +63,18 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	}
 	stalled := s.policyDenial()
 	for _, dep := range target.DependsOn {
+		if s.dataBlockers[dep.Service].ID != "" && svc.Step != state.StepRollback && svc.Target != svc.Stable {
+			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
+		}
 		up := s.plannedService(dep.Service)
 		updating := up.Step == state.StepUpdating && !s.isScaledToZero(up)
 		monitored := up.Step == state.StepMonitoring && !s.needsOnlyStart(dep, up)
+		isSettled := s.isParked(up) || up.Step == state.StepDone && dep.Condition != manifest.Completed
 		switch {
+		case isSettled && s.isOnlyRestarting(svc, target.Name):
+			if !s.isMet(dep) { // the new task could not start
+				return reasonf(ReasonDependency, "waiting for %s to be ready", dep.Service)
+			}
 		case up.Step == state.StepRollback, // the dependent may have to roll back too
 			svc.Step != state.StepRollback && (updating || monitored): // a rollback does not wait for an update
 			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
@@ -84,11 +92,63 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	return stalled
 }
 
+// isParked reports whether a rollout may not finish for a long time: it is stalled, paused, in a canary step, or
+// has not begun.
+func (s *stackRun) isParked(svc *state.Service) bool {
+	if svc.Step == state.StepDone {
+		return false
+	}
+	spec, ok := s.spec(svc.Target)
+	return ok && !spec.Job() && (svc.Step == state.StepPaused || svc.Halted != nil || rollout.Canary(*svc, spec) ||
+		rollout.Waits(svc) && svc.Target != svc.Stable)
+}
+
+// isOnlyRestarting reports whether a service has tasks to replace with the spec that they already run.
+func (s *stackRun) isOnlyRestarting(svc *state.Service, name string) bool {
+	isRollingBack := svc.Step == state.StepRollback || svc.Step == state.StepPaused && svc.Bad != ""
+	if svc.Target != svc.Stable || isRollingBack {
+		return false
+	}
+	for _, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
+		if t.Value.Desired == state.DesiredRun && t.Value.Restart < svc.Restart && t.Value.Spec == svc.Target {
+			return true
+		}
+	}
+	return false
+}
+
+// isMet reports whether a node would start a task that has this dependency.
+func (s *stackRun) isMet(dep manifest.Dependency) bool {
+	report := func(t state.Task) state.Report {
+		r, _ := s.v.Reports.Get(t.ID)
+		return r.Value
+	}
+	spec := manifest.Service{DependsOn: []manifest.Dependency{dep}}
+	return converge.GateInStack(s.v, state.Task{Stack: s.name}, &spec, report).ID == ""
+}
+
+// RestartDelay returns what a requested restart has to wait for, or an empty reason. svc is the service with the
+// request applied.
+func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
+	s := stackRun{decision: &decision{v: v}, name: stack.Name, next: stack, services: map[string]*state.Service{}}
+	target, ok := s.spec(svc.Target)
+	if !ok {
+		return state.Reason{}
+	}
+	if svc.Hold != "" {
+		return reasonf(ReasonDependency, "it is stopped, or held by a volume operation")
+	}
+	for key, e := range v.Services.Below(stack.Name + "/") {
+		s.services[key[len(stack.Name)+1:]] = &e.Value
+	}
+	return s.holdReason(&svc, target)
+}
+
 // isScaledToZero reports whether autoscaling has removed all tasks. Dependents do not wait for such
 // a service.
 func (s *stackRun) isScaledToZero(svc *state.Service) bool {
 	spec, ok := s.spec(svc.Target)
-	return ok && spec.Autoscale != nil && svc.Replicas(spec) == 0
+	return ok && (spec.Autoscale != nil || svc.IsAsleep()) && svc.Replicas(spec) == 0
 }
 
 // needsOnlyStart reports whether a dependency is a job that only has to start, not to complete.

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -45,15 +44,15 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 			fate += " as far as its disruption budget allows"
 		}
 		switch {
-		case isGlobal(spec):
-			add("%s is global, and its task on %s will be stopped.", t.Key(), nodeName(v, node))
+		case spec.IsGlobal():
+			add("%s is global, and its task on %s will be stopped.", t.Key(), v.NodeName(node))
 		case d.hasData(t, spec):
 			add("%s has a local volume and %s.", t.Key(), fate)
 		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):
 			add("%s fits on no other node and %s.", t.Key(), fate)
 		}
 		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {
-			add("%s will stop serving %s of %s.", nodeName(v, node), ports, t.Key())
+			add("%s will stop serving %s of %s.", v.NodeName(node), ports, t.Key())
 		}
 	}
 	return out
@@ -73,16 +72,7 @@ func nodeLocalPorts(v *state.View, key string, spec *manifest.Service) string {
 		}
 		out = append(out, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
 	}
-	return listSome(out)
-}
-
-// listSome joins names for a message, and shortens a long list.
-func listSome(names []string) string {
-	const limit = 8
-	if len(names) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
-	}
-	return strings.Join(names, ", ")
+	return state.ListSome(out)
 }
 
 // portWarnings warns about each node on which a dry run leaves a service without a task.
@@ -103,7 +93,7 @@ func (d *decision) portWarnings(key string) []state.Reason {
 			continue
 		}
 		if ports := nodeLocalPorts(d.v, key, spec); ports != "" {
-			why := reasonf(ReasonPortMoves, "%s will stop serving %s", nodeName(d.v, t.Value.Node), ports)
+			why := reasonf(ReasonPortMoves, "%s will stop serving %s", d.v.NodeName(t.Value.Node), ports)
 			if !slices.Contains(out, why) {
 				out = append(out, why)
 			}

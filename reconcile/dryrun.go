@@ -24,13 +24,13 @@ func (s *stackRun) noteCreated(t *state.Task, spec *manifest.Service) {
 	if s.dry == nil {
 		return
 	}
-	p := Placement{Slot: t.Slot, Node: t.Node, Name: nodeName(s.v, t.Node)}
+	p := Placement{Slot: t.Slot, Node: t.Node, Name: s.v.NodeName(t.Node)}
 	for _, e := range s.v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		if e.Value.Desired == state.DesiredStop {
 			continue
 		}
 		if p.From = ""; e.Value.Node != t.Node {
-			p.From = nodeName(s.v, e.Value.Node)
+			p.From = s.v.NodeName(e.Value.Node)
 		}
 		s.simulateStop(e.Value)
 	}

@@ -38,6 +38,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		id, _, _ := strings.Cut(key, "/")
 		n, known := v.Nodes.Get(id)
 		all = all || !known || n.Value.Gone != nil // a slot may no longer be bound to a lost node
+		all = all || ix.affectsSplit(key)
 	}
 	networks, _ := v.Since(decided, "networks")
 	specs, _ := v.Since(decided, "specs") // image platforms can be recorded late
@@ -60,7 +61,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	}
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
 		for _, stack := range ix.serviceIndex().watch {
-			set[stack.name] = true
+			set[stack.Name] = true
 		}
 	}
 	if all {

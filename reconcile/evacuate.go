@@ -21,11 +21,6 @@ import (
 // ReasonDisplaced is given when a task may not stay on its node.
 const ReasonDisplaced = "task.displaced"
 
-// isGlobal reports whether a service has a task on each eligible node.
-func isGlobal(s *manifest.Service) bool {
-	return s.Mode == manifest.Global || s.Mode == manifest.GlobalJob
-}
-
 // Desired returns how many tasks a service should have: its replicas, one per eligible and
 // reachable node, or zero if it is scheduled.
 func Desired(v *state.View, stack string, spec *state.Spec) int {
@@ -33,7 +28,7 @@ func Desired(v *state.View, stack string, spec *state.Spec) int {
 		return 0
 	}
 	key := state.ServiceKey(stack, spec.Service.Name)
-	if !isGlobal(&spec.Service) {
+	if !spec.Service.IsGlobal() {
 		svc, _ := v.Services.Get(key)
 		return svc.Value.Replicas(&spec.Service)
 	}
@@ -60,7 +55,7 @@ func explainNoEligibleNode(v *state.View, spec *state.Spec) state.Reason {
 
 // slotNumbers returns the slots that the service should have.
 func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) []int {
-	if isGlobal(target) {
+	if target.IsGlobal() {
 		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
@@ -309,7 +304,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 			}
 			*spare--
 		}
-		item = append(item, s.stopDisplaced(t, fmt.Sprintf("%s is draining, and %s", nodeName(s.v, t.Node), why)))
+		item = append(item, s.stopDisplaced(t, fmt.Sprintf("%s is draining, and %s", s.v.NodeName(t.Node), why)))
 	}
 	return item
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -62,11 +63,10 @@ func (ix *Index) Differs() string {
 	}
 	if ix.services != nil {
 		check("ports", ix.services.ports, fresh.services.ports)
-		check("watching stacks", append(tally{}, ix.services.watch...), append(tally{}, fresh.services.watch...))
+		check("watching stacks", append(tally.Set{}, ix.services.watch...), append(tally.Set{}, fresh.services.watch...))
 	}
 	if ix.volumes != nil {
-		check("data", ix.volumes.nodes, fresh.volumes.nodes)
-		check("data that go", append(tally{}, ix.volumes.removing...), append(tally{}, fresh.volumes.removing...))
+		check("volumes", ix.volumes, fresh.volumes)
 	}
 	for _, hash := range state.Keys(ix.specs) {
 		check("spec", ix.specs[hash], fresh.entry(hash))

@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Reasons why an accepted revision is not applied yet. An approval overrides both.
@@ -67,33 +69,38 @@ func (s *stackRun) passGate() bool {
 
 // gateReason returns what a gated release waits for, or nil.
 func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
-	approve := fmt.Sprintf("`gitopsctl approve %s --revision %s`", s.name, shortCommit(s.next.Wanted.Revision))
-	switch {
-	case s.next.Approved == s.next.Wanted.Approval():
+	if s.next.Approved == s.next.Wanted.Approval() {
 		return nil
-	case rel.Stack.Approval:
-		return &state.Reason{
-			ID:      ReasonApproval,
-			Message: fmt.Sprintf("changes to this stack need approval: review `gitopsctl plan`, then run %s", approve),
-		}
-	case s.now.Calendar == nil:
-		return &state.Reason{ID: ReasonWindow, Message: "cannot evaluate the sync windows: no calendar is configured"}
 	}
-	wall := s.now.Wall.UTC().Round(0)
-	opens := rel.Stack.Opens(s.now.Calendar, wall)
+	why, opens := closedGate(s.name, &rel.Stack, s.next.Wanted.Revision, s.now)
+	if !opens.IsZero() {
+		s.wakeAtWallTime(opens)
+	}
+	return why
+}
+
+// closedGate returns what an unapproved change of a gated stack waits for, or nil, and the wall time at which
+// that wait ends by itself.
+func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, now Now) (*state.Reason, time.Time) {
+	approve := "`gitopsctl approve " + name + "`"
+	if rev.Commit != "" { // a plan of uncommitted files has no commit
+		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, shortCommit(rev))
+	}
+	switch {
+	case settings.Approval:
+		return new(reasonf(ReasonApproval,
+			"changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)), time.Time{}
+	case now.Calendar == nil:
+		return new(reasonf(ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
+	}
+	wall := now.Wall.UTC().Round(0)
+	opens := settings.Opens(now.Calendar, wall)
 	switch {
 	case opens.Equal(wall):
-		return nil
+		return nil, time.Time{}
 	case opens.IsZero():
-		return &state.Reason{
-			ID:      ReasonWindow,
-			Message: fmt.Sprintf("the sync windows never open; run %s to deploy now", approve),
-		}
+		return new(reasonf(ReasonWindow, "the sync windows never open; run %s to deploy now", approve)), time.Time{}
 	}
-	s.wakeAtWallTime(opens)
-	return &state.Reason{
-		ID: ReasonWindow,
-		Message: fmt.Sprintf("the next sync window opens at %s; run %s to deploy now",
-			opens.Format(timeLayout), approve),
-	}
+	return new(reasonf(ReasonWindow, "the next sync window opens at %s; run %s to deploy now",
+		opens.Format(timeLayout), approve)), opens
 }

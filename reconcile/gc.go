@@ -78,6 +78,8 @@ func Collect(v *state.View) Plan {
 		e, _ := v.Volumes.Get(key)
 		return e.Value.Removing != nil && !has(v.Nodes, e.Value.Node)
 	})
+	collectCopyRecords(&p, v)
+	p.Items = append(p.Items, (&decision{v: v}).locator().CollectPruned()...)
 	deleteUnused(&p, v.Releases, func(key string) bool { return !releases[key] })
 	deleteUnused(&p, v.Specs, func(key string) bool { return !specs[key] })
 	deleteUnused(&p, v.Images, func(key string) bool { return len(key) < hashLen || !specs[key[:hashLen]] })
@@ -117,7 +119,11 @@ func formerRouteSecrets(v *state.View, releases, specs map[string]bool) map[stri
 		}
 	}
 	for _, hash := range state.Keys(releases) {
-		for _, s := range v.Releases.Ref(hash).Value.Stack.Secrets {
+		stack := &v.Releases.Ref(hash).Value.Stack
+		for _, name := range state.Keys(stack.AccessRules) {
+			used[stack.AccessRules[name].BasicAuth] = true
+		}
+		for _, s := range stack.Secrets {
 			if used[s.Name] {
 				keys[state.FormerSecret(s.Name, s.Ref)] = true
 			}

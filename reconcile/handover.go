@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -69,16 +70,16 @@ func (s *serviceRun) predecessors(node string, svc *state.Service, target *manif
 	if len(s.outgoingTasks()) == 0 {
 		return nil
 	}
-	var data []dataMount
+	var mounts []data.Mount
 	if !target.Job() {
-		data = s.newlyMounted(svc, target)
+		mounts = s.newlyMounted(svc, target)
 	}
 	var out []evictionCandidate
 	for _, r := range s.outgoingTasks() {
 		addressed := slices.ContainsFunc(target.Networks, func(at manifest.Attachment) bool {
 			return at.IPv4 != "" && r.task.Addrs[at.Network] == at.IPv4
 		})
-		_, sharesData := sharedMount(data, dataMounts(stackOfTask(s.v, &r.task), r.Spec, nil), r.Node == node)
+		_, sharesData := data.SharedMount(mounts, data.Mounts(data.StackOfTask(s.v, &r.task), r.Spec, nil), r.Node == node)
 		if addressed || (sharesData && !r.Spec.Job()) {
 			out = append(out, r)
 		}
@@ -175,7 +176,7 @@ func (s *stackRun) revertHandover() bool {
 		switch {
 		// only its data moved
 		case svc.Stable == svc.Target && stable.Services[name] == svc.Target &&
-			relocatedData(&stable.Stack, &s.release.Stack, target) != "":
+			data.Relocated(&stable.Stack, &s.release.Stack, target) != "":
 		case svc.Stable != "" || !slices.ContainsFunc(stable.Names(), func(other string) bool {
 			return s.handedOverTo(other, stable.Services[other], target)
 		}):
@@ -218,8 +219,8 @@ func (s *stackRun) handedOverTo(name, spec string, next *manifest.Service) bool 
 	if e == nil || !wasHandedOver(&e.Value) || !known {
 		return false
 	}
-	_, sharesData := sharedMount(dataMounts(s.stackOf(name, spec), was, nil), dataMounts(&s.release.Stack, next, nil),
-		true)
+	_, sharesData := data.SharedMount(data.Mounts(s.stackOf(name, spec), was, nil),
+		data.Mounts(&s.release.Stack, next, nil), true)
 	return sharesData ||
 		slices.ContainsFunc(next.Ports, func(p manifest.Port) bool {
 			return p.Published != 0 &&

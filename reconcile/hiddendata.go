@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,7 +33,7 @@ func (a *acceptance) checkHiddenData() (state.Reason, bool) {
 		}
 	}
 	return reasonf(ReasonDataHidden, "repository files would hide the existing data at %s: "+
-		"remove the files from Git to keep using the data", listSome(hidden)), len(hidden) > 0
+		"remove the files from Git to keep using the data", state.ListSome(hidden)), len(hidden) > 0
 }
 
 // hiddenMounts describes the content mounts of next that replace data of the applied release.
@@ -57,7 +58,7 @@ func (a *acceptance) hiddenMounts(applied string, next *manifest.Stack) []string
 func (a *acceptance) hidesData(applied *state.Release, container string, m manifest.Mount) bool {
 	asData := m
 	asData.Kind, asData.ReadOnly = manifest.MountData, false
-	source, _ := dataMountOf(&applied.Stack, container, asData)
+	source, _ := data.MountOf(&applied.Stack, container, asData)
 	hides := false
 	for _, name := range applied.Names() {
 		spec := a.v.Specs.Ref(applied.Services[name])
@@ -66,19 +67,19 @@ func (a *acceptance) hidesData(applied *state.Release, container string, m manif
 			continue
 		}
 		sameMount := func(o manifest.Mount) bool { return o.Kind == m.Kind && o.Target == m.Target && o.Seed == m.Seed }
-		if old := containerOf(&spec.Value.Service, container); old != nil &&
+		if old := spec.Value.Service.Container(container); old != nil &&
 			slices.ContainsFunc(old.Mounts, sameMount) {
 			return false
 		}
 		var volumes map[string][]string
 		for id := range a.v.TasksOf(key) {
 			r, _ := a.v.Reports.Get(id)
-			volumes = mergeVolumes(volumes, r.Value.Volumes)
+			volumes = data.MergeVolumes(volumes, r.Value.Volumes)
 		}
-		for _, data := range dataMounts(&applied.Stack, &spec.Value.Service, volumes) {
-			if data.id == source.id {
+		for _, written := range data.Mounts(&applied.Stack, &spec.Value.Service, volumes) {
+			if written.ID == source.ID {
 				hides = hides || !m.Seed // seeding keeps a directory that exists
-			} else if data.container == container && data.target == m.Target {
+			} else if written.Container == container && written.Target == m.Target {
 				hides = true
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -137,20 +138,46 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 		st.Health, st.Reason = Suspended, holds[0].Reason
 		return
 	}
-	if st.Health != Degraded && st.Health != Missing {
+	if st.Health == Healthy {
 		return
 	}
 	e, _ := v.Services.Get(state.ServiceKey(st.Stack, st.Name))
 	svc := e.Value
+	if svc.Hold != "" && rollout.Awaits(svc.Reason) && st.Ready < st.Desired { // its tasks were stopped on a lost node
+		st.Health = worse(st.Health, Degraded)
+	}
+	if st.Health != Degraded && st.Health != Missing {
+		return
+	}
 	blocked := svc.Step == state.StepPaused || isUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
 	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		r := t.Report
 		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
 		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over())
 	})
-	if svc.Hold != "" && !blocked && !failing {
+	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
 		st.Health = Progressing
 	}
+}
+
+// awaitsStoppedDependency reports whether a task cannot start because something that it depends on is still held.
+func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service) bool {
+	spec := v.Specs.Ref(svc.Target)
+	isGated := func(t TaskStatus) bool { return t.Desired != state.DesiredStop && converge.Gated(t.Report.Reason) }
+	if spec == nil || !slices.ContainsFunc(st.Tasks, isGated) {
+		return false
+	}
+	isHeld := func(dep manifest.Dependency) bool { return len(HoldsOn(v, st.Stack, dep.Service)) > 0 }
+	if slices.ContainsFunc(spec.Value.Service.DependsOn, isHeld) {
+		return true
+	}
+	stack, _ := v.Stacks.Get(st.Stack)
+	return slices.ContainsFunc(v.ReleaseOf(&stack.Value, st.Name, svc.Target).Stack.DependsOn, func(other string) bool {
+		for range state.Holds.Below(v, other+"/") {
+			return true
+		}
+		return false
+	})
 }
 
 // CheckRestart returns why running tasks could not start again if a hold stopped them and the
@@ -160,8 +187,8 @@ func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 	for _, t := range tasks {
 		svc, _ := v.Services.Get(t.Key())
 		spec, _ := v.Specs.Get(t.Spec)
-		if node, _ := v.Nodes.Get(t.Node); isGlobal(&spec.Value.Service) && node.Value.Availability != state.Active {
-			return t.Key() + " is global, and " + nodeName(v, t.Node) + " accepts no new tasks"
+		if node, _ := v.Nodes.Get(t.Node); spec.Value.Service.IsGlobal() && node.Value.Availability != state.Active {
+			return t.Key() + " is global, and " + v.NodeName(t.Node) + " accepts no new tasks"
 		}
 		task, _ := v.Tasks.Get(t.ID)
 		svc.Value.Hold = state.HoldStopped

@@ -30,16 +30,6 @@ func pinOf(v *state.View, stack, hash, container string) string {
 	return e.Value.Digest
 }
 
-// containerOf returns the named container of a service, or nil.
-func containerOf(spec *manifest.Service, name string) *manifest.Container {
-	for i := range spec.Containers {
-		if spec.Containers[i].Name == name {
-			return &spec.Containers[i]
-		}
-	}
-	return nil
-}
-
 // followsTag reports whether each update of the container resolves its tag again.
 func followsTag(c *manifest.Container) bool {
 	return c.PullPolicy == manifest.PullAlways && !strings.Contains(c.Image, "@")
@@ -56,7 +46,7 @@ func currentDigest(v *state.View, stack, service string, c *manifest.Container) 
 		if spec == nil {
 			continue
 		}
-		if old := containerOf(&spec.Value.Service, c.Name); old != nil && old.Image == c.Image &&
+		if old := spec.Value.Service.Container(c.Name); old != nil && old.Image == c.Image &&
 			old.Platform == c.Platform {
 			return pinOf(v, stack, hash, c.Name)
 		}
@@ -199,7 +189,7 @@ func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
 func pinImage(v *state.View, stack string, ref ImageRef, delay bool) (item state.Item, moved bool) {
 	svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
 	spec, _ := v.Specs.Get(svc.Value.Target)
-	c, image := containerOf(&spec.Value.Service, ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
+	c, image := spec.Value.Service.Container(ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
 	switch {
 	case c == nil || c.Image != ref.Image || ref.Digest == "":
 		return nil, false

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,10 +36,10 @@ type Index struct {
 	tasks     *tasksIndex
 	projected *projectedBoard
 	addrs     *addressIndex
-	subnets   map[string][]part // by node, in order of their addresses
+	subnets   map[string][]address.Subnet // by node, in order of their addresses
 	demand    *networkDemand
 	services  *servicesIndex
-	volumes   *volumesIndex
+	volumes   *data.Index
 }
 
 // NewIndex makes an index of a view.
@@ -64,8 +67,8 @@ func (ix *Index) Advance(v *state.View) {
 	}
 	for key, e := range changes(was, v, "volumes", was.Volumes, v.Volumes) {
 		if ix.volumes != nil {
-			ix.volumes.count(key, e.old.Value, -1)
-			ix.volumes.count(key, e.now.Value, 1)
+			ix.volumes.Count(key, e.old.Value, -1)
+			ix.volumes.Count(key, e.now.Value, 1)
 		}
 	}
 	slots := map[string]bool{}
@@ -172,61 +175,6 @@ func (ix *Index) applied(s state.Stack) *state.Release {
 	return ix.release(s.Applied.Release)
 }
 
-// tally is a sorted multiset of names.
-type tally []counted
-
-type counted struct {
-	name string
-	n    int
-}
-
-func (t tally) find(name string) (at int, there bool) {
-	return slices.BinarySearchFunc(t, name, func(c counted, name string) int { return cmp.Compare(c.name, name) })
-}
-
-func (t tally) has(name string) bool {
-	_, there := t.find(name)
-	return there
-}
-
-// other returns the last name that differs from the given one, or "".
-func (t tally) other(name string) string {
-	for _, c := range slices.Backward(t) {
-		if c.name != name {
-			return c.name
-		}
-	}
-	return ""
-}
-
-// count adjusts the count of a name. Like append, it may reuse the receiver's storage.
-func (t tally) count(name string, by int) tally {
-	at, there := t.find(name)
-	if !there {
-		t = slices.Insert(t, at, counted{name: name})
-	}
-	if t[at].n += by; t[at].n == 0 {
-		t = slices.Delete(t, at, at+1)
-	}
-	return t
-}
-
-// countIn adjusts a tally in a map and deletes it when it becomes empty.
-func countIn[K comparable](m map[K]tally, key K, name string, by int) {
-	if t := m[key].count(name, by); len(t) > 0 {
-		m[key] = t
-	} else {
-		delete(m, key)
-	}
-}
-
-// addCount adjusts a counter in a map and deletes it at zero.
-func addCount[K comparable](m map[K]int, key K, by int) {
-	if m[key] += by; m[key] == 0 {
-		delete(m, key)
-	}
-}
-
 // tasksIndex tracks the tasks on each node.
 type tasksIndex struct {
 	board   *schedule.Board
@@ -268,7 +216,7 @@ func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
 	}
 	leaves := t.Desired == state.DesiredStop
 	if leaves {
-		addCount(x.leaving, t.Node, by)
+		tally.AddCount(x.leaving, t.Node, by)
 	}
 	spec := ix.spec(t.Spec)
 	if spec == nil {
@@ -349,15 +297,15 @@ func (ix *Index) nodes() []schedule.Node {
 
 // addressIndex is the addresses that tasks hold.
 type addressIndex struct {
-	holders map[place]map[string]tally // the services that hold each address
-	tasks   map[string]int             // by network
-	busy    map[string]int             // the same, without tasks of removed nodes
+	holders map[place]map[string]tally.Set // the services that hold each address
+	tasks   map[string]int                 // by network
+	busy    map[string]int                 // the same, without tasks of removed nodes
 	nodes   state.Table[state.Node]
 }
 
 func (ix *Index) addresses() *addressIndex {
 	if ix.addrs == nil {
-		ix.addrs = &addressIndex{map[place]map[string]tally{}, map[string]int{}, map[string]int{}, ix.v.Nodes}
+		ix.addrs = &addressIndex{map[place]map[string]tally.Set{}, map[string]int{}, map[string]int{}, ix.v.Nodes}
 		for _, t := range ix.v.Tasks.All() {
 			ix.addrs.count(ix.v, t.Value, 1)
 		}
@@ -381,9 +329,9 @@ type holding struct {
 }
 
 func (x *addressIndex) use(h holding) {
-	addCount(x.tasks, h.network, h.by)
+	tally.AddCount(x.tasks, h.network, h.by)
 	if has(x.nodes, h.node) {
-		addCount(x.busy, h.network, h.by)
+		tally.AddCount(x.busy, h.network, h.by)
 	}
 	x.hold(h.place, h.addr, h.service, h.by)
 	if h.alone {
@@ -394,10 +342,10 @@ func (x *addressIndex) use(h holding) {
 func (x *addressIndex) hold(where place, addr, service string, by int) {
 	there := x.holders[where]
 	if there == nil {
-		there = map[string]tally{}
+		there = map[string]tally.Set{}
 		x.holders[where] = there
 	}
-	if countIn(there, addr, service, by); len(there) == 0 {
+	if tally.AddIn(there, addr, service, by); len(there) == 0 {
 		delete(x.holders, where)
 	}
 }
@@ -423,9 +371,9 @@ func (ix *Index) changeNetwork(name string, old, now state.Network) {
 }
 
 // parts returns a node's subnets in address order.
-func (ix *Index) parts(node string) []part {
+func (ix *Index) parts(node string) []address.Subnet {
 	if ix.subnets == nil {
-		ix.subnets = map[string][]part{}
+		ix.subnets = map[string][]address.Subnet{}
 		for name, n := range ix.v.Networks.All() {
 			for _, id := range state.Keys(n.Value.Subnets) {
 				ix.countSubnet(name, id, n.Value.Subnets[id], 1)
@@ -440,9 +388,9 @@ func (ix *Index) countSubnet(network, node, subnet string, by int) {
 	if err != nil {
 		return
 	}
-	p := part{prefix, network}
+	p := address.Subnet{Prefix: prefix, Network: network}
 	have := ix.subnets[node]
-	if at, there := slices.BinarySearchFunc(have, p, byAddress); by > 0 {
+	if at, there := slices.BinarySearchFunc(have, p, address.ByAddress); by > 0 {
 		have = slices.Insert(have, at, p)
 	} else if there {
 		have = slices.Delete(have, at, at+1)
@@ -454,14 +402,14 @@ func (ix *Index) countSubnet(network, node, subnet string, by int) {
 
 // networkDemand sums up what the stacks need from each network.
 type networkDemand struct {
-	declared map[string]tally          // stacks that declare the network
+	declared map[string]tally.Set      // stacks that declare the network
 	tasks    map[string]int            // tasks to reserve addresses for
 	fixed    map[string]map[string]int // fixed addresses
 }
 
 func (ix *Index) wants() *networkDemand {
 	if ix.demand == nil {
-		ix.demand = &networkDemand{map[string]tally{}, map[string]int{}, map[string]map[string]int{}}
+		ix.demand = &networkDemand{map[string]tally.Set{}, map[string]int{}, map[string]map[string]int{}}
 		for name, e := range ix.v.Stacks.All() {
 			ix.demand.count(ix, name, e.Value, 1)
 		}
@@ -476,7 +424,7 @@ func (x *networkDemand) count(ix *Index, name string, s state.Stack, by int) {
 	}
 	for _, n := range rel.Stack.Networks {
 		if !n.External {
-			countIn(x.declared, n.Name, name, by)
+			tally.AddIn(x.declared, n.Name, name, by)
 		}
 	}
 	for _, service := range rel.Names() {
@@ -485,7 +433,7 @@ func (x *networkDemand) count(ix *Index, name string, s state.Stack, by int) {
 			continue
 		}
 		tasks := 1 // per node
-		if !isGlobal(spec) {
+		if !spec.IsGlobal() {
 			tasks = spec.Replicas
 		}
 		if spec.Autoscale != nil {
@@ -497,14 +445,14 @@ func (x *networkDemand) count(ix *Index, name string, s state.Stack, by int) {
 			tasks += maxRetainedTasks / 2 // subnet sizing doubles the count
 		}
 		for _, at := range spec.Networks {
-			addCount(x.tasks, at.Network, by*tasks)
+			tally.AddCount(x.tasks, at.Network, by*tasks)
 			if at.IPv4 == "" {
 				continue
 			}
 			if x.fixed[at.Network] == nil {
 				x.fixed[at.Network] = map[string]int{}
 			}
-			if addCount(x.fixed[at.Network], at.IPv4, by); len(x.fixed[at.Network]) == 0 {
+			if tally.AddCount(x.fixed[at.Network], at.IPv4, by); len(x.fixed[at.Network]) == 0 {
 				delete(x.fixed, at.Network)
 			}
 		}
@@ -524,7 +472,7 @@ func (ix *Index) changeStack(name string, old, now state.Stack) {
 // servicesIndex aggregates over all services.
 type servicesIndex struct {
 	ports map[uint16]int // host ports that are named or chosen
-	watch tally          // stacks to decide again when resources are freed
+	watch tally.Set      // stacks to decide again when resources are freed
 }
 
 func (ix *Index) serviceIndex() *servicesIndex {
@@ -539,45 +487,22 @@ func (ix *Index) serviceIndex() *servicesIndex {
 
 func (x *servicesIndex) count(ix *Index, key string, s state.Service, by int) {
 	for _, name := range state.Keys(s.Ports) {
-		addCount(x.ports, s.Ports[name], by)
+		tally.AddCount(x.ports, s.Ports[name], by)
 	}
 	if spec := ix.spec(s.Target); spec != nil {
 		for _, p := range spec.Ports {
-			addCount(x.ports, p.Published, by)
+			tally.AddCount(x.ports, p.Published, by)
 		}
 	}
 	if isUnschedulable(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
 		stack, _, _ := strings.Cut(key, "/")
-		x.watch = x.watch.count(stack, by)
+		x.watch = x.watch.Add(stack, by)
 	}
 }
 
-// volumesIndex tracks which nodes hold which data.
-type volumesIndex struct {
-	nodes    map[string]tally // by data key, and by the common prefix of a slot's anonymous volumes
-	removing tally            // keys of the volumes being deleted
-}
-
-func (ix *Index) volumeIndex() *volumesIndex {
+func (ix *Index) volumeIndex() *data.Index {
 	if ix.volumes == nil {
-		ix.volumes = &volumesIndex{nodes: map[string]tally{}}
-		for key, e := range ix.v.Volumes.All() {
-			ix.volumes.count(key, e.Value, 1)
-		}
+		ix.volumes = data.NewIndex(ix.v)
 	}
 	return ix.volumes
-}
-
-func (x *volumesIndex) count(key string, v state.Volume, by int) {
-	if v.Node == "" { // no such volume
-		return
-	}
-	_, name, _ := strings.Cut(key, "/")
-	countIn(x.nodes, name, v.Node, by)
-	if parts := strings.SplitN(name, "/", 4); v.Kind == manifest.MountAnonymous && len(parts) == 4 {
-		countIn(x.nodes, name[:len(name)-len(parts[3])], v.Node, by)
-	}
-	if v.Removing != nil {
-		x.removing = x.removing.count(key, by)
-	}
 }

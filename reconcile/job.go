@@ -205,7 +205,7 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 // any did.
 func (s *stackRun) jobProgress(job string, svc state.Service) (goesOn bool, failed *state.Reason) {
 	spec, ok := s.spec(svc.Target)
-	local := ok && isGlobal(spec) // a global job does not wait for lost nodes
+	local := ok && spec.IsGlobal() // a global job does not wait for lost nodes
 	for id, t := range s.v.TasksOf(state.ServiceKey(s.name, job)) {
 		r, _ := s.v.Reports.Get(id)
 		switch {

@@ -109,11 +109,11 @@ func checkLeasesExpired(v *state.View, id string, now Now) error {
 		if e.Value.Gone == nil {
 			return fmt.Errorf("exclusive task %s may be running on %s: run `gitopsctl node drain %s` first; "+
 				"if the machine does not respond, power it off and remove it once it is listed as gone",
-				task, nodeName(v, id), nodeName(v, id))
+				task, v.NodeName(id), v.NodeName(id))
 		}
 		if end := d.leaseExpiry(t.Value); !end.IsZero() {
 			return fmt.Errorf("exclusive task %s may run on %s until its lease expires: try again in %s",
-				task, nodeName(v, id), end.Sub(now.Log).Round(time.Second))
+				task, v.NodeName(id), end.Sub(now.Log).Round(time.Second))
 		}
 	}
 	return nil

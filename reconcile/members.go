@@ -97,7 +97,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation
 				plan.addNodeChange(ActReturn, s.Node, e,
 					reasonf(ReasonReturned, "%s is back after %s",
-						nodeName(v, s.Node), now.Log.Sub(was.Since).Round(time.Second)))
+						v.NodeName(s.Node), now.Log.Sub(was.Since).Round(time.Second)))
 			}
 		case (s.Presence == PresenceLeft || s.Presence == PresenceUnheard) && s.For < LeftGrace:
 			later(LeftGrace - s.For)
@@ -113,7 +113,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			e.Value.Stuck = stuckNotReplicating
 			plan.addNodeChange(ActStuck, s.Node, e, state.Reason{
 				ID:      ReasonUnreached,
-				Message: nodeName(v, s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
+				Message: v.NodeName(s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
 			})
 		}
 	}
@@ -136,10 +136,10 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 	for _, s := range went {
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
-		why := reasonf(ReasonGone, "%s is unreachable", nodeName(v, s.Node))
+		why := reasonf(ReasonGone, "%s is unreachable", v.NodeName(s.Node))
 		if s.Presence == PresenceLeft {
 			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s",
-				nodeName(v, s.Node), LeftGrace)
+				v.NodeName(s.Node), LeftGrace)
 		}
 		plan.addNodeChange(ActGone, s.Node, e, withHoldNotice(v, s.Node, held, why))
 	}
@@ -151,7 +151,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				e.Value.Gone = &g
 				plan.addNodeChange(ActGone, id, e, withHoldNotice(v, id, true, state.Reason{
 					ID:      ReasonGone,
-					Message: nodeName(v, id) + " is also unreachable",
+					Message: v.NodeName(id) + " is also unreachable",
 				}))
 			}
 		}
@@ -167,20 +167,13 @@ func withHoldNotice(v *state.View, id string, held bool, why state.Reason) state
 	return reasonf(ReasonHeld,
 		"%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, "+
 			"or run `gitopsctl node confirm-gone %s` if the node is down",
-		why.Message, nodeName(v, id))
+		why.Message, v.NodeName(id))
 }
 
 // addNodeChange adds the change of a node to a plan.
 func (p *Plan) addNodeChange(what Action, id string, e state.Entry[state.Node], why state.Reason) {
 	p.Items = append(p.Items, state.Item{state.Put(id, e.Version, e.Value)})
 	p.Steps = append(p.Steps, Step{Action: what, Cause: CauseHeal, Node: id, Reason: why})
-}
-
-// nodeName returns a node's name, or its ID if the name is unknown.
-func nodeName(v *state.View, id string) string {
-	e, _ := v.Nodes.Get(id)
-	r, _ := v.Removed.Get(id)
-	return cmp.Or(e.Value.Name, r.Value.Name, id)
 }
 
 // ConfirmGone returns the change that releases a held node's tasks for rescheduling, and a message
@@ -192,16 +185,16 @@ func ConfirmGone(v *state.View, id string) (item state.Item, message string, err
 		return nil, "", fmt.Errorf("node %s not found", id)
 	case e.Value.Gone == nil:
 		return nil, "", fmt.Errorf("%s is reachable: to move its tasks, run `gitopsctl node drain %s`",
-			nodeName(v, id), nodeName(v, id))
+			v.NodeName(id), v.NodeName(id))
 	case !e.Value.Gone.Held:
 		return nil, fmt.Sprintf("%s needs no confirmation: its tasks are already rescheduled where possible",
-			nodeName(v, id)), nil
+			v.NodeName(id)), nil
 	}
 	g := *e.Value.Gone
 	g.Held, g.Confirmed = false, true
 	e.Value.Gone = &g
 	return state.Item{state.Put(id, e.Version, e.Value)}, fmt.Sprintf("%s is confirmed gone: "+
-		"its tasks will be rescheduled", nodeName(v, id)), nil
+		"its tasks will be rescheduled", v.NodeName(id)), nil
 }
 
 // removedRetention is how long a removed node is remembered after its certificate expires. It
@@ -216,7 +209,7 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	if !known {
 		return nil, "", fmt.Errorf("node %s not found", id)
 	}
-	name := nodeName(v, id)
+	name := v.NodeName(id)
 	if v.Nodes.Len() == 1 {
 		return nil, "", fmt.Errorf("cannot remove %s: it is the only node of the cluster", name)
 	}
@@ -237,8 +230,9 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 		}
 	}
 	if len(data) > 0 && !force {
-		return nil, "", fmt.Errorf("%s holds local data (%s): copy it to another node and run `gitopsctl volume "+
-			"forget`, or use --force to remove the node anyway", name, listSome(data))
+		return nil, "", fmt.Errorf("%s holds local data (%s): move it with `gitopsctl volume move`, or, if the node "+
+			"is lost, run `gitopsctl volume restore STACK --node-lost`; --force removes the node anyway",
+			name, state.ListSome(data))
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+

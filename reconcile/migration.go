@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -45,15 +46,15 @@ func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifes
 	if spec == nil || r == nil || !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
 		return false
 	}
-	for _, m := range dataMounts(stackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
-		image, digest := containerOf(&spec.Value.Service, m.container).Image, r.Value.Images[m.container]
+	for _, m := range data.Mounts(data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
+		image, digest := spec.Value.Service.Container(m.Container).Image, r.Value.Images[m.Container]
 		sameImage := func(c manifest.Container) bool {
 			if pinned := pinOf(v, t.Stack, oldHash, c.Name); pinned != "" && digest != "" {
 				return pinned == digest
 			}
 			return c.Image == image
 		}
-		if !m.remote && !slices.ContainsFunc(old.Containers, sameImage) {
+		if !m.Remote && !slices.ContainsFunc(old.Containers, sameImage) {
 			return true
 		}
 	}
@@ -68,13 +69,13 @@ func mustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 // migratedFromRelease reports whether a new service has run a new image on data that a service of
 // the given release wrote to, as happens after a rename.
 func (s *stackRun) migratedFromRelease(name string, target *manifest.Service, old *state.Release) bool {
-	data := dataMounts(&s.release.Stack, target, nil)
+	mounts := data.Mounts(&s.release.Stack, target, nil)
 	for _, other := range old.Names() {
 		spec, known := s.spec(old.Services[other])
 		if !known || s.release.Services[other] != "" {
 			continue
 		}
-		if _, shared := sharedMount(data, dataMounts(&old.Stack, spec, nil), true); !shared {
+		if _, shared := data.SharedMount(mounts, data.Mounts(&old.Stack, spec, nil), true); !shared {
 			continue
 		}
 		for _, e := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
@@ -116,7 +117,7 @@ func (s *stackRun) explainSecretRollback(svc *state.Service) state.Reason {
 	}
 	var names []string
 	for i := range bad.Containers {
-		old := containerOf(stable, bad.Containers[i].Name)
+		old := stable.Container(bad.Containers[i].Name)
 		for _, use := range bad.Containers[i].Secrets {
 			if old != nil && !slices.Contains(old.Secrets, use) && !slices.Contains(names, use.Secret) {
 				names = append(names, use.Secret)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,6 +15,7 @@ import (
 const (
 	ReasonBalancingDisabled  = "network.vip-disabled"
 	ReasonNoVIP              = "network.vip-unavailable"
+	ReasonUnencrypted        = "network.unencrypted"
 	ReasonPortShared         = "port.shared"
 	ReasonOverlayUnreachable = "overlay.unreachable"
 	ReasonOverlayRestored    = "overlay.restored"
@@ -47,7 +49,9 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 			continue
 		}
 		spec := &ref.Value.Service
-		lacksVIP := func(at manifest.Attachment) bool { return wantsVIP(spec, at) && e.Value.VIPs[at.Network] == "" }
+		lacksVIP := func(at manifest.Attachment) bool {
+			return address.WantsVIP(spec, at) && e.Value.VIPs[at.Network] == ""
+		}
 		if !e.Value.Balanced {
 			disabled = append(disabled, key)
 		} else if slices.ContainsFunc(spec.Networks, lacksVIP) {
@@ -55,13 +59,15 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 		}
 	}
 	// An idle cluster raises the log format only with its next command.
-	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= balancingFormat
-	if v.Format >= balancingFormat || allUpgraded {
+	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= state.BalancingFormat
+	if v.Format >= state.BalancingFormat || allUpgraded {
 		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off. "+
 			"Run `gitopsctl network enable [STACK]`; it restarts nothing and opens published ports on every node")
 	}
 	notice(ReasonNoVIP, unallocated, "no virtual IP is allocated, so DNS returns task addresses. "+
 		"If this persists, set a free range with `gitopsctl network enable --vip-range CIDR`")
+	notice(ReasonUnencrypted, findUnencrypted(v), "a network asks for encryption, but traffic between nodes is sent in "+
+		"the clear. Run all nodes with `--overlay wireguard`, or remove `encrypted` from its driver_opts")
 	shared := map[string][]string{} // ports by the services that share them
 	for _, p := range endpoints.SharedPorts(v) {
 		key := strings.Join(p.Services, " ")
@@ -72,6 +78,21 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 			"that run it. Use different ports for the routing mesh, or set `mode: host`", abbreviateList(shared[key])))
 	}
 	return out
+}
+
+// findUnencrypted returns the stacks that ask for encryption in a cluster whose overlay has none.
+func findUnencrypted(v *state.View) (stacks []string) {
+	cluster, _ := v.Clusters.Get("cluster")
+	if overlay := cluster.Value.Overlay; overlay == "" || strings.HasPrefix(overlay, "wireguard") {
+		return nil
+	}
+	asksForEncryption := func(p manifest.Problem) bool { return p.Rule == manifest.RuleEncryptedNetwork }
+	for name, e := range v.Stacks.All() {
+		if slices.ContainsFunc(e.Value.Wanted.Problems, asksForEncryption) {
+			stacks = append(stacks, name)
+		}
+	}
+	return stacks
 }
 
 func abbreviateList(items []string) string {
@@ -89,13 +110,14 @@ type OverlayFault struct {
 	Reason state.Reason `json:"reason"`
 }
 
-// OverlayFaults returns the faults that nodes report. It leaves out nodes that are gone.
+// OverlayFaults returns the faults that nodes report. It leaves out nodes that are gone, and those
+// whose own fault is the cause.
 func OverlayFaults(v *state.View) []OverlayFault {
 	var out []OverlayFault
 	for from, n := range v.Nodes.All() {
 		for _, to := range n.Value.Unreachable {
-			if isOverlayPeerLive(v, from) && isOverlayPeerLive(v, to) {
-				out = append(out, OverlayFault{nodeName(v, from), nodeName(v, to), describeOverlayFault(v, from, to)})
+			if isOverlayPeerLive(v, from) && isOverlayPeerLive(v, to) && canConfigureOverlay(v, from, to) {
+				out = append(out, OverlayFault{v.NodeName(from), v.NodeName(to), describeOverlayFault(v, from, to)})
 			}
 		}
 	}
@@ -107,13 +129,13 @@ func OverlayChanges(v *state.View, node string, unreachable []string) []state.Re
 	stored, _ := v.Nodes.Get(node)
 	var out []state.Reason
 	for _, id := range unreachable {
-		if !slices.Contains(stored.Value.Unreachable, id) {
+		if !slices.Contains(stored.Value.Unreachable, id) && canConfigureOverlay(v, node, id) {
 			out = append(out, describeOverlayFault(v, node, id))
 		}
 	}
 	for _, id := range stored.Value.Unreachable {
 		if !slices.Contains(unreachable, id) && isOverlayPeerLive(v, id) {
-			message := fmt.Sprintf("%s can reach %s through the overlay again", nodeName(v, node), nodeName(v, id))
+			message := fmt.Sprintf("%s can reach %s through the overlay again", v.NodeName(node), v.NodeName(id))
 			out = append(out, state.Reason{ID: ReasonOverlayRestored, Message: message})
 		}
 	}
@@ -131,6 +153,6 @@ func describeOverlayFault(v *state.View, from, to string) state.Reason {
 	if kind, port, ok := strings.Cut(cluster.Value.Overlay, " on port "); ok && kind != "routes" {
 		detail = "on " + port + "/udp; open this port in both directions so that their tasks can connect"
 	}
-	message := fmt.Sprintf("%s cannot reach %s %s", nodeName(v, from), nodeName(v, to), detail)
+	message := fmt.Sprintf("%s cannot reach %s %s", v.NodeName(from), v.NodeName(to), detail)
 	return state.Reason{ID: ReasonOverlayUnreachable, Message: message}
 }

@@ -81,13 +81,13 @@ const timeLayout = "2006-01-02 15:04:05 UTC"
 func describeAbsentNode(v *state.View, id string) string {
 	e, known := v.Nodes.Get(id)
 	if known && e.Value.Gone != nil {
-		return nodeName(v, id) + ", which is unreachable"
+		return v.NodeName(id) + ", which is unreachable"
 	}
 	if known && e.Value.Stuck != "" {
-		return nodeName(v, id) + ", which is stuck"
+		return v.NodeName(id) + ", which is stuck"
 	}
 	if r, ok := v.Removed.Get(id); ok {
-		return fmt.Sprintf("%s, removed from the cluster on %s", nodeName(v, id), r.Value.At.UTC().Format(timeLayout))
+		return fmt.Sprintf("%s, removed from the cluster on %s", v.NodeName(id), r.Value.At.UTC().Format(timeLayout))
 	}
 	return id + ", no longer in the cluster"
 }
@@ -221,7 +221,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 	switch kept := target.Disconnect == manifest.KeepOriginal && len(live) == 2 && canStay; {
 	case kept && well && !s.now.Log.Before(trusted):
 		without(replacement,
-			fmt.Sprintf("%s is back on %s (disconnect: keep-original)", original.ID, nodeName(s.v, original.Node)))
+			fmt.Sprintf("%s is back on %s (disconnect: keep-original)", original.ID, s.v.NodeName(original.Node)))
 	case kept && s.now.Log.Before(end):
 		without(original, "")
 		wake := end
@@ -266,6 +266,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
+	out += s.recoveryHint(target, vol)
 	return awaitNodeReason("%s. To abandon the data and start empty on another node, "+
 		"run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }
@@ -278,7 +279,7 @@ func awaitNodeReason(format string, args ...any) state.Reason {
 func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Service) state.Reason {
 	for _, t := range gone {
 		e, _ := s.v.Nodes.Get(t.Node)
-		name := nodeName(s.v, t.Node)
+		name := s.v.NodeName(t.Node)
 		switch {
 		case e.Value.Gone != nil && e.Value.Gone.Held:
 			return awaitNodeReason("%s. Restore the connection, "+
@@ -373,12 +374,12 @@ func describeHeldNodes(v *state.View) string {
 	var names []string
 	for id, e := range v.Nodes.All() {
 		if e.Value.Gone != nil && e.Value.Gone.Held {
-			names = append(names, nodeName(v, id))
+			names = append(names, v.NodeName(id))
 		}
 	}
 	if len(names) == 1 {
 		return names[0] + " is unreachable"
 	}
 	slices.Sort(names)
-	return listSome(names) + " are unreachable"
+	return state.ListSome(names) + " are unreachable"
 }

@@ -43,6 +43,8 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && isUnschedulable(svc.Reason))
 		switch {
 		case turn == turnNever || s.isFailureHook(name):
+		case s.dataBlockers[name].ID != "":
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: s.dataBlockers[name]}}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
 				explained := *svc
@@ -54,7 +56,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			r.stalled = cmp.Or(r.stalled, svc)
 		case denied && (unfinished || notStarted):
 			r.denied = true
-		case turn == turnWaits || unfinished:
+		case turn == turnWaits || unfinished, s.next.Outcome.Kind == "" && succeeded && s.awaitsNode(name):
 			return serviceResults{pending: true}
 		case svc.Bad != "" && svc.Bad == want:
 			if r.rolledBack == nil || r.rolledBack.Along || s.release.Stack.RollbackStack { // prefer the root cause
@@ -63,6 +65,24 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 	}
 	return r
+}
+
+// awaitsNode reports whether a node has yet to apply an in-place change to a running task of the service.
+func (s *stackRun) awaitsNode(service string) bool {
+	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
+		t, r := &e.Value, s.v.Reports.Ref(id)
+		isBehind := r != nil && r.Value.Running() && r.Value.Spec != "" && r.Value.Spec != t.Spec
+		if isBehind && t.Desired == state.DesiredRun && !s.isNodeAbsent(t.Node) {
+			return true
+		}
+	}
+	return false
+}
+
+// stillAwaitsData reports whether a service of the stack waits for a volume to be moved or chosen.
+func (s *stackRun) stillAwaitsData() bool {
+	return len(s.dataBlockers) > 0 ||
+		slices.ContainsFunc(s.names, func(name string) bool { return awaitsData(s.plannedService(name).Reason) })
 }
 
 // updateOutcome records the result of the applied revision once it is known.
@@ -77,7 +97,7 @@ func (s *stackRun) updateOutcome() {
 	}, manifest.Revision{}
 	switch {
 	case r.pending:
-		if resumable := o.Reason.ID == ReasonPolicy ||
+		if resumable := o.Reason.ID == ReasonPolicy || awaitsData(o.Reason) && !s.stillAwaitsData() ||
 			o.Reason.ID == rollout.ReasonAway; resumable && o.Kind == state.Stalled {
 			o.Kind, o.Reason, o.Ended = "", state.Reason{}, time.Time{}
 		}
@@ -99,7 +119,7 @@ func (s *stackRun) updateOutcome() {
 	}
 	if o.Kind == kind {
 		rollbackFailed := r.stalled != nil && r.stalled.Bad != ""
-		if (o.Reason.ID == rollout.ReasonAway || rollbackFailed) && why.Message != "" {
+		if (o.Reason.ID == rollout.ReasonAway || awaitsData(why) || rollbackFailed) && why.Message != "" {
 			o.Reason = why
 		}
 		return

@@ -1,15 +1,11 @@
 package reconcile
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -58,141 +54,12 @@ func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
 	return out
 }
 
-// homeNode is the node that holds the slot's local data.
-func (s *serviceRun) homeNode(target *manifest.Service, slot int) string {
-	if vol := s.homeVolume(target, slot); vol != nil {
-		return vol.Node
-	}
-	return ""
-}
-
-// homeVolume returns the first volume that binds a slot to a node, or nil. Slots that share a
-// volume go to the same node, even within one plan. If several nodes have it, the slot stays where
-// it is. A removed node still counts.
-func (s *serviceRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
-	if isGlobal(target) {
-		return nil // its slots are bound to nodes anyway
-	}
-	for i := range target.Containers {
-		c := &target.Containers[i]
-		all := dataKey(manifest.MountAnonymous, SlotVolumes(s.name, c.Name, slot)) // includes the image's volumes
-		if id := s.nodeHolding(target, slot, all); id != "" {
-			for _, e := range s.v.Volumes.Below(id + "/" + all) {
-				return &e.Value
-			}
-		}
-		for _, m := range c.Mounts {
-			if !m.Local() || m.Kind == manifest.MountVolume && s.isRemoteVolume(m.Source) {
-				continue
-			}
-			name := dataKey(m.Kind, VolumeName(s.name, c.Name, slot, m))
-			id := s.nodeHolding(target, slot, name)
-			if e, ok := s.v.Volumes.Get(id + "/" + name); ok {
-				return &e.Value
-			}
-			if id != "" {
-				return s.newVolumes[id+"/"+name]
-			}
-		}
-	}
-	return nil
-}
-
-// dataKey is a volume's key without the node.
-func dataKey(kind manifest.MountKind, name string) string {
-	return strings.TrimPrefix(state.VolumeKey("", kind, name), "/")
-}
-
-// nodeHolding returns a node that has the data, preferring the slot's current node, or "". Volumes
-// recorded by this plan count.
-func (s *stackRun) nodeHolding(target *manifest.Service, slot int, data string) string {
-	have, here := s.index().volumeIndex().nodes[data], s.newVolumeNodes[data]
-	if len(have)+len(here) == 0 {
-		return ""
-	}
-	for _, t := range s.v.TasksIn(state.SlotKey(state.ServiceKey(s.name, target.Name), slot)) {
-		if n := t.Value.Node; have.has(n) || here.has(n) {
-			return n
-		}
-	}
-	switch {
-	case len(have) == 0:
-		return here[0].name
-	case len(here) == 0:
-		return have[0].name
-	}
-	return min(have[0].name, here[0].name)
-}
-
-func nodesWithData(v *state.View) []string {
-	set := map[string]bool{}
-	for _, e := range v.Volumes.All() {
-		set[e.Value.Node] = true
-	}
-	return state.Keys(set)
-}
-
-// recordVolumes records a new task's local data before the task starts, which binds the slot to the
-// node.
-func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot int) state.Item {
-	var item state.Item
-	for i := range target.Containers {
-		c := &target.Containers[i]
-		for _, m := range c.Mounts {
-			if !m.Local() || m.Kind == manifest.MountVolume && s.isRemoteVolume(m.Source) {
-				continue
-			}
-			name := VolumeName(s.name, c.Name, slot, m)
-			id := state.VolumeKey(node, m.Kind, name)
-			v := state.Volume{Name: name, Kind: m.Kind, Stack: s.name, Node: node, Own: ownsData(s.declarations, m)}
-			e, known := s.v.Volumes.Get(id)
-			recorded := known && !e.Value.Orphan && (e.Value.Own || !v.Own)
-			if recorded || s.changedVolumes[id] {
-				continue // a shared volume belongs to the first stack that declares it
-			}
-			s.changedVolumes[id] = true
-			if m.Kind == manifest.MountAnonymous {
-				v.Service, v.Slot = target.Name, slot
-			}
-			s.newVolumes[id] = &v
-			countIn(s.newVolumeNodes, dataKey(m.Kind, name), node, 1)
-			item = append(item, state.Set(id, v))
-		}
-	}
-	return item
-}
-
 // stackOf returns the stack-level declarations of the release in which a service had the spec.
 func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 	if s.release.Services[service] == spec {
 		return &s.release.Stack
 	}
 	return &s.v.ReleaseOf(&s.next, service, spec).Stack
-}
-
-// isRemoteVolume reports whether a volume is on a file server.
-func (s *serviceRun) isRemoteVolume(volume string) bool {
-	return slices.ContainsFunc(cmp.Or(s.declarations, &s.release.Stack).Volumes, func(v manifest.Volume) bool {
-		return v.Name == volume && !v.Local()
-	})
-}
-
-// VolumeName names the data of a mount within its kind: a named volume by its real name, an
-// anonymous one by its container's slot and target, a data path by stack and path, a bind by its
-// path.
-func VolumeName(stack, container string, slot int, m manifest.Mount) string {
-	switch m.Kind {
-	case manifest.MountAnonymous:
-		return strings.TrimSuffix(SlotVolumes(stack, container, slot), "/") + m.Target
-	case manifest.MountData, manifest.MountContent:
-		return stack + "/" + m.Source
-	}
-	return m.Source
-}
-
-// SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.
-func SlotVolumes(stack, container string, slot int) string {
-	return stack + "/" + container + "." + strconv.Itoa(slot) + "/"
 }
 
 // hostPorts allocates a host port for each port that specifies none, keeping earlier allocations.
@@ -227,7 +94,12 @@ func (d *decision) freePort() uint16 {
 
 // isUnschedulable reports whether a reason explains why a task cannot be created.
 func isUnschedulable(why state.Reason) bool {
-	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse
+	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse || awaitsData(why)
+}
+
+// awaitsData reports whether a reason asks an operator to move or choose a volume.
+func awaitsData(why state.Reason) bool {
+	return why.ID == ReasonVolumesApart || why.ID == ReasonVolumeSplit
 }
 
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
@@ -294,32 +166,6 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	return true
 }
 
-// relocatedData names a mount whose location differs between two versions of a stack, or returns
-// "".
-func relocatedData(was, next *manifest.Stack, spec *manifest.Service) string {
-	options := func(st *manifest.Stack, volume string) map[string]string {
-		if i := slices.IndexFunc(st.Volumes, func(v manifest.Volume) bool { return v.Name == volume }); i >= 0 {
-			return st.Volumes[i].Options
-		}
-		return nil
-	}
-	for i := range spec.Containers {
-		for _, m := range spec.Containers[i].Mounts {
-			switch m.Kind {
-			case manifest.MountVolume:
-				if !maps.Equal(options(was, m.Source), options(next, m.Source)) {
-					return m.Source
-				}
-			case manifest.MountData, manifest.MountContent:
-				if (m.Kind == manifest.MountData || m.Seed) && was.DataRoot != next.DataRoot {
-					return m.Source
-				}
-			}
-		}
-	}
-	return ""
-}
-
 // Move returns the changes that restart unchanged services whose data has a new location in the
 // release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
 func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {
@@ -332,7 +178,7 @@ func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) st
 		spec, known := v.Specs.Get(to.Services[name])
 		specChanged := !ok || !known || e.Value.Target != to.Services[name]
 		if specChanged || spec.Value.Service.Job() ||
-			relocatedData(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
+			data.Relocated(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
 			continue
 		}
 		next := e.Value
@@ -380,5 +226,5 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) string {
 		return ""
 	}
 	return fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
-		state.SlotKey(s.key, slot), nodeName(s.v, ask.Home), status)
+		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status)
 }

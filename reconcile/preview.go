@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -54,7 +55,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	out.Steps = addPlacements(out.Steps, v, after, now)
 	for i := range out.Steps {
 		if s := &out.Steps[i]; s.Node != "" {
-			s.NodeName = nodeName(v, s.Node)
+			s.NodeName = v.NodeName(s.Node)
 		}
 	}
 	return out, nil
@@ -161,17 +162,17 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 			step.Action, step.Reason = ActReplace, reasonf(rollout.ReasonRestart,
 				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
 		case effect == manifest.Same:
-			data := ""
+			relocated := ""
 			if old.Value.Applied != nil && !spec.Value.Service.Job() {
-				data = relocatedData(&before.ReleaseOf(&old.Value, name, svc.Value.Target).Stack, &rel.Value.Stack,
+				relocated = data.Relocated(&before.ReleaseOf(&old.Value, name, svc.Value.Target).Stack, &rel.Value.Stack,
 					&spec.Value.Service)
 			}
-			if data == "" {
+			if relocated == "" {
 				continue
 			}
 			step.Action, step.Reason = ActReplace, state.Reason{
 				ID:      ReasonRevision,
-				Message: data + " has a new location; existing data is not copied",
+				Message: relocated + " has a new location; existing data is not copied",
 			}
 		case effect == manifest.InPlace && freed > 0:
 			step.Action, step.Reason = ActReplace, state.Reason{
@@ -210,7 +211,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 			out[i].Reason.Message += "; it runs only if the revision fails"
 		}
 	}
-	if len(out) == 0 && had {
+	if had && (len(out) == 0 || changesAccessRules(before, &old.Value, &rel.Value.Stack)) {
 		out = append(out, stackSettingSteps(before, s, old.Value, rel.Value)...)
 	}
 	return out
@@ -308,7 +309,7 @@ func describeStrategy(s *manifest.Service, replicas int) string {
 	if s.Job() {
 		order, p = "stop-first", s.JobLimit.Parallelism
 	}
-	if p > 0 && (p < replicas || isGlobal(s)) {
+	if p > 0 && (p < replicas || s.IsGlobal()) {
 		batch = fmt.Sprintf("%d at a time", p)
 	}
 	way := batch + ", " + order
@@ -325,7 +326,7 @@ func describeStrategy(s *manifest.Service, replicas int) string {
 }
 
 func describeReplicas(s *manifest.Service, replicas int) string {
-	if isGlobal(s) {
+	if s.IsGlobal() {
 		return "a task on each eligible node"
 	}
 	if a := s.Autoscale; a != nil {
@@ -333,77 +334,6 @@ func describeReplicas(s *manifest.Service, replicas int) string {
 		return fmt.Sprintf("%s (autoscale %d–%d)", state.Count(replicas, "task"), least, most)
 	}
 	return state.Count(replicas, "task")
-}
-
-// DataNote describes a plan's effect on a volume or directory.
-type DataNote struct {
-	Stack   string
-	Name    string
-	Kind    manifest.MountKind
-	Node    string
-	Message string
-}
-
-// Data lists the volumes and directories that a revision would create empty or leave behind.
-// Deleted ones appear as plan steps instead.
-func Data(v *state.View, b *manifest.Bundle) []DataNote {
-	var out []DataNote
-	a := acceptance{v: v, in: Intake{Source: b.Source, Bundle: b}}
-	gone := a.prunableStacks()
-	lost, _ := a.lostVolumes(gone)
-	left := func(stack string, named map[string]bool) {
-		for key, vol := range v.Volumes.All() {
-			unused := vol.Value.Stack == stack && !vol.Value.Orphan && !named[vol.Value.Name]
-			persistent := vol.Value.Kind == manifest.MountVolume || vol.Value.Kind == manifest.MountData
-			if unused && persistent && !slices.Contains(lost, key) {
-				out = append(out, DataNote{
-					Stack:   stack,
-					Name:    vol.Value.Name,
-					Kind:    vol.Value.Kind,
-					Node:    vol.Value.Node,
-					Message: "is left behind: no service uses it",
-				})
-			}
-		}
-	}
-	for i := range b.Stacks {
-		st := &b.Stacks[i]
-		named := map[string]bool{}
-		for k := range st.Services {
-			for c := range st.Services[k].Containers {
-				for _, m := range st.Services[k].Containers[c].Mounts {
-					if m.Seed { // it takes over a data directory of the same path
-						named[VolumeName(st.Name, "", 0, m)] = true
-					}
-					if m.Kind != manifest.MountVolume && m.Kind != manifest.MountData {
-						continue
-					}
-					name := VolumeName(st.Name, "", 0, m)
-					if named[name] {
-						continue
-					}
-					named[name] = true
-					if !existsOnAnyNode(v, m.Kind, name) {
-						out = append(out, DataNote{Stack: st.Name, Name: name, Kind: m.Kind, Message: "starts empty"})
-					}
-				}
-			}
-		}
-		left(st.Name, named)
-	}
-	for _, name := range gone {
-		left(name, nil)
-	}
-	return out
-}
-
-func existsOnAnyNode(v *state.View, kind manifest.MountKind, name string) bool {
-	for _, id := range nodesWithData(v) {
-		if has(v.Volumes, state.VolumeKey(id, kind, name)) {
-			return true
-		}
-	}
-	return false
 }
 
 // Stacks lists the stacks of a plan's steps, each once, sorted.

@@ -155,7 +155,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 		}
 		if !rv.Leaving {
 			rank, named := d.rankOf(e.Value.Stack, e.Value.Service)
-			if !named || isGlobal(spec) || d.hasData(e.Value, spec) {
+			if !named || spec.IsGlobal() || d.hasData(e.Value, spec) {
 				continue
 			}
 			rv.Priority, rv.Serves = rank, r.Value.Ready() && e.Value.Desired == state.DesiredRun
@@ -229,7 +229,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 	for _, r := range room {
 		rank, _ := s.rankOf(r.task.Stack, r.task.Service)
 		why := reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
-			nodeName(s.v, r.task.Node), task, s.priority(target), r.Service, rank)
+			s.v.NodeName(r.task.Node), task, s.priority(target), r.Service, rank)
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
 		}

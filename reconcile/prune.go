@@ -9,7 +9,7 @@ import (
 // prune removes the services missing from the release, but only after all others have deployed.
 // After a rollback or a stall they may still be needed.
 func (s *stackRun) prune() {
-	whole := true
+	whole := len(s.dataBlockers) == 0
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		deployed := s.turnOf(name) == turnNow && svc.Step == state.StepDone && svc.Bad == ""

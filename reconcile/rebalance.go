@@ -84,7 +84,7 @@ func (e *projectedBoard) count(ix *Index, v *state.View, slot string, by int) {
 
 // rebalance moves one task of a settled service if that improves the spread.
 func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slots []rollout.Slot) state.Item {
-	immovable := target.Exclusive || target.Job() || isGlobal(target)
+	immovable := target.Exclusive || target.Job() || target.IsGlobal()
 	unsettled := svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != ""
 	if !target.Placement.Rebalance || immovable || unsettled || s.dry != nil ||
 		s.policyDenial().ID != "" {
@@ -133,7 +133,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 			continue // no room at the moment
 		}
 		why := reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
-			t.ID, nodeName(s.v, to), nodeName(s.v, t.Node))
+			t.ID, s.v.NodeName(to), s.v.NodeName(t.Node))
 		if item, none := s.assignTask(svc, target, rollout.Move{
 			Verb:  rollout.Make,
 			Slot:  slot.Number,

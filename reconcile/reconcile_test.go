@@ -743,7 +743,7 @@ func (w *world) nodes() bool {
 	w.t.Helper()
 	news := false
 	for key, e := range w.view().Volumes.All() {
-		if e.Value.Removing != nil && !w.away(e.Value.Node) {
+		if _, awaited := state.FinalSnapshots.Get(w.view(), key); e.Value.Removing != nil && !awaited && !w.away(e.Value.Node) {
 			w.put(state.Delete[state.Volume](key, e.Version))
 			news = true
 		}

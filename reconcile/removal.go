@@ -9,6 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+const submoduleRule = manifest.RuleTree + "submodule"
+
 // This file decides what a revision does to the stacks that it no longer contains.
 
 // ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
@@ -156,7 +158,7 @@ func (a *acceptance) prune(gone []string) {
 		} else {
 			step = a.markRetained(&next, a.successors(e.Value))
 		}
-		if a.v.Format >= formatDataSafety {
+		if a.v.Format >= state.DataSafetyFormat {
 			next.Unlisted = true
 		}
 		if !next.Removing && isSameRemoval(e.Value.Wanted, next.Wanted) {
@@ -191,13 +193,13 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 		return Step{}
 	}
 	why := reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
-		"which cannot be deployed; fix or remove that stack", s.Name, listSome(successors))
+		"which cannot be deployed; fix or remove that stack", s.Name, state.ListSome(successors))
 	s.Wanted = state.Wanted{
 		Revision: a.in.Bundle.Revision,
 		Decision: state.DecisionBlocked,
 		Reasons:  []state.Reason{why},
 	}
-	if a.v.Format >= formatDataSafety {
+	if a.v.Format >= state.DataSafetyFormat {
 		s.Successors = successors
 	}
 	return Step{Action: ActWait, Reason: why}
@@ -215,6 +217,9 @@ func (a *acceptance) markRemoved(s *state.Stack) Step {
 		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
 	why := reasonf(ReasonPruned, "removed from Git in %s", rev)
+	if rev.Commit == "" { // a plan of uncommitted files
+		why.Message = "no longer in the directory"
+	}
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
 	switch held := a.freezeReason(*s, nil); {
 	case s.Applied == nil:

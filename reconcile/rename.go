@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +18,7 @@ const ReasonDataInUse = "volume.in-use"
 // unlistedWriter is a task with writable data whose service is no longer in Git.
 type unlistedWriter struct {
 	task     state.Task
-	data     []dataMount
+	mounts   []data.Mount
 	retained bool // it will not be removed without a user's action
 }
 
@@ -55,40 +56,30 @@ func (d *decision) addUnlistedWriters(service string, retained bool) {
 		if !known || !e.Value.Ended.IsZero() || d.node(e.Value.Node) == nil {
 			continue
 		}
-		if data := dataMounts(stackOfTask(d.v, &e.Value), spec, nil); len(data) > 0 {
-			d.unlisted = append(d.unlisted, unlistedWriter{e.Value, data, retained})
+		if mounts := data.Mounts(data.StackOfTask(d.v, &e.Value), spec, nil); len(mounts) > 0 {
+			d.unlisted = append(d.unlisted, unlistedWriter{e.Value, mounts, retained})
 		}
 	}
 }
 
 // newlyMounted lists the data that the target writes to and the stable spec did not. Services that
 // already ran side by side on the same data share it on purpose.
-func (s *serviceRun) newlyMounted(svc *state.Service, target *manifest.Service) []dataMount {
+func (s *serviceRun) newlyMounted(svc *state.Service, target *manifest.Service) []data.Mount {
 	if target.ShareData {
 		return nil
 	}
-	data := dataMounts(s.declarations, target, nil)
-	if stable, ok := s.spec(svc.Stable); ok && len(data) > 0 {
-		had := dataMounts(s.declarations, stable, nil)
-		data = slices.DeleteFunc(data, func(m dataMount) bool { return slices.ContainsFunc(had, m.overlaps) })
+	mounts := data.Mounts(s.declarations, target, nil)
+	if stable, ok := s.spec(svc.Stable); ok && len(mounts) > 0 {
+		had := data.Mounts(s.declarations, stable, nil)
+		mounts = slices.DeleteFunc(mounts, func(m data.Mount) bool { return slices.ContainsFunc(had, m.Overlaps) })
 	}
-	return data
-}
-
-// sharedMount returns the first mount of data that overlaps one of others.
-func sharedMount(data, others []dataMount, sameNode bool) (dataMount, bool) {
-	for _, m := range data {
-		if (sameNode || m.remote) && slices.ContainsFunc(others, m.overlaps) {
-			return m, true
-		}
-	}
-	return dataMount{}, false
+	return mounts
 }
 
 // dataInUse returns why a task cannot be created on a node yet, or the zero Reason.
 func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
-	data := s.newlyMounted(svc, target)
-	if len(data) == 0 {
+	mounts := s.newlyMounted(svc, target)
+	if len(mounts) == 0 {
 		return state.Reason{}
 	}
 	for _, w := range s.unlistedWriters() {
@@ -100,17 +91,17 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		if handedOver || sibling || goneAfterPlan {
 			continue
 		}
-		m, shared := sharedMount(data, w.data, w.task.Node == node)
+		m, shared := data.SharedMount(mounts, w.mounts, w.task.Node == node)
 		if !shared {
 			continue
 		}
 		if w.retained {
 			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s; "+
-				"remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Key(), m.target,
+				"remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Key(), m.Target,
 				w.task.Stack)
 		}
 		return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s",
-			w.task.ID, m.target)
+			w.task.ID, m.Target)
 	}
 	return state.Reason{}
 }

@@ -85,7 +85,7 @@ func canRollBack(ix *Index, stack state.Stack, svc state.Service) bool {
 func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 	stable, known := s.spec(svc.Stable)
 	for _, slot := range state.Keys(s.unplacedSlots) {
-		newSlot := known && !isGlobal(stable) && slot > svc.Replicas(stable)
+		newSlot := known && !stable.IsGlobal() && slot > svc.Replicas(stable)
 		if !known || newSlot || slices.ContainsFunc(s.slotOccupants(s.key, slot), func(h schedule.Held) bool {
 			return !h.Leaving
 		}) {
@@ -228,7 +228,7 @@ func NotUndone(v *state.View, stack, from, to string) string {
 
 // recordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.
 func recordRollbackCause(v *state.View, svc *state.Service) {
-	if v.Format >= formatDataSafety {
+	if v.Format >= state.DataSafetyFormat {
 		svc.BadReason = svc.Reason
 	}
 }

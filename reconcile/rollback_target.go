@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -22,4 +23,14 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		}
 	}
 	return target, found
+}
+
+// RollBackStack makes an earlier release the applied one of a stack, and pins it with a message. The caller writes the
+// stack in one item with the returned changes.
+func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
+	rel, _ := v.Releases.Get(to.Release)
+	item := Move(v, stack, rel.Value, now)
+	Follow(stack, to, now)
+	stack.Pinned = &state.Reason{ID: ReasonPinned, Message: message}
+	return item
 }

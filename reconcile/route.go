@@ -12,6 +12,16 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
+// because they affect other stacks.
+func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
+	if stack.Applied == nil {
+		return false
+	}
+	applied, _ := v.Releases.Get(stack.Applied.Release)
+	return manifest.Hash(applied.Value.Stack.AccessRules) != manifest.Hash(next.AccessRules)
+}
+
 // claimRoutes blocks an otherwise accepted stack if its routes or ports conflict with another stack.
 func (a *acceptance) claimRoutes(spec *manifest.Stack, wanted *state.Wanted) {
 	if wanted.Decision != state.DecisionAccepted || !usesIngress(a.v, spec) {

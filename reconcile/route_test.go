@@ -140,18 +140,19 @@ func TestTooLittleTrafficNeverPasses(t *testing.T) {
 func TestRouteFollowsARollback(t *testing.T) {
 	for _, names := range [][]string{{"a", "b"}, {"b", "a"}} { // equal ranks fall back to name order
 		w := vipWorld(t, state.Format)
-		var releases []state.Applied
 		for _, name := range names {
 			stacks := routedStacks("shop=a.test two three") // keeps the rename within the prune budget
 			spec := &stacks[0].Services[0]
 			spec.Name, spec.Containers[0].Name = name, name
 			w.deployRouted("fleet", stacks)
-			releases = append(releases, *w.view().Stacks.Ref("shop").Value.Applied)
 		}
 		stack := w.view().Stacks.Ref("shop").Value
-		changes := reconcile.Move(w.view(), &stack, w.view().Releases.Ref(releases[0].Release).Value, w.now)
-		reconcile.Follow(&stack, releases[0], w.now)
-		stack.Pinned = &state.Reason{ID: reconcile.ReasonPinned}
+		target, found := reconcile.RollbackTarget(w.view(), stack, "")
+		if !found {
+			t.Fatalf("no rollback target in %v", stack.History)
+		}
+		to := state.Applied{Revision: target.Revision, Release: target.Release}
+		changes := reconcile.RollBackStack(w.view(), &stack, to, "rolled back", w.now)
 		w.put(append(changes, state.Set("shop", stack))...)
 
 		var served []string // while both services have the route

@@ -29,7 +29,7 @@ func Scale(
 	spec, _ := v.Specs.Get(e.Value.Target)
 	policy := spec.Value.Service.Autoscale
 	// the spec changed during the measurement
-	if policy == nil || len(policy.Metrics) != len(samples) || e.Value.Removing {
+	if policy == nil || len(policy.Metrics) != len(samples) || e.Value.Removing || e.Value.IsAsleep() {
 		return Plan{}, autoscale.Memory{}
 	}
 	scale := state.Scale{}
@@ -110,7 +110,7 @@ func activePolicy(policy *manifest.Autoscale, now Now) *manifest.Autoscale {
 // draining. The new task does not wait for them.
 func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
 	cannotOverlap := target.Single() || target.NetworkMode == "host" || s.exclusion != rollout.ExcludeNone
-	if target.Autoscale == nil || cannotOverlap {
+	if (target.Autoscale == nil && target.Sleep == nil) || cannotOverlap {
 		return false
 	}
 	for id, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
@@ -129,7 +129,7 @@ func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
 // starts from its current replica count.
 func initialScale(svc state.Service, was, next *manifest.Service) *state.Scale {
 	sameStart := was.Autoscale != nil && was.Replicas == next.Replicas
-	if svc.Scale != nil || next.Autoscale == nil || isGlobal(was) || sameStart {
+	if svc.Scale != nil || next.Autoscale == nil || was.IsGlobal() || sameStart {
 		return svc.Scale
 	}
 	return &state.Scale{Count: was.Replicas}

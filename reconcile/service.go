@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -29,6 +30,8 @@ type serviceRun struct {
 	loss          nodeLoss
 	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
 	run           state.Task     // tick or request to copy into new job tasks
+
+	recordedVolumes []string // keys of the volume records in the service's item
 }
 
 func (s *stackRun) newServiceRun(name string) *serviceRun {
@@ -62,8 +65,9 @@ func (s *serviceRun) decideService() {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
-	svc.Ports = s.hostPorts(svc.Ports, target)
-	s.vips.assign(s.v, s.key, &svc, target)
+	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
+	s.vips.Assign(s.v, s.key, &svc, target)
+	pins := s.trackCopies(&svc, target)
 	switch {
 	case s.applyHolds(&svc, target, &item):
 	case target.Schedule != nil:
@@ -71,6 +75,9 @@ func (s *serviceRun) decideService() {
 	default:
 		item = s.decideTasks(&svc, target, item)
 	}
+	item = append(item, pins...)
+	_, isBlocked := s.dataBlockers[s.service]
+	svc.Watches = svc.Watches || isBlocked
 	s.services[s.service] = &svc
 	if !known || !svc.Equal(&e.Value) {
 		item = append(item, state.PutRef(s.key, e.Version, &svc))
@@ -107,7 +114,11 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		}
 		beginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
-		s.beginUpdate(svc, want)
+		if why := s.checkUpdate(svc, want); why.ID != "" {
+			s.blockUpdate(why)
+		} else {
+			s.beginUpdate(svc, want)
+		}
 	case svc.Bad != "" && svc.Bad != want: // Git was reverted, so the failed spec may be tried again
 		rollout.Retry(svc)
 		svc.Revision = revision
@@ -116,6 +127,17 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		}
 	}
 	return true
+}
+
+// blockUpdate records why the service keeps its current spec. The stack's outcome reports it.
+func (s *serviceRun) blockUpdate(why state.Reason) {
+	if s.dataBlockers == nil {
+		s.dataBlockers = map[string]state.Reason{}
+	}
+	s.dataBlockers[s.service] = reasonf(why.ID, "the update waits: %s", why.Message)
+	if s.dry != nil {
+		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
+	}
 }
 
 // beginUpdate starts the rollout of another spec.
@@ -155,15 +177,15 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	}
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
 	migrated := !target.Job() && mayHaveMigrated(s.v, s.key, svc)
-	svc.Migrated = migrated && s.v.Format >= formatDataSafety
-	s.exclusion = exclusionOf(s.index(), s.declarations, target, slots).scope
+	svc.Migrated = migrated && s.v.Format >= state.DataSafetyFormat
+	s.exclusion = data.ExclusionOf(s.index().spec, s.declarations, target, slots).Scope
 	if s.rollBackWithOthers(svc) {
 		return item
 	}
 	failedBefore := len(svc.Failed)
 	out := s.stepRollout(svc, target, slots, migrated)
 	*svc = out.Service
-	svc.Watches = target.Placement.Rebalance || s.portConflict
+	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports)
 	s.plan.wakeAt(s.name, out.Wake)
 	if out.Rollback {
 		s.rollback(svc)

@@ -23,7 +23,7 @@ type statusBuilder struct {
 	target *manifest.Service
 	st     ServiceStatus
 
-	problem, drift state.Reason // of the first task that has one
+	problem, crashLoop, drift, stopped state.Reason // each of one task
 	// The tasks of a slot are adjacent in the task table, so remembering the last slot counts each once.
 	updatedSlot, readySlot int
 	oneShots               int // slots whose command finished, although the service is not declared as a job
@@ -52,6 +52,8 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		Revision: svc.Revision,
 		Bad:      svc.BadRevision,
 		Reason:   svc.Reason,
+
+		NotStarted: !known && svc.Step == state.StepPaused,
 	}
 	spec := v.Specs.Ref(svc.Target)
 	if spec == nil {
@@ -60,6 +62,9 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	}
 	b.target = &spec.Value.Service
 	st.Mode, st.Desired, st.Image = b.target.Mode, Desired(v, stack.Name, &spec.Value), b.target.Main().Image
+	for _, c := range b.target.Containers[1:] {
+		st.Joined = append(st.Joined, c.Name)
+	}
 	for _, p := range b.target.Ports {
 		if p.Published == 0 {
 			p.Published = svc.Ports[converge.PortName(p)]
@@ -80,7 +85,16 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	b.addAutoscale()
 	satisfied := *st
 	satisfied.Ready += b.oneShots
+	if st.Asleep = svc.IsAsleep(); b.target.Sleep != nil {
+		satisfied.Autoscale = &ScaleStatus{} // waking is no outage
+	}
 	st.Health = serviceHealth(svc, satisfied)
+	if b.crashLoop.ID != "" && st.Health == Healthy {
+		st.Health = Degraded
+	}
+	if b.stopped.ID != "" && st.Health == Healthy {
+		st.Health, st.Reason = Suspended, cmp.Or(st.Reason, b.stopped)
+	}
 	if st.Reason.ID == "" {
 		st.Reason = b.notice(&spec.Value, awaited)
 	}
@@ -101,8 +115,11 @@ func (b *statusBuilder) addTasks(key string) {
 		if nodeLost {
 			r.Value = withUnknownPhase(r.Value,
 				reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
+		} else if isRuntimeDown(v, t.Value.Node) {
+			r.Value = withUnknownPhase(r.Value,
+				reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
 		}
-		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: nodeName(v, t.Value.Node), Since: r.At}
+		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
 			ts.Image = spec.Value.Service.Main().Image
 		}
@@ -115,7 +132,7 @@ func (b *statusBuilder) addTasks(key string) {
 				b.problem = reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
 					id, describeAbsentNode(v, ts.Node))
 			}
-		case absent && isGlobal(b.target): // Desired does not count this node either
+		case absent && b.target.IsGlobal(): // Desired does not count this node either
 		default:
 			b.countTask(&ts)
 		}
@@ -128,7 +145,7 @@ func isAbsentNode(e state.Entry[state.Node]) bool { return e.Version == 0 || e.V
 func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
-	if (t.Spec == svc.Target || standsIn) && t.Slot != b.updatedSlot {
+	if (t.Spec == svc.Target && t.Restart >= svc.Restart || standsIn) && t.Slot != b.updatedSlot {
 		b.updatedSlot = t.Slot
 		st.Updated++
 	}
@@ -144,6 +161,12 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	exited := complete && !b.target.Job()
 	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
+	if ready && t.Report.Reason.ID == converge.ReasonCrashLoop {
+		b.crashLoop = reasonf(converge.ReasonCrashLoop, "task %d: %s", t.Slot, t.Report.Reason.Message)
+	}
+	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
+		b.stopped = t.Report.Reason
+	}
 	switch {
 	case exited && wasServer(t, b.target):
 		b.addProblem(t, reasonf(ReasonStopped, "exited with code 0 and is not restarted; run `gitopsctl restart %s`, "+
@@ -162,13 +185,13 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 
 // wasServer reports whether a task that exited was expected to keep running. Compose files do not
 // mark one-shot commands, so a task counts as a server if it publishes a port, has a health check,
-// or outlived the monitor period.
+// or outlived the monitor period without an explicit restart: "no".
 func wasServer(t *TaskStatus, spec *manifest.Service) bool {
 	c := spec.Main()
 	probed := c.Probe != nil || c.Readiness != nil
 	checked := probed || (c.Health != nil && !c.Health.Disabled)
 	outlivedMonitor := !t.Done.IsZero() && t.Since.After(t.Done.Add(spec.Update.Monitor.Std()))
-	return len(spec.Ports) > 0 || checked || outlivedMonitor
+	return len(spec.Ports) > 0 || checked || (outlivedMonitor && spec.Restart.Condition != manifest.RestartNever)
 }
 
 // addProblem records why a task is not ready.
@@ -196,7 +219,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 	}
 	taskSaysMore := b.problem.ID != "" && (b.problem.ID != ReasonNodeGone || svc.Bad != "")
 	if st.Reason.ID == "" || (!paused && taskSaysMore) {
-		st.Reason = cmp.Or(b.problem, b.drift)
+		st.Reason = cmp.Or(b.problem, b.crashLoop, b.drift)
 	}
 	if !paused && rollout.Canary(*svc, b.target) {
 		st.Canary = canaryStep(b.v, *st, *svc, b.target)
@@ -230,7 +253,10 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 	if b.st.Step == state.StepDone {
 		why = partitionNotice(b.st, b.svc, b.target)
 	}
-	if b.st.Desired == 0 && isGlobal(b.target) && !b.svc.Removing {
+	if b.st.Asleep {
+		why = reasonf(ReasonAsleep, "asleep; the next request starts it")
+	}
+	if b.st.Desired == 0 && b.target.IsGlobal() && !b.svc.Removing {
 		why = cmp.Or(why, explainNoEligibleNode(b.v, spec))
 	}
 	if b.svc.Step == state.StepUpdating {

@@ -82,6 +82,8 @@ type ServiceStatus struct {
 	Revision  manifest.Revision `json:"revision"`
 	Bad       manifest.Revision `json:"bad,omitzero"` // the revision that was rolled back
 	Reason    state.Reason      `json:"reason,omitzero"`
+	// NotStarted is set if the stack's rollout stalled before it reached the service.
+	NotStarted bool `json:"notStarted,omitempty"`
 	// Canary describes the current canary or blue-green step.
 	Canary state.Reason `json:"canary,omitzero"`
 	Tasks  []TaskStatus `json:"tasks,omitempty"`
@@ -91,6 +93,10 @@ type ServiceStatus struct {
 	Next     time.Time          `json:"next,omitzero"`
 	// Autoscale is set for an autoscaled service.
 	Autoscale *ScaleStatus `json:"autoscale,omitempty"`
+	// Asleep is set while the service is scaled to zero until its next request.
+	Asleep bool `json:"asleep,omitempty"`
+	// Joined names the services that run in its tasks through network_mode, including init containers.
+	Joined []string `json:"joined,omitempty"`
 }
 
 // ScaleStatus is the autoscaling status of a service.

@@ -1,14 +1,13 @@
 package reconcile
 
 import (
-	"cmp"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -40,12 +39,6 @@ func scope(node, network string, n state.Network) place {
 	return place{node, network}
 }
 
-// part is the subnet that a network has on a node.
-type part struct {
-	netip.Prefix
-	network string
-}
-
 // addresses allocates an address for a new task on each of its networks.
 func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Move) (map[string]string, state.Reason) {
 	if len(target.Networks) == 0 || target.NetworkMode != "" {
@@ -54,7 +47,7 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 	key := state.ServiceKey(s.name, target.Name)
 	out := make(map[string]string, len(target.Networks))
 	var nets []state.Network
-	var chosen []part
+	var chosen []address.Subnet
 	for _, at := range target.Networks {
 		where := place{node, at.Network}
 		n := s.network(at.Network)
@@ -70,7 +63,7 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 		if why != "" {
 			return nil, state.Reason{ID: ReasonNoAddress, Message: why}
 		}
-		nets, chosen = append(nets, n), append(chosen, part{prefix, at.Network})
+		nets, chosen = append(nets, n), append(chosen, address.Subnet{Prefix: prefix, Network: at.Network})
 		out[at.Network] = addr
 	}
 	for i, at := range target.Networks {
@@ -85,11 +78,11 @@ func (s *stackRun) allocateAddress(
 ) (addr, why string) {
 	var fixed map[string]int
 	if n.Subnet != "" { // fixed addresses require ipam
-		fixed = reserveLANAddresses(s.v, n, s.index().wants().fixed[where.network])
+		fixed = address.ReserveLAN(s.v, n, s.index().wants().fixed[where.network])
 	}
 	in := scope(where.node, where.network, *n)
 	used := s.index().addresses().holders[in]
-	addr = nextFreeAddress(prefix, n, n.Cursor[in.node], used, fixed)
+	addr = address.NextFree(prefix, n, n.Cursor[in.node], used, fixed)
 	replaced := s.replacedAddress(where, slot, prefix, fixed)
 	if addr == "" && stopFirst { // lets a full network be updated
 		addr = replaced
@@ -100,9 +93,9 @@ func (s *stackRun) allocateAddress(
 			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
 		}
 		return "", fmt.Sprintf("network %s (%s) has no free address left on %s; %s",
-			where.network, prefix, nodeName(s.v, where.node), fix)
+			where.network, prefix, s.v.NodeName(where.node), fix)
 	}
-	if s.v.Format < balancingFormat {
+	if s.v.Format < state.BalancingFormat {
 		return addr, ""
 	}
 	cursor := map[string]string{}
@@ -119,16 +112,16 @@ func (s *stackRun) allocateAddress(
 
 // checkFixedAddress returns why a service cannot have the address that it asks for, or "".
 func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) string {
-	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].other(service)
+	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
 		return fmt.Sprintf("fixed address %s on network %s is in use by %s; "+
 			"restart that service or choose another address",
 			addr, where.network, holder)
-	case !contains(prefix, addr):
+	case !address.Contains(prefix, addr):
 		return fmt.Sprintf("fixed address %s is outside subnet %s of network %s on %s; "+
 			"scale the network's services to 0 and back to apply a new subnet",
-			addr, prefix, where.network, nodeName(s.v, where.node))
+			addr, prefix, where.network, s.v.NodeName(where.node))
 	}
 	return ""
 }
@@ -137,7 +130,8 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 // there is none, or if a service is waiting for it as its fixed address.
 func (s *stackRun) replacedAddress(where place, slot string, in netip.Prefix, fixed map[string]int) string {
 	for _, t := range s.v.TasksIn(slot) {
-		if addr := t.Value.Addrs[where.network]; t.Value.Node == where.node && contains(in, addr) && fixed[addr] == 0 {
+		addr := t.Value.Addrs[where.network]
+		if t.Value.Node == where.node && address.Contains(in, addr) && fixed[addr] == 0 {
 			return addr
 		}
 	}
@@ -157,9 +151,9 @@ func (s *stackRun) attach(where place, n state.Network, service, addr string) {
 		return
 	}
 	parts := slices.DeleteFunc(slices.Clone(s.parts(where.node)),
-		func(p part) bool { return p.network == where.network })
-	p := part{netip.MustParsePrefix(n.Subnets[where.node]), where.network}
-	at, _ := slices.BinarySearchFunc(parts, p, byAddress)
+		func(p address.Subnet) bool { return p.Network == where.network })
+	p := address.Subnet{Prefix: netip.MustParsePrefix(n.Subnets[where.node]), Network: where.network}
+	at, _ := slices.BinarySearchFunc(parts, p, address.ByAddress)
 	s.taken[where.node] = slices.Insert(parts, at, p)
 }
 
@@ -201,28 +195,28 @@ func asDeclared(stack string, n manifest.Network) state.Network {
 
 // subnet returns the network's subnet on a node, and allocates it in n if necessary. chosen lists
 // the subnets of the task's other networks. why explains a failure.
-func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip.Prefix, why string) {
+func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet) (p netip.Prefix, why string) {
 	have, err := netip.ParsePrefix(n.Subnets[where.node])
 	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
 		return have, ""
 	}
 	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen),
-		func(o part) bool { return o.network == where.network })
-	slices.SortFunc(others, byAddress)
+		func(o address.Subnet) bool { return o.Network == where.network })
+	slices.SortFunc(others, address.ByAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
 			return p, fmt.Sprintf("network %s: invalid subnet: %v", where.network, err)
 		}
-		if at := slices.IndexFunc(others, func(o part) bool { return o.Overlaps(p) }); at >= 0 {
+		if at := slices.IndexFunc(others, func(o address.Subnet) bool { return o.Overlaps(p) }); at >= 0 {
 			return p, fmt.Sprintf("subnet %s of network %s overlaps %s of network %s on %s; "+
 				"change it under ipam.config",
-				p, where.network, others[at].Prefix, others[at].network, nodeName(d.v, where.node))
+				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node))
 		}
 	} else {
 		e, _ := d.v.Nodes.Get(where.node)
 		block, _ := netip.ParsePrefix(e.Value.Block)
 		for bits := d.subnetSize(where.network, n.Stack); bits <= subnetBits && !p.IsValid(); bits++ {
-			p = firstFit(block, others, bits)
+			p = address.FirstFit(block, others, bits)
 		}
 		switch {
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
@@ -230,7 +224,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []part) (p netip
 		case !p.IsValid():
 			return p, fmt.Sprintf("network %s has no subnet on %s: the node's block %s is used up by %s; "+
 				"remove unused networks, or add a node with a larger block (--block-bits)",
-				where.network, nodeName(d.v, where.node), block, state.Count(len(others), "network"))
+				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network"))
 		}
 	}
 	subnets := map[string]string{where.node: p.Masked().String()}
@@ -249,7 +243,7 @@ func (d *decision) declared(name string) state.Network {
 	if len(stacks) == 0 {
 		return state.Network{}
 	}
-	stack := stacks[len(stacks)-1].name
+	stack := stacks[len(stacks)-1].Name
 	e, _ := d.v.Stacks.Get(stack)
 	for _, n := range slices.Backward(d.index().applied(e.Value).Stack.Networks) {
 		if n.Name == name && !n.External {
@@ -272,101 +266,17 @@ func (d *decision) subnetSize(network, stack string) int {
 }
 
 // parts returns the subnets of a node, sorted by address.
-func (d *decision) parts(node string) []part {
+func (d *decision) parts(node string) []address.Subnet {
 	if own, ok := d.taken[node]; ok {
 		return own
 	}
 	return d.index().parts(node)
 }
 
-func byAddress(a, b part) int {
-	return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()), cmp.Compare(a.network, b.network))
-}
-
 // use reserves or releases an address for the rest of this plan.
 func (d *decision) use(h holding) {
 	d.index().addresses().use(h)
 	d.used = append(d.used, h)
-}
-
-// firstFit returns the lowest prefix of that length in the block that overlaps none of the others,
-// which must be sorted. The result is invalid if nothing fits.
-func firstFit(block netip.Prefix, others []part, bits int) netip.Prefix {
-	if !block.IsValid() || !block.Addr().Is4() || bits < block.Bits() {
-		return netip.Prefix{}
-	}
-	first, end := span(block)
-	size := uint64(1) << (32 - bits)
-	at := first
-	for _, o := range others {
-		from, to := span(o.Prefix)
-		if from >= at+size {
-			break
-		}
-		if to > at {
-			at = (to + size - 1) / size * size
-		}
-	}
-	if at+size > end {
-		return netip.Prefix{}
-	}
-	return netip.PrefixFrom(addrFromNumber(at), bits)
-}
-
-// span returns the addresses of an IPv4 prefix as a half-open range.
-func span(p netip.Prefix) (from, to uint64) {
-	a := p.Masked().Addr().As4()
-	from = uint64(binary.BigEndian.Uint32(a[:]))
-	return from, from + 1<<(32-p.Bits())
-}
-
-// contains reports whether an address is in a prefix.
-func contains(p netip.Prefix, addr string) bool {
-	a, err := netip.ParseAddr(addr)
-	return err == nil && p.Contains(a)
-}
-
-// nextFreeAddress returns the first unused host address after the cursor, wrapping around, or "".
-// Clients may have cached the address of a replaced task, so those come last, oldest first.
-func nextFreeAddress(
-	p netip.Prefix, n *state.Network, cursor string, used map[string]tally, fixed map[string]int,
-) string {
-	first, end := span(p)
-	first, end = first+1, end-1 // the network and broadcast addresses
-	if n.Gateway == "" {
-		first++
-	}
-	if first, end = limitToIPRange(n, first, end); first >= end {
-		return ""
-	}
-	start := first
-	if last, err := netip.ParseAddr(cursor); err == nil && p.Contains(last) {
-		_, next := span(netip.PrefixFrom(last, last.BitLen()))
-		start = max(first, next)
-	}
-	oldest := len(n.Released)
-	var text []byte // avoids a string for each address that is in use
-	for i := range end - first {
-		text = addrFromNumber(first + (start-first+i)%(end-first)).AppendTo(text[:0])
-		if string(text) == n.Gateway || len(used[string(text)]) > 0 || fixed[string(text)] > 0 {
-			continue
-		}
-		at := slices.Index(n.Released, string(text))
-		if at < 0 {
-			return string(text)
-		}
-		oldest = min(oldest, at)
-	}
-	if oldest < len(n.Released) {
-		return n.Released[oldest]
-	}
-	return ""
-}
-
-func addrFromNumber(n uint64) netip.Addr {
-	var a [4]byte
-	binary.BigEndian.PutUint32(a[:], uint32(n))
-	return netip.AddrFrom4(a)
 }
 
 // changedNetworks returns the network changes of this plan. They are applied first, so that no node

@@ -136,10 +136,13 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 	}
 	ask := schedule.Ask{
 		Service:   s.key,
-		Home:      s.homeNode(target, m.Slot),
 		Node:      s.slotNodes[m.Slot],
 		Spec:      target,
 		Platforms: s.index().platforms(svc.Target),
+	}
+	if why := s.restrictToData(&ask, m.Slot); why.ID != "" {
+		s.recordUnplaced(svc, m.Slot, why)
+		return nil
 	}
 	if why := s.colocate(&ask); why != "" {
 		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})

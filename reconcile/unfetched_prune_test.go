@@ -73,9 +73,15 @@ func TestPruningInSubmodules(t *testing.T) {
 }
 
 func TestSubmodulesWriteNoRecordInOlderFormats(t *testing.T) {
-	w := vipWorld(t, state.RecordsFormat-1)
-	plan := reconcile.Accept(w.view(), w.submoduleIntake("submodule:lib shop=lib"))
-	if (state.Command{Items: plan.Items}).HasRecords() {
-		t.Error("the plan writes a record")
+	for format, want := range map[int]bool{state.RecordsFormat - 1: false, state.RecordsFormat: true} {
+		w := vipWorld(t, format)
+		plan := reconcile.Accept(w.view(), w.submoduleIntake("submodule:lib shop=lib"))
+		if got := (state.Command{Items: plan.Items}).HasRecords(); got != want {
+			t.Errorf("format %d: the plan writes a record: %t, want %t", format, got, want)
+		}
+		w.propose(plan)
+		if e, _ := w.view().Stacks.Get("shop"); e.Value.Wanted.Decision != state.DecisionAccepted {
+			t.Errorf("format %d: the stack in the submodule is not accepted: %+v", format, e.Value.Wanted)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -18,109 +19,6 @@ import (
 // marks the record, and the node deletes the data and then the record. No task that mounts the
 // volume is created meanwhile.
 
-// VolumeUsers returns the sorted keys of the services, and the sorted IDs of the remaining tasks,
-// that use a volume.
-func VolumeUsers(v *state.View, key string) (services, tasks []string) {
-	e, ok := v.Volumes.Get(key)
-	if !ok {
-		return nil, nil
-	}
-	for id, t := range v.Tasks.All() {
-		if t.Value.Node != e.Value.Node || isOfOtherSlot(e.Value, t.Value.Service, t.Value.Slot) {
-			continue
-		}
-		r, _ := v.Reports.Get(id)
-		gone := t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone
-		if spec, known := v.Specs.Get(t.Value.Spec); known && !gone &&
-			usesVolume(t.Value.Stack, &spec.Value.Service, e.Value) {
-			tasks = append(tasks, id)
-		}
-	}
-	return servicesUsing(v, e.Value), tasks
-}
-
-// servicesUsing lists the services whose applied or rolled-back spec uses a volume.
-func servicesUsing(v *state.View, vol state.Volume) []string {
-	var out []string
-	for stack, st := range v.Stacks.All() {
-		if st.Value.Removing || st.Value.Applied == nil {
-			continue
-		}
-		rel, _ := v.Releases.Get(st.Value.Applied.Release)
-		for _, name := range rel.Value.Names() {
-			key := state.ServiceKey(stack, name)
-			svc, _ := v.Services.Get(key)
-			asked, _ := v.Specs.Get(rel.Value.Services[name])
-			has, _ := v.Specs.Get(svc.Value.Target)
-			if usesVolume(stack, &asked.Value.Service, vol) || usesVolume(stack, &has.Value.Service, vol) {
-				out = append(out, key)
-			}
-		}
-	}
-	return out
-}
-
-// usesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.
-func usesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
-	if vol.Kind == manifest.MountAnonymous {
-		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service))
-	}
-	for i := range spec.Containers {
-		for _, m := range spec.Containers[i].Mounts {
-			name := VolumeName(stack, "", 0, m)
-			switch vol.Kind {
-			case manifest.MountData, manifest.MountContent: // the paths may be nested
-				seeded := m.Kind == manifest.MountContent && m.Seed
-				nested := isWithin(name, vol.Name) || isWithin(vol.Name, name)
-				if (m.Kind == manifest.MountData || seeded) && nested {
-					return true
-				}
-			default:
-				if m.Kind == vol.Kind && name == vol.Name {
-					return true
-				}
-			}
-		}
-	}
-	return false
-}
-
-// hasVolumesFrom reports whether a spec mounts the anonymous volumes of a service.
-func hasVolumesFrom(spec *manifest.Service, service string) bool {
-	for i := range spec.Containers {
-		for _, ref := range spec.Containers[i].VolumesFrom {
-			if ref.Service == service {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// isOfOtherSlot reports whether a volume belongs to another replica of the same service.
-func isOfOtherSlot(vol state.Volume, service string, slot int) bool {
-	return vol.Kind == manifest.MountAnonymous && vol.Service == service && vol.Slot != slot
-}
-
-// isWithin reports whether a path equals dir or is inside it.
-func isWithin(name, dir string) bool {
-	name, dir = path.Clean(name), path.Clean(dir)
-	return name == dir || strings.HasPrefix(name, dir+"/")
-}
-
-// ownsData reports whether a mount's data is created for the stack and may be deleted with it.
-func ownsData(st *manifest.Stack, m manifest.Mount) bool {
-	switch m.Kind {
-	case manifest.MountAnonymous:
-		return true
-	case manifest.MountVolume:
-		return slices.ContainsFunc(st.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source && v.Own() })
-	case manifest.MountData, manifest.MountContent:
-		return st.DataRoot == ""
-	}
-	return false
-}
-
 // prunesVolumes reports whether pruning deletes volumes. The stack's setting overrides the
 // source's.
 func prunesVolumes(rel state.Release, source bool) bool {
@@ -131,13 +29,13 @@ func prunesVolumes(rel state.Release, source bool) bool {
 }
 
 // isPrunable reports whether an unused volume may be deleted with its stack. An existing orphan may
-// not.
-func isPrunable(rel state.Release, vol state.Volume) bool {
+// not, nor a volume that has conflicting copies.
+func isPrunable(v *state.View, rel state.Release, vol state.Volume) bool {
 	external := slices.ContainsFunc(rel.Stack.Volumes, func(v manifest.Volume) bool {
 		return v.Name == vol.Name && !v.Own()
 	})
 	ownNamed := vol.Kind == manifest.MountVolume && !external
-	managed := vol.Own && !vol.Orphan && vol.Removing == nil
+	managed := vol.Own && !vol.Orphan && vol.Removing == nil && RoleOf(v, vol) == ""
 	return managed && (vol.Kind == manifest.MountAnonymous || ownNamed)
 }
 
@@ -148,7 +46,7 @@ func volumesLeftBy(v *state.View, stack, service string) []string {
 	spec, _ := v.Specs.Get(svc.Value.Target)
 	for key, vol := range v.Volumes.All() {
 		live := !vol.Value.Orphan && vol.Value.Removing == nil
-		if vol.Value.Stack == stack && live && (service == "" || usesVolume(stack, &spec.Value.Service, vol.Value)) {
+		if vol.Value.Stack == stack && live && (service == "" || data.UsesVolume(stack, &spec.Value.Service, vol.Value)) {
 			out = append(out, key)
 		}
 	}
@@ -171,9 +69,12 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			next.Own = declaresVolume(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue
-		case goes && (isPrunable(rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
+		case goes && (isPrunable(s.v, rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
 			item = append(item, s.requestFinalSnapshot(key, next, service, rel)...)
+			if _, isPreview := state.ParentSource(s.entry.Value.Source); !isPreview {
+				item = append(item, data.RememberPruned(s.v, next)...)
+			}
 			s.addStep(Step{
 				Action:  ActRemove,
 				Cause:   CausePrune,
@@ -222,7 +123,7 @@ func declaresVolume(v *state.View, vol state.Volume) bool {
 		return false
 	}
 	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	return ownsData(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
+	return data.IsOwned(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
 }
 
 // releaseServiceVolumes releases the volumes of a pruned service.
@@ -231,13 +132,48 @@ func (s *stackRun) releaseServiceVolumes(name string, why state.Reason) state.It
 	return s.releaseVolumes(name, s.release, prunesVolumes(s.release, src.Value.PruneVolumes), why)
 }
 
+// ReasonRemovalCanceled is given when a revision uses a volume again before its deletion has begun.
+const ReasonRemovalCanceled = "volume.removal-canceled"
+
+// cancelVolumeRemovals keeps the volumes that the stack uses again, as after a revert. It reports
+// whether there were any; the next plan then decides the services.
+func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
+	if s.dry != nil || s.v.Records.Len() == 0 {
+		return false
+	}
+	for _, c := range s.index().volumeIndex().Removing() {
+		e, _ := s.v.Volumes.Get(c.Name)
+		request, awaited := state.FinalSnapshots.Get(s.v, c.Name)
+		if !awaited || s.changedVolumes[c.Name] || len(data.StackServicesUsing(s.v, &s.next, e.Value)) == 0 {
+			continue
+		}
+		vol := e.Value
+		vol.Removing, vol.Stuck, vol.Orphan = nil, nil, vol.Stack != s.name
+		s.changedVolumes[c.Name], canceled = true, true
+		s.plan.Items = append(s.plan.Items,
+			state.Item{state.Put(c.Name, e.Version, vol), state.FinalSnapshots.Delete(c.Name, request.Version)})
+		s.plan.wakeAt(s.name, s.now.Log)
+		s.addStep(Step{
+			Action: ActUpdate,
+			Cause:  CauseRevision,
+			Volume: vol.Name,
+			Node:   vol.Node,
+			Reason: reasonf(ReasonRemovalCanceled, "volume %s is kept, because Git uses it again", vol.Name),
+		})
+	}
+	return canceled
+}
+
 // pendingVolumeRemoval returns a message if one of the slot's volumes is still being deleted, or
 // "".
 func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) string {
-	for _, c := range s.index().volumeIndex().removing {
-		e, _ := s.v.Volumes.Get(c.name)
+	for _, c := range s.index().volumeIndex().Removing() {
+		e, _ := s.v.Volumes.Get(c.Name)
 		vol := e.Value
-		if usesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
+		if data.IsRejectedCopy(s.v, vol) || s.dry != nil && data.AwaitsFinalSnapshot(s.v, c.Name) {
+			continue
+		}
+		if data.UsesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
 			return fmt.Sprintf("volume %s on %s is being deleted, and the task starts afterwards; "+
 				"run `gitopsctl volume forget %s` to stop waiting", vol.Name, vol.Node, vol.Name)
 		}
@@ -263,7 +199,7 @@ func appendVolumeRemovals(out []Step, v *state.View, step Step) []Step {
 		told := slices.ContainsFunc(out, func(s Step) bool {
 			return s.Volume == e.Value.Name && s.Node == e.Value.Node
 		})
-		if !goes || told || !isPrunable(rel.Value, e.Value) || len(servicesUsing(v, e.Value)) > 0 {
+		if !goes || told || !isPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
 			continue
 		}
 		one := step
@@ -272,6 +208,17 @@ func appendVolumeRemovals(out []Step, v *state.View, step Step) []Step {
 		out = append(out, one)
 	}
 	return out
+}
+
+// isUsedAfterRollout reports whether a service still uses a volume once its stack has deployed a release. Pruning
+// waits for that, so the versions that the release replaces do not protect the volume.
+func isUsedAfterRollout(v *state.View, rel state.Release, vol state.Volume) bool {
+	return slices.ContainsFunc(data.ServicesUsing(v, vol), func(user string) bool {
+		name, isOwn := strings.CutPrefix(user, vol.Stack+"/")
+		next := v.Specs.Ref(rel.Services[name])
+		return !isOwn || next == nil || next.Value.Service.Partition > 0 ||
+			data.UsesVolume(vol.Stack, &next.Value.Service, vol)
+	})
 }
 
 // lostVolumes lists the volumes that the revision would delete, and counts the source's prunable
@@ -283,7 +230,7 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 			continue
 		}
 		rel, _ := a.v.Releases.Get(st.Value.Applied.Release)
-		if !isPrunable(rel.Value, vol.Value) {
+		if !isPrunable(a.v, rel.Value, vol.Value) {
 			continue
 		}
 		of++
@@ -297,7 +244,7 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 			next.Stack = *kept
 		}
 		if prunesVolumes(next, a.in.Bundle.Settings.PruneVolumes) &&
-			!slices.ContainsFunc(servicesUsing(a.v, vol.Value), func(user string) bool {
+			!slices.ContainsFunc(data.ServicesUsing(a.v, vol.Value), func(user string) bool {
 				return !strings.HasPrefix(user, vol.Value.Stack+"/")
 			}) {
 			lost = append(lost, key)
@@ -311,10 +258,10 @@ func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel sta
 	drops := false
 	for _, name := range rel.Names() {
 		spec, _ := a.v.Specs.Get(rel.Services[name])
-		drops = drops || next.Service(name) == nil && usesVolume(next.Name, &spec.Value.Service, vol)
+		drops = drops || next.Service(name) == nil && data.UsesVolume(next.Name, &spec.Value.Service, vol)
 	}
 	return drops && !slices.ContainsFunc(next.Services, func(svc manifest.Service) bool {
-		return usesVolume(next.Name, &svc, vol)
+		return data.UsesVolume(next.Name, &svc, vol)
 	})
 }
 

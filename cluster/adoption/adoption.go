@@ -28,7 +28,7 @@ type handlers struct {
 func New(host feature.Host, images worker.Images) feature.Feature {
 	h := handlers{host, images}
 	return feature.Feature{
-		Operations: []feature.Operation{feature.On(api.Adopt, adopt)},
+		Operations: []feature.Operation{feature.On(api.Adopt, adopt), feature.On(api.ReleaseSubnets, releaseSubnets)},
 		Routes:     []api.Route{api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages)},
 	}
 }
@@ -51,12 +51,14 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	v := h.View()
 	node, _ := v.Nodes.Get(h.ID)
 	out := api.Layout{Node: h.ID, Boot: node.Value.Boot, DataRoot: node.Value.DataRoot}
+	describeData(v, q.Stack, &out)
 	stored, _ := v.Stacks.Get(q.Stack)
 	if applied := stored.Value.Applied; applied == nil || applied.Release != stored.Value.Wanted.Release {
 		return out, nil
 	}
 	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
 	out.Current, out.DependsOn, out.Containers = isComplete, stack.DependsOn, map[string]api.ContainerLayout{}
+	out.Networks = networkLayouts(v, &stack)
 	for i := range stack.Services {
 		for _, c := range stack.Services[i].StartOrder() {
 			mounts, err := h.mountsOf(ctx, out.DataRoot, &stack, c)
@@ -64,6 +66,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 				return out, err
 			}
 			container := api.ContainerLayout{Service: stack.Services[i].Name, Mounts: mounts, EnvHashes: envHashes(c)}
+			container.Process = processLayout(&stack.Services[i], c)
 			if len(c.Builds) == 0 {
 				container.Image = c.Image
 			}
@@ -135,13 +138,22 @@ func dataLayout(root string, stack *manifest.Stack, m manifest.Mount) (out api.M
 }
 
 func adopt(ctx context.Context, r feature.Request, data api.AdoptedData) (api.Result, error) {
+	return commitInLoop(ctx, r, "started "+r.Stack+" with data from Docker", func() (state.Item, error) {
+		return adoptionChanges(r.Leader, r.Operation, data.Volumes)
+	})
+}
+
+// commitInLoop computes and commits changes in the decision loop, because they touch services and tasks.
+func commitInLoop(
+	ctx context.Context, r feature.Request, message string, compute func() (state.Item, error),
+) (api.Result, error) {
 	results := make(chan api.Result, 1)
 	err := r.Leader.Do(ctx, func() error {
-		changes, err := adoptionChanges(r.Leader, r.Operation, data.Volumes)
+		changes, err := compute()
 		if err != nil {
 			return err
 		}
-		result, err := r.Commit(ctx, "started "+r.Stack+" with data from Docker", changes...)
+		result, err := r.Commit(ctx, message, changes...)
 		results <- result
 		return err
 	})
@@ -151,11 +163,20 @@ func adopt(ctx context.Context, r feature.Request, data api.AdoptedData) (api.Re
 	return <-results, nil
 }
 
+// requireStopped returns the hold of a stack that has no running task.
+func requireStopped(v *state.View, stack string) (state.Entry[state.Hold], error) {
+	hold, isHeld := state.Holds.Get(v, taskops.HoldName(stack))
+	if !isHeld || len(reconcile.UnstoppedTasks(v, stack, state.Hold{})) > 0 {
+		return hold, api.Conflictf("stack %s was started during the adoption; stop it and try again", stack)
+	}
+	return hold, nil
+}
+
 func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) (state.Item, error) {
 	v := s.View()
-	hold, isHeld := state.Holds.Get(v, taskops.HoldName(op.Stack))
-	if !isHeld || len(reconcile.UnstoppedTasks(v, op.Stack, state.Hold{})) > 0 {
-		return nil, api.Conflictf("stack %s was started during the adoption; stop it and try again", op.Stack)
+	hold, err := requireStopped(v, op.Stack)
+	if err != nil {
+		return nil, err
 	}
 	if v.Nodes.Ref(op.Node) == nil {
 		return nil, api.NotFoundf("node", op.Node, control.Keys(v.Nodes))

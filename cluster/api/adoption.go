@@ -1,6 +1,9 @@
 package api
 
-import "github.com/gitopsd/gitopsd/reconcile/state"
+import (
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
 
 // The daemon's part of `gitopsctl adopt`. The client talks to Docker and copies the data.
 var (
@@ -11,6 +14,10 @@ var (
 	ImportImages = newSession[struct{}]("POST /v1/images", RoleAdmin, clusterScope, "Import images on this node")
 	// Adopt records that Operation.Node has data for the stopped Operation.Stack, and starts the stack.
 	Adopt = newAction("adopt", RoleAdmin, clusterScope, func(op Operation, _ AdoptedData) error {
+		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
+	})
+	// ReleaseSubnets frees the fixed subnets of the stopped Operation.Stack on Operation.Node, for a return to Docker.
+	ReleaseSubnets = newAction("adopt.release", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
 	})
 )
@@ -25,10 +32,16 @@ type Layout struct {
 	Node     string `json:"node"`
 	Boot     string `json:"boot"` // the kernel's boot ID, which identifies the machine
 	DataRoot string `json:"dataRoot"`
+	// HostPaths are the paths that other stacks mount on this node.
+	HostPaths []string `json:"hostPaths,omitempty"`
+	// Elsewhere names the stack's volumes that are on other nodes.
+	Elsewhere []string `json:"elsewhere,omitempty"`
 	// Current reports whether the stack has applied its newest revision. The rest is empty otherwise.
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`
 	Containers map[string]ContainerLayout `json:"containers,omitempty"` // by Compose service
+	// Networks has the stack's networks by name, each with the subnet that a new task would get.
+	Networks map[string]manifest.Network `json:"networks,omitempty"`
 }
 
 // ContainerLayout describes one container of a [Layout].
@@ -38,6 +51,19 @@ type ContainerLayout struct {
 	Mounts  map[string]MountLayout `json:"mounts,omitempty"` // by target, without anonymous volumes
 	// EnvHashes has the hash of each environment value that is neither sealed nor a template.
 	EnvHashes map[string]string `json:"envHashes,omitempty"`
+	Process   *ProcessLayout    `json:"process,omitempty"`
+}
+
+// ProcessLayout describes what a container gets besides its image and mounts. Each argument and
+// environment value is a pattern: its hash, its text if that has sealed placeholders, or empty for a template.
+type ProcessLayout struct {
+	Entrypoint *[]string             `json:"entrypoint,omitempty"` // nil for that of the image
+	Command    *[]string             `json:"command,omitempty"`
+	Env        map[string]string     `json:"env,omitempty"`
+	User       string                `json:"user,omitempty"`
+	WorkingDir string                `json:"workingDir,omitempty"`
+	Ports      []manifest.Port       `json:"ports,omitempty"`
+	Networks   []manifest.Attachment `json:"networks,omitempty"`
 }
 
 // MountLayout describes one mount. If all fields are empty, there is no data to move.

@@ -76,9 +76,9 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 	for _, fault := range reconcile.OverlayFaults(v) {
 		conditions = append(conditions, fault.Reason)
 	}
-	if len(c.Stacks) > 0 { // the messages name nodes and sources, which the caller may not list
+	if len(c.Stacks) > 0 {
 		for i := range conditions {
-			conditions[i].Message = "a cluster-wide problem may affect your stacks: contact an administrator"
+			conditions[i].Message = hiddenProblem
 		}
 		conditions = slices.Compact(conditions)
 	}
@@ -107,12 +107,28 @@ func missingIn(stack reconcile.StackStatus) []string {
 // maxNamedMissing limits the names in the message of ReasonStackMissing.
 const maxNamedMissing = 10
 
-// addConditions fills in the outages and notices of a status.
-func (r Reader) addConditions(v *state.View, st *Status) {
+// addConcerns fills in the concerns of a status, and the outages and notices that older clients read.
+func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
+	st.Concerns = selectConcerns(Concerns(Evidence{
+		Now: time.Now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,
+		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
+	}), r.caller, st.Stacks, isOneStack)
+	for _, c := range st.Concerns {
+		isNotice := c.Kind == ConcernFeature || c.named != nil
+		switch {
+		case isNotice:
+			st.Notices = append(st.Notices, c.AsReason())
+		case c.Kind == ConcernNode && c.Severity.AtLeast(SeverityError):
+			st.Conditions = append(st.Conditions, c.AsReason())
+		}
+	}
 	for _, stack := range st.Stacks {
-		st.Missing = append(st.Missing, missingIn(stack)...)
+		// A stack that waits for its adoption is stopped, even if it does not render yet.
+		if hold, isHeld := state.Holds.Get(v, state.HoldName(stack.Name, "user")); !isHeld || len(hold.Value.Targets) > 0 {
+			st.Missing = append(st.Missing, missingIn(stack)...)
+		}
 	}
 	if n := len(st.Missing); n > 0 {
 		list := strings.Join(st.Missing[:min(n, maxNamedMissing)], ", ")
@@ -122,20 +138,6 @@ func (r Reader) addConditions(v *state.View, st *Status) {
 		st.Conditions = append(st.Conditions,
 			state.Reason{ID: ReasonStackMissing, Message: "no task is running for " + list})
 	}
-	st.Notices = append(st.Notices, r.featureNotices(v, st.Stacks)...)
-	isHidden := func(stack string) bool { return !r.caller.sees(stack) }
-	for _, notice := range reconcile.NetworkNotices(v) {
-		isAffected := func(s reconcile.StackStatus) bool { return slices.Contains(notice.Stacks, s.Name) }
-		if slices.ContainsFunc(st.Stacks, isAffected) && !slices.ContainsFunc(notice.Stacks, isHidden) {
-			st.Notices = append(st.Notices, notice.Reason)
-		}
-	}
-}
-
-// Notice is a problem of a feature that `gitopsctl status` shows.
-type Notice struct {
-	Stack string // empty for a cluster-wide notice, which stack-scoped callers do not see
-	state.Reason
 }
 
 // NoticeReporter is a [Backend] with notices.
@@ -143,17 +145,9 @@ type NoticeReporter interface {
 	Notices(*state.View) []Notice
 }
 
-// featureNotices returns the backend's notices about the cluster and the given stacks.
-func (r Reader) featureNotices(v *state.View, stacks []reconcile.StackStatus) (visible []state.Reason) {
-	reporter, ok := r.backend.(NoticeReporter)
-	if !ok {
-		return nil
+func noticesOf(v *state.View, backend Backend) []Notice {
+	if reporter, ok := backend.(NoticeReporter); ok {
+		return reporter.Notices(v)
 	}
-	for _, n := range reporter.Notices(v) {
-		isListed := slices.ContainsFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == n.Stack })
-		if isListed || (n.Stack == "" && len(r.caller.Stacks) == 0) {
-			visible = append(visible, n.Reason)
-		}
-	}
-	return visible
+	return nil
 }

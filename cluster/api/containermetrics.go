@@ -41,6 +41,12 @@ var (
 	MetricMachineMemory = newGauge("machine_memory_bytes", "Memory of this node.", "node")
 	MetricTaskRestarts  = newCounter("gitopsd_task_restarts_total", "Restarts of a task on this node.",
 		"stack", "service", "task", "node")
+	MetricTaskOOMKills = newCounter("gitopsd_task_oom_kills_total",
+		"Times that a task on this node ran out of memory. It continues across restarts of the task.",
+		"stack", "service", "task", "node")
+	MetricDiskSize = newGauge("gitopsd_disk_size_bytes", "Size of a file system that holds the node's data.", "path")
+	MetricDiskFree = newGauge("gitopsd_disk_free_bytes",
+		"Free space of such a file system, without the blocks reserved for root.", "path")
 )
 
 // Metrics of log shipping on the scraped node.

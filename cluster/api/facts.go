@@ -205,8 +205,10 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 		}
 		svc, _ := v.Services.Get(state.ServiceKey(e.Value.Stack, e.Value.Service))
 		spec, _ := v.Specs.Get(svc.Value.Target)
+		// The stored flag changes only when a service is pruned or a task is created.
+		e.Value.Orphan = !reconcile.IsVolumeUsed(v, e.Value)
 		out = append(out, VolumeInfo{
-			Key: k, Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
+			Key: k, Copy: reconcile.RoleOf(v, e.Value), Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
 			Since: clocks.wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
 		})
 	}

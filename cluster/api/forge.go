@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -88,3 +90,6 @@ func ProgressOf(v *state.View, stack string) Progress {
 
 // MaskSecrets hides secret values in a plan that comes from a [Planner] directly, as the server does.
 func (p Preview) MaskSecrets() { maskSteps(p.Steps) }
+
+// StartsEmpty reports whether the note is about data that the plan creates, and not about data that it leaves behind.
+func (d DataNote) StartsEmpty() bool { return strings.HasPrefix(d.Message, reconcile.NoteStartsEmpty) }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"crypto/x509"
 	"net"
 	"net/netip"
@@ -63,6 +64,11 @@ type RouteInfo struct {
 	// Expires is the end of the certificate's validity. It is zero until there is one.
 	Expires  time.Time      `json:"expires,omitzero"`
 	Problems []state.Reason `json:"problems,omitempty"`
+
+	Exact     bool     `json:"exact,omitzero"`
+	PathRegex string   `json:"pathRegex,omitempty"`
+	Access    []string `json:"access,omitempty"` // names of its access rules
+	Asleep    bool     `json:"asleep,omitzero"`  // the next request starts the service
 }
 
 // ServiceTraffic compares the versions of a service. The counts start at zero with each rollout step.
@@ -89,6 +95,8 @@ type VersionTraffic struct {
 type NodeTraffic struct {
 	Index    uint64                   `json:"index"` // Raft index of its configuration
 	Versions map[string]TrafficSample `json:"versions,omitempty"`
+	// IdleSeconds is the time since the last request ended, for each service that can scale to zero.
+	IdleSeconds map[string]float64 `json:"idleSeconds,omitempty"`
 }
 
 // TrafficSample holds the raw counters of one version on one node.
@@ -97,6 +105,8 @@ type TrafficSample struct {
 	Errors   uint64         `json:"errors"`
 	Seconds  float64        `json:"seconds"`
 	Latency  map[int]uint64 `json:"latency,omitempty"` // counts by histogram bucket
+	// Unanswered is the number of requests that have been waiting for a response for a long time now.
+	Unanswered uint64 `json:"unanswered,omitempty"`
 }
 
 // IngressInfo is the cluster-wide configuration of the ingress.
@@ -143,7 +153,27 @@ func validateIngress(_ Operation, update IngressUpdate) error {
 	case s.ACMERoots != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.ACMERoots)):
 		return Invalidf("the ACME roots contain no PEM certificate")
 	}
-	return validateDNSProvider(s)
+	return cmp.Or(validateDNSProvider(s), validateIngressHosts(s))
+}
+
+// maxWildcardDomains limits the certificates that the settings alone can cause.
+const maxWildcardDomains = 50
+
+func validateIngressHosts(s routes.IngressSettings) error {
+	for _, name := range append([]string{cmp.Or(s.UIHost, "unset")}, s.WildcardDomains...) {
+		if !manifest.IsRouteHost(name) || name[0] == '*' {
+			return Invalidf("%q is not a lowercase DNS name; use one such as example.org, without *.", clip(name, 100))
+		}
+	}
+	switch {
+	case !slices.Contains([]string{"", "http-01", "tls-alpn-01", "dns-01"}, s.ACMEChallenge):
+		return Invalidf("unknown challenge %q; use http-01, tls-alpn-01 or dns-01", clip(s.ACMEChallenge, 100))
+	case len(s.WildcardDomains) > maxWildcardDomains:
+		return Invalidf("more than %d wildcard domains; list fewer", maxWildcardDomains)
+	case s.DNSProvider == "" && (s.ACMEChallenge == "dns-01" || len(s.WildcardDomains) > 0):
+		return Invalidf("dns-01 and wildcard domains need a DNS provider; set --dns-provider")
+	}
+	return nil
 }
 
 func validateDNSProvider(s routes.IngressSettings) error {

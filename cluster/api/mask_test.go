@@ -13,3 +13,12 @@ func TestMaskElement(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got.New, want)
 	}
 }
+
+func TestMaskKeepsNamesAndHidesPasswords(t *testing.T) {
+	c := manifest.Change{Path: "containers[web].env", New: `{"APP_NAME":"my-auth-service","DB_PASSWORD":"hunter2"}`}
+	for range 2 { // the server masks, and then the formatter
+		if c = maskChange(c); c.New != `{"APP_NAME":"my-auth-service","DB_PASSWORD":"***"}` {
+			t.Fatalf("got %s", c.New)
+		}
+	}
+}

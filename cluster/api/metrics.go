@@ -42,6 +42,8 @@ var (
 	descSource  = desc("source_status", "State of a source. Always 1.", "source", "state", "reason")
 	descFacts   = desc("objects", "Objects in the cluster state, by kind.", "kind")
 
+	descConcern = desc("concern", "Concerns, as in `gitopsctl status`, counted by subject and reason ID.",
+		"kind", "subject", "stack", "reason", "severity")
 	descMissing = desc("stack_missing", "1 if the stack or one of its services is Missing, else 0.", "stack")
 	descQuorum  = desc("cluster_has_quorum",
 		"1 if this node is in contact with a leader. At 0, its other metrics are stale.")
@@ -84,7 +86,7 @@ func newMetrics(c Config) *metrics {
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descIndex, descTerm, descStacks, descStack, descReady, descOutcomes, descTasks, descDesired,
 		descDoing, descFailures, descDrifted, descSource, descFacts, descMissing, descQuorum, descLeader, descAge,
-		descVoters, descReachable, descCondition, descNode, descOverlay} {
+		descVoters, descReachable, descCondition, descNode, descOverlay, descConcern} {
 		ch <- d
 	}
 }
@@ -99,14 +101,16 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descTerm, prometheus.GaugeValue, float64(v.Term))
 	m.collectCluster(v, gauge)
 	stacks := map[[2]string]int{}
-	for _, st := range reconcile.Statuses(v) {
+	evidence := GatherEvidence(v, m.backend)
+	m.collectConcerns(evidence, v, gauge)
+	for _, st := range evidence.Stacks {
 		stacks[[2]string{string(st.Sync), string(st.Health)}]++
 		collectStack(v, st, gauge)
 	}
 	for k, n := range stacks {
 		gauge(descStacks, n, k[0], k[1])
 	}
-	for _, s := range sourcesOf(v) {
+	for _, s := range evidence.Sources {
 		reason := ""
 		if s.Trouble != nil {
 			reason = s.Trouble.ID
@@ -118,6 +122,21 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for kind, n := range map[string]int{"stacks": v.Stacks.Len(), "services": v.Services.Len(), "tasks": v.Tasks.Len(), "sources": v.Sources.Len(),
 		"volumes": v.Volumes.Len(), "secrets": v.Secrets.Len(), "nodes": v.Nodes.Len(), "networks": v.Networks.Len(), "events": v.Events.Len()} {
 		gauge(descFacts, n, kind)
+	}
+}
+
+func (m *metrics) collectConcerns(e Evidence, v *state.View, gauge func(*prometheus.Desc, int, ...string)) {
+	isStale, self := quorumOf(v, m.backend).lost, nodeName(v, m.node)
+	counts := map[[5]string]int{}
+	for _, c := range Concerns(e) {
+		// A node without a leader must not keep alerts firing that the rest of the cluster has resolved.
+		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == evictedCondition || c.Kind == ConcernNode && c.Node == self
+		if !c.Inherited && (isFirstHand || !isStale) {
+			counts[[5]string{string(c.Kind), c.Subject, c.Stack, c.Reason, string(c.Severity)}]++
+		}
+	}
+	for labels, n := range counts {
+		gauge(descConcern, n, labels[:]...)
 	}
 }
 

@@ -9,7 +9,7 @@ var ExplainConnection = newEndpoint[ConnectionQuery, ConnectionVerdict]("GET /v1
 type ConnectionQuery struct {
 	From string `json:"from"`
 	To   string `json:"to"`
-	Port string `json:"port"` // the container port, as 5432 or 53/udp
+	Port string `json:"port"` // the container port, as 5432 or 53/udp; after a node's address, the published one
 }
 
 // ConnectionVerdict is the response of [ExplainConnection].

@@ -64,6 +64,7 @@ func identityOf(c Caller, cluster string) Identity {
 type Overview struct {
 	Stacks     []StackSummary `json:"stacks"`
 	Sources    []SourceStatus `json:"sources"`
+	Concerns   []Concern      `json:"concerns"`
 	NoQuorum   bool           `json:"noQuorum"`
 	Conditions []state.Reason `json:"conditions,omitempty"`
 	Notices    []state.Reason `json:"notices,omitempty"`
@@ -85,7 +86,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	status, err := r.Status("")
 	o := Overview{
 		Stacks: make([]StackSummary, len(status.Stacks)), Sources: status.Sources,
-		NoQuorum: status.NoQuorum, Conditions: status.Conditions, Notices: status.Notices,
+		Concerns: status.Concerns, NoQuorum: status.NoQuorum, Conditions: status.Conditions, Notices: status.Notices,
 	}
 	for i, s := range status.Stacks {
 		row := StackSummary{

@@ -144,6 +144,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}
 		}
+	case s.Outcome.Kind == state.Deployed && isRestarting(v, name): // the outcome is that of the tasks it replaces
 	default:
 		p.End, p.To = Ending(s.Outcome.Kind), s.Outcome.To
 		if s.Outcome.Reason.ID != "" {
@@ -151,6 +152,20 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 		}
 	}
 	return p
+}
+
+// isRestarting reports whether a restart of one of the stack's services is under way and needs no operator.
+func isRestarting(v *state.View, stack string) bool {
+	for _, e := range v.Services.Below(stack + "/") {
+		svc := &e.Value
+		spec, _ := v.Specs.Get(svc.Target)
+		isActive := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
+		isHeld := svc.Hold == state.HoldStopped || svc.Halted != nil || svc.Removing
+		if svc.Restart > 0 && isActive && !isHeld && !spec.Value.Service.Job() {
+			return true
+		}
+	}
+	return false
 }
 
 // asked counts the tasks of a service that the applied release asks for, and those that are of it. A service's own counts are about its target, which is another one

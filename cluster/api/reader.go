@@ -35,7 +35,7 @@ func (r Reader) Status(stack string) (Status, error) {
 	v := r.backend.View()
 	st, err := statusOf(v, r.caller, stack)
 	if err == nil {
-		r.addConditions(v, &st)
+		r.addConcerns(v, &st, stack != "")
 	}
 	return st, err
 }

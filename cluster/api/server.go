@@ -18,6 +18,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -404,7 +406,11 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 		if !ok && op.Kind != OpSync { // a fetch may bring it
 			return nil, c.noStack(v, op.Stack)
 		}
-		if op.Service != "" {
+		if host := converge.FindHost(v, op.Stack, op.Service); host != nil {
+			if op.Kind != OpRestart { // other operations on a joined service apply to its whole task
+				op.Service = host.Name
+			}
+		} else if op.Service != "" {
 			if _, ok := v.Services.Get(op.Stack + "/" + op.Service); !ok {
 				return nil, c.noService(v, op.Stack+"/"+op.Service)
 			}
@@ -457,12 +463,24 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		st := &req.Bundle.Stacks[i]
 		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
 	}
-	var err error
-	if req.Bundle.Source, err = s.oneSource(CallerOf(ctx), req.Bundle.Source); err != nil {
+	source, err := s.oneSource(CallerOf(ctx), req.Bundle.Source)
+	switch {
+	case err == nil:
+		req.Bundle.Source = source
+	case req.Bundle.Source == "" || len(CallerOf(ctx).Stacks) > 0 || hasStackSource(s.cfg.Backend.View()):
 		return nil, err
-	}
+	} // otherwise it is planned as the first source
 	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
 	return finish(CallerOf(ctx), p), err
+}
+
+func hasStackSource(v *state.View) bool {
+	for _, e := range v.Sources.All() {
+		if !e.Value.Policy {
+			return true
+		}
+	}
+	return false
 }
 
 // wireRef names a revision to be planned.

@@ -37,10 +37,16 @@ type StackDetail struct {
 	Details map[string]ServiceDetail `json:"details"` // by service
 	Pinned  bool                     `json:"pinned,omitempty"`
 	Notices []state.Reason           `json:"notices,omitempty"` // of this stack only
+	// Concerns lists those of the stack, its source and its nodes.
+	Concerns []Concern `json:"concerns"`
 	// Pending is a rendered revision that the stack does not follow yet.
 	Pending *Preview `json:"pending,omitempty"`
 	// WantedCommit is the commit to name in an approval, also of a removal.
 	WantedCommit string `json:"wantedCommit,omitempty"`
+	// RollbackTargets are the deployed commits that a rollback can return to, newest first.
+	RollbackTargets []string `json:"rollbackTargets,omitempty"`
+	// CanResume is set if a user suspended the stack. A suspension in Git ends only there.
+	CanResume bool `json:"canResume,omitempty"`
 }
 
 // ServiceDetail describes a service's volumes and rollout.
@@ -51,6 +57,8 @@ type ServiceDetail struct {
 	Steps   []RolloutStep     `json:"steps,omitempty"`   // set during a canary or blue-green rollout
 	Stage   int               `json:"stage"`             // number of finished steps
 	Results []state.Metric    `json:"results,omitempty"` // of the current step's analysis
+	// Operations are those of abort, pause and promote that the rollout accepts now.
+	Operations []OperationKind `json:"operations,omitempty"`
 }
 
 // RolloutStep is a canary step without the queries and commands of its analysis.
@@ -81,16 +89,32 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		return StackDetail{}, err
 	}
 	status, _ := reconcile.StatusOf(v, q.Stack)
-	r.caller.Stacks = []string{q.Stack} // omits cluster-wide notices
+	st := Status{Stacks: []reconcile.StackStatus{calendarOf(v).stack(whole(status))}}
+	r.addConcerns(v, &st, true)
+	r.caller.Stacks = []string{q.Stack} // limits the pending plan to this stack
 	d := StackDetail{
-		StackStatus:  calendarOf(v).stack(whole(status)),
+		StackStatus:  st.Stacks[0],
 		Details:      map[string]ServiceDetail{},
 		Pinned:       stack.Pinned != nil,
 		WantedCommit: stack.Wanted.Revision.Commit,
-		Notices:      r.featureNotices(v, []reconcile.StackStatus{status}),
+		Concerns:     st.Concerns,
+		CanResume:    stack.Suspended != nil,
+	}
+	for _, o := range stack.History {
+		if o.Kind == state.Deployed && v.Releases.Ref(o.Release) != nil {
+			d.RollbackTargets = append(d.RollbackTargets, o.Revision.Commit)
+		}
+	}
+	for _, c := range st.Concerns {
+		if c.Kind == ConcernFeature && c.Stack != "" {
+			d.Notices = append(d.Notices, c.AsReason())
+		}
 	}
 	for key, e := range v.Services.Below(q.Stack + "/") {
-		d.Details[key[len(q.Stack)+1:]] = serviceDetailOf(v, e.Value)
+		name := key[len(q.Stack)+1:]
+		detail := serviceDetailOf(v, e.Value)
+		detail.Operations = rolloutOperations(v, q.Stack, name, e.Value)
+		d.Details[name] = detail
 	}
 	wanted := state.Applied{Revision: stack.Wanted.Revision, Release: stack.Wanted.Release}
 	isApplied := stack.Applied != nil && stack.Applied.Release == wanted.Release
@@ -121,6 +145,23 @@ func serviceDetailOf(v *state.View, svc state.Service) ServiceDetail {
 		}
 	}
 	return d
+}
+
+// rolloutOperations tries each operation on a copy of the service, as the leader would.
+func rolloutOperations(v *state.View, stack, name string, svc state.Service) (accepted []OperationKind) {
+	if svc.Step == "" {
+		return nil
+	}
+	if len(reconcile.Abort(v, stack, name, state.Reason{}, v.At)) > 0 {
+		accepted = append(accepted, OpAbort)
+	}
+	if trial := svc; rollout.Pause(&trial, state.Reason{}) {
+		accepted = append(accepted, OpPause)
+	}
+	if target, _ := v.Specs.Get(svc.Target); rollout.Promote(&svc, &target.Value.Service, false, v.At) {
+		accepted = append(accepted, OpPromote)
+	}
+	return accepted
 }
 
 // mountedData names the volumes and host directories of a service.

@@ -420,13 +420,15 @@ type Status struct {
 	Only    []string                `json:"only,omitempty"` // stacks that the caller is for: what others there are is not told. Empty = all are told
 	Sources []SourceStatus          `json:"sources"`
 	Stacks  []reconcile.StackStatus `json:"stacks"`
+	// Concerns lists everything that is not as it should be, most serious first. Older daemons omit it.
+	Concerns []Concern `json:"concerns"`
 	// NoQuorum reports that the answering node has no leader, so the rest of the status is stale.
 	NoQuorum bool `json:"noQuorum"`
 	// Missing lists the services (STACK/SERVICE) without any task, and stacks never deployed.
 	Missing []string `json:"missing,omitempty"`
 	// Conditions describes every current outage, most serious first.
 	Conditions []state.Reason `json:"conditions,omitempty"`
-	// Notices are hints for the operator that do not indicate an outage.
+	// Notices repeats the concerns that features report.
 	Notices []state.Reason `json:"notices,omitempty"`
 }
 
@@ -470,6 +472,8 @@ type VolumeInfo struct {
 	Since    time.Time `json:"since"`              // by the clocks
 	// PerTask marks a volume of a stateful service, which has one copy for each task.
 	PerTask bool `json:"perTask,omitempty"`
+	// Copy is set if the volume has separate copies on several nodes: split, chosen or rejected.
+	Copy reconcile.CopyRole `json:"copy,omitempty"`
 }
 
 // SecretInfo says that there is a secret of that name. Its value never leaves the node that uses it.

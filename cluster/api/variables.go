@@ -45,6 +45,7 @@ type ValuesInfo struct {
 	Sets       []manifest.VariableSet   `json:"sets"`
 	Recipients []string                 `json:"recipients"`
 	Deployed   []manifest.DeployedStack `json:"deployed,omitempty"` // only for one source
+	Cluster    string                   `json:"cluster,omitempty"`  // selects the entries under clusters: in gitops.yaml
 }
 
 // SOPSKeys is the text of an age identity file.

@@ -19,6 +19,11 @@ var (
 	BackUpVolumes  = newAction("volume.backup", RoleOperator, stackScope, requireVolumeStack[VolumeSelection])
 	VerifyVolumes  = newAction("volume.verify", RoleOperator, stackScope, validateOwnSnapshots)
 	RestoreVolumes = newAction("volume.restore", RoleOperator, stackScope, validateOwnSnapshots)
+	// RehearseRestore restores snapshots into scratch volumes and checks an isolated task on them.
+	RehearseRestore = newAction("volume.rehearse", RoleOperator, stackScope, validateRehearsal)
+	// RecoverVolumes restores the volumes of a lost node on Operation.Node, or on any node that fits.
+	// With Operation.Force, volumes that must move with them but have no snapshot start empty.
+	RecoverVolumes = newAction("volume.recover", RoleAdmin, clusterScope, validateSnapshots)
 	// ImportVolumes restores snapshots of another stack, source or repository.
 	ImportVolumes    = newAction("volume.import", RoleAdmin, clusterScope, validateSnapshots)
 	RollBackWithData = newAction("volume.rollback", RoleOperator, stackScope, requireVolumeStack[VolumeOperationRef])
@@ -59,6 +64,15 @@ var (
 		"1 if the last backup failed.", "stack", "service", "replica")
 	MetricBackupSize = newGauge("gitopsd_backup_size_bytes",
 		"Size of the data in the last successful backup.", "stack", "service", "replica")
+	MetricBackupSuspect = newGauge("gitopsd_backup_suspect",
+		"1 if the last backup is an implausibly small dump or a live copy of a database.",
+		"stack", "service", "replica")
+	MetricRetentionFailing = newGauge("gitopsd_backup_retention_failing",
+		"1 if old snapshots could not be deleted after the last backup.", "stack", "service", "replica")
+	MetricVerifySuccess = newGauge("gitopsd_backup_verify_last_success_timestamp_seconds",
+		"Time of the last successful restore rehearsal, or 0 if there was none.", "stack", "service", "replica")
+	MetricVerifyFailing = newGauge("gitopsd_backup_verify_failing",
+		"1 if the last restore rehearsal failed.", "stack", "service", "replica")
 )
 
 // Repository is a restic repository that stacks can name in their backup policies.
@@ -128,6 +142,10 @@ func validateRepository(_ Operation, r RepositorySpec) error { return r.Check() 
 
 func requireVolumeStack[P any](op Operation, _ P) error { return requireStack(op) }
 
+// NoBackupHint is the fix for a request about data that no backup policy covers.
+const NoBackupHint = "the service needs `x-gitops: backup`, and a named volume, a data directory, or a dump " +
+	"command for data on a host path"
+
 // VolumeSelection limits a backup to the replicas that use some volumes.
 type VolumeSelection struct {
 	Volumes []string `json:"volumes,omitempty"` // keys; empty means the whole stack
@@ -141,8 +159,25 @@ type VolumeMove struct {
 // SnapshotSelection assigns snapshots to volumes.
 type SnapshotSelection struct {
 	Items []SnapshotUse `json:"items"`
-	// Repository overrides the backup policy. Only [ImportVolumes] accepts it.
+	// Repository overrides the backup policy. Only [ImportVolumes] and [RecoverVolumes] accept it.
 	Repository string `json:"repository,omitempty"`
+}
+
+// Rehearsal holds the options of [RehearseRestore].
+type Rehearsal struct {
+	SnapshotSelection
+	// Command must succeed on the restored data. It replaces the command of the backup policy.
+	Command []string `json:"command,omitempty"`
+}
+
+// maxRehearsalCommand limits the bytes of [Rehearsal.Command].
+const maxRehearsalCommand = 16 << 10
+
+func validateRehearsal(op Operation, r Rehearsal) error {
+	if len(strings.Join(r.Command, " ")) > maxRehearsalCommand {
+		return Invalidf("the command exceeds %d bytes; put it in a script that the service mounts", maxRehearsalCommand)
+	}
+	return validateOwnSnapshots(op, r.SnapshotSelection)
 }
 
 // SnapshotUse is a snapshot for some of the volumes of one [VolumeBackup].
@@ -181,6 +216,12 @@ type VolumeBackup struct {
 	Repository  string               `json:"repository"`
 	Consistency manifest.Consistency `json:"consistency"`
 	Next        time.Time            `json:"next,omitzero"`
+	// InPlace is set for a dump of a host path or device. A restore loads it over the current data.
+	InPlace bool `json:"inPlace,omitempty"`
+	// NodeLost is set if the node of the volumes is unreachable or has been removed.
+	NodeLost bool `json:"nodeLost,omitempty"`
+	// RejectedNodes have a copy of the volumes that was not chosen. Their snapshots are restored only by ID.
+	RejectedNodes []string `json:"rejectedNodes,omitempty"`
 	BackupResult
 }
 
@@ -190,6 +231,15 @@ type BackupResult struct {
 	Snapshot    string    `json:"snapshot,omitempty"`
 	Bytes       int64     `json:"bytes,omitempty"`
 	Error       string    `json:"error,omitempty"`
+	// Suspect says why the last successful backup may not restore the data.
+	Suspect string `json:"suspect,omitempty"`
+	// RetentionError says why old snapshots could not be deleted.
+	RetentionError string `json:"retentionError,omitempty"`
+	// LastVerified is the time of the last successful restore rehearsal, and VerifyError any failure since.
+	LastVerified time.Time `json:"lastVerified,omitzero"`
+	VerifyError  string    `json:"verifyError,omitempty"`
+	// VerifiedByCommand is set if the last rehearsal passed a command, and not only a health check.
+	VerifiedByCommand bool `json:"verifiedByCommand,omitempty"`
 }
 
 // SnapshotQuery selects the snapshots of a stack.
@@ -218,6 +268,8 @@ type Snapshot struct {
 	Revision    manifest.Revision    `json:"revision"`
 	Images      map[string]string    `json:"images,omitempty"`  // by container
 	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
+	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
+	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
 }
 
 // SnapshotVolumeName identifies a volume in a snapshot, independently of its stack and node.
@@ -250,6 +302,8 @@ type VolumeOperation struct {
 	// Downtime is the time from the request to stop the services until they were ready again.
 	Downtime manifest.Duration `json:"downtime,omitzero"`
 	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
+	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
+	Waiting string `json:"waiting,omitempty"`
 }
 
 // VolumeOperationRef selects a volume operation.

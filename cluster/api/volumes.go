@@ -10,6 +10,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// ChooseVolume makes Operation.Volume the real one among the copies of a volume.
+var ChooseVolume = newAction("volume.choose", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
+	return requireVolume(op)
+})
+
 // FindVolume finds the volume that a person means among those of [Client.Volumes]: by its key, its name, STACK/NAME, or STACK/KEY as the Compose file calls it.
 func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	var found []VolumeInfo
@@ -91,6 +96,13 @@ func CheckVolume(v *state.View, op Operation) error {
 			"and retry when those tasks have stopped", vol.Name, on, strings.Join(tasks, ", "))
 	case !here:
 		return Conflictf("node %s, which holds volume %s, has left the cluster: run %s", vol.Node, vol.Name, forget)
+	}
+	if needing := reconcile.ServicesNeeding(v, vol); len(needing) > 0 && !op.Force && vol.Removing == nil {
+		fix := "remove the mount or the service in Git, or pass --force to let it start empty"
+		if reconcile.RoleOf(v, vol) == reconcile.CopySplit {
+			fix = "run `gitopsctl volume choose " + vol.Name + " NODE` for the copy to keep"
+		}
+		return Conflictf("volume %s on %s is used by %s: %s", vol.Name, on, strings.Join(needing, ", "), fix)
 	}
 	return nil
 }

@@ -98,21 +98,14 @@ func escapes(dir, link string) bool {
 }
 
 // Materialise lays out a content directory from its listing and returns its path, for read-only mounting. It is complete or not there: what is there
-// already is used again. Files have mode 0644 or 0755, as in a Git checkout.
+// already is verified and used again. Files have mode 0644 or 0755, as in a Git checkout.
 // A missing or damaged blob is reported with its path.
 func (s *Store) Materialise(listing string) (string, error) {
 	list, err := s.ReadListing(listing)
 	if err != nil {
 		return "", fmt.Errorf("prepare mounted content: %w", err)
 	}
-	dir, err := s.layout(treesDir, listing, func(root *os.Root) error {
-		for _, e := range list {
-			if err := s.place(root, e); err != nil {
-				return fmt.Errorf("%s: %w", e.Path, err)
-			}
-		}
-		return nil
-	})
+	dir, err := s.layout(treesDir, listing, list)
 	if err != nil {
 		return "", fmt.Errorf("prepare mounted content %s: %w", listing, err)
 	}
@@ -124,39 +117,29 @@ func (s *Store) MaterialiseFile(digest string, exec bool) (string, error) {
 	if _, err := place(digest); err != nil {
 		return "", fmt.Errorf("prepare mounted content: %w", err)
 	}
-	name := "file"
-	if exec {
-		name = "program" // beside the other: the same bytes may be mounted both ways
-	}
-	dir, err := s.layout(filesDir, digest, func(root *os.Root) error {
-		for _, e := range []manifest.ListingEntry{{Path: "file", Digest: digest}, {Path: "program", Digest: digest, Exec: true}} {
-			if err := s.place(root, e); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
+	// The same bytes may be mounted with both modes.
+	list := []manifest.ListingEntry{{Path: "file", Digest: digest}, {Path: "program", Digest: digest, Exec: true}}
+	if _, err := s.layout(filesDir, digest, list); err != nil {
 		return "", fmt.Errorf("prepare mounted content %s: %w", digest, err)
 	}
-	return filepath.Join(dir, name), nil
+	return s.LaidOut(digest, false, exec), nil
 }
 
-// layout fills a folder in tmp/ and moves it to its place.
-func (s *Store) layout(kind, digest string, fill func(*os.Root) error) (string, error) {
+// layout fills a folder in tmp/ and moves it to its place. If the folder exists, it undoes any edits instead.
+func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (string, error) {
 	s.trees.Lock()
 	defer s.trees.Unlock()
 	at := kind + "/" + strings.TrimPrefix(digest, prefix)
 	full := filepath.Join(s.opts.Dir, at)
 	now := s.opts.Now()
 	if info, err := s.root.Lstat(at); err == nil && info.IsDir() {
-		return full, s.root.Chtimes(at, now, now)
+		return full, errors.Join(s.repair(full, list), s.root.Chtimes(at, now, now))
 	}
 	tmp := tmpDir + "/" + tempName()
 	if err := s.root.Mkdir(tmp, 0o755); err != nil {
 		return "", err
 	}
-	err := s.fill(tmp, fill)
+	err := s.fill(tmp, list)
 	if err == nil {
 		err = s.root.Rename(tmp, at)
 	}
@@ -166,14 +149,16 @@ func (s *Store) layout(kind, digest string, fill func(*os.Root) error) (string, 
 	return full, errors.Join(s.syncDir(kind), s.root.Chtimes(at, now, now))
 }
 
-func (s *Store) fill(tmp string, fill func(*os.Root) error) error {
+func (s *Store) fill(tmp string, list []manifest.ListingEntry) error {
 	root, err := s.root.OpenRoot(tmp)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if err := fill(root); err != nil {
-		return err
+	for _, e := range list {
+		if err := s.place(root, e); err != nil {
+			return fmt.Errorf("%s: %w", e.Path, err)
+		}
 	}
 	// A folder whose name is on disk but whose files are not would pass for complete after a power cut.
 	return fs.WalkDir(root.FS(), ".", func(p string, d fs.DirEntry, err error) error {

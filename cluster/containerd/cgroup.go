@@ -29,6 +29,16 @@ func unified() bool {
 	return unix.Statfs(cgroupRoot, &st) == nil && st.Type == unix.CGROUP2_SUPER_MAGIC
 }
 
+// hasMemoryController reports whether the kernel can account for the memory of containers.
+func hasMemoryController() bool {
+	if unified() {
+		controllers, err := os.ReadFile(filepath.Join(cgroupRoot, "cgroup.controllers"))
+		return err != nil || slices.Contains(strings.Fields(string(controllers)), "memory")
+	}
+	_, err := os.Stat(filepath.Join(cgroupRoot, "memory", "memory.limit_in_bytes"))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // swapLimits says whether the kernel can limit swap: it may be built or booted without.
 func swapLimits() bool {
 	if unified() {

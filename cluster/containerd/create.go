@@ -44,7 +44,7 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 	unmount, err := r.mountVolumes(ctx, &spec)
 	defer unmount()
 	if err == nil {
-		err = checkSharedSources(spec.Mounts)
+		err = errors.Join(checkSharedSources(spec.Mounts), r.host.relabel(&spec))
 	}
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
@@ -325,6 +325,7 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 	}
 	defer leave()
 	defer r.groups.Delete(id)
+	defer r.helpers.Delete(id)
 	if err := r.removeTask(ctx, id); err != nil {
 		return wrap(err, "remove container %s", id)
 	}
@@ -401,6 +402,9 @@ func (r *Runtime) kill(ctx context.Context, id string, status tasktypes.Status) 
 
 // Update implements [worker.Inspector]. Limits that r leaves out are taken away.
 func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resources) error {
+	if err := r.host.checkLimits(&limits); err != nil {
+		return err
+	}
 	encoded, err := json.Marshal(unlimited(resources(&limits, r.host), r.host))
 	if err != nil {
 		return fmt.Errorf("encode limits: %w", err)

@@ -41,6 +41,9 @@ func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (
 	if len(req.Command) == 0 {
 		return 0, permanent("run a command in %s: the command is empty", id)
 	}
+	if code, err := r.checkWithHelper(ctx, id, req); !errors.Is(err, errNoHelper) {
+		return code, err
+	}
 	ctr, err := r.client.LoadContainer(ctx, id)
 	if err != nil {
 		return 0, wrap(err, "run %s in container %s", req.Command[0], id)
@@ -94,6 +97,7 @@ func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task cl
 
 // execution is one command that runs in a container.
 type execution struct {
+	id    string // in containerd; random if empty
 	req   worker.ExecRequest
 	tried string
 }
@@ -117,10 +121,7 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	p, err := x.begun(whole, task)
 	begun := p != nil
 	if err == nil && !begun {
-		id := "x" + randomID()
-		if x.req.Once != "" {
-			id = x.req.Once
-		}
+		id := firstOf(x.req.Once, x.id, "x"+randomID())
 		p, err = task.Exec(whole, id, spec, cio.NewCreator(append(x.streams(stdin), cio.WithFIFODir(fifos))...))
 	}
 	if err != nil {

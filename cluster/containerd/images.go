@@ -580,16 +580,12 @@ func (f *imageFile) facts() worker.ImageConfig {
 // Prune implements [worker.Images].
 func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([]string, error) {
 	ctx = r.in(ctx)
-	records, err := r.client.ContainerService().List(ctx)
+	used, err := r.containerDigests(ctx)
 	if err != nil {
-		return nil, wrap(err, "list containers")
+		return nil, err
 	}
-	used := map[string]bool{}
 	for _, d := range keep {
 		used[d] = true
-	}
-	for _, rec := range records {
-		used[rec.Labels[digestLabel]] = true
 	}
 	list, err := r.client.ImageService().List(ctx)
 	if err != nil {

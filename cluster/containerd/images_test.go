@@ -150,8 +150,8 @@ func TestRegistryFailuresAreToldApart(t *testing.T) {
 		kind error
 		want string
 	}{
-		{"no such tag", registry.Healthy, missing, worker.ErrImageMissing, "manifest unknown"},
-		{"no such repository", registry.Healthy, host + "/nobody/nothing:1", worker.ErrImageMissing, "manifest unknown"},
+		{"no such tag", registry.Healthy, missing, worker.ErrImageMissing, "was not found"},
+		{"no such repository", registry.Healthy, host + "/nobody/nothing:1", worker.ErrImageMissing, "was not found"},
 		{"503", registry.Unavailable, ref, worker.ErrUnavailable, "503"},
 		{"429", registry.TooMany, ref, worker.ErrUnavailable, "rate limiting"},
 		{"reset", registry.Reset, ref, worker.ErrUnavailable, "is unreachable"},
@@ -351,7 +351,8 @@ func TestLogins(t *testing.T) {
 		{"no base64", `{"auths":{"r.example":{"auth":"` + password + `"}}}`, "r.example", "", "", "log in again"},
 		{"no JSON", `{"auths": "` + password, "r.example", "", "", "config.json"},
 		{"evil helper", `{"credHelpers":{"r.example":"../../bin/sh"}}`, "r.example", "", "", "invalid credential helper name"},
-		{"missing helper", `{"credsStore":"no-such-helper"}`, "r.example", "", "", "docker-credential-no-such-helper"},
+		{"missing helper", `{"credHelpers":{"r.example":"no-such-helper"}}`, "r.example", "", "", "docker-credential-no-such-helper"},
+		{"missing default helper", `{"credsStore":"no-such-helper"}`, "r.example", "", "", ""},
 	}
 	for _, test := range tests {
 		c := &credentials{files: []string{writeFile(t, test.file)}}

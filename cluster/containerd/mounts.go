@@ -75,7 +75,7 @@ func ownMount(m worker.HostMount) specs.Mount {
 	for _, o := range m.Options {
 		switch o {
 		case "z", "Z", "nocopy", "cached", "delegated", "consistent":
-			continue // SELinux labels, and words for engines on other systems
+			continue // see relabel; the others are for engines on other systems
 		case "bind", "rbind":
 			recursive = true
 		case "private", "rprivate", "shared", "rshared", "slave", "rslave":

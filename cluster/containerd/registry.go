@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -33,6 +34,7 @@ import (
 // credentials looks logins up in files of docker's form. Helpers that such a file names are run: the file is the administrator's.
 type credentials struct {
 	files []string
+	log   *slog.Logger
 
 	mu      sync.Mutex
 	secrets []string                              // what was handed out, to be kept out of errors
@@ -61,6 +63,10 @@ func (c *credentials) get(host string) (string, string, error) {
 			return "", "", fmt.Errorf("read registry credentials: %w", err)
 		}
 		user, password, err := lookupLogin(raw, host)
+		if errors.Is(err, errDefaultHelper) { // it may need a desktop session, and the image may need no login
+			cmp.Or(c.log, slog.Default()).Warn("skipping a credential helper", "file", file, "err", err)
+			continue
+		}
 		if err != nil {
 			return "", "", fmt.Errorf("read registry credentials from %s: %w", file, err)
 		}
@@ -161,10 +167,15 @@ func lookupLogin(raw []byte, host string) (user, password string, err error) {
 		return user, password, nil
 	}
 	if f.CredsStore != "" {
-		return askHelper(f.CredsStore, registryKeys(host)[0])
+		if user, password, err = askHelper(f.CredsStore, registryKeys(host)[0]); err != nil {
+			err = fmt.Errorf("%w: %w", errDefaultHelper, err)
+		}
 	}
-	return "", "", nil
+	return user, password, err
 }
+
+// errDefaultHelper is the failure of the helper that a file names for all registries.
+var errDefaultHelper = errors.New("credsStore is unusable")
 
 // hostOf takes the scheme and the path off a key such as https://registry.example.com/v2/.
 func hostOf(key string) string {
@@ -260,7 +271,8 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: the image does not exist or needs a login; "+
 			"run `gitopsctl registry login %[2]s` for all nodes, or `docker login %[2]s` on this one", tried, host)
 	case errdefs.IsNotFound(err) || code == http.StatusNotFound:
-		return withKind(worker.ErrImageMissing, "%s: manifest unknown: registry %s has no such image or tag", tried, host)
+		return withKind(worker.ErrImageMissing, "image %s was not found: its registry has no such image or tag",
+			reference.FamiliarString(n))
 	case code >= 500:
 		return unavailable("registry %s returned status %d", host, code)
 	case errors.As(err, &name):

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"runtime"
@@ -23,7 +22,6 @@ import (
 	"github.com/containerd/containerd/api/services/tasks/v1"
 	tasktypes "github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/client"
-	"github.com/containerd/containerd/v2/contrib/apparmor"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/content/proxy"
 	"github.com/containerd/containerd/v2/core/snapshots"
@@ -31,6 +29,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/containerd/log"
 	"github.com/containerd/typeurl/v2"
+	"github.com/moby/sys/userns"
+	"github.com/opencontainers/selinux/go-selinux"
 	"github.com/sirupsen/logrus"
 
 	"github.com/gitopsd/gitopsd/cluster/lease"
@@ -114,6 +114,10 @@ type Runtime struct {
 
 	transfers transfers
 
+	helpers    sync.Map        // the *checkHelper of each container
+	closed     context.Context // ends with Close, and with it the helpers
+	markClosed context.CancelFunc
+
 	mu     sync.Mutex
 	images map[imageKey]*imageFacts
 }
@@ -146,11 +150,12 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", o.Address, err)
 	}
 	store.Store = proxy.NewContentStore(c.Conn())
-	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles}, pulls: make(chan struct{}, o.Pulls), asks: make(chan struct{}, asksAtOnce),
+	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), asks: make(chan struct{}, asksAtOnce),
 		places: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
 		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
+	r.closed, r.markClosed = context.WithCancel(context.WithoutCancel(ctx))
 	if err := r.open(ctx); err != nil {
-		c.Close()
+		r.Close()
 		return nil, err
 	}
 	return r, nil
@@ -179,8 +184,8 @@ func (r *Runtime) open(ctx context.Context) error {
 		return fmt.Errorf("clean up the state directory: %w", err)
 	}
 	r.findRoom(ctx)
-	r.host = host{unified: unified(), swap: swapLimits(), openFiles: openFiles(), keeper: r.o.KeeperPath, kernel: kernel(), apparmor: r.loadAppArmor(),
-		readOnlyBelow: readOnlyBelow()}
+	r.host = host{unified: unified(), swap: swapLimits(), openFiles: openFiles(), keeper: r.o.KeeperPath, kernel: kernel(), apparmor: r.loadAppArmor(ctx),
+		readOnlyBelow: readOnlyBelow(), noMemory: !hasMemoryController(), userNS: userns.RunningInUserNS(), selinux: selinux.GetEnabled()}
 	if !r.o.Guest {
 		if err := r.sweep(ctx); err != nil {
 			return err
@@ -203,7 +208,10 @@ func (r *Runtime) place(ctx context.Context) (leave func(), err error) {
 }
 
 // Close ends the connection. Containers run on.
-func (r *Runtime) Close() error { return r.client.Close() }
+func (r *Runtime) Close() error {
+	r.markClosed()
+	return r.client.Close()
+}
 
 // Labels and names that mark what is ours in containerd.
 const (
@@ -242,36 +250,6 @@ func wholly(ctx context.Context) (context.Context, context.CancelFunc) {
 // cleanup is a context for what must be done although ctx may be over.
 func cleanup(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
-}
-
-// appArmorProfile is the name under which the default profile is loaded: one for each agent, so that it can go with the agent.
-func (r *Runtime) appArmorProfile() string { return r.o.Namespace + "-default" }
-
-// loadAppArmor loads the default profile where the kernel has AppArmor and names it. A kernel without AppArmor has none; neither has a
-// machine without its parser, which is logged.
-func (r *Runtime) loadAppArmor() string {
-	on, err := os.ReadFile("/sys/module/apparmor/parameters/enabled")
-	if err != nil || !strings.HasPrefix(string(on), "Y") {
-		return ""
-	}
-	if _, err := exec.LookPath("apparmor_parser"); err != nil {
-		r.o.Logger.Warn("containers run without an AppArmor profile: apparmor_parser is not installed")
-		return ""
-	}
-	if err := apparmor.LoadDefaultProfile(r.appArmorProfile()); err != nil {
-		r.o.Logger.Warn("containers run without an AppArmor profile", "error", err)
-		return ""
-	}
-	return r.appArmorProfile()
-}
-
-// unloadAppArmor takes the profile out of the kernel (apparmorfs: a name that is written to .remove). Nothing is confined by it any more.
-func (r *Runtime) unloadAppArmor() error {
-	err := os.WriteFile("/sys/kernel/security/apparmor/.remove", []byte(r.appArmorProfile()), 0)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("unload AppArmor profile %s: %w", r.appArmorProfile(), err)
-	}
-	return nil
 }
 
 // sweep removes what an agent that was killed in the middle of its work left behind: views of images.

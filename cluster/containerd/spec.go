@@ -2,6 +2,7 @@ package containerd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -59,6 +60,9 @@ type host struct {
 	kernel    string // its release
 	// readOnlyBelow: a mount can be made read-only together with what is mounted below it.
 	readOnlyBelow bool
+	noMemory      bool // the kernel runs without the memory controller, as on a Raspberry Pi by default
+	userNS        bool // the node is in a user namespace, as an unprivileged LXC guest is
+	selinux       bool // enforcing or permissive
 }
 
 // readOnlyBelow asks the kernel for mount_setattr, which it has since 5.12, to change nothing.
@@ -206,11 +210,20 @@ func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFile
 		return nil, err
 	}
 	s.Linux.Namespaces, s.Linux.Sysctl = ownNamespaces(c, h)
+	if err := h.checkLimits(&c.Spec.Resources); err != nil {
+		return nil, err
+	}
 	s.Linux.Resources = resources(&c.Spec.Resources, h)
+	if s.Process.User.Umask = c.Spec.Umask; c.Spec.UTS == "host" {
+		s.Hostname = ""
+	}
+	if s.Linux.Resources.BlockIO, err = blockIO(c.Spec.BlockIO); err != nil {
+		return nil, err
+	}
 	if err := devices(s, &c.Spec); err != nil {
 		return nil, err
 	}
-	s.Mounts = mounts(c, h)
+	s.Mounts = append(mounts(c, h), checkHelperMount(c, img, h)...)
 	if c.Spec.Privileged || sec.systemPathsOpen {
 		s.Linux.MaskedPaths, s.Linux.ReadonlyPaths = nil, nil
 	}
@@ -421,14 +434,17 @@ func rlimits(list []manifest.Ulimit, h host) ([]specs.POSIXRlimit, error) {
 }
 
 func ownNamespaces(c *worker.ContainerSpec, h host) ([]specs.LinuxNamespace, map[string]string) {
-	ns := []specs.LinuxNamespace{{Type: specs.MountNamespace}, {Type: specs.UTSNamespace}}
+	ns := []specs.LinuxNamespace{{Type: specs.MountNamespace}}
+	if c.Spec.UTS != "host" {
+		ns = append(ns, specs.LinuxNamespace{Type: specs.UTSNamespace})
+	}
 	if c.PIDMode != "host" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.PIDNamespace})
 	}
 	if c.IPCMode != "host" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.IPCNamespace})
 	}
-	if h.unified { // for privileged ones, too: an engine in a container would else work in the machine's groups, past all limits
+	if h.unified && c.Spec.CgroupNS != "host" { // for privileged ones, too: an engine in a container would else work in the machine's groups, past all limits
 		ns = append(ns, specs.LinuxNamespace{Type: specs.CgroupNamespace})
 	}
 	sysctls := map[string]string{}
@@ -436,13 +452,24 @@ func ownNamespaces(c *worker.ContainerSpec, h host) ([]specs.LinuxNamespace, map
 		ns = append(ns, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: c.NetNS})
 		// Any user may bind any port and ping, as in Docker.
 		sysctls["net.ipv4.ip_unprivileged_port_start"] = "0"
-		sysctls["net.ipv4.ping_group_range"] = "0 2147483647"
+		if !h.userNS { // there, the kernel rejects group IDs that are not mapped
+			sysctls["net.ipv4.ping_group_range"] = "0 2147483647"
+		}
 	}
-	if c.Domain != "" {
+	if c.Domain != "" && c.Spec.UTS != "host" {
 		sysctls["kernel.domainname"] = c.Domain
 	}
 	maps.Copy(sysctls, c.Sysctls)
 	return ns, sysctls
+}
+
+// checkLimits returns an error if the kernel cannot enforce a limit. A reservation needs only the scheduler.
+func (h host) checkLimits(r *manifest.Resources) error {
+	if h.noMemory && r.Memory > 0 {
+		return permanent("the node cannot enforce a memory limit: add cgroup_enable=memory to its kernel command " +
+			"line and reboot, or remove the limit")
+	}
+	return nil
 }
 
 // resources translates limits for a new container: what is not limited is left out.
@@ -464,6 +491,9 @@ func resources(r *manifest.Resources, h host) *specs.LinuxResources {
 func cpuQuota(c manifest.CPU) int64 { return max(int64(c)/(1e9/cpuPeriod), minCPUQuota) }
 
 func memory(r *manifest.Resources, h host) *specs.LinuxMemory {
+	if h.noMemory {
+		return nil
+	}
 	m := &specs.LinuxMemory{}
 	if limit := int64(r.Memory); limit > 0 {
 		m.Limit = &limit
@@ -493,13 +523,13 @@ func memory(r *manifest.Resources, h host) *specs.LinuxMemory {
 // unlimited fills in what resources leaves out, so that an update also takes limits away.
 func unlimited(r *specs.LinuxResources, h host) *specs.LinuxResources {
 	none, shares := int64(-1), uint64(1024)
-	if r.Memory.Limit == nil {
+	if r.Memory != nil && r.Memory.Limit == nil {
 		r.Memory.Limit = &none
 		if h.swap {
 			r.Memory.Swap = &none
 		}
 	}
-	if r.Memory.Reservation == nil {
+	if r.Memory != nil && r.Memory.Reservation == nil {
 		r.Memory.Reservation = &none
 		if h.unified { // there, none would protect all that it uses, and runc leaves what is zero as it was: this is less than a page
 			r.Memory.Reservation = new(int64)
@@ -538,7 +568,7 @@ func devices(s *specs.Spec, c *manifest.Container) error {
 			return permanent("device %s: permissions %q: use the letters r, w and m", d.Source, access)
 		}
 		if err := oci.WithDevices(deviceNode(d.Source), target, access)(context.Background(), nil, nil, s); err != nil {
-			if os.IsNotExist(err) {
+			if errors.Is(err, os.ErrNotExist) {
 				return fmt.Errorf("device %s does not exist on this node; add a placement constraint for a node that has it", d.Source)
 			}
 			return fmt.Errorf("device %s: %w", d.Source, err)

@@ -18,6 +18,9 @@ const (
 	maxTags     = 200_000
 	maxTagPages = 2000
 	maxTagPage  = 16 << 20 // bytes
+
+	tagPageSize  = 1000
+	tagPageQuery = "n=1000"
 )
 
 var nextTagPage = regexp.MustCompile(`<[^>?]*\?([^>]*)>\s*;\s*rel="?next`)
@@ -44,7 +47,7 @@ func (r *Runtime) Tags(ctx context.Context, ref string) ([]string, error) {
 func listTags(ctx context.Context, host docker.RegistryHost, repository string) (tags []string, err error) {
 	ctx = docker.WithScope(ctx, "repository:"+repository+":pull")
 	address := url.URL{
-		Scheme: host.Scheme, Host: host.Host, Path: host.Path + "/" + repository + "/tags/list", RawQuery: "n=1000",
+		Scheme: host.Scheme, Host: host.Host, Path: host.Path + "/" + repository + "/tags/list", RawQuery: tagPageQuery,
 	}
 	for pages := 0; pages < maxTagPages && len(tags) <= maxTags; pages++ {
 		res, err := getAuthorized(ctx, host, address.String())
@@ -58,12 +61,19 @@ func listTags(ctx context.Context, host docker.RegistryHost, repository string) 
 			err = remoteerrors.NewUnexpectedStatusErr(res)
 		}
 		res.Body.Close()
-		tags = append(tags, page.Tags...)
-		next := nextTagPage.FindStringSubmatch(res.Header.Get("Link"))
-		if err != nil || next == nil {
+		n := len(page.Tags)
+		if err != nil || n > 0 && len(tags) > 0 && page.Tags[n-1] == tags[len(tags)-1] { // the registry ignores last
 			return tags, err
 		}
-		address.RawQuery = next[1]
+		tags = append(tags, page.Tags...)
+		switch next := nextTagPage.FindStringSubmatch(res.Header.Get("Link")); {
+		case next != nil:
+			address.RawQuery = next[1]
+		case n == tagPageSize: // the Link header is optional
+			address.RawQuery = tagPageQuery + "&last=" + url.QueryEscape(page.Tags[n-1])
+		default:
+			return tags, nil
+		}
 	}
 	return nil, fmt.Errorf("the repository has more than %d tags or %d pages of tags", maxTags, maxTagPages)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -70,7 +71,13 @@ func (r *request) findContainer() (*instance, error) {
 			return c, nil
 		}
 	}
-	return find(r.containers, "container", ref)
+	c, err := find(r.containers, "container", ref)
+	if err != nil && api.KindOf(err) == api.NotFound {
+		if successor := r.findSuccessor(ref); successor != nil {
+			return successor, nil
+		}
+	}
+	return c, err
 }
 
 func (s *snapshot) hostname(t *task) string {

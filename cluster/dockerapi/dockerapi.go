@@ -1,4 +1,5 @@
-// Package dockerapi serves a read-only subset of the Docker Engine API from the cluster state.
+// Package dockerapi serves a subset of the Docker Engine API from the cluster state. It is read-only
+// unless policy grants a stack control over the running containers of its source.
 //
 // Each task that mounts docker.sock gets its own socket, which identifies the caller and shows the
 // stacks of its source. Root gets a socket on the host that shows all stacks. Responses are built
@@ -39,6 +40,8 @@ type server struct {
 	requests chan socketRequest
 	clients  sync.Map // task ID to *client
 
+	refusalMu sync.Mutex // orders the updates of this node's record
+
 	mu        sync.Mutex
 	snapshots map[string]*snapshot // by source
 }
@@ -61,8 +64,10 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		Controllers: []control.Controller{
 			control.OnNode("docker-host-socket", s.runHostSocket),
 			control.OnNode("docker-task-sockets", s.runTaskSockets),
+			control.OnLeader("docker-holds", runHoldCleanup),
 		},
-		Routes:  []api.Route{api.AwaitProxyDrain.Handle(s.serveDrain)},
-		Notices: s.lostSockets,
+		Operations: []feature.Operation{feature.On(api.CallDocker, applyCall)},
+		Routes:     []api.Route{api.AwaitProxyDrain.Handle(s.serveDrain), api.SignalTask.Handle(s.serveSignal)},
+		Notices:    s.notices,
 	}
 }

@@ -60,6 +60,11 @@ func (f *fixture) Logs(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	return nil
 }
 
+func (f *fixture) Propose(_ context.Context, cmd state.Command) (state.Result, error) {
+	f.apply(cmd.Items[0]...)
+	return state.Result{}, nil
+}
+
 func (f *fixture) apply(changes ...state.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -105,7 +110,7 @@ func newFixture(t *testing.T) *fixture {
 	f.client.stats = func(context.Context, api.StatsQuery) api.Stats {
 		return api.Stats{Containers: []api.ContainerStats{{Container: "web", CPUSeconds: 2}}}
 	}
-	server := httptest.NewServer(f.client.handler())
+	server := httptest.NewServer(f.client.handler(t.Context()))
 	t.Cleanup(server.Close)
 	f.url = server.URL
 	return f
@@ -182,6 +187,33 @@ func TestLogsNeedAGrant(t *testing.T) {
 	f.apply(admission.DockerGrants.Set("", nil))
 	if _, err := io.ReadAll(followed.Body); err != nil {
 		t.Errorf("the stream did not end with the grant: %v", err)
+	}
+}
+
+func TestControlNeedsAGrant(t *testing.T) {
+	f := newFixture(t)
+	f.client.clients.Store(f.client.task, f.client)
+	f.expect("POST /containers/shop-web-1/stop", 403, "dockerAPI: control")
+	if got := f.client.notices(f.View()); len(got) != 1 || got[0].Reason.ID != ReasonRefused || got[0].Stack != "proxy" {
+		t.Errorf("got the notices %+v", got)
+	}
+	f.apply(admission.DockerGrants.Set("", policy.DockerGrants{"proxy": policy.DockerControl}))
+	if got := f.client.notices(f.View()); len(got) > 0 {
+		t.Errorf("the grant left the notices %+v", got)
+	}
+	f.expect("POST /containers/shop-web-1/start", 304, "^$")
+	f.expect("POST /containers/shop-web-1/kill?signal=BOGUS", 400, "unknown signal")
+	f.expect("POST /containers/shop-web-1/exec", 400, "not a JSON object")
+	f.expect("GET /exec/1/json", 404, "No such exec")
+	for _, verb := range []string{verbStop, verbStart, verbRestart, verbKill, verbExec} {
+		f.expect("POST /containers/"+objectID("container", "hidden/web.1.1", "web")+"/"+verb, 404, "No such container")
+		call := api.DockerCall{Verb: verb, Caller: f.client.task}
+		if err := authorize(f.View(), call, "hidden/web.1.1"); api.KindOf(err) != api.NotFound {
+			t.Errorf("the leader's answer to %s in another source: %v", verb, err)
+		}
+	}
+	for _, request := range []string{"POST /containers/create", "POST /containers/shop-web-1/update", "PUT /containers/shop-web-1/archive"} {
+		f.expect(request, 403, "read-only")
 	}
 }
 

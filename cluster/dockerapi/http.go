@@ -37,6 +37,10 @@ type client struct {
 	task    string    // empty for root on the host
 	resumed time.Time // when the socket was taken over from an earlier agent
 
+	lifetime context.Context // of the socket; detached commands outlive their request
+	execs    execTable
+	refused  time.Time // when a refusal was last replicated; guarded by refusalMu
+
 	isKnown, isTraefik         atomic.Bool
 	containerList, serviceList atomic.Pointer[listing] // the latest of each
 }
@@ -74,6 +78,7 @@ var routes = map[string]func(*request) error{
 	"/tasks/{id}":            (*request).inspectTask,
 	"/nodes":                 (*request).listNodes,
 	"/nodes/{id}":            (*request).inspectNode,
+	"/exec/{id}/json":        (*request).inspectExec,
 	"/configs":               (*request).listNothing,
 	"/secrets":               (*request).listNothing,
 	"/containers/{id}/{rest...}": func(*request) error {
@@ -85,17 +90,31 @@ var routes = map[string]func(*request) error{
 	},
 }
 
+// controlRoutes are the POST requests that `dockerAPI: control` permits.
+var controlRoutes = map[string]func(*request) error{
+	"/containers/{id}/stop":    (*request).stopContainer,
+	"/containers/{id}/start":   (*request).startContainer,
+	"/containers/{id}/restart": (*request).restartContainer,
+	"/containers/{id}/kill":    (*request).killContainer,
+	"/containers/{id}/exec":    (*request).createExec,
+	"/exec/{id}/start":         (*request).startExec,
+	"/exec/{id}/resize":        (*request).resizeExec,
+}
+
+var errReadOnly = api.Deniedf("", "gitopsd's Docker API is read-only for this request, because Git defines what runs; "+
+	"commit the change, or use `gitopsctl stop`, `start`, `restart`, `refresh` or `exec`")
+
 // serve answers requests until ctx ends, and closes the listener.
 func (c *client) serve(ctx context.Context, l net.Listener) error {
 	var open atomic.Int64
 	srv := &http.Server{
-		Handler:        c.handler(),
+		Handler:        c.handler(ctx),
 		ReadTimeout:    ioTimeout,
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(c.Logger.Handler(), slog.LevelWarn),
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ConnState: func(conn net.Conn, state http.ConnState) {
-			if state == http.StateClosed {
+			if state == http.StateClosed || state == http.StateHijacked {
 				open.Add(-1)
 			} else if state == http.StateNew && open.Add(1) > maxConnections {
 				conn.Close()
@@ -119,19 +138,36 @@ func (c *client) serve(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-func (c *client) handler() http.Handler {
-	mux := http.NewServeMux()
+// endpoint adapts a route. Refusals are reported before the caller learns of them.
+func (c *client) endpoint(handle func(*request) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		r := &request{Request: req, client: c, w: w}
+		var err error
+		if r.snapshot, err = c.current(); err == nil {
+			if err = handle(r); err != nil && api.KindOf(err) == api.Denied {
+				c.noteRefusal(req, err)
+			}
+		}
+		if err != nil {
+			r.fail(err)
+		}
+	}
+}
+
+func (c *client) handler(lifetime context.Context) http.Handler {
+	c.lifetime = lifetime
+	reads, writes := http.NewServeMux(), http.NewServeMux()
 	for pattern, handle := range routes {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
-			r := &request{Request: req, client: c, w: w}
-			var err error
-			if r.snapshot, err = c.current(); err == nil {
-				err = handle(r)
+		reads.Handle(pattern, c.endpoint(handle))
+	}
+	writes.Handle("/", c.endpoint(func(*request) error { return errReadOnly }))
+	for pattern, handle := range controlRoutes {
+		writes.Handle("POST "+pattern, c.endpoint(func(r *request) error {
+			if err := requireControl(r.view, c.task); err != nil {
+				return err
 			}
-			if err != nil {
-				r.fail(err)
-			}
-		})
+			return handle(r)
+		}))
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Api-Version", apiVersion)
@@ -141,6 +177,10 @@ func (c *client) handler() http.Handler {
 			c.isTraefik.Store(true)
 		}
 		c.isKnown.Store(true)
+		mux := writes
+		if req.Method == http.MethodGet || req.Method == http.MethodHead {
+			mux = reads
+		}
 		if prefix, err := admit(req); err != nil {
 			(&request{Request: req, w: w}).fail(err)
 		} else {
@@ -149,12 +189,8 @@ func (c *client) handler() http.Handler {
 	})
 }
 
-// admit rejects writes and outdated clients, and returns the version prefix of the path.
+// admit rejects outdated clients, and returns the version prefix of the path.
 func admit(req *http.Request) (prefix string, err error) {
-	if req.Method != http.MethodGet && req.Method != http.MethodHead {
-		return "", api.Deniedf("", "gitopsd's Docker API is read-only, because Git defines what runs; "+
-			"commit the change, or use `gitopsctl stop`, `start`, `restart`, `refresh` or `exec`")
-	}
 	match := versionPrefix.FindStringSubmatch(req.URL.Path)
 	if match == nil {
 		return "", nil

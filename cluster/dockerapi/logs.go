@@ -2,13 +2,10 @@ package dockerapi
 
 import (
 	"context"
-	"encoding/binary"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -22,12 +19,11 @@ const (
 )
 
 func (c *client) authorizeLogs(v *state.View) error {
-	stack, _, _ := strings.Cut(c.task, "/")
-	if grants, _ := admission.DockerGrants.Get(v, ""); c.task == "" || grants.Value.Of(stack) == policy.DockerLogs {
+	if grant := grantOf(v, c.task); c.task == "" || grant == policy.DockerLogs || grant == policy.DockerControl {
 		return nil
 	}
 	return api.Deniedf("", "stack %s may not read logs; grant it with `stacks: {%[1]s: {dockerAPI: logs}}` "+
-		"in policy.yaml of the policy source", stack)
+		"in policy.yaml of the policy source", stackOf(c.task))
 }
 
 func (r *request) streamLogs() error {
@@ -111,7 +107,7 @@ func (r *request) lineWriter(c *instance, until time.Time) func(api.LogLine) err
 			text = append(text, '\n')
 		}
 		if !c.spec.TTY {
-			text = append(binary.BigEndian.AppendUint32([]byte{stream, 0, 0, 0}, uint32(len(text))), text...)
+			text = frame(stream, text)
 		}
 		return r.write(text)
 	}

@@ -131,15 +131,24 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 	}
 	for _, candidate := range found.Tasks {
 		t := &task{Task: candidate.Task, service: svc, spec: candidate.Manifest, isReady: isReady[candidate.ID]}
-		t.id = objectID("task", t.ID)[:swarmIDLength]
-		t.name = fmt.Sprintf("%s.%d.%s", svc.name, t.Slot, t.id)
 		t.report, _ = s.view.Reports.Get(t.ID)
-		t.created, t.report.At = s.wall(t.Made), s.wall(t.report.At)
-		s.tasks = append(s.tasks, t)
-		if t.hasContainers() {
-			for i := range t.spec.Containers {
-				s.containers = append(s.containers, newInstance(t, &t.spec.Containers[i]))
-			}
+		s.addTask(t)
+	}
+	for _, stopped := range stoppedTasks(s.view, stack, svc.spec.Name) {
+		t := &task{Task: stopped, service: svc, spec: svc.spec}
+		t.report.Value.Phase, t.report.At = state.PhaseComplete, stopped.Made
+		s.addTask(t)
+	}
+}
+
+func (s *snapshot) addTask(t *task) {
+	t.id = objectID("task", t.ID)[:swarmIDLength]
+	t.name = fmt.Sprintf("%s.%d.%s", t.service.name, t.Slot, t.id)
+	t.created, t.report.At = s.wall(t.Made), s.wall(t.report.At)
+	s.tasks = append(s.tasks, t)
+	if t.hasContainers() {
+		for i := range t.spec.Containers {
+			s.containers = append(s.containers, newInstance(t, &t.spec.Containers[i]))
 		}
 	}
 }

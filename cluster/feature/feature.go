@@ -42,7 +42,7 @@ type Feature struct {
 	Operations  []Operation
 	Routes      []api.Route
 	Metrics     func(api.Emit)
-	// Notices returns the feature's problems for `gitopsctl status`. It must not block.
+	// Notices returns the feature's problems. Each becomes an [api.Concern]. It must not block.
 	Notices func(*state.View) []api.Notice
 }
 

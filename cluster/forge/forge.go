@@ -48,7 +48,8 @@ type PullRequest struct {
 	Author            User
 	Base, Branch      string // target and source branch
 	Head, MergeCommit string
-	Fork              bool // pushing to it needs no write access to the repository
+	BaseCommit        string // a commit of Base from before the merge; GitLab omits it in lists
+	Fork              bool   // pushing to it needs no write access to the repository
 	Labels            []string
 	Updated, MergedAt time.Time
 }
@@ -70,6 +71,14 @@ type LabelEvent struct {
 type Status struct {
 	Commit, Name, State, Description, URL string
 	ForkOf                                int // number of the pull request, if the commit is in a fork
+
+	Pipeline Pipeline `json:",omitzero"` // that the status joins, if any
+}
+
+// Pipeline is a GitLab pipeline. The commit of a merged results pipeline is a temporary merge.
+type Pipeline struct {
+	ID       int64
+	SHA, Ref string
 }
 
 // Proposal is a pull request to open.
@@ -100,6 +109,25 @@ type Client interface {
 	// PutComment edits a comment, or creates one if id is 0.
 	PutComment(ctx context.Context, number int, id int64, body string) error
 	SetStatus(context.Context, Status) error
+}
+
+// BranchDeleter is an optional interface of a [Client].
+type BranchDeleter interface {
+	// DeleteBranch deletes a branch. A missing branch is not an error.
+	DeleteBranch(ctx context.Context, name string) error
+}
+
+// PushChecker is implemented by a [Client] whose credentials can pass CheckAccess and still be unable to push.
+type PushChecker interface {
+	// CheckPush returns an error that names the missing permission. It changes nothing.
+	CheckPush(context.Context) error
+}
+
+// PipelineFinder is implemented by a [Client] whose commit statuses belong to pipelines.
+type PipelineFinder interface {
+	// HeadPipeline returns the pipeline that decides whether a pull request can be merged, or the zero pipeline if
+	// none tests the head commit yet.
+	HeadPipeline(ctx context.Context, number int, head string) (Pipeline, error)
 }
 
 // Source is a Git source with its plaintext credentials.
@@ -149,6 +177,9 @@ func New(src Source) (Client, error) {
 
 var apiPaths = map[string]string{"github": "/api/v3", "gitlab": "/api/v4", "gitea": "/api/v1", "forgejo": "/api/v1"}
 
+// sshAliases maps the hosts that serve SSH on port 443 to their forges.
+var sshAliases = map[string]string{"ssh.github.com": "github.com", "altssh.gitlab.com": "gitlab.com"}
+
 // Locate returns the root of the REST API and the path of the repository, such as acme/apps.
 func Locate(src Source) (root, repository string, err error) {
 	spec, address := Settings(src), src.URL
@@ -165,6 +196,7 @@ func Locate(src Source) (root, repository string, err error) {
 	}
 	if u.Scheme == "ssh" {
 		u.Scheme, u.Host = "https", strings.TrimSuffix(u.Host, ":"+u.Port())
+		u.Host = cmp.Or(sshAliases[u.Host], u.Host)
 	}
 	root, repository = u.Scheme+"://"+u.Host, strings.TrimSuffix(strings.Trim(u.Path, "/"), ".git")
 	for spec.Kind != "gitlab" && strings.Count(repository, "/") > 1 { // installed below a path

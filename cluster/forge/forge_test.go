@@ -7,10 +7,12 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,6 +42,7 @@ func serve(t *testing.T, spec api.ForgeSpec, h http.HandlerFunc) Client {
 func TestLocate(t *testing.T) {
 	for _, c := range [][4]string{
 		{"github", "git@github.com:o/r.git", "", "https://api.github.com o/r"},
+		{"github", "ssh://git@ssh.github.com:443/o/r.git", "", "https://api.github.com o/r"},
 		{"github", "ssh://git@h.test:22/o/r", "", "https://h.test/api/v3 o/r"},
 		{"forgejo", "https://u@h.test:8443/git/o/r.git", "", "https://h.test:8443/git/api/v1 o/r"},
 		{"gitlab", "https://h.test/g/sub/r.git", "", "https://h.test/api/v4 g/sub/r"},
@@ -136,6 +139,77 @@ func TestAppRenewsARejectedToken(t *testing.T) {
 		_, err := c.ListOpen(t.Context())
 		if self, _ := c.Self(t.Context()); err != nil || issued.Load() != 2 || self != "deploy[bot]" {
 			t.Fatalf("error %v, %d tokens, account %s", err, issued.Load(), self)
+		}
+	}
+}
+
+func TestGiteaFindsALabelOnALaterPage(t *testing.T) {
+	for _, ignoresPages := range []bool{false, true} {
+		c := serve(t, api.ForgeSpec{Kind: "forgejo"}, func(w http.ResponseWriter, r *http.Request) {
+			events := make([]string, 36)
+			for i := range events {
+				events[i] = fmt.Sprintf(`{"id": %d, "type": "comment"}`, i+1)
+			}
+			events[35] = `{"id": 36, "type": "label", "body": "1", "label": {"name": "plan"}}`
+			if page, _ := strconv.Atoi(r.FormValue("page")); !ignoresPages {
+				events = events[min(30*max(page-1, 0), 36):min(30*max(page, 1), 36)]
+			}
+			fmt.Fprint(w, "["+strings.Join(events, ",")+"]")
+		})
+		if last, err := c.LastLabeled(t.Context(), 1, "plan"); err != nil || last.ID != 36 {
+			t.Errorf("got %+v, %v", last, err)
+		}
+	}
+}
+
+func TestGitLabStatusJoinsTheHeadPipelineAndChangesItsText(t *testing.T) {
+	posts, isPending := make(chan string, 10), new(atomic.Bool)
+	c := serve(t, api.ForgeSpec{Kind: "gitlab"}, func(w http.ResponseWriter, r *http.Request) {
+		var s map[string]string
+		json.NewDecoder(r.Body).Decode(&s)
+		switch _, path, _ := strings.Cut(r.URL.Path, "/o/r/"); {
+		case path == "merge_requests/7":
+			fmt.Fprint(w, `{"target_project_id": 1, "head_pipeline": {"id": 9, "project_id": 1, "sha": "m", "ref": "r"}}`)
+		case path == "repository/commits/m":
+			fmt.Fprint(w, `{"parent_ids": ["base", "head"]}`)
+		case isPending.Swap(s["state"] == Pending) && s["state"] == Pending:
+			http.Error(w, `{"message": "Cannot transition status via :enqueue from :pending"}`, http.StatusBadRequest)
+		default:
+			posts <- strings.Join([]string{path, s["pipeline_id"], s["ref"], s["state"], s["description"]}, " ")
+		}
+	})
+	if stale, err := c.(PipelineFinder).HeadPipeline(t.Context(), 7, "newer"); err != nil || stale.ID != 0 {
+		t.Errorf("a new commit has the pipeline %+v, %v", stale, err)
+	}
+	pipeline, err := c.(PipelineFinder).HeadPipeline(t.Context(), 7, "head")
+	for _, text := range []string{"a", "b"} {
+		if err == nil {
+			err = c.SetStatus(t.Context(), Status{Commit: "head", State: Pending, Description: text, Pipeline: pipeline})
+		}
+	}
+	if err != nil || len(posts) != 3 {
+		t.Fatalf("%d statuses, %v", len(posts), err)
+	}
+	for _, want := range []string{"pending a", "canceled b", "pending b"} {
+		if got := <-posts; got != "statuses/m 9 r "+want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestDeleteBranchIgnoresAMissingOne(t *testing.T) {
+	for kind, want := range map[string]string{
+		"github": "/git/refs/heads/a/b", "gitea": "/branches/a/b", "gitlab": "/repository/branches/a%2Fb",
+	} {
+		c := serve(t, api.ForgeSpec{Kind: kind}, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodDelete && strings.HasSuffix(r.URL.EscapedPath(), want) {
+				w.WriteHeader(http.StatusNotFound)
+			} else {
+				w.WriteHeader(http.StatusTeapot)
+			}
+		})
+		if err := c.(BranchDeleter).DeleteBranch(t.Context(), "a/b"); err != nil {
+			t.Errorf("%s: %v", kind, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package forge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 )
@@ -41,18 +42,32 @@ func (g *gitea) ListClosed(ctx context.Context) ([]PullRequest, error) {
 	return convertAll(page, err)
 }
 
+// CheckPush has nothing to add to CheckAccess, which requires write access.
+func (g *gitea) CheckPush(context.Context) error { return nil }
+
+func (g *gitea) DeleteBranch(ctx context.Context, name string) error {
+	return g.remove(ctx, g.repo+"/branches/"+name)
+}
+
+// LastLabeled reads pages until one has no new event. The timeline has no Link header, and its total is unreliable.
 func (g *gitea) LastLabeled(ctx context.Context, number int, label string) (last LabelEvent, err error) {
-	// The timeline has no Link header; without a page number it is returned whole.
-	var events []struct {
-		Comment
-		Type  string
-		Label struct{ Name string }
-	}
-	err = g.get(ctx, g.path("/issues/%d/timeline", number), &events)
-	for _, e := range events {
-		if isAdded := e.Type == "label" && e.Body == "1"; isAdded && e.Label.Name == label && e.ID > last.ID {
-			last = LabelEvent{e.ID, e.Author}
+	path, seen := g.path("/issues/%d/timeline", number), map[int64]bool{}
+	for page := 1; page <= maxPages; page++ {
+		var events []struct {
+			Comment
+			Type  string
+			Label struct{ Name string }
+		}
+		err, known := g.get(ctx, fmt.Sprintf("%s?page=%d&limit=50", path, page), &events), len(seen)
+		for _, e := range events {
+			seen[e.ID] = true
+			if isAdded := e.Type == "label" && e.Body == "1"; isAdded && e.Label.Name == label && e.ID > last.ID {
+				last = LabelEvent{e.ID, e.Author}
+			}
+		}
+		if err != nil || len(seen) == known {
+			return last, err
 		}
 	}
-	return last, err
+	return last, fmt.Errorf("GET %s: more than %d pages", path, maxPages)
 }

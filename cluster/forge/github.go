@@ -1,6 +1,7 @@
 package forge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type githubPull struct {
 	}
 	Labels      []struct{ Name string }
 	MergeCommit string    `json:"merge_commit_sha"`
+	MergeBase   string    `json:"merge_base"` // of Gitea, whose Base.SHA follows the branch
 	Updated     time.Time `json:"updated_at"`
 	MergedAt    time.Time `json:"merged_at"`
 }
@@ -35,6 +37,7 @@ func (p githubPull) convert() PullRequest {
 	out := PullRequest{
 		Number: p.Number, Title: p.Title, URL: p.URL, State: p.State, Author: p.User,
 		Base: p.Base.Ref, Branch: p.Head.Ref, Head: p.Head.SHA, Updated: p.Updated, MergedAt: p.MergedAt,
+		BaseCommit: cmp.Or(p.MergeBase, p.Base.SHA),
 		// Gitea's AGit flow lets readers push a pull request without a branch.
 		Fork: p.Head.Repo.ID != p.Base.Repo.ID || strings.HasPrefix(p.Head.Ref, "refs/pull/"),
 	}
@@ -66,6 +69,16 @@ const noCommit = "0000000000000000000000000000000000000000"
 
 func (g *github) CheckAccess(ctx context.Context) error {
 	return errors.Join(g.probeWrite(ctx, g.repo+"/statuses/"+noCommit), g.probeWrite(ctx, g.repo+"/pulls"))
+}
+
+func (g *github) CheckPush(ctx context.Context) error { return g.probeWrite(ctx, g.repo+"/git/refs") }
+
+func (g *github) DeleteBranch(ctx context.Context, name string) error {
+	err := g.remove(ctx, g.repo+"/git/refs/heads/"+name)
+	if HasStatus(err, http.StatusUnprocessableEntity) { // the ref does not exist
+		return nil
+	}
+	return err
 }
 
 func (g *github) CanWrite(ctx context.Context, user User) (bool, error) {

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -38,13 +40,22 @@ type mergeRequest struct {
 	SquashCommit      string    `json:"squash_commit_sha"`
 	Updated           time.Time `json:"updated_at"`
 	MergedAt          time.Time `json:"merged_at"`
+
+	// Lists omit these.
+	DiffRefs struct {
+		Base string `json:"base_sha"`
+	} `json:"diff_refs"`
+	HeadPipeline struct {
+		Pipeline
+		Project int64 `json:"project_id"`
+	} `json:"head_pipeline"`
 }
 
 func (m mergeRequest) convert() PullRequest {
 	out := PullRequest{
 		Number: m.IID, Title: m.Title, URL: m.URL, State: m.State, Author: User(m.Author),
 		Base: m.Base, Branch: m.Branch, Head: m.SHA, Fork: m.SourceProject != m.TargetProject,
-		Labels: m.Labels, Updated: m.Updated, MergedAt: m.MergedAt,
+		Labels: m.Labels, Updated: m.Updated, MergedAt: m.MergedAt, BaseCommit: m.DiffRefs.Base,
 	}
 	switch m.State {
 	case Merged: // a fast-forward merge has no commit of its own
@@ -149,6 +160,33 @@ func (g *gitlab) PutComment(ctx context.Context, number int, id int64, body stri
 	return g.write(ctx, http.MethodPut, fmt.Sprintf("%s/notes/%d", g.path(number), id), fields{"body": body})
 }
 
+func (g *gitlab) DeleteBranch(ctx context.Context, name string) error {
+	return g.remove(ctx, g.project+"/repository/branches/"+url.PathEscape(name))
+}
+
+func (g *gitlab) HeadPipeline(ctx context.Context, number int, head string) (Pipeline, error) {
+	var m mergeRequest
+	err := g.get(ctx, g.path(number), &m)
+	p := m.HeadPipeline
+	if err != nil || p.ID == 0 || p.Project != m.TargetProject { // a fork's pipeline accepts no status from here
+		return Pipeline{}, err
+	}
+	if p.SHA == head {
+		return p.Pipeline, nil
+	}
+	var merge struct {
+		Parents []string `json:"parent_ids"`
+	}
+	err = g.get(ctx, g.project+"/repository/commits/"+url.PathEscape(p.SHA), &merge)
+	if len(merge.Parents) == 2 && merge.Parents[1] == head {
+		return p.Pipeline, nil
+	}
+	if HasStatus(err, http.StatusNotFound) { // the temporary merge of an earlier push
+		err = nil
+	}
+	return Pipeline{}, err
+}
+
 func (g *gitlab) SetStatus(ctx context.Context, s Status) error {
 	status := fields{
 		"name": s.Name, "state": s.State, "description": fmt.Sprintf("%.255s", s.Description), "target_url": s.URL,
@@ -159,9 +197,19 @@ func (g *gitlab) SetStatus(ctx context.Context, s Status) error {
 	if s.ForkOf != 0 { // GitLab cannot derive a ref for a commit that is on none of the project's branches
 		status["ref"] = fmt.Sprintf("refs/merge-requests/%d/head", s.ForkOf)
 	}
-	err := g.write(ctx, http.MethodPost, g.project+"/statuses/"+url.PathEscape(s.Commit), status)
-	if s.State == Pending && err != nil && strings.Contains(err.Error(), "Cannot transition status") {
-		return nil // it is pending already
+	if p := s.Pipeline; p.ID != 0 {
+		s.Commit, status["ref"], status["pipeline_id"] = p.SHA, p.Ref, strconv.FormatInt(p.ID, 10)
 	}
-	return err
+	path := g.project + "/statuses/" + url.PathEscape(s.Commit)
+	err := g.write(ctx, http.MethodPost, path, status)
+	if s.State != Pending || err == nil || !strings.Contains(err.Error(), "Cannot transition status") {
+		return err
+	}
+	// A pending status cannot change its text, but a canceled one is replaced by the next.
+	canceled := maps.Clone(status)
+	canceled["state"] = "canceled"
+	if err := g.write(ctx, http.MethodPost, path, canceled); err != nil {
+		return err
+	}
+	return g.write(ctx, http.MethodPost, path, status)
 }

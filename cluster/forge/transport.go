@@ -289,3 +289,11 @@ func convertAll[T interface{ convert() PullRequest }](wire []T, err error) ([]Pu
 	}
 	return out, err
 }
+
+// remove deletes a resource, if it exists.
+func (t *transport) remove(ctx context.Context, path string) error {
+	if err := t.write(ctx, http.MethodDelete, path, nil); !HasStatus(err, http.StatusNotFound) {
+		return err
+	}
+	return nil
+}

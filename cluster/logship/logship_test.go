@@ -186,13 +186,27 @@ func TestLokiResponses(t *testing.T) {
 	var status atomic.Int32
 	times := make(chan string, 10)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var body struct{ Streams []lokiStream }
-		if json.NewDecoder(r.Body).Decode(&body) != nil || r.Header.Get("X-Scope-OrgID") != "acme" {
-			t.Error("invalid request")
-		} else if len(body.Streams[0].Values) > 1 {
+		var body struct { // as documented for Loki's push API
+			Streams []struct {
+				Labels map[string]string `json:"stream"`
+				Values [][]string        `json:"values"`
+			} `json:"streams"`
+		}
+		decoder := json.NewDecoder(r.Body)
+		decoder.DisallowUnknownFields()
+		err := decoder.Decode(&body)
+		isPush := r.Method == http.MethodPost && r.URL.Path == "/loki/api/v1/push"
+		hasHeaders := r.Header.Get("Content-Type") == "application/json" && r.Header.Get("X-Scope-OrgID") == "acme"
+		if err != nil || !isPush || !hasHeaders || len(body.Streams) != 1 || len(body.Streams[0].Values) == 0 {
+			t.Errorf("invalid request %s %s %v: %+v, %v", r.Method, r.URL.Path, r.Header, body, err)
+			w.WriteHeader(http.StatusBadRequest)
+		} else if stream := body.Streams[0]; len(stream.Values) > 1 {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 		} else {
-			times <- body.Streams[0].Values[0][0]
+			if line := stream.Values[0]; !slices.Equal(line[1:], []string{"hello"}) || stream.Labels["source"] != "stderr" {
+				t.Errorf("got the line %q with the labels %v", line, stream.Labels)
+			}
+			times <- stream.Values[0][0]
 			w.Header().Set("Retry-After", "30")
 			w.WriteHeader(int(status.Load()))
 		}
@@ -218,5 +232,26 @@ func TestLokiResponses(t *testing.T) {
 	server.Close()
 	if err := send(0); err == nil || strings.Contains(err.Error(), "hidden") {
 		t.Errorf("without a server: %v", err)
+	}
+}
+
+func TestRejectedLinesAreAProblem(t *testing.T) {
+	var accepts atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !accepts.Load() {
+			http.Error(w, "entry too far behind, key "+r.FormValue("key")+"\nsecond line", http.StatusBadRequest)
+		}
+	}))
+	defer server.Close()
+	receiver, err := connectLoki(sourceFor(manifest.LogSink{Receiver: server.URL + "?key=hidden"}))
+	check(t, err)
+	defer receiver.close()
+	s := &stream{log: slog.New(slog.DiscardHandler), totals: &totals{}}
+	for _, want := range []string{"the receiver rejected them with status 400: entry too far behind, key ***", ""} {
+		check(t, s.send(t.Context(), receiver, tasklog.Batch{Entries: hello}, &progress{}))
+		if got := s.problem(noticeAfter); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		accepts.Store(true)
 	}
 }

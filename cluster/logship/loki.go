@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const maxResponseBytes = 64 << 10
@@ -75,7 +76,7 @@ func (s *lokiSession) send(ctx context.Context, entries []tasklog.Entry) (confir
 }
 
 func (s *lokiSession) push(ctx context.Context, entries []tasklog.Entry) error {
-	code, header, err := s.post(ctx, entries)
+	code, header, explanation, err := s.post(ctx, entries)
 	switch half := len(entries) / 2; {
 	case err != nil:
 		return fmt.Errorf("push to Loki: %s", s.describe(err))
@@ -87,7 +88,7 @@ func (s *lokiSession) push(ctx context.Context, entries []tasklog.Entry) error {
 		}
 		return cmp.Or(s.push(ctx, entries[half:]), err)
 	case code == http.StatusRequestEntityTooLarge, code == http.StatusBadRequest:
-		return fmt.Errorf("%w with status %d; see Loki's log", errRejected, code)
+		return fmt.Errorf("%w with status %d: %s", errRejected, code, cmp.Or(explanation, "see Loki's log"))
 	}
 	wait, _ := retryafter.Parse(header, time.Now())
 	return &retryLater{fmt.Errorf("push to Loki: status %d %s", code, http.StatusText(code)), wait}
@@ -101,14 +102,35 @@ func (s *lokiSession) describe(err error) string {
 	return strings.ReplaceAll(err.Error(), s.url.Hostname(), "the host in loki-url")
 }
 
-func (s *lokiSession) post(ctx context.Context, entries []tasklog.Entry) (int, http.Header, error) {
+// explain returns the first line of an error response, without any part of the URL. Loki sends plain text.
+func (s *lokiSession) explain(header http.Header, body []byte) string {
+	if !strings.HasPrefix(header.Get("Content-Type"), "text/plain") {
+		return ""
+	}
+	line, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n")
+	password, _ := s.url.User.Password()
+	secrets := []string{s.url.RequestURI(), s.url.Path, password, s.url.User.Username(), s.url.Hostname()}
+	for _, values := range s.url.Query() {
+		secrets = append(secrets, values...)
+	}
+	for _, secret := range secrets {
+		if len(secret) > 1 {
+			line = strings.ReplaceAll(line, secret, "***")
+		}
+	}
+	return fmt.Sprintf("%.200s", manifest.MaskText(line))
+}
+
+func (s *lokiSession) post(
+	ctx context.Context, entries []tasklog.Entry,
+) (code int, header http.Header, explanation string, err error) {
 	body, err := json.Marshal(map[string][]lokiStream{"streams": s.streamsOf(entries)})
 	if err != nil {
-		return 0, nil, err
+		return 0, nil, "", err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url.String(), bytes.NewReader(body))
 	if err != nil {
-		return 0, nil, err
+		return 0, nil, "", err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	if s.tenant != "" {
@@ -116,11 +138,11 @@ func (s *lokiSession) post(ctx context.Context, entries []tasklog.Entry) (int, h
 	}
 	resp, err := s.client.Do(req)
 	if err != nil {
-		return 0, nil, err
+		return 0, nil, "", err
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, maxResponseBytes) // lets the connection be reused
-	return resp.StatusCode, resp.Header, nil
+	answer, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes)) // the status decides
+	return resp.StatusCode, resp.Header, s.explain(resp.Header, answer), nil
 }
 
 func (s *lokiSession) streamsOf(entries []tasklog.Entry) (out []lokiStream) {

@@ -23,10 +23,18 @@ type socketSession struct {
 	encode  func([]byte, tasklog.Entry) []byte // appends one message
 	ended   chan error                         // the result of reading; nil for a clean close
 	unwatch func() bool
+	burst   int // bytes sent over UDP since the last pause, with their overhead
 }
 
 // settleTime lets the error for the last write come back before a session is confirmed.
 const settleTime = 200 * time.Millisecond
+
+// UDP has no flow control, so a backlog is sent in bursts that fit the default buffer of a receiver's socket.
+const (
+	udpBurst    = 64 << 10
+	udpOverhead = 1 << 10 // roughly what a datagram takes of that buffer, besides its text
+	udpPause    = 5 * time.Millisecond
+)
 
 var errClosed = errors.New("the receiver closed the connection")
 
@@ -42,7 +50,7 @@ func newSocketSession(ctx context.Context, conn net.Conn, encode func([]byte, ta
 
 func (s *socketSession) isDatagram() bool { return s.network == "udp" || s.network == "unixgram" }
 
-func (s *socketSession) send(_ context.Context, entries []tasklog.Entry) (confirmed bool, err error) {
+func (s *socketSession) send(ctx context.Context, entries []tasklog.Entry) (confirmed bool, err error) {
 	if err := s.conn.SetWriteDeadline(time.Now().Add(callTimeout)); err != nil {
 		return false, err
 	}
@@ -53,10 +61,30 @@ func (s *socketSession) send(_ context.Context, entries []tasklog.Entry) (confir
 			if _, err := s.conn.Write(buf); err != nil {
 				return false, err
 			}
+			if err := s.pace(ctx, len(buf)); err != nil {
+				return false, err
+			}
 			buf = buf[:0]
 		}
 	}
 	return s.network == "unixgram", nil
+}
+
+// pace pauses after each burst of UDP datagrams. The pause does not count against the write deadline.
+func (s *socketSession) pace(ctx context.Context, sent int) error {
+	if s.network != "udp" {
+		return nil
+	}
+	if s.burst += sent + udpOverhead; s.burst < udpBurst {
+		return nil
+	}
+	s.burst = 0
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(udpPause):
+	}
+	return s.conn.SetWriteDeadline(time.Now().Add(callTimeout))
 }
 
 func (s *socketSession) confirm(context.Context) error {

@@ -39,7 +39,7 @@ func (s *shipper) emitMetrics(emit api.Emit) {
 	defer s.mu.Unlock()
 	failing := map[series]float64{}
 	for _, st := range s.streams {
-		if st.failure.Load() != nil {
+		if st.problem(0) != "" {
 			failing[st.series()]++
 		}
 	}
@@ -55,8 +55,8 @@ func (s *shipper) reportFailures(ctx context.Context) bool {
 	causes := map[string]string{}
 	for _, dir := range state.Keys(s.streams) {
 		st := s.streams[dir]
-		if f := st.failure.Load(); f != nil && time.Since(f.since) >= noticeAfter && len(causes) < maxReported {
-			causes[state.ServiceKey(st.Stack, st.Service)] = strings.ToValidUTF8(fmt.Sprintf("%.300s", f.cause), "")
+		if cause := st.problem(noticeAfter); cause != "" && len(causes) < maxReported {
+			causes[state.ServiceKey(st.Stack, st.Service)] = strings.ToValidUTF8(fmt.Sprintf("%.300s", cause), "")
 		}
 	}
 	records := failureRecords.OnNode(s.ID)
@@ -81,9 +81,9 @@ func notices(v *state.View) (out []api.Notice) {
 			if node.Value.Gone != nil || v.Services.Ref(service) == nil {
 				continue
 			}
-			stack, _, _ := strings.Cut(service, "/")
-			message := fmt.Sprintf("the logs of %s wait on %s: %.300s", service, node.Value.Name, stored.Value[service])
-			out = append(out, api.Notice{Stack: stack, Reason: state.Reason{ID: ReasonUndelivered, Message: message}})
+			stack, name, _ := strings.Cut(service, "/")
+			message := fmt.Sprintf("the logs of %s on %s are not delivered: %.300s", service, node.Value.Name, stored.Value[service])
+			out = append(out, api.Notice{Stack: stack, Service: name, Reason: state.Reason{ID: ReasonUndelivered, Message: message}})
 		}
 	}
 	return out

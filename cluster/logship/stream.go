@@ -26,7 +26,9 @@ const (
 	sessionIdle = 2 * time.Second
 	sessionAge  = 10 * time.Second
 	maxBackoff  = 8 * time.Second
-	stopGrace   = time.Second
+	// rejectionLasts is how long rejected lines are reported if the task writes no others.
+	rejectionLasts = 15 * time.Minute
+	stopGrace      = time.Second
 	// abandonAfter is how long the receiver may fail before the log of a removed task is given up.
 	abandonAfter = 24 * time.Hour
 )
@@ -43,6 +45,8 @@ type stream struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	failure atomic.Pointer[failure]
+	// rejection is set if the receiver rejected the latest lines, which are not sent again.
+	rejection atomic.Pointer[failure]
 
 	delivered, saved tasklog.Cursor
 	hasState         bool // the source and a cursor are on disk
@@ -52,6 +56,17 @@ type stream struct {
 type failure struct {
 	since time.Time
 	cause string
+}
+
+// problem returns why lines are not delivered, or "". Failures that are retried count once they are as old as after.
+func (s *stream) problem(after time.Duration) string {
+	if f := s.failure.Load(); f != nil && time.Since(f.since) >= after {
+		return f.cause
+	}
+	if f := s.rejection.Load(); f != nil && time.Since(f.since) < rejectionLasts {
+		return f.cause
+	}
+	return ""
 }
 
 func (s *stream) start(ctx context.Context) {
@@ -164,11 +179,15 @@ type progress struct {
 
 func (s *stream) send(ctx context.Context, receiver session, batch tasklog.Batch, sent *progress) error {
 	confirmed, err := receiver.send(ctx, batch.Entries)
-	if errors.Is(err, errRejected) {
+	switch {
+	case errors.Is(err, errRejected):
 		s.recordLoss(err)
+		s.rejection.Store(&failure{time.Now(), err.Error()})
 		confirmed, batch.Entries = true, nil
-	} else if err != nil {
+	case err != nil:
 		return err
+	default:
+		s.rejection.Store(nil)
 	}
 	*sent = progress{batch.Next, sent.lines + len(batch.Entries), sent.bytes + batch.Size, sent.gap || batch.Gap}
 	if confirmed {

@@ -15,11 +15,13 @@ func (m *monitor) emitMetrics(emit api.Emit) {
 	name := node.Value.Name
 	emit(api.MetricMachineCores, float64(node.Value.CPU)/1e9, name)
 	emit(api.MetricMachineMemory, float64(node.Value.Memory), name)
+	oomKills := m.Worker.OOMKills()
 	for id, t := range view.Tasks.All() {
 		if t.Value.Node == m.ID {
 			report, _ := view.Reports.Get(id)
 			restarts := max(report.Value.Attempt-1, 0)
 			emit(api.MetricTaskRestarts, float64(restarts), t.Value.Stack, t.Value.Service, id, name)
+			emit(api.MetricTaskOOMKills, float64(oomKills[id]), t.Value.Stack, t.Value.Service, id, name)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), statsTimeout)

@@ -37,6 +37,9 @@ func explain(v *state.View, sees func(stack string) bool, q api.ConnectionQuery)
 		return out, err
 	}
 	servers, err := resolve(services, q.To)
+	if err == nil {
+		servers = behindNodePort(v, services, servers, port)
+	}
 	switch {
 	case err != nil:
 		return out, err
@@ -48,8 +51,8 @@ func explain(v *state.View, sees func(stack string) bool, q api.ConnectionQuery)
 	examples := map[bool][]api.ConnectionCheck{} // by result
 	for _, from := range clients {
 		for _, to := range servers {
-			checks := check(v, from, to, port)
-			examples[!slices.ContainsFunc(checks, func(c api.ConnectionCheck) bool { return !c.Allowed })] = checks
+			checks := bestPath(v, from, to, port)
+			examples[isAllowed(checks)] = checks
 		}
 	}
 	q.Port = port.String()
@@ -59,49 +62,39 @@ func explain(v *state.View, sees func(stack string) bool, q api.ConnectionQuery)
 	}, nil
 }
 
-func check(v *state.View, from, to end, port manifest.PortRange) []api.ConnectionCheck {
-	path := findPath(v, &from, &to, port)
-	path.Name = "network"
-	connection := endpoints.Connection{From: from.Party, To: to.Party, Protocol: port.Protocol, Port: port.First}
-	egress, ingress := connection.Evaluate()
-	checks := []api.ConnectionCheck{path, describe("egress", egress, from), describe("ingress", ingress, to)}
-	if from.networkMode() == "host" && ingress.List != nil {
+func isAllowed(checks []api.ConnectionCheck) bool {
+	return !slices.ContainsFunc(checks, func(c api.ConnectionCheck) bool { return !c.Allowed })
+}
+
+// bestPath returns the checks of the first path that allows the connection, or else of the first path.
+func bestPath(v *state.View, from, to end, port manifest.PortRange) []api.ConnectionCheck {
+	paths := findPaths(v, from, to, port)
+	for i, p := range paths {
+		if checks := p.evaluate(port.Protocol); isAllowed(checks) {
+			if i > 0 || slices.ContainsFunc(paths[1:], func(other path) bool {
+				return p.isPublished && other.isPublished && !isAllowed(other.evaluate(port.Protocol))
+			}) {
+				checks[0].Message = "only " + checks[0].Message
+			}
+			return checks
+		}
+	}
+	return paths[0].evaluate(port.Protocol)
+}
+
+func (p path) evaluate(protocol string) []api.ConnectionCheck {
+	egress, _ := endpoints.Connection{From: p.from.Party, To: p.dialed, Protocol: protocol, Port: p.dialedPort}.Evaluate()
+	_, ingress := endpoints.Connection{From: p.source, To: p.to.Party, Protocol: protocol, Port: p.port}.Evaluate()
+	checks := []api.ConnectionCheck{
+		{Name: "network", Allowed: !p.isBlocked, Message: p.message},
+		describe("egress", egress, p.from), describe("ingress", ingress, p.to),
+	}
+	if p.isFromNode && ingress.List != nil {
 		checks[2] = api.ConnectionCheck{
 			Name: "ingress", Allowed: true, Message: "connections from a node's own network are not filtered",
 		}
 	}
 	return checks
-}
-
-// findPath checks that packets can get from one end to the other, and selects their addresses.
-func findPath(v *state.View, from, to *end, port manifest.PortRange) api.ConnectionCheck {
-	result := func(allowed bool, format string, args ...any) api.ConnectionCheck {
-		return api.ConnectionCheck{Allowed: allowed, Message: fmt.Sprintf(format, args...)}
-	}
-	for _, network := range from.networks {
-		if slices.Contains(to.networks, network) {
-			from.Party, to.Party = from.task.Party(network), to.task.Party(network)
-			return result(true, "both are on network %s", network)
-		}
-	}
-	for _, e := range []*end{from, to} {
-		if !e.useOuterAddress(v) {
-			return result(false, "they share no network, and %s has no route beyond its own", e.name)
-		}
-	}
-	if to.task.Task == nil || to.networkMode() == "host" {
-		return result(true, "%s is outside the task networks", to.name)
-	}
-	for _, network := range to.networks {
-		if n, _ := v.Networks.Get(network); n.Value.Macvlan != nil {
-			return result(true, "%s is on the LAN through network %s", to.name, network)
-		}
-	}
-	leadsToPort := func(p manifest.Port) bool { return port.Contains(p.Proto(), p.Target) }
-	if slices.ContainsFunc(to.task.Manifest.Ports, leadsToPort) {
-		return result(true, "only through the port that %s publishes", to.name)
-	}
-	return result(false, "they share no network, and %s does not publish %s", to.name, port)
 }
 
 func describe(direction string, d endpoints.Decision, owner end) api.ConnectionCheck {

@@ -19,6 +19,10 @@ var dockerRanges = []netip.Prefix{
 	netip.MustParsePrefix("172.24.0.0/13"), netip.MustParsePrefix("192.168.0.0/16"),
 }
 
+// sharedRange counts as taken whole if an interface other than a bridge has an address in it. Tailscale installs only
+// /32 routes, but drops the entire range on other interfaces.
+var sharedRange = netip.MustParsePrefix("100.64.0.0/10")
+
 // smallestBlock has room for one network, in bits: package reconcile gives none a smaller part.
 const smallestBlock = 26
 
@@ -70,8 +74,9 @@ func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the host's links: %w", err)
 	}
-	ours := map[int]bool{}
+	ours, isBridge := map[int]bool{}, map[int]bool{}
 	for _, l := range links {
+		isBridge[l.Attrs().Index] = l.Type() == "bridge"
 		if _, ok := m.bridgeOf(l); ok || l.Attrs().Name == m.overlayLink() {
 			ours[l.Attrs().Index] = true
 		}
@@ -88,6 +93,9 @@ func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
 	}
 	for _, a := range addrs {
 		add(a.LinkIndex, a.IPNet)
+		if sharedRange.Contains(prefixOf(a.IPNet).Addr()) && !isBridge[a.LinkIndex] {
+			add(a.LinkIndex, ipNet(sharedRange))
+		}
 	}
 	routes, err := whole(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{}, netlink.RT_FILTER_TABLE)

@@ -24,12 +24,13 @@
 //
 // All rules live in one nftables table of our own. It is described as data, chains and sets with their contents (rules.go), compared
 // with what the table holds, and only the difference is sent, in one transaction (table.go). Two kinds of rules must lie elsewhere: a base chain
-// of another table that drops has the last word, so accept rules for our bridges are put at the top of such chains (neighbours.go).
+// of another table that drops has the last word, so accept rules for our bridges are put into such chains
+// (neighbours.go), after the administrator's rules (forwarding.go).
 //
 // [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one
 // exception to the isolation above: a node may reach the published ports of tasks on other nodes.
 // [Manager.ProbePeers] checks that the overlay works and follows the path MTU (probe.go).
 // [Manager.SetPolicy] filters connections (policy.go) and source addresses (guard.go).
 //
-// Containers have IPv4 addresses. The host's IPv6 addresses are served by the keeper's proxy.
+// [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). Published ports on the host's IPv6 addresses are served by the keeper's proxy.
 package network

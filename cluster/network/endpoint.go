@@ -25,6 +25,15 @@ type Endpoint struct {
 	Interfaces []Interface
 	// Sysctls below net. are set in the namespace. Without a word about it, any user may bind any port there, as images expect.
 	Sysctls map[string]string
+	// OwnRouting is set if the task may change its routes, as a VPN client does.
+	OwnRouting bool
+	LinkLocal  []LinkLocal
+}
+
+// LinkLocal is an additional address of an interface.
+type LinkLocal struct {
+	Interface string
+	Address   netip.Addr
 }
 
 // Interface is one link of an endpoint.
@@ -97,6 +106,11 @@ func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err erro
 	now := m.parts()
 	for _, p := range plans {
 		m.veths[e.Task] = append(m.veths[e.Task], p.host)
+	}
+	if err := m.wireIPv6(e.Task); err != nil {
+		return "", fmt.Errorf("attach task %s: %w", e.Task, err)
+	}
+	for _, p := range plans {
 		if !slices.Equal(p.parts, now[p.Network]) { // SetPeers came in between, and did not see the new link
 			if err := m.routeEndpoint(vethOf{e.Task, p.Interface}, p.bridge.Gateway, now[p.Network]); err != nil {
 				return "", fmt.Errorf("attach task %s: add routes for network %s: %w", e.Task, p.Network, err)
@@ -115,6 +129,7 @@ type wiring struct {
 	mac         net.HardwareAddr
 	gateway     bool           // the default route goes here
 	parts       []netip.Prefix // of the network, on other nodes
+	attached    []netip.Prefix // blocks of other nodes that are routed without a gateway
 }
 
 func (m *Manager) plan(e Endpoint) ([]wiring, error) {
@@ -148,6 +163,14 @@ func (m *Manager) plan(e Endpoint) ([]wiring, error) {
 		}
 		if hasRouter := !b.Internal || i.LAN.Router.IsValid(); hasRouter && !routed {
 			w.gateway, routed = true, true
+		}
+		if e.OwnRouting && w.gateway && !i.LAN.isSet() && len(m.peers) > 0 {
+			for _, p := range m.peers {
+				w.attached = append(w.attached, p.Block)
+			}
+			if err := enableProxyARP(b.link); err != nil {
+				return nil, fmt.Errorf("attach task %s: %w", e.Task, err)
+			}
 		}
 		out = append(out, w)
 	}
@@ -230,12 +253,32 @@ func (m *Manager) wire(e Endpoint, plans []wiring, host, ns *os.File) error {
 			return fmt.Errorf("interface %s on network %s: %w", p.Name, p.Network, err)
 		}
 	}
+	for _, extra := range e.LinkLocal {
+		if err := extra.add(); err != nil {
+			return fmt.Errorf("add address %s to %s: %w", extra.Address, extra.Interface, err)
+		}
+	}
 	if len(plans) > 0 {
 		if err := redirectResolver(ns, lo, plans[0]); err != nil {
 			return fmt.Errorf("set up DNS at %s: %w", dockerResolver.Addr(), err)
 		}
 	}
 	return setSysctls(e.Sysctls)
+}
+
+// add runs in the task's namespace.
+func (a LinkLocal) add() error {
+	l, err := netlink.LinkByName(a.Interface)
+	if err != nil {
+		return err
+	}
+	if a.Address.Is4() {
+		return netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(a.Address, 16))})
+	}
+	if err := enableIPv6(a.Interface); err != nil {
+		return err
+	}
+	return netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet6(netip.PrefixFrom(a.Address, 64)), Flags: unix.IFA_F_NODAD})
 }
 
 // taskSysctls are set in each new namespace before its interfaces come: images expect to bind port 80 and to ping as any user, and
@@ -249,7 +292,8 @@ var taskSysctls = map[string]string{
 func setSysctls(values map[string]string) error {
 	for _, k := range sortedKeys(values) {
 		err := writeSysctl(k, values[k])
-		if _, own := taskSysctls[k]; own && errors.Is(err, os.ErrNotExist) {
+		isUnmapped := values[k] == taskSysctls[k] && errors.Is(err, unix.EINVAL) // group IDs, in a user namespace
+		if _, own := taskSysctls[k]; own && (errors.Is(err, os.ErrNotExist) || isUnmapped) {
 			continue
 		}
 		if err != nil {
@@ -293,7 +337,7 @@ func (m *Manager) wireOne(p wiring, host, ns *os.File) error {
 	if err != nil {
 		return fmt.Errorf("add default route through %s: %w", p.bridge.Gateway, err)
 	}
-	return nil
+	return attachPeerBlocks(p, l)
 }
 
 // addVeth makes the pair, one end in this namespace, the other on the bridge in the host's.
@@ -348,6 +392,7 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 	m.mu.Lock()
 	links := m.veths[task]
 	delete(m.veths, task)
+	delete(m.ipv6.wired, task)
 	m.mu.Unlock()
 	if err := m.unpin(task); err != nil {
 		return fmt.Errorf("detach task %s: %w", task, err)

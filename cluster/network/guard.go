@@ -79,8 +79,8 @@ func rewriteTable(conn *nftables.Conn, table *nftables.Table, spec tableSpec) er
 func (m *Manager) guardSpec() tableSpec {
 	link, ip := nftables.TypeIFName, nftables.TypeIPAddr
 	spec := tableSpec{chains: guardChains(), sets: []setSpec{
-		{name: guardedSet, set: nftables.Set{KeyType: link}},
-		{name: shieldedSet, set: nftables.Set{KeyType: link}},
+		{name: guardedSet, set: ifnameSet()},
+		{name: shieldedSet, set: ifnameSet()},
 		{name: sourceSet, set: nftables.Set{KeyType: nftables.MustConcatSetType(link, nftables.TypeEtherAddr, ip)}},
 		{name: addressSet, set: nftables.Set{KeyType: nftables.MustConcatSetType(link, ip)}},
 	}}

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 
@@ -15,6 +16,9 @@ type HostSupport struct {
 	Missing      map[string]error // by kernel module, why its feature does not work
 	FirewallErr  error            // why nftables cannot be read
 	InputFilters []string         // input chains of other programs that drop by default
+	LockedChains []string         // filtering chains that only their owner may change, and that do not name our bridges
+	LockedFix    string           // what to do about LockedChains
+	ForwardRisks []string         // what an upgraded node forwards until its operator chooses a mode
 	LegacyFilter bool             // legacy iptables has a filter table
 	BridgePrefix string           // the start of this instance's bridge names
 }
@@ -23,15 +27,7 @@ type HostSupport struct {
 // host's firewall. It does not change the host's network.
 func (m *Manager) InspectHost() HostSupport {
 	support := HostSupport{LegacyFilter: legacyFilter(), BridgePrefix: m.bridgePrefix()}
-	chains, err := m.foreignChains(new(nftables.Conn))
-	support.FirewallErr = err
-	for _, c := range chains {
-		isInput := c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookInput
-		drops := c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
-		if isInput && (drops || c.Table.Name == "firewalld") {
-			support.InputFilters = append(support.InputFilters, chainTitle(c))
-		}
-	}
+	support.FirewallErr = m.inspectFirewall(&support)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -44,6 +40,41 @@ func (m *Manager) InspectHost() HostSupport {
 	}()
 	<-done
 	return support
+}
+
+func (m *Manager) inspectFirewall(support *HostSupport) error {
+	conn := new(nftables.Conn)
+	chains, err := m.foreignChains(conn)
+	if err != nil {
+		return err
+	}
+	mode, _ := m.readDefaultForwarding()
+	getsZone := m.wantsZone(conn, firewalldTableOf(chains), cmp.Or(m.cfg.Forwarding, mode))
+	var locked []*nftables.Chain
+	for _, c := range chains {
+		table := foreignTable{conn, c.Table}
+		_, denies := table.findEnd(table.rules(c.Name), 0)
+		if isDockerUser(c) || (!denies && !hasDropPolicy(c) && c.Table.Name != firewalldTable) {
+			continue
+		}
+		if *c.Hooknum == *nftables.ChainHookInput {
+			support.InputFilters = append(support.InputFilters, chainTitle(c))
+		}
+		if isLocked(conn, c.Table) && !m.isConfiguredIn(conn, c.Table) && (!getsZone || c.Table.Name != firewalldTable) {
+			locked = append(locked, c)
+		}
+	}
+	if len(locked) > 0 {
+		support.LockedChains, support.LockedFix = chainTitles(locked), m.lockedFix(locked)
+	}
+	if mode == ForwardingLegacy && m.cfg.Forwarding == "" {
+		links, err := whole(netlink.LinkList)
+		if err != nil {
+			return fmt.Errorf("list the host's links: %w", err)
+		}
+		support.ForwardRisks = m.legacyRisks(links)
+	}
+	return nil
 }
 
 // missingModules must be called on a thread that is in the temporary namespace ns.

@@ -11,26 +11,29 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"github.com/google/nftables/xt"
+
+	"github.com/gitopsd/gitopsd/cluster/network/names"
 )
 
 // Neighbours tells about other firewalls on the host.
 type Neighbours struct {
-	Opened []string // chains that our accept rules were put into now, as "ip filter DOCKER-USER"
+	Opened []string // chains in which our accept rules were changed now, as "ip filter FORWARD"
 	// Problems are sentences about what we cannot change, each with the way out.
 	Problems []string
+	// Blocked is the one of Problems that names filtering chains which refused our rules; empty if there is none.
+	Blocked string
 }
 
-// EnsureForwarding lets our traffic through the firewalls of others: every base chain on the path has to accept a packet, so an accept in
-// our own table does not help against a drop in theirs. Rules for our bridges and the overlay go to the top of
-//   - ip filter DOCKER-USER, which Docker keeps for such rules and walks before its own, where that chain exists;
-//   - else ip filter FORWARD (iptables, ufw), when it drops by policy or has rules;
-//   - every other forward chain, of families ip and inet, that drops by policy, and firewalld's.
+// EnsureForwarding lets our traffic through other firewalls. Every base chain on the path has to accept a packet, so an
+// accept in our own table does not help against a drop in theirs.
 //
-// Queries to the keeper's DNS come in through the input chains: there port 53 of our bridges is accepted in the same way. What may pass
-// between networks and from outside is decided in our own table.
+// Forward chains that deny by default, by policy or with a final rule, get accept rules for our bridges and the overlay.
+// These follow the administrator's rules and precede the default. With [ForwardingLegacy] they go to the top instead,
+// or into DOCKER-USER. Input chains get rules at the top for the keeper's DNS and for internal routes. Our own table
+// decides what may pass between networks and from outside. firewalld gets a zone instead of rules.
 //
-// It is idempotent, and must be repeated: a restart of dockerd, ufw or firewalld writes the chains anew. Our rules carry a comment, by which
-// they are found and, in Teardown, removed.
+// It is idempotent, and must be repeated: a restart of dockerd, ufw or firewalld rewrites the chains. Our rules are
+// recognized by their comment. A chain that refuses changes is reported in the result and is no error.
 func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 	var out Neighbours
 	conn, err := nftables.New(nftables.AsLasting())
@@ -38,39 +41,112 @@ func (m *Manager) EnsureForwarding(ctx context.Context) (Neighbours, error) {
 		return out, fmt.Errorf("open nftables: %w", err)
 	}
 	defer func() { _ = conn.CloseLasting() }()
-	chains, err := m.foreignChains(conn)
+	chains, err := m.foreignChainsWithIPv6(conn)
 	if err != nil {
 		return out, err
 	}
+	if m.ensureZone(ctx, conn, firewalldTableOf(chains)) {
+		if chains, err = m.foreignChains(conn); err != nil {
+			return out, err
+		}
+	}
+	firewalld := firewalldTableOf(chains)
+	hasZone := firewalld != nil && exists(m.firewalldRecord()) && m.isConfiguredIn(conn, firewalld)
+	var refused []*nftables.Chain
 	for _, c := range chains {
-		rules, err := conn.GetRules(c.Table, c)
-		if err != nil {
-			return out, fmt.Errorf("list rules of %s: %w", chainTitle(c), err)
-		}
-		wanted := m.openings(c, chains, slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return !m.isOpening(r) }))
-		missing := false
-		for i := len(wanted) - 1; i >= 0; i-- { // each goes to the top
-			if !slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return comment(r) == wanted[i].text }) {
-				conn.InsertRule(&nftables.Rule{Table: c.Table, Chain: c, Exprs: wanted[i].exprs,
-					UserData: userdata.AppendString(nil, userdata.TypeComment, wanted[i].text)})
-				missing = true
-			}
-		}
-		if !missing {
+		if hasZone && c.Table.Name == firewalldTable {
 			continue
 		}
-		if err := conn.Flush(); err != nil {
-			out.Problems = append(out.Problems, fmt.Sprintf("firewall chain %s may drop task traffic, and adding a rule failed (%v); "+
-				"accept traffic from and to interfaces %s*", chainTitle(c), err, m.bridgePrefix()))
-			continue
+		changed, err := m.openChain(conn, c, chains)
+		switch {
+		case err != nil && !m.isConfiguredIn(conn, c.Table):
+			m.log.Debug("failed to change a firewall chain", "chain", chainTitle(c), "error", err)
+			refused = append(refused, c)
+		case changed:
+			out.Opened = append(out.Opened, chainTitle(c))
 		}
-		out.Opened = append(out.Opened, chainTitle(c))
+	}
+	if len(refused) > 0 {
+		out.Blocked = fmt.Sprintf("gitopsd cannot add its rules to %s, which may drop task traffic; %s",
+			strings.Join(chainTitles(refused), ", "), m.lockedFix(refused))
+		if m.zoneErr != nil {
+			out.Blocked += fmt.Sprintf(" (%v)", m.zoneErr)
+		}
+		out.Problems = append(out.Problems, out.Blocked)
 	}
 	if legacyFilter() {
 		out.Problems = append(out.Problems, fmt.Sprintf("legacy iptables has a filter table that gitopsd cannot change; if it drops forwarded "+
-			"traffic, run: iptables-legacy -I FORWARD -i %[1]s+ -j ACCEPT; iptables-legacy -I FORWARD -o %[1]s+ -j ACCEPT", m.bridgePrefix()))
+			"traffic, run: iptables-legacy -I FORWARD -i %[1]s+ -j ACCEPT; iptables-legacy -I FORWARD -o %[1]s+ -j ACCEPT; "+
+			"if it drops input, accept UDP and TCP port %[2]d (DNS) from %[1]s+", m.bridgePrefix(), names.ListenPort))
 	}
 	return out, nil
+}
+
+// openChain makes our rules in a foreign chain match the wanted ones. It writes through a connection of its own, because
+// a refused transaction leaves errors on the socket that would fail the next read.
+func (m *Manager) openChain(reader *nftables.Conn, c *nftables.Chain, all []*nftables.Chain) (changed bool, err error) {
+	rules, err := reader.GetRules(c.Table, c)
+	if err != nil {
+		return false, fmt.Errorf("list rules: %w", err)
+	}
+	foreign := slices.DeleteFunc(slices.Clone(rules), m.isOpening)
+	position, denies := foreignTable{reader, c.Table}.findDefault(foreign)
+	wanted := m.openings(c, all, denies, len(foreign) > 0)
+	// firewalld rejects in the chains of its zones, and accepts published ports before them.
+	isHostFirst := isForwardHook(c) && c.Table.Name != firewalldTable && m.forwarding() != ForwardingLegacy
+	var have []string
+	for _, r := range rules {
+		if m.isOpening(r) {
+			have = append(have, comment(r))
+		}
+	}
+	isComplete := slices.EqualFunc(have, wanted, func(text string, w ruleSpec) bool { return text == w.text })
+	if isComplete && m.isInPlace(rules, position, isHostFirst) {
+		return false, nil
+	}
+	if !isHostFirst {
+		position = 0
+	}
+	var writer nftables.Conn
+	for _, r := range rules {
+		if m.isOpening(r) {
+			r.Table, r.Chain = c.Table, c
+			if err := writer.DelRule(r); err != nil {
+				return false, err
+			}
+		}
+	}
+	for _, want := range wanted {
+		r := &nftables.Rule{Table: c.Table, Chain: c, Exprs: want.exprs,
+			UserData: userdata.AppendString(nil, userdata.TypeComment, want.text)}
+		if position == len(foreign) {
+			writer.AddRule(r)
+		} else {
+			r.Position = foreign[position].Handle
+			writer.InsertRule(r)
+		}
+	}
+	err = writer.Flush()
+	return err == nil, err
+}
+
+// isInPlace reports whether our rules precede the chain's default, which begins at that index among the foreign rules.
+// With isHostFirst, they must also follow every other foreign rule that could deny a packet.
+func (m *Manager) isInPlace(rules []*nftables.Rule, defaultStart int, isHostFirst bool) bool {
+	foreign, afterOurs := 0, false
+	for _, r := range rules {
+		if m.isOpening(r) {
+			if afterOurs = true; foreign > defaultStart {
+				return false
+			}
+			continue
+		}
+		if isHostFirst && afterOurs && foreign < defaultStart && parseRule(r).action != actionAccept {
+			return false
+		}
+		foreign++
+	}
+	return true
 }
 
 // closeForwarding takes our rules out of the chains of others.
@@ -80,7 +156,7 @@ func (m *Manager) closeForwarding() error {
 		return fmt.Errorf("open nftables: %w", err)
 	}
 	defer func() { _ = conn.CloseLasting() }()
-	chains, err := m.foreignChains(conn)
+	chains, err := m.foreignChainsWithIPv6(conn)
 	if err != nil {
 		return err
 	}
@@ -88,6 +164,9 @@ func (m *Manager) closeForwarding() error {
 		rules, err := conn.GetRules(c.Table, c)
 		if err != nil {
 			return fmt.Errorf("list rules of %s: %w", chainTitle(c), err)
+		}
+		if isLocked(conn, c.Table) {
+			continue
 		}
 		n := 0
 		for _, r := range rules {
@@ -130,7 +209,30 @@ func (m *Manager) foreignChains(conn *nftables.Conn) ([]*nftables.Chain, error) 
 	return out, nil
 }
 
-func isDockerUser(c *nftables.Chain) bool { return ofIptables(c) && c.Name == "DOCKER-USER" }
+// foreignChainsWithIPv6 adds the forward chains of others' ip6 tables.
+func (m *Manager) foreignChainsWithIPv6(conn *nftables.Conn) ([]*nftables.Chain, error) {
+	out, err := m.foreignChains(conn)
+	chains, _ := conn.ListChainsOfTableFamily(nftables.TableFamilyIPv6) // the kernel may have no IPv6
+	for _, c := range chains {
+		c.Table.Family = nftables.TableFamilyIPv6
+		if c.Type == nftables.ChainTypeFilter && isForwardHook(c) && c.Table.Name != m.cfg.Name {
+			out = append(out, c)
+		}
+	}
+	return out, err
+}
+
+const dockerUserChain = "DOCKER-USER"
+
+func isDockerUser(c *nftables.Chain) bool { return ofIptables(c) && c.Name == dockerUserChain }
+
+func isForwardHook(c *nftables.Chain) bool {
+	return c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookForward
+}
+
+func hasDropPolicy(c *nftables.Chain) bool {
+	return c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
+}
 
 // ofIptables tells that iptables reads this table: rules there must have the shape that it knows.
 func ofIptables(c *nftables.Chain) bool {
@@ -138,7 +240,7 @@ func ofIptables(c *nftables.Chain) bool {
 }
 
 // openings are the rules a chain of others needs to let us through.
-func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, hasRules bool) []ruleSpec {
+func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, endsInDenial, hasRules bool) []ruleSpec {
 	ours := m.bridgePrefix()
 	tag := m.cfg.Name + ": "
 	through := []ruleSpec{
@@ -151,26 +253,21 @@ func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, hasRules bo
 			ruleSpec{text: tag + "from our overlay", exprs: join(iif(overlay), count, accept())},
 			ruleSpec{text: tag + "to our overlay", exprs: join(oif(overlay), count, accept())})
 	}
-	if isDockerUser(c) {
-		return through
-	}
-	if c.Hooknum == nil {
-		return nil
-	}
-	drops := c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
-	needed := drops || (hasRules && (ofIptables(c) || c.Table.Name == "firewalld"))
+	usesDockerUser := m.forwarding() == ForwardingLegacy && ofIptables(c) && slices.ContainsFunc(all, isDockerUser)
+	needed := endsInDenial || hasDropPolicy(c) || (hasRules && (ofIptables(c) || c.Table.Name == firewalldTable))
 	switch {
-	case !needed:
+	case c.Table.Family == nftables.TableFamilyIPv6 && !m.hasIPv6Table():
 		return nil
-	case *c.Hooknum == *nftables.ChainHookForward:
-		if ofIptables(c) && slices.ContainsFunc(all, isDockerUser) {
-			return nil // walked from here
-		}
+	case isDockerUser(c) && usesDockerUser:
+		return through
+	case isDockerUser(c) || !needed || (isForwardHook(c) && usesDockerUser):
+		return nil
+	case isForwardHook(c):
 		return through
 	}
 	var dns []ruleSpec
 	for _, p := range []Protocol{UDP, TCP} {
-		dns = append(dns, ruleSpec{text: tag + "names over " + string(p),
+		dns = append(dns, ruleSpec{text: fmt.Sprintf("%sdns on port %d/%s", tag, names.ListenPort, p),
 			exprs: join(iif(ours), dnsMatch(p, ofIptables(c)), []expr.Any{&expr.Counter{}}, accept())})
 	}
 	// Only redirected packets have this destination: loopback-guard drops the others.
@@ -178,13 +275,13 @@ func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, hasRules bo
 		exprs: join(iif(ours), isAddress(netDst, proxyAddr), []expr.Any{&expr.Counter{}}, accept())})
 }
 
-// dnsMatch matches destination port 53. iptables refuses to show a table that has native port matches, so it gets its own.
+// dnsMatch matches the keeper's DNS port. iptables refuses to show a table that has native port matches, so it gets its own.
 func dnsMatch(p Protocol, iptables bool) []expr.Any {
 	if !iptables {
-		return join([]expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, compare(expr.CmpOpEq, []byte{p.number()})}, dport(53))
+		return join(protocol(p.number()), dport(names.ListenPort))
 	}
-	proto := []expr.Any{payloadTo(field{uint32(expr.PayloadBaseNetworkHeader), 9, 1}, 1), compare(expr.CmpOpEq, []byte{p.number()})}
-	anyPort, port := [2]uint16{0, 65535}, [2]uint16{53, 53}
+	proto := []expr.Any{payloadTo(netProtocol, 1), compare(expr.CmpOpEq, []byte{p.number()})}
+	anyPort, port := [2]uint16{0, 65535}, [2]uint16{names.ListenPort, names.ListenPort}
 	if p == UDP {
 		info := xt.InfoAny(&xt.Udp{SrcPorts: anyPort, DstPorts: port})
 		return append(proto, &expr.Match{Name: "udp", Info: info})
@@ -201,8 +298,17 @@ func chainTitle(c *nftables.Chain) string {
 	family := "ip"
 	if c.Table.Family == nftables.TableFamilyINet {
 		family = "inet"
+	} else if c.Table.Family == nftables.TableFamilyIPv6 {
+		family = "ip6"
 	}
 	return family + " " + c.Table.Name + " " + c.Name
+}
+
+func chainTitles(chains []*nftables.Chain) (titles []string) {
+	for _, c := range chains {
+		titles = append(titles, chainTitle(c))
+	}
+	return titles
 }
 
 // legacyFilter tells that the old iptables, which nftables does not see, has a filter table.

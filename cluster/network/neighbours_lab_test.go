@@ -21,6 +21,7 @@ func TestLabBesideFirewalls(t *testing.T) {
 		return
 	}
 	iptables, nft := needTool(t, "iptables-nft"), needTool(t, "nft")
+	m := newLab(t)
 	// Docker's chains, ufw's policies, firewalld's table and one that a person wrote, in turn: each drops what it does not know.
 	cases := []struct {
 		name         string
@@ -32,7 +33,7 @@ func TestLabBesideFirewalls(t *testing.T) {
 			for _, args := range []string{"-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER", "-A DOCKER-USER -j RETURN"} {
 				run(t, "", iptables, strings.Fields(args)...)
 			}
-		}, []string{"ip filter DOCKER-USER"}, false},
+		}, []string{"ip filter FORWARD"}, false},
 		{"ufw", func(t *testing.T) {
 			for _, args := range []string{"-P FORWARD DROP", "-P INPUT DROP", "-N ufw-before-forward", "-A FORWARD -j ufw-before-forward",
 				"-A INPUT -i lo -j ACCEPT", "-A INPUT -i uplink -j ACCEPT", "-A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT"} {
@@ -48,8 +49,17 @@ func TestLabBesideFirewalls(t *testing.T) {
 		{"nftables.conf", func(t *testing.T) {
 			run(t, "table inet mine {\n chain forward { type filter hook forward priority 0; policy drop; }\n }", nft, "-f", "-")
 		}, []string{"inet mine forward"}, false},
+		{"final reject", func(t *testing.T) {
+			run(t, `table inet mine {
+				chain deny { counter; reject with icmp type host-prohibited; }
+				chain forward { type filter hook forward priority 0; meta l4proto tcp reject with tcp reset; jump deny; }
+				chain input { type filter hook input priority 0; ct state established accept; reject; }
+			}`, nft, "-f", "-")
+			if got := m.InspectHost().InputFilters; !slices.Equal(got, []string{"inet mine input"}) {
+				t.Errorf("InspectHost reports the input filters %v", got)
+			}
+		}, []string{"inet mine forward", "inet mine input"}, true},
 	}
-	m := newLab(t)
 	client := outside(t)
 	ensure(t, m, "shop_default", "10.210.1.0/24", false)
 	ensure(t, m, "blog_default", "10.210.2.0/24", false)
@@ -60,7 +70,7 @@ func TestLabBesideFirewalls(t *testing.T) {
 		serve(t, m, task, 80)
 	}
 	serveAt(t, client, "client", 9000)
-	serveAt(t, host, "dns", 53)
+	serveAt(t, host, "dns", names.ListenPort)
 	serveAt(t, host, "secret", 7001)
 	publish(t, m, Service{Key: "shop/web", Ports: []Port{tcp(8080, 80)}, Backends: addrs("10.210.1.2")})
 	const bridged = "net.bridge.bridge-nf-call-iptables"
@@ -97,7 +107,7 @@ func TestLabBesideFirewalls(t *testing.T) {
 				t.Errorf("the second time: %v, %v", got, err)
 			}
 			if list := run(t, "", iptables, "-S"); strings.Contains(list, "incompatible") || (c.name == "ufw" &&
-				!strings.Contains(list, "-A INPUT -i gl3x-b+ -p udp -m udp --dport 53 ")) {
+				!strings.Contains(list, "-A INPUT -i gl3x-b+ -p udp -m udp --dport 7453 ")) {
 				t.Errorf("iptables lists:\n%s", list)
 			}
 			if err := m.closeForwarding(); err != nil {
@@ -197,10 +207,6 @@ func TestLabPort53(t *testing.T) {
 	}
 	for _, at := range []string{"127.0.0.1", "192.0.2.1", "0.0.0.0"} {
 		l, err := net.ListenPacket("udp4", at+":53")
-		if at == "0.0.0.0" { // not beside the keeper's: another port
-			ports[1].HostPort, ports[2].HostPort = 54, 54
-			l, err = net.ListenPacket("udp4", at+":54")
-		}
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -36,6 +37,10 @@ type Config struct {
 	MTU     int
 	Overlay Overlay // "" = WireGuard
 	Port    uint16  // UDP port of the overlay, on all nodes the same; 0 = DefaultPort
+	// Forwarding is empty for the node's default.
+	Forwarding Forwarding
+	// Temporary marks a short test, which must not reload the host's firewall.
+	Temporary bool
 }
 
 var nameRE = regexp.MustCompile(`^[a-z][a-z0-9]{0,5}$`)
@@ -54,7 +59,7 @@ func (c Config) check() error {
 	if _, ok := overhead[c.Overlay]; !ok {
 		return fmt.Errorf("unknown overlay %q: use %s, %s or %s", c.Overlay, WireGuard, VXLAN, Routes)
 	}
-	return nil
+	return c.Forwarding.Validate()
 }
 
 // Network is a bridge that tasks are attached to.
@@ -95,6 +100,14 @@ type Manager struct {
 	paths            map[string]pathMTU // by node
 
 	policy policyState
+	ipv6   ipv6State
+
+	recordForwarding  sync.Once
+	defaultForwarding Forwarding     // set by recordForwarding
+	uplinks           []netlink.Link // between which nothing is routed
+	warnLegacy        sync.Once
+	zoneTried         time.Time // when firewalld was last configured
+	zoneErr           error     // why that failed
 
 	deleting sync.WaitGroup
 	failMu   sync.Mutex
@@ -129,6 +142,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 			return Neighbours{}, fmt.Errorf("create the network run directory: %w", err)
 		}
 	}
+	mode := m.forwarding()
 	if err := m.enableForwarding(); err != nil {
 		return Neighbours{}, err
 	}
@@ -143,10 +157,27 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	if err := m.adopt(links); err != nil {
 		return Neighbours{}, err
 	}
-	m.have = nil // others may have changed it
+	if mode == ForwardingStrict {
+		m.uplinks = m.findUplinks(links)
+	} else if mode == ForwardingLegacy && m.cfg.Forwarding == "" {
+		m.warnLegacy.Do(func() {
+			for _, risk := range m.legacyRisks(links) {
+				m.log.Warn("this node forwards as it did before its upgrade; pass --forwarding strict to end that",
+					"risk", risk)
+			}
+		})
+	}
+	if m.have, err = m.readTable(); err != nil { // others may have changed it
+		return Neighbours{}, err
+	}
+	wasRedirected := m.have.redirectsDNS()
 	if err := m.apply(); err != nil {
 		return Neighbours{}, err
 	}
+	if !wasRedirected {
+		m.deleteDirectDNSFlows()
+	}
+	m.checkIPv6()
 	near, err := m.EnsureForwarding(ctx)
 	if len(m.policy.Guarded) > 0 {
 		err = errors.Join(err, m.applyGuard())
@@ -274,8 +305,8 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 			return fmt.Errorf("create network %s: set the alias of %s: %w", n.ID, name, err)
 		}
 	}
-	// Containers have no IPv6 address; a link-local one on the bridge would let them reach the host's own services.
-	if err := writeSysctl("net.ipv6.conf."+name+".disable_ipv6", "1"); err != nil && !errors.Is(err, os.ErrNotExist) {
+	// Without the rules of applyIPv6, a link-local address would let tasks reach the host's own services.
+	if err := disableUnusedIPv6(l); err != nil {
 		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
 	// 127.0.0.1:port is rewritten to a container's address; without this the kernel takes such packets for martians. The rules drop
@@ -462,6 +493,8 @@ type Names struct {
 	Records   map[string][]names.Record // by network ID
 	Clients   []names.Client            // tasks that are on several networks or have own resolvers
 	LANs      map[string]LAN            // of the macvlan networks, by ID
+	// Tasks has the task of each client whose network namespace DNS may enter, by the client's first address.
+	Tasks map[netip.Addr]string
 }
 
 // NamesFile is where the names file is; the keeper watches it.
@@ -481,7 +514,7 @@ func (m *Manager) writeNames() error {
 	if !m.named || !m.known {
 		return nil
 	}
-	t := names.Table{Domain: m.names.Domain, Resolvers: m.names.Resolvers, Clients: m.names.Clients}
+	t := names.Table{Domain: m.names.Domain, Resolvers: m.names.Resolvers, Clients: m.dnsClients(), Redirected: true}
 	for _, id := range sortedKeys(m.networks) {
 		b, lan := m.networks[id], m.names.LANs[id]
 		t.Networks = append(t.Networks, names.Network{
@@ -489,6 +522,7 @@ func (m *Manager) writeNames() error {
 			Internal: b.Internal && !lan.Router.IsValid(),
 		})
 	}
+	t.IPv6 = m.ipv6.answers()
 	t.Ports = m.policy.limitProxy(proxied(m.services))
 	data, err := names.Encode(t)
 	if err != nil {

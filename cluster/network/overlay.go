@@ -54,6 +54,8 @@ type Peer struct {
 	Hosts map[string][]netip.Addr
 	// MeshHosts are like Hosts, for networks that are not on this node. Only the routing mesh uses them.
 	MeshHosts []netip.Addr
+	// IPv6 has the IPv6 addresses of its tasks by network ID. The overlay [Routes] does not carry them.
+	IPv6 map[string][]netip.Addr
 }
 
 // ranges are all addresses of the peer's tasks. They are the peer's alone.
@@ -66,6 +68,17 @@ func (p Peer) ranges() []netip.Prefix {
 	}
 	for _, a := range p.MeshHosts {
 		out = append(out, netip.PrefixFrom(a, a.BitLen()))
+	}
+	return out
+}
+
+// allowed returns the ranges and the IPv6 addresses.
+func (p Peer) allowed() []netip.Prefix {
+	out := p.ranges()
+	for _, id := range sortedKeys(p.IPv6) {
+		for _, a := range p.IPv6[id] {
+			out = append(out, netip.PrefixFrom(a, a.BitLen()))
+		}
 	}
 	return out
 }
@@ -93,6 +106,9 @@ func (m *Manager) SetPeers(ctx context.Context, peers []Peer) error {
 		err = m.join(true)
 	}
 	err = errors.Join(err, m.answerFor(earlier), m.routeTasks(before))
+	if !reflect.DeepEqual(m.remoteIPv6(), m.ipv6.remote) {
+		err = errors.Join(err, m.applyIPv6())
+	}
 	m.joined = err == nil
 	return errors.Join(refused, err)
 }
@@ -203,12 +219,8 @@ func (m *Manager) answerFor(earlier []Peer) error {
 		if len(now) == 0 {
 			continue
 		}
-		link := m.networks[id].link
-		// At once: by itself the kernel takes up to 0.8 s.
-		for _, set := range [][2]string{{"net.ipv4.neigh." + link + ".proxy_delay", "0"}, {"net.ipv4.conf." + link + ".proxy_arp", "1"}} {
-			if err := writeSysctl(set[0], set[1]); err != nil {
-				errs = append(errs, fmt.Errorf("enable proxy ARP on network %s: %w", id, err))
-			}
+		if err := enableProxyARP(m.networks[id].link); err != nil {
+			errs = append(errs, fmt.Errorf("enable proxy ARP on network %s: %w", id, err))
 		}
 		was := hosts(earlier, id)
 		if err := announce(m.networks[id], slices.DeleteFunc(now, func(a netip.Addr) bool { return slices.Contains(was, a) })); err != nil {
@@ -333,7 +345,7 @@ func (m *Manager) ensureOverlay() (l netlink.Link, fresh bool, err error) {
 		}
 		l.Attrs().MTU = mtu
 	}
-	if err := writeSysctl("net.ipv6.conf."+name+".disable_ipv6", "1"); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := disableUnusedIPv6(l); err != nil {
 		return nil, false, err
 	}
 	// The mesh forwards 127.0.0.1 too. overlayGuard drops what peers send to local addresses.

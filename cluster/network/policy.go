@@ -49,6 +49,7 @@ const (
 	policyPrefix = "policy-" // of all its chains and sets
 	ingressMap   = policyPrefix + "ingress"
 	egressMap    = policyPrefix + "egress"
+	policyInput  = policyPrefix + "input"
 
 	ctReplyDirection = 1
 )
@@ -81,9 +82,10 @@ func (p *policyState) checkEnforced(task string) error {
 	return nil
 }
 
-// isInherited reports whether a chain or set keeps what an earlier run left.
+// isInherited reports whether a chain or set keeps what an earlier run left. The input chain does not: it
+// is the same for every policy, and must admit the DNS port of this release.
 func (p *policyState) isInherited(name string) bool {
-	return !p.isSet && strings.HasPrefix(name, policyPrefix)
+	return !p.isSet && strings.HasPrefix(name, policyPrefix) && name != policyInput
 }
 
 func groupSet(group string) string { return policyPrefix + "group-" + shortHash(group, 16) }
@@ -92,6 +94,9 @@ func (m *Manager) specPolicy(spec *tableSpec) {
 	// The maps always exist, so that their elements are removed before the chains they lead to.
 	byAddress := nftables.Set{KeyType: nftables.TypeIPAddr, IsMap: true, DataType: nftables.TypeVerdict}
 	spec.sets = append(spec.sets, setSpec{name: ingressMap, set: byAddress}, setSpec{name: egressMap, set: byAddress})
+	if !m.policy.isSet && m.have != nil && m.have.chains[policyInput] != nil {
+		spec.chains = append(spec.chains, m.policyHooks()...)
+	}
 	if len(m.policy.Ingress)+len(m.policy.Egress) == 0 {
 		return
 	}
@@ -129,10 +134,9 @@ func (m *Manager) policyHooks() []chainSpec {
 	}
 	egress := ruleSpec{text: "egress rules", exprs: join(iif(m.bridgePrefix()), dispatch(netSrc, egressMap))}
 	ingress := ruleSpec{text: "ingress rules", exprs: dispatch(netDst, ingressMap)}
-	dns := ruleSpec{text: "dns: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())}
 	return []chainSpec{
 		hook("forward", nftables.ChainHookForward, egress, ingress),
-		hook("input", nftables.ChainHookInput, dns, acceptProxied(), egress),
+		hook("input", nftables.ChainHookInput, acceptDNS(), acceptProxied(), egress),
 	}
 }
 

@@ -52,7 +52,7 @@ func TestLabNetworkPolicy(t *testing.T) {
 	api, other, client := m.pin("api"), m.pin("other"), outside(t)
 	received := count(t, m.pin("db"), 90)
 	serveOn(t, host, "proxy", "127.0.0.1:7000")
-	serveUDP(t, host, "dns", 53)
+	serveUDP(t, host, "dns", names.ListenPort)
 	vip := virtualIP("net", "10.209.0.1", "10.210.1.2")
 	vip.Proxied = []ProxiedPort{{Port: 79, Clients: addrs("10.210.1.3")}}
 	check(t, m.SetBalancing(t.Context(), Balancing{VirtualIPs: []VirtualIP{vip}, ProxyPort: 7000}))

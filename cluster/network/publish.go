@@ -255,7 +255,7 @@ type PortTaken struct {
 var probing sync.Mutex
 
 // PortsTaken tells which ports are held by programs of the host, by trying to bind each for a moment. Ports that are published already are not
-// tried: only the caller's new ones should be given. gateways are those of our networks: the keeper's DNS has port 53 there, and what is published
+// tried: only the caller's new ones should be given. gateways are those of our networks: port 53 there leads to the keeper's DNS, and what is published
 // leaves it alone, as it leaves the host's loopback addresses other than 127.0.0.1.
 func PortsTaken(ctx context.Context, ports []Port, gateways []netip.Addr) []PortTaken {
 	probing.Lock()

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 )
@@ -91,6 +92,8 @@ func (m *Manager) spec() tableSpec {
 	port := nftables.MustConcatSetType(nftables.TypeInetProto, nftables.TypeInetService)
 	hostPort := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService)
 	senders := nftables.MustConcatSetType(nftables.TypeEtherAddr, nftables.TypeIPAddr)
+	networks := ifnameSet()
+	networks.IsMap, networks.DataType = true, nftables.TypeVerdict
 	overlay := m.overlayLink() + "\x00"
 	spec := tableSpec{
 		chains: []chainSpec{
@@ -103,17 +106,14 @@ func (m *Manager) spec() tableSpec {
 				rules: append(m.vipIncomingRules(), jumpRule(meshIncomingChain), toPublished)},
 			{name: "internal-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookInput, 0), rules: m.internalGuard()},
 			{name: "local", base: hook(nftables.ChainTypeNAT, nftables.ChainHookOutput, -110), rules: []ruleSpec{toPublished}},
-			{name: publishChain, rules: []ruleSpec{
-				// A gateway's port 53 is the keeper's DNS, whatever a stack publishes.
-				{text: "dns of a gateway: not published", exprs: join(payload(netDst), inSet(gatewaySet), dport(53),
-					[]expr.Any{verdict(expr.VerdictReturn, "")})},
+			{name: publishChain, rules: append(dnsRedirectRules(), []ruleSpec{
 				{text: "address . protocol . port: chain of the service", exprs: toChain(hostPortSet, true)},
 				// The host's own services on other loopback addresses (127.0.0.53 is systemd's resolver) stay its own.
 				{text: "127.0.0.0/8 but 127.0.0.1: not published", exprs: join(toPrefix("127.0.0.0/8"),
 					payload(netDst), []expr.Any{compare(expr.CmpOpNeq, []byte{127, 0, 0, 1}), verdict(expr.VerdictReturn, "")})},
 				{text: "protocol . port: chain of the service", exprs: toChain(portSet, false)},
-			}},
-			{name: "forward", base: hook(nftables.ChainTypeFilter, nftables.ChainHookForward, 0), rules: []ruleSpec{
+			}...)},
+			{name: "forward", base: hook(nftables.ChainTypeFilter, nftables.ChainHookForward, 0), rules: append([]ruleSpec{
 				{text: "established or related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctEstablished|ctRelated), accept())},
 				{text: "within one network: accept", exprs: join([]expr.Any{
 					&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 2},
@@ -130,7 +130,7 @@ func (m *Manager) spec() tableSpec {
 				// A task reaches another network's tasks, and the outside reaches any, only through what is published.
 				{text: "to a network, published: accept", exprs: join(oif(ours), ctBits(expr.CtKeySTATUS, ctDNAT), accept())},
 				{text: "to a network: drop", exprs: join(oif(ours), drop())},
-			}},
+			}, uplinkRules()...)},
 			{name: "outgoing", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 90), rules: []ruleSpec{
 				{text: "from 127.0.0.0/8 to a network: masquerade", exprs: join(oif(ours), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), masquerade())},
 				m.vipOutgoingRule(),
@@ -147,7 +147,7 @@ func (m *Manager) spec() tableSpec {
 			{name: gatewaySet, set: nftables.Set{KeyType: nftables.TypeIPAddr}},
 			{name: subnetSet, set: nftables.Set{KeyType: nftables.TypeIPAddr, Interval: true}},
 			{name: pairSet, set: nftables.Set{KeyType: nftables.MustConcatSetType(nftables.TypeIFName, nftables.TypeIFName)}},
-			{name: networkSet, set: nftables.Set{KeyType: nftables.TypeIFName, IsMap: true, DataType: nftables.TypeVerdict}},
+			{name: networkSet, set: networks},
 			{name: blockSet, set: nftables.Set{KeyType: nftables.TypeIPAddr, Interval: true}},
 			{name: partSet, set: nftables.Set{KeyType: nftables.TypeIPAddr, Interval: true, IsMap: true, DataType: nftables.TypeVerdict}},
 			{name: senderSet, set: nftables.Set{KeyType: senders, Interval: true, Concatenation: true}},
@@ -158,6 +158,7 @@ func (m *Manager) spec() tableSpec {
 		},
 	}
 	m.specNetworks(&spec)
+	m.specUplinks(&spec)
 	m.specPeers(&spec)
 	m.specPorts(&spec)
 	m.specVirtualIPs(&spec)
@@ -205,7 +206,7 @@ func (m *Manager) internalGuard() []ruleSpec {
 			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, compare(expr.CmpOpNeq, []byte(m.internalPrefix())),
 		}, accept())},
 		{text: "established or related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctEstablished|ctRelated), accept())},
-		{text: "dns of a gateway: accept", exprs: join(payload(netDst), inSet(gatewaySet), dport(53), accept())},
+		acceptDNS(),
 		{text: "icmp: accept", exprs: join(protocol(unix.IPPROTO_ICMP), accept())},
 		acceptProxied(),
 		{text: "from an internal network to the host: drop", exprs: drop()},
@@ -298,8 +299,12 @@ func (e entry) rules() []ruleSpec {
 	if e.HostIP.IsValid() {
 		targets = hostTargetSet
 	}
-	return balanceRules(e.backends, ", target of the port", append(lookupPort(targets, e.HostIP.IsValid(), secondWord),
+	rules := balanceRules(e.backends, ", target of the port", append(lookupPort(targets, e.HostIP.IsValid(), secondWord),
 		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: secondWord}))
+	for i := range rules { // always true here, but nft loads a port translation only after such a match
+		rules[i].exprs = join(protocol(e.Protocol.number()), rules[i].exprs)
+	}
+	return rules
 }
 
 // balanceRules load the backends into register 1 in turn and then run translate.
@@ -319,10 +324,19 @@ func balanceRules(backends []netip.Addr, suffix string, translate []expr.Any) []
 		fmt.Fprintln(sum, b)
 	}
 	all := to(fmt.Sprintf("to %d backends in turn (%s)", len(backends), hex.EncodeToString(sum.Sum(nil)[:12])),
-		&expr.Numgen{Register: 1, Modulus: uint32(len(backends)), Type: unix.NFT_NG_INCREMENTAL},
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true}) // the map of spread; table.go names it
+		append(nextTurn(len(backends)),
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true})...) // the map of spread; table.go names it
 	all.spread = backends
 	return []ruleSpec{all, first}
+}
+
+// nextTurn loads a counter below n into register 1. It is big-endian, because the library declares the keys of every
+// anonymous set so, and nft lists them accordingly.
+func nextTurn(n int) []expr.Any {
+	return []expr.Any{
+		&expr.Numgen{Register: 1, Modulus: uint32(n), Type: unix.NFT_NG_INCREMENTAL},
+		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 4, Size: 4},
+	}
 }
 
 // spreadMap is the anonymous map from a number to a backend.
@@ -333,7 +347,7 @@ func spreadMap(table *nftables.Table, to []netip.Addr) (*nftables.Set, []nftable
 	}
 	var elems []nftables.SetElement
 	for i, b := range to {
-		elems = append(elems, nftables.SetElement{Key: binary.NativeEndian.AppendUint32(nil, uint32(i)), Val: b.AsSlice()})
+		elems = append(elems, nftables.SetElement{Key: binary.BigEndian.AppendUint32(nil, uint32(i)), Val: b.AsSlice()})
 	}
 	return set, elems
 }
@@ -355,6 +369,7 @@ type field struct{ base, offset, length uint32 }
 
 var (
 	linkSrc      = field{uint32(expr.PayloadBaseLLHeader), 6, 6}
+	netProtocol  = field{uint32(expr.PayloadBaseNetworkHeader), 9, 1}
 	netSrc       = field{uint32(expr.PayloadBaseNetworkHeader), 12, 4}
 	netDst       = field{uint32(expr.PayloadBaseNetworkHeader), 16, 4}
 	transportDst = field{uint32(expr.PayloadBaseTransportHeader), 2, 2}
@@ -452,6 +467,11 @@ func refuse(p Protocol) []expr.Any {
 func accept() []expr.Any     { return []expr.Any{verdict(expr.VerdictAccept, "")} }
 func drop() []expr.Any       { return []expr.Any{&expr.Counter{}, verdict(expr.VerdictDrop, "")} }
 func masquerade() []expr.Any { return []expr.Any{&expr.Counter{}, &expr.Masq{}} }
+
+// ifnameSet is a set of interface names. Without the byte order, nft would list them reversed, as empty strings.
+func ifnameSet() nftables.Set {
+	return nftables.Set{KeyType: nftables.TypeIFName, KeyByteOrder: binaryutil.NativeEndian}
+}
 
 // ifname is an interface name as the kernel compares it.
 func ifname(name string) []byte {

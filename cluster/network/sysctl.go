@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/nftables"
 	"github.com/google/renameio/v2"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,6 +27,9 @@ const (
 type earlier struct {
 	Boot    string            `json:"boot"`
 	Sysctls map[string]string `json:"sysctls"`
+	// Links and ForwardRules describe the host when forwarding was turned on. What was there did not depend on it.
+	Links        []string `json:"links,omitempty"`
+	ForwardRules int      `json:"forwardRules,omitzero"`
 }
 
 func (m *Manager) earlierFile() string {
@@ -58,7 +63,15 @@ func (m *Manager) enableForwarding() error {
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(earlier{Boot: boot, Sysctls: before})
+	record := earlier{Boot: boot, Sysctls: before, ForwardRules: m.countForwardRules()}
+	links, err := whole(netlink.LinkList)
+	if err != nil {
+		return fmt.Errorf("list the host's links: %w", err)
+	}
+	for _, l := range links {
+		record.Links = append(record.Links, l.Attrs().Name)
+	}
+	data, err := json.Marshal(record)
 	if err == nil {
 		err = os.MkdirAll(m.cfg.StateDir, 0o700)
 	}
@@ -77,34 +90,80 @@ func replaceFile(path string, data []byte) error {
 	return renameio.WriteFile(path, data, 0o600, renameio.IgnoreUmask(), renameio.WithTempDir(filepath.Dir(path)))
 }
 
-// restoreSysctls sets back what enableForwarding noted on this boot.
-func (m *Manager) restoreSysctls() error {
+// readEarlier returns what enableForwarding noted on this boot, or the zero value.
+func (m *Manager) readEarlier() (earlier, error) {
 	data, err := os.ReadFile(m.earlierFile())
 	if errors.Is(err, os.ErrNotExist) {
-		return nil
+		return earlier{}, nil
 	}
 	if err != nil {
-		return fmt.Errorf("read saved sysctls: %w", err)
+		return earlier{}, fmt.Errorf("read saved sysctls: %w", err)
 	}
 	var e earlier
 	if err := json.Unmarshal(data, &e); err != nil {
-		return fmt.Errorf("read saved sysctls in %s: %w", m.earlierFile(), err)
+		return earlier{}, fmt.Errorf("read saved sysctls in %s: %w", m.earlierFile(), err)
 	}
-	boot, err := bootID()
+	if boot, err := bootID(); err != nil || e.Boot != boot {
+		return earlier{}, err
+	}
+	return e, nil
+}
+
+// restoreSysctls sets back what enableForwarding noted on this boot. Forwarding stays on if others have come to use it.
+func (m *Manager) restoreSysctls() error {
+	e, err := m.readEarlier()
 	if err != nil {
 		return err
 	}
-	if e.Boot == boot {
-		for _, k := range sortedKeys(e.Sysctls) {
-			if err := writeSysctl(k, e.Sysctls[k]); err != nil {
-				return err
-			}
+	if _, isOurs := e.Sysctls[forwardKey]; isOurs {
+		user, err := m.findForwardingUser(e)
+		if err != nil {
+			return err
+		}
+		if user != "" {
+			m.log.Warn("leaving IP forwarding on, because another program may need it; "+
+				"to turn it off, run `sysctl "+forwardKey+"=0`", "found", user)
+			delete(e.Sysctls, forwardKey)
 		}
 	}
-	if err := os.Remove(m.earlierFile()); err != nil {
+	for _, k := range sortedKeys(e.Sysctls) {
+		if err := writeSysctl(k, e.Sysctls[k]); err != nil {
+			return err
+		}
+	}
+	if err := os.Remove(m.earlierFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove saved sysctls: %w", err)
 	}
 	return nil
+}
+
+// findForwardingUser names something that appeared after forwarding was turned on and may depend on it, or returns "".
+func (m *Manager) findForwardingUser(e earlier) (string, error) {
+	links, err := whole(netlink.LinkList)
+	if err != nil {
+		return "", fmt.Errorf("list the host's links: %w", err)
+	}
+	for _, l := range links {
+		if l.Type() == "bridge" && !slices.Contains(e.Links, l.Attrs().Name) {
+			return "bridge " + l.Attrs().Name, nil
+		}
+	}
+	if m.countForwardRules() > e.ForwardRules {
+		return "new forward rules", nil
+	}
+	return "", nil
+}
+
+// countForwardRules returns the number of other programs' rules in forward chains that can be read.
+func (m *Manager) countForwardRules() (n int) {
+	conn := new(nftables.Conn)
+	chains, _ := m.foreignChains(conn) // Prepare and Teardown report this error from other calls
+	for _, c := range chains {
+		if isForwardHook(c) {
+			n += len(slices.DeleteFunc(foreignTable{conn, c.Table}.rules(c.Name), m.isOpening))
+		}
+	}
+	return n
 }
 
 func bootID() (string, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
+	"github.com/google/nftables/xt"
 	rawnetlink "github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -139,10 +140,10 @@ func ends(e elementsOf) []nftables.SetElement {
 func wholes(elems []nftables.SetElement) []nftables.SetElement {
 	var first, behind []nftables.SetElement
 	for _, e := range elems {
-		if e.IntervalEnd {
-			behind = append(behind, e)
-		} else {
+		if !e.IntervalEnd {
 			first = append(first, e)
+		} else if binary.BigEndian.Uint32(e.Key) != 0 { // nft adds an end at zero when it loads a set
+			behind = append(behind, e)
 		}
 	}
 	byKey := func(a, b nftables.SetElement) int { return bytes.Compare(a.Key, b.Key) }
@@ -385,7 +386,15 @@ func (m *Manager) readTable() (*contents, error) {
 	return out, nil
 }
 
+// comment returns a rule's comment, which iptables-restore stores as a match.
 func comment(r *nftables.Rule) string {
+	for _, e := range r.Exprs {
+		if match, ok := e.(*expr.Match); ok {
+			if text, ok := match.Info.(*xt.Comment); ok {
+				return string(*text)
+			}
+		}
+	}
 	text, _ := userdata.GetString(r.UserData, userdata.TypeComment)
 	return text
 }

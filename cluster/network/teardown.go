@@ -11,7 +11,8 @@ import (
 )
 
 // Teardown removes every trace: our rules, in our table and in the chains of others, pinned namespaces, links, routes, the files of the keeper, and
-// sets the sysctls as they were. Only the overlay's key stays: other nodes know this one by it. Tasks should have ended. It goes on after an error and
+// sets the sysctls as they were, except IP forwarding if others now use it.
+// Only the overlay's key stays: other nodes know this one by it. Tasks should have ended. It goes on after an error and
 // returns all of them.
 func (m *Manager) Teardown(ctx context.Context) error {
 	m.mu.Lock()
@@ -32,10 +33,13 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	note(m.deleteAllLinks())
 	note(m.Sync(ctx))
 	note(m.closeForwarding())
+	note(m.removeZone(ctx))
 	note(m.deleteTable())
+	note(m.teardownIPv6())
 	m.policy = policyState{}
 	note(m.applyGuard())
 	note(m.restoreSysctls())
+	note(m.forgetForwarding())
 	if err := os.Remove(m.NamesFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		note(fmt.Errorf("remove the DNS table: %w", err))
 	}

@@ -44,6 +44,8 @@ type Balancing struct {
 	Exposed []Service
 	// ProxyPort is the port on 127.0.0.1 that [VirtualIP.Proxied] leads to.
 	ProxyPort uint16
+	// Lost holds the addresses of lost nodes' tasks. TCP connections to them through a virtual IP are reset.
+	Lost []netip.Prefix
 }
 
 const (
@@ -58,7 +60,7 @@ const (
 )
 
 // SetBalancing replaces the configuration in one transaction. TCP connections to a removed backend
-// continue; other flows are balanced again. Rules of an earlier run stay until the first call.
+// continue unless its node is lost; other flows are balanced again. Rules of an earlier run stay until the first call.
 // On a node with peers, call [Manager.SetPeers] first.
 func (m *Manager) SetBalancing(ctx context.Context, b Balancing) error {
 	if err := b.check(); err != nil {
@@ -78,6 +80,9 @@ func (m *Manager) SetBalancing(ctx context.Context, b Balancing) error {
 	err := m.routeTasks(routes)
 	if next := b.backends(); len(next) > 0 && (!complete || previous.backends().losesBackend(next)) {
 		err = errors.Join(err, deleteFlows(next))
+	}
+	if len(b.Lost) > 0 && (!complete || !slices.Equal(previous.Lost, b.Lost)) {
+		err = errors.Join(err, m.resetLostFlows())
 	}
 	m.balancingApplied = err == nil
 	return err

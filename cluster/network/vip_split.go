@@ -37,11 +37,7 @@ func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 	rules = append(rules, ruleSpec{
 		text:   fmt.Sprintf("%d of %d connections: canary", vip.Weight, fullWeight),
 		weight: vip.Weight,
-		exprs: []expr.Any{
-			&expr.Numgen{Register: 1, Modulus: fullWeight, Type: unix.NFT_NG_INCREMENTAL},
-			&expr.Lookup{SourceRegister: 1},
-			verdict(expr.VerdictGoto, canary),
-		},
+		exprs:  append(nextTurn(fullWeight), &expr.Lookup{SourceRegister: 1}, verdict(expr.VerdictGoto, canary)),
 	})
 	return []chainSpec{
 		{name: name, rules: append(rules, balanceRules(stable, "", translate)...)},
@@ -55,7 +51,7 @@ func weightSet(table *nftables.Table, weight int) (*nftables.Set, []nftables.Set
 	var elements []nftables.SetElement
 	for turn := range fullWeight {
 		if (turn+1)*weight/fullWeight > turn*weight/fullWeight {
-			elements = append(elements, nftables.SetElement{Key: binary.NativeEndian.AppendUint32(nil, uint32(turn))})
+			elements = append(elements, nftables.SetElement{Key: binary.BigEndian.AppendUint32(nil, uint32(turn))})
 		}
 	}
 	return &nftables.Set{Table: table, Anonymous: true, Constant: true, KeyType: nftables.TypeInteger}, elements

@@ -61,6 +61,7 @@ func (m *Manager) privateKey() (wgtypes.Key, error) {
 }
 
 func (m *Manager) newKey() (wgtypes.Key, error) {
+	m.forwarding() // a key without a recorded mode would look like an upgrade
 	key, err := wgtypes.GeneratePrivateKey()
 	if err == nil {
 		err = os.MkdirAll(m.cfg.StateDir, 0o700)
@@ -128,12 +129,12 @@ func (m *Manager) tellKernel() error {
 		was, known := have[public]
 		delete(have, public)
 		if known && was.Endpoint != nil && unmapped(was.Endpoint.AddrPort()) == m.endpoint(p) &&
-			was.PersistentKeepaliveInterval == keepalive && sameRanges(was.AllowedIPs, p.ranges()) {
+			was.PersistentKeepaliveInterval == keepalive && sameRanges(was.AllowedIPs, p.allowed()) {
 			continue
 		}
 		var allowed []net.IPNet
-		for _, r := range p.ranges() {
-			allowed = append(allowed, *ipNet(r))
+		for _, r := range p.allowed() {
+			allowed = append(allowed, *ipNet6(r))
 		}
 		change.Peers = append(change.Peers, wgtypes.PeerConfig{
 			PublicKey: public, Endpoint: net.UDPAddrFromAddrPort(m.endpoint(p)), PersistentKeepaliveInterval: &keepalive,
@@ -157,7 +158,7 @@ func (m *Manager) tellKernel() error {
 func sameRanges(have []net.IPNet, want []netip.Prefix) bool {
 	var all []netip.Prefix
 	for i := range have {
-		all = append(all, prefixOf(&have[i]))
+		all = append(all, anyPrefixOf(&have[i]))
 	}
 	slices.SortFunc(all, netip.Prefix.Compare)
 	return slices.Equal(all, slices.SortedFunc(slices.Values(want), netip.Prefix.Compare))
@@ -171,7 +172,7 @@ func (m *Manager) tellKeeper() error {
 	}
 	t := tunnel.Table{Link: m.overlayLink(), MTU: m.mtu(), Port: m.cfg.Port, KeyFile: m.keyFile(), Key: key.PublicKey().String()}
 	for _, p := range m.peers {
-		t.Peers = append(t.Peers, tunnel.Peer{Key: p.Key, Endpoint: m.endpoint(p), Allowed: p.Block, More: p.ranges()[1:]})
+		t.Peers = append(t.Peers, tunnel.Peer{Key: p.Key, Endpoint: m.endpoint(p), Allowed: p.Block, More: p.allowed()[1:]})
 	}
 	data, err := tunnel.Encode(t)
 	if err != nil {

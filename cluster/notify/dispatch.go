@@ -193,6 +193,10 @@ func (d *dispatcher) due(name string) (due []notification, wait time.Duration) {
 
 func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {
 	v, now, name := d.View(), d.Now(), r.to.Name
+	partial := ""
+	if rejected, ok := errors.AsType[*rejectedError](r.err); ok { // the other recipients must not get it again
+		partial, r.err = truncate(rejected.Error(), maxText), nil
+	}
 	d.senders[name].finish(r.err)
 	if r.err != nil {
 		last, _ := deliveries.Get(v, name)
@@ -202,7 +206,7 @@ func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {
 		}
 		return control.ProposeAll(ctx, d, actor, []state.Item{{deliveries.Set(name, failed)}})
 	}
-	items := []state.Item{{deliveries.Set(name, delivery{LastSent: now.Wall.UTC()})}}
+	items := []state.Item{{deliveries.Set(name, delivery{LastSent: now.Wall.UTC(), Error: partial})}}
 	for key, e := range topics.Below(v, name+"/") {
 		if e.Value.acknowledge(r.to, r.batch, now) {
 			items = append(items, state.Item{topics.Put(key, e.Version, e.Value)})

@@ -86,7 +86,11 @@ func (c *testCluster) elect() {
 	c.stop()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	d := dispatcher{State: c, send: c.receive, observe: func(v *state.View) (o observation) {
-		c.locked(func() { o = observe(v, c.notices) })
+		c.locked(func() {
+			e := api.EvidenceIn(v, time.Now())
+			e.Notices = c.notices
+			o = observe(v, e)
+		})
 		return o
 	}}
 	done := make(chan error)
@@ -146,10 +150,11 @@ func TestPreviewsAreNotObserved(t *testing.T) {
 	if _, err := s.Try(time.Now(), []state.Item{{
 		state.Set("apps#1", state.Source{Name: "apps#1", Trouble: &state.Reason{ID: "render.failed"}}),
 		state.Set("shop-pr-1", state.Stack{Name: "shop-pr-1", Source: "apps#1"}),
+		state.Set("apps", state.Source{Name: "apps", Trouble: &state.Reason{ID: "render.failed"}}),
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := observe(s.View(), nil); len(got) > 0 {
+	if got := observe(s.View(), api.EvidenceIn(s.View(), time.Now())); len(got) != 1 || got["source/apps"].problem == nil {
 		t.Errorf("observed %v", got)
 	}
 }
@@ -254,7 +259,9 @@ func TestStackRecoversOnlyWhenHealthy(t *testing.T) {
 		{reconcile.Progressing, ""}, {reconcile.Degraded, "degraded"}, {reconcile.Progressing, "degraded"},
 		{reconcile.Degraded, "degraded"}, {reconcile.Healthy, "degraded recovered"},
 	} {
-		o := observation{"health/shop": healthSignal(reconcile.StackStatus{Name: "shop", Health: step.health})}
+		o := observe(state.New().View(), api.Evidence{Stacks: []reconcile.StackStatus{
+			{Name: "shop", Health: step.health, Services: []reconcile.ServiceStatus{{Name: "web", Health: step.health}}},
+		}})
 		current = current.advance(destination{}, "health/shop", o, reconcile.Now{})
 		var kinds []string
 		for _, n := range current.Pending {
@@ -264,4 +271,49 @@ func TestStackRecoversOnlyWhenHealthy(t *testing.T) {
 			t.Fatalf("after %s: queued %q, want %q", step.health, got, step.want)
 		}
 	}
+}
+
+func TestBlockedDeploymentIsWithdrawn(t *testing.T) {
+	withCluster(t, api.NotifySettings{Severity: api.NotifySeverityWarning}, func(c *testCluster) {
+		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: reconcile.ReasonRender}}}
+		for range 2 {
+			c.apply(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{}, Wanted: broken}))
+			c.apply(finished("shop", state.Deployed))
+		}
+		c.expect(time.Hour, "blocked shop x1", "recovered shop x3")
+	})
+}
+
+func TestRemovalsNameTheirVolumes(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		removal := func(key, stack, source, reason, message string) state.Change {
+			return state.Set(key, state.Event{
+				Kind: "remove", Stack: stack, Source: source, Reason: state.Reason{ID: reason, Message: message},
+			})
+		}
+		c.apply(removal("1", "wiki", "apps", "prune", ""), removal("2", "wiki-pr-1", "apps#1", "prune", ""))
+		c.apply(removal("3", "wiki", "", "volume.removed", "wiki_pages"), removal("4", "wiki", "", "volume.removed", "wiki_db"),
+			removal("5", "wiki-pr-1", "", "volume.removed", "wiki-pr-1_db"))
+		c.expect(time.Minute, "removed wiki x1", "removed wiki x1", "removed wiki x1")
+		got := observe(c.View(), api.Evidence{})["removed/wiki"].occurrences
+		if len(got) != 3 || got[1].Message != "wiki_pages" || got[1].Severity != api.NotifySeverityWarning {
+			t.Errorf("observed %+v", got)
+		}
+	})
+}
+
+func TestPartlyRejectedMailIsSentOnce(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		c.locked(func() { c.failure = &rejectedError{[]string{"b@example.org"}} })
+		c.apply(nodeLost)
+		c.expect(time.Hour)
+		c.locked(func() {
+			if len(c.attempts) != 1 {
+				t.Errorf("%d attempts", len(c.attempts))
+			}
+		})
+		if len(failureNotices(c.View())) != 1 {
+			t.Error("the rejected recipient is not reported")
+		}
+	})
 }

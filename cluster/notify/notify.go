@@ -71,11 +71,7 @@ func New(host feature.Host, clusterName string) feature.Feature {
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
 	d := dispatcher{State: leader, send: n.send, observe: func(v *state.View) observation {
-		var notices []api.Notice
-		if reporter, ok := n.host.Backend.(api.NoticeReporter); ok {
-			notices = reporter.Notices(v)
-		}
-		return observe(v, notices)
+		return observe(v, api.GatherEvidence(v, n.host.Backend))
 	}}
 	return d.run(ctx)
 }
@@ -177,7 +173,9 @@ func failureNotices(v *state.View) (notices []api.Notice) {
 	for name, e := range deliveries.All(v) {
 		if e.Value.Error != "" {
 			text := fmt.Sprintf("notifications to %s are failing: %s", name, e.Value.Error)
-			notices = append(notices, api.Notice{Reason: state.Reason{ID: ReasonFailed, Message: text}})
+			notices = append(notices, api.Notice{
+				Reason: state.Reason{ID: ReasonFailed, Message: text}, Action: "run `gitopsctl notify test " + name + "`",
+			})
 		}
 	}
 	return notices

@@ -1,15 +1,16 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -40,27 +41,32 @@ type occurrence struct {
 	sequence uint64    // increases within a subject
 }
 
-func observe(v *state.View, notices []api.Notice) observation {
+func observe(v *state.View, e api.Evidence) observation {
 	o := observation{}
-	for name, e := range v.Stacks.All() {
-		if api.IsPreviewSource(e.Value.Source) { // its pull request shows the outcome
+	for _, status := range e.Stacks {
+		if api.IsPreviewSource(status.Source) { // its pull request shows the outcome
 			continue
 		}
-		status, _ := reconcile.StatusOf(v, name)
-		o["deploy/"+name] = signal{occurrences: outcomes(v, e.Value)}
-		o["health/"+name] = healthSignal(status)
-		o["blocked/"+name] = blockedSignal(v, status)
+		stack, _ := v.Stacks.Get(status.Name)
+		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value)}
+		// A stack whose fix is still rolling out has not recovered yet.
+		o["health/"+status.Name] = signal{unsettled: status.Health == reconcile.Progressing}
+		o["blocked/"+status.Name] = signal{}
 	}
-	for name, e := range v.Sources.All() {
-		if !api.IsPreviewSource(name) {
-			o["source/"+name] = signal{problem: sourceProblem(e.Value)}
+	for _, source := range e.Sources {
+		if !api.IsPreviewSource(source.Name) {
+			o["source/"+source.Name] = signal{}
 		}
 	}
-	for id, e := range v.Nodes.All() {
-		o["node/"+id] = signal{problem: nodeProblem(e.Value)}
+	for _, node := range e.Nodes {
+		o["node/"+node.ID] = signal{}
 	}
-	o.addDrift(v)
-	o.addNotices(notices)
+	for _, c := range api.Concerns(e) {
+		if !api.IsPreviewSource(c.Source) {
+			o.addConcern(v, c)
+		}
+	}
+	o.addEvents(v)
 	return o
 }
 
@@ -104,114 +110,95 @@ func summarizeDeployment(v *state.View, before, after state.Outcome) string {
 	return fmt.Sprintf("Updated %s in %s.", strings.Join(changed, ", "), took)
 }
 
-func healthSignal(s reconcile.StackStatus) signal {
-	isDown := s.Health == reconcile.Degraded || (s.Health == reconcile.Missing && s.Outcome.Kind != "")
-	if !isDown {
-		return signal{unsettled: s.Health == reconcile.Progressing || s.Health == reconcile.Missing}
-	}
-	n := describe(kindDegraded, api.NotifySeverityError, s.Name, s.Name+": degraded", state.Reason{})
-	for _, svc := range s.Services {
-		if svc.Health == reconcile.Degraded || svc.Health == reconcile.Missing {
-			n.Reason = svc.Reason.ID
-			n.Message += fmt.Sprintf("%s (%d of %d ready): %s\n", svc.Name, svc.Ready, svc.Desired, svc.Reason.Message)
-		}
-	}
-	return signal{problem: &problem{notification: n, Recovery: s.Name + ": recovered"}}
-}
-
-func blockedSignal(v *state.View, s reconcile.StackStatus) signal {
-	var why state.Reason
-	severity := api.NotifySeverityWarning
-	promotion := slices.IndexFunc(s.Reasons, func(r state.Reason) bool { return r.ID == rollout.ReasonPromote })
-	switch {
-	case s.Sync == reconcile.Failed && len(s.Reasons) > 0:
-		why, severity = s.Reasons[0], api.NotifySeverityError
-	case s.Sync == reconcile.Blocked && len(s.Reasons) > 0:
-		why = s.Reasons[0]
-	case s.Outcome.Kind == state.Stalled:
-		why, severity = s.Outcome.Reason, api.NotifySeverityError
-	case promotion >= 0:
-		why = s.Reasons[promotion]
-	default:
-		return signal{}
-	}
-	stack, _ := v.Stacks.Get(s.Name)
-	source, _ := v.Sources.Get(s.Source)
-	n := describe(kindBlocked, severity, s.Name, s.Name+": deployment blocked", why)
-	n.Commit = stack.Value.Wanted.Revision.Commit
-	ofSource := sourceProblem(source.Value)
-	return signal{
-		problem:   &problem{notification: n, Fingerprint: why.ID + stack.Value.Wanted.Release},
-		inherited: ofSource != nil && ofSource.Message == why.Message,
-	}
-}
-
-func sourceProblem(s state.Source) *problem {
-	name := "source " + s.Name
-	switch {
-	case s.Trouble != nil:
-		n := describe(kindBlocked, api.NotifySeverityError, "", name+": failing", *s.Trouble)
-		return &problem{notification: n, Fingerprint: n.Reason, Recovery: name + ": recovered"}
-	case len(s.Waiting) > 0:
-		n := describe(kindBlocked, api.NotifySeverityWarning, "", name+": deployment blocked", s.Waiting[0])
-		n.Commit = s.Seen.Commit
-		return &problem{notification: n, Fingerprint: n.Reason + n.Commit}
-	}
-	return nil
-}
-
-func nodeProblem(node state.Node) *problem {
-	if node.Gone == nil || node.Joining() {
-		return nil
-	}
-	why := state.Reason{ID: "node.gone", Message: "The node is unreachable. See `gitopsctl node ls`."}
-	n := describe(kindNodeLost, api.NotifySeverityError, "", "node "+node.Name+": lost", why)
-	n.Node = node.Name
-	return &problem{notification: n, Recovery: "node " + node.Name + ": recovered"}
-}
-
-// addDrift reads events, because corrected drift leaves no other trace.
-func (o observation) addDrift(v *state.View) {
-	for _, e := range v.Events.All() {
-		if event := e.Value; event.Kind == converge.EventDrift {
-			n := describe(kindDrift, api.NotifySeverityWarning, event.Stack, event.Task+": drift", event.Reason)
-			subject := "drift/" + event.Stack
-			o[subject] = signal{occurrences: append(o[subject].occurrences, occurrence{n, e.At, e.Version})}
-		}
-	}
-}
-
-// noticePrefix starts the subjects of status notices. They exist only while the notice does.
+// noticePrefix starts the subjects that exist only while their problem does.
 const noticePrefix = "notice/"
 
-func (o observation) addNotices(notices []api.Notice) {
-	for _, notice := range notices {
-		if notice.ID == ReasonFailed {
-			continue
-		}
-		subject := noticePrefix + notice.ID + "/" + notice.Stack
-		p := o[subject].problem
-		if p == nil {
-			p = noticeProblem(notice)
-			o[subject] = signal{problem: p}
-		} else {
-			p.Message += "\n" + notice.Message
-		}
-		if strings.HasPrefix(notice.ID, "image") { // each new version is news; other messages vary with time
-			p.Fingerprint = shortHash(p.Message)
-		}
+// addConcern adds a concern to the problem of its subject. The most serious concern must come first.
+func (o observation) addConcern(v *state.View, c api.Concern) {
+	subject, p := problemOf(v, c)
+	if subject == "" {
+		return
 	}
+	if first := o[subject].problem; first != nil {
+		first.Message += "\n" + p.Message
+		if p.Fingerprint != "" {
+			first.Fingerprint = shortHash(first.Fingerprint + p.Fingerprint)
+		}
+		return
+	}
+	o[subject] = signal{problem: &p, inherited: c.Inherited}
 }
 
-func noticeProblem(notice api.Notice) *problem {
-	owner := notice.Stack
-	if owner == "" {
-		owner = "cluster"
+// problemOf formats a concern. It returns no subject for one that is not sent as a problem.
+func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
+	severity := api.NotifySeverityWarning
+	if c.Severity.AtLeast(api.SeverityError) {
+		severity = api.NotifySeverityError
 	}
-	if strings.HasPrefix(notice.ID, "backup.") {
-		n := describe(kindBackup, api.NotifySeverityError, notice.Stack, owner+": backup problem", notice.Reason)
-		return &problem{notification: n, Recovery: owner + ": " + notice.ID + " is resolved"}
+	owner := cmp.Or(c.Stack, c.Subject)
+	p.notification = describe(kindNotice, severity, c.Stack, owner+": "+c.Reason, c.AsReason())
+	p.Node, p.Recovery = c.Node, owner+": recovered"
+	switch {
+	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
+	case c.Severity == api.SeverityInfo && c.Kind != api.ConcernFeature, c.Reason == ReasonFailed,
+		c.Reason == api.ReasonRoutePending:
+	case c.Kind == api.ConcernService:
+		subject, p.Kind, p.Title = "health/"+c.Stack, kindDegraded, owner+": degraded"
+		p.Fingerprint = c.Subject + string(severity)
+	case c.Kind == api.ConcernDeployment:
+		stack, _ := v.Stacks.Get(c.Stack)
+		subject, p.Kind, p.Title = "blocked/"+c.Stack, kindBlocked, owner+": deployment blocked"
+		p.Commit, p.Fingerprint = stack.Value.Wanted.Revision.Commit, c.Reason+stack.Value.Wanted.Release
+		p.Recovery = owner + ": no longer blocked"
+		if c.Reason != reconcile.ReasonRender && stack.Value.Outcome.Kind != state.Stalled {
+			p.Severity = api.NotifySeverityWarning // it is held on purpose
+		}
+	case c.Kind == api.ConcernSource:
+		source, _ := v.Sources.Get(c.Source)
+		subject, p.Kind, p.Title, p.Fingerprint = "source/"+c.Source, kindBlocked, owner+": failing", c.Reason
+		if source.Value.Trouble == nil {
+			p.Title, p.Severity, p.Commit = owner+": deployment blocked", api.NotifySeverityWarning, source.Value.Seen.Commit
+			p.Fingerprint += p.Commit
+		}
+		if source.Value.Trouble == nil && len(source.Value.Waiting) == 0 && c.Severity == api.SeverityWarning {
+			p.Kind, p.Title, p.Fingerprint = kindNotice, owner+": "+c.Reason, c.Reason
+		}
+	case c.Reason == reconcile.ReasonGone, c.Reason == reconcile.ReasonHeld:
+		id, _ := api.FindGone(v, c.Node) // fails only if several lost nodes have the name; they then share a subject
+		subject, p.Kind, p.Title = "node/"+id, kindNodeLost, owner+": lost"
+	default:
+		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, owner+": "+c.Reason+" is resolved"
+		switch {
+		case strings.HasPrefix(c.Reason, "backup."):
+			p.Kind, p.Severity, p.Title = kindBackup, api.NotifySeverityError, owner+": backup problem"
+		case strings.HasPrefix(c.Reason, "image"): // each new version is news; other messages vary with time
+			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
+		}
 	}
-	n := describe(kindNotice, api.NotifySeverityWarning, notice.Stack, owner+": "+notice.ID, notice.Reason)
-	return &problem{notification: n}
+	return subject, p
+}
+
+// addEvents adds what leaves no other trace: corrected drift, removed stacks and deleted volumes.
+func (o observation) addEvents(v *state.View) {
+	isPreview := map[string]bool{}
+	for _, e := range v.Events.All() {
+		event := e.Value
+		if event.Source != "" && event.Stack != "" {
+			isPreview[event.Stack] = api.IsPreviewSource(event.Source)
+		}
+		var n notification
+		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
+		case event.Kind == converge.EventDrift:
+			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, event.Task+": drift", event.Reason)
+		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:
+			title := cmp.Or(event.Stack, "cluster") + ": volume deleted"
+			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)
+		case isRemoval && event.Reason.ID == reconcile.ReasonPruned && event.Service == "" && v.Stacks.Ref(event.Stack) == nil:
+			n = describe(kindRemoved, api.NotifySeverityInfo, event.Stack, event.Stack+": removed", event.Reason)
+		default:
+			continue
+		}
+		subject := n.Kind + "/" + event.Stack
+		o[subject] = signal{occurrences: append(o[subject].occurrences, occurrence{n, e.At, e.Version})}
+	}
 }

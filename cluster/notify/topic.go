@@ -25,6 +25,7 @@ const (
 	kindDrift      = "drift"
 	kindNodeLost   = "node-lost"
 	kindBackup     = "backup"
+	kindRemoved    = "removed"
 	kindNotice     = "notice"
 	kindTest       = "test"
 )
@@ -52,7 +53,10 @@ type notification struct {
 	Count    int                `json:"count"` // of grouped changes; this is the latest
 }
 
-func (n notification) isOutcome() bool { return n.Kind == kindDeployed || n.Kind == kindRolledBack }
+// isOutcome reports whether a notification is sent even if a later one follows at once.
+func (n notification) isOutcome() bool {
+	return n.Kind == kindDeployed || n.Kind == kindRolledBack || n.Kind == kindRemoved
+}
 
 func (n notification) sanitized() notification {
 	n.Title = truncate(n.Title, maxTitle)
@@ -89,6 +93,9 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 	}
 	s, exists := o[subject]
 	if !exists && !strings.HasPrefix(subject, noticePrefix) { // a removed stack or node has not recovered
+		if t.Open != nil && now.Log.Before(t.QuietUntil) { // the grouped message would be out of date
+			t.Pending = nil
+		}
 		t.Open, t.Sequence = nil, 0
 		return t
 	}
@@ -108,6 +115,9 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
 	switch {
 	case s.problem == nil:
+		if t.Open != nil && t.Open.Kind == kindBlocked && t.Open.Recovery == "" { // stored by an older version
+			t.Open = &problem{notification: t.Open.notification, Recovery: t.Open.Title + " is resolved"}
+		}
 		if t.Open != nil && t.Open.Recovery != "" { // bypasses the severity filter, which the problem passed
 			n := t.Open.notification
 			n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
@@ -116,7 +126,7 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 		}
 		t.Open = nil
 	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
-		t.Open = nil
+		// An open problem that became less serious stays open until it recovers.
 	case t.Open == nil || t.Open.Fingerprint != s.problem.Fingerprint:
 		open := *s.problem
 		open.notification = open.sanitized()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/forge"
@@ -58,7 +59,8 @@ type record struct {
 	MergedAt   time.Time `json:"mergedAt,omitzero"`
 	// Accepted is the first accepted commit with the merge. A later leader may not fetch that far back.
 	Accepted string `json:"accepted,omitempty"`
-	Final    bool   `json:"final,omitempty"` // the outcome of the merge is published and cannot change
+	Settings bool   `json:"settings,omitempty"` // the merge changes settings of the source
+	Final    bool   `json:"final,omitempty"`    // the outcome of the merge is published and cannot change
 }
 
 // sourceStatus is the replicated state of a reviewer.
@@ -108,6 +110,9 @@ func listVisible(v *state.View, sees func(string) bool, stack string) []api.Pull
 		p := e.Value.PullRequest
 		if slices.ContainsFunc(p.PreviewStacks, isHidden) {
 			p.PreviewURLs = nil
+		}
+		if slices.ContainsFunc(p.Stacks, isHidden) {
+			p.Summary = report.WithoutRisk(p.Summary)
 		}
 		p.Stacks, p.PreviewStacks = slices.DeleteFunc(p.Stacks, isHidden), slices.DeleteFunc(p.PreviewStacks, isHidden)
 		visible := slices.Concat(p.Stacks, p.PreviewStacks)

@@ -159,9 +159,19 @@ func (s *isolation) run(domain string) error {
 		}
 		s.stack.Secrets = append(s.stack.Secrets, secret)
 	}
+	s.stack.AccessRules = maps.Clone(from.AccessRules)
+	for name, rule := range s.stack.AccessRules {
+		if rule.BasicAuth != "" {
+			rule.BasicAuth = s.secretName(rule.BasicAuth)
+			s.stack.AccessRules[name] = rule
+		}
+	}
 	for i := range s.stack.Services {
 		svc := &s.stack.Services[i]
 		simplifyService(svc)
+		if domain == "" { // without routes, nothing could wake it
+			svc.Sleep = nil
+		}
 		s.isolateNetworking(svc)
 		for j := range svc.Containers {
 			s.isolateContainer(&svc.Containers[j])
@@ -248,6 +258,9 @@ func (s *isolation) isolateNetworking(svc *manifest.Service) {
 		}
 		if route.ForwardAuth != nil {
 			route.ForwardAuth.Service = s.serviceName(route.ForwardAuth.Service)
+		}
+		if f := route.Filters; f != nil && f.ErrorPages != nil {
+			f.ErrorPages.Service = s.serviceName(f.ErrorPages.Service)
 		}
 	}
 	if svc.Allow == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // outcomeTimeout is how long the outcome of a merge is followed.
@@ -25,6 +27,24 @@ const outcomeTimeout = 14 * 24 * time.Hour
 type result struct {
 	stack, check, label, why string
 	isFinal                  bool
+}
+
+// The labels of merges that did not fail, but did not take effect either.
+const (
+	labelSuperseded = string(api.EndSuperseded)
+	labelKept       = "Kept"
+)
+
+// sign returns the symbol of a result and its rank, worst first.
+func (r result) sign() (sign string, rank int) {
+	if r.label == labelSuperseded || r.label == labelKept {
+		return "⚠️", 2
+	}
+	return checkSigns[r.check], map[string]int{forge.Failure: 0, forge.Pending: 1, forge.Success: 3}[r.check]
+}
+
+func finalResult(stack, label, why string) result {
+	return result{stack: stack, check: forge.Success, label: label, why: why, isFinal: true}
 }
 
 // safeReasons have messages that are derived from the repository and the policy alone.
@@ -82,13 +102,17 @@ func resultOf(p api.Progress) result {
 
 // currentResult returns the outcome of the newest revision in a stack.
 func currentResult(v *state.View, stack string) result {
-	out := resultOf(api.ProgressOf(v, stack))
+	progress := api.ProgressOf(v, stack)
+	out := resultOf(progress)
 	if out.check != forge.Failure {
 		return out
 	}
 	for key, e := range v.Services.Below(stack + "/") {
-		if svc := e.Value; out.label == "Rolled back" && svc.BadReason.ID != "" && !svc.Along {
+		switch svc := e.Value; {
+		case out.label == "Rolled back" && svc.BadReason.ID != "" && !svc.Along:
 			out.why = key + ": " + publicReason(svc.BadReason)
+		case out.label == string(api.EndStalled) && svc.Step == state.StepPaused && svc.Reason.ID == progress.Reason.ID:
+			out.why = key + ": " + publicReason(progress.Reason)
 		}
 	}
 	return out
@@ -96,15 +120,16 @@ func currentResult(v *state.View, stack string) result {
 
 // formatResults sorts the results, worst first, and returns them as a table.
 func formatResults(results []result) string {
-	order := []string{forge.Failure, forge.Pending, forge.Success}
 	slices.SortStableFunc(results, func(a, b result) int {
-		return slices.Index(order, a.check) - slices.Index(order, b.check)
+		_, rankA := a.sign()
+		_, rankB := b.sign()
+		return rankA - rankB
 	})
 	var out strings.Builder
 	out.WriteString("| Stack | Outcome | Why |\n|---|---|---|\n")
 	for _, r := range results {
-		fmt.Fprintf(&out, "| %s | %s %s | %s |\n",
-			report.Code(r.stack), checkSigns[r.check], r.label, report.Escape(r.why))
+		sign, _ := r.sign()
+		fmt.Fprintf(&out, "| %s | %s %s | %s |\n", report.Code(r.stack), sign, r.label, report.Escape(r.why))
 	}
 	return out.String()
 }
@@ -120,8 +145,9 @@ func (r *reviewer) reviewMerged(ctx context.Context, v *state.View, p *pull) err
 		}
 		table := formatResults(results)
 		p.Check, p.Summary = results[0].check, results[0].label
+		sign, _ := results[0].sign()
 		err = r.publish(ctx, p, p.MergeCommit, fmt.Sprintf("### %s %s: %s %s\n\n%s",
-			checkSigns[p.Check], p.Summary, report.Escape(r.source), shortCommit(p.MergeCommit), table))
+			sign, p.Summary, report.Escape(r.source), shortCommit(p.MergeCommit), table))
 		if err != nil || slices.ContainsFunc(results, func(r result) bool { return !r.isFinal }) {
 			return err
 		}
@@ -144,12 +170,9 @@ func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (re
 		if isAccepted, err := r.containsMerge(ctx, p, src.Accepted.Commit); !isAccepted {
 			return []result{heldResult(src)}, err
 		}
-		// The last push may not have been planned.
-		_, changed, err := r.merge(ctx, v, "", p.MergeCommit)
-		if err != nil && !errors.As(err, new(CommitError)) {
+		if err := r.addMergedStacks(ctx, v, p); err != nil {
 			return nil, err
 		}
-		p.Stacks = slices.Compact(slices.Sorted(slices.Values(append(changed, p.Stacks...))))
 		p.Accepted = src.Accepted.Commit
 	}
 	for _, stack := range p.Stacks {
@@ -159,11 +182,39 @@ func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (re
 		}
 		results = append(results, one)
 	}
-	if len(results) == 0 {
-		results = []result{{check: forge.Success, label: "Nothing to deploy", isFinal: true}}
+	switch {
+	case len(results) > 0:
+		return results, nil
+	case p.Settings:
+		return []result{finalResult("", "Settings applied", "The merge changes gitops.yaml, but no stack's files.")}, nil
 	}
-	return results, nil
+	return []result{finalResult("", "Nothing to deploy", "")}, nil
 }
+
+// addMergedStacks records what a merge changes, because its last push may not have been planned. The parent of the
+// merge commit is not enough: a rebase adds several commits.
+func (r *reviewer) addMergedStacks(ctx context.Context, v *state.View, p *pull) error {
+	remote, err := r.client.Get(ctx, p.Number)
+	if err != nil && !forge.HasStatus(err, http.StatusNotFound) {
+		return err
+	}
+	_, changed, err := r.merge(ctx, v, "", p.MergeCommit)
+	if remote.BaseCommit != "" && !isTransient(err) {
+		var before, after *manifest.Bundle
+		var proposed []string
+		if after, proposed, err = r.merge(ctx, v, remote.BaseCommit, remote.Head); err == nil {
+			before, _, err = r.merge(ctx, v, remote.BaseCommit, remote.BaseCommit)
+		}
+		changed, p.Settings = append(changed, proposed...), err == nil && before.Settings != after.Settings
+	}
+	if isTransient(err) {
+		return err
+	}
+	p.Stacks = slices.Compact(slices.Sorted(slices.Values(append(changed, p.Stacks...))))
+	return nil
+}
+
+func isTransient(err error) bool { return err != nil && !errors.As(err, new(CommitError)) }
 
 // heldResult explains why a source has not accepted its newest revision.
 func heldResult(src state.Source) result {
@@ -180,23 +231,80 @@ func ownedResult(stack string) result {
 	return resultOf(api.Progress{Stack: stack, End: api.EndBlocked, Reason: state.Reason{ID: reconcile.ReasonOwned}})
 }
 
-// stackResult returns the outcome of the first rollout that included the merge and was not superseded.
+// stackResult returns the outcome of the first rollout that included the merge and was not superseded. Without one,
+// it returns what the stack waits for, or why the merge will never run.
 func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stack string) (result, error) {
 	e, exists := v.Stacks.Get(stack)
 	if exists && e.Value.Source != r.source {
 		return ownedResult(stack), nil
 	}
-	for _, o := range slices.Backward(e.Value.History) {
+	finished := e.Value.History
+	if e.Value.Outcome.Kind == state.Deployed { // any other outcome can still change
+		finished = append([]state.Outcome{e.Value.Outcome}, finished...)
+	}
+	for _, o := range slices.Backward(finished) {
 		if o.Kind == state.Superseded {
 			continue
 		}
-		if found, err := r.containsMerge(ctx, p, o.Revision.Commit); found || err != nil {
-			out := resultOf(api.Progress{Stack: stack, End: api.Ending(o.Kind), Reason: o.Reason})
-			out.isFinal = true
+		found, err := r.containsMerge(ctx, p, o.Revision.Commit)
+		if !found && err == nil {
+			continue
+		}
+		out := resultOf(api.Progress{Stack: stack, End: api.Ending(o.Kind), Reason: o.Reason})
+		if out.isFinal = true; o.Kind != state.Deployed || err != nil {
 			return out, err
 		}
+		out.why = keptServices(v, o.Release, stack)
+		return r.unlessSuperseded(ctx, v, p, o.Revision.Commit, out)
 	}
-	return currentResult(v, stack), nil
+	out := currentResult(v, stack)
+	switch {
+	case e.Value.Unlisted && !e.Value.Removing && e.Value.Wanted.Release != "":
+		out = finalResult(stack, labelKept, "It is no longer in Git, but keeps running because pruning is off.")
+	case out.label == string(api.EndDeployed):
+		out = finalResult(stack, "Already running", "The stack ran this version before the merge.")
+	case !out.isFinal:
+		return out, nil
+	}
+	src, _ := v.Sources.Get(r.source)
+	return r.unlessSuperseded(ctx, v, p, src.Value.Accepted.Commit, out)
+}
+
+// unlessSuperseded returns the result of a commit that contains the merge, if the stack is the same in both.
+func (r *reviewer) unlessSuperseded(
+	ctx context.Context, v *state.View, p *pull, commit string, out result,
+) (result, error) {
+	changed, known := p.differing[commit]
+	if !known && commit != p.MergeCommit {
+		var err error
+		if _, changed, err = r.merge(ctx, v, p.MergeCommit, commit); isTransient(err) {
+			return out, err
+		}
+		if p.differing == nil {
+			p.differing = map[string][]string{}
+		}
+		p.differing[commit] = changed
+	}
+	if slices.Contains(changed, out.stack) {
+		why := fmt.Sprintf("Commit %.8s changed the stack again before this version was deployed.", commit)
+		return finalResult(out.stack, labelSuperseded, why), nil
+	}
+	return out, nil
+}
+
+// keptServices names the services that a release no longer has, but does not prune.
+func keptServices(v *state.View, release, stack string) string {
+	rel, _ := v.Releases.Get(release)
+	var kept []string
+	for key := range v.Services.Below(stack + "/") {
+		if name := key[len(stack)+1:]; rel.Value.Stack.PruneOff && rel.Value.Services[name] == "" {
+			kept = append(kept, name)
+		}
+	}
+	if len(kept) == 0 {
+		return ""
+	}
+	return "Kept, because pruning is off: " + strings.Join(kept, ", ") + "."
 }
 
 func (r *reviewer) containsMerge(ctx context.Context, p *pull, commit string) (bool, error) {

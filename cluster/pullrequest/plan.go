@@ -19,6 +19,9 @@ import (
 // planLabel allows the current commit of an untrusted pull request to be planned.
 const planLabel = "gitopsd-plan"
 
+// obsoleteNote follows a plan whose changes have reached the base.
+const obsoleteNote = "\nThis plan is from before the base branch got these changes.\n"
+
 func (r *reviewer) reviewOpen(ctx context.Context, v *state.View, p *pull) error {
 	if err := r.updateTrust(ctx, p); err != nil {
 		return err
@@ -28,20 +31,16 @@ func (r *reviewer) reviewOpen(ctx context.Context, v *state.View, p *pull) error
 	return cmp.Or(r.publish(ctx, p, p.Head, preview), planErr, previewErr)
 }
 
-// updateTrust decides whether the head may be planned. Forges do not record which commit a label was
-// added to, so a label counts only if it was added after this cluster saw the commit.
+// updateTrust decides whether the head may be planned. A branch in the repository itself may, because pushing it
+// needed write access. Forges do not record which commit a label was added to, so the label of a fork counts only
+// if it was added after this cluster saw the commit.
 func (r *reviewer) updateTrust(ctx context.Context, p *pull) (err error) {
-	isNew, isTrusted := p.Head != p.remote.Head, false
+	isNew, isTrusted := p.Head != p.remote.Head, !p.remote.Fork
 	if !isNew && (p.Trusted || p.labelChecked) {
 		return nil
 	}
-	if isNew && !p.remote.Fork {
-		if isTrusted = p.Author == r.self; !isTrusted {
-			isTrusted, err = r.client.CanWrite(ctx, p.remote.Author)
-		}
-	}
 	var label forge.LabelEvent
-	if err == nil && !isTrusted && slices.Contains(p.remote.Labels, planLabel) {
+	if !isTrusted && slices.Contains(p.remote.Labels, planLabel) {
 		label, err = r.client.LastLabeled(ctx, p.Number, planLabel)
 	}
 	if err == nil && !isNew && label.ID > p.LabelEvent {
@@ -67,36 +66,51 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		return nil
 	}
 	src, _ := v.Sources.Get(r.source)
-	bundle, changed, err := r.merge(ctx, v, src.Value.Seen.Commit, p.Head)
+	plan, stacks, err := r.planMerge(ctx, v, src.Value.Seen.Commit, p.Head)
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
 		p.planKey = r.baseKey(v)
 		return nil
-	}
-	if err == nil && len(changed) == 0 && p.isPlanned {
-		// The base may have moved because of this very merge. Its plan must stay in the comment.
-		if isMerged, _ := r.repos.Contains(ctx, r.source, src.Value.Seen.Commit, p.Head); isMerged {
-			p.planKey = r.baseKey(v)
-			return nil
-		}
-	}
-	var plan api.Preview
-	if err == nil {
-		plan, err = r.host.Planner.PlanBundle(ctx, bundle)
-	}
-	if err != nil {
+	} else if err != nil {
 		p.withoutPlan(forge.Pending, "Planning failed and will be retried.", "Run gitopsctl status for the cause.")
 		return err
 	}
-	plan = publicPlan(plan, changed)
+	p.planKey = r.baseKey(v)
+	if len(stacks) == 0 && len(p.Stacks) > 0 && p.planned == p.Head && p.plannedBase != src.Value.Seen.Commit {
+		// The base may have moved because of this very merge, in any style. The reviewed plan must stay.
+		p.plan = strings.TrimSuffix(p.plan, obsoleteNote) + obsoleteNote
+		return nil
+	}
 	var text strings.Builder
 	report.Markdown(&text, plan)
-	p.plan, p.planKey, p.isPlanned = text.String(), r.baseKey(v), true
-	p.Stacks, p.Check, p.Summary = changed, forge.Success, report.Verdict(plan)
+	p.plan, p.planned, p.plannedBase = text.String(), p.Head, src.Value.Seen.Commit
+	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
 	if plan.Denied() {
 		p.Check = forge.Failure
 	}
 	return nil
+}
+
+// planMerge returns what merging head into base adds to the plan of base, and the stacks that this affects.
+func (r *reviewer) planMerge(ctx context.Context, v *state.View, base, head string) (api.Preview, []string, error) {
+	merged, changed, err := r.merge(ctx, v, base, head)
+	if err != nil {
+		return api.Preview{}, nil, err
+	}
+	plan, err := r.host.Planner.PlanBundle(ctx, merged)
+	if err != nil {
+		return plan, nil, err
+	}
+	var basePlan api.Preview
+	unmerged, _, err := r.merge(ctx, v, base, base)
+	if err == nil {
+		unmerged.Revision = merged.Revision // steps quote it
+		basePlan, err = r.host.Planner.PlanBundle(ctx, unmerged)
+	} else if errors.As(err, new(CommitError)) { // the pull request creates the source's directory
+		err = nil
+	}
+	stacks := affectedStacks(basePlan, plan, changed)
+	return publicPlan(basePlan, plan, stacks), stacks, err
 }
 
 func (r *reviewer) merge(ctx context.Context, v *state.View, base, head string) (*manifest.Bundle, []string, error) {
@@ -108,20 +122,59 @@ func (r *reviewer) merge(ctx context.Context, v *state.View, base, head string) 
 }
 
 func (p *pull) withoutPlan(check, summary, detail string) {
-	p.Check, p.Summary, p.isPlanned = check, summary, false
+	p.Check, p.Summary, p.planned = check, summary, ""
 	p.plan = fmt.Sprintf("### %s Plan of %s %s\n\n**%s** %s",
 		checkSigns[check], report.Escape(p.Source), shortCommit(p.Head), summary, report.Escape(detail))
 }
 
-// publicPlan limits a plan to the stacks that a pull request changes, so that a stack that is broken
-// in the base does not fail every check.
-func publicPlan(plan api.Preview, changed []string) api.Preview {
-	isOther := func(stack string) bool { return stack != "" && !slices.Contains(changed, stack) }
+// affectedStacks returns the stacks that a merge renders differently or whose steps it changes, as a new setting for
+// pruning does. A merge that releases a held revision also causes the changes of that revision.
+func affectedStacks(base, merge api.Preview, changed []string) []string {
+	releases := isHeld(base) && !isHeld(merge)
+	before, after := stepsByStack(base), stepsByStack(merge)
+	stacks := slices.Clone(changed)
+	for stack, steps := range after {
+		isReleased := releases && slices.ContainsFunc(steps, reconcile.Step.Changes)
+		if isReleased || manifest.Hash(steps) != manifest.Hash(before[stack]) {
+			stacks = append(stacks, stack)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(stacks)))
+}
+
+// isHeld reports whether a revision as a whole waits or fails.
+func isHeld(plan api.Preview) bool {
+	isFatal := func(p manifest.Problem) bool { return p.Stack == "" && p.Severity == manifest.Error }
+	return slices.ContainsFunc(plan.Problems, isFatal) ||
+		slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool { return s.Stack == "" && !s.Changes() })
+}
+
+// stepsByStack groups the steps without what differs between two dry runs of the same change.
+func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
+	out := map[string][]reconcile.Step{}
+	for _, s := range plan.Steps {
+		s.Places, s.Fields, s.Warnings = nil, nil, nil
+		if !s.Changes() {
+			s.Reason.Message = ""
+		}
+		if s.Stack != "" {
+			out[s.Stack] = append(out[s.Stack], s)
+		}
+	}
+	return out
+}
+
+// publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
+// not fail every check. It also omits the data that the base has left behind already.
+func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
+	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(s reconcile.Step) bool { return isOther(s.Stack) })
 	plan.Problems = slices.DeleteFunc(plan.Problems, isOtherProblem)
 	plan.Findings = slices.DeleteFunc(plan.Findings, isOtherProblem)
-	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool { return isOther(d.Stack) })
+	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool {
+		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)
+	})
 	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool { return isOther(h.Stack) })
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)

@@ -54,7 +54,7 @@ func (r *reviewer) updatePreview(ctx context.Context, p *pull) (string, error) {
 	switch {
 	case p.Expired == p.Head:
 		return "The preview expired. Push a commit, or remove the label and add it again.", nil
-	case !p.isPlanned: // an earlier commit keeps running
+	case p.planned != p.Head: // an earlier commit keeps running
 	case len(p.Stacks) == 0:
 		return "There is no preview, because no stack changes.", r.removePreview(ctx, p)
 	case p.Preview == nil && r.countPreviews() >= r.previews.Max:
@@ -105,7 +105,7 @@ func (r *reviewer) deployPreview(ctx context.Context, p *pull) error {
 // describePreview records the preview's stacks and links, and formats them with their outcomes.
 func (p *pull) describePreview(v *state.View) string {
 	var results []result
-	var addresses strings.Builder
+	var addresses, missing strings.Builder
 	p.PreviewStacks, p.PreviewURLs = nil, nil
 	src, _ := v.Sources.Get(p.name())
 	for _, original := range p.Preview.Stacks {
@@ -118,6 +118,7 @@ func (p *pull) describePreview(v *state.View) string {
 			results = append(results, currentResult(v, name))
 			p.PreviewStacks, p.PreviewURLs = append(p.PreviewStacks, name), append(p.PreviewURLs, spec.URLs()...)
 			writePorts(&addresses, v, name)
+			p.writeMissingValues(&missing, v, original, e.Value.Wanted, spec.Secrets)
 		}
 	}
 	if src.Value.Accepted.Commit != p.Preview.Commit {
@@ -126,8 +127,34 @@ func (p *pull) describePreview(v *state.View) string {
 	for _, address := range p.PreviewURLs {
 		fmt.Fprintf(&addresses, "- <%s>\n", escapeLink(address))
 	}
+	if missing.Len() > 0 {
+		addresses.WriteString("\nA preview gets none of production's values. These are not set:\n\n" + missing.String())
+	}
 	return fmt.Sprintf("### Preview of %s\n\n%s\n%s\nIt expires at %s.", shortCommit(p.Preview.Commit),
 		formatResults(results), &addresses, p.Preview.Expires.UTC().Format("2006-01-02 15:04 MST"))
+}
+
+// variableRules are the rules of the problems that name variables without a value.
+var variableRules = []string{"variable-unset", "variable-required"}
+
+// writeMissingValues lists a preview stack's unset variables and secrets with the commands that set them. All names
+// come from the repository.
+func (p *pull) writeMissingValues(
+	out *strings.Builder, v *state.View, original string, wanted state.Wanted, secrets []manifest.Secret,
+) {
+	for _, problem := range wanted.Problems {
+		if slices.Contains(variableRules, problem.Rule) {
+			what, _, _ := strings.Cut(problem.Message, "; ") // the rest is advice for production
+			command := fmt.Sprintf("gitopsctl var set --source %s --stack %s --preview NAME", p.Source, original)
+			fmt.Fprintf(out, "- %s: %s. Run %s\n", report.Code(problem.File), report.Escape(what), report.Code(command))
+		}
+	}
+	for _, secret := range secrets {
+		if secret.External && v.Secrets.Ref(secret.Name) == nil {
+			fmt.Fprintf(out, "- Secret %s. Run %s\n", report.Code(secret.Key),
+				report.Code("gitopsctl secret set "+secret.Name))
+		}
+	}
 }
 
 // escapeLink percent-encodes everything in a route's URL that could end a Markdown autolink.

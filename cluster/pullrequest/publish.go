@@ -45,6 +45,16 @@ func (r *reviewer) publish(ctx context.Context, p *pull, commit, outcome string)
 	if p.State == forge.Open && p.remote.Fork {
 		status.ForkOf = p.Number
 	}
+	if finder, ok := r.client.(forge.PipelineFinder); ok && p.State == forge.Open {
+		if p.pipeline == nil {
+			pipeline, err := finder.HeadPipeline(ctx, p.Number, commit)
+			if err != nil {
+				return err
+			}
+			p.pipeline = &pipeline
+		}
+		status.Pipeline = *p.pipeline
+	}
 	if hash := manifest.Hash(status); hash != p.Status {
 		if err := r.client.SetStatus(ctx, status); err != nil {
 			return err

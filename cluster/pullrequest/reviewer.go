@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -50,11 +51,14 @@ type pull struct {
 
 	planKey       string // the inputs of plan
 	plan          string // Markdown
-	isPlanned     bool   // Stacks belongs to Head
+	planned       string // the commit that plan and Stacks belong to
+	plannedBase   string
+	pipeline      *forge.Pipeline // of Head; nil until it is looked up after a poll
 	labelChecked  bool
-	previewSynced string          // the commit that was admitted in this term
-	contained     map[string]bool // whether a commit contains the merge
-	published     string          // the text that the comment is known to have
+	previewSynced string              // the commit that was admitted in this term
+	contained     map[string]bool     // whether a commit contains the merge
+	differing     map[string][]string // the stacks that a later commit renders differently from the merge
+	published     string              // the text that the comment is known to have
 }
 
 func (p *pull) name() string { return api.PreviewSource(p.Source, p.Number) }
@@ -90,14 +94,21 @@ func (r *reviewer) run(ctx context.Context) {
 func (r *reviewer) baseKey(v *state.View) string {
 	src, _ := v.Sources.Get(r.source)
 	policy, _ := admission.PolicySource(v)
-	return fmt.Sprint(src.Value.Seen.Commit, src.Value.Accepted.Commit, policy.PolicyHash,
+	var key strings.Builder
+	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, policy.PolicyHash,
 		secrets.ValuesVersion(v, r.source))
+	for name, e := range v.Stacks.All() {
+		if s := &e.Value; s.Source == r.source {
+			fmt.Fprint(&key, name, s.Suspended != nil, s.Pinned != nil, s.Outcome.Release, s.Outcome.Kind)
+		}
+	}
+	return key.String()
 }
 
 // wait returns when the next poll is due, and reports whether that is before the interval ends. With
 // follow, it publishes the progress of previews and merges meanwhile.
 func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (isWoken bool) {
-	due := time.After(r.interval)
+	due, polledKey := time.After(r.interval), r.baseKey(polled)
 	for seen := polled.Index; ; {
 		select {
 		case <-ctx.Done():
@@ -114,7 +125,7 @@ func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (i
 		case <-r.leader.Changed(seen):
 		}
 		v := r.leader.View()
-		if r.baseKey(v) != r.baseKey(polled) {
+		if r.baseKey(v) != polledKey {
 			return true
 		}
 		if follow && control.TablesChanged(v, seen, "sources", "stacks", "services") {
@@ -217,7 +228,7 @@ func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
 		p.published = ""
 	}
 	p.labelChecked = p.labelChecked && !isUpdated && !isWoken
-	p.remote, p.State, p.MergeCommit = remote, remote.State, remote.MergeCommit
+	p.remote, p.State, p.MergeCommit, p.pipeline = remote, remote.State, remote.MergeCommit, nil
 	p.Title, p.URL, p.Author = fmt.Sprintf("%.200s", remote.Title), remote.URL, remote.Author.Name
 	if p.State == forge.Merged && p.MergedAt.IsZero() {
 		p.MergedAt = time.Now()

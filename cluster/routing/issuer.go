@@ -1,9 +1,11 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -19,8 +21,10 @@ import (
 const (
 	modeACME  = "acme"
 	maxOrders = 4 // at once
-	// Retries back off quickly, because CAs limit failed validations.
-	firstRetry, retryFactor, maxRetry = time.Minute, 5, 6 * time.Hour
+	// Let's Encrypt allows 5 failed validations of a host, and one more every 12 minutes. The first attempt uses up to
+	// two and each retry one, which always leaves two for `ingress renew`.
+	firstRetry, retryFactor, maxRetry = 2 * time.Minute, 5, 6 * time.Hour
+	maxRetryAfter                     = 7 * 24 * time.Hour // that a CA can demand
 	// maxSleep bounds the effect of a clock jump on renewals.
 	maxSleep = time.Hour
 )
@@ -34,6 +38,8 @@ type certificateStatus struct {
 	Failures  int       `json:"failures,omitzero"`
 	Error     string    `json:"error,omitempty"`
 	Attempt   string    `json:"attempt,omitempty"` // the inputs that failed
+	// Causes holds the last error of each challenge.
+	Causes map[string]string `json:"causes,omitempty"`
 }
 
 // request is the certificate that a host should have.
@@ -61,11 +67,13 @@ func modeOf(r *manifest.Route, s *routes.IngressSettings) string {
 // requestsOf returns the certificates that the routes need, by host.
 func requestsOf(v *state.View, all []routes.Route) map[string]*request {
 	settings, out := routes.SettingsOf(v), map[string]*request{}
-	for _, r := range all {
-		mode := modeOf(r.Route, &settings.Value)
-		if mode == manifest.TLSOff || r.ShadowedBy != "" || out[r.Host] != nil {
+	hosts, inputs := httpsHosts(all, &settings.Value), orderInputs(v, settings.Value)
+	for _, name := range certificateNames(v, hosts, &settings.Value) {
+		r := &manifest.Route{Host: name, TLS: hosts[name]}
+		if out[name] != nil {
 			continue
 		}
+		mode := modeOf(r, &settings.Value)
 		req := &request{host: r.Host, mode: mode, tls: r.TLS, settings: settings.Value, source: mode}
 		switch mode {
 		case modeACME:
@@ -75,9 +83,33 @@ func requestsOf(v *state.View, all []routes.Route) map[string]*request {
 			key, _ := appliedSecret(v, r.TLS.Key)
 			req.source += " " + chain.Value.Ref + " " + key.Value.Ref
 		}
-		req.attempt, out[r.Host] = fmt.Sprint(req.source, " ", r.TLS, " ", settings.Version), req
+		req.attempt, out[r.Host] = fmt.Sprint(req.source, " ", r.TLS, " ", inputs), req
 	}
 	return out
+}
+
+// orderInputs identifies the settings whose change may let a failed order succeed.
+func orderInputs(v *state.View, s routes.IngressSettings) string {
+	s.UIHost, s.WildcardDomains, s.ACMEEmail = "", nil, ""
+	if !s.ProxyProtocol {
+		s.TrustedProxies = nil
+	}
+	credential, _ := v.Secrets.Get(dnsSecret)
+	return fmt.Sprintf("%.12s %d", manifest.Hash(s), credential.Version)
+}
+
+// challenges returns the challenges of the next order. Retries alternate between the two that need no DNS provider.
+func (r *request) challenges(s *certificateStatus) []string {
+	both := []string{"http-01", "tls-alpn-01"}
+	switch chosen := cmp.Or(r.tls.Challenge, r.settings.ACMEChallenge); {
+	case strings.HasPrefix(r.host, "*"):
+		return []string{"dns-01"}
+	case chosen != "":
+		return []string{chosen}
+	case s.Attempt == r.attempt:
+		return []string{both[(s.Failures+1)%len(both)]}
+	}
+	return both
 }
 
 // dueAt returns when to obtain the certificate next. Zero means now.
@@ -155,7 +187,7 @@ func (is *issuer) reconcile(ctx context.Context, v *state.View) (sleep time.Dura
 			bundle, failure := is.obtainLocally(ctx, v, req)
 			err = is.store(ctx, orderResult{req, bundle, failure})
 		case len(is.ordering) < maxOrders:
-			err = is.startOrder(ctx, req)
+			err = is.startOrder(ctx, req, req.challenges(&status.Value))
 		}
 		if err != nil {
 			return 0, err
@@ -182,6 +214,17 @@ func (is *issuer) store(ctx context.Context, result orderResult) error {
 	status, delay := e.Value, firstRetry
 	for range status.Failures {
 		delay = min(delay*retryFactor, maxRetry)
+	}
+	if order, ok := errors.AsType[*certs.OrderError](failure); ok {
+		causes := map[string]string{}
+		if status.Attempt == req.attempt { // it tried the other challenge
+			maps.Copy(causes, status.Causes)
+		}
+		for challenge, cause := range order.Causes {
+			causes[challenge] = strings.ToValidUTF8(cause[:min(len(cause), maxMessage/len(order.Causes))], "")
+		}
+		status.Causes, failure = causes, &certs.OrderError{Causes: causes}
+		delay = max(delay, min(order.RetryAfter, maxRetryAfter))
 	}
 	status.Failures++
 	status.Error, status.Attempt, status.Due = clip(failure.Error()), req.attempt, is.Now().Wall.Add(delay)
@@ -232,7 +275,7 @@ func (is *issuer) garbage(v *state.View, requests map[string]*request, now time.
 	sweep(routes.Origins.Key(""), func(stack string) bool { return v.Stacks.Ref(stack) == nil })
 	sweep("node/", func(name string) bool {
 		node, record, _ := strings.Cut(name, "/")
-		return record == proxies.Key(singleton) && v.Nodes.Ref(node) == nil
+		return (record == proxies.Key(singleton) || record == wakeRequests.Key(singleton)) && v.Nodes.Ref(node) == nil
 	})
 	return items
 }

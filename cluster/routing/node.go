@@ -44,19 +44,23 @@ type nodeLoop struct {
 	memo, oldMemo map[string]string
 	redirected    *worker.Proxy // nil if the worker's state is unknown
 	status        proxyStatus
+	ui            *uiServer // nil unless this node serves the web UI
+	uiErr         error
 }
 
 func (r *router) runNode(ctx context.Context, _ control.State) error {
 	n := &nodeLoop{router: r, redirected: &worker.Proxy{}}
+	defer func() { n.ui.close() }()
 	var index routes.Index
 	for isIdle := false; ; {
 		view := r.View()
 		services := index.Services(view)
-		r.isUsed.Store(len(services) > 0)
+		isUsed := len(services) > 0 || routes.SettingsOf(view).Value.UIHost != ""
+		r.isUsed.Store(isUsed)
 		var check <-chan time.Time
 		// An empty replica must not stop a proxy that an earlier agent started.
-		if isLoaded := view.Nodes.Len() > 0; isLoaded && (!isIdle || len(services) > 0) {
-			isIdle = n.report(ctx, n.apply(ctx, view, services)) && len(services) == 0
+		if isLoaded := view.Nodes.Len() > 0; isLoaded && (!isIdle || isUsed) {
+			isIdle = n.report(ctx, n.apply(ctx, view, services)) && !isUsed
 			check = time.After(checkInterval)
 		}
 		select {
@@ -69,13 +73,16 @@ func (r *router) runNode(ctx context.Context, _ control.State) error {
 }
 
 func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) proxyStatus {
-	n.refreshLayout(v, services)
+	n.refreshLayout(ctx, v, services)
 	// Connections are redirected only to routes that the proxy has.
 	if kept := n.redirected; kept != nil {
 		isRemoved := func(d netip.AddrPort) bool { return !slices.Contains(n.layout.destinations, d) }
 		n.redirect(ctx, kept.Port, slices.DeleteFunc(slices.Clone(kept.Destinations), isRemoved))
 	}
 	result, err := n.proxy.Apply(ctx, n.layout.table, n.layout.sockets)
+	if result.HadExited {
+		n.Logger.Warn("the ingress proxy exited and lost its connections; see ingress/proxy.log in the data directory")
+	}
 	if err == nil {
 		n.applied.Store(v.Index)
 		n.redirect(ctx, result.InternalPort, n.layout.destinations)
@@ -83,7 +90,7 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 		n.redirect(ctx, 0, nil)
 	}
 	status := proxyStatus{Unbound: map[string]string{}}
-	if err = cmp.Or(err, n.secretsErr); err != nil {
+	if err = cmp.Or(err, n.secretsErr, n.uiErr); err != nil {
 		status.Error = clip(err.Error())
 	}
 	for socket, err := range result.Unbound {
@@ -92,13 +99,17 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 	return status
 }
 
-func (n *nodeLoop) refreshLayout(v *state.View, services []string) {
+func (n *nodeLoop) refreshLayout(ctx context.Context, v *state.View, services []string) {
 	old, avoid := n.layout, append(n.Worker.UnreachablePeers(), n.Fresh.Silent()...)
 	if old != nil && old.view.Index == v.Index && slices.Equal(old.observer.Avoid, avoid) {
 		return
 	}
 	n.layout = newLayout(v, n.ID, endpoints.Observer{Avoid: avoid}, services)
-	n.addSecrets(v, n.layout.table)
+	n.refreshUI(ctx, n.layout)
+	n.addSecrets(v, n.layout)
+	if old == nil || !slices.Equal(old.localPorts, n.layout.localPorts) {
+		n.offerPorts(n.layout.localPorts)
+	}
 	if old != nil && reflect.DeepEqual(old.table, n.layout.table) {
 		n.layout.table = old.table // it is not sent again
 	}
@@ -148,19 +159,20 @@ func (n *nodeLoop) report(ctx context.Context, status proxyStatus) bool {
 }
 
 // addSecrets fills in the certificates, challenges and users that exist.
-func (n *nodeLoop) addSecrets(v *state.View, t *ingress.Table) {
+func (n *nodeLoop) addSecrets(v *state.View, l *layout) {
+	t := l.table
 	n.memo, n.oldMemo, n.secretsErr = map[string]string{}, n.memo, nil
 	t.Certificates, t.HTTPChallenges, t.ALPNChallenges = map[string]string{}, map[string]string{}, map[string]string{}
 	for i := range t.Routes {
 		r := &t.Routes[i]
-		if r.BasicAuth != "" {
-			r.Users, _ = manifest.ParseUsers([]byte(n.unseal(v, usersPrefix+r.BasicAuth))) // the leader reports errors
+		n.addUsers(v, r)
+	}
+	for host, name := range l.certificateNames {
+		if n.unseal(v, certificatePrefix+name) == "" { // the host's own may serve until the wildcard exists
+			name = host
 		}
-		if r.Internal || r.TLS.Mode == manifest.TLSOff {
-			continue
-		}
-		if bundle := n.unseal(v, certificatePrefix+r.Host); bundle != "" {
-			t.Certificates[r.Host] = bundle
+		if bundle := n.unseal(v, certificatePrefix+name); bundle != "" {
+			t.Certificates[name] = bundle
 		}
 	}
 	for host, e := range challenges.All(v) {
@@ -171,6 +183,15 @@ func (n *nodeLoop) addSecrets(v *state.View, t *ingress.Table) {
 		}
 	}
 	n.oldMemo = nil
+}
+
+func (n *nodeLoop) addUsers(v *state.View, r *ingress.Route) {
+	if r.BasicAuth != "" {
+		r.Users, _ = manifest.ParseUsers([]byte(n.unseal(v, usersPrefix+r.BasicAuth))) // the leader reports errors
+	}
+	for i := range r.Rules {
+		n.addUsers(v, &r.Rules[i])
+	}
 }
 
 // unseal returns "" if a secret does not exist or is not yet sealed to this node.

@@ -94,8 +94,8 @@ func (is *issuer) ensureSecret(
 }
 
 // startOrder runs an ACME order in the background.
-func (is *issuer) startOrder(ctx context.Context, req *request) (err error) {
-	order := certs.Order{Host: req.host, Challenge: req.tls.Challenge, Settings: req.settings, Responder: is}
+func (is *issuer) startOrder(ctx context.Context, req *request, challenges []string) (err error) {
+	order := certs.Order{Host: req.host, Challenges: challenges, Settings: req.settings, Responder: is}
 	order.Settings.ACMEDirectory = cmp.Or(req.settings.ACMEDirectory, is.defaultDirectory)
 	order.AccountKey, err = is.ensureSecret(ctx, accountSecret, func() (string, state.Item, error) {
 		key, err := certs.NewAccountKey()
@@ -151,7 +151,10 @@ type usersStatus struct {
 func (is *issuer) userListChanges(v *state.View, all []routes.Route) (items []state.Item) {
 	used := map[string]bool{}
 	for _, r := range all {
-		used[r.BasicAuth] = true
+		rules, _ := r.Rules()
+		for i := range rules {
+			used[rules[i].BasicAuth] = true
+		}
 	}
 	delete(used, "")
 	for name, e := range userLists.All(v) {

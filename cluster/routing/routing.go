@@ -29,12 +29,14 @@ const (
 )
 
 const (
-	certificates = state.Records[certificateStatus]("certificate") // by host
-	challenges   = state.Records[string]("acme-challenge")         // key authorization by host
-	userLists    = state.Records[usersStatus]("route-users")       // by secret
-	roots        = state.Records[string]("ingress-ca")             // PEM
-	proxies      = state.Records[proxyStatus]("ingress")           // on a node, while it has a problem
-	singleton    = "current"                                       // the name in roots and proxies
+	certificates = state.Records[certificateStatus]("certificate")    // by host
+	challenges   = state.Records[string]("acme-challenge")            // key authorization by host
+	userLists    = state.Records[usersStatus]("route-users")          // by secret
+	roots        = state.Records[string]("ingress-ca")                // PEM
+	proxies      = state.Records[proxyStatus]("ingress")              // on a node, while it has a problem
+	portFaults   = state.Records[map[string]portFault]("route-ports") // on a node, by portKey
+	wakeRequests = state.Records[[]string]("route-wake")              // on a node, the services that its proxy waits for
+	singleton    = "current"                                          // the name of the kinds that have one record
 )
 
 // Proxy controls a node's proxy process. [ingress.Supervisor] implements it.
@@ -47,10 +49,12 @@ type router struct {
 	feature.Host
 	proxy            Proxy
 	defaultDirectory string
+	frontend         Frontend // nil without a web UI
 
-	applied   atomic.Uint64 // Raft index of the proxy's table
-	isUsed    atomic.Bool
-	isHealthy atomic.Bool
+	applied    atomic.Uint64 // Raft index of the proxy's table
+	isUsed     atomic.Bool
+	isHealthy  atomic.Bool
+	localPorts chan []taskPort // from the node's loop to the prober
 
 	mu      sync.Mutex
 	windows map[windowKey]nodeSamples
@@ -58,12 +62,22 @@ type router struct {
 
 // New returns the ingress feature. defaultDirectory is the ACME directory of a cluster that sets none.
 func New(host feature.Host, proxy Proxy, defaultDirectory string) feature.Feature {
+	return NewWithUI(host, proxy, defaultDirectory, nil)
+}
+
+// NewWithUI is like [New], and also serves the web UI while the settings name a host for it.
+func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Frontend) feature.Feature {
 	r := &router{Host: host, proxy: proxy, defaultDirectory: defaultDirectory, windows: map[windowKey]nodeSamples{}}
+	r.localPorts, r.frontend = make(chan []taskPort, 1), ui
 	host.Meter.UseTraffic(r.evaluate)
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("ingress", r.runNode),
+			control.OnNode("route-probes", r.runProbes),
 			control.OnLeader("certificates", r.runIssuer),
+			control.OnNode("wake-requests", r.runWakeRequests),
+			control.OnLeader("wake", r.runWaker),
+			control.OnLeader("sleep", r.runSleeper),
 		},
 		Operations: []feature.Operation{
 			feature.On(api.IngressSet, r.setSettings),
@@ -98,8 +112,9 @@ func deleteSecret(v *state.View, name string) state.Item {
 	return nil
 }
 
+const maxMessage = 600
+
 // clip limits the size of a message in the Raft log or in a status.
 func clip(message string) string {
-	const limit = 600
-	return strings.ToValidUTF8(message[:min(len(message), limit)], "")
+	return strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
 }

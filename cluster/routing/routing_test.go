@@ -3,10 +3,13 @@ package routing
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
@@ -82,9 +85,9 @@ func (w *world) settle(wantNotices string) *ingress.Table {
 	if strings.Join(ids, " ") != wantNotices {
 		w.t.Errorf("notices %v, want %q", w.issuer.notices(w.View()), wantNotices)
 	}
-	table := newLayout(w.View(), "n1", endpoints.Observer{}, w.issuer.index.Services(w.View())).table
-	(&nodeLoop{router: w.issuer.router}).addSecrets(w.View(), table)
-	return table
+	l := newLayout(w.View(), "n1", endpoints.Observer{}, w.issuer.index.Services(w.View()))
+	(&nodeLoop{router: w.issuer.router}).addSecrets(w.View(), l)
+	return l.table
 }
 
 func (w *world) setSecret(name, value string) {
@@ -200,4 +203,68 @@ func TestTrafficAnalysis(t *testing.T) {
 			t.Errorf("%s: %s (%s), want %s", c.name, got, detail, c.want)
 		}
 	}
+	w.stats.Versions = map[string]ingress.Sample{canary: {Requests: 400, Unanswered: 50}, stable: {Requests: 400}}
+	if got, detail := w.issuer.evaluate(t.Context(), w.View(), "shop/web", successRate); got != rollout.Failed {
+		t.Errorf("unanswered requests: %s (%s)", got, detail)
+	}
+}
+
+func TestCertificateSeverities(t *testing.T) {
+	own := manifest.RouteTLS{Mode: manifest.TLSCustom, Certificate: "pem", Key: "pem"}
+	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test", TLS: own}))
+	expect := func(reason string, want api.Severity) {
+		t.Helper()
+		if got := w.issuer.notices(w.View()); len(got) == 0 || got[0].ID != reason || got[0].Severity != want {
+			t.Errorf("got %+v, want %s with severity %s", got, reason, want)
+		}
+	}
+	expect(api.ReasonRoutePending, api.SeverityInfo)
+	w.settle(ReasonCertificate)
+	expect(ReasonCertificate, api.SeverityCritical)
+	w.setSecret("pem", must(certs.Issue(must(certs.NewCA(w.now)), "a.test", w.now)))
+	w.settle("")
+	w.setSecret("pem", "junk")
+	w.settle(ReasonCertificate)
+	expect(ReasonCertificate, api.SeverityWarning)
+	w.now = w.now.Add(99 * day)
+	expect(ReasonCertificate, api.SeverityCritical)
+}
+
+func TestRouteToAClosedPort(t *testing.T) {
+	spec := withRoutes(manifest.Route{Host: "a.test", Port: 80, TLS: manifest.RouteTLS{Mode: manifest.TLSOff}})
+	spec.NetworkMode = "host"
+	w := newWorld(t, spec)
+	if all, notices := w.issuer.describeRoutes(w.View()); len(notices) > 0 || all[0].Problems[0].ID != ReasonNoTasks {
+		t.Errorf("without tasks: %+v, %+v", all, notices)
+	}
+	task := state.Task{ID: "shop/web.1.1", Stack: "shop", Service: "web", Node: "n1", Spec: "new", Desired: state.DesiredRun}
+	must(0, commit(t.Context(), w, state.Set(task.ID, task),
+		state.Set(task.ID, state.Report{Node: "n1", Phase: state.PhaseRunning, Health: state.HealthHealthy})))
+	var failure error = syscall.ECONNREFUSED
+	p := prober{
+		router:    w.issuer.router,
+		dial:      func(context.Context, netip.AddrPort) error { return failure },
+		listeners: func(string) []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort("0.0.0.0:3000")} },
+	}
+	p.follow(newLayout(w.View(), "n1", endpoints.Observer{}, []string{"shop/web"}).localPorts)
+	expectAfter := func(d time.Duration, want string) {
+		t.Helper()
+		w.now = w.now.Add(d)
+		p.report(t.Context(), p.probe(t.Context()))
+		got := ""
+		for _, n := range w.issuer.notices(w.View()) {
+			got += string(n.Severity) + " " + n.Message
+		}
+		if !strings.HasPrefix(got, want) || want == "" && got != "" {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	expectAfter(0, "info route http://a.test: port 80 of shop/web.1.1 does not accept connections yet")
+	expectAfter(startGrace/2, "info")
+	expectAfter(startGrace/2, "critical route http://a.test: port 80 of shop/web.1.1 refuses connections, and the task listens on 3000")
+	failure = nil
+	expectAfter(checkInterval, "")
+	failure = context.DeadlineExceeded
+	expectAfter(probeInterval, "info")
+	expectAfter(probeGrace, "critical route http://a.test: port 80 of shop/web.1.1 does not accept connections;")
 }

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"strings"
@@ -31,12 +32,34 @@ func (r *router) setSettings(ctx context.Context, req feature.Request, update ap
 			return api.Result{}, api.Conflictf("stack %s publishes port %d; choose another port", stack, port)
 		}
 	}
+	if err := r.checkNewerSettings(v, claims, &old.Value, &next); err != nil {
+		return api.Result{}, err
+	}
 	changes, err := r.credentialChanges(v, old.Value.DNSProvider, update)
 	if err != nil {
 		return api.Result{}, err
 	}
 	changes = append(changes, routes.SettingsRecord.Put(routes.SettingsName, old.Version, next))
-	return req.Commit(ctx, "the ingress settings are updated", changes...)
+	message := "the ingress settings are updated"
+	if next.ACMEProfile != old.Value.ACMEProfile {
+		message += "; certificates get the new profile when they are renewed, or with `gitopsctl ingress renew HOST`"
+	}
+	return req.Commit(ctx, message, changes...)
+}
+
+func (r *router) checkNewerSettings(v *state.View, claims *routes.Claims, old, next *routes.IngressSettings) error {
+	isNewer := next.UIHost+next.ACMEChallenge != "" || len(next.WildcardDomains) > 0
+	publisher := cmp.Or(claims.Publisher(next.HTTPSPort), claims.Publisher(next.HTTPPort))
+	switch {
+	case isNewer && v.Readable(r.ID) < state.HostSettingsFormat:
+		return api.Conflictf("an older gitopsd in the cluster does not know this setting; upgrade all nodes first")
+	case next.UIHost == "" || next.UIHost == old.UIHost:
+	case claims.HostUser(next.UIHost) != "":
+		return api.Conflictf("stack %s has a route for %s; choose another host", claims.HostUser(next.UIHost), next.UIHost)
+	case publisher != "":
+		return api.Conflictf("stack %s publishes a port of the ingress; set --http-port and --https-port", publisher)
+	}
+	return nil
 }
 
 func (r *router) credentialChanges(v *state.View, oldProvider string, update api.IngressUpdate) (state.Item, error) {
@@ -58,7 +81,9 @@ func (r *router) credentialChanges(v *state.View, oldProvider string, update api
 
 func (r *router) renew(ctx context.Context, req feature.Request, renewal api.CertificateRenewal) (api.Result, error) {
 	v, host := req.Leader.View(), strings.ToLower(renewal.Host)
-	requests := requestsOf(v, routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v)))
+	all, settings := routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v)), routes.SettingsOf(v).Value
+	requests := requestsOf(v, all)
+	host = cmp.Or(certificateNames(v, httpsHosts(all, &settings), &settings)[host], host)
 	if requests[host] == nil {
 		return api.Result{}, api.NotFoundf("HTTPS host", host, state.Keys(requests))
 	}
@@ -66,6 +91,6 @@ func (r *router) renew(ctx context.Context, req feature.Request, renewal api.Cer
 		return api.Result{}, api.Conflictf("%s has your own certificate; replace its secret instead", host)
 	}
 	e, _ := certificates.Get(v, host)
-	e.Value.Due = r.Now().Wall
+	e.Value.Due, e.Value.Attempt = r.Now().Wall, "" // it tries all challenges
 	return req.Commit(ctx, "requested a new certificate for "+host, certificates.Put(host, e.Version, e.Value))
 }

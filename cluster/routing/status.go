@@ -19,13 +19,15 @@ import (
 const (
 	ReasonProxy       = "route.proxy"
 	ReasonAuth        = "route.auth"
+	ReasonUnreachable = "route.unreachable"
+	ReasonNoTasks     = "route.no-tasks"
 	ReasonCertificate = "certificate.failed"
 	ReasonExpiring    = "certificate.expiring"
 )
 
 const (
 	expiryWarning = 14 * 24 * time.Hour
-	maxNotices    = 3 // per stack and reason
+	maxNotices    = 3 // per stack, reason and severity
 )
 
 // describer builds the status of routes from one view.
@@ -33,23 +35,37 @@ type describer struct {
 	view     *state.View
 	now      time.Time
 	settings routes.IngressSettings
-	proxies  map[string]proxyStatus             // by node name
+	proxies  map[string]proxyStatus          // by node name
+	faults   map[string]map[string]portFault // by node ID and portKey
+	notices  []api.Notice
+	names    map[string]string                  // of certificates, by host
 	origins  map[string]map[string]manifest.Pos // by stack, loaded on first use
 }
 
-func (r *router) describeRoutes(v *state.View) []api.RouteInfo {
+// describeRoutes returns the routes and their problems.
+func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 	out := []api.RouteInfo{}
 	if !r.isUsed.Load() {
-		return out
+		return out, nil
 	}
 	d := describer{view: v, now: r.Now().Wall, settings: routes.SettingsOf(v).Value}
 	d.proxies, d.origins = map[string]proxyStatus{}, map[string]map[string]manifest.Pos{}
+	d.faults = map[string]map[string]portFault{}
 	for id, node := range v.Nodes.All() {
+		faults, _ := portFaults.OnNode(id).Get(v, singleton)
+		d.faults[id] = faults.Value
 		if e, ok := proxies.OnNode(id).Get(v, singleton); ok && node.Value.Gone == nil {
 			d.proxies[node.Value.Name] = e.Value
 		}
 	}
-	for _, route := range routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v)) {
+	all := routes.List(v, endpoints.Observer{}, new(routes.Index).Services(v))
+	d.names = certificateNames(v, httpsHosts(all, &d.settings), &d.settings)
+	if ui := (&manifest.Route{Host: d.settings.UIHost}); ui.Host != "" {
+		info := api.RouteInfo{URL: ui.URL(""), Host: ui.Host, TLS: modeOf(ui, &d.settings)}
+		d.checkProxies(&info, routes.Route{Route: ui})
+		d.checkCertificate(&info)
+	}
+	for _, route := range all {
 		stable, canary, weight := splitVersions(route.Service)
 		info := api.RouteInfo{
 			URL:      route.Address(),
@@ -64,35 +80,99 @@ func (r *router) describeRoutes(v *state.View) []api.RouteInfo {
 			Weight:   weight,
 			TLS:      modeOf(route.Route, &d.settings),
 		}
+		info.Exact, info.PathRegex, info.Access = route.Exact, route.PathRegex, route.Access
+		if info.Asleep = route.Service.IsAsleep(); len(stable) > 0 && route.ImagePort {
+			info.Port = route.On(stable[0]).Port
+		}
 		d.checkRoute(&info, route)
 		d.checkProxies(&info, route)
-		d.checkCertificate(&info)
+		if route.ShadowedBy == "" {
+			d.checkTasks(&info, route, append(stable, canary...))
+			d.checkCertificate(&info)
+		}
 		out = append(out, info)
 	}
-	return out
+	return out, d.notices
 }
 
-func (d *describer) addProblem(info *api.RouteInfo, id, format string, args ...any) {
+// addProblem adds a problem to a route and, if it has a severity, to the notices.
+func (d *describer) addProblem(info *api.RouteInfo, severity api.Severity, id, format string, args ...any) {
 	if d.origins[info.Stack] == nil {
 		e, _ := routes.Origins.Get(d.view, info.Stack)
 		d.origins[info.Stack] = e.Value
 	}
 	message := routes.Locate(d.origins[info.Stack][info.URL], "route "+info.URL+": "+fmt.Sprintf(format, args...))
-	info.Problems = append(info.Problems, state.Reason{ID: id, Message: message})
+	why := state.Reason{ID: id, Message: message}
+	if info.Problems = append(info.Problems, why); severity != "" {
+		d.notices = append(d.notices, api.Notice{Stack: info.Stack, Service: info.Service, Reason: why, Severity: severity})
+	}
 }
 
 func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 	if r.ShadowedBy != "" {
-		d.addProblem(info, routes.ReasonConflict, "%s has the same route and receives its requests", r.ShadowedBy)
+		d.addProblem(info, api.SeverityWarning, routes.ReasonConflict,
+			"%s has the same route and receives its requests", r.ShadowedBy)
 	}
 	if r.Internal && len(r.Service.VIPs) == 0 {
-		d.addProblem(info, ReasonProxy, "the service has no virtual IP; run `gitopsctl network enable %s`", r.Stack)
+		d.addProblem(info, api.SeverityWarning, ReasonProxy,
+			"the service has no virtual IP; run `gitopsctl network enable %s`", r.Stack)
 	}
-	if users, _ := userLists.Get(d.view, r.BasicAuth); users.Value.Error != "" {
-		d.addProblem(info, ReasonAuth, "%s", users.Value.Error)
+	rules, undefined := r.Rules()
+	for _, name := range undefined {
+		d.addProblem(info, api.SeverityCritical, ReasonAuth, "it admits nobody, because no deployed stack of its source "+
+			"defines the access rule %s; add it under the top-level x-gitops: accessRules", name)
 	}
-	if _, ok := r.AuthService(d.view, endpoints.Observer{}); r.ForwardAuth != nil && !ok {
-		d.addProblem(info, ReasonAuth, "service %s is not deployed on a shared network", r.ForwardAuth.Service)
+	for i := range rules {
+		if users, _ := userLists.Get(d.view, rules[i].BasicAuth); users.Value.Error != "" {
+			d.addProblem(info, api.SeverityCritical, ReasonAuth, "%s", users.Value.Error)
+		}
+	}
+	for _, helper := range r.AllHelpers(endpoints.Observer{}) {
+		switch {
+		case helper.Service.Manifest != nil:
+			portOf := func(endpoints.Task) uint16 { return helper.Port }
+			d.checkPorts(info, endpoints.Ready(helper.Service.Tasks), portOf, helper.Key+".port")
+		case helper.Key == routes.ForwardAuthKey:
+			d.addProblem(info, api.SeverityCritical, ReasonAuth, "service %s is not deployed on a shared network", helper.Name)
+		default:
+			d.addProblem(info, api.SeverityWarning, ReasonProxy,
+				"service %s, which has its error pages, is not deployed on a shared network", helper.Name)
+		}
+	}
+}
+
+func (d *describer) checkTasks(info *api.RouteInfo, r routes.Route, ready []endpoints.Task) {
+	if len(ready) == 0 && !info.Asleep { // the service has a concern of its own, unless it is starting or was stopped
+		d.addProblem(info, "", ReasonNoTasks, "no task is ready; see `gitopsctl status %s`", r.Stack)
+	}
+	d.checkPorts(info, ready, func(t endpoints.Task) uint16 { return r.On(t).Port }, "the route's port")
+}
+
+// checkPorts reports the tasks that do not accept the route's connections. setting names the key of the port.
+func (d *describer) checkPorts(
+	info *api.RouteInfo, tasks []endpoints.Task, portOf func(endpoints.Task) uint16, setting string,
+) {
+	var lasting, pending []string
+	for _, t := range tasks {
+		fault, ok := d.faults[t.Node][portKey(t.ID, portOf(t))]
+		if !ok {
+			continue
+		}
+		text := fmt.Sprintf("port %d of %s %s", portOf(t), t.ID, clip(fault.Cause))
+		if fault.IsLasting {
+			lasting = append(lasting, text)
+		} else {
+			pending = append(pending, text)
+		}
+	}
+	severity := api.SeverityError
+	if len(lasting)+len(pending) == len(tasks) {
+		severity = api.SeverityCritical
+	}
+	if len(lasting) > 0 {
+		d.addProblem(info, severity, ReasonUnreachable, "%s; correct %s, or make the program listen there", lasting[0], setting)
+	} else if len(pending) > 0 {
+		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "%s yet", pending[0])
 	}
 }
 
@@ -100,12 +180,12 @@ func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
 	for _, node := range state.Keys(d.proxies) {
 		status := d.proxies[node]
 		if status.Error != "" {
-			d.addProblem(info, ReasonProxy, "the proxy on node %s failed: %s", node, clip(status.Error))
+			d.addProblem(info, api.SeverityError, ReasonProxy, "the proxy on node %s failed: %s", node, clip(status.Error))
 		}
 		for _, port := range d.settings.Ports(r.Route) {
 			if cause := status.Unbound[publicAddr(port)]; cause != "" {
-				d.addProblem(info, routes.ReasonPort, "node %s cannot open port %d (%s); stop the program that uses it",
-					node, port, clip(cause))
+				d.addProblem(info, api.SeverityError, routes.ReasonPort,
+					"node %s cannot open port %d (%s); stop the program that uses it", node, port, clip(cause))
 			}
 		}
 	}
@@ -115,13 +195,23 @@ func (d *describer) checkCertificate(info *api.RouteInfo) {
 	if info.TLS == manifest.TLSOff {
 		return
 	}
-	e, _ := certificates.Get(d.view, info.Host)
-	c := e.Value
+	e, _ := certificates.Get(d.view, d.names[info.Host])
+	if own, _ := certificates.Get(d.view, info.Host); e.Value.NotAfter.IsZero() && own.Value.NotAfter.After(d.now) {
+		e = own // it serves until the wildcard exists
+	}
+	_, parent, _ := strings.Cut(info.Host, ".")
+	wildcard, _ := certificates.Get(d.view, "*."+parent)
+	c, severity := e.Value, api.SeverityWarning
+	if !c.NotAfter.After(d.now) && (!c.NotAfter.IsZero() || !wildcard.Value.NotAfter.After(d.now)) {
+		severity = api.SeverityCritical // every handshake fails
+	}
 	if info.Expires = c.NotAfter; c.Error != "" {
-		d.addProblem(info, ReasonCertificate, "failed to obtain the certificate: %s", c.Error)
+		d.addProblem(info, severity, ReasonCertificate, "failed to obtain the certificate: %s", c.Error)
+	} else if c.NotAfter.IsZero() {
+		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "the certificate is not issued yet")
 	}
 	if !c.NotAfter.IsZero() && c.NotAfter.Sub(d.now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/6) {
-		d.addProblem(info, ReasonExpiring, "the certificate is not valid after %s",
+		d.addProblem(info, severity, ReasonExpiring, "the certificate is not valid after %s",
 			c.NotAfter.UTC().Format(time.RFC3339))
 	}
 }
@@ -132,20 +222,18 @@ func (r *router) listRoutes(_ context.Context, reader api.Reader, q api.StackQue
 		return nil, err
 	}
 	isHidden := func(info api.RouteInfo) bool { return !slices.Contains(stacks, info.Stack) }
-	return slices.DeleteFunc(r.describeRoutes(r.View()), isHidden), nil
+	all, _ := r.describeRoutes(r.View())
+	return slices.DeleteFunc(all, isHidden), nil
 }
 
-func (r *router) notices(v *state.View) (notices []api.Notice) {
-	counts := map[[2]string]int{}
-	for _, info := range r.describeRoutes(v) {
-		for _, problem := range info.Problems {
-			key := [2]string{info.Stack, problem.ID}
-			if counts[key]++; counts[key] <= maxNotices {
-				notices = append(notices, api.Notice{Stack: info.Stack, Reason: problem})
-			}
-		}
-	}
-	return notices
+func (r *router) notices(v *state.View) []api.Notice {
+	_, all := r.describeRoutes(v)
+	counts := map[[3]string]int{}
+	return slices.DeleteFunc(all, func(n api.Notice) bool {
+		key := [3]string{n.Stack, n.ID, string(n.Severity)}
+		counts[key]++
+		return counts[key] > maxNotices
+	})
 }
 
 func (r *router) emitMetrics(emit api.Emit) {

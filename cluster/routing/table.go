@@ -1,10 +1,12 @@
 package routing
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -19,6 +21,10 @@ type layout struct {
 	table        *ingress.Table
 	sockets      []ingress.Socket
 	destinations []netip.AddrPort // of internal routes
+	localPorts   []taskPort       // of this node's tasks, also for routes that only other nodes serve
+
+	certificateNames map[string]string // by host
+	isPublic         bool              // the node serves public routes
 
 	view     *state.View
 	node     string
@@ -38,13 +44,53 @@ func newLayout(v *state.View, node string, o endpoints.Observer, services []stri
 			l.table.TrustedProxies = append(l.table.TrustedProxies, prefix)
 		}
 	}
+	l.table.Lost = lostTasks(v, node)
 	self, _ := v.Nodes.Get(node)
-	for _, r := range withPassThrough(routes.List(v, o, services)) {
-		if r.ShadowedBy == "" && (r.Internal || !self.Value.Restricted) {
+	all := routes.List(v, o, services)
+	if l.isPublic = !self.Value.Restricted; l.isPublic {
+		l.certificateNames = certificateNames(v, httpsHosts(all, &l.settings), &l.settings)
+	}
+	for _, r := range withPassThrough(all) {
+		if r.ShadowedBy == "" && (r.Internal || (l.isPublic && r.Host != l.settings.UIHost)) {
 			l.add(r)
+		}
+		stable, canary, _ := splitVersions(r.Service)
+		l.addLocalPorts(append(stable, canary...), r, func(t endpoints.Task) uint16 { return r.On(t).Port })
+		for _, helper := range r.AllHelpers(o) {
+			l.addLocalPorts(endpoints.Ready(helper.Service.Tasks), r, func(endpoints.Task) uint16 { return helper.Port })
 		}
 	}
 	return l
+}
+
+// lostTasks lists the tasks on other nodes that are gone.
+func lostTasks(v *state.View, self string) (tasks []string) {
+	gone := map[string]bool{}
+	for id, e := range v.Nodes.All() {
+		if e.Value.Gone != nil && id != self {
+			gone[id] = true
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	for id, e := range v.Tasks.All() {
+		if gone[e.Value.Node] {
+			tasks = append(tasks, id)
+		}
+	}
+	return tasks
+}
+
+func (l *layout) addLocalPorts(tasks []endpoints.Task, r routes.Route, portOf func(endpoints.Task) uint16) {
+	for _, t := range tasks {
+		if t.Node != l.node || r.ShadowedBy != "" {
+			continue
+		}
+		if addr := routes.TaskAddr(l.view, t, l.node); addr.IsValid() {
+			l.localPorts = append(l.localPorts, taskPort{t.ID, netip.AddrPortFrom(addr, portOf(t))})
+		}
+	}
 }
 
 // withPassThrough adds a default route to each port that has internal routes for only some requests.
@@ -75,7 +121,7 @@ func appendNew[T comparable](list []T, element T) []T {
 func publicAddr(port uint16) string { return fmt.Sprint(":", port) }
 
 func (l *layout) add(r routes.Route) {
-	out := ingress.Route{Route: *r.Route, Service: r.Service.Key}
+	out := ingress.Route{Route: *r.Route, Service: r.Service.Key, Sleep: r.Service.Manifest.Sleep}
 	stable, canary, weight := splitVersions(r.Service)
 	stableKey, canaryKey := counterKeys(r.Service.Key, r.Service.Service)
 	out.Pool = l.addPool(ingress.Pool{
@@ -83,18 +129,8 @@ func (l *layout) add(r routes.Route) {
 		Canary: ingress.Group{Counter: canaryKey, Backends: l.backends(canary, r.On)},
 		Weight: weight,
 	})
-	if auth, ok := r.AuthService(l.view, l.observer); ok {
-		target := func(endpoints.Task) *manifest.Route { return &manifest.Route{Port: r.ForwardAuth.Port} }
-		group := ingress.Group{Backends: l.backends(endpoints.Ready(auth.Tasks), target)}
-		out.AuthPool = l.addPool(ingress.Pool{Stable: group})
-	}
-	for _, port := range l.settings.Ports(r.Route) {
-		socket := ingress.Socket{Kind: ingress.HTTP, Addr: publicAddr(port)}
-		if port == l.settings.HTTPSPort {
-			socket.Kind = ingress.HTTPS
-		}
-		l.sockets = appendNew(l.sockets, socket)
-	}
+	l.addRules(&out, r)
+	l.addSockets(r.Route)
 	for _, text := range slices.Sorted(maps.Values(r.Service.VIPs)) {
 		if vip, err := netip.ParseAddr(text); err == nil && r.Internal {
 			out.VIPs = append(out.VIPs, vip)
@@ -103,6 +139,60 @@ func (l *layout) add(r routes.Route) {
 		}
 	}
 	l.table.Routes = append(l.table.Routes, out)
+}
+
+func (l *layout) addSockets(r *manifest.Route) {
+	for _, port := range l.settings.Ports(r) {
+		socket := ingress.Socket{Kind: ingress.HTTP, Addr: publicAddr(port)}
+		if port == l.settings.HTTPSPort {
+			socket.Kind = ingress.HTTPS
+		}
+		l.sockets = appendNew(l.sockets, socket)
+	}
+}
+
+// addRules resolves the route's named rules and the services that it calls.
+func (l *layout) addRules(out *ingress.Route, r routes.Route) {
+	rules, undefined := r.Rules()
+	out.IsClosed, out.Filters = len(undefined) > 0, nil
+	for i := range rules {
+		rule, target := &rules[i], out
+		if rule.Name != "" {
+			out.Rules = append(out.Rules, ingress.Route{Route: manifest.Route{
+				BasicAuth: rule.BasicAuth, ForwardAuth: rule.ForwardAuth, AllowFrom: rule.AllowFrom, RateLimit: rule.RateLimit,
+			}})
+			target = &out.Rules[len(out.Rules)-1]
+		}
+		for _, helper := range r.Helpers(rule, l.observer) {
+			at := func(endpoints.Task) *manifest.Route { return &manifest.Route{Port: helper.Port} }
+			pool := l.addPool(ingress.Pool{Stable: ingress.Group{Backends: l.backends(endpoints.Ready(helper.Service.Tasks), at)}})
+			if helper.Key == routes.ForwardAuthKey {
+				target.AuthPool = pool
+			} else {
+				out.ErrorPool = cmp.Or(out.ErrorPool, pool)
+			}
+		}
+		out.Filters = mergeFilters(out.Filters, rule.Filters)
+	}
+}
+
+// mergeFilters combines filters, of which the first win. Either may be nil.
+func mergeFilters(first, second *manifest.Filters) *manifest.Filters {
+	if first == nil || second == nil {
+		return cmp.Or(first, second)
+	}
+	merge := func(first, second map[string]string) map[string]string {
+		out := map[string]string{}
+		maps.Copy(out, second)
+		maps.Copy(out, first)
+		return out
+	}
+	return &manifest.Filters{
+		RequestHeaders:  merge(first.RequestHeaders, second.RequestHeaders),
+		ResponseHeaders: merge(first.ResponseHeaders, second.ResponseHeaders),
+		Compress:        first.Compress || second.Compress,
+		ErrorPages:      cmp.Or(first.ErrorPages, second.ErrorPages),
+	}
 }
 
 // addPool returns a key that routes with equal pools share.
@@ -116,7 +206,11 @@ func (l *layout) backends(tasks []endpoints.Task, routeOn func(endpoints.Task) *
 	var out []ingress.Backend
 	for _, t := range tasks {
 		if addr, r := routes.TaskAddr(l.view, t, l.node), routeOn(t); addr.IsValid() {
-			out = append(out, ingress.Backend{Task: t.ID, Addr: netip.AddrPortFrom(addr, r.Port), H2C: r.H2C})
+			b := ingress.Backend{Task: t.ID, Addr: netip.AddrPortFrom(addr, r.Port), H2C: r.H2C}
+			if r.HTTPS {
+				b.ServerName = strings.TrimPrefix(r.Host, "*.")
+			}
+			out = append(out, b)
 		}
 	}
 	return out

@@ -42,6 +42,12 @@ func (r *router) localTraffic(ctx context.Context, q api.StackQuery) (api.NodeTr
 			out.Versions[counter] = api.TrafficSample(sample)
 		}
 	}
+	for service, idle := range stats.Idle {
+		if out.IdleSeconds == nil {
+			out.IdleSeconds = map[string]float64{}
+		}
+		out.IdleSeconds[service] = idle.Seconds()
+	}
 	return out, err
 }
 
@@ -111,6 +117,9 @@ func (r *router) evaluate(ctx context.Context, v *state.View, service string, me
 	stableKey, canaryKey := counterKeys(service, s.Service)
 	key := windowKey{service, canaryKey, metric}
 	canary, stable := now.sum(canaryKey, r.windows[key]), now.sum(stableKey, r.windows[key])
+	for _, s := range []*ingress.Sample{&canary, &stable} {
+		s.Requests, s.Errors = s.Requests+s.Unanswered, s.Errors+s.Unanswered
+	}
 	const tooFew = "too little traffic: the %s version answered %d of the required %d requests"
 	switch least := uint64(m.MinRequests); {
 	case canary.Requests < least:

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -40,6 +41,9 @@ func servicesOf(v *state.View, op api.Operation) ([]string, error) {
 
 func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 	v := r.Leader.View()
+	if host := converge.FindHost(v, r.Stack, r.Service); host != nil {
+		return stopJoined(ctx, r, host)
+	}
 	if _, err := servicesOf(v, r.Operation); err != nil && (!r.Force || r.Service != "") {
 		return api.Result{}, err
 	}
@@ -62,8 +66,20 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 	v, name, target := r.Leader.View(), HoldName(r.Stack), path.Join(r.Stack, r.Service)
 	e, exists := state.Holds.Get(v, name)
+	changes := append(startJoined(v, r.Stack, r.Service), releaseDockerHolds(v, r.Stack, r.Service)...)
 	if exists && r.Service == "" {
-		return r.Commit(ctx, "started "+target, state.Holds.Delete(name, e.Version))
+		changes = append(changes, state.Holds.Delete(name, e.Version))
+	}
+	mustSplitHold := exists && r.Service != "" && e.Value.Covers(r.Service) && converge.FindHost(v, r.Stack, r.Service) == nil
+	if len(changes) > 0 && !mustSplitHold {
+		return r.Commit(ctx, "started "+target, changes...)
+	}
+	if host := converge.FindHost(v, r.Stack, r.Service); host != nil {
+		if exists && e.Value.Covers(host.Name) {
+			return api.Result{}, api.Conflictf("%s runs in the tasks of %s, which is stopped; run `gitopsctl start %s/%s`",
+				target, host.Name, r.Stack, host.Name)
+		}
+		return api.Result{Index: v.Index, Message: target + " is not stopped"}, nil
 	}
 	services, err := servicesOf(v, r.Operation)
 	if err != nil {
@@ -79,9 +95,9 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 		}
 	}
 	if len(rest.Targets) == 0 {
-		return r.Commit(ctx, "started "+target, state.Holds.Delete(name, e.Version))
+		return r.Commit(ctx, "started "+target, append(changes, state.Holds.Delete(name, e.Version))...)
 	}
-	return r.Commit(ctx, "started "+target, state.Holds.Put(name, e.Version, rest))
+	return r.Commit(ctx, "started "+target, append(changes, state.Holds.Put(name, e.Version, rest))...)
 }
 
 // runHoldCleanup deletes the hold of a stack when the stack is removed.
@@ -98,6 +114,11 @@ func runHoldCleanup(ctx context.Context, leader control.Leader) error {
 		for _, stack := range changed {
 			if e, held := state.Holds.Get(v, HoldName(stack)); held && v.Stacks.Ref(stack) == nil {
 				items = append(items, state.Item{state.Holds.Delete(HoldName(stack), e.Version)})
+			}
+			for name, e := range converge.JoinedRequests.Below(v, stack+"/") {
+				if v.Stacks.Ref(stack) == nil {
+					items = append(items, state.Item{converge.JoinedRequests.Delete(name, e.Version)})
+				}
 			}
 		}
 		if err := control.ProposeAll(ctx, leader, "leader", items); err != nil {

@@ -27,11 +27,17 @@ const listings state.Records[manifest.VariableSet] = "variables"
 // maxNamed bounds the variable names in an audit event.
 const maxNamed = 10
 
-type store struct{ feature.Host }
+type store struct {
+	feature.Host
+	cluster string
+}
 
-// New returns the feature.
-func New(host feature.Host) feature.Feature {
-	s := store{host}
+// New returns the feature for a cluster without a name.
+func New(host feature.Host) feature.Feature { return NewForCluster(host, "") }
+
+// NewForCluster returns the feature. It tells clients the cluster's name, so that they render as the daemon does.
+func NewForCluster(host feature.Host, cluster string) feature.Feature {
+	s := store{host, cluster}
 	return feature.Feature{
 		Operations: []feature.Operation{
 			feature.On(api.SetVariables, s.set),
@@ -182,7 +188,7 @@ func (e *edit) describe(names []string) string {
 // list shows a caller with limited scope the variables that apply to its stacks.
 func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (api.ValuesInfo, error) {
 	v := s.View()
-	out := api.ValuesInfo{Sets: []manifest.VariableSet{}, Recipients: recipients(v)}
+	out := api.ValuesInfo{Sets: []manifest.VariableSet{}, Recipients: recipients(v), Cluster: s.cluster}
 	visibleSources := map[string]bool{}
 	for name, e := range v.Stacks.All() {
 		if reader.Sees(name) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,8 +12,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file runs a node's share of each operation.
@@ -29,6 +33,7 @@ type job struct {
 	op           workflow.Operation
 	stop         context.CancelFunc
 	bytes, total atomic.Int64
+	waiting      atomic.Pointer[string] // why the work makes no progress
 	snapshots    map[int]workflow.Snapshot
 	attempt      string // distinguishes this job's reports from those of an earlier agent
 	interrupted  bool   // an earlier agent began the phase
@@ -89,7 +94,8 @@ func (j *job) run(ctx context.Context) {
 		return
 	}
 	err := errors.New("the agent restarted")
-	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting; repeatable || !j.interrupted {
+	isState := j.op.Parts[0].Replica == workflow.ClusterState // it stops no service
+	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState; repeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
 	r := workflow.Report{Done: true, Snapshots: j.snapshots}
@@ -145,6 +151,15 @@ func (s *service) await(ctx context.Context, condition func(*state.View) bool) b
 	return true
 }
 
+// openRepository returns a repository whose delays appear in the job's reports.
+func (j *job) openRepository(ctx context.Context, name string) (*restic.Repository, error) {
+	repo, err := j.open(ctx, name)
+	if err == nil {
+		repo.Waiting = func(cause string) { j.waiting.Store(&cause) }
+	}
+	return repo, err
+}
+
 func (j *job) setProgress(done, total int64) {
 	j.bytes.Store(done)
 	j.total.Store(total)
@@ -161,14 +176,18 @@ func (j *job) performWithProgress(ctx context.Context) error {
 	go func() { result <- j.perform(ctx) }()
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
-	for reported := int64(0); ; {
+	for reported := (workflow.Report{}); ; {
 		select {
 		case err := <-result:
 			return err
 		case <-ticker.C:
-			if bytes := j.bytes.Load(); bytes != reported {
-				reported = bytes
-				j.report(ctx, workflow.Report{Bytes: bytes, Total: j.total.Load()})
+			r := workflow.Report{Bytes: j.bytes.Load(), Total: j.total.Load()}
+			if cause := j.waiting.Load(); cause != nil {
+				r.Waiting = *cause
+			}
+			if r.Bytes != reported.Bytes || r.Waiting != reported.Waiting {
+				reported = r
+				j.report(ctx, r)
 			}
 		}
 	}
@@ -201,6 +220,8 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 	case kind == workflow.Backup:
 		j.snapshots[index], err = j.backUp(ctx, part)
 		return err
+	case j.op.Rehearse:
+		return j.rehearse(ctx, part)
 	case kind == workflow.Verify:
 		return j.verify(ctx, part)
 	case kind == workflow.Restore:
@@ -216,19 +237,35 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 }
 
 func (j *job) clean(ctx context.Context, part workflow.Part) error {
-	switch j.op.Kind {
-	case workflow.Backup:
+	switch kind := j.op.Kind; {
+	case kind == workflow.Backup:
 		return j.expire(ctx, part)
-	case workflow.Move:
+	case kind == workflow.Move:
 		return j.eachPlace(part, j.finishMove)
-	case workflow.Restore:
-		return j.eachPlace(part, (*place).finish)
+	case kind == workflow.Restore:
+		return j.finishRestore(part)
+	case j.op.Rehearse:
+		return j.removeRehearsal(ctx, part)
 	default:
 		return nil
 	}
 }
 
+// firstPlace returns the place whose work directory holds what belongs to a whole part, such as a dump.
+// For host paths, next to which gitopsd writes nothing, that is a directory under the data root.
+func (j *job) firstPlace(part workflow.Part) (*place, error) {
+	if part.InPlace {
+		name := fmt.Sprintf("%s-%.8s", j.op.ID, manifest.Hash(part.Service))
+		return &place{work: filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)}, nil
+	}
+	return locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, part.Outermost()[0])
+}
+
+// eachPlace calls f for the directories of a part that gitopsd manages.
 func (j *job) eachPlace(part workflow.Part, f func(*place) error) error {
+	if part.InPlace {
+		return nil
+	}
 	for _, vol := range part.Outermost() {
 		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
 		if err == nil {

@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -66,7 +69,7 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 	if err := j.addPaths(&s, part); err != nil || (len(s.Volumes) == 0 && part.Replica != workflow.ClusterState) {
 		return taken, err
 	}
-	repo, err := j.open(ctx, part.Policy.Repository)
+	repo, err := j.openRepository(ctx, part.Policy.Repository)
 	if err != nil {
 		return taken, err
 	}
@@ -78,14 +81,17 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 		return taken, nil
 	}
 	if len(j.op.Stopped) > 0 {
-		repo.LockWait = stoppedLockWait
+		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
+	disk, database := measure(ctx, &s, part)
 	dump := s.Consistency == manifest.ConsistencyDump
 	switch {
 	case part.Replica == workflow.ClusterState:
-		err = j.backUpStream(ctx, repo, &s, stateFile, func(w io.Writer) error { return j.writeState(ctx, repo, w) })
+		err = j.backUpStream(ctx, repo, &s, stateFile, func(ctx context.Context, w io.Writer) error {
+			return j.writeState(ctx, repo, w)
+		})
 	case dump:
-		err = j.backUpStream(ctx, repo, &s, dumpFile, func(w io.Writer) error {
+		err = j.backUpStream(ctx, repo, &s, dumpFile, func(ctx context.Context, w io.Writer) error {
 			return j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
 		})
 	default:
@@ -94,7 +100,28 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
-	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump}, err
+	taken = workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump}
+	if dump {
+		taken.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, s.Bytes, disk)
+	} else if s.Consistency == manifest.ConsistencyLive && database != "" {
+		taken.Suspect = fmt.Sprintf("it is a live copy of a database (%.100q), which may be corrupt; "+
+			"use consistency: stopped, or dump and restore commands", database)
+	}
+	return taken, err
+}
+
+// measure records the disk space of each volume in s. It returns their total, and a database file if it
+// finds one.
+func measure(ctx context.Context, s *api.Snapshot, part workflow.Part) (total int64, database string) {
+	s.DiskBytes = map[string]int64{}
+	for _, vol := range part.Outermost() {
+		name := api.SnapshotVolumeName(vol)
+		if path := s.Volumes[name]; filepath.IsAbs(path) {
+			found := surveyPath(ctx, path)
+			s.DiskBytes[name], total, database = found.bytes, total+found.bytes, cmp.Or(database, found.database)
+		}
+	}
+	return total, database
 }
 
 func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part) error {
@@ -115,6 +142,10 @@ func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.S
 // addPaths lists the part's volumes. One that no task has created yet blocks no update or deletion.
 func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
 	for _, vol := range part.Volumes {
+		if part.InPlace { // the name of a host path is the path
+			s.Volumes[api.SnapshotVolumeName(vol)] = vol.Name
+			continue
+		}
 		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
 		switch {
 		case err != nil:
@@ -130,7 +161,8 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
 
 // backUpStream stores what write produces. It spools the data, so that a failure leaves no snapshot.
 func (j *job) backUpStream(
-	ctx context.Context, repo *restic.Repository, s *api.Snapshot, name string, write func(io.Writer) error,
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, name string,
+	write func(context.Context, io.Writer) error,
 ) error {
 	f, err := os.CreateTemp(j.cfg.DataRoot, ".spool-")
 	if err != nil {
@@ -140,8 +172,10 @@ func (j *job) backUpStream(
 	if err := os.Remove(f.Name()); err != nil {
 		return err
 	}
-	out := &spool{to: io.MultiWriter(f, j)}
-	if err := write(out); err != nil || out.err != nil {
+	writing, stop := context.WithCancel(ctx)
+	defer stop()
+	out := &spool{file: f, dir: j.cfg.DataRoot, progress: j, stop: stop}
+	if err := write(writing, out); err != nil || out.err != nil {
 		return cmp.Or(out.err, err)
 	}
 	if out.stalledAt > 0 && out.size-out.stalledAt < pipeCapacity {
@@ -154,24 +188,6 @@ func (j *job) backUpStream(
 		return err
 	}
 	return repo.Backup(ctx, s, restic.Input{File: f, Name: name}, j.setProgress)
-}
-
-// spool remembers a write error and discards the rest, so that the producer does not block.
-type spool struct {
-	to        io.Writer
-	size      int64
-	err       error
-	stalledAt int64 // size after the last slow write
-}
-
-func (s *spool) Write(p []byte) (int, error) {
-	if s.size += int64(len(p)); s.err == nil {
-		began := time.Now()
-		if _, s.err = s.to.Write(p); time.Since(began) > outputGrace {
-			s.stalledAt = s.size
-		}
-	}
-	return len(p), nil
 }
 
 func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writer) error {
@@ -188,8 +204,7 @@ func (j *job) writeState(ctx context.Context, repo *restic.Repository, w io.Writ
 
 // exec runs the dump or restore command in the task that has the part's data.
 func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req worker.ExecRequest) error {
-	v := j.View()
-	task := part.ReadyTask(v, j.op.Stack)
+	task := part.ReadyTask(j.View(), j.op.Stack)
 	if task == nil {
 		return fmt.Errorf("%s has no healthy task to run the %s command in", state.ServiceKey(j.op.Stack, part.Service),
 			purpose)
@@ -198,14 +213,21 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 	if err != nil {
 		return err
 	}
+	return j.runCommand(ctx, container.ID, task.Spec, purpose, req)
+}
+
+// runCommand runs a command of the backup policy in a container with the given spec.
+func (j *job) runCommand(ctx context.Context, container, hash, purpose string, req worker.ExecRequest) error {
 	var stderr tail
-	req.Stderr = &stderr
-	code, err := j.Worker.Exec(ctx, container.ID, req)
+	if req.Stderr = &stderr; req.Stdout == nil {
+		req.Stdout = io.Discard
+	}
+	code, err := j.Worker.Exec(ctx, container, req)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("exit code %d: %s", code, cmp.Or(stderr.String(), "no error output"))
 	}
 	if err != nil {
-		spec, _ := v.Specs.Get(task.Spec)
+		spec, _ := j.View().Specs.Get(hash)
 		return fmt.Errorf("the %s command failed: %s", purpose, j.Worker.MaskOutput(&spec.Value.Service, err.Error()))
 	}
 	return nil
@@ -233,17 +255,19 @@ func (t *tail) String() string {
 	return string(bytes.TrimSpace(t.data))
 }
 
-// expire deletes temporary and expired snapshots, but only after a successful backup.
+// expire deletes temporary and expired snapshots, but only after a successful backup. A suspect dump
+// must not displace good ones.
 func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
 	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
 	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
-	if !succeeded || (!hasRules && !preuploaded) {
+	isSmall := part.Snapshot.Dump && part.Snapshot.Suspect != ""
+	if !succeeded || isSmall || (!hasRules && !preuploaded) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
 	defer cancel()
-	repo, err := j.open(ctx, policy.Repository)
+	repo, err := j.openRepository(ctx, policy.Repository)
 	if err != nil {
 		return err
 	}
@@ -252,7 +276,10 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 		return err
 	}
 	latest := j.describe(part)
-	expired := workflow.Expired(all, latest, policy)
+	needed := workflow.NeededSnapshots(j.View(), j.op.Stack)
+	expired := slices.DeleteFunc(workflow.Expired(all, latest, policy), func(id string) bool {
+		return slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
+	})
 	var unusable []string
 	for _, s := range all {
 		if workflow.IsSameReplica(s, latest) && isPreupload(s) {

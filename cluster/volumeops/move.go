@@ -136,7 +136,7 @@ func (j *job) pull(ctx context.Context, p *place) error {
 	}
 	defer stream.Close()
 	receiver := filetree.Receiver{Progress: func(bytes int64) { j.bytes.Add(bytes) }}
-	if err := receiver.Receive(stream, p.file(stagedName)); err != nil {
+	if err := receiver.Receive(reservingReader{stream, p.work}, p.file(stagedName)); err != nil {
 		return err
 	}
 	_, err = filetree.Flush(p.work)

@@ -25,6 +25,8 @@ const (
 	listTimeout        = 3 * time.Minute
 	lockWait           = 10 * time.Minute
 	stoppedLockWait    = time.Minute
+	// stoppedStallLimit, and the 10 seconds that restic gets to exit, end a stop within 30 seconds.
+	stoppedStallLimit = 15 * time.Second
 )
 
 func (s *service) addRepository(ctx context.Context, r feature.Request, in api.RepositorySpec) (api.Result, error) {
@@ -110,6 +112,9 @@ func (s *service) serveCredentials(
 func (s *service) open(ctx context.Context, name string) (*restic.Repository, error) {
 	if _, ok := workflow.Repositories.Get(s.View(), name); !ok {
 		return nil, api.NotFoundf("repository", name, nil)
+	}
+	if err := restic.CheckVersion(ctx); err != nil {
+		return nil, api.Conflictf("%v", err)
 	}
 	repo := &restic.Repository{CacheDir: s.cfg.CacheDir, LockWait: lockWait}
 	if self, _ := s.View().Nodes.Get(s.ID); self.Value.Role != state.RoleWorker {

@@ -41,8 +41,7 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 		return !slices.ContainsFunc(p.Volumes, isSelected)
 	})
 	if len(parts) == 0 {
-		return api.Result{}, api.Conflictf("%s has no such volume with a backup policy; "+
-			"add `x-gitops: backup` to the service", r.Stack)
+		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.NoBackupHint)
 	}
 	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
 		Stack: r.Stack}
@@ -58,6 +57,30 @@ func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.Sn
 	op := workflow.Operation{Kind: workflow.Restore, Trigger: workflow.Manual, Stack: r.Stack, Parts: parts}
 	if op.Foreign = r.Kind == api.ImportVolumes.Kind; r.Kind == api.VerifyVolumes.Kind {
 		op.Kind = workflow.Verify
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startRehearsal(ctx context.Context, r feature.Request, in api.Rehearsal) (api.Result, error) {
+	op, err := workflow.PlanRehearsal(s.View(), r.Stack, in)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startRecovery(
+	ctx context.Context, r feature.Request, in api.SnapshotSelection,
+) (res api.Result, err error) {
+	v, recovery := s.View(), workflow.Recovery{SnapshotSelection: in, Force: r.Force}
+	if r.Node != "" {
+		if recovery.To, err = api.FindNode(v, r.Node); err != nil {
+			return res, err
+		}
+	}
+	op, err := workflow.PlanRecovery(v, s.Now(), r.Stack, recovery)
+	if err != nil {
+		return res, err
 	}
 	return s.start(ctx, r, op)
 }
@@ -102,6 +125,10 @@ func (s *service) cancel(ctx context.Context, r feature.Request, in api.VolumeOp
 	switch {
 	case !ok || (r.Stack != "" && r.Stack != op.Stack):
 		return api.Result{}, api.NotFoundf("volume operation", in.ID, nil)
+	case op.IsApplyingRetention():
+		op.Abort = "canceled by " + r.Actor
+		return r.Commit(ctx, "canceled the retention after the "+op.Summary(s.View())+"; the snapshot is kept",
+			workflow.Operations.Put(op.ID, e.Version, op))
 	case op.IsDecided() || op.Error != "" || op.Phase == workflow.RollingBack:
 		return api.Result{}, api.Conflictf("operation %s is %s and can no longer be canceled", op.ID, op.Phase)
 	}

@@ -1,17 +1,20 @@
 package volumeops
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -19,14 +22,19 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// readyTimeout is how long a service may take to become healthy on empty volumes.
-const readyTimeout = 10 * time.Minute
+const (
+	// readyTimeout is how long a service may take to become healthy before a load, or in a rehearsal.
+	readyTimeout = 10 * time.Minute
+	// checkTimeout limits the command that checks a rehearsed restore.
+	checkTimeout   = time.Hour
+	sandboxRemoval = time.Minute
+)
 
 // openSnapshot returns a part's snapshot if the stack may use it.
 func (j *job) openSnapshot(
 	ctx context.Context, part workflow.Part,
 ) (repo *restic.Repository, s api.Snapshot, err error) {
-	if repo, err = j.open(ctx, part.Policy.Repository); err != nil {
+	if repo, err = j.openRepository(ctx, part.Policy.Repository); err != nil {
 		return nil, s, err
 	}
 	if s, err = repo.Snapshot(ctx, part.Snapshot.ID); err != nil {
@@ -53,76 +61,128 @@ func (j *job) verify(ctx context.Context, part workflow.Part) error {
 	return nil
 }
 
+// openRestorable returns a part's snapshot if the backup policy can restore it.
+func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.Repository, api.Snapshot, error) {
+	repo, s, err := j.openSnapshot(ctx, part)
+	missing := slices.IndexFunc(part.Volumes, func(vol state.Volume) bool {
+		return s.Volumes[api.SnapshotVolumeName(vol)] == ""
+	})
+	switch isDump := s.Consistency == manifest.ConsistencyDump; {
+	case err != nil:
+	case !isDump && part.InPlace:
+		err = fmt.Errorf("snapshot %.8s holds files, but only a dump can be restored to a host path", s.ID)
+	case !isDump:
+	case len(part.Policy.Restore) == 0:
+		err = fmt.Errorf("snapshot %.8s is a dump; add a restore command to the backup policy", s.ID)
+	case missing >= 0:
+		err = fmt.Errorf("volume %s: snapshot %.8s does not contain it", part.Volumes[missing].Name, s.ID)
+	case len(part.Volumes) != len(s.Volumes):
+		err = fmt.Errorf("snapshot %.8s is a dump of several volumes; restore the whole service", s.ID)
+	}
+	return repo, s, err
+}
+
 // stage downloads a snapshot next to the volumes, without touching them.
 func (j *job) stage(ctx context.Context, part workflow.Part) (workflow.Snapshot, error) {
-	repo, s, err := j.openSnapshot(ctx, part)
-	staged := workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: s.Consistency == manifest.ConsistencyDump}
-	switch {
-	case err != nil:
+	repo, s, err := j.openRestorable(ctx, part)
+	if err != nil {
 		return workflow.Snapshot{}, err
-	case staged.Dump && len(part.Policy.Restore) == 0:
-		return staged, fmt.Errorf("snapshot %.8s is a dump; add a restore command to the backup policy", s.ID)
-	case staged.Dump && len(part.Volumes) != len(s.Volumes):
-		return staged, fmt.Errorf("snapshot %.8s is a dump of several volumes; restore the whole service", s.ID)
 	}
-	return staged, j.eachPlace(part, func(p *place) (err error) {
-		path := s.Volumes[api.SnapshotVolumeName(p.vol)]
-		if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
-			return fmt.Errorf("snapshot %.8s does not contain it", s.ID)
-		}
-		if err := p.prepare(); err != nil {
-			return err
-		}
-		if !staged.Dump {
-			err = j.stageFiles(ctx, repo, s.ID, path, p)
-		} else if err = stageEmpty(p); err == nil && p.vol.Name == part.Outermost()[0].Name {
-			err = j.stageDump(ctx, repo, s.ID, p)
+	staged := workflow.Snapshot{
+		ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: s.Consistency == manifest.ConsistencyDump, ReplacesNothing: true,
+	}
+	var replaced int64
+	err = j.eachPlace(part, func(p *place) error {
+		err := p.prepare()
+		staged.ReplacesNothing = staged.ReplacesNothing && !exists(p.path)
+		switch {
+		case err != nil:
+		case staged.Dump:
+			err, replaced = stageEmpty(p), replaced+surveyPath(ctx, p.path).bytes
+		default:
+			err = j.stageFiles(ctx, repo, s, p.vol, p.file(scratchName), p.file(stagedName))
 		}
 		if err == nil {
 			_, err = filetree.Flush(p.work)
 		}
 		return err
 	})
+	if err != nil || !staged.Dump {
+		return staged, err
+	}
+	staged.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, s.Bytes, replaced)
+	p, err := j.firstPlace(part)
+	if err == nil {
+		err = os.MkdirAll(p.work, 0o700)
+	}
+	if err == nil {
+		err = j.stageDump(ctx, repo, s, p.file(scratchName))
+	}
+	return staged, err
 }
 
-func (j *job) stageFiles(ctx context.Context, repo *restic.Repository, id, path string, p *place) error {
-	if err := repo.Restore(ctx, id, path, p.file(scratchName), j.setProgress); err != nil {
+// stageFiles restores a volume as to, by way of a scratch directory on the same file system.
+func (j *job) stageFiles(
+	ctx context.Context, repo *restic.Repository, s api.Snapshot, vol state.Volume, scratch, to string,
+) error {
+	name, disk := api.SnapshotVolumeName(vol), filepath.Dir(scratch)
+	path := s.Volumes[name]
+	if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
+		return fmt.Errorf("snapshot %.8s does not contain it", s.ID)
+	}
+	if err := checkSpace(disk, s.DiskBytes[name]); err != nil {
 		return err
 	}
-	restored := filepath.Join(p.file(scratchName), filepath.Base(path))
-	if info, err := os.Lstat(restored); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
-		return fmt.Errorf("snapshot %.8s has no file or directory at %s", id, path)
+	err := withReserve(ctx, disk, func(ctx context.Context) error {
+		return repo.Restore(ctx, s.ID, path, scratch, j.setProgress)
+	})
+	if err != nil {
+		return err
 	}
-	return os.Rename(restored, p.file(stagedName))
+	restored := filepath.Join(scratch, filepath.Base(path))
+	if info, err := os.Lstat(restored); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
+		return fmt.Errorf("snapshot %.8s has no file or directory at %s", s.ID, path)
+	}
+	return os.Rename(restored, to)
 }
 
-// stageEmpty creates an empty directory with the owner and mode of the volume.
+// stageEmpty creates an empty directory with the owner and mode of the volume. If there is none yet, the
+// directory gets them from the image, like any new volume.
 func stageEmpty(p *place) error {
+	dir := p.file(stagedName)
+	if !exists(p.path) {
+		return os.Mkdir(dir, 0o755)
+	}
 	var st syscall.Stat_t
 	if err := syscall.Lstat(p.path, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return fmt.Errorf("%s is not a directory; list its mount under backup.exclude", p.path)
 	}
-	dir := p.file(stagedName)
 	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)),
 		syscall.Chmod(dir, st.Mode&0o7777))
 }
 
-func (j *job) stageDump(ctx context.Context, repo *restic.Repository, id string, p *place) error {
-	f, err := os.OpenFile(p.file(scratchName), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+// stageDump downloads a dump into a new file.
+func (j *job) stageDump(ctx context.Context, repo *restic.Repository, s api.Snapshot, name string) error {
+	if err := checkSpace(filepath.Dir(name), s.Bytes); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	out := &spool{to: io.MultiWriter(f, j)}
-	err = repo.Dump(ctx, id, "/"+dumpFile, out)
-	return errors.Join(err, out.err, f.Close())
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	out := &spool{file: f, dir: filepath.Dir(name), progress: j, stop: stop}
+	err = repo.Dump(ctx, s.ID, "/"+dumpFile, out)
+	return errors.Join(cmp.Or(out.err, err), f.Close())
 }
 
-// load feeds a staged dump to the service, which has started on empty volumes.
+// load feeds a staged dump to the service, which has started on empty volumes or on its host paths.
 func (j *job) load(ctx context.Context, part workflow.Part) error {
 	if !part.Snapshot.Dump {
 		return nil
 	}
-	p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, part.Outermost()[0])
+	p, err := j.firstPlace(part)
 	if err != nil {
 		return err
 	}
@@ -134,12 +194,34 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 	starting, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if !j.await(starting, func(v *state.View) bool { return part.ReadyTask(v, j.op.Stack) != nil }) {
-		return fmt.Errorf("%s did not become healthy on empty volumes within %s", part.Service, readyTimeout)
+		return fmt.Errorf("%s did not become healthy within %s, so the dump was not loaded", part.Service, readyTimeout)
 	}
 	j.setProgress(0, part.Snapshot.Bytes)
-	return j.exec(ctx, part, "restore", worker.ExecRequest{
-		Command: part.Policy.Restore,
-		Stdin:   io.TeeReader(dump, j),
-		Stdout:  io.Discard,
+	run := func(ctx context.Context) error {
+		req := worker.ExecRequest{Command: part.Policy.Restore, Stdin: io.TeeReader(dump, j)}
+		return j.exec(ctx, part, "restore", req)
+	}
+	if part.InPlace { // an interruption could not be undone
+		return run(ctx)
+	}
+	return withReserve(ctx, p.work, run)
+}
+
+// finishRestore deletes the temporary data of a restore, and keeps the data that it replaced.
+func (j *job) finishRestore(part workflow.Part) error {
+	if part.InPlace {
+		p, err := j.firstPlace(part)
+		if err != nil {
+			return err
+		}
+		return p.dropStaged()
+	}
+	return j.eachPlace(part, func(p *place) error {
+		if isNew := len(j.op.Lost) > 0 && j.op.Error == ""; isNew && p.vol.Kind == manifest.MountVolume && p.vol.Own {
+			if err := volume.MarkMade(j.cfg.DataRoot, p.vol.Name); err != nil {
+				return err
+			}
+		}
+		return p.finish()
 	})
 }

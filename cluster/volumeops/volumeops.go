@@ -50,6 +50,8 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			feature.On(api.RemoveRepository, s.removeRepository),
 			feature.On(api.BackUpVolumes, s.startBackup),
 			feature.On(api.VerifyVolumes, s.useSnapshots),
+			feature.On(api.RehearseRestore, s.startRehearsal),
+			feature.On(api.RecoverVolumes, s.startRecovery),
 			feature.On(api.RestoreVolumes, s.useSnapshots),
 			feature.On(api.ImportVolumes, s.useSnapshots),
 			feature.On(api.RollBackWithData, s.startRollback),
@@ -161,7 +163,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 		}
 		_, err := s.Backend.Operate(ctx, api.Operation{
 			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack,
-			Revision: op.Rollback.Revision.Commit, Reason: "with data, by " + op.Actor,
+			Revision: op.Rollback.Revision.Commit, Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {
 		case op.IsRolledBack(l.View()):

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -28,8 +31,11 @@ type OIDC struct {
 	ClientID     string
 	ClientSecret string   // empty for a public client
 	Scopes       []string // in addition to openid
-	GroupsClaim  string
-	Grants       []Grant
+	// OptionalScopes are requested unless the provider lists its scopes without them.
+	OptionalScopes []string
+	GroupsClaim    string // dots select a nested claim
+	Grants         []Grant
+	RootCAs        *x509.CertPool // nil selects the system's
 	// User returns the user with a name and the rights of a grant.
 	User func(name string, grant Grant) User
 
@@ -42,13 +48,38 @@ func (o *OIDC) Check() error {
 		return errors.New("--ui-oidc-issuer: must be an https URL, or an http URL on loopback")
 	}
 	if o.ClientID == "" || len(o.Grants) == 0 {
-		return errors.New("--ui-oidc-issuer needs --ui-oidc-client-id and at least one --ui-oidc-group")
+		return errors.New("--ui-oidc-issuer needs --ui-oidc-client-id and at least one --ui-oidc-group or --ui-oidc-user")
 	}
 	return nil
 }
 
-func providerContext(r *http.Request) context.Context {
-	return oidc.ClientContext(r.Context(), &http.Client{Timeout: providerTimeout})
+func (o *OIDC) providerContext(r *http.Request) context.Context {
+	return oidc.ClientContext(r.Context(), &http.Client{Timeout: providerTimeout, Transport: &http.Transport{
+		Proxy:             http.ProxyFromEnvironment,
+		TLSClientConfig:   &tls.Config{RootCAs: o.RootCAs, MinVersion: tls.VersionTLS12},
+		ForceAttemptHTTP2: true,
+		DisableKeepAlives: true, // the transport lasts for one sign-in
+	}})
+}
+
+func (o *OIDC) scopesFor(provider *oidc.Provider) []string {
+	var offered struct {
+		Scopes []string `json:"scopes_supported"`
+	}
+	_ = provider.Claims(&offered) // an invalid list counts as none
+	scopes := append([]string{oidc.ScopeOpenID}, o.Scopes...)
+	for _, scope := range o.OptionalScopes {
+		if len(offered.Scopes) == 0 || slices.Contains(offered.Scopes, scope) {
+			scopes = append(scopes, scope)
+		}
+	}
+	return scopes
+}
+
+// needsUserInfo reports whether an ID token lacks a claim that the grants depend on.
+func (o *OIDC) needsUserInfo(c claims) bool {
+	mapsUsers := slices.ContainsFunc(o.Grants, func(g Grant) bool { return g.Email != "" })
+	return c.lookup(o.GroupsClaim) == nil || (mapsUsers || o.GroupsClaim == emailClaim) && c[verifiedClaim] == nil
 }
 
 // discover fetches the provider's configuration on first use.
@@ -62,12 +93,12 @@ func (s *Server) discover(ctx context.Context) (provider *oidc.Provider, client 
 	}
 	return provider, &oauth2.Config{
 		ClientID: o.ClientID, ClientSecret: o.ClientSecret, Endpoint: provider.Endpoint(),
-		RedirectURL: s.cfg.URL.String() + callbackPath, Scopes: append([]string{oidc.ScopeOpenID}, o.Scopes...),
+		RedirectURL: s.cfg.URL.String() + callbackPath, Scopes: o.scopesFor(provider),
 	}, nil
 }
 
 func (s *Server) startOIDC(w http.ResponseWriter, r *http.Request) {
-	_, client, err := s.discover(providerContext(r))
+	_, client, err := s.discover(s.cfg.OIDC.providerContext(r))
 	if err != nil {
 		s.failOIDC(w, r, "provider", err)
 		return
@@ -88,19 +119,25 @@ func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if refusal := query.Get("error"); refusal != "" {
-		s.failOIDC(w, r, "provider", fmt.Errorf("the provider responded with %.100q", refusal))
+		s.failOIDC(w, r, "provider",
+			fmt.Errorf("the provider responded with %.100q: %.500q", refusal, query.Get("error_description")))
 		return
 	}
-	c, err := s.exchange(providerContext(r), query.Get("code"), login[1], login[2])
+	c, err := s.exchange(s.cfg.OIDC.providerContext(r), query.Get("code"), login[1], login[2])
 	if err != nil {
 		s.failOIDC(w, r, "provider", err)
 		return
 	}
-	name := fmt.Sprintf("oidc:%.90s", cmp.Or(c.text("preferred_username"), c.text("email"), c.text("sub")))
+	remark := ""
+	if address := c.dropUnverifiedEmail(); address != "" {
+		remark = fmt.Sprintf("; the provider has not verified the address %.100q", address)
+	}
+	name := fmt.Sprintf("oidc:%.90s", cmp.Or(c.text("preferred_username"), c.text(emailClaim), c.text("sub")))
 	groups := c.list(s.cfg.OIDC.GroupsClaim)
-	grant, ok := resolveGrant(s.cfg.OIDC.Grants, groups)
+	grant, ok := resolveGrant(s.cfg.OIDC.Grants, groups, c.text(emailClaim))
 	if !ok {
-		s.failOIDC(w, r, "groups", fmt.Errorf("no --ui-oidc-group matches the groups %q of %s", groups, name))
+		s.failOIDC(w, r, "groups",
+			fmt.Errorf("no --ui-oidc-group or --ui-oidc-user matches %s with the groups %q%s", name, groups, remark))
 		return
 	}
 	http.Redirect(w, r, s.Link(s.cfg.OIDC.User(name, grant)), http.StatusSeeOther)
@@ -131,7 +168,7 @@ func (s *Server) exchange(ctx context.Context, code, nonce, verifier string) (cl
 		return nil, errors.New("the ID token belongs to another login")
 	}
 	var c claims
-	if err := id.Claims(&c); err != nil || c[s.cfg.OIDC.GroupsClaim] != nil || provider.UserInfoEndpoint() == "" {
+	if err := id.Claims(&c); err != nil || !s.cfg.OIDC.needsUserInfo(c) || provider.UserInfoEndpoint() == "" {
 		return c, err
 	}
 	info, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(token))
@@ -141,27 +178,8 @@ func (s *Server) exchange(ctx context.Context, code, nonce, verifier string) (cl
 	if info.Subject != id.Subject {
 		return nil, errors.New("the user info belongs to another user")
 	}
-	err = info.Claims(&c)
+	var more claims
+	err = info.Claims(&more)
+	c.merge(more)
 	return c, err
-}
-
-type claims map[string]any
-
-func (c claims) text(name string) string {
-	text, _ := c[name].(string)
-	return text
-}
-
-// list returns a claim that is a string or a list of strings.
-func (c claims) list(name string) (texts []string) {
-	values, isList := c[name].([]any)
-	if !isList {
-		values = []any{c[name]}
-	}
-	for _, value := range values {
-		if text, ok := value.(string); ok {
-			texts = append(texts, text)
-		}
-	}
-	return texts
 }

@@ -25,17 +25,17 @@ func (j *job) builtImage(ctx context.Context, c *manifest.Container) (Image, err
 	case !errors.Is(err, ErrNotFound):
 		return img, err
 	case build.Value.Phase == reconcile.BuildFailed:
-		return img, &toldError{reconcile.ReasonBuildFailed, false, fmt.Errorf(
+		return img, &reasonError{reconcile.ReasonBuildFailed, false, fmt.Errorf(
 			"no reachable node has it, and building it again failed: %s", build.Value.Error)}
 	}
-	return img, &toldError{reconcile.ReasonBuildMissing, false, errors.New(
+	return img, &reasonError{reconcile.ReasonBuildMissing, false, errors.New(
 		"no reachable node has it; waiting for a new build (see `gitopsctl build ls`)")}
 }
 
 // FetchImage brings an image to this node in the same way as for a task.
 func (w *Worker) FetchImage(ctx context.Context, ref, platform, pullPolicy string) (Image, error) {
 	j := job{Worker: &Worker{cfg: w.cfg, log: w.log}} // with no remembered tags
-	return j.image(ctx, &manifest.Container{Image: ref, Platform: platform, PullPolicy: pullPolicy})
+	return j.ensureImage(ctx, &manifest.Container{Image: ref, Platform: platform, PullPolicy: pullPolicy})
 }
 
 // AwaitRunning waits until the worker has adopted the node's networks. It leaves alone the networks

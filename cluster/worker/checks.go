@@ -1,18 +1,13 @@
 package worker
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"net/netip"
+	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,67 +16,67 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// maxProbeBody bounds what is read of a probe's answer or a check's output.
-const maxProbeBody = 4096
-
-// slowStartHint follows the error of a check that has used up its retries without ever passing.
-const slowStartHint = "; it has never passed: fix the check, or raise start_period and progressDeadline"
-
-// checking is a check that runs for one attempt of a task.
-type checking struct {
+// runningCheck is a check that runs for one attempt of a task.
+type runningCheck struct {
 	attempt int
+	pid     int // changes when a joined service restarts alone
 	spec    manifest.Health
 	probe   *manifest.Probe
 	cancel  context.CancelFunc
 }
 
-func (c *checking) stop() { c.cancel() }
+func (c *runningCheck) stop() { c.cancel() }
 
-// kind is what a check is about.
-type kind struct {
-	requests bool   // the readiness probe: what fails it gets no requests; else the health check: what fails it is restarted
-	beside   string // the container, if not the main one
+// checkKind identifies one of a task's checks.
+type checkKind struct {
+	isReadiness bool   // a failure stops traffic, whereas a failed health check restarts the task
+	sidecar     string // the container, if not the main one
 }
 
-var alive, takes = kind{}, kind{requests: true}
+var healthCheck, readinessCheck = checkKind{}, checkKind{isReadiness: true}
 
-// stopChecks ends all checks of a task.
-func (m *memory) stopChecks() {
-	for k := range m.check {
+// stopChecks stops all checks of a task.
+func (m *taskMemory) stopChecks() {
+	for k := range m.checks {
 		m.stopCheck(k)
 	}
 }
 
-func (m *memory) stopCheck(k kind) {
-	if c := m.check[k]; c != nil {
+func (m *taskMemory) stopCheck(k checkKind) {
+	if c := m.checks[k]; c != nil {
 		c.stop()
-		delete(m.check, k)
+		delete(m.checks, k)
 	}
 }
 
-// learn takes in what a check says.
-func (m *memory) learn(k kind, h state.Health, why string) {
+// recordHealth records the result of a check.
+func (m *taskMemory) recordHealth(k checkKind, h state.Health, why string) {
 	switch {
-	case k == takes:
+	case k == readinessCheck:
 		m.Takes, m.TakeWhy = h, why
-	case k == alive:
+	case k == healthCheck:
 		m.Health, m.Why = h, why
 	default:
-		beside := map[string]state.Health{k.beside: h} // a new one: converge may hold the old
+		beside := map[string]state.Health{k.sidecar: h} // a copy, because converge may hold the old map
 		for name, other := range m.Beside {
-			if name != k.beside {
+			if name != k.sidecar {
 				beside[name] = other
 			}
 		}
-		m.Beside = beside
+		m.Beside, m.BesideWhy = beside, maps.Clone(m.BesideWhy)
+		if m.BesideWhy == nil {
+			m.BesideWhy = map[string]string{}
+		}
+		m.BesideWhy[k.sidecar] = why
 		if why != "" {
 			m.Why = why
 		}
 	}
 }
 
-// checks begins the checks of attempts that run, and ends those of attempts that don't. A task without a health check is healthy because it runs.
-func (w *Worker) checks(ctx context.Context, group *sync.WaitGroup, assigned []converge.Assignment) {
+// reconcileChecks starts the checks of running attempts and stops the others. A task without a health check is healthy
+// while it runs.
+func (w *Worker) reconcileChecks(ctx context.Context, group *sync.WaitGroup, assigned []converge.Assignment) {
 	type place struct{ task, container string }
 	newest := make(map[place]converge.Container, len(w.containers))
 	for _, c := range w.containers { // ordered by attempt
@@ -89,49 +84,58 @@ func (w *Worker) checks(ctx context.Context, group *sync.WaitGroup, assigned []c
 	}
 	for i := range assigned {
 		a := &assigned[i]
-		m := w.remember(a.ID)
+		m := w.memoryOf(a.ID)
 		if a.Desired != state.DesiredRun {
 			m.stopChecks()
 			continue
 		}
-		keep := func(container string, k kind, wanted bool) {
+		keep := func(container string, k checkKind, wanted bool) {
 			if c := newest[place{a.ID, container}]; wanted && c.Phase == converge.Running {
-				w.keepCheck(ctx, group, a, m, c, k)
+				w.ensureCheck(ctx, group, a, m, c, k)
 			} else {
 				m.stopCheck(k)
 			}
 		}
-		keep(a.Spec.Main().Name, alive, true)
-		keep(a.Spec.Main().Name, takes, true)
-		for _, beside := range a.Spec.Containers[1:] { // only while others wait for it
-			keep(beside.Name, kind{beside: beside.Name}, slices.ContainsFunc(a.Spec.Containers, func(c manifest.Container) bool {
+		keep(a.Spec.Main().Name, healthCheck, true)
+		keep(a.Spec.Main().Name, readinessCheck, true)
+		for _, beside := range a.Spec.Containers[1:] {
+			isAwaited := slices.ContainsFunc(a.Spec.Containers, func(c manifest.Container) bool {
 				return newest[place{a.ID, c.Name}].Phase == converge.Created &&
 					slices.Contains(c.DependsOn, manifest.Dependency{Service: beside.Name, Condition: manifest.Healthy})
-			}))
+			})
+			keep(beside.Name, checkKind{sidecar: beside.Name}, isAwaited || converge.RestartsAlone(&a.Spec, beside.Name))
 		}
 	}
 }
 
-// keepCheck has the check of a kind run for an attempt, as its spec says now.
-func (w *Worker) keepCheck(ctx context.Context, group *sync.WaitGroup, a *converge.Assignment, m *memory, c converge.Container, k kind) {
-	name := cmp.Or(k.beside, a.Spec.Main().Name)
+// ensureCheck starts a check for an attempt, or restarts it if its spec has changed.
+func (w *Worker) ensureCheck(
+	ctx context.Context, group *sync.WaitGroup, a *converge.Assignment, m *taskMemory, c converge.Container, k checkKind,
+) {
+	name := cmp.Or(k.sidecar, a.Spec.Main().Name)
 	spec, probe, has := w.checkOf(a, m, name)
-	if k == takes {
+	if k == readinessCheck {
 		spec, probe, has = readinessOf(a)
 	}
-	if was := m.check[k]; was != nil {
-		if was.attempt == c.Attempt && reflect.DeepEqual(was.spec, spec) && reflect.DeepEqual(was.probe, probe) {
+	id := containerID(a.ID, name, a.Spec.Name, c.Attempt)
+	image, pid := m.images[name].Config, w.containersByID[id].PID
+	if was := m.checks[k]; was != nil {
+		if was.attempt == c.Attempt && (k.sidecar == "" || was.pid == pid) &&
+			reflect.DeepEqual(was.spec, spec) && reflect.DeepEqual(was.probe, probe) {
 			return
 		}
 		was.stop()
 	}
 	cctx, cancel := context.WithCancel(ctx)
-	check := &checking{attempt: c.Attempt, spec: spec, probe: probe, cancel: cancel}
-	m.check[k] = check
+	check := &runningCheck{attempt: c.Attempt, pid: pid, spec: spec, probe: probe, cancel: cancel}
+	m.checks[k] = check
 	from := state.HealthHealthy
 	switch last := a.Last; {
 	case !has:
-	case last.Attempt == c.Attempt && (last.Ready() || k == alive && last.Health == state.HealthUnready): // an adopted task stays what it was until a check says otherwise
+	case k.sidecar != "":
+		from = state.HealthStarting
+	// An adopted task keeps its health until a check changes it.
+	case last.Attempt == c.Attempt && (last.Ready() || k == healthCheck && last.Health == state.HealthUnready):
 	case last.Attempt == c.Attempt && last.Health == state.HealthUnready:
 		from = state.HealthUnhealthy
 	case last.Attempt == c.Attempt && last.Health == state.HealthUnhealthy && !converge.RestartsUnhealthy(&a.Spec):
@@ -139,50 +143,54 @@ func (w *Worker) keepCheck(ctx context.Context, group *sync.WaitGroup, a *conver
 	default:
 		from = state.HealthStarting
 	}
-	m.learn(k, from, "")
+	m.recordHealth(k, from, "")
 	if !has {
 		return
 	}
-	id := containerID(a.ID, name, a.Spec.Name, c.Attempt)
-	first := converge.NewStartupCheck(spec, steady(c.Started), from, a.Spec.Update.Deadline.Std())
-	image, pid := m.images[name].Config, w.runtime[id].PID
-	ask := w.asker(a, id, spec, probe, image.Shell)
+	first := converge.NewStartupCheck(spec, withMonotonicClock(c.Started), from, a.Spec.Update.Deadline.Std())
+	probeOnce := w.newProber(a, id, spec, probe, image.Shell)
 	canProbeEarly := func() bool {
 		return probe != nil || isListening(fmt.Sprintf("/proc/%d/net", pid), image.Ports, a.Spec.NetworkMode == "host")
 	}
 	group.Go(func() {
-		w.check(cctx, first, ask, canProbeEarly, func(h state.Health, why string) {
-			if m := w.memory[a.ID]; m != nil && m.check[k] == check {
-				m.learn(k, h, a.Spec.MaskValues(why))
+		w.runCheckLoop(cctx, first, probeOnce, canProbeEarly, func(h state.Health, why string) {
+			if m := w.memory[a.ID]; m != nil && m.checks[k] == check {
+				m.recordHealth(k, h, a.Spec.MaskValues(why))
 			}
 		})
 	})
 }
 
-// steady is a time as the clock tells it now, and goes on to tell it when somebody sets it: else a start period would be over as soon as a machine without a clock of its
-// own learns the time.
-func steady(t time.Time) time.Time {
-	now := time.Now() // with the reading of the monotonic clock, which goes by then
+// withMonotonicClock returns t with a monotonic reading, so that setting the clock does not affect it. Otherwise a
+// start period would end as soon as a machine without a hardware clock learns the time.
+func withMonotonicClock(t time.Time) time.Time {
+	now := time.Now() // has a monotonic reading, which Add preserves
 	return now.Add(t.Sub(now))
 }
 
-// startLimit is how long a task may take until it is ready first, as far as its readiness probe goes: rollouts have their own deadlines.
-const startLimit = manifest.Duration(1000 * time.Hour)
+// readinessStartLimit is the start period of a readiness probe. It is practically unlimited, because rollouts have
+// their own deadlines.
+const readinessStartLimit = manifest.Duration(1000 * time.Hour)
 
-// readinessOf is the readiness probe of a task. Until the first success it is asked at the pace of a start.
+// readinessOf returns the readiness probe of a task. It runs at the start interval until its first success.
 func readinessOf(a *converge.Assignment) (spec manifest.Health, probe *manifest.Probe, has bool) {
 	probe = a.Spec.Main().Readiness
 	if probe == nil {
 		return manifest.Health{}, nil, false
 	}
 	spec = probe.Timing
-	spec.StartPeriod = max(spec.StartPeriod, startLimit)
+	spec.StartPeriod = max(spec.StartPeriod, readinessStartLimit)
 	return spec, probe, true
 }
 
-// checkOf is the check of a container: the probe of its spec, its health check, or the image's. has is false when there is none.
-func (w *Worker) checkOf(a *converge.Assignment, m *memory, name string) (spec manifest.Health, probe *manifest.Probe, has bool) {
-	c := &a.Spec.Containers[slices.IndexFunc(a.Spec.Containers, func(c manifest.Container) bool { return c.Name == name })]
+// checkOf returns the check of a container: the probe of its spec, its health check, or the image's. has is false if
+// there is none.
+func (w *Worker) checkOf(
+	a *converge.Assignment, m *taskMemory, name string,
+) (spec manifest.Health, probe *manifest.Probe, has bool) {
+	c := &a.Spec.Containers[slices.IndexFunc(a.Spec.Containers, func(c manifest.Container) bool {
+		return c.Name == name
+	})]
 	if c.Probe != nil {
 		return c.Probe.Timing, c.Probe, true
 	}
@@ -200,9 +208,9 @@ func (w *Worker) checkOf(a *converge.Assignment, m *memory, name string) (spec m
 	return spec, nil, true
 }
 
-// check asks again and again until ctx ends, and has the loop learn of changes and failures.
-func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.Context) error,
-	canProbeEarly func() bool, learn func(state.Health, string),
+// runCheckLoop repeats a check until ctx is done, and posts changes and failures to the loop.
+func (w *Worker) runCheckLoop(ctx context.Context, c converge.Check, probeOnce func(context.Context) error,
+	canProbeEarly func() bool, onResult func(state.Health, string),
 ) {
 	timer := time.NewTimer(time.Until(c.Next))
 	defer timer.Stop()
@@ -220,12 +228,12 @@ func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.C
 			continue
 		}
 		actx, cancel := context.WithTimeout(ctx, c.Spec.Timeout.Std())
-		err := ask(actx)
+		err := probeOnce(actx)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, ErrUnavailable) { // the runtime could not be asked: that says nothing of the task
+		if errors.Is(err, ErrUnavailable) { // an unavailable runtime is no evidence about the task
 			timer.Reset(c.Spec.Interval.Std())
 			continue
 		}
@@ -233,130 +241,16 @@ func (w *Worker) check(ctx context.Context, c converge.Check, ask func(context.C
 		c = c.Result(err == nil, time.Now())
 		neverHealthy = neverHealthy && err != nil
 		if c.Health != was || (err != nil && !early) {
-			said := ""
+			message := ""
 			if err != nil {
-				said = err.Error()
+				message = err.Error()
 			}
 			if neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, ErrPermanent) {
-				said += slowStartHint
+				message = converge.NeverPassed + message
 			}
 			h := c.Health
-			w.post(ctx, func() { learn(h, said) })
+			w.post(ctx, func() { onResult(h, message) })
 		}
 		timer.Reset(max(time.Until(c.Next), 10*time.Millisecond))
 	}
-}
-
-// asker makes the function that asks once.
-func (w *Worker) asker(a *converge.Assignment, id string, spec manifest.Health, probe *manifest.Probe,
-	shell []string,
-) func(context.Context) error {
-	if probe == nil {
-		command := spec.Test[1:]
-		if spec.Test[0] == "CMD-SHELL" {
-			if len(shell) == 0 {
-				shell = []string{"/bin/sh", "-c"}
-			}
-			command = slices.Concat(shell, command)
-		}
-		return func(ctx context.Context) error { return w.checkExec(ctx, a, id, command, spec.Timeout.Std()) }
-	}
-	host := "127.0.0.1"
-	if addr := probeAddr(a); addr.IsValid() {
-		host = addr.String()
-	}
-	at := net.JoinHostPort(host, fmt.Sprint(probe.Port))
-	if probe.HTTP == "" {
-		return func(ctx context.Context) error { return probeTCP(ctx, at) }
-	}
-	return func(ctx context.Context) error { return probeHTTP(ctx, "http://"+at+probe.HTTP) }
-}
-
-func probeAddr(a *converge.Assignment) netip.Addr {
-	for _, at := range a.Spec.Networks {
-		if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
-			return addr
-		}
-	}
-	return netip.Addr{}
-}
-
-func (w *Worker) checkExec(
-	ctx context.Context, a *converge.Assignment, id string, command []string, timeout time.Duration,
-) error {
-	var out tail
-	code, err := w.execSealed(ctx, a, id, ExecRequest{Command: command, Stdout: &out, Stderr: &out, Timeout: timeout})
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("the health check timed out after %s", timeout)
-	case errors.Is(err, ErrPermanent):
-		return fmt.Errorf("%w; fix `healthcheck:`, or turn it off with `healthcheck: {disable: true}`", err)
-	case err != nil:
-		return err
-	case code != 0:
-		return fmt.Errorf("the health check exited with %d%s", code, out.said())
-	}
-	return nil
-}
-
-// tail keeps the end of what a check prints.
-type tail struct {
-	mu  sync.Mutex
-	buf []byte
-}
-
-func (t *tail) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.buf = append(t.buf, p...)
-	if over := len(t.buf) - maxProbeBody; over > 0 {
-		t.buf = append(t.buf[:0], t.buf[over:]...)
-	}
-	return len(p), nil
-}
-
-// said is the last line of the output, for a reason.
-func (t *tail) said() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	b := bytes.TrimSpace(t.buf)
-	if i := bytes.LastIndexByte(b, '\n'); i >= 0 {
-		b = b[i+1:]
-	}
-	if len(b) == 0 {
-		return ""
-	}
-	return ": " + strings.ToValidUTF8(string(b[:min(len(b), 200)]), "?")
-}
-
-func probeTCP(ctx context.Context, at string) error {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", at)
-	if err != nil {
-		return err
-	}
-	return c.Close()
-}
-
-// probeClient follows no redirect and keeps no connection: each probe is one new request.
-var probeClient = &http.Client{
-	Transport:     &http.Transport{DisableKeepAlives: true, Proxy: nil},
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
-
-func probeHTTP(ctx context.Context, url string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := probeClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxProbeBody))
-	if resp.StatusCode < 200 || resp.StatusCode >= 400 {
-		return fmt.Errorf("GET %s: status %s", url, resp.Status)
-	}
-	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// A task is as healthy as its main container, whatever the names of the others and however they ended; the health of those is known while others wait for them.
+// A task is as healthy as its main container, whatever the names of the others and however they ended; the health of those is known while they run.
 func TestChecksOfContainers(t *testing.T) {
 	healthy := func(of string) []manifest.Dependency {
 		return []manifest.Dependency{{Service: of, Condition: manifest.Healthy}}
@@ -33,18 +33,18 @@ func TestChecksOfContainers(t *testing.T) {
 		w.containers = append(w.containers, converge.Container{Task: a.ID, Name: c.name, Attempt: 1, Phase: c.phase, Init: c.name == "setup"})
 	}
 	var group sync.WaitGroup
-	w.checks(t.Context(), &group, []converge.Assignment{a})
-	m := w.remember(a.ID)
+	w.reconcileChecks(t.Context(), &group, []converge.Assignment{a})
+	m := w.memoryOf(a.ID)
 	if m.Health != state.HealthHealthy {
 		t.Errorf("the main container runs and has no health check, and its task is %q", m.Health)
 	}
-	if want := map[string]state.Health{"proxy": state.HealthHealthy}; !maps.Equal(m.Beside, want) {
+	if want := map[string]state.Health{"more": state.HealthHealthy, "proxy": state.HealthHealthy}; !maps.Equal(m.Beside, want) {
 		t.Errorf("health beside it is %v, want %v", m.Beside, want)
 	}
-	w.containers[1].Phase = converge.Running
-	w.checks(t.Context(), &group, []converge.Assignment{a})
-	if len(m.check) != 2 {
-		t.Errorf("%d checks go on when nothing waits any more, want those of the main container", len(m.check))
+	w.containers[2].Phase, w.containers[3].Phase = converge.Exited, converge.Exited
+	w.reconcileChecks(t.Context(), &group, []converge.Assignment{a})
+	if len(m.checks) != 2 {
+		t.Errorf("%d checks go on when no other container runs, want those of the main container", len(m.checks))
 	}
 }
 
@@ -68,7 +68,7 @@ func TestLimitsBesideAnInitContainer(t *testing.T) {
 	l := &limiter{ended: "shop-app.1.1.1.setup"}
 	j := &job{Worker: New(Config{Inspector: l}), action: converge.Action{Attempt: 1, Containers: []string{"shop-app.1.1.1", "shop-app.1.1.1.proxy"}}}
 	j.task = converge.Assignment{Task: state.Task{ID: "shop/app.1.1"}, Spec: manifest.Service{Name: "app", Containers: []manifest.Container{{Name: "app"}, {Name: "proxy"}, {Name: "setup", InitContainer: true}}}}
-	if err := j.limit(t.Context()); err != nil || !slices.Equal(l.set, j.action.Containers) {
+	if err := j.updateLimits(t.Context()); err != nil || !slices.Equal(l.set, j.action.Containers) {
 		t.Errorf("limits of %q, %v", l.set, err)
 	}
 }
@@ -76,7 +76,7 @@ func TestLimitsBesideAnInitContainer(t *testing.T) {
 // When a container was started stays as long ago as it is, also when somebody sets the machine's clock: that takes a time with a reading of the monotonic clock.
 func TestSteady(t *testing.T) {
 	began := time.Now().Add(-time.Minute).Round(0)
-	if at := steady(began); !at.Round(0).Equal(began) || !strings.Contains(at.String(), " m=") {
+	if at := withMonotonicClock(began); !at.Round(0).Equal(began) || !strings.Contains(at.String(), " m=") {
 		t.Errorf("%s became %s", began, at)
 	}
 }
@@ -85,7 +85,7 @@ func TestHealthCheckUsesTheImageShell(t *testing.T) {
 	for shell, want := range map[string]string{"": "/bin/sh -c check -U", "bash -ec": "bash -ec check -U"} {
 		r := &answering{}
 		health := manifest.Health{Test: []string{"CMD-SHELL", "check", "-U"}}
-		err := New(Config{Inspector: r}).asker(nil, "id", health, nil, strings.Fields(shell))(t.Context())
+		err := New(Config{Inspector: r}).newProber(nil, "id", health, nil, strings.Fields(shell))(t.Context())
 		if got := strings.Join(r.asked[0].Command, " "); err != nil || got != want {
 			t.Errorf("ran %q, want %q: %v", got, want, err)
 		}

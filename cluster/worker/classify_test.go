@@ -23,7 +23,7 @@ func TestClassify(t *testing.T) {
 		{converge.Start, fmt.Errorf("start container web: %w", ErrUnavailable), ReasonStart, false},
 		{converge.Pull, fmt.Errorf("pull: %w", ErrUnavailable), ReasonRegistry, false},
 		{converge.Pull, fmt.Errorf("pull: %w", ErrImageMissing), ReasonImageMissing, true},
-		{converge.Create, &toldError{ReasonPortTaken, true, errors.New("port 80")}, ReasonPortTaken, true},
+		{converge.Create, &reasonError{ReasonPortTaken, true, errors.New("port 80")}, ReasonPortTaken, true},
 		{converge.Remove, errors.New("busy"), ReasonStop, false},
 	} {
 		if got := classify(test.verb, test.err); got.Reason.ID != test.reason || got.Fault != test.fault {

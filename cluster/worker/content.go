@@ -19,17 +19,34 @@ import (
 // usually in memory and mounted noexec.
 func (w *Worker) contentRoot() string { return filepath.Join(w.cfg.DataRoot, "task-content") }
 
-func (j *job) contentDir() string { return filepath.Join(j.contentRoot(), fileName(j.task.ID)) }
+func (w *Worker) taskContent(task string) string {
+	return filepath.Join(w.contentRoot(), fileName(task))
+}
+
+func (j *job) contentDir() string { return j.taskContent(j.task.ID) }
 
 // privateCopy is the path of a container's own copy of a content mount.
 func (j *job) privateCopy(c *manifest.Container, m manifest.Mount) string {
-	return filepath.Join(j.contentDir(), c.Name, url.PathEscape(m.Target))
+	return copyPath(j.contentDir(), c, m)
+}
+
+func copyPath(taskDir string, c *manifest.Container, m manifest.Mount) string {
+	return filepath.Join(taskDir, c.Name, url.PathEscape(m.Target))
+}
+
+// PrivateCopy returns the path of a container's own copy of a content mount, or "" if it mounts the shared one.
+func (w *Worker) PrivateCopy(task string, c *manifest.Container, m manifest.Mount) string {
+	path := copyPath(w.taskContent(task), c, m)
+	if _, err := os.Lstat(path); err != nil {
+		return ""
+	}
+	return path
 }
 
 // removeStaleContent removes the copies of tasks that disappeared while no worker was running.
 func (w *Worker) removeStaleContent() {
 	entries, err := os.ReadDir(w.contentRoot())
-	if err != nil || !w.cfg.Log.Settled() || w.looks.Load() != nil {
+	if err != nil || !w.cfg.Log.Settled() || w.observingSince.Load() != nil {
 		return
 	}
 	known := map[string]bool{}
@@ -54,8 +71,10 @@ func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error
 	return j.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 }
 
-// content resolves a mount of repository files: read-only, or the writable copy of a seed.
-func (j *job) content(ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount) (HostMount, error) {
+// resolveContent resolves a mount of repository files: read-only, or the writable copy of a seed.
+func (j *job) resolveContent(
+	ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount,
+) (HostMount, error) {
 	var err error
 	if m.Seed {
 		h.Real = true

@@ -55,7 +55,7 @@ func TestNestedMountPoints(t *testing.T) {
 		{Kind: manifest.MountTmpfs, Target: "/app/data/tmp"},
 	}}
 	for range 2 { // a restart prepares the mounts again
-		mounts, err := j.mounts(t.Context(), c, Image{Config: ImageConfig{Volumes: []string{"/app/cache"}}})
+		mounts, err := j.resolveMounts(t.Context(), c, Image{Config: ImageConfig{Volumes: []string{"/app/cache"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +73,7 @@ func TestNestedMountPoints(t *testing.T) {
 		t.Errorf("the private copy outlives the task: %v", err)
 	}
 	c.Mounts[1].Target = "/app/index.html"
-	if _, err := j.mounts(t.Context(), c, Image{}); err == nil || !strings.Contains(err.Error(), "conflicts") {
+	if _, err := j.resolveMounts(t.Context(), c, Image{}); err == nil || !strings.Contains(err.Error(), "conflicts") {
 		t.Errorf("a directory over a file: %v", err)
 	}
 }
@@ -86,7 +86,7 @@ func TestSeedIsCopiedOnceAndFirst(t *testing.T) {
 		{Kind: manifest.MountContent, Target: "/config", Source: "config", Dir: true, Seed: true},
 	}}
 	for range 2 {
-		if _, err := j.mounts(t.Context(), c, Image{}); err != nil {
+		if _, err := j.resolveMounts(t.Context(), c, Image{}); err != nil {
 			t.Fatal(err)
 		}
 		if got := listTree(t, j.volumeDir(c, c.Mounts[1])); got != "app.ini cache/ empty/" {
@@ -110,7 +110,7 @@ func TestLargeFilesAreStreamed(t *testing.T) {
 	}}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	mounts, err := j.mounts(t.Context(), c, Image{})
+	mounts, err := j.resolveMounts(t.Context(), c, Image{})
 	runtime.ReadMemStats(&after)
 	if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || allocated > size/4 {
 		t.Fatalf("allocated %d bytes: %v", allocated, err)

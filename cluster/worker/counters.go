@@ -53,7 +53,7 @@ type Sample struct {
 func (w *Worker) publishRunning() {
 	var running []Container
 	for _, c := range w.containers {
-		if found := w.runtime[c.ID]; found.Phase == Running || found.Phase == Paused {
+		if found := w.containersByID[c.ID]; found.Phase == Running || found.Phase == Paused {
 			running = append(running, found)
 		}
 	}
@@ -80,7 +80,7 @@ func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) (
 		if err != nil {
 			return out, fmt.Errorf("read the counters of container %s: %w", c.ID, err)
 		}
-		o := observed(c)
+		o := toObserved(c)
 		out = append(out, Sample{c, counters, o.Task, o.Name, w.cgroup(c.ID), o.Attempt, time.Now()})
 	}
 	return out, nil

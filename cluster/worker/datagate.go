@@ -10,9 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// formatImageVolumes is the log format that added [state.Report.Volumes].
-const formatImageVolumes = 5
-
 // imageVolumes returns the VOLUME paths of a task's images by container, or nil if there are none. For
 // an image that has not been inspected, the last report stands.
 func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
@@ -20,7 +17,7 @@ func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
 	for i := range a.Spec.Containers {
 		name := a.Spec.Containers[i].Name
 		paths := a.Last.Volumes[name]
-		if img := w.remember(a.ID).images[name]; img.Digest != "" {
+		if img := w.memoryOf(a.ID).images[name]; img.Digest != "" {
 			paths = volumePaths(img)
 		}
 		if len(paths) == 0 {
@@ -62,7 +59,7 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 	tasks := make([]reconcile.LocalTask, len(assigned))
 	for i := range assigned {
 		a := &assigned[i]
-		m := w.remember(a.ID)
+		m := w.memoryOf(a.ID)
 		mayBeStarting := m.Busy && m.preparing == nil // a pull or create runs nothing
 		tasks[i] = reconcile.LocalTask{
 			Task:    &a.Task,
@@ -81,16 +78,16 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 
 // reportImageVolumes adds image volumes to the reports, once every node can read the field.
 func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assignment) {
-	if view.Format < formatImageVolumes {
+	if view.Format < state.DataSafetyFormat {
 		return
 	}
 	for i := range assigned {
 		a := &assigned[i]
-		report := w.last[a.ID]
+		report := w.lastReports[a.ID]
 		report.Volumes = a.Last.Volumes
 		if !hasEnded(a.Last) {
 			report.Volumes = w.imageVolumes(a)
 		}
-		w.last[a.ID] = report
+		w.lastReports[a.ID] = report
 	}
 }

@@ -18,7 +18,7 @@ func TestImageVolumeHasOneHolder(t *testing.T) {
 				Task: state.Task{ID: id, Stack: "shop", Service: "db", Slot: 1, Gen: gen, Desired: desired},
 				Spec: manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db"}}},
 			})
-			w.remember(id).images["db"] = Image{Digest: "d1", Config: ImageConfig{Volumes: []string{"/data", "/data/"}}}
+			w.memoryOf(id).images["db"] = Image{Digest: "d1", Config: ImageConfig{Volumes: []string{"/data", "/data/"}}}
 		}
 		return assigned
 	}
@@ -31,9 +31,9 @@ func TestImageVolumeHasOneHolder(t *testing.T) {
 		}
 	}
 	for format, want := range map[int][]string{4: nil, 5: {"/data"}} {
-		clear(w.last)
+		clear(w.lastReports)
 		w.reportImageVolumes(&state.View{Format: format}, assign())
-		if got := w.last["shop/db.1.1"].Volumes["db"]; !slices.Equal(got, want) {
+		if got := w.lastReports["shop/db.1.1"].Volumes["db"]; !slices.Equal(got, want) {
 			t.Errorf("format %d: reported %q, want %q", format, got, want)
 		}
 	}

@@ -29,7 +29,9 @@ func (j *job) dockerSocket(ctx context.Context, m manifest.Mount) (HostMount, er
 		return HostMount{}, errors.New("this agent does not serve the Docker API")
 	}
 	path, err := j.dockerAPI.Socket(ctx, j.task.ID)
-	return HostMount{Type: "bind", Source: path, Target: m.Target, Options: []string{"bind", access(m.ReadOnly)}}, err
+	return HostMount{
+		Type: "bind", Source: path, Target: m.Target, Options: []string{"bind", accessOption(m.ReadOnly)},
+	}, err
 }
 
 func (j *job) drainProxies(ctx context.Context) {
@@ -46,19 +48,19 @@ func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignm
 	}
 	for i := range assigned {
 		a := &assigned[i]
-		report := w.last[a.ID]
+		report := w.lastReports[a.ID]
 		report.StartedUnix, report.Exposed = a.Last.StartedUnix, a.Last.Exposed
 		isKnown := a.Last.Running() && a.Last.Attempt == report.Attempt && a.Last.StartedUnix != 0
 		if report.Running() && !isKnown {
-			main := w.runtime[containerID(a.ID, a.Service, a.Service, report.Attempt)]
+			main := w.containersByID[containerID(a.ID, a.Service, a.Service, report.Attempt)]
 			report.StartedUnix, report.Exposed = max(main.StartedAt.Unix(), 0), w.imagePorts(a.ID)
 		}
-		w.last[a.ID] = report
+		w.lastReports[a.ID] = report
 	}
 }
 
 func (w *Worker) imagePorts(task string) (byContainer map[string][]string) {
-	for name, img := range w.remember(task).images {
+	for name, img := range w.memoryOf(task).images {
 		if ports := img.Config.Ports; len(ports) > 0 {
 			if byContainer == nil {
 				byContainer = map[string][]string{}

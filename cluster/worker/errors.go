@@ -1,16 +1,81 @@
 package worker
 
-import "errors"
+import (
+	"context"
+	"errors"
+	"syscall"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
 
 var (
-	// ErrNotFound: the container or image is not on this node.
+	// ErrNotFound means that the container or image is not on this node.
 	ErrNotFound = errors.New("not found on this node")
-	// ErrPermanent: trying again with the same spec gives the same failure (the command does not exist, the image has no such platform …).
+	// ErrPermanent means that a retry with the same spec fails too, for example because the command does not exist or
+	// the image lacks the platform.
 	ErrPermanent = errors.New("permanent failure")
-	// ErrImageMissing: the registry has no such image or tag; somebody may still push it.
+	// ErrImageMissing means that the registry has no such image or tag. It may still be pushed.
 	ErrImageMissing = errors.New("image not found in the registry")
-	// ErrImageDenied: the registry wants other credentials, or hides that it has no such image.
+	// ErrImageDenied means that the registry requires other credentials, or hides that it has no such image.
 	ErrImageDenied = errors.New("registry denied access")
-	// ErrUnavailable: the runtime or a registry does not answer; worth another try.
+	// ErrUnavailable means that the runtime or a registry does not respond. A retry may succeed.
 	ErrUnavailable = errors.New("not responding")
 )
+
+var errNoSpace = syscall.ENOSPC
+
+// The reasons of failed actions.
+const (
+	ReasonImageMissing = "image.missing"
+	ReasonImageDenied  = "image.denied"
+	ReasonRegistry     = "image.registry"
+	ReasonImage        = "image.failed"
+	ReasonPortTaken    = "port.taken"
+	ReasonCreate       = "task.create"
+	ReasonStart        = "task.start"
+	ReasonStop         = "task.stop"
+	ReasonDisk         = "disk.full"
+	ReasonVolume       = "volume.missing"
+	ReasonLink         = "volume.link"
+	ReasonUndrained    = "task.undrained"
+)
+
+// reasonError is an error with a reason ID.
+type reasonError struct {
+	id    string
+	fault bool
+	err   error
+}
+
+func (e *reasonError) Error() string { return e.err.Error() }
+func (e *reasonError) Unwrap() error { return e.err }
+
+// classify converts an action's error to the reason and flags that converge and users need.
+func classify(v converge.Verb, err error) converge.Trouble {
+	t := converge.Trouble{Reason: state.Reason{Message: err.Error()}, Permanent: errors.Is(err, ErrPermanent)}
+	// A runtime that does not respond in time is not the task's fault.
+	answered := !errors.Is(err, ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded)
+	var reasoned *reasonError
+	switch {
+	case errors.As(err, &reasoned):
+		t.Reason.ID, t.Fault = reasoned.id, reasoned.fault
+	case errors.Is(err, errNoSpace):
+		t.Reason.ID = ReasonDisk
+	case errors.Is(err, ErrImageMissing) || v == converge.Pull && errors.Is(err, ErrNotFound):
+		t.Reason.ID, t.Fault = ReasonImageMissing, true
+	case errors.Is(err, ErrImageDenied):
+		t.Reason.ID, t.Fault = ReasonImageDenied, true
+	case v == converge.Pull && errors.Is(err, ErrUnavailable):
+		t.Reason.ID = ReasonRegistry
+	case v == converge.Pull:
+		t.Reason.ID, t.Fault = ReasonImage, t.Permanent
+	case v == converge.Start:
+		t.Reason.ID, t.Fault = ReasonStart, answered
+	case v == converge.Remove || v == converge.Kill || v == converge.Stop:
+		t.Reason.ID = ReasonStop
+	default:
+		t.Reason.ID, t.Fault = ReasonCreate, answered
+	}
+	return t
+}

@@ -6,32 +6,42 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
-// etc writes the files that tell a container its name and its resolver, and returns their mounts. As in Docker, they are as writable as the root file
-// system is: some images change them.
-func (j *job) etc(readOnly bool) ([]HostMount, error) {
-	files := map[string]string{"hostname": j.hostname() + "\n", "hosts": j.hosts(), "resolv.conf": j.resolvConf()}
+// writeEtcFiles writes a container's hostname, hosts and resolv.conf, and returns their mounts. As in Docker, they are
+// writable if the root file system is, because some images change them.
+func (j *job) writeEtcFiles(readOnly bool) ([]HostMount, error) {
+	files := map[string]string{
+		"hostname": j.hostname() + "\n", "hosts": j.hostsFile() + j.hostNamesSection(),
+		"resolv.conf": j.resolvConf(),
+	}
 	var out []HostMount
 	for _, name := range []string{"hostname", "hosts", "resolv.conf"} {
 		path := filepath.Join(j.taskDir(), "etc", name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return nil, err
 		}
-		if err := os.WriteFile(path, []byte(files[name]), 0o644); err != nil {
-			return nil, err
+		if j.action.Verb != converge.Renew { // the running containers may have edited them, as VPN clients do
+			if err := os.WriteFile(path, []byte(files[name]), 0o644); err != nil {
+				return nil, err
+			}
 		}
-		out = append(out, HostMount{Type: "bind", Source: path, Target: "/etc/" + name, Options: []string{"rbind", access(readOnly)}})
+		out = append(out, HostMount{
+			Type: "bind", Source: path, Target: "/etc/" + name,
+			Options: []string{"rbind", accessOption(readOnly)},
+		})
 	}
 	return out, nil
 }
 
-func (j *job) hosts() string {
+func (j *job) hostsFile() string {
 	t := &j.task
 	var b strings.Builder
 	b.WriteString("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n")
 	b.WriteString("fe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n")
-	if t.Spec.NetworkMode == "host" && len(t.Spec.ExtraHosts) == 0 { // with them, Docker makes a file of its own
+	if t.Spec.NetworkMode == "host" && len(t.Spec.ExtraHosts) == 0 { // with extra hosts, Docker writes its own file
 		if host, err := os.ReadFile(filepath.Join(hostEtc, "hosts")); err == nil {
 			return string(host)
 		}
@@ -59,7 +69,7 @@ func (j *job) hosts() string {
 	return b.String()
 }
 
-// gateway is the address at which the task reaches the node.
+// gateway returns the address at which the task reaches the node.
 func (j *job) gateway() string {
 	for _, at := range j.task.Spec.Networks { // an internal network does not reach the node's ports
 		if n, ok := j.nets[at.Network]; ok && !n.Internal {
@@ -84,19 +94,20 @@ func (j *job) resolvConf() string {
 			break
 		}
 	}
-	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." }) // Docker's word for none of the host's
+	// In Docker, "." means none of the host's search domains.
+	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." })
 	options := dns.Options
 	if j.task.Spec.NetworkMode == "" {
 		search = slices.Insert(search, 0, j.cfg.Domain) // service names win over dns_search
-		if len(dns.Search) == 0 {                       // as in Docker, a machine of the LAN has its short name here, too
+		if len(dns.Search) == 0 {                       // as in Docker, short names of the LAN resolve too
 			file, _ := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
-			search = append(search, searched(string(file))...)
+			search = append(search, searchDomains(string(file))...)
 		}
 		if len(options) == 0 {
 			options = []string{"ndots:1", "timeout:2", "attempts:2"}
 		}
 	}
-	if len(servers) == 0 { // host or none: no DNS of ours is reachable there
+	if len(servers) == 0 { // network mode host or none: the cluster's DNS is unreachable
 		servers = dns.Servers
 		b.WriteString(hostResolver(len(servers) > 0, len(dns.Search) > 0, len(options) > 0))
 	}
@@ -112,10 +123,10 @@ func (j *job) resolvConf() string {
 	return b.String()
 }
 
-// hostEtc is where the host's own hosts and resolv.conf are.
+// hostEtc is the directory of the host's hosts and resolv.conf.
 const hostEtc = "/etc"
 
-// hostResolver is the host's resolv.conf without the lines that the service has words of its own for.
+// hostResolver returns the host's resolv.conf without the lines that the service overrides.
 func hostResolver(servers, search, options bool) string {
 	file, err := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
 	if err != nil {
@@ -124,7 +135,8 @@ func hostResolver(servers, search, options bool) string {
 	var b strings.Builder
 	for line := range strings.Lines(string(file)) {
 		switch f := strings.Fields(line); {
-		case len(f) == 0, servers && f[0] == "nameserver", search && (f[0] == "search" || f[0] == "domain"), options && f[0] == "options":
+		case len(f) == 0, servers && f[0] == "nameserver", search && (f[0] == "search" || f[0] == "domain"),
+			options && f[0] == "options":
 		default:
 			b.WriteString(strings.TrimRight(line, "\n") + "\n")
 		}
@@ -132,8 +144,8 @@ func hostResolver(servers, search, options bool) string {
 	return b.String()
 }
 
-// searched are the domains in which a resolv.conf has short names looked up: its last line about them counts.
-func searched(file string) []string {
+// searchDomains returns the search domains of a resolv.conf. The last search or domain line wins.
+func searchDomains(file string) []string {
 	var domains []string
 	for line := range strings.Lines(file) {
 		if f := strings.Fields(line); len(f) > 0 && (f[0] == "search" || f[0] == "domain") {

@@ -54,7 +54,7 @@ func TestDrainCommandThatFails(t *testing.T) {
 		told string // part of the event; empty = there is none
 	}{
 		{0, nil, ""},
-		{killed, nil, ""}, // with the task, which ended by itself
+		{exitKilled, nil, ""}, // with the task, which ended by itself
 		{0, ErrNotFound, ""},
 		{3, nil, "exited with 3: 2 jobs are left"},
 		{0, context.DeadlineExceeded, "timed out after 1h"},
@@ -80,14 +80,14 @@ func (w *Worker) removeDrained(ctx context.Context) {
 	}}
 	var group sync.WaitGroup
 	id := containerID(a.ID, "web", "web", 1)
-	w.act(ctx, &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Remove, Task: a.ID, Attempt: 1, Containers: []string{id}})
+	w.startAction(ctx, &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Remove, Task: a.ID, Attempt: 1, Containers: []string{id}})
 	group.Wait()
-	w.drain()
+	w.runPendingEvents()
 }
 
 func (w *Worker) toldOf() string {
 	told := ""
-	for _, e := range w.untold {
+	for _, e := range w.pendingEvents {
 		told += e.Task + " " + e.Reason.ID + " " + e.Reason.Message
 	}
 	return told

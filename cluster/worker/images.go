@@ -12,14 +12,16 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// pull brings the images of the task. A tag that has no digest yet is resolved now, once.
-func (j *job) pull(ctx context.Context) outcome {
-	out := outcome{images: map[string]Image{}}
+// pull pulls the images of the task. A tag without a digest is resolved now, once.
+func (j *job) pull(ctx context.Context) actionResult {
+	out := actionResult{images: map[string]Image{}}
 	for i := range j.task.Spec.Containers {
 		c := &j.task.Spec.Containers[i]
-		img, err := j.image(ctx, c)
+		img, err := j.ensureImage(ctx, c)
 		if err != nil {
-			out.err = fmt.Errorf("image %s: %w", c.Image, err)
+			if out.err = err; !errors.Is(err, ErrImageMissing) { // that error names the image
+				out.err = fmt.Errorf("image %s: %w", c.Image, err)
+			}
 			return out
 		}
 		out.images[c.Name] = img
@@ -27,14 +29,14 @@ func (j *job) pull(ctx context.Context) outcome {
 	return out
 }
 
-func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
+func (j *job) ensureImage(ctx context.Context, c *manifest.Container) (Image, error) {
 	if c.IsBuilt() {
 		return j.builtImage(ctx, c)
 	}
 	if c.PullPolicy == manifest.PullNever {
 		return j.imageWithoutRegistry(ctx, c)
 	}
-	digest := j.digest[c.Name]
+	digest := j.digests[c.Name]
 	if digest == "" {
 		here, missing := j.cfg.Images.Local(ctx, c.Image, c.Platform)
 		if c.PullPolicy != manifest.PullAlways && missing == nil && here.Imported {
@@ -43,7 +45,7 @@ func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
 		beginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
 		var err error
 		if digest, err = j.resolveTag(ctx, c, j.cfg.Images.Resolve); err != nil {
-			// Without an answer from the registry, what is here will do: a reboot without network starts from local images.
+			// If the registry does not respond, a local image is used, so that a node can reboot without a network.
 			if c.PullPolicy == manifest.PullAlways || ctx.Err() != nil {
 				return Image{}, err
 			}
@@ -76,11 +78,11 @@ func (j *job) image(ctx context.Context, c *manifest.Container) (Image, error) {
 	return img, fmt.Errorf("%w; copying it from another node also failed: %w", err, perr)
 }
 
-// tags remembers what the references of specs were resolved to, so that the tasks of a service that start together ask a registry once and run
-// the same bytes. The leader records the answer in the log for all later ones.
-type tags struct {
-	asking singleflight.Group
-	known  sync.Map // spec/commit/container -> digest
+// tagCache remembers the digests that references were resolved to, so that tasks of a service that start together query
+// the registry once and run the same image. The leader records the digest in the log for later tasks.
+type tagCache struct {
+	lookups singleflight.Group
+	known   sync.Map // spec/commit/container -> digest
 }
 
 // resolveTag returns the digest of a container's image. Concurrent tasks share one lookup.
@@ -103,7 +105,7 @@ func (j *job) resolveTag(ctx context.Context, c *manifest.Container,
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-		case result := <-j.tags.asking.DoChan(key, lookUp):
+		case result := <-j.tags.lookups.DoChan(key, lookUp):
 			if !errors.Is(result.Err, errLookupCanceled) {
 				return result.Val.(string), result.Err
 			}
@@ -117,7 +119,7 @@ var errLookupCanceled = errors.New("image lookup canceled")
 
 // imageWithoutRegistry implements pull_policy: never. The image must be on this node or on another one.
 func (j *job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (Image, error) {
-	ref, digest := c.Image, j.digest[c.Name]
+	ref, digest := c.Image, j.digests[c.Name]
 	hint := "load it with `gitopsd import`, or change the policy"
 	if digest != "" {
 		name, _, _ := strings.Cut(ref, "@")
@@ -135,7 +137,7 @@ func (j *job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (
 		}
 	}
 	if errors.Is(err, ErrNotFound) {
-		err = &toldError{ReasonImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", ErrNotFound, hint)}
+		err = &reasonError{ReasonImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", ErrNotFound, hint)}
 	}
 	return img, err
 }

@@ -91,8 +91,8 @@ func TestWhereAnImageComesFrom(t *testing.T) {
 		if !c.alone {
 			w.cfg.Peers = others{&m}
 		}
-		j := &job{Worker: w, digest: map[string]string{"web": c.known}}
-		img, err := j.image(t.Context(), &manifest.Container{Name: "web", Image: "web:1", PullPolicy: c.policy})
+		j := &job{Worker: w, digests: map[string]string{"web": c.known}}
+		img, err := j.ensureImage(t.Context(), &manifest.Container{Name: "web", Image: "web:1", PullPolicy: c.policy})
 		got := img.Digest
 		if err != nil {
 			got = err.Error()

@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
-// Labels of our containers. They are the node's own record of what it made and why it was allowed to.
+// The labels of this node's containers. They record what the node created, and on what authority.
 const (
 	labelCluster   = "gitops/cluster"
 	labelNode      = "gitops/node"
@@ -22,19 +22,24 @@ const (
 	labelStreak    = "gitops/streak"
 	labelInit      = "gitops/init"
 	labelFailures  = "gitops/failures"
+	labelRenewals  = "gitops/renewals"
+	labelRequest   = "gitops/request"
 	labelSpec      = "gitops/spec"
 	labelSource    = "gitops/source"
 	labelRevision  = "gitops/revision"
 	labelPolicy    = "gitops/policy"
 )
 
-// observed reads a container of ours.
-func observed(c Container) converge.Container {
+// toObserved converts one of this node's containers to converge's form.
+func toObserved(c Container) converge.Container {
 	n := func(label string) int { v, _ := strconv.Atoi(c.Labels[label]); return v }
 	out := converge.Container{
-		ID: c.ID, Task: c.Labels[labelTask], Name: c.Labels[labelContainer], Attempt: n(labelAttempt), Streak: n(labelStreak), Failures: n(labelFailures),
-		Digest: c.Digest, ExitCode: c.ExitCode, OOM: c.OOMKilled, Started: c.StartedAt, Exited: c.ExitedAt, Limits: c.Limits, Asked: c.Asked, Init: c.Labels[labelInit] != "",
+		ID: c.ID, Task: c.Labels[labelTask], Name: c.Labels[labelContainer], Attempt: n(labelAttempt),
+		Streak: n(labelStreak), Failures: n(labelFailures),
+		Digest: c.Digest, ExitCode: c.ExitCode, OOM: c.OOMKilled, Started: c.StartedAt, Exited: c.ExitedAt,
+		Limits: c.Limits, Asked: c.Asked, Init: c.Labels[labelInit] != "",
 	}
+	out.Renewals, out.Request = n(labelRenewals), uint64(max(n(labelRequest), 0))
 	switch c.Phase {
 	case Created:
 		out.Phase = converge.Created
@@ -54,14 +59,14 @@ func compareContainers(a, b converge.Container) int {
 	return cmp.Or(cmp.Compare(a.Task, b.Task), cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.Name, b.Name))
 }
 
-// validID is what containerd takes for the id of a container.
+// validID matches the container IDs that containerd accepts.
 var validID = regexp.MustCompile(`^[A-Za-z0-9]+(?:[._-](?:[A-Za-z0-9]+))*$`)
 
 // maxID leaves room for what the runtime appends.
 const maxID = 64
 
-// containerID derives the id of a container. It reads shop-web.3.7.1; a name that is too long or has characters that the runtime refuses is cut and
-// made unique by a hash.
+// containerID derives the ID of a container, such as shop-web.3.7.1. One that is too long or has characters that the
+// runtime rejects is shortened and made unique by a hash.
 func containerID(task, container, service string, attempt int) string {
 	id := fmt.Sprintf("%s.%d", strings.ReplaceAll(task, "/", "-"), attempt)
 	if container != service {

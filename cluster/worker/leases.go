@@ -9,26 +9,27 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
-// This file has exclusive tasks run only while they have a lease. Who kills them when it is over is not this agent: it may hang, or be dead.
+// This file lets exclusive tasks run only while they hold a lease. The keeper kills them when it expires, because this
+// agent may hang or be dead.
 
-// cgroup is the control group of a container, as an absolute path.
+// cgroup returns the absolute cgroup path of a container.
 func (w *Worker) cgroup(container string) string { return w.cfg.CgroupParent + "/" + container }
 
-// leased gives a channel that is closed when a task may start that could not before; nil where none ever may.
-func (w *Worker) leased() <-chan struct{} {
+// leaseChanges returns a channel that is closed when a task may start that could not before, or nil without leases.
+func (w *Worker) leaseChanges() <-chan struct{} {
 	if w.cfg.Leases == nil {
 		return nil
 	}
 	return w.cfg.Leases.Changed()
 }
 
-// guard gives the exclusive ones of the tasks their leases, learns which of their containers were killed, and makes sure that those that run are guarded: an earlier agent
-// may have lost the record of that.
-func (w *Worker) guard(assigned []converge.Assignment, now time.Time) {
+// applyLeases gives the exclusive tasks their leases, and marks the containers that were killed. It guards the running
+// ones again, because an earlier agent may have lost that record.
+func (w *Worker) applyLeases(assigned []converge.Assignment, now time.Time) {
 	if w.cfg.Leases == nil {
 		return
 	}
-	if err := w.cfg.Leases.Keep(func(id string) bool { _, there := w.runtime[id]; return there }); err != nil {
+	if err := w.cfg.Leases.Keep(func(id string) bool { _, exists := w.containersByID[id]; return exists }); err != nil {
 		w.log.Error("failed to remove old leases", "err", err)
 	}
 	exclusive := map[string]bool{}
@@ -52,11 +53,12 @@ func (w *Worker) guard(assigned []converge.Assignment, now time.Time) {
 	}
 }
 
-// keeperTime is how long a start waits for who kills exclusive tasks: that runs only where there is one, so the first of a node finds nobody yet.
-const keeperTime = 5 * time.Second
+// keeperStartTimeout is how long a start waits for the keeper that enforces leases. It runs only while the node has an
+// exclusive task, so the first one has to wait for it.
+const keeperStartTimeout = 5 * time.Second
 
-// guarded has all containers of the task guarded, and says why they may not be started.
-func (j *job) guarded(ctx context.Context) error {
+// guardContainers guards all containers of the task. They must not be started if it fails.
+func (j *job) guardContainers(ctx context.Context) error {
 	if j.cfg.Leases == nil {
 		return errors.New("leases are not enabled on this agent")
 	}
@@ -65,9 +67,9 @@ func (j *job) guarded(ctx context.Context) error {
 		id := containerID(j.task.ID, c.Name, j.task.Spec.Name, j.action.Attempt)
 		groups[id] = j.cgroup(id)
 	}
-	tick := time.NewTicker(keeperTime / 100)
+	tick := time.NewTicker(keeperStartTimeout / 100)
 	defer tick.Stop()
-	limit := time.After(keeperTime)
+	limit := time.After(keeperStartTimeout)
 	for {
 		err := j.cfg.Leases.Guard(j.task.ID, groups)
 		if err == nil {

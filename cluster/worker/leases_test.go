@@ -31,14 +31,14 @@ func TestTheFirstExclusiveTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct{ begins, left, waits time.Duration }{
 			{2 * time.Second, 10 * time.Second, 2 * time.Second},
-			{time.Hour, 10 * time.Second, keeperTime},
+			{time.Hour, 10 * time.Second, keeperStartTimeout},
 			{time.Hour, 0, 0},
 		} {
 			began := time.Now()
 			j := &job{Worker: New(Config{Leases: &late{from: began.Add(c.begins), left: c.left}})}
 			j.task = converge.Assignment{Spec: manifest.Service{Containers: []manifest.Container{{Name: "web"}}}}
-			err := j.guarded(t.Context())
-			if waited := time.Since(began); waited != c.waits || (err == nil) != (c.begins < keeperTime) {
+			err := j.guardContainers(t.Context())
+			if waited := time.Since(began); waited != c.waits || (err == nil) != (c.begins < keeperStartTimeout) {
 				t.Errorf("guarded from %s on, with a lease of %s: %v after %s", c.begins, c.left, err, waited)
 			}
 		}

@@ -37,7 +37,7 @@ func (w *Worker) maintain(
 ) {
 	needsIt := func(c manifest.Container) bool { return c.ReloadSignal != "" || len(c.PostStart) > 0 }
 	for i := range assigned {
-		a, m := &assigned[i], w.remember(assigned[i].ID)
+		a, m := &assigned[i], w.memoryOf(assigned[i].ID)
 		isRetry := m.Trouble != nil && m.Trouble.Reason.ID == ReasonReload && time.Since(m.Trouble.At) > maintainRetry
 		isDue := m.maintainedSpec != a.Task.Spec || isRetry
 		if !isDue || m.Busy || a.Desired == state.DesiredStop {
@@ -54,7 +54,7 @@ func (w *Worker) maintain(
 			}
 		}
 		if len(action.Containers) > 0 {
-			w.act(ctx, group, view, a, action)
+			w.startAction(ctx, group, view, a, action)
 		}
 	}
 }
@@ -65,9 +65,9 @@ func (w *Worker) reportFailedReloads() {
 		if m.Trouble == nil || m.Trouble.Reason.ID != ReasonReload {
 			continue
 		}
-		if report, ok := w.last[id]; ok && report.Reason.ID == "" {
+		if report, ok := w.lastReports[id]; ok && report.Reason.ID == "" {
 			report.Reason = m.Trouble.Reason
-			w.last[id] = report
+			w.lastReports[id] = report
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (j *job) maintainContainers(ctx context.Context) error {
 			err = j.reload(ctx, c, now)
 		}
 		if err != nil {
-			return &toldError{ReasonReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
+			return &reasonError{ReasonReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
 		}
 		if now.Phase == Running {
 			if err := j.postStart(ctx, c, id); err != nil {
@@ -100,7 +100,7 @@ func (j *job) postStart(ctx context.Context, c *manifest.Container, id string) e
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return &toldError{ReasonHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
+	return &reasonError{ReasonHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
 }
 
 // preStop runs the remaining pre_stop hooks of a container. A failure does not prevent the stop.
@@ -145,7 +145,7 @@ func (r hookRun) run(ctx context.Context, hooks []manifest.LifecycleHook) error 
 		if _, err := os.Stat(mark); r.dir != "" && !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		var out tail
+		var out outputTail
 		req := ExecRequest{
 			Command: h.Command, User: h.User, WorkingDir: h.WorkingDir, Stdout: &out, Stderr: &out,
 			Timeout: max(time.Until(deadline), 1), Once: name,
@@ -161,7 +161,7 @@ func (r hookRun) run(ctx context.Context, hooks []manifest.LifecycleHook) error 
 		case err != nil:
 			return fmt.Errorf("%s hook %d: %w", r.kind, i+1, err)
 		case code != 0:
-			return fmt.Errorf("%s hook %d exited with %d%s", r.kind, i+1, code, out.said())
+			return fmt.Errorf("%s hook %d exited with %d%s", r.kind, i+1, code, out.lastLine())
 		}
 		if r.dir != "" {
 			_ = os.MkdirAll(mark, 0o700) // without it, the hook runs again after an agent restart

@@ -29,21 +29,24 @@ func TestLogsOfFailuresStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.tidyLogs(log.View())
+	w.removeOldLogs(log.View())
 	want := []string{"shop/web.1.3", "shop/web.1.4", "shop/web.1.5", "shop/web.1.7", "shop/web.1.8", "shop/web.1.9"}
 	if got := w.Logged("shop"); !slices.Equal(got, want) {
 		t.Errorf("the logs of %v stay, want %v", got, want)
 	}
 }
 
-// A person may still want to know why a stack failed that is removed. In the end its logs go, and those of one that is there never do.
+// A person may still want to know why a stack failed that is removed. In the end its logs go, and so do those of a removed service.
 func TestLogsOfRemovedStacksGo(t *testing.T) {
 	log := &oneLog{state: state.New()}
-	if err := log.Report(t.Context(), []state.Item{{state.Set("shop", state.Stack{Name: "shop"})}}, nil); err != nil {
+	if err := log.Report(t.Context(), []state.Item{{
+		state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{}),
+		state.Set("shrunk", state.Stack{Name: "shrunk"}),
+	}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	w := New(Config{Node: "n1", Log: log, LogDir: t.TempDir()})
-	for _, stack := range []string{"shop", "old", "gone"} {
+	for _, stack := range []string{"shop", "old", "gone", "shrunk"} {
 		task := filepath.Join(w.cfg.LogDir, stack, "web.1.1")
 		if err := errors.Join(os.MkdirAll(task, 0o700), os.WriteFile(filepath.Join(task, "log"), nil, 0o600)); err != nil {
 			t.Fatal(err)
@@ -56,8 +59,8 @@ func TestLogsOfRemovedStacksGo(t *testing.T) {
 			}
 		}
 	}
-	w.tidyLogs(log.View())
-	for stack, stays := range map[string]bool{"shop": true, "old": false, "gone": true} {
+	w.removeOldLogs(log.View())
+	for stack, stays := range map[string]bool{"shop": true, "old": false, "gone": true, "shrunk": false} {
 		if got := len(w.Logged(stack)) > 0; got != stays {
 			t.Errorf("the logs of %s stay: %v", stack, got)
 		}

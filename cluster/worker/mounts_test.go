@@ -71,10 +71,10 @@ func TestResolverOfATask(t *testing.T) {
 		t.Errorf("on a network of ours: got\n%swant\n%s", own, want)
 	}
 	short := mounter(t, attached(manifest.Service{})).resolvConf()
-	if want := "search " + strings.Join(append([]string{"svc.internal"}, searched(string(host))...), " "); !has(short, want) {
+	if want := "search " + strings.Join(append([]string{"svc.internal"}, searchDomains(string(host))...), " "); !has(short, want) {
 		t.Errorf("without words of its own: got\n%swant %s", short, want)
 	}
-	if got := searched("domain old\nnameserver 192.0.2.1\nsearch lan home.arpa .\n"); !slices.Equal(got, []string{"lan", "home.arpa"}) {
+	if got := searchDomains("domain old\nnameserver 192.0.2.1\nsearch lan home.arpa .\n"); !slices.Equal(got, []string{"lan", "home.arpa"}) {
 		t.Errorf("a resolv.conf searches %q", got)
 	}
 	// extra_hosts says nothing of the resolver: the host's stays.
@@ -95,10 +95,10 @@ func TestHostsOfATask(t *testing.T) {
 	if err != nil {
 		t.Skip("needs the host's hosts: ", err)
 	}
-	if got := mounter(t, manifest.Service{NetworkMode: "host"}).hosts(); got != string(host) {
+	if got := mounter(t, manifest.Service{NetworkMode: "host"}).hostsFile(); got != string(host) {
 		t.Errorf("on the host's network: got\n%swant\n%s", got, host)
 	}
-	got := mounter(t, attached(manifest.Service{Hostname: "box", Domainname: "example.com", ExtraHosts: []string{"db=10.0.0.1", "node=host-gateway"}})).hosts()
+	got := mounter(t, attached(manifest.Service{Hostname: "box", Domainname: "example.com", ExtraHosts: []string{"db=10.0.0.1", "node=host-gateway"}})).hostsFile()
 	for _, line := range []string{"10.5.0.9\tbox.example.com box", "10.0.0.1\tdb", "10.5.0.1\tnode"} {
 		if !strings.Contains(got, line+"\n") {
 			t.Errorf("%q is missing in\n%s", line, got)
@@ -122,7 +122,7 @@ func TestMountsOfATask(t *testing.T) {
 	}
 	for _, test := range tests {
 		test.m.Kind, test.m.Source, test.m.Target = manifest.MountBind, source, "/x"
-		h, err := j.mount(t.Context(), &manifest.Container{}, test.m)
+		h, err := j.resolveMount(t.Context(), &manifest.Container{}, test.m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +134,7 @@ func TestMountsOfATask(t *testing.T) {
 		}
 	}
 	for _, m := range []struct{ mount, want string }{{"", "nosuid nodev noexec"}, {"uid=5", "nosuid nodev noexec uid=5"}} {
-		if got := strings.Join(tmpfs(manifest.Mount{Options: m.mount}).Options, " "); got != m.want {
+		if got := strings.Join(tmpfsMount(manifest.Mount{Options: m.mount}).Options, " "); got != m.want {
 			t.Errorf("tmpfs with %q: got %q, want %q: without mode=, the directory of the image says which", m.mount, got, m.want)
 		}
 	}
@@ -144,7 +144,7 @@ func TestMountsOfATask(t *testing.T) {
 func TestTheDataRootOfAStack(t *testing.T) {
 	j := mounter(t, manifest.Service{})
 	j.stack.DataRoot = filepath.Join(t.TempDir(), "srv")
-	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountData, Source: "db", Target: "/db"})
+	h, err := j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountData, Source: "db", Target: "/db"})
 	if err != nil || h.Source != filepath.Join(j.stack.DataRoot, "db") {
 		t.Errorf("data: %v %v", h, err)
 	}
@@ -153,7 +153,7 @@ func TestTheDataRootOfAStack(t *testing.T) {
 		t.Fatal(err)
 	}
 	j.cfg.Content = oneFile(src)
-	h, err = j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountContent, Source: "seed.txt", Target: "/seed", Seed: true})
+	h, err = j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountContent, Source: "seed.txt", Target: "/seed", Seed: true})
 	if err != nil || h.Source != filepath.Join(j.stack.DataRoot, "seed.txt") {
 		t.Errorf("seed: %v %v", h, err)
 	}
@@ -213,8 +213,8 @@ func TestLinksInMounts(t *testing.T) {
 		{manifest.Mount{Kind: manifest.MountContent, Seed: true, Source: "../../../new-by-test"}, ""},
 	} {
 		test.m.Target = "/x"
-		h, err := j.mount(t.Context(), &manifest.Container{}, test.m)
-		var told *toldError
+		h, err := j.resolveMount(t.Context(), &manifest.Container{}, test.m)
+		var told *reasonError
 		switch {
 		case test.want == "" && (!errors.As(err, &told) || told.id != ReasonLink):
 			t.Errorf("%s %s: got %v, %v; want it refused", test.m.Kind, test.m.Source, h.Source, err)
@@ -264,7 +264,7 @@ func TestFilesOfATaskAreApart(t *testing.T) {
 				t.Fatal(err)
 			}
 			j.cfg.Content = oneFile(file)
-			config, err := j.mount(t.Context(), &manifest.Container{Name: c}, manifest.Mount{Kind: manifest.MountContent, Target: target, Mode: 0o440})
+			config, err := j.resolveMount(t.Context(), &manifest.Container{Name: c}, manifest.Mount{Kind: manifest.MountContent, Target: target, Mode: 0o440})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -319,7 +319,7 @@ func (f oneFile) Materialise(context.Context, string, bool, bool) (string, error
 }
 
 func TestAFileServerIsGivenByAddress(t *testing.T) {
-	got, err := resolved(t.Context(), []string{"rw", "addr=localhost", "nfsvers=4"})
+	got, err := resolveServerOption(t.Context(), []string{"rw", "addr=localhost", "nfsvers=4"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -343,7 +343,7 @@ func TestVolumeThatIsAReadOnlyBind(t *testing.T) {
 		return nil
 	}
 	j.stack.Volumes = []manifest.Volume{{Name: "release", Options: map[string]string{"type": "none", "o": "bind,ro", "device": link}}}
-	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "release", Target: "/release"})
+	h, err := j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "release", Target: "/release"})
 	if err != nil || h.Source != dir || !slices.Equal(h.Options, []string{"rbind", "ro"}) || !judged {
 		t.Errorf("binds %+v, judged as read-only: %v, %v", h, judged, err)
 	}
@@ -376,7 +376,7 @@ func TestVolumesThatAreFilled(t *testing.T) {
 		{manifest.Mount{Source: "file"}, false},
 	} {
 		test.m.Kind, test.m.Target = manifest.MountVolume, "/x"
-		if h, err := j.mount(t.Context(), &manifest.Container{}, test.m); err != nil || h.CopyUp != test.want {
+		if h, err := j.resolveMount(t.Context(), &manifest.Container{}, test.m); err != nil || h.CopyUp != test.want {
 			t.Errorf("%+v: filled %v, want %v (%v)", test.m, h.CopyUp, test.want, err)
 		}
 	}
@@ -390,7 +390,7 @@ func TestSubpathsOfAVolume(t *testing.T) {
 	j.stack.Volumes = []manifest.Volume{{Name: "nas", Options: map[string]string{"type": "none", "o": "bind", "device": nas}}}
 	for _, test := range []struct{ volume, dir string }{{"nas", nas}, {"own", filepath.Join(j.cfg.DataRoot, "volumes", "own")}} {
 		at := func(subpath string, readOnly bool) (HostMount, error) {
-			return j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: test.volume, Target: "/x", Subpath: subpath, ReadOnly: readOnly})
+			return j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: test.volume, Target: "/x", Subpath: subpath, ReadOnly: readOnly})
 		}
 		h, err := at("app/data", false)
 		if info, missing := os.Stat(h.Source); err != nil || h.Source != filepath.Join(test.dir, "app", "data") || !h.Real || missing != nil || !info.IsDir() {
@@ -404,13 +404,13 @@ func TestSubpathsOfAVolume(t *testing.T) {
 		if h, err := at("in/data", true); err != nil || h.Source != filepath.Join(test.dir, "app", "data") {
 			t.Errorf("%s: by a link in the volume: %s, %v", test.volume, h.Source, err)
 		}
-		var told *toldError
+		var told *reasonError
 		if h, err := at("out/new", false); !errors.As(err, &told) || told.id != ReasonLink {
 			t.Errorf("%s: by a link out of the volume: %s, %v", test.volume, h.Source, err)
 		}
 	}
-	var told *toldError
-	_, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "nas", Target: "/x", Subpath: "new", ReadOnly: true})
+	var told *reasonError
+	_, err := j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "nas", Target: "/x", Subpath: "new", ReadOnly: true})
 	if !errors.As(err, &told) || told.id != ReasonVolume {
 		t.Errorf("a subpath that is not there, only read: %v", err)
 	}
@@ -425,7 +425,7 @@ func TestSubpathsOfAVolume(t *testing.T) {
 func TestVolumeOfAFileServer(t *testing.T) {
 	j := mounter(t, manifest.Service{})
 	j.stack.Volumes = []manifest.Volume{{Name: "films", Options: map[string]string{"type": "nfs", "device": ":/films", "o": "addr=localhost,nfsvers=4,rw"}}}
-	h, err := j.mount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "films", Target: "/films", Subpath: "new", ReadOnly: true})
+	h, err := j.resolveMount(t.Context(), &manifest.Container{}, manifest.Mount{Kind: manifest.MountVolume, Source: "films", Target: "/films", Subpath: "new", ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}

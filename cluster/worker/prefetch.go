@@ -13,7 +13,9 @@ func (w *Worker) Prefetch(ctx context.Context, view *state.View, id string) erro
 	task, _ := view.Tasks.Get(id)
 	spec, _ := view.Specs.Get(task.Value.Spec)
 	report, _ := view.Reports.Get(id)
-	j := job{Worker: w, task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
-		digest: report.Value.Images}
+	j := job{
+		Worker: w, task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
+		digests: report.Value.Images,
+	}
 	return j.pull(ctx).err
 }

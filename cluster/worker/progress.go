@@ -101,9 +101,9 @@ func (w *Worker) trackPreparations(assigned map[string]*converge.Assignment, now
 		case a == nil || a.Desired == state.DesiredStop || a.End.ID != "":
 			p.cancel()
 		default:
-			report := w.last[id]
+			report := w.lastReports[id]
 			report.Reason = p.reason(now)
-			w.last[id] = report
+			w.lastReports[id] = report
 			next = earliest(next, p.updateAt)
 		}
 	}

@@ -32,20 +32,20 @@ func TestStalledPullIsReportedAndCanceled(t *testing.T) {
 			a := &converge.Assignment{Task: state.Task{ID: "shop/web.1.1", Desired: state.DesiredRun}}
 			a.Spec.Containers = []manifest.Container{{Name: "web", Image: "web:1"}}
 			assigned := map[string]*converge.Assignment{a.ID: a}
-			w.last[a.ID] = state.Report{Reason: cause, Images: map[string]string{"web": "d1"}}
+			w.lastReports[a.ID] = state.Report{Reason: cause, Images: map[string]string{"web": "d1"}}
 			var group sync.WaitGroup
-			w.act(t.Context(), &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Pull, Task: a.ID})
+			w.startAction(t.Context(), &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Pull, Task: a.ID})
 			synctest.Wait()
 			for _, want := range []state.Reason{cause, want, want} {
 				time.Sleep(time.Until(w.trackPreparations(assigned, time.Now())))
-				if got := w.last[a.ID].Reason; got != want {
+				if got := w.lastReports[a.ID].Reason; got != want {
 					t.Errorf("got %v, want %v", got, want)
 				}
 			}
 			a.Desired = state.DesiredStop
 			w.trackPreparations(assigned, time.Now())
 			group.Wait()
-			w.drain()
+			w.runPendingEvents()
 			if m := w.memory[a.ID]; m.Busy || m.Trouble != nil {
 				t.Errorf("after cancellation: %+v", m.Memory)
 			}

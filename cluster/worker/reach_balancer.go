@@ -28,6 +28,8 @@ type reachState struct {
 	balancingErr string
 	policy       *network.Policy // last passed to the network
 	policyErr    string
+	ipv6         *network.IPv6 // last passed to the network
+	ipv6Err      string
 	publishedAt  time.Time
 	avoid        []string // node IDs
 	unreachable  atomic.Pointer[[]string]

@@ -48,8 +48,9 @@ func TestDrainWaitsForQuiet(t *testing.T) {
 
 func TestOnlyLastingProbeFailuresCount(t *testing.T) {
 	log, put := onNodes(t)
-	put(state.Set("new", state.Node{Format: probeFormat}), state.Set("old", state.Node{Format: probeFormat - 1}),
-		state.Set("gone", state.Node{Format: probeFormat, Gone: &state.Gone{}}))
+	put(state.Set("new", state.Node{Format: state.ReachabilityFormat}),
+		state.Set("old", state.Node{Format: state.ReachabilityFormat - 1}),
+		state.Set("gone", state.Node{Format: state.ReachabilityFormat, Gone: &state.Gone{}}))
 	all := []string{"gone", "new", "old", "removed"}
 	failures, now := probeFailures{}, time.Now()
 	for i, round := range []struct{ failed, want []string }{{all, nil}, {all, []string{"new"}}, {nil, nil}, {all, nil}} {

@@ -86,7 +86,7 @@ func awaitQuiet(ctx context.Context, b Balancer, addrs []netip.Addr, quiet, minW
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(max(quiet, min(waited, drainPause))): // listing flows is costly, so back off
+		case <-time.After(max(quiet, min(waited, drainMaxPoll))): // listing flows is costly, so back off
 		}
 	}
 }

@@ -51,6 +51,7 @@ func (w *Worker) discovery(
 			// Task records come first so that a reverse lookup returns a name for that same address.
 			records[id] = append(records[id], slotRecords(view, routable, id)...)
 			records[id] = append(records[id], w.serviceRecords(s, vip)...)
+			records[id] = append(records[id], groupRecords(s, serving, id)...)
 		}
 	}
 	return records, vips
@@ -114,6 +115,22 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		Qualified: true,
 		Addrs:     vip.Backends,
 	}}
+}
+
+// groupRecords returns stable.NAME and canary.NAME for a service with canary steps.
+func groupRecords(s endpoints.Service, serving []endpoints.Task, id string) []names.Record {
+	if len(s.Manifest.Canary) == 0 {
+		return nil
+	}
+	stack, name, _ := strings.Cut(s.Key, "/")
+	record := func(group string, tasks []endpoints.Task) names.Record {
+		return names.Record{
+			Stack: stack, Derived: []string{group + "." + name + "." + stack, group + "." + name}, Qualified: true,
+			Addrs: endpoints.Addrs(tasks, id), Ports: servicePorts(s.Manifest), NoReverse: true,
+		}
+	}
+	stable, canary := s.Groups(serving)
+	return []names.Record{record("stable", stable), record("canary", canary)}
 }
 
 // slotRecords returns the names of single tasks: their host names and Compose's container names.
@@ -211,7 +228,7 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 		if a.Spec.NetworkMode != "" {
 			continue
 		}
-		c := names.Client{Stack: a.Stack, Resolvers: a.Spec.DNS.Servers}
+		c := names.Client{Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: routingOf(&a.Spec)}
 		for _, at := range a.Spec.Networks {
 			if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
 				c.Addrs, c.Networks = append(c.Addrs, addr), append(c.Networks, at.Network)
@@ -220,4 +237,39 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 		out = append(out, c)
 	}
 	return out
+}
+
+// dnsNamespaces returns the tasks whose network namespaces DNS needs, by their first address. Egress rules never
+// block DNS, so a task with such rules is served from the node, unless it has a firewall of its own.
+func dnsNamespaces(assigned []converge.Assignment) map[netip.Addr]string {
+	out := map[netip.Addr]string{}
+	for i := range assigned {
+		a := &assigned[i]
+		hasEgressRules := a.Spec.Allow != nil && a.Spec.Allow.Egress != nil
+		isNeeded := routingOf(&a.Spec) != names.RoutingManaged || (len(a.Spec.DNS.Servers) > 0 && !hasEgressRules)
+		// Two tasks of a slot can have the same address, but only one of them has started.
+		if addr := probeAddr(a); isNeeded && addr.IsValid() && (out[addr] == "" || a.Last.Attempt > 0) {
+			out[addr] = a.ID
+		}
+	}
+	return out
+}
+
+// routingOf reports whether a service can change its routes, and whether it looks like a VPN client.
+func routingOf(spec *manifest.Service) names.Routing {
+	canRoute, hasTunnel := false, spec.Sysctls["net.ipv4.conf.all.src_valid_mark"] == "1" // for WireGuard
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		canRoute = canRoute || c.Privileged || slices.Contains(c.CapAdd, "NET_ADMIN") || slices.Contains(c.CapAdd, "ALL")
+		hasTunnel = hasTunnel || slices.ContainsFunc(c.Devices, func(d manifest.Device) bool {
+			return d.Source == "/dev/net/tun"
+		})
+	}
+	switch {
+	case !canRoute:
+		return names.RoutingManaged
+	case hasTunnel:
+		return names.RoutingTunnel
+	}
+	return names.RoutingOwn
 }

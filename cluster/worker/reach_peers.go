@@ -16,8 +16,6 @@ const (
 	probeInterval = 5 * time.Second
 	// unreachableAfter exceeds the time that a new peer needs to start its tunnel.
 	unreachableAfter = 12 * time.Second
-	// probeFormat is the log format of the first version that answers probes.
-	probeFormat = 5
 )
 
 // UnreachablePeers returns the IDs of the live nodes that do not answer through the overlay, sorted.
@@ -84,7 +82,7 @@ func (f probeFailures) record(view *state.View, failed []string, now time.Time) 
 	}
 	for _, id := range state.Keys(f) {
 		n, _ := view.Nodes.Get(id)
-		shouldAnswer := n.Value.Format >= probeFormat && n.Value.Gone == nil && !n.Value.Joining()
+		shouldAnswer := n.Value.Format >= state.ReachabilityFormat && n.Value.Gone == nil && !n.Value.Joining()
 		if !shouldAnswer || !slices.Contains(failed, id) {
 			delete(f, id)
 		} else if now.Sub(f[id]) >= unreachableAfter {

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"strconv"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -54,7 +53,7 @@ func (w *Worker) reportUnenforced(view *state.View, p network.Policy, cause erro
 	for _, e := range p.Guarded {
 		if t, _ := view.Tasks.Get(e.Task); !reported[t.Value.Stack] {
 			reported[t.Value.Stack] = true
-			w.untold = append(w.untold, state.Event{
+			w.pendingEvents = append(w.pendingEvents, state.Event{
 				Kind: converge.EventTrouble, Stack: t.Value.Stack, Service: t.Value.Service, Task: e.Task, Reason: why,
 			})
 		}
@@ -86,7 +85,7 @@ func routableAttachments(view *state.View, self string, all []endpoints.Service,
 				hasHostRoute := slices.Contains(peer.Hosts[at.Network], addr) || slices.Contains(peer.MeshHosts, addr)
 				hasRoute := t.Node == self || peer.Block.Contains(addr) || hasHostRoute
 				if _, isMacvlan := lanOf(view, at.Network); addr.Is4() && hasRoute && !isMacvlan {
-					name := "eth" + strconv.Itoa(i)
+					name := t.Manifest.InterfaceName(i)
 					in := network.Interface{Name: name, Network: at.Network, Address: addr, MAC: at.MAC}
 					out = append(out, attachment{in, t})
 				}

@@ -60,9 +60,9 @@ func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Ser
 		for _, t := range r.Service.Tasks {
 			add(t, r.On(t).Port)
 		}
-		if auth, ok := r.AuthService(view, endpoints.Observer{}); ok {
-			for _, t := range auth.Tasks {
-				add(t, r.ForwardAuth.Port)
+		for _, helper := range r.AllHelpers(endpoints.Observer{}) {
+			for _, t := range helper.Service.Tasks {
+				add(t, helper.Port)
 			}
 		}
 	}

@@ -67,8 +67,8 @@ func TestNetworkDoesNotTakeTheAddressOfANode(t *testing.T) {
 	var task converge.Assignment
 	task.Spec = manifest.Service{Networks: []manifest.Attachment{{Network: "shop_bad"}, {Network: "shop_good"}}}
 	w.ensureNetworks(t.Context(), log.View(), []converge.Assignment{task})
-	if err := w.refused["shop_bad"]; len(w.refused) != 1 || err == nil || !strings.Contains(err.Error(), "the address 192.168.7.2 of node two") {
-		t.Errorf("refused are %v", w.refused)
+	if err := w.networkErrors["shop_bad"]; len(w.networkErrors) != 1 || err == nil || !strings.Contains(err.Error(), "the address 192.168.7.2 of node two") {
+		t.Errorf("refused are %v", w.networkErrors)
 	}
 }
 
@@ -86,8 +86,8 @@ func TestTaskSaysWhyItsNetworkWasRefused(t *testing.T) {
 	task.Spec = manifest.Service{Networks: []manifest.Attachment{{Network: "shop_default"}}}
 	attach := func() error {
 		w.ensureNetworks(t.Context(), log.View(), []converge.Assignment{task})
-		j := job{Worker: w, task: task, nets: w.networks, refuse: w.refused}
-		_, err := j.attach(t.Context())
+		j := job{Worker: w, task: task, nets: w.networks, networkErrs: w.networkErrors}
+		_, err := j.attachNetworks(t.Context())
 		return err
 	}
 	for range 2 { // it is told in each pass
@@ -155,10 +155,10 @@ func reaching(t *testing.T, log *oneLog, nets *telling) (w *Worker, pass func())
 	if err := w.adoptNetworks(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.last["shop/web.1.1"] = state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}
+	w.lastReports["shop/web.1.1"] = state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}
 	pass = func() {
 		view := log.View()
-		assigned := w.assigned(view)
+		assigned := w.assignments(view)
 		w.ensureNetworks(t.Context(), view, assigned)
 		w.makeReachable(t.Context(), view, assigned)
 	}
@@ -317,7 +317,7 @@ func TestPortIsOfWhoAnswers(t *testing.T) {
 			Ports:    []manifest.Port{{Published: 80, Target: 80}},
 			Networks: []manifest.Attachment{{Network: "shop_default"}},
 		}
-		w.last[id] = well
+		w.lastReports[id] = well
 		put(state.Set(name, state.Spec{Service: spec}), state.Set(id, well), state.Set(id, state.Task{
 			ID: id, Stack: "site", Service: name, Node: "n1", Spec: name, Desired: desired,
 			Addrs: map[string]string{"shop_default": "10.1.0.9"},

@@ -22,14 +22,14 @@ func TestMuchToReport(t *testing.T) {
 			id := fmt.Sprintf("shop/web.%d.1", i+1)
 			why := state.Reason{ID: "task.exited", Message: strings.Repeat("x", 250)}
 			reports[id] = state.Report{Node: "n1", Phase: state.PhaseWaiting, Reason: why}
-			w.untold = append(w.untold, state.Event{Kind: "exit", Task: id, Reason: why})
+			w.pendingEvents = append(w.pendingEvents, state.Event{Kind: "exit", Task: id, Reason: why})
 		}
 		pass := func() time.Duration {
 			var group sync.WaitGroup
 			began := time.Now()
-			w.report(t.Context(), &group, log.View(), reports)
+			w.proposeReports(t.Context(), &group, log.View(), reports)
 			group.Wait()
-			w.drain()
+			w.runPendingEvents()
 			return time.Since(began)
 		}
 		if took := pass(); took < time.Second {
@@ -39,7 +39,7 @@ func TestMuchToReport(t *testing.T) {
 		for range 10 {
 			pass()
 		}
-		if n := log.View().Reports.Len(); n != len(reports) || len(log.events) != state.KeepEvents || len(w.untold) > 0 {
+		if n := log.View().Reports.Len(); n != len(reports) || len(log.events) != state.KeepEvents || len(w.pendingEvents) > 0 {
 			t.Fatalf("the log has %d reports and %d events", n, len(log.events))
 		}
 		for i, e := range log.events {

@@ -8,24 +8,28 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Runtime runs containers on this node. All methods are safe for concurrent use and honour their context. An error of kind [ErrNotFound] means that
-// the container is not there; one of kind [ErrPermanent] will not go away by trying again with the same spec.
+// Runtime runs containers on this node. All methods are safe for concurrent use and honor their context. [ErrNotFound]
+// means that the container does not exist, and [ErrPermanent] that a retry with the same spec fails too.
 type Runtime interface {
-	// List tells of every container that this node made, in any state, from the runtime's own record. It is complete or an error.
+	// List returns every container that this node created, in any state, from the runtime's own record. It never
+	// returns a partial list.
 	List(ctx context.Context) ([]Container, error)
-	// Get tells of one of them.
+	// Get returns one container.
 	Get(ctx context.Context, id string) (Container, error)
-	// Watch calls changed for each container that exited, ran out of memory, was paused or vanished, until ctx ends or the connection breaks; then it
-	// returns the reason. The first event has no ID: from then on none is missed, so that is the time to List. Events may be lost across a break.
+	// Watch calls changed for each container that exits, runs out of memory, is paused or vanishes, until ctx is done
+	// or the connection breaks, and returns the cause. The first event has no ID: none is missed from then on, so the
+	// caller should then call List. Events may be lost while the connection is broken.
 	Watch(ctx context.Context, changed func(Event)) error
-	// Create makes the container and its task without running it: root file system, mounts, log and cgroup are ready when it returns.
-	// A container of the same id that is already there is an error.
+	// Create creates the container and its task without starting it. The root file system, mounts, log and cgroup are
+	// ready when it returns. An existing container with the same ID is an error.
 	Create(ctx context.Context, spec ContainerSpec) error
 	// Start runs a created container.
 	Start(ctx context.Context, id string) error
-	// Stop sends the signal, waits for grace, then kills; it returns when the process is gone. Stopping what has stopped is no error.
+	// Stop sends the signal, waits for grace, and then kills the container. It returns when the process has exited.
+	// Stopping a stopped container is not an error.
 	Stop(ctx context.Context, id string, signal string, grace time.Duration) error
-	// Remove deletes a container, killing it first where it still runs, with its snapshot. Log files stay until the task is removed. Removing nothing is no error.
+	// Remove deletes a container and its snapshot, killing it first if it runs. Log files stay until the task is
+	// removed. Removing a missing container is not an error.
 	Remove(ctx context.Context, id string) error
 }
 
@@ -35,43 +39,46 @@ type UserResolver interface {
 	ResolveUser(ctx context.Context, c *manifest.Container, digest string) (uid, gid int, err error)
 }
 
-// Images brings images to this node.
+// Images provides images on this node.
 type Images interface {
-	// Resolve turns a reference into a digest by asking the registry, or, where the policy allows, from what is on the node.
+	// Resolve returns the digest of a reference from the registry, or from the node if the policy allows that.
 	Resolve(ctx context.Context, ref, platform string) (digest string, err error)
-	// Ensure makes the image's content and snapshot present, pulling by digest when it is not, and describes it. ref names the repository to pull from.
+	// Ensure makes the image's content and snapshot present, pulling by digest if needed, and describes it. ref names
+	// the repository to pull from.
 	Ensure(ctx context.Context, ref, digest, platform string) (Image, error)
-	// Local looks an image up on this node only. ErrNotFound when it is not here.
+	// Local looks an image up on this node only. It returns ErrNotFound if it is missing.
 	Local(ctx context.Context, ref, platform string) (Image, error)
-	// Describe asks the registry what an image is, and brings nothing of it to this node. It reads documents only, never layers.
+	// Describe queries the registry for an image's metadata. It stores nothing on this node, and never reads layers.
 	Describe(ctx context.Context, ref, platform string) (Image, error)
-	// Platforms asks the registry, in the same way, which platforms an image runs on: as os/arch, sorted. There are none where the image does not say.
+	// Platforms queries the registry in the same way for an image's platforms, as sorted os/arch. The result is empty
+	// if the image names none.
 	Platforms(ctx context.Context, ref string) ([]string, error)
 	// Import loads an OCI or docker archive and returns the references in it.
 	Import(ctx context.Context, r io.Reader) ([]string, error)
-	// Prune removes the images that were pulled, not imported, and recorded before that time, whose digest is not in keep and that no container was made
-	// from. It returns their names.
+	// Prune removes the pulled images that were recorded before that time, are not in keep and have no container.
+	// Imported images stay. It returns the names of the removed ones.
 	Prune(ctx context.Context, keep []string, before time.Time) ([]string, error)
 }
 
-// Peers are the other nodes, as a place that images come from. Both methods honour their context. The error is of kind [ErrNotFound] where no node has the image.
+// Peers provides images from the other nodes. Both methods honor their context, and return [ErrNotFound] if no node has
+// the image.
 type Peers interface {
-	// Resolve is the digest of an image that a node has by that reference. Where nodes have different ones, all who ask are told the same.
+	// Resolve returns the digest that a node has for a reference. If nodes differ, all callers get the same one.
 	Resolve(ctx context.Context, ref, platform string) (digest string, err error)
-	// Fetch is Images' Ensure, from a node that has the image.
+	// Fetch is like Images.Ensure, but copies from a node that has the image.
 	Fetch(ctx context.Context, ref, digest, platform string) (Image, error)
 }
 
-// Inspector looks into running containers and changes what can be changed while they run.
+// Inspector inspects running containers and changes them in place.
 type Inspector interface {
-	// Exec runs a command in the container and returns its exit code. Output goes to stdio's streams. A timeout of 0 means none; at the timeout the
-	// process is killed and the error is context.DeadlineExceeded.
+	// Exec runs a command in the container and returns its exit code. Output goes to the streams of req. A timeout of 0
+	// means none; at the timeout, the process is killed and the error is context.DeadlineExceeded.
 	Exec(ctx context.Context, id string, req ExecRequest) (exitCode int, err error)
 	// Update sets limits on the running container.
 	Update(ctx context.Context, id string, r manifest.Resources) error
-	// Resume lets a paused container go on.
+	// Resume resumes a paused container.
 	Resume(ctx context.Context, id string) error
-	// Stats reads what the container uses now.
+	// Stats returns the container's current resource usage.
 	Stats(ctx context.Context, id string) (Stats, error)
 }
 
@@ -80,7 +87,7 @@ type Image struct {
 	Ref    string
 	Digest string // of the manifest or index that the reference resolved to
 	Config ImageConfig
-	// Imported: a person brought what has this name here. Only Local says so.
+	// Imported is set if an operator imported the image with this name. Only Local sets it.
 	Imported bool
 }
 
@@ -95,13 +102,13 @@ type ImageConfig struct {
 	Volumes    []string // sorted
 	StopSignal string
 	Health     *manifest.Health // HEALTHCHECK; nil = none
-	Ports      []string         // as 80/tcp, sorted
+	Ports      []string         // such as 80/tcp, sorted
 }
 
-// ContainerSpec is everything that it takes to create a container. Paths are of the host; nothing is left to resolve.
+// ContainerSpec is everything needed to create a container. Its paths are fully resolved host paths.
 type ContainerSpec struct {
 	ID     string            // unique on the node
-	Labels map[string]string // the node's own record: the worker finds its tasks again by them
+	Labels map[string]string // the worker finds its tasks again by these
 	Image  string            // reference, as Images knows it
 	Digest string
 	Spec   manifest.Container // process, limits, capabilities; its Mounts are not used
@@ -119,12 +126,15 @@ type ContainerSpec struct {
 	// PIDFrom and IPCFrom are the IDs of containers whose namespaces it joins.
 	PIDFrom, IPCFrom string
 
-	Seccomp string // the container's own seccomp profile, a file in Docker's format; "" = the runtime's, unless SecurityOpt says unconfined
+	// Seccomp is the path of the container's own profile, in Docker's format. If it is empty, the runtime's default
+	// applies, unless SecurityOpt has unconfined.
+	Seccomp string
 
 	LogDir string // where the keeper writes the container's log files
 
-	// Containers of one Stack that start together may share what the runtime keeps running beside each, so that they start sooner and take less memory. Two of
-	// one Service never do: what ends one of them then spares the other. A container without a Stack shares nothing.
+	// Containers of one Stack that start together may share the runtime's helper process, so that they start sooner and
+	// use less memory. Two containers of one Service never do, so that one failure cannot stop both. A container
+	// without a Stack shares nothing.
 	Stack, Service string
 }
 
@@ -134,23 +144,25 @@ type HostMount struct {
 	Source  string
 	Target  string
 	Options []string
-	// From is mounted on the host first, with the host's networks, and Source is then a path in it.
+	// From is mounted on the host first, in the host's network. Source is then a path inside it.
 	From *FileSystem
-	// ReadOnlyBelow: what is mounted below Source is read-only too, if this machine can do that, as in Docker.
+	// ReadOnlyBelow makes the submounts of Source read-only too if this machine supports that, as in Docker.
 	ReadOnlyBelow bool
-	CopyUp        bool // fill the empty source directory from the image's content at Target: files, owner and mode, as Docker does
-	// Real: policy knows Source as it is, without a link in it. A container may put one there since; then nothing is mounted.
+	// CopyUp fills an empty source directory with the image's files, owner and mode at Target, as Docker does.
+	CopyUp bool
+	// Real is set if policy evaluated Source as a path without symbolic links. If a container has created one since,
+	// nothing is mounted.
 	Real bool
 }
 
-// FileSystem is what a volume with a type of its own is: a share of a file server, or a device.
+// FileSystem is the storage of a volume with its own type: a file server's share, or a device.
 type FileSystem struct {
-	Type    string // as nfs, cifs, ext4
+	Type    string // such as nfs, cifs or ext4
 	Device  string
-	Options []string // of mount(8); they may hold a password
+	Options []string // as for mount(8); may contain a password
 }
 
-// Phase is where a container is in its life. It only moves forward.
+// Phase is the lifecycle phase of a container. It only moves forward.
 type Phase string
 
 // The phases of a container.
@@ -159,7 +171,8 @@ const (
 	Running Phase = "running"
 	Paused  Phase = "paused"
 	Exited  Phase = "exited"
-	// Lost: there is a record of the container, but nothing of it runs and nobody saw it end. The machine was restarted.
+	// Lost means that the container has a record but no process, and that its exit was not observed, because the
+	// machine restarted.
 	Lost Phase = "lost"
 )
 
@@ -173,13 +186,15 @@ type Container struct {
 	PID       int
 	ExitCode  int
 	OOMKilled bool
-	StartedAt time.Time          // zero before the start
-	ExitedAt  time.Time          // zero while it runs
-	Limits    manifest.Resources // Memory, CPU, Pids as the kernel has them now, for drift: 0 = unknown, -1 = unlimited
-	Asked     string             // the limits that it was made with, or that Update set last, as [manifest.Resources.Live] has them; "" = unknown
+	StartedAt time.Time // zero before the start
+	ExitedAt  time.Time // zero while it runs
+	// Limits has the kernel's current Memory, CPU and Pids, to detect drift. 0 means unknown, and -1 unlimited.
+	Limits manifest.Resources
+	// Asked is the limits that Create or Update last set, as [manifest.Resources.Live] returns them, or "" if unknown.
+	Asked string
 }
 
-// Event says that a container may have changed.
+// Event signals that a container may have changed.
 type Event struct {
 	ID   string
 	Kind EventKind
@@ -207,13 +222,17 @@ type ExecRequest struct {
 	Stderr     io.Writer
 	Timeout    time.Duration
 	Resize     <-chan [2]uint16 // columns, rows
-	// Once names a command that is not begun while another one of that name runs in the container, or ended and nobody learnt how: that one is waited for instead. It runs on when ctx
-	// is cancelled, as with the agent, and is killed at the timeout. "" = it is none of those.
+	// Once names a command that must not run twice. If one with that name still runs in the container, or its result
+	// was never collected, Exec waits for that one instead. The command keeps running when ctx is canceled, as when the
+	// agent exits, and is killed at the timeout. Once is empty for other commands.
 	Once string
+	// Interval is the pause after which the same command runs again, as a health check does; 0 = it runs once. The
+	// runtime may then merge both streams into Stdout and keep only the last 4 KiB.
+	Interval time.Duration
 }
 
-// Stats is what a container uses.
+// Stats is the resource usage of a container.
 type Stats struct {
-	Memory   manifest.Bytes // in use, without the page cache that can be dropped
+	Memory   manifest.Bytes // in use, without the reclaimable page cache
 	CPUTotal time.Duration  // since its start
 }

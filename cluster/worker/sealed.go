@@ -46,7 +46,7 @@ func (w *Worker) sealedValues(a *converge.Assignment) (manifest.SealedValues, er
 func (j *job) reveal(c *manifest.Container) error {
 	values, err := j.sealedValues(&j.task)
 	if err != nil {
-		return &toldError{ReasonCreate, false, err}
+		return &reasonError{ReasonCreate, false, err}
 	}
 	if values != nil {
 		*c = c.MapSealable(values.Reveal)
@@ -103,7 +103,7 @@ func (w *Worker) execSealed(ctx context.Context, a *converge.Assignment, id stri
 	if values == nil {
 		return w.cfg.Inspector.Exec(ctx, id, req)
 	}
-	var out tail
+	var out outputTail
 	own := req
 	own.Command, own.Stdout, own.Stderr = nil, &out, &out
 	for _, arg := range req.Command {

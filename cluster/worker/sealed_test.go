@@ -50,7 +50,8 @@ func TestHealthCheckOutputHidesSealedValues(t *testing.T) {
 		if text := w.MaskOutput(&a.Spec, "login "+value); strings.Contains(text, "canary") {
 			t.Errorf("a value of %d bytes is not masked", len(value))
 		}
-		err := w.checkExec(t.Context(), &a, "id", []string{"login", placeholder}, time.Minute)
+		err := w.checkExec(t.Context(), &a, "id", []string{"login", placeholder},
+			manifest.Health{Timeout: manifest.Duration(time.Minute)})
 		if err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("a value of %d bytes: %v", len(value), err)
 		}

@@ -40,7 +40,7 @@ func (j *job) joinedTask(view *state.View, ref manifest.ContainerRef) state.Task
 }
 
 func errNotHere(ref manifest.ContainerRef) error {
-	return &toldError{ReasonShared, false, fmt.Errorf(
+	return &reasonError{ReasonShared, false, fmt.Errorf(
 		"%s, whose namespaces or volumes it shares, is not running on this node", ref.Container)}
 }
 
@@ -67,7 +67,7 @@ func (j *job) sharedMounts(ctx context.Context, c *manifest.Container, taken map
 		if !taken[target] {
 			taken[target] = true
 			out = append(out, HostMount{
-				Type: "bind", Source: source, Target: target, Options: []string{"rbind", access(readOnly)},
+				Type: "bind", Source: source, Target: target, Options: []string{"rbind", accessOption(readOnly)},
 			})
 		}
 	}
@@ -105,7 +105,7 @@ func (j *job) anonymousVolumes(ctx context.Context, t state.Task, ref manifest.C
 	report, _ := view.Reports.Get(t.ID)
 	targets := report.Value.Volumes[ref.Container]
 	if t.ID == j.task.ID { // not reported yet
-		img, err := j.image(ctx, &containers[at])
+		img, err := j.ensureImage(ctx, &containers[at])
 		if err != nil {
 			return nil, err
 		}

@@ -43,7 +43,7 @@ func stopPlanFile(runDir, task string) string {
 // writeStopPlans updates the stop plans of tasks that have containers, including adopted ones.
 func (w *Worker) writeStopPlans(view *state.View, assigned map[string]*converge.Assignment) {
 	for _, c := range w.containers {
-		a, m := assigned[c.Task], w.remember(c.Task)
+		a, m := assigned[c.Task], w.memoryOf(c.Task)
 		if a == nil || a.Desired == state.DesiredStop {
 			continue
 		}

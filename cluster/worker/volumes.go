@@ -14,77 +14,80 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file has volumes removed. What is to be removed the log says, in the volume's record; when it is done the record goes. So an agent that is restarted in between
-// goes on where it was.
+// This file removes volumes. A volume's record in the log requests the removal and is deleted afterward, so a restarted
+// agent resumes it.
 
-// Reasons that the removal of a volume gives.
+// The reasons of events about the removal of a volume.
 const (
 	ReasonVolumeRemoved = "volume.removed"
 	ReasonVolumeKept    = "volume.kept"
 	ReasonVolumeStuck   = "volume.stuck"
 )
 
-// volumeRetry is the pause before the removal of a volume is tried again.
+// volumeRetry is the delay before a failed removal is retried.
 const volumeRetry = 30 * time.Second
 
-// volumes is what the loop knows of the removal of volumes.
-type volumes struct {
-	looked uint64               // index up to which the records were seen
-	going  map[string]bool      // under way, by key
-	again  map[string]time.Time // when to try those again that could not be removed
-	found  []state.Volume       // volumes of images that are not in the log yet
+// volumeState is the loop's state of volume removals and records.
+type volumeState struct {
+	seenIndex  uint64               // log index up to which the records were seen
+	removing   map[string]bool      // removals in progress, by key
+	retryAt    map[string]time.Time // when to retry failed removals
+	unreported []state.Volume       // volumes of images that are not in the log yet
 }
 
-// note has the log told of the volumes of images that it does not know.
-func (w *Worker) note(found []state.Volume) {
+// queueVolumeRecords queues the image volumes that the log lacks for the next report.
+func (w *Worker) queueVolumeRecords(found []state.Volume) {
 	view := w.cfg.Log.View()
 	for _, vol := range found {
 		if e, known := view.Volumes.Get(state.VolumeKey(vol.Node, vol.Kind, vol.Name)); !known || e.Value.Orphan {
-			w.volumes.found = append(w.volumes.found, vol)
+			w.volumes.unreported = append(w.volumes.unreported, vol)
 		}
 	}
 }
 
-// removeVolumes starts the removal of those volumes of this node that the log says are to go. It returns when to come again.
+// removeVolumes starts the removals that the log requests on this node. It returns when the next retry is due.
 func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view *state.View, now time.Time) time.Time {
-	changed, complete := view.Since(w.volumes.looked, "volumes")
-	due := slices.ContainsFunc(slices.Collect(maps.Values(w.volumes.again)), func(at time.Time) bool { return !now.Before(at) })
-	if w.volumes.looked > 0 && complete && len(changed) == 0 && !due || !w.cfg.Log.Settled() {
-		return w.nextVolume()
+	changed, complete := view.Since(w.volumes.seenIndex, "volumes")
+	due := slices.ContainsFunc(slices.Collect(maps.Values(w.volumes.retryAt)), func(at time.Time) bool {
+		return !now.Before(at)
+	})
+	if w.volumes.seenIndex > 0 && complete && len(changed) == 0 && !due || !w.cfg.Log.Settled() {
+		return w.nextVolumeRetry()
 	}
-	w.volumes.looked = view.Index
+	w.volumes.seenIndex = view.Index
 	for key, e := range view.Volumes.Below(w.cfg.Node + "/") {
-		if e.Value.Removing == nil || w.volumes.going[key] || now.Before(w.volumes.again[key]) {
+		if e.Value.Removing == nil || w.volumes.removing[key] || now.Before(w.volumes.retryAt[key]) {
 			continue
 		}
 		if view.Records.Ref(state.FinalSnapshots.Key(key)) != nil {
 			continue // the volume's record is written again after the snapshot
 		}
-		w.volumes.going[key] = true
-		delete(w.volumes.again, key)
+		w.volumes.removing[key] = true
+		delete(w.volumes.retryAt, key)
 		group.Go(func() {
 			err := w.removeVolume(ctx, key, e)
 			w.post(ctx, func() {
-				delete(w.volumes.going, key)
+				delete(w.volumes.removing, key)
 				if err != nil {
-					w.volumes.again[key] = time.Now().Add(volumeRetry)
-					w.log.Warn("failed to remove a volume; retrying", "stack", e.Value.Stack, "volume", e.Value.Name, "err", err)
+					w.volumes.retryAt[key] = time.Now().Add(volumeRetry)
+					w.log.Warn("failed to remove a volume; retrying", "stack", e.Value.Stack, "volume", e.Value.Name,
+						"err", err)
 				}
 			})
 		})
 	}
-	for key := range w.volumes.again {
+	for key := range w.volumes.retryAt {
 		if e, _ := view.Volumes.Get(key); e.Value.Removing == nil { // forgotten
-			delete(w.volumes.again, key)
+			delete(w.volumes.retryAt, key)
 		}
 	}
-	return w.nextVolume()
+	return w.nextVolumeRetry()
 }
 
-// nextVolume is when the first of the removals that failed is to be tried again; zero = there is none.
-func (w *Worker) nextVolume() time.Time {
+// nextVolumeRetry returns when the first failed removal is due again, or zero.
+func (w *Worker) nextVolumeRetry() time.Time {
 	var next time.Time
-	for _, at := range w.volumes.again {
+	for _, at := range w.volumes.retryAt {
 		if next.IsZero() || at.Before(next) {
 			next = at
 		}
@@ -92,9 +95,10 @@ func (w *Worker) nextVolume() time.Time {
 	return next
 }
 
-// emptying says whether data that a task will have are being removed, as when a stack comes back while its volumes go: what the task writes would go with them.
-func (w *Worker) emptying(view *state.View, task string) bool {
-	for key := range w.volumes.going {
+// isRemovingDataOf reports whether a volume of the task is being removed, as when a stack returns during its pruning.
+// The task's writes would be deleted with it.
+func (w *Worker) isRemovingDataOf(view *state.View, task string) bool {
+	for key := range w.volumes.removing {
 		if _, tasks := reconcile.VolumeUsers(view, key); slices.Contains(tasks, task) {
 			return true
 		}
@@ -102,27 +106,36 @@ func (w *Worker) emptying(view *state.View, task string) bool {
 	return false
 }
 
-// removeVolume removes a volume and tells the log what became of it.
+// removeVolume removes a volume and reports the result to the log.
 func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[state.Volume]) error {
-	if _, tasks := reconcile.VolumeUsers(w.cfg.Log.View(), key); len(tasks) > 0 { // nobody should have let that happen; the data matter more than the order
+	// The leader should prevent this. If it did not, keeping the data matters more than the request.
+	if _, tasks := reconcile.VolumeUsers(w.cfg.Log.View(), key); len(tasks) > 0 {
 		return fmt.Errorf("volume is in use by task %s", tasks[0])
 	}
 	vol := e.Value
-	told := func(id, format string, args ...any) state.Event {
-		return state.Event{Kind: "remove", Stack: vol.Stack, Service: vol.Service, Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}}
+	newEvent := func(id, format string, args ...any) state.Event {
+		return state.Event{
+			Kind: "remove", Stack: vol.Stack, Service: vol.Service,
+			Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)},
+		}
 	}
 	kept, err := volume.Remove(w.cfg.DataRoot, vol)
 	if err != nil {
-		why := state.Reason{ID: ReasonVolumeStuck, Message: fmt.Sprintf("volume %s could not be removed (will retry): %v", vol.Name, err)}
+		why := state.Reason{
+			ID:      ReasonVolumeStuck,
+			Message: fmt.Sprintf("volume %s could not be removed (will retry): %v", vol.Name, err),
+		}
 		if vol.Stuck == nil || *vol.Stuck != why {
 			vol.Stuck = &why
-			err = errors.Join(err, w.cfg.Log.Report(ctx, []state.Item{{state.Put(key, e.Version, vol)}}, []state.Event{told(why.ID, "%s", why.Message)}))
+			err = errors.Join(err, w.cfg.Log.Report(ctx, []state.Item{{state.Put(key, e.Version, vol)}},
+				[]state.Event{newEvent(why.ID, "%s", why.Message)}))
 		}
 		return err
 	}
-	event := told(ReasonVolumeRemoved, "volume %s and its data were removed", vol.Name)
+	event := newEvent(ReasonVolumeRemoved, "volume %s and its data were removed", vol.Name)
 	if kept {
-		event = told(ReasonVolumeKept, "volume %s is no longer tracked; its directory is kept because gitopsd did not create it", vol.Name)
+		event = newEvent(ReasonVolumeKept,
+			"volume %s is no longer tracked; its directory is kept because gitopsd did not create it", vol.Name)
 	}
 	return w.cfg.Log.Report(ctx, []state.Item{{state.Delete[state.Volume](key, e.Version)}}, []state.Event{event})
 }

@@ -74,8 +74,8 @@ func TestTheLogIsToldOfARemoval(t *testing.T) {
 		var group sync.WaitGroup
 		w.removeVolumes(t.Context(), &group, log.View(), time.Now())
 		group.Wait()
-		w.drain()
-		return w.nextVolume()
+		w.runPendingEvents()
+		return w.nextVolumeRetry()
 	}
 	put()
 	if pass(w); !there(dir) {
@@ -106,8 +106,8 @@ func TestTheLogIsToldOfARemoval(t *testing.T) {
 		if again := pass(w); again.IsZero() {
 			t.Error("it is not tried again")
 		}
-		clear(w.volumes.again)
-		w.volumes.looked = 0
+		clear(w.volumes.retryAt)
+		w.volumes.seenIndex = 0
 	}
 	e, _ := log.View().Volumes.Get(key)
 	if len(log.events) != 2 || e.Value.Stuck == nil || e.Value.Stuck.ID != ReasonVolumeStuck {
@@ -128,12 +128,12 @@ func TestNoTaskIsMadeInDataThatGo(t *testing.T) {
 	if err := log.Report(t.Context(), []state.Item{items}, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.volumes.going[key] = true
-	if !w.emptying(log.View(), "shop/db.1.1") || w.emptying(log.View(), "shop/web.1.2") {
+	w.volumes.removing[key] = true
+	if !w.isRemovingDataOf(log.View(), "shop/db.1.1") || w.isRemovingDataOf(log.View(), "shop/web.1.2") {
 		t.Error("it is not the task with the volume that waits")
 	}
-	w.act(t.Context(), nil, log.View(), nil, converge.Action{Verb: converge.Create, Task: "shop/db.1.1"})
-	if w.remember("shop/db.1.1").Busy {
+	w.startAction(t.Context(), nil, log.View(), nil, converge.Action{Verb: converge.Create, Task: "shop/db.1.1"})
+	if w.memoryOf("shop/db.1.1").Busy {
 		t.Error("the task is made where its data go")
 	}
 }

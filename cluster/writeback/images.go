@@ -35,8 +35,12 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 	image, err := c.selectImage(ctx, j, rule)
 	switch {
 	case err != nil:
-	case rule.Mode == manifest.UpdateNotify || image == "":
-		j.Available = image
+	case len(j.Candidates) == 0:
+		j.Available = ""
+		err = c.withdraw(ctx, j, src.Name, "This update is no longer needed: the rule finds no newer image than `"+
+			rule.Image+"`.")
+	case rule.Mode == manifest.UpdateNotify || rule.Group != "" || image == "":
+		j.Available, j.Current = image, rule.Image
 	default:
 		_, tag, digest := splitImage(image)
 		if digest != "" {
@@ -103,15 +107,18 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 // candidateTags returns the tags to consider, best first.
 func (c *controller) candidateTags(ctx context.Context, j *job, rule manifest.ImageUpdate) (tags []string, err error) {
 	repository, current, _ := splitImage(rule.Image)
-	if rule.Semver != "" || rule.Pattern != "" {
+	switch {
+	case rule.Group != "":
+		tags, err = c.tagsByKind(ctx, rule)
+	case rule.Semver != "" || rule.Pattern != "":
 		if tags, err = c.registry.Tags(ctx, rule.Image); err != nil {
 			return nil, err
 		}
 		tags, err = newerTags(rule, current, tags)
-	} else if current == "" {
+	case current == "":
 		return nil, errors.New("the image has no tag to follow; write it as NAME:TAG@DIGEST")
 	}
-	if rule.Digest && current != "" {
+	if rule.Digest && current != "" && rule.Group == "" {
 		tags = append(tags, current)
 	}
 	return slices.DeleteFunc(tags, func(tag string) bool {

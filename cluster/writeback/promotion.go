@@ -24,6 +24,11 @@ func (c *controller) promote(ctx context.Context, j *job, src state.Source, rule
 		return
 	}
 	j.due = now.Add(retryInterval)
+	if runsImages(v, src.Name, rule.To, images) {
+		j.finish(rule.From, c.withdraw(ctx, j, src.Name, "This promotion is no longer needed: `"+rule.To+
+			"` already runs the images of `"+rule.From+"`."))
+		return
+	}
 	// An image that was rolled back in the target holds back the whole set, which was tested together.
 	for _, service := range slices.Sorted(maps.Keys(images)) {
 		j.stackVersion = 0
@@ -46,19 +51,46 @@ func healthyImages(v *state.View, source, name string) (images map[string]string
 	if !status.Ready || status.Source != source || status.Outcome.Kind != state.Deployed {
 		return nil, ""
 	}
-	stack, _ := reconcile.Rendered(v, status.Outcome.Release)
-	images = map[string]string{}
+	images = releaseImages(v, name, status.Outcome.Release)
+	maps.DeleteFunc(images, func(_, image string) bool { return !strings.Contains(image, "@") })
+	return images, manifest.Hash([]any{status.Outcome.Release, images})
+}
+
+// runsImages reports whether a promotion would only write down the digests that its target runs already.
+func runsImages(v *state.View, source, name string, images map[string]string) bool {
+	e, _ := v.Stacks.Get(name)
+	if e.Value.Source != source || e.Value.Applied == nil {
+		return false
+	}
+	matched := false
+	for service, running := range releaseImages(v, name, e.Value.Applied.Release) {
+		have, _, _ := splitImage(running)
+		if want, _, _ := splitImage(images[service]); have != want {
+			continue
+		}
+		if matched = running == images[service]; !matched {
+			break
+		}
+	}
+	return matched
+}
+
+// releaseImages returns the images of a release by service, each with its digest if that is known.
+func releaseImages(v *state.View, name, release string) map[string]string {
+	stack, _ := reconcile.Rendered(v, release)
+	images := map[string]string{}
 	for _, svc := range stack.Services {
 		for _, c := range svc.Containers {
 			if c.PullPolicy == manifest.PullNever { // no registry has it
 				continue
 			}
 			c.PullPolicy = "" // asks for the digest that runs now
-			tagged, written, _ := strings.Cut(c.Image, "@")
+			image, written, _ := strings.Cut(c.Image, "@")
 			if digest := cmp.Or(written, reconcile.PinnedDigest(v, name, svc.Name, &c)); digest != "" {
-				images[c.Name] = tagged + "@" + digest
+				image += "@" + digest
 			}
+			images[c.Name] = image
 		}
 	}
-	return images, manifest.Hash([]any{status.Outcome.Release, images})
+	return images
 }

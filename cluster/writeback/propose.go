@@ -1,25 +1,30 @@
 package writeback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+const branchPrefix = "gitopsd/"
+
 var unsafeInBranch = regexp.MustCompile(`[^\w-]+`)
 
 // submit commits a change or opens a pull request for it, unless the rule has done so before.
 func (c *controller) submit(ctx context.Context, j *job, src state.Source, change Change, mode string) (err error) {
 	id := manifest.Hash([]any{src.Accepted.Ref, src.Path, change.Stack, change.File, change.Images})[:12]
-	if slices.Contains(j.Proposed, id) {
+	if j.Obsolete = (time.Time{}); slices.Contains(j.Proposed, id) {
 		return nil
 	}
 	if src.Tag != "" {
@@ -35,8 +40,8 @@ func (c *controller) submit(ctx context.Context, j *job, src state.Source, chang
 	if mode == manifest.UpdateCommit {
 		err = c.repos.Push(ctx, change)
 	} else {
-		target := strings.TrimLeft(unsafeInBranch.ReplaceAllString(change.Stack+change.File, "-"), "-")
-		change.Branch = fmt.Sprintf("gitopsd/%.63s-%s", target, id)
+		target := strings.TrimLeft(unsafeInBranch.ReplaceAllString(cmp.Or(change.Stack+change.File, "images"), "-"), "-")
+		change.Branch = fmt.Sprintf("%s%.63s-%s", branchPrefix, target, id)
 		err = c.openPullRequest(ctx, j, src.Accepted.Ref, change)
 	}
 	if err != nil && !errors.Is(err, ErrUnchanged) {
@@ -74,11 +79,60 @@ func (c *controller) openPullRequest(ctx context.Context, j *job, base string, c
 	}
 	for _, p := range open {
 		if p.Number == j.PullRequest && p.Number != own.Number && p.Author == own.Author {
-			if err := client.Close(ctx, p.Number); err != nil {
+			if err := closeProposal(ctx, client, p, "A newer proposal replaces this one: "+own.URL); err != nil {
 				return err
+			}
+			if change.Stack+change.File == "" { // a group can return to an earlier set of updates
+				j.Proposed = slices.DeleteFunc(j.Proposed, func(id string) bool { return strings.HasSuffix(p.Branch, id) })
 			}
 		}
 	}
-	j.PullRequest = own.Number
+	j.PullRequest, j.head = own.Number, own.Head
 	return nil
+}
+
+// withdraw closes the rule's pull request, which is no longer needed. It waits first, because the reason may be the
+// merge of that pull request, which a forge reports only after the push.
+func (c *controller) withdraw(ctx context.Context, j *job, source, why string) error {
+	if j.PullRequest == 0 {
+		return nil
+	}
+	now := c.Now().Log
+	if j.Obsolete.IsZero() {
+		j.Obsolete = now
+	}
+	if at := j.Obsolete.Add(retryInterval); now.Before(at) {
+		if at.Before(j.due) {
+			j.due = at
+		}
+		return nil
+	}
+	client, err := c.repos.Forge(source)
+	if err != nil { // the source has no forge any more
+		j.PullRequest, j.Obsolete = 0, time.Time{}
+		return nil
+	}
+	p, err := client.Get(ctx, j.PullRequest)
+	if err == nil && p.State == forge.Open && !p.Fork && strings.HasPrefix(p.Branch, branchPrefix) {
+		err = closeProposal(ctx, client, p, why)
+		// Nobody declined it, so it may be proposed again.
+		j.Proposed = slices.DeleteFunc(j.Proposed, func(id string) bool { return strings.HasSuffix(p.Branch, id) })
+	}
+	if err != nil && !forge.HasStatus(err, http.StatusNotFound) {
+		return err
+	}
+	j.PullRequest, j.Obsolete = 0, time.Time{}
+	return nil
+}
+
+// closeProposal closes a pull request of the agent, says why, and deletes its branch.
+func closeProposal(ctx context.Context, client forge.Client, p forge.PullRequest, why string) error {
+	if err := client.Close(ctx, p.Number); err != nil {
+		return err
+	}
+	err := client.PutComment(ctx, p.Number, 0, why)
+	if deleter, ok := client.(forge.BranchDeleter); ok && strings.HasPrefix(p.Branch, branchPrefix) {
+		err = errors.Join(err, deleter.DeleteBranch(ctx, p.Branch))
+	}
+	return err
 }

@@ -15,6 +15,8 @@ import (
 var (
 	validTag = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 	digits   = regexp.MustCompile(`\d+`)
+	// semverTag splits a tag into its release, prerelease and variant.
+	semverTag = regexp.MustCompile(`^(v?\d+(?:\.\d+){0,2})(-(?i:alpha|beta|rc|pre|preview)(?:[.-]?\d+)*)?(-.+)?$`)
 )
 
 // splitImage splits a normalized image reference.
@@ -28,17 +30,31 @@ func splitImage(image string) (repository, tag, digest string) {
 
 // version is a tag with its sort key.
 type version struct {
-	tag    string
-	semver *semver.Version // nil without a range
-	parts  int             // of the semantic version: 2 for 1.4
-	key    string          // without a range
+	tag     string
+	semver  *semver.Version // nil without a range
+	parts   int             // of the semantic version: 2 for 1.4
+	variant string          // what follows the semantic version, such as -alpine
+	key     string          // without a range
 }
 
+// compare orders versions. Of two builds of one version, as in -ls45 and -ls46, the higher number is newer.
 func (v version) compare(other version) int {
+	order := strings.Compare(v.key, other.key)
 	if v.semver != nil {
-		return v.semver.Compare(other.semver)
+		order = v.semver.Compare(other.semver)
 	}
-	return strings.Compare(v.key, other.key)
+	if order == 0 && digits.ReplaceAllString(v.tag, "0") == digits.ReplaceAllString(other.tag, "0") {
+		return strings.Compare(sortKey(v.tag), sortKey(other.tag))
+	}
+	return order
+}
+
+// sortKey prefixes each number with its length, so that numbers sort by value.
+func sortKey(text string) string {
+	return digits.ReplaceAllStringFunc(text, func(number string) string {
+		number = strings.TrimLeft(number, "0")
+		return fmt.Sprintf("%03d%s", len(number), number)
+	})
 }
 
 func parseVersion(tag string, pattern *regexp.Regexp, isSemver bool) (v version, ok bool) {
@@ -48,19 +64,18 @@ func parseVersion(tag string, pattern *regexp.Regexp, isSemver bool) (v version,
 	}
 	text := match[min(1, len(match)-1)]
 	if !isSemver {
-		// A length prefix makes numbers sort by value.
-		return version{tag: tag, key: digits.ReplaceAllStringFunc(text, func(number string) string {
-			number = strings.TrimLeft(number, "0")
-			return fmt.Sprintf("%03d%s", len(number), number)
-		})}, true
+		return version{tag: tag, key: sortKey(text)}, true
 	}
-	parsed, err := semver.NewVersion(text)
-	release, _, _ := strings.Cut(text, "-")
-	return version{tag: tag, semver: parsed, parts: strings.Count(release, ".") + 1}, err == nil
+	part := semverTag.FindStringSubmatch(text)
+	if part == nil {
+		return v, false
+	}
+	parsed, err := semver.NewVersion(part[1] + part[2])
+	return version{tag: tag, semver: parsed, parts: strings.Count(part[1], ".") + 1, variant: part[3]}, err == nil
 }
 
-// newerTags returns the tags that match a rule and are newer than the current one, newest first. A
-// semantic version must have as many parts as the current one, so 1.4.2 never becomes the floating 1.5.
+// newerTags returns the tags that match a rule and are newer than the current one, newest first. A semantic version
+// keeps its precision and its variant, so 1.4.2-alpine becomes neither the floating 1.5-alpine nor 1.4.3.
 func newerTags(rule manifest.ImageUpdate, currentTag string, tags []string) ([]string, error) {
 	pattern, patternErr := regexp.Compile("^(?:" + cmp.Or(rule.Pattern, ".*") + ")$")
 	allowed, rangeErr := semver.NewConstraint(cmp.Or(rule.Semver, "*"))
@@ -68,19 +83,24 @@ func newerTags(rule manifest.ImageUpdate, currentTag string, tags []string) ([]s
 		return nil, err
 	}
 	current, isComparable := parseVersion(currentTag, pattern, rule.Semver != "")
+	switch {
+	case !slices.ContainsFunc(tags, pattern.MatchString) && rule.Pattern != "":
+		return nil, fmt.Errorf("the pattern matches none of the %d tags; it must match a whole tag", len(tags))
+	case !isComparable:
+		return nil, fmt.Errorf("the rule cannot compare the current tag %q, so an update could be a downgrade; "+
+			"set a tag that the rule matches, or a pattern whose first group is the version", currentTag)
+	}
 	var newer []version
 	for _, tag := range tags {
 		v, ok := parseVersion(tag, pattern, rule.Semver != "")
 		if !ok || (v.semver != nil && !allowed.Check(v.semver)) {
 			continue
 		}
-		if !isComparable || (v.compare(current) > 0 && v.parts == current.parts) {
+		if v.compare(current) > 0 && v.parts == current.parts && v.variant == current.variant {
 			newer = append(newer, v)
 		}
 	}
-	slices.SortFunc(newer, func(a, b version) int {
-		return cmp.Or(b.compare(a), b.parts-a.parts, strings.Compare(a.tag, b.tag))
-	})
+	slices.SortFunc(newer, func(a, b version) int { return cmp.Or(b.compare(a), strings.Compare(a.tag, b.tag)) })
 	out := make([]string, len(newer))
 	for i, v := range newer {
 		out[i] = v.tag

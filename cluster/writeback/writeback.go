@@ -46,7 +46,7 @@ type Change struct {
 	Source, Parent, Branch string
 	Subject, Body          string
 	Stack, File            string
-	Images                 map[string]string // by service
+	Images                 map[string]string // by service, or by STACK/SERVICE if Stack is empty
 }
 
 // Repositories reads rules from sources and writes to them. It is safe for concurrent use.
@@ -71,10 +71,16 @@ type record struct {
 	Error       string   `json:"error,omitempty"`
 	Proposed    []string `json:"proposed,omitempty"`
 	PullRequest int      `json:"pullRequest,omitempty"` // the latest one
+	// Obsolete is the log time since which that pull request has not been needed.
+	Obsolete time.Time `json:"obsolete,omitzero"`
 
 	Candidates map[string]candidate `json:"candidates,omitempty"` // by tag
 	RolledBack []string             `json:"rolledBack,omitempty"`
-	Available  string               `json:"available,omitempty"` // in mode notify
+	Available  string               `json:"available,omitempty"` // in mode notify, or for the rule's group
+	Current    string               `json:"current,omitempty"`   // the image that Available would replace
+
+	Ran       time.Time `json:"ran,omitzero"`        // wall time of a group's latest scheduled run
+	Automerge string    `json:"automerge,omitempty"` // the head of PullRequest, while it waits to be merged
 
 	Healthy      string    `json:"healthy,omitempty"`     // hash of the healthy release and its digests
 	HealthySince time.Time `json:"healthySince,omitzero"` // log time
@@ -98,17 +104,17 @@ func New(repos Repositories, registry Registry) feature.Feature {
 }
 
 func notices(v *state.View) (out []api.Notice) {
-	add := func(stack, id, message string) {
-		out = append(out, api.Notice{Stack: stack, Reason: state.Reason{ID: id, Message: message}})
+	add := func(stack, id string, severity api.Severity, message string) {
+		out = append(out, api.Notice{Stack: stack, Severity: severity, Reason: state.Reason{ID: id, Message: message}})
 	}
 	for _, records := range []state.Records[record]{updates, promotions} {
 		for name, e := range records.All(v) {
 			_, name, _ = strings.Cut(name, "/")
 			if r := e.Value; r.Error != "" {
-				add(r.Stack, ReasonFailed, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
+				add(r.Stack, ReasonFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
 			}
 			if r := e.Value; r.Available != "" {
-				add(r.Stack, ReasonAvailable, fmt.Sprintf("%s can be updated to %s", name, r.Available))
+				add(r.Stack, ReasonAvailable, api.SeverityInfo, fmt.Sprintf("%s can be updated to %s", name, r.Available))
 			}
 		}
 	}
@@ -132,6 +138,8 @@ type job struct {
 	rule         manifest.ImageUpdate // as last checked
 	stackVersion uint64               // as last searched for rollbacks
 	lostRaceAt   string               // the parent of a push that another commit overtook
+	head         string               // of the pull request that was opened last
+	members      string               // identifies the updates of a group, as last handled
 }
 
 func (c *controller) run(ctx context.Context) error {
@@ -189,6 +197,7 @@ func (c *controller) steps(src state.Source, rules manifest.Automation) map[stri
 		for _, rule := range rules.ImageUpdates {
 			steps[rule.Stack+"/"+rule.Service] = func(ctx context.Context, j *job) { c.updateImage(ctx, j, src, rule) }
 		}
+		c.addGroupSteps(steps, src, rules.ImageUpdates)
 		return steps
 	}
 	for _, rule := range rules.Promotions {

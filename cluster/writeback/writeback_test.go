@@ -16,18 +16,38 @@ import (
 )
 
 func TestNewerTags(t *testing.T) {
-	tags := strings.Fields("latest 1 1.10 1.2.0 1.9.0 1.10.0 1.11.0-rc1 2.0.0 1.9.0-slim b-9-ff b-10-aa b-11-`")
+	tags := strings.Fields("latest 1 1.10 1.2.0 1.9.0 1.10.0 1.11.0-rc1 2.0.0 1.9.0-slim b-9-ff b-10-aa b-11-` " +
+		"15 15.2 15.2-alpine 15.3-bookworm v1.2.3-ls44 v1.2.3-ls46 v1.2.3-ls100")
 	for _, c := range [][4]string{
 		{"^1", "", "1.2.0", "1.10.0 1.9.0"},
 		{"^1", "", "1.2", "1.10"},
 		{"^1", "", "2.0.0", ""},
-		{"~1.10", "", "latest", "1.10.0 1.10"},
+		{"^1", "", "1.2.0-slim", "1.9.0-slim"},
+		{"^15", "", "15.1-alpine", "15.2-alpine"},
+		{"^15", "", "15-alpine", ""},
+		{"^15.0-0", "", "15.1", "15.2"},
+		{"^1.10.0-0", "", "1.11.0-beta.2", "1.11.0-rc1"},
+		{"^1", `v(.*)-ls\d+`, "v1.2.3-ls45", "v1.2.3-ls100 v1.2.3-ls46"},
 		{"^1.10.0-0", "", "1.10.0", "1.11.0-rc1"},
 		{"^1", "(.*)-slim", "1.2.0-slim", "1.9.0-slim"},
 		{"", `b-(\d+)-.*`, "b-8-00", "b-10-aa b-9-ff"},
 	} {
 		got, err := newerTags(manifest.ImageUpdate{Semver: c[0], Pattern: c[1]}, c[2], tags)
 		if err != nil || strings.Join(got, " ") != c[3] {
+			t.Errorf("%q: %v, %v", c, got, err)
+		}
+	}
+}
+
+func TestRulesThatCannotCompareAreReported(t *testing.T) {
+	for _, c := range [][4]string{
+		{"^4", "", "4.0.14.2939", "could be a downgrade"},
+		{"^4", "", "latest", "could be a downgrade"},
+		{"", `1\.\d+\.\d+`, "1.27-alpine", "could be a downgrade"},
+		{"", `v(\d+)`, "v1", "matches none of the 2 tags"},
+	} {
+		got, err := newerTags(manifest.ImageUpdate{Semver: c[0], Pattern: c[1]}, c[2], []string{"4.0.9", "1.26.3"})
+		if len(got) > 0 || !strings.Contains(fmt.Sprint(err), c[3]) {
 			t.Errorf("%q: %v, %v", c, got, err)
 		}
 	}
@@ -44,6 +64,7 @@ type world struct {
 	digests map[string]string // by tag
 	pushed  string
 	pushErr error
+	forge   oneProposal
 }
 
 func newWorld(t *testing.T, rule manifest.ImageUpdate) *world {

@@ -1,5 +1,5 @@
-// Command gitops-init is the part of gitops-keeper that runs inside containers, for `init: true` and
-// `stdin_open: true`.
+// Command gitops-init is the part of gitops-keeper that runs inside containers, for `init: true`,
+// `stdin_open: true` and health checks.
 //
 // That part must be statically linked, because an image may have no C library. A plain `go install`
 // links gitops-keeper dynamically, as it imports package net. This program imports nothing that uses

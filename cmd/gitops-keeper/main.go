@@ -3,12 +3,14 @@
 //
 //	gitops-keeper init [-stdin] -- COMMAND   be a container's init process: pass signals on, reap orphans
 //	gitops-keeper exec [-stdin] -- COMMAND   open a standard input that never ends, then become the command
+//	gitops-keeper checks 1                   run the health checks of a container, as its agent asks
 //	gitops-keeper logs DIR                   write the logs of this node's containers; ends when DIR goes
 //	gitops-keeper sockets DIR                keep the tasks' Docker API sockets open while the agent restarts
 //	gitops-keeper names FILE                 answer the names that tasks on this node ask for
 //	gitops-keeper tunnel FILE                encrypt what goes to other nodes, where the kernel can't; ends when FILE goes
 //	gitops-keeper lease FILE                 kill exclusive tasks whose leases are over; ends when FILE goes
 //	gitops-keeper vouch PIDFILE              report the machine as up when standard input ends; PIDFILE only identifies the process
+//	gitops-keeper trial ADDRESS              serve or connect, in the containers of gitopsd check
 //
 // One `init` runs in each container that asks for it, so it must be small: see package sidecar.
 package main
@@ -40,11 +42,18 @@ const tunnelMemory = 512 << 20
 
 func main() {
 	sidecar.Dispatch()
-	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "sockets", "names", "tunnel", "lease", "vouch"}, os.Args[1]) {
+	if len(os.Args) != 3 || !slices.Contains([]string{"logs", "sockets", "names", "tunnel", "lease", "vouch", "trial"}, os.Args[1]) {
 		fmt.Fprintln(os.Stderr, usage)
 		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	if os.Args[1] == "trial" {
+		if err := trial(ctx, os.Args[2]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
 	logger := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	// Without their keepers, containers wait when they write, and exclusive tasks have no end: be the last to go when memory runs out. Without the right to do this, go on.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-999"), 0)

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cmd/internal/adopt"
+	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/sync/compose"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 type adoptOptions struct {
@@ -28,22 +28,25 @@ type adoptOptions struct {
 func (c *cli) adoptCmd() *cobra.Command {
 	var o adoptOptions
 	cmd := &cobra.Command{
-		Use:   "adopt PROJECT",
-		Short: "Take over a running Docker Compose project",
-		Long: `Move a Compose project on this machine into the stack of the same name. Commit the project and add
-its source without --yes first.
+		Use:   "adopt [PROJECT...]",
+		Short: "Take over running Docker Compose projects",
+		Long: `Move Compose projects on this machine into the stacks of the same names. Commit the projects and add
+their source without --yes first. Adopt projects that share a network in one command.
 
-After a preview, adopt imports the project's images and ignored env files, stops its containers,
-copies its volumes and relative data paths, and starts the stack. If that fails or is interrupted,
-Docker's containers are started again. Their data is only read.
+After a preview, adopt imports the images and ignored env files, and compares each container with
+the commit. Then it stops all containers, copies their volumes and relative data paths, and starts
+the stacks. If that fails or is interrupted, all projects run in Docker again. Their data is only read.
+
+--undo returns projects to Docker, together with those that were adopted in the same command. After a
+successful adoption it copies the newer data back.
 
 --timeout limits each wait for the daemon (default 10m), not the copy.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl adopt shop --dry-run\n  gitopsctl adopt shop",
-		Args:    cobra.ExactArgs(1),
+		Example: "  gitopsctl adopt --all --dry-run\n  gitopsctl adopt proxy shop\n  gitopsctl adopt shop --undo",
+		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Project = args[0]
+			o.Projects = args
 			if err := c.adopt(cmd.Context(), o); err != nil {
 				return exitCode{exitError, err} // also after an interrupt, because it says what runs now
 			}
@@ -51,10 +54,11 @@ Exit codes: 0 success, 2 error.`,
 		},
 	}
 	f := cmd.Flags()
+	f.BoolVar(&o.All, "all", false, "adopt every running project that a source has a stack for")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the preview and change nothing")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
-	f.BoolVar(&o.Force, "force", false, "continue although the commit differs from the running project")
-	f.BoolVar(&o.undo, "undo", false, "return to Docker after an adoption that was killed")
+	f.BoolVar(&o.Force, "force", false, "continue although the commit differs from what runs, or containers are cut off")
+	f.BoolVar(&o.undo, "undo", false, "return to Docker after an adoption that succeeded or was killed")
 	f.StringVar(&o.Stack, "stack", "", "`name` of the stack (default: the project's name)")
 	f.StringVar(&o.Source, "source", "", "`name` of the source that has the stack, if there are several")
 	f.StringVar(&o.DockerHost, "docker-host", "", "`address` of the Docker daemon (default: that of the docker CLI)")
@@ -67,39 +71,72 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 		return err
 	}
 	o.Client, o.Actor, o.Timeout = c.daemon(), c.actor(), cmp.Or(c.timeout, waitLimit)
-	o.Values, o.Logf = projectValues, c.note
+	o.Survey, o.Logf = surveys{}.project, c.note
 	adoption, err := adopt.New(ctx, o.Options)
 	if err != nil {
 		return err
 	}
+	confirm := func(question string) (err error) {
+		if !o.yes {
+			err = c.ask(ctx, question, "--yes")
+		}
+		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost SSH session must not leave a project stopped
+		return err
+	}
 	if o.undo {
-		if err = adoption.Undo(ctx); err == nil {
-			c.note("Docker's project is running again")
+		if err = adoption.Undo(ctx, confirm); err == nil {
+			c.note("Docker's containers are running again")
 		}
 		return err
 	}
-	preview, err := adoption.Preview(ctx)
+	previews, skipped, err := adoption.Preview(ctx)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(c.printAdoption(preview), c.flush()); err != nil || o.dryRun {
+	if err := cmp.Or(c.printAdoption(previews, len(o.Projects) == 1), c.flush()); err != nil {
 		return err
 	}
-	if !o.yes {
-		if err := c.ask(ctx, "project "+o.Project+" is down while its data is copied", "--yes"); err != nil {
-			return err
-		}
+	names := c.warnAboutAdoption(previews, skipped)
+	if o.dryRun {
+		return nil
 	}
-	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost SSH session must not leave the project stopped
+	if err := confirm("this stops " + names + " until the data is copied"); err != nil {
+		return err
+	}
 	if err = adoption.Run(ctx); err == nil {
-		c.note("adopted %s; Docker keeps the stopped containers and their data until you remove them", o.Project)
+		c.note("adopted %s; Docker keeps the stopped containers and a stale copy of their data until you remove "+
+			"them. To go back, run `gitopsctl adopt %s --undo`", names, previews[0].Project)
 	}
 	return err
 }
 
-// projectValues reads the env files of a project that Git ignores, or all of them outside a work tree.
-func projectValues(ctx context.Context, dir string, files []string) (_ []manifest.VariableSet, err error) {
-	opts := compose.Options{Root: enclosingWorkTree(dir), Source: "adopt"}
+// warnAboutAdoption prints the warnings of a preview, and returns the names of its projects.
+func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) string {
+	var names, rules []string
+	isCopied := false
+	for _, p := range previews {
+		names, rules = append(names, p.Project), append(rules, p.StaleRules...)
+		isCopied = isCopied || slices.ContainsFunc(p.Data, func(d adopt.Data) bool { return d.Action == adopt.Copy })
+	}
+	if isCopied {
+		c.note("the originals of copied data are no longer updated; point backup jobs and scripts at the copies")
+	}
+	if len(skipped) > 0 {
+		c.note("staying in Docker, because no source has a stack of that name: %s", strings.Join(skipped, ", "))
+	}
+	for _, rule := range slices.Compact(slices.Sorted(slices.Values(rules))) {
+		c.note("warning: this firewall rule names a Docker bridge or address and will not apply to the stacks' "+
+			"ports; match the outer interface and the published port instead: %s", rule)
+	}
+	return strings.Join(names, ", ")
+}
+
+// surveys caches the stacks of each gitops.yaml, by its directory.
+type surveys map[string][]compose.StackSurvey
+
+// project renders a project with the env files that Git ignores, or with all of them outside a work tree.
+func (cache surveys) project(ctx context.Context, dir string, files []string) (_ compose.StackSurvey, err error) {
+	opts := compose.Options{Readers: formats.Readers, Root: enclosingWorkTree(dir), Source: "adopt"}
 	if opts.Root == "" {
 		opts.Root = dir
 		opts.Ignored, err = fs.Glob(os.DirFS(dir), "*.env*")
@@ -107,16 +144,41 @@ func projectValues(ctx context.Context, dir string, files []string) (_ []manifes
 		opts.Ignored, err = ignoredFiles(ctx, opts.Root)
 	}
 	if err != nil {
-		return nil, err
+		return compose.StackSurvey{}, err
 	}
-	for _, file := range files {
-		name, _ := filepath.Rel(opts.Root, file)
-		if !filepath.IsLocal(name) || slices.Contains(opts.Ignored, name) {
-			return nil, fmt.Errorf("the project uses %s, which is ignored or outside %s; commit it", file, opts.Root)
+	names := make([]string, len(files))
+	for i, file := range files {
+		if names[i], _ = filepath.Rel(opts.Root, file); !filepath.IsLocal(names[i]) || slices.Contains(opts.Ignored, names[i]) {
+			return compose.StackSurvey{}, fmt.Errorf("the project uses %s, which is ignored or outside %s; commit it",
+				file, opts.Root)
 		}
-		opts.Files = append(opts.Files, name)
 	}
-	return compose.LocalValues(ctx, opts)
+	stacks, err := cache.listedIn(ctx, opts, filepath.Dir(names[0]))
+	i := slices.IndexFunc(stacks, func(s compose.StackSurvey) bool { return slices.Equal(s.Files, names) })
+	if i < 0 && err == nil {
+		opts.Files, i = names, 0
+		stacks, _, err = compose.Survey(ctx, opts)
+	}
+	if err != nil || len(stacks) == 0 {
+		return compose.StackSurvey{}, err
+	}
+	return stacks[i], nil
+}
+
+// listedIn returns the stacks of the nearest gitops.yaml at or above a directory of the work tree.
+func (cache surveys) listedIn(ctx context.Context, opts compose.Options, dir string) (_ []compose.StackSurvey, err error) {
+	for opts.Path = dir; ; opts.Path = filepath.Dir(opts.Path) {
+		key := filepath.Join(opts.Root, opts.Path)
+		if _, statErr := os.Stat(filepath.Join(key, "gitops.yaml")); statErr == nil {
+			if cache[key] == nil {
+				cache[key], _, err = compose.Survey(ctx, opts)
+			}
+			return cache[key], err
+		}
+		if opts.Path == "." {
+			return nil, nil
+		}
+	}
 }
 
 func enclosingWorkTree(dir string) string {
@@ -128,16 +190,26 @@ func enclosingWorkTree(dir string) string {
 	return ""
 }
 
-func (c *cli) printAdoption(p adopt.Preview) error {
+func (c *cli) printAdoption(previews []adopt.Preview, isSingle bool) error {
+	var data any = map[string][]adopt.Preview{"projects": previews}
+	if isSingle {
+		data = previews[0]
+	}
 	if c.structured() {
-		return c.printData(p)
+		return c.printData(data)
 	}
-	t := &table{columns: []string{"STEP", "OBJECTS"}}
-	step := func(name string, objects ...string) {
-		if len(objects) > 0 {
-			t.add(name, text(name), text(strings.Join(objects, ", ")))
-		}
+	t := &table{columns: []string{"PROJECT", "STEP", "OBJECTS"}}
+	for _, p := range previews {
+		listAdoptionSteps(p, func(name string, objects ...string) {
+			if len(objects) > 0 {
+				t.add(name, text(p.Project), text(name), text(strings.Join(objects, ", ")))
+			}
+		})
 	}
+	return c.print(t, data)
+}
+
+func listAdoptionSteps(p adopt.Preview, step func(name string, objects ...string)) {
 	step("store sealed", p.Sealed...)
 	step("store in clear text", p.Plain...)
 	if p.Approve != "" {
@@ -146,16 +218,24 @@ func (c *cli) printAdoption(p adopt.Preview) error {
 	step("keep stopped", p.Hold...)
 	step("import or build", p.Images...)
 	step("stop", p.Containers...)
+	step("cut off from", p.CutOff...)
+	step("take over network", p.Release...)
 	for _, d := range p.Data {
-		switch sized := d.Name + " (" + output.Size(d.Bytes) + ")"; d.Kind {
-		case "volume":
-			step("copy", "volume "+sized)
-		case "path":
-			step("copy unless in Git", sized)
+		name := d.Name
+		if d.Kind == "volume" {
+			name = "volume " + name
+		}
+		switch d.Action {
+		case adopt.Copy:
+			step("copy", name+" ("+output.Size(d.Bytes)+") to "+d.Destination)
+		case adopt.InPlace:
+			step("use in place", name)
+		case adopt.FromGit:
+			step("take from Git", name)
 		default:
-			step("use in place unless relative", d.Name)
+			step("keep", name)
 		}
 	}
+	step("publish", p.Ports...)
 	step("start", "stack "+p.Stack+" of source "+p.Source)
-	return c.print(t, p)
 }

@@ -100,7 +100,9 @@ func serviceNames(st api.Status) []string {
 	for _, s := range st.Stacks {
 		out = append(out, s.Name)
 		for _, svc := range s.Services {
-			out = append(out, s.Name+"/"+svc.Name)
+			for _, name := range append([]string{svc.Name}, svc.Joined...) {
+				out = append(out, s.Name+"/"+name)
+			}
 		}
 	}
 	return out

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -50,11 +51,13 @@ func (c *cli) cp(ctx context.Context, req api.CopyRequest, from, to string) erro
 	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
-	task, err := c.findTaskPromptly(ctx, match[1])
+	limited, stop := c.limit(ctx, readLimit)
+	task, joined, err := c.findContainer(limited, match[1])
+	stop()
 	if err != nil {
 		return err
 	}
-	req.Task, req.Path, req.Actor = task, match[2], c.actor()
+	req.Task, req.Container, req.Path, req.Actor = task.ID, cmp.Or(req.Container, joined), match[2], c.actor()
 	r, w := io.Pipe()
 	defer r.Close()
 	if req.Upload {

@@ -9,16 +9,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func (c *cli) diffCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "diff [STACK]",
-		Short: "Show drift from the applied revision",
-		Long: `Compare the running tasks with the applied revision, field by field. To preview a new revision,
-use plan.
+		Short: "Compare Git with what runs",
+		Long: `Compare Git with what runs, field by field and file by file. This shows a version that was rolled
+back, is being rolled out or is held, and drift: changes that were made on a node. To preview a
+revision before pushing it, use plan.
 
-Exit codes: 0 no drift, 1 drift found, 2 error.`,
+Exit codes: 0 no difference, 1 differences found, 2 error.`,
 		Example:           "  gitopsctl diff shop",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
@@ -32,31 +35,80 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 	if err := c.only("name"); err != nil {
 		return err
 	}
-	ctx, cancel := c.limit(ctx, readLimit)
+	ctx, cancel := c.limit(ctx, writeLimit) // a held revision is fetched and rendered
 	defer cancel()
-	ds, err := c.daemon().Drift(ctx, stack)
+	drifts, err := c.daemon().Drift(ctx, stack)
 	if err != nil {
 		return err
 	}
+	same := "no drift: what runs matches Git"
+	all, err := api.ListDifferences.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
+	if api.KindOf(err) == api.NotFound {
+		same, err = "no drift from the applied revisions; upgrade the daemon to compare with Git", nil
+	} else if err != nil {
+		return err
+	}
+	for _, d := range drifts {
+		all = append(all, api.Difference{TaskDrift: d})
+	}
 	switch {
 	case c.structured():
-		err = c.printData(list(ds))
+		err = c.printData(list(all))
 	case c.output == "name":
-		for _, d := range ds {
+		for _, d := range all {
 			fmt.Fprintln(c.out, cleanLine(d.Task))
 		}
+	case len(all) == 0:
+		c.note("%s", cmp.Or(c.unobserved(ctx, stack), same))
 	default:
-		for _, d := range ds {
+		c.writeDifferences(all[:len(all)-len(drifts)])
+		for _, d := range drifts {
 			c.writeDrift(d)
 		}
-		if len(ds) == 0 {
-			c.note("no drift: the running tasks match the applied revisions")
-		}
 	}
-	if err == nil && len(ds) > 0 {
+	if err == nil && len(all) > 0 {
 		return exit(exitDifferent)
 	}
 	return err
+}
+
+// unobserved returns a message if a stack may differ from Git where no node can report it.
+func (c *cli) unobserved(ctx context.Context, stack string) string {
+	const partly = "no drift found, but not everything could be checked: "
+	status, err := c.daemon().Status(ctx, stack)
+	if err != nil {
+		return partly + err.Error()
+	}
+	for _, concern := range status.Concerns {
+		isOutage := concern.Kind == api.ConcernNode || concern.Kind == api.ConcernCluster
+		if isOutage && concern.Severity.AtLeast(api.SeverityError) {
+			return partly + concern.Message
+		}
+	}
+	return ""
+}
+
+func (c *cli) writeDifferences(all []api.Difference) {
+	for i, d := range all {
+		if i == 0 || all[i-1].Stack != d.Stack {
+			fmt.Fprintf(c.out, "%s differs from %s", c.paint(bold, cleanLine(d.Stack)), cleanLine(d.Git.String()))
+			if d.Reason.ID != "" {
+				fmt.Fprint(c.out, ": ", report.Reason(d.Reason))
+			}
+			fmt.Fprintln(c.out)
+		}
+		if d.Service != "" {
+			what := ""
+			if d.Running.Commit != "" {
+				what = " runs " + d.Running.String()
+			}
+			if len(d.Tasks) > 0 {
+				what += " in " + report.Plural(len(d.Tasks), "task")
+			}
+			fmt.Fprintln(c.out, c.paint(bold, cleanLine(d.Task))+cleanLine(what))
+		}
+		c.writeSides(d.Drift)
+	}
 }
 
 func (c *cli) writeDrift(d api.TaskDrift) {
@@ -66,21 +118,33 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 		what = "will be corrected"
 	case d.Service == "":
 		what = "not corrected: not managed by gitopsd"
+	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile:
+		what = "edited on the node; `gitopsctl restart " + cleanLine(d.Stack+"/"+d.Service) + "` restores the files"
 	}
 	where := ""
 	if node := cmp.Or(d.NodeName, d.Node); node != "" {
 		where = " on " + cleanLine(node)
 	}
 	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(bold, cleanLine(d.Task)), where, what)
-	for _, f := range d.Drift {
-		path := ""
-		if f.Path != "" {
-			path = " " + cleanLine(f.Path)
+	c.writeSides(d.Drift)
+}
+
+// writeSides writes what runs as removed and Git as added, in the direction of a plan.
+func (c *cli) writeSides(drift []state.Drift) {
+	for _, f := range drift {
+		title := strings.TrimSpace(c.paint(warn, cleanLine(f.Kind)) + " " + cleanLine(f.Path))
+		switch f.Kind {
+		case api.DriftFile:
+			fmt.Fprintf(c.out, "  mounted files (%s, %s)\n", c.paint(bad, "- running"), c.paint(good, "+ Git"))
+			c.textReport().Diff(f.Have, "    ")
+			continue
+		case api.DriftField:
+			title = cleanLine(f.Path)
 		}
-		fmt.Fprintf(c.out, "  %s%s\n", c.paint(warn, cleanLine(f.Kind)), path)
+		fmt.Fprintln(c.out, "  "+title)
 		if f.Want != "" || f.Have != "" {
-			fmt.Fprintln(c.out, c.paint(bad, "    - "+dash(cleanLine(f.Want))))
-			fmt.Fprintln(c.out, c.paint(good, "    + "+dash(cleanLine(f.Have))))
+			fmt.Fprintln(c.out, c.paint(bad, "    - running: "+cmp.Or(cleanLine(f.Have), "none")))
+			fmt.Fprintln(c.out, c.paint(good, "    + Git:     "+cmp.Or(cleanLine(f.Want), "none")))
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -76,12 +77,12 @@ func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 		return 0, errors.New("standard input is not a terminal: omit -t")
 	}
 	limited, cancel := c.limit(ctx, readLimit)
-	task, err := c.findTask(limited, o.task)
+	task, joined, err := c.findContainer(limited, o.task)
 	cancel()
 	if err != nil {
 		return 0, err
 	}
-	o.req.Task, o.req.Actor = task.ID, c.actor()
+	o.req.Task, o.req.Container, o.req.Actor = task.ID, cmp.Or(o.req.Container, joined), c.actor()
 	ctx, cancel = c.limit(ctx, 0)
 	defer cancel()
 	streams := api.ClientStreams{Stdout: direct{c}, Stderr: c.err}

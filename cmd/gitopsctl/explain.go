@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (c *cli) explainCmd() *cobra.Command {
@@ -21,7 +24,7 @@ func (c *cli) explainCmd() *cobra.Command {
 		Short: "Explain a reason ID or policy rule",
 		Long: `Explain a reason, problem or policy rule and how to resolve it. Without an ID, list them all. No
 daemon is needed. For a custom rule, pass --policy; otherwise the daemon is queried for the
-rule's current findings.
+rule's current findings. For a policy rule, it also prints an exemption and how to activate it.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl explain task.unplaced",
@@ -82,21 +85,64 @@ func (c *cli) explain(ctx context.Context, o policyOptions, id string) error {
 		if e.ID != id {
 			continue
 		}
-		return c.writeEntry(e)
+		return c.writeEntry(ctx, e)
 	}
 	if e, ok := c.found(ctx, id); ok {
-		return c.writeEntry(e)
+		return c.writeEntry(ctx, e)
 	}
 	return api.NotFoundf("explanation of", id, known)
 }
 
-func (c *cli) writeEntry(e explain.Entry) error {
+func (c *cli) writeEntry(ctx context.Context, e explain.Entry) error {
 	if c.structured() {
 		return c.printData(e)
 	}
 	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title),
 		report.Wrap(report.CleanText(e.Text), 100))
+	set, _, _ := strings.Cut(e.ID, "/")
+	if slices.Contains([]string{policy.Baseline, policy.Restricted, policy.Custom}, set) {
+		c.writeExemption(ctx, e.ID)
+	}
 	return nil
+}
+
+// exemptionTerm is how long a suggested exemption lasts.
+const exemptionTerm = 90 * 24 * time.Hour
+
+// writeExemption prints the entries that exempt a rule's current findings, and how to activate them. Without a daemon,
+// it prints a template.
+func (c *cli) writeExemption(ctx context.Context, rule string) {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	status, _ := c.daemon().Status(ctx, "")
+	var subjects []string
+	for _, s := range status.Stacks {
+		for _, p := range s.Problems {
+			subject := fmt.Sprintf("stack: %q", s.Name)
+			if p.Service != "" {
+				subject += fmt.Sprintf("\n      service: %q", p.Service)
+			}
+			if p.Rule == rule && p.Severity != manifest.Notice && !slices.Contains(subjects, subject) {
+				subjects = append(subjects, subject)
+			}
+		}
+	}
+	if len(subjects) == 0 {
+		subjects = []string{"stack: STACK\n      service: SERVICE"}
+	}
+	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
+	activation := "Then activate it. If the agent already has --policy, use that directory instead:\n\n" +
+		"  sudo gitopsd install --policy /etc/gitopsd/policy"
+	if i := slices.IndexFunc(status.Sources, func(s api.SourceStatus) bool { return s.Policy }); i >= 0 {
+		name := cleanLine(status.Sources[i].Name)
+		file, activation = policy.ExemptionsFile+" in the source "+name, "Then push it and run:\n\n  gitopsctl sync "+name
+	}
+	fmt.Fprintf(c.out, "\nTo allow it anyway, add this to %s:\n\n  exemptions:\n", file)
+	for _, subject := range subjects {
+		fmt.Fprintf(c.out, "    - rule: %s\n      %s\n      reason: WHY IT IS NEEDED\n      until: %s # or never\n",
+			cleanLine(rule), subject, time.Now().Add(exemptionTerm).Format(time.DateOnly))
+	}
+	fmt.Fprintf(c.out, "\n%s\n", activation)
 }
 
 // found explains a rule by what it said of the stacks that there are. A daemon that does not answer found nothing.

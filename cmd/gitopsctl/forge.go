@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // forgeOptions are the flags of a source for pull requests, previews and commits.
@@ -53,7 +53,7 @@ func (o *forgeOptions) fill(source *api.SourceSpec) (err error) {
 	}
 	quota := &o.spec.Previews.Quota
 	if o.memory != "" {
-		size, err := compose.ParseSize(o.memory)
+		size, err := render.ParseSize(o.memory)
 		if err != nil {
 			return fmt.Errorf("--preview-memory: %w", err)
 		}

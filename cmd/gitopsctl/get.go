@@ -114,7 +114,11 @@ func serviceTable(services []reconcile.ServiceStatus, long bool) *table {
 		if s.Schedule != nil { // it has none that is always there
 			tasks, updated = "", ""
 		}
-		t.add(s.Stack+"/"+s.Name, text(name), word(string(s.Health)), text(tasks), text(updated), text(s.Image), text(ports(s.Ports)), text(mode), text(string(s.Step)),
+		health := word(string(s.Health))
+		if s.Asleep {
+			health = text("Asleep")
+		}
+		t.add(s.Stack+"/"+s.Name, text(name), health, text(tasks), text(updated), text(s.Image), text(ports(s.Ports)), text(mode), text(string(s.Step)),
 			text(revision(s.Revision)), text(s.Reason.ID))
 	}
 	return t
@@ -122,8 +126,22 @@ func serviceTable(services []reconcile.ServiceStatus, long bool) *table {
 
 func ports(ps []manifest.Port) string {
 	var out []string
+	left := map[manifest.Port]bool{}
 	for _, p := range ps {
+		left[p] = true
+	}
+	for _, p := range ps {
+		if !left[p] {
+			continue
+		}
+		last := p
+		for next := p; left[next]; next.Published, next.Target = next.Published+1, next.Target+1 {
+			last, left[next] = next, false
+		}
 		s := fmt.Sprintf("%d->%d/%s", p.Published, p.Target, p.Proto())
+		if last != p {
+			s = fmt.Sprintf("%d-%d->%d-%d/%s", p.Published, last.Published, p.Target, last.Target, p.Proto())
+		}
 		if p.HostIP != "" {
 			s = p.HostIP + ":" + s
 		}
@@ -140,19 +158,39 @@ func listed(s reconcile.ServiceStatus, t reconcile.TaskStatus) bool {
 // taskTable lists the tasks of services: with all, those too that are being stopped or are gone.
 func taskTable(c *cli, services []reconcile.ServiceStatus, all bool) *table {
 	t := &table{columns: []string{"TASK", "NODE", "PHASE", "HEALTH", "RESTARTS", "SINCE", "REASON"},
-		wide: []string{"DESIRED", "IMAGE", "REVISION", "WHY"}}
+		wide: []string{"DESIRED", "IMAGE", "REVISION"}}
 	for _, s := range services {
 		for _, k := range s.Tasks {
 			if !all && !listed(s, k) {
 				continue
 			}
-			phase := cmp.Or(string(k.Report.Phase), "pending")
-			t.add(k.ID, text(k.ID), text(cmp.Or(k.NodeName, k.Node)), word(phase), word(string(k.Report.Health)),
-				text(fmt.Sprint(max(0, k.Report.Attempt-1))), text(c.when(k.Since)), text(k.Report.Reason.ID),
-				text(string(k.Desired)), text(k.Image), text(revision(k.Revision)), text(k.Why.ID))
+			t.add(k.ID, text(k.ID), text(cmp.Or(k.NodeName, k.Node)), phaseOf(k.Report), word(string(k.Report.Health)),
+				text(fmt.Sprint(max(0, k.Report.Attempt-1))), text(c.when(k.Since)), text(taskReason(k.Report)),
+				text(string(k.Desired)), text(k.Image), text(revision(k.Revision)))
 		}
 	}
 	return t
+}
+
+// phaseOf returns a task's phase, or what keeps it there.
+func phaseOf(r state.Report) cell {
+	switch {
+	case r.Reason.ID == reasonImageMissing && !r.Running():
+		return cell{"image not found", bad}
+	case r.Phase == state.PhaseWaiting && r.Retry && r.Reason.ID != "" && r.Reason.ID == r.Ended.ID:
+		return cell{"restarting", bad}
+	}
+	return word(cmp.Or(string(r.Phase), "pending"))
+}
+
+const reasonImageMissing = "image.missing"
+
+// taskReason returns the ID of a task's problem. A running task that has failed before also has the last cause.
+func taskReason(r state.Report) string {
+	if r.Running() && r.Failures > 0 && r.Ended.ID != "" {
+		return strings.TrimSpace(r.Reason.ID + " (last: " + r.Ended.ID + ")")
+	}
+	return r.Reason.ID
 }
 
 func sourceTable(sources []api.SourceStatus) *table {
@@ -201,6 +239,9 @@ func (c *cli) getVolumes(ctx context.Context, stack string) error {
 		used := cell{text: "yes"}
 		if v.Orphan {
 			used = cell{"no", warn}
+		}
+		if v.Copy != "" {
+			used = cell{used.text + " (" + string(v.Copy) + ")", warn}
 		}
 		if v.Removing != nil {
 			used.text = "removing"

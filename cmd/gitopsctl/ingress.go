@@ -23,7 +23,7 @@ func (c *cli) getRoutes(ctx context.Context, stack string) error {
 	}
 	t := &table{
 		columns: []string{"ROUTE", "SERVICE", "TASKS", "CANARY", "TLS", "EXPIRES", "REASON"},
-		wide:    []string{"PORT", "HEADERS", "MESSAGE"},
+		wide:    []string{"PORT", "HEADERS", "ACCESS", "MESSAGE"},
 	}
 	for _, r := range all {
 		canary, expires, problem, message := "", text(c.ahead(r.Expires)), text(""), ""
@@ -36,8 +36,18 @@ func (c *cli) getRoutes(ctx context.Context, stack string) error {
 		if len(r.Problems) > 0 {
 			problem, message = cell{r.Problems[0].ID, bad}, r.Problems[0].Message
 		}
-		t.add(r.URL, text(r.URL), text(r.Stack+"/"+r.Service), text(fmt.Sprint(r.Tasks)), text(canary), text(r.TLS),
-			expires, problem, text(fmt.Sprint(r.Port)), text(strings.Join(r.Headers, ",")), text(message))
+		name, tasks := r.URL, fmt.Sprint(r.Tasks)
+		if r.Asleep {
+			tasks = "asleep"
+		}
+		if r.Exact {
+			name += " (exact)"
+		} else if r.PathRegex != "" {
+			name += " ~ " + r.PathRegex
+		}
+		t.add(r.URL, text(name), text(r.Stack+"/"+r.Service), text(tasks), text(canary), text(r.TLS),
+			expires, problem, text(fmt.Sprint(r.Port)), text(strings.Join(r.Headers, ",")),
+			text(strings.Join(r.Access, ",")), text(message))
 	}
 	return c.print(t, list(all))
 }
@@ -59,6 +69,11 @@ func ingressFlags(s *routes.IngressSettings) *pflag.FlagSet {
 	f.StringVar(&s.ACMEEmail, "acme-email", s.ACMEEmail, "contact `address` for a new ACME account")
 	f.StringVar(&s.ACMEProfile, "acme-profile", s.ACMEProfile, "`name` of a certificate profile that the CA offers")
 	f.StringVar(&s.ACMERoots, "acme-roots", s.ACMERoots, "PEM `file` that verifies the server of a private CA")
+	f.StringVar(&s.ACMEChallenge, "acme-challenge", s.ACMEChallenge,
+		"`type` for routes that set none: http-01, tls-alpn-01 or dns-01 (initially either of the first two)")
+	f.StringSliceVar(&s.WildcardDomains, "wildcard-domains", s.WildcardDomains,
+		"`domains` whose direct subdomains share one wildcard certificate")
+	f.StringVar(&s.UIHost, "ui-host", s.UIHost, "host `name` under which the ingress serves the web UI")
 	f.StringVar(&s.DNSProvider, "dns-provider", s.DNSProvider, "`name` of the DNS-01 provider: cloudflare or rfc2136")
 	f.StringVar(&s.DNSServer, "dns-server", s.DNSServer, "`HOST:PORT` for DNS-01 queries and RFC 2136 updates")
 	f.StringVar(&s.TSIGName, "tsig-name", s.TSIGName, "`name` of the key for RFC 2136")

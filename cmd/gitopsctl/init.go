@@ -29,6 +29,7 @@ func (c *cli) initCmd() *cobra.Command {
 
   gitops.yaml                  the stacks; variants and overlays are commented out
   gitops-init/exemptions.yaml  the policy exemptions that they need, for review
+  gitops-init/policy.yaml      the Docker API grants that they need, if any
   gitops-init/values.txt       the commands that store the values missing from Git
 
 An existing gitops.yaml is used and never changed. No daemon is needed.
@@ -49,6 +50,7 @@ Exit codes: 0 success, 1 some stacks have errors, 2 error.`,
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the files instead of writing them")
 	f.BoolVar(&o.force, "force", false, "replace the files in gitops-init")
 	o.render.flags(f)
+	c.addRoutesFlag(cmd, &o)
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,10 +14,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 type logsOptions struct {
 	target     string
+	container  string
 	follow     bool
 	since      string
 	tail       int
@@ -47,6 +50,7 @@ Exit codes: 0 success, 2 error.`,
 	o.flags(cmd)
 	f := cmd.Flags()
 	f.BoolVarP(&o.previous, "previous", "p", false, "show the logs of the previous attempt")
+	f.StringVar(&o.container, "container", "", "show only the container with this `name` (default: all of a task)")
 	f.BoolVar(&o.noPrefix, "no-prefix", false, "omit the task name from each line")
 	return cmd
 }
@@ -75,7 +79,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 		return err
 	}
 	limited, cancel := c.limit(ctx, readLimit)
-	st, err := c.daemon().Status(limited, "")
+	st, err := c.statusOf(limited, "")
 	cancel()
 	if err != nil {
 		return err
@@ -84,6 +88,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	if err != nil {
 		return err
 	}
+	q.Container = cmp.Or(o.container, q.Container)
 	ctx, cancel = c.limit(ctx, 0)
 	defer cancel()
 	p := logPrinter{c: c, o: o, one: one, stack: q.Stack, open: map[string]bool{}}
@@ -92,6 +97,9 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	} else {
 		err = c.unlessSilent(ctx, q, p.line)
 	}
+	if err == nil && !p.hasPrinted && !q.Follow && q.Since.IsZero() && q.Tail != 0 {
+		c.explainEmptyLog(st, q)
+	}
 	if o.follow && errors.Is(err, context.DeadlineExceeded) {
 		return nil // --timeout says how long to follow
 	}
@@ -99,6 +107,16 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 		return fmt.Errorf("%w; logs are kept: retry with --since 1m when it is back", api.ErrGone)
 	}
 	return err
+}
+
+// explainEmptyLog prints the concerns that may have kept the tasks from starting.
+func (c *cli) explainEmptyLog(st api.Status, q api.LogQuery) {
+	for _, concern := range concernsFrom(st.Concerns, api.SeverityWarning) {
+		isOfTarget := q.Service == "" || concern.Subject == q.Stack || concern.Subject == q.Stack+"/"+q.Service
+		if concern.Stack == q.Stack && isOfTarget && (concern.Kind == api.ConcernService || concern.Kind == api.ConcernDeployment) {
+			c.note("no logs: %s", reason(state.Reason{ID: concern.Reason, Message: concern.Message}))
+		}
+	}
 }
 
 // unlessSilent reads logs to their end, and gives up where the daemon sends nothing for too long. What is done with a line, as by a pager, has all the time that it needs.
@@ -137,17 +155,19 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 
 // logPrinter writes lines as the programs wrote them: a terminal obeys what is in them, as it would if they ran here.
 type logPrinter struct {
-	c     *cli
-	o     logsOptions
-	one   bool
-	stack string
-	open  map[string]bool // task and stream whose last piece was no whole line
+	c          *cli
+	o          logsOptions
+	one        bool
+	stack      string
+	hasPrinted bool
+	open       map[string]bool // task and stream whose last piece was no whole line
 }
 
 func (p *logPrinter) line(l api.LogLine) error {
 	if slices.Contains(p.o.without, l.Task) {
 		return nil
 	}
+	p.hasPrinted = true
 	if p.c.output == "json" {
 		err := output.JSONLine(p.c.out, struct {
 			Task    string    `json:"task"`

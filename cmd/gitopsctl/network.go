@@ -36,7 +36,8 @@ func (c *cli) networkExplainCmd() *cobra.Command {
 		Short: "Explain whether network policy allows a connection",
 		Long: `Explain whether the deployed network policy allows a connection, and name the deciding rule. FROM
 and TO are services, tasks or IPv4 addresses. PORT is the container port, such as 5432 or 53/udp.
-No packet is sent.
+After a node's address it is the published port. Shared networks, published ports and public routes
+are all considered. No packet is sent.
 
 Exit codes: 0 allowed, 1 denied, 2 error.`,
 		Example: "  gitopsctl network explain shop/web shop/db:5432\n" +

@@ -44,7 +44,7 @@ Tasks with local volumes keep waiting for the node; see volume forget.`,
 func (c *cli) nodeListCmd() *cobra.Command {
 	return c.watchable(&cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List nodes",
-		Long: `List the nodes and warn about unreachable overlay peers. TASKS excludes finished tasks. CPU and
+		Long: `List the nodes and warn about unreachable and stuck ones. TASKS excludes finished tasks. CPU and
 MEMORY show the reserved amount and the capacity.
 
 Exit codes: 0 success, 2 error.`,
@@ -58,9 +58,9 @@ func (c *cli) getNodes(ctx context.Context) error {
 		return err
 	}
 	t := &table{columns: []string{"NODE", "STATE", "ROLE", "VOTE", "AVAILABILITY", "TASKS", "CPU", "MEMORY", "VERSION"}, wide: []string{"ID", "PLATFORM", "ADDRESS", "ADDRESSES", "LABELS"}}
-	var faults []state.Reason
+	evidence := api.Evidence{Now: c.now(), Nodes: nodes}
 	for _, n := range nodes {
-		faults = append(faults, n.OverlayFaults...)
+		evidence.Conditions = append(evidence.Conditions, n.OverlayFaults...)
 		takes := cell{n.State(), plain}
 		if n.Availability != state.Active {
 			takes.style = warn
@@ -71,7 +71,7 @@ func (c *cli) getNodes(ctx context.Context) error {
 			text(labels(n.Labels)))
 	}
 	if !c.structured() {
-		c.writeWarnings(faults)
+		c.writeConcerns(api.Concerns(evidence))
 	}
 	return c.print(t, list(nodes))
 }

@@ -48,6 +48,7 @@ Exit codes: 0 no errors, 1 errors found, 2 policy could not be evaluated.`,
 	f.StringVar(&o.source, "policy", "", "policy source `directory` with policy.yaml, exemptions.yaml and custom rules")
 	f.StringSliceVar(&o.sets, "set", nil, "also enforce this rule `set`, such as restricted")
 	o.render.flags(f)
+	o.render.ignoredEnvFlag(f)
 	return cmd
 }
 

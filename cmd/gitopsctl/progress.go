@@ -28,9 +28,9 @@ func (c *cli) hasLiveProgress() bool { return c.errTTY && c.getenv("TERM") != "d
 // each service until stop is called. It ignores errors, which the wait for the outcome reports.
 func (c *cli) startProgress(ctx context.Context, sources []string, stack string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	client := c.daemon()
+	c.daemon() // connects before another goroutine does
 	status := func() api.Status {
-		st, _ := client.Status(ctx, stack)
+		st, _ := c.statusOf(ctx, stack)
 		st.Sources = slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool {
 			return !slices.Contains(sources, s.Name)
 		})
@@ -73,9 +73,9 @@ func (c *cli) startProgress(ctx context.Context, sources []string, stack string)
 var likelyMistakes = []string{"variable-unset", "data-like-file", "seed-changed"}
 
 func (c *cli) noteWarnings(st api.Status, stack string) {
-	for _, condition := range st.Conditions {
-		if condition.ID != api.ReasonStackMissing { // expected during a first deployment
-			c.note("WARNING: %s", reason(condition))
+	for _, concern := range concernsFrom(st.Concerns, api.SeverityError) {
+		if concern.Kind == api.ConcernCluster || concern.Kind == api.ConcernNode { // the outcome covers the stacks
+			c.note("WARNING: %s", reason(concern.AsReason()))
 		}
 	}
 	var problems []manifest.Problem

@@ -2,19 +2,22 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func (c *cli) psCmd() *cobra.Command {
 	all := false
 	cmd := c.watchable(&cobra.Command{
-		Use:   "ps [STACK]",
+		Use:   "ps [STACK[/SERVICE]]",
 		Short: "List tasks",
-		Long: `List the tasks that are running or should be, for all stacks or one.
+		Long: `List the tasks that are running or should be, for all stacks, one stack or one service.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ps\n" +
@@ -32,7 +35,7 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 	}
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	st, err := c.daemon().Status(ctx, stack)
+	st, err := c.statusOf(ctx, stack)
 	if err != nil {
 		return err
 	}
@@ -42,6 +45,9 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 		more := taskTable(c, s.Services, all)
 		t.rows, t.names = append(t.rows, more.rows...), append(t.names, more.names...)
 		for _, svc := range s.Services {
+			if c.isTable() {
+				addUnplaced(t, svc)
+			}
 			for _, k := range svc.Tasks {
 				if all || listed(svc, k) {
 					tasks = append(tasks, k)
@@ -49,5 +55,28 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 			}
 		}
 	}
+	if c.isTable() {
+		for _, concern := range concernsFrom(st.Concerns, api.SeverityWarning) {
+			if concern.Kind == api.ConcernService {
+				c.note("WARNING: %s", reason(concern.AsReason()))
+			}
+		}
+	}
 	return c.print(t, tasks)
+}
+
+// addUnplaced adds a row for the tasks of a service that fit on no node, and therefore do not exist yet.
+func addUnplaced(t *table, svc reconcile.ServiceStatus) {
+	missing := svc.Desired
+	for _, k := range svc.Tasks {
+		if k.Desired != state.DesiredStop {
+			missing--
+		}
+	}
+	if svc.Reason.ID != reconcile.ReasonNoPlace || missing <= 0 {
+		return
+	}
+	name := fmt.Sprintf("%s (%s)", state.ServiceKey(svc.Stack, svc.Name), plural(missing, "task"))
+	t.add(name, text(name), text(""), cell{"unschedulable", bad}, text(""), text(""), text(""), text(svc.Reason.ID),
+		text(string(state.DesiredRun)), text(svc.Image), text(revision(svc.Revision)))
 }

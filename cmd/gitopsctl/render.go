@@ -12,8 +12,10 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // renderOptions say which directory to read, as the daemon would read a commit of it.
@@ -26,6 +28,7 @@ type renderOptions struct {
 	profiles    []string
 	maxFileSize string
 	storedFiles []string
+	ignoredEnv  bool
 	values      *manifest.Values // of the source that the path stands for; nil without a daemon
 }
 
@@ -36,12 +39,16 @@ func (o *renderOptions) flags(f *pflag.FlagSet) {
 		"assume that the cluster stores the env_file at this `path`, relative to gitops.yaml (repeatable)")
 	f.StringVar(&o.cluster, "cluster", "", "apply the settings for this cluster `name` in gitops.yaml")
 	f.StringSliceVar(&o.profiles, "profile", nil, "enable a Compose `profile` (repeatable)")
-	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(compose.DefaultMountedFileSize).String(),
+	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(render.DefaultMountedFileSize).String(),
 		"`size` limit of a mounted repository file; use the daemon's value")
 }
 
+func (o *renderOptions) ignoredEnvFlag(f *pflag.FlagSet) {
+	f.BoolVar(&o.ignoredEnv, "ignored-env", false, "assume that the cluster stores the env files that Git ignores")
+}
+
 // options converts the flags. The notices say how the result may differ from that of a commit.
-func (o *renderOptions) options(ctx context.Context) (opts compose.Options, notices []manifest.Problem, err error) {
+func (o *renderOptions) options(ctx context.Context) (opts render.Options, notices []manifest.Problem, err error) {
 	vars, err := o.variables()
 	if err != nil {
 		return opts, nil, err
@@ -50,8 +57,9 @@ func (o *renderOptions) options(ctx context.Context) (opts compose.Options, noti
 	if err != nil {
 		return opts, nil, err
 	}
-	opts = compose.Options{
-		Root: root, Source: cmp.Or(o.source, filepath.Base(root)), Cluster: o.cluster, Vars: vars, Profiles: o.profiles,
+	opts = render.Options{
+		Readers: formats.Readers, Root: root, Source: cmp.Or(o.source, filepath.Base(root)),
+		Cluster: o.cluster, Vars: vars, Profiles: o.profiles,
 		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true,
 	}
 	for _, file := range o.storedFiles {
@@ -59,7 +67,7 @@ func (o *renderOptions) options(ctx context.Context) (opts compose.Options, noti
 		opts.Values.Sets = append(opts.Values.Sets, manifest.VariableSet{VariableScope: scope})
 	}
 	if o.maxFileSize != "" {
-		if opts.Limits.MountedFileSize, err = compose.ParseSize(o.maxFileSize); err != nil {
+		if opts.Limits.MountedFileSize, err = render.ParseSize(o.maxFileSize); err != nil {
 			return opts, nil, fmt.Errorf("--max-file-size: %w", err)
 		}
 	}
@@ -78,9 +86,16 @@ func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.ignoredEnv {
+		sets, err := render.LocalValues(ctx, opts)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", o.path, err)
+		}
+		opts.Values.Sets = append(opts.Values.Sets, sets...)
+	}
 	load := loadWithin
 	if o.values != nil { // the daemon reads no gitops.yaml above a source's path
-		load = compose.Load
+		load = render.Load
 	}
 	b, err := load(ctx, opts)
 	if errors.Is(err, context.DeadlineExceeded) { // not wrapped: that would be reported as a slow daemon

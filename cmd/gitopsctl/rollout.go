@@ -58,7 +58,7 @@ func rolloutOf(st reconcile.StackStatus, service string) ([]reconcile.ServiceSta
 	var known []string
 	for _, s := range st.Services {
 		known = append(known, s.Name)
-		if service == "" || s.Name == service {
+		if service == "" || s.Name == service || slices.Contains(s.Joined, service) {
 			found = append(found, s)
 		}
 	}

@@ -15,37 +15,73 @@ import (
 )
 
 func (c *cli) statusCmd() *cobra.Command {
-	return c.watchable(&cobra.Command{
-		Use:   "status [STACK]",
+	strict := false
+	cmd := c.watchable(&cobra.Command{
+		Use:   "status [STACK[/SERVICE]]",
 		Short: "Show the sync status, health and last outcome of each stack",
-		Long: `Show all stacks, or one stack with its services and tasks. Outages come first, as WARNING lines.
+		Long: `Show all stacks, or one stack with its services and tasks. Concerns come first, as WARNING lines,
+most serious first. Notes follow the tables.
 
 SYNC compares the stack with Git. HEALTH describes its tasks. OUTCOME is the result of its last
 rollout. After a rollback, REVISION shows the running revision, followed by the failed one.
 
-Exit codes: 0 no problem; 1 no quorum, an unreachable overlay peer or another outage, a stack
-that is Degraded, Missing, Blocked, Failed or Stalled, or (without STACK) a source that is
-failing or needs approval; 2 error.`,
+Exit codes: 0 no problem, or only lesser warnings such as a failed backup; 1 something is down or
+unknown (the quorum, a node, a service or a route), a stack is Blocked, Failed or Stalled, (without
+STACK) a source is failing or needs approval, or (with --strict) there is any warning; 2 error.`,
 		Example: "  gitopsctl status\n" +
 			"  gitopsctl status shop --watch",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-	}, func(ctx context.Context, args []string) error { return c.status(ctx, strings.Join(args, "")) })
+	}, func(ctx context.Context, args []string) error { return c.status(ctx, strings.Join(args, ""), strict) })
+	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 1 on any warning")
+	return cmd
 }
 
-func (c *cli) status(ctx context.Context, stack string) error {
+// statusOf returns the status of all stacks, of STACK or of STACK/SERVICE, with its concerns.
+func (c *cli) statusOf(ctx context.Context, target string) (api.Status, error) {
+	stack, service, isService := strings.Cut(target, "/")
+	if isService && stack == "" {
+		return api.Status{}, api.Invalidf("%q is neither STACK nor STACK/SERVICE", target)
+	}
+	st, err := c.daemon().Status(ctx, stack)
+	if err != nil {
+		return st, err
+	}
+	if st.Concerns == nil {
+		st.Concerns = api.OlderConcerns(st, stack)
+	}
+	if !isService {
+		return st, nil
+	}
+	target, _ = resolveJoined(st.Stacks, target)
+	_, service, _ = strings.Cut(target, "/")
+	s := &st.Stacks[0]
+	i := slices.IndexFunc(s.Services, func(svc reconcile.ServiceStatus) bool { return svc.Name == service })
+	if i < 0 {
+		return st, api.NotFoundf("service", target, serviceNames(st))
+	}
+	s.Services, s.Reasons = s.Services[i:i+1], nil
+	st.Concerns = slices.DeleteFunc(st.Concerns, func(concern api.Concern) bool {
+		return strings.HasPrefix(concern.Subject, stack+"/") && concern.Subject != target
+	})
+	return st, nil
+}
+
+func (c *cli) status(ctx context.Context, target string, strict bool) error {
 	if err := c.only("wide", "name"); err != nil {
 		return err
 	}
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	st, err := c.daemon().Status(ctx, stack)
+	st, err := c.statusOf(ctx, target)
 	if err != nil {
 		return err
 	}
+	stack, _, _ := strings.Cut(target, "/")
 	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
+	warnings := concernsFrom(st.Concerns, api.SeverityWarning)
 	if c.reportedStale = st.NoQuorum; !c.structured() || st.NoQuorum {
-		c.writeWarnings(st.Conditions)
+		c.writeConcerns(warnings)
 	}
 	var words []lastWords
 	if stack != "" && c.output != "name" && failed(st.Stacks[0].Outcome) {
@@ -58,7 +94,7 @@ func (c *cli) status(ctx context.Context, stack string) error {
 			LastWords []lastWords `json:"lastWords,omitempty"`
 		}{st, words})
 	case stack != "":
-		c.writeStack(st.Stacks[0])
+		c.writeStack(st.Stacks[0], st.Concerns)
 		c.writeLastWords(words)
 	case len(st.Stacks) == 0 && len(st.Only) > 0:
 		c.note("there is no stack %s within the scope of this access token", strings.Join(st.Only, " or "))
@@ -66,39 +102,58 @@ func (c *cli) status(ctx context.Context, stack string) error {
 		c.note("no stacks or sources yet; add a source with `gitopsctl source add NAME URL`")
 	default:
 		c.writeTable(stackTable(c, st.Stacks))
-		c.writeReasons(st)
 	}
 	if err != nil {
 		return err
 	}
 	if c.isTable() {
 		c.writeBackups(ctx, stack)
-		for _, notice := range st.Notices {
-			fmt.Fprintf(c.out, "\nNote: %s\n", reason(notice))
-		}
+		c.writeNotes(st.Concerns[len(warnings):])
 	}
-	outage := stale || len(st.Conditions) > 0
-	sourceBlocked := stack == "" && slices.ContainsFunc(st.Sources, blocked)
-	if outage || sourceBlocked || slices.ContainsFunc(st.Stacks, troubled) {
+	if stale || len(concernsFrom(warnings, api.SeverityError)) > 0 || strict && len(warnings) > 0 {
 		return exit(exitDifferent)
 	}
 	return nil
 }
 
-// maxWarnings limits the lines above a table. A blocked overlay port causes one per pair of nodes.
-const maxWarnings = 10
+// concernsFrom returns the concerns of at least the given severity. The list must be sorted as the daemon sends it.
+func concernsFrom(all []api.Concern, least api.Severity) []api.Concern {
+	if i := slices.IndexFunc(all, func(c api.Concern) bool { return !c.Severity.AtLeast(least) }); i >= 0 {
+		return all[:i]
+	}
+	return all
+}
 
-// writeWarnings prints warnings above a table, or to stderr if a program reads stdout.
-func (c *cli) writeWarnings(warnings []state.Reason) {
-	out, label := c.err, "WARNING:"
+func (c *cli) writeNotes(notes []api.Concern) {
+	if len(notes) > 0 {
+		fmt.Fprintln(c.out)
+	}
+	for _, note := range notes {
+		fmt.Fprintln(c.out, "Note:", reason(note.AsReason()))
+	}
+}
+
+// maxWarnings limits the lines above a table. A blocked overlay port causes one per pair of nodes.
+const maxWarnings = 25
+
+// writeConcerns prints warnings above a table, or to stderr if a program reads stdout.
+func (c *cli) writeConcerns(warnings []api.Concern) {
+	out := c.err
 	if c.isTable() {
-		out, label = c.out, c.paint(bad, label)
+		out = c.out
 	}
 	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
-		fmt.Fprintln(out, label, reason(w))
+		label, color := "WARNING:", warn
+		if w.Severity.AtLeast(api.SeverityError) {
+			color = bad
+		}
+		if c.isTable() {
+			label = c.paint(color, label)
+		}
+		fmt.Fprintln(out, label, reason(w.AsReason()))
 	}
 	if n := len(warnings) - maxWarnings; n > 0 {
-		fmt.Fprintf(out, "%s %d more; -o json lists them all\n", label, n)
+		fmt.Fprintf(out, "WARNING: %d more; `gitopsctl status -o json` lists them all\n", n)
 	}
 	if len(warnings) > 0 && c.isTable() {
 		fmt.Fprintln(out)
@@ -107,18 +162,6 @@ func (c *cli) writeWarnings(warnings []state.Reason) {
 
 // failed says whether an outcome is one that a task may tell more of.
 func failed(o state.Outcome) bool { return o.Kind == state.RolledBack || o.Kind == state.Stalled }
-
-// troubled says whether a person should look at a stack.
-func troubled(s reconcile.StackStatus) bool {
-	unhealthy := s.Health == reconcile.Degraded || s.Health == reconcile.Missing
-	rejected := s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed
-	return unhealthy || rejected || s.Outcome.Kind == state.Stalled
-}
-
-// blocked says whether a person should look at a source: what it asks for does not get through, as a whole or for a stack that it can't have.
-func blocked(s api.SourceStatus) bool {
-	return len(s.Waiting) > 0 || s.Trouble != nil || manifest.HasErrors(s.Problems)
-}
 
 // runs names the revision of an outcome that runs now.
 func runs(o state.Outcome) string {
@@ -149,61 +192,8 @@ func stackTable(c *cli, stacks []reconcile.StackStatus) *table {
 	return t
 }
 
-// writeReasons says why stacks and sources are not as they should be.
-func (c *cli) writeReasons(st api.Status) {
-	begun := false
-	line := func(name string, r state.Reason) {
-		if !begun {
-			fmt.Fprintln(c.out)
-			begun = true
-		}
-		fmt.Fprintf(c.out, "%s: %s\n", c.paint(bold, cleanLine(name)), reason(r))
-	}
-	said := map[string][]state.Reason{} // by source
-	for _, s := range st.Sources {
-		said[s.Name] = wrong(s)
-		for _, r := range said[s.Name] {
-			line("source "+s.Name, r)
-		}
-	}
-	for _, s := range st.Stacks {
-		for _, r := range distinct(s.Reasons) {
-			if !s.Ready && !slices.Contains(said[s.Source], r) { // the source said it for all its stacks
-				line(s.Name, r)
-			}
-		}
-	}
-}
-
-// wrong lists what is wrong with a source. Its trouble may be one of its problems.
-func wrong(s api.SourceStatus) []state.Reason {
-	var out []state.Reason
-	if s.Trouble != nil {
-		out = append(out, *s.Trouble)
-	}
-	out = append(out, s.Waiting...)
-	for _, p := range s.Problems {
-		if s.Trouble == nil || s.Trouble.Message != p.String() {
-			out = append(out, state.Reason{ID: p.Rule, Message: strings.TrimSuffix(p.String(), " ["+p.Rule+"]")})
-		}
-	}
-	return out
-}
-
-// distinct leaves out reasons that only say again what an earlier one said in more words: a stack's outcome and its service may tell of one
-// thing.
-func distinct(rs []state.Reason) []state.Reason {
-	var out []state.Reason
-	for _, r := range rs {
-		if !slices.ContainsFunc(out, func(o state.Reason) bool { return o.ID == r.ID && strings.Contains(o.Message, r.Message) }) {
-			out = append(out, r)
-		}
-	}
-	return out
-}
-
-// writeStack tells all of one stack.
-func (c *cli) writeStack(s reconcile.StackStatus) {
+// writeStack prints one stack, without what its concerns already say.
+func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 	field := func(name string, v cell) {
 		fmt.Fprintf(c.out, "%-10s %s\n", name, c.paint(v.style, cleanLine(v.text)))
 	}
@@ -227,8 +217,10 @@ func (c *cli) writeStack(s reconcile.StackStatus) {
 	if s.Removing {
 		field("Removing", text("yes"))
 	}
-	for _, r := range distinct(s.Reasons) {
-		field("Reason", cell{text: reason(r)})
+	for _, r := range s.Reasons {
+		if s.Ready && !slices.ContainsFunc(concerns, func(c api.Concern) bool { return c.Reason == r.ID }) {
+			field("Reason", cell{text: reason(r)})
+		}
 	}
 	for _, svc := range s.Services {
 		if a := svc.Autoscale; a != nil && a.Reason.ID != "" {
@@ -247,8 +239,11 @@ func (c *cli) writeStack(s reconcile.StackStatus) {
 		fmt.Fprintln(c.out)
 		c.writeTable(t)
 	}
-	if len(s.Problems) > 0 {
+	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
+		return slices.ContainsFunc(concerns, func(c api.Concern) bool { return strings.Contains(c.Message, p.String()) })
+	})
+	if len(problems) > 0 {
 		fmt.Fprintln(c.out)
-		c.writeProblems(s.Problems)
+		c.writeProblems(problems)
 	}
 }

@@ -3,12 +3,15 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func (c *cli) stopCmd() *cobra.Command {
@@ -36,10 +39,35 @@ func (c *cli) stop(ctx context.Context, op api.Operation) error {
 	}
 	ctx, cancel := c.limit(ctx, waitLimit)
 	defer cancel()
-	if err := await.Stopped(ctx, c.daemon(), op.Stack, op.Service); err != nil {
+	if err := c.awaitStopped(ctx, op.Stack, op.Service); err != nil {
 		return fmt.Errorf("the stop is recorded, but not complete: %w", err)
 	}
 	return c.printResult(res)
+}
+
+// awaitStopped waits until the tasks of a stack or service, or the containers of a joined service, have exited.
+func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
+	st, _ := c.daemon().Status(ctx, stack) // a new stack has none; await.Stopped reports other errors
+	if _, joined := resolveJoined(st.Stacks, stack+"/"+service); joined == "" {
+		return await.Stopped(ctx, c.daemon(), stack, service)
+	}
+	for {
+		stats, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
+		if err != nil {
+			return err
+		}
+		if nodes := state.Keys(stats.Errors); len(nodes) > 0 {
+			return fmt.Errorf("node %s: %s", nodes[0], stats.Errors[nodes[0]])
+		}
+		if !slices.ContainsFunc(stats.Containers, func(s api.ContainerStats) bool { return s.Container == service }) {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(topInterval):
+		}
+	}
 }
 
 func (c *cli) startCmd() *cobra.Command {

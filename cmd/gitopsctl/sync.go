@@ -39,13 +39,14 @@ func (c *cli) syncCmd() *cobra.Command {
 		Short: "Fetch sources now and optionally wait for the rollout",
 		Long: `Fetch all sources, one source or the source of a stack, and evaluate new commits.
 
-With --wait, print warnings and wait for the outcome. A terminal shows live progress for each
-service, including image pulls. With several stacks, the highest exit code applies.
+With --wait, print warnings and wait for the outcome, and until new routes have a certificate and
+accept connections. A terminal shows live progress for each service, including image pulls. With
+several stacks, the highest exit code applies.
 
 Exit codes without --wait: 0 fetched and evaluated, 2 error.
 
 Exit codes with --wait: 0 Deployed, 2 error, 3 RolledBack, 4 action required (Stalled, Blocked,
-or changes to a suspended or pinned stack), 5 timeout.`,
+changes to a suspended or pinned stack, or Deployed with a service or route that is down), 5 timeout.`,
 		Example: "  gitopsctl sync\n" +
 			"  gitopsctl sync shop --wait --timeout 15m",
 		Args: cobra.MaximumNArgs(1),
@@ -85,20 +86,22 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 func (c *cli) unfinished(ctx context.Context, target string) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	st, err := c.daemon().Status(ctx, "")
+	st, err := c.statusOf(ctx, "")
 	if err != nil {
 		return
 	}
 	one := slices.Contains(stackNames(st), target)
 	for _, s := range st.Stacks {
-		if s.Ready || one && s.Name != target || !one && target != "" && s.Source != target {
+		if one && s.Name != target || !one && target != "" && s.Source != target {
 			continue
 		}
-		for _, r := range distinct(s.Reasons) {
-			c.note("%s: %s", s.Name, reason(r))
+		for _, concern := range st.Concerns {
+			if concern.Stack == s.Name {
+				c.note("%s", reason(concern.AsReason()))
+			}
 		}
 		for _, svc := range s.Services {
-			if svc.Step == state.StepDone && svc.Ready >= svc.Desired {
+			if s.Ready || svc.Step == state.StepDone && svc.Ready >= svc.Desired {
 				continue
 			}
 			c.note("%s/%s: %d of %s updated, %d ready", s.Name, svc.Name, svc.Updated, plural(svc.Desired, "task"), svc.Ready)
@@ -204,7 +207,14 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 		}
 	}
 	stopProgress()
+	down, err := c.confirmDeployed(ctx, ends)
+	if err != nil {
+		return err
+	}
 	code := exitOK
+	if len(down) > 0 {
+		code = exitStuck
+	}
 	t := &table{columns: []string{"STACK", "REVISION", "OUTCOME", "TASKS", "REASON"}}
 	for _, p := range ends {
 		code = max(code, endCode(p.End))
@@ -213,7 +223,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			outcome.text += " to " + p.To.String()
 		}
 		why := ""
-		if p.End != api.EndDeployed && p.Reason.Message != "" {
+		if (p.End != api.EndDeployed || down[p.Stack]) && p.Reason.Message != "" {
 			why = reason(p.Reason)
 		}
 		t.add(p.Stack, text(p.Stack), text(revision(p.Revision)), outcome, text(fmt.Sprintf("%d/%d", p.Ready, p.Desired)), text(why))
@@ -231,15 +241,17 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 
 // unknown says that no source has a stack, after all were fetched, and what is wrong with the sources: the stack may be in what does not get through.
 func (c *cli) unknown(ctx context.Context, o syncOptions) error {
-	st, err := c.daemon().Status(ctx, "")
+	st, err := c.statusOf(ctx, "")
 	if err != nil {
 		return err
 	}
+	for _, concern := range st.Concerns {
+		if concern.Kind == api.ConcernSource {
+			c.note("%s", reason(concern.AsReason()))
+		}
+	}
 	code := exitError
 	for _, s := range st.Sources {
-		for _, r := range wrong(s) {
-			c.note("source %s: %s", s.Name, reason(r))
-		}
 		if o.wait && len(s.Waiting) > 0 {
 			code = exitStuck
 		}

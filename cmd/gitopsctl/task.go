@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,10 +18,44 @@ shop/web (the first running task).`
 
 // findTask finds the task that a person means.
 func (c *cli) findTask(ctx context.Context, name string) (reconcile.TaskStatus, error) {
+	task, _, err := c.findContainer(ctx, name)
+	return task, err
+}
+
+// findContainer is findTask that also returns the container, if the name is that of a joined service.
+func (c *cli) findContainer(ctx context.Context, name string) (task reconcile.TaskStatus, container string, err error) {
 	st, err := c.daemon().Status(ctx, "")
 	if err != nil {
-		return reconcile.TaskStatus{}, err
+		return task, "", err
 	}
+	name, container = resolveJoined(st.Stacks, name)
+	task, err = selectTask(st, name)
+	return task, container, err
+}
+
+// resolveJoined replaces a joined service in STACK/SERVICE[.SLOT[.GENERATION]] with the service that it runs in. It
+// also returns the joined service, or "" if the target names none.
+func resolveJoined(stacks []reconcile.StackStatus, target string) (resolved, container string) {
+	resolved = target
+	for _, s := range stacks {
+		for _, svc := range s.Services {
+			if target == s.Name+"/"+svc.Name {
+				return target, ""
+			}
+			for _, joined := range svc.Joined {
+				rest, ok := strings.CutPrefix(target, s.Name+"/"+joined)
+				if ok && taskSuffix.MatchString(rest) && len(joined) > len(container) {
+					resolved, container = s.Name+"/"+svc.Name+rest, joined
+				}
+			}
+		}
+	}
+	return resolved, container
+}
+
+var taskSuffix = regexp.MustCompile(`^(\.\d+){0,2}$`)
+
+func selectTask(st api.Status, name string) (reconcile.TaskStatus, error) {
 	var best reconcile.TaskStatus
 	found := false
 	var known []string
@@ -70,6 +105,7 @@ func allTasks(st api.Status) []reconcile.TaskStatus {
 
 // logTarget reads what logs are of: STACK, STACK/SERVICE or a task. one says that it is a single task.
 func logTarget(st api.Status, name string, q *api.LogQuery) (one bool, err error) {
+	name, q.Container = resolveJoined(st.Stacks, name)
 	stack, rest, deep := strings.Cut(name, "/")
 	q.Stack = stack
 	for _, s := range st.Stacks {

@@ -22,13 +22,13 @@ func (c *cli) tokenCmd() *cobra.Command {
 
 func (c *cli) tokenCreateCmd() *cobra.Command {
 	var role string
-	var restricted bool
+	var restricted, install bool
 	var ttl time.Duration
 	cmd := &cobra.Command{
 		Use: "create", Short: "Create a join token and print the join command",
-		Long: `Print a command that joins one machine to the cluster. Run it there as root; replace run with
-install to set up a systemd service. The token is shown only once, and anyone who has it can
-join.
+		Long: `Print a command that joins one machine to the cluster. Run it there as root. The command runs
+the agent in the foreground, or with --install sets up a systemd service. The token is shown
+only once, and anyone who has it can join.
 
 Servers vote in Raft; use 1, 3 or 5. Workers do not vote. Both run tasks.
 
@@ -37,7 +37,7 @@ recommend --restricted for workers: such a node can only report on its own tasks
 status.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl token create --role worker --restricted\n" +
+		Example: "  gitopsctl token create --role worker --restricted --install\n" +
 			"  gitopsctl token create --role server --ttl 10m",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -53,8 +53,12 @@ Exit codes: 0 success, 2 error.`,
 			if c.structured() {
 				return c.printData(res)
 			}
-			fmt.Fprintf(c.out, "gitopsd run --join %s --token %s%s\n",
-				cleanLine(res.Address), cleanLine(string(res.Secret)), overlayFlags(res.Overlay))
+			verb := "run"
+			if install {
+				verb = "install"
+			}
+			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s\n",
+				verb, cleanLine(res.Address), cleanLine(string(res.Secret)), overlayFlags(res.Overlay))
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if state.Role(role) == state.RoleServer {
@@ -65,6 +69,7 @@ Exit codes: 0 success, 2 error.`,
 	}
 	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "`role` of the new node: server or worker")
 	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to its own tasks and to reading status")
+	cmd.Flags().BoolVar(&install, "install", false, "print a command that installs the service")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Duration(api.TokenTTL),
 		"expire the token after this `duration` (1m to 168h)")
 	return cmd

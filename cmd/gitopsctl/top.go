@@ -41,34 +41,34 @@ Exit codes: 0 success, 2 error or a node did not respond.`,
 			}
 			ctx, cancel := c.limit(cmd.Context(), readLimit)
 			defer cancel()
-			stack, tasks, err := c.selectRunningTasks(ctx, strings.Join(args, ""))
+			q, tasks, err := c.selectRunningTasks(ctx, strings.Join(args, ""))
 			switch {
 			case err != nil:
 				return err
 			case processes:
-				return c.topProcesses(ctx, tasks)
+				return c.topProcesses(ctx, q.Container, tasks)
 			}
-			return c.topUsage(ctx, stack, tasks)
+			return c.topUsage(ctx, q.Stack, q.Container, tasks)
 		},
 	}
 	cmd.Flags().BoolVarP(&processes, "processes", "p", false, "list processes, like docker compose top")
 	return cmd
 }
 
-func (c *cli) selectRunningTasks(ctx context.Context, target string) (string, []reconcile.TaskStatus, error) {
+func (c *cli) selectRunningTasks(ctx context.Context, target string) (api.LogQuery, []reconcile.TaskStatus, error) {
 	status, err := c.daemon().Status(ctx, "")
 	var q api.LogQuery
 	if err == nil && target != "" {
 		_, err = logTarget(status, target, &q)
 	}
 	matches := func(want, have string) bool { return want == "" || want == have }
-	return q.Stack, slices.DeleteFunc(allTasks(status), func(t reconcile.TaskStatus) bool {
+	return q, slices.DeleteFunc(allTasks(status), func(t reconcile.TaskStatus) bool {
 		isSelected := matches(q.Stack, t.Stack) && matches(q.Service, t.Service) && matches(q.Task, t.ID)
 		return !isSelected || !t.Report.Running()
 	}), err
 }
 
-func (c *cli) topProcesses(ctx context.Context, tasks []reconcile.TaskStatus) error {
+func (c *cli) topProcesses(ctx context.Context, container string, tasks []reconcile.TaskStatus) error {
 	t := &table{
 		columns: []string{"TASK", "CONTAINER", "PID", "PPID", "UID", "STATE", "MEMORY", "COMMAND"},
 		wide:    []string{"THREADS", "NODE"},
@@ -81,6 +81,7 @@ func (c *cli) topProcesses(ctx context.Context, tasks []reconcile.TaskStatus) er
 			c.note("task %s: %v", task.ID, err)
 			code = exitError
 		}
+		found = slices.DeleteFunc(found, func(p api.Process) bool { return container != "" && p.Container != container })
 		for _, p := range found {
 			t.add(p.Task, text(p.Task), text(p.Container), number(p.PID), number(p.Parent), number(p.UID),
 				text(p.State), text(output.Size(p.Memory)), text(p.Name), number(p.Threads), text(task.NodeName))
@@ -96,7 +97,7 @@ type topRow struct {
 	CPUPercent float64 `json:"cpuPercent"`
 }
 
-func (c *cli) topUsage(ctx context.Context, stack string, tasks []reconcile.TaskStatus) error {
+func (c *cli) topUsage(ctx context.Context, stack, container string, tasks []reconcile.TaskStatus) error {
 	first, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
 	if err != nil {
 		return err
@@ -113,7 +114,9 @@ func (c *cli) topUsage(ctx context.Context, stack string, tasks []reconcile.Task
 	for _, task := range tasks {
 		nodes[task.ID] = task.NodeName
 	}
-	rows := slices.DeleteFunc(topRows(first, second), func(r topRow) bool { return nodes[r.Task] == "" })
+	rows := slices.DeleteFunc(topRows(first, second), func(r topRow) bool {
+		return nodes[r.Task] == "" || container != "" && r.Container != container
+	})
 	t := &table{
 		columns: []string{"TASK", "CONTAINER", "NODE", "CPU", "MEMORY", "LIMIT", "PIDS"},
 		wide:    []string{"NET IN/OUT", "DISK READ/WRITE"},

@@ -30,6 +30,7 @@ Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
 		},
 	}
 	o.flags(cmd.Flags())
+	o.ignoredEnvFlag(cmd.Flags())
 	return cmd
 }
 

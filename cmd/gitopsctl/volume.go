@@ -17,7 +17,7 @@ func (c *cli) volumeCmd() *cobra.Command {
 		`Manage the local data of tasks: volumes, data directories and writable host paths. A task with
 local data stays on its node until the data is moved. The data is kept when its stack is removed,
 unless gitops.yaml sets prune: {volumes: true}.`,
-		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.repositoryCmd(),
+		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.volumeChooseCmd(), c.repositoryCmd(),
 		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
 		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd())
 }
@@ -72,12 +72,13 @@ Exit codes: 0 success, 2 error.`,
 }
 
 func (c *cli) volumeRemoveCmd() *cobra.Command {
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{
 		Use: "rm VOLUME", Aliases: []string{"remove"}, Short: "Delete a volume and its data",
 		Long: `Delete a volume and its data, and wait for its node to confirm. VOLUME is a name from volume ls,
-STACK/NAME, or an ID from volume ls -o name. Volumes in use, external volumes and host paths are
-never deleted.
+STACK/NAME, or an ID from volume ls -o name. External volumes, host paths and volumes that a task
+has mounted are never deleted. A volume that a service in Git mounts requires --force, even while
+that service is stopped.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume rm shop/cache",
@@ -94,18 +95,25 @@ Exit codes: 0 success, 2 error.`,
 					return err
 				}
 			}
-			if err := c.operate(cmd.Context(), api.Operation{Kind: api.OpVolumeRemove, Volume: vol.Key}); err != nil {
+			op := api.Operation{Kind: api.OpVolumeRemove, Volume: vol.Key, Force: force}
+			if err := c.operate(cmd.Context(), op); err != nil {
 				return err
 			}
 			return c.untilRemoved(cmd.Context(), vol)
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&force, "force", false, "delete the volume of a stopped service, which then starts empty")
 	return cmd
 }
 
 // findVolume finds the volume that an operation is about. Operations print no objects.
 func (c *cli) findVolume(ctx context.Context, ref string) (api.VolumeInfo, error) {
+	return c.findVolumeOn(ctx, ref, "")
+}
+
+// findVolumeOn is findVolume for the copy on a node, or on any node if it is empty.
+func (c *cli) findVolumeOn(ctx context.Context, ref, node string) (api.VolumeInfo, error) {
 	if err := c.only(); err != nil {
 		return api.VolumeInfo{}, err
 	}
@@ -114,6 +122,9 @@ func (c *cli) findVolume(ctx context.Context, ref string) (api.VolumeInfo, error
 	all, err := c.daemon().Volumes(ctx)
 	if err != nil {
 		return api.VolumeInfo{}, err
+	}
+	if node != "" {
+		return copyOn(all, ref, node)
 	}
 	return api.FindVolume(all, ref)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,8 +55,7 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	}
 	vol, err := api.FindVolume(volumes, target)
 	if api.KindOf(err) == api.NotFound {
-		return nil, fmt.Errorf("%s has no backed-up volume: check the name, and add `x-gitops: backup` to the service",
-			target)
+		return nil, fmt.Errorf("%s has no backed-up volume: check the name; %s", target, api.NoBackupHint)
 	}
 	b := owners[vol.Key]
 	b.Volumes = []state.Volume{vol.Volume}
@@ -148,10 +148,12 @@ func volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
 // snapshotChoice is the input and result of chooseSnapshots.
 type snapshotChoice struct {
 	from, repository string // overrides that need an admin
+	nodeLost         bool   // select only the volumes of lost nodes
 
 	stack     string
 	selection api.SnapshotSelection
 	described []string
+	inPlace   bool // a selected dump is for a host path
 }
 
 // chooseSnapshots resolves the arguments TARGET [SNAPSHOT].
@@ -159,6 +161,13 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	backups, err := c.findBackups(ctx, args[0])
 	if err != nil {
 		return err
+	}
+	if choice.nodeLost {
+		backups = slices.DeleteFunc(backups, func(b api.VolumeBackup) bool { return !b.NodeLost })
+		if len(backups) == 0 {
+			return fmt.Errorf("%s has no backed-up volume on a lost node: see `gitopsctl node ls`, "+
+				"or restore without --node-lost", args[0])
+		}
 	}
 	choice.stack = backups[0].Stack
 	if choice.from != "" || choice.repository != "" {
@@ -187,17 +196,19 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 }
 
 // addNewest selects the newest snapshot of each volume, and returns the volumes without one. Unless
-// anyNode is set, a replica of a global service gets only the snapshots of its node.
+// anyNode is set, a replica of a global service gets only the snapshots of its node, and no volume those
+// of a separate copy.
 func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, anyNode bool) []state.Volume {
-	ownNodeOnly := !anyNode && b.Replica == b.Volumes[0].Node
+	node := b.Volumes[0].Node
 	for _, s := range slices.Backward(all) {
 		volumes := volumesIn(s, b)
-		otherNode := ownNodeOnly && s.NodeID != b.Replica
+		isSeparate := b.Replica == node || s.Replica == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
+		otherNode := !anyNode && isSeparate && s.NodeID != node
 		if len(volumes) == 0 || otherNode || s.Repository != cmp.Or(choice.selection.Repository, b.Repository) {
 			continue
 		}
 		use := api.SnapshotUse{Snapshot: s.ID, Service: b.Service, Volumes: volumeKeys(volumes)}
-		choice.selection.Items = append(choice.selection.Items, use)
+		choice.selection.Items, choice.inPlace = append(choice.selection.Items, use), choice.inPlace || b.InPlace
 		for _, vol := range volumes {
 			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s)",
 				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision)))
@@ -210,56 +221,99 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 }
 
 func (c *cli) volumeVerifyCmd() *cobra.Command {
-	return &cobra.Command{
-		Use:   "verify TARGET [SNAPSHOT]",
-		Short: "Check that a snapshot can be read",
-		Long: `Download and authenticate all data of a snapshot, by default the newest one.` +
-			backupTargetHelp,
-		Example:           "  gitopsctl volume verify shop/db",
-		Args:              cobra.RangeArgs(1, 2),
+	var restore bool
+	cmd := &cobra.Command{
+		Use:   "verify TARGET [SNAPSHOT] [-- COMMAND...]",
+		Short: "Check that a snapshot can be read or restored",
+		Long: `Download and authenticate all data of a snapshot, by default the newest one.
+
+With --restore, restore it into scratch volumes and start the service on them, without a network. The
+health check must pass, and then COMMAND, which defaults to backup.verify.command. The live service
+is not touched.` + backupTargetHelp,
+		Example: "  gitopsctl volume verify shop/db\n" +
+			"  gitopsctl volume verify shop/db --restore -- psql -U postgres shop -c 'table orders limit 1'",
+		Args: func(cmd *cobra.Command, args []string) error {
+			args, command := splitAtDash(cmd, args)
+			if len(command) > 0 && !restore {
+				return errors.New("a command needs --restore")
+			}
+			return cobra.RangeArgs(1, 2)(cmd, args)
+		},
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			args, command := splitAtDash(cmd, args)
 			var choice snapshotChoice
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}
-			return c.runVolumeOperation(cmd.Context(), api.VerifyVolumes.With(api.Operation{Stack: choice.stack},
-				choice.selection))
+			op := api.Operation{Stack: choice.stack}
+			if restore {
+				rehearsal := api.Rehearsal{SnapshotSelection: choice.selection, Command: command}
+				return c.runVolumeOperation(cmd.Context(), api.RehearseRestore.With(op, rehearsal))
+			}
+			return c.runVolumeOperation(cmd.Context(), api.VerifyVolumes.With(op, choice.selection))
 		},
 	}
+	cmd.Flags().BoolVar(&restore, "restore", false, "rehearse a restore in an isolated task")
+	return cmd
+}
+
+// splitAtDash separates the arguments before "--" from those after it. A leading "--" only ends the flags.
+func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
+	if at := cmd.ArgsLenAtDash(); at > 0 {
+		return args[:at], args[at:]
+	}
+	return args, nil
 }
 
 func (c *cli) volumeRestoreCmd() *cobra.Command {
 	var choice snapshotChoice
+	var op api.Operation
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore TARGET [SNAPSHOT]",
 		Short: "Restore volumes from a snapshot",
 		Long: `Download a snapshot, by default the newest one, into a new directory. Then stop the services that
 use the volumes, swap the directories, and start the services. The old data is kept until you run
-volume discard.` + backupTargetHelp,
+volume discard. A dump of a host path is loaded over the current data instead.
+
+With --node-lost, an admin restores the volumes of a lost node on another node. The services start
+only after their data is in place.` + backupTargetHelp,
 		Example: "  gitopsctl volume restore shop/db 4f9a01c2\n" +
+			"  gitopsctl volume restore shop --node-lost\n" +
 			"  gitopsctl volume restore staging/db --from shop",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if !choice.nodeLost && (op.Node != "" || op.Force) {
+				return errors.New("--to and --force need --node-lost")
+			}
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}
 			loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
+			if choice.inPlace {
+				loss += ", and no copy of the current data on the host path is kept"
+			}
 			if err := c.confirmDataLoss(cmd.Context(), loss, yes); err != nil {
 				return err
 			}
 			action := api.RestoreVolumes
-			if choice.selection.Repository != "" {
+			if choice.nodeLost {
+				action = api.RecoverVolumes
+			} else if choice.selection.Repository != "" {
 				action = api.ImportVolumes
 			}
-			return c.runVolumeOperation(cmd.Context(), action.With(api.Operation{Stack: choice.stack},
-				choice.selection))
+			op.Stack = choice.stack
+			return c.runVolumeOperation(cmd.Context(), action.With(op, choice.selection))
 		},
 	}
 	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
 	cmd.Flags().StringVar(&choice.repository, "repository", "", "use the repository of this `name` (admin only)")
+	cmd.Flags().BoolVar(&choice.nodeLost, "node-lost", false,
+		"restore the volumes of a lost node on another node (admin only)")
+	cmd.Flags().StringVar(&op.Node, "to", "", "with --node-lost, use this `node` (default: one that fits)")
+	cmd.Flags().BoolVar(&op.Force, "force", false, "with --node-lost, let volumes without a snapshot start empty")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -304,17 +358,26 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 	if err != nil || len(all) == 0 {
 		return
 	}
-	t := table{columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "STATE"}}
+	t := table{
+		columns: []string{"BACKUP", "REPLICA", "REPOSITORY", "LAST SUCCESS", "SIZE", "NEXT", "REHEARSED", "STATE"},
+	}
 	for _, b := range all {
 		result := cell{"ok", good}
-		if b.Error != "" {
+		switch {
+		case b.Error != "":
 			result = cell{"failed", bad}
-		} else if b.LastSuccess.IsZero() {
+		case b.LastSuccess.IsZero():
 			result = cell{"none yet", warn}
+		case b.VerifyError != "":
+			result = cell{"rehearsal failed", bad}
+		case b.Suspect != "":
+			result = cell{"suspect", warn}
+		case b.RetentionError != "":
+			result = cell{"retention failed", warn}
 		}
 		key := state.ServiceKey(b.Stack, b.Service)
 		t.add(key, text(key), text(b.Replica), text(b.Repository), text(c.when(b.LastSuccess)),
-			text(output.Size(b.Bytes)), text(c.ahead(b.Next)), result)
+			text(output.Size(b.Bytes)), text(c.ahead(b.Next)), text(c.when(b.LastVerified)), result)
 	}
 	fmt.Fprintln(c.out)
 	c.writeTable(&t)

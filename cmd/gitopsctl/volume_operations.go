@@ -41,7 +41,7 @@ Exit codes: 0 success, 2 error.`,
 				kept = "kept"
 			}
 			t.add(op.ID, text(op.ID), text(c.when(op.Started)), text(op.Trigger), text(op.Summary),
-				text(describeVolumeProgress(op)), text(kept), text(cmp.Or(op.Error, op.Warning)))
+				text(describeVolumeProgress(op)), text(kept), text(cmp.Or(op.Error, op.Waiting, op.Warning)))
 		}
 		return c.print(&t, list(all))
 	})
@@ -72,7 +72,8 @@ func (c *cli) volumeCancelCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "cancel OPERATION",
 		Short: "Cancel a backup, restore or move",
-		Long: `Cancel a volume operation. Stopped services start again with the data that they had.
+		Long: `Cancel a volume operation. Stopped services start again with the data that they had. For a backup
+that is already deleting old snapshots, only that is canceled.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume cancel 7c01d2e94b3a",
@@ -147,7 +148,11 @@ func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (
 			return err
 		}
 		for _, op := range all {
-			if line := describeVolumeProgress(op); !op.Finished && line != shown[op.ID] {
+			line := describeVolumeProgress(op)
+			if op.Waiting != "" {
+				line += " (" + cleanLine(op.Waiting) + ")"
+			}
+			if !op.Finished && line != shown[op.ID] {
 				shown[op.ID] = line
 				c.note("%s: %s", op.Summary, line)
 			}
@@ -197,7 +202,9 @@ func describeVolumeResult(op api.VolumeOperation) string {
 	if op.Downtime > 0 {
 		parts = append(parts, "stopped for "+op.Downtime.Std().Round(10*time.Millisecond).String())
 	}
-	if op.OldData {
+	if op.OldData && op.Warning != "" {
+		parts = append(parts, "the old data is kept; check the service before you discard it")
+	} else if op.OldData {
 		parts = append(parts, "delete the old data with `gitopsctl volume discard "+op.ID+"`")
 	}
 	return strings.Join(parts, "; ")

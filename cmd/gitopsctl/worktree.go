@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -12,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // This file makes a work tree look to local checks as its next commit will to the daemon.
@@ -41,14 +42,14 @@ func ignoredFiles(ctx context.Context, root string) ([]string, error) {
 }
 
 // hideIgnored sets opts.Ignored, or returns a notice that says why ignored files are read.
-func hideIgnored(ctx context.Context, opts *compose.Options, target string) []manifest.Problem {
+func hideIgnored(ctx context.Context, opts *render.Options, target string) []manifest.Problem {
 	ignored, err := ignoredFiles(ctx, opts.Root)
 	if slices.ContainsFunc(ignored, func(name string) bool { return isBelow(target, path.Clean(name)) }) {
 		err = fmt.Errorf("%s itself is ignored", target)
 	}
 	if err != nil {
 		return []manifest.Problem{{
-			Severity: manifest.Notice, Rule: compose.RuleIgnored,
+			Severity: manifest.Notice, Rule: render.RuleIgnored,
 			Message: fmt.Sprintf("the result includes files that a commit may lack: %v", err),
 		}}
 	}
@@ -59,22 +60,22 @@ func hideIgnored(ctx context.Context, opts *compose.Options, target string) []ma
 func isBelow(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 
 // loadWithin renders the stacks of opts.Path with the nearest gitops.yaml in or above it.
-func loadWithin(ctx context.Context, opts compose.Options) (*manifest.Bundle, error) {
+func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, error) {
 	dir, outer := opts.Path, opts
 	for outer.Path = path.Clean(dir); ; outer.Path = path.Dir(outer.Path) {
 		if _, err := os.Stat(filepath.Join(opts.Root, outer.Path, "gitops.yaml")); err == nil {
 			break
 		} else if outer.Path == "." {
-			return compose.Load(ctx, opts)
+			return render.Load(ctx, opts)
 		}
 	}
-	b, err := compose.Load(ctx, outer)
+	b, err := render.Load(ctx, outer)
 	if err != nil || outer.Path == path.Clean(dir) {
 		return b, err
 	}
 	b.Found = slices.DeleteFunc(b.Found, func(f manifest.FoundStack) bool { return !isBelow(f.Dir, dir) })
 	if len(b.Found) == 0 { // that gitops.yaml excludes the directory
-		return compose.Load(ctx, opts)
+		return render.Load(ctx, opts)
 	}
 	isSelected := map[string]bool{}
 	for _, f := range b.Found {
@@ -90,12 +91,13 @@ func loadWithin(ctx context.Context, opts compose.Options) (*manifest.Bundle, er
 	return b, nil
 }
 
-// loadAsSource renders a directory as the given source of the cluster, with its stored variables.
+// loadAsSource renders a directory as the given source of the cluster, with its name and stored variables.
 func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bundle, error) {
 	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: o.source})
 	if err != nil && api.KindOf(err) != api.NotFound { // an older daemon stores none
 		return nil, err
 	}
+	o.cluster = cmp.Or(o.cluster, info.Cluster)
 	o.values = &manifest.Values{
 		Sets:     slices.DeleteFunc(info.Sets, func(set manifest.VariableSet) bool { return set.Preview }),
 		Deployed: func() []manifest.DeployedStack { return info.Deployed },

@@ -19,11 +19,13 @@ import (
 
 func checkCmd(o *options) *cobra.Command {
 	var format string
+	var skipDeploy bool
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check whether this machine can run gitopsd",
 		Long: `Check the kernel, cgroups, containerd, snapshotter, firewall, ports, clock and disk, and print a
-fix for each problem.
+fix for each problem. If none of those fails, deploy two small containers with a temporary agent,
+resolve a name and reach a published port. That needs no registry, and is removed afterward.
 
 Pass the flags that you would pass to run. The exit code is 1 if a check fails; warnings do not
 change it.`,
@@ -34,7 +36,7 @@ change it.`,
 			if format != "text" && format != "json" {
 				return fmt.Errorf("--output %q: must be text or json", format)
 			}
-			results, err := o.checkMachine(cmd.Context())
+			results, err := o.checkMachine(cmd.Context(), !skipDeploy)
 			if err != nil {
 				return err
 			}
@@ -47,11 +49,12 @@ change it.`,
 	}
 	o.addAgentFlags(cmd.Flags())
 	cmd.Flags().StringVarP(&format, "output", "o", "text", "output format: text or json")
+	cmd.Flags().BoolVar(&skipDeploy, "skip-deploy", false, "only inspect the machine; start no test containers")
 	return cmd
 }
 
 // checkMachine runs the preflight checks. An error means that a flag is invalid.
-func (o *options) checkMachine(ctx context.Context) ([]preflight.Result, error) {
+func (o *options) checkMachine(ctx context.Context, deploy bool) ([]preflight.Result, error) {
 	at, err := o.addresses()
 	if err != nil {
 		return nil, err
@@ -71,7 +74,11 @@ func (o *options) checkMachine(ctx context.Context) ([]preflight.Result, error) 
 		address := fmt.Sprintf(":%d", o.overlayPort)
 		ports = append(ports, preflight.Port{Protocol: "udp", Address: address, Flag: "--overlay-port", ClusterOnly: true})
 	}
-	results := preflight.Evaluate(preflight.Inspect(ctx, preflight.Config{
+	awaitedFix := ""
+	if o.recordedHome() == o.containerd {
+		awaitedFix = homeFix
+	}
+	facts := preflight.Inspect(ctx, preflight.Config{
 		DataDir:     o.dataDir,
 		Containerd:  o.containerdAddress(),
 		Snapshotter: o.snapshotter,
@@ -80,8 +87,13 @@ func (o *options) checkMachine(ctx context.Context) ([]preflight.Result, error) 
 		Ports:       slices.DeleteFunc(ports, func(p preflight.Port) bool { return p.Address == "" }),
 		Clustered:   o.join != "" || fileExists(filepath.Join(o.dataDir, "identity.pem")),
 		InUse:       fileExists(o.stateDir()),
-	}, nets))
-	return append(results, checkRestic(ctx)), nil
+		AwaitedFix:  awaitedFix,
+	}, nets)
+	results := append(preflight.Evaluate(facts), checkRestic(ctx))
+	if deploy && checkFailure(results) == nil {
+		results = append(results, o.checkDeployment(ctx, facts))
+	}
+	return results, nil
 }
 
 func printResults(out io.Writer, results []preflight.Result) {

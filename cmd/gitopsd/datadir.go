@@ -35,8 +35,8 @@ func lock(path string) (func(), error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("another gitopsd is using %s; stop it first, or use another --instance and --data-dir",
-			filepath.Dir(path))
+		return nil, fmt.Errorf("another gitopsd is using %s; stop it first, or change its settings with "+
+			"`gitopsd install FLAGS`", filepath.Dir(path))
 	}
 	return func() { f.Close() }, nil
 }

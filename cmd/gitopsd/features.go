@@ -18,10 +18,14 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.taskOperations,
 		d.adoption,
 		d.monitorFeature,
-		valuesFeature,
+		d.selfCheckFeature,
+		d.diskSpaceFeature,
+		d.valuesFeature,
 		d.volumeFeature,
+		dataSafetyFeature,
 		logShippingFeature,
 		networkPolicyFeature,
+		diffFeature,
 		d.buildFeature,
 	}
 	features := make([]feature.Feature, len(constructors))

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // addGlobalFlags defines the flags that locate an instance. Every command has them.
@@ -52,6 +53,8 @@ func (o *options) addAgentFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.memory, "default-memory", "",
 		"memory limit for containers that set none, such as 512MiB (default unlimited)")
 	f.StringVar(&o.cpu, "default-cpu", "", "CPU limit in cores for containers that set none (default unlimited)")
+	f.IntVar(&o.imageHistory, "image-history", state.KeepHistory,
+		"number of earlier revisions of each stack whose images stay while the disk has room")
 	o.addClusterFlags(f)
 	o.ui.addFlags(f)
 	o.addSourceFlags(f)
@@ -73,6 +76,9 @@ func (o *options) addClusterFlags(f *pflag.FlagSet) {
 		"UDP port of the overlay; the same on all nodes, and remembered")
 	f.IntVar(&o.mtu, "mtu", 0,
 		"MTU of task networks and the overlay; set it where ICMP is filtered (default: follow the path MTU)")
+	f.StringVar(&o.forwarding, "forwarding", "",
+		"strict (the host's forward rules apply first), router (the host may also route) or legacy "+
+			"(default: strict, or legacy on an upgraded node)")
 	f.StringSliceVar(&o.pool, "pool", defaultPool,
 		"address ranges for task networks; ranges used by host routes or Docker are skipped")
 	f.IntVar(&o.bits, "block-bits", 19, "prefix length of each node's address block; a network takes at least a /26")

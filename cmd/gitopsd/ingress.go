@@ -20,5 +20,6 @@ func (o *options) ingressSupervisor() *ingress.Supervisor {
 }
 
 func (d *daemon) ingressFeature(node *cluster.Node) feature.Feature {
-	return routing.New(node.Host(), d.opts.ingressSupervisor(), letsEncrypt)
+	d.ingressUI.daemon = d
+	return routing.NewWithUI(node.Host(), d.opts.ingressSupervisor(), letsEncrypt, &d.ingressUI)
 }

@@ -36,7 +36,7 @@ type installOptions struct {
 var pathFlags = []string{
 	"data-dir", "run-dir", "socket", "containerd", "keeper", "policy",
 	"signers-file", "token-file", "key-file", "known-hosts-file", "metrics-token-file", "webhook-secret-file",
-	"ui-cert-file", "ui-key-file", "ui-oidc-secret-file",
+	"ui-cert-file", "ui-key-file", "ui-oidc-secret-file", "ui-oidc-ca-file",
 }
 
 func (o *options) service() service.Service {
@@ -117,7 +117,7 @@ func (in installOptions) check(ctx context.Context, o *options, out io.Writer) e
 	if err := (&daemon{opts: o}).loadSettings(ctx); err != nil {
 		return err
 	}
-	results, err := o.checkMachine(ctx)
+	results, err := o.checkMachine(ctx, !in.skipChecks && !in.noStart && !fileExists(o.dataDir)) // not for an upgrade
 	if err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ func (d *daemon) open(ctx context.Context) error {
 		d.openStorage,
 		d.openNetwork,
 		d.openRuntime,
+		d.importPreloaded,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"net/netip"
@@ -19,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -44,6 +46,7 @@ type options struct {
 	overlayGiven     bool // --overlay was set explicitly
 	overlayPortGiven bool
 	mtu              int
+	forwarding       string
 
 	raftProfile    string
 	failureTimeout time.Duration
@@ -77,6 +80,11 @@ type options struct {
 	metricsTokenFile string
 
 	ui uiOptions
+
+	imageHistory int
+
+	isTrial bool      // the throwaway agent of gitopsd check
+	preload io.Reader // its image
 }
 
 var validInstance = regexp.MustCompile(`^[a-z][a-z0-9]{0,5}$`)
@@ -243,6 +251,9 @@ func (o *options) validate() error {
 			return fmt.Errorf("--pool %s: must be a CIDR range such as 10.210.0.0/15", p)
 		}
 	}
+	if err := network.Forwarding(o.forwarding).Validate(); err != nil {
+		return fmt.Errorf("--forwarding: %w", err)
+	}
 	if err := api.CheckLabels(o.engineLabels); err != nil {
 		return fmt.Errorf("--engine-label: %w", err)
 	}
@@ -264,17 +275,22 @@ func (o *options) validate() error {
 	if o.restartGrace < 0 || o.restartGrace > maxRestartGrace {
 		return fmt.Errorf("--restart-grace %s: must be between 0s and %s", o.restartGrace, maxRestartGrace)
 	}
+	if o.imageHistory < 0 || o.imageHistory > state.KeepHistory {
+		return fmt.Errorf("--image-history %d: must be between 0 and %d", o.imageHistory, state.KeepHistory)
+	}
 	return o.fetch.validate()
 }
 
 // newNetwork returns the network manager for the current overlay settings. It changes nothing yet.
 func (o *options) newNetwork(log *slog.Logger) (*network.Manager, error) {
 	return network.New(network.Config{
-		Name:     o.instance,
-		RunDir:   o.runDir,
-		StateDir: filepath.Join(o.dataDir, "network"),
-		Overlay:  network.Overlay(o.overlay),
-		Port:     o.overlayPort,
-		MTU:      o.mtu,
+		Name:       o.instance,
+		RunDir:     o.runDir,
+		StateDir:   filepath.Join(o.dataDir, "network"),
+		Overlay:    network.Overlay(o.overlay),
+		Port:       o.overlayPort,
+		MTU:        o.mtu,
+		Forwarding: network.Forwarding(o.forwarding),
+		Temporary:  o.isTrial,
 	}, log)
 }

@@ -31,16 +31,17 @@ type daemon struct {
 	group   *errgroup.Group // everything that runs in the background
 	closers []func()        // called in reverse order after group has ended
 
-	config  cluster.Config // filled in by the steps of open
-	nets    *network.Manager
-	runtime *containerd.Runtime
-	sources *sources.Sources
-	webhook *sources.Webhook
-	ui      *webUI // nil without --ui
-	reviews *sources.Reviews
-	server  *api.Server // set after the features are created
-	standby *supervisor.Standby
-	metrics net.Listener // nil without --metrics
+	config    cluster.Config // filled in by the steps of open
+	nets      *network.Manager
+	runtime   *containerd.Runtime
+	sources   *sources.Sources
+	webhook   *sources.Webhook
+	ui        *webUI // nil without --ui
+	ingressUI ingressUI
+	reviews   *sources.Reviews
+	server    *api.Server // set after the features are created
+	standby   *supervisor.Standby
+	metrics   net.Listener // nil without --metrics
 	// metricsToken is empty without --metrics-token-file.
 	metricsToken string
 }

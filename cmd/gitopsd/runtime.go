@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -46,27 +47,27 @@ func (o *options) ownContainerd(log *slog.Logger) *containerd.Supervisor {
 	}
 }
 
-// connect opens the containerd that this node's containers run on. Where none of them runs, it is the one that answers, or else a new one.
+// connect opens the containerd that has this node's containers or images. A new node takes the one that answers, or
+// else starts its own.
 func (o *options) connect(ctx context.Context, g *errgroup.Group, log *slog.Logger) (*containerd.Runtime, error) {
-	opts, sup := o.runtimeOptions(o.containerd, log), o.ownContainerd(log)
-	if home := containerd.HomeOf(o.namespace()); home != sup.Address() {
-		if home != "" && !answers(o.containerd) { // with another one, all would be made a second time, on the same volumes
-			log.Warn("waiting for the containerd that runs this node's containers; try `systemctl start containerd`",
-				"address", o.containerd)
-			if err := o.awaitContainerd(ctx); err != nil {
-				return nil, err
-			}
+	address, sup := o.containerd, o.ownContainerd(log)
+	switch home := cmp.Or(containerd.HomeOf(o.namespace()), o.recordedHome()); {
+	case home == sup.Address(), home == "" && !answers(o.containerd):
+		log.Info("using a private containerd", "asked", o.containerd, "address", sup.Address())
+		if err := supervise(ctx, g, sup); err != nil {
+			return nil, err
 		}
-		if answers(o.containerd) {
-			return containerd.Open(ctx, opts)
+		address = sup.Address()
+	case !answers(o.containerd): // another one would lack the images, and run all tasks again on the same volumes
+		log.Warn("waiting for the containerd that has this node's containers and images; "+homeFix, "address", address)
+		if err := o.awaitContainerd(ctx); err != nil {
+			return nil, err
 		}
 	}
-	log.Info("using a private containerd", "asked", o.containerd, "address", sup.Address())
-	if err := supervise(ctx, g, sup); err != nil {
-		return nil, err
+	if err := o.recordHome(address); err != nil { // the agent must start on a full disk too
+		log.Warn("the node may choose another containerd after a reboot", "err", err)
 	}
-	opts.Address = sup.Address()
-	return containerd.Open(ctx, opts)
+	return containerd.Open(ctx, o.runtimeOptions(address, log))
 }
 
 // supervise has a containerd of our own run until ctx ends, and waits until it answers.
@@ -153,7 +154,8 @@ func importImages(ctx context.Context, o *options, files []string, in io.Reader,
 // containerdAddress is the containerd in use: the one of the flag, or our own.
 func (o *options) containerdAddress() string {
 	sup := o.ownContainerd(nil)
-	if answers(sup.Address()) && (!answers(o.containerd) || containerd.HomeOf(o.namespace()) == sup.Address()) {
+	home := cmp.Or(containerd.HomeOf(o.namespace()), o.recordedHome())
+	if home == sup.Address() || (home == "" && answers(sup.Address()) && !answers(o.containerd)) {
 		return sup.Address()
 	}
 	return o.containerd

@@ -81,6 +81,15 @@ func teardown(ctx context.Context, o *options) error {
 		fmt.Fprintln(os.Stderr, "nothing to remove:", o.dataDir, "does not exist")
 		return nil
 	}
+	if err := o.removeInstance(ctx, log); err != nil {
+		return err
+	}
+	fmt.Fprintf(os.Stderr, "removed the containers, images and networks of instance %s; its data is kept in %s\n",
+		o.instance, o.dataDir)
+	return nil
+}
+
+func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 	unlock, err := lock(filepath.Join(o.dataDir, "lock"))
 	if err != nil {
 		return err
@@ -92,7 +101,9 @@ func teardown(ctx context.Context, o *options) error {
 	}
 	defer alone()
 	home := containerd.HomeOf(o.namespace()) // known only while containers are running
-	if err := stopRunningTasks(ctx, o, home, log); errors.Is(err, errStopTasks) && ctx.Err() == nil {
+	if o.isTrial {
+		log.Debug("killing the tasks of the test")
+	} else if err := stopRunningTasks(ctx, o, home, log); errors.Is(err, errStopTasks) && ctx.Err() == nil {
 		log.Warn("killing the tasks that did not stop", "err", err)
 	} else if err != nil {
 		return fmt.Errorf("nothing was removed: %w", err)
@@ -114,7 +125,9 @@ func teardown(ctx context.Context, o *options) error {
 	if address == sup.Address() {
 		errs = append(errs, sup.Stop(ctx))
 	}
-	nets, err := network.New(network.Config{Name: o.instance, RunDir: o.runDir, StateDir: filepath.Join(o.dataDir, "network")}, log)
+	nets, err := network.New(network.Config{
+		Name: o.instance, RunDir: o.runDir, StateDir: filepath.Join(o.dataDir, "network"), Temporary: o.isTrial,
+	}, log)
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
@@ -132,9 +145,7 @@ func teardown(ctx context.Context, o *options) error {
 	if err := errors.Join(append(errs, os.RemoveAll(o.runDir), os.Remove(o.instanceLock()))...); err != nil {
 		return err
 	}
-	fmt.Fprintf(os.Stderr, "removed the containers, images and networks of instance %s; its data is kept in %s\n",
-		o.instance, o.dataDir)
-	return nil
+	return os.RemoveAll(o.homeFile())
 }
 
 // revive makes sure that the containerd of the running containers responds. Without it they cannot be

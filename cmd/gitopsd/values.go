@@ -6,4 +6,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/values"
 )
 
-func valuesFeature(node *cluster.Node) feature.Feature { return values.New(node.Host()) }
+func (d *daemon) valuesFeature(node *cluster.Node) feature.Feature {
+	return values.NewForCluster(node.Host(), d.opts.cluster)
+}

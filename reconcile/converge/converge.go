@@ -26,6 +26,7 @@ import (
 const (
 	BackoffCap = 5 * time.Minute
 	StreakEnds = 10 * time.Minute // a run of this length resets the backoff
+	usefulRun  = 10 * time.Second // the same, if it ends with exit code 0
 )
 
 // Assignment is a task of this node with its spec.
@@ -41,6 +42,8 @@ type Assignment struct {
 	// resources.memory, whose drift is ignored.
 	Report bool
 	Ignore []string
+	// Joined holds what operators have requested for its joined services, by name.
+	Joined map[string]JoinedRequest
 }
 
 // Container is one container of a task as the runtime sees it, with its labels read.
@@ -61,10 +64,14 @@ type Container struct {
 	Asked    string // the limits that were set last, as [manifest.Resources.Live] has them; "" = unknown
 	Fenced   bool   // killed by the keeper because the task's lease expired
 	Init     bool   // must finish before the other containers start
+	// Renewals counts the consecutive times that a joined service was recreated alone within the attempt.
+	Renewals int
+	Request  uint64 // [JoinedRequest.Restart] when it was created
 }
 
 // Ends reports whether the container's exit ends its attempt. An exit of the main container always
 // does, and so does any failure. A sidecar's clean exit does only if the service must run permanently.
+// This does not apply to a sidecar that [RestartsAlone].
 func (c Container) Ends(spec *manifest.Service) bool {
 	switch {
 	case c.Phase != Exited:
@@ -96,16 +103,19 @@ type Memory struct {
 	Busy    bool                    // an action is in progress
 	Images  map[string]string       // container -> digest, once pulled
 	Health  state.Health            // health of the running attempt
-	Beside  map[string]state.Health // health of the sidecars that other containers wait for
+	Beside  map[string]state.Health // health of the other running containers
 	Why     string                  // error of the last failed health check
 	Takes   state.Health            // result of the readiness probe, if there is one
 	TakeWhy string                  // error of the last failed readiness probe
+	Lasted  time.Duration           // the longest run of the current streak; see NoteExit
 	Trouble *Trouble                // the last action failed
 	Killed  int                     // attempt that was stopped for being unhealthy
 	Failed  string                  // hash of the checks that it failed
 	Network bool                    // the task's network namespace exists
 	Ended   state.Reason            // why the previous attempt ended
 	Ends    []time.Time             // exit times, for restart_policy.window
+
+	BesideWhy map[string]string // like Why, for each container in Beside
 }
 
 // Trouble is an action that failed.
@@ -128,6 +138,7 @@ const (
 	Kill   Verb = "kill"   // stop the containers of an unhealthy attempt; it is then restarted like any that ended
 	Stop   Verb = "stop"   // stop the remaining containers of an ended attempt
 	Remove Verb = "remove" // drain, stop and remove the task
+	Renew  Verb = "renew"  // stop, recreate and start the container of one joined service
 	Limit  Verb = "limit"  // apply the spec's resource limits
 	Resume Verb = "resume" // resume containers that were paused manually
 	Reap   Verb = "reap"   // remove what is left of a task that is not assigned here
@@ -140,7 +151,9 @@ type Action struct {
 	Attempt    int
 	Streak     int
 	Failures   int
-	Containers []string // ids: Kill, Stop, Remove, Limit, Resume, Reap and what Create removes first
+	Containers []string // ids: Kill, Stop, Remove, Limit, Resume, Reap and what Create and Renew remove first
+	Name       string   // Renew: the container
+	Renewals   int      // Renew: see [Container.Renewals]
 }
 
 // Input is the state that Next decides on.
@@ -172,7 +185,10 @@ const (
 	ReasonAttempts  = "task.attempts"
 	ReasonLost      = "task.lost"
 	ReasonRecovered = "task.recovered"
+	ReasonCrashLoop = "task.crash-loop"
 	ReasonLease     = "task.lease"
+	// ReasonJoinedStopped is given by a task that runs without a joined service, because an operator stopped it.
+	ReasonJoinedStopped = "task.joined-stopped"
 )
 
 // ReasonBackoff is never reported.

@@ -27,6 +27,7 @@ import (
 //	commit [memory=N] [shares=N]    a commit changes limits in place
 //	vanish                          somebody removes the containers
 //	health VERDICT [container=X]    what the checks say: healthy, unhealthy
+//	joined NAME stop|start          an operator stops a joined service, or starts or restarts it
 //	unchecked                       its health check is taken out of the spec
 //	takes VERDICT                   what the readiness probe says: starting, healthy, unhealthy; it has one from then on
 //	clock D                         the machine's clock is set, by so much
@@ -141,6 +142,12 @@ func (h *host) run(t *testing.T, d *datadriven.TestData) string {
 		if arg() != string(state.HealthHealthy) {
 			h.mem.Why = "connection refused"
 		}
+	case "joined":
+		request := h.a.Joined[arg()]
+		if request.Stopped = d.HasArg("stop"); !request.Stopped {
+			request.Restart++
+		}
+		h.a.Joined = map[string]converge.JoinedRequest{arg(): request}
 	case "unchecked":
 		h.a.Spec.Containers[0].Health, h.check = &manifest.Health{Disabled: true}, false
 	case "takes":
@@ -431,6 +438,13 @@ func (h *host) perform(a converge.Action) {
 			})
 		}
 		h.mem.Network, h.mem.Health, h.mem.Beside, h.mem.Why = true, state.HealthUnknown, nil, ""
+	case converge.Renew:
+		id := fmt.Sprintf("%s.%d", a.Name, a.Attempt)
+		h.say("!       recreates %s", id)
+		h.containers = append(slices.DeleteFunc(h.containers, has), converge.Container{
+			ID: id, Task: a.Task, Name: a.Name, Attempt: a.Attempt, Streak: a.Streak, Failures: a.Failures,
+			Renewals: a.Renewals, Request: h.a.Joined[a.Name].Restart, Phase: converge.Running, Started: h.now,
+		})
 	case converge.Start:
 		if len(h.a.Spec.Containers) > 1 {
 			h.say("!       starts %s", strings.Join(a.Containers, ", "))

@@ -152,7 +152,7 @@ func (p *taskPlanner) findAllDrift() []state.Drift {
 		at := slices.IndexFunc(p.cur, func(o Container) bool { return o.Name == c.Name })
 		finished := slices.ContainsFunc(p.all, func(o Container) bool { return o.Name == c.Name && p.isFinished(o) })
 		switch {
-		case c.InitContainer || finished:
+		case c.InitContainer || finished || p.a.Joined[c.Name].Stopped && RestartsAlone(&p.a.Spec, c.Name):
 		case at < 0:
 			out = append(out, state.Drift{Kind: DriftMissing, Path: c.Name, Want: "running", Have: "none"})
 		case !p.cur[at].isLive():

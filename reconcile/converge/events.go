@@ -38,7 +38,9 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 	}
 	becameReady := now.Running() && now.Ready() && !old.Ready()
 	hadFailed := now.Attempt > 1 || old.Health == state.HealthUnhealthy
-	if becameReady && hadFailed && old.Health != state.HealthUnready {
+	isLooping := now.Reason.ID == ReasonCrashLoop
+	leftLoop := old.Reason.ID == ReasonCrashLoop && now.Running() && now.Ready()
+	if !isLooping && (leftLoop || becameReady && hadFailed && old.Health != state.HealthUnready) {
 		why := state.Reason{ID: ReasonRecovered, Message: "healthy again"}
 		if old.Health != state.HealthUnhealthy { // a retried job may still fail
 			why.Message = "running again"
@@ -47,6 +49,9 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 			why.Message += ", after it " + now.Ended.Message
 		}
 		record(EventRecovered, why)
+	}
+	if isJoinedFailure(now.Reason) && !isJoinedFailure(old.Reason) {
+		record(EventTrouble, now.Reason)
 	}
 	isNewError := now.Reason.ID != old.Reason.ID && now.Reason.ID != now.Ended.ID
 	if now.Retry && now.Attempt == old.Attempt && isNewError {

@@ -3,6 +3,7 @@ package converge
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -48,13 +49,21 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	}
 	if used, of := p.countRestarts(), p.a.Spec.Restart.MaxAttempts; of > 0 && used >= of {
 		rep.Phase = state.PhaseFailed
-		rep.Reason = reasonf(ReasonAttempts, "%s; restarted %s, the limit set by restart_policy.max_attempts",
-			rep.Reason.Message, state.Count(of, "time"))
+		limit := "restarted " + state.Count(of, "time") + ", the limit set by restart_policy.max_attempts"
+		if p.a.Spec.Schedule != nil && of == manifest.DefaultBackoffLimit {
+			limit = fmt.Sprintf(`failed %d times (default: %d retries; restart: "no" runs it once)`, of+1, of)
+		}
+		rep.Reason = reasonf(ReasonAttempts, "%s; %s", rep.Reason.Message, limit)
 		p.stopRemaining()
 		return rep
 	}
 	streak := c.Streak + 1
 	if !c.Started.IsZero() && c.Exited.Sub(c.Started) >= StreakEnds {
+		streak = 1
+	}
+	// A worker that exits at its time limit is no crash loop. With max_attempts, the streak counts its restarts.
+	didWork := !failure && !c.Started.IsZero() && c.Exited.Sub(c.Started) >= usefulRun
+	if didWork && p.a.Spec.Restart.MaxAttempts == 0 {
 		streak = 1
 	}
 	if p.mem.Killed == c.Attempt && p.mem.Failed != hashChecks(&p.a.Spec) { // the check has changed since
@@ -148,11 +157,19 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	}
 	switch {
 	case c.OOM:
-		return reasonf(ReasonOOM, "ran out of memory%s: raise deploy.resources.limits.memory, or find the leak", which)
+		for i := range p.a.Spec.Containers {
+			if spec := &p.a.Spec.Containers[i]; spec.Name == c.Name && spec.Resources.Memory > 0 {
+				which += fmt.Sprintf(" (limit %s)", spec.Resources.Memory)
+			}
+		}
+		return reasonf(ReasonOOM, "ran out of memory%s", which)
 	case killed:
 		msg := "was stopped for failing its health check"
 		if p.mem.Why != "" {
 			msg += ": " + p.mem.Why
+		}
+		if strings.HasPrefix(p.mem.Why, NeverPassed) {
+			msg += neverPassedAdvice
 		}
 		return state.Reason{ID: ReasonUnhealthy, Message: msg}
 	}

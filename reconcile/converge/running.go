@@ -2,11 +2,17 @@ package converge
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+// NeverPassed starts [Memory.Why] if a check has used up its retries without ever passing.
+const NeverPassed = "it has never passed: "
+
+const neverPassedAdvice = "; fix the check, or raise start_period and progressDeadline"
 
 // planRunning handles an attempt whose containers are all running.
 func (p *taskPlanner) planRunning(rep state.Report) state.Report {
@@ -16,6 +22,9 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	}
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
 		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
+		if cause, never := strings.CutPrefix(p.mem.Why, NeverPassed); never {
+			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
+		}
 	}
 	if rep.Health == state.HealthHealthy && p.a.Spec.Main().Readiness != nil && p.mem.Takes != state.HealthHealthy {
 		rep.Health = state.HealthStarting
@@ -26,10 +35,14 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 			rep.Reason = state.Reason{ID: ReasonUnready, Message: "fails its readiness probe: " + p.mem.TakeWhy}
 		}
 	}
+	if name := p.awaitedCheck(rep.Attempt); name != "" && rep.Health == state.HealthHealthy {
+		rep.Health, rep.Reason = state.HealthStarting, reasonf(ReasonStarting, "is waiting for the health check of %s", name)
+	}
 	if rep.Health == state.HealthHealthy && p.hasPhase(Paused) {
 		rep.Health = state.HealthUnready
 		rep.Reason = reasonf(ReasonDriftPaused, "is not ready: its container was paused outside gitopsd")
 	}
+	p.reportCrashLoop(&rep)
 	drift, specChanged := p.findDrift()
 	if specChanged && p.mem.Trouble == nil { // a committed change is not drift
 		drift = slices.DeleteFunc(drift, func(d state.Drift) bool { return d.Kind == DriftLimits })
@@ -46,6 +59,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	case len(rep.Drift) > 0 && !p.a.Report && !p.isBackingOff():
 		p.correctDrift(&rep)
 	}
+	p.planJoined(&rep)
 	return rep
 }
 

@@ -17,13 +17,16 @@ type taskPlanner struct {
 	cur []Container // the newest attempt, without finished containers
 	// complete means that no container of the newest attempt is missing.
 	complete bool
+	// apart holds the joined services that are down without affecting the attempt. They are not in cur.
+	apart []Container
 }
 
 // findAttempt selects the containers of the newest attempt and returns its number, or 0 if there is
 // none.
 func (p *taskPlanner) findAttempt() (attempt int) {
 	p.cur, attempt = newest(p.all)
-	p.complete = len(p.cur) == len(p.a.Spec.Containers)
+	p.separateJoined()
+	p.complete = len(p.cur)+len(p.apart) == len(p.a.Spec.Containers)
 	p.cur = slices.DeleteFunc(p.cur, p.isFinished)
 	return attempt
 }
@@ -36,7 +39,7 @@ const settlePoll = 200 * time.Millisecond
 
 // emit adds an action for the task. Nothing is created or started on a stale replica.
 func (p *taskPlanner) emit(v Verb, a Action) {
-	if !p.in.Settled && (v == Create || v == Start) { // the task may run elsewhere by now
+	if !p.in.Settled && (v == Create || v == Start || v == Renew) { // the task may run elsewhere by now
 		p.out.wake(p.in.Now.Add(settlePoll))
 		return
 	}

@@ -18,3 +18,20 @@ func (s Service) CanaryShare(serving []Task, network string) ([]netip.Addr, int)
 	}
 	return nil, 0
 }
+
+// Groups splits the serving tasks into those of the stable version and the canaries. Outside a rollout, both groups
+// have all tasks. During one, the canary group is empty until a task of the new version serves.
+func (s Service) Groups(serving []Task) (stable, canary []Task) {
+	if s.Stable == "" || s.Stable == s.Target {
+		if current := Filter(serving, func(t Task) bool { return t.Spec == s.Target }); len(current) > 0 {
+			return current, current // without the canaries that are being rolled back
+		}
+		return serving, serving
+	}
+	canary = Filter(serving, func(t Task) bool { return t.Spec == s.Target })
+	stable = Filter(serving, func(t Task) bool { return t.Spec != s.Target })
+	if len(stable) == 0 { // the canaries have taken over
+		stable = canary
+	}
+	return stable, canary
+}

@@ -106,15 +106,27 @@ func (c *Claims) add(owner claim, s *manifest.Service, kept *Claims) {
 // held returns the stack's route with the same host and path, or nil.
 func (c *Claims) held(stack string, r *manifest.Route) *manifest.Route {
 	for _, other := range c.hosts[r.Host] {
-		if other.stack == stack && other.route.Path == r.Path {
+		if other.stack == stack && hasSamePaths(other.route, r) {
 			return other.route
 		}
 	}
 	return nil
 }
 
+func hasSamePaths(a, b *manifest.Route) bool {
+	return a.Path == b.Path && a.Exact == b.Exact && a.PathRegex == b.PathRegex
+}
+
 // Publisher returns a stack that publishes a TCP port, or "".
 func (c *Claims) Publisher(port uint16) string { return c.published[port] }
+
+// HostUser returns a stack that has a route for exactly this host, or "".
+func (c *Claims) HostUser(host string) string {
+	if claims := c.hosts[host]; len(claims) > 0 {
+		return claims[0].stack
+	}
+	return ""
+}
 
 // Check returns the first conflict between a stack and the claims, or nil.
 func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
@@ -143,6 +155,10 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 			}
 		}
 		for _, p := range s.Ports {
+			isUIPort := p.Published == c.settings.HTTPPort || p.Published == c.settings.HTTPSPort
+			if isUIPort && c.settings.UIHost != "" && p.Proto() == "tcp" {
+				return reject(ReasonPort, s.Name+".ports", "port %d serves the web UI; %s", p.Published, portFix)
+			}
 			if by := c.routed[p.Published]; by != "" && p.Proto() == "tcp" {
 				return reject(ReasonPort, s.Name+".ports", "port %d serves the routes of stack %s; %s",
 					p.Published, by, portFix)
@@ -156,6 +172,9 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 // a host among themselves. Another source may not take any request that a route already matches.
 func (c *Claims) conflict(next claim) string {
 	r := next.route
+	if r.Host != "" && r.Host == c.settings.UIHost {
+		return "has the host name of the web UI; use another host, or change `gitopsctl ingress set --ui-host`"
+	}
 	isHeld := c.held(next.stack, r) != nil
 	_, domain, _ := strings.Cut(r.Host, ".")
 	for _, others := range [][]claim{c.hosts[r.Host], c.hosts["*."+domain]} {
@@ -164,8 +183,8 @@ func (c *Claims) conflict(next claim) string {
 				continue
 			}
 			sameHost, sameSource := other.route.Host == r.Host, other.source == next.source
-			isEqual := sameHost && other.route.Path == r.Path
-			isCovered := !sameSource && strings.HasPrefix(r.Path+"/", other.route.Path+"/")
+			isEqual := sameHost && hasSamePaths(other.route, r)
+			isCovered := !sameSource && (r.PathRegex != "" || strings.HasPrefix(r.Path+"/", other.route.Path+"/"))
 			// An exact host wins over a wildcard even if its path is shorter.
 			hidesWildcard := !sameSource && !sameHost && strings.HasPrefix(other.route.Path, r.Path+"/")
 			switch {

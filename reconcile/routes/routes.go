@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -53,6 +54,9 @@ type Route struct {
 	Service *endpoints.Service
 	// ShadowedBy is the key of the service that receives the route's requests instead, or empty.
 	ShadowedBy string
+
+	view  *state.View
+	rules *ruleIndex
 }
 
 // Address returns the URL of the route.
@@ -68,14 +72,14 @@ func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 	}
 	slices.SortStableFunc(services, func(a, b endpoints.Service) int { return cmp.Compare(ranks[a.Key], ranks[b.Key]) })
 	var out []Route
-	owners := map[string]string{}
+	owners, rules := map[string]string{}, &ruleIndex{}
 	for i := range services {
 		s := &services[i]
 		stack, _, _ := strings.Cut(s.Key, "/")
 		for k := range s.Manifest.Routes {
 			r := &s.Manifest.Routes[k]
 			match := r.Match(s.Key)
-			out = append(out, Route{Route: r, Stack: stack, Service: s, ShadowedBy: owners[match]})
+			out = append(out, Route{Route: r, Stack: stack, Service: s, ShadowedBy: owners[match], view: v, rules: rules})
 			owners[match] = cmp.Or(owners[match], s.Key)
 		}
 	}
@@ -106,6 +110,34 @@ func rank(v *state.View, s *endpoints.Service) int {
 
 // On returns the route as a task's own spec defines it, so that an update can change the port.
 func (r Route) On(t endpoints.Task) *manifest.Route {
+	own := r.definedFor(t)
+	if !own.ImagePort || r.view == nil {
+		return own
+	}
+	resolved := *own
+	resolved.Port = PortOn(r.view, own, t)
+	return &resolved
+}
+
+// PortOn returns the port of a task to which a route leads.
+func PortOn(v *state.View, r *manifest.Route, t endpoints.Task) uint16 {
+	if !r.ImagePort {
+		return r.Port
+	}
+	report, _ := v.Reports.Get(t.ID)
+	var ports []uint16
+	for _, text := range report.Value.Exposed[t.Manifest.Main().Name] {
+		if port, err := strconv.ParseUint(strings.TrimSuffix(text, "/tcp"), 10, 16); err == nil {
+			ports = append(ports, uint16(port))
+		}
+	}
+	if len(ports) != 1 {
+		return r.Port
+	}
+	return ports[0]
+}
+
+func (r Route) definedFor(t endpoints.Task) *manifest.Route {
 	if t.Manifest == r.Service.Manifest || r.Internal {
 		return r.Route
 	}
@@ -125,7 +157,10 @@ func (r Route) AuthService(v *state.View, o endpoints.Observer) (s endpoints.Ser
 	if r.ForwardAuth == nil {
 		return s, false
 	}
-	key := r.ForwardAuth.Service
+	return r.helper(v, o, r.ForwardAuth.Service)
+}
+
+func (r Route) helper(v *state.View, o endpoints.Observer, key string) (s endpoints.Service, ok bool) {
 	if !strings.Contains(key, "/") {
 		key = state.ServiceKey(r.Stack, key)
 	}

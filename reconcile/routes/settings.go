@@ -21,6 +21,13 @@ type IngressSettings struct {
 	ACMEProfile   string `json:"acmeProfile,omitempty"`
 	ACMERoots     string `json:"acmeRoots,omitempty"` // PEM certificates that verify the directory
 
+	// ACMEChallenge is the challenge of routes that set none.
+	ACMEChallenge string `json:"acmeChallenge,omitempty"`
+	// WildcardDomains get one wildcard certificate each, which the hosts directly below them share.
+	WildcardDomains []string `json:"wildcardDomains,omitempty"`
+	// UIHost is the host name under which the ingress serves the web UI.
+	UIHost string `json:"uiHost,omitempty"`
+
 	DNSProvider   string `json:"dnsProvider,omitempty"`
 	DNSServer     string `json:"dnsServer,omitempty"` // HOST:PORT
 	TSIGName      string `json:"tsigName,omitempty"`

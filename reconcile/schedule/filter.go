@@ -133,7 +133,7 @@ var filters = [...]filter{
 	{"insufficient memory", func(d *demand) bool { return d.memory > 0 },
 		func(d *demand, n *node) bool { return d.memory > n.freeMemory },
 		func(d *demand, n *node) string {
-			return fmt.Sprintf("needs %s of memory, %s free", d.memory, max(0, n.freeMemory))
+			return fmt.Sprintf("needs %s of memory, %s free", d.memory, roundDown(n.freeMemory))
 		}},
 	{"insufficient generic resources", func(d *demand) bool { return len(d.generic) > 0 },
 		func(d *demand, n *node) bool { return n.missingResource(d.generic) != nil },
@@ -148,6 +148,7 @@ var filters = [...]filter{
 const (
 	platformFilter = 2
 	homeFilter     = 3
+	memoryFilter   = 7
 	staticFilters  = platformFilter + 1
 )
 
@@ -244,9 +245,14 @@ func (t Terms) Refusal(nodes []*Node) string {
 type tally struct {
 	n       [len(filters)]int
 	example [len(filters)]string
+	// memory and mostFree describe the refusals for lack of memory.
+	memory, mostFree manifest.Bytes
 }
 
 func (t *tally) add(f int, d *demand, n *node) {
+	if f == memoryFilter {
+		t.memory, t.mostFree = d.memory, max(t.mostFree, n.freeMemory)
+	}
 	if t.n[f]++; t.n[f] == 1 {
 		t.example[f] = filters[f].why(d, n)
 	}
@@ -268,7 +274,22 @@ func (t *tally) summary(nodes int) string {
 	if nodes == 0 {
 		return "the cluster has no nodes"
 	}
+	if t.n[memoryFilter] == nodes {
+		return fmt.Sprintf("no node has the %s of memory that it reserves (most free: %s)", t.memory, roundDown(t.mostFree))
+	}
 	return fmt.Sprintf("0 of %d nodes fit: %s", nodes, t)
+}
+
+// roundDown formats an amount of memory with at most one decimal.
+func roundDown(b manifest.Bytes) string {
+	const mebi, gibi = 1 << 20, 1 << 30
+	switch {
+	case b >= gibi:
+		return strings.TrimSuffix(fmt.Sprintf("%d.%d", b/gibi, b%gibi*10/gibi), ".0") + "GiB"
+	case b >= mebi:
+		return fmt.Sprintf("%dMiB", b/mebi)
+	}
+	return max(0, b).String()
 }
 
 // reason explains the refusal of a single node.

@@ -206,3 +206,12 @@ func EventTime(key string) (at time.Time, ok bool) {
 // KeepEvents is the number of user events that are kept, and separately of all other events, so
 // that automatic activity cannot push out the audit trail.
 const KeepEvents = 1000
+
+// ListSome joins names for a message, and shortens a long list.
+func ListSome(names []string) string {
+	const limit = 8
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}

@@ -9,9 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// RecordsFormat is the first log format with the records table.
-const RecordsFormat = 5
-
 // Record is a setting or status that belongs to one feature. Its key is "KIND/NAME". The state
 // machine does not interpret it, so a feature can add a field without a new log format.
 type Record struct {

@@ -72,6 +72,8 @@ type Service struct {
 	Migrated bool `json:"migrated,omitempty"`
 	// BadReason is the failure that caused the rollback from Bad. Format 5.
 	BadReason Reason `json:"badReason,omitzero"`
+	// Asleep is the target with which the service was scaled to zero for lack of requests. Format 6.
+	Asleep string `json:"asleep,omitempty"`
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -88,8 +90,13 @@ func (s *Service) Equal(o *Service) bool {
 		s.Gen == o.Gen && s.Hold == o.Hold &&
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&
-		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason
+		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
+		s.Asleep == o.Asleep
 }
+
+// IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the
+// rollout tries that target.
+func (s *Service) IsAsleep() bool { return s.Asleep != "" && s.Asleep == s.Target }
 
 // Kept is a spec, with its revision, on which some slots are held.
 type Kept struct {
@@ -101,6 +108,9 @@ func equalPointees[T any](a, b *T) bool { return a == b || reflect.DeepEqual(a, 
 
 // Replicas returns the replica count of a replicated service, taking autoscaling into account.
 func (s *Service) Replicas(spec *manifest.Service) int {
+	if s.IsAsleep() {
+		return 0
+	}
 	a := spec.Autoscale
 	if a == nil || s.Scale == nil {
 		return spec.Replicas

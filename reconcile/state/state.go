@@ -23,18 +23,6 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// Format is the newest log format that this build reads. Released formats never change: a new table
-// or field needs a new format, and may be written only once [View.Format] has reached it. The
-// leader raises the format when every node reports support for it. Older builds are rejected from
-// then on.
-//
-//	1  one machine
-//	2  clusters
-//	3  rollouts, jobs, schedules, autoscaling
-//	4  partitions, dependencies between the containers of one task, autoscaling by requests
-//	5  virtual IPs, image volumes, data safety, restricted workers, feature records
-const Format = 5
-
 // MaxEntry is the largest command that may be proposed, in bytes.
 const MaxEntry = 256 << 10
 

@@ -137,6 +137,8 @@ type Report struct {
 	Exposed map[string][]string `json:"exposed,omitempty"`
 	// StartedUnix is when the main container last started, in seconds on the node's clock. Format 5.
 	StartedUnix int64 `json:"startedUnix,omitempty"`
+	// Spec is the task's spec that the node has applied last. Format 6.
+	Spec string `json:"spec,omitempty"`
 }
 
 // Running reports whether the task's containers run.

@@ -389,3 +389,28 @@ func Keys[K cmp.Ordered, V any](m map[K]V) []K {
 	}
 	return slices.Sorted(maps.Keys(m))
 }
+
+// Rendered reassembles a stack from a release and its specs. It returns false if a part has been
+// garbage-collected.
+func (v *View) Rendered(release string) (manifest.Stack, bool) {
+	r, ok := v.Releases.Get(release)
+	if !ok {
+		return manifest.Stack{}, false
+	}
+	out := r.Value.Stack
+	for _, name := range r.Value.Names() {
+		s, ok := v.Specs.Get(r.Value.Services[name])
+		if !ok {
+			return manifest.Stack{}, false
+		}
+		out.Services = append(out.Services, s.Value.Service)
+	}
+	return out, true
+}
+
+// NodeName returns the name of a current or removed node, or its ID if it has none.
+func (v *View) NodeName(id string) string {
+	e, _ := v.Nodes.Get(id)
+	r, _ := v.Removed.Get(id)
+	return cmp.Or(e.Value.Name, r.Value.Name, id)
+}

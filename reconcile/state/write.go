@@ -58,6 +58,7 @@ func (w writer) service(s *Service) writer {
 		w = append(w.key("balanced"), "true"...)
 	}
 	w = w.textsIfSet("vips", s.VIPs).valueIfSet("migrated", s.Migrated, true).reasonIfSet("badReason", s.BadReason)
+	w = w.textIfSet("asleep", s.Asleep)
 	return append(w, '}')
 }
 

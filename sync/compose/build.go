@@ -1,10 +1,8 @@
 package compose
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"path"
@@ -15,9 +13,11 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/distribution/reference"
-	"github.com/moby/patternmatcher"
-	"github.com/moby/patternmatcher/ignorefile"
 
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/dockerfile"
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -39,11 +39,11 @@ func (c *converter) isBuilt(in types.ServiceConfig) bool {
 	if in.Build == nil || in.Image == "" {
 		return in.Build != nil
 	}
-	dir, inside := c.tree.rel(in.Build.Context)
+	dir, inside := c.Tree.Rel(in.Build.Context)
 	if in.PullPolicy != types.PullPolicyBuild || !inside {
 		return false
 	}
-	_, err := c.tree.stat(dir)
+	_, err := c.Tree.Stat(dir)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
@@ -57,16 +57,16 @@ func (c *converter) builds(parts map[string]*part) {
 			c.reportUnbuilt(p.compose)
 			continue
 		}
-		c.at(name+".builds", "services", name, "build")
+		c.recordOrigin(name+".builds", "services", name, "build")
 		chain := buildChain{converter: c, platform: k.Platform, timeout: c.buildTimeout(p)}
 		if !chain.add(p.compose, nil) {
 			continue
 		}
 		last := &chain.builds[len(chain.builds)-1]
 		last.Service, last.Tag = "", k.Image
-		byImage[cmp.Or(k.Image, "docker.io/library/"+c.out.Name+"-"+name+":latest")] = k
+		byImage[cmp.Or(k.Image, "docker.io/library/"+c.Out.Name+"-"+name+":latest")] = k
 		k.Builds, k.PullPolicy = chain.builds, manifest.PullNever
-		k.Image = path.Join(manifest.BuildRegistry, imagePath(c.out.Name), imagePath(name)) +
+		k.Image = path.Join(manifest.BuildRegistry, imagePath(c.Out.Name), imagePath(name)) +
 			":" + manifest.Hash(k.BuildBlobs())[:12]
 	}
 	for _, p := range parts {
@@ -81,7 +81,7 @@ func (c *converter) builds(parts map[string]*part) {
 func (c *converter) refuseBuiltNames(service, key string, images ...string) {
 	for _, image := range images {
 		if strings.HasPrefix(image, manifest.BuildRegistry+"/") {
-			c.refuse(service, key, "%s is reserved for built images; use a build section or a service: context",
+			c.Refuse(service, key, "%s is reserved for built images; use a build section or a service: context",
 				manifest.BuildRegistry)
 		}
 	}
@@ -98,13 +98,13 @@ func (c *converter) reportUnbuilt(in types.ServiceConfig) {
 	switch {
 	case in.Build == nil:
 	case in.PullPolicy == types.PullPolicyBuild:
-		c.say(manifest.Notice, "build", in.Name, "build",
+		c.Report(manifest.Notice, "build", in.Name, "build",
 			"the build context is not in the repository, so %s is pulled; commit the context to build it", in.Image)
 	case in.PullPolicy == types.PullPolicyNever:
-		c.say(manifest.Notice, "build", in.Name, "build", "build is ignored, and pull_policy is never; "+
+		c.Report(manifest.Notice, "build", in.Name, "build", "build is ignored, and pull_policy is never; "+
 			"set pull_policy: build, or load %s with `gitopsd import`", in.Image)
 	default:
-		c.say(manifest.Notice, "build", in.Name, "build",
+		c.Report(manifest.Notice, "build", in.Name, "build",
 			"build is ignored and %s is pulled; set pull_policy: build to build it", in.Image)
 	}
 }
@@ -113,7 +113,7 @@ func (c *converter) buildTimeout(p *part) manifest.Duration {
 	text := p.extension.BuildTimeout
 	limit, err := time.ParseDuration(text)
 	if isValid := err == nil && limit > 0 && limit <= maxBuildTimeout; text != "" && !isValid {
-		c.refuse(p.compose.Name, extensionKey+".buildTimeout", "%q is not a duration of at most 6h, such as 45m", text)
+		c.Refuse(p.compose.Name, extension.Key+".buildTimeout", "%q is not a duration of at most 6h, such as 45m", text)
 	}
 	return manifest.Duration(limit)
 }
@@ -132,7 +132,7 @@ func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
 		return true
 	}
 	if slices.Contains(parents, in.Name) || len(parents)+len(c.builds) >= maxBuildChain {
-		c.refuse(in.Name, "build.additional_contexts",
+		c.Refuse(in.Name, "build.additional_contexts",
 			"the service: contexts form a cycle or need more than %d builds; remove one", maxBuildChain)
 		return false
 	}
@@ -149,9 +149,9 @@ func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
 		return false
 	}
 	file := path.Join(dir, cmp.Or(in.Build.Dockerfile, "Dockerfile"))
-	if _, err := c.tree.stat(file); errors.Is(err, fs.ErrNotExist) && path.Base(file) == "Dockerfile" {
+	if _, err := c.Tree.Stat(file); errors.Is(err, fs.ErrNotExist) && path.Base(file) == "Dockerfile" {
 		lower := path.Join(path.Dir(file), "dockerfile")
-		if _, err := c.tree.stat(lower); err == nil {
+		if _, err := c.Tree.Stat(lower); err == nil {
 			file = lower
 		}
 	}
@@ -164,12 +164,12 @@ func (c *buildChain) add(in types.ServiceConfig, parents []string) bool {
 }
 
 func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *manifest.Build) bool {
-	pos, _ := c.locate("services", in.Name, "build")
+	pos, _ := c.Locate("services", in.Name, "build")
 	text := in.Build.DockerfileInline
 	if text == "" {
-		data, err := c.tree.read(file)
+		data, err := c.Tree.Read(file)
 		if err != nil {
-			c.unreadable(file, err, pos)
+			c.Unreadable(file, err, pos)
 			return false
 		}
 		text = string(data)
@@ -178,18 +178,18 @@ func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *mani
 	if parts := strings.Split(c.platform, "/"); len(parts) > 1 {
 		archs = parts[1:2]
 	}
-	parsed := parseDockerfile(text)
-	images, bad := parsed.baseImages(b, archs)
+	parsed := dockerfile.Parse(text)
+	images, bad := parsed.BaseImages(b, archs)
 	if bad != nil {
 		if in.Build.DockerfileInline == "" {
-			pos = manifest.Pos{File: file, Line: bad.line}
+			pos = manifest.Pos{File: file, Line: bad.Line}
 		}
-		c.converter.add(manifest.Error, "dockerfile", pos, in.Name, "build of %s: %v", in.Name, bad)
+		c.converter.Add(manifest.Error, "dockerfile", pos, in.Name, "build of %s: %v", in.Name, bad)
 		return false
 	}
 	c.refuseBuiltNames(in.Name, "build", images...)
-	data := []byte(parsed.text)
-	b.BaseImages, b.Dockerfile = images, digest(data)
+	data := []byte(parsed.Text)
+	b.BaseImages, b.Dockerfile = images, checkout.Digest(data)
 	c.blobs[b.Dockerfile] = manifest.BlobRef{Data: data, Size: int64(len(data))}
 	return true
 }
@@ -199,7 +199,7 @@ func (c *buildChain) additionalContext(in types.ServiceConfig, value string, par
 	const key = "build.additional_contexts"
 	if name, ok := strings.CutPrefix(value, types.ServicePrefix); ok {
 		if other := c.project.AllServices()[name]; other.Build == nil {
-			c.refuse(in.Name, key, "%q is not a service with a build section; use docker-image:// for an image", name)
+			c.Refuse(in.Name, key, "%q is not a service with a build section; use docker-image:// for an image", name)
 		} else if c.add(other, append(slices.Clip(parents), in.Name)) {
 			return manifest.BuildContext{Service: name}
 		}
@@ -208,7 +208,7 @@ func (c *buildChain) additionalContext(in types.ServiceConfig, value string, par
 		if err == nil {
 			return manifest.BuildContext{Image: reference.TagNameOnly(named).String()}
 		}
-		c.refuse(in.Name, key, "invalid image reference; use a value such as docker-image://alpine:3")
+		c.Refuse(in.Name, key, "invalid image reference; use a value such as docker-image://alpine:3")
 	} else if dir, ok := c.contextDir(in.Name, key, value); ok {
 		return manifest.BuildContext{Digest: c.hashContext(in.Name, dir, path.Join(dir, ".dockerignore"))}
 	}
@@ -216,9 +216,9 @@ func (c *buildChain) additionalContext(in types.ServiceConfig, value string, par
 }
 
 func (c *converter) contextDir(service, key, context string) (string, bool) {
-	dir, inside := c.tree.rel(context)
+	dir, inside := c.Tree.Rel(context)
 	if !inside {
-		c.say(manifest.Error, RuleBuildOnly, service, key,
+		c.Report(manifest.Error, RuleBuildOnly, service, key,
 			"%s is not a directory of the repository; commit it or add it as a submodule, and use a relative path", key)
 	}
 	return dir, inside
@@ -227,66 +227,20 @@ func (c *converter) contextDir(service, key, context string) (string, bool) {
 // hashContext returns the digest of a context's listing, or "" after reporting an error. The first
 // of the ignore files that exists applies.
 func (c *converter) hashContext(service, dir string, ignoreFiles ...string) string {
-	pos, _ := c.locate("services", service, "build")
-	got, err := c.tree.buildContext(dir, ignoreFiles)
+	pos, _ := c.Locate("services", service, "build")
+	got, err := c.Tree.BuildContext(dir, ignoreFiles)
 	if err != nil {
-		c.unreadable(dir, err, pos)
+		c.Unreadable(dir, err, pos)
 		return ""
 	}
-	for _, p := range got.omitted {
-		c.add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
+	for _, p := range got.Omitted {
+		c.Add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
 	}
-	if !c.charge(weight{bytes: len(got.blobs)}, pos) {
+	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {
 		return ""
 	}
-	maps.Copy(c.blobs, got.blobs)
-	return got.digest
-}
-
-func (t *checkout) buildContext(dir string, ignoreFiles []string) (content, error) {
-	top, err := t.resolve(dir)
-	if err != nil {
-		_, unusable := t.omittedAround(dir, nil)
-		return content{}, cmp.Or(unusable, err)
-	}
-	ignore, err := t.readDockerignore(ignoreFiles)
-	if err != nil {
-		return content{}, err
-	}
-	w := listing{tree: t, top: top, blobs: map[string]manifest.BlobRef{}}
-	w.skip = func(name string, isDir bool) bool {
-		matches, _ := ignore.MatchesOrParentMatches(w.relative(name)) // a malformed pattern matches nothing
-		mayHaveExceptions := isDir && ignore.Exclusions()
-		return matches && !mayHaveExceptions
-	}
-	omitted, err := t.omittedAround(top, w.skip)
-	if err != nil {
-		return content{}, err
-	}
-	if err = w.walk(top); errors.As(err, new(tooBig)) {
-		err = tooBig{fmt.Sprintf("build context %s has more than %d files or %s, or a file over %s; "+
-			"exclude files with .dockerignore",
-			dir, t.limits.ContentFiles, manifest.Bytes(t.limits.ContentSize), manifest.Bytes(t.limits.MountedFileSize))}
-	}
-	return content{digest: w.store(), blobs: w.blobs, omitted: omitted}, err
-}
-
-func (t *checkout) readDockerignore(candidates []string) (*patternmatcher.PatternMatcher, error) {
-	for _, file := range candidates {
-		data, err := t.read(file)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		patterns, readErr := ignorefile.ReadAll(bytes.NewReader(data))
-		matcher, err := patternmatcher.New(patterns)
-		if err = cmp.Or(readErr, err); err != nil {
-			return nil, fmt.Errorf("%s: %w; correct the pattern", file, err)
-		}
-		return matcher, nil
-	}
-	return patternmatcher.New(nil)
+	maps.Copy(c.blobs, got.Blobs)
+	return got.Digest
 }
 
 // buildOptions converts the keys of a build that name no file.
@@ -306,14 +260,14 @@ func (c *converter) buildOptions(in types.ServiceConfig) manifest.Build {
 	case slices.Contains(from.Entitlements, "network.host"):
 		b.Network = "host"
 	case from.Network != "" && from.Network != "default":
-		c.refuse(in.Name, "build.network", "unknown value %q; use default, none or host", from.Network)
+		c.Refuse(in.Name, "build.network", "unknown value %q; use default, none or host", from.Network)
 	}
 	if len(from.SSH) > 0 {
-		c.refuse(in.Name, "build.ssh", "builds have no SSH agent; pass the key under build.secrets")
+		c.Refuse(in.Name, "build.ssh", "builds have no SSH agent; pass the key under build.secrets")
 	}
 	for _, key := range []string{"cache_from", "cache_to", "tags", "platforms", "isolation", "provenance", "sbom"} {
-		if c.written("services", in.Name, "build", key) {
-			c.notice(in.Name, "build."+key,
+		if c.IsWritten("services", in.Name, "build", key) {
+			c.Notice(in.Name, "build."+key,
 				"build.%s is ignored: the image is built for one platform with a local cache, and is not pushed", key)
 		}
 	}
@@ -323,16 +277,16 @@ func (c *converter) buildOptions(in types.ServiceConfig) manifest.Build {
 func (c *converter) buildSecrets(in types.ServiceConfig) map[string]string {
 	out := map[string]string{}
 	for _, use := range in.Build.Secrets {
-		at := slices.IndexFunc(c.out.Secrets, func(s manifest.Secret) bool { return s.Key == use.Source })
+		at := slices.IndexFunc(c.Out.Secrets, func(s manifest.Secret) bool { return s.Key == use.Source })
 		id := cmp.Or(use.Target, use.Source)
 		switch {
 		case at < 0:
-			c.say(manifest.Error, "secret-unknown", in.Name, "build.secrets",
+			c.Report(manifest.Error, "secret-unknown", in.Name, "build.secrets",
 				"undefined secret %q; declare it under the top-level secrets", use.Source)
 		case strings.ContainsAny(id, ",\"\r\n"):
-			c.refuse(in.Name, "build.secrets", "invalid target %q; remove commas and quotes", id)
+			c.Refuse(in.Name, "build.secrets", "invalid target %q; remove commas and quotes", id)
 		default:
-			out[id] = c.out.Secrets[at].Name
+			out[id] = c.Out.Secrets[at].Name
 		}
 	}
 	return out
@@ -344,9 +298,12 @@ func (c *converter) resolveMapping(in types.MappingWithEquals) map[string]string
 	for name, value := range in {
 		if value != nil {
 			out[name] = *value
-		} else if inherited, ok := c.vars.lookup(name); ok {
+		} else if inherited, ok := c.vars.Lookup(name); ok {
 			out[name] = inherited
 		}
 	}
 	return out
 }
+
+// RuleBuildOnly is the rule of a service whose image can be neither pulled nor built.
+const RuleBuildOnly = "build-only"

@@ -29,7 +29,7 @@ func (c *converter) cdiDevices(in types.ServiceConfig, k *manifest.Container) {
 	add := func(key string, requests ...types.DeviceRequest) {
 		for _, r := range requests {
 			k.CDIDevices = sorted(append(k.CDIDevices, c.deviceRequest(in.Name, key, r)...))
-			c.at(in.Name+".cdiDevices", append([]string{"services", in.Name}, strings.Split(key, ".")...)...)
+			c.recordOrigin(in.Name+".cdiDevices", append([]string{"services", in.Name}, strings.Split(key, ".")...)...)
 		}
 	}
 	for _, d := range in.Devices {
@@ -52,10 +52,10 @@ func (c *converter) deviceRequest(service, key string, r types.DeviceRequest) []
 	names := slices.Clone(r.IDs)
 	switch {
 	case !known:
-		c.refuse(service, key, "unknown driver %q; use nvidia, amd or cdi", r.Driver)
+		c.Refuse(service, key, "unknown driver %q; use nvidia, amd or cdi", r.Driver)
 		return nil
 	case r.Count > maxGPUs:
-		c.refuse(service, key, "count is above %d; use count: all", maxGPUs)
+		c.Refuse(service, key, "count is above %d; use count: all", maxGPUs)
 	case len(names) > 0:
 	case r.Count < 0:
 		names = []string{"all"}
@@ -65,14 +65,14 @@ func (c *converter) deviceRequest(service, key string, r types.DeviceRequest) []
 		}
 	}
 	if len(r.Options) > 0 {
-		c.notice(service, key, "%s: options are ignored, because the CDI spec defines the device", key)
+		c.Notice(service, key, "%s: options are ignored, because the CDI spec defines the device", key)
 	}
 	for i, name := range names {
 		if !strings.Contains(name, "=") {
 			names[i] = prefix + name
 		}
 		if !cdiName.MatchString(names[i]) {
-			c.refuse(service, key, "invalid device %q; set device_ids to names such as nvidia.com/gpu=0", name)
+			c.Refuse(service, key, "invalid device %q; set device_ids to names such as nvidia.com/gpu=0", name)
 		}
 	}
 	return names

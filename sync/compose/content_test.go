@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -18,12 +19,12 @@ func TestLargeMountedFilesAreStreamed(t *testing.T) {
 		"d/f": "",
 	})
 	load(t, Options{Root: root}) // compiles the schema
-	const size = DefaultMountedFileSize + 1
+	const size = checkout.DefaultMountedFileSize + 1
 	if err := os.Truncate(filepath.Join(root, "d/f"), size); err != nil {
 		t.Fatal(err)
 	}
 	b := load(t, Options{Root: root})
-	if len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), raiseFileSize) {
+	if len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), "raise --max-file-size") {
 		t.Errorf("one byte over the default limit: %v", b.Problems)
 	}
 	var before, after runtime.MemStats
@@ -33,7 +34,7 @@ func TestLargeMountedFilesAreStreamed(t *testing.T) {
 	if len(b.Stacks) != 1 {
 		t.Fatal(b.Problems)
 	}
-	if ref := b.Blobs[digest(make([]byte, size))]; ref.Path != "d/f" || ref.Size != size {
+	if ref := b.Blobs[checkout.Digest(make([]byte, size))]; ref.Path != "d/f" || ref.Size != size {
 		t.Errorf("blob: %+v", ref)
 	}
 	if n := after.TotalAlloc - before.TotalAlloc; n > size/5 {
@@ -47,7 +48,7 @@ func TestOmittedEntriesAffectOnlyStacksThatMountThem(t *testing.T) {
 		"a/compose.yaml": webService + "    volumes: [./site:/s:ro]\n", "a/site/.gitkeep": "",
 		"b/compose.yaml": webService + "    volumes: [../a/sit:/s:ro]\n", "a/sit/f": "",
 	})
-	for rule, stacks := range map[string]int{ruleSubmodule: 1, ruleTooLarge: 1, manifest.RuleTree + "symlink": 2} {
+	for rule, stacks := range map[string]int{"tree.submodule": 1, "tree.too-large": 1, "tree.symlink": 2} {
 		omitted := []manifest.Problem{{Rule: rule, File: "a/site/x"}}
 		b := load(t, Options{Root: root, Hash: hasher(t, root), Omitted: omitted})
 		if len(b.Stacks) != stacks || len(b.Problems) != 1 ||
@@ -66,7 +67,7 @@ func TestSubmoduleThatIsNotCheckedOutFailsItsStack(t *testing.T) {
 	if err := os.Mkdir(root+"/a/theme", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if b := load(t, Options{Root: root}); len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), ruleSubmodule) {
+	if b := load(t, Options{Root: root}); len(b.Stacks) > 0 || !strings.Contains(problemText(b.Problems), "tree.submodule") {
 		t.Errorf("%d stacks, %v", len(b.Stacks), b.Problems)
 	}
 }

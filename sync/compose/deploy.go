@@ -23,7 +23,7 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	case manifest.Global, manifest.ReplicatedJob, manifest.GlobalJob:
 		s.Mode = mode
 	default:
-		c.refuse(in.Name, "deploy.mode",
+		c.Refuse(in.Name, "deploy.mode",
 			"unknown value %q; use replicated, global, replicated-job or global-job", d.Mode)
 	}
 	s.Replicas = c.replicas(in, d, s.Mode)
@@ -36,14 +36,14 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	s.Placement = manifest.Placement{Constraints: d.Placement.Constraints, MaxPerNode: int(min(d.Placement.MaxReplicas, math.MaxInt32))}
 	for _, p := range d.Placement.Preferences {
 		if _, err := manifest.ParseSpread(p.Spread); err != nil {
-			c.notice(in.Name, "deploy.placement.preferences",
+			c.Notice(in.Name, "deploy.placement.preferences",
 				"spread: %v; it is ignored, as in Swarm, and tasks are spread over all nodes", err)
 		}
 		s.Placement.Spread = append(s.Placement.Spread, p.Spread)
 	}
 	for _, k := range d.Placement.Constraints {
 		if _, err := manifest.ParseConstraint(k); err != nil {
-			c.refuse(in.Name, "deploy.placement.constraints", "%v", err)
+			c.Refuse(in.Name, "deploy.placement.constraints", "%v", err)
 		}
 	}
 	switch d.EndpointMode {
@@ -51,17 +51,17 @@ func (c *converter) deploy(in types.ServiceConfig, s *manifest.Service) {
 	case manifest.EndpointDNSRR:
 		s.Endpoint = manifest.EndpointDNSRR
 	default:
-		c.refuse(in.Name, "deploy.endpoint_mode", "unknown value %q; use vip or dnsrr", d.EndpointMode)
+		c.Refuse(in.Name, "deploy.endpoint_mode", "unknown value %q; use vip or dnsrr", d.EndpointMode)
 	}
 }
 
 func (c *converter) replicas(in types.ServiceConfig, d *types.DeployConfig, mode manifest.Mode) int {
 	if in.Scale != nil && d.Replicas != nil && *in.Scale != *d.Replicas {
-		c.refuse(in.Name, "scale", "scale is %d but deploy.replicas is %d; keep one of them", *in.Scale, *d.Replicas)
+		c.Refuse(in.Name, "scale", "scale is %d but deploy.replicas is %d; keep one of them", *in.Scale, *d.Replicas)
 	}
 	if mode == manifest.Global || mode == manifest.GlobalJob {
 		if in.Scale != nil || d.Replicas != nil {
-			c.refuse(in.Name, "deploy.replicas", "mode %s runs one task on each node; remove replicas", mode)
+			c.Refuse(in.Name, "deploy.replicas", "mode %s runs one task on each node; remove replicas", mode)
 		}
 		return 0
 	}
@@ -73,11 +73,11 @@ func (c *converter) replicas(in types.ServiceConfig, d *types.DeployConfig, mode
 	}
 	const most = 10_000
 	if n < 0 || n > most {
-		c.refuse(in.Name, "deploy.replicas", "invalid replica count %d; use 0 to %d", n, most)
+		c.Refuse(in.Name, "deploy.replicas", "invalid replica count %d; use 0 to %d", n, most)
 		return 1
 	}
 	if n > 1 && in.ContainerName != "" {
-		c.refuse(in.Name, "container_name", "%d replicas cannot share one name; remove container_name or replicas", n)
+		c.Refuse(in.Name, "container_name", "%d replicas cannot share one name; remove container_name or replicas", n)
 	}
 	return n
 }
@@ -94,12 +94,12 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 		if attempts != "" {
 			n, err := strconv.Atoi(attempts)
 			if err != nil || n < 1 {
-				c.refuse(in.Name, "restart", "%q: use a number of attempts, such as on-failure:3", in.Restart)
+				c.Refuse(in.Name, "restart", "%q: use a number of attempts, such as on-failure:3", in.Restart)
 			}
 			out.MaxAttempts = n
 		}
 	default:
-		c.refuse(in.Name, "restart", "unknown value %q; use no, always, on-failure or unless-stopped", in.Restart)
+		c.Refuse(in.Name, "restart", "unknown value %q; use no, always, on-failure or unless-stopped", in.Restart)
 	}
 	if r := d.RestartPolicy; r != nil {
 		out = manifest.RestartPolicy{Condition: manifest.RestartAny}
@@ -108,10 +108,10 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 		case manifest.RestartOnFailure, manifest.RestartNever:
 			out.Condition = cond
 		case "always", "unless-stopped":
-			c.notice(in.Name, "deploy.restart_policy.condition",
+			c.Notice(in.Name, "deploy.restart_policy.condition",
 				"%s is a value of restart, not of restart_policy; it is treated as any", cond)
 		default:
-			c.refuse(in.Name, "deploy.restart_policy.condition", "unknown value %q; use any, on-failure or none", cond)
+			c.Refuse(in.Name, "deploy.restart_policy.condition", "unknown value %q; use any, on-failure or none", cond)
 		}
 		if r.MaxAttempts != nil {
 			out.MaxAttempts = int(min(*r.MaxAttempts, math.MaxInt32))
@@ -131,7 +131,7 @@ func (c *converter) restart(in types.ServiceConfig, d *types.DeployConfig, job b
 
 func (c *converter) span(service, key string, d types.Duration) manifest.Duration {
 	if d < 0 {
-		c.refuse(service, key, "the duration must not be negative")
+		c.Refuse(service, key, "the duration must not be negative")
 	}
 	return manifest.Duration(d)
 }
@@ -150,18 +150,18 @@ func (c *converter) update(service, key string, u *types.UpdateConfig) manifest.
 	case "", manifest.ActionPause, manifest.ActionContinue, manifest.ActionRollback:
 		out.FailureAction = action
 	default:
-		c.refuse(service, at+".failure_action", "unknown value %q; use pause, continue or rollback", action)
+		c.Refuse(service, at+".failure_action", "unknown value %q; use pause, continue or rollback", action)
 	}
 	switch u.Order {
 	case "", "stop-first":
 	case "start-first":
 		out.StartFirst = true
 	default:
-		c.refuse(service, at+".order", "unknown value %q; use stop-first or start-first", u.Order)
+		c.Refuse(service, at+".order", "unknown value %q; use stop-first or start-first", u.Order)
 	}
 	ratio, err := exact(u.MaxFailureRatio)
 	if err != nil || ratio < 0 || ratio > 1e9 {
-		c.refuse(service, at+".max_failure_ratio", "must be a number from 0 to 1")
+		c.Refuse(service, at+".max_failure_ratio", "must be a number from 0 to 1")
 	}
 	out.MaxFailures = int(ratio / 1000)
 	return out
@@ -190,7 +190,7 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 	}
 	amount := func(key string, old, deploy int64, deployKey string) int64 {
 		if old != 0 && deploy != 0 && old != deploy {
-			c.refuse(in.Name, key, "conflicts with deploy.resources.%s; keep one of them", deployKey)
+			c.Refuse(in.Name, key, "conflicts with deploy.resources.%s; keep one of them", deployKey)
 		}
 		if deploy != 0 {
 			return deploy
@@ -200,7 +200,7 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 	cores := func(key string, f float32) int64 {
 		v, err := exact(f)
 		if err != nil {
-			c.refuse(in.Name, key, "must be a number of CPUs, such as 0.5")
+			c.Refuse(in.Name, key, "must be a number of CPUs, such as 0.5")
 		}
 		return v
 	}
@@ -211,13 +211,13 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 			period = 100_000
 		}
 		if period < 1000 || period > 1_000_000 || in.CPUQuota > math.MaxInt64/1_000_000_000 {
-			c.refuse(in.Name, "cpu_period", "must be from 1000 to 1000000 microseconds")
+			c.Refuse(in.Name, "cpu_period", "must be from 1000 to 1000000 microseconds")
 			period = 100_000
 		}
 		if quota := in.CPUQuota * 1_000_000_000 / period; cpu == 0 {
 			cpu = quota
 		} else if cpu != quota {
-			c.refuse(in.Name, "cpu_quota", "cpus and cpu_quota are mutually exclusive; keep cpus")
+			c.Refuse(in.Name, "cpu_quota", "cpus and cpu_quota are mutually exclusive; keep cpus")
 		}
 	}
 	r := manifest.Resources{
@@ -231,21 +231,21 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 		ShmSize:       manifest.Bytes(in.ShmSize), OOMKillDisable: in.OomKillDisable,
 	}
 	if in.CPUShares < 0 || in.OomScoreAdj < -1000 || in.OomScoreAdj > 1000 || in.MemSwappiness < 0 || in.MemSwappiness > 100 {
-		c.refuse(in.Name, "deploy.resources",
+		c.Refuse(in.Name, "deploy.resources",
 			"cpu_shares (0 or more), oom_score_adj (-1000 to 1000) or mem_swappiness (0 to 100) is out of range")
 		return r
 	}
 	r.CPUShares, r.OOMScoreAdj = uint64(in.CPUShares), int(in.OomScoreAdj)
-	if c.written("services", in.Name, "mem_swappiness") {
+	if c.IsWritten("services", in.Name, "mem_swappiness") {
 		v := int64(in.MemSwappiness)
 		r.Swappiness = &v
 	}
 	if in.CPUPeriod != 0 && in.CPUQuota == 0 {
-		c.notice(in.Name, "cpu_period", "cpu_period is ignored without cpu_quota; use cpus instead")
+		c.Notice(in.Name, "cpu_period", "cpu_period is ignored without cpu_quota; use cpus instead")
 	}
 	for key, set := range map[string]bool{"mem_swappiness": r.Swappiness != nil, "oom_kill_disable": r.OOMKillDisable} {
 		if set {
-			c.notice(in.Name, key, "%s is ignored on nodes with cgroup v2", key)
+			c.Notice(in.Name, key, "%s is ignored on nodes with cgroup v2", key)
 		}
 	}
 	for _, g := range reserve.GenericResources {
@@ -256,26 +256,8 @@ func (c *converter) resources(in types.ServiceConfig) manifest.Resources {
 			r.Generic[spec.Kind] += spec.Value
 		}
 	}
-	c.defaults(in.Name, &r)
+	c.settings.ApplyResourceDefaults(c.Out, in.Name, &r)
 	return r
-}
-
-// defaults fills in the limits of gitops.yaml where the service sets none. The origin leads to the line that gives them.
-func (c *converter) defaults(service string, r *manifest.Resources) {
-	d := c.loader.settings.Defaults
-	pos := manifest.Pos{File: c.loader.settingsPath(), Line: c.loader.settings.line("defaults", -1)}
-	if m, err := parseBytes(d.Memory); err == nil && m > 0 && r.Memory == 0 {
-		r.Memory = max(m, r.ReserveMemory)
-		c.out.Origins[service+".resources.memory"] = pos
-	}
-	if v, err := manifest.ParseCPU(string(d.CPUs)); d.CPUs != "" && err == nil && r.CPU == 0 {
-		r.CPU = max(v, r.ReserveCPU)
-		c.out.Origins[service+".resources.cpu"] = pos
-	}
-	if d.Pids > 0 && r.Pids == 0 {
-		r.Pids = d.Pids
-		c.out.Origins[service+".resources.pids"] = pos
-	}
 }
 
 // environment merges the env files with the variables of the service, which win.
@@ -303,20 +285,20 @@ func (c *converter) environment(in types.ServiceConfig) (env map[string]string, 
 func (c *converter) labels(in types.ServiceConfig) map[string]string {
 	out := map[string]string{}
 	for _, f := range in.LabelFiles {
-		pos, _ := c.locate("services", in.Name, "label_file")
-		name, inside := c.tree.rel(f)
+		pos, _ := c.Locate("services", in.Name, "label_file")
+		name, inside := c.Tree.Rel(f)
 		if !inside {
-			c.add(manifest.Error,
+			c.Add(manifest.Error,
 				"path-outside", pos, in.Name,
 				"label_file is outside the repository; commit the file and use a relative path")
 			continue
 		}
-		data, err := c.tree.read(name)
+		data, err := c.Tree.Read(name)
 		if err != nil {
-			c.unreadable(name, err, pos)
+			c.Unreadable(name, err, pos)
 			continue
 		}
-		c.loadEnv(name, data, out, "", c.vars.lookup, pos)
+		c.LoadEnv(name, data, out, "", c.vars.Lookup, pos)
 	}
 	maps.Copy(out, in.Labels)
 	if len(out) == 0 {
@@ -338,13 +320,13 @@ func (c *converter) dependencies(in types.ServiceConfig, s *manifest.Service) {
 			if !d.Required {
 				continue
 			}
-			pos, _ := c.locate("services", in.Name, "depends_on", name)
+			pos, _ := c.Locate("services", in.Name, "depends_on", name)
 			if off, isOff := c.project.DisabledServices[name]; isOff {
-				c.add(manifest.Error, "depends-on-unknown",
+				c.Add(manifest.Error, "depends-on-unknown",
 					pos, in.Name, "depends_on: service %q is disabled; enable profile %s under profiles: "+
 						"in gitops.yaml, or set required: false", name, strings.Join(off.Profiles, " or "))
 			} else if in.NetworkMode != types.ServicePrefix+name && !links(in, name) {
-				c.add(manifest.Error, "depends-on-unknown", pos, in.Name,
+				c.Add(manifest.Error, "depends-on-unknown", pos, in.Name,
 					"depends_on: unknown service %q; define it or remove the dependency", name)
 			}
 			continue
@@ -355,7 +337,7 @@ func (c *converter) dependencies(in types.ServiceConfig, s *manifest.Service) {
 			dep.Condition = manifest.Started
 		case manifest.Started, manifest.Healthy, manifest.Completed:
 		default:
-			c.refuse(in.Name, "depends_on",
+			c.Refuse(in.Name, "depends_on",
 				"unknown condition %q; use service_started, service_healthy or service_completed_successfully",
 				d.Condition)
 		}

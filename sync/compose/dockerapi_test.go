@@ -14,8 +14,12 @@ func TestDockerAPINotices(t *testing.T) {
 		{"labels: [com.centurylinklabs.watchtower.enable=true]", "image: traefik:3, " + socket, "imageUpdates"},
 		{"", "image: containrrr/watchtower:1, " + socket, "imageUpdates"},
 		{"", "image: portainer/agent:2, " + socket, "web UI"},
+		{"", "image: gitea/act_runner:0.2, " + socket, "an engine of its own"},
+		{"", "image: amir20/dozzle:v8, " + socket, "needs `dockerAPI: logs`"},
+		{"", "image: offen/docker-volume-backup:v2, " + socket, "needs `dockerAPI: control`"},
+		{"", "image: tool:1, " + socket, "creates no containers"},
 		{"", "image: tool:1, volumes: [/run/podman.sock:/s]", "another container engine"},
-		{"environment: [VIRTUAL_HOST=shop.test]", "image: proxy:1, " + socket, "cannot read VIRTUAL_HOST"},
+		{"environment: [VIRTUAL_HOST=shop.test]", "image: nginx-proxy:1, " + socket, "cannot read VIRTUAL_HOST"},
 		{"deploy: {labels: [swarm.cronjob.enable=true]}", "image: redis:7", "x-gitops: schedule"},
 	} {
 		b := load(t, Options{Root: writeTree(t, map[string]string{

@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +12,9 @@ import (
 	"github.com/distribution/reference"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -48,7 +50,7 @@ func (e *Editor) UpdateImage(stack, file, service, image string) error {
 	if err != nil {
 		return fmt.Errorf("invalid image reference %q: %w", image, err)
 	}
-	if _, _, c := findContainer(e.Bundle, stack, service); c != nil && isOtherRepository(c.Image, next) {
+	if _, _, c := settings.FindContainer(e.Bundle, stack, service); c != nil && isOtherRepository(c.Image, next) {
 		return ErrOtherImage
 	}
 	var d *definition
@@ -65,9 +67,13 @@ func (e *Editor) UpdateImage(stack, file, service, image string) error {
 		if isOtherRepository(old.Value, next) {
 			return ErrOtherImage
 		}
-		name = writtenRepository(old.Value)
+		name = settings.ImageRepository(old.Value)
 	}
-	return e.set(d, name+strings.TrimPrefix(next.String(), next.Name()), "image")
+	version := strings.TrimPrefix(next.String(), next.Name())
+	if old := d.lookup("image"); old != nil && hasVariableVersion(old.Value) && file == "" {
+		return e.updateVariable(stack, d, old, version)
+	}
+	return e.set(d, name+version, "image")
 }
 
 func isOtherRepository(image string, than reference.Named) bool {
@@ -75,17 +81,9 @@ func isOtherRepository(image string, than reference.Named) bool {
 	return err == nil && named.Name() != than.Name()
 }
 
-func writtenRepository(image string) string {
-	image, _, _ = strings.Cut(image, "@")
-	if colon := strings.LastIndex(image, ":"); colon > strings.LastIndex(image, "/") {
-		return image[:colon]
-	}
-	return image
-}
-
 // SetReplicas sets the replica count of a service.
 func (e *Editor) SetReplicas(stack, service string, replicas int) error {
-	switch _, svc, _ := findContainer(e.Bundle, stack, service); {
+	switch _, svc, _ := settings.FindContainer(e.Bundle, stack, service); {
 	case svc == nil:
 	case svc.Name != service:
 		return fmt.Errorf("%s/%s runs in the tasks of %s; scale that service", stack, service, svc.Name)
@@ -115,11 +113,11 @@ type definition struct {
 }
 
 func parseDefinition(file, service string, data []byte) (*definition, error) {
-	root, f := parseYAML(data)
+	root, f := yamlfile.Parse(data)
 	if f != nil {
-		return nil, fmt.Errorf("%s:%d: %s", file, f.line, f.msg)
+		return nil, fmt.Errorf("%s:%d: %s", file, f.Line, f.Message)
 	}
-	_, node := entry(child(root, "services"), service)
+	_, node := yamlfile.Entry(yamlfile.Child(root, "services"), service)
 	if node == nil {
 		return nil, fmt.Errorf("%s: %s: %w", file, service, ErrNoService)
 	}
@@ -128,9 +126,9 @@ func parseDefinition(file, service string, data []byte) (*definition, error) {
 
 // lookup returns a value of the service, following aliases and merge keys, or nil.
 func (d *definition) lookup(keys ...string) *yaml.Node {
-	n := target(d.node)
+	n := yamlfile.Deref(d.node)
 	for _, key := range keys {
-		n = child(n, key)
+		n = yamlfile.Child(n, key)
 	}
 	return n
 }
@@ -139,7 +137,7 @@ func (e *Editor) open(file, service string) (*definition, error) {
 	if data, ok := e.Changed[file]; ok {
 		return parseDefinition(file, service, data)
 	}
-	if info, err := fs.Stat(e.Tree, file); err == nil && info.Size() > (Limits{}).withDefaults().FileSize {
+	if info, err := fs.Stat(e.Tree, file); err == nil && info.Size() > (checkout.Limits{}).WithDefaults().FileSize {
 		return nil, fmt.Errorf("%s is too large for a Compose file", file)
 	}
 	data, err := fs.ReadFile(e.Tree, file)
@@ -152,7 +150,7 @@ func (e *Editor) open(file, service string) (*definition, error) {
 // locate returns the definition to edit: the one that sets the key, or else the last one. Files that
 // other stacks use are left alone.
 func (e *Editor) locate(stack, service string, keys ...string) (*definition, error) {
-	st, _, _ := findContainer(e.Bundle, stack, service)
+	st, _, _ := settings.FindContainer(e.Bundle, stack, service)
 	if st == nil {
 		return nil, fmt.Errorf("%s/%s: %w", stack, service, ErrNoService)
 	}
@@ -196,102 +194,31 @@ func (e *Editor) set(d *definition, value string, keys ...string) error {
 		return fmt.Errorf("%s:%d: %s of %s comes from a variable; change the variable, or write the value here",
 			d.file, old.Line, name, d.service)
 	}
+	return e.write(d, value, keys...)
+}
+
+func (e *Editor) write(d *definition, value string, keys ...string) error {
+	name, old := strings.Join(keys, "."), d.lookup(keys...)
 	if old != nil && old.Value == value {
 		return nil
 	}
-	data := spliceValue(d.data, d.node, keys, value)
+	data := yamlfile.Splice(d.data, d.node, keys, value)
 	result, err := parseDefinition(d.file, d.service, data)
 	if err != nil || result.lookup(keys...) == nil || result.lookup(keys...).Value != value {
 		return fmt.Errorf("%s:%d: cannot set %s of %s in place; write it as a one-line value of this service",
 			d.file, d.node.Line, name, d.service)
 	}
+	e.record(d.file, data)
+	return nil
+}
+
+func (e *Editor) record(file string, data []byte) {
 	if e.Changed == nil {
 		e.Changed = map[string][]byte{}
 	}
-	e.Changed[d.file] = data
-	return nil
+	e.Changed[file] = data
 }
 
 func hasVariableVersion(value string) bool {
 	return strings.ContainsAny(value[strings.LastIndex(value, "/")+1:], "$}")
-}
-
-// spliceValue returns data with a value set below a mapping, or nil if that needs a larger rewrite.
-func spliceValue(data []byte, n *yaml.Node, keys []string, value string) []byte {
-	if len(keys) == 0 {
-		return spliceScalar(data, n, value)
-	}
-	if n.Kind != yaml.MappingNode {
-		return nil
-	}
-	for pair := range slices.Chunk(n.Content, 2) {
-		if pair[0].Value == keys[0] {
-			return spliceValue(data, pair[1], keys[1:], value)
-		}
-	}
-	if len(keys) > 1 && child(n, keys[0]) != nil {
-		return nil // a new key would hide the whole mapping that a merge key supplies
-	}
-	return spliceKey(data, n, keys, value)
-}
-
-func spliceScalar(data []byte, n *yaml.Node, value string) []byte {
-	start, old := offsetOfNode(data, n), n.Value
-	line, _, _ := strings.Cut(string(data[start:]), "\n")
-	for strings.HasPrefix(line, "&") || strings.HasPrefix(line, "!") { // an anchor or a tag
-		_, rest, _ := strings.Cut(line, " ")
-		start, line = start+len(line)-len(rest), rest
-	}
-	if n.Kind == yaml.AliasNode {
-		old = "*" + old
-	}
-	at := strings.Index(line, old)
-	if at < 0 || old == "" {
-		return nil
-	}
-	return slices.Concat(data[:start+at], []byte(value), data[start+at+len(old):])
-}
-
-// spliceKey inserts a key at the start of a mapping, above the comments of its first key.
-func spliceKey(data []byte, n *yaml.Node, keys []string, value string) []byte {
-	if n.Style&yaml.FlowStyle != 0 {
-		at := offsetOfNode(data, n)
-		at += bytes.IndexByte(data[at:], '{') + 1
-		text := strings.Join(keys, ": {") + ": " + value + strings.Repeat("}", len(keys)-1)
-		if len(n.Content) > 0 {
-			text += ", "
-		}
-		return slices.Concat(data[:at], []byte(text), data[at:])
-	}
-	newline, first := "\n", n.Content[0]
-	if bytes.Contains(data, []byte("\r\n")) {
-		newline = "\r\n"
-	}
-	var added []string
-	for depth, key := range keys {
-		added = append(added, strings.Repeat(" ", first.Column-1+2*depth)+key+":")
-	}
-	lines := slices.Collect(strings.Lines(string(data)))
-	at := min(first.Line-1, len(lines))
-	for at > 0 && strings.HasPrefix(strings.TrimSpace(lines[at-1]), "#") {
-		at--
-	}
-	return []byte(strings.Join(slices.Insert(lines, at, strings.Join(added, newline)+" "+value+newline), ""))
-}
-
-// offsetOfNode converts a node's line and column, which counts characters, to a byte offset.
-func offsetOfNode(data []byte, n *yaml.Node) int {
-	line, column := 1, 1
-	for offset, r := range string(data) {
-		switch {
-		case offset == 0 && r == '\ufeff':
-		case line == n.Line && column == n.Column:
-			return offset
-		case r == '\n':
-			line, column = line+1, 1
-		default:
-			column++
-		}
-	}
-	return len(data)
 }

@@ -24,14 +24,14 @@ func (c *converter) externalConfigs(in types.ServiceConfig, k *manifest.Containe
 		secret := manifest.Secret{
 			Name: externalConfigPrefix + decl.Name, Key: externalConfigPrefix + use.Source, External: true,
 		}
-		if !slices.Contains(c.out.Secrets, secret) {
-			c.out.Secrets = append(c.out.Secrets, secret)
-			slices.SortStableFunc(c.out.Secrets, func(a, b manifest.Secret) int {
+		if !slices.Contains(c.Out.Secrets, secret) {
+			c.Out.Secrets = append(c.Out.Secrets, secret)
+			slices.SortStableFunc(c.Out.Secrets, func(a, b manifest.Secret) int {
 				return strings.Compare(a.Name, b.Name)
 			})
-			c.at("secrets."+secret.Key, "configs", use.Source)
-			pos, _ := c.locate("configs", use.Source)
-			c.add(manifest.Notice, "config-external", pos, "",
+			c.recordOrigin("secrets."+secret.Key, "configs", use.Source)
+			pos, _ := c.Locate("configs", use.Source)
+			c.Add(manifest.Notice, "config-external", pos, "",
 				"config %s is external; set it with: gitopsctl secret set %s", use.Source, secret.Name)
 		}
 		mounted := manifest.SecretUse{
@@ -40,7 +40,7 @@ func (c *converter) externalConfigs(in types.ServiceConfig, k *manifest.Containe
 		if use.Mode != nil {
 			mounted.Mode = uint32(*use.Mode) & 0o7777
 		}
-		c.at(in.Name+".secrets["+mounted.Target+"]", "services", in.Name, "configs", use.Source)
+		c.recordOrigin(in.Name+".secrets["+mounted.Target+"]", "services", in.Name, "configs", use.Source)
 		k.Secrets = append(k.Secrets, mounted)
 	}
 	slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })

@@ -4,20 +4,21 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/sys/signal"
 
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const hookKeys = "[].command [].user [].privileged [].working_dir [].environment [].environment.*"
 
 // lifecycle converts post_start, pre_stop and x-gitops reload.
-func (c *converter) lifecycle(in types.ServiceConfig, x *serviceExtension, k *manifest.Container) {
+func (c *converter) lifecycle(in types.ServiceConfig, x *extension.Service, k *manifest.Container) {
 	k.PostStart = c.lifecycleHooks(in, "post_start", in.PostStart)
 	k.PreStop = c.lifecycleHooks(in, "pre_stop", in.PreStop)
-	c.at(in.Name+".postStart", "services", in.Name, "post_start")
-	c.at(in.Name+".preStop", "services", in.Name, "pre_stop")
+	c.recordOrigin(in.Name+".postStart", "services", in.Name, "post_start")
+	c.recordOrigin(in.Name+".preStop", "services", in.Name, "pre_stop")
 	k.ReloadSignal = x.Reload
 	if _, err := signal.ParseSignal(x.Reload); x.Reload != "" && err != nil {
-		c.refuse(in.Name, extensionKey+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
+		c.Refuse(in.Name, extension.Key+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
 	}
 }
 
@@ -27,11 +28,11 @@ func (c *converter) lifecycleHooks(
 	var out []manifest.LifecycleHook
 	for _, h := range hooks {
 		if len(h.Command) == 0 {
-			c.notice(in.Name, key, "%s: a hook without a command does nothing; add one", key)
+			c.Notice(in.Name, key, "%s: a hook without a command does nothing; add one", key)
 			continue
 		}
 		if h.Privileged && !in.Privileged {
-			c.notice(in.Name, key, "%s: privileged is ignored, because a hook has the capabilities of its "+
+			c.Notice(in.Name, key, "%s: privileged is ignored, because a hook has the capabilities of its "+
 				"container; list those that it needs under cap_add", key)
 		}
 		out = append(out, manifest.LifecycleHook{

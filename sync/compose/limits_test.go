@@ -3,8 +3,6 @@ package compose
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"runtime"
 	"slices"
 	"strconv"
@@ -146,54 +144,4 @@ func TestCancellationAtAnyPointCachesNothingPartial(t *testing.T) {
 			t.Fatalf("canceled after %d checks: %v", checks, err)
 		}
 	}
-}
-
-func TestParseVars(t *testing.T) {
-	t.Parallel()
-	got := map[string]string{"Z": "z"}
-	err := ParseVars("f", []byte("\ufeffA=1 # pinned\nexport B=\"${A}\n$Z\"\n"), got)
-	if want := map[string]string{"A": "1", "B": "1\nz", "Z": "z"}; err != nil || !maps.Equal(got, want) {
-		t.Errorf("got %q, %v", got, err)
-	}
-	for text, want := range map[string]string{
-		"\xff\xfeA\x00":      "f:1: the file is encoded in UTF-16",
-		"A\x00=\x00":         "f:1: the file is encoded in UTF-16",
-		"A=1\nB=${C:?}\n":    "f:2: required variable C",
-		"A=1\nB=hunter${2\n": "f:2: invalid variable reference",
-		"A=1\nB='hunter\n\n": "f:2: unterminated",
-		"A=1\nhunter!\n":     "f:2: invalid line",
-	} {
-		got := fmt.Sprint(ParseVars("f", []byte(text), map[string]string{}))
-		if !strings.HasPrefix(got, want) || strings.Contains(got, "hunter") {
-			t.Errorf("%q: got %s, want %s", text, got, want)
-		}
-	}
-}
-
-// FuzzEnv checks that any env file gives bounded values or an error on one of its lines.
-func FuzzEnv(f *testing.F) {
-	for _, seed := range []string{
-		"A=1 # c\nexport B=\"$A\\n\\0044\"\n", "\ufeffA: '\n'\nSET\n",
-		"A=${B:-${SET:+x}}${C:?why}", "A=\"\\", "A=$A$A\r\n",
-	} {
-		f.Add([]byte(seed))
-	}
-	f.Fuzz(func(t *testing.T, data []byte) {
-		defer silence()()
-		values, lines, size := map[string]string{}, lineAt(data, len(data)), 0
-		if f := parseEnv("f", data, values, "", lookupTest); f != nil && (f.line < 1 || f.line > lines) {
-			t.Errorf("error on line %d of %d: %s", f.line, lines, f.msg)
-		}
-		for _, v := range values {
-			size += len(v)
-		}
-		if size > 2*(maxExpanded+len(data)) {
-			t.Errorf("the values have %d bytes", size)
-		}
-		for _, a := range assignments(data) {
-			if a.line > lines {
-				t.Errorf("%s is on line %d of %d", a.name, a.line, lines)
-			}
-		}
-	})
 }

@@ -8,12 +8,13 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// locate returns the position of the longest prefix of a path of the merged model, in the last file that
+// Locate returns the position of the longest prefix of a path of the merged model, in the last file that
 // sets it, and whether that prefix is the whole path.
-func (s *scanner) locate(parts ...string) (manifest.Pos, bool) {
+func (s *scanner) Locate(parts ...string) (manifest.Pos, bool) {
 	best, depth := manifest.Pos{}, -1
 	for i := len(s.tops) - 1; i >= 0; i-- {
 		if pos, d := s.tops[i].locate(parts, 0); d > depth {
@@ -51,12 +52,12 @@ func (u *unit) locate(parts []string, hops int) (manifest.Pos, int) {
 func (u *unit) descend(parts []string) (manifest.Pos, int) {
 	pos, n := manifest.Pos{File: u.file}, u.root
 	for i, p := range parts {
-		n = target(n)
+		n = yamlfile.Deref(n)
 		switch n.Kind {
 		case yaml.MappingNode:
 			pair := u.index(n)[p]
 			k, v := pair[0], pair[1]
-			if k == nil || target(v).Tag == "!reset" {
+			if k == nil || yamlfile.Deref(v).Tag == "!reset" {
 				return pos, i
 			}
 			pos, n = u.pos(k), v
@@ -77,10 +78,10 @@ func (u *unit) descend(parts []string) (manifest.Pos, int) {
 func (u *unit) element(list *yaml.Node, part string, rest []string) *yaml.Node {
 	if part == "[]" {
 		for _, e := range list.Content {
-			if e = target(e); len(rest) == 0 {
+			if e = yamlfile.Deref(e); len(rest) == 0 {
 				return e
 			}
-			if k, _ := entry(e, rest[0]); k != nil {
+			if k, _ := yamlfile.Entry(e, rest[0]); k != nil {
 				return e
 			}
 		}
@@ -90,7 +91,7 @@ func (u *unit) element(list *yaml.Node, part string, rest []string) *yaml.Node {
 		return e
 	}
 	if i, err := strconv.Atoi(part); err == nil && i >= 0 && i < len(list.Content) {
-		return target(list.Content[i])
+		return yamlfile.Deref(list.Content[i])
 	}
 	return nil
 }
@@ -102,11 +103,11 @@ func (u *unit) index(n *yaml.Node) map[string][2]*yaml.Node {
 		return index
 	}
 	index := map[string][2]*yaml.Node{}
-	for _, pair := range pairs(n) {
+	for _, pair := range yamlfile.Pairs(n) {
 		index[pair[0].Value] = pair
 	}
 	if n != nil && n.Kind == yaml.SequenceNode {
-		for _, e := range slices.Backward(items(n)) {
+		for _, e := range slices.Backward(yamlfile.Items(n)) {
 			for _, name := range u.names(e) {
 				index[name], index[path.Clean(name)] = [2]*yaml.Node{e, e}, [2]*yaml.Node{e, e}
 			}
@@ -131,7 +132,7 @@ func (u *unit) names(e *yaml.Node) []string {
 		return append(out, u.text(e))
 	}
 	for _, key := range []string{"target", "source", "path", "name"} {
-		if v := child(e, key); v != nil && v.Kind == yaml.ScalarNode {
+		if v := yamlfile.Child(e, key); v != nil && v.Kind == yaml.ScalarNode {
 			out = append(out, u.text(v))
 		}
 	}
@@ -140,5 +141,5 @@ func (u *unit) names(e *yaml.Node) []string {
 
 // service returns the node of a service that the file itself defines, or nil.
 func (u *unit) service(name string) *yaml.Node {
-	return u.index(target(u.index(u.root)["services"][1]))[name][1]
+	return u.index(yamlfile.Deref(u.index(u.root)["services"][1]))[name][1]
 }

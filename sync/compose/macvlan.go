@@ -68,17 +68,11 @@ func isMacvlanKey(model map[string]any, path []string) bool {
 	})
 }
 
-func (c *converter) isMacvlan(a manifest.Attachment) bool {
-	return slices.ContainsFunc(c.out.Networks, func(n manifest.Network) bool {
-		return n.Name == a.Network && n.Macvlan != nil
-	})
-}
-
 // dropMacvlanPorts ignores the ports of a service that has only macvlan networks, as Docker does.
 func (c *converter) dropMacvlanPorts(s *manifest.Service) {
-	hasBridge := slices.ContainsFunc(s.Networks, func(a manifest.Attachment) bool { return !c.isMacvlan(a) })
+	hasBridge := slices.ContainsFunc(s.Networks, func(a manifest.Attachment) bool { return !c.IsMacvlan(a) })
 	if len(s.Ports) > 0 && len(s.Networks) > 0 && !hasBridge {
-		c.notice(s.Name, "ports", "ports is ignored on a macvlan network, where the LAN reaches the task directly")
+		c.Notice(s.Name, "ports", "ports is ignored on a macvlan network, where the LAN reaches the task directly")
 		s.Ports = nil
 	}
 }

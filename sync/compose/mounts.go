@@ -14,6 +14,10 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/gitopsd/gitopsd/sync/internal/bytesize"
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,14 +25,14 @@ import (
 func (c *converter) volumes() {
 	for _, key := range sortedKeys(c.project.Volumes) {
 		in := c.project.Volumes[key]
-		c.at("volumes."+key, "volumes", key)
-		var x volumeExtension
-		c.extension(in.Extensions, &x, "", "volumes", key)
-		pos, _ := c.locate("volumes", key)
+		c.recordOrigin("volumes."+key, "volumes", key)
+		var x extension.Volume
+		c.Decode(in.Extensions, &x, "", "volumes", key)
+		pos, _ := c.Locate("volumes", key)
 		v := manifest.Volume{Name: in.Name, Key: key, External: bool(in.External), Options: in.DriverOpts, Labels: in.Labels}
 		if in.Driver != "" && in.Driver != "local" {
-			driver, _ := c.locate("volumes", key, "driver")
-			c.add(manifest.Notice, "volume-driver",
+			driver, _ := c.Locate("volumes", key, "driver")
+			c.Add(manifest.Notice, "volume-driver",
 				driver, "", "volume driver %s is not supported, so volume %s is local and pins its services to one "+
 					"node; for shared storage, use the local driver with NFS options", in.Driver, key)
 			v.Options = nil
@@ -43,20 +47,20 @@ func (c *converter) volumes() {
 			return templates[i]
 		}
 		ofTask, ofNode := naming(".Task."), naming(".Node.")
-		name, _ := c.locate("volumes", key, "name")
+		name, _ := c.Locate("volumes", key, "name")
 		switch {
 		case ofTask != "":
 			if !v.Own() {
-				c.add(manifest.Error, "volume-template", name, "", "%s: a per-task volume must be a plain local "+
+				c.Add(manifest.Error, "volume-template", name, "", "%s: a per-task volume must be a plain local "+
 					"volume; remove external and driver_opts, or use one name for all tasks", ofTask)
 			} else {
-				c.add(manifest.Notice, "volume-template", name, "",
+				c.Add(manifest.Notice, "volume-template", name, "",
 					"%s: each task gets an anonymous volume that stays with its slot", ofTask)
 			}
 			c.perTask[key] = true
 			continue
 		case ofNode != "":
-			in.Name = c.out.Name + "_" + key
+			in.Name = c.Out.Name + "_" + key
 			for _, of := range templates {
 				if !strings.Contains(of, ".Node.") { // each service has its own
 					in.Name += "." + of
@@ -64,24 +68,24 @@ func (c *converter) volumes() {
 			}
 			v.Name, c.project.Volumes[key] = in.Name, in
 			if v.External {
-				c.add(manifest.Error, "volume-template", name, "",
+				c.Add(manifest.Error, "volume-template", name, "",
 					"%s: an external volume must have the same name on all nodes; remove the template", ofNode)
 			} else {
-				c.add(manifest.Notice, "volume-template", name, "",
+				c.Add(manifest.Notice, "volume-template", name, "",
 					"%s: volume names do not vary by node; each node has its own data under the name %s",
 					ofNode, v.Name)
 			}
 		}
 		if v.Bind() {
 			device := v.Options["device"]
-			if _, ours := c.tree.rel(device); ours && !c.hosts[device] || !path.IsAbs(device) {
-				c.add(manifest.Error,
+			if _, ours := c.Tree.Rel(device); ours && !c.hosts[device] || !path.IsAbs(device) {
+				c.Add(manifest.Error,
 					"volume", pos, "",
 					"volume %s binds a repository path; mount that path directly in the services", key)
 			}
 		}
 		if v.Options["type"] == "tmpfs" && c.users(key) > 1 {
-			c.add(manifest.Notice, "volume", pos, "",
+			c.Add(manifest.Notice, "volume", pos, "",
 				"volume %s is a separate tmpfs in each container; to share files, remove driver_opts", key)
 		}
 		if x.Storage == "shared" {
@@ -91,9 +95,9 @@ func (c *converter) volumes() {
 			c.perService[key] = v
 			continue
 		}
-		c.out.Volumes = append(c.out.Volumes, v)
+		c.Out.Volumes = append(c.Out.Volumes, v)
 	}
-	slices.SortFunc(c.out.Volumes, compareVolumes)
+	slices.SortFunc(c.Out.Volumes, compareVolumes)
 }
 
 // users is how many services mount a volume.
@@ -117,21 +121,21 @@ func (c *converter) ofService(in types.ServiceConfig, v manifest.Volume) (manife
 	if in.Deploy != nil {
 		labels = in.Deploy.Labels
 	}
-	f.SetService(c.out.Name, in.Name, labels)
+	f.SetService(c.Out.Name, in.Name, labels)
 	name, err := filled(v.Key, v.Name, f)
 	if err != nil {
 		return v, err
 	}
 	v.Name = name
-	if !slices.ContainsFunc(c.out.Volumes, func(o manifest.Volume) bool { return o.Name == v.Name && o.Key == v.Key }) {
-		c.out.Volumes = append(c.out.Volumes, v)
-		slices.SortFunc(c.out.Volumes, compareVolumes)
+	if !slices.ContainsFunc(c.Out.Volumes, func(o manifest.Volume) bool { return o.Name == v.Name && o.Key == v.Key }) {
+		c.Out.Volumes = append(c.Out.Volumes, v)
+		slices.SortFunc(c.Out.Volumes, compareVolumes)
 	}
 	return v, nil
 }
 
 // mounts converts volumes, tmpfs and configs of a service.
-func (c *converter) mounts(in types.ServiceConfig, x serviceExtension) []manifest.Mount {
+func (c *converter) mounts(in types.ServiceConfig, x *extension.Service) []manifest.Mount {
 	var out []manifest.Mount
 	seeds := map[string]bool{}
 	for _, s := range x.Seed {
@@ -145,22 +149,22 @@ func (c *converter) mounts(in types.ServiceConfig, x serviceExtension) []manifes
 		if x.Stateful.On && m.Kind == manifest.MountVolume && !m.Shared && c.own(m.Source) {
 			m.Kind, m.Source = manifest.MountAnonymous, ""
 		}
-		c.at(in.Name+".mounts["+m.Target+"]", "services", in.Name, "volumes", m.Target)
+		c.recordOrigin(in.Name+".mounts["+m.Target+"]", "services", in.Name, "volumes", m.Target)
 		out = append(out, m)
 	}
 	for _, s := range sortedKeys(seeds) {
-		c.refuse(in.Name, extensionKey+".seed",
+		c.Refuse(in.Name, extension.Key+".seed",
 			"no mount has the source %q; use a source from the service's volumes", s)
 	}
 	for _, t := range in.Tmpfs {
 		if m, ok := c.tmpfs(in.Name, t); ok {
-			c.at(in.Name+".mounts["+m.Target+"]", "services", in.Name, "tmpfs", m.Target)
+			c.recordOrigin(in.Name+".mounts["+m.Target+"]", "services", in.Name, "tmpfs", m.Target)
 			out = append(out, m)
 		}
 	}
 	for _, use := range in.Configs {
 		if m, ok := c.config(in.Name, use); ok {
-			c.at(in.Name+".mounts["+m.Target+"]", "services", in.Name, "configs", use.Source)
+			c.recordOrigin(in.Name+".mounts["+m.Target+"]", "services", in.Name, "configs", use.Source)
 			out = append(out, m)
 		}
 	}
@@ -171,18 +175,18 @@ func (c *converter) mounts(in types.ServiceConfig, x serviceExtension) []manifes
 
 // own says whether a volume is made for the stack: each task of a stateful service has one then.
 func (c *converter) own(name string) bool {
-	return slices.ContainsFunc(c.out.Volumes, func(v manifest.Volume) bool { return v.Name == name && v.Own() })
+	return slices.ContainsFunc(c.Out.Volumes, func(v manifest.Volume) bool { return v.Name == name && v.Own() })
 }
 
 func (c *converter) mount(
 	in types.ServiceConfig, v types.ServiceVolumeConfig, seeds map[string]bool, shared bool,
 ) (manifest.Mount, bool) {
-	var x mountExtension
-	c.extension(v.Extensions, &x, in.Name, "services", in.Name, "volumes", v.Target)
+	var x extension.Mount
+	c.Decode(v.Extensions, &x, in.Name, "services", in.Name, "volumes", v.Target)
 	m := manifest.Mount{Target: path.Clean(v.Target), ReadOnly: v.ReadOnly, Shared: shared || x.Storage == "shared"}
-	pos, _ := c.locate("services", in.Name, "volumes", v.Target)
+	pos, _ := c.Locate("services", in.Name, "volumes", v.Target)
 	fail := func(format string, args ...any) (manifest.Mount, bool) {
-		c.add(manifest.Error, "volume", pos, in.Name, format, args...)
+		c.Add(manifest.Error, "volume", pos, in.Name, format, args...)
 		return m, false
 	}
 	switch v.Type {
@@ -235,10 +239,13 @@ func (c *converter) mount(
 
 // bind tells a host's path from one of the repository, and content from data.
 func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m manifest.Mount, seed bool, seeds map[string]bool) (manifest.Mount, bool) {
-	pos, _ := c.locate("services", in.Name, "volumes", v.Target)
+	pos, _ := c.Locate("services", in.Name, "volumes", v.Target)
 	source := path.Clean(v.Source)
 	if home, ok := c.homes[source]; ok {
-		c.add(manifest.Notice, "path-home", pos, in.Name,
+		if bound, isListed := c.onHost(m, home); isListed {
+			return bound, true
+		}
+		c.Add(manifest.Notice, "path-home", pos, in.Name,
 			"~ is not expanded, so the mount at %s is stored as %s under the data root; "+
 				"use an absolute path for a host directory", m.Target, home)
 		m.Kind, m.Source = manifest.MountData, home
@@ -246,16 +253,16 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	}
 	if v.Bind != nil {
 		if v.Bind.Recursive == "readonly" && !v.ReadOnly {
-			c.add(manifest.Error, "volume", pos, in.Name, "bind.recursive: readonly at %s needs read_only: true", m.Target)
+			c.Add(manifest.Error, "volume", pos, in.Name, "bind.recursive: readonly at %s needs read_only: true", m.Target)
 		}
 		m.Propagation, m.Recursive = v.Bind.Propagation, v.Bind.Recursive
 	}
-	name, ours := c.tree.rel(source)
+	name, ours := c.Tree.Rel(source)
 	if !ours || c.hosts[source] {
 		m.Kind, m.Source = manifest.MountBind, source
 		m.MustExist = v.Bind == nil || !bool(v.Bind.CreateHostPath)
 		if seed {
-			c.add(manifest.Error,
+			c.Add(manifest.Error,
 				"volume", pos, in.Name,
 				"x-gitops seed applies only to repository files, and %s is a host path; remove seed", m.Target)
 		}
@@ -266,28 +273,33 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		delete(seeds, fromStack)
 		seed = true
 	}
-	got, err := c.tree.content(name)
+	got, err := c.Tree.Content(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c.data(in, m, fromStack, seed, pos)
 	}
 	if err != nil {
-		c.unreadable(name, err, pos)
+		c.Unreadable(name, err, pos)
 		return m, false
 	}
-	for _, p := range got.omitted {
-		c.add(manifest.Warn, p.Rule, pos, in.Name, "the mount at %s lacks %s: %s", m.Target, p.File, p.Message)
+	for _, p := range got.Omitted {
+		c.Add(manifest.Warn, p.Rule, pos, in.Name, "the mount at %s lacks %s: %s", m.Target, p.File, p.Message)
 	}
-	if !c.charge(weight{bytes: len(got.blobs)}, pos) {
+	seed = seed || slices.ContainsFunc(c.plan.Entry.Seed, func(s string) bool { return path.Clean(s) == fromStack })
+	if c.Needs != nil && !seed && !v.ReadOnly && got.IsDir && !got.OnlyPlaceholders && name != c.plan.Dir &&
+		checkout.IsWithin(name, c.plan.Dir) && c.Tree.HasIgnoredFiles(name) {
+		c.Needs.Seeds[fromStack] = true
+	}
+	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {
 		return m, false
 	}
-	maps.Copy(c.blobs, got.blobs)
+	maps.Copy(c.blobs, got.Blobs)
 	out, ok := c.contentMount(m, name, got, seed), true
 	former := out
-	former.Digest = got.formerDigest
+	former.Digest = got.FormerDigest
 	switch {
-	case got.onlyPlaceholders && got.hasSubdirs: // data whose subdirectories the program expects
+	case got.OnlyPlaceholders && got.HasSubdirs: // data whose subdirectories the program expects
 		out = c.contentMount(m, name, got, true)
-	case got.onlyPlaceholders:
+	case got.OnlyPlaceholders:
 		out, ok = c.data(in, m, fromStack, false, pos)
 	}
 	if former != out {
@@ -296,14 +308,32 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	return out, ok
 }
 
+// checkSeeds warns about the seeds in gitops.yaml that name no mount.
+func (c *converter) checkSeeds() {
+	seeded := map[string]bool{}
+	for i := range c.Out.Services {
+		for _, k := range c.Out.Services[i].StartOrder() {
+			for _, m := range k.Mounts {
+				seeded[m.Source] = seeded[m.Source] || m.Seed
+			}
+		}
+	}
+	for _, seed := range c.plan.Entry.Seed {
+		if !seeded[kept(path.Clean(seed))] {
+			c.Add(manifest.Warn, "settings", c.settings.Pos(), "",
+				"seed %q has no effect, because no service mounts that committed path; correct or remove it", seed)
+		}
+	}
+}
+
 // contentMount completes the mount of a repository path: read-only, or as a writable copy.
-func (c *converter) contentMount(m manifest.Mount, name string, got content, seed bool) manifest.Mount {
-	m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, c.fromStack(name), got.digest, got.dir, seed
+func (c *converter) contentMount(m manifest.Mount, name string, got checkout.Content, seed bool) manifest.Mount {
+	m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, c.fromStack(name), got.Digest, got.IsDir, seed
 	if seed {
 		m.Source = kept(m.Source)
 	}
 	m.ReadOnly = m.ReadOnly || !seed
-	if info, err := c.tree.stat(name); err == nil && !got.dir && info.Mode()&0o100 != 0 {
+	if info, err := c.Tree.Stat(name); err == nil && !got.IsDir && info.Mode()&0o100 != 0 {
 		m.Mode = 0o755
 	}
 	m.Propagation, m.Recursive = "", ""
@@ -312,7 +342,7 @@ func (c *converter) contentMount(m manifest.Mount, name string, got content, see
 
 // fromStack writes a path of the repository relative to the stack's directory, so that a moved stack mounts the same.
 func (c *converter) fromStack(name string) string {
-	rel, err := filepath.Rel(filepath.FromSlash(c.plan.dir), filepath.FromSlash(name))
+	rel, err := filepath.Rel(filepath.FromSlash(c.plan.Dir), filepath.FromSlash(name))
 	if err != nil {
 		return name // both are relative, so there always is a way
 	}
@@ -327,20 +357,24 @@ var configEndings = []string{".conf",
 // data keeps a path that is not in the commit like a volume.
 func (c *converter) data(in types.ServiceConfig, m manifest.Mount, name string, seed bool, pos manifest.Pos) (manifest.Mount, bool) {
 	if seed {
-		c.add(manifest.Error, "volume", pos, in.Name,
+		c.Add(manifest.Error, "volume", pos, in.Name,
 			"x-gitops seed: %s is not in the repository; commit it or remove seed", name)
 		return m, false
 	}
-	if slices.Contains(configEndings, path.Ext(name)) || slices.Contains(configEndings, path.Ext(m.Target)) {
-		c.add(manifest.Notice, "data-like-file", pos, in.Name,
+	if bound, isListed := c.onHost(m, kept(name)); isListed {
+		return bound, true
+	}
+	isLikeFile := slices.Contains(configEndings, path.Ext(name)) || slices.Contains(configEndings, path.Ext(m.Target))
+	if isLikeFile && !c.Tree.IsIgnoredByGit(path.Join(c.plan.Dir, name)) {
+		c.Add(manifest.Notice, "data-like-file", pos, in.Name,
 			"%s looks like a file but is not in the repository, so %s starts as an empty directory; commit the file",
 			name, m.Target)
 	}
 	m.Kind, m.Source = manifest.MountData, kept(name)
 	if m.Source != name {
-		c.add(manifest.Notice, "data-outside", pos, in.Name,
-			"%s is outside the stack's directory but is not shared with other stacks; "+
-				"use an external volume to share data", name)
+		c.Add(manifest.Notice, "data-outside", pos, in.Name,
+			"%s is outside the stack's directory and is stored per stack; to share it, "+
+				"use an external volume, or `gitopsctl adopt`, which keeps a shared path in place", name)
 	}
 	return m, true
 }
@@ -374,8 +408,8 @@ func (c *converter) tellReadOnly(in types.ServiceConfig, mounts []manifest.Mount
 		return
 	}
 	slices.Sort(targets)
-	pos, _ := c.locate("services", in.Name, "volumes", targets[0])
-	c.add(manifest.Notice,
+	pos, _ := c.Locate("services", in.Name, "volumes", targets[0])
+	c.Add(manifest.Notice,
 		"content-read-only", pos, in.Name,
 		"repository files are mounted read-only: %s; add :ro, or use x-gitops seed for a writable copy",
 		strings.Join(targets, ", "))
@@ -400,18 +434,18 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 		switch key {
 		case "":
 		case "size":
-			size, err := parseBytes(value)
+			size, err := bytesize.Parse(value)
 			if kernelSize.MatchString(value) {
 				rest, size = append(rest, o), 0
 			} else if err != nil || size <= 0 {
-				c.refuse(service, "tmpfs", "%q: invalid size %q; use a value such as 64m or 50%%", spec, value)
+				c.Refuse(service, "tmpfs", "%q: invalid size %q; use a value such as 64m or 50%%", spec, value)
 				return m, false
 			}
 			m.Size = size
 		case "mode":
 			mode, err := strconv.ParseUint(value, 8, 32)
 			if err != nil || mode > 0o7777 {
-				c.refuse(service, "tmpfs", "%q: mode %q is not an octal number such as 1777", spec, value)
+				c.Refuse(service, "tmpfs", "%q: mode %q is not an octal number such as 1777", spec, value)
 				return m, false
 			}
 			m.Mode = uint32(mode)
@@ -419,7 +453,7 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 			m.ReadOnly = true
 		default:
 			if !slices.Contains(tmpfsOptions, key) {
-				c.refuse(service, "tmpfs", "%q: unknown option %q; see tmpfs(5) and mount(8)", spec, o)
+				c.Refuse(service, "tmpfs", "%q: unknown option %q; see tmpfs(5) and mount(8)", spec, o)
 				return m, false
 			}
 			rest = append(rest, o)
@@ -431,7 +465,7 @@ func (c *converter) tmpfs(service, spec string) (manifest.Mount, bool) {
 
 // config mounts a config as a file of content.
 func (c *converter) config(service string, use types.ServiceConfigObjConfig) (manifest.Mount, bool) {
-	pos, _ := c.locate("services", service, "configs", use.Source)
+	pos, _ := c.Locate("services", service, "configs", use.Source)
 	target := use.Target
 	if target == "" {
 		target = "/" + use.Source
@@ -446,118 +480,116 @@ func (c *converter) config(service string, use types.ServiceConfigObjConfig) (ma
 	}
 	decl, ok := c.project.Configs[use.Source]
 	if !ok {
-		c.add(manifest.Error, "config-unknown", pos, service,
+		c.Add(manifest.Error, "config-unknown", pos, service,
 			"undefined config %q; declare it under the top-level configs", use.Source)
 		return m, false
 	}
-	at, _ := c.locate("configs", use.Source)
+	at, _ := c.Locate("configs", use.Source)
 	switch {
 	case bool(decl.External): // see externalConfigs
 		return m, false
 	case decl.File != "":
-		name, inside := c.tree.rel(decl.File)
+		name, inside := c.Tree.Rel(decl.File)
 		if !inside {
-			c.add(manifest.Error, "path-outside", at, service,
+			c.Add(manifest.Error, "path-outside", at, service,
 				"the file of config %s is outside the repository; commit it and use a relative path", use.Source)
 			return m, false
 		}
-		got, err := c.tree.content(name)
-		if err == nil && got.dir {
+		got, err := c.Tree.Content(name)
+		if err == nil && got.IsDir {
 			err = fmt.Errorf("%s is a directory, not a file", name)
 		}
 		if err != nil {
-			c.unreadable(name, err, at)
+			c.Unreadable(name, err, at)
 			return m, false
 		}
-		m.Source, m.Digest = c.fromStack(name), got.digest
-		maps.Copy(c.blobs, got.blobs)
+		m.Source, m.Digest = c.fromStack(name), got.Digest
+		maps.Copy(c.blobs, got.Blobs)
 		return m, true
 	}
 	if decl.Environment != "" {
-		if _, set := c.vars.lookup(decl.Environment); !set {
-			c.add(manifest.Error, "variable-required",
+		if _, set := c.vars.Lookup(decl.Environment); !set {
+			c.Add(manifest.Error, "variable-required",
 				at, service,
 				"config %s uses variable %s, which is not set; set it in .env, in gitops.yaml or with --var",
 				use.Source, decl.Environment)
 			return m, false
 		}
-	} else if decl.Content == "" && !c.written("configs", use.Source, "content") {
-		c.add(manifest.Error, "config", at, service,
+	} else if decl.Content == "" && !c.IsWritten("configs", use.Source, "content") {
+		c.Add(manifest.Error, "config", at, service,
 			"config %s has no content; set file, content or environment", use.Source)
 		return m, false
 	}
-	if !c.charge(weight{bytes: len(decl.Content)}, pos) {
+	if !c.Charge(diag.Weight{Bytes: len(decl.Content)}, pos) {
 		return m, false
 	}
 	data := []byte(decl.Content)
-	m.Digest = digest(data)
+	m.Digest = checkout.Digest(data)
 	c.blobs[m.Digest] = manifest.BlobRef{Data: data, Size: int64(len(data))}
 	return m, true
-}
-
-func (c *converter) written(parts ...string) bool {
-	_, whole := c.locate(parts...)
-	return whole
 }
 
 // secrets converts the top-level secrets. Their values go where no log, diff or hash sees them.
 func (c *converter) secrets() {
 	for _, key := range sortedKeys(c.project.Secrets) {
 		in := c.project.Secrets[key]
-		pos, _ := c.locate("secrets", key)
-		c.at("secrets."+key, "secrets", key)
+		pos, _ := c.Locate("secrets", key)
+		c.recordOrigin("secrets."+key, "secrets", key)
 		if in.External {
-			c.out.Secrets = append(c.out.Secrets, manifest.Secret{Name: in.Name, Key: key, External: true})
+			c.Out.Secrets = append(c.Out.Secrets, manifest.Secret{Name: in.Name, Key: key, External: true})
 			continue
 		}
-		s := manifest.Secret{Name: c.out.Name + "/" + key, Key: key}
+		s := manifest.Secret{Name: c.Out.Name + "/" + key, Key: key}
 		value, elsewhere := c.secretValue(key, in, pos)
 		if elsewhere != "" {
 			// People keep such files out of Git on purpose: the value then comes the way of external secrets.
 			s.External = true
-			c.add(manifest.Notice, "secret-elsewhere",
+			if file, isInside := c.Tree.Rel(in.File); c.Needs != nil && isInside && c.Tree.Hidden[file] {
+				c.Needs.SecretFiles[s.Name] = file
+			}
+			c.Add(manifest.Notice, "secret-elsewhere",
 				pos, "", "secret %s has no value in this revision (%s); set it with: gitopsctl secret set %s",
 				key, elsewhere, s.Name)
 		} else if value != nil {
-			c.out.SecretValues[s.Name] = value
+			c.Out.SecretValues[s.Name] = value
 		}
-		c.out.Secrets = append(c.out.Secrets, s)
+		c.Out.Secrets = append(c.Out.Secrets, s)
 	}
-	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name+"\x00"+a.Key, b.Name+"\x00"+b.Key) })
+	slices.SortFunc(c.Out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name+"\x00"+a.Key, b.Name+"\x00"+b.Key) })
 }
 
 // secretValue reads the value of a secret. When the revision does not hold it, elsewhere says why; nil without that is an error told.
 func (c *converter) secretValue(key string, in types.SecretConfig, pos manifest.Pos) (value []byte, elsewhere string) {
 	switch {
 	case in.Environment != "" && in.File != "":
-		c.errorf("secret", pos, "secret %s has both file: and environment:; keep one of them", key)
+		c.Errorf("secret", pos, "secret %s has both file: and environment:; keep one of them", key)
 		return nil, ""
 	case in.Environment != "":
-		v, set := c.vars.lookup(in.Environment)
+		v, set := c.vars.Lookup(in.Environment)
 		if !set {
 			return nil, "variable " + in.Environment + " is not set"
 		}
 		value = []byte(v)
 	case in.File != "":
-		name, inside := c.tree.rel(in.File)
+		name, inside := c.Tree.Rel(in.File)
 		if !inside {
 			return nil, "its file is a host path"
 		}
-		data, err := c.tree.read(name)
+		data, err := c.Tree.Read(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, "file " + name + " is not in the repository"
 		}
 		if err != nil {
-			c.unreadable(name, err, pos)
+			c.Unreadable(name, err, pos)
 			return nil, ""
 		}
 		value = data
 	default:
-		c.errorf("secret", pos, "secret %s has no value; set file, environment or external: true", key)
+		c.Errorf("secret", pos, "secret %s has no value; set file, environment or external: true", key)
 		return nil, ""
 	}
 	if len(value) > manifest.MaxSecret {
-		c.errorf("limit", pos, "secret %s has %d bytes, more than the limit of %s; split it or use a volume",
+		c.Errorf("limit", pos, "secret %s has %d bytes, more than the limit of %s; split it or use a volume",
 			key, len(value), manifest.Bytes(manifest.MaxSecret))
 		return nil, ""
 	}
@@ -569,12 +601,12 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 	for _, use := range in.Secrets {
 		decl, ok := c.project.Secrets[use.Source]
 		if !ok {
-			pos, _ := c.locate("services", in.Name, "secrets", use.Source)
-			c.add(manifest.Error, "secret-unknown", pos, in.Name,
+			pos, _ := c.Locate("services", in.Name, "secrets", use.Source)
+			c.Add(manifest.Error, "secret-unknown", pos, in.Name,
 				"undefined secret %q; declare it under the top-level secrets", use.Source)
 			continue
 		}
-		u := manifest.SecretUse{Secret: c.out.Name + "/" + use.Source, Target: use.Target, UID: use.UID, GID: use.GID}
+		u := manifest.SecretUse{Secret: c.Out.Name + "/" + use.Source, Target: use.Target, UID: use.UID, GID: use.GID}
 		if decl.External {
 			u.Secret = decl.Name
 		}
@@ -589,7 +621,7 @@ func (c *converter) secretUses(in types.ServiceConfig) []manifest.SecretUse {
 			u.Mode = uint32(*use.Mode) & 0o7777
 		}
 		c.numbers(in.Name, "secrets."+use.Source, "secret "+use.Source, use.UID, use.GID)
-		c.at(in.Name+".secrets["+u.Target+"]", "services", in.Name, "secrets", use.Source)
+		c.recordOrigin(in.Name+".secrets["+u.Target+"]", "services", in.Name, "secrets", use.Source)
 		out = append(out, u)
 	}
 	slices.SortStableFunc(out, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })

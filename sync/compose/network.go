@@ -8,6 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -15,14 +16,14 @@ import (
 func (c *converter) networks() {
 	for _, key := range sortedKeys(c.project.Networks) {
 		in := c.project.Networks[key]
-		c.at("networks."+key, "networks", key)
+		c.recordOrigin("networks."+key, "networks", key)
 		if in.External && networkMode(in.Name) != "" {
 			continue
 		}
 		n := manifest.Network{Name: in.Name, Key: key, External: bool(in.External), Internal: in.Internal, Labels: in.Labels}
 		refuse := func(part, format string, args ...any) {
-			pos, _ := c.locate("networks", key, part)
-			c.errorf("network", pos, "networks."+key+": "+format, args...)
+			pos, _ := c.Locate("networks", key, part)
+			c.Errorf("network", pos, "networks."+key+": "+format, args...)
 		}
 		switch in.Driver {
 		case "", "bridge", "overlay", "default":
@@ -37,12 +38,10 @@ func (c *converter) networks() {
 		default:
 			refuse("driver", "driver %s is not supported; remove it, or use bridge, overlay or macvlan", in.Driver)
 		}
-		if in.EnableIPv6 != nil && *in.EnableIPv6 {
-			pos, _ := c.locate("networks", key, "enable_ipv6")
-			c.add(manifest.Notice, "key-no-effect",
-				pos, "", "enable_ipv6 is ignored: container networks use IPv4, "+
-					"and ports are published on both IPv4 and IPv6")
+		if in.Driver != "macvlan" {
+			c.networkOptions(key, in.DriverOpts)
 		}
+		c.networkIPv6(in, &n)
 		if in.EnableIPv4 != nil && !*in.EnableIPv4 {
 			refuse("enable_ipv4", "IPv4 is required; remove enable_ipv4")
 		}
@@ -50,13 +49,7 @@ func (c *converter) networks() {
 			refuse("ipam", "IPAM driver %s is not supported; remove it", d)
 		}
 		for _, pool := range in.Ipam.Config {
-			if pool == nil {
-				continue
-			}
-			if strings.Contains(pool.Subnet, ":") {
-				pos, _ := c.locate("networks", key, "ipam")
-				c.add(manifest.Notice, "key-no-effect",
-					pos, "", "subnet %s is ignored: container networks use IPv4", pool.Subnet)
+			if pool == nil || strings.Contains(pool.Subnet, ":") {
 				continue
 			}
 			if n.Subnet != "" && pool.Subnet != "" {
@@ -65,9 +58,9 @@ func (c *converter) networks() {
 			}
 			n.Subnet, n.Gateway = cmp.Or(pool.Subnet, n.Subnet), cmp.Or(pool.Gateway, n.Gateway)
 		}
-		c.out.Networks = append(c.out.Networks, n)
+		c.Out.Networks = append(c.Out.Networks, n)
 	}
-	slices.SortFunc(c.out.Networks, func(a, b manifest.Network) int { return strings.Compare(a.Name+"\x00"+a.Key, b.Name+"\x00"+b.Key) })
+	slices.SortFunc(c.Out.Networks, func(a, b manifest.Network) int { return strings.Compare(a.Name+"\x00"+a.Key, b.Name+"\x00"+b.Key) })
 }
 
 // networkMode says whether the name of an external network stands for a mode.
@@ -85,46 +78,47 @@ func (c *converter) network(in types.ServiceConfig, p *part) {
 	case mode == "host" || mode == "none":
 		s.NetworkMode = mode
 	case mode == "bridge" || mode == "default":
-		c.notice(in.Name, "network_mode", "network_mode: %s is treated as the stack's default network", mode)
+		c.Notice(in.Name, "network_mode", "network_mode: %s is treated as the stack's default network", mode)
 		c.attach(in, p, "default", nil)
 	case strings.HasPrefix(mode, types.ServicePrefix):
 		p.join = strings.TrimPrefix(mode, types.ServicePrefix)
 	case strings.HasPrefix(mode, types.ContainerPrefix):
 		p.join = c.byContainerName(strings.TrimPrefix(mode, types.ContainerPrefix))
 		if p.join == "" {
-			c.refuse(in.Name,
+			c.Refuse(in.Name,
 				"network_mode", "%q: no service in this stack has that container_name; "+
 					"move both services into one stack and use service:NAME", mode)
 		}
 	case mode != "":
-		c.refuse(in.Name, "network_mode", "unknown value %q; use host, none or service:NAME", mode)
+		c.Refuse(in.Name, "network_mode", "unknown value %q; use host, none or service:NAME", mode)
 	}
 	if in.NetworkMode != "" && len(in.Networks) > 0 {
-		c.refuse(in.Name, "network_mode", "network_mode and networks are mutually exclusive; keep one of them")
+		c.Refuse(in.Name, "network_mode", "network_mode and networks are mutually exclusive; keep one of them")
 		return
 	}
 	for _, key := range byPriority(in.Networks) {
 		c.attach(in, p, key, in.Networks[key])
 	}
 	if s.NetworkMode != "" && len(s.Networks) > 0 {
-		c.notice(in.Name, "networks", "other networks are ignored when a service uses the %s network", s.NetworkMode)
+		c.Notice(in.Name, "networks", "other networks are ignored when a service uses the %s network", s.NetworkMode)
 		s.Networks = nil
 	}
 	if in.MacAddress != "" {
 		if len(s.Networks) == 0 {
-			c.refuse(in.Name, "mac_address", "the service has no network interface of its own; remove the key")
+			c.Refuse(in.Name, "mac_address", "the service has no network interface of its own; remove the key")
 		} else if s.Networks[0].MAC == "" {
 			s.Networks[0].MAC = in.MacAddress
 		}
 	}
+	c.externalLinks(in)
 	s.Ports = c.ports(in)
 	if len(s.Ports) > 0 && s.NetworkMode == "host" {
-		c.notice(in.Name, "ports",
+		c.Notice(in.Name, "ports",
 			"ports is ignored with host networking, where the program listens on the host directly")
 		s.Ports = nil
 	}
 	if len(s.Ports) > 0 && p.join != "" {
-		c.refuse(in.Name, "ports", "the service shares the network of %s; publish the ports there", p.join)
+		c.Refuse(in.Name, "ports", "the service shares the network of %s; publish the ports there", p.join)
 	}
 }
 
@@ -161,20 +155,20 @@ func byPriority(networks map[string]*types.ServiceNetworkConfig) []string {
 func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *types.ServiceNetworkConfig) {
 	decl, ok := c.project.Networks[key]
 	if !ok && key == "default" {
-		decl, ok = types.NetworkConfig{Name: c.out.Name + "_default"}, true
-		c.out.Networks = append(c.out.Networks, manifest.Network{Name: decl.Name, Key: key})
+		decl, ok = types.NetworkConfig{Name: c.Out.Name + "_default"}, true
+		c.Out.Networks = append(c.Out.Networks, manifest.Network{Name: decl.Name, Key: key})
 		c.project.Networks = addNetwork(c.project.Networks, key, decl)
 	}
-	pos, _ := c.locate("services", in.Name, "networks", key)
+	pos, _ := c.Locate("services", in.Name, "networks", key)
 	if !ok {
-		c.add(manifest.Error,
+		c.Add(manifest.Error,
 			"network-unknown", pos, in.Name, "undefined network %q; declare it under the top-level networks, "+
 				"with external: true if another stack owns it", key)
 		return
 	}
 	if mode := networkMode(decl.Name); decl.External && mode != "" {
 		p.service.NetworkMode = mode
-		c.out.Origins[in.Name+".networkMode"] = pos
+		c.Out.Origins[in.Name+".networkMode"] = pos
 		return
 	}
 	a := manifest.Attachment{Network: decl.Name}
@@ -183,13 +177,14 @@ func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *typ
 		if len(a.Aliases) == 0 {
 			a.Aliases = nil
 		}
+		c.attachmentKeys(p, key, cfg, &a)
 		if !cfg.ServiceNameAliasEnabled() {
-			c.notice(in.Name, "networks."+key+".use_service_name_alias",
+			c.Notice(in.Name, "networks."+key+".use_service_name_alias",
 				"use_service_name_alias: false is ignored: the service name always resolves")
 		}
 	}
 	c.used[decl.Name] = true
-	c.out.Origins[in.Name+".networks["+decl.Name+"]"] = pos
+	c.Out.Origins[in.Name+".networks["+decl.Name+"]"] = pos
 	p.service.Networks = append(p.service.Networks, a)
 }
 
@@ -206,7 +201,7 @@ func (c *converter) ports(in types.ServiceConfig) []manifest.Port {
 	for _, p := range in.Ports {
 		target := strconv.Itoa(int(p.Target))
 		if p.Target == 0 || p.Target > 65535 {
-			c.refuse(in.Name, "ports", "invalid port %s; use 1 to 65535", target)
+			c.Refuse(in.Name, "ports", "invalid port %s; use 1 to 65535", target)
 			continue
 		}
 		m := manifest.Port{HostIP: p.HostIP, Target: uint16(p.Target), Protocol: strings.ToLower(p.Protocol)}
@@ -218,21 +213,21 @@ func (c *converter) ports(in types.ServiceConfig) []manifest.Port {
 		case "host":
 			m.Mode = p.Mode
 		default:
-			c.refuse(in.Name, "ports", "unknown mode %q for port %s; use ingress or host", p.Mode, target)
+			c.Refuse(in.Name, "ports", "unknown mode %q for port %s; use ingress or host", p.Mode, target)
 		}
 		if p.Published != "" {
 			first, last, isRange := strings.Cut(p.Published, "-")
 			n, err := strconv.ParseUint(first, 10, 16)
 			if err != nil {
-				c.refuse(in.Name, "ports", "published port %q is not a number from 0 to 65535", p.Published)
+				c.Refuse(in.Name, "ports", "published port %q is not a number from 0 to 65535", p.Published)
 				continue
 			}
 			if isRange && last != first {
-				c.notice(in.Name, "ports",
+				c.Notice(in.Name, "ports",
 					"only the first port of range %s is published for port %s", p.Published, target)
 			}
 			m.Published = uint16(n)
-			c.at(in.Name+".ports["+first+"]", "services", in.Name, "ports", first)
+			c.recordOrigin(in.Name+".ports["+first+"]", "services", in.Name, "ports", first)
 		}
 		out = append(out, m)
 	}
@@ -255,7 +250,7 @@ func (c *converter) links(parts map[string]*part) {
 				continue
 			}
 			if _, taken := parts[alias]; taken {
-				c.refuse(name, "links", "alias %q is the name of another service; choose a different alias", alias)
+				c.Refuse(name, "links", "alias %q is the name of another service; choose a different alias", alias)
 				continue
 			}
 			for i := range to.service.Networks {
@@ -271,7 +266,7 @@ func (c *converter) links(parts map[string]*part) {
 // missing refuses what names a service that the stack does not have. Of one whose profile is off, the dependency that comes with it told.
 func (c *converter) missing(service, key, format, name string) {
 	if _, off := c.project.DisabledServices[name]; !off {
-		c.refuse(service, key, format, name)
+		c.Refuse(service, key, format, name)
 	}
 }
 
@@ -289,7 +284,7 @@ func (c *converter) join(parts map[string]*part) {
 			c.missing(name, "network_mode", "unknown service %q; use a service in this stack", at)
 			parts[name].join = ""
 		case hops > len(parts):
-			c.refuse(name, "network_mode",
+			c.Refuse(name, "network_mode",
 				"services join each other's network in a cycle; remove network_mode from one of them")
 			parts[name].join = ""
 		default:
@@ -307,7 +302,7 @@ func (c *converter) join(parts map[string]*part) {
 			continue
 		}
 		if parts[name].extension.Init {
-			c.refuse(name, extensionKey+".init", "an init container must join another service's task; set "+
+			c.Refuse(name, extension.Key+".init", "an init container must join another service's task; set "+
 				"network_mode: service:NAME, "+
 				"or use depends_on with service_completed_successfully to run it once for all tasks")
 		}
@@ -323,10 +318,10 @@ func (c *converter) within(name string, parts map[string]*part, root map[string]
 		switch {
 		case task(d.Service) != task(name) || task(name) == name && d.Service == name:
 			return false
-		case d.Service == parts[name].join && !c.written("services", name, "depends_on", d.Service):
+		case d.Service == parts[name].join && !c.IsWritten("services", name, "depends_on", d.Service):
 			return true // implied by network_mode, and the network is there before any container
 		case d.Condition == manifest.Completed && root[d.Service] == "":
-			c.refuse(name, "depends_on",
+			c.Refuse(name, "depends_on",
 				"a sidecar cannot wait for %s to complete, because their task ends then; remove network_mode",
 				d.Service)
 			return true
@@ -348,10 +343,14 @@ func (c *converter) absorb(host, side *part) {
 	h.StopGrace = max(h.StopGrace, s.StopGrace)
 	counted := in.Scale != nil || in.Deploy != nil && (in.Deploy.Replicas != nil || in.Deploy.Mode != "")
 	if counted && (s.Replicas != h.Replicas || s.Mode != h.Mode) {
-		c.refuse(s.Name, "deploy", "a sidecar of %s cannot be scaled separately; remove replicas and mode", h.Name)
+		c.Refuse(s.Name, "deploy", "a sidecar of %s cannot be scaled separately; remove replicas and mode", h.Name)
 	}
-	if s.Restart != h.Restart {
-		c.notice(s.Name, "restart", "a sidecar uses the restart policy of its main service, %s", h.Name)
+	if hasPolicy := in.Restart != "" || in.Deploy != nil && in.Deploy.RestartPolicy != nil; hasPolicy && s.Restart != h.Restart {
+		if side.extension.Init || h.Job() {
+			c.Notice(s.Name, "restart", "an init container or a job's sidecar restarts with its task, as %s does", h.Name)
+		} else {
+			h.Containers[len(h.Containers)-1].Restart = &s.Restart
+		}
 	}
 	var dropped []string
 	for key, set := range map[string]bool{"hostname": s.Hostname != "", "domainname": s.Domainname != "", "extra_hosts": len(s.ExtraHosts) > 0,
@@ -365,15 +364,15 @@ func (c *converter) absorb(host, side *part) {
 	}
 	if len(dropped) > 0 {
 		slices.Sort(dropped)
-		c.notice(s.Name, dropped[0],
+		c.Notice(s.Name, dropped[0],
 			"ignored on a sidecar: %s; the settings of %s apply", strings.Join(dropped, ", "), h.Name)
 	}
 	if s.PID != h.PID || s.IPC != h.IPC || s.UserNS != h.UserNS || len(s.Sysctls) > 0 {
-		c.refuse(s.Name, "network_mode",
+		c.Refuse(s.Name, "network_mode",
 			"pid, ipc, userns_mode and sysctls apply to the whole task; set them on %s", h.Name)
 	}
-	for _, key := range ofTask(side.extension) {
-		c.refuse(s.Name, extensionKey+"."+key, "%s applies to the whole task; set it on %s", key, h.Name)
+	for _, key := range extension.TaskKeys(*side.extension) {
+		c.Refuse(s.Name, extension.Key+"."+key, "%s applies to the whole task; set it on %s", key, h.Name)
 	}
 }
 

@@ -11,7 +11,11 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // ProposedStack is an entry for stacks: in gitops.yaml.
@@ -20,6 +24,9 @@ type ProposedStack struct {
 	Path     string   // relative to gitops.yaml
 	Files    []string // relative to Path; empty if discovery selects them
 	EnvFiles []string
+	Seeds    []string
+	// Exclude is the directory of an overlay that discovery would take for a stack.
+	Exclude string
 	// Disabled says why the entry should not be enabled without review, such as that it is a variant
 	// of another stack.
 	Disabled string
@@ -27,48 +34,56 @@ type ProposedStack struct {
 
 // proposal is a possible stack while the files are grouped.
 type proposal struct {
-	*rendering
+	*render.Rendering
 	isDiscovered bool // discovery finds exactly these files
 	disabled     string
 	shape        fileShape
+	exclude      string
 }
+
+// proposer groups the files of one tree.
+type proposer struct{ *render.Loader }
 
 // Propose groups the Compose files of a work tree, under any name, into stacks. It does not read
 // gitops.yaml.
 func Propose(ctx context.Context, o Options) ([]ProposedStack, error) {
 	o.Settings = []byte{}
-	l, plans, err := planStacks(ctx, o)
+	loader, plans, err := render.Open(ctx, withDefaultReader(o))
 	if err != nil {
 		return nil, err
 	}
+	l, isAmbiguous := proposer{loader}, make([]bool, len(plans))
 	for i := range plans {
-		if p := &plans[i]; p.problem != nil && p.problem.Rule == "layout-several" {
-			p.files, p.problem, p.isAmbiguous = l.preferredFiles(p.dir), nil, true
+		if p := &plans[i]; p.Problem != nil && p.Problem.Rule == severalFilesRule {
+			p.Files, p.Problem, isAmbiguous[i] = l.preferredFiles(p.Dir), nil, true
 		}
 	}
-	rendered, err := l.surveyAll(ctx, plans)
+	rendered, err := l.SurveyAll(ctx, plans)
 	if err != nil {
 		return nil, err
 	}
 	var all []*proposal
 	for i, r := range rendered {
-		isDiscovered := !plans[i].isAmbiguous && r.survey.localValue(envComposeFile) == ""
-		all = append(all, &proposal{rendering: r, isDiscovered: isDiscovered, shape: l.shapeOf(r.found.Files[0])})
+		isDiscovered := !isAmbiguous[i] && localValue(r.Survey, envComposeFile) == ""
+		all = append(all, &proposal{Rendering: r, isDiscovered: isDiscovered, shape: l.shapeOf(r.Found.Files[0])})
 	}
-	if all, err = l.groupFiles(ctx, all, l.unusedFiles(plans, rendered)); err != nil {
+	if err := l.relateToParents(ctx, all); err != nil {
+		return nil, err
+	}
+	if all, err = l.groupFiles(ctx, all, l.UnusedFiles(plans, rendered)); err != nil {
 		return nil, err
 	}
 	return l.entriesFor(withoutIncluded(all)), nil
 }
 
 // preferredFiles selects among several standard files in the order of Docker Compose.
-func (l *loading) preferredFiles(dir string) (files []string) {
+func (l proposer) preferredFiles(dir string) (files []string) {
 	for _, names := range []string{
 		"compose.yaml compose.yml docker-compose.yml docker-compose.yaml docker-stack.yml docker-stack.yaml",
 		"compose.override.yml compose.override.yaml docker-compose.override.yml docker-compose.override.yaml",
 	} {
 		for name := range strings.FieldsSeq(names) {
-			if file := path.Join(dir, name); !l.absent(file) {
+			if file := path.Join(dir, name); !l.Tree().IsAbsent(file) {
 				files = append(files, file)
 				break
 			}
@@ -78,7 +93,7 @@ func (l *loading) preferredFiles(dir string) (files []string) {
 }
 
 // localValue returns a variable of the stack's ignored .env.
-func (s *StackSurvey) localValue(name string) string {
+func localValue(s *StackSurvey, name string) string {
 	for _, set := range s.Local {
 		for _, v := range set.Variables {
 			if set.File == "" && v.Name == name {
@@ -98,12 +113,12 @@ type fileShape struct {
 
 func stemOf(file string) string { return strings.TrimSuffix(path.Base(file), path.Ext(file)) }
 
-func (l *loading) shapeOf(file string) fileShape {
+func (l proposer) shapeOf(file string) fileShape {
 	shape := fileShape{stem: stemOf(file)}
-	data, _ := l.fork().read(file) // rendering reports errors
-	if root, _ := parseYAML(data); root != nil {
-		shape.hasName = child(root, "name") != nil
-		for _, service := range pairs(child(root, "services")) {
+	data, _ := l.Tree().Read(file) // rendering reports errors
+	if root, _ := yamlfile.Parse(data); root != nil {
+		shape.hasName = yamlfile.Child(root, "name") != nil
+		for _, service := range yamlfile.Pairs(yamlfile.Child(root, "services")) {
 			shape.services = append(shape.services, service[0].Value)
 		}
 	}
@@ -130,20 +145,20 @@ func (f fileShape) isVariantOf(base fileShape) bool {
 }
 
 // groupFiles adds a proposal for each file that discovery did not use.
-func (l *loading) groupFiles(ctx context.Context, all []*proposal, unused []candidate) ([]*proposal, error) {
-	if len(unused) > l.opts.Limits.Stacks {
-		return nil, fmt.Errorf("the repository has more than %d Compose files; narrow the path", l.opts.Limits.Stacks)
+func (l proposer) groupFiles(ctx context.Context, all []*proposal, unused []render.Candidate) ([]*proposal, error) {
+	if limit := l.Tree().Limits.Stacks; len(unused) > limit {
+		return nil, fmt.Errorf("the repository has more than %d Compose files; narrow the path", limit)
 	}
 	// A base has a shorter name than its variants.
-	slices.SortStableFunc(unused, func(a, b candidate) int { return len(stemOf(a.file)) - len(stemOf(b.file)) })
+	slices.SortStableFunc(unused, func(a, b render.Candidate) int { return len(stemOf(a.File)) - len(stemOf(b.File)) })
 	for _, c := range unused {
-		p := &proposal{shape: l.shapeOf(c.file)}
+		p := &proposal{shape: l.shapeOf(c.File)}
 		var err error
-		if p.rendering, err = l.surveyFiles(ctx, c.file); err != nil {
+		if p.Rendering, err = l.surveyFiles(ctx, c.File); err != nil {
 			return nil, err
 		}
-		if c.foreign != "" {
-			p.disabled = "it is in " + c.foreign
+		if c.Foreign != "" {
+			p.disabled = "it is in " + c.Foreign
 		} else if auxiliaryWords.MatchString(p.shape.stem) {
 			p.disabled = "its name suggests development or testing"
 		}
@@ -158,8 +173,8 @@ func (l *loading) groupFiles(ctx context.Context, all []*proposal, unused []cand
 	return all, nil
 }
 
-func (l *loading) surveyFiles(ctx context.Context, files ...string) (*rendering, error) {
-	return l.survey(ctx, plan{dir: path.Dir(files[0]), files: files, entry: stackEntry{Files: files}})
+func (l proposer) surveyFiles(ctx context.Context, files ...string) (*render.Rendering, error) {
+	return l.SurveyStack(ctx, l.PlanFiles(files...))
 }
 
 // incompleteRules are the errors of a file that needs another one before it.
@@ -172,71 +187,101 @@ const maxBases = 8
 
 // relate compares a file with the stacks of its directory. NAME.override is merged into NAME. An
 // overlay or a variant is disabled, because only its author knows whether it is in use.
-func (l *loading) relate(ctx context.Context, p *proposal, all []*proposal) (isMerged bool, err error) {
-	file := p.found.Files[0]
-	bases := slices.DeleteFunc(slices.Clone(all), func(b *proposal) bool { return b.found.Dir != p.found.Dir })
+func (l proposer) relate(ctx context.Context, p *proposal, all []*proposal) (isMerged bool, err error) {
+	file := p.Found.Files[0]
+	bases := slices.DeleteFunc(slices.Clone(all), func(b *proposal) bool { return b.Found.Dir != p.Found.Dir })
 	for _, base := range bases {
-		if !base.isDiscovered && len(base.found.Files) == 1 && p.shape.stem == base.shape.stem+".override" {
-			base.rendering, err = l.surveyFiles(ctx, base.found.Files[0], file)
+		if !base.isDiscovered && len(base.Found.Files) == 1 && p.shape.stem == base.shape.stem+".override" {
+			base.Rendering, err = l.surveyFiles(ctx, base.Found.Files[0], file)
 			return true, err
 		}
 	}
-	isIncomplete := slices.ContainsFunc(p.problems, func(problem manifest.Problem) bool {
-		return problem.Severity == manifest.Error && slices.Contains(incompleteRules, problem.Rule)
-	})
-	for i := 0; isIncomplete && i < min(len(bases), maxBases); i++ {
-		merged, err := l.surveyFiles(ctx, append(slices.Clone(bases[i].found.Files), file)...)
-		if err != nil {
-			return false, err
-		}
-		if merged.stack != nil {
-			p.rendering = merged
-			p.disabled = "it is an overlay for " + bases[i].found.Files[0] + "; to use it, copy files: to that entry"
-			return false, nil
-		}
+	if isOverlay, err := l.tryAsOverlay(ctx, p, bases); isOverlay || err != nil {
+		return false, err
 	}
 	for _, base := range bases {
 		if base.disabled == "" && p.shape.isVariantOf(base.shape) {
-			p.disabled = "it is a variant of " + base.found.Files[0]
+			p.disabled = "it is a variant of " + base.Found.Files[0]
 			break
 		}
 	}
 	return false, nil
 }
 
-// withoutIncluded drops the proposals that an enabled one includes or extends.
-func withoutIncluded(all []*proposal) []*proposal {
-	var enabled []*rendering
-	for _, p := range all {
-		if p.disabled == "" {
-			enabled = append(enabled, p.rendering)
+// tryAsOverlay disables an incomplete file that renders on top of one of the bases.
+func (l proposer) tryAsOverlay(ctx context.Context, p *proposal, bases []*proposal) (bool, error) {
+	isIncomplete := slices.ContainsFunc(p.Problems, func(problem manifest.Problem) bool {
+		return problem.Severity == manifest.Error && slices.Contains(incompleteRules, problem.Rule)
+	})
+	for i := 0; isIncomplete && i < min(len(bases), maxBases); i++ {
+		merged, err := l.surveyFiles(ctx, slices.Concat(bases[i].Found.Files, p.Found.Files)...)
+		if err != nil {
+			return false, err
+		}
+		if merged.Stack != nil {
+			p.Rendering, p.isDiscovered = merged, false
+			p.disabled = "it is an overlay for " + bases[i].Found.Files[0] + "; to use it, copy files: to that entry"
+			return true, nil
 		}
 	}
-	kept, _ := withoutParts(enabled)
+	return false, nil
+}
+
+// relateToParents finds the discovered stacks that are overlays of a stack in a directory above them.
+func (l proposer) relateToParents(ctx context.Context, all []*proposal) error {
+	for _, p := range all {
+		dir := p.Found.Dir
+		var bases []*proposal
+		for parent := dir; parent != "."; {
+			parent = path.Dir(parent)
+			isBase := func(b *proposal) bool { return b.Found.Dir == parent && b.disabled == "" }
+			if i := slices.IndexFunc(all, isBase); i >= 0 {
+				bases = append(bases, all[i])
+			}
+		}
+		if isOverlay, err := l.tryAsOverlay(ctx, p, bases); err != nil {
+			return err
+		} else if isOverlay {
+			p.exclude = relativeTo(l.Base(), dir)
+		}
+	}
+	return nil
+}
+
+// withoutIncluded drops the proposals that an enabled one includes or extends.
+func withoutIncluded(all []*proposal) []*proposal {
+	var enabled []*render.Rendering
+	for _, p := range all {
+		if p.disabled == "" {
+			enabled = append(enabled, p.Rendering)
+		}
+	}
+	kept, _ := render.WithoutParts(enabled)
 	return slices.DeleteFunc(all, func(p *proposal) bool {
-		return p.disabled == "" && !slices.Contains(kept, p.rendering)
+		return p.disabled == "" && !slices.Contains(kept, p.Rendering)
 	})
 }
 
 // entriesFor gives each proposal a unique name. Discovered stacks come first and keep theirs.
-func (l *loading) entriesFor(all []*proposal) []ProposedStack {
+func (l proposer) entriesFor(all []*proposal) []ProposedStack {
 	enabledIn, taken := map[string]int{}, map[string]bool{}
 	for _, p := range all {
 		if p.disabled == "" {
-			enabledIn[p.found.Dir]++
+			enabledIn[p.Found.Dir]++
 		}
 	}
 	var out []ProposedStack
 	for _, p := range all {
-		dir := p.found.Dir
+		dir := p.Found.Dir
 		isAlone := p.disabled == "" && enabledIn[dir] == 1
 		name := uniqueName(l.proposedName(p, isAlone), dir, taken)
-		entry := ProposedStack{Path: relativeTo(l.base, dir), EnvFiles: l.proposedEnvFiles(p), Disabled: p.disabled}
-		if !p.isDiscovered || name != p.found.Name {
+		entry := ProposedStack{Path: relativeTo(l.Base(), dir), EnvFiles: l.proposedEnvFiles(p), Disabled: p.disabled}
+		entry.Seeds, entry.Exclude = p.Survey.Seeds, p.exclude
+		if !p.isDiscovered || name != p.Found.Name {
 			entry.Name = name
 		}
 		if !p.isDiscovered {
-			for _, file := range p.found.Files {
+			for _, file := range p.Found.Files {
 				entry.Files = append(entry.Files, relativeTo(dir, file))
 			}
 		}
@@ -246,46 +291,48 @@ func (l *loading) entriesFor(all []*proposal) []ProposedStack {
 	return out
 }
 
-func relativeTo(dir, name string) string { return cmp.Or(scopeFile(dir, name), dotenv.DotEnv) }
+func relativeTo(dir, name string) string {
+	return cmp.Or(stackvalues.ScopeFile(dir, name), dotenv.DotEnv)
+}
 
-func (l *loading) proposedName(p *proposal, isAlone bool) string {
+func (l proposer) proposedName(p *proposal, isAlone bool) string {
 	if isAlone || p.isDiscovered {
-		data, _ := l.withIgnored().read(path.Join(p.found.Dir, dotenv.DotEnv))
+		data, _ := l.Tree().WithIgnored().Read(path.Join(p.Found.Dir, dotenv.DotEnv))
 		if m := projectNameLine.FindSubmatch(data); m != nil && !p.isDiscovered {
 			return string(m[1])
 		}
-		return cmp.Or(p.survey.localValue(envProjectName), p.found.Name)
+		return cmp.Or(localValue(p.Survey, envProjectName), p.Found.Name)
 	}
 	if p.shape.hasName {
-		return p.found.Name
+		return p.Found.Name
 	}
 	specific := strings.ReplaceAll(genericWords.ReplaceAllString(p.shape.stem, "-"), ".", "-")
-	return cmp.Or(strings.Trim(specific, "-"), p.found.Name)
+	return cmp.Or(strings.Trim(specific, "-"), p.Found.Name)
 }
 
 // uniqueName prefixes a taken name with the directories above it, and then numbers it.
 func uniqueName(name, dir string, taken map[string]bool) string {
-	name = cmp.Or(normalName(name), "stack")
+	name = cmp.Or(settings.NormalizeName(name), "stack")
 	for ; taken[name] && dir != "."; dir = path.Dir(dir) {
-		if prefix := normalName(path.Base(dir)); prefix != name && prefix != "" {
+		if prefix := settings.NormalizeName(path.Base(dir)); prefix != name && prefix != "" {
 			name = prefix + "-" + name
 		}
 	}
-	unique := name[:min(len(name), maxName)]
+	unique := name[:min(len(name), settings.MaxNameLength)]
 	for n := 2; taken[unique]; n++ {
-		unique = fmt.Sprintf("%.*s-%d", maxName-len("-10000"), name, n)
+		unique = fmt.Sprintf("%.*s-%d", settings.MaxNameLength-len("-10000"), name, n)
 	}
 	taken[unique] = true
 	return unique
 }
 
 // proposedEnvFiles adds a .env of a parent directory if it sets a variable that the stack lacks.
-func (l *loading) proposedEnvFiles(p *proposal) []string {
-	t, dir := l.withIgnored(), p.found.Dir
-	for _, missing := range p.survey.Missing {
+func (l proposer) proposedEnvFiles(p *proposal) []string {
+	t, dir := l.Tree().WithIgnored(), p.Found.Dir
+	for _, missing := range p.Survey.Missing {
 		if file := envFileAbove(t, dir, missing.Name); file != "" {
 			files := []string{relativeTo(dir, file)}
-			if _, err := t.stat(path.Join(dir, dotenv.DotEnv)); err == nil {
+			if _, err := t.Stat(path.Join(dir, dotenv.DotEnv)); err == nil {
 				files = append(files, dotenv.DotEnv)
 			}
 			return files

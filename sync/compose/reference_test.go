@@ -6,6 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/envfile"
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/internal/variables"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -24,13 +31,13 @@ func (p *referencePage) table(heading, prefix string, of reflect.Type) {
 	var nested []reflect.Type
 	for _, f := range reflect.VisibleFields(of) {
 		key, doc := f.Tag.Get("yaml"), f.Tag.Get("doc")
-		if !f.IsExported() || key == "-" {
+		if !yamlfile.Choices(nil).Has(f) {
 			continue
 		}
 		if doc == "" {
 			p.t.Errorf("%s.%s has no doc tag", of.Name(), f.Name)
 		}
-		kind := p.describe(f.Type, join(prefix, key), &nested)
+		kind := p.describe(f.Type, yamlfile.JoinPath(prefix, key), &nested)
 		if enum := f.Tag.Get("enum"); enum != "" {
 			kind = "`" + strings.ReplaceAll(enum, " ", "`, `") + "`"
 		}
@@ -58,7 +65,7 @@ func (p *referencePage) describe(t reflect.Type, path string, nested *[]reflect.
 		}
 		return fmt.Sprintf("[%s](#%s)", p.headings[t], strings.ToLower(strings.ReplaceAll(p.headings[t], ".", "")))
 	}
-	if name, ok := schemaOf(t)["type"].(string); ok {
+	if name, ok := yamlfile.Schema(t)["type"].(string); ok {
 		return name
 	}
 	return "string or number"
@@ -67,7 +74,7 @@ func (p *referencePage) describe(t reflect.Type, path string, nested *[]reflect.
 func TestReferenceOfSettings(t *testing.T) {
 	t.Parallel()
 	p := &referencePage{t: t, headings: map[reflect.Type]string{}}
-	p.table("## Keys", "", reflect.TypeFor[settings]())
+	p.table("## Keys", "", reflect.TypeFor[settings.File]())
 	golden(t, "../../docs/reference/gitops-yaml.md", "# gitops.yaml\n\n"+generated+
 		`This optional file at the top of a source's path configures its stacks. Unknown keys are errors, except
 those that start with x-. An error in this file fails the whole revision, and deployed stacks keep running.
@@ -78,10 +85,10 @@ Editors can use the [JSON schema](../../sync/compose/gitops.schema.json).
 func TestReferenceOfExtensions(t *testing.T) {
 	t.Parallel()
 	p := &referencePage{t: t, headings: map[reflect.Type]string{}}
-	p.table("## On a service", "", reflect.TypeFor[serviceExtension]())
-	p.table("## At the top level", "", reflect.TypeFor[stackExtension]())
-	p.table("## On a mount in the long syntax", "", reflect.TypeFor[mountExtension]())
-	p.table("## On a top-level volume", "", reflect.TypeFor[volumeExtension]())
+	p.table("## On a service", "", reflect.TypeFor[extension.Service]())
+	p.table("## At the top level", "", reflect.TypeFor[extension.Stack]())
+	p.table("## On a mount in the long syntax", "", reflect.TypeFor[extension.Mount]())
+	p.table("## On a top-level volume", "", reflect.TypeFor[extension.Volume]())
 	golden(t, "../../docs/reference/x-gitops.md", "# x-gitops\n\n"+generated+
 		`The x-gitops extension holds settings that Compose has no key for. Docker Compose ignores it. Unknown keys
 are errors. Durations are strings such as 90s or 1h30m. A stack's entry in [gitops.yaml](gitops-yaml.md)
@@ -91,7 +98,7 @@ overrides the top-level settings; dependsOn and ignoreDrift are merged.
 
 func TestReferenceOfComposeKeys(t *testing.T) {
 	t.Parallel()
-	l := Limits{}.withDefaults()
+	l := Limits{}.WithDefaults()
 	var limits strings.Builder
 	for _, row := range [][2]any{
 		{"Mounted file or config (`--max-file-size`)", manifest.Bytes(l.MountedFileSize)},
@@ -100,22 +107,22 @@ func TestReferenceOfComposeKeys(t *testing.T) {
 		{"Parsed file (YAML, env, label or seccomp file)", manifest.Bytes(l.FileSize)},
 		{"Rendered definition of a service", manifest.Bytes(manifest.MaxServiceSize)},
 		{"Secret", manifest.Bytes(manifest.MaxSecret)},
-		{"Values in a YAML file, aliases expanded", maxNodes},
-		{"Size of a YAML file, aliases and key paths expanded", manifest.Bytes(maxBytes)},
-		{"YAML nesting depth", maxDepth},
-		{"Entries in one list or mapping", maxEntries},
-		{"Values in a stack, with includes, extends and env files", maxStackValues},
-		{"Expanded size of a stack", manifest.Bytes(maxStackBytes)},
-		{"Parsed files of a stack, counted per use", manifest.Bytes(maxStackRead)},
-		{"Result of variable substitution, per stack or env file", manifest.Bytes(maxExpanded)},
-		{"Nesting of variable defaults", maxNesting},
-		{"Lines in an env file", maxEnvLines},
-		{"References times line length, summed over an env file", maxEnvWork},
+		{"Values in a YAML file, aliases expanded", yamlfile.MaxNodes},
+		{"Size of a YAML file, aliases and key paths expanded", manifest.Bytes(yamlfile.MaxBytes)},
+		{"YAML nesting depth", yamlfile.MaxDepth},
+		{"Entries in one list or mapping", yamlfile.MaxEntries},
+		{"Values in a stack, with includes, extends and env files", diag.MaxStackValues},
+		{"Expanded size of a stack", manifest.Bytes(diag.MaxStackBytes)},
+		{"Parsed files of a stack, counted per use", manifest.Bytes(checkout.MaxStackRead)},
+		{"Result of variable substitution, per stack or env file", manifest.Bytes(variables.MaxExpanded)},
+		{"Nesting of variable defaults", variables.MaxNesting},
+		{"Lines in an env file", envfile.MaxLines},
+		{"References times line length, summed over an env file", envfile.MaxWork},
 		{"Length of an extends chain", maxExtendsDepth},
 		{"YAML files in a stack", l.Units},
 		{"Services in a stack", l.Services},
 		{"Published ports in a stack", l.Ports},
-		{"Errors reported for a stack", maxProblems},
+		{"Errors reported for a stack", diag.MaxProblems},
 		{"Stacks in a source", l.Stacks},
 		{"Directories in a source", l.Directories},
 	} {

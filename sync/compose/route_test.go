@@ -53,6 +53,15 @@ func TestInvalidRoutes(t *testing.T) {
 		{"route: {host: '*.a.test', challenge: http-01}", "needs the dns-01"},
 		{"route: {host: a.test, allowFrom: [office]}", "use an address"},
 		{"route: {host: a.test, allowFrom: []}", "allowFrom is empty"},
+		{"route: {host: a.test, access: []}", "list 1 to 20"},
+		{"route: {host: a.test, access: [sso@file]}", "use the name of a rule"},
+		{"route: {internal: true, access: [sso]}", "has no host, TLS or access control"},
+		{"route: {host: a.test, pathRegex: '(x'}", "use RE2 syntax"},
+		{"route: {host: a.test, pathRegex: x, path: /x}", "excludes path"},
+		{"route: {host: a.test, requestHeaders: {content-length: 1}}", "which the proxy manages"},
+		{`route: {host: a.test, responseHeaders: {X: "a\nb"}}`, "use one line"},
+		{"route: {host: a.test, errorPages: {service: web, port: 80, status: [200-404]}}", "use codes from 400"},
+		{"scaleToZero: {}", "add a route with a host"},
 		{"route: {host: a.test, timeout: 5}", "use a duration"},
 		{"route: {host: a.test, redirect: {to: b.test}}", "use a URL"},
 		{"route: {host: a.test, forwardAuth: {service: sso, port: 80}}", "use a service"},
@@ -74,4 +83,31 @@ func TestRouteSecretsAreCheckedAfterUnsealing(t *testing.T) {
 		"services: {web: {image: web, x-gitops: {route: {host: a.test, basicAuth: users}}}}\n"}
 	expectSealed(t, withValues(t, files, storedSet("", "", "USERS=canary:$2y$05$"+strings.Repeat("a", 53))), "!error")
 	expectSealed(t, withValues(t, files, storedSet("", "", "USERS=canary:plain")), "line 1 is not USER:HASH")
+}
+
+func TestAccessRulesAreRendered(t *testing.T) {
+	const service = "services: {web: {image: web, x-gitops: {route: {host: a.test, access: [staff], path: /x/, exact: true}}}}\n"
+	render := func(rules string) *manifest.Bundle {
+		return load(t, Options{Root: writeTree(t, map[string]string{"shop/compose.yaml": service +
+			"secrets: {users: {external: true}}\nx-gitops:\n  accessRules: " + rules})})
+	}
+	b := render(`{staff: {basicAuth: users, responseHeaders: {server: ""}, errorPages: {service: web, port: 81}}}`)
+	if len(b.Stacks) != 1 {
+		t.Fatal(problemText(b.Problems))
+	}
+	const want = `[{"staff":{"basicAuth":"users","filters":{"responseHeaders":{"Server":""},"errorPages":{"status":` +
+		`[{"first":500,"last":599}],"service":"web","port":81,"path":"/{status}.html"}}}},` +
+		`[{"host":"a.test","path":"/x/","port":80,"exact":true,"imagePort":true,"access":["staff"]}]]`
+	if got := manifest.Canonical([]any{b.Stacks[0].AccessRules, b.Stacks[0].Services[0].Routes}); string(got) != want {
+		t.Errorf("got %s", got)
+	}
+	for rules, want := range map[string]string{
+		"{staff: }":               "write {} to admit every request",
+		"{staff: {host: a.test}}": "host",
+		"{staff: {forwardAuth: {service: sso/web, port: 80}}}": "define the rule in the stack of that service",
+	} {
+		if got := problemText(render(rules).Problems); !strings.Contains(got, "compose.yaml:4: error") || !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", rules, got, want)
+		}
+	}
 }

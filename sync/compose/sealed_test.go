@@ -13,7 +13,7 @@ import (
 
 func sopsFixture(t *testing.T, name string) string {
 	t.Helper()
-	data, err := os.ReadFile("internal/sops/testdata/" + name)
+	data, err := os.ReadFile("../internal/sops/testdata/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -50,7 +51,7 @@ func (s *sharing) find(p *part, key, value string) *part {
 	}
 	other := s.parts[name]
 	if done, started := s.done[name]; other == nil || (started && !done) {
-		s.refuse(p.compose.Name, key,
+		s.Refuse(p.compose.Name, key,
 			"%q is not in this stack or forms a cycle; name another service of the stack", value)
 		return nil
 	}
@@ -106,7 +107,7 @@ func (s *sharing) shareIPC(p *part) {
 	case other.service.IPC == "host":
 		p.service.IPC = "host"
 	case other.service.IPC == "private" || other.service.IPC == "none":
-		s.refuse(p.compose.Name, "ipc", "%s has ipc: %s; set ipc: shareable there",
+		s.Refuse(p.compose.Name, "ipc", "%s has ipc: %s; set ipc: shareable there",
 			other.compose.Name, other.service.IPC)
 	case other.service.Main().IPCFrom.Service != "":
 		p.service.Main().IPCFrom = other.service.Main().IPCFrom
@@ -127,8 +128,8 @@ func (s *sharing) shareVolumes(p *part, value string) {
 		return
 	}
 	k, from := p.service.Main(), other.service.Main()
-	pos, _ := s.locate("services", k.Name, "volumes_from")
-	if !s.charge(weight{bytes: len(manifest.Canonical(from.Mounts))}, pos) {
+	pos, _ := s.Locate("services", k.Name, "volumes_from")
+	if !s.Charge(diag.Weight{Bytes: len(manifest.Canonical(from.Mounts))}, pos) {
 		return
 	}
 	for _, m := range from.Mounts {
@@ -136,7 +137,7 @@ func (s *sharing) shareVolumes(p *part, value string) {
 		if !taken && m.Kind != manifest.MountTmpfs && m.Kind != manifest.MountAnonymous {
 			m.ReadOnly, m.NoCopy = m.ReadOnly || readOnly, m.Kind == manifest.MountVolume
 			k.Mounts = append(k.Mounts, m)
-			s.out.Origins[k.Name+".mounts["+m.Target+"]"] = pos
+			s.Out.Origins[k.Name+".mounts["+m.Target+"]"] = pos
 		}
 	}
 	slices.SortStableFunc(k.Mounts, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })

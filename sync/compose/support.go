@@ -8,6 +8,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/tree"
 
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,6 +34,12 @@ type support struct {
 	note string // for works: the extent; for idle and refused: a sentence and the way out
 }
 
+const blockKeys = "weight weight_device weight_device.[].path weight_device.[].weight " +
+	"device_read_bps device_read_bps.[].path device_read_bps.[].rate " +
+	"device_write_bps device_write_bps.[].path device_write_bps.[].rate " +
+	"device_read_iops device_read_iops.[].path device_read_iops.[].rate " +
+	"device_write_iops device_write_iops.[].path device_write_iops.[].rate"
+
 // supportTable answers for every attribute of the specification. A test compares it with compose-go's list.
 var supportTable = []support{
 	{"name", works, "", "the stack's name"},
@@ -43,11 +51,11 @@ var supportTable = []support{
 	{"services", works, "*", ""},
 	{"services.*.annotations", idle, "", "OCI annotations are not set; use labels"},
 	{"services.*.attach", idle, "", "it only affects the output of `docker compose up`; use `gitopsctl logs`"},
-	{"services.*.blkio_config", idle, "", "block I/O is not limited"},
+	{"services.*.blkio_config", works, blockKeys, "weights need a disk scheduler that supports them"},
 	{"services.*.build", works, buildKeys, "with BuildKit; beside image, only with pull_policy: build"},
 	{"services.*.cap_add", works, "", ""},
 	{"services.*.cap_drop", works, "", ""},
-	{"services.*.cgroup", works, "", "private"},
+	{"services.*.cgroup", works, "", "private, or host subject to policy"},
 	{"services.*.cgroup_parent", idle, "", "containers always run in the agent's cgroups"},
 	{"services.*.command", works, "", ""},
 	{"services.*.configs", works, "[].source [].target [].uid [].gid [].mode", ""},
@@ -93,7 +101,7 @@ var supportTable = []support{
 	{"services.*.environment", works, "*", ""},
 	{"services.*.expose", works, "", "shown by the Docker API; services on a network can reach all of each other's ports"},
 	{"services.*.extends", works, "file service", ""},
-	{"services.*.external_links", refused, "", "attach both stacks to one external network instead"},
+	{"services.*.external_links", works, "", "without an alias, on a network that both stacks share"},
 	{"services.*.extra_hosts", works, "*", ""},
 	{"services.*.gpus", works, deviceRequestKeys, "through CDI"},
 	{"services.*.group_add", works, "", ""},
@@ -117,9 +125,9 @@ var supportTable = []support{
 	{"services.*.network_mode", works, "", "host, none, service:NAME, container:NAME of the same stack"},
 	{"services.*.networks", works, "* *.aliases *.gw_priority *.ipv4_address *.mac_address *.priority *.use_service_name_alias", ""},
 	{"services.*.networks.*.driver_opts", idle, "", "Docker network driver options do not apply"},
-	{"services.*.networks.*.interface_name", idle, "", "interfaces are named eth0, eth1 and so on, in the order of the networks"},
-	{"services.*.networks.*.ipv6_address", refused, "", "container networks use IPv4; remove the key"},
-	{"services.*.networks.*.link_local_ips", refused, "", "link-local addresses are not assigned; remove the key"},
+	{"services.*.networks.*.interface_name", works, "", ""},
+	{"services.*.networks.*.ipv6_address", works, "", "for one replica"},
+	{"services.*.networks.*.link_local_ips", works, "", "they reach tasks on the same node"},
 	{"services.*.oom_kill_disable", works, "", "cgroup v1 only"},
 	{"services.*.oom_score_adj", works, "", ""},
 	{"services.*.pid", works, "", "host, service:NAME"},
@@ -154,16 +162,15 @@ var supportTable = []support{
 	{"services.*.tmpfs", works, "", ""},
 	{"services.*.tty", works, "", ""},
 	{"services.*.ulimits", works, "* *.soft *.hard", ""},
-	{"services.*.umask", refused, "", "set the umask in the entrypoint"},
+	{"services.*.umask", works, "", ""},
 	{"services.*.use_api_socket", refused, "", "gitopsd does not serve the Docker API; remove the key"},
 	{"services.*.user", works, "", ""},
 	{"services.*.userns_mode", works, "", "host, which is the default"},
-	{"services.*.uts", works, "", "only the default, a private namespace"},
+	{"services.*.uts", works, "", "host, subject to policy"},
 	{"services.*.volumes", works, "[].type [].source [].target [].read_only [].bind [].bind.create_host_path [].bind.propagation [].bind.recursive " +
 		"[].volume [].volume.nocopy [].volume.subpath [].tmpfs [].tmpfs.size [].tmpfs.mode",
 		"named and anonymous volumes, tmpfs, host paths and repository files"},
-	{"services.*.volumes.[].bind.selinux", idle, "",
-		"files are not relabeled (z, Z); label them with chcon if SELinux is enforcing"},
+	{"services.*.volumes.[].bind.selinux", works, "", "z and Z"},
 	{"services.*.volumes.[].consistency", idle, "", "it only affects Docker Desktop on macOS"},
 	{"services.*.volumes.[].image", refused, "", "copy the files into the service's own image instead"},
 	{"services.*.volumes.[].volume.labels", idle, "", "set labels on the top-level volume instead"},
@@ -173,12 +180,12 @@ var supportTable = []support{
 	{"networks", works, "*", ""},
 	{"networks.*.attachable", works, "", "always true; other stacks join with external: true"},
 	{"networks.*.driver", works, "", "bridge, overlay, macvlan (with driver_opts, ip_range and aux_addresses)"},
-	{"networks.*.driver_opts", idle, "*", "Docker network driver options do not apply"},
+	{"networks.*.driver_opts", works, "*", "encrypted, with the default overlay; others are ignored with a notice"},
 	{"networks.*.enable_ipv4", works, "", "true"},
-	{"networks.*.enable_ipv6", works, "", "false"},
+	{"networks.*.enable_ipv6", works, "", "not on macvlan networks"},
 	{"networks.*.external", works, "name", "shared with other stacks"},
 	{"networks.*.internal", works, "", ""},
-	{"networks.*.ipam", works, "driver config config.[].subnet config.[].gateway", "one IPv4 subnet"},
+	{"networks.*.ipam", works, "driver config config.[].subnet config.[].gateway", "one IPv4 subnet and one private IPv6 subnet"},
 	{"networks.*.ipam.config.[].aux_addresses", idle, "",
 		"addresses are not reserved; set ipv4_address on services that need a fixed one"},
 	{"networks.*.ipam.config.[].ip_range", idle, "", "addresses are allocated from the whole subnet"},
@@ -258,7 +265,7 @@ func SupportTable() string {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", key, s.verdict, s.note)
 	}
 	fmt.Fprintf(&b, "| `x-gitops` | yes | on a service: %s; at the top level: %s |\n",
-		strings.Join(keysOf(reflect.TypeFor[serviceExtension]()), ", "), strings.Join(keysOf(reflect.TypeFor[stackExtension]()), ", "))
+		strings.Join(yamlfile.Keys(reflect.TypeFor[extension.Service]()), ", "), strings.Join(yamlfile.Keys(reflect.TypeFor[extension.Stack]()), ", "))
 	b.WriteString("| `x-*` | yes | free for your own use |\n")
 	return b.String()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/tree"
 	"github.com/sirupsen/logrus"
 
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -70,8 +71,8 @@ func TestAnUnknownAttributeIsRefused(t *testing.T) {
 
 func TestTheSettingsSchemaIsThatOfTheType(t *testing.T) {
 	t.Parallel()
-	golden(t, "gitops.schema.json", string(settingsSchema()))
-	if !*update && SettingsSchema != string(settingsSchema()) {
+	golden(t, "gitops.schema.json", string(settings.Schema()))
+	if !*update && SettingsSchema != string(settings.Schema()) {
 		t.Error("the embedded schema is not the one of the type")
 	}
 	if !json.Valid([]byte(SettingsSchema)) {

@@ -14,6 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/sys/signal"
 
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -43,29 +44,29 @@ func (c *converter) values(in types.ServiceConfig) {
 		for _, name := range list.names {
 			if !slices.Contains(capabilityNames, name) {
 				way := "see capabilities(7)"
-				if best := nearest(name, capabilityNames); best != "" {
+				if best := diag.Nearest(name, capabilityNames); best != "" {
 					way = "did you mean " + best + "?"
 				}
-				c.refuse(in.Name, list.key, "unknown capability %q; %s", name, way)
+				c.Refuse(in.Name, list.key, "unknown capability %q; %s", name, way)
 			}
 		}
 	}
 	for _, name := range sortedKeys(in.Ulimits) {
 		if !slices.Contains(ulimitNames, name) {
-			c.refuse(in.Name, "ulimits."+name, "unknown ulimit %q; %s", name, suggest(name, ulimitNames))
+			c.Refuse(in.Name, "ulimits."+name, "unknown ulimit %q; %s", name, diag.Suggest(name, ulimitNames))
 		}
 	}
 	if in.StopSignal != "" {
 		if _, err := signal.ParseSignal(in.StopSignal); err != nil {
-			c.refuse(in.Name, "stop_signal", "unknown signal %q; use a name such as SIGTERM", in.StopSignal)
+			c.Refuse(in.Name, "stop_signal", "unknown signal %q; use a name such as SIGTERM", in.StopSignal)
 		}
 	}
 	if in.CPUSet != "" && !cpuList.MatchString(in.CPUSet) {
-		c.refuse(in.Name, "cpuset", "invalid CPU list %q; use a value such as 0-3,5", in.CPUSet)
+		c.Refuse(in.Name, "cpuset", "invalid CPU list %q; use a value such as 0-3,5", in.CPUSet)
 	}
 	for _, rule := range in.DeviceCgroupRules {
 		if !deviceRule.MatchString(rule) {
-			c.refuse(in.Name, "device_cgroup_rules", "invalid rule %q; use a value such as c 42:* rwm", rule)
+			c.Refuse(in.Name, "device_cgroup_rules", "invalid rule %q; use a value such as c 42:* rwm", rule)
 		}
 	}
 	for _, id := range strings.SplitN(in.User, ":", 2) {
@@ -76,7 +77,7 @@ func (c *converter) values(in types.ServiceConfig) {
 	}
 	for _, port := range in.Expose {
 		if !isContainerPort(port) {
-			c.refuse(in.Name, "expose", "invalid container port %q; use a value such as 8080 or 8080-8090/udp", port)
+			c.Refuse(in.Name, "expose", "invalid container port %q; use a value such as 8080 or 8080-8090/udp", port)
 		}
 	}
 	c.addresses(in)
@@ -100,7 +101,7 @@ func isContainerPort(text string) bool {
 // id checks a user or group that is written as a number. Whether the image has a name is known on the node only.
 func (c *converter) id(service, key, value string) {
 	if n, err := strconv.ParseInt(value, 10, 64); (err == nil || errors.Is(err, strconv.ErrRange)) && (n < 0 || n > math.MaxInt32) {
-		c.refuse(service, key, "ID %s is out of range; use 0 to %d", value, math.MaxInt32)
+		c.Refuse(service, key, "ID %s is out of range; use 0 to %d", value, math.MaxInt32)
 	}
 }
 
@@ -128,7 +129,7 @@ func (c *converter) templates(in types.ServiceConfig) {
 			return
 		}
 		if _, err := filled(name, text, manifest.TemplateFields{}); err != nil {
-			c.notice(in.Name, key, "%s is used literally, because its template is invalid: %s",
+			c.Notice(in.Name, key, "%s is used literally, because its template is invalid: %s",
 				name, strings.TrimPrefix(err.Error(), "template: "))
 		}
 	}
@@ -144,20 +145,20 @@ func (c *converter) templates(in types.ServiceConfig) {
 func (c *converter) addresses(in types.ServiceConfig) {
 	for _, server := range in.DNS {
 		if _, err := netip.ParseAddr(server); err != nil {
-			c.refuse(in.Name, "dns", "invalid IP address %q; use a value such as 9.9.9.9", server)
+			c.Refuse(in.Name, "dns", "invalid IP address %q; use a value such as 9.9.9.9", server)
 		}
 	}
 	for _, host := range sortedKeys(in.ExtraHosts) {
 		for _, addr := range in.ExtraHosts[host] {
 			if _, err := netip.ParseAddr(addr); err != nil && addr != hostGateway {
-				c.refuse(in.Name, "extra_hosts",
+				c.Refuse(in.Name, "extra_hosts",
 					"invalid IP address %q for %s; use an address, or %s for the node", addr, host, hostGateway)
 			}
 		}
 	}
 	for _, p := range in.Ports {
 		if _, err := netip.ParseAddr(p.HostIP); p.HostIP != "" && err != nil {
-			c.refuse(in.Name, "ports", "invalid host IP address %q for port %d", p.HostIP, p.Target)
+			c.Refuse(in.Name, "ports", "invalid host IP address %q for port %d", p.HostIP, p.Target)
 		}
 	}
 	macs := map[string]string{"mac_address": in.MacAddress}
@@ -168,7 +169,7 @@ func (c *converter) addresses(in types.ServiceConfig) {
 	}
 	for _, key := range sortedKeys(macs) {
 		if mac, err := net.ParseMAC(macs[key]); macs[key] != "" && (err != nil || len(mac) != 6 || mac[0]&1 != 0) {
-			c.refuse(in.Name, key, "invalid MAC address %q; use a unicast address such as 02:42:ac:11:00:02", macs[key])
+			c.Refuse(in.Name, key, "invalid MAC address %q; use a unicast address such as 02:42:ac:11:00:02", macs[key])
 		}
 	}
 }
@@ -187,17 +188,17 @@ func (c *converter) sysctls(in types.ServiceConfig) {
 		switch {
 		case strings.HasPrefix(name, "net."):
 			if in.NetworkMode == "host" {
-				c.refuse(in.Name, at, "not allowed with network_mode: host; set it on the host")
+				c.Refuse(in.Name, at, "not allowed with network_mode: host; set it on the host")
 			}
 		case strings.HasPrefix(name, "fs.mqueue.") || slices.Contains(ipcSysctls, name):
 			if in.Ipc == "host" {
-				c.refuse(in.Name, at, "not allowed with ipc: host; set it on the host")
+				c.Refuse(in.Name, at, "not allowed with ipc: host; set it on the host")
 			}
 		case name == "kernel.domainname":
 		case name == "kernel.hostname":
-			c.refuse(in.Name, at, "set hostname instead")
+			c.Refuse(in.Name, at, "set hostname instead")
 		default:
-			c.refuse(in.Name, at, "%s is not namespaced; set it on the host, in /etc/sysctl.d", name)
+			c.Refuse(in.Name, at, "%s is not namespaced; set it on the host, in /etc/sysctl.d", name)
 		}
 	}
 }
@@ -206,22 +207,22 @@ func (c *converter) sysctls(in types.ServiceConfig) {
 func (c *converter) numbers(service, key, what, uid, gid string) {
 	for _, id := range [][2]string{{"uid", uid}, {"gid", gid}} {
 		if _, err := strconv.ParseUint(id[1], 10, 31); id[1] != "" && err != nil {
-			c.refuse(service, key, "the %s of %s is %q; use a number", id[0], what, id[1])
+			c.Refuse(service, key, "the %s of %s is %q; use a number", id[0], what, id[1])
 		}
 	}
 }
 
 // driverOptions checks those of a volume of the local driver: they go to mount(8) as they are.
 func (c *converter) driverOptions(key string, options map[string]string) {
-	pos, _ := c.locate("volumes", key, "driver_opts")
+	pos, _ := c.Locate("volumes", key, "driver_opts")
 	refuse := func(format string, args ...any) {
-		c.errorf("volume", pos, "volumes."+key+".driver_opts: "+format, args...)
+		c.Errorf("volume", pos, "volumes."+key+".driver_opts: "+format, args...)
 	}
 	for _, name := range sortedKeys(options) {
 		switch name {
 		case "type", "o", "device":
 		case "size":
-			c.add(manifest.Notice, "key-no-effect", pos, "",
+			c.Add(manifest.Notice, "key-no-effect", pos, "",
 				"driver_opts.size is ignored: the size of volume %s is not limited", key)
 		default:
 			refuse("unknown option %q; the local driver supports type, o and device", name)

@@ -8,91 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/compose-spec/compose-go/v2/template"
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-func lookupTest(name string) (string, bool) {
-	v, ok := map[string]string{"SET": "value", "EMPTY": "", "A": "a", "_b1": "b"}[name]
-	return v, ok
-}
-
-// Where both read a text, our substitution and Compose's give the same.
-func TestSubstitutionIsThatOfCompose(t *testing.T) {
-	defer silence()()
-	rapid.Check(t, func(t *rapid.T) {
-		compareSubstitution(t, strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"$",
-			"$$", "${", "}", "SET", "EMPTY", "UNSET", "A", "_b1", "-", ":-", "+", ":+",
-			"?", ":?", "1", " ", "/", "text", "${SET}", "${UNSET:-x}", "${EMPTY:-${A}}", "${SET:+y}", "$A"}), 0, 8).Draw(t, "text"), ""))
-	})
-}
-
-func compareSubstitution(t interface {
-	Errorf(string, ...any)
-	Helper()
-}, text string) {
-	t.Helper()
-	want, wantErr := template.Substitute(text, lookupTest)
-	x := expander{vars: newVariables(map[string]string{"SET": "value",
-		"EMPTY": "", "A": "a", "_b1": "b"}), pos: manifest.Pos{File: "f", Line: 1}, text: text}
-	got, gotErr := x.run(text)
-	if wantErr != nil || gotErr != nil {
-		return // both sides have texts that only one of them refuses; ours are told with the line
-	}
-	if len(x.vars.missing) == 0 && got != want && !odd(text) {
-		t.Errorf("%q: got %q, Compose gives %q", text, got, want)
-	}
-}
-
-// odd texts are those where Compose's regular expression takes the last brace of a line for the closing one.
-func odd(text string) bool {
-	depth, open := 0, 0
-	for _, r := range text {
-		switch r {
-		case '{':
-			depth++
-			open++
-		case '}':
-			depth--
-		}
-	}
-	return depth != 0 || open > 1
-}
-
-func TestSubstitution(t *testing.T) {
-	t.Parallel()
-	values := map[string]string{"SET": "v", "EMPTY": ""}
-	for _, c := range []struct{ text, want, missing, unset string }{
-		{"plain", "plain", "", ""},
-		{"$SET ${SET} $$SET $1 $/ $", "v v $SET $1 $/ $", "", ""},
-		{"${EMPTY:-d} ${EMPTY-d} ${NO-d} ${NO:-d}", "d  d d", "", ""},
-		{"${SET:+y} ${EMPTY:+y} ${EMPTY+y} ${NO+y}", "y  y ", "", ""},
-		{"${NO} $NO2", " ", "", "NO NO2"},
-		{"${NO:?why} ${EMPTY:?} ${EMPTY?}", "  ", "EMPTY NO", ""},
-		{"${NO:-${DEEP:?x}} ${SET:-${UNUSED:?x}}", " v", "DEEP", ""},
-		{"${NO:-${SET}-${NO2}}", "v-", "", "NO2"},
-		{`{"a": "${SET}", "b": {}}`, `{"a": "v", "b": {}}`, "", ""},
-	} {
-		v := newVariables(values)
-		got, err := v.expand(c.text, manifest.Pos{File: "f", Line: 3})
-		if err != nil || got != c.want {
-			t.Errorf("%q: %q, %v; want %q", c.text, got, err, c.want)
-		}
-		if m := strings.Join(sortedKeys(v.missing), " "); m != c.missing {
-			t.Errorf("%q: missing %q, want %q", c.text, m, c.missing)
-		}
-		if u := strings.Join(sortedKeys(v.unset), " "); u != c.unset {
-			t.Errorf("%q: unset %q, want %q", c.text, u, c.unset)
-		}
-	}
-	for _, bad := range []string{"${", "${}", "${1}", "${SET", "${SET:}", "${SET!x}", "${SET x}"} {
-		if _, err := newVariables(values).expand(bad, manifest.Pos{}); err == nil {
-			t.Errorf("%q reads", bad)
-		}
-	}
-}
 
 // FuzzLoad: whatever the bytes of a file are, the load ends with a bundle, tells no path of this machine, and gives the same again.
 func FuzzLoad(f *testing.F) {

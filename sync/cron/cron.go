@@ -1,6 +1,6 @@
 // Package cron reads the schedules that people write: a cron line of five fields, or a word such as @daily, in a time zone.
 //
-// The flow: sync/compose has [Check] say what is wrong with a line when it is written; the leader hands the core a [Calendar], which tells the last tick of a line up to
+// The flow: rendering has [Check] say what is wrong with a line when it is written; the leader hands the core a [Calendar], which tells the last tick of a line up to
 // a moment, and the first one after it.
 //
 // A tick is a moment, and each day has what the line says. Where clocks are set forward a tick that falls into the hour that is left out comes an hour later, and where they

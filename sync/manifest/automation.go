@@ -4,6 +4,8 @@ package manifest
 type Automation struct {
 	ImageUpdates []ImageUpdate
 	Promotions   []Promotion
+	// EnvFiles has, by stack, the repository paths of the env files that may hold its tags. Later ones win.
+	EnvFiles map[string][]string
 }
 
 // The values of [ImageUpdate.Mode].
@@ -24,7 +26,27 @@ type ImageUpdate struct {
 	MinAge         Duration
 	Interval       Duration
 	Mode           string
+
+	// The remaining fields are set for a service that a rule with `all` covers.
+
+	// Group names the updates that are proposed together.
+	Group string
+	// Kinds are the permitted kinds of update, and Automerge those that need no review.
+	Kinds, Automerge UpdateKinds
+	// Schedule is a cron expression for when the group is proposed. Empty means at once.
+	Schedule, TimeZone string
 }
+
+// UpdateKinds is a set of kinds of image update.
+type UpdateKinds uint8
+
+// The kinds of image update, from the smallest to the largest.
+const (
+	UpdateDigest UpdateKinds = 1 << iota
+	UpdatePatch
+	UpdateMinor
+	UpdateMajor
+)
 
 // Promotion pins the digests of a healthy stack in another stack or in a Compose file.
 type Promotion struct {

@@ -18,6 +18,14 @@ type Backup struct {
 	Exclude      []string `json:"exclude,omitempty"` // mount targets
 	BeforeUpdate bool     `json:"beforeUpdate,omitzero"`
 	ClusterState bool     `json:"clusterState,omitzero"`
+	// Verify configures restore rehearsals. Log format 6.
+	Verify *BackupVerify `json:"verify,omitempty"`
+}
+
+// BackupVerify configures the rehearsal of a restore (x-gitops: backup: verify).
+type BackupVerify struct {
+	Cron    string   `json:"cron,omitempty"`    // in the time zone of the policy; empty means on request only
+	Command []string `json:"command,omitempty"` // must succeed on the restored data
 }
 
 // Consistency is how a backup gets a usable copy of data that may be changing.

@@ -301,7 +301,7 @@ func TestMaskText(t *testing.T) {
 		`"postgres://shop:hunter2@db/shop?sslmode=off"`:     `"postgres://shop:***@db/shop?sslmode=off"`,
 		`"--password=hunter2"`:                              `"--password=***"`,
 		`"--api-key=hunter2 --port=80"`:                     `"--api-key=*** --port=80"`,
-		`["sh","-c","PGPASSWORD=hunter2 pg_dump > /b/x=y"]`: `["sh","-c","PGPASSWORD=*** pg_dump > /b/x=y"]`,
+		`["sh","-c","PGPASSWORD=hunter2 pg_dump > /b/x=y"]`: `["sh","-c","PGPASSWORD=***"]`,
 		`"redis-server --requirepass hunter2 --port 80"`:    `"redis-server --requirepass *** --port 80"`,
 		`["redis-server","--requirepass","hunter2","-v"]`:   `["redis-server","--requirepass","***","-v"]`,
 		`"x --auth --port 80 --keys 3"`:                     `"x --auth --port 80 --keys 3"`,

@@ -1,12 +1,18 @@
 package manifest
 
-import "slices"
+import (
+	"maps"
+	"slices"
+	"strings"
+)
 
 // FormerMount is a mount as an earlier version of gitopsd rendered it from the same files. A deployed
 // stack keeps it until its tasks are replaced anyway, so that an upgrade restarts nothing.
 type FormerMount struct {
 	Container string `json:"container"`
 	Mount     Mount  `json:"mount"`
+	// Env is a variable as NAME=VALUE. If it is set, the entry is about that variable instead of a mount.
+	Env string `json:"env,omitempty"`
 }
 
 // WithFormerMounts returns a copy of the service with its mounts in their former rendering, and
@@ -18,7 +24,10 @@ func (s *Service) WithFormerMounts(former []FormerMount) (Service, bool) {
 		c := &out.Containers[i]
 		byTarget := map[string]Mount{}
 		for _, f := range former {
-			if f.Container == c.Name {
+			if name, value, isVariable := strings.Cut(f.Env, "="); isVariable && f.Container == c.Name && c.Env != nil {
+				c.Env, changed = maps.Clone(c.Env), true
+				c.Env[name] = value
+			} else if f.Container == c.Name {
 				byTarget[f.Mount.Target] = f.Mount
 			}
 		}

@@ -1,6 +1,8 @@
 package manifest
 
 import (
+	"encoding/json"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,13 +14,57 @@ const stars = "***"
 const Masked = `"` + stars + `"`
 
 // Mask hides both values of a change to a variable, label or option that is named like a secret.
-// In all other changes it hides what [MaskText] finds.
+// In all other changes it hides what [MaskValue] finds.
 func (c Change) Mask() Change {
 	if !Sensitive(c.Path) {
-		c.Old, c.New = MaskText(c.Old), MaskText(c.New)
+		c.Old, c.New = maskJSON(c.Path, c.Old), maskJSON(c.Path, c.New)
 		return c
 	}
 	return c.hide()
+}
+
+// maskJSON decodes objects and lists first, because a text pattern could match across their elements.
+func maskJSON(path, text string) string {
+	isComposite := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
+	if !isComposite || !json.Valid([]byte(text)) {
+		return MaskText(text)
+	}
+	field := strings.ToLower(path[strings.LastIndex(path, ".")+1:])
+	return string(Canonical(maskField("", field, decodeJSON([]byte(text)))))
+}
+
+// MaskValue hides the secrets in decoded JSON, in place: variables, labels and options that are named like a
+// secret, arguments that follow such a flag, and what [MaskText] finds in any string.
+func MaskValue(v any) any { return maskField("", "", v) }
+
+// userNamed lists the objects whose keys are chosen by users.
+var userNamed = []string{"env", "environment", "labels", "options"}
+
+func maskField(owner, field string, v any) any {
+	switch v := v.(type) {
+	case map[string]any:
+		for _, k := range slices.Sorted(maps.Keys(v)) {
+			v[k] = maskField(field, strings.ToLower(k), v[k])
+		}
+	case []any:
+		for _, i := range SecretArguments(v) {
+			v[i] = stars
+		}
+		for i, e := range v {
+			text, _ := e.(string)
+			if key, _, ok := strings.Cut(text, "="); ok && Sensitive("env."+key) {
+				v[i] = key + "=" + stars
+			} else {
+				v[i] = maskField(owner, field, e)
+			}
+		}
+	case string:
+		if slices.Contains(userNamed, owner) && Sensitive("env."+field) {
+			return stars
+		}
+		return MaskText(v)
+	}
+	return v
 }
 
 func (c Change) hide() Change {
@@ -28,6 +74,7 @@ func (c Change) hide() Change {
 	if c.New != "" {
 		c.New = Masked
 	}
+	c.Diff = ""
 	return c
 }
 
@@ -124,4 +171,17 @@ func isSecretName(name string) bool {
 	return slices.ContainsFunc(words, func(w string) bool {
 		return slices.Contains(secretWords, w) || (strings.Contains(w, "auth") && !notAuthentication.MatchString(w))
 	})
+}
+
+// SecretArguments finds the arguments that follow a flag with a secret's name, as in ["--requirepass", VALUE].
+func SecretArguments(list []any) []int {
+	var out []int
+	for i := 1; i < len(list); i++ {
+		flag, _ := list[i-1].(string)
+		value, _ := list[i].(string)
+		if strings.HasPrefix(flag, "-") && !strings.HasPrefix(value, "-") && isSecretName(flag) {
+			out = append(out, i)
+		}
+	}
+	return out
 }

@@ -7,39 +7,41 @@ import (
 	"strings"
 )
 
-// Placement says which nodes may run a service's tasks, and how they spread over those. Grammar and meaning are Swarm's.
+// Placement selects the nodes that may run a service's tasks, and how tasks are spread over them. The syntax and
+// semantics are Swarm's.
 type Placement struct {
-	Constraints []string `json:"constraints,omitempty"` // all must hold; [ParseConstraint] reads one
-	Spread      []string `json:"spread,omitempty"`      // preferences, in order; [ParseSpread] reads one
-	MaxPerNode  int      `json:"maxPerNode,omitzero"`   // tasks of the service that are meant to run on one node at a time; 0 = no limit
-	// What follows is ours (x-gitops), not Swarm's.
+	Constraints []string `json:"constraints,omitempty"` // all must hold; see [ParseConstraint]
+	Spread      []string `json:"spread,omitempty"`      // preferences, in order; see [ParseSpread]
+	MaxPerNode  int      `json:"maxPerNode,omitzero"`   // desired tasks of the service on one node; 0 = no limit
+	// The following fields are x-gitops extensions.
 
-	// Pack fills nodes one after another, instead of spreading tasks over them. Tasks of one service are spread all the same.
+	// Pack fills one node after another instead of spreading tasks. The tasks of one service are still spread.
 	Pack bool `json:"pack,omitzero"`
-	// Priority says who comes first where there is not room for all; 0 is the default, more is more important.
+	// Priority orders services when capacity is short. The default is 0, and higher goes first.
 	Priority int `json:"priority,omitzero"`
-	// Preempt lets tasks that find no room stop those of services of a lower priority.
+	// Preempt lets a task that fits nowhere stop the tasks of services with a lower priority.
 	Preempt bool `json:"preempt,omitzero"`
-	// Rebalance lets running tasks move when they are spread unevenly, as after a node joined.
+	// Rebalance lets running tasks move when they are spread unevenly, such as after a node joined.
 	Rebalance bool `json:"rebalance,omitzero"`
 }
 
-// MaxPriority bounds priorities, on both sides of 0.
+// MaxPriority limits the absolute value of a priority.
 const MaxPriority = 1000
 
-// Quota bounds what the tasks of a stack may have in all; 0 = no bound. A task that reserves nothing of a kind needs nothing of it.
+// Quota limits the totals over a stack's tasks; 0 means no limit. A task counts only toward the resources that it
+// reserves.
 type Quota struct {
 	Tasks  int   `json:"tasks,omitzero"`
-	CPU    CPU   `json:"cpu,omitzero"` // reserved, as Memory
+	CPU    CPU   `json:"cpu,omitzero"` // reservations, like Memory
 	Memory Bytes `json:"memory,omitzero"`
 }
 
-// Facts are what constraints and preferences ask of a node.
+// Facts are the node attributes that constraints and preferences refer to.
 type Facts struct {
 	ID           string
 	Hostname     string
-	Addr         string // IP address; empty = not known: it is in no network
-	Worker       bool   // else it is a server, which Swarm calls manager
+	Addr         string // IP address; empty = unknown, which is in no network
+	Worker       bool   // otherwise a server, which Swarm calls a manager
 	Platform     string // os/arch[/variant]
 	Labels       map[string]string
 	EngineLabels map[string]string
@@ -58,7 +60,7 @@ const (
 	engineLabel
 )
 
-// attributes are the keys of constraints but for labels, whose keys go on after these prefixes.
+// attributes lists the keys of constraints, except for labels, whose keys start with one of labelPrefixes.
 var attributes = []struct {
 	name string
 	attr attribute
@@ -72,18 +74,19 @@ var labelPrefixes = []struct {
 	attr attribute
 }{{"node.labels.", nodeLabel}, {"engine.labels.", engineLabel}}
 
-// Constraint is one condition on a node: an attribute, == or !=, a value.
+// Constraint is one condition on a node: an attribute, == or !=, and a value.
 type Constraint struct {
-	text   string
-	attr   attribute
-	label  string // of nodeLabel and engineLabel
-	differ bool   // !=
-	value  string
-	prefix netip.Prefix // of nodeIP
+	text    string
+	attr    attribute
+	label   string // of nodeLabel and engineLabel
+	negated bool   // !=
+	value   string
+	prefix  netip.Prefix // of nodeIP
 }
 
-// ParseConstraint reads a constraint as Swarm does: KEY==VALUE or KEY!=VALUE, spaces around both are ignored. Keys are not case-sensitive, but the names of labels are.
-// Other than Swarm, which never finds a node for them, it refuses keys, roles and addresses that do not exist. Errors say what to write.
+// ParseConstraint parses KEY==VALUE or KEY!=VALUE as Swarm does, ignoring spaces around both. Keys are
+// case-insensitive, but label names are not. Unknown keys and roles and invalid addresses are errors that include the
+// fix, whereas Swarm would never find a node for them.
 func ParseConstraint(text string) (Constraint, error) {
 	key, value, found := strings.Cut(text, "==")
 	differ := false
@@ -94,7 +97,7 @@ func ParseConstraint(text string) (Constraint, error) {
 		differ = true
 	}
 	key, value = strings.TrimSpace(key), strings.TrimSpace(value)
-	c := Constraint{text: key + "==" + value, differ: differ, value: value}
+	c := Constraint{text: key + "==" + value, negated: differ, value: value}
 	if differ {
 		c.text = key + "!=" + value
 	}
@@ -106,8 +109,9 @@ func ParseConstraint(text string) (Constraint, error) {
 	case value == "":
 		return Constraint{},
 			fmt.Errorf("constraint %q has no value; add one, or give its variable a default: ${NAME:-value}", text)
-	case strings.ContainsFunc(value, func(r rune) bool { return !inValue(r) }):
-		return Constraint{}, fmt.Errorf(`%q: the value %q can't be one; write letters, digits, spaces and :-_.*()?+[]\^$|/`, text, value)
+	case strings.ContainsFunc(value, func(r rune) bool { return !isValueRune(r) }):
+		return Constraint{}, fmt.Errorf(
+			`%q: the value %q can't be one; write letters, digits, spaces and :-_.*()?+[]\^$|/`, text, value)
 	}
 	switch c.attr {
 	case nodeIP:
@@ -120,12 +124,12 @@ func ParseConstraint(text string) (Constraint, error) {
 			return Constraint{}, fmt.Errorf("%q: unknown role %q; use manager (a server) or worker", text, value)
 		}
 	case nodeArch:
-		c.value = normalArch(value)
+		c.value = normalizeArch(value)
 	}
 	return c, nil
 }
 
-// ParseConstraints reads all constraints of a service.
+// ParseConstraints parses all constraints of a service.
 func ParseConstraints(texts []string) ([]Constraint, error) {
 	var out []Constraint
 	for _, t := range texts {
@@ -157,29 +161,30 @@ func parseKey(key string) (attribute, string, error) {
 		"node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME", key)
 }
 
-// parseLabel reads the key of a label: what follows the prefix is the label's name, as it is written.
+// parseLabel parses the key of a label. The text after the prefix is the label's name, with its case preserved.
 func parseLabel(key string) (attribute, string, bool) {
 	for _, p := range labelPrefixes {
-		if len(key) > len(p.name) && strings.EqualFold(key[:len(p.name)], p.name) && !strings.ContainsFunc(key, func(r rune) bool { return !inKey(r) }) {
+		if len(key) > len(p.name) && strings.EqualFold(key[:len(p.name)], p.name) &&
+			!strings.ContainsFunc(key, func(r rune) bool { return !isKeyRune(r) }) {
 			return p.attr, key[len(p.name):], true
 		}
 	}
 	return 0, "", false
 }
 
-func alphanumeric(r rune) bool {
+func isAlphanumeric(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
 }
 
-// inKey says whether Swarm takes the letter in the key of a constraint.
-func inKey(r rune) bool { return alphanumeric(r) || strings.ContainsRune("-_.", r) }
+// isKeyRune reports whether Swarm accepts a character in the key of a constraint.
+func isKeyRune(r rune) bool { return isAlphanumeric(r) || strings.ContainsRune("-_.", r) }
 
-// inValue says whether Swarm takes the letter in the value of a constraint.
-func inValue(r rune) bool {
-	return alphanumeric(r) || strings.ContainsRune(":-_ \t\n\f\r.*()?+[]\\^$|/", r)
+// isValueRune reports whether Swarm accepts a character in the value of a constraint.
+func isValueRune(r rune) bool {
+	return isAlphanumeric(r) || strings.ContainsRune(":-_ \t\n\f\r.*()?+[]\\^$|/", r)
 }
 
-// parseNetwork reads an address or a network. One of IPv4 that is written as IPv6 is the same as the one of IPv4.
+// parseNetwork parses an address or a network. An IPv4-mapped IPv6 form equals its IPv4 form.
 func parseNetwork(text string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(text); err == nil {
 		a = a.Unmap()
@@ -195,8 +200,8 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	return p.Masked(), nil
 }
 
-// normalArch is Go's name of an architecture that is also known by the kernel's.
-func normalArch(arch string) string {
+// normalizeArch converts the kernel's name of an architecture to Go's.
+func normalizeArch(arch string) string {
 	switch strings.ToLower(arch) {
 	case "x86_64", "x86-64":
 		return "amd64"
@@ -206,19 +211,19 @@ func normalArch(arch string) string {
 	return arch
 }
 
-// String is the constraint as it was written, without spaces.
+// String returns the constraint as written, without spaces.
 func (c Constraint) String() string { return c.text }
 
-// Match says whether a node is as the constraint wants it. Values are compared without regard to case; a label that the node lacks has the value "".
+// Match reports whether a node meets the constraint. Values are case-insensitive, and a missing label has the value "".
 func (c Constraint) Match(f *Facts) bool {
 	if c.attr == nodeIP {
 		a, err := netip.ParseAddr(f.Addr)
-		return (err == nil && c.prefix.Contains(a.Unmap())) != c.differ
+		return (err == nil && c.prefix.Contains(a.Unmap())) != c.negated
 	}
-	return strings.EqualFold(c.value, c.Of(f)) != c.differ
+	return strings.EqualFold(c.value, c.Of(f)) != c.negated
 }
 
-// Of is the value that a node has for what the constraint asks.
+// Of returns a node's value of the constraint's attribute.
 func (c Constraint) Of(f *Facts) string {
 	switch c.attr {
 	case nodeID:
@@ -238,14 +243,14 @@ func (c Constraint) Of(f *Facts) string {
 	case nodeArch:
 		_, arch, _ := strings.Cut(f.Platform, "/")
 		arch, _, _ = strings.Cut(arch, "/")
-		return normalArch(arch)
+		return normalizeArch(arch)
 	case nodeLabel:
 		return f.Labels[c.label]
 	}
 	return f.EngineLabels[c.label]
 }
 
-// Unmet is the first of the constraints that a node does not match; nil = it matches all of them.
+// Unmet returns the first constraint that a node does not meet, or nil.
 func Unmet(constraints []Constraint, f *Facts) *Constraint {
 	at := slices.IndexFunc(constraints, func(c Constraint) bool { return !c.Match(f) })
 	if at < 0 {
@@ -260,7 +265,7 @@ type Spread struct {
 	label  string
 }
 
-// ParseSpread reads node.labels.NAME or engine.labels.NAME, which is all that Swarm can spread over.
+// ParseSpread parses node.labels.NAME or engine.labels.NAME, the only forms that Swarm can spread over.
 func ParseSpread(text string) (Spread, error) {
 	attr, label, ok := parseLabel(strings.TrimSpace(text))
 	if !ok {
@@ -269,7 +274,7 @@ func ParseSpread(text string) (Spread, error) {
 	return Spread{engine: attr == engineLabel, label: label}, nil
 }
 
-// Branch is the node's value of the label. All nodes that lack the label are one branch, with those whose value is "".
+// Branch returns the node's value of the label. Nodes without the label share the branch "".
 func (s Spread) Branch(f *Facts) string {
 	if s.engine {
 		return f.EngineLabels[s.label]

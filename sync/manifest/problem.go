@@ -7,31 +7,32 @@ import (
 	"strings"
 )
 
-// Severity says what a Problem means for its stack.
+// Severity is what a Problem means for its stack.
 type Severity string
 
 // The severities, worst first.
 const (
-	Error  Severity = "error"  // the stack does not render: it is Failed, and what runs of it keeps running
-	Warn   Severity = "warn"   // policy advises against it; it runs
-	Notice Severity = "notice" // a key has no effect here; it runs without it
+	Error  Severity = "error"  // the stack does not render; it is Failed, and its tasks keep running
+	Warn   Severity = "warn"   // policy advises against it, but the stack runs
+	Notice Severity = "notice" // a key has no effect here, and the stack runs without it
 )
 
-// RuleTree begins the rules of Problems whose File is in the commit, but not as it is meant to be read: as `tree.submodule`.
+// RuleTree is the prefix of rules, such as `tree.submodule`, about a file that is in the commit without its real
+// content.
 const RuleTree = "tree."
 
-// Problem is one thing that is wrong or worth knowing in a revision, with its place and the way out.
+// Problem is an error, warning or notice about a revision, with its position and fix.
 type Problem struct {
 	Severity Severity `json:"severity"`
-	Rule     string   `json:"rule"` // a stable id: what `gitopsctl explain` takes
+	Rule     string   `json:"rule"` // a stable ID for `gitopsctl explain`
 	Stack    string   `json:"stack,omitempty"`
 	Service  string   `json:"service,omitempty"`
 	File     string   `json:"file,omitempty"`
 	Line     int      `json:"line,omitempty"`
-	Message  string   `json:"message"` // what is wrong and what to do about it, one or two sentences
+	Message  string   `json:"message"` // the problem and its fix, in one or two sentences
 }
 
-// String writes file:line: severity: message [rule], as compilers do.
+// String formats the problem like a compiler: file:line: severity: message [rule].
 func (p Problem) String() string {
 	var b strings.Builder
 	switch {
@@ -57,7 +58,7 @@ func SortProblems(ps []Problem) {
 	})
 }
 
-// HasErrors says whether any of the problems is an error.
+// HasErrors reports whether any of the problems is an error.
 func HasErrors(ps []Problem) bool {
 	return slices.ContainsFunc(ps, func(p Problem) bool { return p.Severity == Error })
 }

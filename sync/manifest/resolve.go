@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// Defaults of Compose and Swarm (docs: compose-spec "deploy", SwarmKit's defaults), written into each service by [Resolve].
+// The defaults that [Resolve] writes into each service. They follow "deploy" in the Compose specification and SwarmKit,
+// unless noted.
 const (
 	DefaultStopGrace   = Duration(10 * time.Second)
 	DefaultMonitor     = Duration(5 * time.Second)
-	DefaultDeadline    = Duration(5 * time.Minute) // ours: Swarm waits for ever
-	DefaultDelay       = Duration(time.Second)     // ours: base of the restart backoff; Swarm waits a fixed 5s
+	DefaultDeadline    = Duration(5 * time.Minute) // Swarm has no deadline
+	DefaultDelay       = Duration(time.Second)     // base of the restart backoff; Swarm waits a fixed 5s
 	DefaultInterval    = Duration(30 * time.Second)
 	DefaultTimeout     = Duration(30 * time.Second)
 	DefaultStartPoll   = Duration(5 * time.Second)  // start_interval
-	DefaultReadiness   = Duration(10 * time.Second) // ours: interval and timeout of readiness probes, which Compose has none of
+	DefaultReadiness   = Duration(10 * time.Second) // interval and timeout; Compose has no readiness probes
 	DefaultRetries     = 3
 	DefaultPids        = 4096
 	DefaultLogMaxSize  = Bytes(10 << 20)
@@ -25,8 +26,8 @@ const (
 	DefaultBackoffLimit = 6 // Kubernetes' backoffLimit, for runs of a schedule
 )
 
-// Resolve writes the defaults of this version into a service, so that what was accepted stays what it is when defaults change.
-// A failure action that nobody wrote stays empty: it is decided when a rollout fails, as it depends on whether there is a stable revision.
+// Resolve writes the defaults of this version into a service, so that an accepted spec stays the same when defaults
+// change. An unset failure action stays empty: it depends on whether there is a stable revision when a rollout fails.
 func Resolve(s *Service) {
 	if s.StopGrace == 0 {
 		s.StopGrace = DefaultStopGrace
@@ -41,7 +42,8 @@ func Resolve(s *Service) {
 		if sched.History == 0 {
 			sched.History = DefaultHistory
 		}
-		if s.Restart.MaxAttempts == 0 && s.Restart.Condition != RestartNever { // a run that never ends would hold up all that come after it
+		// A run that never ends would block all later runs.
+		if s.Restart.MaxAttempts == 0 && s.Restart.Condition != RestartNever {
 			s.Restart.MaxAttempts = DefaultBackoffLimit
 		}
 	}
@@ -58,9 +60,10 @@ func Resolve(s *Service) {
 		if c.Probe != nil {
 			c.Probe.Timing = c.Probe.Timing.WithDefaults(nil)
 		}
-		if c.Readiness != nil { // Kubernetes' pace, and a quick look while it starts
+		if c.Readiness != nil { // Kubernetes' timing, with more frequent checks during the start
 			t := &c.Readiness.Timing
-			t.Interval, t.Timeout, t.StartInterval = cmp.Or(t.Interval, DefaultReadiness), cmp.Or(t.Timeout, DefaultReadiness), cmp.Or(t.StartInterval, Duration(time.Second))
+			t.Interval, t.Timeout, t.StartInterval = cmp.Or(t.Interval, DefaultReadiness),
+				cmp.Or(t.Timeout, DefaultReadiness), cmp.Or(t.StartInterval, Duration(time.Second))
 			*t = t.WithDefaults(nil)
 		}
 		if c.Resources.Pids == 0 {
@@ -75,8 +78,8 @@ func Resolve(s *Service) {
 	}
 }
 
-// WithDefaults is the check with what it leaves out: taken from the image's check, where there is one, as a Docker engine does, else Compose's defaults.
-// [Resolve] leaves a container's check as it was written, because the image is known only where it runs.
+// WithDefaults fills in the unset fields from the image's check, as Docker does, or else from Compose's defaults.
+// [Resolve] leaves a container's check as written, because only the node knows the image.
 func (h Health) WithDefaults(image *Health) Health {
 	if image == nil {
 		image = &Health{}

@@ -3,6 +3,7 @@ package manifest
 import (
 	"cmp"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,74 @@ type Route struct {
 	CanaryHeader string `json:"canaryHeader,omitempty"`
 	CanaryCookie string `json:"canaryCookie,omitempty"`
 	Sticky       bool   `json:"sticky,omitzero"`
+
+	// The following fields need log format 6.
+
+	Exact     bool   `json:"exact,omitzero"`      // Path is the whole path, and may end with a slash
+	PathRegex string `json:"pathRegex,omitempty"` // matched instead of Path
+	HTTPS     bool   `json:"https,omitzero"`      // the tasks speak TLS
+	// ImagePort prefers the only TCP port that a task's image exposes to Port.
+	ImagePort bool     `json:"imagePort,omitzero"`
+	Access    []string `json:"access,omitempty"` // names in Stack.AccessRules of the source's stacks
+	Filters   *Filters `json:"filters,omitempty"`
+}
+
+// IsExtended reports whether the route has a setting that a proxy from before log format 6 would ignore.
+func (r *Route) IsExtended() bool {
+	return r.Exact || r.PathRegex != "" || r.HTTPS || len(r.Access) > 0 || r.Filters != nil
+}
+
+// Filters change the requests and responses of a route.
+type Filters struct {
+	// RequestHeaders and ResponseHeaders are set by canonical name. An empty value removes the header.
+	RequestHeaders  map[string]string `json:"requestHeaders,omitempty"`
+	ResponseHeaders map[string]string `json:"responseHeaders,omitempty"`
+	Compress        bool              `json:"compress,omitzero"`
+	ErrorPages      *ErrorPages       `json:"errorPages,omitempty"`
+}
+
+// ErrorPages has another service supply the body of error responses.
+type ErrorPages struct {
+	Status  []StatusRange `json:"status"`
+	Service string        `json:"service"` // as in ForwardAuth
+	Port    uint16        `json:"port"`
+	Path    string        `json:"path"` // {status} stands for the status code
+}
+
+// StatusRange is an inclusive range of HTTP status codes.
+type StatusRange struct {
+	First int `json:"first"`
+	Last  int `json:"last"`
+}
+
+// AccessRule is a named set of route settings that the stacks of one source share (x-gitops: accessRules). Its secret
+// and services are those of the stack that defines it.
+type AccessRule struct {
+	BasicAuth   string       `json:"basicAuth,omitempty"`
+	ForwardAuth *ForwardAuth `json:"forwardAuth,omitempty"`
+	AllowFrom   []string     `json:"allowFrom,omitempty"`
+	RateLimit   RateLimit    `json:"rateLimit,omitzero"`
+	Filters     *Filters     `json:"filters,omitempty"`
+}
+
+// OwnRule returns the route's own settings of the kind that a rule can have.
+func (r *Route) OwnRule() AccessRule {
+	return AccessRule{r.BasicAuth, r.ForwardAuth, r.AllowFrom, r.RateLimit, r.Filters}
+}
+
+// Sleep removes the tasks of a routed service while it gets no requests (x-gitops: scaleToZero).
+type Sleep struct {
+	Idle        Duration `json:"idle"`
+	WakeTimeout Duration `json:"wakeTimeout"` // how long a request waits for a task
+	Queue       int      `json:"queue"`       // requests that may wait on each node
+}
+
+var routeHost = regexp.MustCompile(`^(\*\.)?([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*[a-z]([a-z0-9-]*[a-z0-9])?$`)
+
+// IsRouteHost reports whether name is a lowercase DNS name, which may begin with "*.".
+func IsRouteHost(name string) bool {
+	const maxLength = 253
+	return len(name) <= maxLength && routeHost.MatchString(name)
 }
 
 // Values of RouteTLS.Mode.
@@ -123,6 +192,11 @@ func (r *Route) Match(service string) string {
 	if r.Internal {
 		key = r.URL(service)
 	}
+	if r.Exact {
+		key += " exact"
+	} else if r.PathRegex != "" {
+		key += " ~" + r.PathRegex
+	}
 	if len(r.Headers) > 0 {
 		key += " " + Hash(r.Headers)[:12]
 	}
@@ -191,33 +265,4 @@ func (s *Stack) previewLabels() map[string]string {
 		labels[host], taken[label] = label, true
 	}
 	return labels
-}
-
-// AddsCanaryTask reports whether a canary runs beside the service's only task instead of replacing it.
-func (s *Service) AddsCanaryTask() bool {
-	hasOneTask := s.Mode == Replicated && s.Replicas == 1 && s.Autoscale == nil
-	return hasOneTask && len(s.Routes) > 0 && len(s.Canary) > 0 && !s.Single()
-}
-
-// NewTasks returns how many of total tasks run the new version after a setWeight or setReplicas
-// step. A weight below 100 leaves a stable task for the remaining traffic.
-func (c CanaryStep) NewTasks(total int) int {
-	if c.Weight > 0 && c.Weight < 100 && total > 1 {
-		return min(c.tasks(total), total-1)
-	}
-	return c.tasks(total)
-}
-
-// trafficObstacles reports an analysis of traffic that the new tasks would never receive.
-func (s *Service) trafficObstacles() []Obstacle {
-	isTraffic := func(m Metric) bool { return m.Traffic != "" }
-	if s.BlueGreen != nil && slices.ContainsFunc(s.BlueGreen.Analysis, isTraffic) {
-		return []Obstacle{{Why: "blueGreen tasks receive no traffic to analyze", Out: "use a canary or an http check"}}
-	}
-	for i, step := range s.Canary {
-		if len(s.Routes) == 0 && slices.ContainsFunc(step.Analysis, isTraffic) {
-			return []Obstacle{{"traffic is measured only on routes", "add a route, which may be internal", i + 1}}
-		}
-	}
-	return nil
 }

@@ -60,6 +60,8 @@ type Values struct {
 	Sets     []VariableSet
 	AgeKeys  []string               // private keys for SOPS files
 	Deployed func() []DeployedStack // may be nil; safe for concurrent use
+	// OmitEncrypted treats the encrypted values of env files as unset, and encrypted secrets as external.
+	OmitEncrypted bool
 }
 
 // String hides the values.

@@ -61,7 +61,7 @@ func rewriteText(v any, at textField, f func(textField) any) any {
 // of an environment variable or label; it is empty for command arguments, URLs and queries.
 func (s *Service) MarkSensitive(isSecret func(key, value string) bool) {
 	s.Sensitive = nil
-	rewriteText(decode(Canonical(s)), textField{}, func(f textField) any {
+	rewriteText(decodeJSON(Canonical(s)), textField{}, func(f textField) any {
 		if isSecret(f.key, f.value) {
 			s.Sensitive = append(s.Sensitive, f.path)
 		}
@@ -83,7 +83,7 @@ func (hidden) MarshalJSON() ([]byte, error) { return []byte(Masked), nil }
 
 // decodeHidden decodes a service and hides the fields that any of the specs marks as sensitive.
 func decodeHidden(canonical []byte, specs ...*Service) any {
-	doc := decode(canonical)
+	doc := decodeJSON(canonical)
 	if !slices.ContainsFunc(specs, func(s *Service) bool { return len(s.Sensitive) > 0 }) {
 		return doc
 	}
@@ -113,7 +113,7 @@ func (s *Service) sensitiveFields() []textField {
 		return nil
 	}
 	var fields []textField
-	rewriteText(decode(Canonical(s)), textField{}, func(f textField) any {
+	rewriteText(decodeJSON(Canonical(s)), textField{}, func(f textField) any {
 		if s.isSensitive(f.path) {
 			fields = append(fields, f)
 		}
@@ -170,10 +170,10 @@ func (s *Service) MaskJSON(doc []byte) []byte {
 			case isAssignment && keys[name]:
 				return name + "=" + stars
 			case isDocument: // container labels hold JSON
-				return string(Canonical(mask("", decode([]byte(v)))))
+				return string(Canonical(mask("", decodeJSON([]byte(v)))))
 			}
 		}
 		return v
 	}
-	return Canonical(mask("", decode(doc)))
+	return Canonical(mask("", decodeJSON(doc)))
 }

@@ -52,6 +52,7 @@ func TestValidate(t *testing.T) {
 		{"stack name", "stack-name", "", func(s *manifest.Stack) { s.Name = "Shop/1" }},
 		{"long stack name", "stack-name", "", func(s *manifest.Stack) { s.Name = strings.Repeat("a", 64) }},
 		{"service name", "service-name", "web", func(s *manifest.Stack) { s.Services[1].Name = "we b" }},
+		{"service twice", "service-name", "web", func(s *manifest.Stack) { s.Services = append(s.Services, s.Services[1]) }},
 		{"volume outside", "object-name", "volumes.data", func(s *manifest.Stack) { s.Volumes[0].Name = "../../etc" }},
 		{"secret of others", "object-name", "secrets.token", func(s *manifest.Stack) {
 			s.Secrets[0] = manifest.Secret{Name: "source/other", Key: "token", External: true}

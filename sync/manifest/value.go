@@ -3,19 +3,18 @@ package manifest
 import (
 	"errors"
 	"fmt"
-	"path"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Duration is a time span that reads and writes itself as 1m30s, so that plans and diffs show what people write.
+// Duration is a time span that is encoded like 1m30s, so that plans and diffs show it as users write it.
 type Duration time.Duration
 
-// MarshalText writes the span as time.Duration does.
+// MarshalText formats the span as time.Duration does.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText parses the output of MarshalText.
 func (d *Duration) UnmarshalText(b []byte) error {
 	v, err := time.ParseDuration(string(b))
 	if err != nil {
@@ -27,22 +26,22 @@ func (d *Duration) UnmarshalText(b []byte) error {
 
 func (d Duration) String() string { return time.Duration(d).String() }
 
-// Std is the span as the standard library has it.
+// Std returns the span as a time.Duration.
 func (d Duration) Std() time.Duration { return time.Duration(d) }
 
-// Bytes is an amount of memory or disk that writes itself in the largest binary unit that divides it.
+// Bytes is an amount of memory or disk space. It is encoded in the largest binary unit that divides it.
 type Bytes int64
 
-var units = []struct {
+var byteUnits = []struct {
 	name string
 	size int64
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
-// MarshalText writes 64MiB, 1GiB or, where no unit divides, plain bytes: 1500.
+// MarshalText returns a size such as 64MiB or 1GiB, or plain bytes such as 1500 if no unit divides it.
 func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 
 func (b Bytes) String() string {
-	for _, u := range units {
+	for _, u := range byteUnits {
 		if b != 0 && int64(b)%u.size == 0 {
 			return strconv.FormatInt(int64(b)/u.size, 10) + u.name
 		}
@@ -50,10 +49,10 @@ func (b Bytes) String() string {
 	return strconv.FormatInt(int64(b), 10)
 }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText parses the output of MarshalText.
 func (b *Bytes) UnmarshalText(t []byte) error {
 	s, size := string(t), int64(1)
-	for _, u := range units {
+	for _, u := range byteUnits {
 		if n, ok := strings.CutSuffix(s, u.name); ok {
 			s, size = n, u.size
 			break
@@ -70,10 +69,10 @@ func (b *Bytes) UnmarshalText(t []byte) error {
 	return nil
 }
 
-// CPU is a share of processors in billionths: 1e9 is one core. It reads and writes itself as 0.5.
+// CPU is an amount of CPU in billionths of a core. It is encoded in cores, such as 0.5.
 type CPU int64
 
-// MarshalText writes cores with as many digits as it takes, up to nine.
+// MarshalText returns the number of cores, with up to nine decimals.
 func (c CPU) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 func (c CPU) String() string {
@@ -90,14 +89,14 @@ func (c CPU) String() string {
 
 var errCPU = errors.New("must be a number of CPUs such as 0.5, with at most nine decimals")
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText parses the output of MarshalText.
 func (c *CPU) UnmarshalText(t []byte) error {
 	v, err := ParseCPU(string(t))
 	*c = v
 	return err
 }
 
-// ParseCPU reads a decimal number of cores without rounding.
+// ParseCPU parses a decimal number of cores without rounding.
 func ParseCPU(s string) (CPU, error) {
 	whole, frac, _ := strings.Cut(s, ".")
 	neg := strings.HasPrefix(whole, "-")
@@ -118,15 +117,4 @@ func ParseCPU(s string) (CPU, error) {
 		return CPU(w*1e9 - int64(f)), nil
 	}
 	return CPU(w*1e9 + int64(f)), nil
-}
-
-// under says whether the clean absolute path p is root or lies below it.
-func under(p, root string) bool {
-	p = path.Clean(p)
-	return p == root || strings.HasPrefix(p, strings.TrimSuffix(root, "/")+"/")
-}
-
-// socketPath says whether a host path is, by its name, a socket.
-func socketPath(p string) bool {
-	return strings.HasSuffix(p, ".sock") || strings.HasSuffix(p, ".socket")
 }

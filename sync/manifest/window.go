@@ -2,30 +2,33 @@ package manifest
 
 import "time"
 
-// Window is a time in which changes of a stack may begin, or may not. What began goes on when it closes, and what runs is healed at any time.
+// Window is a period in which changes of a stack may start, or may not. A rollout continues after the window closes,
+// and running services are healed at any time.
 type Window struct {
 	Deny     bool     `json:"deny,omitzero"`
 	Cron     string   `json:"cron"`               // when it opens, as in [Schedule]
 	TimeZone string   `json:"timeZone,omitempty"` // empty = UTC
-	For      Duration `json:"for"`                // how long it is open then
+	For      Duration `json:"for"`                // how long it stays open
 }
 
-// Calendar tells the ticks of cron lines. A time zone is one such as Europe/Berlin; empty = UTC. The same question has the same answer, and nobody waits for it.
+// Calendar computes the ticks of cron expressions. A zone is a name such as Europe/Berlin, or empty for UTC. Its
+// methods are deterministic and do not block.
 type Calendar interface {
-	// Last is the last tick up to and with t; zero = there was none in years.
+	// Last returns the last tick at or before t, or zero if there was none for years.
 	Last(line, zone string, t time.Time) time.Time
-	// Next is the first tick after t; zero = none comes in years.
+	// Next returns the first tick after t, or zero if there is none for years.
 	Next(line, zone string, t time.Time) time.Time
 }
 
-// maxWindows is how many windows are looked at, one after the other, for a moment that is free.
+// maxWindows limits how many consecutive windows Opens examines.
 const maxWindows = 1000
 
-// Opens is the first moment from t on at which changes may begin: where no window denies it, and one allows it if there is any that allows. That is how Argo CD takes its sync
-// windows. Zero = there is none for a thousand windows.
+// Opens returns the first time at or after t when changes may start: no deny window is open, and an allow window is
+// open if there are any. Argo CD treats its sync windows the same way. The result is zero if there is no such time
+// within 1,000 windows.
 func (s *Stack) Opens(cal Calendar, t time.Time) time.Time {
 	for range maxWindows {
-		at := opensNext(s.Windows, cal, t)
+		at := nextCandidateTime(s.Windows, cal, t)
 		if at.IsZero() || at.Equal(t) {
 			return at
 		}
@@ -34,8 +37,8 @@ func (s *Stack) Opens(cal Calendar, t time.Time) time.Time {
 	return time.Time{}
 }
 
-// opensNext is t, if changes may begin then, or else the next moment that is worth a look.
-func opensNext(windows []Window, cal Calendar, t time.Time) time.Time {
+// nextCandidateTime returns t if changes may start then, or else the next time at which that may be the case.
+func nextCandidateTime(windows []Window, cal Calendar, t time.Time) time.Time {
 	var next time.Time
 	closed := false
 	for _, w := range windows {

@@ -104,7 +104,11 @@ func idsOf(t *testing.T, tree fs.FS) map[string]string {
 		if err != nil {
 			return err
 		}
-		packages[filepath.Dir(name)] = append(packages[filepath.Dir(name)], file)
+		dir := filepath.Dir(name)
+		if strings.HasPrefix(name, "sync/") { // the readers report their rules through functions of sync/internal
+			dir = "sync"
+		}
+		packages[dir] = append(packages[dir], file)
 		return nil
 	})
 	if err != nil {

@@ -3,7 +3,6 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"html"
 	"io"
 	"strings"
 
@@ -16,7 +15,8 @@ import (
 const (
 	maxSteps  = 100 // rows of one table
 	maxFields = 200
-	maxText   = 300 // runes of one value
+	maxText   = 300  // runes of one value
+	maxProse  = 2000 // runes of one message
 
 	maxComment = 60_000 // bytes of the whole: GitHub refuses more than 65,536
 )
@@ -44,7 +44,7 @@ func Code(text string) string { return code(text) }
 // Verdict summarizes a plan in one line that has no text from the repository.
 func Verdict(p api.Preview) string {
 	verdict, _, _ := strings.Cut(verdictOf(p), ".")
-	return verdict + ". " + counts(p.Summary)
+	return verdict + ". " + counts(p)
 }
 
 // Truncate shortens Markdown to whole lines within limit bytes, but not below 1,000, and adds a note.
@@ -58,6 +58,9 @@ func Truncate(comment string, limit int) string {
 		at = strings.LastIndexByte(comment[:at], '\n')
 	}
 	kept, left := comment[:at+1], comment[at+1:]
+	if strings.LastIndex(kept, "\n"+diffStart) > strings.LastIndex(kept, "\n"+diffEnd) {
+		kept += diffEnd
+	}
 	if strings.LastIndex(kept, open) > strings.LastIndex(kept, closed) {
 		kept += closed
 	}
@@ -76,7 +79,11 @@ func markdownSections(w io.Writer, p api.Preview) {
 	} else if verdictStyle(p) == Warn {
 		sign = "⚠️"
 	}
-	fmt.Fprintf(w, "%s\n### %s Plan of %s\n\n**%s** %s\n", marker, sign, of, verdictOf(p), counts(p.Summary))
+	fmt.Fprintf(w, "%s\n### %s Plan of %s\n\n", marker, sign, of)
+	for _, risk := range risks(p) {
+		fmt.Fprintf(w, "⚠️ **%s**\n\n", md(risk))
+	}
+	fmt.Fprintf(w, "**%s** %s\n", verdictOf(p), counts(p))
 	if len(p.Steps) > 0 {
 		fmt.Fprint(w, "\n| | Action | What | Why |\n|---|---|---|---|\n")
 		for _, s := range p.Steps[:min(len(p.Steps), maxSteps)] {
@@ -85,7 +92,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 			for _, line := range placesOf(s) {
 				why += "<br>" + md(line)
 			}
-			for _, warning := range s.Warnings {
+			for _, warning := range otherWarnings(s) {
 				why += "<br>**Warning:** " + md(warning.Message)
 			}
 			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", code(m.sign), md(string(s.Action)), code(where(s)), why)
@@ -94,7 +101,6 @@ func markdownSections(w io.Writer, p api.Preview) {
 			fmt.Fprintf(w, "\nAnd %d more steps.\n", n)
 		}
 	}
-	markdownFields(w, p.Steps)
 	markdownProblems(w, "Policy", p.Findings)
 	markdownProblems(w, "Problems", p.Problems)
 	if len(p.Data) > 0 {
@@ -103,6 +109,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 			fmt.Fprintf(w, "| %s | %s | %s |\n", code(d.Stack), code(d.Name), md(d.Message))
 		}
 	}
+	markdownFields(w, p.Steps) // after the findings, so that a long comment loses these first
 	if len(p.Hardening) > 0 {
 		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n| Service | Value | Override with "+
 			"|\n|---|---|---|\n",
@@ -121,29 +128,39 @@ func where(s reconcile.Step) string {
 	return subject(s) + " on " + cmp.Or(s.NodeName, s.Node)
 }
 
-// markdownFields writes the differences of fields, collapsed, one block for a step.
+// markdownFields writes a table of the changed fields for each step, followed by the diffs of its files.
 func markdownFields(w io.Writer, steps []reconcile.Step) {
-	n := 0
+	left := maxFields
 	for _, s := range steps {
 		if len(s.Fields) == 0 {
 			continue
 		}
-		if n >= maxFields {
+		var rows, diffs strings.Builder
+		for _, f := range s.Fields[:min(len(s.Fields), left)] {
+			if f = f.Mask(); f.Diff != "" {
+				diffs.WriteString(f.Diff)
+			} else {
+				fmt.Fprintf(&rows, "| %s | %s | %s |\n", code(f.Path), code(f.Old), code(f.New))
+			}
+		}
+		fmt.Fprintf(w, "\n#### Changes in %s\n", code(subject(s)))
+		if rows.Len() > 0 {
+			fmt.Fprintf(w, "\n| Field | Before | After |\n|---|---|---|\n%s", &rows)
+		}
+		if diffs.Len() > 0 {
+			fmt.Fprintf(w, "\n%s%s%s", diffStart, inertDiff.Replace(CleanText(diffs.String())), diffEnd)
+		}
+		if left -= len(s.Fields); left < 0 {
 			fmt.Fprint(w, "\nMore fields differ; `gitopsctl plan` lists them all.\n")
 			return
 		}
-		fmt.Fprintf(w, "\n<details><summary>%s: %s</summary>\n\n| Field | Before | After |\n|---|---|---|\n",
-			html.EscapeString(short(CleanLine(subject(s)))), Plural(len(s.Fields), "field"))
-		for _, f := range s.Fields {
-			if n++; n > maxFields {
-				break
-			}
-			f = f.Mask()
-			fmt.Fprintf(w, "| %s | %s | %s |\n", code(f.Path), code(f.Old), code(f.New))
-		}
-		fmt.Fprint(w, "\n</details>\n")
 	}
 }
+
+const diffStart, diffEnd = "```diff\n", "```\n"
+
+// inertDiff puts an invisible space into what could end a code block, or pass for a marker of the comment.
+var inertDiff = strings.NewReplacer("`", "`\u200b", "<!--", "<\u200b!--", "details>", "details\u200b>")
 
 func markdownProblems(w io.Writer, title string, ps []manifest.Problem) {
 	if len(ps) == 0 {
@@ -168,27 +185,27 @@ func markdownProblems(w io.Writer, title string, ps []manifest.Problem) {
 	}
 }
 
-func short(s string) string {
-	if r := []rune(s); len(r) > maxText {
-		return string(r[:maxText]) + "…"
+func short(s string, limit int) string {
+	if r := []rune(s); len(r) > limit {
+		return string(r[:limit]) + "…"
 	}
 	return s
 }
 
 // md writes text so that Markdown and HTML find nothing of theirs in it. Every letter with a meaning becomes a character reference, which
 // both only turn back when they show it. An invisible space breaks mentions, which forges look for in what is shown, too.
-func md(s string) string { return strings.ReplaceAll(escape(s), "&#64;", "&#64;\u200b") }
+func md(s string) string { return strings.ReplaceAll(escape(s, maxProse), "&#64;", "&#64;\u200b") }
 
 // code writes text as code that stands in a table: HTML's code, since Markdown's own can't hold every letter. Forges link nothing in it.
 func code(s string) string {
 	if s == "" {
 		return ""
 	}
-	return "<code>" + escape(s) + "</code>"
+	return "<code>" + escape(s, maxText) + "</code>"
 }
 
-func escape(s string) string {
-	s = short(CleanLine(s))
+func escape(s string, limit int) string {
+	s = short(CleanLine(s), limit)
 	var b strings.Builder
 	for i, r := range s {
 		switch {

@@ -78,6 +78,6 @@ func FuzzMarkdown(f *testing.F) {
 }
 
 func Example_counts() {
-	fmt.Println(counts(api.Summary{Create: 1, Remove: 2, Waiting: 1}))
+	fmt.Println(counts(api.Preview{Summary: api.Summary{Create: 1, Remove: 2, Waiting: 1}}))
 	// Output: 1 to create, 2 to remove, 1 waiting for approval.
 }

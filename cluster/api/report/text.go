@@ -84,6 +84,9 @@ func (t Text) Plan(p api.Preview) {
 		title += " " + p.Revision.String()
 	}
 	fmt.Fprintln(t.Out, t.paint(Bold, CleanLine(title)))
+	for _, risk := range risks(p) {
+		fmt.Fprintln(t.Out, t.paint(Warn, "WARNING: "+CleanLine(risk)))
+	}
 	if len(p.Steps) > 0 {
 		fmt.Fprintln(t.Out)
 	}
@@ -104,7 +107,7 @@ func (t Text) Plan(p api.Preview) {
 		for _, line := range placesOf(s) {
 			fmt.Fprintln(t.Out, "    "+CleanLine(line))
 		}
-		for _, warning := range s.Warnings {
+		for _, warning := range otherWarnings(s) {
 			fmt.Fprintln(t.Out, "    "+t.paint(Warn, "warning: ")+Reason(warning))
 		}
 		for _, f := range s.Fields {
@@ -112,7 +115,7 @@ func (t Text) Plan(p api.Preview) {
 		}
 	}
 	t.writeAbout(p)
-	fmt.Fprintf(t.Out, "\n%s\n%s\n", counts(p.Summary), t.paint(verdictStyle(p), verdictOf(p)))
+	fmt.Fprintf(t.Out, "\n%s\n%s\n", counts(p), t.paint(verdictStyle(p), verdictOf(p)))
 }
 
 // placesOf are a line for each node that gets tasks of a step's service, by what people call it, and one for those that have no place. In a cluster of one node, there is
@@ -228,6 +231,10 @@ func (t Text) writeField(f manifest.Change) {
 		effect = t.paint(Faint, " (in place)")
 	}
 	fmt.Fprintf(t.Out, "    %s%s\n", CleanLine(f.Path), effect)
+	if f.Diff != "" {
+		t.Diff(f.Diff, "      ")
+		return
+	}
 	if f.Old != "" {
 		fmt.Fprintln(t.Out, t.paint(Bad, "      - "+CleanLine(f.Old)))
 	}
@@ -236,15 +243,34 @@ func (t Text) writeField(f manifest.Change) {
 	}
 }
 
+// Diff writes a unified diff with a margin before each line.
+func (t Text) Diff(diff, margin string) {
+	styles := map[byte]Style{'-': Bad, '+': Good, '@': Faint, '=': Bold}
+	for line := range strings.Lines(CleanText(diff)) {
+		fmt.Fprintln(t.Out, margin+t.paint(styles[line[0]], strings.TrimSuffix(line, "\n")))
+	}
+}
+
+// countHeld counts the steps that wait for something other than an approval.
+func countHeld(p api.Preview) (n int) {
+	for _, s := range p.Steps {
+		if s.Action == reconcile.ActWait && !s.NeedsApproval() {
+			n++
+		}
+	}
+	return n
+}
+
 // counts sums a plan up in a sentence.
-func counts(s api.Summary) string {
+func counts(p api.Preview) string {
+	s, held := p.Summary, countHeld(p)
 	var parts []string
 	for _, n := range []struct {
 		n    int
 		what string
 	}{{s.Create, "to create"}, {s.Replace, "to replace"}, {s.Update, "to update in place"}, {s.Stop, "to stop"}, {s.Remove, "to remove"},
 		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "unschedulable"},
-		{s.Waiting, "waiting for approval"}} {
+		{s.Waiting - held, "waiting for approval"}, {held, "on hold"}} {
 		if n.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n.n, n.what))
 		}
@@ -259,8 +285,10 @@ func verdictOf(p api.Preview) string {
 	switch {
 	case p.Denied():
 		return "Verdict: denied. Blocked and failed stacks are not deployed; running tasks are unaffected."
-	case p.Summary.Waiting > 0:
+	case p.Summary.Waiting > countHeld(p):
 		return "Verdict: approval required."
+	case p.Summary.Waiting > 0:
+		return "Verdict: allowed, but on hold."
 	case len(p.Findings) > 0:
 		return "Verdict: allowed, with findings."
 	}
@@ -271,7 +299,7 @@ func verdictStyle(p api.Preview) Style {
 	switch {
 	case p.Denied():
 		return Bad
-	case p.Summary.Waiting > 0 || len(p.Findings) > 0,
+	case p.Summary.Waiting > 0 || len(p.Findings) > 0 || len(risks(p)) > 0,
 		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Warnings) > 0 }):
 		return Warn
 	}

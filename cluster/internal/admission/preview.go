@@ -1,13 +1,16 @@
 package admission
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -20,7 +23,9 @@ func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Pre
 			b.Source = names[0]
 		}
 	}
-	if !slices.Contains(stackSources(rv.View()), b.Source) {
+	// Before the first source is added, the bundle is planned as that source.
+	isFirst := len(stackSources(rv.View())) == 0 && b.Source != "" && rv.View().Sources.Ref(b.Source) == nil
+	if !isFirst && !slices.Contains(stackSources(rv.View()), b.Source) {
 		return api.Preview{}, api.NotFoundf("source", b.Source, stackSources(rv.View()))
 	}
 	in, err := rv.review(ctx, &Loaded{Bundle: b}, nil)
@@ -72,7 +77,10 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 }
 
 func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcile.Relation) (api.Preview, error) {
-	v := rv.View()
+	v, err := withSource(rv.View(), in.loaded.Bundle.Source)
+	if err != nil {
+		return api.Preview{}, err
+	}
 	b, err := rv.cfg.Secrets.PreviewBundle(ctx, v, in.loaded.Bundle)
 	if err != nil {
 		return api.Preview{}, err
@@ -91,10 +99,11 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err
 	}
-	plan, err := reconcile.Preview(v, input, rv.Now())
+	plan, err := reconcile.Forecast(v, input, rv.Now())
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)
 	}
+	rv.addFileDiffs(plan.Steps, in.loaded)
 	out := api.Preview{
 		Source:   b.Source,
 		Revision: b.Revision,
@@ -107,6 +116,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
 		out.Findings = append(out.Findings, input.Reviews[st.Name].Findings...)
 		if _, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
+			out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)
 			continue
 		}
 		for _, a := range in.stacks[st.Name].applied {
@@ -123,6 +133,53 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		})
 	}
 	return out, nil
+}
+
+// withSource returns a view in which a source exists.
+func withSource(v *state.View, name string) (*state.View, error) {
+	if v.Sources.Ref(name) != nil {
+		return v, nil
+	}
+	fork := state.Fork(v)
+	_, err := fork.Try(v.At, []state.Item{{state.Set(name, state.Source{Name: name, Yes: true})}})
+	return fork.View(), err
+}
+
+// addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
+func (rv *Reviewer) addFileDiffs(steps []reconcile.Step, loaded *Loaded) {
+	open := func(digest string) (io.ReadCloser, error) {
+		switch ref, isNew := loaded.Bundle.Blobs[digest]; {
+		case ref.Data != nil:
+			return io.NopCloser(bytes.NewReader(ref.Data)), nil
+		case isNew && loaded.Open != nil:
+			return loaded.Open(ref)
+		}
+		return rv.cfg.Blobs.Open(digest)
+	}
+	for _, s := range steps {
+		if len(s.Fields) == 0 {
+			continue
+		}
+		for i := range loaded.Bundle.Stacks {
+			if st := &loaded.Bundle.Stacks[i]; st.Name == s.Stack && st.Service(s.Service) != nil {
+				filediff.Annotate(s.Fields, st.Service(s.Service), open)
+			}
+		}
+	}
+}
+
+// outOfSyncWarnings warns about a stack that has no step because its rollout of the same version failed. The
+// cause is left out, because it may quote a container's output.
+func outOfSyncWarnings(v *state.View, stack, source string) []manifest.Problem {
+	status, _ := reconcile.StatusOf(v, stack)
+	failures := []state.OutcomeKind{state.RolledBack, state.Aborted, state.Stalled}
+	if status.Source != source || status.Sync != reconcile.OutOfSync || !slices.Contains(failures, status.Outcome.Kind) {
+		return nil
+	}
+	return []manifest.Problem{{
+		Severity: manifest.Warn, Rule: "plan.out-of-sync", Stack: stack,
+		Message: fmt.Sprintf("the rollout of this version ended as %s; see `gitopsctl diff %s`", status.Outcome.Kind, stack),
+	}}
 }
 
 // stackSources returns the names of all sources except previews and the policy source.

@@ -7,7 +7,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -32,13 +35,47 @@ type Responder interface {
 
 // Order is a request for the certificate of one host.
 type Order struct {
-	Host      string
-	Challenge string // empty selects one
+	Host string
+	// Challenges are tried in order. Each one that fails counts toward the CA's limit of failed validations.
+	Challenges []string
 	// Settings must name a directory. This package has no default.
 	Settings      routes.IngressSettings
 	AccountKey    string // from [NewAccountKey]
 	DNSCredential string
 	Responder     Responder
+}
+
+// OrderError reports why no challenge led to a certificate.
+type OrderError struct {
+	Causes     map[string]string // by challenge
+	RetryAfter time.Duration     // that the CA demands, or 0
+}
+
+func (e *OrderError) Error() string {
+	var parts []string
+	for _, challenge := range slices.Sorted(maps.Keys(e.Causes)) {
+		parts = append(parts, challenge+": "+e.Causes[challenge])
+	}
+	return strings.Join(parts, "; ")
+}
+
+// retryAfterTransport remembers how long the CA last demanded to wait.
+type retryAfterTransport struct {
+	*http.Transport
+	wait time.Duration
+}
+
+func (t *retryAfterTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.Transport.RoundTrip(req)
+	if err == nil && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
+		header := resp.Header.Get("Retry-After")
+		if at, err := http.ParseTime(header); err == nil {
+			t.wait = time.Until(at)
+		} else if seconds, err := strconv.ParseInt(header, 10, 32); err == nil {
+			t.wait = time.Duration(seconds) * time.Second
+		}
+	}
+	return resp, err
 }
 
 // NewAccountKey returns an encoded key for an ACME account.
@@ -51,15 +88,37 @@ func NewAccountKey() (string, error) {
 	return base64.StdEncoding.EncodeToString(der), err
 }
 
-// Obtain places the order and returns the bundle.
+// Obtain places the order and returns the bundle. An error is an [*OrderError].
 func (o *Order) Obtain(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	client, err := o.newClient()
+	transport := &retryAfterTransport{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
+	defer transport.CloseIdleConnections()
+	if roots := x509.NewCertPool(); roots.AppendCertsFromPEM([]byte(o.Settings.ACMERoots)) {
+		transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+	}
+	failure := &OrderError{Causes: map[string]string{}}
+	for _, challenge := range o.Challenges {
+		bundle, err := o.obtainWith(ctx, challenge, transport)
+		if err == nil {
+			return bundle, nil
+		}
+		failure.Causes[challenge], failure.RetryAfter = err.Error(), transport.wait
+		if problem, ok := errors.AsType[acme.Problem](err); ok && problem.Detail != "" {
+			failure.Causes[challenge] = problem.Detail
+		}
+		if transport.wait > 0 || ctx.Err() != nil {
+			break
+		}
+	}
+	return "", failure
+}
+
+func (o *Order) obtainWith(ctx context.Context, challenge string, transport http.RoundTripper) (string, error) {
+	client, err := o.newClient(challenge, transport)
 	if err != nil {
 		return "", err
 	}
-	defer client.HTTPClient.CloseIdleConnections()
 	account, err := o.register(ctx, client)
 	if err != nil {
 		return "", fmt.Errorf("register the ACME account: %w", err)
@@ -87,25 +146,14 @@ func (o *Order) Obtain(ctx context.Context) (string, error) {
 	return withKey(string(chains[0].ChainPEM), key)
 }
 
-func (o *Order) newClient() (*acmez.Client, error) {
-	solvers, nodes := map[string]acmez.Solver{}, nodeSolver{o.Responder}
-	switch {
-	case o.Challenge == acme.ChallengeTypeDNS01 || strings.HasPrefix(o.Host, "*."):
-		solver, err := newDNSSolver(o.Settings, o.DNSCredential, &http.Client{Timeout: requestTimeout})
-		if err != nil {
+func (o *Order) newClient(challenge string, transport http.RoundTripper) (_ *acmez.Client, err error) {
+	var solver acmez.Solver = nodeSolver{o.Responder}
+	if challenge == acme.ChallengeTypeDNS01 {
+		if solver, err = newDNSSolver(o.Settings, o.DNSCredential, &http.Client{Timeout: requestTimeout}); err != nil {
 			return nil, err
 		}
-		solvers[acme.ChallengeTypeDNS01] = solver
-	case o.Challenge != "":
-		solvers[o.Challenge] = nodes
-	default:
-		solvers[acme.ChallengeTypeHTTP01], solvers[acme.ChallengeTypeTLSALPN01] = nodes, nodes
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
-	if roots := x509.NewCertPool(); roots.AppendCertsFromPEM([]byte(o.Settings.ACMERoots)) {
-		transport.TLSClientConfig = &tls.Config{RootCAs: roots}
-	}
-	return &acmez.Client{ChallengeSolvers: solvers, Client: &acme.Client{
+	return &acmez.Client{ChallengeSolvers: map[string]acmez.Solver{challenge: solver}, Client: &acme.Client{
 		Directory:  o.Settings.ACMEDirectory,
 		UserAgent:  "gitopsd",
 		HTTPClient: &http.Client{Transport: transport, Timeout: requestTimeout},

@@ -20,14 +20,20 @@ type logDir struct {
 
 // logDirs returns the local logs that match a query.
 func (rd *Reader) logDirs(v *state.View, q api.LogQuery) []logDir {
+	return selectContainer(rd.allLogDirs(v, q), q.Container)
+}
+
+func selectContainer(dirs []logDir, name string) []logDir {
+	return slices.DeleteFunc(dirs, func(d logDir) bool { return name != "" && filepath.Base(d.path) != name })
+}
+
+func (rd *Reader) allLogDirs(v *state.View, q api.LogQuery) []logDir {
 	if q.Task != "" {
 		attempts := tasklog.AllAttempts
 		if q.Previous {
 			attempts = tasklog.Previous
 		}
-		return slices.DeleteFunc(rd.taskLogs(q.Task, attempts), func(d logDir) bool {
-			return q.Container != "" && filepath.Base(d.path) != q.Container
-		})
+		return rd.taskLogs(q.Task, attempts)
 	}
 	tasks := v.Tasks.Below(q.Stack + "/")
 	if q.Service != "" {

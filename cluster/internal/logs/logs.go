@@ -61,6 +61,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	dirs, others := rd.logDirs(v, q), rd.peersFor(ctx, v, q)
 	if len(dirs)+len(others) == 0 {
 		dirs, others = rd.retainedLogs(ctx, v, q)
+		dirs = selectContainer(dirs, q.Container)
 	}
 	var err error
 	switch {

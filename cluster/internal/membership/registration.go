@@ -22,8 +22,6 @@ const (
 	CatchUpTimeout = 10 * time.Second
 	// retryInterval is the delay between attempts that depend on other nodes.
 	retryInterval = time.Second
-	// unreachableFormat is the first log format with Node.Unreachable.
-	unreachableFormat = 5
 )
 
 // CaughtUp returns a channel that is closed once IsCaughtUp is true.
@@ -85,7 +83,7 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 	if fault != nil && v.Nodes.Len() > 1 {
 		record.Stuck = fault.Error()
 	}
-	if peers := m.cfg.UnreachablePeers(); len(peers) > 0 && v.Format >= unreachableFormat {
+	if peers := m.cfg.UnreachablePeers(); len(peers) > 0 && v.Format >= state.ReachabilityFormat {
 		record.Unreachable = peers
 	}
 	if ok && reflect.DeepEqual(e.Value, record) {

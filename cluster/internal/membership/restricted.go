@@ -14,9 +14,6 @@ import (
 // ReasonRestricted is the reason ID for a request that a restricted worker may not make.
 const ReasonRestricted = "node.restricted"
 
-// restrictedFormat is the first log format in which every node enforces restrictions.
-const restrictedFormat = 5
-
 // restrictedRoutes are the API routes that a restricted worker may call on other nodes. The
 // handlers of the node routes limit it further, to its own tasks.
 var restrictedRoutes = []string{

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 )
@@ -21,6 +22,7 @@ type message struct {
 	Message  string `json:"message"`
 	Read     int64  `json:"bytes_done"`
 	Restored int64  `json:"bytes_restored"`
+	Files    int64  `json:"files_done"`
 	Total    int64  `json:"total_bytes"`
 	Size     int64  `json:"total_bytes_processed"`
 	Snapshot string `json:"snapshot_id"`
@@ -32,7 +34,8 @@ type message struct {
 // diagnostics keeps the first lines of standard error and the last one.
 type diagnostics []string
 
-func (d *diagnostics) add(line []byte) {
+// add returns the text of the line.
+func (d *diagnostics) add(line []byte) string {
 	const keepFirst = 2
 	var m message
 	_ = json.Unmarshal(line, &m) // most lines are plain text
@@ -40,31 +43,41 @@ func (d *diagnostics) add(line []byte) {
 	if text != "" {
 		*d = append((*d)[:min(len(*d), keepFirst)], text)
 	}
+	return text
 }
 
 // Progress receives the bytes processed so far, and the total if it is known.
 type Progress func(done, total int64)
 
+// statusWriter reads restic's JSON lines.
+type statusWriter struct {
+	lineWriter
+	active *activity // of the process that writes them
+}
+
 // follow returns the writer that passes status lines to progress and stores the summary.
 func follow(progress Progress, summary *message) io.Writer {
-	return &lineWriter{handle: func(line []byte) {
+	w := new(statusWriter)
+	w.handle = func(line []byte) {
 		var m message
 		if json.Unmarshal(line, &m) != nil {
 			return
 		}
 		switch m.Type {
 		case "status":
+			w.active.status(time.Now(), m.Read+m.Restored+m.Files)
 			progress(m.Read+m.Restored, m.Total)
 		case "summary":
 			*summary = m
 		}
-	}}
+	}
+	return w
 }
 
 // Prepare checks the credentials, and creates the repository if it does not exist.
 func (r *Repository) Prepare(ctx context.Context) (created bool, err error) {
-	if _, err := Version(ctx); err != nil {
-		return false, fmt.Errorf("%w; %s", err, InstallHint)
+	if err := CheckVersion(ctx); err != nil {
+		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()

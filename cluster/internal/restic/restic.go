@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -48,6 +49,10 @@ type Repository struct {
 	api.RepositorySpec
 	CacheDir string
 	LockWait time.Duration // for a lock that is not stale
+	// StallLimit ends a command that makes no progress for this long. With zero, restic decides.
+	StallLimit time.Duration
+	// Waiting, if set, receives why a command makes no progress, and "" when it continues.
+	Waiting func(cause string)
 }
 
 // Version returns the installed version, or an error if restic is missing or too old.
@@ -67,14 +72,26 @@ func Version(ctx context.Context) (string, error) {
 }
 
 // InstallHint is the fix for an error of [Version].
-const InstallHint = "install restic 0.17 or newer in the PATH of gitopsd"
+const InstallHint = "install restic 0.17 or newer in the PATH of gitopsd; on Debian, install the package restic " +
+	"and run `restic self-update --output /usr/local/bin/restic`"
+
+// CheckVersion returns an error with its fix unless a supported restic is installed. An older one writes
+// snapshots, but cannot restore them with the flags used here.
+func CheckVersion(ctx context.Context) error {
+	if _, err := Version(ctx); err != nil {
+		return fmt.Errorf("%w; %s", err, InstallHint)
+	}
+	return nil
+}
 
 // run runs one command. If the repository is locked, it removes stale locks and tries again.
 func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
-	err := r.runOnce(ctx, stdin, stdout, args)
+	defer r.reportWaiting("")
+	err := r.runOnce(ctx, stdin, stdout, args, 0)
 	if errors.Is(err, errLocked) {
-		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}); err == nil {
-			err = r.runOnce(ctx, stdin, stdout, append([]string{"--retry-lock=" + r.LockWait.String()}, args...))
+		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, 0); err == nil {
+			r.reportWaiting(fmt.Sprintf("locked by another process; waiting for up to %s", r.LockWait))
+			err = r.runOnce(ctx, stdin, stdout, args, r.LockWait)
 		}
 	}
 	if err != nil {
@@ -83,10 +100,24 @@ func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer,
 	return nil
 }
 
-func (r *Repository) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, args []string) error {
+func (r *Repository) reportWaiting(cause string) {
+	if cause != "" {
+		cause = fmt.Sprintf("repository %s: %.300s", r.Name, r.mask(cause))
+	}
+	if r.Waiting != nil {
+		r.Waiting(cause)
+	}
+}
+
+func (r *Repository) runOnce(
+	ctx context.Context, stdin io.Reader, stdout io.Writer, args []string, lockWait time.Duration,
+) error {
 	var files memoryFiles
 	defer files.close()
 	var options []string
+	if lockWait > 0 {
+		options = append(options, "--retry-lock="+lockWait.String())
+	}
 	if r.CACert != "" {
 		options = append(options, "--cacert="+files.add(r.CACert))
 	}
@@ -99,7 +130,13 @@ func (r *Repository) runOnce(ctx context.Context, stdin io.Reader, stdout io.Wri
 		return fmt.Errorf("pass credentials to restic: %w", files.err)
 	}
 	var stderr diagnostics
-	lines := &lineWriter{handle: stderr.add}
+	active := &activity{limit: r.StallLimit, waiting: r.reportWaiting, deadline: time.Now().Add(r.StallLimit + lockWait)}
+	lines := &lineWriter{handle: func(line []byte) { active.diagnostic(time.Now(), stderr.add(line)) }}
+	if status, ok := stdout.(*statusWriter); ok {
+		status.active = active
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	cmd := exec.CommandContext(ctx, "restic", slices.Concat(options, args)...)
 	cmd.Env, cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = r.environment(), "/", stdin, stdout, lines
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
@@ -108,7 +145,16 @@ func (r *Repository) runOnce(ctx context.Context, stdin io.Reader, stdout io.Wri
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if err := cmd.Run(); err != nil {
+	err := cmd.Start()
+	if err == nil {
+		var watcher sync.WaitGroup
+		watching, stop := context.WithCancel(ctx)
+		watcher.Go(func() { active.watch(watching, cmd.Process.Pid, cancel) })
+		err = cmd.Wait()
+		stop()
+		watcher.Wait()
+	}
+	if err != nil {
 		stderr.add(lines.rest)
 		return explain(ctx, err, cmd.ProcessState.ExitCode(), r.mask(strings.Join(stderr, "; ")))
 	}
@@ -144,6 +190,8 @@ func (r *Repository) mask(text string) string {
 
 func explain(ctx context.Context, err error, code int, output string) error {
 	switch {
+	case errors.Is(context.Cause(ctx), errStalled):
+		return fmt.Errorf("%w: %s", context.Cause(ctx), output)
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic did not finish: %w: %s", ctx.Err(), output)
 	case code == exitPassword:
@@ -155,8 +203,8 @@ func explain(ctx context.Context, err error, code int, output string) error {
 	case code == exitIncomplete:
 		return fmt.Errorf("%w: %s", ErrIncomplete, output)
 	}
-	if _, err := Version(ctx); err != nil {
-		return fmt.Errorf("%w; %s", err, InstallHint)
+	if err := CheckVersion(ctx); err != nil {
+		return err
 	}
 	return fmt.Errorf("restic failed (%w): %s", err, output)
 }

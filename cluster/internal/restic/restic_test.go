@@ -15,6 +15,7 @@ func TestTagsKeepAnyText(t *testing.T) {
 	want := api.Snapshot{
 		Stack: "shop", Source: odd,
 		Images: map[string]string{"db": "db:1@sha256:0"}, Volumes: map[string]string{odd: "/" + odd},
+		DiskBytes: map[string]int64{odd: 1 << 40},
 	}
 	tags := strings.Split(strings.Join(encodeTags(&want), ",")+",100%,stack", ",")
 	if got := (storedSnapshot{Tags: tags}).decode(""); !reflect.DeepEqual(got, want) {

@@ -3,6 +3,7 @@ package restic
 import (
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // markerTag distinguishes snapshots of gitopsd from others in the same repository.
 const markerTag = "gitopsd"
+
+// diskTag names the tags with the disk space of each volume.
+const diskTag = "disk"
 
 // storedSnapshot is an element of the output of `restic snapshots --json`.
 type storedSnapshot struct {
@@ -60,6 +64,9 @@ func encodeTags(s *api.Snapshot) []string {
 			tags = append(tags, encodeTag(name, key, value))
 		}
 	}
+	for name, bytes := range s.DiskBytes {
+		tags = append(tags, encodeTag(diskTag, name, strconv.FormatInt(bytes, 10)))
+	}
 	slices.Sort(tags)
 	return tags
 }
@@ -80,6 +87,12 @@ func (stored storedSnapshot) decode(repository string) api.Snapshot {
 		}
 		if table := tables[fields[0]]; table != nil && len(fields) == 3 {
 			table[fields[1]] = fields[2]
+		}
+		if fields[0] == diskTag && len(fields) == 3 {
+			if s.DiskBytes == nil {
+				s.DiskBytes = map[string]int64{}
+			}
+			s.DiskBytes[fields[1]], _ = strconv.ParseInt(fields[2], 10, 64) // 0 means unknown
 		}
 	}
 	return s

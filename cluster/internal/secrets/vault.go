@@ -141,12 +141,9 @@ func (vt *Vault) OpenJSON(secret string, into any) error {
 // Open unseals a secret. The caller owns the bytes.
 func (vt *Vault) Open(s state.Secret) ([]byte, error) { return vt.cfg.Key.Open(s, vt.cfg.ID) }
 
-// setAtFormat is the first log format with Secret.SetAt.
-const setAtFormat = 5
-
 // setTime returns SetAt for a new value.
 func (vt *Vault) setTime() time.Time {
-	if vt.View().Format < setAtFormat {
+	if vt.View().Format < state.SecretSetAtFormat {
 		return time.Time{}
 	}
 	return vt.Now().Log
@@ -154,7 +151,7 @@ func (vt *Vault) setTime() time.Time {
 
 // preservedSetTime returns SetAt for rewriting an entry without changing its value.
 func preservedSetTime(v *state.View, e state.Entry[state.Secret]) time.Time {
-	if v.Format >= setAtFormat && e.Value.SetAt.IsZero() {
+	if v.Format >= state.SecretSetAtFormat && e.Value.SetAt.IsZero() {
 		return e.At
 	}
 	return e.Value.SetAt

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"golang.org/x/crypto/bcrypt"
 )
 
 const (
@@ -21,25 +19,37 @@ const (
 // framingHeaders describe one message or connection, and are not copied to another.
 var framingHeaders = []string{"Connection", "Content-Length", "Expect", "Keep-Alive", "Te", "Trailer", "Upgrade"}
 
-// admitClient applies the allow list and the rate limit. Like the other checks in this file, it has
-// responded if it returns false.
-func (x *exchange) admitClient() bool {
-	if len(x.route.allowed) > 0 && !contains(x.route.allowed, x.client) {
+// passes reports whether all of the route's rules pass a check. Each check has responded if it returns false.
+func (x *exchange) passes(check func(*exchange, *route) bool) bool {
+	for _, rule := range x.route.rules {
+		if !check(x, rule) {
+			return false
+		}
+	}
+	return true
+}
+
+// admitClient applies the allow list and the rate limit.
+func (x *exchange) admitClient(rule *route) bool {
+	if rule.IsClosed {
+		return x.reject(http.StatusServiceUnavailable, "an access rule of the route is not defined")
+	}
+	if len(rule.allowed) > 0 && !contains(rule.allowed, x.client) {
 		return x.reject(http.StatusForbidden, "the client address is not allowed")
 	}
-	if wait := x.route.rates.take(x.client, x.start); wait > 0 {
+	if wait := rule.rates.take(x.client, x.start); wait > 0 {
 		x.Header().Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
 		return x.reject(http.StatusTooManyRequests, "too many requests")
 	}
 	return true
 }
 
-func (x *exchange) checkPassword() bool {
-	if x.route.BasicAuth == "" {
+func (x *exchange) checkPassword(rule *route) bool {
+	if rule.BasicAuth == "" {
 		return true
 	}
 	user, password, ok := x.in.BasicAuth()
-	if !ok || !x.isValidLogin(user, password) {
+	if !ok || !x.isValidLogin(rule, user, password) {
 		x.Header().Set("WWW-Authenticate", `Basic realm="`+x.route.Host+`", charset="UTF-8"`)
 		return x.reject(http.StatusUnauthorized, "authentication is required")
 	}
@@ -47,14 +57,14 @@ func (x *exchange) checkPassword() bool {
 	return true
 }
 
-func (x *exchange) isValidLogin(user, password string) bool {
-	hash, known := x.route.Users[user]
+func (x *exchange) isValidLogin(rule *route, user, password string) bool {
+	hash, known := rule.Users[user]
 	digest := sha256.Sum256([]byte(hash + password))
-	if last, _ := x.route.logins.Load(user); known && last == digest {
+	if last, _ := rule.logins.Load(user); known && last == digest {
 		return true
 	}
 	if !known { // take as long as for a known user
-		for _, hash = range x.route.Users {
+		for _, hash = range rule.Users {
 			break
 		}
 	}
@@ -64,24 +74,24 @@ func (x *exchange) isValidLogin(user, password string) bool {
 	case <-x.in.Context().Done():
 		return false
 	}
-	if bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) != nil || !known {
+	if !matchesHash(hash, password) || !known {
 		return false
 	}
-	x.route.logins.Store(user, digest)
+	rule.logins.Store(user, digest)
 	return true
 }
 
 // checkForwardAuth admits the request if the authentication service responds with 2xx, and passes
 // any other response to the client.
-func (x *exchange) checkForwardAuth() bool {
-	if x.route.ForwardAuth == nil {
+func (x *exchange) checkForwardAuth(rule *route) bool {
+	if rule.ForwardAuth == nil {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(x.in.Context(), authTimeout)
 	defer cancel()
 	var t try
 	defer t.end()
-	if x.err = x.requestApproval(ctx, &t); x.err != nil {
+	if x.err = x.requestApproval(ctx, rule, &t); x.err != nil {
 		return x.reject(http.StatusServiceUnavailable, "the authentication service is not available")
 	}
 	header, body := t.response.Header, io.LimitReader(t.response.Body, maxAuthBody)
@@ -95,22 +105,22 @@ func (x *exchange) checkForwardAuth() bool {
 	if x.identity == nil {
 		x.identity = http.Header{}
 	}
-	for _, name := range x.route.ForwardAuth.CopyHeaders {
+	for _, name := range rule.ForwardAuth.CopyHeaders {
 		x.identity[name] = header[name]
 	}
-	x.Header()["Set-Cookie"] = header["Set-Cookie"] // a refreshed session
+	x.Header()["Set-Cookie"] = append(x.Header()["Set-Cookie"], header["Set-Cookie"]...) // a refreshed session
 	return true
 }
 
 // requestApproval tries up to two tasks of the authentication service and stores the result in t.
-func (x *exchange) requestApproval(ctx context.Context, t *try) error {
+func (x *exchange) requestApproval(ctx context.Context, rule *route, t *try) error {
 	for tried := []*backend{}; ; tried = append(tried, t.backend) {
 		t.end()
-		b := x.route.authPool.stable.pick(tried, never)
+		b := rule.authPool.stable.pick(tried, never)
 		if b == nil {
 			return errNoTask
 		}
-		url := "http://" + b.host + x.route.ForwardAuth.Path
+		url := "http://" + b.host + rule.ForwardAuth.Path
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 		if err != nil {
 			return err

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"math"
 	"math/bits"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,7 +18,10 @@ import (
 const (
 	dialTimeout        = 2 * time.Second // allows one lost SYN
 	backendIdleTimeout = 55 * time.Second
-	maxIdlePerBackend  = 256
+	// briefIdleTimeout is shorter than the keep-alive time of common servers, such as gunicorn's 2 seconds.
+	briefIdleTimeout  = time.Second
+	continueTimeout   = time.Second // for a task that does not answer "Expect: 100-continue"
+	maxIdlePerBackend = 256
 	// never is an uptime at which all ejections have ended.
 	never = time.Duration(math.MaxInt64)
 )
@@ -29,38 +31,63 @@ type backend struct {
 	task, host string
 	session    string // value of the sticky cookie, equal on all nodes
 	transport  *http.Transport
+	brief      *http.Transport // see transportFor
+	conns      connSet
 
 	active       atomic.Int64
 	errors       atomic.Int64 // consecutive
 	ejectedUntil atomic.Int64 // uptime
 	retired      atomic.Bool
+	hasAccepted  atomic.Bool // a connection; only routes with Sleep check it
 }
 
 func newBackend(spec Backend) *backend {
+	sum := sha256.Sum256([]byte(spec.Task))
+	b := &backend{task: spec.Task, host: spec.Addr.String(), session: hex.EncodeToString(sum[:8])}
 	transport := &http.Transport{
-		DialContext:            (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		DialContext:            b.conns.dial,
+		ExpectContinueTimeout:  continueTimeout,
 		DisableCompression:     true,
 		MaxIdleConnsPerHost:    maxIdlePerBackend,
 		IdleConnTimeout:        backendIdleTimeout,
 		MaxResponseHeaderBytes: http.DefaultMaxHeaderBytes,
 		Protocols:              new(http.Protocols),
 	}
+	if spec.ServerName != "" {
+		transport.DialContext = b.conns.dialTLS(spec.ServerName, spec.Pin)
+	}
 	transport.Protocols.SetHTTP1(!spec.H2C)
 	transport.Protocols.SetUnencryptedHTTP2(spec.H2C)
-	sum := sha256.Sum256([]byte(spec.Task))
-	session := hex.EncodeToString(sum[:8])
-	return &backend{task: spec.Task, host: spec.Addr.String(), session: session, transport: transport}
+	b.transport, b.brief = transport, transport
+	if !spec.H2C { // HTTP/2 announces a close
+		b.brief = transport.Clone()
+		b.brief.IdleConnTimeout = briefIdleTimeout
+	}
+	return b
+}
+
+// transportFor keeps a request that net/http cannot repeat away from connections that the task may be closing as idle.
+func (b *backend) transportFor(req *http.Request) *http.Transport {
+	if req.Body == nil && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
+		return b.transport
+	}
+	return b.brief
+}
+
+func (b *backend) closeIdle() {
+	b.transport.CloseIdleConnections()
+	b.brief.CloseIdleConnections()
 }
 
 // retire closes connections as they become idle. A stopping task waits for that.
 func (b *backend) retire() {
 	b.retired.Store(true)
-	b.transport.CloseIdleConnections()
+	b.closeIdle()
 }
 
 func (b *backend) release() {
 	if b.active.Add(-1); b.retired.Load() {
-		b.transport.CloseIdleConnections()
+		b.closeIdle()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,9 @@ type config struct {
 	versions map[string]*versionCounters
 	counters map[routeID]*routeCounters // by URL
 	states   map[routeID]*routeState    // by match
+	activity map[string]*activity       // by service
+	replaced chan struct{}              // closed when the next table is in force
+	retired  []*backend                 // may still have requests in progress; only Update uses it
 }
 
 type routeID struct{ service, name string }
@@ -37,6 +41,13 @@ type route struct {
 	allowed        []netip.Prefix
 	retry          manifest.Retry
 	outlier        manifest.Outlier
+
+	id        routeID
+	activity  *activity // nil unless the service can sleep
+	rules     []*route  // the route itself, and then its named rules
+	errorPool *pool
+	// pattern is PathRegex. loosePattern also ignores case and matches line breaks.
+	pattern, loosePattern *regexp.Regexp
 }
 
 // routeState is what a route keeps across tables with equal limits.
@@ -71,6 +82,8 @@ func compile(t *Table, old *config) (*config, error) {
 		versions: map[string]*versionCounters{},
 		counters: map[routeID]*routeCounters{},
 		states:   map[routeID]*routeState{},
+		activity: map[string]*activity{},
+		replaced: make(chan struct{}),
 	}
 	pools, empty := map[string]*pool{}, &pool{stable: &group{}, canary: &group{}}
 	for key, p := range t.Pools {
@@ -78,7 +91,13 @@ func compile(t *Table, old *config) (*config, error) {
 	}
 	for i := range t.Routes {
 		r := c.route(&t.Routes[i], old)
-		r.pool, r.authPool = cmp.Or(pools[r.Pool], empty), cmp.Or(pools[r.AuthPool], empty)
+		r.pool, r.errorPool = cmp.Or(pools[r.Pool], empty), cmp.Or(pools[r.ErrorPool], empty)
+		for _, rule := range r.rules {
+			rule.authPool = cmp.Or(pools[rule.AuthPool], empty)
+		}
+		if err := r.compilePattern(); err != nil {
+			return nil, fmt.Errorf("compile the path of a route of %s: %w", r.Service, err)
+		}
 		if !r.Internal {
 			inherit(c.hosts, nil, r.Host).add(r)
 		}
@@ -116,13 +135,23 @@ func (c *config) group(g Group, old *config) *group {
 func (c *config) route(spec *Route, old *config) *route {
 	_, name, _ := strings.Cut(spec.Service, "/")
 	id := routeID{spec.Service, spec.Match(name)}
-	r := &route{
-		Route:      spec,
-		routeState: old.states[id],
-		counters:   inherit(c.counters, old.counters, routeID{spec.Service, spec.URL(name)}),
-		retry:      *cmp.Or(spec.Retry, new(manifest.DefaultRetry())),
-		outlier:    *cmp.Or(spec.Outlier, new(manifest.DefaultOutlier())),
+	r := c.rule(id, spec, old)
+	r.counters = inherit(c.counters, old.counters, routeID{spec.Service, spec.URL(name)})
+	r.retry = *cmp.Or(spec.Retry, new(manifest.DefaultRetry()))
+	r.outlier = *cmp.Or(spec.Outlier, new(manifest.DefaultOutlier()))
+	if r.id = id; spec.Sleep != nil {
+		r.activity = inherit(c.activity, old.activity, spec.Service)
 	}
+	r.rules = []*route{r}
+	for i := range spec.Rules {
+		r.rules = append(r.rules, c.rule(routeID{id.service, fmt.Sprint(id.name, " rule ", i)}, &spec.Rules[i], old))
+	}
+	return r
+}
+
+// rule compiles the access settings of a route or of one of its named rules.
+func (c *config) rule(id routeID, spec *Route, old *config) *route {
+	r := &route{Route: spec, routeState: old.states[id]}
 	if r.routeState == nil || r.limits != spec.Limits || r.rateLimit != spec.RateLimit {
 		r.routeState = &routeState{limits: spec.Limits, rateLimit: spec.RateLimit}
 		r.rates = newRateLimiter(spec.RateLimit)

@@ -56,6 +56,9 @@ func newExchange(p *Proxy, w http.ResponseWriter, r *http.Request) *exchange {
 
 // reject responds with an error and returns false.
 func (x *exchange) reject(status int, message string) bool {
+	if status >= http.StatusInternalServerError && x.route != nil && x.writeErrorPage(status) {
+		return false
+	}
 	http.Error(x, message, status)
 	return false
 }
@@ -63,9 +66,17 @@ func (x *exchange) reject(status int, message string) bool {
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
 func (x *exchange) WriteHeader(status int) {
+	if status == http.StatusContinue { // the server sends its own when the body is first read
+		return
+	}
 	if header := x.Header(); status >= http.StatusOK {
 		x.status = status
-		if x.isLast || x.proxy.draining.Load() {
+		if x.route != nil && x.route.Filters != nil {
+			setHeaders(header, x.route.Filters.ResponseHeaders)
+		}
+		// The transport may read the rest of a body after the handler, so no request may follow on the connection.
+		isUploading := x.in.ProtoMajor == 1 && x.try.backend != nil && x.body != nil && !x.body.ended.Load()
+		if x.isLast || isUploading || x.proxy.draining.Load() {
 			header.Set("Connection", "close") // HTTP/2 turns it into a graceful GOAWAY
 		}
 		if _, ok := header["Content-Type"]; !ok {
@@ -81,6 +92,9 @@ func (x *exchange) Write(p []byte) (int, error) {
 	}
 	n, err := x.ResponseWriter.Write(p)
 	x.written += int64(n)
+	if r := x.try.response; x.in.ProtoMajor > 1 && r != nil && x.written < r.ContentLength { // the task may pause
+		_ = http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Time{})
+	}
 	return n, err
 }
 
@@ -93,6 +107,9 @@ func (x *exchange) FlushError() error {
 	}
 	return err
 }
+
+// Flush is for writers that do not know FlushError. The next write reports a failure.
+func (x *exchange) Flush() { _ = x.FlushError() }
 
 // finish releases what the request holds and counts it. It also runs if the response is aborted.
 func (x *exchange) finish() {
@@ -116,16 +133,15 @@ func (x *exchange) finish() {
 // requestBody reads the client's body for one try, with a deadline for each read. The
 // transport may read it after the handler has returned.
 type requestBody struct {
-	x                       *exchange
-	started, closed, failed atomic.Bool
-	ended                   bool
+	x                              *exchange
+	started, closed, failed, ended atomic.Bool
 
 	mu       sync.Mutex
 	detached bool // the response writer must not be used anymore
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {
-	if b.started.Store(true); b.ended {
+	if b.started.Store(true); b.ended.Load() {
 		return 0, io.EOF
 	}
 	isHTTP2 := b.x.in.ProtoMajor > 1
@@ -137,10 +153,11 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		return 0, http.ErrBodyReadAfterClose
 	}
 	n, err := b.x.in.Body.Read(p)
-	if b.ended = errors.Is(err, io.EOF); b.ended || isHTTP2 {
+	ended := errors.Is(err, io.EOF)
+	if b.ended.Store(ended); ended || isHTTP2 {
 		b.setDeadline(time.Time{})
 	}
-	b.failed.Store(err != nil && !b.ended && !b.closed.Load())
+	b.failed.Store(err != nil && !ended && !b.closed.Load())
 	return n, err
 }
 

@@ -1,7 +1,10 @@
 package ingress
 
 import (
+	"cmp"
+	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -10,7 +13,9 @@ import (
 // more header conditions come first.
 type site struct {
 	routes  []*route
-	longest int // length of the longest path
+	special []*route // with an exact path or an expression, which come before all others, in order of precedence
+	guarded []*route // those with access rules
+	longest int      // length of the longest path
 }
 
 func (s *site) search(path string) int {
@@ -19,6 +24,16 @@ func (s *site) search(path string) int {
 }
 
 func (s *site) add(r *route) {
+	if slices.ContainsFunc(r.rules, (*route).restrictsAccess) {
+		s.guarded = append(s.guarded, r)
+	}
+	if r.Exact || r.pattern != nil {
+		i, _ := slices.BinarySearchFunc(s.special, r, func(a, b *route) int {
+			return cmp.Or(b.rank()-a.rank(), strings.Compare(a.PathRegex, b.PathRegex), len(b.Headers)-len(a.Headers))
+		})
+		s.special = slices.Insert(s.special, i, r)
+		return
+	}
 	i := s.search(r.Path)
 	for i < len(s.routes) && s.routes[i].Path == r.Path && len(s.routes[i].Headers) >= len(r.Headers) {
 		i++
@@ -26,10 +41,64 @@ func (s *site) add(r *route) {
 	s.routes, s.longest = slices.Insert(s.routes, i, r), max(s.longest, len(r.Path))
 }
 
-// match returns the matching route with the longest path, or nil. The site may be nil.
+func (r *route) restrictsAccess() bool {
+	return r.IsClosed || r.BasicAuth != "" || r.ForwardAuth != nil || len(r.AllowFrom) > 0
+}
+
+// rank is higher for the route that wins on one host: an exact path, the longest expression, then the longest prefix.
+func (r *route) rank() int {
+	const step = 1 << 16 // longer than any path
+	switch {
+	case r.Exact:
+		return 2 * step
+	case r.pattern != nil:
+		return step + len(r.PathRegex)
+	}
+	return len(r.Path)
+}
+
+func (r *route) compilePattern() (err error) {
+	if r.PathRegex == "" {
+		return nil
+	}
+	if r.pattern, err = regexp.Compile(r.PathRegex); err == nil {
+		r.loosePattern, err = regexp.Compile("(?is)" + r.PathRegex)
+	}
+	return err
+}
+
+// guards reports whether a lenient server could read the path as that of a route with access rules that would win over
+// match. The site may be nil.
+func (s *site) guards(path string, header http.Header, match *route) bool {
+	return s != nil && slices.ContainsFunc(s.guarded, func(r *route) bool {
+		isTie := r.pattern != nil && r.rank() == match.rank() && r.PathRegex < match.PathRegex
+		wouldWin := r.Host != match.Host || r.rank() > match.rank() || isTie
+		return wouldWin && r.resembles(path) && r.matchesHeaders(header)
+	})
+}
+
+// resembles reports whether the route matches a path if case and a final slash are ignored.
+func (r *route) resembles(path string) bool {
+	switch bare := strings.TrimSuffix(path, "/"); {
+	case r.Exact:
+		return strings.EqualFold(bare, strings.TrimSuffix(r.Path, "/"))
+	case r.pattern != nil:
+		return r.loosePattern.MatchString(bare) || r.loosePattern.MatchString(bare+"/")
+	}
+	depth := strings.Count(r.Path, "/") + 1
+	segments := strings.SplitN(path, "/", depth+1)
+	return strings.EqualFold(strings.Join(segments[:min(depth, len(segments))], "/"), r.Path)
+}
+
+// match returns the matching route with the highest rank, or nil. The site may be nil.
 func (s *site) match(path string, header http.Header) *route {
 	if s == nil {
 		return nil
+	}
+	for _, r := range s.special {
+		if ((r.Exact && r.Path == path) || (r.pattern != nil && r.pattern.MatchString(path))) && r.matchesHeaders(header) {
+			return r
+		}
 	}
 	for end := min(len(path), s.longest+1); end >= 0; end = strings.LastIndexByte(path[:end], '/') {
 		for i := s.search(path[:end]); i < len(s.routes) && s.routes[i].Path == path[:end]; i++ {
@@ -78,6 +147,20 @@ func lenientPath(path string) (lenient string, ok bool) {
 		}
 	}
 	return out.String(), true
+}
+
+// escapeInvalid escapes the bytes that may not appear in a path. Given one of them, net/url would encode the whole path
+// again and lose the difference between / and %2F.
+func escapeInvalid(rawPath string) string {
+	var out strings.Builder
+	for _, c := range []byte(rawPath) {
+		if c <= ' ' || c > '~' || strings.IndexByte("\"#<>\\^`{|}", c) >= 0 {
+			fmt.Fprintf(&out, "%%%02X", c)
+		} else {
+			out.WriteByte(c)
+		}
+	}
+	return out.String()
 }
 
 // trimEscaped removes from an escaped path the prefix that decodes to n bytes.

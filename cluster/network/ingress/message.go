@@ -25,6 +25,7 @@ const (
 const (
 	opStatus    = "status"
 	opStats     = "stats"
+	opAwait     = "await"     // respond when the services for which requests wait differ from Awaited
 	opShare     = "share"     // respond with the listeners
 	opConfigure = "configure" // apply Table, add the attached listeners and close those not in Sockets
 	opDrain     = "drain"     // apply Table, close all listeners and exit after the last connection
@@ -35,9 +36,11 @@ type message struct {
 	Table    *Table   `json:",omitempty"` // nil keeps the current one
 	Sockets  []Socket `json:",omitempty"`
 	Attached []Socket `json:",omitempty"` // one for each file descriptor
+	Awaited  []string `json:",omitempty"`
 
 	Error        string `json:",omitempty"`
 	Build        string `json:",omitempty"`
+	Level        int    `json:",omitempty"`
 	Draining     bool   `json:",omitempty"`
 	InternalPort uint16 `json:",omitempty"`
 	Stats        Stats  `json:",omitzero"`

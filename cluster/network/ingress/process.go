@@ -71,17 +71,24 @@ func (p *process) answer(control *net.UnixListener) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(controlTimeout)); err != nil {
-		return err
-	}
+	_ = c.SetDeadline(time.Now().Add(controlTimeout)) // it fails only on a closed connection
 	request, err := readMessage(c)
+	response := message{Build: p.build, Level: level}
+	if err == nil && request.Op == opAwait { // it must not delay the next table
+		go func() {
+			defer c.Close()
+			response.Awaited = p.proxy.waiting.await(request.Awaited)
+			_ = writeMessage(c, response) // the agent repeats the request
+		}()
+		return nil
+	}
+	defer c.Close()
 	if err != nil {
 		return err
 	}
-	response := message{Build: p.build}
 	switch request.Op {
 	case opStats:
+		response.Awaited, _ = p.proxy.waiting.services()
 		response.Stats = p.proxy.Stats()
 	case opShare:
 		response.listeners = p.listeners

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 
 const (
 	headerTimeout  = 10 * time.Second // also bounds the TLS handshake
+	overdueAfter   = 5 * time.Second  // without a response header, for the analysis of a canary
 	stallTimeout   = time.Minute      // without progress in a request or response body
 	idleTimeout    = 3 * time.Minute
 	maxHeaderBytes = 64 << 10
@@ -40,14 +42,17 @@ type Proxy struct {
 	accessLog   io.Writer
 	hashing     chan struct{} // bounds the CPUs that password checks may use
 	stall       time.Duration
+	overdue     time.Duration
 	connections atomic.Int64
 	draining    atomic.Bool
+	waiting     *waitingRoom
 }
 
 // NewProxy returns a proxy without routes. It writes each access log line with one concurrent call.
 func NewProxy(accessLog io.Writer) *Proxy {
 	p := &Proxy{accessLog: accessLog, hashing: make(chan struct{}, max(1, runtime.NumCPU()/2)), stall: stallTimeout}
-	p.config.Store(&config{Table: &Table{}})
+	p.overdue, p.waiting = overdueAfter, new(waitingRoom)
+	p.config.Store(&config{Table: &Table{}, replaced: make(chan struct{})})
 	p.server = &http.Server{
 		Handler:           http.HandlerFunc(p.handle),
 		ReadHeaderTimeout: headerTimeout,
@@ -72,11 +77,20 @@ func (p *Proxy) Update(t *Table) error {
 		return err
 	}
 	p.config.Store(next)
+	close(old.replaced)
+	retired := old.retired
 	for spec, b := range old.backends {
 		if next.backends[spec] == nil {
 			b.retire()
+			retired = append(retired, b)
 		}
 	}
+	next.retired = slices.DeleteFunc(retired, func(b *backend) bool {
+		if slices.Contains(t.Lost, b.task) {
+			b.conns.closeAll()
+		}
+		return b.active.Load() == 0
+	})
 	return nil
 }
 
@@ -84,13 +98,13 @@ func (p *Proxy) handle(w http.ResponseWriter, r *http.Request) {
 	x := newExchange(p, w, r)
 	defer x.finish()
 	x.identifyClient()
-	if x.answerChallenge() || !x.selectRoute() || !x.admitClient() {
+	if x.answerChallenge() || !x.selectRoute() || !x.passes((*exchange).admitClient) {
 		return
 	}
 	switch needsTLS := !x.route.Internal && x.route.TLS.Mode != manifest.TLSOff; {
 	case needsTLS && x.scheme != "https":
 		x.redirectToHTTPS()
-	case !x.checkPassword() || !x.checkForwardAuth():
+	case !x.passes((*exchange).checkPassword) || !x.passes((*exchange).checkForwardAuth):
 	case x.route.Redirect.To != "":
 		x.redirect()
 	default:
@@ -111,10 +125,11 @@ func (x *exchange) answerChallenge() bool {
 // selectRoute sets x.route, or responds with an error and returns false.
 func (x *exchange) selectRoute() bool {
 	path := x.in.URL.Path
+	x.in.URL.RawPath = escapeInvalid(x.in.URL.RawPath)
 	match := x.match(path)
-	// A path such as //admin must not avoid the access rules of /admin.
+	// A path such as //admin or /ADMIN must not avoid the access rules of /admin.
 	lenient, ok := lenientPath(path)
-	isAmbiguous := !ok || (lenient != path && x.match(lenient) != match)
+	isAmbiguous := !ok || (lenient != path && x.match(lenient) != match) || x.resemblesGuarded(lenient, match)
 	switch {
 	case isAmbiguous || !strings.HasPrefix(path, "/"):
 		return x.reject(http.StatusBadRequest, "the request path is ambiguous")
@@ -133,6 +148,20 @@ func (x *exchange) match(path string) *route {
 		return r
 	}
 	return x.config.hosts[wildcardOf(x.host)].match(path, x.in.Header)
+}
+
+// resemblesGuarded reports whether a server that ignores case would read the path as that of a more specific route
+// with access rules.
+func (x *exchange) resemblesGuarded(path string, match *route) bool {
+	switch {
+	case match == nil:
+		return false
+	case x.site != nil:
+		return x.site.guards(path, x.in.Header, match)
+	case x.config.hosts[x.host].guards(path, x.in.Header, match):
+		return true
+	}
+	return match.Host != x.host && x.config.hosts[match.Host].guards(path, x.in.Header, match)
 }
 
 func (x *exchange) redirectToHTTPS() {
@@ -157,9 +186,21 @@ func (x *exchange) redirect() {
 }
 
 func (x *exchange) forward() {
+	if use := x.route.activity; use != nil {
+		use.active.Add(1)
+		defer use.end()
+		if err := x.awaitTask(); err != nil {
+			x.Header().Set("Retry-After", "5")
+			x.fail(nil, nil, err)
+			return
+		}
+	}
 	// After an upgrade to h2c, further requests would bypass the routes.
 	if upgrade := x.in.Header.Get("Upgrade"); x.route.H2C || strings.Contains(strings.ToLower(upgrade), "h2c") {
 		delete(x.in.Header, "Upgrade")
+	}
+	if x.body != nil && x.in.ProtoMajor == 1 { // otherwise net/http discards part of the body when the response begins
+		_ = http.NewResponseController(x.ResponseWriter).EnableFullDuplex() // every HTTP/1 writer supports it
 	}
 	proxy := httputil.ReverseProxy{
 		Rewrite:      x.rewrite,
@@ -167,6 +208,10 @@ func (x *exchange) forward() {
 		ErrorHandler: x.fail,
 		BufferPool:   &buffers,
 		ErrorLog:     quiet,
+	}
+	if x.route.Filters != nil {
+		x.forwardFiltered(proxy)
+		return
 	}
 	proxy.ServeHTTP(x, x.in)
 }
@@ -182,6 +227,10 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 		r.Out.Header.Set("X-Forwarded-Prefix", prefix)
 	}
 	x.setForwarded(r.Out.Header)
+	if f := x.route.Filters; f != nil {
+		setHeaders(r.Out.Header, f.RequestHeaders)
+		r.Out.Host = cmp.Or(f.RequestHeaders["Host"], r.Out.Host)
+	}
 	for name, values := range x.identity {
 		replaceHeader(r.Out.Header, name, values)
 	}
@@ -200,7 +249,7 @@ func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
 		x.reject(http.StatusBadRequest, "the request body is incomplete")
 	case errors.Is(x.in.Context().Err(), context.Canceled):
 		x.WriteHeader(statusClientGone)
-	case errors.Is(err, errNoTask), errors.Is(err, errOverloaded):
+	case errors.Is(err, errNoTask), errors.Is(err, errOverloaded), errors.Is(err, errNotAwake):
 		x.reject(http.StatusServiceUnavailable, err.Error())
 	case errors.Is(err, errTimeout):
 		x.reject(http.StatusGatewayTimeout, errTimeout.Error())

@@ -41,7 +41,7 @@ func (t *try) send(b *backend, req *http.Request, limit time.Duration) (err erro
 			}
 		}()
 	}
-	t.response, err = b.transport.RoundTrip(req) //nolint:bodyclose // end closes it
+	t.response, err = b.transportFor(req).RoundTrip(req) //nolint:bodyclose // end closes it
 	return err
 }
 
@@ -125,9 +125,17 @@ func (x *exchange) sendOnce(req *http.Request, tried []*backend) error {
 	}
 	x.try = try{group: g}
 	start := uptime()
+	if limit == 0 && len(x.route.pool.canary.backends) > 0 { // otherwise the timeout ends a try that hangs
+		defer g.counters.watch(x.proxy.overdue)()
+	}
 	err := x.try.send(b, req, limit)
 	g.counters.observeLatency(uptime() - start)
 	if err != nil && x.hasClientFailed() {
+		// A client that gives up counts against the version, which may hang. It ejects no task, or any client could.
+		if !x.body.hasFailed() {
+			g.counters.requests.Add(1)
+			g.counters.errors.Add(1)
+		}
 		return err
 	}
 	g.counters.requests.Add(1)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -30,6 +31,7 @@ type Supervisor struct {
 
 	build   string       // identifies the program file as this agent first saw it
 	applied *Table       // that all processes have
+	awaited string       // the serving process's last response to Awaited, joined by spaces
 	serving atomic.Int64 // number of the process that accepts connections, or 0
 }
 
@@ -37,6 +39,7 @@ type Supervisor struct {
 type State struct {
 	InternalPort uint16           // 0 if there is no internal listener
 	Unbound      map[Socket]error // sockets that could not be opened
+	HadExited    bool             // the process that served was gone
 }
 
 // instance is a running process with its latest response.
@@ -53,6 +56,10 @@ func (s *Supervisor) Apply(ctx context.Context, table *Table, sockets []Socket) 
 	if err != nil {
 		return state, err
 	}
+	serving := int(s.serving.Load())
+	if state.HadExited = serving != 0 && !slices.ContainsFunc(all, func(p *instance) bool { return p.number == serving }); state.HadExited {
+		s.serving.Store(0)
+	}
 	current := &instance{}
 	var startErr error
 	if len(sockets) > 0 {
@@ -67,7 +74,7 @@ func (s *Supervisor) Apply(ctx context.Context, table *Table, sockets []Socket) 
 	s.serving.Store(int64(current.number))
 	for _, old := range all {
 		if old != current && (!old.Draining || table != s.applied) {
-			if _, err := s.call(ctx, old.number, message{Op: opDrain, Table: table}); err != nil && !hasExited(err) {
+			if _, err := s.call(ctx, old.number, message{Op: opDrain, Table: table.forLevel(old.Level)}); err != nil && !hasExited(err) {
 				return state, err
 			}
 		}
@@ -192,7 +199,7 @@ func (s *Supervisor) configure(
 	request := message{Op: opConfigure, Sockets: sockets, listeners: listeners{}}
 	defer request.listeners.close()
 	if table != s.applied {
-		request.Table = table
+		request.Table = table.forLevel(p.Level)
 	}
 	unbound = map[Socket]error{}
 	for _, socket := range sockets {
@@ -269,7 +276,45 @@ func (s *Supervisor) Stats(ctx context.Context) (Stats, error) {
 		return Stats{}, nil
 	}
 	response, err := s.call(ctx, number, message{Op: opStats})
+	if len(response.Stats.Idle) > 0 {
+		for _, old := range s.drainingStats(ctx, number) {
+			for service, idle := range response.Stats.Idle {
+				if other, ok := old.Stats.Idle[service]; ok {
+					response.Stats.Idle[service] = min(idle, other)
+				}
+			}
+		}
+	}
 	return response.Stats, err
+}
+
+// drainingStats queries the processes that were replaced, but may still have requests and WebSockets.
+func (s *Supervisor) drainingStats(ctx context.Context, serving int) (all []message) {
+	entries, _ := os.ReadDir(s.RunDir) // Apply reports a failure
+	for _, entry := range entries {
+		if number, err := strconv.Atoi(entry.Name()); err == nil && number < serving {
+			response, _ := s.call(ctx, number, message{Op: opStats}) // it may have exited
+			all = append(all, response)
+		}
+	}
+	return all
+}
+
+// Awaited returns the sorted services for which requests wait. It blocks until they differ from the last result, but
+// for at most 2 seconds. Calls must not overlap.
+func (s *Supervisor) Awaited(ctx context.Context) ([]string, error) {
+	number := int(s.serving.Load())
+	response, err := s.call(ctx, number, message{Op: opAwait, Awaited: strings.Fields(s.awaited)})
+	if err == nil && response.Level < level {
+		err = errors.New("the proxy is from an earlier release")
+	}
+	s.awaited = strings.Join(response.Awaited, " ")
+	all := response.Awaited
+	for _, old := range s.drainingStats(ctx, number) {
+		all = append(all, old.Awaited...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all), err
 }
 
 // PIDs returns the proxy processes of this agent.

@@ -12,6 +12,7 @@ package ingress
 import (
 	"math"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,6 +29,8 @@ type Table struct {
 	Certificates   map[string]string // PEM chain and key by host
 	HTTPChallenges map[string]string // key authorization by host
 	ALPNChallenges map[string]string // PEM certificate and key by host
+	// Lost lists the tasks on unreachable nodes. Their connections are closed, because no answer or reset will come.
+	Lost []string `json:",omitempty"`
 }
 
 // Route is a route with its references resolved.
@@ -36,8 +39,47 @@ type Route struct {
 	Service  string            // STACK/NAME
 	Pool     string            // key in Table.Pools
 	AuthPool string            `json:",omitempty"`
-	Users    map[string]string `json:",omitempty"` // bcrypt hashes by name
+	Users    map[string]string `json:",omitempty"` // password hashes by name
 	VIPs     []netip.Addr      `json:",omitempty"` // of an internal route
+
+	// Rules are the named access rules, of which only the access settings are read. Filters include those of the rules.
+	Rules     []Route `json:",omitempty"`
+	IsClosed  bool    `json:",omitempty"` // a named rule is not defined
+	ErrorPool string  `json:",omitempty"`
+	// Sleep makes requests wait while the service has no task that accepts connections.
+	Sleep *manifest.Sleep `json:",omitempty"`
+}
+
+// level counts the changes of Table that an older process must not ignore.
+const level = 1
+
+// forLevel returns the table for a process of that level. If it does not understand a route, it gets none for the
+// route's host or port and responds with 503, because a remaining route could serve the requests without their rules.
+func (t *Table) forLevel(supported int) *Table {
+	if t == nil || supported >= level {
+		return t
+	}
+	siteOf := func(r *Route) string {
+		if r.Internal {
+			return r.Service + ":" + strconv.Itoa(int(r.Port))
+		}
+		return r.Host
+	}
+	out, closed := *t, map[string]bool{}
+	out.Routes = nil
+	for i := range t.Routes {
+		if r := &t.Routes[i]; r.IsExtended() && !closed[siteOf(r)] {
+			closed[siteOf(r)] = true
+			stub := manifest.Route{Host: r.Host, Internal: r.Internal, Port: r.Port, TLS: r.TLS}
+			out.Routes = append(out.Routes, Route{Route: stub, Service: r.Service, VIPs: r.VIPs})
+		}
+	}
+	for i := range t.Routes {
+		if !closed[siteOf(&t.Routes[i])] {
+			out.Routes = append(out.Routes, t.Routes[i])
+		}
+	}
+	return &out
 }
 
 // Pool holds the tasks behind one or more routes.
@@ -57,6 +99,9 @@ type Backend struct {
 	Task string
 	Addr netip.AddrPort
 	H2C  bool
+	// ServerName selects TLS. Any certificate is accepted, unless Pin is set.
+	ServerName string `json:",omitempty"`
+	Pin        string `json:",omitempty"` // from [PinOf]
 }
 
 // Kind says what a listener serves.
@@ -79,6 +124,8 @@ type Socket struct {
 type Stats struct {
 	Routes   []RouteStats
 	Versions map[string]Sample
+	// Idle is the time since the last request ended, for each service that can sleep.
+	Idle map[string]time.Duration `json:",omitempty"`
 }
 
 // RouteStats counts the requests of the routes that a service has at one URL.
@@ -94,7 +141,9 @@ type Sample struct {
 	Requests uint64
 	Errors   uint64
 	Seconds  float64
-	Latency  map[int]uint64 // by bucket; includes tries that the client gave up on
+	Latency  map[int]uint64 // by bucket
+	// Unanswered is the number of tries that are overdue now. It is not a counter.
+	Unanswered uint64
 }
 
 // Latency buckets grow by 9%, from 100 µs to 105 s.
@@ -120,6 +169,7 @@ func (s *Sample) AddSince(now, before Sample) {
 	}
 	s.Requests += now.Requests - before.Requests
 	s.Errors += now.Errors - before.Errors
+	s.Unanswered += now.Unanswered
 	s.Seconds += now.Seconds - before.Seconds
 	if s.Latency == nil {
 		s.Latency = map[int]uint64{}

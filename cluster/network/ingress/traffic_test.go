@@ -185,3 +185,22 @@ func TestPercentiles(t *testing.T) {
 		}
 	}
 }
+
+func TestHangingRequestsCountAgainstTheVersion(t *testing.T) {
+	hanging := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	table := canaryTable(manifest.Route{Host: "a.test"}, echo(t, "stable"), hanging, 100)
+	r := newRig(t, table, func(p *Proxy) { p.overdue = time.Millisecond })
+	canaryHas := func(unanswered, failed uint64) func() bool {
+		return func() bool {
+			s := r.Stats().Versions["canary"]
+			return s.Unanswered == unanswered && s.Requests == failed && s.Errors == failed
+		}
+	}
+	client, _ := r.raw("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+	await(t, "an unanswered request", canaryHas(1, 0))
+	client.Close()
+	await(t, "an abandoned request", canaryHas(0, 1))
+	if n := r.Stats().Routes[0].Ejections; n > 0 {
+		t.Errorf("a client caused %d ejections", n)
+	}
+}

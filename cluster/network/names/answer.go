@@ -43,6 +43,9 @@ func newDirectory(t Table) *directory {
 			r := &n.Records[j]
 			addRecord(z.records, r.Names, r)
 			addRecord(z.derived, r.Derived, r)
+			if r.NoReverse {
+				continue
+			}
 			if r.VIP.IsValid() {
 				z.byAddr[r.VIP] = r
 			}
@@ -83,7 +86,7 @@ type result struct {
 	resolvers []string
 }
 
-// answer decides on a question that came in on a gateway's address. turn rotates the addresses of an answer. It is a pure function.
+// answer decides on a question that came in on a gateway's address. turn rotates the addresses of an answer.
 func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int) result {
 	z := d.gateways[gateway]
 	// The gateway itself is who asks from the host. All others have no business here: an open resolver serves attackers.
@@ -119,7 +122,10 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	if srv, known := d.answerSRV(zones, stack, rest, q); known {
 		return srv
 	}
-	if addrs, known := lookup(zones, stack, self, rest); known {
+	if addrs, known := lookup(zones, stack, d.clients[source].reachesVIP, self, rest); known {
+		if q.Qtype == dns.TypeAAAA {
+			addrs = d.toIPv6(self, addrs)
+		}
 		return result{answers: addressRecords(q, addrs, turn)}
 	}
 	switch {
@@ -131,6 +137,19 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	return up
 }
 
+// toIPv6 returns the IPv6 addresses that go with addrs, or none if the client with the addresses self has no IPv6.
+func (d *directory) toIPv6(self, addrs []netip.Addr) (out []netip.Addr) {
+	if !slices.ContainsFunc(self, func(a netip.Addr) bool { return d.table.IPv6[a].IsValid() }) {
+		return nil
+	}
+	for _, a := range addrs {
+		if addr, ok := d.table.IPv6[a]; ok {
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
 // isOnNetwork reports whether an address may be a task of the zone. A LAN has other machines too.
 func (d *directory) isOnNetwork(z *zone, addr netip.Addr) bool {
 	return z.Subnet.Contains(addr) || (z.LAN.Contains(addr) && d.clients[addr] != nil)
@@ -139,7 +158,9 @@ func (d *directory) isOnNetwork(z *zone, addr netip.Addr) bool {
 // lookup returns the addresses of a name for a task of the stack that has the addresses self.
 // Declared names win over derived ones, then the task's own stack over others on a shared network,
 // then earlier networks over later ones.
-func lookup(zones []*zone, stack string, self []netip.Addr, name string) (addrs []netip.Addr, known bool) {
+func lookup(
+	zones []*zone, stack string, reachesVIP func(netip.Addr) bool, self []netip.Addr, name string,
+) (addrs []netip.Addr, known bool) {
 	for _, find := range []func(*zone, string) []*Record{(*zone).findDeclared, (*zone).findDerived} {
 		for _, ownStack := range []bool{true, false} {
 			var idle []netip.Addr // virtual IPs without backends
@@ -148,7 +169,7 @@ func lookup(zones []*zone, stack string, self []netip.Addr, name string) (addrs 
 					if ownStack && (stack == "" || r.Stack != stack) {
 						continue
 					}
-					known, addrs = true, append(addrs, r.addrsFor(self)...)
+					known, addrs = true, append(addrs, r.addrsFor(self, reachesVIP)...)
 					if r.VIP.IsValid() && idle == nil {
 						idle = []netip.Addr{r.VIP}
 					}
@@ -180,31 +201,35 @@ func (z *zone) findDerived(name string) []*Record {
 }
 
 // addrsFor returns the addresses that answer now for the task with the addresses self.
-func (r *Record) addrsFor(self []netip.Addr) []netip.Addr {
+func (r *Record) addrsFor(self []netip.Addr, reachesVIP func(netip.Addr) bool) []netip.Addr {
 	i := slices.IndexFunc(self, func(a netip.Addr) bool { return slices.Contains(r.Members, a) })
 	switch {
 	case i >= 0 && r.VIP.IsValid():
 		return self[i : i+1]
 	case i >= 0 && !slices.Contains(r.Addrs, self[i]):
 		return slices.Concat(self[i:i+1], r.Addrs)
-	case r.VIP.IsValid() && len(r.Addrs) > 0:
+	case r.VIP.IsValid() && len(r.Addrs) > 0 && reachesVIP(r.VIP):
 		return []netip.Addr{r.VIP}
 	}
 	return r.Addrs
 }
 
 func addressRecords(q dns.Question, addrs []netip.Addr, turn int) []dns.RR {
-	if len(addrs) == 0 || (q.Qtype != dns.TypeA && q.Qtype != dns.TypeANY) {
+	if len(addrs) == 0 || (q.Qtype != dns.TypeA && q.Qtype != dns.TypeAAAA && q.Qtype != dns.TypeANY) {
 		return nil // the name exists: no NXDOMAIN, or clients that ask for AAAA first would give up
 	}
 	out := make([]dns.RR, 0, len(addrs))
 	seen := map[netip.Addr]bool{}
 	for i := range addrs {
 		a := addrs[(i+turn)%len(addrs)]
-		if !seen[a] {
-			seen[a] = true
+		switch {
+		case seen[a]:
+		case a.Is6():
+			out = append(out, &dns.AAAA{Hdr: header(q.Name, dns.TypeAAAA), AAAA: a.AsSlice()})
+		default:
 			out = append(out, &dns.A{Hdr: header(q.Name, dns.TypeA), A: a.AsSlice()})
 		}
+		seen[a] = true
 	}
 	return out
 }

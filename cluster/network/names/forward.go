@@ -79,7 +79,10 @@ var errBusy = errors.New("too many concurrent DNS queries")
 
 // forward queries the servers until one gives an answer. Answers that say no are answers. own are our gateways,
 // which are never asked: that would be a loop.
-func (f *forwarder) forward(ctx context.Context, client netip.Addr, req *dns.Msg, servers []string, own func(netip.Addr) bool) (*dns.Msg, error) {
+func (f *forwarder) forward(
+	ctx context.Context, client netip.Addr, req *dns.Msg, servers []string, own func(netip.Addr) bool,
+	exchange func(context.Context, *dns.Msg, string) (*dns.Msg, error),
+) (*dns.Msg, error) {
 	if !f.enter(client) {
 		return nil, errBusy
 	}
@@ -165,9 +168,9 @@ func queryStaggered(
 }
 
 // roundTrip sends one query. Unlike the library's ExchangeContext, it returns when ctx is canceled.
-func roundTrip(ctx context.Context, protocol string, query *dns.Msg, server string) (*dns.Msg, error) {
+func roundTrip(ctx context.Context, namespace, protocol string, query *dns.Msg, server string) (*dns.Msg, error) {
 	client := &dns.Client{Net: protocol, Timeout: upstreamTimeout, UDPSize: ednsSize}
-	conn, err := client.DialContext(ctx, server)
+	conn, err := openIn(namespace, func() (*dns.Conn, error) { return client.DialContext(ctx, server) })
 	if err != nil {
 		return nil, err
 	}
@@ -177,8 +180,8 @@ func roundTrip(ctx context.Context, protocol string, query *dns.Msg, server stri
 	return m, err
 }
 
-// exchange asks one server over UDP, and over TCP when the answer did not fit. Many routers have no TCP: then what did fit is the answer, as it is for who asks them himself.
-func exchange(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error) {
+// exchangeFrom asks one server over UDP, and over TCP when the answer did not fit. Many routers have no TCP: then what did fit is the answer, as it is for who asks them himself.
+func exchangeFrom(ctx context.Context, namespace string, req *dns.Msg, server string) (*dns.Msg, error) {
 	ask := new(dns.Msg)
 	ask.SetQuestion(req.Question[0].Name, req.Question[0].Qtype)
 	ask.Question[0].Qclass = req.Question[0].Qclass
@@ -187,13 +190,13 @@ func exchange(ctx context.Context, req *dns.Msg, server string) (*dns.Msg, error
 	if opt != nil { // not by ourselves: some routers are silent to it, and who asks without it gets on with them
 		ask.SetEdns0(ednsSize, opt.Do())
 	}
-	m, err := roundTrip(ctx, "udp", ask, server)
+	m, err := roundTrip(ctx, namespace, "udp", ask, server)
 	if err == nil && m.Rcode == dns.RcodeFormatError { // a server that knows no EDNS
 		ask.Extra = nil
-		m, err = roundTrip(ctx, "udp", ask, server)
+		m, err = roundTrip(ctx, namespace, "udp", ask, server)
 	}
 	if err == nil && m.Truncated {
-		whole, failed := roundTrip(ctx, "tcp", ask, server)
+		whole, failed := roundTrip(ctx, namespace, "tcp", ask, server)
 		if failed == nil {
 			m = whole
 		} else if len(m.Answer) == 0 {

@@ -4,9 +4,10 @@
 // the agent replaces it whole ([Encode], [WriteFile]), the keeper ([Serve]) notices within milliseconds. A file that cannot be read is
 // reported and the last good table stays.
 //
-// A query comes in on a network's gateway address, port 53. What it is answered follows from who asks: the names of the networks its task is
+// A query comes in on a network's gateway address, whose port 53 is redirected to [ListenPort]. What it is answered follows from who asks: the names of the networks its task is
 // on, own stack first where two stacks of a shared network use one name. Names we know are answered here, and all below our search domain;
-// other names go to the host's resolvers, except from a task that has only internal networks.
+// other names go to the task's own resolvers, from its network namespace, or else to the host's. A task that has only internal networks gets
+// neither.
 //
 // The package stays small: the keeper is to take a few MB.
 package names
@@ -23,14 +24,22 @@ import (
 // format of the file; a keeper that meets another one keeps what it has.
 const format = 1
 
+// ListenPort is the UDP and TCP port on which the keeper answers DNS queries at each gateway.
+const ListenPort = 7453
+
 // Table is all that the keeper has to know.
 type Table struct {
-	Format    int       `json:"format"`
-	Domain    string    `json:"domain"`              // search domain, as svc.internal
-	Resolvers []string  `json:"resolvers,omitempty"` // upstream servers, host or host:port; empty = those of the host's resolv.conf
-	Networks  []Network `json:"networks,omitempty"`
-	Clients   []Client  `json:"clients,omitempty"`
-	Ports     []Port    `json:"ports,omitempty"`
+	Format    int      `json:"format"`
+	Domain    string   `json:"domain"`              // search domain, as svc.internal
+	Resolvers []string `json:"resolvers,omitempty"` // upstream servers, host or host:port; empty = those of the host's resolv.conf
+	// Redirected is set when the firewall redirects port 53 of the gateways to ListenPort. Otherwise the keeper listens
+	// on both, which keeps DNS working during an upgrade from a release without the redirect.
+	Redirected bool      `json:"redirected,omitzero"`
+	Networks   []Network `json:"networks,omitempty"`
+	Clients    []Client  `json:"clients,omitempty"`
+	Ports      []Port    `json:"ports,omitempty"`
+	// IPv6 has the IPv6 address that goes with an IPv4 address of a task or a virtual IP.
+	IPv6 map[netip.Addr]netip.Addr `json:"ipv6,omitempty"`
 }
 
 // Network is a bridge of the node and the names on it.
@@ -59,6 +68,8 @@ type Record struct {
 	Derived []string `json:"derived,omitempty"`
 	// Qualified makes every name also resolve with the network as a suffix, as in web.shop_default.
 	Qualified bool `json:"qualified,omitzero"`
+	// NoReverse keeps the record out of reverse lookups.
+	NoReverse bool `json:"noReverse,omitzero"`
 	// Ports are announced in SRV records.
 	Ports []ServicePort `json:"ports,omitempty"`
 }
@@ -70,7 +81,22 @@ type Client struct {
 	Stack     string       `json:"stack"`
 	Networks  []string     `json:"networks"` // IDs; names are looked up in all of them
 	Resolvers []string     `json:"resolvers,omitempty"`
+	// Namespace is the path of the network namespace from which Resolvers are queried. Empty means the node's.
+	Namespace string `json:"namespace,omitempty"`
+	// Routing says whether the task may have routes and a firewall of its own.
+	Routing Routing `json:"routing,omitempty"`
 }
+
+// Routing describes who controls the routes of a task. A VPN client sends everything but its attached subnets into
+// a tunnel, so it needs task addresses instead of virtual IPs.
+type Routing string
+
+// The kinds of routing.
+const (
+	RoutingManaged Routing = ""       // the task cannot change its routes
+	RoutingOwn     Routing = "own"    // it can, so its routes are checked at each query
+	RoutingTunnel  Routing = "tunnel" // it is a VPN client, even before its tunnel is up
+)
 
 // Port is a published port on IPv6 addresses of the host.
 type Port struct {

@@ -267,14 +267,13 @@ func (p *proxy) relay(conn *net.UDPConn) {
 		})
 		return c
 	}
-	b, control := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(syscall.SizeofInet6Pktinfo))
-	for {
-		n, told, _, from, err := conn.ReadMsgUDPAddrPort(b, control)
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
+	control := make([]byte, syscall.CmsgSpace(syscall.SizeofInet6Pktinfo))
+	forward := func() {
+		b := datagrams.Get().(*[64 << 10]byte)
+		defer datagrams.Put(b)
+		n, told, _, from, err := conn.ReadMsgUDPAddrPort(b[:], control)
 		if err != nil {
-			continue
+			return
 		}
 		if link := syscall.CmsgLen(net.IPv6len); told > link { // after the address: the way back may be another one
 			clear(control[link:told])
@@ -286,4 +285,19 @@ func (p *proxy) relay(conn *net.UDPConn) {
 			_, _ = c.Write(b[:n]) // a datagram may be lost
 		}
 	}
+	for awaitDatagram(conn) == nil {
+		forward()
+	}
+}
+
+// awaitDatagram waits without a buffer, because a range can have thousands of idle ports. It fails once conn is closed.
+func awaitDatagram(conn *net.UDPConn) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Read(func(fd uintptr) bool {
+		_, _, err := syscall.Recvfrom(int(fd), nil, syscall.MSG_PEEK)
+		return !errors.Is(err, syscall.EAGAIN)
+	})
 }

@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,7 +23,7 @@ import (
 type Config struct {
 	Path       string       // the names file, see WriteFile
 	ResolvConf string       // the host's; empty = /etc/resolv.conf
-	Port       uint16       // of DNS on the gateways; 0 = 53
+	Port       uint16       // of DNS on the gateways; 0 = ListenPort, and 53 unless Table.Redirected
 	Log        *slog.Logger // nil = discard
 }
 
@@ -36,7 +36,7 @@ type server struct {
 	turn    atomic.Uint32
 
 	running   sync.WaitGroup
-	listeners map[netip.Addr]*gatewayServer
+	listeners map[netip.AddrPort]*gatewayServer
 	proxies   map[proxyKey]*proxy
 	proxied   chan struct{}       // a slot for each connection of the proxy
 	failed    map[string]struct{} // what could not be bound, by its log text, so that it is told once
@@ -48,10 +48,7 @@ func Serve(ctx context.Context, cfg Config) error {
 	if cfg.ResolvConf == "" {
 		cfg.ResolvConf = "/etc/resolv.conf"
 	}
-	if cfg.Port == 0 {
-		cfg.Port = 53
-	}
-	s := &server{cfg: cfg, log: cfg.Log, forward: newForwarder(cfg.ResolvConf), listeners: map[netip.Addr]*gatewayServer{},
+	s := &server{cfg: cfg, log: cfg.Log, forward: newForwarder(cfg.ResolvConf), listeners: map[netip.AddrPort]*gatewayServer{},
 		proxies: map[proxyKey]*proxy{}, proxied: make(chan struct{}, maxProxied), failed: map[string]struct{}{}}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
@@ -119,13 +116,14 @@ func (s *server) load() {
 func (s *server) reconcile(ctx context.Context) {
 	d := s.current.Load()
 	tried := map[string]struct{}{}
+	wanted := s.listenAddresses(d)
 	for addr, g := range s.listeners {
-		if d.gateways[addr] == nil {
+		if !wanted[addr] {
 			g.close()
 			delete(s.listeners, addr)
 		}
 	}
-	for addr := range d.gateways {
+	for addr := range wanted {
 		if s.listeners[addr] != nil {
 			continue
 		}
@@ -138,6 +136,17 @@ func (s *server) reconcile(ctx context.Context) {
 	}
 	s.reconcileProxies(ctx, d, tried)
 	s.failed = tried
+}
+
+func (s *server) listenAddresses(d *directory) map[netip.AddrPort]bool {
+	out := map[netip.AddrPort]bool{}
+	for gateway := range d.gateways {
+		out[netip.AddrPortFrom(gateway, cmp.Or(s.cfg.Port, ListenPort))] = true
+		if s.cfg.Port == 0 && !d.table.Redirected {
+			out[netip.AddrPortFrom(gateway, 53)] = true
+		}
+	}
+	return out
 }
 
 func (s *server) bindFailed(tried map[string]struct{}, what, at string, err error) {
@@ -179,8 +188,8 @@ func (g *gatewayServer) close() {
 // maxStreams bounds the TCP connections of one network, so that its tasks cannot use up the keeper's files.
 const maxStreams = 128
 
-func (s *server) listen(ctx context.Context, gateway netip.Addr) (*gatewayServer, error) {
-	at := net.JoinHostPort(gateway.String(), strconv.Itoa(int(s.cfg.Port)))
+func (s *server) listen(ctx context.Context, addr netip.AddrPort) (*gatewayServer, error) {
+	gateway, at := addr.Addr(), addr.String()
 	lc := net.ListenConfig{Control: freebind}
 	packets, err := lc.ListenPacket(ctx, "udp4", at)
 	if err != nil {
@@ -236,7 +245,8 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 	if len(servers) == 0 {
 		servers = d.table.Resolvers
 	}
-	m, err := s.forward.forward(ctx, client, req, servers, func(a netip.Addr) bool { return d.gateways[a] != nil })
+	isOwn := func(a netip.Addr) bool { return d.gateways[a] != nil || a == DockerResolver }
+	m, err := s.forward.forward(ctx, client, req, servers, isOwn, d.clients[client].exchange)
 	if err != nil {
 		s.log.Debug("failed to forward a DNS query", "name", req.Question[0].Name, "error", err)
 		m = new(dns.Msg)

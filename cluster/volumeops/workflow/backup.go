@@ -29,6 +29,37 @@ type history struct {
 	Since    time.Time                   `json:"since"`             // of this schedule
 	Tick     time.Time                   `json:"tick"`              // ticks up to this time are handled
 	Results  map[string]api.BackupResult `json:"results,omitempty"` // by replica
+	// Saved lists the volumes in the last snapshot of each replica. Earlier releases did not record them.
+	Saved map[string][]state.Volume `json:"saved,omitempty"`
+	// The schedule of rehearsals, and the time up to which its ticks are handled.
+	VerifyCron string    `json:"verifyCron,omitempty"`
+	VerifyTick time.Time `json:"verifyTick,omitzero"`
+}
+
+// lastResult returns the backup state of a part.
+func lastResult(v *state.View, stack string, part Part) api.BackupResult {
+	e, _ := histories.Get(v, state.ServiceKey(stack, part.Service))
+	return e.Value.Results[part.Replica]
+}
+
+// updateResults returns the changes that apply update to the backup state of each part.
+func (p *planner) updateResults(op *Operation, update func(*api.BackupResult, Part)) (item state.Item) {
+	for key, e := range histories.Below(p.v, op.Stack+"/") {
+		results := map[string]api.BackupResult{}
+		maps.Copy(results, e.Value.Results)
+		for _, part := range op.Parts {
+			if result := results[part.Replica]; key == state.ServiceKey(op.Stack, part.Service) {
+				if update(&result, part); result != results[part.Replica] {
+					results[part.Replica] = result
+				}
+			}
+		}
+		if !maps.Equal(results, e.Value.Results) {
+			e.Value.Results = results
+			item = append(item, histories.Put(key, e.Version, e.Value))
+		}
+	}
+	return item
 }
 
 // HasBackups reports whether the applied release of a stack has a backup policy.
@@ -69,6 +100,10 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 		if vol.Removing != nil || !reconcile.IsBackedUp(&rel.Stack, spec, vol) {
 			continue
 		}
+		role := reconcile.RoleOf(v, vol)
+		if role == reconcile.CopyRejected && !isGlobal(spec) {
+			continue
+		}
 		at := slices.IndexFunc(parts, func(p Part) bool {
 			return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot)
 		})
@@ -82,8 +117,51 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 			at, parts = len(parts), append(parts, part)
 		}
 		parts[at].Volumes = append(parts[at].Volumes, vol)
+		if role == reconcile.CopySplit {
+			parts[at].separate(v, stack.Name)
+		}
+	}
+	if len(parts) == 0 && spec.Backup.Consistency == manifest.ConsistencyDump && v.Format >= state.RehearsalFormat {
+		return hostPathParts(v, origin, &rel.Stack, spec)
 	}
 	return parts
+}
+
+// hostPathParts returns a part for each node on which a service keeps data on host paths or devices.
+// Unrelated services may mount the same path on other nodes, so the service's tasks select the nodes.
+func hostPathParts(v *state.View, origin state.BackupOrigin, stack *manifest.Stack, spec *manifest.Service) []Part {
+	nodes := map[string]bool{}
+	for _, e := range v.TasksOf(state.ServiceKey(stack.Name, spec.Name)) {
+		nodes[e.Value.Node] = true
+	}
+	var parts []Part
+	for _, e := range v.Volumes.All() {
+		vol := e.Value
+		isUsed := nodes[vol.Node] || (len(nodes) == 0 && vol.Stack == stack.Name && !vol.Orphan)
+		if !isUsed || !reconcile.IsInBackupPolicy(stack.Name, spec, vol) || reconcile.IsPortable(stack, vol) {
+			continue
+		}
+		if len(parts) == 0 || parts[len(parts)-1].Node != vol.Node {
+			parts = append(parts, Part{BackupOrigin: origin, Node: vol.Node, InPlace: true})
+		}
+		last := &parts[len(parts)-1]
+		last.Volumes = append(last.Volumes, vol)
+	}
+	for i := range parts {
+		if isGlobal(spec) || len(parts) > 1 {
+			parts[i].Replica = parts[i].Node
+		}
+	}
+	return parts
+}
+
+// separate gives one of several conflicting copies its own series of snapshots, so that it neither displaces
+// nor stands in for another. A copy on which the service does not run cannot be dumped, so its files are saved.
+func (p *Part) separate(v *state.View, stack string) {
+	p.Replica = p.Node
+	if p.Policy.Consistency == manifest.ConsistencyDump && p.ReadyTask(v, stack) == nil {
+		p.Policy.Consistency = manifest.ConsistencyStopped
+	}
 }
 
 // relocate updates the parts whose volumes have moved.
@@ -95,7 +173,8 @@ func relocate(v *state.View, parts []Part) {
 		}
 		for node := range v.Nodes.All() {
 			first := p.Volumes[0]
-			if e, _ := v.Volumes.Get(state.VolumeKey(node, first.Kind, first.Name)); e.Value.Stack == first.Stack {
+			e, _ := v.Volumes.Get(state.VolumeKey(node, first.Kind, first.Name))
+			if e.Value.Stack == first.Stack && reconcile.RoleOf(v, e.Value) != reconcile.CopyRejected {
 				p.Node = node
 			}
 		}
@@ -136,6 +215,17 @@ func CreateBackups(base Operation, parts []Part, leader string, now reconcile.No
 	return item
 }
 
+// reassignStateBackup hands a backup of the cluster state to the leader if its node is lost. That
+// always happens in a cluster that is restored from such a backup, which contains its own operation.
+func (p *planner) reassignStateBackup(op *Operation) (item state.Item, reassigned bool) {
+	part := &op.Parts[0]
+	if part.Replica != ClusterState || op.IsDecided() || IsReachable(p.v, part.Node) || !IsReachable(p.v, p.self) {
+		return nil, false
+	}
+	item, part.Node = deleteReports(p.v, op), p.self
+	return item, true
+}
+
 func (p *planner) newBackup(stack, trigger, subject string) Operation {
 	id := api.VolumeOperationID(fmt.Sprint(trigger, subject, p.now.Log.UnixNano()))
 	return Operation{ID: id, Kind: Backup, Trigger: trigger, Stack: stack}
@@ -167,7 +257,9 @@ func (p *planner) startScheduled(name string) {
 		e, known := histories.Get(p.v, key)
 		h := e.Value
 		var item state.Item
-		isRunning := func(op *Operation) bool { return !op.IsDecided() && op.Parts[0].Service == service }
+		isRunning := func(op *Operation) bool {
+			return op.Kind == Backup && !op.IsDecided() && op.Parts[0].Service == service
+		}
 		switch next := h.next(p.now, h.Tick); {
 		case !known || h.Cron != spec.Backup.Cron || h.TimeZone != spec.Backup.TimeZone:
 			h.Cron, h.TimeZone, h.Since = spec.Backup.Cron, spec.Backup.TimeZone, wall
@@ -267,6 +359,9 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 		item = append(item, reconcile.OpenUpdateGate(p.v, op.Stack, *op.Gate, p.now.Log)...)
 		item = append(item, points.Set(op.Stack+"/"+op.ID, *op))
 		if older := sorted(p.v, points, op.Stack+"/"); len(older) > state.KeepHistory {
+			if older[0].Value.ID == neededPoint(p.v, op.Stack).ID {
+				older = older[1:]
+			}
 			item = append(item, points.Delete(op.Stack+"/"+older[0].Value.ID, older[0].Version))
 		}
 	}
@@ -278,13 +373,17 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 	if h.Results == nil {
 		h.Results = map[string]api.BackupResult{}
 	}
+	if h.Saved == nil {
+		h.Saved = map[string][]state.Volume{}
+	}
 	for _, part := range op.Parts {
 		if part.Service != service {
 			continue
 		}
 		result, s := h.Results[part.Replica], part.Snapshot
 		if result.Error = op.Error; op.Error == "" && s.ID != "" {
-			result = api.BackupResult{LastSuccess: s.Time, Snapshot: s.ID, Bytes: s.Bytes}
+			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
+			h.Saved[part.Replica] = part.Volumes
 		}
 		h.Results[part.Replica], added = result, true
 	}
@@ -294,14 +393,29 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 			return p.Service == service && (p.Replica == replica || isState)
 		})
 	})
+	maps.DeleteFunc(h.Saved, func(replica string, _ []state.Volume) bool { return h.Results[replica].Snapshot == "" })
 	return added
+}
+
+// currentResult returns the result of a part without a success that is about other data: a volume that has since
+// been replaced, or a copy that has been rejected.
+func (h history) currentResult(p Part, rejected []string) api.BackupResult {
+	result, saved := h.Results[p.Replica], h.Saved[p.Replica]
+	isCurrent := func(vol state.Volume) bool {
+		isSame := func(o state.Volume) bool { return Contains(vol, o) }
+		return slices.ContainsFunc(p.Volumes, isSame) && (vol.Node == p.Node || !slices.Contains(rejected, vol.Node))
+	}
+	if len(saved)+len(rejected) > 0 && !slices.ContainsFunc(saved, isCurrent) {
+		return api.BackupResult{Error: result.Error}
+	}
+	return result
 }
 
 func (p *planner) recordFinalSnapshot(op *Operation) state.Item {
 	key := Key(op.Parts[0].Volumes[0])
 	vol, _ := p.v.Volumes.Get(key)
 	request, requested := state.FinalSnapshots.Get(p.v, key)
-	if !requested || vol.Value.Removing == nil {
+	if !requested || vol.Value.Removing == nil || reconcile.IsVolumeUsed(p.v, vol.Value) { // a revert keeps it
 		return nil
 	}
 	if op.Error == "" {
@@ -331,6 +445,10 @@ func (p *planner) collectRecords() {
 	}
 	exists := func(stack, _ string) bool { return p.v.Stacks.Ref(stack) != nil }
 	collect(points.Key(""), exists)
+	collect(failedRollbacks.Key(""), func(stack, _ string) bool {
+		e, ok := failedRollbacks.Get(p.v, stack)
+		return ok && e.Value.IsRolledBack(p.v)
+	})
 	collect(state.UpdateGates.Key(""), exists)
 	collect(histories.Key(""), func(stack, service string) bool {
 		_, rel := applied(p.v, stack)

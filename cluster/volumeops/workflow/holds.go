@@ -52,6 +52,20 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 			}
 		}
 	}
+	for _, vol := range op.Lost { // its record is on one of the two nodes
+		here := vol
+		here.Node = op.Parts[0].Node
+		for _, key := range append(usersOf(v, vol), usersOf(v, here)...) {
+			stack, service, _ := strings.Cut(key, "/")
+			for _, node := range []string{vol.Node, here.Node} {
+				target := state.HoldTarget{Service: service, Node: node}
+				if service == vol.Service {
+					target.Slot = vol.Slot
+				}
+				add(stack, target)
+			}
+		}
+	}
 	for _, service := range clientsOf(v, op) {
 		add(op.Stack, state.HoldTarget{Service: service})
 	}

@@ -84,6 +84,10 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; use named volumes instead of "+
 				"host paths and driver options", e.Value.Name, vol.Name)
 		}
+		if role := reconcile.RoleOf(v, vol); role == reconcile.CopySplit || role == reconcile.CopyRejected {
+			return op, api.Invalidf("volume %s cannot move: %s has several copies, and this is not the chosen one; "+
+				"see `gitopsctl volume choose`", e.Value.Name, vol.Name)
+		}
 		at := slices.IndexFunc(op.Parts, func(p Part) bool { return p.DataRoot == rel.Stack.DataRoot })
 		if at < 0 {
 			at = len(op.Parts)
@@ -131,7 +135,9 @@ func checkDestination(v *state.View, op *Operation) string {
 	name := nodeName(v, op.To)
 	for _, vol := range op.volumes() {
 		if IsTracked(v, op.To, vol) {
-			return name + " already has " + vol.Name
+			vol.Node = op.To
+			return name + " already has " + vol.Name + "; if you do not need that copy, run `gitopsctl volume rm " +
+				Key(vol) + "` first"
 		}
 	}
 	if node, _ := v.Nodes.Get(op.To); !IsReachable(v, op.To) || node.Value.Availability != state.Active {
@@ -139,7 +145,7 @@ func checkDestination(v *state.View, op *Operation) string {
 	}
 	specs := op.specs(v)
 	for _, service := range state.Keys(specs) {
-		if why := reconcile.CheckConstraints(v, specs[service], op.To); why != "" {
+		if why := reconcile.CheckConstraints(v, specs[service], op.To); why != "" && !isGlobal(specs[service]) {
 			return service + ": " + why
 		}
 	}
@@ -152,7 +158,7 @@ func reassignVolumes(v *state.View, op *Operation) (item state.Item) {
 		e.Value.Node = op.To
 		item = append(item, state.Delete[state.Volume](Key(vol), e.Version), state.Put(Key(e.Value), 0, e.Value))
 	}
-	return item
+	return append(item, reconcile.AdmitCopies(v, op.volumes(), op.To)...)
 }
 
 // commitMove returns the changes that make the copy authoritative, or why it must not be.

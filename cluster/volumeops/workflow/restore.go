@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -56,10 +57,7 @@ func withoutDuplicates(parts []Part) (unique []Part) {
 // PlanRollback returns the restore that takes a stack and its data back to a revision.
 func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.DataRollback, err error) {
 	stack, _ := applied(v, name)
-	if revision == "" && stack.Pinned != nil { // the code is back already
-		revision = stack.Applied.Revision.Commit
-	}
-	target, found := reconcile.RollbackTarget(v, *stack, revision)
+	target, found := rollbackTarget(v, stack, revision)
 	if !found {
 		return op, plan, api.Conflictf("%s has no such earlier revision; see `gitopsctl history %[1]s`", name)
 	}
@@ -108,6 +106,44 @@ func findPoint(v *state.View, stack string, target state.Outcome) Operation {
 func (op *Operation) IsRolledBack(v *state.View) bool {
 	stack, _ := applied(v, op.Stack)
 	return stack.Pinned != nil && stack.Applied.Revision.Commit == op.Rollback.Revision.Commit
+}
+
+// neededPoint returns the backup that a rollback with data restores by default, or an empty operation.
+func neededPoint(v *state.View, name string) Operation {
+	stack, _ := applied(v, name)
+	if target, found := rollbackTarget(v, stack, ""); found {
+		return findPoint(v, name, target)
+	}
+	return Operation{}
+}
+
+func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
+	if revision == "" && stack.Pinned != nil { // the code is back already
+		revision = stack.Applied.Revision.Commit
+	}
+	return reconcile.RollbackTarget(v, *stack, revision)
+}
+
+// recordRollback states in the pin of a stack whether its data went back too. Any other successful
+// restore ends the notice about a failed rollback.
+func (p *planner) recordRollback(op *Operation) (item state.Item) {
+	if e, failed := failedRollbacks.Get(p.v, op.Stack); failed && op.Error == "" {
+		item = append(item, failedRollbacks.Delete(op.Stack, e.Version))
+	}
+	if op.Rollback == nil || op.HeldAt.IsZero() || !op.IsRolledBack(p.v) {
+		return item
+	}
+	outcome := "with data"
+	if op.Error != "" {
+		outcome, item = "code only, because the restore failed", append(item, failedRollbacks.Set(op.Stack, *op))
+	}
+	e, _ := p.v.Stacks.Get(op.Stack)
+	e.Value.Pinned = &state.Reason{
+		ID: e.Value.Pinned.ID,
+		Message: fmt.Sprintf("rolled back to %s: %s, by %s; run `gitopsctl unpin %s` to sync from Git again",
+			op.Rollback.Revision, outcome, op.Actor, op.Stack),
+	}
+	return append(item, state.Put(op.Stack, e.Version, e.Value))
 }
 
 // isRetargeted reports whether every service would start with the spec of the applied release.

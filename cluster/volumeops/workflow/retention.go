@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -38,6 +39,67 @@ func Expired(all []api.Snapshot, latest api.Snapshot, policy manifest.Backup) (i
 		}
 	}
 	return ids
+}
+
+// NeededSnapshots returns the IDs of the snapshots of a stack that retention must keep regardless of its
+// rules: those that a rollback to the last deployed revision restores, and those that operations wait to use.
+func NeededSnapshots(v *state.View, stack string) (ids []string) {
+	parts := neededPoint(v, stack).Parts
+	for _, e := range Operations.All(v) {
+		if op := e.Value; op.Kind != Backup && !op.IsDecided() {
+			parts = append(parts, op.Parts...)
+		}
+	}
+	for _, part := range parts {
+		if part.Snapshot.ID != "" {
+			ids = append(ids, part.Snapshot.ID)
+		}
+	}
+	return ids
+}
+
+// IsApplyingRetention reports whether a backup has succeeded and is deleting old snapshots.
+func (op *Operation) IsApplyingRetention() bool {
+	return op.Kind == Backup && op.Phase == Cleaning && op.Error == ""
+}
+
+// yield ends retention or a rehearsal that delays a restore or an update, and retention that a user
+// canceled. It reports whether it changed the phase. The next backup applies the retention again.
+func (p *planner) yield(op *Operation) bool {
+	isRehearsing := op.Rehearse && !op.IsDecided()
+	if !op.IsApplyingRetention() && !isRehearsing {
+		return false
+	}
+	cause := op.Abort
+	for i := range p.all {
+		other := &p.all[i].Value
+		isUrgent := !other.IsDecided() && (other.Kind == Restore || other.Trigger == Update)
+		// Retention locks its repository for all stacks.
+		isLockedOut := !isRehearsing && slices.ContainsFunc(other.Parts, func(theirs Part) bool {
+			return slices.ContainsFunc(op.Parts, func(own Part) bool {
+				return own.Policy.Repository == theirs.Policy.Repository
+			})
+		})
+		if cause == "" && isUrgent && (other.Stack == op.Stack || isLockedOut) {
+			cause = "interrupted for " + string(other.Kind) + " " + other.ID
+		}
+	}
+	if isRehearsing {
+		op.Abort = cause
+	}
+	if isRehearsing || cause == "" || len(op.pending(p.v)) == 0 {
+		return false
+	}
+	op.Phase, op.Warning = op.nextPhase(), cmp.Or(op.Warning, "retention was "+cause)
+	return true
+}
+
+// recordRetention stores the result of the retention that followed a backup.
+func (p *planner) recordRetention(op *Operation, failure string) state.Item {
+	if !op.IsApplyingRetention() || op.Trigger == Prune {
+		return nil
+	}
+	return p.updateResults(op, func(r *api.BackupResult, _ Part) { r.RetentionError = failure })
 }
 
 // IsSameReplica reports whether two snapshots belong to the same replica of a service in one cluster.

@@ -23,6 +23,14 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 	for _, node := range op.Workers() {
 		r, _ := op.ReportOf(v, node)
 		st.Bytes, st.Total, st.Warning = st.Bytes+r.Bytes, st.Total+r.Total, cmp.Or(st.Warning, r.Error)
+		st.Waiting = cmp.Or(st.Waiting, r.Waiting)
+	}
+	if op.Phase == Queued {
+		all := All(v)
+		position := slices.IndexFunc(all, func(e state.Entry[Operation]) bool { return e.Value.ID == op.ID })
+		if other := op.blocker(v, all, position); other != nil {
+			st.Waiting = fmt.Sprintf("waiting for %s %s, which is %s", other.Kind, other.ID, other.Phase)
+		}
 	}
 	for _, p := range op.Parts {
 		if p.Snapshot.ID != "" {
@@ -36,10 +44,12 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBackup) {
 	for _, p := range PartsOf(v, stack) {
 		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
+		rejected := reconcile.RejectedNodes(v, p.Volumes)
 		all = append(all, api.VolumeBackup{
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
-			Next: e.Value.next(now, e.Value.Tick), BackupResult: e.Value.Results[p.Replica],
+			Next: e.Value.next(now, e.Value.Tick), BackupResult: e.Value.currentResult(p, rejected),
+			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected,
 		})
 	}
 	return all
@@ -57,11 +67,16 @@ func Metrics(v *state.View, emit api.Emit) {
 			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
 			emit(api.MetricBackupFailing, float64(min(1, len(r.Error))), stack, service, replica)
 			emit(api.MetricBackupSize, float64(r.Bytes), stack, service, replica)
+			emit(api.MetricBackupSuspect, float64(min(1, len(r.Suspect))), stack, service, replica)
+			emit(api.MetricRetentionFailing, float64(min(1, len(r.RetentionError))), stack, service, replica)
+			emit(api.MetricVerifySuccess, float64(max(0, r.LastVerified.Unix())), stack, service, replica)
+			emit(api.MetricVerifyFailing, float64(min(1, len(r.VerifyError))), stack, service, replica)
 		}
 	}
 }
 
-// Notices lists the backups that failed, are overdue, or have no repository.
+// Notices lists the backups that failed, are overdue, have no repository or may not restore, and the
+// rollbacks that left the newer data.
 func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
@@ -75,7 +90,17 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			why = state.Reason{ID: ReasonBackup, Message: key + " cannot be backed up: " + err.Error()}
 		}
 		if why.ID != "" {
-			notices = append(notices, api.Notice{Stack: stack, Reason: why})
+			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why})
+		}
+		notices = append(notices, e.Value.doubts(stack, service)...)
+	}
+	for stack, e := range failedRollbacks.All(v) {
+		if e.Value.IsRolledBack(v) {
+			message := fmt.Sprintf("the data of %s was not rolled back: %s", stack, e.Value.Error)
+			notices = append(notices, api.Notice{
+				Stack: stack, Reason: state.Reason{ID: ReasonRollback, Message: message}, Severity: api.SeverityError,
+				Action: fmt.Sprintf("run `gitopsctl rollback %s --with-data` again, or `gitopsctl unpin %[1]s`", stack),
+			})
 		}
 	}
 	for key := range state.FinalSnapshots.All(v) {
@@ -84,6 +109,25 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		}
 	}
 	return notices
+}
+
+// doubts describes what is wrong with backups that succeeded.
+func (h history) doubts(stack, service string) (all []api.Notice) {
+	key := state.ServiceKey(stack, service)
+	for _, replica := range state.Keys(h.Results) {
+		add := func(id, format, cause, action string) {
+			if cause != "" {
+				why := state.Reason{ID: id, Message: fmt.Sprintf(format, strings.TrimSpace(key+" "+replica), cause)}
+				all = append(all, api.Notice{Stack: stack, Service: service, Reason: why, Action: action})
+			}
+		}
+		r := h.Results[replica]
+		add(ReasonVerify, "the rehearsed restore of %s failed: %s", r.VerifyError,
+			"fix the cause, then run `gitopsctl volume verify "+key+" --restore`")
+		add(ReasonSuspect, "the last backup of %s may be unusable: %s", r.Suspect, "")
+		add(ReasonRetention, "old snapshots of %s were not deleted: %s", r.RetentionError, "the next backup tries again")
+	}
+	return all
 }
 
 // problem describes a failed backup, or two ticks without a successful one.

@@ -45,6 +45,7 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 	}
 	for _, stack := range stacks {
 		p.startScheduled(stack)
+		p.startRehearsals(stack)
 		p.startBeforeUpdate(stack)
 	}
 	p.items = append(p.items, reconcile.ResolvePendingImages(v, now.Log)...)
@@ -69,12 +70,13 @@ func (p *planner) hasPassed(at time.Time) bool {
 func (p *planner) advance(e state.Entry[Operation], position int) {
 	op := e.Value
 	op.Parts = slices.Clone(op.Parts)
-	var item state.Item
-	if op.Phase == Queued && op.Kind != Move {
+	if op.Phase == Queued && op.Kind != Move && len(op.Lost) == 0 {
 		relocate(p.v, op.Parts)
 	}
+	item, reassigned := p.reassignStateBackup(&op)
+	yielded := p.yield(&op)
 	failure := p.findFailure(&op)
-	if failure == "" && p.isPhaseComplete(&op, position) {
+	if failure == "" && !reassigned && !yielded && p.isPhaseComplete(&op, position) {
 		item, failure = p.completePhase(&op)
 	}
 	if failure != "" {
@@ -83,10 +85,10 @@ func (p *planner) advance(e state.Entry[Operation], position int) {
 	if op.IsDecided() && !e.Value.IsDecided() {
 		item = append(item, p.recordOutcome(&op)...)
 	}
-	if op.Phase != e.Value.Phase {
+	if op.Phase != e.Value.Phase || reassigned {
 		op.Since = p.now.Log
 	}
-	if item = append(item, syncHolds(p.v, &op)...); len(item) > 0 || op.Phase != e.Value.Phase {
+	if item = append(item, syncHolds(p.v, &op)...); len(item) > 0 || op.Phase != e.Value.Phase || reassigned {
 		p.items = append(p.items, append(item, Operations.Put(op.ID, e.Version, op)))
 	}
 }
@@ -94,6 +96,9 @@ func (p *planner) advance(e state.Entry[Operation], position int) {
 func (op *Operation) fail(cause string) {
 	if op.Error = cause; op.Phase == Loading && op.Rollback != nil {
 		op.Error += "; the stack stays pinned to " + op.Rollback.Revision.String() + ", with the newer data"
+	}
+	if op.Phase == Loading && slices.ContainsFunc(op.Parts, func(p Part) bool { return p.InPlace }) {
+		op.Error += "; the data on the host path may be partly restored"
 	}
 	switch op.Phase {
 	case Queued:
@@ -115,13 +120,19 @@ func (p *planner) findFailure(op *Operation) string {
 	}
 	for _, node := range op.Nodes() {
 		if !IsReachable(p.v, node) {
-			return "node " + nodeName(p.v, node) + " is unreachable"
+			return "node " + nodeName(p.v, node) + " is unreachable" + op.recoveryHint()
 		}
 		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
 			return "on " + nodeName(p.v, node) + ": " + r.Error
 		}
 	}
-	for _, vol := range op.volumes() {
+	volumes := op.volumes()
+	if op.awaitsTakeover() {
+		if volumes = op.Lost; IsReachable(p.v, volumes[0].Node) {
+			return "node " + nodeName(p.v, volumes[0].Node) + " is back, and its data is newer than the snapshot"
+		}
+	}
+	for _, vol := range volumes {
 		if e, ok := p.v.Volumes.Get(Key(vol)); !ok || (e.Value.Removing != nil && op.Trigger != Prune) {
 			return "volume " + vol.Name + " is no longer on " + nodeName(p.v, vol.Node)
 		}
@@ -150,14 +161,7 @@ func (p *planner) checkDeadlines(op *Operation) string {
 func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 	switch op.Phase {
 	case Queued:
-		// Concurrent requests can commit out of order, so a later operation may have started.
-		for i := range p.all {
-			other := &p.all[i].Value
-			if isAhead := i < position || other.Phase != Queued; isAhead && op.waitsFor(p.v, other) {
-				return false
-			}
-		}
-		return true
+		return op.blocker(p.v, p.all, position) == nil
 	case Preparing: // a job may have started since the backup was queued
 		return len(op.pending(p.v)) == 0 && (op.Trigger != Scheduled || !wouldInterruptJob(p.v, op))
 	case Stopping:
@@ -172,6 +176,18 @@ func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 	default:
 		return len(op.pending(p.v)) == 0
 	}
+}
+
+// blocker returns an operation that a queued one waits for, or nil. position is its index in all.
+func (op *Operation) blocker(v *state.View, all []state.Entry[Operation], position int) *Operation {
+	for i := range all {
+		// Concurrent requests can commit out of order, so a later operation may have started.
+		other := &all[i].Value
+		if isAhead := i < position || other.Phase != Queued; isAhead && op.waitsFor(v, other) {
+			return other
+		}
+	}
+	return nil
 }
 
 // waitsFor reports whether an earlier operation must end first. Those of one stack run in order, and
@@ -216,6 +232,12 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 		failure = p.admit(op)
 	case Syncing:
 		item, failure = commitMove(p.v, op)
+	case Swapping:
+		item, failure = takeOver(p.v, op)
+	case Reverting:
+		item = undoTakeover(p.v, op)
+	case Cleaning:
+		item = p.recordRetention(op, warning)
 	case RollingBack:
 		item = rerunJobs(p.v, op.Stack, p.now.Log)
 	case Starting:
@@ -268,7 +290,10 @@ func (p *planner) admit(op *Operation) string {
 		_, rel := applied(p.v, op.Stack)
 		key, spec := state.ServiceKey(op.Stack, part.Service), specOf(p.v, rel.Services[part.Service])
 		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
-		if op.Trigger == Prune || (mayUseFiles && cannotDump) {
+		if op.Rehearse && op.Trigger == Scheduled { // a backup may have finished since it was queued
+			part.Snapshot.ID = cmp.Or(lastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)
+		}
+		if op.Trigger == Prune || (mayUseFiles && cannotDump && !part.InPlace) {
 			part.Policy.Consistency = manifest.ConsistencyStopped
 		}
 	}
@@ -296,6 +321,13 @@ func (p *planner) beginStop(op *Operation) string {
 			op.Stopped = append(op.Stopped, t.Key())
 		}
 	}
+	for _, vol := range op.Lost {
+		for _, key := range usersOf(p.v, vol) {
+			if !slices.Contains(op.Stopped, key) {
+				op.Stopped = append(op.Stopped, key)
+			}
+		}
+	}
 	return ""
 }
 
@@ -305,9 +337,20 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	if op.Error != "" {
 		why = state.Reason{ID: ReasonFailed, Message: op.Summary(p.v) + " failed: " + op.Error}
 	}
-	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move)
-	if op.Kind == Backup {
+	replaces := slices.ContainsFunc(op.Parts, func(p Part) bool { return !p.Snapshot.ReplacesNothing })
+	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move) && replaces
+	for _, part := range op.Parts {
+		if op.Error == "" {
+			op.Warning = cmp.Or(op.Warning, part.Snapshot.Suspect)
+		}
+	}
+	switch {
+	case op.Kind == Backup:
 		item = p.recordBackup(op)
+	case op.Kind == Restore:
+		item = p.recordRollback(op)
+	case op.Rehearse:
+		item = p.recordRehearsal(op)
 	}
 	event := state.Event{Time: p.now.Wall.UTC(), Kind: "volume", Stack: op.Stack, Reason: why}
 	return append(item, state.Set(state.EventKey(p.now.Log, eventOffset+len(p.items)), event))

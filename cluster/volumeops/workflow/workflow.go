@@ -28,6 +28,8 @@ const (
 
 	histories state.Records[history]   = "backup-history" // by service key
 	points    state.Records[Operation] = "rollback-point" // beforeUpdate backups, by stack/ID
+	// failedRollbacks are the rollbacks that pinned a stack but did not restore its data, by stack.
+	failedRollbacks state.Records[Operation] = "failed-data-rollback"
 )
 
 // Reasons in events, holds and notices.
@@ -37,6 +39,10 @@ const (
 	ReasonFailed    = "volume.failed"
 	ReasonBackup    = "backup.failed"
 	ReasonOverdue   = "backup.overdue"
+	ReasonSuspect   = "backup.suspect"
+	ReasonRetention = "backup.retention-failed"
+	ReasonVerify    = "backup.verify-failed"
+	ReasonRollback  = "volume.rollback-failed"
 )
 
 // Kind is what an operation does.
@@ -90,6 +96,8 @@ type Part struct {
 	Replica  string         `json:"replica,omitempty"`
 	Volumes  []state.Volume `json:"volumes,omitempty"`
 	Snapshot Snapshot       `json:"snapshot,omitzero"`
+	// InPlace marks host paths and devices. They can only be dumped, and are never swapped or emptied.
+	InPlace bool `json:"inPlace,omitempty"`
 }
 
 // Snapshot is the snapshot that a part produced or uses.
@@ -98,6 +106,10 @@ type Snapshot struct {
 	Time  time.Time `json:"time,omitzero"`
 	Bytes int64     `json:"bytes,omitempty"`
 	Dump  bool      `json:"dump,omitempty"`
+	// Suspect says why the snapshot may not restore the data.
+	Suspect string `json:"suspect,omitempty"`
+	// ReplacesNothing is set if a restore leaves no old data to discard.
+	ReplacesNothing bool `json:"replacesNothing,omitempty"`
 }
 
 // Operation is a backup, verification, restore or move.
@@ -115,6 +127,10 @@ type Operation struct {
 	Rollback *state.Applied    `json:"rollback,omitempty"`
 	Gate     *state.UpdateGate `json:"gate,omitempty"`   // opens after the backup
 	Images   map[string]string `json:"images,omitempty"` // of the stack before the update, by service
+	// Rehearse makes a verification restore the snapshots and check an isolated task on them.
+	Rehearse bool `json:"rehearse,omitempty"`
+	// Lost lists the volumes of a lost node that a restore takes over. Its parts are on the new node.
+	Lost []state.Volume `json:"lost,omitempty"`
 
 	Phase    Phase         `json:"phase"`
 	Started  time.Time     `json:"started"` // wall time; the others are log times
@@ -138,6 +154,7 @@ type Report struct {
 	Bytes     int64            `json:"bytes,omitempty"`
 	Total     int64            `json:"total,omitempty"`
 	Snapshots map[int]Snapshot `json:"snapshots,omitempty"` // by index of the part
+	Waiting   string           `json:"waiting,omitempty"`   // why the work makes no progress
 }
 
 // Key returns the key of a volume's record.
@@ -207,7 +224,8 @@ func (op *Operation) pending(v *state.View) []string {
 	return slices.DeleteFunc(op.Workers(), func(node string) bool {
 		r, _ := op.ReportOf(v, node)
 		isTracked := func(vol state.Volume) bool { return vol.Node == node && v.Volumes.Ref(Key(vol)) != nil }
-		abandoned := op.Phase == Reverting && !slices.ContainsFunc(op.volumes(), isTracked)
+		abandoned := op.Phase == Reverting && !slices.ContainsFunc(op.volumes(), isTracked) &&
+			(len(op.Lost) == 0 || !IsReachable(v, node)) // a recovery swaps before it has the records
 		return r.Done || abandoned || v.Nodes.Ref(node) == nil
 	})
 }
@@ -275,6 +293,10 @@ func (op *Operation) Summary(v *state.View) string {
 	switch {
 	case op.Kind == Move:
 		return what + " to " + nodeName(v, op.To)
+	case op.Rehearse:
+		return "rehearsed restore of " + strings.Join(names, ", ")
+	case len(op.Lost) > 0:
+		return what + " on " + nodeName(v, op.Parts[0].Node)
 	case op.Rollback != nil:
 		return what + " with a rollback to " + op.Rollback.Revision.String()
 	}

@@ -23,6 +23,7 @@ type world struct {
 	policy       manifest.Backup
 	fails, hangs Phase
 	slowJobs     bool
+	rehearsed    string   // the snapshot of the last rehearsal
 	trace        []string // starts of images, and phases that nodes worked on
 }
 
@@ -107,6 +108,9 @@ func (w *world) run(skip time.Duration) {
 
 func (w *world) runTasks() {
 	for id, e := range w.view().Tasks.All() {
+		if !IsReachable(w.view(), e.Value.Node) {
+			continue
+		}
 		spec := specOf(w.view(), e.Value.Spec)
 		r := state.Report{Node: e.Value.Node, Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 1}
 		if r.Images = e.Value.Images; len(r.Images) == 0 {
@@ -138,12 +142,18 @@ func (w *world) runAgents() {
 			w.apply(state.Item{state.Set("shop", st.Value)})
 		}
 		for _, node := range op.pending(w.view()) {
+			if !IsReachable(w.view(), node) {
+				continue
+			}
 			if op.Phase == w.hangs || (op.Phase == Loading && op.Parts[0].ReadyTask(w.view(), "shop") == nil) {
 				continue
 			}
 			snapshot := Snapshot{ID: id, Time: w.now.Wall,
 				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
 			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}}
+			if op.Rehearse {
+				r.Snapshots, w.rehearsed = nil, op.Parts[0].Snapshot.ID
+			}
 			if op.Phase == w.fails {
 				r.Error = "disk full"
 			}
@@ -323,14 +333,26 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 		w := newWorld(t, manifest.Backup{}, settings+shop)
 		key, _, _ := w.view().Volumes.Last()
 		w.fails = Snapshotting
+		expect := func(when string, wantMarked, wantWaits bool) {
+			t.Helper()
+			_, waits := state.FinalSnapshots.Get(w.view(), key)
+			if isMarked := w.view().Volumes.Ref(key).Value.Removing != nil; isMarked != wantMarked || waits != wantWaits {
+				t.Errorf("%q, %s: marked for deletion: %t, waits for a snapshot: %t", next, when, isMarked, waits)
+			}
+		}
 		w.push("b", settings+next)
 		w.expectNotice(ReasonBackup)
+		expect("while the snapshot fails", true, true)
+		w.push("c", settings+shop)
+		expect("after a revert", false, false)
+		if st, _ := reconcile.StatusOf(w.view(), "shop"); st.Health != reconcile.Healthy {
+			t.Errorf("%q: after a revert, the stack is %s: %v", next, st.Health, st.Reasons)
+		}
+		w.push("d", settings+next)
+		expect("after pruning again", true, true)
 		w.fails = ""
 		w.run(retryDelay)
-		if _, waits := state.FinalSnapshots.Get(w.view(), key); waits ||
-			w.view().Volumes.Ref(key).Value.Removing == nil {
-			t.Errorf("%q: the volume is not released for deletion", next)
-		}
+		expect("after the snapshot", true, false)
 	}
 }
 

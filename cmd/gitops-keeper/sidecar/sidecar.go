@@ -1,4 +1,5 @@
-// Package sidecar is what the keeper does inside a container: it is its init process, or gives it a standard input.
+// Package sidecar is what the keeper does inside a container: it is its init process, gives it a standard input, or
+// runs its health checks.
 //
 // There is one such process for each container that asks for it, so it must be small, and the keeper's other work links large packages. Go initialises
 // packages in the order of their import paths as far as their imports allow it, so a package whose path sorts early and that imports little
@@ -27,6 +28,8 @@ func init() {
 		os.Exit(beInit(os.Args[2:]))
 	case "exec":
 		os.Exit(become(os.Args[2:]))
+	case "checks":
+		os.Exit(serveCheck())
 	}
 }
 

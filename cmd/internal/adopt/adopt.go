@@ -1,9 +1,9 @@
-// Package adopt moves a running Docker Compose project into a gitopsd stack on the same machine.
+// Package adopt moves running Docker Compose projects into gitopsd stacks on the same machine.
 //
-// Everything that can fail early happens while Docker still serves: the stack is accepted but kept
+// Everything that can fail early happens while Docker still serves: the stacks are accepted but kept
 // stopped, and values and images are imported. The cutover then stops Docker's containers, copies
-// their data and starts the stack. Docker's data is only read. A journal lets the cutover be undone,
-// even after this process was killed.
+// their data and starts the stacks. Docker's data is only read. A journal lets the cutover be undone,
+// even after this process was killed or has succeeded.
 package adopt
 
 import (
@@ -12,90 +12,113 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Options configure an adoption.
 type Options struct {
-	Project    string
-	Stack      string // defaults to Project
-	Source     string // defaults to the stack's source, or the only one
+	Projects   []string
+	All        bool   // every running project that a source has a stack for
+	Stack      string // of a single project; defaults to its name
+	Source     string // defaults to the source that has the stack
 	DockerHost string
-	Force      bool // accept differences between the project and the commit
+	Force      bool // accept differences between the projects and the commit
 
 	Client  *api.Client
 	Actor   string
 	Timeout time.Duration // of each wait for the daemon
-	// Values reads the env files of a project that Git does not have.
-	Values func(ctx context.Context, dir string, files []string) ([]manifest.VariableSet, error)
+	// Survey renders the files of a project with the env files that Git does not have.
+	Survey func(ctx context.Context, dir string, files []string) (compose.StackSurvey, error)
 	Logf   func(format string, args ...any)
 }
 
 // Adoption is one takeover. Call Preview and then Run, or call Undo.
 type Adoption struct {
 	Options
-	docker  docker
-	layout  api.Layout
+	docker         docker
+	node, dataRoot string
+	host           *host
+	moves          []*move
+}
+
+// move is the part of an adoption that concerns one project.
+type move struct {
+	name, stack, source string
+
 	project *project
-	values  []manifest.VariableSet
+	local   compose.StackSurvey
+	values  []manifest.VariableSet // to store
 	preview Preview
-}
-
-// Preview describes what Run will do. It holds no values.
-type Preview struct {
-	Project    string   `json:"project"`
-	Stack      string   `json:"stack"`
-	Source     string   `json:"source"`
-	Approve    string   `json:"approve,omitempty"` // the source's first commit
-	Hold       []string `json:"hold,omitempty"`    // the other stacks of that commit, which stay stopped
-	Containers []string `json:"containers"`
-	Images     []string `json:"images"`
-	Data       []Data   `json:"data,omitempty"`
-	Sealed     []string `json:"sealed,omitempty"` // names of variables
-	Plain      []string `json:"plain,omitempty"`
-}
-
-// Data is a volume or path that the project mounts.
-type Data struct {
-	Name string `json:"name"`
-	// Kind is volume, path (in the project directory) or external (neither measured nor usually copied).
-	Kind  string `json:"kind"`
-	Bytes int64  `json:"bytes,omitempty"`
+	layout  api.Layout
+	plan    *plan
 }
 
 // New checks that the daemon runs on this machine.
 func New(ctx context.Context, o Options) (*Adoption, error) {
-	o.Stack = cmp.Or(o.Stack, o.Project)
-	if err := (api.Operation{Kind: api.Stop.Kind, ID: "check", Stack: o.Stack}).Check(); err != nil {
-		return nil, fmt.Errorf("invalid project or stack name %q; use a name from `docker compose ls`", o.Stack)
+	switch {
+	case o.All == (len(o.Projects) > 0):
+		return nil, errors.New("name the projects to adopt, or pass --all")
+	case o.Stack != "" && len(o.Projects) != 1:
+		return nil, errors.New("--stack applies to a single project; give the stacks their projects' names in gitops.yaml")
 	}
-	a := &Adoption{Options: o, docker: docker{o.DockerHost}}
-	if err := a.loadLayout(ctx); err != nil {
+	o.Projects = slices.Compact(slices.Sorted(slices.Values(o.Projects)))
+	for _, project := range o.Projects {
+		stack := cmp.Or(o.Stack, project)
+		if err := (api.Operation{Kind: api.Stop.Kind, ID: "check", Stack: stack}).Check(); err != nil {
+			return nil, fmt.Errorf("invalid project or stack name %q; use a name from `docker compose ls`", stack)
+		}
+	}
+	a, probe := &Adoption{Options: o, docker: docker{o.DockerHost}}, &move{}
+	if err := a.loadLayout(ctx, probe); err != nil {
 		return nil, err
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil || strings.TrimSpace(string(boot)) != a.layout.Boot {
+	if err != nil || strings.TrimSpace(string(boot)) != probe.layout.Boot {
 		return nil, errors.New("the daemon runs on another machine; run adopt on the node that runs the project")
 	}
+	a.node, a.dataRoot = probe.layout.Node, probe.layout.DataRoot
 	return a, nil
 }
 
-func (a *Adoption) loadLayout(ctx context.Context) error {
+func (a *Adoption) loadLayout(ctx context.Context, m *move) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	layout, err := api.GetLayout.Call(ctx, a.Client, api.StackQuery{Stack: a.Stack})
+	layout, err := api.GetLayout.Call(ctx, a.Client, api.StackQuery{Stack: m.stack})
 	if err == nil {
-		a.layout = layout
+		m.layout = layout
 	}
 	return err
+}
+
+// loadProjects takes the projects from the latest snapshot of Docker.
+func (a *Adoption) loadProjects() (err error) {
+	for _, m := range a.moves {
+		if m.project, err = a.host.project(m.name, a.projects()); err != nil {
+			return err
+		}
+		m.project.values = m.values
+	}
+	return nil
+}
+
+func (a *Adoption) projects() (names []string) {
+	for _, m := range a.moves {
+		names = append(names, m.name)
+	}
+	return names
+}
+
+func (a *Adoption) stacks() (names []string) {
+	for _, m := range a.moves {
+		names = append(names, m.stack)
+	}
+	return names
 }
 
 func (a *Adoption) operate(ctx context.Context, op api.Operation) error {
@@ -106,119 +129,54 @@ func (a *Adoption) operate(ctx context.Context, op api.Operation) error {
 	return err
 }
 
-// Preview inspects the project and the source. It changes nothing.
-func (a *Adoption) Preview(ctx context.Context) (_ Preview, err error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	if err := a.checkNoJournal(); err != nil {
-		return Preview{}, err
-	}
-	if a.project, err = a.docker.project(ctx, a.Project); err != nil {
-		return Preview{}, err
-	}
-	if err := a.inspectSource(ctx); err != nil {
-		return Preview{}, err
-	}
-	if a.values, err = a.Values(ctx, a.project.dir, a.project.files); err != nil {
-		return Preview{}, fmt.Errorf("read the variables of project %s: %w", a.Project, err)
-	}
-	p := &a.preview
-	p.Project, p.Stack, p.Source = a.Project, a.Stack, a.Source
-	for _, set := range a.values {
-		for _, v := range set.Variables {
-			if v.Normalized().Plain {
-				p.Plain = append(p.Plain, v.Name)
-			} else {
-				p.Sealed = append(p.Sealed, v.Name)
-			}
-		}
-	}
-	a.project.describe(p)
-	return *p, nil
-}
+const notAdopted = "not adopted from Docker yet"
 
-func (p *project) describe(out *Preview) {
-	images, mounts := map[string]bool{}, map[string]mount{}
-	for _, c := range p.containers {
-		out.Containers, images[c.Config.Image] = append(out.Containers, strings.TrimPrefix(c.Name, "/")), true
-		for _, m := range c.Mounts {
-			if m.Source != "" && filepath.Base(m.Source) != "docker.sock" {
-				mounts[cmp.Or(m.Name, m.Source)] = m
-			}
-		}
-	}
-	out.Images = state.Keys(images)
-	for _, name := range state.Keys(mounts) {
-		data := Data{Name: name, Kind: "external"}
-		if p.volumes[name].isDirectory() {
-			data.Kind, data.Bytes = "volume", diskUsage(p.volumes[name].Mountpoint)
-		} else if isWithin(name, p.dir) {
-			data.Kind, data.Bytes = "path", diskUsage(name)
-		}
-		out.Data = append(out.Data, data)
-	}
-}
-
-// inspectSource finds the stack's source, and what approving its first revision would start.
-func (a *Adoption) inspectSource(ctx context.Context) error {
-	status, err := a.Client.Status(ctx, "")
-	if err != nil {
-		return err
-	}
-	var deployed []string
-	for _, stack := range status.Stacks {
-		if deployed = append(deployed, stack.Name); stack.Name == a.Stack {
-			a.Source = stack.Source
-			return checkStopped(stack)
-		}
-	}
-	sources := slices.DeleteFunc(status.Sources, func(s api.SourceStatus) bool {
-		return s.Policy || (a.Source != "" && s.Name != a.Source)
-	})
-	if len(sources) != 1 {
-		return fmt.Errorf("cannot tell which source has stack %s; add its repository with "+
-			"`gitopsctl source add` (without --yes), and name it with --source", a.Stack)
-	}
-	a.Source = sources[0].Name
-	planned, err := a.Client.PlanRevision(ctx, a.Source, "")
-	if err != nil {
-		return err
-	}
-	added := map[string]bool{}
-	for _, step := range planned.Steps {
-		if step.Stack != "" && !slices.Contains(deployed, step.Stack) {
-			added[step.Stack] = true
-		}
-	}
-	if !added[a.Stack] {
-		return fmt.Errorf("source %s has no stack %s; see `gitopsctl plan`, and name the stack with --stack",
-			a.Source, a.Stack)
-	}
-	if delete(added, a.Stack); sources[0].Accepted.Commit == "" {
-		a.preview.Approve, a.preview.Hold = planned.Revision.Commit, state.Keys(added)
-	}
-	return nil
-}
-
-func checkStopped(stack reconcile.StackStatus) error {
-	for _, service := range stack.Services {
-		if slices.ContainsFunc(service.Tasks, func(t reconcile.TaskStatus) bool { return !t.Over() }) {
-			return fmt.Errorf("stack %s already runs under gitopsd; run `gitopsctl stop %[1]s` first", stack.Name)
+// hold stops stacks, also those that do not exist yet.
+func (a *Adoption) hold(ctx context.Context, stacks []string, reason string) error {
+	for _, stack := range stacks {
+		op := api.Operation{Kind: api.Stop.Kind, Stack: stack, Force: true, Reason: reason}
+		if err := a.operate(ctx, op); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// Run performs the previewed adoption. If it fails, Docker's project runs again.
+// accept fails on any difference, unless it is forced.
+func (a *Adoption) accept(summary string, differences []string) error {
+	if len(differences) > 0 && !a.Force {
+		return fmt.Errorf("%s; fix this, or accept it with --force:\n  %s", summary, strings.Join(differences, "\n  "))
+	}
+	for _, difference := range differences {
+		a.Logf("warning: %s", difference)
+	}
+	return nil
+}
+
+// Run performs the previewed adoption. If it fails, all projects run in Docker again.
 func (a *Adoption) Run(ctx context.Context) error {
-	unlock, err := lockDir(filepath.Dir(a.journalPath()))
+	unlock, err := lockDir(a.journalDir())
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	p, err := a.prepare(ctx)
-	if err != nil {
-		return fmt.Errorf("%w\nDocker's project was not stopped", err)
+	j, err := a.prepare(ctx)
+	if err == nil {
+		err = a.checkNoJournal()
 	}
-	return a.cutOver(ctx, p)
+	if err == nil {
+		j.Time = time.Now()
+		err = a.writeJournal(j)
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nDocker's %s not stopped", err, a.wording("project was", "projects were"))
+	}
+	return a.cutOver(ctx, j)
+}
+
+func (a *Adoption) wording(one, several string) string {
+	if len(a.moves) == 1 {
+		return one
+	}
+	return several
 }

@@ -3,15 +3,12 @@ package adopt
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/volume"
@@ -28,79 +25,78 @@ const partialSuffix = ".adopting"
 // database is up.
 const recoveryTime = time.Minute
 
-// journal is what is needed to undo a cutover. It is on disk for as long as the cutover lasts.
-type journal struct {
-	DockerHost string     `json:"dockerHost,omitempty"`
-	Containers []string   `json:"containers"` // that were running, in start order
-	Copies     []transfer `json:"copies"`
-}
-
-func (a *Adoption) journalPath() string {
-	return filepath.Join(a.layout.DataRoot, "adopt", a.Stack+".json")
-}
-
-func (a *Adoption) checkNoJournal() error {
-	if _, err := os.Stat(a.journalPath()); err == nil {
-		return fmt.Errorf("an adoption of %s has not finished; run `gitopsctl adopt %[1]s --undo`", a.Stack)
-	}
-	return nil
-}
-
-func (a *Adoption) cutOver(ctx context.Context, p *plan) error {
-	j := journal{DockerHost: a.DockerHost, Copies: p.copies}
-	for _, c := range p.project.containers {
-		if c.State.Running {
-			j.Containers = append(j.Containers, c.ID)
-		}
-	}
-	if err := a.checkNoJournal(); err != nil {
-		return err
-	}
-	if err := writeDurably(a.journalPath(), manifest.Canonical(j)); err != nil {
-		return fmt.Errorf("%w\nDocker's project was not stopped", err)
-	}
-	err := a.stopAndCopy(ctx, p)
+func (a *Adoption) cutOver(ctx context.Context, j *journal) error {
+	err := a.stopAndCopy(ctx, j)
 	mayRun := err == nil
 	if mayRun {
-		err = a.start(ctx, p)
+		a.disableRestarts(ctx, j)
+		err = a.start(ctx)
 	}
 	ctx = context.WithoutCancel(ctx)
 	if err == nil {
-		a.disableRestarts(ctx, p.project)
-		return os.Remove(a.journalPath())
+		return a.markFinished(j)
 	}
 	a.Logf("adoption failed; returning to Docker")
 	if undoErr := a.undo(ctx, j, mayRun); undoErr != nil {
 		return fmt.Errorf("%w\nReturning to Docker also failed: %w\nFix that and run `gitopsctl adopt %s --undo`",
-			err, undoErr, a.Stack)
+			err, undoErr, j.Stacks[0])
 	}
-	return fmt.Errorf("%w\nDocker's project is running again", err)
+	return fmt.Errorf("%w\nDocker's %s running again", err, a.wording("project is", "projects are"))
 }
 
-func (a *Adoption) stopAndCopy(ctx context.Context, p *plan) error {
-	for _, c := range slices.Backward(p.project.containers) {
-		a.Logf("stopping %s", strings.TrimPrefix(c.Name, "/"))
-		// Docker completes a canceled stop, which would then race with the undo.
-		err := a.docker.run(context.WithoutCancel(ctx), changeTimeout, nil, "stop", c.ID)
-		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
-			return err
-		}
+// stopProjects stops the projects at the same time, each in reverse dependency order.
+func (a *Adoption) stopProjects(ctx context.Context) error {
+	var group errgroup.Group
+	for _, m := range a.moves {
+		a.Logf("stopping %s", strings.Join(m.preview.Containers, ", "))
+		group.Go(func() error {
+			for _, c := range slices.Backward(m.project.containers) {
+				// Docker completes a canceled stop, which would then race with the undo.
+				err := a.docker.run(context.WithoutCancel(ctx), changeTimeout, nil, "stop", c.ID)
+				if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
 	}
-	for _, t := range p.copies {
+	return group.Wait()
+}
+
+func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
+	reason := "moving from Docker; if adopt was killed, run `gitopsctl adopt " + j.Stacks[0] + " --undo`"
+	if err := a.hold(ctx, j.Stacks, reason); err != nil {
+		return err
+	}
+	if err := a.stopProjects(ctx); err != nil {
+		return err
+	}
+	for _, t := range j.Copies {
 		a.Logf("copying %s to %s", t.From, t.To)
 		if err := copyTree(ctx, t.From, t.To+partialSuffix); err != nil {
 			return err
 		}
 	}
-	if _, err := a.docker.project(ctx, a.Project); api.KindOf(err) != api.NotFound {
-		return cmp.Or(err, errors.New("the project was started again during the copy; disable what restarts it"))
+	if err := a.docker.checkStopped(ctx, j.Projects); err != nil {
+		return err
 	}
-	for _, t := range p.copies {
+	for _, t := range j.Copies {
 		if err := moveDurably(t.To+partialSuffix, t.To); err != nil {
 			return err
 		}
 	}
-	return p.markOwnVolumes()
+	for _, n := range j.Networks {
+		a.Logf("removing Docker's network %s", n.Name)
+		if err := a.docker.run(context.WithoutCancel(ctx), queryTimeout, nil, "network", "rm", "--", n.Name); err != nil {
+			return err
+		}
+	}
+	for _, m := range a.moves {
+		if err := m.plan.markOwnVolumes(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // markOwnVolumes lets `gitopsctl volume rm` delete the copies of named volumes.
@@ -117,16 +113,26 @@ func (p *plan) markOwnVolumes() error {
 	return nil
 }
 
-func (a *Adoption) start(ctx context.Context, p *plan) error {
-	a.Logf("starting stack %s", a.Stack)
-	op := api.Adopt.With(api.Operation{Stack: a.Stack, Node: p.layout.Node}, api.AdoptedData{Volumes: p.volumes})
-	if err := a.operate(context.WithoutCancel(ctx), op); err != nil { // an undo must not overtake it
-		return err
+func (a *Adoption) start(ctx context.Context) error {
+	for _, m := range a.moves {
+		a.Logf("starting stack %s", m.stack)
+		op := api.Adopt.With(api.Operation{Stack: m.stack, Node: a.node}, api.AdoptedData{Volumes: m.plan.volumes})
+		if err := a.operate(context.WithoutCancel(ctx), op); err != nil { // an undo must not overtake it
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+	group, ctx := errgroup.WithContext(ctx)
+	for _, m := range a.moves {
+		group.Go(func() error { return a.awaitDeployed(ctx, m.stack) })
+	}
+	return group.Wait()
+}
+
+func (a *Adoption) awaitDeployed(ctx context.Context, stack string) error {
 	progressed := time.Now()
-	return await.Stack(ctx, a.Client, a.Stack, func(s reconcile.StackStatus) (string, error) {
+	return await.Stack(ctx, a.Client, stack, func(s reconcile.StackStatus) (string, error) {
 		switch {
 		case s.Outcome.Kind == state.Deployed:
 			return "", nil
@@ -140,7 +146,7 @@ func (a *Adoption) start(ctx context.Context, p *plan) error {
 		if i := slices.IndexFunc(s.Services, hasCrashLoop); i >= 0 {
 			why = s.Services[i].Name + ": " + s.Services[i].Reason.Message
 		}
-		return "", fmt.Errorf("stack %s failed to start: %s; see `gitopsctl logs %[1]s`", a.Stack, why)
+		return "", fmt.Errorf("stack %s failed to start: %s; see `gitopsctl logs %[1]s`", stack, why)
 	})
 }
 
@@ -158,74 +164,10 @@ func hasFailedTask(s reconcile.ServiceStatus) bool {
 	})
 }
 
-// disableRestarts keeps Docker from starting the old containers at its next start.
-func (a *Adoption) disableRestarts(ctx context.Context, p *project) {
-	args := []string{"update", "--restart=no"}
-	for _, c := range p.containers {
-		args = append(args, c.ID)
-	}
+// disableRestarts keeps Docker from starting the old containers beside the stacks. An undo restores the policies.
+func (a *Adoption) disableRestarts(ctx context.Context, j *journal) {
+	args := append([]string{"update", "--restart=no"}, state.Keys(j.Restart)...)
 	if err := a.docker.run(ctx, queryTimeout, nil, args...); err != nil {
 		a.Logf("warning: Docker may restart the old containers; remove them with `docker compose down`: %v", err)
 	}
-}
-
-// Undo returns to Docker after an adoption that was killed.
-func (a *Adoption) Undo(ctx context.Context) error {
-	unlock, err := lockDir(filepath.Dir(a.journalPath()))
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	data, err := os.ReadFile(a.journalPath())
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no unfinished adoption of %s", a.Stack)
-	}
-	var j journal
-	if err := cmp.Or(err, json.Unmarshal(data, &j)); err != nil {
-		return fmt.Errorf("read %s: %w", a.journalPath(), err)
-	}
-	a.docker.host = cmp.Or(a.DockerHost, j.DockerHost)
-	return a.undo(ctx, j, true)
-}
-
-// undo needs the daemon only if the stack may run. Docker is not started until the stack has stopped,
-// because both would write to the same host paths.
-func (a *Adoption) undo(ctx context.Context, j journal, mayRun bool) error {
-	var errs []error
-	for _, t := range j.Copies {
-		errs = append(errs, os.RemoveAll(t.To+partialSuffix)) // first, because the disk may be full
-	}
-	if mayRun {
-		if err := a.stopStack(ctx); err != nil {
-			return err
-		}
-	}
-	for _, id := range j.Containers {
-		errs = append(errs, a.docker.run(ctx, changeTimeout, nil, "start", id))
-	}
-	// Complete copies are kept, because the stack may have accepted writes.
-	for _, t := range j.Copies {
-		aside := t.To + ".failed-" + time.Now().UTC().Format("20060102T150405.000")
-		if err := os.Rename(t.To, aside); err == nil {
-			a.Logf("kept the stack's copy in %s", aside)
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, err)
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	return os.Remove(a.journalPath())
-}
-
-// stopStack has its own time limit, because a short --timeout may be the reason for the undo.
-func (a *Adoption) stopStack(ctx context.Context) error {
-	const minTimeout = 5 * time.Minute
-	a.Timeout = max(a.Timeout, minTimeout)
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	if err := a.operate(ctx, stopOperation(a.Stack)); err != nil {
-		return err
-	}
-	return await.Stopped(ctx, a.Client, a.Stack, "")
 }

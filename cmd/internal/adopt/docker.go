@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -63,18 +65,32 @@ func inspect[T any](ctx context.Context, d docker, kind string, names ...string)
 // container holds the fields of `docker inspect` that adoption needs.
 type container struct {
 	ID, Name, Image string
-	State           struct{ Running bool }
-	Config          struct {
-		Image  string
-		Labels map[string]string
-		Env    []string
+	State           struct {
+		Running   bool
+		StartedAt time.Time
 	}
-	Mounts []mount
+	Config     config
+	HostConfig struct {
+		NetworkMode   string
+		PortBindings  map[string][]struct{ HostIP, HostPort string }
+		RestartPolicy struct {
+			Name              string
+			MaximumRetryCount int
+		}
+	}
+	NetworkSettings struct{ Networks map[string]endpoint }
+	Mounts          []mount
+}
+
+// config is that of a container or an image.
+type config struct {
+	Image, User, WorkingDir string
+	Labels                  map[string]string
+	Env, Entrypoint, Cmd    []string
 }
 
 type mount struct {
 	Type, Name, Source, Destination string
-	RW                              bool
 }
 
 type dockerVolume struct {
@@ -86,6 +102,7 @@ type dockerVolume struct {
 func (v dockerVolume) isDirectory() bool { return v.Driver == "local" && v.Options["device"] == "" }
 
 func (c container) label(name string) string { return c.Config.Labels[composeLabel+name] }
+func (c container) name() string             { return strings.TrimPrefix(c.Name, "/") }
 func (c container) service() string          { return c.label("service") }
 
 func (c container) slot() int {
@@ -93,62 +110,128 @@ func (c container) slot() int {
 	return max(n, 1)
 }
 
+func (c container) restartPolicy() string {
+	policy := c.HostConfig.RestartPolicy
+	if policy.MaximumRetryCount > 0 {
+		return policy.Name + ":" + strconv.Itoa(policy.MaximumRetryCount)
+	}
+	return cmp.Or(policy.Name, "no")
+}
+
+func (c container) belongsTo(projects ...string) bool {
+	return slices.Contains(projects, c.label("project")) && c.label("oneoff") != "True"
+}
+
+func (m mount) isDockerSocket() bool { return filepath.Base(m.Source) == "docker.sock" }
+
+// host is a snapshot of Docker.
+type host struct {
+	containers []container // newest first
+	volumes    map[string]dockerVolume
+	networks   map[string]network
+	images     map[string]config // by ID
+}
+
 // project is a Compose project as Docker runs it.
 type project struct {
 	dir        string
 	files      []string
 	containers []container // dependencies first
-	others     []container // running, but not part of the project
+	others     []container // running, and not part of the adoption
 	volumes    map[string]dockerVolume
+	images     map[string]config
+	values     []manifest.VariableSet
 }
 
-func (d docker) project(ctx context.Context, name string) (*project, error) {
-	var ids bytes.Buffer
-	if err := d.run(ctx, queryTimeout, &ids, "ps", "--all", "--quiet"); err != nil {
-		return nil, err
+// inspectAll inspects the objects that `docker KIND ls` lists.
+func inspectAll[T any](ctx context.Context, d docker, kind string, flags ...string) (found []T, err error) {
+	const attempts = 3 // an object can be removed in between
+	for range attempts {
+		var ids bytes.Buffer
+		if err := d.run(ctx, queryTimeout, &ids, append([]string{kind, "ls", "--quiet"}, flags...)...); err != nil {
+			return nil, err
+		}
+		if found, err = inspect[T](ctx, d, kind, strings.Fields(ids.String())...); err == nil {
+			break
+		}
 	}
-	all, err := inspect[container](ctx, d, "container", strings.Fields(ids.String())...)
+	return found, err
+}
+
+func (d docker) snapshot(ctx context.Context) (*host, error) {
+	containers, err := inspectAll[container](ctx, d, "container", "--all")
 	if err != nil {
 		return nil, err
 	}
-	p, running := &project{volumes: map[string]dockerVolume{}}, map[string]bool{}
-	for _, c := range all {
-		if c.label("project") == name && c.label("oneoff") != "True" {
-			p.add(c)
-		} else if c.State.Running {
-			p.others = append(p.others, c)
+	h := &host{volumes: map[string]dockerVolume{}, networks: map[string]network{}, images: map[string]config{}}
+	for _, c := range containers {
+		if c.Config.Labels["gitops/task"] != "" { // the endpoint is gitopsd's own Docker API
+			return &host{}, nil
 		}
-		if c.State.Running && c.label("project") != "" {
-			running[c.label("project")] = true
+		if h.containers = append(h.containers, c); c.label("project") != "" {
+			h.images[c.Image] = config{}
+		}
+	}
+	volumes, volumeErr := inspectAll[dockerVolume](ctx, d, "volume")
+	for _, v := range volumes {
+		h.volumes[v.Name] = v
+	}
+	networks, networkErr := inspectAll[network](ctx, d, "network")
+	for _, n := range networks {
+		h.networks[n.Name] = n
+	}
+	for id := range h.images {
+		// The image of a container can be gone. Its settings then show as differences.
+		if found, err := inspect[struct{ Config config }](ctx, d, "image", id); err == nil && len(found) == 1 {
+			h.images[id] = found[0].Config
+		}
+	}
+	return h, cmp.Or(volumeErr, networkErr)
+}
+
+func (d docker) checkStopped(ctx context.Context, projects []string) error {
+	running, err := inspectAll[container](ctx, d, "container")
+	if i := slices.IndexFunc(running, func(c container) bool { return c.belongsTo(projects...) }); i >= 0 {
+		return fmt.Errorf("container %s was started again during the copy; disable what restarts it", running[i].name())
+	}
+	return err
+}
+
+func (h *host) runningProjects() []string {
+	running := map[string]bool{}
+	for _, c := range h.containers {
+		if name := c.label("project"); name != "" && c.State.Running && c.belongsTo(name) {
+			running[name] = true
+		}
+	}
+	return state.Keys(running)
+}
+
+// project returns one of the adopted projects.
+func (h *host) project(name string, adopted []string) (*project, error) {
+	p := &project{volumes: h.volumes, images: h.images}
+	for _, c := range h.containers {
+		if c.belongsTo(name) {
+			p.add(c)
+		} else if c.State.Running && !c.belongsTo(adopted...) {
+			p.others = append(p.others, c)
 		}
 	}
 	if p.dir == "" {
-		missing := api.NotFoundf("running Compose project", name, state.Keys(running))
-		if len(running) == 0 {
+		missing := api.NotFoundf("running Compose project", name, h.runningProjects())
+		if len(h.runningProjects()) == 0 {
 			missing.Message = "Docker has no running Compose project; start it, or check --docker-host"
 		}
 		return nil, missing
 	}
 	p.containers = inStartOrder(p.containers)
-	volumes, err := inspect[dockerVolume](ctx, d, "volume", state.Keys(p.volumes)...)
-	for _, v := range volumes {
-		p.volumes[v.Name] = v
-	}
-	return p, err
+	return p, nil
 }
 
 func (p *project) add(c container) {
-	if c.Config.Labels["gitops/task"] != "" { // the endpoint is gitopsd's own Docker API
-		return
-	}
 	p.containers = append(p.containers, c)
 	if p.dir == "" && c.State.Running { // Docker lists the newest first
 		p.dir, p.files = c.label("project.working_dir"), strings.Split(c.label("project.config_files"), ",")
-	}
-	for _, m := range c.Mounts {
-		if m.Type == "volume" {
-			p.volumes[m.Name] = dockerVolume{}
-		}
 	}
 }
 

@@ -48,7 +48,11 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 			continue
 		}
 		p.addImage(c, target.Image)
-		p.compareEnv(c, target.EnvHashes)
+		if target.Process == nil {
+			p.differ("the daemon is too old to compare commands, variables and addresses; upgrade it")
+		} else {
+			p.compareProcess(c, target.Process)
+		}
 		for _, m := range c.Mounts {
 			if err := p.addMount(c, m, target); err != nil {
 				return nil, fmt.Errorf("service %s, mount %s: %w", c.service(), m.Destination, err)
@@ -56,7 +60,8 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 		}
 	}
 	p.checkUnmountedData()
-	err := p.mergeCopies()
+	var err error
+	p.copies, err = mergeCopies(p.copies)
 	return p, err
 }
 
@@ -91,17 +96,6 @@ func normalizeImage(ref string) string {
 	return ref
 }
 
-// compareEnv reports the variables whose value would change, for example after a local edit of a tracked .env.
-func (p *plan) compareEnv(c container, hashes map[string]string) {
-	for _, entry := range c.Config.Env {
-		name, value, _ := strings.Cut(entry, "=")
-		if hash, isKnown := hashes[name]; isKnown && hash != manifest.Hash(value) {
-			p.differ("service %s would get another value of %s; commit the running value, or store it with "+
-				"`gitopsctl var`", c.service(), name)
-		}
-	}
-}
-
 func (p *plan) addImage(c container, wanted string) {
 	switch running := normalizeImage(c.Config.Image); {
 	case wanted == "":
@@ -118,7 +112,7 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 	}
 	to, isDeclared := target.Mounts[filepath.Clean(m.Destination)]
 	if !isDeclared && anonymousName.MatchString(m.Name) {
-		to, isDeclared = p.anonymousVolume(c, m, target.Service), true
+		to, isDeclared = anonymousVolume(p.layout.DataRoot, p.stack, c, m, target.Service), true
 	}
 	if to.Volume != nil && !slices.Contains(p.volumes, *to.Volume) {
 		p.volumes = append(p.volumes, *to.Volume)
@@ -142,13 +136,13 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 	return nil
 }
 
-func (p *plan) anonymousVolume(c container, m mount, service string) api.MountLayout {
+func anonymousVolume(dataRoot, stack string, c container, m mount, service string) api.MountLayout {
 	declared := manifest.Mount{Kind: manifest.MountAnonymous, Target: filepath.Clean(m.Destination)}
 	record := state.Volume{
-		Name: reconcile.VolumeName(p.stack, c.service(), c.slot(), declared),
-		Kind: declared.Kind, Stack: p.stack, Service: service, Slot: c.slot(), Own: true,
+		Name: reconcile.VolumeName(stack, c.service(), c.slot(), declared),
+		Kind: declared.Kind, Stack: stack, Service: service, Slot: c.slot(), Own: true,
 	}
-	return api.MountLayout{Path: volume.Dir(p.layout.DataRoot, "", record), Volume: &record}
+	return api.MountLayout{Path: volume.Dir(dataRoot, "", record), Volume: &record}
 }
 
 func (p *plan) addCopy(source, destination string) error {
@@ -163,9 +157,9 @@ func (p *plan) addCopy(source, destination string) error {
 		return fmt.Errorf("%s already has data, which adopt never overwrites; move it away first", destination)
 	}
 	for _, other := range p.project.others {
-		if slices.ContainsFunc(other.Mounts, func(m mount) bool { return m.RW && m.overlaps(source) }) {
-			p.differ("container %s also writes to %s and would keep using the old copy; stop it first",
-				strings.TrimPrefix(other.Name, "/"), source)
+		if slices.ContainsFunc(other.Mounts, func(m mount) bool { return m.overlaps(source) }) {
+			p.differ("container %s also mounts %s and would keep using the old copy; "+
+				"stop it, or adopt its project in the same command", other.name(), source)
 		}
 	}
 	p.checkInPlaceMounts(source)
@@ -176,8 +170,22 @@ func (p *plan) addCopy(source, destination string) error {
 // overlaps reports whether a mount shows some of the files at a path. It ignores the system directories
 // that monitoring tools mount.
 func (m mount) overlaps(name string) bool {
-	isSystem := slices.Contains([]string{"", "/var/lib/docker"}, strings.TrimSuffix(m.Source, "/"))
-	return !isSystem && (isWithin(m.Source, name) || isWithin(name, m.Source))
+	isSystem := func(name string) bool {
+		return slices.Contains([]string{"", "/var/lib/docker"}, strings.TrimSuffix(name, "/"))
+	}
+	if isSystem(m.Source) || isSystem(name) {
+		return false
+	}
+	source, name := resolve(m.Source), resolve(name)
+	return isWithin(source, name) || isWithin(name, source)
+}
+
+// resolve follows the symbolic links in a path that exists.
+func resolve(name string) string {
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return resolved
+	}
+	return name
 }
 
 // checkInPlaceMounts reports the project's services that reach copied data through an absolute path.
@@ -194,20 +202,33 @@ func (p *plan) checkInPlaceMounts(source string) {
 }
 
 // mergeCopies drops the copies that another one includes.
-func (p *plan) mergeCopies() error {
-	slices.SortFunc(p.copies, func(a, b transfer) int { return cmp.Compare(a.To, b.To) })
-	var merged []transfer
-	for _, t := range p.copies {
+func mergeCopies(copies []transfer) (merged []transfer, err error) {
+	slices.SortFunc(copies, func(a, b transfer) int { return cmp.Compare(a.To, b.To) })
+	for _, t := range copies {
 		i := slices.IndexFunc(merged, func(outer transfer) bool { return isWithin(t.To, outer.To) })
 		if i < 0 {
 			merged = append(merged, t)
 		} else if outer := merged[i]; t.From != outer.From+strings.TrimPrefix(t.To, outer.To) {
-			return fmt.Errorf("both %s and %s would be copied to %s; mount them from separate paths",
+			return nil, fmt.Errorf("both %s and %s would be copied to %s; mount them from separate paths",
 				outer.From, t.From, t.To)
 		}
 	}
-	p.copies = merged
-	return nil
+	return merged, nil
+}
+
+// checkSharedWith reports the copied data that a service of another adopted project would no longer see.
+func (p *plan) checkSharedWith(other *plan) {
+	for _, c := range other.project.containers {
+		for _, m := range c.Mounts {
+			to, source := other.layout.Containers[c.service()].Mounts[filepath.Clean(m.Destination)], resolve(m.Source)
+			for _, t := range p.copies {
+				if m.overlaps(t.From) && (!isWithin(source, t.From) || to.Path != t.To+source[len(t.From):]) {
+					p.differ("service %s of stack %s would no longer share %s; mount it by its absolute path in both",
+						c.service(), other.stack, t.From)
+				}
+			}
+		}
+	}
 }
 
 // compareWithCommit reports the first file of a mounted directory that the stack would not get.
@@ -227,8 +248,8 @@ func (p *plan) compareWithCommit(source, committed string) error {
 		if isSeparate || !entry.Type().IsRegular() || hasSameContent(name, committed+name[len(source):]) {
 			return nil
 		}
-		p.differ("%s is not in the commit, or differs from it; commit it, or keep the mount's data with "+
-			"`x-gitops: seed`", name)
+		p.differ("%s is not in the commit, or differs from it; commit it, or list the mount's path under "+
+			"`seed` in the stack's entry in gitops.yaml", name)
 		return fs.SkipAll
 	})
 }

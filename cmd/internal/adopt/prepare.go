@@ -1,9 +1,12 @@
 package adopt
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,62 +18,136 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// prepare does everything that is possible while Docker's project keeps running.
-func (a *Adoption) prepare(ctx context.Context) (*plan, error) {
+// prepare does everything that is possible while Docker's projects keep running.
+func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
+	if err := a.checkCutOff(); err != nil {
+		return nil, err
+	}
 	if err := a.submit(ctx); err != nil {
 		return nil, err
 	}
-	a.Logf("waiting for stack %s to be accepted and built", a.Stack)
-	status, err := a.awaitAccepted(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if a.project, err = a.docker.project(ctx, a.Project); err != nil { // it may have changed during a build
-		return nil, err
-	}
-	p, err := newPlan(a.Stack, a.project, a.layout)
-	if err != nil {
-		return nil, err
-	}
-	for _, problem := range status.Problems {
-		if problem.Rule == "variable-unset" {
-			p.differ("%s", problem)
-		}
-	}
-	for _, step := range []func(context.Context, *plan) error{
-		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages,
-	} {
-		if err := step(ctx, p); err != nil {
+	problems := map[*move][]manifest.Problem{}
+	for _, m := range a.moves {
+		a.Logf("waiting for stack %s to be accepted and built", m.stack)
+		status, err := a.awaitAccepted(ctx, m)
+		if problems[m] = status.Problems; err != nil {
 			return nil, err
 		}
 	}
-	return p, checkSpace(p.copies)
+	if a.host, err = a.docker.snapshot(ctx); err != nil { // it may have changed during a build
+		return nil, err
+	}
+	if err := a.loadProjects(); err != nil {
+		return nil, err
+	}
+	for _, m := range a.moves {
+		if m.plan, err = newPlan(m.stack, m.project, m.layout); err != nil {
+			return nil, fmt.Errorf("project %s: %w", m.name, err)
+		}
+		for _, problem := range problems[m] {
+			if problem.Rule == "variable-unset" {
+				m.plan.differ("%s", problem)
+			}
+		}
+	}
+	if j, err = a.newJournal(); err != nil {
+		return nil, err
+	}
+	for _, step := range []func(context.Context) error{
+		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages,
+	} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return j, checkSpace(j.Copies)
 }
 
-func stopOperation(stack string) api.Operation {
-	return api.Operation{Kind: api.Stop.Kind, Stack: stack, Force: true, Reason: "not adopted from Docker yet"}
+func (a *Adoption) checkCutOff() error {
+	var lost []string
+	for _, m := range a.moves {
+		for _, other := range m.preview.CutOff {
+			lost = append(lost, other+" would be cut off from project "+m.name+"; adopt them in one command, or use --all")
+		}
+	}
+	return a.accept("Docker's networks are not connected to gitopsd's", lost)
 }
 
-// submit stores the values and has the revision accepted, without starting anything.
+// newJournal combines the plans of all projects.
+func (a *Adoption) newJournal() (j *journal, err error) {
+	j = &journal{
+		DockerHost: a.DockerHost, Stacks: a.stacks(), Projects: a.projects(),
+		Restart: map[string]string{}, Shapes: map[string]shape{},
+	}
+	var layouts []api.Layout
+	for _, m := range a.moves {
+		layouts, j.Copies = append(layouts, m.layout), append(j.Copies, m.plan.copies...)
+		j.Shapes[m.stack] = shapeOf(m.layout)
+		for _, c := range m.project.containers {
+			if j.Restart[c.ID] = c.restartPolicy(); c.State.Running {
+				j.Containers = append(j.Containers, c.ID)
+			}
+		}
+	}
+	declared := declaredNetworks(layouts)
+	for _, m := range a.moves {
+		if err := m.plan.checkNetworks(a.host, declared); err != nil {
+			return nil, fmt.Errorf("project %s: %w", m.name, err)
+		}
+		for _, other := range a.moves {
+			if other != m {
+				m.plan.checkSharedWith(other.plan)
+			}
+		}
+	}
+	if j.Copies, err = mergeCopies(j.Copies); err != nil {
+		return nil, err
+	}
+	j.Networks, err = a.host.networksToRelease(declared, a.moves[0].project.others)
+	return j, err
+}
+
+// submit stores the values and has the revisions accepted, without starting anything.
 func (a *Adoption) submit(ctx context.Context) error {
-	ops := []api.Operation{stopOperation(a.Stack)}
-	for _, stack := range a.preview.Hold {
-		ops = append(ops, stopOperation(stack))
-	}
-	for _, set := range a.values {
-		set.Source, set.Stack = a.Source, a.Stack
-		ops = append(ops, api.SetVariables.With(api.Operation{}, set))
-	}
-	ops = append(ops, api.Operation{Kind: api.OpSync, Source: a.Source})
-	if a.preview.Approve != "" {
-		ops = append(ops, api.Operation{Kind: api.OpApprove, Source: a.Source, Revision: a.preview.Approve})
-	}
-	for _, op := range ops {
-		if err := a.operate(ctx, op); err != nil {
+	approvals := map[string]string{} // by source
+	for _, m := range a.moves {
+		approvals[m.source] = cmp.Or(approvals[m.source], m.preview.Approve)
+		if err := a.hold(ctx, append([]string{m.stack}, m.preview.Hold...), notAdopted); err != nil {
 			return err
 		}
 	}
+	for _, m := range a.moves {
+		for _, set := range m.values {
+			set.Source, set.Stack = m.source, m.stack
+			if err := a.operate(ctx, api.SetVariables.With(api.Operation{}, set)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, source := range state.Keys(approvals) {
+		if err := a.sync(ctx, source, approvals[source]); err != nil {
+			return err
+		}
+	}
+	for _, m := range a.moves {
+		// The cause of an earlier failure may be gone. If there is none to retry, the wait reports any other problem.
+		_ = a.operate(ctx, api.RetryBuilds.With(api.Operation{Stack: m.stack}, struct{}{}))
+	}
 	return nil
+}
+
+// sync falls back on the accepted revision, because an earlier adoption may have cut off the Git server.
+func (a *Adoption) sync(ctx context.Context, source, approve string) error {
+	op := api.Operation{Kind: api.OpSync, Source: source}
+	err := a.operate(ctx, op)
+	if op.Force = true; err != nil && approve == "" && a.operate(ctx, op) == nil {
+		a.Logf("warning: using the accepted revision: %v", err)
+		return nil
+	}
+	if err != nil || approve == "" {
+		return err
+	}
+	return a.operate(ctx, api.Operation{Kind: api.OpApprove, Source: source, Revision: approve})
 }
 
 // explain returns the most important reason that is not the stop itself.
@@ -81,14 +158,14 @@ func explain(s reconcile.StackStatus) string {
 	return "see `gitopsctl status`"
 }
 
-func (a *Adoption) awaitAccepted(ctx context.Context) (status reconcile.StackStatus, err error) {
+func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (status reconcile.StackStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	err = await.Stack(ctx, a.Client, a.Stack, func(s reconcile.StackStatus) (string, error) {
+	err = await.Stack(ctx, a.Client, m.stack, func(s reconcile.StackStatus) (string, error) {
 		if status = s; s.Name == "" || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed {
-			return "", fmt.Errorf("stack %s cannot be deployed: %s", a.Stack, explain(s))
+			return "", fmt.Errorf("stack %s cannot be deployed: %s", m.stack, explain(s))
 		}
-		if err := a.loadLayout(ctx); err != nil || a.layout.Current {
+		if err := a.loadLayout(ctx, m); err != nil || m.layout.Current {
 			return "", err
 		}
 		return explain(s), nil
@@ -96,63 +173,78 @@ func (a *Adoption) awaitAccepted(ctx context.Context) (status reconcile.StackSta
 	return status, err
 }
 
-func (a *Adoption) checkDependencies(ctx context.Context, p *plan) error {
+func (a *Adoption) checkDependencies(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	for _, name := range p.layout.DependsOn {
-		status, err := a.Client.Status(ctx, name)
-		if err != nil {
-			return err
-		}
-		if len(status.Stacks) == 0 || !status.Stacks[0].Ready {
-			return fmt.Errorf("stack %s depends on %s, which is not ready; adopt or start it first", a.Stack, name)
+	for _, m := range a.moves {
+		for _, name := range m.layout.DependsOn {
+			if slices.Contains(a.stacks(), name) {
+				continue
+			}
+			status, err := a.Client.Status(ctx, name)
+			if err != nil {
+				return err
+			}
+			if len(status.Stacks) == 0 || !status.Stacks[0].Ready {
+				return fmt.Errorf("stack %s depends on %s, which is not ready; adopt or start it first", m.stack, name)
+			}
 		}
 	}
 	return nil
 }
 
-func (a *Adoption) checkDifferences(ctx context.Context, p *plan) error {
-	for _, ref := range state.Keys(p.images) {
-		found, err := inspect[struct{ ID string }](ctx, a.docker, "image", ref)
-		if err != nil || len(found) == 0 || found[0].ID != p.images[ref] {
-			p.differ("the tag %s no longer names the running image; run `docker tag %s %[1]s`", ref, p.images[ref])
-			delete(p.images, ref)
+func (a *Adoption) checkDifferences(ctx context.Context) (err error) {
+	for _, m := range a.moves {
+		p := m.plan
+		for _, ref := range state.Keys(p.images) {
+			found, err := inspect[struct{ ID string }](ctx, a.docker, "image", ref)
+			if err != nil || len(found) == 0 || found[0].ID != p.images[ref] {
+				p.differ("the tag %s no longer names the running image; run `docker tag %s %[1]s`", ref, p.images[ref])
+				delete(p.images, ref)
+			}
 		}
+		err = errors.Join(err, a.accept("stack "+m.stack+" differs from the running project", p.differences))
 	}
-	if len(p.differences) > 0 && !a.Force {
-		return fmt.Errorf("stack %s differs from the running project; fix this, or accept it with --force:\n  %s",
-			a.Stack, strings.Join(p.differences, "\n  "))
-	}
-	for _, difference := range p.differences {
-		a.Logf("warning: %s", difference)
-	}
-	return nil
-}
-
-func (a *Adoption) importSecrets(ctx context.Context, p *plan) error {
-	for _, name := range state.Keys(p.secrets) {
-		if info, err := os.Stat(p.secrets[name]); err == nil && info.Size() > manifest.MaxSecret {
-			return fmt.Errorf("secret %s exceeds %s; use a volume", name, manifest.Bytes(manifest.MaxSecret))
-		}
-		value, err := os.ReadFile(p.secrets[name])
-		if err != nil {
-			return err
-		}
-		a.Logf("storing secret %s", name)
-		op := api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: name, Value: value}}
-		if err := a.operate(ctx, op); err != nil {
-			return err
-		}
-	}
-	_, err := a.awaitAccepted(ctx) // a secret changes the release
 	return err
 }
 
-func (a *Adoption) importImages(ctx context.Context, p *plan) error {
-	if len(p.images) == 0 {
+func (a *Adoption) importSecrets(ctx context.Context) error {
+	for _, m := range a.moves {
+		for _, name := range state.Keys(m.plan.secrets) {
+			if err := a.importSecret(ctx, name, m.plan.secrets[name]); err != nil {
+				return err
+			}
+		}
+	}
+	for _, m := range a.moves {
+		if _, err := a.awaitAccepted(ctx, m); err != nil { // a secret changes the release
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *Adoption) importSecret(ctx context.Context, name, file string) error {
+	if info, err := os.Stat(file); err == nil && info.Size() > manifest.MaxSecret {
+		return fmt.Errorf("secret %s exceeds %s; use a volume", name, manifest.Bytes(manifest.MaxSecret))
+	}
+	value, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	a.Logf("storing secret %s", name)
+	return a.operate(ctx, api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: name, Value: value}})
+}
+
+func (a *Adoption) importImages(ctx context.Context) error {
+	images := map[string]string{}
+	for _, m := range a.moves {
+		maps.Copy(images, m.plan.images)
+	}
+	if len(images) == 0 {
 		return nil
 	}
-	refs := state.Keys(p.images)
+	refs := state.Keys(images)
 	a.Logf("importing %s", strings.Join(refs, ", "))
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()

@@ -100,3 +100,9 @@ func checkSpace(copies []transfer) error {
 	}
 	return nil
 }
+
+// isSameDevice reports false only for two existing paths on different file systems.
+func isSameDevice(a, b string) bool {
+	var first, second syscall.Stat_t
+	return syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil || first.Dev == second.Dev
+}

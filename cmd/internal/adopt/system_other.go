@@ -17,3 +17,4 @@ func writeDurably(string, []byte) error              { return errors.ErrUnsuppor
 func moveDurably(string, string) error               { return errors.ErrUnsupported }
 func diskUsage(string) int64                         { return 0 }
 func checkSpace([]transfer) error                    { return errors.ErrUnsupported }
+func isSameDevice(string, string) bool               { return true }

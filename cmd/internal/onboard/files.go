@@ -3,6 +3,8 @@ package onboard
 import (
 	"cmp"
 	"fmt"
+	"iter"
+	"maps"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -60,7 +62,8 @@ stacks:
 		if e.Disabled != "" {
 			indent += "# "
 			fmt.Fprintf(&b, "  ## Not enabled, because %s:\n", oneLine(e.Disabled))
-			excluded = append(excluded, globPattern.ReplaceAllString(path.Join(e.Path, e.Files[len(e.Files)-1]), `\$0`))
+			unused := cmp.Or(e.Exclude, path.Join(e.Path, e.Files[len(e.Files)-1]))
+			excluded = append(excluded, globPattern.ReplaceAllString(unused, `\$0`))
 		}
 		fmt.Fprintf(&b, "%s- path: %s\n", indent, yamlList(e.Path))
 		if e.Name != "" {
@@ -71,6 +74,10 @@ stacks:
 		}
 		if len(e.EnvFiles) > 0 {
 			fmt.Fprintf(&b, "%s  envFiles: [%s]\n", indent, yamlList(e.EnvFiles...))
+		}
+		if len(e.Seeds) > 0 {
+			fmt.Fprintf(&b, "%s  # These have files that Git ignores, so they are kept as data. Later commits do not change them.\n", indent)
+			fmt.Fprintf(&b, "%s  seed: [%s]\n", indent, yamlList(e.Seeds...))
 		}
 	}
 	if len(excluded) > 0 {
@@ -103,6 +110,50 @@ exemptions:
 	return b.String()
 }
 
+// updatesText replaces an updater such as Watchtower.
+const updatesText = `
+# This replaces Watchtower, which cannot update tasks; remove its service. Updates are
+# written to Git, so the source needs credentials that can push.
+imageUpdates:
+  - all: true
+    schedule: 0 4 * * *
+    automerge: [digest, patch]
+`
+
+// grantsText proposes the Docker API grants of known programs. It returns "" if none is needed.
+func grantsText(stacks []compose.StackSurvey) string {
+	var b strings.Builder
+	for i := range stacks {
+		grant, service := "", ""
+		for c := range containersOf(&stacks[i]) {
+			needed := compose.DockerGrant(c.Image)
+			if slices.ContainsFunc(c.Mounts, manifest.Mount.IsDockerSocket) &&
+				(needed == string(policy.DockerControl) || (needed == string(policy.DockerLogs) && grant == "")) {
+				grant, service = needed, c.Name
+			}
+		}
+		if grant != "" {
+			fmt.Fprintf(&b, "  %s: {dockerAPI: %s}  # for %s\n", yamlList(stacks[i].Name), grant, oneLine(service))
+		}
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return `# Proposed Docker API grants. They have no effect here. logs shows the logs of all stacks of
+# the source; control also permits stop, start, kill and exec. Copy those that you accept to
+# the policy source.
+stacks:
+` + b.String()
+}
+
+func containersOf(s *compose.StackSurvey) iter.Seq[*manifest.Container] {
+	var all []*manifest.Container
+	for i := 0; s.Stack != nil && i < len(s.Stack.Services); i++ {
+		all = append(all, s.Stack.Services[i].StartOrder()...)
+	}
+	return slices.Values(all)
+}
+
 const valuesHeader = `# Values that are not in Git. Run these commands in the directory of gitops.yaml,
 # before you add the source. --plain marks variables in fields that are stored in
 # clear text, such as images, labels and ports.
@@ -113,7 +164,8 @@ type valueList struct {
 	source, base string
 	text         strings.Builder
 	count        int
-	stack        string // of the latest command
+	stack        string          // of the latest command
+	shared       map[string]bool // variables that are set once for the source
 }
 
 func (l *valueList) add(stack, command, comment string) {
@@ -128,6 +180,30 @@ func (l *valueList) scope(stack string) string {
 	return "--source " + shellWord(l.source) + " --stack " + shellWord(stack)
 }
 
+// hostSetting matches the variables that have one value for a whole machine. Others, such as DB_PASSWORD,
+// only share their name.
+var hostSetting = regexp.MustCompile(`^(TZ|TIME_?ZONE|P?[UG]ID|UMASK|(BASE_|ROOT_)?DOMAIN(_?NAME)?)$`)
+
+// addShared lists the host settings that several stacks lack.
+func (l *valueList) addShared(stacks []compose.StackSurvey) {
+	users, isPlain := map[string]int{}, map[string]bool{}
+	for i := range stacks {
+		for _, v := range stacks[i].Missing {
+			users[v.Name], isPlain[v.Name] = users[v.Name]+1, isPlain[v.Name] || v.Plain
+		}
+	}
+	l.shared = map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		if l.shared[name] = users[name] > 1 && hostSetting.MatchString(name); l.shared[name] {
+			command := "var set --source " + shellWord(l.source)
+			if isPlain[name] {
+				command += " --plain"
+			}
+			l.add("All stacks", command+" "+name, fmt.Sprintf("used by %d stacks", users[name]))
+		}
+	}
+}
+
 func (l *valueList) addStack(s *compose.StackSurvey) {
 	for _, set := range s.Local {
 		l.addImport(s, set.File, set.Variables, "ignored by Git")
@@ -136,6 +212,9 @@ func (l *valueList) addStack(s *compose.StackSurvey) {
 		l.addImport(s, file, nil, "not in this work tree")
 	}
 	for _, v := range s.Missing {
+		if l.shared[v.Name] {
+			continue
+		}
 		command := "var set " + l.scope(s.Name)
 		if v.Plain {
 			command += " --plain"
@@ -146,7 +225,10 @@ func (l *valueList) addStack(s *compose.StackSurvey) {
 		return
 	}
 	for _, secret := range s.Stack.Secrets {
-		if secret.External {
+		if file := s.SecretFiles[secret.Name]; file != "" {
+			relative, _ := filepath.Rel(l.base, file) // both are relative
+			l.add(s.Name, "secret set "+shellWord(secret.Name)+" < "+shellWord(filepath.ToSlash(relative)), "ignored by Git")
+		} else if secret.External {
 			l.add(s.Name, "secret set "+shellWord(secret.Name), "secret "+secret.Key)
 		}
 	}

@@ -93,8 +93,8 @@ func blockStyle(n *yaml.Node) {
 	if len(n.Content) > 0 {
 		n.Style &^= yaml.FlowStyle
 	}
-	// In double quotes alone can escapes stand.
-	if n.Kind == yaml.ScalarNode &&
+	// Escapes need double quotes. So does leading white space, which the library's block scalars can lose.
+	if n.Kind == yaml.ScalarNode && strings.TrimLeft(n.Value, " \n") == n.Value &&
 		!strings.ContainsFunc(n.Value, func(r rune) bool { return r != '\n' && report.IsUnsafe(r) }) {
 		n.Style &^= yaml.DoubleQuotedStyle
 	}

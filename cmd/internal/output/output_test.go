@@ -13,24 +13,28 @@ import (
 
 // TestYAMLSaysWhatJSONSays: every text reads as the same text, also those that look like a number, a time or nothing.
 func TestYAMLSaysWhatJSONSays(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		odd := rapid.SampledFrom([]string{"12345678", "0x1f", "1e5", "true", "no", "null", "~", "", "2026-01-02", "a: b", "- x", "#x", " x ", "{", "a\nb", "\x1b[2J"})
-		in := map[string]string{"v": rapid.OneOf(odd, rapid.String()).Draw(t, "text")}
+	check := func(t rapid.TB, text string) {
 		var b strings.Builder
-		if err := YAML(&b, in); err != nil {
+		if err := YAML(&b, map[string]string{"v": text}); err != nil {
 			t.Fatal(err)
 		}
 		var got map[string]any
 		if err := yaml.Unmarshal([]byte(b.String()), &got); err != nil {
 			t.Fatalf("%q: %v", b.String(), err)
 		}
-		if got["v"] != in["v"] {
-			t.Fatalf("%q was written as %q, which reads as %#v", in["v"], b.String(), got["v"])
+		if got["v"] != text {
+			t.Fatalf("%q was written as %q, which reads as %#v", text, b.String(), got["v"])
 		}
 		if strings.ContainsFunc(b.String(), func(r rune) bool { return r != '\n' && report.IsUnsafe(r) }) {
-			t.Fatalf("%q was written as %q", in["v"], b.String())
+			t.Fatalf("%q was written as %q", text, b.String())
 		}
-	})
+	}
+	for _, text := range []string{"12345678", "0x1f", "1e5", "true", "no", "null", "~", "", "2026-01-02", "a: b", "- x",
+		"#x", " x ", "{", "a\nb", "\n A", "\x1b[2J"} {
+		check(t, text)
+	}
+	spaces := rapid.StringOf(rapid.SampledFrom([]rune("\n \u00a0A#-")))
+	rapid.Check(t, func(t *rapid.T) { check(t, rapid.OneOf(spaces, rapid.String()).Draw(t, "text")) })
 }
 
 func TestTableAlignsByDisplayWidth(t *testing.T) {

@@ -1,8 +1,10 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 
@@ -29,6 +32,8 @@ type Config struct {
 	Ports       []Port
 	Clustered   bool // the node has joined a cluster, or is about to
 	InUse       bool // the instance has run since the last boot and may hold its own ports
+	// AwaitedFix is set if the agent would wait for the containerd instead of starting its own.
+	AwaitedFix string
 }
 
 // Port is an address that the agent listens on.
@@ -61,6 +66,7 @@ type Facts struct {
 	Runtime         containerd.HostSupport
 	InitErr         error
 	PortErrs        map[Port]error
+	DNSPortErr      error // why the keeper cannot listen on its DNS port
 	Now             time.Time
 	ClockSynced     bool
 	Disks           []Disk
@@ -81,7 +87,7 @@ func Inspect(ctx context.Context, config Config, nets *network.Manager) Facts {
 		HasTUN:      exists("/dev/net/tun"),
 		HasAppArmor: readText("/sys/module/apparmor/parameters/enabled") == "Y",
 		Network:     nets.InspectHost(),
-		Runtime:     containerd.InspectHost(ctx, config.Containerd, config.Snapshotter, nearestExisting(config.DataDir)),
+		Runtime:     containerd.InspectHost(ctx, config.Containerd, config.Snapshotter, NearestExisting(config.DataDir)),
 		Programs:    map[string]bool{},
 		PortErrs:    map[Port]error{},
 		Now:         time.Now(),
@@ -98,6 +104,9 @@ func Inspect(ctx context.Context, config Config, nets *network.Manager) Facts {
 	for _, p := range config.Ports {
 		f.PortErrs[p] = p.tryListen()
 	}
+	// The keeper binds only gateways, so this address conflicts just with a program that holds the port on all addresses.
+	dns := fmt.Sprintf("127.0.0.1:%d", names.ListenPort)
+	f.DNSPortErr = cmp.Or(Port{Protocol: "udp", Address: dns}.tryListen(), Port{Protocol: "tcp", Address: dns}.tryListen())
 	clock, err := unix.Adjtimex(new(unix.Timex))
 	f.ClockSynced = err == nil && clock != unix.TIME_ERROR
 	if f.Runtime.Running {
@@ -131,7 +140,7 @@ func (p Port) tryListen() (err error) {
 }
 
 func inspectDisk(path string) Disk {
-	dir := nearestExisting(path)
+	dir := NearestExisting(path)
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return Disk{Path: path, Err: err}
@@ -143,7 +152,8 @@ func inspectDisk(path string) Disk {
 	return Disk{Path: path, Free: stat.Bavail * uint64(stat.Bsize), InMemory: stat.Type == unix.TMPFS_MAGIC, Err: err}
 }
 
-func nearestExisting(path string) string {
+// NearestExisting returns the path or the closest of its parents that exists.
+func NearestExisting(path string) string {
 	for !exists(path) && path != filepath.Dir(path) {
 		path = filepath.Dir(path)
 	}

@@ -1,7 +1,7 @@
 // Package preflight tests whether a machine can run gitopsd, and names a fix for each problem.
 //
 // [Inspect] collects [Facts] from the machine and leaves it as it was, apart from kernel modules that
-// load on first use. [Evaluate] turns the facts into results and does no I/O.
+// load on first use. [Evaluate] turns the facts into results and does no I/O. [Verify] tests a deployment.
 package preflight
 
 import (
@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 
@@ -93,7 +94,7 @@ func (r *report) checkKernel() string {
 	}
 	if r.Network.Namespace != nil {
 		r.add(Fail, "cannot create a network namespace: "+r.Network.Namespace.Error(),
-			"run gitopsd on the host or in a virtual machine, not in an unprivileged container")
+			"in an LXC guest, enable nesting; otherwise run gitopsd on the host or in a virtual machine")
 	}
 	missing := r.Network.Missing
 	need := func(status Status, module, purpose string) {
@@ -153,6 +154,8 @@ func (r *report) checkContainerd() string {
 		if !r.Programs["runc"] { // containerd may have another PATH
 			r.add(Warn, "runc is not in PATH", install)
 		}
+	case r.AwaitedFix != "":
+		r.add(Fail, "the containerd at "+r.Containerd+" has this node's images, but is not running", r.AwaitedFix)
 	default:
 		for _, name := range runtimePrograms {
 			if !r.Programs[name] {
@@ -187,14 +190,22 @@ func (r *report) checkFirewall() string {
 	if r.Network.FirewallErr != nil {
 		r.add(Fail, r.Network.FirewallErr.Error(), "run `modprobe nf_tables`, or use a kernel with nftables")
 	}
+	if chains := r.Network.LockedChains; len(chains) > 0 {
+		r.add(Warn, "gitopsd cannot add its rules to "+strings.Join(chains, ", ")+
+			", so tasks may have no DNS and no outbound connections", r.Network.LockedFix)
+	}
 	if chains := r.Network.InputFilters; len(chains) > 0 {
 		r.add(Warn, "incoming traffic is filtered by "+strings.Join(chains, ", "),
 			"in a cluster, make sure that the other nodes can reach "+r.portList())
 	}
+	for _, risk := range r.Network.ForwardRisks {
+		r.add(Warn, risk, "review the host's forward rules, then pass --forwarding strict; --forwarding legacy keeps this")
+	}
 	if r.Network.LegacyFilter {
 		r.add(Warn, "legacy iptables is in use, and gitopsd cannot add rules to it",
 			fmt.Sprintf("if it drops forwarded traffic, run `iptables-legacy -I FORWARD -i %[1]s+ -j ACCEPT; "+
-				"iptables-legacy -I FORWARD -o %[1]s+ -j ACCEPT`", r.Network.BridgePrefix))
+				"iptables-legacy -I FORWARD -o %[1]s+ -j ACCEPT`; if it drops input, accept UDP and TCP port %[2]d "+
+				"(DNS) from %[1]s+", r.Network.BridgePrefix, names.ListenPort))
 	}
 	return "nftables works, and no input chain drops by default"
 }
@@ -219,6 +230,10 @@ func (r *report) checkPorts() string {
 			status = r.clusterStatus()
 		}
 		r.add(status, err.Error(), "free the port (`ss -tulpn` shows its owner), or change "+p.Flag)
+	}
+	if errors.Is(r.DNSPortErr, syscall.EADDRINUSE) {
+		r.add(Warn, fmt.Sprintf("another program listens on port %d; if it does so on all addresses, tasks have no DNS",
+			names.ListenPort), "free the port (`ss -tulpn` shows its owner)")
 	}
 	if r.InUse {
 		return "conflicts not tested, because this instance may hold " + r.portList() + " itself"

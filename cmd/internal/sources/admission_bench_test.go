@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -28,13 +27,10 @@ import (
 // a repository of 10 stacks and one of 1,000.
 func BenchmarkAdmission(b *testing.B) {
 	small, large := newFleet(b, 10), newFleet(b, 1000)
-	var few, many []time.Duration
 	for version := 1; b.Loop(); version++ {
-		few, many = append(few, small.change(b, version)), append(many, large.change(b, version))
+		few, many := small.change(b, version), large.change(b, version)
+		fmt.Printf("\nfigure admission: %g\npeer admission: %g\n", many.Seconds()*1000, few.Seconds()*1000)
 	}
-	median := func(d []time.Duration) float64 { slices.Sort(d); return d[len(d)/2].Seconds() * 1000 }
-	b.ReportMetric(median(many)/median(few), "ratio")
-	fmt.Printf("\nfigure admission: %.2f\npeer admission: %.2f\n", median(many), median(few))
 }
 
 type fleet struct {

@@ -23,6 +23,8 @@ const (
 type fakePull struct {
 	number, author               int
 	branch, head, state, mergeID string
+	base                         string
+	isFork                       bool
 	labels                       []string
 	labeledBy                    []int
 	comments                     []fakeComment
@@ -37,9 +39,11 @@ type fakeComment struct {
 // fakeForge serves the documented REST API of GitHub or GitLab for the repository o/r, with two items per page.
 type fakeForge struct {
 	sync.Mutex
-	isGitLab bool
-	pulls    []*fakePull
-	statuses map[string]string // by "COMMIT SOURCE"
+	isGitLab   bool
+	pulls      []*fakePull
+	statuses   map[string]string // by "COMMIT SOURCE"
+	deleted    []string          // branches
+	cannotPush bool
 }
 
 func forGitLab[T any](f *fakeForge, github, gitlab T) T {
@@ -58,15 +62,20 @@ func (f *fakeForge) encode(p *fakePull) jsonObject {
 	for _, name := range p.labels {
 		labels = append(labels, jsonObject{"name": name})
 	}
+	origin := 1
+	if p.isFork {
+		origin = 2
+	}
 	out := forGitLab(f, jsonObject{
 		"number": p.number, "user": f.user(p.author), "labels": labels,
 		"state": strings.Replace(p.state, "merged", "closed", 1),
-		"head":  jsonObject{"ref": p.branch, "sha": p.head, "repo": jsonObject{"id": 1}},
-		"base":  jsonObject{"ref": "main", "repo": jsonObject{"id": 1}},
+		"head":  jsonObject{"ref": p.branch, "sha": p.head, "repo": jsonObject{"id": origin}},
+		"base":  jsonObject{"ref": "main", "sha": p.base, "repo": jsonObject{"id": 1}},
 	}, jsonObject{
 		"iid": p.number, "author": f.user(p.author), "labels": p.labels, "sha": p.head,
 		"state":         strings.Replace(p.state, "open", "opened", 1),
-		"source_branch": p.branch, "target_branch": "main", "source_project_id": 1, "target_project_id": 1,
+		"source_branch": p.branch, "target_branch": "main", "source_project_id": origin, "target_project_id": 1,
+		"diff_refs": jsonObject{"base_sha": p.base},
 	})
 	if out["updated_at"] = time.Unix(p.updates, 0); p.mergeID != "" {
 		out["merged_at"], out["merge_commit_sha"] = time.Now(), p.mergeID
@@ -95,7 +104,9 @@ func (f *fakeForge) route(mux *http.ServeMux, github, gitlab string, h func(fake
 			request.pull = f.pulls[n-1]
 		}
 		var result any = http.StatusBadRequest
-		if r.Method == http.MethodGet || len(request.body) > 0 {
+		if f.cannotPush && strings.HasSuffix(path, "/git/refs") {
+			result = http.StatusForbidden
+		} else if r.Method == http.MethodGet || r.Method == http.MethodDelete || len(request.body) > 0 {
 			result = h(request)
 		}
 		switch value := result.(type) {
@@ -140,6 +151,11 @@ func (f *fakeForge) servePulls(mux *http.ServeMux, tip func(branch string) strin
 		r.pull.state = forGitLab(f, r.body["state"], r.body["state_event"]+"d")
 		return f.encode(r.pull)
 	})
+	f.route(mux, "POST /git/refs", "POST /repository/branches", func(fakeRequest) any { return http.StatusCreated })
+	f.route(mux, "DELETE /git/refs/heads/{b...}", "DELETE /repository/branches/{b}", func(r fakeRequest) any {
+		f.deleted = append(f.deleted, r.PathValue("b"))
+		return http.StatusOK
+	})
 	f.route(mux, "GET /issues/{n}/events", "GET /merge_requests/{n}/resource_label_events", func(r fakeRequest) any {
 		var out []jsonObject
 		for i, by := range r.pull.labeledBy {
@@ -178,7 +194,7 @@ func (f *fakeForge) serveReviews(mux *http.ServeMux) {
 		if !slices.Contains([]string{"pending", "success", forGitLab(f, "failure", "failed")}, state) {
 			return http.StatusBadRequest
 		}
-		f.statuses[r.PathValue("sha")+" "+strings.TrimPrefix(name, "gitopsd/test/")] = state
+		f.statuses[r.PathValue("sha")+" "+strings.TrimPrefix(name, "gitopsd/test/")] = state + " " + r.body["description"]
 		return http.StatusCreated
 	})
 }

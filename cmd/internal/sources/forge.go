@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -98,7 +99,7 @@ func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceRepor
 	if err != nil || !report.OK() || src.Credentials.Forge == "" {
 		return report, err
 	}
-	detail, err := testForge(ctx, src)
+	detail, err := testForge(ctx, src, r.latestOf(src.Name).rules)
 	if err != nil {
 		detail = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
@@ -106,7 +107,7 @@ func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceRepor
 	return report, nil
 }
 
-func testForge(ctx context.Context, src cluster.Source) (string, error) {
+func testForge(ctx context.Context, src cluster.Source, rules manifest.Automation) (string, error) {
 	if err := checkForge(src); err != nil || forge.Settings(src).Kind == "" {
 		return "none", err
 	}
@@ -118,5 +119,13 @@ func testForge(ctx context.Context, src cluster.Source) (string, error) {
 	if !forge.IsOutage(err) {
 		err = errors.Join(err, client.CheckAccess(ctx))
 	}
-	return self + " can comment and set commit statuses", err
+	detail := self + " can comment and set commit statuses"
+	if checker, ok := client.(forge.PushChecker); ok && err == nil && strings.HasPrefix(src.URL, "http") {
+		if denied := checker.CheckPush(ctx); denied != nil && len(rules.ImageUpdates)+len(rules.Promotions) > 0 {
+			err = fmt.Errorf("image updates and promotions cannot be pushed: %w", denied)
+		} else if denied != nil {
+			detail += ", but cannot push image updates"
+		}
+	}
+	return detail, err
 }

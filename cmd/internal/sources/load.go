@@ -12,12 +12,13 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // previewTree names the work tree in which refs other than the followed one are rendered.
@@ -69,7 +70,8 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 			Severity: manifest.Notice, Rule: manifest.RuleTree + string(p.Kind), File: p.Path, Message: p.Text,
 		})
 	}
-	b, err := compose.Load(ctx, compose.Options{
+	b, err := render.Load(ctx, render.Options{
+		Readers:  formats.Readers,
 		Root:     co.Dir,
 		Path:     src.Path,
 		Source:   src.Name,
@@ -79,7 +81,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Values:   src.Values,
 		Cache:    s.cache(src.Name),
 		Omitted:  omitted,
-		Limits:   compose.Limits{MountedFileSize: s.config.MaxFileSize},
+		Limits:   render.Limits{MountedFileSize: s.config.MaxFileSize},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)
@@ -159,12 +161,12 @@ func (s *Sources) Rendered() (n int) {
 	return n
 }
 
-func (s *Sources) cache(source string) *compose.Cache {
+func (s *Sources) cache(source string) *render.Cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.caches[source]
 	if c == nil {
-		c = &compose.Cache{}
+		c = &render.Cache{}
 		s.caches[source] = c
 	}
 	return c

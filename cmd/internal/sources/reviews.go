@@ -206,6 +206,8 @@ func (r *Reviews) loadPreview(ctx context.Context, src cluster.Source) (*cluster
 		return nil, err
 	}
 	src.Source, src.Credentials = parent.Source, parent.Credentials // the stored values remain the preview's
+	values := *cmp.Or(src.Values, &manifest.Values{})
+	values.OmitEncrypted, src.Values = true, &values
 	loaded, err := s.renderMerge(ctx, src, preview.Commit, preview.Commit)
 	if why, bad := unsigned(err); bad {
 		loaded = &cluster.Loaded{Bundle: &manifest.Bundle{}, Unsigned: why}
@@ -254,7 +256,30 @@ func (r *Reviews) Merge(
 	if after.Incomplete && !before.Incomplete {
 		return nil, nil, errors.New("a submodule or LFS file cannot be fetched; see `gitopsctl plan --revision`")
 	}
+	inlineNewFiles(before.Bundle, after)
 	return after.Bundle, changedStacks(before.Bundle, after.Bundle), nil
+}
+
+// Limits of the files that a plan can show as text.
+const (
+	maxInlinedFile = 256 << 10
+	maxInlined     = 8 << 20
+)
+
+// inlineNewFiles puts the content of changed files into the bundle, because no blob store has it before the merge.
+func inlineNewFiles(before *manifest.Bundle, after *cluster.Loaded) {
+	blobs, left := maps.Clone(after.Bundle.Blobs), int64(maxInlined)
+	for _, digest := range slices.Sorted(maps.Keys(blobs)) {
+		ref := blobs[digest]
+		if _, isOld := before.Blobs[digest]; isOld || ref.Data != nil || ref.Size > min(maxInlinedFile, left) {
+			continue
+		}
+		if data, err := after.Read(ref); err == nil { // otherwise the plan says that the content is not available
+			ref.Data, left = data, left-ref.Size
+			blobs[digest] = ref
+		}
+	}
+	after.Bundle.Blobs = blobs
 }
 
 // changedStacks returns the sorted names of the stacks that are added, removed or rendered differently.

@@ -131,11 +131,14 @@ func (f *forgeTest) edit(p *fakePull, change func()) {
 }
 
 func (f *forgeTest) propose(author int, branch string, files repo.Files) *fakePull {
-	f.repo.Set("refs/heads/"+branch, f.repo.Tip("main"))
+	base := f.repo.Tip("main")
+	f.repo.Set("refs/heads/"+branch, base)
 	head := f.repo.Apply(repo.Change{Branch: branch, Files: files})
 	f.Lock()
 	defer f.Unlock()
-	return f.open(author, branch, head)
+	p := f.open(author, branch, head)
+	p.base, p.isFork = base, author == userVisitor
+	return p
 }
 
 func (f *forgeTest) push(p *fakePull, files repo.Files) {
@@ -243,7 +246,11 @@ func TestNewerImageSupersedesItsPullRequest(t *testing.T) {
 			f.until("a pull request", func() bool { return len(f.pulls) == i+1 })
 			f.expect(f.pulls[i], "success", "app:"+tag)
 		}
-		f.until("the first to be closed", func() bool { return f.pulls[0].state == "closed" })
+		f.until("the first to be closed with a reason, and its branch to be deleted", func() bool {
+			p := f.pulls[0]
+			return p.state == "closed" && slices.Contains(f.deleted, p.branch) &&
+				strings.Contains(fmt.Sprint(p.comments), "A newer proposal replaces")
+		})
 	})
 }
 

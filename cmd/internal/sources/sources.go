@@ -19,14 +19,14 @@ import (
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // Defaults of a Config.
 const (
-	DefaultMaxFileSize = compose.DefaultMountedFileSize
+	DefaultMaxFileSize = render.DefaultMountedFileSize
 	DefaultMaxRepoSize = 2 << 30
 	DefaultTimeout     = 10 * time.Minute
 )
@@ -53,9 +53,9 @@ type Sources struct {
 	trees   []string           // names of the work trees of the followed sources
 	tips    map[string]git.Tip // the latest of each source; a revision lacks its tag object
 	tip     func(context.Context, cluster.Tip) error
-	caches  map[string]*compose.Cache // by source
-	invalid map[string]error          // why a source is not followed
-	news    chan struct{}             // signals a change of invalid
+	caches  map[string]*render.Cache // by source
+	invalid map[string]error         // why a source is not followed
+	news    chan struct{}            // signals a change of invalid
 }
 
 // Open opens or creates the store in c.Dir. Nothing is polled before Run.
@@ -71,7 +71,7 @@ func Open(c Config) (*Sources, error) {
 	s := &Sources{
 		config: c,
 		store:  store,
-		caches: map[string]*compose.Cache{},
+		caches: map[string]*render.Cache{},
 		tips:   map[string]git.Tip{},
 		news:   make(chan struct{}, 1),
 	}

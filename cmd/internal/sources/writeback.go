@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster"
@@ -88,8 +89,12 @@ func editImages(dir string, b *manifest.Bundle, change writeback.Change) (map[st
 	}
 	defer root.Close()
 	editor, matched := compose.Editor{Tree: root.FS(), Bundle: b}, false
-	for _, service := range slices.Sorted(maps.Keys(change.Images)) {
-		err := editor.UpdateImage(change.Stack, change.File, service, change.Images[service])
+	for _, key := range slices.Sorted(maps.Keys(change.Images)) {
+		stack, service, hasStack := strings.Cut(key, "/")
+		if !hasStack {
+			stack, service = change.Stack, key
+		}
+		err := editor.UpdateImage(stack, change.File, service, change.Images[key])
 		if err == nil {
 			matched = true
 		} else if !errors.Is(err, compose.ErrNoService) && !errors.Is(err, compose.ErrOtherImage) {

@@ -5,7 +5,7 @@
 #   and NET_ADMIN, grant privileges that reach beyond the container.
 # custom:
 #   way_out: >-
-#     Remove it from `cap_add`, or add an exemption in the policy source.
+#     Remove it from `cap_add`, or add the exemption that `gitopsctl explain baseline/capabilities` prints.
 package baseline.capabilities
 
 deny contains data.lib.finding(c, sprintf("capAdd[%d]", [i]), sprintf("%s adds the capability %s.", [c.container.name, name])) if {

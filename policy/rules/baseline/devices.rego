@@ -5,7 +5,7 @@
 #   devices that the container can create itself.
 # custom:
 #   way_out: >-
-#     Remove `devices` and `device_cgroup_rules`, or add an exemption in the policy source.
+#     Remove `devices` and `device_cgroup_rules`, or add the exemption that `gitopsctl explain baseline/devices` prints.
 package baseline.devices
 
 harmless := {"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
@@ -14,7 +14,7 @@ deny contains object.union(data.lib.finding(c, "cdiDevices", message), {"way_out
 	some c in data.lib.containers
 	some device in c.container.cdiDevices
 	message := sprintf("%s uses the device %s.", [c.container.name, device])
-	way_out := "Remove the device request, or add an exemption in the policy source."
+	way_out := "Remove the device request, or add the exemption that `gitopsctl explain baseline/devices` prints."
 }
 
 deny contains data.lib.finding(c, sprintf("devices[%s]", [device.target]), message) if {

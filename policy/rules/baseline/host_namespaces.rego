@@ -5,7 +5,7 @@
 #   processes and their environment, and shared memory.
 # custom:
 #   way_out: >-
-#     Publish ports instead of `network_mode: host`, and remove `pid`, `ipc` and `userns_mode`.
+#     Publish ports instead of `network_mode: host`, and remove `pid`, `ipc`, `uts`, `cgroup` and `userns_mode`.
 package baseline.host_namespaces
 
 deny contains {
@@ -16,6 +16,13 @@ deny contains {
 	some service in input.stack.services
 	some field, name in {"networkMode": "network", "pid": "PID", "ipc": "IPC", "userns": "user"}
 	service[field] == "host"
+}
+
+deny contains data.lib.finding(c, field, message) if {
+	some c in data.lib.containers
+	some field, name in {"uts": "UTS", "cgroupNS": "cgroup"}
+	c.container[field] == "host"
+	message := sprintf("%s uses the host's %s namespace.", [c.container.name, name])
 }
 
 deny contains object.union(data.lib.finding(c, "builds", message), {"way_out": way_out}) if {

@@ -6,8 +6,8 @@
 #   subdirectories of a home directory are allowed.
 # custom:
 #   way_out: >-
-#     Mount a named volume, a dedicated directory or a repository file instead, or add an exemption in the policy
-#     source. /etc/localtime, /etc/timezone and CA certificates may be mounted read-only.
+#     Mount a named volume, a dedicated directory or a repository file instead, or add the exemption that
+#     `gitopsctl explain baseline/host-paths` prints. /etc/localtime, /etc/timezone and CA certificates may be mounted read-only.
 package baseline.host_paths
 
 # These and all below them, and every parent of them.

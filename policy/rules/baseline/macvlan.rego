@@ -5,7 +5,7 @@
 #   policy, and can take the address of any machine there.
 # custom:
 #   way_out: >-
-#     Use a bridge network and publish ports, or add an exemption in the policy source.
+#     Use a bridge network and publish ports, or add the exemption that `gitopsctl explain baseline/macvlan` prints.
 package baseline.macvlan
 
 deny contains {

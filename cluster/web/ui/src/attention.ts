@@ -1,9 +1,9 @@
-import type { Operation, Reason } from "./api/types";
-import type { Cluster } from "./cluster";
-import { href } from "./router";
-import { diagnose, nodeStatus, type Tone, tones } from "./status";
+import type { Concern as Reported } from "./api/concerns";
+import type { Operation, Overview, Reason } from "./api/types";
+import { href, taskHref } from "./router";
+import { blamedTask, type Tone } from "./status";
 
-/** Something that a person should look at. */
+/** A concern as it is displayed. The server decides what is one; this file only words and links it. */
 export interface Concern {
   tone: Tone;
   title?: string;
@@ -12,63 +12,86 @@ export interface Concern {
   operation?: Operation;
 }
 
-/** Conditions that the banner or a stack's own entry already shows. */
-const shownElsewhere = ["cluster.no-leader", "stack.missing"];
+const toneBySeverity = { critical: "bad", error: "bad", warning: "warn", info: "neutral" } as const;
 
-function nodeConcerns({ nodes }: Cluster): Concern[] {
-  return nodes
-    .filter((node) => ["unreachable", "stuck"].includes(nodeStatus(node)))
-    .map((node) => ({
-      tone: "bad",
-      title: `Node ${node.name} is ${nodeStatus(node)}`,
-      reason:
-        nodeStatus(node) === "stuck"
-          ? { id: "", message: node.stuck ?? "" }
-          : {
-              id: node.gone?.held ? "node.held" : "node.gone",
-              message: "Check the machine, its agent and its network.",
-            },
-      link: { label: "See nodes", href: href("nodes") },
-    }));
+export function toneOfConcern({ severity }: Reported): Tone {
+  return toneBySeverity[severity];
 }
 
-function sourceConcerns({ overview }: Cluster): Concern[] {
-  return overview.sources.flatMap(({ name, trouble, waiting, seen }): Concern[] => {
-    if (trouble)
-      return [
-        { tone: "bad", title: `Source ${name} is failing`, reason: trouble, operation: { kind: "sync", source: name } },
+/** The headline, link label and stack tab of a deployment's concern. */
+const deploymentWording: Record<string, [string, string, string]> = {
+  "render.failed": ["has invalid files", "See errors", "policy"],
+  "policy.denied": ["is blocked by policy", "See findings", "policy"],
+  "rollout.promote": ["is waiting for promotion", "Review rollout", "rollout"],
+  "rollout.halted": ["is waiting for promotion", "Review rollout", "rollout"],
+};
+
+function describeNode({ node, reason }: Reported): Partial<Concern> {
+  const isLost = reason === "node.gone" || reason === "node.held";
+  return {
+    title: isLost ? `Node ${node} is unreachable` : undefined,
+    link: { label: "See nodes", href: href("nodes") },
+  };
+}
+
+function describeSource({ source, reason }: Reported, { sources }: Overview): Partial<Concern> {
+  const { trouble, waiting, seen } = sources.find(({ name }) => name === source) ?? {};
+  if (trouble?.id === reason) return { title: `Source ${source} is failing`, operation: { kind: "sync", source } };
+  if (!waiting?.some(({ id }) => id === reason)) return {};
+  const operation = reason === "source.unsigned" ? undefined : { kind: "approve", source, revision: seen?.commit };
+  return { title: `Source ${source} is waiting`, operation };
+}
+
+function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
+  const { kind, subject, reason, severity, message, stack = "" } = concern;
+  const tab = (label: string, name: string) => ({ label, href: href("stacks", stack, name) });
+  const task = blamedTask(stack, { id: reason, message });
+  const logs = task ? { label: "See logs", href: taskHref(task) } : tab("See logs", "logs");
+  const investigate = isOnStackPage ? logs : tab("Investigate", "");
+  if (severity === "info") return {};
+  if (reason.startsWith("backup."))
+    return { title: "Backup problem", link: { label: "See backups", href: href("volumes") } };
+  switch (kind) {
+    case "service":
+      return { title: `${subject} is ${severity === "critical" ? "down" : "degraded"}`, link: investigate };
+    case "rollback":
+      return {
+        title: `${stack} was rolled back`,
+        link: investigate,
+        operation: isOnStackPage ? { kind: "retry", stack } : undefined,
+      };
+    case "drift":
+      return { title: `${stack} has drifted`, link: tab("See drift", "changes") };
+    case "deployment": {
+      const [headline, label, name] = deploymentWording[reason] ?? [
+        "has a blocked change",
+        "Review changes",
+        "changes",
       ];
-    if (!waiting?.[0]) return [];
-    const canApprove = waiting[0].id !== "source.unsigned";
-    const operation = canApprove ? { kind: "approve", source: name, revision: seen?.commit } : undefined;
-    return [{ tone: "warn", title: `Source ${name} is waiting`, reason: waiting[0], operation }];
-  });
+      return { title: `${stack} ${headline}`, link: tab(label, name) };
+    }
+    default:
+      return { link: stack && !isOnStackPage ? investigate : undefined };
+  }
 }
 
-function stackConcerns({ overview }: Cluster, ofSources: Concern[]): Concern[] {
-  return overview.stacks.flatMap((stack) => {
-    const found = diagnose(stack);
-    const isInherited = ofSources.some(({ reason }) => reason?.message === found?.reason?.message);
-    if (!found || (isInherited && stack.health !== "Degraded")) return [];
-    const link = { label: found.next, href: href("stacks", stack.name, found.tab ?? "") };
-    return { tone: found.tone, title: `${stack.name} ${found.headline}`, reason: found.reason, link };
-  });
+export function display(concern: Reported, overview: Overview, isOnStackPage = false): Concern {
+  const { kind, reason, message, action } = concern;
+  const common = {
+    tone: toneOfConcern(concern),
+    reason: { id: reason, message: action ? `${message}; ${action}` : message },
+  };
+  if (kind === "node") return { ...common, ...describeNode(concern) };
+  if (kind === "source") return { ...common, ...describeSource(concern, overview) };
+  return { ...common, ...describeStack(concern, isOnStackPage) };
 }
 
-export function noticeConcern(reason: Reason): Concern {
-  if (!reason.id.startsWith("backup.")) return { tone: "warn", reason };
-  return { tone: "bad", title: "Backup problem", reason, link: { label: "See backups", href: href("volumes") } };
+/** Reports whether a concern is a warning or worse. The banner shows a lost quorum. */
+export function needsAttention({ severity, reason }: Reported) {
+  return severity !== "info" && reason !== "cluster.no-leader";
 }
 
-/** Lists the concerns of the whole cluster, most urgent first. */
-export function concernsOf(cluster: Cluster): Concern[] {
-  const { conditions = [], notices = [] } = cluster.overview;
-  const ofSources = sourceConcerns(cluster);
-  return [
-    ...conditions.filter(({ id }) => !shownElsewhere.includes(id)).map((reason): Concern => ({ tone: "bad", reason })),
-    ...nodeConcerns(cluster),
-    ...ofSources,
-    ...stackConcerns(cluster, ofSources),
-    ...notices.map(noticeConcern),
-  ].sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
+/** Lists what needs attention in the whole cluster, most urgent first. */
+export function concernsOf({ overview }: { overview: Overview }): Concern[] {
+  return overview.concerns.filter(needsAttention).map((concern) => display(concern, overview));
 }

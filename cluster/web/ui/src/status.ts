@@ -39,39 +39,3 @@ export function findReason(stack: StackState, ...ids: string[]) {
 export function blamedTask(stack: string, reason?: Reason) {
   return reason?.message.match(/[\w.-]+\/[\w.-]+\.\d+\.\d+/g)?.find((id) => id.startsWith(`${stack}/`));
 }
-
-export interface Diagnosis {
-  tone: Tone;
-  headline: string;
-  reason?: Reason;
-  next: string;
-  tab?: string;
-}
-
-/** Says why a stack needs attention and where to continue, or returns undefined. */
-export function diagnose(stack: StackState): Diagnosis | undefined {
-  const reason = stack.reasons?.[0];
-  const paused = findReason(stack, "rollout.promote", "rollout.halted");
-  const drift = stack.reasons?.find(({ id }) => id.startsWith("drift."));
-  const failure = { tone: "bad", reason, next: "Investigate" } as const;
-  if (stack.health === "Degraded") return { ...failure, headline: "is degraded" };
-  if (stack.sync === "Failed") return { ...failure, headline: "has invalid files", next: "See errors", tab: "policy" };
-  if (findReason(stack, "policy.denied"))
-    return { tone: "warn", reason, headline: "is blocked by policy", next: "See findings", tab: "policy" };
-  if (stack.sync === "Blocked")
-    return { tone: "warn", reason, headline: "has a blocked change", next: "Review changes", tab: "changes" };
-  if (stack.health === "Missing") return { ...failure, headline: "is not running" };
-  if (stack.outcome.kind === "RolledBack") return { ...failure, headline: "was rolled back" };
-  if (paused)
-    return {
-      tone: "busy",
-      reason: paused,
-      headline: "is waiting for promotion",
-      next: "Review rollout",
-      tab: "rollout",
-    };
-  if (stack.outcome.kind === "Stalled") return { ...failure, headline: "has a stalled rollout" };
-  if (findReason(stack, "job.failed")) return { ...failure, headline: "has a failed job" };
-  if (drift) return { tone: "warn", reason: drift, headline: "has drifted", next: "See drift", tab: "changes" };
-  return undefined;
-}

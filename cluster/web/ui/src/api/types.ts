@@ -76,6 +76,8 @@ export interface Stack extends StackState {
   suspended?: boolean;
   pinned?: boolean;
   wantedCommit?: string;
+  rollbackTargets?: string[];
+  canResume?: boolean;
   pending?: Preview;
 }
 
@@ -87,6 +89,7 @@ export interface Service {
   ready: number;
   updated: number;
   health: string;
+  asleep?: boolean;
   step?: string;
   image: string;
   ports?: { published?: number; target: number; protocol?: string }[];
@@ -104,6 +107,7 @@ export interface ServiceDetail {
   changes?: Change[];
   steps?: RolloutStep[];
   stage: number;
+  operations?: string[];
   results?: { succeeded?: number; failed?: number; inconclusive?: number; last?: string }[];
 }
 
@@ -132,6 +136,7 @@ export interface Change {
   path: string;
   old?: string;
   new?: string;
+  diff?: string;
 }
 
 export interface PlanStep {
@@ -154,6 +159,12 @@ export interface TaskDrift {
   task: string;
   nodeName?: string;
   drift: { kind: string; path?: string; want?: string; have?: string }[];
+}
+
+export interface Difference extends TaskDrift {
+  running?: Revision;
+  git?: Revision;
+  reason?: Reason;
 }
 
 export interface Commit {
@@ -308,6 +319,7 @@ export interface Responses {
   history: { outcomes: Outcome[] };
   commits: Commit[];
   drift: TaskDrift[];
+  diff: Difference[];
   nodes: ClusterNode[];
   jobs: Service[];
   volumes: Volume[];

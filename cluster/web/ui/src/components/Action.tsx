@@ -181,7 +181,7 @@ function ConfirmAbort({ operation }: Props) {
         selectedServices(stack, operation).map(({ name, updated }) => (
           <>
             <p>
-              This returns {count(updated, "updated task")} of {name} to the stable version. Services that roll back
+              This returns {count(updated, "updated task")} of {name} to the previous version. Services that roll back
               with the stack return too.
             </p>
             <Diff changes={stack.details[name]?.changes?.map((c) => ({ path: c.path, old: c.new, new: c.old }))} />

@@ -48,6 +48,12 @@ interface Props<T> {
   value: (interval: Interval<T>, series: string) => number | null;
 }
 
+/** Spans at least 10 seconds. It reads the samples, because uPlot widens a single one to a day. */
+function timeRange({ data: [times] }: uPlot): uPlot.Range.MinMax {
+  const last = times[times.length - 1] ?? Date.now() / 1000;
+  return [Math.min(times[0] ?? last, last - 10), last];
+}
+
 function createPlot(parent: HTMLElement, series: string[]) {
   const options: uPlot.Options = {
     width: parent.clientWidth,
@@ -56,7 +62,7 @@ function createPlot(parent: HTMLElement, series: string[]) {
     legend: { show: false },
     cursor: { show: false },
     scales: {
-      x: { range: (_, min, max) => [Math.min(min, max - 10), max] },
+      x: { range: timeRange },
       y: { range: (_, _min, max) => [0, max > 0 ? max * 1.2 : 1] },
     },
     axes: [
@@ -102,9 +108,9 @@ export function Chart<T>({ title, unit, intervals, series, value }: Props<T>) {
   return (
     <figure class="chart" aria-label={title}>
       <figcaption>
-        <h3>
+        <h2>
           {title} <span class="muted">{unit}</span>
-        </h3>
+        </h2>
         <div class="row">
           {series.map((name, i) => {
             const latest = values[i]?.at(-1);

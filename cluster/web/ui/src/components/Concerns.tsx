@@ -26,7 +26,7 @@ function Heading({ title, reason }: { title?: string; reason?: string }) {
   const entry = useQuery("explain", !title && reason ? { reason } : null, "never");
   return (
     <div class="row">
-      <h3>{title ?? entry.data?.title ?? reason}</h3>
+      <h2>{title ?? entry.data?.title ?? reason}</h2>
       {reason && (
         <button type="button" class="link" title={reason} onClick={() => dialog.set(<Explanation id={reason} />)}>
           Explain

@@ -123,7 +123,7 @@ export function Graph({ stack, routes }: { stack: Stack; routes: Route[] }) {
     <div class="scroll canvas">
       <div class="graph" style={{ height: `${height}px` }}>
         {columns.map(([kind, heading]) => (
-          <h3 style={{ left: `${left(kind)}%` }}>{heading}</h3>
+          <h2 style={{ left: `${left(kind)}%` }}>{heading}</h2>
         ))}
         <svg viewBox={`0 0 100 ${height}`} preserveAspectRatio="none" aria-hidden="true">
           <path d={edges.map(curve).join("")} />

@@ -90,7 +90,16 @@ function Viewport({ lines, pattern, showTask, following, onFollow }: ViewportPro
   const wanted = following ? lines.length : Math.floor(top / lineHeight) - overscan;
   const first = Math.max(0, Math.min(wanted, lines.length - renderedLines));
   return (
-    <div class="log" role="log" aria-live="off" ref={element} onScroll={(e) => onScroll(e.currentTarget)}>
+    <div
+      class="log"
+      role="log"
+      aria-label="Log lines"
+      // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
+      tabIndex={0}
+      aria-live="off"
+      ref={element}
+      onScroll={(e) => onScroll(e.currentTarget)}
+    >
       <div style={{ height: `${lines.length * lineHeight}px`, paddingTop: `${first * lineHeight}px` }}>
         {lines.slice(first, first + renderedLines).map((line, i) => (
           <div key={first + i} class="line" data-stream={line.stream}>

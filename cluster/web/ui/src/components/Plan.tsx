@@ -4,15 +4,32 @@ import type { Change, Preview } from "../api/types";
 import { usePaging } from "./layout";
 import { Badge, Message } from "./text";
 
-export function Diff({ changes = [] }: { changes?: Change[] }) {
+function FileDiff({ text }: { text: string }) {
+  return (
+    <>
+      {text
+        .trimEnd()
+        .split("\n")
+        .map((line) => {
+          if (line.startsWith("-")) return <del class="bad line">{line}</del>;
+          if (line.startsWith("+")) return <ins class="good line">{line}</ins>;
+          return <span class="line">{line}</span>;
+        })}
+    </>
+  );
+}
+
+/** Shows changes from old to new. Labels name the two sides. */
+export function Diff({ changes = [], labels = ["", ""] }: { changes?: Change[]; labels?: [string, string] }) {
   if (changes.length === 0) return null;
   return (
     <div class="diff">
       {changes.map((change) => (
-        <div key={change.path}>
+        <div>
           <span>{change.path}</span>
-          {change.old && <del class="bad">- {change.old}</del>}
-          {change.new && <ins class="good">+ {change.new}</ins>}
+          {change.diff && <FileDiff text={change.diff} />}
+          {!change.diff && change.old && <del class="bad">{`- ${labels[0]}${change.old}`}</del>}
+          {!change.diff && change.new && <ins class="good">{`+ ${labels[1]}${change.new}`}</ins>}
         </div>
       ))}
     </div>
@@ -33,6 +50,11 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
   const [steps, more] = usePaging(preview.steps.filter(isShown), 100);
   return (
     <div class="column">
+      {preview.steps
+        .filter((step) => isShown(step) && step.volume)
+        .map((step) => (
+          <p class="banner warn">Deletes volume {step.volume} and its data</p>
+        ))}
       {preview.data?.filter(isShown).map((note) => (
         <p class="banner warn">
           {note.name}: {note.message}

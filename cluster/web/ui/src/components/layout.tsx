@@ -52,7 +52,7 @@ export function Empty({ icon, title, children }: Titled & { icon: IconName }) {
       <span class={`emblem ${icon === "good" ? "good" : "neutral"}`}>
         <Icon name={icon} />
       </span>
-      <h3>{title}</h3>
+      <h2>{title}</h2>
       {children && <p class="muted">{children}</p>}
     </div>
   );
@@ -74,7 +74,7 @@ function ErrorState({ error }: { error: APIError }) {
       <span class="emblem warn">
         <Icon name="warn" />
       </span>
-      <h3>{errorTitles[error.status] ?? "Failed to load"}</h3>
+      <h2>{errorTitles[error.status] ?? "Failed to load"}</h2>
       <p class="muted">
         <Message text={error.message} />
       </p>
@@ -87,8 +87,15 @@ function ErrorState({ error }: { error: APIError }) {
   );
 }
 
+interface LoadedProps<T> {
+  query: Query<T>;
+  /** Heads the error, if the children are a whole page. */
+  title?: string;
+  children: (data: T) => ComponentChildren;
+}
+
 /** Shows a query's data, its error, or a placeholder while it loads. */
-export function Loaded<T>({ query, children }: { query: Query<T>; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>({ query, title, children }: LoadedProps<T>) {
   if (query.data !== undefined) {
     const failedOnServer = query.error && query.error.status > 0; // the page's banner covers a lost connection
     return (
@@ -98,7 +105,13 @@ export function Loaded<T>({ query, children }: { query: Query<T>; children: (dat
       </>
     );
   }
-  if (query.error) return <ErrorState error={query.error} />;
+  if (query.error)
+    return (
+      <>
+        {title && <PageHeader title={title} />}
+        <ErrorState error={query.error} />
+      </>
+    );
   return (
     <div class="skeleton" role="status" aria-label="Loading">
       <span />

@@ -37,9 +37,9 @@ export function UsageCharts({ scope, groups }: { scope: Record<string, string>; 
 }
 
 /** Returns a chart value from the counters' growth. They restart at each rollout step. */
-function fromGrowth(compute: (growth: VersionTraffic, seconds: number) => number) {
+function fromGrowth(canary: string, compute: (growth: VersionTraffic, seconds: number) => number) {
   return ({ before, after, seconds }: Interval<Traffic>, series: string) => {
-    const [then, now] = series === "Canary" ? [before.canary, after.canary] : [before.stable, after.stable];
+    const [then, now] = series === canary ? [before.canary, after.canary] : [before.stable, after.stable];
     const growth = {
       requests: now.requests - then.requests,
       errors: now.errors - then.errors,
@@ -50,13 +50,24 @@ function fromGrowth(compute: (growth: VersionTraffic, seconds: number) => number
   };
 }
 
-export function TrafficCharts({ traffic }: { traffic: Query<Traffic> }) {
-  const shared = { intervals: useIntervals(traffic), series: ["Stable", "Canary"] };
+export function TrafficCharts({ traffic, names }: { traffic: Query<Traffic>; names: [string, string] }) {
+  const shared = { intervals: useIntervals(traffic), series: names };
+  const [, canary] = names;
   return (
     <div class="charts">
-      <Chart {...shared} title="Requests" unit="per second" value={fromGrowth((g, seconds) => g.requests / seconds)} />
-      <Chart {...shared} title="Errors" unit="%" value={fromGrowth((g) => (100 * g.errors) / g.requests)} />
-      <Chart {...shared} title="Mean latency" unit="ms" value={fromGrowth((g) => (1000 * g.seconds) / g.requests)} />
+      <Chart
+        {...shared}
+        title="Requests"
+        unit="per second"
+        value={fromGrowth(canary, (g, seconds) => g.requests / seconds)}
+      />
+      <Chart {...shared} title="Errors" unit="%" value={fromGrowth(canary, (g) => (100 * g.errors) / g.requests)} />
+      <Chart
+        {...shared}
+        title="Mean latency"
+        unit="ms"
+        value={fromGrowth(canary, (g) => (1000 * g.seconds) / g.requests)}
+      />
     </div>
   );
 }

@@ -34,7 +34,10 @@ export function Dialog({
   return (
     <dialog ref={element} aria-label={title} onClose={closeDialog}>
       <h2>{title}</h2>
-      <div class="content">{children}</div>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+      <div class="content" tabIndex={0}>
+        {children}
+      </div>
       <footer class="row">
         <button type="button" onClick={() => element.current?.close()}>
           {action && !busy ? "Cancel" : "Close"}

@@ -8,6 +8,11 @@ export function Badge({ status }: { status: string }) {
   return <span class={`badge ${toneOf(status)}`}>{humanize(status)}</span>;
 }
 
+/** An image reference that wraps between its parts, and within a digest. */
+export function ImageName({ name = "" }: { name?: string }) {
+  return <span class="mono image">{name.match(/[^/@]{1,36}[/@]?|./g)?.map((part) => [part, <wbr />])}</span>;
+}
+
 export function Dash() {
   return <span class="muted">–</span>;
 }

@@ -1,5 +1,6 @@
-import { useQuery } from "../api/query";
-import type { Stack } from "../api/types";
+import { get } from "../api/client";
+import { useLoader, useQuery } from "../api/query";
+import type { Difference, Stack, TaskDrift } from "../api/types";
 import { useCluster } from "../cluster";
 import { Card, Empty, Loaded, Table } from "../components/layout";
 import { Diff, Plan, useRevisionPlan } from "../components/Plan";
@@ -12,15 +13,11 @@ function PendingPlan({ stack }: { stack: Stack }) {
   const needsPlanning = !stack.pending && stack.sync === "Blocked";
   const planned = useRevisionPlan(needsPlanning ? stack.source : undefined, source?.seen?.commit);
   const plan = stack.pending ? { data: stack.pending } : planned;
-  const isHeld = stack.suspended || stack.pinned;
   const why = <Message text={stack.reasons?.[0]?.message ?? "The stack follows the newest revision."} />;
   if (!stack.pending && !needsPlanning)
     return (
       <Card title="Pending plan">
-        <Empty
-          icon={stack.sync === "Synced" ? "good" : "neutral"}
-          title={isHeld ? "New commits are held and not planned" : "No pending plan"}
-        >
+        <Empty icon={stack.sync === "Synced" ? "good" : "neutral"} title="No pending plan">
           {why}
         </Empty>
       </Card>
@@ -39,23 +36,66 @@ function PendingPlan({ stack }: { stack: Stack }) {
   );
 }
 
-function Drift({ stack }: { stack: string }) {
+function Sides({ drift }: { drift: TaskDrift["drift"] }) {
+  const changes = drift.map(({ kind, path, want, have }) =>
+    kind === "file"
+      ? { path: "mounted files (- running, + Git)", diff: have }
+      : { path: kind === "field" ? (path ?? "") : `${kind} ${path ?? ""}`, old: have || "none", new: want || "none" },
+  );
+  return <Diff changes={changes} labels={["running: ", "Git: "]} />;
+}
+
+function Differences({ stack }: { stack: Stack }) {
+  // Comparing a held revision renders it, so it is repeated only when Git or the tasks change.
+  const version = JSON.stringify([
+    useCluster().overview.sources.find(({ name }) => name === stack.source)?.seen?.commit,
+    stack.sync,
+    stack.services.map(({ updated, revision }) => [updated, revision]),
+  ]);
+  const path = `/v1/diff?${new URLSearchParams({ stack: stack.name })}`;
+  const load = (signal: AbortSignal) => get<Difference[]>(path, signal);
+  const query = useLoader(stack.sync === "Synced" ? null : path + version, load, "never");
+  if (stack.sync === "Synced" || query.data?.length === 0) return null;
+  return (
+    <Card title="Git against what runs">
+      <Loaded query={query}>
+        {(services) => (
+          <div class="padded column">
+            {services.map(({ task, running, git, reason, drift }) => (
+              <div class="column tight">
+                <p>
+                  <strong>{task}</strong>{" "}
+                  <span class="muted">
+                    running <CommitID revision={running} />, Git <CommitID revision={git} />
+                  </span>
+                </p>
+                {drift.length > 0 ? <Sides drift={drift} /> : <Message text={reason?.message} />}
+              </div>
+            ))}
+          </div>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Drift({ stack }: { stack: Stack }) {
   return (
     <Card title="Drift">
-      <Loaded query={useQuery("drift", { stack }, driftInterval)}>
+      <Loaded query={useQuery("drift", { stack: stack.name }, driftInterval)}>
         {(tasks) =>
           tasks.length === 0 ? (
-            <Empty icon="good" title="No drift">
-              The containers match the applied revision.
+            <Empty icon={stack.sync === "Synced" ? "good" : "neutral"} title="No changes on the nodes">
+              No container or mounted file was changed by hand.
             </Empty>
           ) : (
             <div class="padded column">
               {tasks.map(({ task, nodeName, drift }) => (
-                <div class="column tight" key={task}>
+                <div class="column tight">
                   <p>
-                    <strong>{task}</strong> <span class="muted">on {nodeName}: running (-) against Git (+)</span>
+                    <strong>{task}</strong> <span class="muted">on {nodeName}</span>
                   </p>
-                  <Diff changes={drift.map((d) => ({ path: d.path ?? d.kind, old: d.have, new: d.want }))} />
+                  <Sides drift={drift} />
                 </div>
               ))}
             </div>
@@ -102,8 +142,9 @@ export function Changes({ stack }: { stack: Stack }) {
   return (
     <>
       <PullRequests stack={stack.name} />
+      <Differences stack={stack} />
       <PendingPlan stack={stack} />
-      <Drift stack={stack.name} />
+      <Drift stack={stack} />
     </>
   );
 }

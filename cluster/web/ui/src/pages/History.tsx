@@ -6,7 +6,7 @@ import { Card, Empty, Loaded, Table } from "../components/layout";
 import { Badge, CommitID, Dash, ExternalLink, Message, Time } from "../components/text";
 import { formatDuration } from "../format";
 
-export function History({ stack: { name: stack, outcome } }: { stack: Stack }) {
+export function History({ stack: { name: stack, outcome, rollbackTargets } }: { stack: Stack }) {
   const history = useQuery("history", { stack });
   const pulls = useQuery("pull-requests", { stack });
   const path = `/v1/commits?${new URLSearchParams({ stack })}`;
@@ -39,7 +39,8 @@ export function History({ stack: { name: stack, outcome } }: { stack: Stack }) {
               Duration: (o) => (o.ended ? formatDuration(Date.parse(o.ended) - Date.parse(o.started)) : <Dash />),
               Actions: (o) =>
                 o !== outcomes[0] &&
-                o.kind === "Deployed" && (
+                o.kind === "Deployed" &&
+                rollbackTargets?.includes(o.revision.commit ?? "") && (
                   <Action operation={{ kind: "rollback", stack, revision: o.revision.commit }} />
                 ),
             }}

@@ -7,8 +7,12 @@ import { count } from "../format";
 import { taskStatus } from "../status";
 import { Tasks } from "./Task";
 
+function newestRuns(jobs: Service[]) {
+  return jobs.flatMap(({ tasks = [] }) => tasks).sort((a, b) => Date.parse(b.made) - Date.parse(a.made));
+}
+
 function LastRun({ job }: { job: Service }) {
-  const run = job.tasks?.toSorted((a, b) => Date.parse(b.made) - Date.parse(a.made))[0];
+  const [run] = newestRuns([job]);
   return run ? (
     <>
       <Badge status={taskStatus(run)} /> <Time at={run.made} />
@@ -52,7 +56,7 @@ export function JobsPage() {
                 }}
               />
             </Card>
-            {jobs.length > 0 && <Tasks title="Runs" services={jobs} />}
+            {jobs.length > 0 && <Tasks title="Runs" tasks={newestRuns(jobs)} />}
           </>
         )}
       </Loaded>

@@ -1,5 +1,5 @@
 import type { StackSummary } from "../api/types";
-import { concernsOf } from "../attention";
+import { concernsOf, needsAttention, toneOfConcern } from "../attention";
 import { useCluster } from "../cluster";
 import { Action } from "../components/Action";
 import { Concerns } from "../components/Concerns";
@@ -7,15 +7,18 @@ import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
 import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
 import { count, humanize, matches } from "../format";
 import { href, useParameter } from "../router";
-import { diagnose, nodeStatus, toneOf, tones } from "../status";
+import { nodeStatus, toneOf, tones } from "../status";
 import { PullRequests } from "./Changes";
 
-function urgency(stack: StackSummary) {
-  return tones.indexOf(diagnose(stack)?.tone ?? toneOf(stack.health));
-}
-
 function Stacks() {
-  const { stacks } = useCluster().overview;
+  const { stacks, concerns } = useCluster().overview;
+  const worst = new Map(
+    concerns
+      .filter(needsAttention)
+      .toReversed()
+      .map((c) => [c.stack, toneOfConcern(c)]),
+  );
+  const urgency = (stack: StackSummary) => tones.indexOf(worst.get(stack.name) ?? toneOf(stack.health));
   const [search] = useParameter("q");
   const rows = stacks
     .filter((s) => !search || matches(search, s.name, s.source, s.health, humanize(s.sync)))

@@ -44,20 +44,31 @@ function Steps({ detail: { steps, stage, results } }: { detail: ServiceDetail })
   );
 }
 
-function Weights({ stable, canary, traffic }: { stable: number; canary: number; traffic?: number }) {
+interface WeightsProps {
+  names: [string, string];
+  stable: number;
+  canary: number;
+  traffic?: number;
+}
+
+function Weights({ names, stable, canary, traffic }: WeightsProps) {
   const percent = traffic ?? Math.round((100 * canary) / Math.max(stable + canary, 1));
   const basis = traffic === undefined ? "of tasks" : "of requests";
   return (
     <div class="column tight">
       <div class="row">
         <span class="grow">
-          <strong>Stable {100 - percent}%</strong>{" "}
+          <strong>
+            {names[0]} {100 - percent}%
+          </strong>{" "}
           <span class="muted">
             {basis} · {count(stable, "task")}
           </span>
         </span>
         <span>
-          <strong>Canary {percent}%</strong>{" "}
+          <strong>
+            {names[1]} {percent}%
+          </strong>{" "}
           <span class="muted">
             {basis} · {count(canary, "task")}
           </span>
@@ -73,17 +84,18 @@ function Weights({ stable, canary, traffic }: { stable: number; canary: number; 
 function Rollout({ service, detail, traffic }: { service: Service; detail: ServiceDetail; traffic: Query<Traffic> }) {
   const target = { stack: service.stack, service: service.name };
   const isRollback = service.step === "rollback";
-  const isHalted = service.reason?.id === "rollout.halted";
+  const names: [string, string] = detail.steps ? ["Stable", "Canary"] : ["Old", "New"];
+  const accepts = (kind: string) => detail.operations?.includes(kind);
   const running = service.tasks?.filter(({ desired }) => desired === "run") ?? [];
   const current = running.filter(({ spec }) => spec === detail.target).map(({ id }) => id);
   const outdated = running.filter(({ spec }) => spec !== detail.target).map(({ id }) => id);
   const [stable, canary] = isRollback ? [current, outdated] : [outdated, current];
   const actions = !isRollback && (
     <>
-      <Action operation={{ kind: "abort", ...target }} />
-      {!isHalted && <Action operation={{ kind: "pause", ...target }} />}
-      {detail.steps && <Action operation={{ kind: "promote", full: true, ...target }} />}
-      {(detail.steps || isHalted) && <Action operation={{ kind: "promote", ...target }} primary />}
+      {accepts("abort") && <Action operation={{ kind: "abort", ...target }} />}
+      {accepts("pause") && <Action operation={{ kind: "pause", ...target }} />}
+      {detail.steps && accepts("promote") && <Action operation={{ kind: "promote", full: true, ...target }} />}
+      {accepts("promote") && <Action operation={{ kind: "promote", ...target }} primary />}
     </>
   );
   const progress = `${service.updated} of ${count(service.desired, "task")} updated`;
@@ -94,11 +106,16 @@ function Rollout({ service, detail, traffic }: { service: Service; detail: Servi
         <p class="muted">
           <Message text={service.reason?.message ?? service.canary?.message ?? progress} />
         </p>
-        <Weights stable={stable.length} canary={canary.length} traffic={detail.steps && traffic.data?.weight} />
+        <Weights
+          names={names}
+          stable={stable.length}
+          canary={canary.length}
+          traffic={detail.steps && traffic.data?.weight}
+        />
         <Diff changes={detail.changes} />
       </div>
-      {traffic.data && <TrafficCharts traffic={traffic} />}
-      <UsageCharts scope={{ stack: service.stack }} groups={{ Stable: stable, Canary: canary }} />
+      {traffic.data && <TrafficCharts traffic={traffic} names={names} />}
+      <UsageCharts scope={{ stack: service.stack }} groups={{ [names[0]]: stable, [names[1]]: canary }} />
     </Card>
   );
 }

@@ -1,16 +1,18 @@
 import type { FunctionComponent } from "preact";
+import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
-import type { Stack } from "../api/types";
-import { type Concern, noticeConcern } from "../attention";
+import type { Overview, Stack } from "../api/types";
+import { type Concern, display } from "../attention";
+import { useCluster } from "../cluster";
 import { Action } from "../components/Action";
 import { Concerns } from "../components/Concerns";
 import { Graph } from "../components/Graph";
 import { Logs } from "../components/Logs";
 import { Card, Empty, Loaded, NotFound, PageHeader, Table } from "../components/layout";
-import { Badge, CommitID, Dash, Message, Meter, Time } from "../components/text";
+import { Badge, CommitID, Dash, ImageName, Message, Meter, Time } from "../components/text";
 import { humanize } from "../format";
-import { href, taskHref } from "../router";
-import { blamedTask, diagnose, findReason } from "../status";
+import { href } from "../router";
+import { findReason } from "../status";
 import { Changes } from "./Changes";
 import { Events } from "./Events";
 import { History } from "./History";
@@ -28,29 +30,26 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["changes", Changes],
   ["policy", Findings],
   ["history", History],
-  ["tasks", ({ stack }) => <Tasks title="Tasks" services={stack.services} />],
+  ["tasks", ({ stack }) => <Tasks title="Tasks" tasks={stack.services.flatMap(({ tasks = [] }) => tasks)} />],
   ["logs", ({ stack }) => <Logs source={{ stack: stack.name }} />],
   ["volumes", ({ stack }) => <Volumes stack={stack.name} />],
   ["events", ({ stack }) => <Events stack={stack.name} />],
 ]);
 
-function stackConcerns(stack: Stack): Concern[] {
-  const found = diagnose(stack);
-  const reasons = stack.reasons?.filter(({ id }) => !found || id !== "rollout.progress") ?? [];
-  const concerns = reasons.map((reason): Concern => {
-    const task = blamedTask(stack.name, reason);
-    const logs = task ? { label: "See logs", href: taskHref(task) } : undefined;
-    if (reason !== found?.reason) return { tone: "neutral", reason, link: logs };
-    const link = found.tab ? { label: found.next, href: href("stacks", stack.name, found.tab) } : logs;
-    const operation = stack.outcome.kind === "RolledBack" ? { kind: "retry", stack: stack.name } : undefined;
-    return { tone: found.tone, title: `${stack.name} ${found.headline}`, reason, link, operation };
-  });
-  return [...concerns, ...(stack.notices ?? []).map(noticeConcern)];
+/** Lists the stack's concerns. A stack that is ready may also have remarks, such as a kept service. */
+function stackConcerns(stack: Stack, overview: Overview): Concern[] {
+  const remarks = stack.ready ? (stack.reasons ?? []) : [];
+  return [
+    ...stack.concerns.filter(({ reason }) => reason !== "cluster.no-leader").map((c) => display(c, overview, true)),
+    ...remarks
+      .filter(({ id }) => !stack.concerns.some(({ reason }) => reason === id))
+      .map((reason): Concern => ({ tone: "neutral", reason })),
+  ];
 }
 
 function Summary({ stack }: Props) {
   const routes = useQuery("routes", { stack: stack.name });
-  const concerns = stackConcerns(stack);
+  const concerns = stackConcerns(stack, useCluster().overview);
   return (
     <>
       {concerns.length > 0 && (
@@ -74,9 +73,9 @@ function Summary({ stack }: Props) {
           }
           columns={{
             Service: (s) => <strong>{s.name}</strong>,
-            Health: (s) => <Badge status={s.health} />,
+            Health: (s) => <Badge status={s.asleep ? "Asleep" : s.health} />,
             Tasks: (s) => (s.schedule ? <Dash /> : <Meter value={s.ready} total={s.desired} />),
-            Image: (s) => <span class="mono">{s.image}</span>,
+            Image: (s) => <ImageName name={s.image} />,
             Revision: (s) => <CommitID revision={s.revision} />,
             Actions: (s) => (
               <Action
@@ -129,8 +128,9 @@ function Header({ stack }: Props) {
     <>
       {findReason(stack, "stack.approval") && action("approve", true)}
       {action("sync")}
-      {action(stack.suspended ? "resume" : "suspend")}
-      {stack.services.length > 0 && [action("restart"), action(stack.pinned ? "unpin" : "rollback")]}
+      {stack.suspended ? stack.canResume && action("resume") : action("suspend")}
+      {stack.services.some(({ mode }) => !mode?.endsWith("job")) && action("restart")}
+      {stack.pinned ? action("unpin") : stack.rollbackTargets && action("rollback")}
     </>
   );
   return (
@@ -162,8 +162,21 @@ function Tabs({ stack, current }: Props & { current: string }) {
     changes: stack.pending?.steps.length,
     policy: stack.problems?.length,
   };
+  const nav = useRef<HTMLElement>(null);
+  useEffect(() => {
+    const strip = nav.current;
+    const tab = strip?.querySelector("[aria-current]");
+    if (!strip || !tab) return;
+    // scrollIntoView would also scroll the page.
+    const observer = new ResizeObserver(() => {
+      const { left, width } = tab.getBoundingClientRect();
+      strip.scrollLeft += left - strip.getBoundingClientRect().left - (strip.clientWidth - width) / 2;
+    });
+    for (const element of [strip, ...strip.children]) observer.observe(element);
+    return () => observer.disconnect();
+  }, [current]);
   return (
-    <nav class="tabs" aria-label="Stack">
+    <nav class="tabs" aria-label="Stack" ref={nav}>
       {[...tabs.keys()].map((tab) => (
         <a key={tab} href={href("stacks", stack.name, tab)} aria-current={tab === current ? "page" : undefined}>
           {humanize(tab)}
@@ -176,8 +189,9 @@ function Tabs({ stack, current }: Props & { current: string }) {
 
 export function StackPage({ name, tab = "summary" }: { name: string; tab?: string }) {
   const Content = tabs.get(tab) ?? NotFound;
+  const query = useQuery("stack", { stack: name });
   return (
-    <Loaded query={useQuery("stack", { stack: name })}>
+    <Loaded query={query} title={name}>
       {(stack) => (
         <>
           <Header stack={stack} />

@@ -1,27 +1,27 @@
 import { useQuery } from "../api/query";
-import type { Service, Task } from "../api/types";
+import type { Task } from "../api/types";
 import { Concerns } from "../components/Concerns";
 import { Logs } from "../components/Logs";
 import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
 import { UsageCharts } from "../components/metrics";
-import { Badge, CommitID, Dash, StackLink, Time } from "../components/text";
+import { Badge, CommitID, Dash, ImageName, StackLink, Time } from "../components/text";
 import { taskHref, useParameter } from "../router";
 import { taskStatus } from "../status";
 
 const facts = {
   Node: (t: Task) => t.nodeName ?? <Dash />,
-  Image: (t: Task) => <span class="mono">{t.image}</span>,
+  Image: (t: Task) => <ImageName name={t.image} />,
   Revision: (t: Task) => <CommitID revision={t.revision} />,
   Address: (t: Task) => Object.values(t.addrs ?? {}).join(", ") || <Dash />,
   Restarts: (t: Task) => (t.report.attempt ?? 1) - 1,
   Created: (t: Task) => <Time at={t.made} />,
 };
 
-export function Tasks({ title, services }: { title: string; services: Service[] }) {
+export function Tasks({ title, tasks }: { title: string; tasks: Task[] }) {
   return (
     <Card title={title}>
       <Table
-        rows={services.flatMap(({ tasks = [] }) => tasks)}
+        rows={tasks}
         rowKey={(t) => t.id}
         empty={<Empty icon="task" title={`No ${title.toLowerCase()} yet`} />}
         columns={{
@@ -71,7 +71,7 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
     </button>
   );
   return (
-    <Loaded query={query}>
+    <Loaded query={query} title={id}>
       {() => (
         <>
           <PageHeader title={name} badges={<Badge status={task ? taskStatus(task) : "Removed"} />} actions={toggle}>

@@ -1,0 +1,269 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reasons of concerns about nodes.
+const (
+	ReasonNodeStuck = "node.stuck"
+	ReasonDiskFull  = "node.disk-full"
+)
+
+func nodeConcerns(n NodeInfo, e Evidence) []Concern {
+	c := Concern{Kind: ConcernNode, Subject: "node " + n.Name, Node: n.Name, Severity: SeverityError}
+	switch presence := n.Presence(); presence {
+	case NodeGone, NodeHeld:
+		c.Reason, c.Since, c.Action = reconcile.ReasonGone, n.Gone.Since, "check the machine, its agent and its network"
+		c.Message = fmt.Sprintf("%s has been unreachable for %s", c.Subject, max(0, e.Now.Sub(c.Since)).Round(time.Second))
+		if presence == NodeHeld {
+			c.Reason = reconcile.ReasonHeld
+			c.Action = "if it is down, run `gitopsctl node confirm-gone " + n.Name + "` to replace its tasks"
+		}
+		if n.Availability == state.Drained { // planned maintenance
+			c.Severity = SeverityWarning
+		}
+	case NodeStuck:
+		c.Reason, c.Severity = ReasonNodeStuck, SeverityCritical
+		if n.Stuck == reconcile.StuckRuntime {
+			c.Reason = reconcile.ReasonRuntime
+		}
+		namesCause := func(o Notice) bool { return o.Node == n.Name && (o.ID == c.Reason || o.ID == ReasonDiskFull) }
+		if slices.ContainsFunc(e.Notices, namesCause) {
+			return nil
+		}
+		c.Message = c.Subject + " is stuck: " + reconcile.StuckMessage(n.Stuck)
+	default:
+		return nil
+	}
+	return []Concern{c}
+}
+
+func sourceConcerns(s SourceStatus) (out []Concern) {
+	add := func(severity Severity, why state.Reason) {
+		c := newConcern(ConcernSource, "source "+s.Name, severity, why)
+		c.Source, c.Message = s.Name, c.Subject+": "+why.Message
+		if why.ID == reasonFetch {
+			c.Action = "run `gitopsctl source test " + s.Name + "`"
+		}
+		out = append(out, c)
+	}
+	if s.Trouble != nil {
+		add(SeverityError, *s.Trouble)
+	}
+	for _, why := range s.Waiting {
+		add(SeverityError, why)
+	}
+	for _, p := range s.Problems {
+		if s.Trouble != nil && s.Trouble.Message == p.String() {
+			continue
+		}
+		severity := map[manifest.Severity]Severity{manifest.Error: SeverityError, manifest.Warn: SeverityWarning}
+		add(cmp.Or(severity[p.Severity], SeverityInfo),
+			state.Reason{ID: p.Rule, Message: strings.TrimSuffix(p.String(), " ["+p.Rule+"]")})
+	}
+	return out
+}
+
+// Reasons of packages that this one may not import.
+const (
+	reasonFetch        = "source.fetch"
+	reasonImageMissing = "image.missing"
+)
+
+func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Concern) {
+	var stated []state.Reason // the reasons of services that have a concern
+	for _, svc := range s.Services {
+		if c, ok := serviceConcern(s, svc); ok {
+			out, stated = append(out, c), append(stated, svc.Reason)
+		}
+	}
+	if s.Ready {
+		return out
+	}
+	var ofSource []state.Reason
+	if i := slices.IndexFunc(sources, func(o SourceStatus) bool { return o.Name == s.Source }); i >= 0 {
+		if ofSource = slices.Clip(sources[i].Waiting); sources[i].Trouble != nil {
+			ofSource = append(ofSource, *sources[i].Trouble)
+		}
+	}
+	add := func(kind ConcernKind, severity Severity, why state.Reason) {
+		c := newConcern(kind, s.Name, severity, why)
+		c.Stack, c.Message, c.Inherited = s.Name, s.Name+": "+why.Message, slices.Contains(ofSource, why)
+		if why.ID == rollout.ReasonPolicy {
+			c.Action = "run `gitopsctl explain RULE` for the fix or an exemption"
+		}
+		if kind == ConcernRollback || why == s.Outcome.Reason {
+			c.Since = s.Outcome.Ended
+		}
+		out, stated = append(out, c), append(stated, why)
+	}
+	isDown := func(c Concern) bool { return c.Severity.AtLeast(SeverityError) }
+	isRejected := s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed
+	for i, why := range s.Reasons {
+		isStated := func(r state.Reason) bool {
+			return r.ID == why.ID && (strings.Contains(why.Message, r.Message) || strings.Contains(r.Message, why.Message))
+		}
+		isOutcome := s.Outcome.Reason.ID != "" && strings.Contains(why.Message, s.Outcome.Reason.Message)
+		switch {
+		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || slices.Contains(ofSource, why)):
+			add(ConcernDeployment, SeverityError, why)
+		case s.Outcome.Kind == state.Stalled && why == s.Outcome.Reason:
+			// A failing service has the current cause, but only the outcome may say how to continue.
+			saysHow := func(c Concern) bool { return namesCommand(c.Message) }
+			if !slices.ContainsFunc(out, isDown) || namesCommand(why.Message) && !slices.ContainsFunc(out, saysHow) {
+				add(ConcernDeployment, SeverityError, why)
+			}
+		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome:
+			if !slices.ContainsFunc(out, func(c Concern) bool { return c.Kind == ConcernRollback }) {
+				add(ConcernRollback, SeverityWarning, why)
+			}
+		case !slices.ContainsFunc(stated, isStated):
+			add(ConcernDeployment, SeverityInfo, why)
+		}
+	}
+	// These states fail `status` even if no reason explains them.
+	if !slices.ContainsFunc(out, isDown) {
+		switch {
+		case s.Outcome.Kind == state.Stalled:
+			add(ConcernDeployment, SeverityError,
+				cmp.Or(s.Outcome.Reason, state.Reason{ID: rollout.ReasonPaused, Message: "the rollout is stalled"}))
+		case isRejected, s.Health == reconcile.Missing:
+			add(ConcernDeployment, SeverityError, state.Reason{ID: ReasonStackMissing, Message: "it is not deployed"})
+		}
+	}
+	return out
+}
+
+// serviceConcern returns the most serious concern of a service.
+func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Concern, bool) {
+	if stack.Removing || svc.Reason.ID == reconcile.ReasonPruned || svc.Health == reconcile.Suspended {
+		return Concern{}, false
+	}
+	key := state.ServiceKey(stack.Name, svc.Name)
+	c := newConcern(ConcernService, key, SeverityWarning, svc.Reason)
+	c.Stack, c.Message = stack.Name, key+": "+svc.Reason.Message
+	task := failingTask(svc)
+	isUnknown := task != nil && task.Report.Reason.ID == reconcile.ReasonRuntime
+	isDown := isUnknown || svc.Ready == 0 && svc.Desired > 0 && !isJobStatus(svc) && !svc.NotStarted
+	isUnhealthy := svc.Health == reconcile.Degraded || svc.Health == reconcile.Missing
+	cannotStart := svc.Reason.ID == reconcile.ReasonNoPlace && svc.Health != reconcile.Healthy ||
+		task != nil && (task.Report.Retry || task.Report.Phase == state.PhaseUnknown)
+	switch {
+	case isUnhealthy, cannotStart: // a rollout that cannot start a task is Progressing until its deadline
+		if isDown {
+			c.Severity = SeverityCritical
+		} else if isUnhealthy {
+			c.Severity = SeverityError
+		}
+		describeOutage(&c, svc, task)
+	case svc.Reason.ID == rollout.ReasonPromote, svc.Reason.ID == rollout.ReasonHalted:
+		c.Kind = ConcernDeployment
+	case svc.Drifted > 0:
+		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+stack.Name+"`"
+	case svc.Reason.ID == reconcile.ReasonUnmeasured:
+	default:
+		return Concern{}, false
+	}
+	return c, true
+}
+
+// IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
+func (c Concern) IsCrash() bool {
+	crashes := []string{converge.ReasonExit, converge.ReasonOOM, converge.ReasonUnhealthy, converge.ReasonCrashLoop}
+	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && slices.Contains(crashes, c.Reason)
+}
+
+// failingTask returns the task that best explains why a service is not healthy, or nil.
+func failingTask(svc reconcile.ServiceStatus) *reconcile.TaskStatus {
+	var found *reconcile.TaskStatus
+	for i := range svc.Tasks {
+		t := &svc.Tasks[i]
+		r := t.Report
+		isFailing := r.Reason.ID == converge.ReasonCrashLoop || !r.Ready() && (r.Reason.ID != "" || r.Failures > 0)
+		if !isFailing || t.Earlier || t.Desired == state.DesiredStop || svc.Schedule != nil {
+			continue
+		}
+		if r.Reason.ID == reconcile.ReasonRuntime {
+			return t
+		}
+		if found == nil || r.Failures > found.Report.Failures {
+			found = t
+		}
+	}
+	return found
+}
+
+// describeOutage words the concern of a service whose tasks fail or are missing.
+func describeOutage(c *Concern, svc reconcile.ServiceStatus, task *reconcile.TaskStatus) {
+	key := c.Subject
+	switch {
+	case svc.NotStarted:
+		c.Reason, c.Message = ReasonStackMissing, "no task is running for "+key+": the stack's rollout is stalled"
+		c.Action = "fix the service that it waits for"
+		return
+	case svc.Health == reconcile.Missing:
+		c.Reason = cmp.Or(c.Reason, ReasonStackMissing)
+		c.Message = strings.TrimSuffix("no task is running for "+key+": "+svc.Reason.Message, ": ")
+		return
+	case task != nil && (c.Reason == "" || !isJobStatus(svc) && isBetterExplained(svc.Reason, task.Report)):
+		describeTask(c, task)
+	case c.Reason == "":
+		c.Reason, c.Message = rollout.ReasonMissing, key+" is waiting for its tasks to start"
+	}
+	if svc.Ready > 0 && svc.Ready < svc.Desired {
+		c.Message = fmt.Sprintf("%s (%d of %d ready)%s", key, svc.Ready, svc.Desired, strings.TrimPrefix(c.Message, key))
+	}
+}
+
+// isBetterExplained reports whether a task's report says more than its service's reason. That is not so if the
+// service waits for something else, or if its reason names a command.
+func isBetterExplained(why state.Reason, r state.Report) bool {
+	isAboutTask := strings.HasPrefix(why.ID, "rollout.") || why.ID == r.Reason.ID || why.ID == r.Ended.ID
+	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && (!namesCommand(why.Message) || namesCommand(r.Reason.Message))
+}
+
+func namesCommand(message string) bool { return strings.Contains(message, "`gitopsctl ") }
+
+// describeTask words a concern after a task's report. The reason of a crashing task is that of its last exit, so that
+// it does not change with every start.
+func describeTask(c *Concern, t *reconcile.TaskStatus) {
+	key, r := c.Subject, t.Report
+	why, logs := cmp.Or(r.Reason, r.Ended), "see `gitopsctl logs "+key+"`"
+	c.Reason, c.Since, c.Message = why.ID, t.Since, key+": "+why.Message
+	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
+	switch {
+	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
+		c.Reason, c.Action = r.Ended.ID, logs
+		restarts := state.Count(max(1, r.Attempt-1), "restart")
+		switch {
+		case why.ID == converge.ReasonCrashLoop:
+			c.Message = key + " " + why.Message
+		case r.Ended.ID == converge.ReasonExit:
+			c.Message = fmt.Sprintf("%s keeps exiting with code %d (%s)", key, r.ExitCode, restarts)
+		default:
+			c.Message = fmt.Sprintf("%s keeps failing (%s): it %s", key, restarts, r.Ended.Message)
+		}
+	case why.ID == converge.ReasonExit, why.ID == converge.ReasonOOM, why.ID == converge.ReasonUnhealthy,
+		why.ID == converge.ReasonUnready, why.ID == converge.ReasonAttempts:
+		c.Message, c.Action = key+" "+why.Message, logs
+	case why.ID == converge.ReasonStarting:
+		c.Message = key + " " + why.Message
+	}
+	switch c.Reason {
+	case converge.ReasonOOM:
+		c.Action = "raise its memory limit, or find the leak"
+	case reasonImageMissing:
+		c.Action = "check the name and tag"
+	}
+}

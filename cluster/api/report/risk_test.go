@@ -1,0 +1,75 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func planOf(steps ...reconcile.Step) api.Preview {
+	return api.Preview{Source: "apps", Steps: steps, Summary: api.Summarize(steps)}
+}
+
+func markdownOf(p api.Preview) string {
+	var out strings.Builder
+	Markdown(&out, p)
+	return out.String()
+}
+
+func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
+	removal := reconcile.Step{Action: reconcile.ActRemove, Stack: "wiki"}
+	down := []state.Reason{{ID: reconcile.ReasonDowntime, Message: "shop/db is down"}}
+	replacement := reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: "db", Warnings: down}
+	renamed := planOf(replacement)
+	renamed.Data = []api.DataNote{{Name: "old", Message: "is left behind"}, {Name: "new", Kind: "volume", Message: "starts empty"}}
+	for want, p := range map[string]api.Preview{
+		"Deletes volume pages and its data": planOf(removal, reconcile.Step{Action: reconcile.ActRemove, Volume: "pages"}),
+		"Removes stack wiki":                planOf(removal),
+		"Volume new starts empty":           renamed,
+		"Downtime: shop/db is down":         planOf(replacement),
+		"Cannot start ml/gpu":               planOf(reconcile.Step{Action: reconcile.ActRefuse, Stack: "ml", Service: "gpu"}),
+	} {
+		var text strings.Builder
+		Text{Out: &text}.Plan(p)
+		headline := Headline(p)
+		if !strings.Contains(markdownOf(p), "### ⚠️ Plan of apps\n\n⚠️ **"+want) ||
+			!strings.HasPrefix(text.String(), "Plan of apps\nWARNING: "+want) ||
+			!strings.HasPrefix(headline, "Warning: "+want) || WithoutRisk(headline) != Verdict(p) {
+			t.Errorf("want %q first:\n%s\n%s\n%s", want, markdownOf(p), &text, headline)
+		}
+	}
+	if got := markdownOf(planOf(reconcile.Step{Action: reconcile.ActCreate})); strings.Contains(got, "⚠️") {
+		t.Errorf("a harmless plan warns:\n%s", got)
+	}
+}
+
+func TestSuspensionIsNotAnApproval(t *testing.T) {
+	for id, want := range map[string]string{
+		reconcile.ReasonSuspended: "Verdict: allowed, but on hold. 1 on hold.",
+		reconcile.ReasonApproval:  "Verdict: approval required. 1 waiting for approval.",
+	} {
+		if got := Verdict(planOf(reconcile.Step{Action: reconcile.ActWait, Reason: state.Reason{ID: id}})); got != want {
+			t.Errorf("%s: %s", id, got)
+		}
+	}
+}
+
+func TestFieldsAreUnfoldedAndFilesStayInTheirBlock(t *testing.T) {
+	advice := strings.Repeat("advice ", 100) + "end"
+	p := planOf(reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: "web", Fields: []manifest.Change{
+		{Path: "image", Old: "a", New: "b"},
+		{Path: "digest", Diff: "=== a.md\n ```\n+<!-- gitopsd section x -->\n" + strings.Repeat("+line\n", 500)},
+	}})
+	p.Findings = []manifest.Problem{{Message: advice}}
+	whole := markdownOf(p)
+	for _, got := range []string{whole, Truncate(whole, 2000)} {
+		if strings.Contains(got, "<details>") || strings.Count(got, "```") != 2 || strings.Count(got, "<!--") != 1 ||
+			!strings.Contains(got, "=== a.md") || !strings.Contains(got, advice) {
+			t.Errorf("got\n%s", got)
+		}
+	}
+}

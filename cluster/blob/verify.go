@@ -1,0 +1,137 @@
+package blob
+
+import (
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// maxHashed is the size above which a laid-out file is compared only by its size.
+const maxHashed = 16 << 20
+
+// Edit is a mounted file that was changed, removed or added on the node.
+type Edit struct {
+	Path   string // relative to the mounted directory; empty for a mounted file
+	Digest string // of its content in Git; empty for a link or an added file
+}
+
+// LaidOut returns the path that Materialise or MaterialiseFile returns, without creating anything.
+func (s *Store) LaidOut(digest string, isDir, exec bool) string {
+	hex := strings.TrimPrefix(digest, prefix)
+	switch {
+	case isDir:
+		return filepath.Join(s.opts.Dir, treesDir, hex)
+	case exec:
+		return filepath.Join(s.opts.Dir, filesDir, hex, "program")
+	}
+	return filepath.Join(s.opts.Dir, filesDir, hex, "file")
+}
+
+// Edits compares the file or directory at path with the content that it was laid out from.
+func (s *Store) Edits(path, digest string, isDir bool) (edits []Edit, err error) {
+	if !isDir {
+		if !s.isIntact(path, manifest.ListingEntry{Digest: digest}) {
+			edits = []Edit{{Digest: digest}}
+		}
+		return edits, nil
+	}
+	list, err := s.ReadListing(digest)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range s.differingEntries(path, list) {
+		edits = append(edits, Edit{e.Path, e.Digest})
+	}
+	return edits, nil
+}
+
+// differingEntries returns the added files of a directory, and then the entries that it lacks or that differ. Empty
+// additions do not count, because they may be mount points.
+func (s *Store) differingEntries(dir string, list []manifest.ListingEntry) []manifest.ListingEntry {
+	var added, changed []manifest.ListingEntry
+	listed := map[string]bool{}
+	for _, e := range list {
+		if listed[e.Path] = true; !s.isIntact(filepath.Join(dir, e.Path), e) {
+			changed = append(changed, e)
+		}
+	}
+	// What cannot be read and is listed has been found above.
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && !listed[name] {
+			if info, err := d.Info(); err == nil && info.Size() > 0 {
+				added = append(added, manifest.ListingEntry{Path: name})
+			}
+		}
+		return nil
+	})
+	return append(added, changed...)
+}
+
+func (s *Store) isIntact(path string, want manifest.ListingEntry) bool {
+	if want.Link != "" {
+		target, _ := os.Readlink(path)
+		return target == want.Link
+	}
+	info, err := os.Lstat(path)
+	if err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	if at, err := place(want.Digest); err == nil && info.Size() > maxHashed {
+		if stored, err := s.root.Stat(at); err == nil {
+			return stored.Size() == info.Size()
+		}
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return err == nil && digestOf(sum) == want.Digest
+}
+
+// repair undoes the edits of a laid-out directory.
+func (s *Store) repair(dir string, list []manifest.ListingEntry) error {
+	differing := s.differingEntries(dir, list)
+	if len(differing) == 0 {
+		return nil
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, e := range differing {
+		if info, statErr := root.Lstat(e.Path); statErr == nil && info.Mode().IsRegular() && e.Digest != "" {
+			err = s.overwrite(root, e)
+		} else if err = root.RemoveAll(e.Path); err == nil && e.Digest+e.Link != "" {
+			err = s.place(root, e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overwrite keeps the inode, so that the containers that have it mounted see the repair.
+func (s *Store) overwrite(root *os.Root, e manifest.ListingEntry) error {
+	r, err := s.Open(e.Digest)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	f, err := root.OpenFile(e.Path, os.O_WRONLY|os.O_TRUNC, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.ReadFrom(r)
+	return errors.Join(err, f.Close())
+}

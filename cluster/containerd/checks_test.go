@@ -1,0 +1,173 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func (n *node) check(id string, interval, timeout time.Duration, command ...string) (int, string, error) {
+	var out strings.Builder
+	code, err := n.Exec(n.ctx, id, worker.ExecRequest{
+		Command: command, Stdout: &out, Stderr: &out, Timeout: timeout, Interval: interval,
+	})
+	return code, out.String(), err
+}
+
+// processesOf returns the IDs of a container's processes whose command line contains the text.
+func (n *node) processesOf(id, text string) (pids []int) {
+	for _, pid := range openCgroup(n.o.CgroupParent+"/"+id, n.host.unified).processes() {
+		if line, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline"); strings.Contains(string(line), text) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+func TestCheckHelperConfinesLikeRunc(t *testing.T) {
+	n := newNode(t)
+	for id, change := range map[string]func(*manifest.Container){
+		"root": func(c *manifest.Container) { c.CapDrop, c.Env = []string{"CHOWN"}, map[string]string{"HOME": "/data"} },
+		"user": func(c *manifest.Container) {
+			c.User, c.WorkingDir, c.NoNewPrivs, c.ReadOnly = "app", "/data", true, true
+			c.Env = map[string]string{"GOMAXPROCS": "2", "TEXT": "a=b\nc"}
+			c.Ulimits = []manifest.Ulimit{{Name: "nofile", Soft: 500, Hard: 900}}
+			c.Resources.OOMScoreAdj = 300
+		},
+	} {
+		s := n.spec(id, "sleep", "600")
+		s.Spec.Health = &manifest.Health{}
+		change(&s.Spec)
+		n.start(s)
+		for _, command := range [][]string{
+			{"info", "uid", "gid", "groups", "cwd", "umask", "cap_eff", "cap_prm", "cap_bnd", "cap_inh", "cap_amb", "nnp",
+				"seccomp", "apparmor", "oom_score_adj", "limit", "ns_pid", "ns_net", "ns_mnt", "ns_ipc", "ns_uts"},
+			{"env"}, {"cat", "/proc/self/cgroup"}, {"cat"}, {"sh", "-c", "echo why >&2; exit 3"},
+		} {
+			command = append([]string{"/app"}, command...)
+			wantCode, want, err := n.check(id, 0, patience, command...)
+			n.must(err)
+			if code, got, err := n.check(id, time.Second, patience, command...); err != nil || code != wantCode || got != want {
+				t.Errorf("%s: %q gave %d, %v:\n%s\nwant %d:\n%s", id, command, code, err, got, wantCode, want)
+			}
+		}
+		if _, parent, _ := n.check(id, time.Second, patience, "/app", "info", "ppid"); parent == "ppid: 0\n" {
+			t.Errorf("%s: the check was started by runc", id)
+		}
+	}
+}
+
+func TestCheckHelperSurvivesFaults(t *testing.T) {
+	n := newNode(t)
+	s := n.spec("c", "sleep", "600")
+	s.Spec.Health = &manifest.Health{}
+	n.start(s)
+	// passes returns the helper's process. A second look could miss it, because it has no command line during an exec.
+	passes := func(when string) int {
+		t.Helper()
+		var helpers []int
+		n.until("one helper "+when, func() bool {
+			if code, out, err := n.check("c", time.Second, patience, "/app", "echo", "ok"); code != 0 || out != "ok\n" {
+				t.Fatalf("%s: the check gave %d, %q, %v", when, code, out, err)
+			}
+			helpers = n.processesOf("c", checkHelperPath)
+			return len(helpers) == 1
+		})
+		return helpers[0]
+	}
+	passes("at first")
+
+	_, _, err := n.check("c", time.Second, 200*time.Millisecond, "/app", "sleep", "777")
+	if !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a check that hangs gave %v", err)
+	}
+	n.until("the check to be killed", func() bool { return len(n.processesOf("c", "777")) == 0 })
+	if _, _, err := n.check("c", time.Second, patience, "missing"); !errors.Is(err, worker.ErrPermanent) {
+		t.Errorf("a missing program gave %v", err)
+	}
+	if _, out, _ := n.check("c", time.Second, patience, "/app", "echo", strings.Repeat("x", 100_000)+"end"); len(out) < 4096 ||
+		!strings.HasSuffix(out, "xend\n") {
+		t.Errorf("long output gave %d bytes", len(out))
+	}
+
+	n.must(syscall.Kill(passes("after bad checks"), syscall.SIGKILL))
+	stale := passes("after it was killed")
+	n.Close() // as when the agent dies: nothing ends the helper
+	r, err := Open(n.ctx, n.o)
+	n.must(err)
+	n.Runtime = r
+	passes("after a restart of the agent")
+	n.until("a new helper", func() bool { return passes("again") != stale })
+
+	n.must(n.Stop(n.ctx, "c", "SIGKILL", patience))
+	if _, _, err := n.check("c", time.Second, patience, "/app", "true"); !errors.Is(err, worker.ErrNotFound) {
+		t.Errorf("a check of a stopped container gave %v", err)
+	}
+}
+
+func TestSmallContainersGetNoCheckHelper(t *testing.T) {
+	img := &worker.ImageConfig{Health: &manifest.Health{}}
+	if checkHelperMount(&worker.ContainerSpec{}, img, host{}) == nil {
+		t.Error("an image's health check gets no helper")
+	}
+	for name, c := range map[string]worker.ContainerSpec{
+		"few pids":       {Spec: manifest.Container{Resources: manifest.Resources{Pids: 10}}},
+		"little memory":  {Spec: manifest.Container{Resources: manifest.Resources{Memory: 16 << 20}}},
+		"disabled check": {Spec: manifest.Container{Health: &manifest.Health{Disabled: true}}},
+		"the host's dev": {Mounts: []worker.HostMount{{Type: "bind", Source: "/dev", Target: "/dev/"}}},
+	} {
+		if checkHelperMount(&c, img, host{}) != nil {
+			t.Errorf("a container with %s gets a helper", name)
+		}
+	}
+}
+
+func TestAppArmorProfileAllowsStackedPeer(t *testing.T) {
+	profile, err := defaultProfile("x-default")
+	if err != nil || strings.Count(profile, `peer="x-default//&unconfined",`) != 2 ||
+		!strings.Contains(profile, "deny mount,") || !strings.HasSuffix(profile, ",\n}\n") {
+		t.Errorf("got %v:\n%s", err, profile)
+	}
+}
+
+func TestRelabel(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Setxattr(dir, "security.selinux", []byte(sharedFileLabel), 0); err != nil {
+		t.Skipf("needs root and a file system with labels: %v", err)
+	}
+	label := func(h host, service, option string) string {
+		source := t.TempDir()
+		file := filepath.Join(source, "file")
+		c := &worker.ContainerSpec{Service: service, Mounts: []worker.HostMount{
+			{Type: "bind", Source: source, Options: []string{option}},
+		}}
+		if err := errors.Join(os.WriteFile(file, nil, 0o600), h.relabel(c)); err != nil {
+			t.Fatal(err)
+		}
+		value := make([]byte, 100)
+		size, _ := unix.Getxattr(file, "security.selinux", value)
+		return strings.TrimRight(string(value[:max(0, size)]), "\x00")
+	}
+	on := host{selinux: true}
+	if got := label(on, "a", "z"); got != sharedFileLabel {
+		t.Errorf("z gave %q", got)
+	}
+	if got := label(on, "a", "Z"); !strings.HasPrefix(got, sharedFileLabel+":c") || got != label(on, "a", "Z") ||
+		got == label(on, "b", "Z") {
+		t.Errorf("Z gave %q, which is not the service's own label", got)
+	}
+	if got := label(on, "a", "ro") + label(host{}, "a", "z"); strings.Contains(got, "container_file_t") {
+		t.Errorf("labeled %q without the option or without SELinux", got)
+	}
+}

@@ -1,0 +1,55 @@
+// Package datasafety reports data that is at risk and lets an operator resolve it: volumes with copies on several
+// nodes, and containers that keep much data outside any volume.
+package datasafety
+
+import (
+	"context"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// New returns the feature.
+func New(host feature.Host) feature.Feature {
+	layers := &layerWatch{node: host.ID, worker: host.Worker, log: host.Logger}
+	return feature.Feature{
+		Controllers: []control.Controller{control.OnNode("writable-layers", layers.run)},
+		Operations:  []feature.Operation{feature.On(api.ChooseVolume, choose)},
+		Notices:     notices,
+	}
+}
+
+func notices(v *state.View) (out []api.Notice) {
+	for _, split := range reconcile.Splits(v) {
+		out = append(out, api.Notice{Stack: split.Stack, Reason: split.Reason})
+	}
+	return append(out, layerNotices(v)...)
+}
+
+// choose runs in the decision loop, so that no task is placed on a copy while it is being rejected.
+func choose(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	results := make(chan api.Result, 1)
+	err := r.Leader.Do(ctx, func() error {
+		v := r.Leader.View()
+		if v.Volumes.Ref(r.Volume) == nil {
+			return api.NotFoundf("volume", r.Volume, control.Keys(v.Volumes))
+		}
+		changes, message, err := reconcile.ChooseVolume(v, r.Volume, r.Leader.Now())
+		if err != nil {
+			return api.Conflictf("%v", err)
+		}
+		result := api.Result{Index: v.Index, Message: message}
+		if len(changes) > 0 {
+			result, err = r.Commit(ctx, message, changes...)
+		}
+		results <- result
+		return err
+	})
+	if err != nil {
+		return api.Result{}, err
+	}
+	return <-results, nil
+}

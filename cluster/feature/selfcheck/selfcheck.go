@@ -1,0 +1,189 @@
+// Package selfcheck has each node check its own container runtime, DNS server, firewall rules and disks.
+//
+// A check that keeps failing is stored as a record of the node, which every node turns into a notice. A node also
+// reports its own failures from memory, because a full disk may keep it from storing them.
+package selfcheck
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Reasons of failed checks, in addition to those that packages reconcile and api need to know.
+const (
+	ReasonDNS     = "node.dns"
+	ReasonPort    = "node.port"
+	ReasonDiskLow = "node.disk-low"
+)
+
+const (
+	interval      = 10 * time.Second
+	retryInterval = 3 * time.Second // while any check fails
+	// grace is how long a check must fail before it is reported. It covers a restart of the keeper.
+	grace         = 10 * time.Second
+	checkTimeout  = 15 * time.Second
+	reportTimeout = 2 * time.Second
+	maxCause      = 300 // characters
+)
+
+// check is one thing that a node verifies, with the wording of its failure.
+type check struct {
+	reason   string
+	severity api.Severity
+	problem  string // follows "node NAME"
+	action   string
+	run      func(context.Context) error
+	// isCertain marks a check whose first failure is reported.
+	isCertain bool
+}
+
+// Config names what a node checks besides its worker.
+type Config struct {
+	Dirs     []string     // on the disks that it needs
+	LogFault func() error // why the Raft log cannot be written, or nil
+}
+
+type checker struct {
+	control.State
+	node   string
+	checks []check
+
+	failingSince map[string]time.Time // by reason; owned by the controller
+	mu           sync.Mutex
+	faults       map[string]state.Entry[state.Reason] // by reason; nil before the first round
+}
+
+// New returns the feature.
+func New(host feature.Host, cfg Config) feature.Feature {
+	w, disks := host.Worker, disks(cfg.Dirs)
+	logFault := func(ctx context.Context) error {
+		if disks.checkFull(ctx) != nil {
+			return nil // that check names the cause
+		}
+		return cfg.LogFault()
+	}
+	c := &checker{State: host.State, node: host.ID, checks: []check{
+		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
+			"restart containerd there", w.CheckRuntime, true},
+		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", disks.checkFull, true},
+		{api.ReasonNodeStuck, api.SeverityCritical, "is stuck", "", logFault, false},
+		{ReasonDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
+			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
+		{reconcile.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
+		{ReasonPort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
+		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", disks.checkLow, true},
+	}}
+	return feature.Feature{
+		Controllers: []control.Controller{control.OnNode("self-check", c.run)},
+		Notices:     c.notices,
+		Metrics:     disks.emitMetrics,
+	}
+}
+
+func (c *checker) run(ctx context.Context, _ control.State) error {
+	c.failingSince = map[string]time.Time{}
+	for wait := retryInterval; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+		faults := c.runChecks(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		c.mu.Lock()
+		c.faults = faults
+		c.mu.Unlock()
+		if wait = interval; !c.store(ctx, faults) || len(c.failingSince) > 0 {
+			wait = retryInterval
+		}
+	}
+}
+
+// runChecks returns the failures to report.
+func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Reason] {
+	faults := map[string]state.Entry[state.Reason]{}
+	for _, k := range c.checks {
+		limited, cancel := context.WithTimeout(ctx, checkTimeout)
+		err := k.run(limited)
+		cancel()
+		if err == nil {
+			delete(c.failingSince, k.reason)
+			continue
+		}
+		now := c.Now().Wall
+		if _, ok := c.failingSince[k.reason]; !ok {
+			c.failingSince[k.reason] = now
+		}
+		_, isStored := reconcile.NodeFaults.OnNode(c.node).Get(c.View(), k.reason) // before a restart of the agent
+		if since := c.failingSince[k.reason]; k.isCertain || isStored || now.Sub(since) >= grace {
+			faults[k.reason] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip(err.Error())}}
+		}
+	}
+	return faults
+}
+
+// store updates the node's records, and reports whether they were already current. A changed cause is not stored,
+// because it may change in every round.
+func (c *checker) store(ctx context.Context, faults map[string]state.Entry[state.Reason]) bool {
+	v, records := c.View(), reconcile.NodeFaults.OnNode(c.node)
+	var items []state.Item
+	for _, k := range c.checks {
+		stored, _ := records.Get(v, k.reason)
+		switch fault, isFailing := faults[k.reason]; {
+		case isFailing && stored.Version == 0:
+			items = append(items, state.Item{records.Put(k.reason, 0, fault.Value)})
+		case !isFailing && stored.Version != 0:
+			items = append(items, state.Item{records.Delete(k.reason, stored.Version)})
+		}
+	}
+	if len(items) == 0 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	_, _ = c.Propose(ctx, state.Command{Actor: "node/" + c.node, Items: items}) // the next round checks the result
+	return false
+}
+
+func (c *checker) notices(v *state.View) (notices []api.Notice) {
+	c.mu.Lock()
+	own := maps.Clone(c.faults)
+	c.mu.Unlock()
+	for id, node := range v.Nodes.All() {
+		for _, k := range c.checks {
+			fault, isFailing := reconcile.NodeFaults.OnNode(id).Get(v, k.reason)
+			if id == c.node && own != nil {
+				fault, isFailing = own[k.reason]
+			} else if isFailing {
+				fault.At = api.WallTime(v, fault.At)
+			}
+			if !isFailing || node.Value.Gone != nil {
+				continue
+			}
+			message := fmt.Sprintf("node %s %s: %s", node.Value.Name, k.problem, clip(fault.Value.Message))
+			notices = append(notices, api.Notice{
+				Reason: state.Reason{ID: k.reason, Message: message},
+				Node:   node.Value.Name, Severity: k.severity, Action: k.action, Since: fault.At,
+			})
+		}
+	}
+	return notices
+}
+
+// clip returns the first line of a cause, which may come from a restricted worker.
+func clip(cause string) string {
+	line, _, _ := strings.Cut(cause, "\n")
+	return fmt.Sprintf("%.*s", maxCause, strings.ToValidUTF8(line, ""))
+}

@@ -1,0 +1,184 @@
+package network
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func runIptables(t *testing.T, commands ...string) {
+	t.Helper()
+	for _, args := range commands {
+		run(t, "", needTool(t, "iptables-nft"), strings.Fields(args)...)
+	}
+}
+
+func prepare(t *testing.T, m *Manager) Neighbours {
+	t.Helper()
+	got, err := m.Prepare(t.Context())
+	check(t, err)
+	return got
+}
+
+// restart returns a prepared manager for the same node, and its log.
+func restart(t *testing.T, old *Manager, mode Forwarding) (*Manager, *bytes.Buffer) {
+	t.Helper()
+	cfg, log := old.cfg, new(bytes.Buffer)
+	cfg.Forwarding = mode
+	m, err := New(cfg, slog.New(slog.NewTextHandler(log, nil)))
+	check(t, err)
+	prepare(t, m)
+	return m, log
+}
+
+// publishTwoPorts publishes the ports 80 and 81 of the task "web" as 8080 and 8081.
+func publishTwoPorts(t *testing.T, m *Manager) {
+	t.Helper()
+	ensure(t, m, "net", "10.210.1.0/24", false)
+	attach(t, m, "web", "net 10.210.1.2")
+	serve(t, m, "web", 80)
+	serve(t, m, "web", 81)
+	publish(t, m, Service{Key: "s/web", Ports: []Port{tcp(8080, 80), tcp(8081, 81)}, Backends: addrs("10.210.1.2")})
+}
+
+var dockerUserRules = []string{
+	"-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER", "-A DOCKER-USER -j RETURN",
+	"-I DOCKER-USER -i uplink -p tcp -m conntrack --ctdir ORIGINAL --ctorigdstport 8081 ! -s 192.0.2.77 -j DROP",
+}
+
+func TestLabHostRulesComeFirst(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	m, client := newLab(t), outside(t)
+	publishTwoPorts(t, m)
+	for name, steps := range map[string][][]string{
+		"DOCKER-USER": {dockerUserRules},
+		"DOCKER-USER ends in a drop": {{"-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER",
+			"-A DOCKER-USER -p tcp -m conntrack --ctorigdstport 8080 -j RETURN", "-A DOCKER-USER -j DROP"}},
+		"appended later": {{"-P FORWARD DROP"}, {"-A FORWARD -p tcp --dport 81 -j DROP"}},
+		"ufw route deny, default reject": {{"-N ufw-user-forward", "-N ufw-reject-forward",
+			"-A FORWARD -j ufw-user-forward", "-A FORWARD -j ufw-reject-forward", "-A ufw-reject-forward -j REJECT",
+			"-A ufw-user-forward -p tcp --dport 81 -j DROP"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer runIptables(t, "-P FORWARD ACCEPT", "-F", "-X")
+			for _, commands := range steps {
+				runIptables(t, commands...)
+				prepare(t, m)
+			}
+			mustAsk(t, client, "192.0.2.1:8080", "web")
+			mustFail(t, client, "192.0.2.1:8081")
+			if got := prepare(t, m); len(got.Opened) > 0 {
+				t.Errorf("the second pass changed %v", got.Opened)
+			}
+		})
+	}
+}
+
+func TestLabUpgradeKeepsForwarding(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	old, client := newLab(t), outside(t)
+	publishTwoPorts(t, old)
+	runIptables(t, dockerUserRules...)
+	_, err := old.PublicKey()
+	check(t, err)
+	if m, _ := restart(t, old, ""); m.forwarding() != ForwardingStrict {
+		t.Errorf("a new node restarts in the mode %s", m.forwarding())
+	}
+
+	check(t, os.Remove(old.forwardingFile())) // earlier releases did not write it
+	m, log := restart(t, old, "")
+	mustAsk(t, client, "192.0.2.1:8081", "web")
+	const risk = "bypass the rules in ip filter FORWARD"
+	if risks := strings.Join(m.InspectHost().ForwardRisks, "\n"); !strings.Contains(risks, risk) {
+		t.Errorf("InspectHost reports %q", risks)
+	}
+	if !strings.Contains(log.String(), risk) {
+		t.Errorf("no warning in the log:\n%s", log)
+	}
+
+	run(t, `table inet restrict {
+		chain forward {
+			type filter hook forward priority -1
+			iifname "uplink" meta l4proto tcp ct direction original ct original proto-dst 8081 ip saddr != 192.0.2.7 drop
+		}
+	}`, needTool(t, "nft"), "-f", "-")
+	prepare(t, m)
+	mustFail(t, client, "192.0.2.1:8081") // a separate table applies in this mode too
+	run(t, "delete table inet restrict", "nft", "-f", "-")
+
+	restart(t, old, ForwardingStrict)
+	mustAsk(t, client, "192.0.2.1:8080", "web")
+	mustFail(t, client, "192.0.2.1:8081")
+}
+
+// addSegment links a new namespace to the host by a veth pair. With a subnet such as 198.51.100, the namespace has
+// the address .2, and the host .1 on the given bridge, or else on the link itself.
+func addSegment(t *testing.T, link, bridge, subnet string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), link)
+	check(t, inNamespace(path, true, func(_, _ *os.File) error { return nil }))
+	t.Cleanup(func() { run(t, "", "umount", "--lazy", path) })
+	script := "link add " + link + " up type veth peer eth0 netns " + path + "\n"
+	if bridge != "" {
+		script += "link add " + bridge + " up type bridge\nlink set " + link + " master " + bridge + "\n"
+		link = bridge
+	}
+	run(t, script+"address add "+subnet+".1/24 dev "+link+"\n", needTool(t, "ip"), "-batch", "-")
+	run(t, "link set eth0 up\naddress add "+subnet+".2/24 dev eth0\nroute add default via "+subnet+".1\n",
+		"nsenter", "--net="+path, "ip", "-batch", "-")
+	return path
+}
+
+func TestLabNoOpenRouter(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	check(t, writeSysctl(forwardKey, "0"))
+	client, private := outside(t), addSegment(t, "private", "", "198.51.100")
+	serveAt(t, private, "private", 80)
+	m := newLab(t)
+	publishTwoPorts(t, m)
+	mustFail(t, client, "198.51.100.2:80")
+	mustAsk(t, client, "192.0.2.1:8080", "web")
+	mustAsk(t, m.pin("web"), "198.51.100.2:80", "private")
+
+	container := addSegment(t, "veth1", "docker0", "172.17.0")
+	prepare(t, m)
+	mustAsk(t, container, "198.51.100.2:80", "private")
+	mustFail(t, client, "198.51.100.2:80")
+
+	restart(t, m, ForwardingRouter)
+	mustAsk(t, client, "198.51.100.2:80", "private")
+
+	check(t, m.Teardown(t.Context())) // forwarding stays on for docker0, so the next run does not own it
+	restart(t, m, ForwardingStrict)
+	mustAsk(t, client, "198.51.100.2:80", "private")
+}
+
+func TestLabTeardownKeepsForwardingForOthers(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	base := newLab(t)
+	for _, c := range []struct{ later, want string }{
+		{"ip link add docker0 type bridge", "1"},
+		{"iptables-nft -A FORWARD -i wg0 -j ACCEPT", "1"},
+		{"true", "0"}, // both were there before
+	} {
+		check(t, writeSysctl(forwardKey, "0"))
+		m, log := restart(t, base, "")
+		run(t, "", "sh", "-c", c.later)
+		check(t, m.Teardown(t.Context()))
+		got, err := readSysctl(forwardKey)
+		if err != nil || got != c.want || strings.Contains(log.String(), "leaving IP forwarding on") != (got == "1") {
+			t.Errorf("after %q, ip_forward is %s, want %s; %v\n%s", c.later, got, c.want, err, log)
+		}
+	}
+}

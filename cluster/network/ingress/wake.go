@@ -1,0 +1,147 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A started task may not listen yet, and its node may not admit this proxy yet.
+	acceptPoll, firstAcceptTimeout = 20 * time.Millisecond, 50 * time.Millisecond
+	maxAwait                       = 2 * time.Second // of the agent's request for the awaited services
+)
+
+var errNotAwake = errors.New("the service did not start in time")
+
+// activity counts the use of a service that can sleep.
+type activity struct {
+	active atomic.Int64 // requests and WebSockets
+	ended  atomic.Int64 // uptime
+}
+
+func (a *activity) end() {
+	a.ended.Store(int64(uptime()))
+	a.active.Add(-1)
+}
+
+func (a *activity) idle() time.Duration {
+	if a.active.Load() > 0 {
+		return 0
+	}
+	return uptime() - time.Duration(a.ended.Load())
+}
+
+// waitingRoom counts the requests that wait for a task, by service.
+type waitingRoom struct {
+	mu      sync.Mutex
+	counts  map[string]int
+	changed chan struct{} // closed when the set of services changes; may be nil
+}
+
+// add changes the count of a service, unless it would exceed the limit.
+func (w *waitingRoom) add(service string, delta, limit int) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := w.counts[service]
+	if delta > 0 && before+delta > limit {
+		return false
+	}
+	if w.counts == nil {
+		w.counts = map[string]int{}
+	}
+	if w.counts[service] += delta; w.counts[service] == 0 {
+		delete(w.counts, service)
+	}
+	if w.changed != nil && (before == 0 || before+delta == 0) {
+		close(w.changed)
+		w.changed = nil
+	}
+	return true
+}
+
+// services returns the sorted services, and a channel that is closed when they change.
+func (w *waitingRoom) services() ([]string, <-chan struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.changed == nil {
+		w.changed = make(chan struct{})
+	}
+	return slices.Sorted(maps.Keys(w.counts)), w.changed
+}
+
+// await returns the services as soon as they differ from known, or after maxAwait.
+func (w *waitingRoom) await(known []string) []string {
+	services, changed := w.services()
+	if slices.Equal(services, known) {
+		select {
+		case <-changed:
+		case <-time.After(maxAwait):
+		}
+		services, _ = w.services()
+	}
+	return services
+}
+
+// awaitTask holds the request until a task of its route accepts connections.
+func (x *exchange) awaitTask() error {
+	if x.route.pool.isAwake() {
+		return nil
+	}
+	service, sleep := x.route.Service, x.route.Sleep
+	if !x.proxy.waiting.add(service, 1, sleep.Queue) {
+		return errOverloaded
+	}
+	defer x.proxy.waiting.add(service, -1, 0)
+	ctx, cancel := context.WithTimeout(x.in.Context(), sleep.WakeTimeout.Std())
+	defer cancel()
+	for limit := firstAcceptTimeout; ; {
+		if x.route.pool.accepts(ctx, &limit) {
+			x.start = uptime() // the route's timeout begins now
+			return nil
+		}
+		var poll <-chan time.Time
+		if len(x.route.pool.stable.backends)+len(x.route.pool.canary.backends) > 0 {
+			poll = time.After(acceptPoll)
+		}
+		select {
+		case <-ctx.Done():
+			return errNotAwake
+		case <-poll:
+		case <-x.config.replaced:
+			x.config = x.proxy.config.Load()
+			next := x.match(x.in.URL.Path)
+			if next == nil || next.id != x.route.id {
+				return errNoTask
+			}
+			x.route = next
+		}
+	}
+}
+
+func (p *pool) isAwake() bool {
+	hasAccepted := func(b *backend) bool { return b.hasAccepted.Load() }
+	return slices.ContainsFunc(p.stable.backends, hasAccepted) || slices.ContainsFunc(p.canary.backends, hasAccepted)
+}
+
+// accepts reports whether some task accepts a connection. The time limit grows when it is reached.
+func (p *pool) accepts(ctx context.Context, limit *time.Duration) bool {
+	for _, b := range slices.Concat(p.stable.backends, p.canary.backends) {
+		if p.isAwake() {
+			break
+		}
+		c, err := (&net.Dialer{Timeout: *limit}).DialContext(ctx, "tcp", b.host)
+		if err == nil {
+			c.Close()
+			b.hasAccepted.Store(true)
+		} else if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
+			*limit = min(2**limit, dialTimeout)
+		}
+	}
+	return p.isAwake()
+}

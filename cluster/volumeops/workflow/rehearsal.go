@@ -1,0 +1,128 @@
+package workflow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file starts restore rehearsals and records their results.
+
+// CheckFormat returns an error while an older node could misread an operation that needs
+// [state.RehearsalFormat]. Such a node would report a plain verification as a rehearsal.
+func CheckFormat(v *state.View, what string) error {
+	if v.Format < state.RehearsalFormat {
+		return api.Conflictf("an older gitopsd in the cluster does not support %s; upgrade all nodes first "+
+			"(see `gitopsctl node ls -o wide`)", what)
+	}
+	return nil
+}
+
+// PlanRehearsal returns the verification that restores snapshots into scratch volumes.
+func PlanRehearsal(v *state.View, stack string, in api.Rehearsal) (Operation, error) {
+	if err := CheckFormat(v, "--restore"); err != nil {
+		return Operation{}, err
+	}
+	parts, err := SelectParts(v, stack, in.SnapshotSelection)
+	for i := range parts {
+		if len(in.Command) > 0 {
+			parts[i].Policy.Verify = &manifest.BackupVerify{Command: in.Command}
+		}
+	}
+	return Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Stack: stack, Parts: parts}, err
+}
+
+// CheckCommand returns the command that must succeed on the part's restored data, or nil.
+func (p Part) CheckCommand() []string {
+	if p.Policy.Verify == nil {
+		return nil
+	}
+	return p.Policy.Verify.Command
+}
+
+// startRehearsals handles each tick of a verify schedule once. It rehearses the last successful backup
+// of each replica.
+func (p *planner) startRehearsals(name string) {
+	stack, rel := applied(p.v, name)
+	wall := p.now.Wall.UTC()
+	for _, service := range rel.Names() {
+		spec, key := specOf(p.v, rel.Services[service]), state.ServiceKey(name, service)
+		e, known := histories.Get(p.v, key)
+		if spec.Backup == nil || !known || p.changes(histories.Key(key)) {
+			continue // a change of the history causes another step
+		}
+		h, cron := e.Value, ""
+		if spec.Backup.Verify != nil {
+			cron = spec.Backup.Verify.Cron
+		}
+		var item state.Item
+		isRunning := func(op *Operation) bool { return op.Rehearse && !op.IsDecided() && op.Parts[0].Service == service }
+		switch next := (history{Cron: cron, TimeZone: h.TimeZone}).next(p.now, h.VerifyTick); {
+		case h.VerifyCron != cron:
+			h.VerifyCron = cron
+		case next.IsZero():
+			continue
+		case h.VerifyTick.After(wall.Add(time.Hour)): // an earlier leader's clock was wrong
+		case wall.Before(next):
+			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
+			continue
+		case p.latest(name, Scheduled, isRunning) == nil:
+			for _, part := range serviceParts(p.v, stack, rel, spec) {
+				part.Snapshot.ID = h.Results[part.Replica].Snapshot
+				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) {
+					op := p.newBackup(name, Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)
+					op.Kind, op.Rehearse, op.Parts = Verify, true, []Part{part}
+					item = append(item, Create(op, p.now))
+				}
+			}
+		}
+		h.VerifyTick = wall
+		p.items = append(p.items, append(item, histories.Put(key, e.Version, h)))
+	}
+}
+
+// changes reports whether this step already changes a record.
+func (p *planner) changes(key string) bool {
+	return slices.ContainsFunc(p.items, func(item state.Item) bool {
+		return slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
+	})
+}
+
+// recordRehearsal stores the result of a rehearsal of the last backup. An interrupted rehearsal, or one
+// of an older snapshot, says nothing about it.
+func (p *planner) recordRehearsal(op *Operation) state.Item {
+	if op.Abort != "" {
+		return nil
+	}
+	return p.updateResults(op, func(r *api.BackupResult, part Part) {
+		if !strings.HasPrefix(r.Snapshot, part.Snapshot.ID) {
+			return
+		}
+		r.VerifyError, r.VerifiedByCommand = op.Error, op.Error == "" && len(part.CheckCommand()) > 0
+		if op.Error == "" {
+			r.LastVerified = p.now.Wall.UTC()
+		}
+		if r.VerifiedByCommand && part.Snapshot.Dump {
+			r.Suspect = "" // the dump is small, but has the data
+		}
+	})
+}
+
+// CheckDumpSize returns why a dump of a part is implausibly small for the disk space of its volumes, or "".
+// Small dumps are accepted while the last rehearsal has passed a command.
+func CheckDumpSize(v *state.View, stack string, part Part, dump, disk int64) string {
+	// A database without rows takes tens of megabytes, and its logs can take gigabytes. So the first
+	// bound only catches a dump that has no tables.
+	const emptyRatio, logBytes, dataRatio = 50_000, 2 << 30, 1000
+	if dump >= max(disk/emptyRatio, (disk-logBytes)/dataRatio) || lastResult(v, stack, part).VerifiedByCommand {
+		return ""
+	}
+	return fmt.Sprintf("the dump has only %d bytes for %d MiB of files; check that the dump command selects the "+
+		"right database, or confirm its content with `gitopsctl volume verify %s --restore -- COMMAND`",
+		dump, disk>>20, state.ServiceKey(stack, part.Service))
+}

@@ -1,0 +1,22 @@
+/** Something that is not as it should be, as the server reports it. */
+export interface Concern {
+  kind: "node" | "cluster" | "source" | "service" | "deployment" | "rollback" | "drift" | "feature";
+  subject: string;
+  reason: string;
+  severity: "critical" | "error" | "warning" | "info";
+  message: string;
+  action?: string;
+  stack?: string;
+  source?: string;
+  node?: string;
+}
+
+declare module "./types" {
+  interface Overview {
+    concerns: Concern[];
+  }
+  interface Stack {
+    concerns: Concern[];
+    ready: boolean;
+  }
+}

@@ -1,0 +1,113 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Config configures a worker. Logger and the fields that document a zero value are optional.
+type Config struct {
+	Node    string
+	Cluster string // ID; containers of other clusters are left alone
+
+	Runtime   Runtime
+	Images    Images
+	Peers     Peers // nil = images come from registries only
+	Inspector Inspector
+	Network   Network
+	Content   Content
+	Log       Log
+	// OpenSecret unseals a value on this node. The caller owns the bytes.
+	OpenSecret func(s state.Secret) ([]byte, error)
+	Leases     Leases // nil = no exclusive task is started
+	// Behind evaluates policy for the real path that a stack's mount resolves to on this node, as
+	// [policy.Engine.Behind] does. If it is nil, symbolic links may lead anywhere.
+	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
+
+	DataRoot     string // contains volumes and data paths
+	RunDir       string // files of running tasks; lost at a reboot
+	LogDir       string // log files of tasks
+	CgroupParent string // absolute path that contains each container's cgroup
+	Domain       string // search domain of tasks, such as svc.internal
+
+	Relist time.Duration // interval of the full check for drift; 0 = 30s
+	Logger *slog.Logger
+}
+
+// Network connects tasks. cluster/network implements it.
+type Network interface {
+	Prepare(ctx context.Context) (network.Neighbours, error)
+	// Watch calls changed when another program may have changed what Prepare configures.
+	Watch(ctx context.Context, changed func()) error
+	EnsureNetwork(ctx context.Context, n network.Network) error
+	RemoveNetwork(ctx context.Context, id string) error
+	Attach(ctx context.Context, e network.Endpoint) (path string, err error)
+	Detach(ctx context.Context, task string) error
+	List(ctx context.Context) (network.State, error)
+	// SetPeers sets the routes to the tasks of the other nodes.
+	SetPeers(ctx context.Context, peers []network.Peer) error
+	Names
+}
+
+// Names makes tasks reachable, by published ports and by name.
+type Names interface {
+	SetPublished(ctx context.Context, services []network.Service) error
+	SetNames(ctx context.Context, n network.Names) error
+	Established(ctx context.Context, backend netip.Addr, ports ...uint16) (int, error)
+	Requests(ctx context.Context, task string) (network.Requests, error)
+}
+
+// Content provides repository files for containers to mount. cluster/blob implements it.
+type Content interface {
+	// Materialise returns the path of a read-only file, or directory tree, with the content of the digest.
+	Materialise(ctx context.Context, digest string, dir, exec bool) (path string, err error)
+}
+
+// Log is the node's replica of the Raft log, and accepts its reports.
+type Log interface {
+	View() *state.View
+	Changed(after uint64) <-chan struct{}
+	// Settled reports whether the replica has everything that was decided before this agent started. Once true, it
+	// stays true.
+	Settled() bool
+	// Report proposes items and their events on behalf of this node. After an error, the caller must propose them
+	// again.
+	Report(ctx context.Context, items []state.Item, events []state.Event) error
+}
+
+// Leases limit how long the exclusive tasks of this node may run. cluster/lease implements it.
+type Leases interface {
+	// Left returns how much longer a task may run. Zero or less means that it may not.
+	Left(task string) time.Duration
+	// Guard arranges for a task's containers, given as ID to absolute cgroup path, to be killed when its lease expires,
+	// even if this agent fails. They may be started only after Guard has succeeded.
+	Guard(task string, containers map[string]string) error
+	// Killed reports whether a container was killed because its lease expired.
+	Killed(container string) bool
+	// Keep forgets the containers that no longer exist.
+	Keep(exists func(container string) bool) error
+	// Changed returns a channel that is closed when a task may start that could not before.
+	Changed() <-chan struct{}
+}
+
+func (c Config) owns(ct Container) bool {
+	return ct.Labels[labelCluster] == c.Cluster && ct.Labels[labelNode] == c.Node
+}
+
+// Left lists the containers that this machine ran for another cluster, or as another node. No worker manages them, and
+// they hold resources that this node's tasks would use.
+func (c Config) Left(ctx context.Context) ([]Container, error) {
+	all, err := c.Runtime.List(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list containers: %w", err)
+	}
+	return slices.DeleteFunc(all, c.owns), nil
+}

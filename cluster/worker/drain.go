@@ -1,0 +1,109 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// Draining waits at most drainMax for a task's connections to close. Its stop_grace_period starts afterward.
+const (
+	drainMax       = 5 * time.Second
+	drainFirstPoll = 50 * time.Millisecond  // doubled after each poll, because many tasks may drain at once
+	drainMaxPoll   = 400 * time.Millisecond // the longest interval
+)
+
+// drainConnections waits until the task has no connections through a published port, or until the timeout. It pauses
+// before the first poll, because a connection that began just before the port was rerouted is not listed yet and would
+// be refused.
+func (j *job) drainConnections(ctx context.Context) {
+	addr := j.publishedAddress()
+	if !addr.IsValid() || len(j.action.Containers) == 0 {
+		return
+	}
+	var ports []uint16
+	for _, p := range j.task.Spec.Ports {
+		ports = append(ports, p.Target)
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(drainMax, j.task.Spec.StopGrace.Std()))
+	defer cancel()
+	for pause := drainFirstPoll; ; pause = min(2*pause, drainMaxPoll) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		if n, err := j.cfg.Network.Established(ctx, addr, ports...); n == 0 || err != nil {
+			return
+		}
+	}
+}
+
+// publishedAddress returns the task's address behind its published ports. It is invalid if there are none.
+func (j *job) publishedAddress() netip.Addr {
+	if len(j.task.Spec.Ports) == 0 {
+		return netip.Addr{}
+	}
+	return backendAddress(&j.task.Task, &j.task.Spec, j.nets)
+}
+
+// exitKilled is the exit code of a command that received SIGKILL.
+const exitKilled = 128 + 9
+
+// runDrainCommand runs the task's drain command until its deadline. The task stops regardless; an error explains why
+// its work may be unfinished.
+func (j *job) runDrainCommand(ctx context.Context) error {
+	drain := j.task.Spec.Drain
+	if len(drain.Command) == 0 || len(j.action.Containers) == 0 {
+		return nil
+	}
+	id := containerID(j.task.ID, j.task.Spec.Main().Name, j.task.Spec.Name, j.action.Attempt)
+	var out outputTail
+	code, err := 0, context.DeadlineExceeded
+	left, over := j.drainTimeLeft()
+	if over {
+		return nil
+	}
+	if left > 0 {
+		code, err = j.execSealed(ctx, &j.task, id,
+			ExecRequest{Command: drain.Command, Stdout: &out, Stderr: &out, Timeout: left, Once: "drain"})
+	}
+	if ctx.Err() == nil && !errors.Is(err, ErrUnavailable) {
+		// Otherwise the command runs again if the agent restarts before the task has stopped.
+		_ = os.WriteFile(j.drainMark(), []byte("over"), 0o600)
+	}
+	switch {
+	// A task that exits when its work is done takes the command with it.
+	case err == nil && (code == 0 || code == exitKilled), errors.Is(err, ErrNotFound):
+		return nil
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("drain command timed out after %s; raise `x-gitops: drain: deadline`", drain.Deadline)
+	case err != nil:
+		return fmt.Errorf("drain command: %w", err)
+	}
+	return fmt.Errorf("drain command exited with %d%s", code, out.lastLine())
+}
+
+// drainMark returns the path of the file that records when the drain command started, possibly under an earlier agent,
+// and whether it has finished.
+func (j *job) drainMark() string { return filepath.Join(j.taskDir(), "drain") }
+
+// drainTimeLeft returns how much longer the drain command may take, counted from its first start.
+func (j *job) drainTimeLeft() (left time.Duration, over bool) {
+	limit := j.task.Spec.Drain.Deadline.Std()
+	if begun, err := os.Stat(j.drainMark()); err == nil {
+		return limit - max(0, time.Since(begun.ModTime())), begun.Size() > 0
+	}
+	err := os.MkdirAll(j.taskDir(), 0o755)
+	if err == nil {
+		err = os.WriteFile(j.drainMark(), nil, 0o600)
+	}
+	if err != nil { // after a restart, it gets its full time again
+		j.log.Warn("failed to record the start of a drain command", "task", j.task.ID, "err", err)
+	}
+	return limit, false
+}

@@ -1,0 +1,111 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// driftTimeout keeps a frozen runtime from blocking `gitopsctl diff`.
+const driftTimeout = 20 * time.Second
+
+// Drift compares the containers on this node with its assignments, by task, and lists the foreign interfaces on its
+// networks, by network. It may be called from any goroutine.
+func (w *Worker) Drift(ctx context.Context) (map[string][]state.Drift, error) {
+	ctx, cancel := context.WithTimeout(ctx, driftTimeout)
+	defer cancel()
+	all, err := w.cfg.Runtime.List(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, fmt.Errorf("containerd did not answer within %s; see `gitopsctl status`", driftTimeout)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list containers: %w", err)
+	}
+	in := converge.Input{Node: w.cfg.Node, Assigned: w.assignments(w.cfg.Log.View()), Now: time.Now()}
+	for _, c := range all {
+		if w.ownsContainer(c) {
+			in.Containers = append(in.Containers, toObserved(c))
+		}
+	}
+	out := converge.Drifts(in)
+	current, err := w.cfg.Network.List(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list networks: %w", err)
+	}
+	for _, s := range current.Strangers {
+		out[s.Network] = append(out[s.Network], state.Drift{Kind: converge.DriftStranger, Path: s.Link})
+	}
+	return out, nil
+}
+
+// Container returns the newest container of a task with the given name. "" selects the main one.
+func (w *Worker) Container(ctx context.Context, task, name string) (Container, error) {
+	all, err := w.cfg.Runtime.List(ctx)
+	if err != nil {
+		return Container{}, fmt.Errorf("list containers: %w", err)
+	}
+	var best Container
+	attempt := -1
+	for _, c := range all {
+		if !w.ownsContainer(c) || c.Labels[labelTask] != task || name != "" && c.Labels[labelContainer] != name {
+			continue
+		}
+		o := toObserved(c)
+		main := o.ID == containerID(task, o.Name, o.Name, o.Attempt)
+		if o.Attempt > attempt || o.Attempt == attempt && main && name == "" {
+			best, attempt = c, o.Attempt
+		}
+	}
+	if attempt < 0 {
+		return best, fmt.Errorf("task %s has no %s: %w", task, strings.TrimSpace("container "+name), ErrNotFound)
+	}
+	return best, nil
+}
+
+// Exec runs a command in a container.
+func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
+	return w.cfg.Inspector.Exec(ctx, id, req)
+}
+
+// Signal sends a signal to the first process of a running container.
+func (w *Worker) Signal(ctx context.Context, id, signal string) error {
+	signaler, ok := w.cfg.Runtime.(Signaler)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return signaler.Signal(ctx, id, signal)
+}
+
+// Usage returns the resource usage of each container of a task, in the order of its spec. [ErrNotFound] means that one
+// of them is not running.
+func (w *Worker) Usage(ctx context.Context, task string, spec *manifest.Service, attempt int) ([]Stats, error) {
+	out := make([]Stats, len(spec.Containers))
+	for i := range out {
+		var err error
+		if out[i], err = w.cfg.Inspector.Stats(ctx,
+			containerID(task, spec.Containers[i].Name, spec.Name, attempt)); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// Requests counts the HTTP requests that have reached a task since the first call.
+func (w *Worker) Requests(ctx context.Context, task string) (network.Requests, error) {
+	return w.cfg.Network.Requests(ctx, task)
+}
+
+// Cgroup returns the cgroup path of a container.
+func (w *Worker) Cgroup(id string) string { return w.cgroup(id) }
+
+// ContentPath returns the local read-only copy of the repository files of a mount.
+func (w *Worker) ContentPath(ctx context.Context, m manifest.Mount) (string, error) {
+	return w.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
+}

@@ -1,0 +1,34 @@
+package worker
+
+import (
+	"context"
+	"errors"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// LayerSizer is an optional interface of a [Runtime].
+type LayerSizer interface {
+	// LayerSize returns how much a container has written to its root file system.
+	LayerSize(ctx context.Context, id string) (manifest.Bytes, error)
+}
+
+// RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
+func (w *Worker) RunningContainers() map[string]string {
+	tasks := map[string]string{}
+	if running := w.running.Load(); running != nil {
+		for _, c := range *running {
+			tasks[c.ID] = c.Labels[labelTask]
+		}
+	}
+	return tasks
+}
+
+// LayerSize implements [LayerSizer], if the runtime does. It may be called from any goroutine.
+func (w *Worker) LayerSize(ctx context.Context, id string) (manifest.Bytes, error) {
+	sizer, ok := w.cfg.Runtime.(LayerSizer)
+	if !ok {
+		return 0, errors.ErrUnsupported
+	}
+	return sizer.LayerSize(ctx, id)
+}

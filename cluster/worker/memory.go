@@ -1,0 +1,87 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// taskMemory is converge's memory of a task, with its running checks.
+type taskMemory struct {
+	converge.Memory
+	checks map[checkKind]*runningCheck
+	images map[string]Image
+	ended  int // newest attempt whose exit is in Ends
+	// joinedOOM is when a joined service last ran out of memory.
+	joinedOOM time.Time
+
+	preparing       *preparation // nil unless a pull or create is in progress
+	stopPlanVersion [2]string    // spec and release of the stop plan on disk
+	maintainedSpec  string       // see Worker.maintain
+	hostNames       *string      // service names in /etc/hosts of a host-network task; nil until computed
+}
+
+// memoryOf returns the memory of a task, creating it if needed.
+func (w *Worker) memoryOf(task string) *taskMemory {
+	m := w.memory[task]
+	if m == nil {
+		m = &taskMemory{images: map[string]Image{}, checks: map[checkKind]*runningCheck{}}
+		w.memory[task] = m
+	}
+	return m
+}
+
+// forgetUnassigned drops the memory of tasks that are no longer assigned.
+func (w *Worker) forgetUnassigned(assigned map[string]*converge.Assignment) {
+	for id, m := range w.memory {
+		if assigned[id] == nil && !m.Busy && !m.Network { // kept until the task is reaped
+			m.stopChecks()
+			delete(w.memory, id)
+			w.health.forget(id)
+		}
+	}
+}
+
+// recordExits records when attempts exited, for restart policies with a window.
+func (w *Worker) recordExits(assigned map[string]*converge.Assignment) {
+	for _, c := range w.containers {
+		m, a := w.memoryOf(c.Task), assigned[c.Task]
+		if a != nil && converge.RestartsAlone(&a.Spec, c.Name) {
+			if c.OOM && c.Exited.After(m.joinedOOM) {
+				m.joinedOOM = c.Exited
+				w.health.countOOMKill(c.Task)
+			}
+		} else if a != nil && c.Attempt > m.ended && c.Ends(&a.Spec) {
+			m.ended, m.Ends = c.Attempt, append(m.Ends, c.Exited)
+			if c.OOM {
+				w.health.countOOMKill(c.Task)
+			}
+			m.NoteExit(c)
+		}
+	}
+}
+
+// adoptImages reads the health checks and stop signals of the images of adopted containers.
+func (w *Worker) adoptImages(ctx context.Context, assigned map[string]*converge.Assignment) {
+	for _, c := range w.containers {
+		a, m := assigned[c.Task], w.memoryOf(c.Task)
+		if _, known := m.images[c.Name]; known || a == nil || c.Digest == "" {
+			continue
+		}
+		at := slices.IndexFunc(a.Spec.Containers, func(s manifest.Container) bool { return s.Name == c.Name })
+		if at < 0 {
+			continue
+		}
+		ref, _, _ := strings.Cut(a.Spec.Containers[at].Image, "@")
+		img, err := w.cfg.Images.Local(ctx, ref+"@"+c.Digest, a.Spec.Containers[at].Platform)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			continue // retried in the next pass
+		}
+		m.images[c.Name] = img
+	}
+}

@@ -1,0 +1,156 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// adoptNetworks takes over the networks that an earlier agent left. Unwanted ones are removed once they are empty.
+func (w *Worker) adoptNetworks(ctx context.Context) error {
+	have, err := w.cfg.Network.List(ctx)
+	if err != nil {
+		return err
+	}
+	for _, n := range have.Networks {
+		w.networks[n.ID] = n
+	}
+	for _, e := range have.Endpoints {
+		w.memoryOf(e.Task).Network = true
+	}
+	w.published = []network.Service{} // not nil, so that an empty list is applied too
+	if have.Peers {
+		w.peers = []network.Peer{} // nodes that were removed meanwhile must go, even if none is left
+	}
+	return nil
+}
+
+// ensureNetworks creates the networks of this node's tasks, and removes those that the log has deleted or changed.
+func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned []converge.Assignment) {
+	want := map[string]bool{}
+	for _, a := range assigned {
+		if a.Spec.NetworkMode != "" {
+			continue
+		}
+		for _, at := range a.Spec.Networks {
+			want[at.Network] = true
+		}
+	}
+	// Remove first, because a new network may reuse the subnet of an old one. Removal fails while a task is attached,
+	// and the next pass retries.
+	for id, have := range w.networks {
+		e, _ := view.Networks.Get(id)
+		n, placed := w.bridgeOf(id, e.Value)
+		if placed && n == have || !placed && want[id] {
+			continue
+		}
+		if err := w.cfg.Network.RemoveNetwork(ctx, id); err != nil {
+			w.log.Debug("failed to remove network", "network", id, "err", err)
+			continue
+		}
+		delete(w.networks, id)
+	}
+	refused := map[string]error{}
+	for _, id := range slices.Sorted(maps.Keys(want)) {
+		e, ok := view.Networks.Get(id)
+		if !ok {
+			continue
+		}
+		n, ok := w.bridgeOf(id, e.Value)
+		if !ok || w.networks[id] == n {
+			continue
+		}
+		err := w.checkPeerOverlap(view, n)
+		if err == nil {
+			err = w.cfg.Network.EnsureNetwork(ctx, n)
+		}
+		if err != nil {
+			refused[id] = err
+			if was := w.networkErrors[id]; was == nil || was.Error() != err.Error() {
+				w.log.Error("failed to create network", "network", id, "err", err)
+			}
+			continue
+		}
+		w.networks[id] = n
+	}
+	w.networkErrors = refused
+}
+
+// checkPeerOverlap rejects a network whose subnet contains another node's address. Its bridge would take the traffic to
+// that node.
+func (w *Worker) checkPeerOverlap(view *state.View, n network.Network) error {
+	for id, e := range view.Nodes.All() {
+		if addr, err := netip.ParseAddr(e.Value.Addr); err == nil && id != w.cfg.Node && n.Subnet.Contains(addr.Unmap()) {
+			return fmt.Errorf("network %s: subnet %s contains the address %s of node %s; change it under ipam.config",
+				n.ID, n.Subnet, addr, e.Value.Name)
+		}
+	}
+	return nil
+}
+
+// parseNetwork parses a network's subnet and gateway on this node. It returns false if it has no subnet here.
+func parseNetwork(id, subnet, gateway string, internal bool) (network.Network, bool) {
+	p, err := netip.ParsePrefix(subnet)
+	if err != nil {
+		return network.Network{}, false
+	}
+	n := network.Network{ID: id, Subnet: p.Masked(), Internal: internal, Gateway: p.Masked().Addr().Next()}
+	if g, err := netip.ParseAddr(gateway); err == nil {
+		n.Gateway = g
+	}
+	return n, true
+}
+
+func (w *Worker) checkNetwork(ctx context.Context) {
+	neighbors, err := w.cfg.Network.Prepare(ctx)
+	if w.health.prepareErr = neighbors.Blocked; err != nil && ctx.Err() == nil {
+		w.health.prepareErr = err.Error()
+		w.log.Error("failed to check the node's network", "err", err)
+	}
+}
+
+// checkBridges repairs the networks whose bridge was deleted or changed.
+func (w *Worker) checkBridges(ctx context.Context) {
+	for _, id := range slices.Sorted(maps.Keys(w.networks)) {
+		if err := w.cfg.Network.EnsureNetwork(ctx, w.networks[id]); err != nil && ctx.Err() == nil {
+			w.log.Error("failed to repair a network", "network", id, "err", err)
+		}
+	}
+}
+
+// watchFirewall signals that another program changed the firewall. It coalesces changes, because programs write their
+// rules in many steps. Without it, the next periodic check finds the change.
+func (w *Worker) watchFirewall(ctx context.Context, changed chan<- struct{}) {
+	const pause = 500 * time.Millisecond
+	notified := make(chan struct{}, 1)
+	go func() {
+		defer close(notified)
+		err := w.cfg.Network.Watch(ctx, func() {
+			select {
+			case notified <- struct{}{}:
+			default:
+			}
+		})
+		if err != nil {
+			w.log.Warn("failed to watch the firewall; falling back to periodic checks", "err", err)
+		}
+	}()
+	for range notified {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// watchRuntime forwards the runtime's events to the loop, and reconnects when the connection breaks.
+func (w *Worker) watchRuntime(ctx context.Context) {
+	for ctx.Err() == nil {
+		w.post(ctx, func() { w.dirty = true })
+		err := w.cfg.Runtime.Watch(ctx, func(e Event) { w.post(ctx, func() { w.markChanged(e.ID) }) })
+		if ctx.Err() != nil {
+			return
+		}
+		w.log.Warn("lost the connection to the container runtime; reconnecting", "err", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// markChanged has containers observed before the next decision. An empty ID means all.
+func (w *Worker) markChanged(ids ...string) {
+	for _, id := range ids {
+		w.touched[id] = true
+		w.dirty = w.dirty || id == ""
+	}
+}
+
+// observe updates the list of containers. Apart from the periodic full listing, its cost depends on what changed.
+func (w *Worker) observe(ctx context.Context) error {
+	if !w.dirty && len(w.touched) == 0 {
+		return nil
+	}
+	if w.dirty || 8*len(w.touched) > len(w.containersByID) {
+		all, err := w.cfg.Runtime.List(ctx)
+		if err != nil {
+			return err
+		}
+		clear(w.containersByID)
+		for _, c := range all {
+			w.containersByID[c.ID] = c
+		}
+	} else {
+		for id := range w.touched {
+			c, err := w.cfg.Runtime.Get(ctx, id)
+			switch {
+			case errors.Is(err, ErrNotFound):
+				delete(w.containersByID, id)
+			case err != nil:
+				return err
+			default:
+				w.containersByID[id] = c
+			}
+		}
+	}
+	w.dirty = false
+	clear(w.touched)
+	w.containers = w.containers[:0]
+	for _, c := range w.containersByID {
+		if w.ownsContainer(c) {
+			w.containers = append(w.containers, toObserved(c))
+		}
+	}
+	slices.SortFunc(w.containers, compareContainers)
+	w.publishRunning()
+	return nil
+}
+
+func (w *Worker) ownsContainer(c Container) bool { return w.cfg.owns(c) }
+
+// assignments returns this node's tasks with their specs. It may be called from any goroutine.
+func (w *Worker) assignments(view *state.View) []converge.Assignment {
+	var out []converge.Assignment
+	for id, t := range view.Tasks.All() {
+		if t.Value.Node != w.cfg.Node {
+			continue
+		}
+		spec, ok := view.Specs.Get(t.Value.Spec)
+		if !ok {
+			continue
+		}
+		a := converge.Assignment{Task: t.Value, Spec: spec.Value.Service}
+		a.Joined = joinedRequests(view, &a)
+		if r, ok := view.Reports.Get(id); ok {
+			a.Last = r.Value
+		}
+		if st, ok := view.Stacks.Get(t.Value.Stack); ok && st.Value.Applied != nil {
+			rel, _ := view.Releases.Get(st.Value.Applied.Release)
+			a.Report = rel.Value.Stack.Drift == manifest.DriftReport
+			a.Ignore = rel.Value.Stack.IgnoreDrift
+		}
+		out = append(out, a)
+	}
+	return out
+}

@@ -1,0 +1,27 @@
+package worker
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestHostNamesLeaveOtherLinesAlone(t *testing.T) {
+	const own, added = "127.0.0.1 localhost\n", "192.0.2.1 added\n"
+	for before, want := range map[string]string{
+		own: own, // a task of an earlier release
+		own + hostNamesBegin + "10.0.0.1\told other\n" + hostNamesEnd + added: own + hostNamesBegin + "10.0.0.2\tdb\n" +
+			hostNamesEnd + added,
+	} {
+		path := filepath.Join(t.TempDir(), "hosts")
+		if err := os.WriteFile(path, []byte(before), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := replaceHostNames(path, "10.0.0.2\tdb\n"); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := os.ReadFile(path); string(got) != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// dataDir returns the real path of a stack's data or seed. Symbolic links within the stack's own directory are allowed,
+// and policy evaluates those that lead out of it.
+func (j *job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
+	if !filepath.IsLocal(m.Source) {
+		return "", &reasonError{ReasonLink, true, fmt.Errorf(
+			"path %s is outside the stack's data directory; use a path inside it", m.Source)}
+	}
+	dir := j.volumeDir(c, m)
+	if j.stack.DataRoot != "" {
+		return j.resolveHostPath(dir, m.ReadOnly) // policy evaluated it as a host path
+	}
+	own, err := resolveLinks(volume.Dir(j.cfg.DataRoot, "", state.Volume{Kind: m.Kind, Name: j.task.Stack}))
+	if err != nil {
+		return "", err
+	}
+	real, err := resolveLinks(dir)
+	if err != nil || real == own || strings.HasPrefix(real, own+"/") {
+		return real, err
+	}
+	return real, j.checkLinkPolicy("", dir, real, m.ReadOnly)
+}
+
+// resolveHostPath returns the real path of a host path, if policy allows it. Policy evaluated the path as written, but
+// a container can create a symbolic link in any directory that it mounts, through which the next commit could mount the
+// whole host.
+func (j *job) resolveHostPath(path string, readOnly bool) (string, error) {
+	real, err := resolveLinks(path)
+	if err != nil || real == filepath.Clean(path) {
+		return real, err
+	}
+	return real, j.checkLinkPolicy(path, path, real, readOnly)
+}
+
+func (j *job) checkLinkPolicy(reviewed, path, real string, readOnly bool) error {
+	if j.cfg.Behind == nil {
+		return nil
+	}
+	if err := j.cfg.Behind(&j.stack, reviewed, real, readOnly); err != nil {
+		return &reasonError{ReasonLink, true, fmt.Errorf(
+			"%s is a symbolic link to %s, which policy denies: %w Remove the link, or mount %s directly",
+			path, real, err, real)}
+	}
+	return nil
+}
+
+// resolveLinks resolves all symbolic links in a path. Its last elements need not exist.
+func resolveLinks(path string) (string, error) {
+	real, err := filepath.EvalSymlinks(path)
+	if !errors.Is(err, os.ErrNotExist) || filepath.Dir(path) == path {
+		return real, err
+	}
+	dir, err := resolveLinks(filepath.Dir(path))
+	return filepath.Join(dir, filepath.Base(path)), err
+}
+
+// resolveSubpath returns the real path of a subpath of the volume at dir. Symbolic links may lead anywhere inside the
+// volume. A missing subpath is created if create is set.
+func resolveSubpath(dir string, m manifest.Mount, create bool) (string, error) {
+	own, err := resolveLinks(dir)
+	if err != nil {
+		return "", err
+	}
+	real, err := resolveLinks(filepath.Join(own, m.Subpath))
+	if err != nil {
+		return "", err
+	}
+	rel, err := filepath.Rel(own, real)
+	if err != nil || !filepath.IsLocal(rel) {
+		return "", &reasonError{ReasonLink, true, fmt.Errorf(
+			"subpath %s resolves outside volume %s; remove the symbolic link", m.Subpath, m.Source)}
+	}
+	if _, err := os.Stat(real); !errors.Is(err, fs.ErrNotExist) {
+		return real, err
+	}
+	if !create {
+		return "", &reasonError{ReasonVolume, true, fmt.Errorf(
+			"subpath %s does not exist in read-only volume %s; create the directory %s on this node",
+			m.Subpath, m.Source, real)}
+	}
+	root, err := openRoot(own)
+	if err == nil {
+		defer root.Close()
+		err = root.MkdirAll(rel, 0o755)
+	}
+	if err != nil {
+		return "", fmt.Errorf("subpath %s: %w", m.Subpath, err)
+	}
+	return real, nil
+}
+
+// openRoot opens a directory whose path has no symbolic link, as OpenReal does.
+func openRoot(dir string) (*os.Root, error) {
+	held, err := OpenReal(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer held.Close()
+	return os.OpenRoot(fmt.Sprintf("/proc/self/fd/%d", held.Fd()))
+}
+
+// OpenReal opens a path that must have no symbolic link. If it has one, a container created it after the path was
+// validated.
+func OpenReal(path string) (*os.File, error) {
+	how := unix.OpenHow{Flags: unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
+	fd, err := unix.Openat2(unix.AT_FDCWD, path, &how) // O_PATH would not trigger an automount
+	// A file server may deny root what it allows its users.
+	if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EACCES) {
+		how.Flags = unix.O_PATH | unix.O_CLOEXEC
+		fd, err = unix.Openat2(unix.AT_FDCWD, path, &how)
+	}
+	if errors.Is(err, unix.ELOOP) {
+		return nil, fmt.Errorf("%s: path was replaced by a symbolic link after validation", path)
+	}
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}

@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"text/template"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// templateFields returns the fields that the task's templates can use.
+func (j *job) templateFields() manifest.TemplateFields {
+	var f manifest.TemplateFields
+	t := &j.task
+	f.SetService(t.Stack, t.Service, t.Spec.Labels)
+	f.Node.ID, f.Node.Hostname = j.cfg.Node, cmp.Or(j.node.Hostname, j.node.Name)
+	f.Node.Platform.OS, f.Node.Platform.Architecture, _ = strings.Cut(j.node.Platform, "/")
+	f.Task.Slot = strconv.Itoa(t.Slot)
+	f.Task.ID = fmt.Sprintf("%s.%d.%d", f.Service.Name, t.Slot, t.Gen)
+	f.Task.Name = f.Task.ID
+	return f
+}
+
+// expandTemplates fills in the templates of a text. An invalid one stays as written; rendering has reported it.
+func (j *job) expandTemplates(text string) string {
+	if !manifest.Templated(text) || manifest.CheckTemplate(text) != nil {
+		return text
+	}
+	t, err := template.New("").Option("missingkey=zero").Parse(text)
+	if err != nil {
+		return text
+	}
+	var out strings.Builder
+	if err := t.Execute(&out, j.templateFields()); err != nil {
+		return text
+	}
+	return out.String()
+}
+
+// environment returns a container's variables with their templates filled in.
+func (j *job) environment(env map[string]string) map[string]string {
+	out := maps.Clone(env)
+	for name, value := range env {
+		out[name] = j.expandTemplates(value)
+	}
+	return out
+}

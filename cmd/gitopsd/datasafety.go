@@ -1,0 +1,9 @@
+package main
+
+import (
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
+)
+
+func dataSafetyFeature(node *cluster.Node) feature.Feature { return datasafety.New(node.Host()) }

@@ -1,0 +1,373 @@
+package adopt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Preview describes what Run will do with one project. It holds no values.
+type Preview struct {
+	Project    string   `json:"project"`
+	Stack      string   `json:"stack"`
+	Source     string   `json:"source"`
+	Approve    string   `json:"approve,omitempty"` // the source's first commit
+	Hold       []string `json:"hold,omitempty"`    // the other stacks of that commit, which stay stopped
+	Containers []string `json:"containers"`
+	Images     []string `json:"images"`
+	Data       []Data   `json:"data,omitempty"`
+	Sealed     []string `json:"sealed,omitempty"` // names of variables
+	Plain      []string `json:"plain,omitempty"`
+
+	Ports   []string `json:"ports,omitempty"`
+	Release []string `json:"release,omitempty"` // Docker's networks whose subnet the stack takes over
+	CutOff  []string `json:"cutOff,omitempty"`  // containers that stay in Docker and lose their connection
+	// StaleRules are the firewall rules that would no longer protect Ports.
+	StaleRules []string `json:"staleRules,omitempty"`
+}
+
+// The values of [Data.Action].
+const (
+	Copy    = "copy"
+	InPlace = "in-place"
+	FromGit = "git"
+)
+
+// Data is a volume or path that the project mounts.
+type Data struct {
+	Name string `json:"name"`
+	// Kind is volume, path (in the project directory) or external.
+	Kind string `json:"kind"`
+	// Action is empty if the project's files do not render here.
+	Action      string `json:"action,omitempty"`
+	Bytes       int64  `json:"bytes,omitempty"` // of a copy
+	Destination string `json:"destination,omitempty"`
+}
+
+// Preview inspects the projects and their sources, and changes nothing. It also returns the running
+// projects that [Options.All] leaves out, because no source has their stack.
+func (a *Adoption) Preview(ctx context.Context) (previews []Preview, skipped []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	if a.checkNoJournal() != nil {
+		if unlock, err := lockDir(a.journalDir()); err == nil { // otherwise that adoption is still running
+			_ = a.finishInterrupted(ctx) // the journal stays after a failure, and is reported next
+			unlock()
+		}
+	}
+	if err := a.checkNoJournal(); err != nil {
+		return nil, nil, err
+	}
+	if a.host, err = a.docker.snapshot(ctx); err != nil {
+		return nil, nil, err
+	}
+	if skipped, err = a.selectProjects(ctx); err != nil {
+		return nil, nil, err
+	}
+	if err := a.loadProjects(); err != nil {
+		return nil, nil, err
+	}
+	for _, m := range a.moves {
+		if err := a.loadLayout(ctx, m); err != nil {
+			return nil, nil, err
+		}
+		if m.local, err = a.Survey(ctx, m.project.dir, m.project.files); err != nil {
+			return nil, nil, fmt.Errorf("read the files of project %s: %w", m.name, err)
+		}
+	}
+	a.describeNetworks(readFilterRules(ctx))
+	for _, m := range a.moves {
+		if err := a.describe(m); err != nil {
+			return nil, nil, err
+		}
+		previews = append(previews, m.preview)
+	}
+	return previews, skipped, nil
+}
+
+func (a *Adoption) describe(m *move) error {
+	p, images := &m.preview, map[string]bool{}
+	p.Project, p.Stack, p.Source, p.CutOff = m.name, m.stack, m.source, a.host.cutOff(m.project)
+	for _, c := range m.project.containers {
+		p.Containers, images[c.Config.Image] = append(p.Containers, c.name()), true
+	}
+	p.Images = state.Keys(images)
+	hostPaths := a.describeData(m)
+	m.values = slices.Clone(m.local.Local)
+	for name, entries := range map[string][]string{
+		compose.HostPathsVariable: hostPaths, compose.SubnetsVariable: a.externalSubnets(m),
+	} {
+		if i := slices.IndexFunc(entries, func(e string) bool { return strings.Contains(e, ",") }); i >= 0 {
+			return fmt.Errorf("project %s: cannot store %q, which has a comma; use an absolute path", m.name, entries[i])
+		}
+		if len(entries) > 0 {
+			variable := manifest.Variable{Name: name, Value: strings.Join(entries, ","), Plain: true}
+			m.values = append(m.values, manifest.VariableSet{Variables: []manifest.Variable{variable}})
+		}
+	}
+	for _, set := range m.values {
+		for _, v := range set.Variables {
+			if v.Normalized().Plain {
+				p.Plain = append(p.Plain, v.Name)
+			} else {
+				p.Sealed = append(p.Sealed, v.Name)
+			}
+		}
+	}
+	slices.Sort(p.Plain)
+	return nil
+}
+
+// describeNetworks uses the projects' own files. The cutover checks the commit.
+func (a *Adoption) describeNetworks(rules string) {
+	var released []string
+	for _, m := range a.moves {
+		for _, entry := range a.externalSubnets(m) {
+			name, _, _ := strings.Cut(entry, "=")
+			m.preview.Release = append(m.preview.Release, name)
+		}
+		for _, n := range cmp.Or(m.local.Stack, &manifest.Stack{}).Networks {
+			name := cmp.Or(a.host.networks[n.Name].Name, m.name+"_"+n.Key)
+			if n.Subnet+n.Subnet6 != "" && a.host.networks[name].Driver == "bridge" {
+				m.preview.Release = append(m.preview.Release, name)
+			}
+		}
+		released = append(released, m.preview.Release...)
+	}
+	stale := a.host.staleRules(rules, released)
+	for _, m := range a.moves {
+		for _, c := range m.project.containers {
+			m.preview.Ports = append(m.preview.Ports, c.ports()...)
+		}
+		if len(m.preview.Ports) > 0 {
+			m.preview.StaleRules = stale
+		}
+	}
+}
+
+// declaredMount returns a mount as the project's own files declare it.
+func (m *move) declaredMount(c container, at mount) (manifest.Mount, bool) {
+	for _, s := range cmp.Or(m.local.Stack, &manifest.Stack{}).Services {
+		for _, declared := range s.Containers {
+			isTarget := func(d manifest.Mount) bool { return d.Target == filepath.Clean(at.Destination) }
+			if i := slices.IndexFunc(declared.Mounts, isTarget); i >= 0 && declared.Name == c.service() {
+				return declared.Mounts[i], true
+			}
+		}
+	}
+	return manifest.Mount{}, false
+}
+
+// describeData lists the project's data, and returns the entries of [compose.HostPathsVariable].
+func (a *Adoption) describeData(m *move) (hostPaths []string) {
+	found, inPlace := map[string]Data{}, a.pathsInPlace(m)
+	for _, c := range m.project.containers {
+		for _, at := range c.Mounts {
+			if at.Source == "" || at.isDockerSocket() {
+				continue
+			}
+			declared, _ := m.declaredMount(c, at)
+			data := m.describeMount(c, at, declared)
+			if declared.Kind == manifest.MountData && slices.ContainsFunc(inPlace, at.overlaps) {
+				data.Action, data.Destination = InPlace, ""
+				hostPaths = append(hostPaths, writtenPath(declared.Source, m.project.dir, at.Source)+"="+at.Source)
+			}
+			found[data.Name] = data
+		}
+	}
+	for _, name := range state.Keys(found) {
+		data := found[name]
+		if data.Action == Copy || (data.Action == "" && data.Kind != "external") {
+			data.Bytes = diskUsage(resolve(cmp.Or(m.project.volumes[name].Mountpoint, name)))
+		}
+		m.preview.Data = append(m.preview.Data, data)
+	}
+	slices.Sort(hostPaths)
+	return slices.Compact(hostPaths)
+}
+
+// writtenPath returns a data path as a Compose file has it, if that is known.
+func writtenPath(rendered, dir, source string) string {
+	if relative, err := filepath.Rel(dir, source); err == nil && strings.ReplaceAll(relative, "..", "up") == rendered {
+		return relative
+	}
+	return rendered
+}
+
+func (m *move) describeMount(c container, at mount, declared manifest.Mount) Data {
+	data := Data{Name: cmp.Or(at.Name, at.Source), Kind: "external"}
+	if m.project.volumes[at.Name].isDirectory() {
+		data.Kind = "volume"
+	} else if isWithin(at.Source, m.project.dir) {
+		data.Kind = "path"
+	}
+	switch {
+	case data.Kind == "volume" && (anonymousName.MatchString(at.Name) || declared.Kind == manifest.MountAnonymous):
+		data.Action = Copy
+		data.Destination = anonymousVolume(m.layout.DataRoot, m.stack, c, at, c.service()).Path
+	case declared.Kind == manifest.MountBind || (at.Type == "volume" && data.Kind != "volume"):
+		data.Action = InPlace
+	case declared.Kind == manifest.MountContent && !declared.Seed:
+		data.Action = FromGit
+	case declared.Kind != "":
+		record := state.Volume{Name: reconcile.VolumeName(m.stack, "", 0, declared), Kind: declared.Kind, Stack: m.stack}
+		data.Action, data.Destination = Copy, volume.Dir(m.layout.DataRoot, m.local.Stack.DataRoot, record)
+	}
+	return data
+}
+
+// pathsInPlace returns the host paths that must not be copied: those that another project or stack
+// mounts, those on another disk, and the project's paths that overlap one of them.
+func (a *Adoption) pathsInPlace(m *move) []string {
+	paths := slices.Clone(m.layout.HostPaths)
+	var relative []mount
+	for _, c := range a.host.containers {
+		for _, at := range c.Mounts {
+			declared, _ := m.declaredMount(c, at)
+			switch {
+			case at.Type != "bind":
+			case c.label("project") != m.name || declared.Kind == manifest.MountBind:
+				paths = append(paths, at.Source)
+			case declared.Kind != manifest.MountData:
+			case !isSameDevice(at.Source, m.project.dir):
+				paths = append(paths, at.Source)
+			default:
+				relative = append(relative, at)
+			}
+		}
+	}
+	for {
+		i := slices.IndexFunc(relative, func(at mount) bool { return slices.ContainsFunc(paths, at.overlaps) })
+		if i < 0 {
+			return paths
+		}
+		paths, relative = append(paths, relative[i].Source), slices.Delete(relative, i, i+1)
+	}
+}
+
+// selectProjects finds the source of each project's stack.
+func (a *Adoption) selectProjects(ctx context.Context) (skipped []string, err error) {
+	status, err := a.Client.Status(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	names, offers := a.Projects, &offers{Adoption: a, status: status}
+	if a.All {
+		names = a.host.runningProjects()
+	}
+	for _, name := range names {
+		if _, err := a.host.project(name, nil); err != nil {
+			return nil, err
+		}
+		m := &move{name: name, stack: cmp.Or(a.Stack, name)}
+		switch err := offers.findSource(ctx, m); {
+		case err == nil:
+			a.moves = append(a.moves, m)
+		case a.All && api.KindOf(err) == api.NotFound:
+			skipped = append(skipped, name)
+		default:
+			return nil, err
+		}
+	}
+	if len(a.moves) == 0 {
+		return nil, fmt.Errorf("no source has a stack for any of Docker's %s; compare `docker compose ls` with "+
+			"`gitopsctl plan`", state.Count(len(names), "running project"))
+	}
+	offers.approveFirstCommits()
+	return skipped, nil
+}
+
+// offers knows the stacks that the newest revision of each source would add.
+type offers struct {
+	*Adoption
+	status api.Status
+	added  map[string]map[string]bool // by source; nil until needed
+	first  map[string]string          // commit by source, if none is accepted
+}
+
+func (o *offers) load(ctx context.Context) error {
+	o.added, o.first = map[string]map[string]bool{}, map[string]string{}
+	for _, s := range o.status.Sources {
+		if s.Policy || strings.Contains(s.Name, "#") || (o.Source != "" && s.Name != o.Source) {
+			continue
+		}
+		planned, err := o.Client.PlanRevision(ctx, s.Name, "")
+		if err != nil && o.All && s.Accepted.Commit != "" {
+			o.Logf("warning: source %s offers only its accepted stacks: %v", s.Name, err)
+			continue
+		} else if err != nil {
+			return fmt.Errorf("%w; fix source %s, or name another with --source", err, s.Name)
+		}
+		o.added[s.Name] = map[string]bool{}
+		for _, step := range planned.Steps {
+			isDeployed := func(s reconcile.StackStatus) bool { return s.Name == step.Stack }
+			if step.Stack != "" && !slices.ContainsFunc(o.status.Stacks, isDeployed) {
+				o.added[s.Name][step.Stack] = true
+			}
+		}
+		if s.Accepted.Commit == "" {
+			o.first[s.Name] = planned.Revision.Commit
+		}
+	}
+	return nil
+}
+
+func (o *offers) findSource(ctx context.Context, m *move) error {
+	for _, stack := range o.status.Stacks {
+		if stack.Name == m.stack {
+			m.source = stack.Source
+			return checkStopped(stack)
+		}
+	}
+	if o.added == nil {
+		if err := o.load(ctx); err != nil {
+			return err
+		}
+	}
+	sources := state.Keys(o.added)
+	having := slices.DeleteFunc(slices.Clone(sources), func(s string) bool { return !o.added[s][m.stack] })
+	switch {
+	case len(having) == 1:
+		m.source = having[0]
+		return nil
+	case len(having) > 1:
+		return fmt.Errorf("sources %s have a stack %s; name one with --source", strings.Join(having, " and "), m.stack)
+	case len(sources) == 0:
+		return &api.Error{Kind: api.NotFound, Message: fmt.Sprintf("cannot tell which source has stack %s; add its "+
+			"repository with `gitopsctl source add` (without --yes), and name it with --source", m.stack)}
+	}
+	return &api.Error{Kind: api.NotFound, Message: fmt.Sprintf("source %s has no stack %s; see `gitopsctl plan`, "+
+		"and name the stack with --stack", strings.Join(sources, " or "), m.stack)}
+}
+
+// approveFirstCommits has the first project of each new source approve it, and hold its other stacks.
+func (o *offers) approveFirstCommits() {
+	for _, m := range o.moves {
+		delete(o.added[m.source], m.stack)
+	}
+	for _, m := range o.moves {
+		if commit := o.first[m.source]; commit != "" {
+			m.preview.Approve, m.preview.Hold = commit, state.Keys(o.added[m.source])
+			delete(o.first, m.source)
+		}
+	}
+}
+
+func checkStopped(stack reconcile.StackStatus) error {
+	for _, service := range stack.Services {
+		if slices.ContainsFunc(service.Tasks, func(t reconcile.TaskStatus) bool { return !t.Over() }) {
+			return fmt.Errorf("stack %s already runs under gitopsd; run `gitopsctl stop %[1]s` first", stack.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,13 @@
+// Package formats lists the input formats of the product. The daemon and the client both render with this list.
+package formats
+
+import (
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/render"
+)
+
+// Readers has one line for each format. The first is the default. A stack uses another one only if its entry in
+// gitops.yaml names that format.
+var Readers = []render.Reader{
+	compose.Reader{},
+}

@@ -1,0 +1,171 @@
+package sources
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func newGitHubTest(t *testing.T, files repo.Files) *forgeTest {
+	return newForgeTest(t, api.ForgeSpec{Kind: "github", Previews: api.PreviewSpec{Max: 1}}, files)
+}
+
+func (f *forgeTest) awaitDeployed(stack string) {
+	f.t.Helper()
+	f.until(stack+" to be deployed", func() bool {
+		e, _ := f.node.View().Stacks.Get(stack)
+		return e.Value.Outcome.Kind == state.Deployed && e.Value.Outcome.Release == e.Value.Wanted.Release
+	})
+}
+
+// squash commits files to the base as the merge of a pull request.
+func (f *forgeTest) squash(p *fakePull, files repo.Files) {
+	merge := f.commit(files)
+	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+}
+
+func (f *forgeTest) commitRemoval(name string, files repo.Files) string {
+	defer f.operate(api.Operation{Kind: api.OpSync, Source: "apps"})
+	return f.repo.Apply(repo.Change{Branch: "main", Files: files, Delete: []string{name}})
+}
+
+func threeStacks(settings string) repo.Files {
+	files := repo.Files{"gitops.yaml": settings}
+	for _, name := range []string{"blog", "shop", "wiki"} {
+		files[name+"/compose.yaml"] = idleStack(name, "")[name+"/compose.yaml"]
+	}
+	return files
+}
+
+func TestPlanShowsWhatASettingRemoves(t *testing.T) {
+	f := newGitHubTest(t, threeStacks("prune: {enabled: false}"))
+	f.awaitDeployed("wiki")
+	p := f.propose(userMaintainer, "remove", repo.Files{"README": "text"})
+	f.edit(p, func() { p.head = f.repo.Apply(repo.Change{Branch: p.branch, Delete: []string{"wiki/compose.yaml"}}) })
+	merge := f.commitRemoval("wiki/compose.yaml", nil)
+	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+	f.expect(p, "success Kept", "⚠️ Kept", "pruning is off")
+
+	settings := repo.Files{"gitops.yaml": "prune: {enabled: true}"}
+	p = f.propose(userMaintainer, "prune", settings)
+	f.expect(p, "success Warning: Removes stack wiki", "⚠️ **Removes stack wiki**")
+	f.squash(p, settings)
+	f.expect(p, "success Removed", "Removes stack wiki")
+}
+
+func TestPlanShowsTheHeldChangesThatAMergeReleases(t *testing.T) {
+	f := newGitHubTest(t, threeStacks("prune: {budget: 10}"))
+	f.awaitDeployed("wiki")
+	f.commitRemoval("wiki/compose.yaml", nil)
+	body := f.expect(f.propose(userMaintainer, "text", repo.Files{"README": "text"}), "success", "approval required")
+	if strings.Contains(body, "Removes") {
+		t.Errorf("an unrelated plan has the steps of its base:\n%s", body)
+	}
+	f.expect(f.propose(userMaintainer, "budget", repo.Files{"gitops.yaml": "prune: {budget: 90}"}),
+		"success Warning: Removes stack wiki")
+}
+
+func TestBranchInTheRepositoryNeedsNoLabel(t *testing.T) {
+	forEachForge(t, func(f *forgeTest) {
+		p := f.propose(userVisitor, "renovate/app", idleStack("shop", "init: true")) // the forge says it cannot write
+		f.edit(p, func() { p.isFork = false })
+		f.expect(p, "success", "init")
+		f.push(p, idleStack("shop", "tty: true"))
+		f.expect(p, "success", "tty")
+	})
+}
+
+func TestUnplannedRebaseReportsAllItsCommits(t *testing.T) {
+	forEachForge(t, func(f *forgeTest) {
+		base := f.repo.Tip("main")
+		f.repo.Commit("first", idleStack("shop", "network_mode: host"))
+		last := f.commit(repo.Files{"README": "text"})
+		f.Lock()
+		p := f.open(userMaintainer, "topic", last)
+		p.state, p.mergeID, p.base = "merged", last, base
+		f.Unlock()
+		f.expect(p, "fail", "Blocked")
+	})
+}
+
+func TestMergeThatNeverRanIsSuperseded(t *testing.T) {
+	f := newGitHubTest(t, threeStacks("stacks: [{name: shop, approval: required}]"))
+	f.operate(api.Operation{Kind: api.OpApprove, Stack: "shop"})
+	f.awaitDeployed("shop")
+	p := f.propose(userMaintainer, "topic", idleStack("shop", "init: true"))
+	f.expect(p, "success Verdict: approval required", "init")
+	f.squash(p, idleStack("shop", "init: true"))
+	f.expect(p, "pending", "Awaiting approval")
+	revert := f.propose(userMaintainer, "revert", idleStack("shop", ""))
+	f.squash(revert, idleStack("shop", ""))
+	f.expect(p, "success Superseded", "⚠️ Superseded")
+	f.expect(revert, "success Already running")
+}
+
+func TestPlanFollowsSuspension(t *testing.T) {
+	f := newGitHubTest(t, idleStack("shop", ""))
+	f.awaitDeployed("shop")
+	f.operate(api.Operation{Kind: api.OpSuspend, Stack: "shop"})
+	p := f.propose(userMaintainer, "topic", idleStack("shop", "init: true"))
+	f.expect(p, "success Verdict: allowed, but on hold", "suspended", "init")
+	f.operate(api.Operation{Kind: api.OpResume, Stack: "shop"})
+	f.expect(p, "success Verdict: allowed. 1 to replace.", "init")
+}
+
+func TestSquashKeepsTheReviewedPlanAndItsFileDiff(t *testing.T) {
+	files := idleStack("shop", "volumes: [./app.conf:/app.conf:ro]")
+	files["shop/app.conf"] = "port 80\npassword hunter2\n"
+	f := newGitHubTest(t, files)
+	f.awaitDeployed("shop")
+	change := repo.Files{"shop/app.conf": "port 81\npassword hunter3\n"}
+	p := f.propose(userMaintainer, "topic", change)
+	const diff = "```diff\n=== app.conf\n@@ -1 +1 @@\n-port 80\n-password ***\n+port 81\n+password ***\n```"
+	f.expect(p, "success", diff)
+	merge := f.commit(change) // the forge still lists it as open
+	f.expect(p, "success", diff, "before the base branch got these changes")
+	f.edit(p, func() { p.state, p.mergeID = "merged", merge })
+	f.expect(p, "success Deployed", diff)
+}
+
+func TestPreviewNamesItsMissingValuesAndIgnoresEncryptedOnes(t *testing.T) {
+	encrypted, err := os.ReadFile("../../../sync/internal/sops/testdata/encrypted/app.env")
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := regexp.MustCompile(`(?m)^(\w+)=ENC`).FindStringSubmatch(string(encrypted))[1]
+	f := newGitHubTest(t, idleStack("blog", ""))
+	files := idleStack("shop", fmt.Sprintf(`environment: {A: "${%s}"}
+    secrets: [api, file]
+secrets: {api: {external: true}, file: {file: ./.env}}`, name))
+	files["shop/.env"] = string(encrypted)
+	p := f.propose(userMaintainer, "topic", files)
+	f.label(p, userMaintainer, "gitopsd-preview")
+	f.expect(p, "fail", "✅ Deployed", "empty string: "+strings.ReplaceAll(name, "_", "&#95;"),
+		"var set --source apps --stack shop --preview", "secret set apps.preview/api", "secret set apps.preview/shop.file")
+	f.operate(api.SetVariables.With(api.Operation{}, manifest.VariableSet{
+		VariableScope: manifest.VariableScope{Source: "apps", Stack: "shop", Preview: true},
+		Variables:     []manifest.Variable{{Name: name, Value: "preview"}},
+	}))
+	f.until("the variable to be set", func() bool { return !strings.Contains(p.comments[0].body, "empty string") })
+}
+
+func TestSourceTestChecksThatUpdatesCanBePushed(t *testing.T) {
+	f := newGitHubTest(t, idleStack("shop", ""))
+	f.Lock()
+	f.cannotPush = true
+	f.Unlock()
+	for _, wantOK := range []bool{true, false} {
+		report, err := f.node.TestSource(t.Context(), f.source)
+		if err != nil || report.OK() != wantOK || !strings.Contains(fmt.Sprint(report), "image updates") {
+			t.Errorf("got %+v, %v", report, err)
+		}
+		f.commit(repo.Files{"gitops.yaml": "imageUpdates: [{stack: shop, service: web, semver: '1'}]"})
+	}
+}

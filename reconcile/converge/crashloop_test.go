@@ -1,0 +1,21 @@
+package converge_test
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestCrashLoopRecoversOnlyWhenItEnds(t *testing.T) {
+	down := state.Report{Phase: state.PhaseCreated, Attempt: 3}
+	stable := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 3}
+	looping := stable
+	looping.Reason.ID = converge.ReasonCrashLoop
+	if events := converge.Events(state.Task{}, down, looping); len(events) > 0 {
+		t.Errorf("a start between two crashes: %+v", events)
+	}
+	if events := converge.Events(state.Task{}, looping, stable); len(events) != 1 || events[0].Kind != converge.EventRecovered {
+		t.Errorf("the end of the loop: %+v", events)
+	}
+}

@@ -1,0 +1,230 @@
+package converge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file restarts joined services (network_mode: service:NAME) on their own. Their task keeps its attempt and
+// stays ready meanwhile, so that the other containers still get traffic.
+
+// JoinedRequest is what operators have requested for a joined service.
+type JoinedRequest struct {
+	Restart uint64 `json:"restart,omitzero"` // counts restarts and starts; other containers are recreated
+	Stopped bool   `json:"stopped,omitzero"`
+	Why     string `json:"why,omitempty"` // of the stop
+}
+
+// JoinedRequests are named STACK/SERVICE. Nodes read them from log format 6.
+const JoinedRequests state.Records[JoinedRequest] = "joined"
+
+// FindHost returns the target spec of the service in whose tasks a joined service runs, or nil.
+func FindHost(v *state.View, stack, joined string) *manifest.Service {
+	if v.Services.Ref(state.ServiceKey(stack, joined)) != nil {
+		return nil
+	}
+	for _, e := range v.Services.Below(stack + "/") {
+		if spec := v.Specs.Ref(e.Value.Target); spec != nil && findSpec(&spec.Value.Service, joined) != nil {
+			return &spec.Value.Service
+		}
+	}
+	return nil
+}
+
+// CheckJoined returns an error unless a joined service of host can be stopped and restarted by itself.
+func CheckJoined(v *state.View, stack string, host *manifest.Service, joined string) error {
+	switch {
+	case !RestartsAlone(host, joined):
+		return fmt.Errorf("%s/%s starts and stops only with its task, because it is an init container, part of a job, "+
+			"or shares its namespaces; use %s/%s instead", stack, joined, stack, host.Name)
+	case v.Readable("") < state.JoinedFormat:
+		return fmt.Errorf("%s/%s can be controlled alone once all nodes are upgraded; use %s/%s instead",
+			stack, joined, stack, host.Name)
+	}
+	return nil
+}
+
+func findSpec(spec *manifest.Service, name string) *manifest.Container {
+	if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
+		return &spec.Containers[at]
+	}
+	return nil
+}
+
+// RestartsAlone reports whether a container can be recreated while the rest of its task runs.
+func RestartsAlone(spec *manifest.Service, name string) bool {
+	own := findSpec(spec, name)
+	if own == nil || own == spec.Main() || own.InitContainer || own.SharesIPC || spec.Job() {
+		return false
+	}
+	return !slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.PIDFrom.Container == name })
+}
+
+// separateJoined moves the joined services that are down from cur to apart. A missing one gets an entry without an ID.
+func (p *taskPlanner) separateJoined() {
+	spec := &p.a.Spec
+	if p.apart = nil; len(spec.Containers) < 2 {
+		return
+	}
+	var main Container
+	if c := p.container(spec.Main().Name); c != nil {
+		main = *c
+	}
+	hasStarted := main.isLive() || main.Phase == Exited
+	for _, own := range spec.Containers[1:] {
+		c, request := p.container(own.Name), p.a.Joined[own.Name]
+		switch {
+		case !RestartsAlone(spec, own.Name):
+		case c == nil:
+			if main.isLive() {
+				p.apart = append(p.apart, Container{Name: own.Name})
+			}
+		case c.isLive() || c.Fenced || c.Phase == Lost:
+		case request.Stopped:
+			p.apart = append(p.apart, *c)
+		case !hasStarted || p.isAwaited(own.Name):
+		case c.Phase == Exited || c.Renewals > 0 || c.Request != request.Restart:
+			p.apart = append(p.apart, *c)
+		}
+	}
+	p.cur = slices.DeleteFunc(p.cur, func(c Container) bool { return p.findApart(c.Name) != nil })
+}
+
+func (p *taskPlanner) findApart(name string) *Container {
+	if at := slices.IndexFunc(p.apart, func(c Container) bool { return c.Name == name }); at >= 0 {
+		return &p.apart[at]
+	}
+	return nil
+}
+
+// isAwaited reports whether a container that has not had its first start depends on the named one.
+func (p *taskPlanner) isAwaited(name string) bool {
+	return slices.ContainsFunc(p.cur, func(c Container) bool {
+		own := findSpec(&p.a.Spec, c.Name)
+		waits := own != nil && c.Phase == Created && c.Renewals == 0 && !p.a.Joined[c.Name].Stopped
+		return waits && slices.ContainsFunc(own.DependsOn, func(d manifest.Dependency) bool { return d.Service == name })
+	})
+}
+
+// planJoined stops or renews at most one joined service of a running task, and reports those that are down.
+func (p *taskPlanner) planJoined(rep *state.Report) {
+	var failures, stopped []string
+	for _, own := range p.a.Spec.Containers {
+		c := cmp.Or(p.findApart(own.Name), p.container(own.Name))
+		if c == nil || !RestartsAlone(&p.a.Spec, own.Name) {
+			continue
+		}
+		switch request := p.a.Joined[own.Name]; {
+		case request.Stopped && c.isLive():
+			p.emitJoined(Stop, Action{Attempt: rep.Attempt, Containers: []string{c.ID}})
+		case request.Stopped:
+			stopped = append(stopped, own.Name+" was "+cmp.Or(request.Why, "stopped"))
+		case c.ID == "" || c.Phase == Created || c.Request != request.Restart:
+			if t := p.mem.Trouble; t != nil {
+				failures = append(failures, own.Name+" cannot start: "+t.Reason.Message)
+			}
+			p.renew(rep, c, 1)
+		case c.Phase == Exited:
+			if problem := p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart)); problem != "" {
+				failures = append(failures, problem)
+			}
+		case p.failsCheck(own.Name):
+			why := strings.TrimPrefix(p.mem.BesideWhy[own.Name], NeverPassed)
+			failures = append(failures, strings.TrimSuffix(own.Name+" fails its health check: "+why, ": "))
+		case c.Renewals > CrashLoopFailures && !p.isInFuture(c.Started):
+			if until := c.Started.Add(minCrashLoop); p.in.Now.Before(until) {
+				failures = append(failures, fmt.Sprintf("%s restarted %d times", own.Name, c.Renewals))
+				p.wake(until)
+			}
+		}
+	}
+	switch {
+	case rep.Reason.ID != "" || !rep.Ready():
+	case len(failures) > 0:
+		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: joinedFailure + strings.Join(failures, ", and ")}
+	case len(stopped) > 0:
+		rep.Reason = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stopped, "; ")}
+	}
+}
+
+func (p *taskPlanner) failsCheck(name string) bool {
+	return p.mem.Beside[name] == state.HealthUnhealthy ||
+		p.mem.Beside[name] == state.HealthStarting && strings.HasPrefix(p.mem.BesideWhy[name], NeverPassed)
+}
+
+// awaitedCheck returns a joined service whose health check has no verdict yet, while the attempt has never been
+// ready. A failing check does not hold the task back, because its other services must get traffic.
+func (p *taskPlanner) awaitedCheck(attempt int) string {
+	if last := p.a.Last; last.Attempt == attempt && last.Health != state.HealthStarting && last.Phase == state.PhaseRunning {
+		return ""
+	}
+	for _, c := range p.cur {
+		if p.mem.Beside[c.Name] == state.HealthStarting && !p.failsCheck(c.Name) && RestartsAlone(&p.a.Spec, c.Name) {
+			return c.Name
+		}
+	}
+	return ""
+}
+
+const joinedFailure = "has a failing joined service: "
+
+func isJoinedFailure(r state.Reason) bool { return strings.HasPrefix(r.Message, joinedFailure) }
+
+// planJoinedExit applies a restart policy to a joined service that has exited. It describes the problem, if any.
+func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *manifest.RestartPolicy) string {
+	isFailure, problem := c.ExitCode != 0 || c.OOM, fmt.Sprintf("%s exited with code %d", c.Name, c.ExitCode)
+	if c.OOM {
+		problem = c.Name + " ran out of memory"
+	}
+	if isFailure {
+		rep.Failures = max(rep.Failures, c.Failures+1)
+	}
+	renewals, ran := c.Renewals+1, c.Exited.Sub(c.Started)
+	resetAfter := cmp.Or(policy.Window.Std(), StreakEnds)
+	if !isFailure && policy.MaxAttempts == 0 {
+		resetAfter = usefulRun
+	}
+	if !c.Started.IsZero() && ran >= resetAfter {
+		renewals = 1
+	}
+	switch {
+	case !isFailure && policy.Condition != manifest.RestartAny:
+		return ""
+	case policy.Condition == manifest.RestartNever || policy.MaxAttempts > 0 && renewals > policy.MaxAttempts:
+		return fmt.Sprintf("%s and is not restarted; run `gitopsctl restart %s/%s`", problem, p.a.Stack, c.Name)
+	}
+	wait := backoff(c.ID, renewals-1, cmp.Or(policy.Delay, manifest.DefaultDelay).Std())
+	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
+		p.wake(at)
+		return fmt.Sprintf("%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+	}
+	if p.renew(rep, c, renewals); !isFailure && renewals == 1 {
+		return ""
+	}
+	return problem
+}
+
+func (p *taskPlanner) renew(rep *state.Report, c *Container, renewals int) {
+	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
+		return
+	}
+	action := Action{Attempt: rep.Attempt, Streak: p.cur[0].Streak, Failures: rep.Failures, Name: c.Name, Renewals: renewals}
+	if c.ID != "" {
+		action.Containers = []string{c.ID}
+	}
+	p.emitJoined(Renew, action)
+}
+
+// emitJoined adds an action unless the task already has one.
+func (p *taskPlanner) emitJoined(v Verb, a Action) {
+	hasAction := len(p.out.Actions) > 0 && p.out.Actions[len(p.out.Actions)-1].Task == p.a.ID
+	if !hasAction && !p.isBackingOff() {
+		p.emit(v, a)
+	}
+}

@@ -1,0 +1,184 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file completes a dry run with what a user must know before merging.
+
+// ReasonDowntime is the warning of a step that leaves a running service without a ready task.
+const ReasonDowntime = "plan.downtime"
+
+// Forecast is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
+// sync window that each stack would wait for, warnings about downtime, and the ports of new services.
+func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
+	plan, err := Preview(v, in, now)
+	if err != nil {
+		return plan, err
+	}
+	if plan.Steps, err = withHeldChanges(plan.Steps, v, in, now); err != nil {
+		return plan, err
+	}
+	a := acceptance{v: v, in: in, src: v.Sources.Ref(in.Source).Value}
+	// Approving the whole revision also approves its removals.
+	approvesRemovals := a.isApproved() || slices.ContainsFunc(plan.Steps, func(s Step) bool {
+		return s.Action == ActWait && s.Stack == ""
+	})
+	var steps []Step
+	checked := map[string]bool{}
+	for _, s := range plan.Steps {
+		spec := a.rendered(s.Stack)
+		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
+			checked[s.Stack] = true
+			if why := pendingGate(v, s, spec, now); why != nil {
+				steps = append(steps, waitStep(s, *why))
+			}
+		}
+		if spec != nil && s.Service != "" && stopsEveryTask(v, s.Action, spec, spec.Service(s.Service)) {
+			why := reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
+			if s.Action == ActUpdate {
+				why = reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
+			}
+			s.Warnings = append(s.Warnings, why)
+		}
+		if spec != nil && s.Action == ActCreate && spec.Service(s.Service) != nil {
+			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
+		}
+		steps = append(steps, s)
+	}
+	plan.Steps = steps
+	return plan, nil
+}
+
+// Changes reports whether the step of a dry run creates, changes or removes something.
+func (s Step) Changes() bool {
+	return slices.Contains([]Action{ActCreate, ActReplace, ActUpdate, ActRemove}, s.Action)
+}
+
+// NeedsApproval reports whether the step waits for `gitopsctl approve`, and not for a resume, a sync window or
+// another stack.
+func (s Step) NeedsApproval() bool {
+	others := []string{ReasonSuspended, ReasonPinned, ReasonRolledBack, ReasonWindow, ReasonPruneWaiting}
+	return s.Action == ActWait && !slices.Contains(others, s.Reason.ID)
+}
+
+// describePorts lists the ports that a new service publishes.
+func describePorts(ports manifest.Ports) string {
+	const maxListed = 10
+	var list []string
+	for _, p := range ports[:min(len(ports), maxListed)] {
+		if p.Published == 0 {
+			list = append(list, fmt.Sprintf("%d/%s on an assigned port", p.Target, p.Proto()))
+		} else {
+			list = append(list, fmt.Sprintf("%d:%d/%s", p.Published, p.Target, p.Proto()))
+		}
+	}
+	if more := len(ports) - maxListed; more > 0 {
+		list = append(list, state.Count(more, "more port"))
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	return ", publishing " + strings.Join(list, ", ")
+}
+
+func waitStep(held Step, why state.Reason) Step {
+	return Step{
+		Action: ActWait, Cause: held.Cause, Source: held.Source, Stack: held.Stack, Revision: held.Revision, Reason: why,
+	}
+}
+
+// withHeldChanges plans the suspended and pinned stacks as if they followed Git, each after its wait.
+func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, error) {
+	held := map[string]state.Reason{}
+	bundle := *in.Bundle
+	bundle.Stacks = slices.Clone(bundle.Stacks)
+	var a acceptance
+	for i := range bundle.Stacks {
+		if spec := &bundle.Stacks[i]; spec.Suspended {
+			held[spec.Name], spec.Suspended = *a.freezeReason(state.Stack{}, spec), false
+		}
+	}
+	var resume state.Item
+	for name, e := range v.Stacks.All() {
+		s := e.Value
+		if WentBack(s) && s.Suspended == nil { // any change in Git ends this pin
+			continue
+		}
+		if why := a.freezeReason(s, nil); why != nil && s.Source == in.Source {
+			held[name], s.Suspended, s.Pinned = *why, nil, nil
+			resume = append(resume, state.Set(name, s))
+		}
+	}
+	if len(held) == 0 {
+		return steps, nil
+	}
+	fork := state.Fork(v)
+	if len(resume) > 0 {
+		if err := applyToFork(fork, now, resume); err != nil {
+			return nil, err
+		}
+	}
+	in.Bundle = &bundle
+	resumed, err := Preview(fork.View(), in, now)
+	for _, name := range state.Keys(held) {
+		isOwn := func(s Step) bool { return s.Stack == name }
+		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s Step) bool { return !isOwn(s) })
+		if slices.ContainsFunc(own, Step.Changes) {
+			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []Step{waitStep(own[0], held[name])}, own)
+		}
+	}
+	return steps, err
+}
+
+// pendingGate returns what the changes of a stack would wait for, or nil. spec is nil for a removal, which uses
+// the applied settings.
+func pendingGate(v *state.View, s Step, spec *manifest.Stack, now Now) *state.Reason {
+	if e, _ := v.Stacks.Get(s.Stack); spec == nil && e.Value.Applied != nil {
+		rel, _ := v.Releases.Get(e.Value.Applied.Release)
+		spec = &rel.Value.Stack
+	}
+	if spec == nil || !spec.Gated() {
+		return nil
+	}
+	why, _ := closedGate(s.Stack, spec, s.Revision, now)
+	return why
+}
+
+// stopsEveryTask reports whether a step stops all ready tasks of a service before a new one is ready.
+func stopsEveryTask(v *state.View, action Action, stack *manifest.Stack, next *manifest.Service) bool {
+	if next == nil || next.Job() || (action != ActReplace && action != ActUpdate) {
+		return false
+	}
+	tasks, ready := tasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
+	for _, t := range tasks {
+		if t.Desired == state.DesiredRun && t.Report.Ready() {
+			ready++
+		}
+	}
+	switch {
+	case ready == 0:
+		return false
+	case action == ActUpdate:
+		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()
+	}
+	scope := data.ExclusionOf(NewIndex(v).spec, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope
+	startsFirst := next.Update.StartFirst || next.BlueGreen != nil || next.AddsCanaryTask()
+	switch {
+	case scope == rollout.ExcludeService:
+		return true
+	case startsFirst && scope != rollout.ExcludeSlot && !next.Single(), next.Partition > 0:
+		return false
+	case ready == 1:
+		return true
+	}
+	isPaced := next.Stateful || len(next.Canary) > 0 || next.Disruption != (manifest.Disruption{})
+	return !isPaced && (next.Update.Parallelism == 0 || next.Update.Parallelism >= ready)
+}

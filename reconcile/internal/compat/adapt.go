@@ -1,0 +1,78 @@
+package compat
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// AdaptBundle applies the shims that consider a whole bundle. [AdaptStack] must follow for each stack. The format is
+// the newest log format that all nodes read; 0 means that of this build. It does not modify b.
+func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+	b = keepUnfetchedFiles(v, b)
+	b = deferLateKeys(v, b)
+	b = keepOlderKeysDormant(v, b)
+	return keepDefaultPorts(v, b, format)
+}
+
+// Deployed is what the cluster has of a stack.
+type Deployed struct {
+	Stack    manifest.Stack // empty unless IsKnown
+	IsKnown  bool
+	Problems []manifest.Problem // reported with the wanted release
+}
+
+// FindDeployed returns the wanted release of a stack, or else the applied one. The wanted release comes first, because
+// a stack that was rolled back must not be retried.
+func FindDeployed(v *state.View, name string) *Deployed {
+	e, _ := v.Stacks.Get(name)
+	out := &Deployed{Problems: e.Value.Wanted.Problems}
+	out.Stack, out.IsKnown = v.Rendered(e.Value.Wanted.Release)
+	if !out.IsKnown && e.Value.Applied != nil {
+		out.Stack, out.IsKnown = v.Rendered(e.Value.Applied.Release)
+	}
+	return out
+}
+
+// MayAdapt reports whether [AdaptStack] can have any effect on a stack.
+func MayAdapt(next *manifest.Stack, former []manifest.FormerMount) bool {
+	return len(former) > 0 || slices.ContainsFunc(next.Services, hasMarks) || slices.ContainsFunc(next.Services, shipsLogs)
+}
+
+// AdaptStack applies the shims for former mounts, log sinks and sensitive marks, and returns their notices. It replaces
+// next.Services instead of modifying its elements. The format is that of [AdaptBundle].
+func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount, format int) []manifest.Problem {
+	c := stackAdapter{canMark: format == 0 || format >= state.SensitiveFormat}
+	if deployed.IsKnown && len(former) > 0 {
+		c.keepFormerMounts(next, &deployed.Stack, former)
+	}
+	c.deferLogSinks(next, &deployed.Stack, deployed.Problems)
+	c.deferMarks(next, deployed)
+	return c.notices
+}
+
+// stackAdapter holds the state of one call of AdaptStack.
+type stackAdapter struct {
+	canMark bool // the log accepts manifest.Service.Sensitive
+	notices []manifest.Problem
+}
+
+func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
+
+// deferMarks removes the sensitive marks while some node cannot read them, and from a stack that was deployed without
+// them until it changes.
+func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
+	predatesMarks := deployed.IsKnown && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
+	if !slices.ContainsFunc(next.Services, hasMarks) || (c.canMark && !predatesMarks) {
+		return
+	}
+	unmarked := *next
+	unmarked.Services = slices.Clone(next.Services)
+	for i := range unmarked.Services {
+		unmarked.Services[i].Sensitive = nil
+	}
+	if !c.canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
+		*next = unmarked
+	}
+}

@@ -1,0 +1,67 @@
+// Package compat has the shims that keep an upgrade from changing what is deployed, and lists those of all other
+// packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
+// format 4) or 0.2.0 (commit 240162b6, log format 5). A stack or node keeps such data across later releases until it
+// changes, so a shim is still needed after its release has been replaced everywhere.
+//
+// # Stacks that 0.1.0 deployed
+//
+//   - [keepOlderKeysDormant]: post_start, pre_stop and pull_policy: build were ignored.
+//   - [keepUnfetchedFiles]: LFS pointers were mounted as they were, and directories without their submodules.
+//   - [stackAdapter.deferLogSinks]: log drivers were ignored. For the same reason, sync/compose only warns about
+//     mistakes in their options (shippedLogging).
+//   - [stackAdapter.deferMarks]: services had no sensitive marks.
+//   - [stackAdapter.keepFormerMounts]: a directory of placeholders was mounted as content, and a mount of the
+//     repository root lost the leading dots of its names (formerDigest). The renderer reports both as
+//     [manifest.FormerMount] and computes the release from them; sync/manifest/former.go applies them.
+//   - [IgnoresComposeFile] and sync/compose/project.go: COMPOSE_FILE, COMPOSE_PROJECT_NAME and DOCKER_DEFAULT_PLATFORM
+//     in .env were ignored.
+//   - policy/tightened.go: a built-in rule that has become stricter does not deny a finding that is already deployed.
+//   - state.Service.Balanced and the worker's legacyRecords: services had no virtual IP, and keep their DNS answers
+//     until `gitopsctl network enable`.
+//
+// # Stacks that 0.2.0 deployed
+//
+//   - [deferLateKeys]: blkio_config, enable_ipv6, interface_name, SELinux relabeling and the restart policy of a joined
+//     service were ignored.
+//   - [keepDefaultPorts]: a route without a port went to port 80, not to the image's port.
+//   - Former variables ([manifest.FormerMount.Env]): unencrypted SOPS booleans were capitalized. Interpolation still
+//     uses that spelling.
+//   - [WithDeferralNotices] keeps the notices by which the shims of both releases recognize such stacks.
+//   - Home records and slot pins in reconcile/internal/data: a volume could get copies on several nodes, and a hold
+//     stopped a slot without recording its node.
+//
+// # State, files and processes that 0.1.0 left
+//
+//   - reconcile: stalledByOutage reads an outage that was stored as a Stalled outcome, and rollbackReason a cause that
+//     only the outcome has.
+//   - cluster/api and cluster/internal/secrets: a secret without SetAt gets the time of its entry.
+//   - cluster/worker: readStopPlan uses Compose's defaults for a task without a stop plan.
+//   - cluster/network: filterBridge also runs on existing bridges.
+//   - cmd/internal/sources: Tidy removes the old checkouts.
+//
+// # State, files and processes that 0.2.0 left
+//
+//   - cluster/network: ForwardingLegacy is the default on an upgraded node. It also keeps outbound IPv6 off.
+//   - cluster/network/names: the DNS server also listens on port 53 until the firewall has the redirect.
+//   - cluster/network/ingress: a proxy that reports a lower level is not asked for the services that requests await.
+//   - cluster/worker: replaceHostNames leaves a hosts file without the managed section alone.
+//   - cluster/volumeops/workflow: a backup history may lack the list of saved volumes.
+//   - cluster/notify: an open "blocked" problem has no recovery text (trackProblem).
+//   - cmd/internal/adopt: a journal may lack its stacks.
+//   - cmd/internal/supervisor: a keeper or proxy that runs another binary is replaced, except for the log keeper.
+//
+// # Nodes and clients of an earlier release
+//
+//   - Log formats 2 to 5: [UnsupportedKey] blocks a stack that some node could not read. The constants in
+//     reconcile/state/format.go gate every other newer field and operation.
+//   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
+//   - 0.1.0 compares the texts of reconcile's stuckNotReplicating and converge's stackPrefix.
+//   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/internal/secrets), and its leader seals
+//     only that value for a new node (the fallback in the worker).
+//   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/internal/membership).
+//   - 0.1.0 drops the vouchers of cluster/gossip as packets that it cannot decrypt, which their prefix ensures.
+//   - 0.1.0 clients resume the event stream by key alone (eventCursor in cluster/api).
+//   - 0.2.0 clients read outages and notices instead of concerns (addConcerns in cluster/api).
+//
+// Released Go names that moved are listed in .ci/compat-moved.
+package compat

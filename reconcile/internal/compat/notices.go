@@ -1,0 +1,29 @@
+package compat
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// IgnoresComposeFile reports whether a notice marks a stack that was deployed without COMPOSE_FILE.
+// The released version stored it under a rule that covers other keys too, so only its first word
+// identifies it. The renderer repeats that word for as long as it ignores the setting.
+func IgnoresComposeFile(p manifest.Problem) bool {
+	return p.Rule == "key-no-effect" && strings.HasPrefix(p.Message, "COMPOSE_FILE ")
+}
+
+// WithDeferralNotices adds the earlier notices that keep formerly ignored settings inactive. They must
+// outlast a failed rendering or a policy denial, or the next accepted revision would replace tasks.
+func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {
+	for _, p := range earlier {
+		defersLogs := p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
+		defersFiles := IgnoresComposeFile(p) && !slices.ContainsFunc(problems, IgnoresComposeFile)
+		isDeferral := showsDormantKeys(p) || showsLateKeys(p) || defersLogs || defersFiles
+		if isDeferral && !slices.Contains(problems, p) {
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}

@@ -1,0 +1,140 @@
+package data
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the services that must run on one node because they share local data, directly or through others.
+
+// User is a service that mounts local data.
+type User struct {
+	Stack        string
+	Declarations *manifest.Stack
+	Spec         *manifest.Service
+}
+
+func (u User) key() string { return state.ServiceKey(u.Stack, u.Spec.Name) }
+
+// use is one mount of a User.
+type use struct {
+	User
+	name string
+}
+
+// linkKey groups the mounts that may refer to the same data. Host paths link only the services of one stack, or
+// /var/log would join unrelated ones.
+func linkKey(stack string, m manifest.Mount) string {
+	switch {
+	case IsPathKind(m.Kind):
+		return stack + "/"
+	case m.Kind == manifest.MountBind:
+		return stack + ":" + m.Source
+	}
+	return m.Source
+}
+
+// usersOfMount returns the services that mount the same data. Their list is built at most once per decision.
+func (l *Locator) usersOfMount(stack string, m manifest.Mount) (users []User) {
+	if m.Kind == manifest.MountAnonymous {
+		return nil
+	}
+	if l.uses == nil {
+		l.uses = map[string][]use{}
+		for name, e := range l.v.Stacks.All() {
+			if rel := l.cluster.Applied(e.Value); rel != nil && !e.Value.Removing {
+				l.addUses(name, rel)
+			}
+		}
+	}
+	name := VolumeName(stack, "", 0, m)
+	for _, u := range l.uses[linkKey(stack, m)] {
+		if isWithin(name, u.name) || isWithin(u.name, name) {
+			users = append(users, u.User)
+		}
+	}
+	return users
+}
+
+func (l *Locator) addUses(stack string, rel *state.Release) {
+	for _, service := range rel.Names() {
+		hashes := []string{rel.Services[service]}
+		if svc := l.v.Services.Ref(state.ServiceKey(stack, service)); svc != nil && svc.Value.Target != hashes[0] {
+			hashes = append(hashes, svc.Value.Target)
+		}
+		for _, hash := range hashes {
+			spec, ok := l.cluster.Spec(hash)
+			if !ok {
+				continue
+			}
+			for _, m := range LocalMounts(&rel.Stack, spec) {
+				key, user := linkKey(stack, m), User{stack, &rel.Stack, spec}
+				l.uses[key] = append(l.uses[key], use{user, VolumeName(stack, "", 0, m)})
+			}
+		}
+	}
+}
+
+// LinkedServices returns the other services that must run on the same node as a spec, nearest first.
+func (s Service) LinkedServices(spec *manifest.Service) []User {
+	group := []User{{s.stack, s.declarations, spec}}
+	seen := map[string]bool{s.key: true}
+	for i := 0; i < len(group); i++ {
+		member := group[i]
+		for _, m := range LocalMounts(member.Declarations, member.Spec) {
+			for _, user := range s.usersOfMount(member.Stack, m) {
+				isPerNode := m.Kind == manifest.MountBind && (user.Spec.IsGlobal() || member.Spec.IsGlobal())
+				if !isPerNode && !seen[user.key()] {
+					seen[user.key()] = true
+					group = append(group, user)
+				}
+			}
+		}
+	}
+	return group[1:]
+}
+
+// HomeOfLinked returns the node where one of the services already has data, or "".
+func (l *Locator) HomeOfLinked(linked []User) string {
+	for _, user := range linked {
+		if node := l.Service(user.Stack, user.key(), user.Declarations).FindHome(user.Spec, 1).Node(); node != "" {
+			return node
+		}
+	}
+	return ""
+}
+
+// CheckGlobalCopy returns a reason if a global task would create another copy of data that a replicated service uses.
+// nodes is the number of nodes that the service runs on.
+func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int) state.Reason {
+	for _, m := range LocalMounts(s.declarations, spec) {
+		if m.Kind == manifest.MountBind {
+			continue
+		}
+		var copies []string
+		for _, key := range s.ExistingKeys(s.stack, m) {
+			copies = append(copies, s.copiesOf(key)...)
+		}
+		if slices.Contains(copies, node) {
+			continue
+		}
+		users := slices.DeleteFunc(s.usersOfMount(s.stack, m), func(u User) bool {
+			return u.Spec.IsGlobal() || u.key() == s.key
+		})
+		if len(users) == 0 {
+			continue
+		}
+		home := s.HomeOfLinked(slices.Concat(users, s.LinkedServices(spec)))
+		if len(copies) == 0 && (home == node || home == "" && nodes == 1) {
+			continue
+		}
+		return reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
+			"see; add the placement constraint `node.hostname == %s`, or give it a volume of its own",
+			s.key, VolumeName(s.stack, "", 0, m), s.v.NodeName(node), users[0].key(),
+			s.cluster.Hostname(cmp.Or(home, node)))
+	}
+	return state.Reason{}
+}

@@ -1,0 +1,66 @@
+package data
+
+import (
+	"path"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Key is a volume's key without the node.
+func Key(kind manifest.MountKind, name string) string {
+	return strings.TrimPrefix(state.VolumeKey("", kind, name), "/")
+}
+
+// CopyKey is the key of a node's copy in the volume table.
+func CopyKey(vol state.Volume) string { return state.VolumeKey(vol.Node, vol.Kind, vol.Name) }
+
+// ParseCopyKey returns what a key says about a volume, whose record may be gone.
+func ParseCopyKey(id string) state.Volume {
+	node, rest, _ := strings.Cut(id, "/")
+	kind, name, _ := strings.Cut(rest, "/")
+	return state.Volume{Node: node, Kind: manifest.MountKind(kind), Name: name}
+}
+
+// HomeKey names the data whose copies are compared with each other. A container's anonymous volumes count as one.
+func HomeKey(vol state.Volume) string {
+	key := Key(vol.Kind, vol.Name)
+	if parts := strings.SplitN(key, "/", 4); vol.Kind == manifest.MountAnonymous && len(parts) == 4 {
+		return key[:len(key)-len(parts[3])]
+	}
+	return key
+}
+
+// VolumeName names the data of a mount within its kind: a named volume by its real name, an
+// anonymous one by its container's slot and target, a data path by stack and path, a bind by its
+// path.
+func VolumeName(stack, container string, slot int, m manifest.Mount) string {
+	switch m.Kind {
+	case manifest.MountAnonymous:
+		return strings.TrimSuffix(SlotVolumes(stack, container, slot), "/") + m.Target
+	case manifest.MountData, manifest.MountContent:
+		return stack + "/" + m.Source
+	}
+	return m.Source
+}
+
+// SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.
+func SlotVolumes(stack, container string, slot int) string {
+	return stack + "/" + container + "." + strconv.Itoa(slot) + "/"
+}
+
+// IsHostPath reports whether a home key names a writable host path.
+func IsHostPath(key string) bool { return strings.HasPrefix(key, string(manifest.MountBind)+"/") }
+
+// IsPathKind reports whether data of this kind is a directory below the stack's data root. Such paths can be nested.
+func IsPathKind(kind manifest.MountKind) bool {
+	return kind == manifest.MountData || kind == manifest.MountContent
+}
+
+// isWithin reports whether a path equals dir or is inside it.
+func isWithin(name, dir string) bool {
+	name, dir = path.Clean(name), path.Clean(dir)
+	return name == dir || strings.HasPrefix(name, dir+"/")
+}

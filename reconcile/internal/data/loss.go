@@ -1,0 +1,161 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the paths where a service would start empty although it had data.
+
+// EmptyStart is a path in a container that would lose its data.
+type EmptyStart struct {
+	Stack, Service string
+	Target         string
+	Data           state.Volume // what was there
+	Pruned         bool         // the data has been deleted, rather than left behind
+}
+
+// Describe names the path and the fate of its data. deleted lists the volumes that the same revision prunes.
+func (e EmptyStart) Describe(deleted []string) string {
+	fate := "its data stays in " + e.Data.Name
+	if e.Pruned {
+		fate = e.Data.Name + " was deleted by pruning"
+	} else if slices.Contains(deleted, CopyKey(e.Data)) {
+		fate = "pruning deletes " + e.Data.Name
+	}
+	return fmt.Sprintf("%s at %s (%s)", state.ServiceKey(e.Stack, e.Service), e.Target, fate)
+}
+
+// NewlyAbandoned lists the paths where the running spec has written data that the next one would not find. The running
+// spec differs from the applied one after a rollback and while an update waits.
+// What the applied spec abandons in the same way has been approved.
+func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []EmptyStart {
+	svc, _ := l.v.Services.Get(applied.key())
+	spec, runs := l.cluster.Spec(svc.Value.Target)
+	if !runs || svc.Value.Target == l.cluster.Applied(*stack).Services[spec.Name] {
+		return l.abandonedData(applied, next)
+	}
+	running := User{stack.Name, &l.v.ReleaseOf(stack, spec.Name, svc.Value.Target).Stack, spec}
+	approved := l.abandonedData(running, applied)
+	return slices.DeleteFunc(l.abandonedData(running, next), func(e EmptyStart) bool {
+		return slices.ContainsFunc(approved, func(o EmptyStart) bool { return o.Target == e.Target })
+	})
+}
+
+// abandonedData lists the paths where the old spec has written data that the next one would not find.
+func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
+	var imageVolumes map[string][]string
+	for id := range l.v.TasksOf(old.key()) {
+		r, _ := l.v.Reports.Get(id)
+		imageVolumes = MergeVolumes(imageVolumes, r.Value.Volumes)
+	}
+	for i := range old.Spec.Containers {
+		was := &old.Spec.Containers[i]
+		now := next.Spec.Container(was.Name)
+		if was == old.Spec.Main() {
+			now = next.Spec.Main()
+		}
+		if now == nil {
+			continue
+		}
+		for _, m := range l.writtenMounts(old, was) {
+			isDeclared := m.Kind == manifest.MountAnonymous || slices.Contains(imageVolumes[was.Name], m.Target)
+			paths := l.emptiedPaths(old, next, was, now, m.Mount, isDeclared)
+			if len(paths) == 0 && l.leavesCopies(old.Spec, next.Spec, m.data) {
+				paths = []string{m.Target}
+			}
+			for _, target := range paths {
+				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: m.data})
+			}
+		}
+	}
+	return out
+}
+
+// leavesCopies reports whether a global service would start on a node without the data, because it was replicated
+// before or because its new constraints exclude all nodes that have a copy. Unlike other slots, its slots do not follow
+// their data.
+func (l *Locator) leavesCopies(old, next *manifest.Service, data state.Volume) bool {
+	if !next.IsGlobal() || old.IsGlobal() && slices.Equal(old.Placement.Constraints, next.Placement.Constraints) {
+		return false
+	}
+	copies := l.copiesOf(HomeKey(data))
+	lacksCopy, keepsCopy := false, false
+	for node := range l.v.Nodes.All() {
+		if l.cluster.MeetsConstraints(next, node) {
+			hasCopy := slices.Contains(copies, node)
+			lacksCopy, keepsCopy = lacksCopy || !hasCopy, keepsCopy || hasCopy
+		}
+	}
+	return lacksCopy && (!old.IsGlobal() || !keepsCopy)
+}
+
+// writtenMount is a writable mount whose data exists.
+type writtenMount struct {
+	manifest.Mount
+	data state.Volume
+}
+
+// writtenMounts lists the local data that a container can have written, including the volumes of its image.
+func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []writtenMount) {
+	for container, m := range LocalMounts(user.Declarations, user.Spec) {
+		key := Key(m.Kind, VolumeName(user.Stack, container, 1, m))
+		if nodes := l.copiesOf(key); container == c.Name && !m.ReadOnly && len(nodes) > 0 {
+			out = append(out, writtenMount{m, *CopyOn(l.v, nodes[0], key)})
+		}
+	}
+	prefix := SlotVolumes(user.Stack, c.Name, 1)
+	key := Key(manifest.MountAnonymous, prefix)
+	for _, node := range l.copiesOf(key) {
+		for _, e := range l.v.Volumes.Below(node + "/" + key) {
+			m := manifest.Mount{Kind: manifest.MountAnonymous, Target: e.Value.Name[len(prefix)-1:]}
+			isListed := slices.ContainsFunc(out, func(o writtenMount) bool { return o.Target == m.Target })
+			if !isListed && MountAt(c, m.Target) == nil {
+				out = append(out, writtenMount{m, e.Value})
+			}
+		}
+	}
+	return out
+}
+
+// emptiedPaths returns the paths at or below an old mount where the next container finds neither that data nor other
+// data that is known to exist. isDeclared is set if the image expects its data at that path.
+func (l *Locator) emptiedPaths(
+	old, next User, was, now *manifest.Container, m manifest.Mount, isDeclared bool,
+) (paths []string) {
+	identify := func(u User, c *manifest.Container, m manifest.Mount) string {
+		m.ReadOnly = false
+		data, _ := MountOf(u.Declarations, c.Name, m)
+		return data.ID
+	}
+	isSame := func(o manifest.Mount) bool { return identify(next, now, o) == identify(old, was, m) }
+	// Repository content in place of data has a check of its own, with the reason data.hidden.
+	isContent := func(o manifest.Mount) bool { return o.Kind == manifest.MountContent && !o.Seed }
+	hasData := func(o manifest.Mount) bool {
+		if o.Kind == manifest.MountAnonymous {
+			return len(l.copiesOf(Key(o.Kind, VolumeName(next.Stack, now.Name, 1, o)))) > 0
+		}
+		isRelocated := o.Kind == m.Kind && o.Source == m.Source || IsPathKind(o.Kind) && IsPathKind(m.Kind) &&
+			old.Declarations.DataRoot != next.Declarations.DataRoot
+		return !isRelocated && len(l.copiesOf(Key(o.Kind, VolumeName(next.Stack, "", 0, o)))) > 0
+	}
+	replacement := MountAt(now, m.Target)
+	if replacement == nil && isDeclared {
+		replacement = &manifest.Mount{Kind: manifest.MountAnonymous, Target: m.Target}
+	}
+	switch {
+	case replacement == nil && slices.ContainsFunc(now.Mounts, isSame): // the data has a new path
+	case replacement == nil, !isSame(*replacement) && !isContent(*replacement) && !hasData(*replacement):
+		return []string{m.Target}
+	}
+	for _, o := range now.Mounts {
+		isNewInside := o.Target != m.Target && isWithin(o.Target, m.Target) && MountAt(was, o.Target) == nil
+		if isNewInside && o.Local() && o.Kind != manifest.MountBind && !o.Seed && !hasData(o) {
+			paths = append(paths, o.Target)
+		}
+	}
+	return paths
+}

@@ -1,0 +1,117 @@
+package data
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file has the one check of whether data is in use. Pruning, `volume rm`, `volume forget`, moves and the
+// cancellation of a deletion all rely on it.
+
+// TasksUsing lists the tasks that mount a copy of a volume and are not gone.
+func TasksUsing(v *state.View, vol state.Volume) (tasks []state.Task) {
+	for id, e := range v.Tasks.All() {
+		t := &e.Value
+		if t.Node != vol.Node || IsOfOtherSlot(vol, t.Service, t.Slot) {
+			continue
+		}
+		r, _ := v.Reports.Get(id)
+		gone := t.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone
+		if spec := v.Specs.Ref(t.Spec); spec != nil && !gone && UsesVolume(t.Stack, &spec.Value.Service, vol) {
+			tasks = append(tasks, *t)
+		}
+	}
+	return tasks
+}
+
+// ServicesUsing lists the services of all stacks that use a copy of a volume.
+func ServicesUsing(v *state.View, vol state.Volume) (services []string) {
+	for _, e := range v.Stacks.All() {
+		services = append(services, StackServicesUsing(v, &e.Value, vol)...)
+	}
+	return services
+}
+
+// StackServicesUsing lists the services of one stack that use a copy of a volume.
+func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []string {
+	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind)
+	if st.Removing || isPrivate && !strings.HasPrefix(vol.Name, st.Name+"/") {
+		return nil
+	}
+	specs := map[string][]string{} // by service
+	releases := []string{st.Wanted.Release}
+	if st.Applied != nil {
+		releases = append(releases, st.Applied.Release)
+	}
+	keepsUnlisted := false
+	for _, hash := range slices.Compact(releases) {
+		rel, _ := v.Releases.Get(hash)
+		keepsUnlisted = keepsUnlisted || rel.Value.Stack.PruneOff
+		for _, name := range rel.Value.Names() {
+			specs[name] = append(specs[name], rel.Value.Services[name])
+		}
+	}
+	for key, e := range v.Services.Below(st.Name + "/") {
+		if name := key[len(st.Name)+1:]; specs[name] != nil || keepsUnlisted && !e.Value.Removing {
+			specs[name] = append(specs[name], e.Value.Target, e.Value.Stable)
+			if kept := e.Value.Kept; kept != nil {
+				specs[name] = append(specs[name], kept.Spec)
+			}
+		}
+	}
+	var services []string
+	for _, name := range state.Keys(specs) {
+		if slices.ContainsFunc(slices.Compact(specs[name]), func(hash string) bool {
+			spec := v.Specs.Ref(hash)
+			return spec != nil && UsesVolume(st.Name, &spec.Value.Service, vol) && !IsRejectedCopy(v, vol)
+		}) {
+			services = append(services, state.ServiceKey(st.Name, name))
+		}
+	}
+	return services
+}
+
+// UsesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.
+func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
+	if vol.Kind == manifest.MountAnonymous {
+		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service))
+	}
+	for i := range spec.Containers {
+		for _, m := range spec.Containers[i].Mounts {
+			name := VolumeName(stack, "", 0, m)
+			switch vol.Kind {
+			case manifest.MountData, manifest.MountContent: // the paths may be nested
+				seeded := m.Kind == manifest.MountContent && m.Seed
+				nested := isWithin(name, vol.Name) || isWithin(vol.Name, name)
+				if (m.Kind == manifest.MountData || seeded) && nested {
+					return true
+				}
+			default:
+				if m.Kind == vol.Kind && name == vol.Name {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// hasVolumesFrom reports whether a spec mounts the anonymous volumes of a service.
+func hasVolumesFrom(spec *manifest.Service, service string) bool {
+	for i := range spec.Containers {
+		for _, ref := range spec.Containers[i].VolumesFrom {
+			if ref.Service == service {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// IsOfOtherSlot reports whether a volume belongs to another replica of the same service.
+func IsOfOtherSlot(vol state.Volume, service string, slot int) bool {
+	return vol.Kind == manifest.MountAnonymous && vol.Service == service && vol.Slot != slot
+}

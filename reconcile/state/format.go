@@ -1,0 +1,50 @@
+package state
+
+// Format is the newest log format that this build reads. Released formats never change: a new table
+// or field needs a new format, and may be written only once [View.Format] has reached it. The
+// leader raises the format when every node reports support for it. Older builds are rejected from
+// then on.
+//
+//	1  one machine
+//	2  clusters
+//	3  rollouts, jobs, schedules, autoscaling
+//	4  partitions, dependencies between the containers of one task, autoscaling by requests
+//	5  virtual IPs, image volumes, data safety, restricted workers, feature records
+//	6  restore rehearsals, dumps of host paths, restores after the loss of a node
+const Format = 6
+
+// The features that log format 5 added.
+const (
+	// RecordsFormat is the first log format with the records table.
+	RecordsFormat = 5
+	// BalancingFormat is the first log format with virtual IPs and the address cursor.
+	BalancingFormat = 5
+	// DataSafetyFormat is the first log format with [Report.Volumes] and the other data safety fields.
+	DataSafetyFormat = 5
+	// ReachabilityFormat is the first log format with [Node.Unreachable], and whose nodes answer overlay probes.
+	ReachabilityFormat = 5
+	// RestrictedFormat is the first log format in which every node enforces the restrictions of a worker.
+	RestrictedFormat = 5
+	// SecretSetAtFormat is the first log format with [Secret.SetAt].
+	SecretSetAtFormat = 5
+	// SensitiveFormat is the first log format in which a service has sensitive marks and log sinks.
+	SensitiveFormat = 5
+)
+
+// The features that log format 6 added.
+const (
+	// ComposeKeysFormat is the first log format with blkio_config, IPv6, interface names, SELinux relabeling, uts,
+	// cgroup, umask and the restart policy of a joined service.
+	ComposeKeysFormat = 6
+	// HostSettingsFormat is the first log format whose nodes all know the UI host and the wildcard domains.
+	HostSettingsFormat = 6
+	// JoinedFormat is the first log format whose nodes read the requests to stop or restart a joined service.
+	JoinedFormat = 6
+	// RehearsalFormat is the first log format whose nodes can rehearse a restore, dump a host path, and
+	// restore the volumes of a lost node.
+	RehearsalFormat = 6
+	// ReportedSpecFormat is the first log format with [Report.Spec].
+	ReportedSpecFormat = 6
+	// RouteRulesFormat is the first log format with access rules, scaling to zero and the newer fields of a route.
+	RouteRulesFormat = 6
+)

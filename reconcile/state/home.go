@@ -1,0 +1,22 @@
+package state
+
+// The volume table lists the copies of each volume. A volume normally has one, whose node is its home. The records
+// in this file cover the exceptions.
+
+// VolumeHomes are named by a volume's key without the node. One exists while a service that is not global has used a
+// volume with several copies.
+const VolumeHomes Records[VolumeHome] = "volume-home"
+
+// VolumeHome says which copy of a volume is the real one: the only one that is not rejected. It names the other copies
+// instead of the real one, so that it stays true when a node of any release moves the volume.
+type VolumeHome struct {
+	Rejected []string `json:"rejected,omitempty"` // sorted node IDs; empty until an operator chooses
+}
+
+// SlotPins say which copy of some data a slot last used. A name is the [SlotKey] followed by the name in [VolumeHomes],
+// and the value is the key of the copy. They exist only for host paths and for volumes with several copies.
+const SlotPins Records[string] = "slot-pin"
+
+// PrunedVolumes remember which data pruning deleted, so that a service does not return to it unnoticed. A name is the
+// volume's key with the node last. The value is the volume's key.
+const PrunedVolumes Records[string] = "pruned-volume"

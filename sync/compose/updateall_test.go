@@ -1,0 +1,72 @@
+package compose
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestOneRuleCoversAllImages(t *testing.T) {
+	b := load(t, Options{Root: writeTree(t, map[string]string{
+		"gitops.yaml": `imageUpdates:
+- {all: true, group: all, exclude: [old, "*/db"]}
+- {all: true, stack: blog, group: image}
+- {stack: shop, service: cache, semver: ^7}`,
+		"shop/compose.yaml": `services:
+  web: {image: web:1.2.3}
+  proxy: {image: proxy}
+  db: {image: db:1}
+  cache: {image: cache:7}
+  local: {image: local:1, pull_policy: never}
+  skipped: {image: a:1, labels: [com.centurylinklabs.watchtower.enable=false]}`,
+		"blog/compose.yaml": "services: {db: {image: db:1}}",
+		"old/compose.yaml":  "services: {web: {image: web:1}}",
+	})})
+	var got []string
+	for _, r := range b.Automation.ImageUpdates {
+		got = append(got, fmt.Sprintf("%s/%s %q %t", r.Stack, r.Service, r.Group, r.Digest))
+	}
+	const want = `shop/cache "" false; blog/db "blog docker.io/library/db" true; ` +
+		`shop/proxy "all stacks" true; shop/web "all stacks" false`
+	if strings.Join(got, "; ") != want {
+		t.Errorf("got %q, %v", got, b.Problems)
+	}
+	for rule, want := range map[string]string{
+		"all: true, semver: ^1":                           "cannot be combined",
+		"all: true, automerge: [major]":                   "within upTo",
+		"all: true, schedule: daily":                      "daily",
+		"stack: a, service: b, digest: true, upTo: patch": "need all: true",
+	} {
+		b := load(t, Options{Root: writeTree(t, map[string]string{"gitops.yaml": "imageUpdates: [{" + rule + "}]"})})
+		if got := fmt.Sprint(b.Problems); !strings.Contains(got, want) || !strings.Contains(got, "gitops.yaml:1") {
+			t.Errorf("%s: got %s", rule, got)
+		}
+	}
+}
+
+func TestUpdateImageInVariable(t *testing.T) {
+	digest := "@sha256:" + strings.Repeat("a", 64)
+	for _, c := range []struct{ image, env, next, wantImage, wantEnv string }{
+		{"web:${TAG}", "TAG=0\r\nexport TAG=\"1\" # c\r\n", "web:2", "", "TAG=0\r\nexport TAG=\"2\" # c\r\n"},
+		{"web:v${TAG:?set it}-slim", "TAG=1", "web:v2-slim" + digest, "web:v${TAG:?set it}-slim" + digest, "TAG=2"},
+		{"web:$TAG", "TAG=1", "web:1" + digest, "web:$TAG" + digest, ""},
+		{"web:${TAG}", "TAG=1@sha256:" + strings.Repeat("b", 64), "web:2" + digest, "", "TAG=2" + digest},
+		{"${IMAGE}", "IMAGE=r.test/web:1", "r.test/web:2", "", "IMAGE=r.test/web:2"},
+		{"web:${TAG:-1}", "OTHER=1", "web:2", "web:${TAG:-2}", ""},
+		{"web:${TAG}", "V=1\nTAG=$V", "web:2", "does not hold the running tag", ""},
+		{"web:${STORED}", "STORED=0", "web:2", "does not hold the running tag", ""},
+		{"web:${STORED:-0}", "", "web:2", "is not set in Git", ""},
+	} {
+		text := func(image string) string { return fmt.Sprintf("services: {web: {image: '%s'}}", image) }
+		root := writeTree(t, map[string]string{
+			"gitops.yaml": "imageUpdates: [{all: true}]", "shop/compose.yaml": text(c.image), "shop/.env": c.env,
+		})
+		e := Editor{Tree: os.DirFS(root), Bundle: load(t, Options{Root: root, Vars: map[string]string{"STORED": "1"}})}
+		err := e.UpdateImage("shop", "", "web", c.next)
+		got := string(e.Changed["shop/compose.yaml"]) + fmt.Sprint(err)
+		if !strings.Contains(got, c.wantImage) || (c.wantImage == "" && got != "<nil>") || string(e.Changed["shop/.env"]) != c.wantEnv {
+			t.Errorf("%+v: got %s, %q", c, got, e.Changed["shop/.env"])
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package checkout
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/sops"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const raiseFileSize = "raise --max-file-size, or move the file into an image or a volume"
+
+// placeholderFiles are committed to keep an otherwise empty directory in Git.
+var placeholderFiles = []string{".gitkeep", ".keep", ".gitignore"}
+
+// Content is a mounted file, or a mounted directory as a listing of its files.
+type Content struct {
+	Digest string
+	IsDir  bool
+	Blobs  map[string]manifest.BlobRef
+	// FormerDigest is the listing as earlier versions built it. They dropped the leading dot of
+	// top-level names when the repository root was mounted.
+	FormerDigest string
+
+	OnlyPlaceholders bool
+	HasSubdirs       bool
+	Omitted          []manifest.Problem // entries that are missing without making the mount unusable
+	err              error
+}
+
+// Content hashes a path of the commit to be mounted. Each path is read once per rendering.
+func (t *Tree) Content(rel string) (Content, error) {
+	got, known := t.contents[rel]
+	if !known {
+		var err error
+		got, err = t.readContent(rel)
+		got.err = err
+		t.contents[rel] = got
+	}
+	return got, got.err
+}
+
+func (t *Tree) readContent(rel string) (Content, error) {
+	resolved, err := t.Resolve(rel)
+	if errors.Is(err, ErrOutside) {
+		return Content{}, err
+	}
+	if err != nil {
+		resolved = rel
+	}
+	omitted, unusable := t.omittedAround(resolved, nil)
+	if err := cmp.Or(unusable, err); err != nil {
+		return Content{}, err
+	}
+	info, err := t.Stat(rel)
+	if err != nil {
+		return Content{}, err
+	}
+	if !info.IsDir() {
+		file, err := t.hashFile(rel)
+		blobs := map[string]manifest.BlobRef{file.Digest: {Path: rel, Size: file.Size}}
+		return Content{Digest: file.Digest, FormerDigest: file.Digest, Blobs: blobs}, err
+	}
+	w := listing{tree: t, top: resolved, blobs: map[string]manifest.BlobRef{}}
+	if err := w.walk(resolved); err != nil {
+		return Content{}, err
+	}
+	out := Content{Digest: w.store(), IsDir: true, Blobs: w.blobs, Omitted: omitted, OnlyPlaceholders: len(omitted) == 0}
+	for _, e := range w.entries {
+		out.OnlyPlaceholders = out.OnlyPlaceholders && slices.Contains(placeholderFiles, path.Base(e.Path))
+		out.HasSubdirs = out.HasSubdirs || strings.Contains(e.Path, "/")
+	}
+	if out.FormerDigest = out.Digest; resolved == "." {
+		for i := range w.entries {
+			w.entries[i].Path = strings.TrimPrefix(w.entries[i].Path, ".")
+		}
+		out.FormerDigest = w.store()
+	}
+	return out, nil
+}
+
+func (t *Tree) fileTooLarge(rel string) error {
+	return LimitError{fmt.Sprintf("%s exceeds the limit of %s for a mounted file; %s",
+		rel, manifest.Bytes(t.Limits.MountedFileSize), raiseFileSize)}
+}
+
+// hashFile streams a file through SHA-256. The entry has no path.
+func (t *Tree) hashFile(rel string) (manifest.ListingEntry, error) {
+	resolved, err := t.Resolve(rel)
+	entry, known := t.hashed[resolved]
+	if err != nil || known {
+		return entry, err
+	}
+	f, info, err := t.open(rel)
+	if err != nil {
+		return entry, err
+	}
+	defer f.Close()
+	entry.Exec = info.Mode()&0o100 != 0
+	sum, buf := sha256.New(), make([]byte, min(info.Size()+maxPointer, 256<<10))
+	for n := len(buf); n == len(buf); {
+		n, err = io.ReadFull(f, buf)
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return entry, fmt.Errorf("read %s: %w", rel, WithoutPath(err))
+		}
+		sum.Write(buf[:n])
+		t.noteCiphertext(resolved, buf[:n])
+		// A file of a work tree can grow while it is read.
+		if entry.Size += int64(n); max(entry.Size, info.Size()) > t.Limits.MountedFileSize {
+			return entry, t.fileTooLarge(rel)
+		}
+		if err := t.Canceled(); err != nil {
+			return entry, err
+		}
+	}
+	if err := checkPointer(rel, buf[:min(entry.Size, maxPointer)]); err != nil {
+		return entry, err
+	}
+	entry.Digest = "sha256:" + hex.EncodeToString(sum.Sum(nil))
+	t.hashed[resolved] = entry
+	return entry, nil
+}
+
+// noteCiphertext records a mounted file as encrypted if a chunk of it has an encrypted value.
+func (t *Tree) noteCiphertext(file string, chunk []byte) {
+	if sops.HasCiphertext(chunk) {
+		t.Encrypted[file] = true
+	}
+}

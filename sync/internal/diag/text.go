@@ -1,0 +1,73 @@
+package diag
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/agnivade/levenshtein"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// maxQuoted bounds the bytes of one value in a message.
+const maxQuoted = 1000
+
+// Shorten masks a value and truncates it to one short line, for use in a message.
+func Shorten(s string) string {
+	s, _, cut := strings.Cut(manifest.MaskText(s[:min(len(s), maxQuoted)]), "\n")
+	if r := []rune(s); len(r) > 60 {
+		s, cut = string(r[:60]), true
+	}
+	if cut {
+		s += "…"
+	}
+	return s
+}
+
+// Plural selects the singular or the plural form for a count.
+func Plural(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+	return many
+}
+
+// maxSuggestions is the longest list of keys that a message includes. Only a Compose service has more.
+const maxSuggestions = 40
+
+// Suggest returns a hint for an unknown key: the nearest known key, or all of them.
+func Suggest(key string, known []string) string {
+	if best := Nearest(key, known); best != "" {
+		return fmt.Sprintf("did you mean %s?", best)
+	}
+	if len(known) > maxSuggestions {
+		return "see docs/reference/compose-keys.md"
+	}
+	return "expected one of: " + strings.Join(known, ", ")
+}
+
+// Nearest returns the known word that is at most two edits away from a key, or "".
+func Nearest(key string, known []string) string {
+	best, distance := "", 3
+	for _, k := range known {
+		if len(key) >= len(k)+distance {
+			continue
+		}
+		if d := byteDistance(strings.ToLower(key), strings.ToLower(k)); d < distance {
+			best, distance = k, d
+		}
+	}
+	return best
+}
+
+// byteDistance is the Levenshtein distance in bytes, so that a non-ASCII letter counts as several edits.
+func byteDistance(a, b string) int {
+	widen := func(s string) string {
+		runes := make([]rune, len(s))
+		for i := range len(s) {
+			runes[i] = rune(s[i])
+		}
+		return string(runes)
+	}
+	return levenshtein.ComputeDistance(widen(a), widen(b))
+}

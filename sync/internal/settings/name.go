@@ -1,0 +1,21 @@
+package settings
+
+import (
+	"regexp"
+	"strings"
+)
+
+// MaxNameLength is the longest name of a stack or service, which must fit a DNS label.
+const MaxNameLength = 63
+
+var invalidNameChars = regexp.MustCompile(`[^a-z0-9_-]+`)
+
+// NormalizeName turns a text into a stack name, as Compose does with a directory name.
+func NormalizeName(s string) string {
+	return strings.TrimLeft(invalidNameChars.ReplaceAllString(strings.ToLower(s), ""), "_-")
+}
+
+// IsStackName reports whether a name is valid for a stack.
+func IsStackName(name string) bool {
+	return name != "" && NormalizeName(name) == name && len(name) <= MaxNameLength
+}

@@ -1,0 +1,109 @@
+package settings
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/cron"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file expands an image update rule with `all` to one rule for each service.
+
+var updateKinds = map[string]manifest.UpdateKinds{
+	"digest": manifest.UpdateDigest, "patch": manifest.UpdatePatch,
+	"minor": manifest.UpdateMinor, "major": manifest.UpdateMajor,
+}
+
+// fullVersion matches the tags that name one release. Others, such as latest and 16, are pushed again.
+var fullVersion = regexp.MustCompile(`:v?\d+\.\d+\.\d+[^/]*$`)
+
+func (e imageUpdateEntry) parseAll(rule *manifest.ImageUpdate) error {
+	if e.Service != "" || e.Semver != "" || e.Pattern != "" {
+		return errors.New("all cannot be combined with service, semver or pattern; give that service its own rule")
+	}
+	rule.Kinds, rule.Schedule, rule.TimeZone = updateKinds[cmp.Or(e.UpTo, "minor")]<<1-1, e.Schedule, e.TimeZone
+	for _, name := range e.Automerge {
+		if updateKinds[name]&rule.Kinds == 0 {
+			return fmt.Errorf("automerge has %q; use digest, patch, minor or major, within upTo", name)
+		}
+		rule.Automerge |= updateKinds[name]
+	}
+	for _, pattern := range e.Exclude {
+		if _, err := path.Match(pattern, "x"); err != nil {
+			return fmt.Errorf("exclude has the invalid pattern %q; use STACK or STACK/SERVICE", pattern)
+		}
+	}
+	if e.Schedule == "" && e.TimeZone == "" {
+		return nil
+	}
+	return cron.Check(e.Schedule, e.TimeZone)
+}
+
+func (e imageUpdateEntry) covers(stack string, c *manifest.Container) bool {
+	isPulled := !c.IsBuilt() && c.PullPolicy != "never"
+	name, _, _ := strings.Cut(c.Image, "@")
+	hasTag := strings.Contains(path.Base(name), ":")
+	return isPulled && hasTag && c.Labels["com.centurylinklabs.watchtower.enable"] != "false" &&
+		!slices.ContainsFunc(e.Exclude, func(pattern string) bool {
+			isStack, _ := path.Match(pattern, stack)
+			isService, _ := path.Match(pattern, stack+"/"+c.Name)
+			return isStack || isService
+		})
+}
+
+// coverAllImages adds rules for the services that have none of their own. A stack's rule wins over the source's.
+func (s *File) coverAllImages(b *manifest.Bundle) {
+	general, hasRule := map[string]imageUpdateEntry{}, map[[2]string]bool{}
+	for _, e := range s.ImageUpdates {
+		if hasRule[[2]string{e.Stack, e.Service}] = true; e.All {
+			general[e.Stack] = e
+		}
+	}
+	for i := 0; len(general) > 0 && i < len(b.Stacks); i++ {
+		stack := &b.Stacks[i]
+		e, exists := general[stack.Name]
+		if !exists {
+			e = general[""]
+		}
+		template, _ := e.parse()
+		for j := 0; e.All && j < len(stack.Services); j++ {
+			for _, c := range stack.Services[j].StartOrder() {
+				if !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c) {
+					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, e.ruleFor(template, stack.Name, c))
+				}
+			}
+		}
+	}
+}
+
+func (e imageUpdateEntry) ruleFor(rule manifest.ImageUpdate, stack string, c *manifest.Container) manifest.ImageUpdate {
+	rule.Stack, rule.Service, rule.Image = stack, c.Name, c.Image
+	rule.Digest = rule.Digest || strings.Contains(c.Image, "@") || !fullVersion.MatchString(c.Image)
+	switch {
+	case e.Group == "image":
+		rule.Group = strings.TrimSpace(e.Stack + " " + ImageRepository(c.Image))
+	case e.Group == "all" && e.Stack == "":
+		rule.Group = "all stacks"
+	default:
+		rule.Group = stack
+	}
+	if c.Labels["com.centurylinklabs.watchtower.monitor-only"] == "true" {
+		rule.Mode = manifest.UpdateNotify
+	}
+	return rule
+}
+
+// ImageRepository returns an image reference without its tag and digest, as it is spelled.
+func ImageRepository(image string) string {
+	image, _, _ = strings.Cut(image, "@")
+	if colon := strings.LastIndex(image, ":"); colon > strings.LastIndex(image, "/") {
+		return image[:colon]
+	}
+	return image
+}

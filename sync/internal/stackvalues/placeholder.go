@@ -1,0 +1,76 @@
+package stackvalues
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/variables"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// RuleSealed is the rule of problems with the use of a sealed variable.
+const RuleSealed = "variable-sealed"
+
+// Placeholders records the placeholders of one rendering.
+type Placeholders struct {
+	names  map[string]string     // variable name by placeholder
+	values manifest.SealedValues // lacks the values that a client cannot know
+}
+
+// add registers a variable and returns its placeholder. An empty value is unknown.
+func (v *Placeholders) add(origin, name, value string) string {
+	if v.names == nil {
+		v.names, v.values = map[string]string{}, manifest.SealedValues{}
+	}
+	placeholder := manifest.Placeholder(origin, name)
+	if v.names[placeholder] = name; value != "" {
+		v.values[placeholder] = value
+	}
+	return placeholder
+}
+
+// Find returns the registered placeholders in a text.
+func (v *Placeholders) Find(text string) []string {
+	return slices.DeleteFunc(manifest.Placeholders(text), func(p string) bool { return v.names[p] == "" })
+}
+
+// measure returns the total size of the values of placeholders, and whether all are known.
+func (v *Placeholders) measure(placeholders []string) (size int, known bool) {
+	known = true
+	for _, p := range placeholders {
+		size, known = size+len(v.values[p]), known && v.values[p] != ""
+	}
+	return size, known
+}
+
+// RefuseSealed reports a sealed value in a field that is stored in clear text.
+func (r *Resolver) RefuseSealed(placeholder, field string, pos manifest.Pos) {
+	name := r.Sealed.names[placeholder]
+	if r.Needs != nil { // a survey lists it as a plain value to store
+		r.Needs.Missing[name] = variables.Reference{Pos: pos}
+		r.Needs.MarkPlain(name, "labels")
+	}
+	r.Errorf(RuleSealed, pos, "variable %s is sealed, but %s is stored in clear text; if the value is not secret, "+
+		"run `gitopsctl var set --stack %s --plain %s`", name, field, r.Stack, name)
+}
+
+func (r *Resolver) refuseSize(pos manifest.Pos) {
+	r.Errorf("limit", pos, "the sealed values exceed the limit of %s for one file or container; split them",
+		manifest.Bytes(manifest.MaxSecret))
+}
+
+// reveal substitutes the placeholders of a text. It returns nil if a value is unknown or too large.
+func (r *Resolver) reveal(text string, pos manifest.Pos) []byte {
+	size, known := r.Sealed.measure(r.Sealed.Find(text))
+	if size > manifest.MaxSecret {
+		r.refuseSize(pos)
+		return nil
+	}
+	if !known || !r.Charge(diag.Weight{Bytes: size}, pos) {
+		return nil
+	}
+	return []byte(r.Sealed.values.Reveal(text))
+}
+
+// Name returns the name of the variable that a placeholder stands for.
+func (v *Placeholders) Name(placeholder string) string { return v.names[placeholder] }

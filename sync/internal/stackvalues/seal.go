@@ -1,0 +1,183 @@
+package stackvalues
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/sops"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// maxRevealed bounds the bytes that the placeholders of one container expand to.
+const maxRevealed = 1 << 20
+
+// Sealer moves the sealed values of a converted stack into its secrets.
+type Sealer struct {
+	*Resolver
+	Out           *manifest.Stack
+	Blobs         map[string]manifest.BlobRef
+	KeepEncrypted bool // mount SOPS files without decrypting them
+	// SecretFile returns the repository file that a secret was read from, if any.
+	SecretFile func(key string) (file string, ok bool)
+}
+
+// Seal turns the sealed values that a converted stack uses into secrets.
+func (s *Sealer) Seal() {
+	s.revealSecrets()
+	if len(s.Sealed.names)+len(s.Tree.Encrypted) == 0 {
+		return
+	}
+	for i := range s.Out.Services {
+		visible := s.Out.Services[i]
+		visible.Containers = nil
+		for j := range s.Out.Services[i].Containers {
+			k := &s.Out.Services[i].Containers[j]
+			s.sealMounts(k)
+			visible.Containers = append(visible.Containers, s.sealContainer(k))
+			slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int {
+				return strings.Compare(a.Target, b.Target)
+			})
+		}
+		s.checkVisible(&visible, visible.Name)
+	}
+	rest := *s.Out
+	rest.Services = nil
+	s.checkVisible(&rest, "")
+	slices.SortStableFunc(s.Out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// checkVisible finds the placeholders that no ${...} put there, such as those of a label_file.
+func (s *Sealer) checkVisible(v any, service string) {
+	found := s.Sealed.Find(string(manifest.Canonical(v)))
+	slices.Sort(found)
+	for _, placeholder := range slices.Compact(found) {
+		s.RefuseSealed(placeholder, "a field of "+cmp.Or(service, "the stack")+" that uses it", s.Out.Origin(service))
+	}
+}
+
+// sealContainer adds the secret with a container's values. It returns the container without the
+// texts that may hold placeholders.
+func (s *Sealer) sealContainer(k *manifest.Container) manifest.Container {
+	var used []string
+	pos := s.Out.Origin(k.Name)
+	rest := k.MapSealable(func(text string) string {
+		if sops.HasCiphertext([]byte(text)) {
+			s.Errorf(RuleSOPS, pos, CiphertextMessage)
+		}
+		used = append(used, s.Sealed.Find(text)...)
+		return ""
+	})
+	size, known := s.Sealed.measure(used)
+	if size > maxRevealed {
+		s.Errorf("limit", pos, "the sealed variables of %s expand to more than %s; use fewer references",
+			k.Name, manifest.Bytes(maxRevealed))
+	}
+	if len(used) == 0 || size > maxRevealed {
+		return rest
+	}
+	var data []byte
+	if known {
+		values := manifest.SealedValues{}
+		for _, placeholder := range used {
+			values[placeholder] = s.Sealed.values[placeholder]
+		}
+		data = manifest.Canonical(values)
+	}
+	s.addSealed(k, k.Name, manifest.SecretUse{Target: manifest.ValuesTarget}, data, pos)
+	return rest
+}
+
+// addSealed gives a container a derived secret. A nil value is unknown.
+func (s *Sealer) addSealed(
+	k *manifest.Container, key string, use manifest.SecretUse, value []byte, at manifest.Pos,
+) {
+	use.Secret = manifest.SealedPrefix + s.Out.Name + "/" + key
+	k.Secrets = append(k.Secrets, use)
+	s.Out.Secrets = append(s.Out.Secrets, manifest.Secret{Name: use.Secret, Key: manifest.SealedPrefix + key})
+	s.setSecretValue(use.Secret, value, at)
+}
+
+func (s *Sealer) setSecretValue(name string, value []byte, pos manifest.Pos) {
+	switch {
+	case value == nil:
+		delete(s.Out.SecretValues, name)
+	case len(value) > manifest.MaxSecret:
+		s.refuseSize(pos)
+	case s.Charge(diag.Weight{Bytes: len(value)}, pos):
+		s.Out.SecretValues[name] = value
+	}
+}
+
+// revealSecrets completes the secrets that come from sealed variables or encrypted files.
+func (s *Sealer) revealSecrets() {
+	for i, secret := range s.Out.Secrets {
+		value, pos := s.Out.SecretValues[secret.Name], s.Out.Origin("secrets."+secret.Key)
+		file, isFile := s.SecretFile(secret.Key)
+		switch isEncrypted := sops.HasCiphertext(value); {
+		case isFile && isEncrypted && !s.KeepEncrypted && s.OmitEncrypted:
+			s.Out.Secrets[i].External = true
+			delete(s.Out.SecretValues, secret.Name)
+		case isFile && isEncrypted && !s.KeepEncrypted:
+			_, plain := s.openSOPS(file, value, true)
+			s.setSecretValue(secret.Name, plain, pos)
+		case isFile:
+		case isEncrypted:
+			s.Errorf(RuleSOPS, pos, CiphertextMessage)
+		case len(s.Sealed.Find(string(value))) > 0:
+			s.setSecretValue(secret.Name, s.reveal(string(value), pos), pos)
+		}
+	}
+}
+
+// sealMounts replaces the mounted files that have sealed content with secrets.
+func (s *Sealer) sealMounts(k *manifest.Container) {
+	k.Mounts = slices.DeleteFunc(k.Mounts, func(m manifest.Mount) bool {
+		if m.Kind != manifest.MountContent || s.Stopped() {
+			return false
+		}
+		pos := s.Out.Origin(k.Name + ".mounts[" + m.Target + "]")
+		value, isSealed := s.sealedContent(k.Name, m, pos)
+		if isSealed {
+			use := manifest.SecretUse{Target: m.Target, UID: m.UID, GID: m.GID, Mode: m.Mode}
+			s.addSealed(k, k.Name+m.Target, use, value, pos)
+		}
+		return isSealed
+	})
+}
+
+func (s *Sealer) sealedContent(service string, m manifest.Mount, pos manifest.Pos) (value []byte, isSealed bool) {
+	blob := s.Blobs[m.Digest]
+	if text := string(blob.Data); !m.Dir && len(s.Sealed.Find(text)) > 0 {
+		return s.reveal(text, pos), true
+	}
+	if s.KeepEncrypted {
+		return nil, false
+	}
+	if m.Dir || m.Seed {
+		source, _ := s.Tree.Resolve(path.Join(s.Out.Dir, m.Source))
+		for _, file := range slices.Sorted(maps.Keys(s.Tree.Encrypted)) {
+			if checkout.IsWithin(file, source) {
+				s.Add(manifest.Warn, RuleSOPS, pos, service, "%s stays encrypted in the mount at %s; "+
+					"mount the file itself to decrypt it, or set keepEncrypted in gitops.yaml", file, m.Target)
+				break
+			}
+		}
+		return nil, false
+	}
+	if file, _ := s.Tree.Resolve(blob.Path); !s.Tree.Encrypted[file] {
+		return nil, false
+	}
+	data, err := s.Tree.Read(blob.Path)
+	if err != nil {
+		s.Unreadable(blob.Path, fmt.Errorf("decrypt: %w", err), pos)
+		return nil, true
+	}
+	_, value = s.openSOPS(blob.Path, data, true)
+	return value, true
+}

@@ -1,0 +1,76 @@
+package yamlfile
+
+import (
+	"bytes"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+)
+
+// syntaxHints translates the parser's messages for common mistakes.
+var syntaxHints = []struct {
+	parser, hint string
+	atStart      bool // report the line where the construct starts, as for an unclosed quote
+}{
+	{parser: "found unexpected end of stream", hint: "unterminated string; add the closing quote", atStart: true},
+	{parser: "could not find expected ':'", hint: "expected KEY: VALUE; add the colon or fix the indentation",
+		atStart: true},
+	{parser: "mapping values are not allowed", hint: "unexpected key; " +
+		"check the indentation and the colon on the previous line, and quote strings that contain \": \""},
+	{parser: "did not find expected ',' or", hint: "missing comma or closing bracket"},
+	{parser: "did not find expected key",
+		hint: "unexpected content; check the indentation, and remove anything after a closing quote"},
+	{parser: "did not find expected '-'", hint: "expected a list entry; indent it like the entries above"},
+	{parser: "tab character", hint: "indent with spaces, not with tabs"},
+	{parser: "cannot start any token", hint: "an unquoted string cannot start with @, ` or %; quote it"},
+	{parser: "unknown anchor",
+		hint: "unknown alias; define its anchor with & first, or quote a string that starts with *"},
+	{parser: "unknown escape", hint: `unknown escape sequence; use \\ for a backslash, or single quotes`},
+	{parser: "control characters", hint: "the file contains a control character; remove it"},
+}
+
+var linePattern = regexp.MustCompile(`line (\d+)(?:, column \d+)?:? ?`)
+
+var offsetPattern = regexp.MustCompile(`^offset (\d+): `)
+
+// Explain converts an error of the YAML library to a fault with a line and a hint.
+func Explain(err error, data []byte) *diag.Fault {
+	text := strings.TrimPrefix(err.Error(), "yaml: ")
+	text = strings.TrimPrefix(text, "load errors: ")
+	text, _, _ = strings.Cut(text, "\n")
+	// The parser counts lines from 0, and prints line 0 as an unknown position.
+	text = strings.ReplaceAll(text, "<unknown position>", "line 0")
+	line, first := 0, 0
+	if m := offsetPattern.FindStringSubmatch(text); m != nil {
+		at, _ := strconv.Atoi(m[1])
+		line, text = diag.LineAt(data, at), text[len(m[0]):]
+	}
+	// The parser prints the start of the enclosing construct, then the position of the error.
+	if all := linePattern.FindAllStringSubmatchIndex(text, -1); all != nil {
+		m := all[len(all)-1]
+		line, _ = strconv.Atoi(text[m[2]:m[3]])
+		first, _ = strconv.Atoi(text[all[0][2]:all[0][3]])
+		if strings.HasPrefix(text, "while parsing") {
+			line++ // yaml v4.0.0-rc.4 counts from 0 in errors of its parser, from 1 in those of its scanner
+		}
+		if rest := strings.TrimSpace(text[m[1]:]); rest != "" {
+			text = rest
+		}
+	}
+	lines := bytes.Split(data, []byte("\n"))
+	if strings.Contains(text, "cannot start any token") && line > 0 && line <= len(lines) &&
+		bytes.HasPrefix(bytes.TrimLeft(lines[line-1], " "), []byte("\t")) {
+		text = "tab character"
+	}
+	for _, p := range syntaxHints {
+		if strings.Contains(text, p.parser) {
+			if text = p.hint; p.atStart {
+				line = first
+			}
+			break
+		}
+	}
+	return diag.Faultf(line, "yaml-syntax", "invalid YAML: %s", text)
+}

@@ -1,0 +1,68 @@
+package manifest
+
+// Bundle is one rendered revision of a source.
+type Bundle struct {
+	Source   string    `json:"source"`
+	Revision Revision  `json:"revision"`
+	Stacks   []Stack   `json:"stacks,omitempty"`   // sorted by name; omits stacks with an error in Problems
+	Problems []Problem `json:"problems,omitempty"` // sorted by file and line
+	// Found lists every stack of the revision, including broken ones, which must not be taken as removed.
+	Found []FoundStack `json:"found,omitempty"`
+	// Settings are the source-wide settings of gitops.yaml.
+	Settings Settings `json:"settings,omitzero"`
+	// Automation holds the rules for writing back to Git.
+	Automation Automation `json:"-"`
+	// Blobs locates each file that the stacks mount, by digest. It is not part of any hash.
+	Blobs map[string]BlobRef `json:"-"`
+	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.
+	FormerMounts map[string][]FormerMount `json:"formerMounts,omitempty"`
+}
+
+// FoundStack names a stack of the revision and its directory.
+type FoundStack struct {
+	Name string `json:"name"`
+	Dir  string `json:"dir"` // relative to the repository, "." for its root
+	// Files are the Compose files that were merged, in order, relative to the repository.
+	Files []string `json:"files,omitempty"`
+}
+
+// BlobRef locates the bytes of a blob: in a file of the checkout, or in Data.
+type BlobRef struct {
+	Path string // relative to the checkout's root
+	Data []byte // for content that no single file holds: inline configs and directory listings
+	Size int64  // bytes
+}
+
+// Revision is one commit of a source.
+type Revision struct {
+	Ref    string `json:"ref,omitempty"`    // branch or tag, without refs/heads/
+	Commit string `json:"commit,omitempty"` // full hex ID
+}
+
+// String formats a revision for users, with the first 8 digits of the commit: main@sha1:2f6c0d1b.
+func (r Revision) String() string {
+	if r.Commit == "" {
+		return "none"
+	}
+	kind := "sha1"
+	if len(r.Commit) > 40 {
+		kind = "sha256"
+	}
+	short := r.Commit[:min(8, len(r.Commit))]
+	if r.Ref == "" {
+		return kind + ":" + short
+	}
+	return r.Ref + "@" + kind + ":" + short
+}
+
+// Settings are the settings of gitops.yaml for the whole source.
+type Settings struct {
+	PruneOff bool `json:"pruneOff,omitzero"` // keep what is removed from Git
+	// PruneBudget is the percentage of a source's stacks, services or volumes that one revision may remove without
+	// approval. 0 means the default of 50.
+	PruneBudget int `json:"pruneBudget,omitzero"`
+	// PruneVolumes makes pruning delete volumes too, unless the stack has its own setting.
+	PruneVolumes bool `json:"pruneVolumes,omitzero"`
+	// ChangeBudget is the percentage of a source's services that one revision may change without approval. 0 means all.
+	ChangeBudget int `json:"changeBudget,omitzero"`
+}

@@ -1,0 +1,134 @@
+package manifest
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// Volume is a named volume.
+type Volume struct {
+	Name     string            `json:"name"` // real name: stack_key, or the value of `name:`
+	Key      string            `json:"key"`
+	External bool              `json:"external,omitzero"`
+	Driver   string            `json:"driver,omitempty"` // "" or local
+	Options  map[string]string `json:"options,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+}
+
+// Local reports whether the volume's data is on only one node. An NFS volume is not local, because every node reaches
+// it.
+func (v Volume) Local() bool {
+	switch v.Options["type"] {
+	case "nfs", "nfs4", "cifs", "smb3":
+		return v.Bind()
+	}
+	return true
+}
+
+// Bind reports whether the volume is a host path. With the bind option, the kernel ignores the type.
+func (v Volume) Bind() bool {
+	return slices.ContainsFunc(strings.Split(strings.ToLower(v.Options["o"]), ","), func(o string) bool {
+		o = strings.TrimSpace(o)
+		return o == "bind" || o == "rbind"
+	})
+}
+
+// Own reports whether the volume is a directory created for the stack: it is not external, and no driver option names
+// other storage.
+func (v Volume) Own() bool { return !v.External && v.Options["type"] == "" }
+
+// MountKind is the type of a mount's source.
+type MountKind string
+
+// The kinds of mounts.
+const (
+	MountVolume    MountKind = "volume"    // a named volume
+	MountAnonymous MountKind = "anonymous" // a separate volume for each slot, kept with the slot
+	MountBind      MountKind = "bind"      // an absolute path of the host
+	MountData      MountKind = "data"      // a relative path that is not in the commit; below the data root
+	MountContent   MountKind = "content"   // a file or directory of the commit, read-only
+	MountTmpfs     MountKind = "tmpfs"
+)
+
+// Mount is a mount in a container's file system.
+type Mount struct {
+	Kind   MountKind `json:"kind"`
+	Target string    `json:"target"` // absolute, clean
+	// Source is the real name of a volume, the host path of a bind, the path of data below the stack's data root, or
+	// the path of content relative to the stack's directory.
+	Source   string `json:"source,omitempty"`
+	ReadOnly bool   `json:"readOnly,omitzero"`
+	// Digest identifies the blob of content as sha256:HEX: a file, or a directory's list of [ListingEntry].
+	Digest string `json:"digest,omitempty"`
+	Dir    bool   `json:"dir,omitzero"` // content is a directory
+	// Seed copies the content once into a writable directory kept like a volume (x-gitops: seed).
+	Seed bool   `json:"seed,omitzero"`
+	UID  string `json:"uid,omitempty"` // configs: owner and mode of the file
+	GID  string `json:"gid,omitempty"`
+	Mode uint32 `json:"mode,omitzero"` // content: permission bits for a config; tmpfs: of its root
+
+	Relabel     string `json:"relabel,omitempty"`     // for SELinux: z (shared) or Z (private); format 6
+	NoCopy      bool   `json:"noCopy,omitzero"`       // volume: do not fill it from the image
+	Subpath     string `json:"subpath,omitempty"`     // of a volume
+	Propagation string `json:"propagation,omitempty"` // bind
+	MustExist   bool   `json:"mustExist,omitzero"`    // bind in long syntax: a missing host path is an error
+	// Recursive controls the submounts of a bind. By default they are included, and read-only with the bind if the node
+	// supports that. "disabled" excludes them, "writable" leaves them writable, and "readonly" fails the start if they
+	// cannot be made read-only.
+	Recursive string `json:"recursive,omitempty"`
+	Size      Bytes  `json:"size,omitzero"`     // tmpfs
+	Options   string `json:"options,omitempty"` // tmpfs: further mount options
+	Shared    bool   `json:"shared,omitzero"`   // x-gitops: storage: shared; not local data
+}
+
+// Local reports whether the mount holds local data, which ties a slot to its node. For a named volume, [Volume.Local]
+// must hold too.
+func (m Mount) Local() bool {
+	if m.Shared {
+		return false
+	}
+	switch m.Kind {
+	case MountVolume, MountAnonymous, MountData:
+		return true
+	case MountContent:
+		return m.Seed
+	case MountBind:
+		if m.ReadOnly {
+			return false
+		}
+		for _, root := range []string{"/proc", "/sys", "/dev"} {
+			if isWithin(m.Source, root) {
+				return false
+			}
+		}
+		return !isSocketPath(m.Source)
+	}
+	return false
+}
+
+// isLocalData reports whether a mount holds local data, considering the declaration of its volume.
+func (s *Stack) isLocalData(m Mount) bool {
+	return m.Local() && (m.Kind != MountVolume ||
+		slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Name == m.Source && v.Local() }))
+}
+
+// ListingEntry is one file of a content directory.
+type ListingEntry struct {
+	Path   string `json:"path"`             // relative, slash-separated
+	Digest string `json:"digest,omitempty"` // of the file's bytes
+	Exec   bool   `json:"exec,omitzero"`
+	Link   string `json:"link,omitempty"` // symbolic link inside the directory
+	Size   int64  `json:"size,omitzero"`
+}
+
+// isWithin reports whether the absolute path p is root or is below it.
+func isWithin(p, root string) bool {
+	p = path.Clean(p)
+	return p == root || strings.HasPrefix(p, strings.TrimSuffix(root, "/")+"/")
+}
+
+// isSocketPath reports whether a host path is named like a socket.
+func isSocketPath(p string) bool {
+	return strings.HasSuffix(p, ".sock") || strings.HasSuffix(p, ".socket")
+}

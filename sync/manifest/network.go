@@ -1,0 +1,82 @@
+package manifest
+
+import (
+	"slices"
+	"strconv"
+)
+
+// Network is a network that tasks of the stack can join.
+type Network struct {
+	Name     string            `json:"name"` // real name
+	Key      string            `json:"key"`  // name in the file
+	External bool              `json:"external,omitzero"`
+	Internal bool              `json:"internal,omitzero"`
+	Subnet   string            `json:"subnet,omitempty"` // ipam: CIDR
+	Gateway  string            `json:"gateway,omitempty"`
+	Macvlan  *Macvlan          `json:"macvlan,omitempty"` // nil for a bridge
+	IPv6     bool              `json:"ipv6,omitzero"`     // format 6
+	Subnet6  string            `json:"subnet6,omitempty"` // with IPv6; empty = a unique local prefix
+	Labels   map[string]string `json:"labels,omitempty"`
+}
+
+// Attachment puts a service on a network.
+type Attachment struct {
+	Network string   `json:"network"` // real name: stack_name, or that of an external network
+	Aliases []string `json:"aliases,omitempty"`
+	IPv4    string   `json:"ipv4,omitempty"` // a fixed address; one replica only
+	MAC     string   `json:"mac,omitempty"`
+
+	// Format 6.
+	IPv6      string   `json:"ipv6,omitempty"`      // a fixed address; one replica only
+	Interface string   `json:"interface,omitempty"` // empty = eth0, eth1 and so on, by position
+	LinkLocal []string `json:"linkLocal,omitempty"` // additional addresses
+}
+
+// DNS is the resolver configuration of a task.
+type DNS struct {
+	Servers []string `json:"servers,omitempty"`
+	Search  []string `json:"search,omitempty"`
+	Options []string `json:"options,omitempty"`
+}
+
+// RuleEncryptedNetwork is the rule of the notice for a network that asks for encryption.
+const RuleEncryptedNetwork = "network-encrypted"
+
+// InterfaceName returns the name that the interface on the service's i-th network has in its tasks.
+func (s *Service) InterfaceName(i int) string {
+	if name := s.Networks[i].Interface; name != "" {
+		return name
+	}
+	position := 0 // among the interfaces without a name
+	for _, at := range s.Networks[:i] {
+		if at.Interface == "" {
+			position++
+		}
+	}
+	for n := 0; ; n++ {
+		name := "eth" + strconv.Itoa(n)
+		if slices.ContainsFunc(s.Networks, func(at Attachment) bool { return at.Interface == name }) {
+			continue
+		}
+		if position--; position < 0 {
+			return name
+		}
+	}
+}
+
+// Macvlan puts the tasks of a network directly on a LAN, each with its own MAC address.
+type Macvlan struct {
+	Parent   string   `json:"parent"`             // the host's interface, on every node that runs a task
+	Mode     string   `json:"mode,omitempty"`     // empty (bridge), private, vepa or passthru
+	Range    string   `json:"range,omitempty"`    // CIDR to allocate from; empty for the whole subnet
+	Reserved []string `json:"reserved,omitempty"` // addresses that are never allocated, sorted
+}
+
+// Equal reports whether two settings are equal. Either may be nil.
+func (m *Macvlan) Equal(o *Macvlan) bool {
+	if m == nil || o == nil {
+		return m == o
+	}
+	sameLink := m.Parent == o.Parent && m.Mode == o.Mode
+	return sameLink && m.Range == o.Range && slices.Equal(m.Reserved, o.Reserved)
+}

@@ -1,0 +1,99 @@
+package render
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// assemble builds the bundle. It drops the parts of other stacks, runs the checks across stacks, and sorts.
+func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle {
+	b := &manifest.Bundle{
+		Source: l.opts.Source, Revision: l.opts.Revision, Settings: l.settings.SourceSettings(),
+		Blobs: map[string]manifest.BlobRef{},
+	}
+	kept, partNotices := WithoutParts(rendered)
+	problems := append(l.sourceProblems(plans, rendered), partNotices...)
+	duplicates := findDuplicateNames(kept)
+	slices.SortStableFunc(kept, func(a, b *Rendering) int {
+		return cmp.Or(strings.Compare(a.Found.Name, b.Found.Name), strings.Compare(a.Found.Dir, b.Found.Dir))
+	})
+	b.Found, b.Stacks = slices.Grow(b.Found, len(kept)), slices.Grow(b.Stacks, len(kept))
+	for _, r := range kept {
+		b.Found = append(b.Found, r.Found)
+		if p, ok := duplicates[r]; ok {
+			problems = append(problems, p)
+		} else if !l.hasBadSettings { // without its settings, a stack's problems may be false
+			problems = append(problems, r.Problems...)
+			l.addStack(b, r)
+		}
+	}
+	problems = append(problems, checkSharedPorts(b)...)
+	problems = append(problems, checkSharedVolumes(b)...)
+	orderWaves(b, plans, rendered)
+	problems = append(problems, checkDependencies(b)...)
+	problems = append(problems, l.settings.AddAutomation(b)...)
+	problems = l.filterProblems(b, problems)
+	manifest.SortProblems(problems)
+	b.Problems = slices.Compact(problems)
+	return b
+}
+
+// addStack adds the stack of a rendering to the bundle, if it has one.
+func (l *Loader) addStack(b *manifest.Bundle, r *Rendering) {
+	if r.Stack == nil {
+		return
+	}
+	b.Stacks = append(b.Stacks, copyStack(r.Stack))
+	maps.Copy(b.Blobs, r.Blobs)
+	if len(l.settings.ImageUpdates)+len(l.settings.Promotions) > 0 {
+		if b.Automation.EnvFiles == nil {
+			b.Automation.EnvFiles = map[string][]string{}
+		}
+		b.Automation.EnvFiles[r.Found.Name] = r.EnvFiles
+	}
+	if len(r.FormerMounts) > 0 {
+		if b.FormerMounts == nil {
+			b.FormerMounts = map[string][]manifest.FormerMount{}
+		}
+		b.FormerMounts[r.Found.Name] = r.FormerMounts
+	}
+}
+
+func (l *Loader) filterProblems(b *manifest.Bundle, problems []manifest.Problem) []manifest.Problem {
+	for _, reader := range l.opts.Readers {
+		if filter, ok := reader.(ProblemFilter); ok {
+			problems = filter.FilterProblems(b, problems)
+		}
+	}
+	return problems
+}
+
+// copyStack copies the parts of a stack that callers modify, which protects the cache. Maps stay shared.
+func copyStack(s *manifest.Stack) manifest.Stack {
+	out := *s
+	out.Secrets = slices.Clone(s.Secrets)
+	out.Networks = slices.Clone(s.Networks)
+	out.Volumes = slices.Clone(s.Volumes)
+	out.Services = slices.Clone(s.Services)
+	for i := range out.Services {
+		svc := &out.Services[i]
+		svc.Containers = slices.Clone(svc.Containers)
+		for j := range svc.Containers {
+			c := &svc.Containers[j]
+			c.Secrets, c.Mounts = slices.Clone(c.Secrets), slices.Clone(c.Mounts)
+			c.Health, c.Probe, c.Readiness = clonePointer(c.Health), clonePointer(c.Probe), clonePointer(c.Readiness)
+		}
+	}
+	return out
+}
+
+func clonePointer[T any](p *T) *T {
+	if p == nil {
+		return nil
+	}
+	return new(*p)
+}

@@ -1,0 +1,63 @@
+package render
+
+import (
+	"fmt"
+
+	"github.com/gitopsd/gitopsd/sync/internal/bytesize"
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Options select what to load.
+type Options struct {
+	// Readers are the input formats. The first must be a [DefaultReader]. With more than one, the entries of
+	// gitops.yaml accept the key format.
+	Readers []Reader
+
+	Root string // absolute directory of the tree: an immutable checkout, or a work tree
+	Path string // subdirectory that holds the stacks; empty for the whole tree
+	// Files, if set, are the files of the only stack, relative to Root and in merge order.
+	Files []string
+
+	Source   string // name of the source, and of a stack at the root of the tree
+	Revision manifest.Revision
+	Cluster  string            // selects the overrides under clusters: in gitops.yaml
+	Vars     map[string]string // override .env and gitops.yaml
+	Profiles []string          // enabled in addition to those of gitops.yaml
+
+	// Hash returns the object hash of a file, directory or link, and whether the commit has that path. A path
+	// that has a hash but is not below Root was omitted from the checkout. Hash is called concurrently. It is nil
+	// for a work tree, which disables the cache.
+	Hash  func(path string) (string, bool)
+	Cache *Cache // keeps the results for the next load; may be nil
+
+	// Omitted describes the entries of the commit that the checkout lacks, with rules that begin with
+	// manifest.RuleTree. They are reported for each stack that mounts them.
+	Omitted []manifest.Problem
+
+	Limits Limits // zero fields have their defaults
+
+	// Values are the cluster's stored variables, SOPS keys and deployed stacks; may be nil.
+	Values *manifest.Values
+	// SkipDecryption renders SOPS files without their values, for checks that have no key.
+	SkipDecryption bool
+	// Ignored lists the files and directories of a work tree that a commit would lack, relative to Root.
+	Ignored []string
+	// Settings replaces the content of gitops.yaml unless it is nil.
+	Settings []byte
+}
+
+// Limits bounds the size of files, mounted directories, stacks and the tree.
+type Limits = checkout.Limits
+
+// DefaultMountedFileSize is the default size limit of a mounted repository file.
+const DefaultMountedFileSize = checkout.DefaultMountedFileSize
+
+// ParseSize reads a positive size for [Limits], such as 200MiB or 1g.
+func ParseSize(text string) (int64, error) {
+	size, err := bytesize.Parse(text)
+	if err != nil || size <= 0 {
+		return 0, fmt.Errorf("invalid size %q; use a value such as 200MiB", text)
+	}
+	return int64(size), nil
+}

@@ -1,0 +1,108 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Plan is a stack before it is read: its files, and its entry in gitops.yaml.
+type Plan struct {
+	Name    string // empty if the files or the directory name the stack
+	Dir     string // relative to the root
+	Files   []string
+	Entry   settings.Stack
+	Line    int               // of the entry; 0 if there is none
+	Problem *manifest.Problem // why the stack cannot be read
+
+	format     string
+	isDeclared bool // by gitops.yaml or Options.Files, so it is never part of another stack
+}
+
+// PlanFiles returns a plan for files of the default format, as if an entry of gitops.yaml listed them.
+func (l *Loader) PlanFiles(files ...string) Plan {
+	return Plan{Dir: path.Dir(files[0]), Files: files, Entry: settings.Stack{Files: files}, format: l.defaultFormat()}
+}
+
+func (l *Loader) defaultFormat() string { return l.defaultReader.Format().Name }
+
+// planStacks finds the stacks of the tree.
+func (l *Loader) planStacks() ([]Plan, error) {
+	if len(l.opts.Files) > 0 {
+		files := make([]string, len(l.opts.Files))
+		for i, f := range l.opts.Files {
+			files[i] = path.Clean(f)
+		}
+		return []Plan{{Dir: path.Dir(files[0]), Files: files, format: l.defaultFormat(), isDeclared: true}}, nil
+	}
+	var plans []Plan
+	covered := map[string]bool{}
+	for i, e := range l.settings.Stacks {
+		if e.HasLocation() {
+			plans = append(plans, l.planEntry(i, covered))
+		}
+	}
+	if l.settings.Discover == nil || *l.settings.Discover {
+		var err error
+		if plans, err = l.discover(plans, covered); err != nil {
+			return nil, err
+		}
+	}
+	if len(plans) == 0 && !l.hasBadSettings {
+		l.problems = append(l.problems, manifest.Problem{
+			Severity: manifest.Notice, Rule: "layout-none",
+			Message: fmt.Sprintf("no stacks found; name a file %s, or list it under stacks: in %s",
+				l.defaultReader.Format().FileNames, settings.FileName),
+		})
+	}
+	if len(plans) > l.opts.Limits.Stacks {
+		return nil, fmt.Errorf("the repository has %d stacks, more than the limit of %d; split it into several sources",
+			len(plans), l.opts.Limits.Stacks)
+	}
+	return plans, nil
+}
+
+// planEntry plans an entry of gitops.yaml that has a path or files. It adds the entry's directories to covered.
+func (l *Loader) planEntry(index int, covered map[string]bool) Plan {
+	e := l.settings.Stacks[index]
+	p := Plan{
+		Name: e.Name, Dir: path.Join(l.base, e.Path), Entry: e, Line: l.settings.Line("stacks", index),
+		format: cmp.Or(e.Format, l.defaultFormat()), isDeclared: true,
+	}
+	if dir, err := l.tree.Resolve(p.Dir); err == nil {
+		p.Dir = dir
+	} else {
+		p.Problem = l.settingsError(p.Line, stackPathRule, fmt.Sprintf(
+			"path %q of stack %s is not a directory in the repository; correct it",
+			e.Path, cmp.Or(e.Name, path.Base(e.Path))))
+	}
+	covered[p.Dir] = true
+	if len(e.Files) > 0 {
+		for _, f := range e.Files {
+			name := path.Join(p.Dir, f)
+			p.Files = append(p.Files, name)
+			covered[path.Dir(name)] = true
+		}
+		p.Dir = path.Dir(p.Files[0])
+	} else if p.Problem == nil {
+		l.detectFiles(&p)
+	}
+	return p
+}
+
+const stackPathRule = "stack-path"
+
+// detectFiles lets the plan's reader select the files of its directory.
+func (l *Loader) detectFiles(p *Plan) {
+	reader := l.readers[p.format]
+	if entries, err := l.tree.ReadDir(p.Dir); err == nil {
+		p.Files, p.Problem = reader.Detect(Dir{Tree: l.tree, Path: p.Dir, Entries: entries})
+	}
+	if len(p.Files) == 0 && p.Problem == nil {
+		p.Problem = l.settingsError(p.Line, stackPathRule, fmt.Sprintf(
+			"directory %q has no %s file; list the stack's files under files:", p.Entry.Path, reader.Format().Title))
+	}
+}
