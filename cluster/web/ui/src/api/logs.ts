@@ -1,7 +1,6 @@
-import { useEffect, useState } from "preact/hooks";
-import { useStore } from "../store";
+import { useState } from "preact/hooks";
 import { APIError, readLines, sleep, toAPIError } from "./client";
-import { visible } from "./query";
+import { useStream } from "./query";
 
 const maxLines = 200_000;
 const maxCharacters = 64 << 20;
@@ -93,13 +92,8 @@ async function follow(path: string, signal: AbortSignal, publish: (log: Log) => 
 export function useLog(source: LogSource, tail: number): [Log, () => void] {
   const [log, setLog] = useState<Log & { query?: string }>(connecting);
   const [attempt, setAttempt] = useState(0);
-  const isVisible = useStore(visible);
   const query = JSON.stringify({ follow: true, ...source, tail });
-  useEffect(() => {
-    if (!isVisible) return;
-    const controller = new AbortController();
-    follow(`/v1/logs?${new URLSearchParams({ query })}`, controller.signal, (next) => setLog({ ...next, query }));
-    return () => controller.abort();
-  }, [query, isVisible, attempt]);
+  const path = `/v1/logs?${new URLSearchParams({ query })}`;
+  useStream((signal) => follow(path, signal, (next) => setLog({ ...next, query })), [query, attempt]);
   return [log.query === query ? log : connecting, () => setAttempt(attempt + 1)];
 }

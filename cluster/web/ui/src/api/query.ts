@@ -1,4 +1,4 @@
-import { useEffect, useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { Store, useStore } from "../store";
 import { type APIError, get, readLines, sleep, toAPIError } from "./client";
 import type { Responses } from "./types";
@@ -6,9 +6,23 @@ import type { Responses } from "./types";
 const reconnectDelay = 2000;
 const heartbeat = 10_000;
 
-/** Hidden tabs close their streams, because a browser opens only six connections to a host. */
-export const visible = new Store(!document.hidden);
+/** Whether the page is in the foreground. */
+const visible = new Store(!document.hidden);
 document.addEventListener("visibilitychange", () => visible.set(!document.hidden));
+
+/**
+ * Runs a stream while the page is visible, because a browser opens only six connections to a host. This is a layout
+ * effect: a page that the user leaves is frozen before ordinary effects run, and would keep its connection.
+ */
+export function useStream(follow: (signal: AbortSignal) => void, inputs: unknown[]) {
+  const isVisible = useStore(visible);
+  useLayoutEffect(() => {
+    if (!isVisible) return;
+    const controller = new AbortController();
+    follow(controller.signal);
+    return () => controller.abort();
+  }, [isVisible, ...inputs]);
+}
 
 const changes = new Store(null);
 
@@ -27,17 +41,11 @@ async function followChanges(signal: AbortSignal) {
 
 /** Keeps all queries current. The heartbeat detects a connection that has silently died. */
 export function useChangeStream() {
-  const isVisible = useStore(visible);
-  useEffect(() => {
-    if (!isVisible) return;
-    const controller = new AbortController();
+  useStream((signal) => {
     const timer = setInterval(refresh, heartbeat);
-    followChanges(controller.signal);
-    return () => {
-      controller.abort();
-      clearInterval(timer);
-    };
-  }, [isVisible]);
+    signal.addEventListener("abort", () => clearInterval(timer));
+    followChanges(signal);
+  }, []);
 }
 
 /** After a temporary error, data holds the last response. */
