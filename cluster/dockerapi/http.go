@@ -145,7 +145,7 @@ func (c *client) endpoint(handle func(*request) error) http.HandlerFunc {
 		var err error
 		if r.snapshot, err = c.current(); err == nil {
 			if err = handle(r); err != nil && api.KindOf(err) == api.Denied {
-				c.noteRefusal(req, err)
+				c.noteRefusal(req, r.snapshot.view, err)
 			}
 		}
 		if err != nil {

@@ -36,8 +36,9 @@ func (r refusal) isCurrent(v *state.View) bool {
 	return v.Tasks.Ref(r.Task) != nil && grantOf(v, r.Task) == r.Grant
 }
 
-// noteRefusal replicates a refusal, because many programs only log it and appear healthy.
-func (c *client) noteRefusal(req *http.Request, cause error) {
+// noteRefusal replicates a refusal, because many programs only log it and appear healthy. It keeps the grant
+// of the view that refused the call, so that a grant which has arrived since then hides it.
+func (c *client) noteRefusal(req *http.Request, refusedIn *state.View, cause error) {
 	v := c.View()
 	if c.task == "" || v.Format < state.RecordsFormat {
 		return
@@ -47,7 +48,8 @@ func (c *client) noteRefusal(req *http.Request, cause error) {
 	if !slices.Contains(strings.Fields("create start stop restart kill exec logs pause update archive top prune"), action) {
 		action = "write"
 	}
-	latest := refusal{c.task, grantOf(v, c.task), fmt.Sprintf("%s call of %s was refused: %v", action, c.task, cause)}
+	message := fmt.Sprintf("%s call of %s was refused: %v", action, c.task, cause)
+	latest := refusal{c.task, grantOf(refusedIn, c.task), message}
 	c.refusalMu.Lock()
 	defer c.refusalMu.Unlock()
 	stored, _ := refusals.OnNode(c.ID).Get(c.View(), "")
