@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -48,26 +49,27 @@ func (c *cli) stop(ctx context.Context, op api.Operation) error {
 // awaitStopped waits until the tasks of a stack or service, or the containers of a joined service, have exited.
 func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
 	st, _ := c.daemon().Status(ctx, stack) // a new stack has none; await.Stopped reports other errors
-	if _, joined := resolveJoined(st.Stacks, stack+"/"+service); joined == "" {
+	host, joined := resolveJoined(st.Stacks, stack+"/"+service)
+	if joined == "" {
 		return await.Stopped(ctx, c.daemon(), stack, service)
 	}
-	for {
-		stats, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
-		if err != nil {
-			return err
+	return await.Stack(ctx, c.daemon(), stack, func(status reconcile.StackStatus) (string, error) {
+		for _, t := range allTasks(api.Status{Stacks: []reconcile.StackStatus{status}}) {
+			if state.ServiceKey(t.Stack, t.Service) != host || t.Node == "" || t.Over() {
+				continue
+			}
+			processes, err := api.ListProcesses.Call(ctx, c.daemon(), api.TaskQuery{Task: t.ID})
+			if err != nil {
+				return fmt.Sprintf("node %s: %v", t.NodeName, err), nil
+			}
+			// Without the node's report, the container may be between two starts.
+			isRunning := slices.ContainsFunc(processes, func(p api.Process) bool { return p.Container == joined })
+			if isRunning || converge.OwesStopReport(t.Report, joined) {
+				return fmt.Sprintf("%s has not stopped in task %s on node %s", joined, t.ID, t.NodeName), nil
+			}
 		}
-		if nodes := state.Keys(stats.Errors); len(nodes) > 0 {
-			return fmt.Errorf("node %s: %s", nodes[0], stats.Errors[nodes[0]])
-		}
-		if !slices.ContainsFunc(stats.Containers, func(s api.ContainerStats) bool { return s.Container == service }) {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(topInterval):
-		}
-	}
+		return "", nil
+	})
 }
 
 func (c *cli) startCmd() *cobra.Command {

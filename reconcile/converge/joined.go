@@ -153,6 +153,15 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	}
 }
 
+// OwesStopReport reports whether a task's report would say that a joined service is stopped, but does not yet. The
+// report of a task that is not ready, or has another problem, never says so.
+func OwesStopReport(rep state.Report, joined string) bool {
+	if rep.Reason.ID == ReasonJoinedStopped {
+		return !strings.Contains("; "+rep.Reason.Message, "; "+joined+" was ")
+	}
+	return rep.Ready() && rep.Reason.ID == ""
+}
+
 func (p *taskPlanner) failsCheck(name string) bool {
 	return p.mem.Beside[name] == state.HealthUnhealthy ||
 		p.mem.Beside[name] == state.HealthStarting && strings.HasPrefix(p.mem.BesideWhy[name], NeverPassed)

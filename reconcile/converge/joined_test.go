@@ -1,0 +1,30 @@
+package converge_test
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestOwesStopReport(t *testing.T) {
+	ready := func(id, message string) state.Report {
+		reason := state.Reason{ID: id, Message: message}
+		return state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Reason: reason}
+	}
+	for name, c := range map[string]struct {
+		report state.Report
+		owes   bool
+	}{
+		"nothing reported": {ready("", ""), true},
+		"another stopped":  {ready(converge.ReasonJoinedStopped, "webapp was stopped by me"), true},
+		"stopped":          {ready(converge.ReasonJoinedStopped, "app was stopped by me"), false},
+		"stopped second":   {ready(converge.ReasonJoinedStopped, "db was stopped; app was stopped"), false},
+		"another fails":    {ready(converge.ReasonCrashLoop, "db exited with code 1"), false},
+		"not ready":        {state.Report{Phase: state.PhaseRunning, Health: state.HealthUnhealthy}, false},
+	} {
+		if got := converge.OwesStopReport(c.report, "app"); got != c.owes {
+			t.Errorf("%s: got %v, want %v", name, got, c.owes)
+		}
+	}
+}
