@@ -21,6 +21,8 @@ var (
 		"List routes and their certificates")
 	IngressTraffic = newEndpoint[StackQuery, []ServiceTraffic]("GET /v1/traffic", RoleViewer, stackScope,
 		"Compare the requests to canary and stable tasks, summed over nodes")
+	IngressConfirm = newEndpoint[struct{}, RouteConfirmation]("GET /v1/routes/confirmation", RoleViewer, stackScope,
+		"Wait up to 15 s until all nodes serve the current routes and have probed their ports")
 	IngressShow = newEndpoint[struct{}, IngressInfo]("GET /v1/ingress", RoleViewer, clusterScope,
 		"Show the ingress settings and the internal CA")
 	IngressNode = newEndpoint[StackQuery, NodeTraffic]("GET /v1/node/traffic", roleNode, clusterScope,
@@ -97,6 +99,14 @@ type NodeTraffic struct {
 	Versions map[string]TrafficSample `json:"versions,omitempty"`
 	// IdleSeconds is the time since the last request ended, for each service that can scale to zero.
 	IdleSeconds map[string]float64 `json:"idleSeconds,omitempty"`
+	// Probing reports that the node has not yet recorded whether its tasks accept the connections of their routes.
+	Probing bool `json:"probing,omitzero"`
+}
+
+// RouteConfirmation is the response of [IngressConfirm].
+type RouteConfirmation struct {
+	HasRoutes   bool     `json:"hasRoutes"`             // false if the caller sees none, and nothing was awaited
+	Unconfirmed []string `json:"unconfirmed,omitempty"` // names of the nodes that did not confirm in time
 }
 
 // TrafficSample holds the raw counters of one version on one node.

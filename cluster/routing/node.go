@@ -84,8 +84,8 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 		n.Logger.Warn("the ingress proxy exited and lost its connections; see ingress/proxy.log in the data directory")
 	}
 	if err == nil {
-		n.applied.Store(v.Index)
 		n.redirect(ctx, result.InternalPort, n.layout.destinations)
+		n.applied.Store(v.Index)
 	} else {
 		n.redirect(ctx, 0, nil)
 	}

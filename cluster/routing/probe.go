@@ -68,15 +68,20 @@ func dialPort(ctx context.Context, addr netip.AddrPort) error {
 func (r *router) runProbes(ctx context.Context, _ control.State) error {
 	p := prober{router: r, dial: dialPort, listeners: r.Worker.Listeners}
 	var wake <-chan time.Time
+	var ports *[]taskPort
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case ports := <-r.localPorts:
-			p.follow(ports)
+		case ports = <-r.localPorts:
+			p.follow(*ports)
 		case <-wake:
 		}
-		if wake = nil; !p.report(ctx, p.probe(ctx)) || len(p.ports) > 0 {
+		isStored := p.report(ctx, p.probe(ctx))
+		if isStored {
+			r.probed.Store(ports)
+		}
+		if wake = nil; !isStored || len(p.ports) > 0 {
 			wake = time.After(checkInterval)
 		}
 	}
@@ -88,7 +93,8 @@ func (r *router) offerPorts(ports []taskPort) {
 	case <-r.localPorts:
 	default:
 	}
-	r.localPorts <- ports
+	r.offered.Store(&ports)
+	r.localPorts <- &ports
 }
 
 // follow sets the ports to probe. Those that remain keep their state.

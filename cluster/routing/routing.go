@@ -54,7 +54,9 @@ type router struct {
 	applied    atomic.Uint64 // Raft index of the proxy's table
 	isUsed     atomic.Bool
 	isHealthy  atomic.Bool
-	localPorts chan []taskPort // from the node's loop to the prober
+	localPorts chan *[]taskPort // from the node's loop to the prober
+	// offered is the newest list sent on localPorts, and probed the newest whose faults are stored.
+	offered, probed atomic.Pointer[[]taskPort]
 
 	mu      sync.Mutex
 	windows map[windowKey]nodeSamples
@@ -68,7 +70,7 @@ func New(host feature.Host, proxy Proxy, defaultDirectory string) feature.Featur
 // NewWithUI is like [New], and also serves the web UI while the settings name a host for it.
 func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Frontend) feature.Feature {
 	r := &router{Host: host, proxy: proxy, defaultDirectory: defaultDirectory, windows: map[windowKey]nodeSamples{}}
-	r.localPorts, r.frontend = make(chan []taskPort, 1), ui
+	r.localPorts, r.frontend = make(chan *[]taskPort, 1), ui
 	host.Meter.UseTraffic(r.evaluate)
 	return feature.Feature{
 		Controllers: []control.Controller{
@@ -86,6 +88,7 @@ func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Front
 		Routes: []api.Route{
 			api.IngressRoutes.Handle(r.listRoutes),
 			api.IngressTraffic.Handle(r.listTraffic),
+			api.IngressConfirm.Handle(r.confirmRoutes),
 			api.IngressShow.Handle(r.showSettings),
 			api.IngressNode.Handle(func(ctx context.Context, _ api.Reader, q api.StackQuery) (api.NodeTraffic, error) {
 				return r.localTraffic(ctx, q)

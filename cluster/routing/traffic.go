@@ -36,6 +36,7 @@ func (now nodeSamples) sum(counter string, before nodeSamples) (total ingress.Sa
 
 func (r *router) localTraffic(ctx context.Context, q api.StackQuery) (api.NodeTraffic, error) {
 	out := api.NodeTraffic{Index: r.applied.Load(), Versions: map[string]api.TrafficSample{}}
+	out.Probing = r.offered.Load() != r.probed.Load() // after the index, whose ports were offered before it was stored
 	stats, err := r.proxy.Stats(ctx)
 	for counter, sample := range stats.Versions {
 		if q.Stack == "" || strings.HasPrefix(counter, q.Stack+"/") {
@@ -51,7 +52,7 @@ func (r *router) localTraffic(ctx context.Context, q api.StackQuery) (api.NodeTr
 	return out, err
 }
 
-// gather reads the counters of all live nodes but restricted workers, which could forge them.
+// gather reads the counters of all live nodes but restricted workers.
 func (r *router) gather(ctx context.Context, v *state.View, stack string) (nodes nodeSamples, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
@@ -59,7 +60,7 @@ func (r *router) gather(ctx context.Context, v *state.View, stack string) (nodes
 	var calls sync.WaitGroup
 	nodes = nodeSamples{}
 	for id, e := range v.Nodes.All() {
-		if e.Value.Gone != nil || e.Value.Restricted || (id != r.ID && e.Value.Joining()) {
+		if !r.isGathered(id, &e.Value) {
 			continue
 		}
 		calls.Go(func() {

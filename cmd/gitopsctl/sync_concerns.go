@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -24,7 +25,7 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	if len(deployed) == 0 {
 		return nil, nil
 	}
-	concerns, err := c.settledConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
+	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
 	down = map[string]bool{}
 	for _, concern := range concernsFrom(concerns, api.SeverityWarning) {
 		if isOutage(concern) && !down[concern.Stack] {
@@ -39,6 +40,31 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 // isOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
 func isOutage(concern api.Concern) bool {
 	return concern.Severity == api.SeverityCritical && concern.Reason != reconcile.ReasonStopped || concern.IsCrash()
+}
+
+// confirmedConcerns is like settledConcerns, but also waits until the nodes have applied and probed the routes. They
+// are asked second, so that their confirmation includes new certificates.
+func (c *cli) confirmedConcerns(ctx context.Context, selected func(api.Concern) bool) ([]api.Concern, error) {
+	concerns, err := c.settledConcerns(ctx, selected)
+	if err != nil || slices.ContainsFunc(concerns, isOutage) {
+		return concerns, err
+	}
+	var routes api.RouteConfirmation
+	err = c.patient(ctx, func() (err error) {
+		routes, err = api.IngressConfirm.Call(ctx, c.daemon(), struct{}{})
+		return err
+	})
+	if err != nil && api.KindOf(err) != api.NotFound { // older daemons lack the endpoint
+		return concerns, err
+	}
+	if !routes.HasRoutes {
+		return concerns, nil
+	}
+	if len(routes.Unconfirmed) > 0 {
+		c.note("WARNING: these nodes have not confirmed that they serve the routes: %s; see `gitopsctl status`",
+			cleanLine(strings.Join(routes.Unconfirmed, ", ")))
+	}
+	return c.settledConcerns(ctx, selected)
 }
 
 // settledConcerns returns the selected concerns once none of them is likely to change soon.
