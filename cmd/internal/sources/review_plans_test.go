@@ -86,11 +86,13 @@ func TestUnplannedRebaseReportsAllItsCommits(t *testing.T) {
 	forEachForge(t, func(f *forgeTest) {
 		base := f.repo.Tip("main")
 		f.repo.Commit("first", idleStack("shop", "network_mode: host"))
-		last := f.commit(repo.Files{"README": "text"})
+		last := f.repo.Commit("last", repo.Files{"README": "text"})
 		f.Lock()
 		p := f.open(userMaintainer, "topic", last)
 		p.state, p.mergeID, p.base = "merged", last, base
 		f.Unlock()
+		// Only the first two polls after the base has moved look for merges, so the forge must know of it by then.
+		f.operate(api.Operation{Kind: api.OpSync, Source: "apps"})
 		f.expect(p, "fail", "Blocked")
 	})
 }
