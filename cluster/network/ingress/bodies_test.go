@@ -63,6 +63,9 @@ func TestEarlyRejectionOfAnUploadReachesTheClient(t *testing.T) {
 	r := newRig(t, tableOf(manifest.Route{}, serveRaw(t, func(c net.Conn, _ *bufio.Reader, _ *http.Request) {
 		io.WriteString(c, "HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 	})))
+	for _, b := range r.config.Load().backends {
+		b.brief.ExpectContinueTimeout = time.Minute // or a late rejection follows a 100 Continue
+	}
 	const header = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 6000000\r\n"
 	_, in := r.raw(header + "Expect: 100-continue\r\n\r\n")
 	if status := readResponse(t, in).StatusCode; status != http.StatusRequestEntityTooLarge {
