@@ -66,7 +66,8 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		return nil
 	}
 	src, _ := v.Sources.Get(r.source)
-	plan, stacks, err := r.planMerge(ctx, v, src.Value.Seen.Commit, p.Head)
+	base := src.Value.Seen.Commit
+	plan, stacks, err := r.planMerge(ctx, v, base, p.Head)
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
 		p.planKey = r.baseKey(v)
@@ -75,15 +76,19 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		p.withoutPlan(forge.Pending, "Planning failed and will be retried.", "Run gitopsctl status for the cause.")
 		return err
 	}
+	// The dry runs read the live state, which may contain this merge by now. The next pass plans on the new base.
+	if live, _ := r.leader.View().Sources.Get(r.source); p.planned == p.Head && live.Value.Seen.Commit != base {
+		return nil
+	}
 	p.planKey = r.baseKey(v)
-	if len(stacks) == 0 && len(p.Stacks) > 0 && p.planned == p.Head && p.plannedBase != src.Value.Seen.Commit {
+	if len(stacks) == 0 && len(p.Stacks) > 0 && p.planned == p.Head && p.plannedBase != base {
 		// The base may have moved because of this very merge, in any style. The reviewed plan must stay.
 		p.plan = strings.TrimSuffix(p.plan, obsoleteNote) + obsoleteNote
 		return nil
 	}
 	var text strings.Builder
 	report.Markdown(&text, plan)
-	p.plan, p.planned, p.plannedBase = text.String(), p.Head, src.Value.Seen.Commit
+	p.plan, p.planned, p.plannedBase = text.String(), p.Head, base
 	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
 	if plan.Denied() {
 		p.Check = forge.Failure
