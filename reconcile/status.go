@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -119,6 +120,11 @@ type TaskStatus struct {
 
 // Over reports whether the task ended and is not started again.
 func (t TaskStatus) Over() bool { return hasEnded(t.Report) }
+
+// OwesStopReport reports whether the task's node has yet to confirm the stop of a joined service.
+func (t TaskStatus) OwesStopReport(joined string) bool {
+	return converge.OwesStopReport(t.Report, joined)
+}
 
 // StatusOf returns the status of a stack, or false if it does not exist.
 func StatusOf(v *state.View, name string) (StackStatus, bool) {

@@ -11,7 +11,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -64,7 +63,7 @@ func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
 			}
 			// Without the node's report, the container may be between two starts.
 			isRunning := slices.ContainsFunc(processes, func(p api.Process) bool { return p.Container == joined })
-			if isRunning || converge.OwesStopReport(t.Report, joined) {
+			if isRunning || t.OwesStopReport(joined) {
 				return fmt.Sprintf("%s has not stopped in task %s on node %s", joined, t.ID, t.NodeName), nil
 			}
 		}
