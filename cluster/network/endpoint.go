@@ -80,6 +80,13 @@ func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err erro
 	if err := e.check(); err != nil {
 		return "", err
 	}
+	if done, ok := m.detaching.Load(e.Task); ok { // new links have the same names, and would be deleted too
+		select {
+		case <-done.(chan struct{}):
+		case <-ctx.Done():
+			return "", fmt.Errorf("attach task %s: %w", e.Task, ctx.Err())
+		}
+	}
 	select {
 	case m.wiring <- struct{}{}:
 		defer func() { <-m.wiring }()
@@ -397,7 +404,7 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 	if err := m.unpin(task); err != nil {
 		return fmt.Errorf("detach task %s: %w", task, err)
 	}
-	m.deleteLinks(links)
+	m.deleteLinks(task, links)
 	return nil
 }
 
@@ -405,11 +412,15 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 // stay only when a process still holds the namespace.
 const linkGrace = 500 * time.Millisecond
 
-func (m *Manager) deleteLinks(links []string) {
+func (m *Manager) deleteLinks(task string, links []string) {
 	if len(links) == 0 {
 		return
 	}
+	done := make(chan struct{})
+	m.detaching.Store(task, done)
 	m.deleting.Go(func() {
+		defer m.detaching.CompareAndDelete(task, done)
+		defer close(done)
 		if err := awaitOrDelete(links, linkGrace); err != nil {
 			m.log.Warn("failed to delete the links of a detached task", "error", err)
 			m.failMu.Lock()

@@ -320,6 +320,32 @@ func TestLabDetachWhileHeld(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
+// The deletion that Detach leaves to the background must not take the new link of the same task, which has its name.
+func TestLabAttachRightAfterDetach(t *testing.T) {
+	if !inLab(t) {
+		return
+	}
+	m := newLab(t)
+	ensure(t, m, "shop_default", "10.210.1.0/24", false)
+	attach(t, m, "web.1", "shop_default 10.210.1.2")
+	link := m.veths["web.1"][0]
+	for range 5 {
+		if err := m.Detach(t.Context(), "web.1"); err != nil {
+			t.Fatal(err)
+		}
+		for err := error(nil); err == nil; time.Sleep(100 * time.Microsecond) { // until the kernel has deleted it
+			_, err = net.InterfaceByName(link)
+		}
+		attach(t, m, "web.1", "shop_default 10.210.1.2")
+		if err := m.Sync(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := net.InterfaceByName(link); err != nil {
+			t.Fatalf("the attached task has lost its link: %v", err)
+		}
+	}
+}
+
 // Not a check but figures: 50 endpoints and many ports.
 func TestLabFigures(t *testing.T) {
 	if !inLab(t) {

@@ -109,9 +109,10 @@ type Manager struct {
 	zoneTried         time.Time // when firewalld was last configured
 	zoneErr           error     // why that failed
 
-	deleting sync.WaitGroup
-	failMu   sync.Mutex
-	failed   error // of deletions in the background
+	deleting  sync.WaitGroup
+	detaching sync.Map // by task, a channel that is closed once the links of its last Detach are gone
+	failMu    sync.Mutex
+	failed    error // of deletions in the background
 }
 
 // bridge is a network with its link.
