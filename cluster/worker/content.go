@@ -46,7 +46,7 @@ func (w *Worker) PrivateCopy(task string, c *manifest.Container, m manifest.Moun
 // removeStaleContent removes the copies of tasks that disappeared while no worker was running.
 func (w *Worker) removeStaleContent() {
 	entries, err := os.ReadDir(w.contentRoot())
-	if err != nil || !w.cfg.Log.Settled() || w.observingSince.Load() != nil {
+	if err != nil || w.isBehind || w.observingSince.Load() != nil {
 		return
 	}
 	known := map[string]bool{}

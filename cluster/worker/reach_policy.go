@@ -33,7 +33,7 @@ func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoi
 	var p network.Policy
 	if slices.ContainsFunc(all, hasNetworkPolicy) {
 		p = compilePolicy(w.cfg.Node, routableAttachments(view, w.cfg.Node, all, peers))
-	} else if w.reach.policy == nil && !w.cfg.Log.Settled() {
+	} else if w.reach.policy == nil && w.isBehind {
 		return // a replica that is still catching up must not lift the rules of the previous run
 	}
 	if w.reach.policyErr != "" || !reflect.DeepEqual(&p, w.reach.policy) {

@@ -51,7 +51,7 @@ func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view 
 	due := slices.ContainsFunc(slices.Collect(maps.Values(w.volumes.retryAt)), func(at time.Time) bool {
 		return !now.Before(at)
 	})
-	if w.volumes.seenIndex > 0 && complete && len(changed) == 0 && !due || !w.cfg.Log.Settled() {
+	if w.volumes.seenIndex > 0 && complete && len(changed) == 0 && !due || w.isBehind {
 		return w.nextVolumeRetry()
 	}
 	w.volumes.seenIndex = view.Index

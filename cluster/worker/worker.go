@@ -36,6 +36,7 @@ type Worker struct {
 	pendingEvents  []state.Event           // not yet proposed to the log
 	dirty          bool                    // any container may have changed
 	touched        map[string]bool         // IDs of containers that may have changed
+	isBehind       bool                    // the view of this pass may be from before the replica caught up
 	reporting      bool
 	networks       map[string]network.Network
 	networkErrors  map[string]error // why a network could not be created; a new map in each pass
@@ -104,9 +105,12 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer wake.Stop()
 	var repair <-chan time.Time // set while the network cannot be configured
 	for {
-		view := w.cfg.Log.View()
+		view := w.readView()
 		leased := w.leaseChanges()
 		next := w.step(ctx, group, view)
+		if w.isBehind && w.cfg.Log.Settled() { // it caught up during the pass
+			next = time.Now()
+		}
 		if next.IsZero() {
 			wake.Stop()
 		} else {
@@ -139,6 +143,13 @@ func (w *Worker) Run(ctx context.Context) error {
 		}
 		w.runPendingEvents()
 	}
+}
+
+// readView returns the view for a pass. Settled is read first: it says nothing about an earlier view, and a pass that
+// trusts such a view removes the tasks that it lacks.
+func (w *Worker) readView() *state.View {
+	w.isBehind = !w.cfg.Log.Settled()
+	return w.cfg.Log.View()
 }
 
 // runPendingEvents runs the queued events, so that one pass serves all of them.
@@ -189,7 +200,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.maintain(ctx, group, view, assigned)
 	in := converge.Input{
 		Node: w.cfg.Node, Assigned: assigned, Containers: w.containers,
-		Memory: map[string]converge.Memory{}, Settled: w.cfg.Log.Settled(), Now: now,
+		Memory: map[string]converge.Memory{}, Settled: !w.isBehind, Now: now,
 	}
 	for id, m := range w.memory {
 		m.Ended = w.lastReports[id].Ended
