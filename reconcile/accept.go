@@ -332,7 +332,8 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		next.Wanted.Release = manifest.Hash(release)
 		a.recordPlatforms(release, spec)
 		review.applyTo(&next.Wanted)
-		if why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec)); why != nil && !review.Deny {
+		why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec), a.checkPluginOptions(spec))
+		if why != nil && !review.Deny {
 			next.Wanted.Decision, next.Wanted.Reasons = state.DecisionBlocked, []state.Reason{*why}
 		}
 		a.claimRoutes(spec, &next.Wanted)

@@ -123,7 +123,7 @@ func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bo
 // IsPortable reports whether a volume's location is managed by gitopsd, unlike a host path or device.
 func IsPortable(stack *manifest.Stack, vol state.Volume) bool {
 	return vol.Kind != manifest.MountBind && !slices.ContainsFunc(stack.Volumes, func(v manifest.Volume) bool {
-		hasDevice := v.Options["type"] != "" || v.Bind()
+		hasDevice := v.HasDevice() || v.Bind()
 		return vol.Kind == manifest.MountVolume && v.Name == vol.Name && hasDevice
 	})
 }

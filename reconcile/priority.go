@@ -40,10 +40,14 @@ func (d *decision) orderServices(rel *state.Release, names []string) (order []st
 				}
 				rank[name] = p
 			}
-			if len(spec.DependsOn) > 0 {
-				deps[name] = spec.DependsOn
+			needs := spec.DependsOn
+			for _, neighbor := range spec.Placement.Affinity { // it must be placed first
+				needs = append(slices.Clip(needs), manifest.Dependency{Service: neighbor})
 			}
-			for _, dep := range spec.DependsOn {
+			if len(needs) > 0 {
+				deps[name] = needs
+			}
+			for _, dep := range needs {
 				if _, known := rel.Services[dep.Service]; known {
 					visit(dep.Service)
 				}

@@ -120,11 +120,14 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		}
 		asked[t.Node] = true
 		held := schedule.Held{Node: t.Node, Spec: spec}
-		to := even.Better(schedule.Ask{Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target)}, held)
+		ask := schedule.Ask{
+			Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target), Claimed: s.claimedNodes(target),
+		}
+		to := even.Better(ask, held)
 		if to == "" {
 			continue
 		}
-		ask := schedule.Ask{Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target), Node: to}
+		ask.Node = to
 		first := s.startsFirst(target)
 		if !first {
 			ask.Instead = []schedule.Held{held}

@@ -32,7 +32,7 @@ import (
 //	commit ID [source=NAME] [rewind|diverged|unknown|unsigned|unreadable] [frozen=STACK] [restarts] [constrain=(SERVICE,CONSTRAINT)]… [spread=(SERVICE,LABEL)]…    a revision of the
 //	                                      source is judged: what Accept says; frozen: policy denies what it does to the stack; restarts: services depend on others
 //	                                      with restart
-//	                                      also: priority=(SERVICE,N) preempt=SERVICE rebalance=SERVICE pack=SERVICE max=(SERVICE,N) quota=(STACK,tasks:N|memory:N|cpu:N)
+//	                                      also: priority=(SERVICE,N) preempt=SERVICE rebalance=SERVICE pack=SERVICE affinity=(SERVICE,OTHER) anti=(SERVICE,OTHER) max=(SERVICE,N) quota=(STACK,tasks:N|memory:N|cpu:N)
 //	                                      also: runs=(SERVICE,PLATFORM…)    what registries said that the service's images run on
 //	again [runs=(SERVICE,PLATFORM…)] [warn=STACK]    the newest revision is judged again, as after a person's word, or with what was found out since
 //	approve / suspend STACK / resume STACK / pin STACK / restart STACK/SERVICE / promote STACK/SERVICE / retry STACK/SERVICE / abort STACK/SERVICE     a person's words
@@ -578,6 +578,10 @@ func (w *world) extend(p *manifest.Placement, key string, vals []string) {
 		p.Rebalance = true
 	case "pack":
 		p.Pack = true
+	case "affinity":
+		p.Affinity = append(p.Affinity, vals...)
+	case "anti":
+		p.AntiAffinity = append(p.AntiAffinity, vals...)
 	case "priority", "max":
 		n := &p.Priority
 		if key == "max" {

@@ -113,7 +113,8 @@ func (s *stackRun) recheckDependency(t *rollout.Task) {
 
 // markDisplaced records that a task must leave its node.
 func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *manifest.Service, node *schedule.Node) {
-	if why := s.displacementReason(target, node); why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) {
+	why := cmp.Or(s.displacementReason(target, node), s.brokenAffinity(target, node))
+	if why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) {
 		if s.displaced == nil {
 			s.displaced = map[string]string{}
 		}

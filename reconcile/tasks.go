@@ -139,6 +139,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Node:      s.slotNodes[m.Slot],
 		Spec:      target,
 		Platforms: s.index().platforms(svc.Target),
+		Claimed:   s.claimedNodes(target),
 	}
 	if why := s.restrictToData(&ask, m.Slot); why.ID != "" {
 		s.recordUnplaced(svc, m.Slot, why)

@@ -27,6 +27,8 @@ type demand struct {
 	memory   manifest.Bytes
 	generic  []amount
 	ports    []manifest.Port // published ports, normalized by portOf
+
+	near, apart []neighbor // by affinity and anti-affinity; only a query sets them
 }
 
 type amount struct {
@@ -141,6 +143,8 @@ var filters = [...]filter{
 			a := n.missingResource(d.generic)
 			return fmt.Sprintf("needs %d %s, %d free", a.n, a.kind, max(0, n.Generic[a.kind]-n.generic[a.kind]))
 		}},
+	affinityFilter,
+	antiAffinityFilter,
 }
 
 // The filters up to platformFilter are static: their results do not change when tasks are placed,

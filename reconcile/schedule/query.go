@@ -49,6 +49,8 @@ func (b *Board) openQuery(a *Ask) *query {
 	b.closeQuery()
 	q := &b.scratch
 	*q = query{demand: demandOf(a)}
+	q.near = b.neighbors(q.stack, a.Spec.Placement.Affinity, nil)
+	q.apart = b.neighbors(q.stack, a.Spec.Placement.AntiAffinity, a.Claimed)
 	q.class, q.order = b.classOf(&q.demand), b.orderOf(a.Spec)
 	q.bind(b, a)
 	for f := staticFilters; f < len(filters); f++ {
@@ -90,8 +92,9 @@ func (b *Board) openQuery(a *Ask) *query {
 	return q
 }
 
+// isFor reports whether the query can answer a request. Neighbors may have moved since it was opened.
 func (q *query) isFor(a *Ask) bool {
-	return q.service == a.Service && q.spec == a.Spec && slices.Equal(q.platforms, a.Platforms)
+	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec && slices.Equal(q.platforms, a.Platforms)
 }
 
 // bind sets the fields that differ between tasks of the service.

@@ -78,6 +78,8 @@ type Ask struct {
 	Instead []Held
 	// Beside lists tasks that keep running until this one is ready.
 	Beside []Held
+	// Claimed lists, for services that this one avoids, the nodes that they need even while they have no task there.
+	Claimed map[string][]string
 }
 
 // Held is an existing task on a node.

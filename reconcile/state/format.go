@@ -33,6 +33,10 @@ const (
 
 // The features that log format 6 added.
 const (
+	// AffinityFormat is the first log format with affinity and anti-affinity between services.
+	AffinityFormat = 6
+	// VolumePluginFormat is the first log format whose nodes mount volumes through plugins.
+	VolumePluginFormat = 6
 	// ComposeKeysFormat is the first log format with blkio_config, IPv6, interface names, SELinux relabeling, uts,
 	// cgroup, umask and the restart policy of a joined service.
 	ComposeKeysFormat = 6

@@ -11,7 +11,7 @@ type Volume struct {
 	Name     string            `json:"name"` // real name: stack_key, or the value of `name:`
 	Key      string            `json:"key"`
 	External bool              `json:"external,omitzero"`
-	Driver   string            `json:"driver,omitempty"` // "" or local
+	Driver   string            `json:"driver,omitempty"` // "", local or, since format 6, a plugin
 	Options  map[string]string `json:"options,omitempty"`
 	Labels   map[string]string `json:"labels,omitempty"`
 }
@@ -21,14 +21,14 @@ type Volume struct {
 func (v Volume) Local() bool {
 	switch v.Options["type"] {
 	case "nfs", "nfs4", "cifs", "smb3":
-		return v.Bind()
+		return v.Bind() || v.IsPlugin()
 	}
 	return true
 }
 
 // Bind reports whether the volume is a host path. With the bind option, the kernel ignores the type.
 func (v Volume) Bind() bool {
-	return slices.ContainsFunc(strings.Split(strings.ToLower(v.Options["o"]), ","), func(o string) bool {
+	return !v.IsPlugin() && slices.ContainsFunc(strings.Split(strings.ToLower(v.Options["o"]), ","), func(o string) bool {
 		o = strings.TrimSpace(o)
 		return o == "bind" || o == "rbind"
 	})
@@ -36,7 +36,17 @@ func (v Volume) Bind() bool {
 
 // Own reports whether the volume is a directory created for the stack: it is not external, and no driver option names
 // other storage.
-func (v Volume) Own() bool { return !v.External && v.Options["type"] == "" }
+func (v Volume) Own() bool { return !v.External && !v.HasDevice() }
+
+// HasDevice reports whether a plugin or the driver options provide the storage, instead of a directory of gitopsd.
+func (v Volume) HasDevice() bool { return v.IsPlugin() || v.Options["type"] != "" }
+
+// IsPlugin reports whether a Docker volume plugin provides the volume. Name then begins with the driver and a dot, so
+// that it never stands for the data of a local volume.
+func (v Volume) IsPlugin() bool { return v.Driver != "" && v.Driver != "local" }
+
+// PluginName returns the name by which the plugin knows the volume.
+func (v Volume) PluginName() string { return strings.TrimPrefix(v.Name, v.Driver+".") }
 
 // MountKind is the type of a mount's source.
 type MountKind string
@@ -107,8 +117,8 @@ func (m Mount) Local() bool {
 	return false
 }
 
-// isLocalData reports whether a mount holds local data, considering the declaration of its volume.
-func (s *Stack) isLocalData(m Mount) bool {
+// IsLocalData reports whether a mount holds local data, considering the declaration of its volume.
+func (s *Stack) IsLocalData(m Mount) bool {
 	return m.Local() && (m.Kind != MountVolume ||
 		slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Name == m.Source && v.Local() }))
 }

@@ -23,6 +23,10 @@ type Placement struct {
 	Preempt bool `json:"preempt,omitzero"`
 	// Rebalance lets running tasks move when they are spread unevenly, such as after a node joined.
 	Rebalance bool `json:"rebalance,omitzero"`
+	// Affinity lists, sorted, the services of the stack that must each have a task on a task's node. Format 6.
+	Affinity []string `json:"affinity,omitempty"`
+	// AntiAffinity lists, sorted, the services of the stack that may have no task there. Format 6.
+	AntiAffinity []string `json:"antiAffinity,omitempty"`
 }
 
 // MaxPriority limits the absolute value of a priority.

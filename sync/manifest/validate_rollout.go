@@ -32,7 +32,7 @@ func (v *validator) checkStartFirst(s *Service) {
 	var targets []string
 	for i := range s.Containers {
 		for _, m := range s.Containers[i].Mounts {
-			if !m.ReadOnly && v.stack.isLocalData(m) {
+			if !m.ReadOnly && v.stack.IsLocalData(m) {
 				targets = append(targets, m.Target)
 			}
 		}

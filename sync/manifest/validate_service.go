@@ -131,7 +131,7 @@ func (v *validator) checkNodeLoss(s *Service) {
 	}
 	for i := range s.Containers {
 		for _, m := range s.Containers[i].Mounts {
-			if !v.stack.isLocalData(m) {
+			if !v.stack.IsLocalData(m) {
 				continue
 			}
 			what := cmp.Or(m.Source, m.Target)

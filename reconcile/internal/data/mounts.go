@@ -121,7 +121,7 @@ func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, 
 // It identifies the data even after a stack rename has changed the volume's name.
 func volumeDevice(v manifest.Volume) string {
 	device := v.Options["device"]
-	if !strings.Contains(device, "/") {
+	if !strings.Contains(device, "/") || v.IsPlugin() {
 		return "" // "tmpfs", for example
 	}
 	for option := range strings.SplitSeq(v.Options["o"], ",") {

@@ -150,7 +150,7 @@ func (c *Converter) warnAboutMounts(s *manifest.Service) {
 		for _, m := range s.Containers[i].Mounts {
 			hasDevice := m.Kind == manifest.MountVolume &&
 				slices.ContainsFunc(c.Out.Volumes, func(v manifest.Volume) bool {
-					return v.Name == m.Source && (v.Options["type"] != "" || v.Bind())
+					return v.Name == m.Source && (v.HasDevice() || v.Bind())
 				})
 			switch {
 			case slices.Contains(s.Backup.Exclude, m.Target), !m.Local() && !m.Shared:

@@ -130,6 +130,7 @@ func (c *Converter) Finish(awaited map[string]bool, former []manifest.FormerMoun
 	c.applyRoutes()
 	c.completeRollouts()
 	c.orderWaves()
+	c.applyAffinity()
 	c.warnAboutBackups()
 	c.noteUncountedServices()
 	c.completeHooks(former)

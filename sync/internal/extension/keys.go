@@ -71,6 +71,9 @@ type Service struct {
 	Placement string `yaml:"placement" enum:"spread binpack" doc:"Spread tasks over nodes, or fill one node at a time. Default: as in gitops.yaml."`
 	Rebalance *bool  `yaml:"rebalance" doc:"Move running tasks when they are spread unevenly. Default: as in gitops.yaml."`
 
+	Affinity     []string `yaml:"affinity" doc:"Services of the stack that must each have a task on the same node."`
+	AntiAffinity []string `yaml:"antiAffinity" doc:"Services of the stack that never share a node with this one."`
+
 	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
 	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true."`
 }

@@ -1,0 +1,91 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// brokenAffinity returns why affinity requires the service's tasks to leave a node, or "". A task follows its
+// neighbor only to another node, so it keeps running while the neighbor has no task at all.
+func (s *serviceRun) brokenAffinity(target *manifest.Service, n *schedule.Node) string {
+	if n == nil || n.Availability == schedule.Gone || target.Job() {
+		return ""
+	}
+	for _, name := range target.Placement.Affinity {
+		if isThere, isElsewhere := s.board().Runs(state.ServiceKey(s.name, name), n.ID); !isThere && isElsewhere {
+			return fmt.Sprintf("needs a task of %s, which %s does not run", name, s.v.NodeName(n.ID))
+		}
+	}
+	claimed := s.claimedNodes(target)
+	for _, name := range target.Placement.AntiAffinity {
+		isThere, _ := s.board().Runs(state.ServiceKey(s.name, name), n.ID)
+		if isThere && s.yieldsTo(target, name) || slices.Contains(claimed[name], n.ID) {
+			return fmt.Sprintf("avoids %s, which is on %s", name, s.v.NodeName(n.ID))
+		}
+	}
+	return ""
+}
+
+// claimedNodes returns, for each service that this one yields to, the nodes that it cannot do without: those with its
+// data, or the only one that meets its constraints. Otherwise it could not return after a stop.
+func (s *serviceRun) claimedNodes(target *manifest.Service) (out map[string][]string) {
+	for _, name := range target.Placement.AntiAffinity {
+		if !s.yieldsTo(target, name) {
+			continue
+		}
+		other, _ := s.spec(s.release.Services[name])
+		var nodes []string
+		for slot := 1; slot <= other.Replicas; slot++ {
+			if home := s.newServiceRun(name).homeNode(other, slot); home != "" {
+				nodes = append(nodes, home)
+			}
+		}
+		if eligible := s.matchingNodes(other); len(nodes) == 0 && len(eligible) == 1 && s.v.Nodes.Len() > 1 {
+			nodes = eligible
+		}
+		if out == nil {
+			out = map[string][]string{}
+		}
+		out[name] = nodes
+	}
+	return out
+}
+
+// matchingNodes returns the nodes that meet a service's constraints.
+func (d *decision) matchingNodes(spec *manifest.Service) (out []string) {
+	constraints, _ := manifest.ParseConstraints(spec.Placement.Constraints) // validated when it was rendered
+	for id := range d.v.Nodes.All() {
+		if manifest.Unmet(constraints, &d.node(id).Facts) == nil {
+			out = append(out, id)
+		}
+	}
+	return out
+}
+
+// yieldsTo reports whether this service is the one to leave a node that it must not share with another. That is the
+// one that is less tied to the node, or else the later one by name.
+func (s *serviceRun) yieldsTo(target *manifest.Service, name string) bool {
+	other, ok := s.spec(s.release.Services[name])
+	if !ok {
+		return false // it is being removed
+	}
+	tie := func(spec *manifest.Service) int {
+		if spec.IsGlobal() {
+			return 3
+		}
+		for range data.LocalMounts(s.stackDeclarations(), spec) {
+			return 2
+		}
+		if len(spec.Placement.Affinity) > 0 {
+			return 1
+		}
+		return -len(s.matchingNodes(spec))
+	}
+	own, others := tie(target), tie(other)
+	return own < others || own == others && s.service > name
+}
