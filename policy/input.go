@@ -258,7 +258,7 @@ func climbs(rel string) bool {
 func hostOfVolume(v manifest.Volume) string {
 	device := v.Options["device"]
 	switch kind := strings.ToLower(strings.TrimSpace(v.Options["type"])); {
-	case device == "":
+	case device == "", v.IsPlugin():
 		return ""
 	case v.Bind():
 		return realPath(device)

@@ -103,7 +103,7 @@ const maxOptionShown = 40
 // hostMount names what a mount exposes of the host, or returns "". The time zone does not count.
 func (w Workload) hostMount(m manifest.Mount) string {
 	isTimeZone := m.ReadOnly && (m.Source == "/etc/localtime" || m.Source == "/etc/timezone")
-	hasOptions := func(v manifest.Volume) bool { return v.Name == m.Source && len(v.Options) > 0 }
+	hasOptions := func(v manifest.Volume) bool { return v.Name == m.Source && (len(v.Options) > 0 || v.IsPlugin()) }
 	switch {
 	case m.Kind == manifest.MountBind && !isTimeZone:
 		return "host path " + m.Source

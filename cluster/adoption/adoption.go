@@ -123,7 +123,7 @@ func dataLayout(root string, stack *manifest.Stack, m manifest.Mount) (out api.M
 		if i := slices.IndexFunc(stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source }); i >= 0 {
 			declared := stack.Volumes[i]
 			record.Own, isLocal = declared.Own(), isLocal && declared.Local()
-			hasPath = !declared.Bind() && declared.Options["type"] == ""
+			hasPath = !declared.Bind() && !declared.HasDevice()
 		}
 	default:
 		return out

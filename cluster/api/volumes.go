@@ -56,7 +56,7 @@ func volumePath(v *state.View, vol state.Volume) string {
 		rel = e.Value
 	}
 	at := slices.IndexFunc(rel.Stack.Volumes, func(m manifest.Volume) bool { return m.Name == vol.Name })
-	if vol.Kind == manifest.MountVolume && at >= 0 && rel.Stack.Volumes[at].Options["type"] != "" {
+	if vol.Kind == manifest.MountVolume && at >= 0 && rel.Stack.Volumes[at].HasDevice() {
 		return rel.Stack.Volumes[at].Options["device"]
 	}
 	return volume.Dir(node.Value.DataRoot, rel.Stack.DataRoot, vol)

@@ -36,6 +36,7 @@ type Config struct {
 	RunDir       string // files of running tasks; lost at a reboot
 	LogDir       string // log files of tasks
 	CgroupParent string // absolute path that contains each container's cgroup
+	PluginDir    string // sockets of volume plugins; "" = Docker's directory
 	Domain       string // search domain of tasks, such as svc.internal
 
 	Relist time.Duration // interval of the full check for drift; 0 = 30s

@@ -25,6 +25,17 @@ func (j *job) resolveVolume(
 	}
 	opts := strings.Split(v.Options["o"], ",")
 	switch kind := v.Options["type"]; {
+	case v.IsPlugin():
+		var err error
+		if h.Source, err = j.mountPluginVolume(ctx, v); err != nil {
+			return h, &reasonError{ReasonVolume, false, err}
+		}
+		// Never filled from the image: a remote listing that wrongly looks empty must not cause writes.
+		if m.Subpath != "" {
+			h.Source, err = resolveSubpath(h.Source, m, !m.ReadOnly)
+			h.Real = true
+		}
+		return h, err
 	case v.Bind():
 		if slices.Contains(opts, "ro") && !m.ReadOnly { // policy evaluated the volume as read-only
 			m.ReadOnly, h.Options[1], h.ReadOnlyBelow = true, "ro", true

@@ -41,7 +41,7 @@ func (j *job) remove(ctx context.Context) error {
 			return fmt.Errorf("detach networks: %w", err)
 		}
 	}
-	return j.removeFiles()
+	return j.removeFiles(ctx)
 }
 
 // reap removes the remains of a task that is not assigned to this node.
@@ -49,12 +49,13 @@ func (j *job) reap(ctx context.Context) error {
 	j.task.ID = j.action.Task
 	err := j.forEach(j.action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) })
 	if err == nil && j.task.ID != "" {
-		err = j.removeFiles()
+		err = j.removeFiles(ctx)
 	}
 	return errors.Join(err, j.cfg.Network.Detach(ctx, j.task.ID))
 }
 
-func (j *job) removeFiles() error {
+func (j *job) removeFiles(ctx context.Context) error {
+	j.releasePluginMounts(ctx)
 	UnmountShm(j.cfg.RunDir, j.task.ID)
 	return errors.Join(os.RemoveAll(j.taskDir()), os.RemoveAll(j.secretDir()), os.RemoveAll(j.contentDir()))
 }

@@ -47,6 +47,7 @@ func (o *options) addAgentFlags(f *pflag.FlagSet) {
 		"machine label such as disk=ssd, matched by engine.labels.NAME in constraints")
 	f.StringToInt64Var(&o.generic, "generic-resource", nil,
 		"countable resource such as gpu=2, for generic_resources reservations")
+	f.StringVar(&o.pluginDir, "plugin-dir", "", "directory with the sockets of volume plugins (default /run/docker/plugins)")
 	f.StringVar(&o.policyDir, "policy", "",
 		"directory with policy.yaml, exemptions.yaml and *.rego; to use Git, see gitopsctl source add --policy")
 	f.StringVar(&o.policyLevel, "policy-level", "enforce", "enforce, warn or off, unless the policy sets a level")

@@ -69,6 +69,7 @@ type options struct {
 	known    string
 	signers  string
 
+	pluginDir   string
 	policyDir   string
 	policyLevel string
 	memory      string

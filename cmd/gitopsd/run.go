@@ -83,6 +83,7 @@ func (d *daemon) workerConfig() worker.Config {
 		RunDir:       d.opts.runDir,
 		LogDir:       filepath.Join(d.opts.dataDir, "logs"),
 		CgroupParent: "/" + d.opts.namespace(),
+		PluginDir:    d.opts.pluginDir,
 		Domain:       domain,
 		Logger:       d.log,
 	}

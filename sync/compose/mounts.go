@@ -30,14 +30,20 @@ func (c *converter) volumes() {
 		c.Decode(in.Extensions, &x, "", "volumes", key)
 		pos, _ := c.Locate("volumes", key)
 		v := manifest.Volume{Name: in.Name, Key: key, External: bool(in.External), Options: in.DriverOpts, Labels: in.Labels}
-		if in.Driver != "" && in.Driver != "local" {
-			driver, _ := c.Locate("volumes", key, "driver")
+		switch driver, _ := c.Locate("volumes", key, "driver"); {
+		case in.Driver == "" || in.Driver == "local":
+			c.driverOptions(key, v.Options)
+		case !slices.Contains(c.settings.File.VolumePlugins, in.Driver):
 			c.Add(manifest.Notice, "volume-driver",
-				driver, "", "volume driver %s is not supported, so volume %s is local and pins its services to one "+
-					"node; for shared storage, use the local driver with NFS options", in.Driver, key)
+				driver, "", "volume driver %s is not enabled, so volume %s is local and pins its services to one "+
+					"node; install its plugin and list it under volumePlugins: in gitops.yaml", in.Driver, key)
 			v.Options = nil
+		case swarmTemplate.MatchString(v.Name):
+			c.Errorf("volume-template", driver, "volume %s of a plugin has a templated name; use a fixed name", key)
+		default:
+			in.Name = in.Driver + "." + in.Name
+			v.Name, v.Driver, c.project.Volumes[key] = in.Name, in.Driver, in
 		}
-		c.driverOptions(key, v.Options)
 		templates := swarmTemplate.FindAllString(v.Name, -1)
 		naming := func(field string) string {
 			i := slices.IndexFunc(templates, func(of string) bool { return strings.Contains(of, field) })
@@ -84,7 +90,7 @@ func (c *converter) volumes() {
 					"volume %s binds a repository path; mount that path directly in the services", key)
 			}
 		}
-		if v.Options["type"] == "tmpfs" && c.users(key) > 1 {
+		if v.Options["type"] == "tmpfs" && !v.IsPlugin() && c.users(key) > 1 {
 			c.Add(manifest.Notice, "volume", pos, "",
 				"volume %s is a separate tmpfs in each container; to share files, remove driver_opts", key)
 		}

@@ -194,7 +194,7 @@ var supportTable = []support{
 	{"networks.*.name", works, "", ""},
 
 	{"volumes", works, "*", ""},
-	{"volumes.*.driver", works, "", "local; other drivers fall back to local with a notice"},
+	{"volumes.*.driver", works, "", "local, or a plugin listed under volumePlugins in gitops.yaml; others fall back to local with a notice"},
 	{"volumes.*.driver_opts", works, "*", "NFS, CIFS, tmpfs and bind options of the local driver"},
 	{"volumes.*.external", works, "name", ""},
 	{"volumes.*.labels", works, "*", ""},

@@ -15,6 +15,7 @@ deny contains {
 	"message": sprintf("volume %s mounts a host file system of type %s.", [volume.key, type]),
 } if {
 	some volume in input.stack.volumes
+	object.get(volume, "driver", "local") == "local"
 	type := lower(trim_space(object.get(volume, ["options", "type"], "")))
 	not type in fine
 }

@@ -65,6 +65,12 @@ func (s *File) validate(defaultFormat string) (out []*diag.Fault) {
 			fail("exclude", "exclude: invalid pattern %q; escape [ and \\ with \\", pattern)
 		}
 	}
+	for _, name := range s.VolumePlugins {
+		if name == "local" || !IsStackName(name) {
+			fail("volumePlugins", "volumePlugins: invalid name %q; use the name of the plugin's socket without .sock", name)
+		}
+	}
+	out = append(out, s.validateSelection()...)
 	if _, err := bytesize.Parse(s.Defaults.Memory); err != nil {
 		fail("defaults", "defaults.memory: %v", err)
 	}

@@ -37,6 +37,8 @@ type File struct {
 
 	StrictVariables bool `yaml:"strictVariables" doc:"Fail a stack that uses an unset variable without a default. Default false."`
 
+	VolumePlugins []string `yaml:"volumePlugins" doc:"Volume drivers that the nodes have a plugin for. Volumes with other drivers are local."`
+
 	ImageUpdates []imageUpdateEntry `yaml:"imageUpdates" doc:"Images that the agent keeps up to date in Git."`
 	Promotions   []promotionEntry   `yaml:"promotions" doc:"Pull requests that pin a healthy stack's digests elsewhere."`
 
@@ -50,6 +52,7 @@ type Stack struct {
 	Path      string                     `yaml:"path" doc:"Stack directory, relative to gitops.yaml."`
 	Files     []string                   `yaml:"files" doc:"Compose files in merge order, relative to path."`
 	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files. Default compose. Other formats need path or files."`
+	Only      []string                   `yaml:"only" doc:"Clusters that run the stack, by name or by labels such as env=prod,region!=us. Default: all."`
 	Clusters  map[string]stackCluster    `yaml:"clusters" doc:"Overrides by cluster name."`
 	Vars      map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for this stack. They override the top-level and cluster variables."`
 	Profiles  []string                   `yaml:"profiles" doc:"Compose profiles to enable."`
@@ -85,6 +88,7 @@ type stackCluster struct {
 
 // clusterEntry holds the overrides for all stacks in one cluster.
 type clusterEntry struct {
+	Labels   map[string]yamlfile.Scalar `yaml:"labels" doc:"Labels by which stacks select this cluster under only."`
 	Vars     map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for all stacks in this cluster."`
 	Profiles []string                   `yaml:"profiles" doc:"Additional Compose profiles to enable."`
 

@@ -1,0 +1,3 @@
+volumes:
+  - {name: shop_a, key: a}
+  - {name: shop_b, key: b, driver: local}

@@ -1,0 +1,84 @@
+package settings
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
+)
+
+// This file selects the stacks of a cluster. A stack that is not selected is pruned, so every doubt is an error.
+
+// ClusterNames returns the sorted names under clusters.
+func (s *File) ClusterNames() []string { return slices.Sorted(maps.Keys(s.Clusters)) }
+
+// SelectsStacks reports whether any stack is limited to some clusters.
+func (s *File) SelectsStacks() bool { return s.firstSelection() >= 0 }
+
+func (s *File) firstSelection() int {
+	return slices.IndexFunc(s.Stacks, func(e Stack) bool { return e.Only != nil })
+}
+
+// CheckCluster returns a fault if stacks are selected by cluster, and the file does not know this one.
+func (s *File) CheckCluster(name string) *diag.Fault {
+	if _, isKnown := s.Clusters[name]; isKnown || !s.SelectsStacks() {
+		return nil
+	}
+	line, known := s.Line("stacks", s.firstSelection()), strings.Join(s.ClusterNames(), ", ")
+	if name == "" {
+		return diag.Faultf(line, "settings-value", "stacks are selected by cluster, but this cluster has no name; "+
+			"start every server with --cluster and one of: %s", known)
+	}
+	return diag.Faultf(line, "settings-value", "stacks are selected by cluster, but clusters: lacks %q; add it, or "+
+		"start every server with --cluster and one of: %s", name, known)
+}
+
+// Selects reports whether a cluster runs the stack of an entry.
+func (s *File) Selects(e *Stack, cluster string) bool {
+	return e.Only == nil || slices.ContainsFunc(e.Only, func(selector string) bool { return s.matches(selector, cluster) })
+}
+
+// matches evaluates a cluster name, or conditions on labels that must all hold.
+func (s *File) matches(selector, cluster string) bool {
+	if !strings.Contains(selector, "=") {
+		return selector == cluster
+	}
+	for condition := range strings.SplitSeq(selector, ",") {
+		key, value, _ := strings.Cut(condition, "=")
+		key, isNegated := strings.CutSuffix(key, "!")
+		if has := string(s.Clusters[cluster].Labels[strings.TrimSpace(key)]); (has == strings.TrimSpace(value)) == isNegated {
+			return false
+		}
+	}
+	return true
+}
+
+// validateSelection refuses selectors that are probably mistyped.
+func (s *File) validateSelection() (out []*diag.Fault) {
+	names := s.ClusterNames()
+	_, entries := yamlfile.Entry(s.root, "stacks")
+	for i, e := range s.Stacks {
+		key, _ := yamlfile.Entry(yamlfile.Deref(yamlfile.Deref(entries).Content[i]), "only")
+		fail := func(format string, args ...any) {
+			out = append(out, diag.Faultf(s.Line("stacks", i), "settings-value", "only: "+format, args...))
+		}
+		if (key != nil || e.Only != nil) && len(e.Only) == 0 {
+			fail("the list is empty; name a cluster, or remove the key to run the stack in all")
+		}
+		for _, selector := range e.Only {
+			for condition := range strings.SplitSeq(selector, ",") {
+				positive := strings.Replace(condition, "!=", "=", 1)
+				switch {
+				case condition != selector && !strings.Contains(condition, "="):
+					fail("%q mixes names and labels; list each name separately", selector)
+				case strings.HasPrefix(strings.TrimSpace(positive), "="),
+					!slices.ContainsFunc(names, func(name string) bool { return s.matches(positive, name) }):
+					fail("no entry under clusters: has the name or label %q; correct it, or add the cluster", positive)
+				}
+			}
+		}
+	}
+	return out
+}
