@@ -16,6 +16,8 @@ type planOptions struct {
 	render   renderOptions
 	revision string
 	source   string
+
+	allContexts bool
 }
 
 func (c *cli) planCmd() *cobra.Command {
@@ -41,12 +43,16 @@ Exit codes: 0 no changes, 1 changes, 2 error or denied.`,
 			if o.render.path != "" && o.revision != "" {
 				return errors.New("plan takes a PATH or a --revision, not both")
 			}
+			if o.allContexts {
+				return c.planAllContexts(cmd.Context(), o)
+			}
 			return c.plan(cmd.Context(), o)
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.revision, "revision", "", "plan this `ref` or commit of the source")
 	f.StringVar(&o.source, "source", "", "`name` of the source (required if there are several)")
+	f.BoolVar(&o.allContexts, "all-contexts", false, "plan the same commit or PATH in the cluster of each context")
 	o.render.flags(f)
 	names := c.complete(func(_ []string, st api.Status) []string { return sourceNames(st) })
 	_ = cmd.RegisterFlagCompletionFunc("source", names) // fails for a flag that is not there only
@@ -59,13 +65,7 @@ func (c *cli) plan(ctx context.Context, o planOptions) error {
 	}
 	ctx, cancel := c.limit(ctx, writeLimit)
 	defer cancel()
-	var p api.Preview
-	var err error
-	if o.render.path == "" {
-		p, err = c.daemon().PlanRevision(ctx, o.source, o.revision)
-	} else {
-		p, err = c.planPath(ctx, o)
-	}
+	p, err := c.preview(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -77,18 +77,26 @@ func (c *cli) plan(ctx context.Context, o planOptions) error {
 	default:
 		c.textReport().Plan(p)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case p.Denied():
-		return exit(exitError)
-	case !p.Empty():
-		return exit(exitDifferent)
 	}
-	return nil
+	return exit(planCode(p))
 }
 
-func (c *cli) planPath(ctx context.Context, o planOptions) (api.Preview, error) {
+func planCode(p api.Preview) int {
+	switch {
+	case p.Denied():
+		return exitError
+	case !p.Empty():
+		return exitDifferent
+	}
+	return exitOK
+}
+
+func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
+	if o.render.path == "" {
+		return c.daemon().PlanRevision(ctx, o.source, o.revision)
+	}
 	if o.source == "" {
 		// The source's name is the name of a stack at the root, so it must be known before the files are read.
 		st, err := c.daemon().Status(ctx, "")

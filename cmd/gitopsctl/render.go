@@ -59,7 +59,7 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 	}
 	opts = render.Options{
 		Readers: formats.Readers, Root: root, Source: cmp.Or(o.source, filepath.Base(root)),
-		Cluster: o.cluster, Vars: vars, Profiles: o.profiles,
+		Cluster: o.cluster, AllStacks: o.cluster == "" && o.values == nil, Vars: vars, Profiles: o.profiles,
 		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true,
 	}
 	for _, file := range o.storedFiles {

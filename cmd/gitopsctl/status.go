@@ -15,7 +15,7 @@ import (
 )
 
 func (c *cli) statusCmd() *cobra.Command {
-	strict := false
+	strict, all := false, false
 	cmd := c.watchable(&cobra.Command{
 		Use:   "status [STACK[/SERVICE]]",
 		Short: "Show the sync status, health and last outcome of each stack",
@@ -32,8 +32,15 @@ STACK) a source is failing or needs approval, or (with --strict) there is any wa
 			"  gitopsctl status shop --watch",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-	}, func(ctx context.Context, args []string) error { return c.status(ctx, strings.Join(args, ""), strict) })
+	}, func(ctx context.Context, args []string) error {
+		if all {
+			return c.statusOfAllContexts(ctx, strings.Join(args, ""), strict)
+		}
+		return c.status(ctx, strings.Join(args, ""), strict)
+	})
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 1 on any warning")
+	cmd.Flags().BoolVar(&all, "all-contexts", false, "list the stacks of all contexts; one that fails to answer gives exit code 2")
+	cmd.MarkFlagsMutuallyExclusive("all-contexts", "watch")
 	return cmd
 }
 
@@ -110,10 +117,14 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 		c.writeBackups(ctx, stack)
 		c.writeNotes(st.Concerns[len(warnings):])
 	}
+	return exit(statusCode(warnings, stale, strict))
+}
+
+func statusCode(warnings []api.Concern, stale, strict bool) int {
 	if stale || len(concernsFrom(warnings, api.SeverityError)) > 0 || strict && len(warnings) > 0 {
-		return exit(exitDifferent)
+		return exitDifferent
 	}
-	return nil
+	return exitOK
 }
 
 // concernsFrom returns the concerns of at least the given severity. The list must be sorted as the daemon sends it.

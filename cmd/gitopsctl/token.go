@@ -57,8 +57,8 @@ Exit codes: 0 success, 2 error.`,
 			if install {
 				verb = "install"
 			}
-			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s\n",
-				verb, cleanLine(res.Address), cleanLine(string(res.Secret)), overlayFlags(res.Overlay))
+			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s%s\n", verb, cleanLine(res.Address),
+				cleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(cmd.Context()))
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if state.Role(role) == state.RoleServer {

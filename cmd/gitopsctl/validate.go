@@ -16,7 +16,8 @@ func (c *cli) validateCmd() *cobra.Command {
 		Short: "Check Compose files for errors",
 		Long: `Render the Compose files in a directory, or one file, as the daemon would render a commit, and
 list each problem with its file and line. Files that Git ignores are left out. No daemon is needed,
-so stored variables count as unset; "gitopsctl plan" checks with them.
+so stored variables count as unset; "gitopsctl plan" checks with them. If gitops.yaml selects
+stacks by cluster, each cluster is checked unless --cluster names one.
 
 With -o json, the output is {"problems": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
 
@@ -40,7 +41,7 @@ func (c *cli) validate(ctx context.Context, o renderOptions) error {
 	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
-	b, err := o.load(ctx)
+	b, err := o.loadForEachCluster(ctx)
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (s *Stack) Obstacles(service *Service) []Obstacle {
 	for i := range service.Containers {
 		for _, m := range service.Containers[i].Mounts {
 			perTask := service.Stateful && m.Kind == MountAnonymous
-			if s.isLocalData(m) && !perTask && !service.ShareData {
+			if s.IsLocalData(m) && !perTask && !service.ShareData {
 				out = append(out,
 					Obstacle{
 						Why: cmp.Or(m.Source, m.Target) + " is local data that both versions would write to",

@@ -16,6 +16,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 		Blobs: map[string]manifest.BlobRef{},
 	}
 	kept, partNotices := WithoutParts(rendered)
+	kept = l.dropUnselected(kept, plans, rendered)
 	problems := append(l.sourceProblems(plans, rendered), partNotices...)
 	duplicates := findDuplicateNames(kept)
 	slices.SortStableFunc(kept, func(a, b *Rendering) int {

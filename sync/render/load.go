@@ -141,6 +141,9 @@ func (l *Loader) readSettings() {
 			formats = append(formats, r.Format().Name)
 		}
 		l.settings, faults = settings.Parse(file, data, formats)
+		if fault := l.settings.CheckCluster(l.hostCluster()); fault != nil && !l.opts.AllStacks {
+			faults = append(faults, fault)
+		}
 	}
 	for _, f := range faults {
 		l.problems = append(l.problems, *l.settingsError(f.Line, f.Rule, f.Message))

@@ -25,6 +25,11 @@ type Options struct {
 	Vars     map[string]string // override .env and gitops.yaml
 	Profiles []string          // enabled in addition to those of gitops.yaml
 
+	// HostCluster selects the stacks instead of Cluster if it is not nil, as for a preview.
+	HostCluster *string
+	// AllStacks ignores the selection of stacks by cluster, for tools that work on the whole repository.
+	AllStacks bool
+
 	// Hash returns the object hash of a file, directory or link, and whether the commit has that path. A path
 	// that has a hash but is not below Root was omitted from the checkout. Hash is called concurrently. It is nil
 	// for a work tree, which disables the cache.

@@ -71,17 +71,18 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		})
 	}
 	b, err := render.Load(ctx, render.Options{
-		Readers:  formats.Readers,
-		Root:     co.Dir,
-		Path:     src.Path,
-		Source:   src.Name,
-		Revision: manifest.Revision{Ref: co.Ref, Commit: co.Commit},
-		Cluster:  s.config.Cluster,
-		Hash:     co.Hash,
-		Values:   src.Values,
-		Cache:    s.cache(src.Name),
-		Omitted:  omitted,
-		Limits:   render.Limits{MountedFileSize: s.config.MaxFileSize},
+		Readers:     formats.Readers,
+		Root:        co.Dir,
+		Path:        src.Path,
+		Source:      src.Name,
+		Revision:    manifest.Revision{Ref: co.Ref, Commit: co.Commit},
+		Cluster:     s.config.Cluster,
+		HostCluster: s.config.hostCluster,
+		Hash:        co.Hash,
+		Values:      src.Values,
+		Cache:       s.cache(src.Name),
+		Omitted:     omitted,
+		Limits:      render.Limits{MountedFileSize: s.config.MaxFileSize},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)

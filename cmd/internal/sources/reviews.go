@@ -74,7 +74,7 @@ func (r *Reviews) open(source, purpose string) (_ *Sources, _ cluster.Source, er
 	}
 	key, config := [2]string{source, purpose}, r.config
 	if config.Dir = filepath.Join(r.storesDir(), source, purpose); purpose == previewCluster {
-		config.Cluster = previewCluster
+		config.Cluster, config.hostCluster = previewCluster, new(config.Cluster)
 	}
 	if r.stores[key] == nil {
 		r.stores[key], err = Open(config)

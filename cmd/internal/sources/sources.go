@@ -35,6 +35,7 @@ const (
 type Config struct {
 	Dir         string        // holds the fetched objects and work trees
 	Cluster     string        // selects an entry under clusters: in gitops.yaml
+	hostCluster *string       // the cluster's own name, if Cluster is that of previews
 	MaxFileSize int64         // bytes of one mounted file
 	MaxRepoSize int64         // bytes of one fetch, and of the files of one commit; at least twice MaxFileSize
 	Timeout     time.Duration // for one Git operation
