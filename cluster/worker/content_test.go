@@ -69,7 +69,7 @@ func TestNestedMountPoints(t *testing.T) {
 			}
 		}
 	}
-	if err := j.removeFiles(); err != nil || listTree(t, j.contentRoot()) != "" {
+	if err := j.removeFiles(t.Context()); err != nil || listTree(t, j.contentRoot()) != "" {
 		t.Errorf("the private copy outlives the task: %v", err)
 	}
 	c.Mounts[1].Target = "/app/index.html"
