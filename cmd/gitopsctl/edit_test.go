@@ -18,7 +18,7 @@ func TestEditCheckoutAppliesAllOrNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := &renderOptions{path: filepath.Dir(file)}
-		_, err := editCheckout(t.Context(), o, []string{"web=a:2", second}, (*compose.Editor).SetImage)
+		_, _, err := editCheckout(t.Context(), o, []string{"web=a:2", second}, (*compose.Editor).SetImage, "")
 		got, _ := os.ReadFile(file)
 		if info, _ := os.Stat(file); string(got) != want || (err == nil) != (want == after) || info.Mode() != 0o600 {
 			t.Errorf("%s: %q with mode %v, error %v", second, got, info.Mode(), err)
