@@ -29,6 +29,7 @@ type dispatcher struct {
 	control.State
 	observe func(*state.View) observation
 	send    func(context.Context, destination, []notification) error
+	details Details
 
 	senders map[string]*sender
 	results chan result
@@ -166,8 +167,8 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 		return wait
 	}
 	s.busy = true
-	batch := firstBatch(to.Value.Type, due)
 	d.running.Go(func() {
+		batch := firstBatch(to.Value.Type, d.details.add(ctx, d.View(), firstBatch(to.Value.Type, due)))
 		r := result{to.Value, batch, d.send(ctx, to.Value, batch)}
 		select {
 		case d.results <- r:

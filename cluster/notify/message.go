@@ -26,7 +26,7 @@ func firstBatch(destinationType string, due []notification) []notification {
 	isChat := destinationType != api.NotifyWebhook && destinationType != api.NotifySMTP
 	size := 0
 	for i, n := range due {
-		size += len(n.text()) + len("\n\n")
+		size += len(n.text()) + len(n.CommitURL) + len(n.URL) + len("\n\n") + len(n.links())*len("\n<>")
 		if isFull := isChat && size > maxChatText; i == maxBatch || (isFull && i > 0) {
 			return due[:i]
 		}
@@ -39,15 +39,36 @@ func (n notification) text() string {
 	if n.Count > 1 {
 		text += fmt.Sprintf(" (latest of %d changes)", n.Count)
 	}
+	if n.Subject != "" {
+		text += "\nCommit: " + n.Subject
+	}
+	if n.Author != "" {
+		text += "\nAuthor: " + n.Author
+	}
 	return strings.TrimSpace(text + "\n" + n.Message)
 }
 
+func (n notification) links() []string { return strings.Fields(n.CommitURL + " " + n.URL) }
+
+// text returns the message as plain text, with the links below each notification.
 func (m message) text() string {
 	parts := make([]string, len(m.Notifications))
 	for i, n := range m.Notifications {
-		parts[i] = n.text()
+		parts[i] = strings.Join(append([]string{n.text()}, n.links()...), "\n")
 	}
 	return strings.Join(parts, "\n\n")
+}
+
+// chatLinks returns each link once, as markup that follows the code block. No text of a commit is part of it.
+func (m message) chatLinks() (markup string) {
+	for _, n := range m.Notifications {
+		for _, link := range n.links() {
+			if line := "\n<" + link + ">"; !strings.Contains(markup, line) {
+				markup += line
+			}
+		}
+	}
+	return markup
 }
 
 func (m message) origin() string { return strings.TrimSpace("gitopsd " + truncate(m.Cluster, 64)) }
@@ -69,5 +90,9 @@ func (m message) subject() string {
 
 // codeBlock returns Markdown in which the text cannot format, link or mention.
 func (m message) codeBlock() string {
-	return "```\n" + strings.ReplaceAll(m.origin()+"\n"+m.text(), "`", "'") + "\n```"
+	parts := make([]string, len(m.Notifications))
+	for i, n := range m.Notifications {
+		parts[i] = n.text()
+	}
+	return "```\n" + strings.ReplaceAll(m.origin()+"\n"+strings.Join(parts, "\n\n"), "`", "'") + "\n```"
 }

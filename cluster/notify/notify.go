@@ -48,11 +48,17 @@ type delivery struct {
 type notifier struct {
 	host    feature.Host
 	cluster string
+	details Details
 }
 
 // New returns the notification feature. It is idle until a destination exists.
 func New(host feature.Host, clusterName string) feature.Feature {
-	n := notifier{host, clusterName}
+	return NewWithDetails(host, clusterName, Details{})
+}
+
+// NewWithDetails is like [New], and adds the descriptions of commits and links to notifications.
+func NewWithDetails(host feature.Host, clusterName string, details Details) feature.Feature {
+	n := notifier{host, clusterName, details}
 	list := func(context.Context, api.Reader, struct{}) ([]api.NotifyInfo, error) {
 		return listDestinations(host.View()), nil
 	}
@@ -70,7 +76,7 @@ func New(host feature.Host, clusterName string) feature.Feature {
 }
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
-	d := dispatcher{State: leader, send: n.send, observe: func(v *state.View) observation {
+	d := dispatcher{State: leader, send: n.send, details: n.details, observe: func(v *state.View) observation {
 		return observe(v, api.GatherEvidence(v, n.host.Backend))
 	}}
 	return d.run(ctx)

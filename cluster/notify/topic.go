@@ -51,6 +51,12 @@ type notification struct {
 	Node     string             `json:"node,omitempty"`
 	Commit   string             `json:"commit,omitempty"`
 	Count    int                `json:"count"` // of grouped changes; this is the latest
+
+	// These are added for each delivery; see Details.
+	Subject   string `json:"commitSubject,omitempty"`
+	Author    string `json:"commitAuthor,omitempty"`
+	CommitURL string `json:"commitURL,omitempty"`
+	URL       string `json:"url,omitempty"` // of the stack in the web UI
 }
 
 // isOutcome reports whether a notification is sent even if a later one follows at once.
