@@ -30,6 +30,8 @@ func DashboardRoutes(clusterName string) []Route {
 		}),
 		GetOverview.Handle(overviewOf),
 		ListJobs.Handle(jobsOf),
+		ListRunnableJobs.Handle(runnableJobsOf),
+		GetServiceConfig.Handle(serviceConfigOf),
 		GetExplanation.Handle(explanationOf),
 		GetStackDetail.Handle(stackDetailOf),
 		PlanRollback.Handle(planRollback),

@@ -59,6 +59,8 @@ type ServiceDetail struct {
 	Results []state.Metric    `json:"results,omitempty"` // of the current step's analysis
 	// Operations are those of abort, pause and promote that the rollout accepts now.
 	Operations []OperationKind `json:"operations,omitempty"`
+	// Actions are those of start, stop, restart and job.run that would have an effect now.
+	Actions []OperationKind `json:"actions,omitempty"`
 }
 
 // RolloutStep is a canary step without the queries and commands of its analysis.
@@ -114,6 +116,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		name := key[len(q.Stack)+1:]
 		detail := serviceDetailOf(v, e.Value)
 		detail.Operations = rolloutOperations(v, q.Stack, name, e.Value)
+		detail.Actions = serviceActions(v, q.Stack, name)
 		d.Details[name] = detail
 	}
 	wanted := state.Applied{Revision: stack.Wanted.Revision, Release: stack.Wanted.Release}

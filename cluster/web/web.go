@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -45,6 +46,8 @@ type Server struct {
 	handler  http.Handler
 	sessions *sessionStore
 	tickets  *sessionStore
+
+	terminals atomic.Int32 // that are open
 }
 
 // New returns a server. It starts nothing.
@@ -57,6 +60,7 @@ func New(cfg Config) *Server {
 	})
 	pages.HandleFunc("POST /auth/session", s.signIn)
 	pages.HandleFunc("DELETE /auth/session", s.signOut)
+	pages.HandleFunc("GET /terminal", s.serveTerminal)
 	if cfg.OIDC != nil {
 		pages.HandleFunc("GET /auth/oidc", s.startOIDC)
 		pages.HandleFunc("GET "+callbackPath, s.finishOIDC)
@@ -83,6 +87,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.handler.ServeHTTP(w, r)
+}
+
+// PublicURL returns the origin of the UI, or "" if it is a loopback address.
+func (s *Server) PublicURL() string {
+	if isLoopback(s.cfg.URL.Hostname()) {
+		return ""
+	}
+	return s.cfg.URL.String()
 }
 
 // isOwnHost defeats DNS rebinding. It ignores the port, which an SSH tunnel may change.

@@ -206,8 +206,19 @@ func (d *daemon) serveUI(ctx context.Context) error {
 
 func (d *daemon) uiFeature(node *cluster.Node) feature.Feature {
 	routes := append(api.DashboardRoutes(d.opts.cluster),
-		d.sources.CommitsRoute(node.Host()), api.CreateUILink.Handle(d.createUILink))
+		d.sources.CommitsRoute(node.Host()), d.sources.OriginRoute(node.Host()), api.CreateUILink.Handle(d.createUILink))
 	return feature.Feature{Routes: routes}
+}
+
+// publicUI returns the origin under which other machines reach this node's UI, or "".
+func (d *daemon) publicUI() string {
+	if server := d.ingressUI.current.Load(); server != nil {
+		return server.PublicURL()
+	}
+	if d.ui != nil {
+		return d.ui.PublicURL()
+	}
+	return ""
 }
 
 func (d *daemon) createUILink(ctx context.Context, _ api.Reader, _ struct{}) (api.UILink, error) {

@@ -30,15 +30,18 @@ type node struct {
 	feature.Host
 	Config
 	removing sync.Mutex
+	sizes    sizeCache
 }
 
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
 	n := &node{Host: host, Config: cfg}
+	n.sizes.walks, n.sizes.sizes = make(chan struct{}, maxWalks), map[string]measuredSize{}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnNode("image-cleanup", n.run)},
 		Routes: []api.Route{
 			api.ListImages.Handle(n.serveImages), api.PruneImages.Handle(n.servePrune), api.GetDiskUsage.Handle(n.serveDisk),
+			api.ListVolumeSizes.Handle(n.serveVolumeSizes),
 		},
 	}
 }

@@ -42,6 +42,9 @@ func (s *Sources) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 	var loaded *cluster.Loaded
 	err := s.store.Visit(ctx, tree, sp, tip, func(co *git.Checkout) (err error) {
 		loaded, err = renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
+		if err == nil && rev.Commit != "" {
+			s.rememberOrigins(loaded.Bundle, co.Submodules())
+		}
 		return err
 	})
 	if why, bad := unsigned(err); bad {

@@ -57,6 +57,8 @@ type Sources struct {
 	caches  map[string]*render.Cache // by source
 	invalid map[string]error         // why a source is not followed
 	news    chan struct{}            // signals a change of invalid
+
+	origins map[string]map[string]stackOrigins // by source and stack; guarded by mu
 }
 
 // Open opens or creates the store in c.Dir. Nothing is polled before Run.

@@ -1,0 +1,94 @@
+package sources
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// stackOrigins holds the positions in a stack's newest rendering. They are not replicated, because a commit that only
+// moves lines changes no release.
+type stackOrigins struct {
+	commit     string
+	positions  map[string]manifest.Pos // shared with the render cache
+	submodules []string
+}
+
+// rememberOrigins keeps the earlier positions of a stack that no longer renders.
+func (s *Sources) rememberOrigins(b *manifest.Bundle, submodules []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := make(map[string]stackOrigins, len(b.Found))
+	for _, found := range b.Found {
+		next[found.Name] = s.origins[b.Source][found.Name]
+	}
+	for i := range b.Stacks {
+		next[b.Stacks[i].Name] = stackOrigins{b.Revision.Commit, b.Stacks[i].Origins, submodules}
+	}
+	if s.origins == nil {
+		s.origins = map[string]map[string]stackOrigins{}
+	}
+	s.origins[b.Source] = next
+}
+
+// OriginRoute serves [api.GetServiceOrigin] from the leader's renderings.
+func (s *Sources) OriginRoute(host feature.Host) api.Route {
+	serve := func(ctx context.Context, r api.Reader, q api.ServiceQuery) (origin api.ServiceOrigin, err error) {
+		if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
+			return origin, err
+		}
+		if leader, _ := host.Fresh.Voters(); leader != "" && leader != host.ID && host.Peers.CanForward(ctx) {
+			ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
+			defer cancel()
+			client, err := host.Peers.Client(leader)
+			if err != nil {
+				return origin, err
+			}
+			return api.GetServiceOrigin.Call(ctx, client, q)
+		}
+		stack, _ := host.View().Stacks.Get(q.Stack)
+		source, _ := host.View().Sources.Get(stack.Value.Source)
+		s.mu.Lock()
+		known := s.origins[source.Value.Name][q.Stack]
+		s.mu.Unlock()
+		pos, ok := known.positions[q.Service]
+		if !ok {
+			return origin, nil
+		}
+		origin = api.ServiceOrigin{Pos: pos, Commit: known.commit}
+		// A forge has no page for a file of a submodule.
+		if !slices.ContainsFunc(known.submodules, func(dir string) bool { return strings.HasPrefix(pos.File, dir+"/") }) {
+			origin.URL = linksOf(host, source.Value).File(known.commit, pos.File, pos.Line)
+		}
+		return origin, nil
+	}
+	return api.GetServiceOrigin.Handle(serve)
+}
+
+func linksOf(host feature.Host, source state.Source) forge.Links {
+	src, _ := forge.OpenSource(host.Secrets, source) // without its settings, only public forges are recognized
+	src.URL = source.URL
+	return forge.LinksOf(src)
+}
+
+// DescribeCommit returns the subject, author and web address of a commit, as far as they are known without a fetch.
+func (s *Sources) DescribeCommit(
+	ctx context.Context, host feature.Host, source state.Source, commit string,
+) (info api.CommitInfo, link string) {
+	ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
+	defer cancel()
+	found, err := s.store.Summaries(ctx, git.Spec{Name: source.Name, URL: source.URL}, []string{commit})
+	if err != nil {
+		host.Logger.Debug("failed to read a commit", "source", source.Name, "commit", commit, "err", err)
+	} else if len(found) > 0 {
+		info = api.CommitInfo(found[0])
+	}
+	return info, linksOf(host, source).Commit(commit)
+}
