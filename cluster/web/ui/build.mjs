@@ -7,6 +7,9 @@ await build({
   entryPoints: [
     { in: "src/main.tsx", out: "app" },
     { in: "src/styles/index.css", out: "app" },
+    // These are loaded when a terminal is opened.
+    { in: "src/terminal.ts", out: "terminal" },
+    { in: "@xterm/xterm/css/xterm.css", out: "terminal" },
   ],
   outdir,
   bundle: true,

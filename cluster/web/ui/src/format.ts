@@ -33,6 +33,13 @@ export function formatClock(time: string | number) {
   return new Date(time).toTimeString().slice(0, 8);
 }
 
+/** Formats a time in the browser's zone, as in 2026-03-01 12:00:00. */
+export function formatDateTime(time: string | number) {
+  const date = new Date(time);
+  const day = [date.getMonth() + 1, date.getDate()].map((n) => String(n).padStart(2, "0"));
+  return `${date.getFullYear()}-${day.join("-")} ${formatClock(time)}`;
+}
+
 /** Turns a status such as OutOfSync into "Out of sync". */
 export function humanize(word: string) {
   return (

@@ -1,6 +1,8 @@
 import { Store } from "../store";
 
 const readTimeout = 15_000;
+/** For requests that walk directories on every node. */
+const measureTimeout = 35_000;
 const writeTimeout = 300_000;
 
 /** Half of the session's secret, or null when signed out. The other half is an HttpOnly cookie. */
@@ -48,7 +50,8 @@ async function send(path: string, init: RequestInit): Promise<Response> {
 }
 
 export async function get<T>(path: string, signal: AbortSignal): Promise<T> {
-  const response = await send(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(readTimeout)]) });
+  const timeout = /^\/v1\/(disk|images|volumes\/sizes)\?/.test(path) ? measureTimeout : readTimeout;
+  const response = await send(path, { signal: AbortSignal.any([signal, AbortSignal.timeout(timeout)]) });
   return (await response.json()) ?? []; // an empty list may be encoded as null
 }
 

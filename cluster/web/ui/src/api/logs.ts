@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { stripControls } from "../ansi";
 import { APIError, readLines, sleep, toAPIError } from "./client";
 import { useStream } from "./query";
 
@@ -9,6 +10,7 @@ const retryDelay = 3000;
 
 export interface LogSource {
   stack: string;
+  service?: string;
   task?: string;
   previous?: boolean;
   follow?: boolean;
@@ -20,6 +22,8 @@ export interface LogLine {
   milliseconds: number;
   stream: string;
   text: string;
+  /** The text with its escape sequences, if it has any. */
+  styled?: string;
 }
 
 interface Log {
@@ -31,14 +35,15 @@ interface Log {
 const connecting: Log = { lines: [], state: "Connecting" };
 
 const decoder = new TextDecoder();
-// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal escape sequences start with ESC
-const terminalControls = /\x1b\[[0-9;?]*[A-Za-z]|\r/g;
 
 function decodeText(base64: string): string {
   const bytes = atob(base64);
   const isASCII = !/[\x80-\xff]/.test(bytes);
-  const text = isASCII ? bytes : decoder.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)));
-  return text.replace(terminalControls, "");
+  return isASCII ? bytes : decoder.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)));
+}
+
+function sizeOf({ text, styled = "" }: LogLine) {
+  return text.length + styled.length;
 }
 
 /** Holds the newest lines within the limits. */
@@ -49,12 +54,14 @@ class LogBuffer {
   add(json: string) {
     const record = JSON.parse(json);
     if (record.error) throw new APIError(record.error.error, record.kind);
-    record.text = decodeText(record.text ?? "");
+    const raw = decodeText(record.text ?? "");
+    record.text = stripControls(raw);
+    if (raw.includes("\x1b")) record.styled = raw;
     record.milliseconds = Date.parse(record.time);
     this.lines.push(record);
-    this.characters += record.text.length;
+    this.characters += sizeOf(record);
     if (this.lines.length > maxLines || this.characters > maxCharacters) {
-      for (const line of this.lines.splice(0, Math.ceil(this.lines.length / 10))) this.characters -= line.text.length;
+      for (const line of this.lines.splice(0, Math.ceil(this.lines.length / 10))) this.characters -= sizeOf(line);
     }
   }
 }

@@ -99,6 +99,7 @@ export interface Service {
   tasks?: Task[];
   schedule?: { cron: string; timeZone?: string };
   next?: string;
+  joined?: string[];
 }
 
 export interface ServiceDetail {
@@ -108,6 +109,7 @@ export interface ServiceDetail {
   steps?: RolloutStep[];
   stage: number;
   operations?: string[];
+  actions?: string[];
   results?: { succeeded?: number; failed?: number; inconclusive?: number; last?: string }[];
 }
 
@@ -254,7 +256,13 @@ export interface ClusterEvent {
 
 export interface Route {
   url: string;
+  stack: string;
   service: string;
+  port?: number;
+  tasks: number;
+  asleep?: boolean;
+  internal?: boolean;
+  expires?: string;
   host?: string;
   path?: string;
   tls: string;
@@ -311,6 +319,47 @@ export interface Operation {
   full?: boolean;
 }
 
+export interface NodeUsage {
+  node: string;
+  error?: string;
+  cores: number;
+  totalCores: number;
+  memory: number;
+  totalMemory: number;
+  disk: number;
+  totalDisk: number;
+}
+
+export interface UsagePoint {
+  time: number;
+  cores?: number;
+  memory: number;
+}
+
+export interface DiskUse {
+  kind: string;
+  path: string;
+  used: number;
+  partial?: boolean;
+  free: number;
+  size: number;
+}
+
+export interface NodeImage {
+  names: string[] | null;
+  digest: string;
+  size: number;
+  added: string;
+  status: string;
+  stacks?: string[];
+}
+
+export interface VolumeSize {
+  key: string;
+  bytes: number;
+  error?: string;
+}
+
 /** The responses of GET /v1/NAME. */
 export interface Responses {
   whoami: Identity;
@@ -320,8 +369,18 @@ export interface Responses {
   commits: Commit[];
   drift: TaskDrift[];
   diff: Difference[];
+  node: ClusterNode;
   nodes: ClusterNode[];
   jobs: Service[];
+  "jobs/runnable": string[];
+  "service/config": object;
+  "service/origin": { file?: string; line?: number; commit?: string; url?: string };
+  "usage/nodes": NodeUsage[];
+  "usage/history": { node: string; error?: string; points: UsagePoint[] }[];
+  "volumes/sizes": VolumeSize[];
+  disk: { node: string; error?: string; uses: DiskUse[] }[];
+  images: { node: string; error?: string; images: NodeImage[] }[];
+  secrets: { name: string; stack?: string; since: string; nodes: number }[];
   volumes: Volume[];
   "volumes/backups": Backup[];
   "volumes/snapshots": Snapshot[];

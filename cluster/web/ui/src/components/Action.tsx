@@ -29,6 +29,7 @@ const confirmations: Record<string, FunctionComponent<Props>> = {
   abort: ConfirmAbort,
   promote: ConfirmPromotion,
   restart: ConfirmRestart,
+  stop: ConfirmStop,
   resume: ConfirmPending,
   unpin: ConfirmPending,
   "node.drain": ConfirmDrain,
@@ -74,6 +75,21 @@ export function Action({ operation, primary }: Props & { primary?: boolean }) {
     <button type="button" class={primary ? "primary" : undefined} disabled={busy || overview.noQuorum} onClick={start}>
       {labelOf(operation)}
     </button>
+  );
+}
+
+/** Buttons for what the server reports as possible for one service or, without one, for the whole stack. */
+export function ServiceActions({ stack, service }: { stack: Stack; service?: string }) {
+  const details = service ? [stack.details[service]] : Object.values(stack.details);
+  const kinds = ["start", ...(service ? ["job.run"] : []), "restart", "stop"];
+  return (
+    <>
+      {kinds
+        .filter((kind) => details.some((detail) => detail?.actions?.includes(kind)))
+        .map((kind) => (
+          <Action key={kind} operation={{ kind, stack: stack.name, service }} />
+        ))}
+    </>
   );
 }
 
@@ -221,6 +237,25 @@ function ConfirmRestart({ operation }: Props) {
                   {desired === 1 && ", so it may be briefly unavailable"}
                 </li>
               ))}
+          </ul>
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+function ConfirmStop({ operation }: Props) {
+  return (
+    <Confirm operation={operation} effect={useStack(operation)} danger>
+      {(stack) => (
+        <>
+          <p>These services stay stopped until you start them, also if Git changes. Volumes are kept.</p>
+          <ul>
+            {selectedServices(stack, operation).map(({ name, ready, schedule }) => (
+              <li key={name}>
+                <strong>{name}</strong>: {schedule ? "scheduled job" : count(ready, "ready task")}
+              </li>
+            ))}
           </ul>
         </>
       )}

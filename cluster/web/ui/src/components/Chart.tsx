@@ -7,7 +7,8 @@ export const sampleInterval = 1000;
 const maxSamples = 600;
 const height = 150;
 // A canvas cannot use CSS variables. These colors are legible in both themes.
-const colors = ["#4c7df0", "#d9820f"];
+const colors = ["#4c7df0", "#d9820f", "#2fa36b", "#b565d9", "#e0566b", "#1fa2b8"];
+const colorOf = (series: number) => colors[series % colors.length];
 const axis: uPlot.Axis = {
   stroke: "#7d8696",
   font: "11px Inter, sans-serif",
@@ -54,6 +55,12 @@ function timeRange({ data: [times] }: uPlot): uPlot.Range.MinMax {
   return [Math.min(times[0] ?? last, last - 10), last];
 }
 
+/** Selects the values between two gaps, which a line does not show. */
+function isolatedPoints({ data }: uPlot, series: number) {
+  const values = [...(data[series] ?? [])];
+  return values.flatMap((value, i) => (value != null && values[i - 1] == null && values[i + 1] == null ? [i] : []));
+}
+
 function createPlot(parent: HTMLElement, series: string[]) {
   const options: uPlot.Options = {
     width: parent.clientWidth,
@@ -71,28 +78,54 @@ function createPlot(parent: HTMLElement, series: string[]) {
         size: 26,
         space: 90,
         grid: { show: false },
-        values: (_, ticks) => ticks.map((t) => formatClock(t * 1000)),
+        values: (_, ticks, _axis, _space, step) => ticks.map((t) => formatClock(t * 1000).slice(0, step < 60 ? 8 : 5)),
       },
-      { ...axis, size: 42 },
+      { ...axis, size: 48 },
     ],
     series: [
       {},
       ...series.map((_, i) => ({
-        stroke: colors[i],
-        fill: series.length === 1 ? `${colors[i]}18` : undefined,
+        stroke: colorOf(i),
+        fill: series.length === 1 ? `${colorOf(i)}18` : undefined,
         width: 2,
-        points: { show: false },
+        points: { show: false, filter: isolatedPoints, size: 5, fill: colorOf(i) },
       })),
     ],
   };
   return new uPlot(options, [[], ...series.map(() => [])], parent);
 }
 
-export function Chart<T>({ title, unit, intervals, series, value }: Props<T>) {
+/** Charts the samples that were collected since the page was opened. */
+export function Chart<T>({ intervals, value, ...labels }: Props<T>) {
+  const values = labels.series.map((name) => intervals.map((interval) => value(interval, name)));
+  const hasData = intervals.length > 1 && values.some((line) => line.some((v) => v !== null));
+  const placeholder = hasData ? undefined : intervals.length > 1 ? "No data" : "Collecting samples…";
+  return (
+    <Plot
+      {...labels}
+      times={intervals.map(({ time }) => time)}
+      values={values}
+      version={intervals}
+      placeholder={placeholder}
+    />
+  );
+}
+
+interface PlotProps {
+  title: string;
+  unit: string;
+  /** The names of the lines. They must not change. */
+  series: string[];
+  times: number[];
+  values: (number | null)[][];
+  /** The plot is redrawn when this changes. */
+  version: unknown;
+  placeholder?: string;
+}
+
+export function Plot({ title, unit, series, times, values, version, placeholder }: PlotProps) {
   const container = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
-  const values = series.map((name) => intervals.map((interval) => value(interval, name)));
-  const hasData = intervals.length > 1 && values.some((line) => line.some((v) => v !== null));
   useEffect(() => {
     const parent = container.current;
     if (!parent) return;
@@ -104,7 +137,7 @@ export function Chart<T>({ title, unit, intervals, series, value }: Props<T>) {
       plot.current?.destroy();
     };
   }, []);
-  useEffect(() => plot.current?.setData([intervals.map(({ time }) => time), ...values]), [intervals]);
+  useEffect(() => plot.current?.setData([times, ...values]), [version]);
   return (
     <figure class="chart" aria-label={title}>
       <figcaption>
@@ -116,7 +149,7 @@ export function Chart<T>({ title, unit, intervals, series, value }: Props<T>) {
             const latest = values[i]?.at(-1);
             return (
               <span class="legend">
-                <i style={{ background: colors[i] }} />
+                <i style={{ background: colorOf(i) }} />
                 {name} <strong>{latest == null ? "–" : round(latest)}</strong>
               </span>
             );
@@ -124,7 +157,7 @@ export function Chart<T>({ title, unit, intervals, series, value }: Props<T>) {
         </div>
       </figcaption>
       <div class="plot" ref={container} />
-      {!hasData && <p class="placeholder muted">{intervals.length > 1 ? "No data" : "Collecting samples…"}</p>}
+      {placeholder && <p class="placeholder muted">{placeholder}</p>}
     </figure>
   );
 }

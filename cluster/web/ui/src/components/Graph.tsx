@@ -81,7 +81,8 @@ function layOut(stack: Stack, routes: Route[]) {
     const detail = service.schedule
       ? `Schedule ${service.schedule.cron}`
       : `${service.ready} of ${service.desired} ready`;
-    const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone: toneOf(service.health) }];
+    const link = href("services", stack.name, service.name);
+    const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone: toneOf(service.health), link }];
     const details = stack.details[service.name];
     const tasks = taskBoxes(service, details?.steps && details.target);
     const volumes = (details?.volumes ?? []).map(

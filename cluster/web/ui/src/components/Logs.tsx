@@ -1,6 +1,7 @@
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { styledSpans } from "../ansi";
 import { type LogLine, type LogSource, useLog } from "../api/logs";
-import { count, formatClock } from "../format";
+import { count, formatDateTime } from "../format";
 import { useParameter } from "../router";
 import { taskName } from "../status";
 import { Card, Empty, Search } from "./layout";
@@ -8,6 +9,8 @@ import { Badge } from "./text";
 
 const lineHeight = 20; // as in the style sheet
 const renderedLines = 80;
+/** Wrapped lines differ in height, so they are shown in pages instead of at the scroll position. */
+const wrappedPage = 500;
 const overscan = 15;
 const defaultTail = 1000;
 const tails = [defaultTail, 10_000, 100_000];
@@ -16,7 +19,24 @@ function searchPattern(search: string) {
   return search ? new RegExp(`(${search.replace(/[^\w\s]/g, "\\$&")})`, "i") : undefined;
 }
 
-export function Logs({ source }: { source: LogSource }) {
+function download(lines: LogLine[], name: string) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(
+    new Blob(
+      lines.map(({ time, task, text }) => `${time} ${task} ${text}\n`),
+      { type: "text/plain" },
+    ),
+  );
+  link.download = `${name.replaceAll("/", "-")}.log`;
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+/** With services, the user can select one of them. */
+export function Logs({ source: whole, services = [] }: { source: LogSource; services?: string[] }) {
+  const [service, setService] = useParameter("service");
+  const [wrap, setWrap] = useParameter("wrap");
+  const source = services.includes(service) ? { ...whole, service } : whole;
   const [search] = useParameter("q");
   const [tail, setTail] = useParameter("tail");
   const [following, setFollowing] = useState(true);
@@ -34,11 +54,29 @@ export function Logs({ source }: { source: LogSource }) {
         {count(log.lines.length, "line")}
       </span>
       <Search label="Search logs" />
+      {services.length > 1 && (
+        <select aria-label="Service" value={source.service ?? ""} onChange={(e) => setService(e.currentTarget.value)}>
+          <option value="">All services</option>
+          {services.map((name) => (
+            <option value={name}>{name}</option>
+          ))}
+        </select>
+      )}
       <select aria-label="Lines to load" value={tail || defaultTail} onChange={(e) => setTail(e.currentTarget.value)}>
         {tails.map((n) => (
           <option value={n}>Last {count(n, "line")}</option>
         ))}
       </select>
+      <button type="button" aria-pressed={!!wrap} onClick={() => setWrap(wrap ? "" : "1")}>
+        Wrap
+      </button>
+      <button
+        type="button"
+        disabled={lines.length === 0}
+        onClick={() => download(lines, source.task ?? [source.stack, source.service].filter(Boolean).join("/"))}
+      >
+        Download
+      </button>
       {log.state === "Ended" ? (
         <button type="button" onClick={reconnect}>
           Reload
@@ -55,6 +93,8 @@ export function Logs({ source }: { source: LogSource }) {
       {log.error && <p class="banner warn">{log.error}</p>}
       {lines.length > 0 ? (
         <Viewport
+          key={wrap && search}
+          wrap={!!wrap}
           lines={lines}
           pattern={pattern}
           showTask={!source.task}
@@ -72,26 +112,50 @@ interface ViewportProps {
   lines: LogLine[];
   pattern?: RegExp;
   showTask: boolean;
+  wrap: boolean;
   following: boolean;
   onFollow: (following: boolean) => void;
 }
 
-/** Renders only the lines near the scroll position. */
-function Viewport({ lines, pattern, showTask, following, onFollow }: ViewportProps) {
+/** Shows the matches of a search, or else the line's own colors. */
+function lineContent({ text, styled }: LogLine, pattern?: RegExp) {
+  if (pattern) return text.split(pattern).map((part, i) => (i % 2 ? <mark>{part}</mark> : part));
+  return styled ? styledSpans(styled).map((span) => <span class={span.classes}>{span.text}</span>) : text;
+}
+
+/** Renders only the lines near the scroll position, or one page of wrapped lines. */
+function Viewport({ lines, pattern, showTask, wrap, following, onFollow }: ViewportProps) {
   const element = useRef<HTMLDivElement>(null);
   const [top, setTop] = useState(0);
+  const [pageEnd, setPageEnd] = useState(lines.length);
   useLayoutEffect(() => {
-    if (following && element.current) element.current.scrollTop = element.current.scrollHeight;
-  }, [following, lines.length]);
+    if (!following || !element.current) return;
+    element.current.scrollTop = element.current.scrollHeight;
+    if (wrap) setPageEnd(lines.length);
+  }, [following, lines.length, wrap]);
+  const size = wrap ? wrappedPage : renderedLines;
+  const scrolled = wrap ? pageEnd - size : Math.floor(top / lineHeight) - overscan;
+  const first = Math.max(0, Math.min(following ? lines.length : scrolled, lines.length - size));
+  const hasLater = wrap && first + size < lines.length;
   const onScroll = ({ scrollTop, scrollHeight, clientHeight }: HTMLElement) => {
     setTop(scrollTop);
-    onFollow(scrollHeight - scrollTop - clientHeight < lineHeight);
+    onFollow(scrollHeight - scrollTop - clientHeight < lineHeight && !hasLater);
   };
-  const wanted = following ? lines.length : Math.floor(top / lineHeight) - overscan;
-  const first = Math.max(0, Math.min(wanted, lines.length - renderedLines));
+  const turnPage = (direction: number, label: string) => {
+    const turn = () => {
+      onFollow(false);
+      setPageEnd(first + size + direction * size);
+      requestAnimationFrame(() => element.current?.scrollTo(0, direction < 0 ? element.current.scrollHeight : 0));
+    };
+    return (
+      <button type="button" class="more" onClick={turn}>
+        {label}
+      </button>
+    );
+  };
   return (
     <div
-      class="log"
+      class={wrap ? "log wrapped" : "log"}
       role="log"
       aria-label="Log lines"
       // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
@@ -100,15 +164,17 @@ function Viewport({ lines, pattern, showTask, following, onFollow }: ViewportPro
       ref={element}
       onScroll={(e) => onScroll(e.currentTarget)}
     >
-      <div style={{ height: `${lines.length * lineHeight}px`, paddingTop: `${first * lineHeight}px` }}>
-        {lines.slice(first, first + renderedLines).map((line, i) => (
+      {wrap && first > 0 && turnPage(-1, "Earlier lines")}
+      <div style={wrap ? {} : { height: `${lines.length * lineHeight}px`, paddingTop: `${first * lineHeight}px` }}>
+        {lines.slice(first, first + size).map((line, i) => (
           <div key={first + i} class="line" data-stream={line.stream}>
-            <time title={line.time}>{formatClock(line.time)}</time>
+            <time title={line.time}>{formatDateTime(line.milliseconds)}</time>
             {showTask && <b>{taskName(line.task)}</b>}
-            {pattern ? line.text.split(pattern).map((part, j) => (j % 2 ? <mark>{part}</mark> : part)) : line.text}
+            {lineContent(line, pattern)}
           </div>
         ))}
       </div>
+      {hasLater && turnPage(1, "Later lines")}
     </div>
   );
 }

@@ -6,9 +6,14 @@ import { concernsOf } from "../attention";
 import { ClusterContext, useCluster } from "../cluster";
 import { formatClock, humanize } from "../format";
 import { EventsPage } from "../pages/Events";
+import { ImagesPage } from "../pages/Images";
 import { JobsPage } from "../pages/Jobs";
+import { NodePage } from "../pages/Node";
 import { NodesPage } from "../pages/Nodes";
 import { OverviewPage } from "../pages/Overview";
+import { RoutesPage } from "../pages/Routes";
+import { SecretsPage } from "../pages/Secrets";
+import { ServicePage } from "../pages/Service";
 import { StackPage } from "../pages/Stack";
 import { TaskPage } from "../pages/Task";
 import { VolumesPage } from "../pages/Volumes";
@@ -18,7 +23,9 @@ import { Icon } from "./Icon";
 import { Empty, Loaded, NotFound } from "./layout";
 import { Dialog, dialog, Overlays } from "./overlay";
 
-const sections = ["overview", "nodes", "jobs", "volumes", "events", "audit"] as const;
+const sections = ["overview", "nodes", "routes", "jobs", "volumes", "images", "secrets", "events", "audit"] as const;
+/** The sections that a user who is limited to stacks may not read. */
+const clusterSections: string[] = ["nodes", "images", "secrets"];
 
 function Page({ path }: { path: string[] }) {
   const [error] = useErrorBoundary((cause) => console.error(cause));
@@ -37,7 +44,15 @@ function Page({ path }: { path: string[] }) {
     case "tasks":
       return stack && child ? <TaskPage key={child} stack={stack} name={child} /> : <NotFound />;
     case "nodes":
-      return <NodesPage />;
+      return stack ? <NodePage name={stack} /> : <NodesPage />;
+    case "services":
+      return stack && child ? <ServicePage key={child} stack={stack} name={child} /> : <NotFound />;
+    case "routes":
+      return <RoutesPage />;
+    case "images":
+      return <ImagesPage />;
+    case "secrets":
+      return <SecretsPage />;
     case "jobs":
       return <JobsPage />;
     case "volumes":
@@ -79,7 +94,7 @@ function useShortcuts() {
   useEffect(() => {
     let previous = "";
     const onKey = (event: KeyboardEvent) => {
-      const isTyping = event.target instanceof Element && event.target.closest("input, select, dialog");
+      const isTyping = event.target instanceof Element && event.target.closest("input, select, textarea, dialog");
       if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
       const section = previous === "g" && sections.find((name) => name[0] === event.key);
       previous = event.key;
@@ -110,7 +125,7 @@ function Sidebar({ section }: { section?: string }) {
       </a>
       <nav aria-label="Sections">
         {sections
-          .filter((name) => name !== "nodes" || !identity.stacks)
+          .filter((name) => !clusterSections.includes(name) || !identity.stacks)
           .map((name) => (
             <a key={name} href={href(name)} aria-current={name === current ? "page" : undefined}>
               <Icon name={name} />

@@ -46,6 +46,35 @@ export function Card({ title, tools, children }: Titled & { tools?: ComponentChi
   );
 }
 
+/** A row of labeled values. */
+export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
+  return (
+    <dl class="facts padded">
+      {Object.entries(facts).map(([label, value]) => (
+        <div key={label}>
+          <dt>{label}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+/** Names the nodes that are missing from a response. */
+export function NodeErrors({ answers = [] }: { answers?: { node: string; error?: string }[] }) {
+  return (
+    <>
+      {answers
+        .filter(({ error }) => error)
+        .map(({ node, error }) => (
+          <p key={node} class="banner warn">
+            No data from {node}: {error}
+          </p>
+        ))}
+    </>
+  );
+}
+
 export function Empty({ icon, title, children }: Titled & { icon: IconName }) {
   return (
     <div class="empty">

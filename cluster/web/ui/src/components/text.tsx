@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Revision } from "../api/types";
+import { useCluster } from "../cluster";
 import { formatDuration, humanize } from "../format";
 import { href } from "../router";
 import { toneOf } from "../status";
@@ -41,6 +42,27 @@ export function Message({ text = "" }: { text?: string }) {
 export function StackLink({ name }: { name: string }) {
   return (
     <a class="name" href={href("stacks", name)}>
+      {name}
+    </a>
+  );
+}
+
+export function ServiceLink({ stack, name, withStack }: { stack: string; name: string; withStack?: boolean }) {
+  return (
+    <a class="name" href={href("services", stack, name)}>
+      {withStack ? `${stack}/${name}` : name}
+    </a>
+  );
+}
+
+/** Links to a node's page, if the user may open it. */
+export function NodeLink({ name }: { name?: string }) {
+  const { identity } = useCluster();
+  if (!name) return <Dash />;
+  return identity.stacks ? (
+    name
+  ) : (
+    <a class="name" href={href("nodes", name)}>
       {name}
     </a>
   );

@@ -2,7 +2,7 @@ import { useQuery } from "../api/query";
 import type { Service } from "../api/types";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
-import { Badge, Dash, StackLink, Time } from "../components/text";
+import { Badge, Dash, ServiceLink, StackLink, Time } from "../components/text";
 import { count } from "../format";
 import { taskStatus } from "../status";
 import { Tasks } from "./Task";
@@ -23,6 +23,7 @@ function LastRun({ job }: { job: Service }) {
 }
 
 export function JobsPage() {
+  const runnable = useQuery("jobs/runnable").data;
   const empty = (
     <Empty icon="jobs" title="No jobs">
       Add <code>x-gitops: schedule</code> to a service to run it periodically.
@@ -40,7 +41,7 @@ export function JobsPage() {
                 rowKey={(j) => `${j.stack}/${j.name}`}
                 empty={empty}
                 columns={{
-                  Job: (j) => <strong>{j.name}</strong>,
+                  Job: (j) => <ServiceLink stack={j.stack} name={j.name} />,
                   Stack: (j) => <StackLink name={j.stack} />,
                   Schedule: ({ schedule }) =>
                     schedule ? (
@@ -52,7 +53,10 @@ export function JobsPage() {
                     ),
                   "Last run": (j) => <LastRun job={j} />,
                   "Next run": (j) => <Time at={j.next} />,
-                  Actions: (j) => <Action operation={{ kind: "job.run", stack: j.stack, service: j.name }} />,
+                  Actions: (j) =>
+                    runnable?.includes(`${j.stack}/${j.name}`) && (
+                      <Action operation={{ kind: "job.run", stack: j.stack, service: j.name }} />
+                    ),
                 }}
               />
             </Card>

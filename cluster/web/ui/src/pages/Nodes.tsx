@@ -1,20 +1,21 @@
+import type { ComponentChildren } from "preact";
 import { useQuery } from "../api/query";
-import type { ClusterNode } from "../api/types";
+import type { ClusterNode, NodeUsage } from "../api/types";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
-import { Badge, Meter, Time } from "../components/text";
-import { count, formatBytes, humanize, matches, parseBytes } from "../format";
+import { Badge, Dash, Meter, NodeLink, Time } from "../components/text";
+import { count, formatBytes, humanize, matches } from "../format";
 import { useParameter } from "../router";
 import { nodeStatus } from "../status";
 
-function labelsOf(node: ClusterNode) {
+export function labelsOf(node: ClusterNode) {
   return Object.entries(node.labels ?? {}).map(([key, value]) => `${key}=${value}`);
 }
 
 const columns = {
   Node: (n: ClusterNode) => (
     <>
-      <strong>{n.name}</strong>
+      <NodeLink name={n.name} />
       <small>{[n.addr, n.platform, ...labelsOf(n)].filter(Boolean).join(" · ")}</small>
     </>
   ),
@@ -32,20 +33,53 @@ const columns = {
     </>
   ),
   Tasks: (n: ClusterNode) => n.tasks.length - (n.finishedTasks ?? 0),
-  "Reserved CPU": (n: ClusterNode) => (
-    <Meter tone="busy" value={Number(n.reservedCPU)} total={Number(n.cpu)} label={`${n.reservedCPU} of ${n.cpu}`} />
-  ),
-  "Reserved memory": (n: ClusterNode) => {
-    const [value, total] = [parseBytes(n.reservedMemory), parseBytes(n.memory)];
-    return <Meter tone="busy" value={value} total={total} label={`${formatBytes(value)} of ${formatBytes(total)}`} />;
-  },
-  Actions: (n: ClusterNode) => (
-    <Action key={n.availability} operation={{ kind: n.availability ? "node.resume" : "node.drain", node: n.id }} />
-  ),
 };
+
+/** Meters of what a machine really uses, by heading. */
+export const usageMeters: Record<string, (use: NodeUsage) => ComponentChildren> = {
+  CPU: (use) => (
+    <Meter
+      tone="busy"
+      value={use.cores}
+      total={use.totalCores}
+      label={`${use.cores.toFixed(1)} of ${use.totalCores}`}
+    />
+  ),
+  Memory: (use) => <BytesMeter value={use.memory} total={use.totalMemory} />,
+  Disk: (use) => <BytesMeter value={use.disk} total={use.totalDisk} />,
+};
+
+export function BytesMeter({ value, total }: { value: number; total: number }) {
+  return (
+    <Meter
+      tone={value > 0.9 * total ? "warn" : "busy"}
+      value={value}
+      total={total}
+      label={`${formatBytes(value)} of ${formatBytes(total)}`}
+    />
+  );
+}
+
+/** Offers to drain or resume a node. */
+export function NodeAction({ node }: { node: ClusterNode }) {
+  return (
+    <Action
+      key={node.availability}
+      operation={{ kind: node.availability ? "node.resume" : "node.drain", node: node.id }}
+    />
+  );
+}
 
 export function NodesPage() {
   const [search] = useParameter("q");
+  const usage = useQuery("usage/nodes", {}, 10_000);
+  const usageColumns = Object.entries(usageMeters).map(([heading, meter]) => [
+    heading,
+    (n: ClusterNode) => {
+      const use = usage.error ? undefined : usage.data?.find(({ node, error }) => node === n.name && !error);
+      return use ? meter(use) : <Dash />;
+    },
+  ]);
   return (
     <>
       <PageHeader title="Nodes">
@@ -57,7 +91,11 @@ export function NodesPage() {
             <Table
               rows={nodes.filter((n) => matches(search, n.name, n.addr, nodeStatus(n), ...labelsOf(n)))}
               rowKey={(n) => n.id}
-              columns={columns}
+              columns={{
+                ...columns,
+                ...Object.fromEntries(usageColumns),
+                Actions: (n: ClusterNode) => <NodeAction node={n} />,
+              }}
               empty={<Empty icon="search" title="No matching nodes" />}
             />
           </Card>

@@ -4,12 +4,12 @@ import { useQuery } from "../api/query";
 import type { Overview, Stack } from "../api/types";
 import { type Concern, display } from "../attention";
 import { useCluster } from "../cluster";
-import { Action } from "../components/Action";
+import { Action, ServiceActions } from "../components/Action";
 import { Concerns } from "../components/Concerns";
 import { Graph } from "../components/Graph";
 import { Logs } from "../components/Logs";
 import { Card, Empty, Loaded, NotFound, PageHeader, Table } from "../components/layout";
-import { Badge, CommitID, Dash, ImageName, Message, Meter, Time } from "../components/text";
+import { Badge, CommitID, Dash, ImageName, Message, Meter, ServiceLink, Time } from "../components/text";
 import { humanize } from "../format";
 import { href } from "../router";
 import { findReason } from "../status";
@@ -31,7 +31,7 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["policy", Findings],
   ["history", History],
   ["tasks", ({ stack }) => <Tasks title="Tasks" tasks={stack.services.flatMap(({ tasks = [] }) => tasks)} />],
-  ["logs", ({ stack }) => <Logs source={{ stack: stack.name }} />],
+  ["logs", ({ stack }) => <Logs source={{ stack: stack.name }} services={stack.services.map(({ name }) => name)} />],
   ["volumes", ({ stack }) => <Volumes stack={stack.name} />],
   ["events", ({ stack }) => <Events stack={stack.name} />],
 ]);
@@ -72,16 +72,12 @@ function Summary({ stack }: Props) {
             </Empty>
           }
           columns={{
-            Service: (s) => <strong>{s.name}</strong>,
+            Service: (s) => <ServiceLink stack={s.stack} name={s.name} />,
             Health: (s) => <Badge status={s.asleep ? "Asleep" : s.health} />,
             Tasks: (s) => (s.schedule ? <Dash /> : <Meter value={s.ready} total={s.desired} />),
             Image: (s) => <ImageName name={s.image} />,
             Revision: (s) => <CommitID revision={s.revision} />,
-            Actions: (s) => (
-              <Action
-                operation={{ kind: s.mode?.endsWith("job") ? "job.run" : "restart", stack: s.stack, service: s.name }}
-              />
-            ),
+            Actions: (s) => <ServiceActions stack={stack} service={s.name} />,
           }}
         />
       </Card>
@@ -129,7 +125,7 @@ function Header({ stack }: Props) {
       {findReason(stack, "stack.approval") && action("approve", true)}
       {action("sync")}
       {stack.suspended ? stack.canResume && action("resume") : action("suspend")}
-      {stack.services.some(({ mode }) => !mode?.endsWith("job")) && action("restart")}
+      <ServiceActions stack={stack} />
       {stack.pinned ? action("unpin") : stack.rollbackTargets && action("rollback")}
     </>
   );

@@ -1,15 +1,17 @@
 import { useQuery } from "../api/query";
 import type { Task } from "../api/types";
+import { useCluster } from "../cluster";
 import { Concerns } from "../components/Concerns";
 import { Logs } from "../components/Logs";
-import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
+import { Card, Empty, Facts, Loaded, PageHeader, Table } from "../components/layout";
 import { UsageCharts } from "../components/metrics";
-import { Badge, CommitID, Dash, ImageName, StackLink, Time } from "../components/text";
+import { Terminal } from "../components/Terminal";
+import { Badge, CommitID, Dash, ImageName, NodeLink, ServiceLink, StackLink, Time } from "../components/text";
 import { taskHref, useParameter } from "../router";
 import { taskStatus } from "../status";
 
 const facts = {
-  Node: (t: Task) => t.nodeName ?? <Dash />,
+  Node: (t: Task) => <NodeLink name={t.nodeName} />,
   Image: (t: Task) => <ImageName name={t.image} />,
   Revision: (t: Task) => <CommitID revision={t.revision} />,
   Address: (t: Task) => Object.values(t.addrs ?? {}).join(", ") || <Dash />,
@@ -45,14 +47,7 @@ function Details({ task }: { task: Task }) {
   const { reason, phase } = task.report;
   return (
     <div class="card">
-      <dl class="facts padded">
-        {Object.entries(facts).map(([label, value]) => (
-          <div key={label}>
-            <dt>{label}</dt>
-            <dd>{value(task)}</dd>
-          </div>
-        ))}
-      </dl>
+      <Facts facts={Object.fromEntries(Object.entries(facts).map(([label, value]) => [label, value(task)]))} />
       {reason && <Concerns concerns={[{ tone: "neutral", reason }]} />}
       {phase === "running" && <UsageCharts scope={{ task: task.id }} groups={{ Now: [task.id] }} />}
     </div>
@@ -64,6 +59,8 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
   const [previous, setPrevious] = useParameter("previous");
   const query = useQuery("stack", { stack });
   const task = query.data?.services.flatMap(({ tasks = [] }) => tasks).find((t) => t.id === id);
+  const joined = query.data?.services.find((service) => service.name === task?.service)?.joined ?? [];
+  const canExec = useCluster().identity.operations.includes("exec") && task?.report.phase === "running";
   const hasRestarted = (task?.report.attempt ?? 1) > 1;
   const toggle = hasRestarted && (
     <button type="button" aria-pressed={!!previous} onClick={() => setPrevious(previous ? "" : "1")}>
@@ -76,9 +73,16 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
         <>
           <PageHeader title={name} badges={<Badge status={task ? taskStatus(task) : "Removed"} />} actions={toggle}>
             Task of <StackLink name={stack} />
+            {task && (
+              <>
+                {" "}
+                / <ServiceLink stack={stack} name={task.service} />
+              </>
+            )}
             {!task && " · Logs of recent failures outlive their tasks."}
           </PageHeader>
           {task && <Details task={task} />}
+          {canExec && <Terminal task={id} containers={[task.service, ...joined]} />}
           <Logs source={{ stack, task: id, previous: !!previous, follow: !!task && !previous }} />
         </>
       )}

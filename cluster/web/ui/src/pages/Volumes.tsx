@@ -1,16 +1,29 @@
 import { useQuery } from "../api/query";
-import type { Volume } from "../api/types";
+import type { Volume, VolumeSize } from "../api/types";
 import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
-import { Badge, Dash, StackLink, Time } from "../components/text";
-import { matches } from "../format";
+import { Badge, Dash, NodeLink, StackLink, Time } from "../components/text";
+import { formatBytes, matches } from "../format";
 import { useParameter } from "../router";
 import { Backups, VolumeOperations } from "./Backups";
 
+function Size({ size }: { size?: VolumeSize }) {
+  if (!size) return <Dash />;
+  if (!size.error) return <>{formatBytes(size.bytes)}</>;
+  return (
+    <>
+      {size.bytes > 0 ? `At least ${formatBytes(size.bytes)}` : "Unknown"}
+      <small>{size.error}</small>
+    </>
+  );
+}
+
 function LocalData({ stack }: { stack: string }) {
   const [search] = useParameter("q");
+  const sizes = useQuery("volumes/sizes", { stack }, 60_000);
   const isShown = (v: Volume) => (!stack || v.stack === stack) && matches(search, v.name, v.stack, v.nodeName);
   return (
     <Card title="Local data" tools={<Search label="Filter volumes" />}>
+      {sizes.error && sizes.error.status > 0 && <p class="banner warn">Sizes are missing: {sizes.error.message}</p>}
       <Loaded query={useQuery("volumes")}>
         {(volumes) => (
           <Table
@@ -32,7 +45,8 @@ function LocalData({ stack }: { stack: string }) {
               ),
               Stack: (v) => (v.orphan ? v.stack : <StackLink name={v.stack} />),
               Kind: (v) => v.kind,
-              Node: (v) => v.nodeName ?? <Dash />,
+              Node: (v) => <NodeLink name={v.nodeName} />,
+              Size: (v) => <Size size={sizes.data?.find(({ key }) => key === v.key)} />,
               State: (v) => <Badge status={v.orphan ? "Orphaned" : "InUse"} />,
               Since: (v) => <Time at={v.since} />,
             }}
