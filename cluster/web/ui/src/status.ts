@@ -1,4 +1,4 @@
-import type { ClusterNode, Reason, StackState, Task } from "./api/types";
+import type { ClusterNode, Reason, Service, StackState, Task } from "./api/types";
 
 /** The colors of statuses, most urgent first. */
 export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
@@ -19,6 +19,11 @@ export function toneOf(status: string): Tone {
 
 export function taskStatus({ report }: Task) {
   return (report.phase === "running" && report.health) || report.phase || "pending";
+}
+
+export function serviceStatus({ asleep, health, reason }: Service) {
+  if (health === "Suspended" && reason?.id === "service.stopped") return "Stopped";
+  return asleep ? "Asleep" : health;
 }
 
 export function taskName(id: string) {

@@ -212,6 +212,7 @@ export interface Backup {
   stack: string;
   service: string;
   replica?: string;
+  nodeLost?: boolean;
   repository: string;
   consistency: string;
   next?: string;
@@ -380,6 +381,7 @@ export interface Responses {
   "volumes/sizes": VolumeSize[];
   disk: { node: string; error?: string; uses: DiskUse[] }[];
   images: { node: string; error?: string; images: NodeImage[] }[];
+  repositories: { name: string }[];
   secrets: { name: string; stack?: string; since: string; nodes: number }[];
   volumes: Volume[];
   "volumes/backups": Backup[];

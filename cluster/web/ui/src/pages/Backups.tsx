@@ -1,5 +1,6 @@
 import { useQuery } from "../api/query";
 import type { Backup, VolumeOperation } from "../api/types";
+import { useCluster } from "../cluster";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, Table } from "../components/layout";
 import { Dialog, dialog } from "../components/overlay";
@@ -49,6 +50,8 @@ function BackupResult({ backup: { error, lastSuccess } }: { backup: Backup }) {
 }
 
 export function Backups({ stack }: { stack: string }) {
+  const repositories = useQuery("repositories", useCluster().identity.stacks ? null : {}).data;
+  const isMissing = (b: Backup) => repositories?.every(({ name }) => name !== b.repository);
   const empty = (
     <Empty icon="audit" title="No backups configured">
       Add <code>x-gitops: backup</code> to a service that has data.
@@ -69,19 +72,25 @@ export function Backups({ stack }: { stack: string }) {
                   <small>{b.replica}</small>
                 </>
               ),
-              Repository: (b) => b.repository,
+              Repository: (b) => (
+                <>
+                  {b.repository}
+                  {isMissing(b) && <small>Does not exist</small>}
+                </>
+              ),
               "Last attempt": (b) => <BackupResult backup={b} />,
               "Last success": (b) => <Time at={b.lastSuccess} />,
               Size: (b) => (b.lastSuccess ? formatBytes(b.bytes ?? 0) : <Dash />),
               Next: (b) => <Time at={b.next} />,
-              Actions: (b) => (
-                <>
-                  <button type="button" onClick={() => dialog.set(<Snapshots stack={b.stack} />)}>
-                    Snapshots
-                  </button>{" "}
-                  <Action operation={{ kind: "volume.backup", stack: b.stack }} />
-                </>
-              ),
+              Actions: (b) =>
+                !isMissing(b) && (
+                  <>
+                    <button type="button" onClick={() => dialog.set(<Snapshots stack={b.stack} />)}>
+                      Snapshots
+                    </button>
+                    {!b.nodeLost && <Action operation={{ kind: "volume.backup", stack: b.stack }} />}
+                  </>
+                ),
             }}
           />
         )}

@@ -49,14 +49,11 @@ export const usageMeters: Record<string, (use: NodeUsage) => ComponentChildren> 
   Disk: (use) => <BytesMeter value={use.disk} total={use.totalDisk} />,
 };
 
-export function BytesMeter({ value, total }: { value: number; total: number }) {
+function BytesMeter({ value, total }: { value: number; total: number }) {
+  const whole = formatBytes(total);
+  const part = formatBytes(value).replace(whole.slice(whole.indexOf(" ")), ""); // the same unit is named once
   return (
-    <Meter
-      tone={value > 0.9 * total ? "warn" : "busy"}
-      value={value}
-      total={total}
-      label={`${formatBytes(value)} of ${formatBytes(total)}`}
-    />
+    <Meter tone={value > 0.9 * total ? "warn" : "busy"} value={value} total={total} label={`${part} of ${whole}`} />
   );
 }
 

@@ -8,6 +8,7 @@ import { Card, Empty, Facts, Loaded, PageHeader } from "../components/layout";
 import { Badge, CommitID, ExternalLink, ImageName, Meter, StackLink } from "../components/text";
 import { UsageHistory } from "../components/UsageHistory";
 import { href } from "../router";
+import { serviceStatus } from "../status";
 import { Tasks } from "./Task";
 
 function isNested(value: unknown): value is object {
@@ -65,7 +66,7 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
   );
   return (
     <>
-      <PageHeader title={name} badges={<Badge status={service.asleep ? "Asleep" : service.health} />} actions={actions}>
+      <PageHeader title={name} badges={<Badge status={serviceStatus(service)} />} actions={actions}>
         Service of <StackLink name={stack.name} />
       </PageHeader>
       <div class="card">

@@ -12,7 +12,7 @@ import { Card, Empty, Loaded, NotFound, PageHeader, Table } from "../components/
 import { Badge, CommitID, Dash, ImageName, Message, Meter, ServiceLink, Time } from "../components/text";
 import { humanize } from "../format";
 import { href } from "../router";
-import { findReason } from "../status";
+import { findReason, serviceStatus } from "../status";
 import { Changes } from "./Changes";
 import { Events } from "./Events";
 import { History } from "./History";
@@ -73,7 +73,7 @@ function Summary({ stack }: Props) {
           }
           columns={{
             Service: (s) => <ServiceLink stack={s.stack} name={s.name} />,
-            Health: (s) => <Badge status={s.asleep ? "Asleep" : s.health} />,
+            Health: (s) => <Badge status={serviceStatus(s)} />,
             Tasks: (s) => (s.schedule ? <Dash /> : <Meter value={s.ready} total={s.desired} />),
             Image: (s) => <ImageName name={s.image} />,
             Revision: (s) => <CommitID revision={s.revision} />,

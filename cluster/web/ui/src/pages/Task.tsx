@@ -25,7 +25,7 @@ export function Tasks({ title, tasks }: { title: string; tasks: Task[] }) {
       <Table
         rows={tasks}
         rowKey={(t) => t.id}
-        empty={<Empty icon="task" title={`No ${title.toLowerCase()} yet`} />}
+        empty={<Empty icon="task" title={`No ${title.toLowerCase()}`} />}
         columns={{
           Task: (t) => (
             <>
