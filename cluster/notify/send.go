@@ -101,10 +101,11 @@ func encode(to api.NotifySpec, m message) (http.Header, []byte) {
 	switch to.Type {
 	case api.NotifySlack:
 		escaped := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(m.codeBlock())
-		return header, manifest.Canonical(map[string]any{"text": escaped, "unfurl_links": false})
+		return header, manifest.Canonical(map[string]any{"text": escaped + m.chatLinks(), "unfurl_links": false})
 	case api.NotifyDiscord:
 		noMentions := map[string][]string{"parse": {}}
-		return header, manifest.Canonical(map[string]any{"content": m.codeBlock(), "allowed_mentions": noMentions})
+		content := m.codeBlock() + m.chatLinks()
+		return header, manifest.Canonical(map[string]any{"content": content, "allowed_mentions": noMentions})
 	case api.NotifyNtfy:
 		header.Set("Content-Type", "text/plain; charset=utf-8")
 		header.Set("Title", mime.BEncoding.Encode("UTF-8", m.subject()))

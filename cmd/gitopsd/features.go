@@ -20,6 +20,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.monitorFeature,
 		d.selfCheckFeature,
 		d.diskSpaceFeature,
+		d.usageFeature,
 		d.valuesFeature,
 		d.volumeFeature,
 		dataSafetyFeature,
