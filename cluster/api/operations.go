@@ -49,7 +49,7 @@ var operations = []operation{
 	{OpRegistryLogout, RoleAdmin, clusterScope, validators{requireRegistry}},
 	{OpVolumeForget, RoleAdmin, clusterScope, validators{requireVolume}},
 	{OpVolumeRemove, RoleAdmin, clusterScope, validators{requireVolume}},
-	{OpNodeDrain, RoleAdmin, clusterScope, validators{requireNode}},
+	{OpNodeDrain, RoleAdmin, clusterScope, validators{requireNode, validateDrainDeadline}},
 	{OpNodePause, RoleAdmin, clusterScope, validators{requireNode}},
 	{OpNodeResume, RoleAdmin, clusterScope, validators{requireNode}},
 	{OpNodeLabel, RoleAdmin, clusterScope, validators{requireNode, checkLabels}},

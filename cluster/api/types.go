@@ -91,6 +91,8 @@ type Operation struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// Network is the payload of network.enable.
 	Network NetworkSpec `json:"network,omitzero"`
+	// Deadline is the time after which the machine of a drained node is expected to disappear.
+	Deadline manifest.Duration `json:"deadline,omitzero"`
 	// Payload holds the parameters of an [Action].
 	Payload Payload `json:"payload,omitzero"`
 }

@@ -136,6 +136,9 @@ func OwnAddress() (netip.Addr, error) {
 			return netip.Addr{}, fmt.Errorf("list the host's addresses: %w", err)
 		}
 		for _, a := range addrs {
+			if a.Flags&unix.IFA_F_DEPRECATED != 0 { // floating addresses are, and may leave at any time
+				continue
+			}
 			if ip, ok := netip.AddrFromSlice(a.IP); ok && ip.Unmap().IsGlobalUnicast() && (!inner[a.LinkIndex] || wired[a.LinkIndex]) {
 				return ip.Unmap(), nil
 			}

@@ -45,31 +45,51 @@ func deliver(ctx context.Context, to api.NotifySpec, m message) error {
 	if err != nil {
 		return errors.New("the stored URL is invalid; add the destination again")
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if to.CA != "" {
-		config.RootCAs = x509.NewCertPool()
-		config.RootCAs.AppendCertsFromPEM([]byte(to.CA))
-	}
 	if to.Type == api.NotifySMTP {
-		return sendMail(ctx, u, config, to, m)
+		return sendMail(ctx, u, newTLSConfig(to.CA), to, m)
 	}
-	err = post(ctx, u, config, to, m)
-	if withURL, ok := errors.AsType[*url.Error](err); ok {
-		return withURL.Err
-	}
-	return err
-}
-
-func post(ctx context.Context, u *url.URL, config *tls.Config, to api.NotifySpec, m message) error {
 	if to.Type == api.NotifyDiscord { // otherwise Discord reports success before it has stored the message
 		query := u.Query()
 		query.Set("wait", "true")
 		u.RawQuery = query.Encode()
 	}
 	header, body := encode(to, m)
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
+	return post(ctx, u.String(), newTLSConfig(to.CA), header, body)
+}
+
+// PostSigned makes one attempt to send JSON to a webhook, signed as notifications are. Its errors contain no
+// credentials. The caller sets the deadline.
+func PostSigned(ctx context.Context, to api.NotifyCredentials, body []byte) error {
+	header := newHeader()
+	sign(header, to.Secret, body)
+	return post(ctx, string(to.URL), newTLSConfig(to.CA), header, body)
+}
+
+func newTLSConfig(ca string) *tls.Config {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca != "" {
+		config.RootCAs = x509.NewCertPool()
+		config.RootCAs.AppendCertsFromPEM([]byte(ca))
+	}
+	return config
+}
+
+func newHeader() http.Header {
+	return http.Header{"Content-Type": {"application/json"}, "User-Agent": {"gitopsd"}}
+}
+
+// withoutURL removes the URL, which may be secret, from an error.
+func withoutURL(err error) error {
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		return withURL.Err
+	}
+	return err
+}
+
+func post(ctx context.Context, address string, config *tls.Config, header http.Header, body []byte) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	req.Header = header
 	client := http.Client{
@@ -79,7 +99,7 @@ func post(ctx context.Context, u *url.URL, config *tls.Config, to api.NotifySpec
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= http.StatusMultipleChoices {
@@ -97,7 +117,7 @@ func parseRetryAfter(value string) time.Duration {
 }
 
 func encode(to api.NotifySpec, m message) (http.Header, []byte) {
-	header := http.Header{"Content-Type": {"application/json"}, "User-Agent": {"gitopsd"}}
+	header := newHeader()
 	switch to.Type {
 	case api.NotifySlack:
 		escaped := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(m.codeBlock())
@@ -115,11 +135,16 @@ func encode(to api.NotifySpec, m message) (http.Header, []byte) {
 		}
 		return header, []byte(m.text())
 	}
-	body, timestamp := manifest.Canonical(m), strconv.FormatInt(time.Now().Unix(), 10)
-	mac := hmac.New(sha256.New, []byte(to.Secret))
+	body := manifest.Canonical(m)
+	sign(header, to.Secret, body)
+	return header, body
+}
+
+func sign(header http.Header, key api.Word, body []byte) {
+	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
+	mac := hmac.New(sha256.New, []byte(key))
 	mac.Write([]byte(timestamp + "."))
 	mac.Write(body)
 	header.Set("Gitopsd-Timestamp", timestamp)
 	header.Set("Gitopsd-Signature", "sha256="+hex.EncodeToString(mac.Sum(nil)))
-	return header, body
 }

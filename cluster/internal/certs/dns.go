@@ -66,8 +66,6 @@ func cloudflareWriter(token string, client *http.Client) recordWriter {
 }
 
 func rfc2136Writer(s routes.IngressSettings, secret string) recordWriter {
-	key := dns.CanonicalName(s.TSIGName)
-	client := &dns.Client{Net: "tcp", Timeout: dnsTimeout, TsigSecret: map[string]string{key: secret}}
 	return func(ctx context.Context, r txtRecord, add bool) error {
 		header := dns.RR_Header{Name: r.name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: recordTTL}
 		records, update := []dns.RR{&dns.TXT{Hdr: header, Txt: []string{r.value}}}, new(dns.Msg).SetUpdate(r.zone)
@@ -76,16 +74,26 @@ func rfc2136Writer(s routes.IngressSettings, secret string) recordWriter {
 		} else {
 			update.Remove(records)
 		}
-		update.SetTsig(key, dns.Fqdn(cmp.Or(s.TSIGAlgorithm, dns.HmacSHA256)), tsigFudge, time.Now().Unix())
-		reply, _, err := client.ExchangeContext(ctx, update, s.DNSServer)
-		if reply != nil && reply.Rcode != dns.RcodeSuccess {
-			err = fmt.Errorf("the server responded with %s; check the TSIG key", dns.RcodeToString[reply.Rcode])
-		}
+		_, err := exchangeSigned(ctx, s, secret, update)
 		if err != nil {
 			return fmt.Errorf("update zone %s at %s: %w", r.zone, s.DNSServer, err)
 		}
 		return nil
 	}
+}
+
+// exchangeSigned sends a message with the TSIG key. A response code other than success or one of accepted is an error.
+func exchangeSigned(
+	ctx context.Context, s routes.IngressSettings, secret string, m *dns.Msg, accepted ...int,
+) (*dns.Msg, error) {
+	key := dns.CanonicalName(s.TSIGName)
+	client := &dns.Client{Net: "tcp", Timeout: dnsTimeout, TsigSecret: map[string]string{key: secret}}
+	m.SetTsig(key, dns.Fqdn(cmp.Or(s.TSIGAlgorithm, dns.HmacSHA256)), tsigFudge, time.Now().Unix())
+	reply, _, err := client.ExchangeContext(ctx, m, s.DNSServer)
+	if reply != nil && reply.Rcode != dns.RcodeSuccess && !slices.Contains(accepted, reply.Rcode) {
+		err = fmt.Errorf("the server responded with %s; check the TSIG key", dns.RcodeToString[reply.Rcode])
+	}
+	return reply, err
 }
 
 func (s *dnsSolver) Present(ctx context.Context, c acme.Challenge) (err error) {
