@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,8 +19,17 @@ func (l *leader) updateNode(ctx context.Context, op api.Operation) (api.Result, 
 	if err != nil {
 		return api.Result{}, err
 	}
+	change := feature.NodeChange{Operation: op, ID: id, Next: next, Message: message}
+	for _, f := range l.features {
+		if f.AmendNode == nil {
+			continue
+		}
+		if err := f.AmendNode(v, &change); err != nil {
+			return api.Result{}, err
+		}
+	}
 	e, _ := v.Nodes.Get(id)
-	return l.commit(ctx, op, message, state.Item{state.Put(id, e.Version, next)})
+	return l.commit(ctx, op, change.Message, append(change.Also, state.Put(id, e.Version, change.Next)))
 }
 
 // confirmGone allows the held tasks of an unreachable node to be rescheduled.

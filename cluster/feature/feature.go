@@ -44,6 +44,18 @@ type Feature struct {
 	Metrics     func(api.Emit)
 	// Notices returns the feature's problems. Each becomes an [api.Concern]. It must not block.
 	Notices func(*state.View) []api.Notice
+	// AmendNode may alter a drain, pause, resume or label change before it is committed. It runs in the
+	// decision loop and must not block.
+	AmendNode func(*state.View, *NodeChange) error
+}
+
+// NodeChange is an operation on a node that is about to be committed.
+type NodeChange struct {
+	Operation api.Operation
+	ID        string
+	Next      state.Node
+	Message   string
+	Also      state.Item // committed atomically with Next
 }
 
 // Request is an authorized, valid operation on the leader.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +28,12 @@ resumed. The command names these tasks.
 With --move-volumes, first move the volumes that are in use to other nodes. If a move fails, the
 node is not drained.
 
+If clients reach the node through a floating address, DNS records, the health endpoint or the hook,
+it is first paused and withdrawn from them. See "gitopsctl address set --help".
+
+With --deadline, for a machine that is about to disappear, every task is stopped early enough to
+get its stop_grace_period, even if that exceeds a disruption budget.
+
 With --wait, wait until no task runs on the node and the replacements have started. Scheduled
 job runs finish on the node first.
 
@@ -37,6 +44,12 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
+			}
+			if cmd.Flags().Changed("deadline") && op.Deadline <= 0 {
+				return errors.New("--deadline must be positive, such as 2m")
+			}
+			if moveVolumes && op.Deadline > 0 {
+				return errors.New("--move-volumes cannot keep a deadline: move the volumes first, or leave out --deadline")
 			}
 			if moveVolumes {
 				if err := c.moveVolumesOff(cmd.Context(), args[0]); err != nil {
@@ -50,6 +63,7 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 		},
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
+	cmd.Flags().DurationVar((*time.Duration)(&op.Deadline), "deadline", 0, "stop all tasks within this `duration`")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the node runs no tasks")
 	cmd.Flags().BoolVar(&moveVolumes, "move-volumes", false, "move the node's volumes to other nodes first")
 	return cmd
@@ -73,10 +87,14 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
 	err = c.until(limited, "", res.Index, func(st api.Status) (bool, error) {
 		before := progress.pending
 		progress = drainProgressOf(st, node)
-		switch now, err := c.daemon().Node(limited, node.ID); {
+		switch availability, isLeaving, err := c.drainState(limited, node.ID); {
 		case err != nil:
 			return false, err
-		case now.Availability != state.Drained:
+		case isLeaving:
+			if progress.pending = []string{"clients to leave " + node.Name}; !slices.Equal(before, progress.pending) {
+				c.note("waiting for %s", progress.pending[0])
+			}
+		case availability != state.Drained:
 			return false, fmt.Errorf("the drain of %s was canceled: see `gitopsctl audit`", node.Name)
 		case progress.unreachable:
 			return false, exitCode{exitStuck,
@@ -100,6 +118,20 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
 	}
 	c.note("%s is drained", node.Name)
 	return nil
+}
+
+// drainState returns a node's availability, and whether it is being withdrawn from clients before its drain.
+func (c *cli) drainState(ctx context.Context, id string) (_ state.Availability, isLeaving bool, err error) {
+	node, err := c.daemon().Node(ctx, id)
+	if err != nil || node.Availability != state.Paused {
+		return node.Availability, false, err
+	}
+	// An older agent lacks this route, and never delays a drain.
+	if status, err := api.AddressShow.Call(ctx, c.daemon(), struct{}{}); err == nil && slices.Contains(status.Leaving, id) {
+		return state.Paused, true, nil
+	}
+	node, err = c.daemon().Node(ctx, id) // the drain may have begun between the two requests
+	return node.Availability, false, err
 }
 
 type drainProgress struct {

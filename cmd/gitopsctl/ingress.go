@@ -169,7 +169,7 @@ func copyChangedSettings(from, to *pflag.FlagSet) (err error) {
 		}
 	})
 	if err == nil && to.NFlag() == 0 {
-		return errors.New("no setting was given: see gitopsctl ingress set --help")
+		return fmt.Errorf("no setting was given: see gitopsctl %s set --help", from.Name())
 	}
 	return err
 }

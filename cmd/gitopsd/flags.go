@@ -87,6 +87,8 @@ func (o *options) addClusterFlags(f *pflag.FlagSet) {
 		"Raft timing: lan, or wan for round trips up to 200 ms and slow disks; the same on all nodes")
 	f.DurationVar(&o.failureTimeout, "failure-timeout", gossip.LAN.Gone,
 		"silence after which a node's tasks are replaced, 2s to 10m; set it on all servers")
+	f.StringVar(&o.hookCommand, "hook-command", "",
+		"absolute `path` of the program that gitopsctl hook set --command runs as root; set it on all servers")
 	f.DurationVar(&o.restartGrace, "restart-grace", 20*time.Second,
 		"extra time for this agent to restart after a crash while its machine stays up, 0s to 5m")
 }

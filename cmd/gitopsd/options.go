@@ -53,6 +53,7 @@ type options struct {
 	restartGrace   time.Duration
 	fetch          fetchOptions
 	metrics        string
+	hookCommand    string
 
 	engineLabels map[string]string
 	generic      map[string]int64

@@ -44,6 +44,9 @@ func stopTasks(ctx context.Context, o *options) error {
 		return err
 	}
 	defer unlockInstance()
+	if err := o.floatingAddresses().ReleaseAll(); err != nil { // another node takes them when they stop answering
+		log.Warn("failed to release the floating addresses", "err", err)
+	}
 	return stopRunningTasks(ctx, o, containerd.HomeOf(o.namespace()), log)
 }
 
@@ -100,6 +103,7 @@ func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 		return err
 	}
 	defer alone()
+	releaseErr := o.floatingAddresses().ReleaseAll()
 	home := containerd.HomeOf(o.namespace()) // known only while containers are running
 	if o.isTrial {
 		log.Debug("killing the tasks of the test")
@@ -112,7 +116,7 @@ func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 	defer cancel()
 	o.removeBuildLeftovers()
 	worker.UnmountShm(o.runDir, "*")
-	var errs []error
+	errs := []error{releaseErr}
 	sup := o.ownContainerd(log)
 	address := cmp.Or(home, o.containerdAddress())
 	if answers(address) {
