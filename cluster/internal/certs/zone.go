@@ -113,15 +113,13 @@ type cloudflareZone struct {
 	provider *cloudflare.Provider
 	zone     string
 	hosts    map[string]HostRecords // by relative name; nil until the zone was read
+	readErr  error
 }
 
 func (z *cloudflareZone) Lookup(ctx context.Context, host string) (HostRecords, error) {
 	if z.hosts == nil {
 		records, err := z.provider.GetRecords(ctx, z.zone)
-		if err != nil {
-			return HostRecords{}, z.describe("read", err)
-		}
-		z.hosts = map[string]HostRecords{}
+		z.hosts, z.readErr = map[string]HostRecords{}, z.describe("read", err)
 		for _, record := range records {
 			rr := record.RR()
 			found := z.hosts[rr.Name]
@@ -132,7 +130,7 @@ func (z *cloudflareZone) Lookup(ctx context.Context, host string) (HostRecords, 
 			z.hosts[rr.Name] = found
 		}
 	}
-	return z.hosts[libdns.RelativeName(dns.Fqdn(host), z.zone)], nil
+	return z.hosts[libdns.RelativeName(dns.Fqdn(host), z.zone)], z.readErr
 }
 
 func (z *cloudflareZone) Update(ctx context.Context, host string, add, remove []netip.Addr, ttl time.Duration) error {
