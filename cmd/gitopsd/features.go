@@ -15,6 +15,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.pullRequests,
 		d.writeBack,
 		d.ingressFeature,
+		d.addressFeature,
+		d.hookFeature,
 		d.taskOperations,
 		d.adoption,
 		d.monitorFeature,
