@@ -4,7 +4,8 @@
 //
 // A [Sender] and a [Receiver] copy a tree over a stream in passes. Each pass transfers only what
 // changed since the previous one, so the tree may be in use during all but the last. The receiver
-// reads back what it wrote and compares it with the sender's checksums and metadata.
+// reads back what it wrote and compares it with the sender's checksums and metadata. An [Index] replaces the
+// sender for a copy that is updated indefinitely.
 package filetree
 
 import (
@@ -44,6 +45,7 @@ type block struct {
 	Offset, Length int64
 	Sum            []byte
 	Data           []byte // empty if the previous pass sent the same
+	Keep           bool   // the copy has the range, and it is not verified
 	Failure        string
 }
 

@@ -131,6 +131,10 @@ func (p *receiving) receiveFile(at string, e entry) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+	before, err := f.Stat()
+	if err != nil {
+		return err
+	}
 	for end := int64(0); ; {
 		b := block{Data: p.data[:0]}
 		if err := p.decode(&b, &b.Failure); err != nil {
@@ -151,10 +155,14 @@ func (p *receiving) receiveFile(at string, e entry) (err error) {
 		if b.Length == 0 {
 			return f.Truncate(e.Meta.Size)
 		}
-		if err := p.writeBlock(f, b); err != nil {
+		if end = b.Offset + b.Length; !b.Keep {
+			err = p.writeBlock(f, b)
+		} else if end > before.Size() {
+			err = errMismatch
+		}
+		if err != nil {
 			return err
 		}
-		end = b.Offset + b.Length
 	}
 }
 

@@ -18,7 +18,10 @@ import (
 
 // Sender remembers what it has sent to one [Receiver]. The zero value is ready for the first pass.
 // After an error, neither can be used again.
-type Sender struct{ files map[string]sentFile }
+type Sender struct {
+	files map[string]sentFile
+	pages *pageDiffer // set for the passes of an [Index]
+}
 
 // Pass holds the options of one pass.
 type Pass struct {
@@ -36,6 +39,7 @@ type sentFile struct {
 	changed unix.Timespec
 	settled bool
 	sums    map[int64][]byte // by offset
+	pages   pageSums         // instead of sums, in an [Index]
 }
 
 // sending is the state of one pass.
@@ -48,6 +52,7 @@ type sending struct {
 	files    map[string]sentFile
 	links    map[inode]string
 	buf      []byte
+	pages    *pageDiffer
 }
 
 var errChanged = errors.New("changed while it was copied; stop the program that writes to it")
@@ -57,7 +62,7 @@ func (s *Sender) Send(ctx context.Context, w io.Writer, root string, pass Pass) 
 	out := bufio.NewWriterSize(w, 64<<10)
 	p := sending{
 		Pass: pass, out: out, enc: gob.NewEncoder(out), previous: s.files,
-		files: map[string]sentFile{}, links: map[inode]string{}, buf: make([]byte, blockSize),
+		files: map[string]sentFile{}, links: map[inode]string{}, buf: make([]byte, blockSize), pages: s.pages,
 	}
 	s.files = p.files
 	if err := p.sendTree(ctx, root, "."); err != nil {
@@ -108,7 +113,11 @@ func (p *sending) sendTree(ctx context.Context, at, name string) error {
 		return err
 	}
 	if e.Meta.kind() == unix.S_IFREG {
-		if err := p.sendBlocks(ctx, f, e, &st); err != nil {
+		send := p.sendBlocks
+		if p.pages != nil {
+			send = p.sendPages
+		}
+		if err := send(ctx, f, e, &st); err != nil {
 			return fmt.Errorf("send %q: %w", name, err)
 		}
 		return nil
@@ -142,8 +151,8 @@ func (p *sending) openEntry(at, name string, st *unix.Stat_t) (e entry, f *os.Fi
 		if e.LinkTo = p.links[id]; e.LinkTo != "" || kind != unix.S_IFREG {
 			return e, nil, nil
 		}
-		e.Patch = old.inode == id
-		if e.Unchanged = e.Patch && old.settled && old.changed == st.Ctim; e.Unchanged {
+		e.Patch = old.inode == id || old.pages != nil
+		if e.Unchanged = old.inode == id && old.settled && old.changed == st.Ctim; e.Unchanged {
 			p.files[name] = old
 			return e, nil, nil
 		}
@@ -188,7 +197,8 @@ func (p *sending) sendBlocks(ctx context.Context, f *os.File, e entry, st *unix.
 	if err := unix.Fstat(int(f.Fd()), &after); err != nil || (!p.Live && after.Ctim != st.Ctim) {
 		return errors.Join(errChanged, err)
 	}
-	p.files[e.Path] = sentFile{inode{st.Dev, st.Ino}, st.Ctim, time.Unix(st.Ctim.Unix()).Before(p.Settled), sums}
+	settled := time.Unix(st.Ctim.Unix()).Before(p.Settled)
+	p.files[e.Path] = sentFile{inode: inode{st.Dev, st.Ino}, changed: st.Ctim, settled: settled, sums: sums}
 	return p.encode(ctx, block{})
 }
 
