@@ -81,6 +81,9 @@ func (k *keeper) learn() (gone bool) {
 // enforce kills what has no lease now, and says when to come again.
 func (k *keeper) enforce(now time.Duration) (next time.Duration) {
 	next = look
+	if _, err := k.table.endPauses(k.root, now); err != nil {
+		k.log.Warn("failed to resume a paused container", "error", err)
+	}
 	for id, t := range k.table.Tasks {
 		if left := t.Until - now; left > 0 {
 			next = min(next, left)

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,6 +34,8 @@ type table struct {
 	Format int             `json:"format"`
 	Boot   string          `json:"boot"` // the kernel's id of the boot that the times are of: in another one, all leases are over
 	Tasks  map[string]task `json:"tasks"`
+	// Paused holds the time at which the keeper resumes each paused cgroup.
+	Paused map[string]time.Duration `json:"paused,omitempty"`
 }
 
 // task is an exclusive task by its id.
@@ -126,6 +129,9 @@ func Open(runDir string) (*Book, error) {
 	b.table.Format, b.table.Boot = format, boot
 	if b.table.Tasks == nil {
 		b.table.Tasks = map[string]task{}
+	}
+	if ended, err := b.table.endPauses(cgroups, math.MaxInt64); err == nil { // otherwise the keeper keeps trying
+		return b, b.forgetPause(ended)
 	}
 	return b, nil
 }
@@ -251,7 +257,7 @@ func (b *Book) Keep(there func(container string) bool) error {
 			return fmt.Errorf("remove the record of a killed container: %w", err)
 		}
 	}
-	if len(b.table.Tasks) > 0 {
+	if len(b.table.Tasks)+len(b.table.Paused) > 0 {
 		return b.write()
 	}
 	if err := os.Remove(b.path); err != nil && !errors.Is(err, fs.ErrNotExist) {

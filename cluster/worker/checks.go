@@ -148,7 +148,7 @@ func (w *Worker) ensureCheck(
 		return
 	}
 	first := converge.NewStartupCheck(spec, withMonotonicClock(c.Started), from, a.Spec.Update.Deadline.Std())
-	probeOnce := w.newProber(a, id, spec, probe, image.Shell)
+	probeOnce := w.pauses.excuse(cctx, id, first.Spec.Timeout.Std(), w.newProber(a, id, spec, probe, image.Shell))
 	canProbeEarly := func() bool {
 		return probe != nil || isListening(fmt.Sprintf("/proc/%d/net", pid), image.Ports, a.Spec.NetworkMode == "host")
 	}

@@ -71,6 +71,7 @@ func (w *Worker) Container(ctx context.Context, task, name string) (Container, e
 
 // Exec runs a command in a container.
 func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
+	w.pauses.await(ctx, id)
 	return w.cfg.Inspector.Exec(ctx, id, req)
 }
 

@@ -40,6 +40,7 @@ func (w *Worker) observe(ctx context.Context) error {
 	if !w.dirty && len(w.touched) == 0 {
 		return nil
 	}
+	began := time.Now()
 	if w.dirty || 8*len(w.touched) > len(w.containersByID) {
 		all, err := w.cfg.Runtime.List(ctx)
 		if err != nil {
@@ -47,7 +48,7 @@ func (w *Worker) observe(ctx context.Context) error {
 		}
 		clear(w.containersByID)
 		for _, c := range all {
-			w.containersByID[c.ID] = c
+			w.containersByID[c.ID] = w.pauses.conceal(c, began)
 		}
 	} else {
 		for id := range w.touched {
@@ -58,7 +59,7 @@ func (w *Worker) observe(ctx context.Context) error {
 			case err != nil:
 				return err
 			default:
-				w.containersByID[id] = c
+				w.containersByID[id] = w.pauses.conceal(c, began)
 			}
 		}
 	}

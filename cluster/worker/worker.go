@@ -27,6 +27,7 @@ type Worker struct {
 	// running lists the containers that ran at the last observation.
 	running atomic.Pointer[[]Container]
 	health  selfCheck
+	pauses  pauses
 
 	// The loop owns the remaining fields.
 	containers     []converge.Container
