@@ -17,6 +17,7 @@ var originKeys = [][2]string{
 	{"probe", "x-gitops.probe"}, {"exclusive", "x-gitops.exclusive"}, {"disconnect", "x-gitops.disconnect"},
 	{"canary", "x-gitops.rollout"}, {"blueGreen", "x-gitops.rollout"}, {"rolloutDeadline", "x-gitops.rollout"},
 	{"schedule", "x-gitops.schedule"}, {"jobLimit", "x-gitops.job"}, {"stateful", "x-gitops.stateful"},
+	{"standby", "x-gitops.standby"},
 	{"partition", "x-gitops.stateful.partition"}, {"autoscale", "x-gitops.autoscale"},
 	{"placement", "x-gitops.placement"}, {"command", "command"}, {"entrypoint", "entrypoint"},
 	{"dependsOn", "depends_on"}, {"restart", "deploy.restart_policy"}, {"restart", "restart"},

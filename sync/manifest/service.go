@@ -80,6 +80,8 @@ type Service struct {
 
 	Backup *Backup `json:"backup,omitempty"` // x-gitops: backup
 
+	Standby *Standby `json:"standby,omitempty"` // x-gitops: standby; format 6
+
 	// ShareData lets an old and a new task use the same local data during an update
 	// (x-gitops: shareData).
 	ShareData bool `json:"shareData,omitzero"`

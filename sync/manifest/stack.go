@@ -28,6 +28,8 @@ type Stack struct {
 
 	// HasBackups is set if a service has a backup policy, so that other stacks need no search.
 	HasBackups bool `json:"hasBackups,omitzero"`
+	// HasStandby is the same for standby copies. Log format 6.
+	HasStandby bool `json:"hasStandby,omitzero"`
 
 	// Origins has the position of each field, by service and field path ("web.privileged"), or "" for the stack. It is
 	// not part of the hash.

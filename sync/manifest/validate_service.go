@@ -63,6 +63,7 @@ func (v *validator) checkService(s *Service) {
 	v.checkUpdatePolicies(s)
 	v.checkStartFirst(s)
 	v.checkJob(s)
+	v.checkStandby(s)
 	v.checkAutoscale(s)
 	if s.Schedule == nil {
 		v.checkNodeLoss(s)
@@ -98,7 +99,8 @@ func (v *validator) checkJob(s *Service) {
 	never(len(s.Canary) > 0 || s.BlueGreen != nil,
 		"uses the new version for its next run, without a rollout; remove rollout")
 	never(s.JobLimit.Parallelism > 0, "runs one task; remove parallelism")
-	never(s.Exclusive, "is never rescheduled; remove exclusive (concurrency: forbid prevents overlapping runs)")
+	never(s.Exclusive && v.stack.standbyOwner(s) == nil,
+		"is never rescheduled; remove exclusive (concurrency: forbid prevents overlapping runs)")
 	never(s.Disconnect != KeepReplacement, "is not replaced when its node is lost; remove disconnect")
 	never(s.Stateful, "has no stable slots; remove stateful")
 	never(s.FixedAddress(), "cannot have a fixed address, because finished runs keep theirs; remove ipv4_address")
@@ -112,7 +114,7 @@ func (v *validator) checkNodeLoss(s *Service) {
 		v.report("disconnect", s.Name, at,
 			"tasks of mode %s are never replaced on another node; remove disconnect", s.Mode)
 	}
-	if !s.Exclusive {
+	if !s.Exclusive || v.stack.standbyOwner(s) != nil {
 		return
 	}
 	at = s.Name + ".exclusive"

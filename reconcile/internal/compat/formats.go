@@ -54,6 +54,7 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"x-gitops: antiAffinity", len(s.Placement.AntiAffinity) > 0}),
 			first(state.VolumePluginFormat,
 				use{"a volume plugin", slices.ContainsFunc(spec.Volumes, manifest.Volume.IsPlugin)}),
+			first(state.StandbyFormat, use{"x-gitops: standby", s.Standby != nil}),
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
 			first(state.RehearsalFormat, use{"x-gitops: backup: verify", s.Backup != nil && s.Backup.Verify != nil}),
 			first(5, use{"sealed variables", some(manifest.HasSealedValues)}),

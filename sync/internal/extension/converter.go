@@ -112,6 +112,7 @@ func (c *Converter) ApplyScheduling(s *manifest.Service) {
 	c.applyPlacement(s, x)
 	c.applyDisruption(s, x.Disruption)
 	c.applyBackup(s, x.Backup)
+	c.applyStandby(s, x.Standby)
 	c.applyDrain(s, x.Drain)
 }
 
@@ -127,6 +128,7 @@ func (c *Converter) ApplyTraffic(s *manifest.Service) {
 // become jobs. former holds the mounts that earlier versions rendered differently. Both may be nil.
 func (c *Converter) Finish(awaited map[string]bool, former []manifest.FormerMount) {
 	c.awaited = awaited
+	c.Out.MarkStandbys()
 	c.applyRoutes()
 	c.completeRollouts()
 	c.orderWaves()

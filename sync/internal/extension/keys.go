@@ -63,6 +63,8 @@ type Service struct {
 
 	Backup *backup `yaml:"backup" doc:"Back up the service's volumes and data directories with restic."`
 
+	Standby *standby `yaml:"standby" doc:"Keep a copy of the service's volumes on another node, for a failover."`
+
 	Schedule *schedule `yaml:"schedule" doc:"Run the service as a cron job. Also accepts the cron expression alone."`
 	Job      *job      `yaml:"job" doc:"Limits of a job."`
 
