@@ -84,7 +84,7 @@ func Leasable(v *state.View, node, task string) bool {
 	n, here := v.Nodes.Get(node)
 	nodeUnusable := !here || n.Value.Gone != nil || isCutOff(v, node) || isTaskUnacknowledged(v, t.Value, r.Value)
 	notAssigned := t.Value.Node != node || t.Value.Desired == state.DesiredReady
-	if !known || nodeUnusable || notAssigned {
+	if !known || nodeUnusable || notAssigned || t.Value.StopWhy.ID == ReasonFenced {
 		return false
 	}
 	for id, other := range v.TasksIn(state.SlotKey(t.Value.Key(), t.Value.Slot)) {

@@ -115,6 +115,7 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 	}
 	if c.isTable() {
 		c.writeBackups(ctx, stack)
+		c.writeStandbys(ctx, stack)
 		c.writeNotes(st.Concerns[len(warnings):])
 	}
 	return exit(statusCode(warnings, stale, strict))

@@ -1,0 +1,207 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file runs a node's share of each phase.
+
+const (
+	reportRetry = 250 * time.Millisecond
+	phaseRetry  = 10 * time.Second
+)
+
+// job is this node's work in one phase of a standby.
+type job struct {
+	*service
+	sb      plan.Standby
+	stop    context.CancelFunc
+	lastErr string // so that it is logged once
+}
+
+// runAgent keeps one job per standby. A job ends before that of the next phase starts.
+func (s *service) runAgent(ctx context.Context, _ control.State) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	jobs, ended := map[string]*job{}, make(chan string)
+	for seen := uint64(0); ; {
+		v := s.View()
+		if plan.Standbys.Changed(v, seen) {
+			s.forgetSenders(v)
+			for _, j := range jobs {
+				if !j.isCurrent(v) {
+					j.stop()
+				}
+			}
+			for id, e := range plan.Standbys.All(v) {
+				if jobs[id] != nil || e.Value.Worker() != s.ID || e.Value.Progress(v).Done {
+					continue
+				}
+				jobCtx, stop := context.WithCancel(ctx)
+				j := &job{service: s, sb: e.Value, stop: stop}
+				jobs[id] = j
+				group.Go(func() {
+					defer stop()
+					j.run(jobCtx)
+					select {
+					case ended <- id:
+					case <-ctx.Done():
+					}
+				})
+			}
+		}
+		seen = v.Index
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.Changed(v.Index):
+		case id := <-ended:
+			delete(jobs, id)
+			seen = 0
+		}
+	}
+}
+
+// forgetSenders frees the indexes of the copies that are no longer updated.
+func (s *service) forgetSenders(v *state.View) {
+	for id := range s.senders.Range {
+		if e, _ := plan.Standbys.Get(v, id.(string)); !e.Value.IsActive() {
+			s.senders.Delete(id)
+		}
+	}
+}
+
+func (j *job) isCurrent(v *state.View) bool {
+	e, _ := plan.Standbys.Get(v, j.sb.ID)
+	return e.Value.Phase == j.sb.Phase && e.Value.Since.Equal(j.sb.Since)
+}
+
+func (j *job) run(ctx context.Context) {
+	// The first report proves that the replica is current, so that a node that replays its log repeats nothing.
+	last, _ := plan.Reports.OnNode(j.ID).Get(j.View(), j.sb.ID)
+	r := plan.Report{Copy: last.Value.Copy, OldData: last.Value.OldData}
+	if !j.report(ctx, r) {
+		return
+	}
+	if j.sb.Phase == plan.Copying {
+		j.keepCopy(ctx)
+		return
+	}
+	for ; ctx.Err() == nil; sleep(ctx, phaseRetry) {
+		err := j.perform(ctx, &r)
+		r.Done, r.Error = err == nil, j.describe(err)
+		if !j.report(ctx, r) || r.Done {
+			return
+		}
+	}
+}
+
+// describe returns an error as it is reported, and logs it if it is new.
+func (j *job) describe(err error) string {
+	text := ""
+	if err != nil {
+		text = strings.ReplaceAll(fmt.Sprintf("%.1000s", err), "\n", "; ")
+	}
+	if text != "" && text != j.lastErr {
+		j.Logger.Warn("standby work failed", "service", j.sb.Name(), "phase", string(j.sb.Phase), "err", text)
+	}
+	j.lastErr = text
+	return text
+}
+
+// report commits a report and waits until the replica has it. It returns false if the phase is over.
+func (j *job) report(ctx context.Context, r plan.Report) bool {
+	r.Phase, r.Since = j.sb.Phase, j.sb.Since
+	reports := plan.Reports.OnNode(j.ID)
+	for ; ctx.Err() == nil; sleep(ctx, reportRetry) {
+		v := j.View()
+		if !j.isCurrent(v) || j.sb.Progress(v).Done {
+			return false
+		}
+		if !r.Copy.Taken.IsZero() {
+			r.Age = time.Since(r.Copy.Taken)
+		}
+		old, _ := reports.Get(v, j.sb.ID)
+		item := state.Item{reports.Put(j.sb.ID, old.Version, r)}
+		if res, err := j.Propose(ctx, state.Command{Actor: "node/" + j.ID, Items: []state.Item{item}}); err == nil {
+			return j.await(ctx, func(v *state.View) bool { return v.Index >= res.Index }) && j.isCurrent(j.View())
+		}
+	}
+	return false
+}
+
+// await reports whether a condition came true before ctx ended.
+func (j *job) await(ctx context.Context, condition func(*state.View) bool) bool {
+	for v := j.View(); !condition(v); v = j.View() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-j.Changed(v.Index):
+		}
+	}
+	return true
+}
+
+func (j *job) copyDir() string { return filepath.Join(j.workDir(), "standby-"+j.sb.ID) }
+
+func (j *job) openCopy() (replica.Copy, error) {
+	c := replica.Copy{Dir: j.copyDir()}
+	dirs, err := j.directories(&j.sb)
+	for _, d := range dirs {
+		c.Trees, err = append(c.Trees, d.Staged()), errors.Join(err, d.Prepare())
+	}
+	return c, err
+}
+
+// perform does the work of a phase other than copying, and adds its results to the report.
+func (j *job) perform(ctx context.Context, r *plan.Report) error {
+	if j.sb.Phase == plan.Preparing {
+		c, err := j.openCopy()
+		if err == nil {
+			r.Copy, err = c.Recover()
+		}
+		return err
+	}
+	dirs, err := j.directories(&j.sb)
+	if err != nil {
+		return err
+	}
+	if j.sb.Phase == plan.Retiring {
+		if r.OldData = nil; !j.await(ctx, j.sb.CanRetire) {
+			return ctx.Err()
+		}
+	}
+	volumes := j.sb.Volumes.Outermost()
+	for i, d := range dirs {
+		switch {
+		case j.sb.Phase == plan.Installing:
+			err = d.Install()
+		case j.sb.Phase != plan.Retiring:
+			err = d.Discard()
+		case !workflow.IsTracked(j.View(), j.ID, volumes[i]): // otherwise an operator has brought the volume back
+			err = d.Retire()
+		}
+		if err != nil {
+			return fmt.Errorf("volume %s: %w", volumes[i].Name, err)
+		}
+		if old := d.Replaced(); old != "" && j.sb.Phase == plan.Retiring {
+			r.OldData = append(r.OldData, old)
+		} else if old != "" {
+			j.Logger.Warn("set aside a directory that was in the way of a failover", "path", old)
+		}
+	}
+	return os.RemoveAll(j.copyDir())
+}

@@ -1,0 +1,189 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	prepareTimeout = time.Hour
+	// retryDelay is how long an automatic failover waits after one was abandoned.
+	retryDelay = 5 * time.Second
+)
+
+// RequestFailover returns the change that begins a manual failover, and a message for the user.
+func RequestFailover(
+	v *state.View, now reconcile.Now, ref api.StandbyRef, actor string,
+) (change state.Change, message string, err error) {
+	e, ok := Standbys.Get(v, ref.ID)
+	s := e.Value
+	if !ok {
+		return change, "", api.NotFoundf("standby", ref.ID, nil)
+	}
+	if s.Phase != Copying {
+		return change, "", api.Conflictf("%s is already failing over, or its standby has changed; see `gitopsctl status`",
+			s.Name())
+	}
+	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken}
+	s.Failover.FromLost = reconcile.IsNodeLost(v, s.From())
+	why := checkFailover(v, &s)
+	if why == "" {
+		why = s.Volumes.CheckTakeover(v, now, s.To)
+	}
+	if why != "" {
+		return change, "", api.Conflictf("%s cannot fail over: %s", s.Name(), why)
+	}
+	s.Phase, s.Since, s.Failure = Preparing, now.Log, ""
+	return Standbys.Put(s.ID, e.Version, s),
+		fmt.Sprintf("failing over %s from %s to %s", s.Name(), v.NodeName(s.From()), v.NodeName(s.To)), nil
+}
+
+// RequestDiscard returns the change that has the old data of a failover deleted, and a message for the user.
+func RequestDiscard(v *state.View, now reconcile.Now, id string) (change state.Change, message string, err error) {
+	e, ok := Standbys.Get(v, id)
+	s := e.Value
+	if !ok {
+		return change, "", api.NotFoundf("standby", id, nil)
+	}
+	if s.Phase != Retired {
+		return change, "", api.Conflictf("%s has set no old data aside for %s; see `gitopsctl standby ls`",
+			v.NodeName(s.From()), id)
+	}
+	s.Phase, s.Since = Discarding, now.Log
+	return Standbys.Put(id, e.Version, s), "deleting the old data of " + s.Name() + " on " + v.NodeName(s.From()), nil
+}
+
+// checkFailover returns why the service cannot start on the copy, or "".
+func checkFailover(v *state.View, s *Standby) string {
+	taken := s.Copy(v).Taken
+	switch {
+	case taken.IsZero():
+		return "it has no complete copy"
+	case taken.Before(s.Failover.Taken):
+		return "its copy is older than the one that was accepted"
+	case reconcile.IsNodeLost(v, s.To):
+		return v.NodeName(s.To) + ", which has the copy, is unreachable"
+	case !isRecorded(v, s.Volumes) || len(workflow.GroupOf(v, s.Volumes[0])) != len(s.Volumes):
+		return "its volumes have changed since the copy was made"
+	}
+	if id := s.Volumes.ReplacedBy(v); id != "" {
+		return "volume operation " + id + " is in progress"
+	}
+	for _, id := range s.Volumes.Tasks(v) {
+		t := v.Tasks.Ref(id).Value
+		stopped, _ := reconcile.HasStopped(v, t, reconcile.Now{})
+		if spec, _ := v.Specs.Get(t.Spec); !spec.Value.Service.Exclusive && !stopped {
+			return id + " uses the data without a lease, so it could keep writing; give its service a standby too"
+		}
+	}
+	return cmp.Or(checkPortable(v, s), s.Volumes.CheckDestination(v, s.To))
+}
+
+// checkAutomatic returns why the service must not fail over without an operator, or "".
+func checkAutomatic(v *state.View, now reconcile.Now, s *Standby) string {
+	if why := checkFailover(v, s); why != "" {
+		return why
+	}
+	if n, _ := v.Nodes.Get(s.From()); n.Value.Gone != nil && n.Value.Gone.Held {
+		return "several nodes failed at once; if it is down, run `gitopsctl node confirm-gone " + n.Value.Name + "`"
+	}
+	if s.Loss(v, now) > s.Policy.MaxAge.Std() {
+		return fmt.Sprintf("its copy is older than maxAge (%s)", s.Policy.MaxAge)
+	}
+	return s.Volumes.CheckTakeover(v, now, s.To)
+}
+
+// haveStopped reports whether no task can use the original any more.
+func (p *planner) haveStopped(s *Standby) bool {
+	all := true
+	for _, id := range s.Volumes.Tasks(p.v) {
+		stopped, at := reconcile.HasStopped(p.v, p.v.Tasks.Ref(id).Value, p.now)
+		if all = all && stopped; !at.IsZero() {
+			p.hasPassed(at)
+		}
+	}
+	return all
+}
+
+// noteStop records when the writes on a lost node had ended, so that the stated loss stops growing.
+func (p *planner) noteStop(s *Standby) {
+	lost, isLost := lostAt(p.v, s.From())
+	if !isLost || !lost.Equal(s.Lost) {
+		s.Stopped, s.Lost = Instant{}, time.Time{}
+	}
+	if isLost && s.Stopped.Log.IsZero() && p.haveStopped(s) {
+		s.Stopped, s.Lost = instantOf(p.now), lost
+	}
+}
+
+// decide abandons a prepared failover, or returns the changes that make the copy authoritative, or waits.
+func (p *planner) decide(s *Standby) state.Item {
+	p.noteStop(s)
+	if why := p.findObstacle(s); why != "" {
+		s.Phase, s.Failover, s.Failure = Copying, Failover{}, why
+		return p.event(s, ReasonAbandoned, "the failover of %s was abandoned: %s", s.Name(), why)
+	}
+	if !p.haveStopped(s) || !s.Progress(p.v).Done {
+		return nil
+	}
+	item := s.Volumes.Reassign(p.v, s.To)
+	if n, ok := p.v.Nodes.Get(s.From()); ok { // the entry fails if the node has come back and may have a new lease
+		item = append(item, state.Put(s.From(), n.Version, n.Value))
+	}
+	for _, id := range s.Volumes.Tasks(p.v) {
+		t, _ := p.v.Tasks.Get(id)
+		r, _ := p.v.Reports.Get(id)
+		spec, _ := p.v.Specs.Get(t.Value.Spec)
+		hasEnded := r.Value.Phase == state.PhaseComplete || r.Value.Phase == state.PhaseFailed
+		if hasEnded && spec.Value.Service.Job() { // its result stays, so that it does not run again
+			continue
+		}
+		t.Value.Desired = state.DesiredStop
+		t.Value.StopWhy = state.Reason{ID: reconcile.ReasonFenced, Message: "its data failed over to " + p.v.NodeName(s.To)}
+		item, s.Failover.Fenced = append(item, state.Put(id, t.Version, t.Value)), append(s.Failover.Fenced, id)
+	}
+	s.Failover.Taken, s.Failover.Loss = s.Copy(p.v).Taken, manifest.Duration(s.Loss(p.v, p.now))
+	s.Phase, s.Failure = Installing, ""
+	return append(item, p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s))...)
+}
+
+// findObstacle returns why an undecided failover must be abandoned, or "".
+func (p *planner) findObstacle(s *Standby) string {
+	switch failure := s.Progress(p.v).Error; {
+	case s.Failover.FromLost && !reconcile.IsNodeLost(p.v, s.From()):
+		return p.v.NodeName(s.From()) + " is back, and its data is newer than the copy"
+	case failure != "":
+		return "on " + p.v.NodeName(s.To) + ": " + failure
+	case p.hasPassed(s.Since.Add(prepareTimeout)):
+		return "the old tasks did not stop, or the copy was not ready, within " + prepareTimeout.String()
+	case s.Failover.Actor == "":
+		return checkAutomatic(p.v, p.now, s)
+	}
+	if why := checkFailover(p.v, s); why != "" {
+		return why
+	}
+	return s.Volumes.CheckTakeover(p.v, p.now, s.To)
+}
+
+func describeFailover(v *state.View, s *Standby) string {
+	return fmt.Sprintf("%s failed over from %s to %s and gave up at most %s of writes, those after %s",
+		s.Name(), v.NodeName(s.From()), v.NodeName(s.To), countSeconds(s.Failover.Loss),
+		s.Failover.Taken.UTC().Format(time.RFC3339))
+}
+
+func countSeconds(d manifest.Duration) string { return state.Count(int(d.Std().Seconds()), "second") }
+
+func (p *planner) event(s *Standby, id, format string, args ...any) state.Item {
+	event := state.Event{
+		Time: p.now.Wall.UTC(), Kind: "volume", Stack: s.Stack, Service: s.Service,
+		Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)},
+	}
+	return state.Item{state.Set(state.EventKey(p.now.Log, eventOffset+len(p.items)), event)}
+}

@@ -1,0 +1,166 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const oldTask = "shop/db.1.1"
+
+// world is a database on n1 with an automatic standby. Only the planner and the test change it.
+type world struct {
+	*state.State
+	t   *testing.T
+	now reconcile.Now
+}
+
+func newWorld(t *testing.T) *world {
+	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	w := &world{state.New(), t, reconcile.Now{Log: start, Wall: start}}
+	db := manifest.Service{
+		Name: "db", Replicas: 1, Exclusive: true,
+		Standby:    &manifest.Standby{MaxAge: manifest.Duration(time.Minute), Automatic: true},
+		Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "pg"}}}},
+	}
+	unleased := db
+	unleased.Exclusive, unleased.Standby = false, nil
+	w.put(state.Set("n1", state.Node{Name: "n1"}), state.Set("n2", state.Node{Name: "n2"}),
+		state.Set("db", state.Spec{Service: db}), state.Set("unleased", state.Spec{Service: unleased}),
+		state.Set("r", state.Release{
+			Stack: manifest.Stack{Name: "shop", HasStandby: true}, Services: map[string]string{"db": "db"},
+		}),
+		state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{Release: "r"}}),
+		state.Set("n1/volume/pg", state.Volume{Name: "pg", Kind: manifest.MountVolume, Stack: "shop", Node: "n1"}),
+		task("shop", "db"))
+	w.after(0)
+	return w
+}
+
+func task(stack, spec string) state.Change {
+	id := state.TaskID(stack, "db", 1, 1)
+	return state.Set(id, state.Task{
+		ID: id, Stack: stack, Service: "db", Slot: 1, Gen: 1, Node: "n1", Spec: spec, Desired: state.DesiredRun,
+	})
+}
+
+func (w *world) put(changes ...state.Change) {
+	w.t.Helper()
+	data, err := state.Encode(state.Command{At: w.now.Log, Items: []state.Item{changes}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	if res, err := w.Apply(w.View().Index+1, 1, data); err != nil || len(res.Refused) > 0 {
+		w.t.Fatal(res, err)
+	}
+}
+
+// after lets time pass and runs the planner until it rests.
+func (w *world) after(d time.Duration) {
+	w.now.Log, w.now.Wall = w.now.Log.Add(d), w.now.Wall.Add(d)
+	for {
+		items, _ := Step(w.View(), w.now, []string{"shop"})
+		if len(items) == 0 {
+			return
+		}
+		for _, item := range items {
+			w.put(item...)
+		}
+	}
+}
+
+func (w *world) standby() (s Standby) {
+	for _, e := range Standbys.All(w.View()) {
+		s = e.Value
+	}
+	return s
+}
+
+func (w *world) report(taken time.Time) {
+	s := w.standby()
+	w.put(Reports.OnNode("n2").Set(s.ID, Report{
+		Phase: s.Phase, Since: s.Since, Done: s.Phase != Copying, Copy: Copy{Taken: taken},
+	}))
+	w.after(0)
+}
+
+func (w *world) setGone(gone *state.Gone) {
+	w.put(state.Set("n1", state.Node{Name: "n1", Gone: gone}))
+	w.after(0)
+}
+
+func (w *world) expect(phase Phase, reason string) {
+	w.t.Helper()
+	var ids []string
+	for _, n := range Notices(w.View(), w.now) {
+		ids = append(ids, n.ID)
+	}
+	if s := w.standby(); s.Phase != phase || strings.Join(ids, " ") != reason {
+		w.t.Fatalf("got %s with %v, want %s with %q", s.Phase, Notices(w.View(), w.now), phase, reason)
+	}
+}
+
+func TestFailoverWaitsForTheLeaseAndEndsItForGood(t *testing.T) {
+	w := newWorld(t)
+	w.expect(Copying, ReasonMissing)
+	taken := w.now.Wall
+	w.report(taken)
+	w.expect(Copying, "")
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.report(taken)
+	w.after(12 * time.Second)
+	w.expect(Preparing, ReasonHeld)
+	w.after(time.Second)
+	w.expect(Installing, ReasonHeld)
+	if loss := w.standby().Failover.Loss.Std(); loss != 13*time.Second {
+		t.Errorf("the stated loss is %s, want 13s", loss)
+	}
+	w.put(state.Set(oldTask, state.Report{Node: "n1", Phase: state.PhaseRunning}))
+	if w.setGone(nil); reconcile.Leasable(w.View(), "n1", oldTask) {
+		t.Error("the old task gets a lease when its node returns")
+	}
+}
+
+func TestStaleCopyNeedsAnOperator(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall.Add(time.Hour)) // a clock that is ahead does not make a copy younger
+	w.after(2 * time.Minute)
+	w.expect(Copying, ReasonStale)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(time.Minute)
+	w.expect(Copying, ReasonAvailable)
+	if _, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUserWithoutALeaseBlocksAFailover(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.put(task("other", "unleased"))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(20 * time.Second)
+	w.expect(Copying, ReasonBlocked)
+	_, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin")
+	if api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}
+
+func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Copying, ReasonAvailable)
+	w.setGone(nil)
+	w.expect(Dropping, "")
+	if w.report(time.Time{}); w.View().Records.Len() > 0 {
+		t.Error("records are left")
+	}
+}

@@ -1,0 +1,148 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The reasons of concerns, events and holds.
+const (
+	ReasonMissing    = "standby.missing"
+	ReasonStale      = "standby.stale"
+	ReasonBlocked    = "standby.blocked"
+	ReasonAvailable  = "standby.available"
+	ReasonHeld       = "standby.failing-over"
+	ReasonAbandoned  = "standby.abandoned"
+	ReasonFailedOver = "standby.failed-over"
+	ReasonCleanup    = "standby.cleanup"
+)
+
+// Status describes the standbys, apart from those that are being deleted.
+func Status(v *state.View, now reconcile.Now) (all []api.Standby) {
+	for _, e := range Standbys.All(v) {
+		if e.Value.Phase != Dropping {
+			all = append(all, e.Value.status(v, now))
+		}
+	}
+	slices.SortStableFunc(all, func(a, b api.Standby) int {
+		return cmp.Or(cmp.Compare(a.Stack, b.Stack), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Slot, b.Slot),
+			b.Taken.Compare(a.Taken))
+	})
+	return all
+}
+
+func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
+	last := s.Copy(v)
+	out := api.Standby{
+		ID: s.ID, Stack: s.Stack, Service: s.Service, Slot: s.Slot, From: v.NodeName(s.From()), To: nodeName(v, s.To),
+		FromLost: reconcile.IsNodeLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
+		Problem: s.Progress(v).Error, Taken: last.Taken, Sent: last.Sent, Pause: manifest.Duration(last.Pause),
+	}
+	for _, vol := range s.Volumes {
+		out.Volumes = append(out.Volumes, vol.Name)
+	}
+	if !s.IsActive() {
+		old, _ := Reports.OnNode(s.From()).Get(v, s.ID)
+		out.Taken, out.Loss, out.OldData = s.Failover.Taken, s.Failover.Loss, old.Value.OldData
+	} else if !last.Taken.IsZero() {
+		out.Age, out.Loss = manifest.Duration(s.ageAt(v, instantOf(now))), manifest.Duration(s.Loss(v, now))
+	}
+	switch {
+	case s.Phase == Preparing || s.Phase == Installing:
+		out.State = api.StandbyFailingOver
+	case !s.IsActive():
+		out.State = api.StandbyFailedOver
+	case s.To == "":
+		out.State = api.StandbyMissing
+		_, out.Problem = chooseNode(v, s)
+	case last.Taken.IsZero():
+		out.State, out.Problem = api.StandbyMissing, cmp.Or(out.Problem, "the first copy to "+out.To+" is not complete")
+	case checkFailover(v, s) != "":
+		out.State, out.Problem = api.StandbyBlocked, checkFailover(v, s)
+	case out.Loss > s.Policy.MaxAge:
+		out.State = api.StandbyStale
+	default:
+		out.State = api.StandbyCurrent
+	}
+	return out
+}
+
+// Notices returns the concerns about standbys.
+func Notices(v *state.View, now reconcile.Now) (all []api.Notice) {
+	covered := map[string]bool{}
+	for _, e := range Standbys.All(v) {
+		s := &e.Value
+		if s.IsActive() || s.Phase == Installing {
+			for _, key := range append(s.Volumes.Services(v), state.ServiceKey(s.Stack, s.Service)) {
+				covered[key] = true
+			}
+		}
+		if n := s.notice(v, now); n.ID != "" {
+			if v.Stacks.Ref(s.Stack) != nil { // old data outlives its stack
+				n.Stack, n.Service = s.Stack, s.Service
+			}
+			all = append(all, n)
+		}
+	}
+	for stack := range v.Stacks.All() {
+		if !HasPolicy(v, stack) {
+			continue
+		}
+		for _, service := range state.Keys(policiesOf(v, stack)) {
+			if key := state.ServiceKey(stack, service); !covered[key] {
+				n := noticef(ReasonMissing, "", "%s has no standby copy: it has no local data to copy yet", key)
+				n.Stack, n.Service = stack, service
+				all = append(all, n)
+			}
+		}
+	}
+	return all
+}
+
+func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
+	st, name := s.status(v, now), s.Name()
+	cause := ""
+	if st.Problem != "" {
+		cause = ": " + st.Problem
+	}
+	failover := "run `gitopsctl failover " + name + "`"
+	switch {
+	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":
+		return noticef(ReasonCleanup, "", "%s cannot clean up after the standby of %s%s",
+			v.NodeName(s.Worker()), name, cause)
+	case s.Phase == Retiring:
+		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
+	case s.Phase == Retired:
+		return noticef(ReasonFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
+			"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
+	case s.Phase == Dropping || s.Phase == Discarding:
+		return api.Notice{}
+	case st.State == api.StandbyFailingOver:
+		n := noticef(ReasonHeld, "", "%s is failing over from %s to %s%s", name, st.From, st.To, cause)
+		n.Severity = api.SeverityError
+		return n
+	case st.State == api.StandbyMissing:
+		return noticef(ReasonMissing, "", "%s has no standby copy%s", name, cause)
+	case st.State == api.StandbyBlocked:
+		return noticef(ReasonBlocked, "", "%s cannot fail over%s", name, cause)
+	case st.FromLost:
+		if cause = ""; s.Policy.Automatic {
+			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")
+		}
+		return noticef(ReasonAvailable, failover, "%s has a standby copy on %s that lacks at most %s of writes%s",
+			name, st.To, countSeconds(st.Loss), cause)
+	case st.State == api.StandbyStale:
+		return noticef(ReasonStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
+	}
+	return api.Notice{}
+}
+
+func noticef(id, action, format string, args ...any) api.Notice {
+	return api.Notice{Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}, Action: action}
+}

@@ -1,0 +1,190 @@
+package standby
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/gob"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
+	"github.com/gitopsd/gitopsd/reconcile"
+)
+
+// This file keeps the copy up to date.
+
+const (
+	// stallTimeout ends a pass that delivers nothing. It exceeds the longest pause.
+	stallTimeout = 5 * time.Minute
+	// rescanInterval is how often the copy is read again, so that damage to unchanged pages is repaired.
+	rescanInterval = 24 * time.Hour
+	// Images are pulled again at this interval, because unused ones may be pruned.
+	prefetchInterval = 10 * time.Minute
+	prefetchTimeout  = 10 * time.Minute
+	// The first retry comes after minRetry, and later ones back off to the standby's interval.
+	minRetry = 2 * time.Second
+)
+
+// scan is the index of a copy, while the node with the original may ask for it.
+type scan struct {
+	name    string
+	indexes []*filetree.Index
+}
+
+// puller is the state between the passes of a job.
+type puller struct {
+	*job
+	base       string // the pass that the copy is at, or "" if only a scan can tell
+	scanned    time.Time
+	prefetched map[string]time.Time // by task
+}
+
+// keepCopy pulls a pass at each interval until ctx ends.
+func (j *job) keepCopy(ctx context.Context) {
+	p := puller{job: j}
+	for retry := minRetry; ctx.Err() == nil; {
+		began := time.Now()
+		stamp, err := p.update(ctx)
+		if ctx.Err() != nil || !j.report(ctx, plan.Report{Copy: stamp, Error: j.describe(err)}) {
+			return
+		}
+		p.prefetch(ctx)
+		delay := 24 * time.Hour
+		if err != nil {
+			delay, retry = retry, min(2*retry, delay)
+		} else {
+			retry = minRetry
+		}
+		// The service runs for at least as long as it was paused, even if passes take longer than the interval.
+		sleep(ctx, max(stamp.Pause, time.Second/2))
+		for ctx.Err() == nil { // a commit may shorten the interval
+			v := j.View()
+			e, _ := plan.Standbys.Get(v, j.sb.ID)
+			left := min(delay, e.Value.Policy.Interval.Std()) - time.Since(began)
+			if left <= 0 {
+				break
+			}
+			sleep(ctx, min(left, minRetry))
+		}
+	}
+}
+
+// update runs one pass, and returns what the copy holds afterward.
+func (p *puller) update(ctx context.Context) (plan.Copy, error) {
+	c, err := p.openCopy()
+	if err != nil {
+		return plan.Copy{}, err
+	}
+	before, err := c.Recover()
+	if err != nil || before.Taken.IsZero() || time.Since(p.scanned) > rescanInterval {
+		p.base = ""
+	}
+	if err != nil {
+		return before, err
+	}
+	if reconcile.IsNodeLost(p.View(), p.sb.From()) {
+		return before, fmt.Errorf("%s is unreachable", p.View().NodeName(p.sb.From()))
+	}
+	failed := p.pull(ctx, c)
+	after, err := c.Recover()
+	if err != nil || failed != nil && !after.Taken.Equal(before.Taken) {
+		p.base = ""
+	}
+	return after, cmp.Or(failed, err)
+}
+
+func (p *puller) pull(ctx context.Context, c replica.Copy) error {
+	req := api.StandbyPassRequest{ID: p.sb.ID, Index: p.View().Index, Base: p.base, Pass: api.NewRequestID()}
+	if req.Base != "" {
+		if err := p.receive(ctx, c, req); api.KindOf(err) != api.NotFound { // the other agent has restarted
+			return err
+		}
+	}
+	indexes, err := c.Scan(ctx)
+	if err != nil {
+		return err
+	}
+	p.base, p.scanned = api.NewRequestID(), time.Now()
+	p.scans.Store(p.sb.ID, scan{p.base, indexes})
+	defer p.scans.Delete(p.sb.ID)
+	req.Base, req.Scanned = p.base, true
+	return p.receive(ctx, c, req)
+}
+
+func (p *puller) receive(ctx context.Context, c replica.Copy, req api.StandbyPassRequest) error {
+	client, err := p.Peers.Client(p.sb.From())
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stall, asked := time.AfterFunc(stallTimeout, cancel), time.Now()
+	defer stall.Stop()
+	stream, err := api.NodeStandbyPass.Open(ctx, client, req)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	if err := c.Receive(watchedReader{stream, stall}, req.Pass, asked); err != nil {
+		return err
+	}
+	p.base = req.Pass
+	return nil
+}
+
+// watchedReader postpones a timer with each read.
+type watchedReader struct {
+	io.Reader
+	stall *time.Timer
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	r.stall.Reset(stallTimeout)
+	return r.Reader.Read(p)
+}
+
+// prefetch keeps image downloads out of a failover.
+func (p *puller) prefetch(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
+	defer cancel()
+	v, last := p.View(), p.prefetched
+	p.prefetched = map[string]time.Time{}
+	for _, id := range p.sb.Volumes.Tasks(v) {
+		if r, _ := v.Reports.Get(id); !r.Value.Running() {
+			continue
+		}
+		if p.prefetched[id] = last[id]; time.Since(last[id]) < prefetchInterval {
+			continue
+		}
+		p.prefetched[id] = time.Now()
+		if err := p.Worker.Prefetch(ctx, v, id); err != nil && ctx.Err() == nil {
+			p.Logger.Warn("failed to pull an image ahead of a failover", "task", id, "err", err)
+		}
+	}
+}
+
+// sendIndex serves the index of a copy to the node with the original, and to nobody else.
+func (s *service) sendIndex(ctx context.Context, _ api.Reader, req api.StandbyPassRequest, w io.Writer) error {
+	e, ok := plan.Standbys.Get(s.View(), req.ID)
+	if !ok || e.Value.From() != api.CallerOf(ctx).Node {
+		return api.Deniedf("", "this node has no standby copy of the calling node's data")
+	}
+	stored, _ := s.scans.Load(req.ID)
+	found, ok := stored.(scan)
+	if !ok || found.name != req.Base {
+		return api.Conflictf("the pass has ended")
+	}
+	out := bufio.NewWriterSize(w, 64<<10)
+	enc := gob.NewEncoder(out)
+	for _, index := range found.indexes {
+		if err := index.Encode(enc); err != nil {
+			return err
+		}
+	}
+	return out.Flush()
+}

@@ -1,0 +1,78 @@
+package workflow
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file offers the rules of a move to a failover, which changes the same records without a final copy.
+
+// Group is a set of volumes that must be on one node.
+type Group []state.Volume
+
+// GroupOf returns a volume and all that must stay with it.
+func GroupOf(v *state.View, vol state.Volume) Group { return groupOf(v, vol) }
+
+// On returns the same volumes on another node.
+func (g Group) On(node string) Group { return onNode(g, node) }
+
+// Outermost returns the volumes that no other of them contains.
+func (g Group) Outermost() []state.Volume { return Part{Volumes: g}.Outermost() }
+
+// Overlaps reports whether two groups have data in common, regardless of the node.
+func (g Group) Overlaps(other Group) bool {
+	return slices.ContainsFunc(g, func(a state.Volume) bool {
+		return slices.ContainsFunc(other, func(b state.Volume) bool { return overlaps(a, b) })
+	})
+}
+
+// Tasks returns the sorted IDs of the remaining tasks that mount a volume.
+func (g Group) Tasks(v *state.View) (ids []string) {
+	for _, vol := range g {
+		_, tasks := reconcile.VolumeUsers(v, Key(vol))
+		ids = append(ids, tasks...)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// Services returns the sorted keys of the services that use a volume.
+func (g Group) Services(v *state.View) []string { return state.Keys(asMove(g, "").specs(v)) }
+
+// Destinations returns the other nodes, those with the fewest volumes first.
+func (g Group) Destinations(v *state.View) []string { return destinations(v, g[0].Node, "") }
+
+// CheckDestination returns why a node cannot take the volumes, or "".
+func (g Group) CheckDestination(v *state.View, to string) string {
+	return checkDestination(v, asMove(g, to))
+}
+
+// CheckTakeover is CheckDestination, and also checks that the tasks would fit.
+func (g Group) CheckTakeover(v *state.View, now reconcile.Now, to string) string {
+	return checkTakeover(v, now, g, to)
+}
+
+// Reassign returns the changes that make the copy on another node authoritative.
+func (g Group) Reassign(v *state.View, to string) state.Item {
+	return reassignVolumes(v, asMove(g, to))
+}
+
+// Holds returns, by stack, the holds that stop the users of the volumes. That of the given stack also locks them.
+func (g Group) Holds(v *state.View, stack string) map[string]state.Hold {
+	op := asMove(g, "")
+	op.Stack = stack
+	return holdsOf(v, op)
+}
+
+// ReplacedBy returns the ID of an undecided restore or move of some of the data, or "".
+func (g Group) ReplacedBy(v *state.View) string {
+	for id, e := range Operations.All(v) {
+		op := &e.Value
+		if (op.Kind == Restore || op.Kind == Move) && !op.IsDecided() && g.Overlaps(op.volumes()) {
+			return id
+		}
+	}
+	return ""
+}

@@ -1,0 +1,210 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func (c *cli) failoverCmd() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "failover STACK/SERVICE[.SLOT]",
+		Short: "Start a service on its standby copy, giving up the latest writes",
+		Long: `State how many seconds of writes the standby copy lacks, wait until the old tasks have stopped or
+their leases have expired, and start the service on the copy. Services that share its volumes
+move too. The old node keeps its data aside until you run standby discard.
+
+If the old node works, volume move loses nothing.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl failover shop/db",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return c.failOver(cmd.Context(), args[0], yes) },
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
+}
+
+func (c *cli) standbyCmd() *cobra.Command {
+	var yes bool
+	list := &cobra.Command{
+		Use:               "ls [STACK]",
+		Aliases:           []string{"list"},
+		Short:             "List standby copies, and the old data that failovers left",
+		Long:              "List standby copies, and the old data that failovers left.\n\nExit codes: 0 success, 2 error.",
+		Example:           "  gitopsctl standby ls shop -o wide",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := c.standbys(cmd.Context(), strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			return c.print(standbyTable(all), all)
+		},
+	}
+	discard := &cobra.Command{
+		Use:   "discard ID",
+		Short: "Delete the old data that a failover left",
+		Long: `Delete the data that the old node set aside after a failover, including the writes that the
+failover gave up.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl standby discard 3f9a1c07be52",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !yes {
+				if err := c.ask(cmd.Context(), "this deletes the writes that the failover gave up", "--yes"); err != nil {
+					return err
+				}
+			}
+			return c.operate(cmd.Context(), api.DiscardStandby.With(api.Operation{}, api.StandbyRef{ID: args[0]}))
+		},
+	}
+	discard.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return parent("standby", "Manage standby copies of volumes",
+		`A service with x-gitops: standby has a recent copy of its volumes on another node. Use failover to
+start the service on it.`, list, discard)
+}
+
+func (c *cli) standbys(ctx context.Context, stack string) ([]api.Standby, error) {
+	ctx, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	return api.ListStandbys.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
+}
+
+func standbyName(s api.Standby) string {
+	if s.Slot > 0 {
+		return state.SlotKey(state.ServiceKey(s.Stack, s.Service), s.Slot)
+	}
+	return state.ServiceKey(s.Stack, s.Service)
+}
+
+func lostSeconds(s api.Standby) string { return state.Count(int(s.Loss.Std().Seconds()), "second") }
+
+func standbyTable(all []api.Standby) *table {
+	t := &table{
+		columns: []string{"STANDBY", "FROM", "TO", "AGE", "FAILOVER", "STATE"},
+		wide:    []string{"ID", "SENT", "PAUSE", "DETAIL"},
+	}
+	for _, s := range all {
+		age, sent, pause, mode, result := "", "", "", "manual", cell{string(s.State), warn}
+		if !s.Taken.IsZero() && s.State != api.StandbyFailedOver {
+			age, sent, pause = s.Age.String(), output.Size(s.Sent), s.Pause.Std().Round(time.Millisecond).String()
+		}
+		if s.Automatic {
+			mode = "automatic"
+		}
+		if s.State == api.StandbyCurrent && s.Problem == "" {
+			result.style = good
+		} else if s.State == api.StandbyCurrent {
+			result.text = "last pass failed"
+		}
+		t.add(s.ID, text(standbyName(s)), text(s.From), text(s.To), text(age), text(mode), result,
+			text(s.ID), text(sent), text(pause), text(strings.TrimSpace(s.Problem+" "+strings.Join(s.OldData, " "))))
+	}
+	return t
+}
+
+// writeStandbys adds the age of standby copies to the status. An older daemon has none to show.
+func (c *cli) writeStandbys(ctx context.Context, stack string) {
+	all, _ := c.standbys(ctx, stack)
+	all = slices.DeleteFunc(all, func(s api.Standby) bool { return s.State == api.StandbyFailedOver })
+	if len(all) > 0 {
+		fmt.Fprintln(c.out)
+		c.writeTable(standbyTable(all))
+	}
+}
+
+// findStandby returns the standby of a service or slot. Of several slots, it takes the only one whose node is lost.
+func findStandby(all []api.Standby, target string) (api.Standby, error) {
+	var found, lost []api.Standby
+	var names []string
+	for _, s := range all {
+		if s.State != api.StandbyFailedOver && (standbyName(s) == target || state.ServiceKey(s.Stack, s.Service) == target) {
+			if found, names = append(found, s), append(names, standbyName(s)); s.FromLost {
+				lost = append(lost, s)
+			}
+		}
+	}
+	switch {
+	case len(found) == 0:
+		return api.Standby{}, fmt.Errorf("%q has no standby; see `gitopsctl standby ls`, or add `x-gitops: standby`", target)
+	case len(found) == 1:
+		return found[0], nil
+	case len(lost) == 1:
+		return lost[0], nil
+	}
+	return api.Standby{}, fmt.Errorf("each replica of %s has its own data; name one of %s", target, state.ListSome(names))
+}
+
+func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
+	stack, service, _ := strings.Cut(target, "/")
+	if stack == "" || service == "" {
+		return api.Invalidf("%q is not STACK/SERVICE", target)
+	}
+	all, err := c.standbys(ctx, stack)
+	if err != nil {
+		return err
+	}
+	s, err := findStandby(all, target)
+	if err != nil {
+		return err
+	}
+	if s.State == api.StandbyMissing || s.State == api.StandbyBlocked {
+		return fmt.Errorf("%s cannot fail over: %s", standbyName(s), s.Problem)
+	}
+	cost := fmt.Sprintf("starting %s on %s gives up at most %s of writes, those after %s",
+		standbyName(s), s.To, lostSeconds(s), s.Taken.UTC().Format(time.RFC3339))
+	if !s.FromLost {
+		cost += ", and any until it stops; " + s.From + " works, so `gitopsctl volume move` would lose none"
+	}
+	if yes {
+		c.note("%s", cost)
+	} else if err := c.ask(ctx, cost, "--yes"); err != nil {
+		return err
+	}
+	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, api.StandbyRef{ID: s.ID, Taken: s.Taken})); err != nil {
+		return err
+	}
+	return c.awaitFailover(ctx, s)
+}
+
+// awaitFailover waits until the copy is in place. It does not claim that the service is healthy on it.
+func (c *cli) awaitFailover(ctx context.Context, s api.Standby) error {
+	ctx, cancel := c.limit(ctx, 0)
+	defer cancel()
+	for {
+		all, err := c.standbys(ctx, s.Stack)
+		at := slices.IndexFunc(all, func(o api.Standby) bool { return o.ID == s.ID })
+		switch {
+		case err != nil:
+			return fmt.Errorf("the failover continues; see `gitopsctl status %s`: %w", s.Stack, err)
+		case at < 0 && !slices.ContainsFunc(all, func(o api.Standby) bool {
+			return standbyName(o) == standbyName(s) && o.From == s.To
+		}):
+			return fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
+		case at < 0 || all[at].State == api.StandbyFailedOver: // the record ends at once if there is no old data
+			if at >= 0 {
+				s = all[at]
+			}
+			return c.printResult(api.Result{Message: fmt.Sprintf("%s is starting on %s without at most %s of "+
+				"writes; see `gitopsctl status %s`", standbyName(s), s.To, lostSeconds(s), s.Stack)})
+		case all[at].State != api.StandbyFailingOver && all[at].Failure != "":
+			return fmt.Errorf("%s did not fail over: %s", standbyName(s), all[at].Failure)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(daemonPause):
+		}
+	}
+}
