@@ -67,7 +67,7 @@ compat: check ## compare exported names with each release
 	@.ci/compat
 
 soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, then each fuzz target for FUZZTIME
-	SIM_MOVES=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+	SIM_MOVES=1000 SIM_STANDBYS=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \

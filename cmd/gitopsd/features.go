@@ -25,6 +25,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.usageFeature,
 		d.valuesFeature,
 		d.volumeFeature,
+		d.standbyFeature,
 		dataSafetyFeature,
 		logShippingFeature,
 		networkPolicyFeature,

@@ -51,4 +51,6 @@ const (
 	ReportedSpecFormat = 6
 	// RouteRulesFormat is the first log format with access rules, scaling to zero and the newer fields of a route.
 	RouteRulesFormat = 6
+	// StandbyFormat is the first log format with standby copies of volumes.
+	StandbyFormat = 6
 )
