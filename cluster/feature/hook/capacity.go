@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature/address"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -105,6 +106,9 @@ func idleNodes(v *state.View) (ids []string) {
 	isBusy := map[string]bool{}
 	for _, e := range v.Volumes.All() {
 		isBusy[e.Value.Node] = true
+	}
+	for _, e := range plan.Standbys.All(v) {
+		isBusy[e.Value.To] = true
 	}
 	for _, id := range address.Holders(v) {
 		isBusy[id] = true
