@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/cluster/internal/replication"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -81,6 +82,11 @@ func (n *Node) Backup(ctx context.Context, req api.BackupRequest) (api.Backup, e
 // Login returns a registry's login in the format of Docker's config.json, or nil if there is none.
 // The caller owns the bytes.
 func (n *Node) Login(registry string) ([]byte, error) { return n.secrets.Login(registry) }
+
+// ScopedLogin is like [Node.Login] for the login that only a source or stack has.
+func (n *Node) ScopedLogin(registry string, user team.Scope) ([]byte, error) {
+	return n.secrets.ScopedLogin(registry, user)
+}
 
 // Silent returns the nodes that gossip reports as down while there is no leader. See [api.Fresh].
 func (n *Node) Silent() []string { return n.member.Silent() }

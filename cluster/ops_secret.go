@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -23,7 +24,13 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
-	event := n.auditEvent(op, manifest.Revision{}, "secret "+name+" is set")
+	var scope team.Scope
+	err = n.runInLeaderLoop(ctx, func(l *leader) (err error) { scope, err = l.scopeSecret(ctx, op); return err })
+	if err != nil {
+		return api.Result{}, err
+	}
+	message := "secret " + name + " is set" + forScope(scope)
+	event := n.auditEvent(op, manifest.Revision{}, message)
 	write := secrets.Write{
 		Name:    name,
 		Value:   op.Secret.Value,
@@ -43,7 +50,7 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 		}
 		return l.dropFormerValues(ctx, op, ref)
 	})
-	return api.Result{Index: n.View().Index, Message: "secret " + name + " is set"}, err
+	return api.Result{Index: n.View().Index, Message: message}, err
 }
 
 // dropFormerValues deletes the old values that pinned or suspended stacks still refer to. Their
@@ -97,11 +104,18 @@ func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result
 	for key, former := range v.Secrets.Below(state.FormerSecret(op.Secret.Name, "")) {
 		item = append(item, state.Delete[state.Secret](key, former.Version))
 	}
+	if scope, ok := team.SecretScopes.Get(v, op.Secret.Name); ok {
+		item = append(item, team.SecretScopes.Delete(op.Secret.Name, scope.Version))
+	}
 	return l.commit(ctx, op, "secret "+op.Secret.Name+" removed", item)
 }
 
 func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Result, error) {
-	sealed, err := l.secrets.SealLogin(op.Secret.Name, op.User, op.Secret.Value)
+	scope, err := api.ResolveScope(l.View(), op.Scope)
+	if err != nil {
+		return api.Result{}, err
+	}
+	sealed, err := l.secrets.SealLogin(op.Secret.Name, scope, op.User, op.Secret.Value)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -110,20 +124,25 @@ func (l *leader) registryLogin(ctx context.Context, op api.Operation) (api.Resul
 		message += " as " + op.User
 	}
 	e, _ := l.View().Secrets.Get(sealed.Name)
-	return l.commit(ctx, op, message, state.Item{state.Put(sealed.Name, e.Version, sealed)})
+	return l.commit(ctx, op, message+forScope(scope), state.Item{state.Put(sealed.Name, e.Version, sealed)})
 }
 
 func (l *leader) registryLogout(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := l.View()
-	e, ok := v.Secrets.Get(api.LoginPrefix + op.Secret.Name)
+	scope, err := api.ResolveScope(v, op.Scope)
+	if err != nil {
+		return api.Result{}, err
+	}
+	key := scope.Key(api.LoginPrefix + op.Secret.Name)
+	e, ok := v.Secrets.Get(key)
 	if !ok {
 		var have []string
 		for _, r := range api.Registries(v) {
-			have = append(have, r.Name)
+			have = append(have, r.Name+forScope(r.Scope))
 		}
-		return api.Result{}, api.NotFoundf("registry login", op.Secret.Name, have)
+		return api.Result{}, api.NotFoundf("registry login", op.Secret.Name+forScope(scope), have)
 	}
-	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed", state.Item{
-		state.Delete[state.Secret](api.LoginPrefix+op.Secret.Name, e.Version),
+	return l.commit(ctx, op, "cluster login for "+op.Secret.Name+" removed"+forScope(scope), state.Item{
+		state.Delete[state.Secret](key, e.Version),
 	})
 }

@@ -119,6 +119,9 @@ func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision strin
 	if why != nil {
 		return to, api.Deniedf(why.ID, "%s", why.Message)
 	}
+	if err := n.reviewer.CheckRollback(s.Source, &spec); err != nil {
+		return to, err
+	}
 	steps, err := reconcile.Back(v, s.Name, to, n.now())
 	if err != nil {
 		return to, err

@@ -319,10 +319,14 @@ func (e *Engine) checkExemptions() error {
 // fingerprint identifies everything that a verdict depends on beside its input.
 func (e *Engine) fingerprint() string {
 	s := e.opts.Source
-	return manifest.Hash(map[string]any{
+	parts := map[string]any{
 		"input": inputVersion, "builtIn": builtInModules(), "level": e.opts.Level, "timeout": e.opts.Timeout.String(), "private": e.opts.Private,
 		"modules": s.Modules, "scope": s.Scope, "stacks": s.Stacks, "registries": s.Registries, "exemptions": s.Exemptions,
-	})
+	}
+	if !s.Teams.IsZero() { // an unused setting leaves the hash as it was
+		parts["teams"] = s.Teams
+	}
+	return manifest.Hash(parts)
 }
 
 // Hash identifies the whole policy: rules, levels, registries and exemptions. A verdict names it, and is renewed when it changes.

@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -39,7 +40,8 @@ type Source struct {
 	Stacks     map[string]Scope // by stack, before the one for all
 	Registries []string         // trusted ones, with or without a path: ghcr.io/acme
 	Exemptions []Exemption
-	Modules    []Module // sorted by name
+	Modules    []Module      // sorted by name
+	Teams      team.Settings // sources and prices
 }
 
 // Scope says how strictly stacks are judged.
@@ -266,6 +268,8 @@ func (s *Source) readSettings(file string, data []byte) error {
 				s.Registries = append(s.Registries, r)
 			}
 		},
+		"sources": func(n *yaml.Node) { s.Teams.Sources = d.sources(n) },
+		"prices":  func(n *yaml.Node) { s.Teams.Prices = d.prices(n) },
 		"stacks": func(n *yaml.Node) {
 			s.Stacks = map[string]Scope{}
 			for name, v := range d.pairs(n) {

@@ -70,7 +70,7 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 // holds, else the lowest free one. A paused or lost node keeps its task and gets no new one. A
 // finished task is not recreated because its node changed.
 func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []string) map[int]string {
-	terms := schedule.TermsOf(target, platforms)
+	terms := schedule.TermsOf(target, platforms).For(key)
 	eligible := map[string]bool{}
 	for id := range s.v.Nodes.All() {
 		eligible[id] = terms.Eligible(s.node(id))

@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,6 +31,7 @@ type Index struct {
 	v *state.View
 
 	hosts    map[string]*schedule.Node
+	teams    *team.Settings // see barredStacks
 	specs    lookups[state.Spec]
 	releases lookups[state.Release]
 
@@ -93,7 +95,7 @@ func (ix *Index) Advance(v *state.View) {
 // needsRebuild reports whether the changes up to v are unknown or cannot be applied incrementally.
 func (ix *Index) needsRebuild(v *state.View) bool {
 	nodes, complete := v.Since(ix.v.Index, "nodes")
-	if !complete || len(nodes) > 0 {
+	if !complete || len(nodes) > 0 || ix.hasOldBarredStacks(v) {
 		return true
 	}
 	specs, _ := v.Since(ix.v.Index, "specs")
@@ -267,6 +269,7 @@ func (ix *Index) node(id string) *schedule.Node {
 		Labels:       e.Value.Labels,
 		EngineLabels: e.Value.EngineLabels,
 	}
+	n.Barred = ix.barredStacks(team.Node{Name: n.Name, Facts: &n.Facts})
 	if e.Value.Stuck != "" {
 		n.Availability = schedule.Stuck
 	}

@@ -45,6 +45,8 @@ type AccessSpec struct {
 	Stacks []string          `json:"stacks,omitempty"` // that it is for; empty = all
 	TTL    manifest.Duration `json:"ttl,omitempty"`    // 0 = for ever
 	Hash   string            `json:"hash"`             // AccessToken.Hash
+	// Sources adds all present and future stacks of these sources and of their previews.
+	Sources []string `json:"sources,omitempty"`
 }
 
 const (
@@ -64,9 +66,9 @@ func (a AccessSpec) Check() error {
 	case a.Role != RoleViewer && a.Role != RoleOperator && a.Role != RoleAdmin:
 		return Invalidf("unknown role %q: use %s, %s or %s", clip(string(a.Role), 100), RoleViewer, RoleOperator,
 			RoleAdmin)
-	case a.Role == RoleAdmin && len(a.Stacks) > 0:
+	case a.Role == RoleAdmin && len(a.Stacks)+len(a.Sources) > 0:
 		return Invalidf("the role %s cannot be limited to stacks: use the role %s", RoleAdmin, RoleOperator)
-	case len(a.Stacks) > maxAccessStacks:
+	case len(a.Stacks)+len(a.Sources) > maxAccessStacks:
 		return Invalidf("too many stacks: an access token covers at most %d, or all", maxAccessStacks)
 	case a.TTL != 0 && a.TTL < minAccessTTL:
 		return Invalidf("access token TTL %s is too short: use %s or more", a.TTL, minAccessTTL)
@@ -76,6 +78,11 @@ func (a AccessSpec) Check() error {
 	for _, s := range a.Stacks {
 		if !sourceName.MatchString(s) {
 			return Invalidf("invalid stack name %q", clip(s, 100))
+		}
+	}
+	for _, s := range a.Sources {
+		if !sourceName.MatchString(s) {
+			return Invalidf("invalid source name %q", clip(s, 100))
 		}
 	}
 	return nil
@@ -95,7 +102,7 @@ type AccessInfo struct {
 	ID      string    `json:"id"`
 	Name    string    `json:"name"`
 	Role    Role      `json:"role"`
-	Stacks  []string  `json:"stacks,omitempty"` // that it is for; empty = all
+	Stacks  []string  `json:"stacks,omitempty"` // names, or source:NAME; empty = all
 	Made    time.Time `json:"made"`             // wall time, as all here
 	By      string    `json:"by"`
 	Expires time.Time `json:"expires,omitzero"` // zero = never
@@ -141,6 +148,9 @@ func grant(v *state.View, op Operation, now time.Time) (state.Item, string, erro
 		}
 	}
 	a := state.Access{Name: spec.Name, Hash: spec.Hash, Role: string(spec.Role), Stacks: slices.Sorted(slices.Values(spec.Stacks)), Made: now.UTC(), By: op.Actor}
+	for _, source := range spec.Sources {
+		a.Stacks = append(a.Stacks, sourceGrant+source)
+	}
 	message := fmt.Sprintf("%s (%s) may use the API as %s", a.Name, id, a.Role)
 	if len(a.Stacks) > 0 {
 		message += " of " + Caller{Stacks: a.Stacks}.stacks()

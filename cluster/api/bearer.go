@@ -116,7 +116,8 @@ func (s *Server) Authenticate(token string) (Caller, error) {
 	if err := s.holds(v, t.ID()); err != nil {
 		return Caller{}, err
 	}
-	return Caller{Name: e.Value.Name, Role: Role(e.Value.Role), Stacks: e.Value.Stacks, access: t.ID()}, nil
+	stacks := grantedStacks(v, e.Value.Stacks)
+	return Caller{Name: e.Value.Name, Role: Role(e.Value.Role), Stacks: stacks, access: t.ID()}, nil
 }
 
 func unknownAccess(id string) *Error {

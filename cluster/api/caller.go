@@ -108,6 +108,15 @@ func (c Caller) reach(stack string) error {
 }
 
 func (c Caller) stacks() string {
+	var sources []string
+	for _, entry := range c.Stacks {
+		if source, ok := strings.CutPrefix(entry, sourceGrant); ok {
+			sources = append(sources, "source "+source)
+		}
+	}
+	if sources != nil {
+		return strings.Join(sources, ", ")
+	}
 	if len(c.Stacks) == 1 {
 		return "stack " + c.Stacks[0]
 	}

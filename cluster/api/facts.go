@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -230,7 +231,10 @@ func secretsOf(v *state.View) []SecretInfo {
 		if ownSecret(k) {
 			continue
 		}
-		out = append(out, SecretInfo{Name: k, Stack: e.Value.Stack, Since: clocks.setAt(e), Nodes: len(e.Value.Keys)})
+		scope, _ := team.SecretScopes.Get(v, k)
+		out = append(out, SecretInfo{
+			Name: k, Stack: e.Value.Stack, Since: clocks.setAt(e), Nodes: len(e.Value.Keys), Scope: scope.Value,
+		})
 	}
 	return out
 }
@@ -239,8 +243,8 @@ func secretsOf(v *state.View) []SecretInfo {
 func Registries(v *state.View) []RegistryInfo {
 	out, clocks := []RegistryInfo{}, calendarOf(v)
 	for name, e := range v.Secrets.Below(LoginPrefix) {
-		out = append(out, RegistryInfo{Name: strings.TrimPrefix(name, LoginPrefix), Since: clocks.setAt(e),
-			Nodes: len(e.Value.Keys)})
+		registry, scope := team.SplitKey(strings.TrimPrefix(name, LoginPrefix))
+		out = append(out, RegistryInfo{Name: registry, Since: clocks.setAt(e), Nodes: len(e.Value.Keys), Scope: scope})
 	}
 	return out
 }

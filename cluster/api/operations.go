@@ -113,7 +113,7 @@ func (op Operation) Check() error {
 			return err
 		}
 	}
-	return nil
+	return validateScope(op)
 }
 
 func (op Operation) require(ok bool, what string) error {

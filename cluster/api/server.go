@@ -471,7 +471,7 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		return nil, err
 	} // otherwise it is planned as the first source
 	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
-	return finish(CallerOf(ctx), p), err
+	return finish(CallerOf(ctx).withNewStacks(s.cfg.Backend.View(), p), p), err
 }
 
 func hasStackSource(v *state.View) bool {
@@ -495,7 +495,7 @@ func (s *Server) planRevision(ctx context.Context, req *wireRef) (any, error) {
 		return nil, err
 	}
 	p, err := s.cfg.Planner.PlanRevision(ctx, source, req.Ref)
-	return finish(CallerOf(ctx), p), err
+	return finish(CallerOf(ctx).withNewStacks(s.cfg.Backend.View(), p), p), err
 }
 
 // oneSource is the source of that name, or the only one where none is named, of those that have a stack that the caller is for.
@@ -507,7 +507,7 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 	}
 	var all []string
 	for n, e := range v.Sources.All() {
-		if len(c.Stacks) > 0 && !known[n] {
+		if !known[n] && !c.sees(sourceGrant+n) {
 			continue
 		}
 		if n == name {

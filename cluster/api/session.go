@@ -34,6 +34,12 @@ func (s *Server) HandlerFor(c Caller) http.Handler {
 			}
 		}
 		user := Caller{Name: c.Name, Role: c.Role, Stacks: c.Stacks, access: c.access, session: true}
+		if v := s.cfg.Backend.View(); c.access != "" { // the stacks of a source change during a session
+			e, ok := v.Access.Get(c.access)
+			if ok {
+				user.Stacks = grantedStacks(v, e.Value.Stacks)
+			}
+		}
 		user.From, _, _ = net.SplitHostPort(r.RemoteAddr)
 		s.mux.ServeHTTP(w, r.WithContext(withCaller(r.Context(), user)))
 	})

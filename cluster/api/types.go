@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -93,6 +94,9 @@ type Operation struct {
 	Network NetworkSpec `json:"network,omitzero"`
 	// Deadline is the time after which the machine of a drained node is expected to disappear.
 	Deadline manifest.Duration `json:"deadline,omitzero"`
+	// Scope limits a secret, registry login or SOPS key. Rescope lets it replace the scope of a secret.
+	Scope   team.Scope `json:"scope,omitzero"`
+	Rescope bool       `json:"rescope,omitempty"`
 	// Payload holds the parameters of an [Action].
 	Payload Payload `json:"payload,omitzero"`
 }
@@ -133,9 +137,10 @@ const LoginPrefix = ".registry/"
 
 // RegistryInfo says that there is a login of all nodes for a registry.
 type RegistryInfo struct {
-	Name  string    `json:"name"`
-	Since time.Time `json:"since"` // of its last change
-	Nodes int       `json:"nodes"` // nodes that can open it
+	Name  string     `json:"name"`
+	Since time.Time  `json:"since"` // of its last change
+	Nodes int        `json:"nodes"` // nodes that can open it
+	Scope team.Scope `json:"scope,omitzero"`
 }
 
 // Result is what became of an operation.
@@ -480,10 +485,11 @@ type VolumeInfo struct {
 
 // SecretInfo says that there is a secret of that name. Its value never leaves the node that uses it.
 type SecretInfo struct {
-	Name  string    `json:"name"`
-	Stack string    `json:"stack,omitempty"` // whose revision brought it; empty = set by a person
-	Since time.Time `json:"since"`           // of its last change
-	Nodes int       `json:"nodes"`           // nodes that can open it
+	Name  string     `json:"name"`
+	Stack string     `json:"stack,omitempty"` // whose revision brought it; empty = set by a person
+	Since time.Time  `json:"since"`           // of its last change
+	Nodes int        `json:"nodes"`           // nodes that can open it
+	Scope team.Scope `json:"scope,omitzero"`
 }
 
 // EventInfo is one line of history with its place in it.

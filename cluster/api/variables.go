@@ -46,6 +46,8 @@ type ValuesInfo struct {
 	Recipients []string                 `json:"recipients"`
 	Deployed   []manifest.DeployedStack `json:"deployed,omitempty"` // only for one source
 	Cluster    string                   `json:"cluster,omitempty"`  // selects the entries under clusters: in gitops.yaml
+	// SourceRecipients are those of Recipients that only the selected source has.
+	SourceRecipients []string `json:"sourceRecipients,omitempty"`
 }
 
 // SOPSKeys is the text of an age identity file.

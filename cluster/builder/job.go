@@ -17,8 +17,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -39,6 +41,7 @@ type job struct {
 
 // build returns the digest of the image, which is then in the node's image store.
 func (j *job) build(ctx context.Context) (digest string, err error) {
+	ctx = worker.PullAs(ctx, team.ScopeOfStack(j.View(), j.record.Stack))
 	c := j.container
 	if known := j.record.Digest; known != "" {
 		if _, err := j.cfg.Images.Local(ctx, c.Image+"@"+known, j.record.Platform); err == nil {

@@ -56,7 +56,7 @@ const lookUp = "look up image "
 
 // far finds an image in its registry, and a way to read its documents there.
 func (r *Runtime) far(ctx context.Context, n reference.Named) (remoteDocuments, ocispec.Descriptor, error) {
-	resolver := r.resolver()
+	resolver := r.resolver(ctx)
 	name, desc, err := resolver.Resolve(ctx, n.String())
 	if err != nil {
 		return remoteDocuments{}, desc, r.registryError(ctx, err, lookUp+reference.FamiliarString(n), n)

@@ -85,7 +85,7 @@ func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
-	_, desc, err := r.resolver().Resolve(r.in(ctx), n.String())
+	_, desc, err := r.resolver(ctx).Resolve(r.in(ctx), n.String())
 	if err != nil {
 		return "", r.registryError(ctx, err, "resolve image "+reference.FamiliarString(n), n)
 	}
@@ -94,7 +94,7 @@ func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 
 // Ensure implements [worker.Images]. Several callers of one image share one pull.
 func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (worker.Image, error) {
-	return r.ensure(ctx, ref, dgst, platform, origin{resolver: r.resolver(), failed: r.registryError})
+	return r.ensure(ctx, ref, dgst, platform, origin{resolver: r.resolver(ctx), failed: r.registryError})
 }
 
 // origin is where an image comes from.

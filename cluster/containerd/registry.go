@@ -29,6 +29,7 @@ import (
 	units "github.com/docker/go-units"
 
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 // credentials looks logins up in files of docker's form. Helpers that such a file names are run: the file is the administrator's.
@@ -37,8 +38,9 @@ type credentials struct {
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	secrets []string                              // what was handed out, to be kept out of errors
-	logins  func(registry string) ([]byte, error) // see UseLogins; nil = there are none
+	secrets []string                                               // what was handed out, to be kept out of errors
+	logins  func(registry string) ([]byte, error)                  // see UseLogins; nil = there are none
+	scoped  func(registry string, user team.Scope) ([]byte, error) // see UseScopedLogins
 }
 
 type configFile struct {
@@ -103,6 +105,36 @@ func (r *Runtime) UseLogins(logins func(registry string) ([]byte, error)) {
 	r.creds.mu.Lock()
 	defer r.creds.mu.Unlock()
 	r.creds.logins = logins
+}
+
+// UseScopedLogins sets where the logins of single sources and stacks come from, in the format of [Runtime.UseLogins].
+// They take precedence over all others for the user that [worker.PullAs] names.
+func (r *Runtime) UseScopedLogins(logins func(registry string, user team.Scope) ([]byte, error)) {
+	r.creds.mu.Lock()
+	defer r.creds.mu.Unlock()
+	r.creds.scoped = logins
+}
+
+// credentials is like [credentials.get], but prefers the login of the session's user.
+func (s *registrySession) credentials(host string) (user, password string, err error) {
+	c := s.runtime.creds
+	c.mu.Lock()
+	scoped := c.scoped
+	c.mu.Unlock()
+	if scoped == nil || s.user.Source == "" {
+		return c.get(host)
+	}
+	raw, err := scoped(host, s.user)
+	if err != nil {
+		return "", "", fmt.Errorf("read the login of %s for %s: %w", s.user, host, err)
+	}
+	if raw == nil {
+		return c.get(host)
+	}
+	defer clear(raw)
+	user, password, err = lookupLogin(raw, host)
+	c.hide(password)
+	return user, password, err
 }
 
 // hide has a password kept out of errors from now on.

@@ -25,6 +25,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 // RegistryOptions configures how registries are reached. The zero value uses no mirror and only the
@@ -88,14 +89,15 @@ func (o RegistryOptions) hostDir(host string) (string, error) {
 type registrySession struct {
 	remotes.Resolver
 	runtime *Runtime
+	user    team.Scope            // whose logins come first
 	lastErr atomic.Pointer[error] // the result of the latest request
 
 	mu    sync.Mutex
 	hosts map[string][]docker.RegistryHost // cached so that the requests of a session share their tokens
 }
 
-func (r *Runtime) resolver() remotes.Resolver {
-	s := &registrySession{runtime: r, hosts: map[string][]docker.RegistryHost{}}
+func (r *Runtime) resolver(ctx context.Context) remotes.Resolver {
+	s := &registrySession{runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}}
 	s.Resolver = docker.NewResolver(docker.ResolverOptions{Hosts: s.endpoints})
 	return s
 }
@@ -160,7 +162,7 @@ func (s *registrySession) configure(host, scheme string) ([]docker.RegistryHost,
 	isDefault := true // the first client serves all hosts without settings of their own
 	hosts, err := config.ConfigureHosts(log.WithLogger(context.Background(), logrus.NewEntry(logger)), config.HostOptions{
 		HostDir:       s.runtime.o.Registries.hostDir,
-		Credentials:   s.runtime.creds.get,
+		Credentials:   s.credentials,
 		DefaultScheme: scheme,
 		UpdateClient: func(c *http.Client) error {
 			next := sharedTransport

@@ -90,7 +90,7 @@ func TestRegistryMirrorSyntax(t *testing.T) {
 		}
 	}
 	r := registryClient(RegistryOptions{Mirrors: []string{"https://m.example/v2/hub"}})
-	hosts, err := r.resolver().(*registrySession).endpoints("docker.io")
+	hosts, err := r.resolver(t.Context()).(*registrySession).endpoints("docker.io")
 	if err != nil || len(hosts) != 2 || hosts[0].Host+hosts[0].Path != "m.example/v2/hub" {
 		t.Errorf("endpoints of Docker Hub: %+v, %v", hosts, err)
 	}
@@ -160,7 +160,7 @@ func TestStalledPullResumesOrEnds(t *testing.T) {
 		})})
 		name, _ := named(host + "/hostile/image:1")
 		var done, total int64
-		from := origin{resolver: n.resolver(), failed: n.registryError, report: func(d, all int64) { done, total = d, all }}
+		from := origin{resolver: n.resolver(t.Context()), failed: n.registryError, report: func(d, all int64) { done, total = d, all }}
 		err := n.pull(n.in(n.ctx), name, digest.Digest(dgst), "", from)
 		if stalls == pullAttempts {
 			wantUnavailable(t, err, "download stalled")

@@ -127,7 +127,7 @@ func (t *registryTransport) waitForHold(ctx context.Context, host string) error 
 
 // login identifies the account used for host. It omits the secret, which credential helpers rotate.
 func (t *registryTransport) login(host string) string {
-	user, secret, err := t.session.runtime.creds.get(host)
+	user, secret, err := t.session.credentials(host)
 	if err != nil || secret == "" {
 		return ""
 	}

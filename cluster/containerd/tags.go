@@ -12,6 +12,8 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	remoteerrors "github.com/containerd/containerd/v2/core/remotes/errors"
 	"github.com/distribution/reference"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 const (
@@ -32,7 +34,7 @@ func (r *Runtime) Tags(ctx context.Context, ref string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	session := &registrySession{runtime: r, hosts: map[string][]docker.RegistryHost{}}
+	session := &registrySession{runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}}
 	hosts, err := session.endpoints(reference.Domain(n))
 	if err != nil {
 		return nil, err

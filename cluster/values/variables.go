@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -188,7 +189,9 @@ func (e *edit) describe(names []string) string {
 // list shows a caller with limited scope the variables that apply to its stacks.
 func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (api.ValuesInfo, error) {
 	v := s.View()
-	out := api.ValuesInfo{Sets: []manifest.VariableSet{}, Recipients: recipients(v), Cluster: s.cluster}
+	out := api.ValuesInfo{Sets: []manifest.VariableSet{}, Cluster: s.cluster}
+	out.SourceRecipients = sourceRecipients(v, q.Source)
+	out.Recipients = append(recipients(v, team.Scope{}), out.SourceRecipients...)
 	visibleSources := map[string]bool{}
 	for name, e := range v.Stacks.All() {
 		if reader.Sees(name) {

@@ -9,11 +9,13 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // pull pulls the images of the task. A tag without a digest is resolved now, once.
 func (j *job) pull(ctx context.Context) actionResult {
+	ctx = PullAs(ctx, team.Scope{Source: j.source, Stack: j.task.Stack})
 	out := actionResult{images: map[string]Image{}}
 	for i := range j.task.Spec.Containers {
 		c := &j.task.Spec.Containers[i]

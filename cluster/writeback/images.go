@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,6 +26,7 @@ type candidate struct {
 }
 
 func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, rule manifest.ImageUpdate) {
+	ctx = worker.PullAs(ctx, team.Scope{Source: src.Name})
 	j.noteRollbacks(c.View(), src.Name, rule)
 	now := c.Now().Log
 	canRetryRace := j.lostRaceAt != "" && j.lostRaceAt != src.Accepted.Commit

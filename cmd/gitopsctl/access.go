@@ -33,7 +33,8 @@ hash. NAME identifies the caller in the audit trail.
 
 A viewer can read everything except secrets. An operator can also sync, suspend, approve, roll
 back, restart and exec. An admin has the rights of root on a server. With --stack, a viewer or
-operator is limited to those stacks and has no access to nodes, sources or approvals.
+operator is limited to those stacks and has no access to nodes, sources or approvals. --source does
+the same for all present and future stacks of a source, and its previews.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl access create ci --role viewer --ttl 2160h > token\n" +
@@ -49,6 +50,7 @@ Exit codes: 0 success, 2 error.`,
 	}
 	cmd.Flags().StringVar(&role, "role", string(api.RoleViewer), "`role` of the token: viewer, operator or admin")
 	cmd.Flags().StringArrayVar(&spec.Stacks, "stack", nil, "limit the token to this `stack` (repeatable)")
+	cmd.Flags().StringArrayVar(&spec.Sources, "source", nil, "limit the token to the stacks of this `source` (repeatable)")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "expire the token after this `duration` (default: never)")
 	_ = cmd.RegisterFlagCompletionFunc("stack", c.complete(func(_ []string, st api.Status) []string { return stackNames(st) })) // the flag is there
 	return cmd

@@ -17,12 +17,14 @@ takes precedence on that node.`, c.registryLoginCmd(), c.registryListCmd(), c.re
 }
 
 func (c *cli) registryLoginCmd() *cobra.Command {
-	var user string
+	op := api.Operation{Kind: api.OpRegistryLogin}
 	cmd := &cobra.Command{
 		Use:   "login REGISTRY",
 		Short: "Log all nodes in to a registry",
 		Long: `Log all nodes in to a registry. The password or token is read from standard input, or prompted for
 on a terminal. It is not verified until the next pull. For Docker Hub, use docker.io.
+
+A login with --source or --stack is used only for their images, and before any other login.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  printf %s \"$TOKEN\" | gitopsctl registry login registry.example.com --username robot",
@@ -35,25 +37,28 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpRegistryLogin, User: user, Secret: &api.SecretValue{Name: args[0], Value: bytes.TrimRight(value, "\r\n")}})
+			op.Secret = &api.SecretValue{Name: args[0], Value: bytes.TrimRight(value, "\r\n")}
+			return c.operate(cmd.Context(), op)
 		},
 	}
-	cmd.Flags().StringVarP(&user, "username", "u", "", "user `name`; without it, the input is an identity token")
+	addScopeFlags(cmd, &op.Scope, "login")
+	cmd.Flags().StringVarP(&op.User, "username", "u", "", "user `name`; without it, the input is an identity token")
 	return cmd
 }
 
 func (c *cli) registryListCmd() *cobra.Command {
 	cmd := listCmd(c, "List the cluster's registry logins",
 		"List the cluster's registry logins. Logins in the nodes' own files are not listed.",
-		table{columns: []string{"REGISTRY", "CHANGED"}, wide: []string{"NODES"}}, (*api.Client).Registries, func(t *table, r api.RegistryInfo) {
-			t.add(r.Name, text(r.Name), text(c.when(r.Since)), text(fmt.Sprint(r.Nodes)))
+		table{columns: []string{"REGISTRY", "CHANGED", "SCOPE"}, wide: []string{"NODES"}}, (*api.Client).Registries, func(t *table, r api.RegistryInfo) {
+			t.add(r.Name, text(r.Name), text(c.when(r.Since)), scopeCell(r.Scope), text(fmt.Sprint(r.Nodes)))
 		})
 	cmd.Example = "  gitopsctl registry ls"
 	return cmd
 }
 
 func (c *cli) registryLogoutCmd() *cobra.Command {
-	return &cobra.Command{
+	op := api.Operation{Kind: api.OpRegistryLogout}
+	cmd := &cobra.Command{
 		Use: "logout REGISTRY", Short: "Remove a registry login",
 		Long: `Remove a registry login from all nodes. Images that were already pulled are kept.
 
@@ -65,9 +70,12 @@ Exit codes: 0 success, 2 error.`,
 			if err := c.only(); err != nil {
 				return err
 			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpRegistryLogout, Secret: &api.SecretValue{Name: args[0]}})
+			op.Secret = &api.SecretValue{Name: args[0]}
+			return c.operate(cmd.Context(), op)
 		},
 	}
+	addScopeFlags(cmd, &op.Scope, "login")
+	return cmd
 }
 
 // registryNames are those that a person may complete; without a daemon there are none.

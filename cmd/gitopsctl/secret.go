@@ -23,15 +23,20 @@ be read only by the tasks that mount them.`,
 }
 
 func (c *cli) secretSetCmd() *cobra.Command {
-	return &cobra.Command{
+	op := api.Operation{Kind: api.OpSecretSet}
+	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Set a secret from standard input",
 		Long: `Set a secret to the exact bytes of standard input. On a terminal, prompt for the value. Tasks
 that use the secret are replaced.
 
+Any source can mount a secret unless --source or --stack limits it. A secret keeps its scope when
+it is set again; --rescope replaces the scope with that of the flags, or removes it.
+
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl secret set db_password < password.txt",
-		Args:    cobra.ExactArgs(1),
+		Example: "  gitopsctl secret set db_password < password.txt\n" +
+			"  gitopsctl secret set shop_api_key --source shop < key.txt",
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
@@ -43,9 +48,13 @@ Exit codes: 0 success, 2 error.`,
 			if bytes.HasSuffix(value, []byte("\n")) && bytes.Count(value, []byte("\n")) == 1 {
 				c.note("WARNING: the trailing newline is part of the value; use `printf %%s` to omit it")
 			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: args[0], Value: value}})
+			op.Secret = &api.SecretValue{Name: args[0], Value: value}
+			return c.operate(cmd.Context(), op)
 		},
 	}
+	addScopeFlags(cmd, &op.Scope, "secret")
+	cmd.Flags().BoolVar(&op.Rescope, "rescope", false, "replace the scope that the secret has")
+	return cmd
 }
 
 func (c *cli) readSecret(ctx context.Context, name string) ([]byte, error) {
@@ -87,6 +96,8 @@ func (c *cli) secretListCmd() *cobra.Command {
 			from := "user"
 			if s.Stack != "" {
 				from = "stack " + s.Stack
+			} else if s.Scope.Source != "" {
+				from += ", for " + s.Scope.String()
 			}
 			t.add(s.Name, text(s.Name), text(from), text(c.when(s.Since)), text(fmt.Sprint(s.Nodes)))
 		})

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
 func (c *cli) sopsCmd() *cobra.Command {
@@ -17,11 +18,12 @@ func (c *cli) sopsCmd() *cobra.Command {
 }
 
 func (c *cli) sopsRecipientCmd() *cobra.Command {
-	return &cobra.Command{
+	var scope team.Scope
+	cmd := &cobra.Command{
 		Use:   "recipient",
 		Short: "Print the recipients to encrypt files for",
 		Long: `Print the public half of each age key, one per line. If the cluster has no key, generate one, which
-requires the admin role.
+requires the admin role. With --source, do the same for the keys that only that source can use.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl sops recipient",
@@ -30,7 +32,7 @@ Exit codes: 0 success, 2 error.`,
 			if err := c.only(); err != nil {
 				return err
 			}
-			recipients, err := c.sopsRecipients(cmd.Context())
+			recipients, err := c.sopsRecipients(cmd.Context(), scope)
 			if err != nil {
 				return err
 			}
@@ -43,26 +45,36 @@ Exit codes: 0 success, 2 error.`,
 			return nil
 		},
 	}
+	cmd.Flags().StringVar(&scope.Source, "source", "", "the keys are only for this `source`")
+	return cmd
 }
 
-func (c *cli) sopsRecipients(ctx context.Context) ([]string, error) {
+func (c *cli) sopsRecipients(ctx context.Context, scope team.Scope) ([]string, error) {
 	ctx, cancel := c.limit(ctx, writeLimit)
 	defer cancel()
-	info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{})
-	if err != nil || len(info.Recipients) > 0 {
+	list := func() ([]string, error) {
+		info, err := api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{Source: scope.Source})
+		if scope.Source != "" {
+			return info.SourceRecipients, err
+		}
 		return info.Recipients, err
 	}
-	if _, err := c.write(ctx, api.CreateSOPSKey.With(api.Operation{}, struct{}{})); err != nil {
+	recipients, err := list()
+	if err != nil || len(recipients) > 0 {
+		return recipients, err
+	}
+	if _, err := c.write(ctx, api.CreateSOPSKey.With(api.Operation{Scope: scope}, struct{}{})); err != nil {
 		return nil, err
 	}
-	if info, err = api.ListValues.Call(ctx, c.daemon(), api.ValuesQuery{}); err == nil && len(info.Recipients) == 0 {
+	if recipients, err = list(); err == nil && len(recipients) == 0 {
 		err = errors.New("this node has not received the new key yet; try again")
 	}
-	return info.Recipients, err
+	return recipients, err
 }
 
 func (c *cli) sopsImportCmd() *cobra.Command {
-	return &cobra.Command{
+	var scope team.Scope
+	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Import age keys",
 		Long: `Add the keys of an age identity file; - is standard input. Stacks that lacked one are deployed.
@@ -79,13 +91,16 @@ Exit codes: 0 success, 2 error.`,
 				return err
 			}
 			keys := api.SOPSKeys{Identities: string(data)}
-			return c.operate(cmd.Context(), api.ImportSOPSKeys.With(api.Operation{}, keys))
+			return c.operate(cmd.Context(), api.ImportSOPSKeys.With(api.Operation{Scope: scope}, keys))
 		},
 	}
+	cmd.Flags().StringVar(&scope.Source, "source", "", "the keys are only for this `source`")
+	return cmd
 }
 
 func (c *cli) sopsRemoveCmd() *cobra.Command {
 	var yes bool
+	var scope team.Scope
 	cmd := &cobra.Command{
 		Use: "rm RECIPIENT", Aliases: []string{"remove"}, Short: "Delete an age key",
 		Long: `Delete the key of a recipient. Stacks that need it keep running, but fail to update. A generated key
@@ -105,9 +120,10 @@ Exit codes: 0 success, 2 error.`,
 				}
 			}
 			key := api.SOPSRecipient{Recipient: args[0]}
-			return c.operate(cmd.Context(), api.RemoveSOPSKey.With(api.Operation{}, key))
+			return c.operate(cmd.Context(), api.RemoveSOPSKey.With(api.Operation{Scope: scope}, key))
 		},
 	}
+	cmd.Flags().StringVar(&scope.Source, "source", "", "delete a key of this `source`")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }

@@ -112,6 +112,7 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 	d.server = server
 	node.ServeBy(server.Serve)
 	d.runtime.UseLogins(node.Login)
+	d.runtime.UseScopedLogins(node.ScopedLogin)
 	d.webhook.SetNode(node, func() bool { _, leads := d.config.Store.Leading(); return leads })
 	return node, server
 }

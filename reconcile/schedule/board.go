@@ -27,6 +27,7 @@ type Board struct {
 	failing  map[string][]failure // where tasks of a service failed
 	images   map[string]*image    // by reference
 	quotas   map[string]*used
+	barred   map[string]bool // stacks that some node refuses
 	classes  map[string]*class
 	trees    map[string]*tree
 
@@ -131,7 +132,7 @@ type class struct {
 // NewBoard returns a board without tasks. Node IDs must be unique.
 func NewBoard(nodes []Node, o Options) *Board {
 	b := &Board{at: make(map[string]int, len(nodes)), services: map[string][]share{}, failing: map[string][]failure{},
-		images: map[string]*image{},
+		images: map[string]*image{}, barred: map[string]bool{},
 		quotas: map[string]*used{}, classes: map[string]*class{}, trees: map[string]*tree{}}
 	b.nodes = make([]node, len(nodes))
 	for i, n := range nodes {
@@ -143,6 +144,7 @@ func NewBoard(nodes []Node, o Options) *Board {
 		n := &b.nodes[i]
 		n.index = i
 		b.at[n.ID] = i
+		maps.Copy(b.barred, n.Barred)
 		b.spread.put(b, i, 0)
 		for _, ref := range n.Images {
 			b.countImage(ref, i, 1)

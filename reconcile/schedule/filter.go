@@ -112,6 +112,9 @@ var filters = [...]filter{
 		func(d *demand, n *node) string {
 			return fmt.Sprintf("%s, but the node is %s", platformMismatch(d, n.Platform), n.Platform)
 		}},
+	{"not allowed", always,
+		func(d *demand, n *node) bool { return n.Barred[d.stack] && !d.stays },
+		func(_ *demand, n *node) string { return "the policy source does not let its source use " + n.name() }},
 	{"local data elsewhere", func(d *demand) bool { return d.home != "" },
 		func(d *demand, n *node) bool { return d.home != n.ID },
 		func(d *demand, _ *node) string { return "its local data is on " + d.homeName }},
@@ -147,13 +150,13 @@ var filters = [...]filter{
 	antiAffinityFilter,
 }
 
-// The filters up to platformFilter are static: their results do not change when tasks are placed,
-// and are the same for all services with the same constraints and platforms.
+// The filters before homeFilter are static: their results do not change when tasks are placed,
+// and are the same for all services with the same constraints, platforms and allowed nodes.
 const (
 	platformFilter = 2
-	homeFilter     = 3
-	memoryFilter   = 7
-	staticFilters  = platformFilter + 1
+	homeFilter     = 4
+	memoryFilter   = 8
+	staticFilters  = homeFilter
 )
 
 // platformMismatch describes the required platform if it differs from the node's, or returns "".
@@ -210,6 +213,12 @@ type Terms struct{ d demand }
 // TermsOf parses the terms of a service. platforms is as in [Ask].
 func TermsOf(spec *manifest.Service, platforms []string) Terms {
 	return Terms{demandOf(&Ask{Spec: spec, Platforms: platforms})}
+}
+
+// For returns the terms of a service, given as stack/service, including the nodes that its source may use.
+func (t Terms) For(service string) Terms {
+	t.d.stack, _, _ = strings.Cut(service, "/")
+	return t
 }
 
 // Unfit returns why a running task must leave a node, or "" if it may stay. Like Swarm's constraint

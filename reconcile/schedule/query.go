@@ -130,6 +130,9 @@ func (b *Board) classOf(d *demand) *class {
 		key.WriteString(d.spec.Containers[i].Platform)
 		key.WriteByte(0)
 	}
+	if b.barred[d.stack] {
+		key.WriteString(d.stack)
+	}
 	if c := b.classes[key.String()]; c != nil {
 		return c
 	}

@@ -62,6 +62,8 @@ type Node struct {
 	Memory       manifest.Bytes
 	Generic      map[string]int64 // countable resources, by kind
 	Images       []string         // references of the images on the node
+	// Barred has the stacks whose source may not use the node. It is like a paused node for them.
+	Barred map[string]bool
 }
 
 // Ask is a request to place one task.

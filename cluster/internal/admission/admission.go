@@ -79,6 +79,8 @@ type Pipeline struct {
 	watchedIndex uint64                 // index up to which source changes were applied to watched
 	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
 	reviewFailed bool                   // that review did not finish and must be repeated
+	teamsOf      *policy.Engine         // the policy whose settings for sources are published
+	teamsIndex   uint64                 // index up to which retryTeamBlocks has seen changes
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -109,6 +111,12 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 		return err
 	}
 	if err := p.publishDockerGrants(ctx); err != nil {
+		return err
+	}
+	if err := p.publishTeams(ctx); err != nil {
+		return err
+	}
+	if err := p.retryTeamBlocks(ctx); err != nil {
 		return err
 	}
 	if p.reviewFailed {

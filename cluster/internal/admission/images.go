@@ -101,7 +101,7 @@ func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in,
 	}
 	var mu sync.Mutex
 	forEachLookup(ctx, stacks, func(ctx context.Context, query imageQuery, names []string) {
-		img, err := rv.cfg.Images.Describe(ctx, query.target(), query.platform)
+		img, err := rv.cfg.Images.Describe(in.pullAs(ctx, names[0]), query.target(), query.platform)
 		d := imageInfo{digest: img.Digest, user: img.Config.User}
 		switch {
 		case err != nil && ctx.Err() != nil:
@@ -178,7 +178,8 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 	}
 	var mu sync.Mutex
 	forEachLookup(ctx, services, func(ctx context.Context, ref string, keys []string) {
-		runs, err := rv.cfg.Images.Platforms(ctx, ref)
+		stack, _, _ := strings.Cut(keys[0], "/")
+		runs, err := rv.cfg.Images.Platforms(in.pullAs(ctx, stack), ref)
 		if err != nil || len(runs) == 0 {
 			return
 		}

@@ -27,6 +27,9 @@ type revision struct {
 	lookedUpAt time.Time
 	unresolved bool // some lookups that policy needs have failed
 
+	access           map[privateImage]error // what registries answered to each stack's own login
+	hasRefusedImages bool
+
 	multiPlatform bool                // nodes had different platforms at review time
 	platforms     map[string][]string // known image platforms by service key
 
@@ -39,7 +42,7 @@ type revision struct {
 // needsLookup reports whether registries must be queried again, for policy or because the cluster
 // has become multi-platform.
 func (in *revision) needsLookup(multiPlatform bool) bool {
-	return in.unresolved || in.loaded.Incomplete || (multiPlatform && !in.multiPlatform)
+	return in.unresolved || in.hasRefusedImages || in.loaded.Incomplete || (multiPlatform && !in.multiPlatform)
 }
 
 // mayChange reports whether new registry responses could change a verdict or a placement.
@@ -139,7 +142,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	isCached := cached != nil && cached.loaded.Bundle.Revision == rev && cached.loaded.Unsigned == nil
 	isCached = isCached && !cached.loaded.Incomplete && !p.hasOldValues(s.Name, cached)
 	if isCached && (s.Policy || cached.policy == p.PolicyHash()) {
-		if !cached.mayChange(isMultiPlatform(p.View())) {
+		if !cached.mayChange(isMultiPlatform(p.View())) && len(cached.unprovenImages(p.View())) == 0 {
 			return cached, nil
 		}
 		updated := *cached
@@ -202,6 +205,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
 	}
+	input.Reviews = p.reviewTeam(p.View(), input, in)
 	input.Unchanged = p.accepted[source].unchangedStacks(p.View(), in, input)
 	delete(p.accepted, source)
 	for {

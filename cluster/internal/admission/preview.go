@@ -99,6 +99,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err
 	}
+	input.Reviews = rv.reviewTeam(v, input, in)
 	plan, err := reconcile.Forecast(v, input, rv.Now())
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)

@@ -6,8 +6,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -23,6 +25,7 @@ func (rv *Reviewer) ResolveImages(
 	if err != nil {
 		return nil, api.Deniedf(ReasonNoPolicy, "%v", err)
 	}
+	ctx = worker.PullAs(ctx, team.ScopeOfStack(rv.View(), stack.Name))
 	// Services that share a tag share one lookup, and so get the same digest.
 	positions := map[reconcile.ImageRef][]int{}
 	for i, ref := range refs {

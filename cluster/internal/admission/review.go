@@ -31,6 +31,7 @@ func (rv *Reviewer) reviewHardened(ctx context.Context, in, before *revision) er
 	if err != nil {
 		return err
 	}
+	rv.proveImageAccess(ctx, in)
 	rv.lookUpImages(ctx, engine, in, before)
 	rv.lookUpPlatforms(ctx, in, before)
 	return rv.evaluateStacks(ctx, in, before)

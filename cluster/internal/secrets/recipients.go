@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -33,10 +34,10 @@ func indexRecipients(v *state.View) recipientIndex {
 		if r.nodes[t.Node].Role != state.RoleWorker {
 			continue
 		}
-		names, known := specs[t.Spec]
+		names, known := specs[t.Stack+"/"+t.Spec]
 		if !known {
-			names = usedBySpec(v, t.Spec)
-			specs[t.Spec] = names
+			names = usedByTask(v, &t)
+			specs[t.Stack+"/"+t.Spec] = names
 		}
 		for _, name := range names {
 			if r.uses[name] == nil {
@@ -48,12 +49,13 @@ func indexRecipients(v *state.View) recipientIndex {
 	return r
 }
 
-// usedBySpec returns the keys of the secrets that a spec uses, possibly with duplicates. It always
+// usedByTask returns the keys of the secrets that a task uses, possibly with duplicates. It always
 // includes the latest value, which is the only one that older versions look up.
-func usedBySpec(v *state.View, spec string) (keys []string) {
-	e, _ := v.Specs.Get(spec)
+func usedByTask(v *state.View, t *state.Task) (keys []string) {
+	e, _ := v.Specs.Get(t.Spec)
+	user := team.ScopeOfStack(v, t.Stack)
 	for i := range e.Value.Service.Containers {
-		keys = append(keys, loginsFor(e.Value.Service.Containers[i].Image)...)
+		keys = append(keys, loginKeys(RegistryOf(e.Value.Service.Containers[i].Image), user)...)
 		for _, s := range e.Value.Service.Containers[i].Secrets {
 			key, _, _ := v.SecretOf(s)
 			keys = append(keys, key, s.Secret)
@@ -171,7 +173,7 @@ func (vt *Vault) grantToTasks(v *state.View, tasks []state.Task) ([]state.Item, 
 		if e, _ := v.Nodes.Get(t.Node); e.Value.Role != state.RoleWorker {
 			continue
 		}
-		for _, name := range usedBySpec(v, t.Spec) {
+		for _, name := range usedByTask(v, &t) {
 			e, ok := v.Secrets.Get(name)
 			if !ok || e.Value.Keys[t.Node] != nil {
 				continue
@@ -246,7 +248,7 @@ func (vt *Vault) HasMissingRecipient(v *state.View, since uint64) bool {
 		if node, _ := v.Nodes.Get(t.Value.Node); node.Value.Role != state.RoleWorker {
 			continue
 		}
-		for _, name := range usedBySpec(v, t.Value.Spec) {
+		for _, name := range usedByTask(v, &t.Value) {
 			if e, ok := v.Secrets.Get(name); ok && e.Value.Keys[t.Value.Node] == nil {
 				return true
 			}

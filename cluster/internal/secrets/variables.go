@@ -8,13 +8,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Secrets that only servers can open, to render revisions.
 const (
 	variablesPrefix = ".variables/"
-	SOPSPrefix      = ".sops/" // age keys by recipient, as JSON strings
+	SOPSPrefix      = ".sops/" // age keys by team.Scope.Key of the recipient, as JSON strings
 )
 
 // VariablesName returns the name of the secret that holds the [manifest.VariableSet] of a scope.
@@ -37,8 +38,10 @@ func valueSecrets(v *state.View, source string) (out []state.Secret) {
 		out = append(out, e.Value)
 	}
 	if !isPreview {
-		for _, e := range v.Secrets.Below(SOPSPrefix) {
-			out = append(out, e.Value)
+		for key, e := range v.Secrets.Below(SOPSPrefix) {
+			if _, scope := team.SplitKey(key[len(SOPSPrefix):]); scope.Contains(team.Scope{Source: source}) {
+				out = append(out, e.Value)
+			}
 		}
 	}
 	return out

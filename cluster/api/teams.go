@@ -1,0 +1,133 @@
+package api
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The endpoints of usage by source. The answering node queries the others, so they work without a leader.
+var (
+	GetSourceUsage = newEndpoint[struct{}, UsageReport]("GET /v1/usage/sources", RoleViewer, stackScope,
+		"Report reserved and used CPU, memory and disk by source and stack")
+	ListTaskLoads = newEndpoint[struct{}, []TaskLoad]("GET /v1/usage/tasks", roleNode, clusterScope,
+		"Measure the tasks of this node")
+)
+
+// TaskLoad is the current load of one task.
+type TaskLoad struct {
+	Task   string   `json:"task"`
+	Cores  *float64 `json:"cores"` // nil if a container has just started
+	Memory int64    `json:"memory"`
+}
+
+// UsageReport is what the visible stacks reserve and use now.
+type UsageReport struct {
+	Sources []SourceUsage `json:"sources"`
+	Prices  team.Prices   `json:"prices,omitzero"`
+	Errors  []string      `json:"errors,omitempty"` // why values are unknown
+}
+
+// SourceUsage sums the visible stacks of a source and of its previews. The volumes of removed stacks have no source.
+type SourceUsage struct {
+	Source string `json:"source"`
+	Consumption
+	Stacks []StackUsage `json:"stacks"`
+	// Quota, and how much of it is taken, are set only if the caller sees all stacks of the source.
+	Quota      manifest.Quota `json:"quota,omitzero"`
+	QuotaTaken manifest.Quota `json:"quotaTaken,omitzero"`
+}
+
+// StackUsage is the consumption of one stack.
+type StackUsage struct {
+	Stack string `json:"stack"`
+	Consumption
+}
+
+// Consumption is an amount of resources. Sizes are in bytes, and nil means unknown.
+type Consumption struct {
+	Tasks          int      `json:"tasks"`
+	ReservedCores  float64  `json:"reservedCores"`
+	ReservedMemory int64    `json:"reservedMemory"`
+	Cores          *float64 `json:"cores"`
+	Memory         *int64   `json:"memory"`
+	Disk           *int64   `json:"disk"`
+	// Cost is for a month at the greater of reserved and used. It is also nil without prices.
+	Cost *float64 `json:"cost"`
+}
+
+func validateScope(op Operation) error {
+	if op.Scope == (team.Scope{}) && !op.Rescope {
+		return nil
+	}
+	byStack := []OperationKind{OpSecretSet, OpRegistryLogin, OpRegistryLogout}
+	bySource := []OperationKind{CreateSOPSKey.Kind, ImportSOPSKeys.Kind, RemoveSOPSKey.Kind}
+	if !slices.Contains(byStack, op.Kind) && (op.Scope.Stack != "" || !slices.Contains(bySource, op.Kind)) {
+		return Invalidf("%s does not take this scope", op.Kind)
+	}
+	for _, name := range []string{op.Scope.Source, op.Scope.Stack} {
+		if name != "" && !sourceName.MatchString(name) {
+			return Invalidf("invalid source or stack name %q; use letters, digits, ., - and _", clip(name, 100))
+		}
+	}
+	return nil
+}
+
+// ResolveScope completes the scope of an operation with the source of its stack. The source need not exist, because
+// credentials are best set before the first sync.
+func ResolveScope(v *state.View, s team.Scope) (team.Scope, error) {
+	if s != (team.Scope{}) && v.Format < state.TeamsFormat {
+		return s, Conflictf("--source and --stack need a newer gitopsd on every node; finish the upgrade first")
+	}
+	switch actual := team.ScopeOfStack(v, s.Stack); {
+	case s.Stack == "":
+	case s.Source == "" && actual.Source == "":
+		return s, Invalidf("stack %s does not exist yet; name its source with --source", s.Stack)
+	case s.Source == "":
+		return actual, nil
+	case actual.Source != "" && actual.Source != s.Source:
+		return s, Conflictf("stack %s belongs to source %s, not %s", s.Stack, actual.Source, s.Source)
+	}
+	return s, nil
+}
+
+// sourceGrant starts an entry of [state.Access.Stacks] that stands for all stacks of a source. No stack has such a
+// name, so an older node grants nothing for it, and a source without stacks does not read as cluster-wide access.
+const sourceGrant = "source:"
+
+// grantedStacks returns the entries of a token, followed by the current stacks of its sources and their previews.
+func grantedStacks(v *state.View, entries []string) []string {
+	if !slices.ContainsFunc(entries, func(e string) bool { return strings.HasPrefix(e, sourceGrant) }) {
+		return entries
+	}
+	out := slices.Clone(entries)
+	for name, e := range v.Stacks.All() {
+		if slices.Contains(entries, sourceGrant+team.Of(e.Value.Source)) && !slices.Contains(entries, name) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// withNewStacks lets a caller with access to a whole source see the stacks that a plan would add to it.
+func (c Caller) withNewStacks(v *state.View, p Preview) Caller {
+	if !slices.Contains(c.Stacks, sourceGrant+p.Source) {
+		return c
+	}
+	c.Stacks = slices.Clone(c.Stacks)
+	add := func(stack string) {
+		if stack != "" && v.Stacks.Ref(stack) == nil && !c.sees(stack) {
+			c.Stacks = append(c.Stacks, stack)
+		}
+	}
+	for _, step := range p.Steps {
+		add(step.Stack)
+	}
+	for _, problem := range slices.Concat(p.Problems, p.Findings) {
+		add(problem.Stack)
+	}
+	return c
+}
