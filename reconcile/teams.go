@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"strings"
+
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -13,6 +15,13 @@ func TeamNodes(v *state.View) (out []team.Node) {
 		out = append(out, team.Node{Name: n.Name, Facts: &n.Facts})
 	}
 	return out
+}
+
+// IsNodeAllowed reports whether the source of a service, given as stack/service, may use a node.
+func IsNodeAllowed(v *state.View, service, node string) bool {
+	stack, _, _ := strings.Cut(service, "/")
+	n := NewIndex(v).node(node)
+	return n == nil || !n.Barred[stack]
 }
 
 // barredStacks returns the stacks whose source may not use a node, or nil.

@@ -186,7 +186,7 @@ func (c *Checker) networkRefusal(n manifest.Network) string {
 }
 
 func (c *Checker) secretRefusal(stack string, secret manifest.Secret) string {
-	if !secret.External || slices.Contains(c.limits.Secrets, secret.Name) {
+	if secret.External && slices.Contains(c.limits.Secrets, secret.Name) {
 		return ""
 	}
 	fix := "; use another secret, or have it listed under sources." + c.tenant + ".secrets in the policy source"
@@ -197,7 +197,7 @@ func (c *Checker) secretRefusal(stack string, secret manifest.Secret) string {
 		return "is limited to " + scope.Value.String() + fix
 	}
 	prefix, _, hasPrefix := strings.Cut(strings.TrimPrefix(secret.Name, manifest.SealedPrefix), "/")
-	if !hasPrefix {
+	if !hasPrefix || !secret.External {
 		return ""
 	}
 	owner := ScopeOfStack(c.v, prefix).Source

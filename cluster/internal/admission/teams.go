@@ -185,7 +185,10 @@ func (rv *Reviewer) proveImageAccess(ctx context.Context, in *revision) {
 	in.access, in.hasRefusedImages = access, false
 	var mu sync.Mutex
 	forEachLookup(ctx, unproven, func(ctx context.Context, image privateImage, _ bool) {
-		_, err := rv.cfg.Images.Describe(in.pullAs(ctx, image.stack), image.ref, image.platform)
+		local, err := rv.cfg.Images.Local(ctx, image.ref, image.platform)
+		if err != nil || !local.Imported { // an admin imports an image for all sources
+			_, err = rv.cfg.Images.Describe(in.pullAs(ctx, image.stack), image.ref, image.platform)
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		access[image], in.hasRefusedImages = err, in.hasRefusedImages || err != nil

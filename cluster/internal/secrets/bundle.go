@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,6 +20,10 @@ func (vt *Vault) SealBundle(
 	return withRefs(b, func(st *manifest.Stack, sec manifest.Secret) (string, error) {
 		if e, ok := vt.View().Stacks.Get(st.Name); ok && e.Value.Source != source && !e.Value.Removing {
 			return "", nil
+		}
+		scope, _ := team.SecretScopes.Get(vt.View(), sec.Name)
+		if !sec.External && !scope.Value.Contains(team.Scope{Source: source, Stack: st.Name}) {
+			return "", nil // admission blocks the stack, which must not overwrite the value
 		}
 		if rest, ok := strings.CutPrefix(sec.Name, manifest.SealedPrefix); ok && !strings.HasPrefix(rest, st.Name+"/") {
 			return "", fmt.Errorf("the secret does not belong to stack %s", st.Name)

@@ -145,6 +145,9 @@ func checkDestination(v *state.View, op *Operation) string {
 	}
 	specs := op.specs(v)
 	for _, service := range state.Keys(specs) {
+		if !reconcile.IsNodeAllowed(v, service, op.To) {
+			return "the policy source does not let " + service + " use " + name
+		}
 		if why := reconcile.CheckConstraints(v, specs[service], op.To); why != "" && !isGlobal(specs[service]) {
 			return service + ": " + why
 		}

@@ -1,0 +1,35 @@
+package reconcile
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
+)
+
+func TestIndexFollowsAllowedNodes(t *testing.T) {
+	empty := state.New().View()
+	fork, ix := state.Fork(empty), &Index{}
+	only := func(node string) state.Change {
+		return team.Published.Set("", team.Settings{Sources: map[string]team.Limits{"a": {Nodes: []string{node}}}})
+	}
+	for i, step := range []struct {
+		change   state.Change
+		isBarred bool
+	}{
+		{state.Set("id", state.Node{Name: "n1"}), false},
+		{only("n2"), false},
+		{state.Set("shop", state.Stack{Name: "shop", Source: "a#1"}), true},
+		{only("n1"), false},
+		{only("n3"), true},
+		{state.Set("shop", state.Stack{Name: "shop", Source: "b"}), false},
+	} {
+		if _, err := fork.Try(empty.At, []state.Item{{step.change}}); err != nil {
+			t.Fatal(err)
+		}
+		ix.Advance(fork.View())
+		if got := ix.node("id").Barred["shop"]; got != step.isBarred || IsNodeAllowed(fork.View(), "shop/web", "id") == got {
+			t.Errorf("step %d: barred is %t", i, got)
+		}
+	}
+}
