@@ -3,7 +3,6 @@ package team
 import (
 	"cmp"
 	"fmt"
-	"math"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -36,12 +35,14 @@ func (d Demand) most(o Demand) Demand {
 	return d.combine(o, func(a, b int64) int64 { return max(a, b) })
 }
 
+const maxAmount = 1<<63 - 1
+
 // add and times saturate, so that an absurd request cannot wrap around to a small one.
-func add(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
+func add(a, b int64) int64 { return a + min(b, maxAmount-a) }
 
 func times(a, n int64) int64 {
-	if n > 0 && a > math.MaxInt64/n {
-		return math.MaxInt64
+	if n > 0 && a > maxAmount/n {
+		return maxAmount
 	}
 	return a * n
 }
