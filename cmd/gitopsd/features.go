@@ -30,6 +30,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		logShippingFeature,
 		networkPolicyFeature,
 		diffFeature,
+		teamsFeature,
 		d.buildFeature,
 	}
 	features := make([]feature.Feature, len(constructors))

@@ -53,4 +53,6 @@ const (
 	RouteRulesFormat = 6
 	// StandbyFormat is the first log format with standby copies of volumes.
 	StandbyFormat = 6
+	// TeamsFormat is the first log format whose nodes all enforce the scopes of secrets, logins and SOPS keys.
+	TeamsFormat = 6
 )
