@@ -49,7 +49,11 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 	if err != nil {
 		return nil, err
 	}
-	out = append(out, shared...)
+	identity, err := j.identityMounts(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	out = slices.Concat(out, shared, identity)
 	for _, target := range volumePaths(img) {
 		if taken[target] {
 			continue

@@ -99,7 +99,7 @@ func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bund
 	}
 	o.cluster = cmp.Or(o.cluster, info.Cluster)
 	o.values = &manifest.Values{
-		Sets:     slices.DeleteFunc(info.Sets, func(set manifest.VariableSet) bool { return set.Preview }),
+		Sets:     slices.DeleteFunc(append(info.Sets, info.FromStores...), func(set manifest.VariableSet) bool { return set.Preview }),
 		Deployed: func() []manifest.DeployedStack { return info.Deployed },
 	}
 	return o.load(ctx)

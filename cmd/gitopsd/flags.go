@@ -89,6 +89,8 @@ func (o *options) addClusterFlags(f *pflag.FlagSet) {
 		"silence after which a node's tasks are replaced, 2s to 10m; set it on all servers")
 	f.StringVar(&o.hookCommand, "hook-command", "",
 		"absolute `path` of the program that gitopsctl hook set --command runs as root; set it on all servers")
+	f.StringVar(&o.storeCommand, "store-command", "",
+		"absolute `path` of the program that reads secret stores of kind command, as root; set it on all servers")
 	f.DurationVar(&o.restartGrace, "restart-grace", 20*time.Second,
 		"extra time for this agent to restart after a crash while its machine stays up, 0s to 5m")
 }

@@ -54,6 +54,7 @@ type options struct {
 	fetch          fetchOptions
 	metrics        string
 	hookCommand    string
+	storeCommand   string
 
 	engineLabels map[string]string
 	generic      map[string]int64

@@ -12,6 +12,8 @@ type Bundle struct {
 	Settings Settings `json:"settings,omitzero"`
 	// Automation holds the rules for writing back to Git.
 	Automation Automation `json:"-"`
+	// StoreReads lists the references to secret stores, including those of broken stacks.
+	StoreReads []StoreRead `json:"-"`
 	// Blobs locates each file that the stacks mount, by digest. It is not part of any hash.
 	Blobs map[string]BlobRef `json:"-"`
 	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.

@@ -16,6 +16,8 @@ type Container struct {
 	// ReloadSignal is sent when mounted repository files change, instead of replacing the task.
 	ReloadSignal string `json:"reloadSignal,omitempty"`
 
+	Identity []IdentityToken `json:"identity,omitempty"` // sorted by name; log format 6
+
 	PIDFrom     ContainerRef   `json:"pidFrom,omitzero"`
 	IPCFrom     ContainerRef   `json:"ipcFrom,omitzero"`
 	SharesIPC   bool           `json:"sharesIPC,omitzero"`    // another container joins its IPC namespace

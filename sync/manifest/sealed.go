@@ -45,6 +45,8 @@ func (v Variable) Normalized() Variable {
 type VariableSet struct {
 	VariableScope
 	Variables []Variable `json:"variables"`
+	// From is the [StoreRead.Origin] of a set that holds the keys of a path in a secret store.
+	From string `json:"from,omitempty"`
 }
 
 // DeployedStack is what rendering must know to keep the identity of a running stack.

@@ -29,6 +29,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 			problems = append(problems, p)
 		} else if !l.hasBadSettings { // without its settings, a stack's problems may be false
 			problems = append(problems, r.Problems...)
+			b.StoreReads = append(b.StoreReads, r.storeReads...)
 			l.addStack(b, r)
 		}
 	}

@@ -16,6 +16,7 @@ type Rendering struct {
 	Problems []manifest.Problem
 	Survey   *StackSurvey // nil unless this is a survey
 
+	storeReads []manifest.StoreRead
 	isDeclared bool                 // see Plan
 	conditions []func(*Loader) bool // on the cluster's values, under which it can be reused
 }
@@ -67,7 +68,8 @@ func readOptIn(ctx context.Context, reader Reader, in *Input, r *Rendering) {
 
 // finish applies the checks that all formats share, and discards the stack if there is an error.
 func (r *Rendering) finish(in *Input) {
-	r.Problems = in.Report.Problems
+	in.addIdentityTokens(r.Stack)
+	r.Problems, r.storeReads = in.Report.Problems, in.storeReads(r.Found.Name)
 	if in.Plan.Problem != nil {
 		problem := *in.Plan.Problem
 		problem.Severity = manifest.Error // the stack was not read

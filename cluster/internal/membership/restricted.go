@@ -22,6 +22,7 @@ var restrictedRoutes = []string{
 	"GET /v1/nodes",
 	"POST /v1/node/propose",
 	"POST /v1/node/lease",
+	"POST /v1/node/identity",
 	"POST /v1/node/volume-copy",
 	"GET /v1/node/backup-repository",
 	"GET /v1/node/proxy-drain",

@@ -39,6 +39,7 @@ type Config struct {
 // Vault reads and writes secrets with one node's key. It is safe for concurrent use.
 type Vault struct {
 	control.State
+	Stores StoreReader // may be nil; set before the node runs
 	cfg    Config
 	hasher atomic.Pointer[seal.Hasher] // opened on first use; the hash key never changes
 }

@@ -54,6 +54,8 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"x-gitops: antiAffinity", len(s.Placement.AntiAffinity) > 0}),
 			first(state.VolumePluginFormat,
 				use{"a volume plugin", slices.ContainsFunc(spec.Volumes, manifest.Volume.IsPlugin)}),
+			first(state.StoresFormat,
+				use{"identityTokens", some(func(c manifest.Container) bool { return len(c.Identity) > 0 })}),
 			first(state.StandbyFormat, use{"x-gitops: standby", s.Standby != nil}),
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
 			first(state.RehearsalFormat, use{"x-gitops: backup: verify", s.Backup != nil && s.Backup.Verify != nil}),

@@ -111,7 +111,7 @@ func (s *File) validateStack(i int, defaultFormat string, firstLines map[string]
 	if _, err := extension.ParseWindows(e.Windows); err != nil {
 		fail("stacks[%d].%v", i, err)
 	}
-	return out
+	return append(out, Scope{File: s, Entry: *e, Line: line}.validateStores()...)
 }
 
 const badDataRoot = "dataRoot is %q; use an absolute path other than /, without . or .."

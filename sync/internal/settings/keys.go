@@ -76,6 +76,9 @@ type Stack struct {
 	EnvFiles        []string `yaml:"envFiles" doc:"Env files for interpolation instead of .env, relative to the stack's directory. Later files win."`
 	StrictVariables *bool    `yaml:"strictVariables" doc:"Fail the stack if it uses an unset variable without a default. Default: the top-level value."`
 	KeepEncrypted   bool     `yaml:"keepEncrypted" doc:"Mount SOPS files without decrypting them, for programs that have their own key. Default false."`
+
+	SecretStores   []StoreEntry `yaml:"secretStores" doc:"Sealed variables from Vault or another secret store. They override stored variables, and later entries win."`
+	IdentityTokens []TokenEntry `yaml:"identityTokens" doc:"Signed tokens with which tasks prove their identity."`
 }
 
 // stackCluster holds the overrides for one stack in one cluster.

@@ -1,0 +1,158 @@
+package stores
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	checkInterval = time.Second
+	retryInterval = 5 * time.Second
+)
+
+// run keeps one goroutine for each store, so that a slow store delays no other.
+func (s *service) run(ctx context.Context, leader control.Leader) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stops := map[string]context.CancelFunc{}
+	for seen := uint64(0); ; {
+		v := leader.View()
+		if definitions.Changed(v, seen) {
+			defined := maps.Collect(definitions.All(v))
+			for name, stop := range stops {
+				if _, exists := defined[name]; !exists {
+					stop()
+					delete(stops, name)
+				}
+			}
+			for name := range defined {
+				if stops[name] == nil {
+					ctx, stop := context.WithCancel(ctx)
+					stops[name] = stop
+					group.Go(func() { (&keeper{service: s, leader: leader, store: name}).run(ctx) })
+				}
+			}
+		}
+		if control.TablesChanged(v, seen, "sources") {
+			for key, e := range references.All(v) {
+				if v.Sources.Ref(e.Value.Source) == nil {
+					if err := s.forget(ctx, leader, key, e.Value.Store); err != nil {
+						return err
+					}
+				}
+			}
+		}
+		seen = v.Index
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-leader.Changed(seen):
+		}
+	}
+}
+
+// keeper keeps the token, leases and values of one store current. All that it must not lose is in the log.
+type keeper struct {
+	*service
+	leader   control.State
+	store    string
+	version  uint64               // of the definition that due belongs to
+	due      map[string]time.Time // earliest next attempt by reference or lease
+	tokenDue time.Time
+}
+
+func (k *keeper) run(ctx context.Context) {
+	for {
+		if err := k.step(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
+			k.Logger.Warn("failed to update secret store", "store", k.store, "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(checkInterval):
+		}
+	}
+}
+
+func (k *keeper) step(ctx context.Context) error {
+	d, exists := definitions.Get(k.leader.View(), k.store)
+	if !exists {
+		return nil
+	}
+	if d.Version != k.version {
+		k.version, k.due, k.tokenDue = d.Version, map[string]time.Time{}, time.Time{}
+	}
+	maps.DeleteFunc(k.due, func(_ string, at time.Time) bool { return !time.Now().Before(at) })
+	p, err := k.provider(d.Value)
+	if err != nil {
+		return err
+	}
+	errs := []error{k.tendToken(ctx, p)}
+	for key, e := range leases.All(k.leader.View()) {
+		if e.Value.Store == k.store && k.due[key].IsZero() {
+			hasFailed, err := k.tendLease(ctx, k.leader, p, key)
+			if errs = append(errs, err); hasFailed {
+				k.due[key] = time.Now().Add(retryInterval)
+			}
+		}
+	}
+	for key, e := range references.All(k.leader.View()) {
+		if e.Value.Store == k.store && k.due[key].IsZero() {
+			errs = append(errs, k.tendReference(ctx, d.Value, key))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (k *keeper) tendToken(ctx context.Context, p provider) error {
+	if time.Now().Before(k.tokenDue) {
+		return nil
+	}
+	wait, err := time.Hour, error(nil)
+	if p.Kind == api.StoreVault {
+		wait, err = p.renewToken(ctx)
+	}
+	k.tokenDue = time.Now().Add(max(wait, retryInterval))
+	switch old, exists := tokenErrors.Get(k.leader.View(), k.store); {
+	case ctx.Err() != nil:
+	case err == nil && exists:
+		return commit(ctx, k.leader, tokenErrors.Delete(k.store, old.Version))
+	case err != nil && err.Error() != old.Value:
+		return commit(ctx, k.leader, tokenErrors.Set(k.store, err.Error()))
+	}
+	return nil
+}
+
+func (k *keeper) tendReference(ctx context.Context, d definition, key string) error {
+	defer k.lock(k.store)()
+	v := k.leader.View()
+	e, exists := references.Get(v, key)
+	if !exists || !isDue(v, d, e.Value, time.Now()) {
+		return nil
+	}
+	k.due[key] = time.Now().Add(retryInterval) // also bounds how fast leases are created
+	if err := k.read(ctx, k.leader, key, e); err != nil {
+		return err
+	}
+	if e, _ = references.Get(k.leader.View(), key); e.Value.Lease+e.Value.Error == "" {
+		k.due[key] = time.Now().Add(d.Refresh.Std())
+	} else if e.Value.Lease == "" { // a lasting failure must not exhaust the store's rate limit
+		k.due[key] = time.Now().Add(min(d.Refresh.Std(), 6*retryInterval))
+	}
+	return nil
+}
+
+// isDue reports whether reading a reference is of use. Each read of a leased path creates new credentials.
+func isDue(v *state.View, d definition, r reference, now time.Time) bool {
+	l, isLeased := leases.Get(v, r.Lease)
+	return !isLeased || r.Error != "" || !d.allows(r.Source, r.Path) || l.Value.needsReplacement(d, now)
+}

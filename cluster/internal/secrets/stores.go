@@ -1,0 +1,23 @@
+package secrets
+
+import (
+	"context"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// StoreReader supplies sources with values from secret stores.
+type StoreReader interface {
+	// Supply makes reads the references of a source, and reads those that have no values yet. With keep, it
+	// forgets no earlier reference. It returns a problem for each that still has no values.
+	Supply(
+		ctx context.Context, leader control.State, source string, reads []manifest.StoreRead, keep bool,
+	) ([]manifest.Problem, error)
+}
+
+// StoreValuesName returns the name of the secret that holds the [manifest.VariableSet] of a reference. It is among
+// the source's variables, so a change renders the source again, and previews do not get it.
+func StoreValuesName(source string, r manifest.StoreRead) string {
+	return variablesOf(source, false) + "@" + r.Stack + "/" + r.Origin()
+}
