@@ -28,8 +28,8 @@ read only the paths that --allow names. With --kind command, the leader runs the
 agent names with --store-command; the API cannot choose a program.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl store set vault https://vault.example.org:8200 --token-file token \\\n" +
-			"    --allow 'shop=secret/data/shop/*' --allow shop=database/creds/shop",
+		Example: "  gitopsctl store set vault https://vault.example.org --token-file token --allow shop=database/creds/shop\n" +
+			"  gitopsctl store set onepassword --kind command --allow 'shop=production/*'",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			token, tokenErr := readNotifyFile("--token-file", tokenFile)
