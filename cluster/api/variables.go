@@ -42,6 +42,9 @@ type ValuesQuery struct {
 
 // ValuesInfo is what a client needs to render a source as the daemon does.
 type ValuesInfo struct {
+	// FromStores lists the keys that were read from secret stores, without values.
+	FromStores []manifest.VariableSet `json:"fromStores,omitempty"`
+
 	Sets       []manifest.VariableSet   `json:"sets"`
 	Recipients []string                 `json:"recipients"`
 	Deployed   []manifest.DeployedStack `json:"deployed,omitempty"` // only for one source

@@ -202,7 +202,11 @@ func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (ap
 		set := e.Value
 		isVisible := reader.Sees(set.Stack) || (set.Stack == "" && visibleSources[set.Source])
 		isStored := v.Secrets.Ref(name) != nil // a restore can recover a listing without its values
-		if isVisible && isStored && cmp.Or(q.Source, set.Source) == set.Source {
+		switch {
+		case !isVisible || !isStored || cmp.Or(q.Source, set.Source) != set.Source:
+		case set.From != "":
+			out.FromStores = append(out.FromStores, set)
+		default:
 			out.Sets = append(out.Sets, set)
 		}
 	}

@@ -20,7 +20,8 @@ type Worker struct {
 	events chan func() // run in order by the loop
 	tags   tagCache
 	// dockerAPI is nil unless UseDockerAPI was called.
-	dockerAPI DockerAPI
+	dockerAPI     DockerAPI
+	writeIdentity IdentityWriter
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
 	observingSince atomic.Pointer[time.Time]

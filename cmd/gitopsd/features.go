@@ -24,6 +24,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.diskSpaceFeature,
 		d.usageFeature,
 		d.valuesFeature,
+		d.storesFeature,
+		identityFeature,
 		d.volumeFeature,
 		d.standbyFeature,
 		dataSafetyFeature,

@@ -55,4 +55,6 @@ const (
 	StandbyFormat = 6
 	// TeamsFormat is the first log format whose nodes all enforce the scopes of secrets, logins and SOPS keys.
 	TeamsFormat = 6
+	// StoresFormat adds values from secret stores, and the identity tokens of a container.
+	StoresFormat = 6
 )

@@ -81,6 +81,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 		return ctx.Err()
 	}
 	if t.Err != nil {
+		p.admitRotatedValues(ctx, t.Source)
 		p.cfg.Logger.Warn("failed to sync source", "source", t.Source, "err", t.Err)
 		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, t.Err) }))
 	}
@@ -152,7 +153,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 	if err != nil {
 		return nil, err
 	}
-	loaded, err := p.load(ctx, src, rev)
+	loaded, err := p.loadWithStores(ctx, src, rev)
 	if err != nil {
 		return nil, err
 	}
