@@ -7,12 +7,31 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+// resolveImages resolves tags again, and refuses a new digest that nodes would not start. Pinning it would keep the
+// service from healing.
+func (n *Node) resolveImages(
+	ctx context.Context, spec manifest.Stack, refs []reconcile.ImageRef,
+) ([]reconcile.ImageRef, error) {
+	resolved, err := n.reviewer.ResolveImages(ctx, spec, refs)
+	for i, ref := range resolved {
+		if ref.Digest == refs[i].Digest {
+			continue
+		}
+		image := worker.GatedImage{Stack: spec.Name, Ref: ref.Image, Digest: ref.Digest, Platform: ref.Platform}
+		if refusal := n.worker.CheckImage(ctx, image); refusal != nil {
+			return nil, api.Deniedf(refusal.ID, "%s/%s: %s", spec.Name, ref.Service, refusal.Message)
+		}
+	}
+	return resolved, err
+}
 
 // refreshImages resolves the image tags of a stack or service again and rolls out those that moved.
 func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result, error) {
@@ -22,7 +41,7 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
 	spec := admission.AppliedSpec(v, st.Value)
-	refs, err := n.reviewer.ResolveImages(ctx, spec, reconcile.ImageRefs(v, op.Stack, op.Service))
+	refs, err := n.resolveImages(ctx, spec, reconcile.ImageRefs(v, op.Stack, op.Service))
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -61,7 +80,7 @@ func (n *Node) restart(ctx context.Context, op api.Operation) (api.Result, error
 	refs := slices.DeleteFunc(reconcile.ImageRefs(v, op.Stack, op.Service), func(ref reconcile.ImageRef) bool {
 		return ref.PullPolicy != manifest.PullAlways
 	})
-	refs, lookupErr := n.reviewer.ResolveImages(ctx, admission.AppliedSpec(v, st.Value), refs)
+	refs, lookupErr := n.resolveImages(ctx, admission.AppliedSpec(v, st.Value), refs)
 	res, err := n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		return l.restartServices(ctx, op, refs)
 	})

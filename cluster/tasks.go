@@ -101,7 +101,7 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 	}()
 	code, err := n.worker.Exec(ctx, c.ID, worker.ExecRequest{
 		Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY,
-		Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: out,
+		Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: out, ByOperator: true,
 	})
 	if errors.Is(err, worker.ErrPermanent) {
 		return code, api.Invalidf("%v", err)

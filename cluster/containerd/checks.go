@@ -157,6 +157,7 @@ func (r *Runtime) startHelper(ctx context.Context, id string, h *checkHelper) er
 		defer stop()
 		defer context.AfterFunc(r.closed, stop)()
 		x := &execution{id: checkHelperID, req: worker.ExecRequest{Command: own.Args, Stdin: stdin, Stdout: stdout}}
+		x.started = r.execs.recorder(id, worker.OriginHealthCheck)
 		_, _ = x.run(lasting, task, &own, filepath.Join(r.o.StateDir, "fifo")) // runc reports the cause to the fallback
 	}()
 	h.process, h.requests, h.replies = spec.Process, requests, replies

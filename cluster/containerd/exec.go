@@ -56,7 +56,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (
 	if err != nil {
 		return 0, fmt.Errorf("run %s in container %s: %w", req.Command[0], id, err)
 	}
-	x := &execution{req: req, tried: fmt.Sprintf("run %s in container %s", req.Command[0], id)}
+	x := &execution{started: r.execs.recorder(id, originOf(req)), req: req, tried: fmt.Sprintf("run %s in container %s", req.Command[0], id)}
 	return x.run(ctx, task, process, filepath.Join(r.o.StateDir, "fifo"))
 }
 
@@ -100,6 +100,8 @@ type execution struct {
 	id    string // in containerd; random if empty
 	req   worker.ExecRequest
 	tried string
+	// started, if set, is called with the process ID, and its result when the command is over.
+	started func(pid int) (ended func())
 }
 
 func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Process, fifos string) (code int, err error) {
@@ -147,6 +149,9 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 		if err := p.Start(whole); err != nil {
 			return 0, x.failed(ctx, err)
 		}
+	}
+	if x.started != nil {
+		defer x.started(int(p.Pid()))()
 	}
 	var resizing sync.WaitGroup
 	stop := make(chan struct{})

@@ -110,6 +110,7 @@ type Runtime struct {
 	root    string   // where containerd keeps unpacked images; "" = not known
 	reserve uint64   // of the disk there, in bytes
 	filling sync.Map // a mutex for each volume that is filled from an image
+	execs   execOrigins
 	groups  sync.Map // the [cgroup] of each container that Stats was asked of: asking containerd for it each time costs more than all else at rest
 
 	transfers transfers

@@ -190,6 +190,9 @@ func (o observation) addEvents(v *state.View) {
 		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
 		case event.Kind == converge.EventDrift:
 			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, event.Task+": drift", event.Reason)
+		case event.Kind == api.EventSecurity && event.Stack != "":
+			title := state.ServiceKey(event.Stack, event.Service) + ": " + event.Reason.ID
+			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
 		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:
 			title := cmp.Or(event.Stack, "cluster") + ": volume deleted"
 			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)

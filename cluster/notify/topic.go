@@ -26,6 +26,7 @@ const (
 	kindNodeLost   = "node-lost"
 	kindBackup     = "backup"
 	kindRemoved    = "removed"
+	kindSecurity   = "security"
 	kindNotice     = "notice"
 	kindTest       = "test"
 )
@@ -61,7 +62,7 @@ type notification struct {
 
 // isOutcome reports whether a notification is sent even if a later one follows at once.
 func (n notification) isOutcome() bool {
-	return n.Kind == kindDeployed || n.Kind == kindRolledBack || n.Kind == kindRemoved
+	return n.Kind == kindDeployed || n.Kind == kindRolledBack || n.Kind == kindRemoved || n.Kind == kindSecurity
 }
 
 func (n notification) sanitized() notification {

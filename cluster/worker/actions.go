@@ -60,7 +60,7 @@ func (w *Worker) startAction(
 	}
 	if a != nil {
 		j.task = *a
-		j.digests = w.lastReports[a.ID].Images
+		j.digests = w.knownDigests(view, a.ID)
 		if st, ok := view.Stacks.Get(a.Stack); ok {
 			j.source, j.policy = st.Value.Source, st.Value.Wanted.Verdict.Policy
 			if st.Value.Applied != nil {

@@ -31,6 +31,7 @@ type Config struct {
 	// Behind evaluates policy for the real path that a stack's mount resolves to on this node, as
 	// [policy.Engine.Behind] does. If it is nil, symbolic links may lead anywhere.
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
+	gate   ImageGate // nil unless UseImageGate was called
 
 	DataRoot     string // contains volumes and data paths
 	RunDir       string // files of running tasks; lost at a reboot

@@ -45,12 +45,18 @@ func (j *job) create(ctx context.Context) (out actionResult) {
 // createContainers creates containers of the attempt in the network namespace ns.
 func (j *job) createContainers(ctx context.Context, ns string, containers []*manifest.Container) (out actionResult) {
 	t := &j.task
+	if out = j.admitImages(ctx, containers); out.err != nil {
+		return out
+	}
 	var err error
 	for _, c := range containers {
 		img := j.images[c.Name]
 		if img.Digest == "" {
 			if img, err = j.ensureImage(ctx, c); err != nil {
 				out.err = fmt.Errorf("image %s: %w", c.Image, err)
+				return out
+			}
+			if out.err = j.admitImage(ctx, c, img); out.err != nil { // the rules may be new
 				return out
 			}
 			if out.images == nil {
@@ -107,6 +113,9 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		err = j.cfg.Runtime.Create(ctx, spec)
 		if errors.Is(err, ErrNotFound) { // an operator or disk pressure removed the image
 			if img, err = j.ensureImage(ctx, c); err == nil {
+				err = j.admitImage(ctx, c, img)
+			}
+			if err == nil {
 				maps.Copy(j.images, out.images)
 				j.images[c.Name] = img // an image that was built again has a new digest
 				spec.Digest, out.images = img.Digest, j.images

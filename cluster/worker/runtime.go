@@ -229,6 +229,8 @@ type ExecRequest struct {
 	// Interval is the pause after which the same command runs again, as a health check does; 0 = it runs once. The
 	// runtime may then merge both streams into Stdout and keep only the last 4 KiB.
 	Interval time.Duration
+	// ByOperator marks a command that was requested through the API.
+	ByOperator bool
 }
 
 // Stats is the resource usage of a container.

@@ -186,6 +186,9 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 			// The log may not have this report yet, and nothing newer is observed during an action.
 			a.Last = last
 		}
+		if w.hasImageGate() && len(a.Last.Images) == 0 {
+			a.Images = nil // a pinned image is pulled and checked too, before the task that it replaces stops
+		}
 		a.Gate = converge.Gate(view, a.Task, &a.Spec, func(t state.Task) state.Report { return w.currentReport(view, t) })
 	}
 	byID := map[string]*converge.Assignment{}

@@ -19,7 +19,7 @@ const nodeExitCodes = "\n\nExit codes: 0 success, 2 error or a node that did not
 func (c *cli) imageCmd() *cobra.Command {
 	return parent("image", "List and remove the images on the nodes", `List and remove the images on the nodes.
 Nodes remove unused images by themselves, and those of earlier revisions when the disk fills up.`,
-		c.imageListCmd(), c.imagePruneCmd())
+		c.imageListCmd(), c.imagePruneCmd(), c.imageScansCmd())
 }
 
 func (c *cli) imageListCmd() *cobra.Command {

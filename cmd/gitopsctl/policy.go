@@ -21,8 +21,8 @@ type policyOptions struct {
 
 func (c *cli) policyCmd() *cobra.Command {
 	return parent("policy", "Check files against policy and list rules",
-		`Check files against policy and list its rules. No daemon is needed.`,
-		c.policyCheckCmd(), c.policyRulesCmd())
+		`Check files against policy and list its rules. Only learned needs a daemon.`,
+		c.policyCheckCmd(), c.policyRulesCmd(), c.policyLearnedCmd())
 }
 
 func (c *cli) policyCheckCmd() *cobra.Command {

@@ -64,6 +64,10 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, loaded *Loaded) (*revisio
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	if err == nil && !loaded.Policy.Node.IsZero() && rv.View().Readable(rv.cfg.ID) < NodeRulesFormat {
+		err = fmt.Errorf("some nodes would ignore %s and %s; upgrade gitopsd on all nodes, then commit again",
+			policy.ImagesFile, policy.RuntimeFile)
+	}
 	if err != nil {
 		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(reconcile.ReasonBadPolicy, err)...)
 		return in, nil

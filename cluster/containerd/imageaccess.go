@@ -1,0 +1,80 @@
+package containerd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// This file lets other programs examine images.
+
+// RegistryAccess returns how this node reaches a registry: its login, the directory with its certificates, and
+// whether it is used without TLS. A password without a user is an identity token.
+func (r *Runtime) RegistryAccess(_ context.Context, host string) (user, password, certDir string, plain bool, err error) {
+	if certDir, err = r.o.Registries.hostDir(host); err == nil {
+		user, password, err = r.creds.get(host)
+	}
+	return user, password, certDir, slices.Contains(r.o.PlainHTTP, host), err
+}
+
+// ExportLayout writes one platform of an image on this node to dir, as an OCI image layout.
+func (r *Runtime) ExportLayout(ctx context.Context, dgst, platform, dir string) error {
+	ctx = r.in(ctx)
+	match, err := matcher(platform)
+	if err != nil {
+		return err
+	}
+	root, err := r.descriptor(ctx, digest.Digest(dgst))
+	if err != nil {
+		return wrap(err, "export image %s", dgst)
+	}
+	m, err := images.Manifest(ctx, r.client.ContentStore(), root, match)
+	if err != nil {
+		return wrap(err, "export image %s", dgst)
+	}
+	for _, part := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
+		if err := r.copyBlob(ctx, part.Digest, dir); err != nil {
+			return err
+		}
+	}
+	m.MediaType = firstOf(m.MediaType, ocispec.MediaTypeImageManifest)
+	encoded, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	own := ocispec.Descriptor{MediaType: m.MediaType, Digest: digest.FromBytes(encoded), Size: int64(len(encoded))}
+	index, err := json.Marshal(ocispec.Index{Versioned: m.Versioned, Manifests: []ocispec.Descriptor{own}})
+	return errors.Join(err,
+		os.WriteFile(layoutPath(dir, own.Digest), encoded, 0o600),
+		os.WriteFile(filepath.Join(dir, ocispec.ImageIndexFile), index, 0o600),
+		os.WriteFile(filepath.Join(dir, ocispec.ImageLayoutFile), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o600))
+}
+
+func layoutPath(dir string, d digest.Digest) string {
+	return filepath.Join(dir, "blobs", d.Algorithm().String(), d.Encoded())
+}
+
+func (r *Runtime) copyBlob(ctx context.Context, d digest.Digest, dir string) error {
+	from, _, err := r.Content(ctx, d.String()) // validates the digest
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if err := os.MkdirAll(filepath.Dir(layoutPath(dir, d)), 0o700); err != nil {
+		return err
+	}
+	to, err := os.Create(layoutPath(dir, d))
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, from)
+	return errors.Join(err, to.Close())
+}

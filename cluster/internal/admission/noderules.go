@@ -1,0 +1,38 @@
+package admission
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// NodeRules replicates images.yaml and runtime.yaml under the empty name, because only the leader loads the policy
+// source and every node enforces them.
+const NodeRules state.Records[policy.NodeRules] = "node-rules"
+
+// NodeRulesFormat is the first log format whose nodes enforce [NodeRules].
+const NodeRulesFormat = 6
+
+// publishNodeRules keeps [NodeRules] equal to the active policy.
+func (p *Pipeline) publishNodeRules(ctx context.Context) error {
+	v, engine := p.View(), p.engine.Load()
+	if engine == nil || v.Format < state.RecordsFormat {
+		return nil
+	}
+	rules := engine.NodeRules()
+	stored, exists := v.Records.Get(NodeRules.Key(""))
+	var change state.Change
+	switch {
+	case rules.IsZero() && exists:
+		change = NodeRules.Delete("", stored.Version)
+	case rules.IsZero(), bytes.Equal(stored.Value.Data, manifest.Canonical(rules)):
+		return nil
+	default:
+		change = NodeRules.Set("", rules)
+	}
+	return control.ProposeAll(ctx, p.Leader, "leader", []state.Item{{change}})
+}

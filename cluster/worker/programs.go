@@ -1,0 +1,57 @@
+package worker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Origin says what started a process in a container.
+type Origin string
+
+// The origins.
+const (
+	OriginTask        Origin = "the task"
+	OriginHealthCheck Origin = "a health check"
+	OriginHook        Origin = "a hook" // also drain and backup commands
+	OriginOperator    Origin = "an operator's exec"
+	OriginUnknown     Origin = "a process from outside gitopsd"
+)
+
+// Identify returns a container of this node with the ID of its task and its name in that task.
+func (w *Worker) Identify(ctx context.Context, id string) (c Container, task, name string, err error) {
+	if c, err = w.cfg.Runtime.Get(ctx, id); err == nil && !w.ownsContainer(c) {
+		err = ErrNotFound
+	}
+	return c, c.Labels[labelTask], c.Labels[labelContainer], err
+}
+
+// RecordEvent queues an event for the Raft log. It is retried while there is no leader.
+func (w *Worker) RecordEvent(ctx context.Context, e state.Event) {
+	w.post(ctx, func() { w.pendingEvents = append(w.pendingEvents, e) })
+}
+
+// MaskCommand hides every secret that a service was given, and all that looks like one, in a command that it ran.
+func (w *Worker) MaskCommand(spec *manifest.Service, command string) string {
+	var r manifest.Redactor
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		for name, value := range c.Env {
+			if manifest.Sensitive("env." + name) {
+				r.Add(value)
+			}
+		}
+		for _, use := range slices.DeleteFunc(slices.Clone(c.Secrets), manifest.SecretUse.HoldsValues) {
+			_, e, _ := w.cfg.Log.View().SecretOf(use)
+			value, err := w.cfg.OpenSecret(e.Value)
+			if err != nil {
+				return "(hidden, because the task's secrets cannot be opened to mask it)"
+			}
+			r.Add(string(value))
+			clear(value)
+		}
+	}
+	return manifest.MaskText(r.Redact(w.MaskOutput(spec, command)))
+}
