@@ -141,8 +141,11 @@ func (g *gate) prepareCosign(ctx context.Context, dir, registry string, s policy
 	files := map[string]string{"config.json": string(manifest.Canonical(map[string]any{"auths": auths}))}
 	args = []string{"verify", "--output=json", fmt.Sprint("--allow-http-registry=", plain)}
 	env = []string{"DOCKER_CONFIG=" + dir, "TUF_ROOT=" + filepath.Join(g.cfg.Dir, "sigstore")}
-	if certDir != "" {
-		env = append(env, "SSL_CERT_DIR="+certDir+":/etc/ssl/certs")
+	if certDir != "" { // linked, because the name of a registry with a port has the list's separator
+		link := filepath.Join(dir, "certs")
+		certDir, err = filepath.Abs(certDir)
+		err = errors.Join(err, os.Symlink(certDir, link))
+		env = append(env, "SSL_CERT_DIR="+link+":"+cmp.Or(os.Getenv("SSL_CERT_DIR"), "/etc/ssl/certs"))
 	}
 	if s.Key != "" {
 		files["key.pub"], args = s.Key, append(args, "--key=key.pub")
