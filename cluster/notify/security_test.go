@@ -1,0 +1,29 @@
+package notify
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestSecurityEventsAreSentOnce(t *testing.T) {
+	now := reconcile.Now{Log: time.Unix(100, 0), Wall: time.Unix(100, 0)}
+	event := state.Event{Kind: api.EventSecurity, Stack: "shop", Service: "web", Reason: state.Reason{ID: "image.vulnerable"}}
+	s := state.New()
+	data, err := state.Encode(state.Command{At: now.Log, Items: []state.Item{{state.Set(state.EventKey(now.Log, 0), event)}}})
+	if err == nil {
+		_, err = s.Apply(1, 1, data)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := observation{}
+	o.addEvents(s.View())
+	got := topic{}.advance(destination{}, "security/shop", o, now).advance(destination{}, "security/shop", o, now)
+	if len(got.Pending) != 1 || got.Pending[0].Title != "shop/web: image.vulnerable" || got.Pending[0].Count != 1 {
+		t.Errorf("got %+v", got.Pending)
+	}
+}
