@@ -77,7 +77,9 @@ func (c *cli) policyLearnedCmd() *cobra.Command {
 		Use:   "learned [STACK]",
 		Short: "Propose runtime rules from the programs that services ran",
 		Long: `Print entries for runtime.yaml with the programs that each service with "action: learn" ran.
-Health checks, hooks and exec sessions are left out. Review the list before you commit it.`,
+Health checks, hooks and exec sessions are left out. Review the list before you commit it.
+
+Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl policy learned shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

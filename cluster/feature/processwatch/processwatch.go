@@ -123,7 +123,7 @@ func notices(v *state.View, now time.Time) (out []api.Notice) {
 			continue
 		case s.Error != "":
 			n.ID, n.Message = ReasonUnwatched, fmt.Sprintf("node %s does not apply runtime rules: %.300s", n.Node, s.Error)
-			n.Severity, n.Action = api.SeverityError, "use Linux 5.8 or newer with BTF there"
+			n.Severity, n.Action = api.SeverityError, "use Linux 5.11 or newer with BTF there"
 		case now.Sub(s.LostAt) < lostNotice:
 			n.ID, n.Message = ReasonLost, fmt.Sprintf("node %s has lost %d events about started programs", n.Node, s.Lost)
 		default:

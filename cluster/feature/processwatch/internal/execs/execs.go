@@ -20,7 +20,6 @@ import (
 	"github.com/cilium/ebpf/btf"
 	"github.com/cilium/ebpf/link"
 	"github.com/cilium/ebpf/ringbuf"
-	"github.com/cilium/ebpf/rlimit"
 	"golang.org/x/sys/unix"
 )
 
@@ -97,7 +96,6 @@ func Open(dir string) (_ *Watcher, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the kernel's BTF: %w", err)
 	}
-	_ = rlimit.RemoveMemlock() // before Linux 5.11; creating a map reports a limit that matters
 	w := &Watcher{dir: dir, id: inode(dir)}
 	defer func() {
 		if err != nil {
