@@ -112,6 +112,9 @@ func New(ctx context.Context, o Options) (*Engine, error) {
 		})
 	}
 	e.hash = e.fingerprint()
+	if !o.Source.Node.IsZero() { // other policies keep their hash
+		e.hash = manifest.Hash([]any{e.hash, o.Source.Node})
+	}
 	return e, nil
 }
 

@@ -42,6 +42,9 @@ type Source struct {
 	Exemptions []Exemption
 	Modules    []Module      // sorted by name
 	Teams      team.Settings // sources and prices
+	Modules    []Module // sorted by name
+
+	Node NodeRules // images.yaml and runtime.yaml
 }
 
 // Scope says how strictly stacks are judged.
@@ -105,6 +108,8 @@ func LoadSource(fsys fs.FS) (Source, error) {
 		errs = append(errs, err)
 	}
 	var err error
+	src.Node, err = loadNodeRules(fsys)
+	errs = append(errs, err)
 	src.Modules, err = LoadModules(fsys)
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return Source{}, err

@@ -26,6 +26,9 @@ func (j *job) pull(ctx context.Context) actionResult {
 			}
 			return out
 		}
+		if out.err = j.admitImage(ctx, c, img); out.err != nil {
+			return out
+		}
 		out.images[c.Name] = img
 	}
 	return out
@@ -91,7 +94,7 @@ type tagCache struct {
 func (j *job) resolveTag(ctx context.Context, c *manifest.Container,
 	resolve func(ctx context.Context, ref, platform string) (string, error),
 ) (string, error) {
-	key := j.task.Task.Spec + "/" + j.task.Revision.Commit + "/" + c.Name
+	key := j.tagKey(c)
 	lookUp := func() (any, error) {
 		if digest, ok := j.tags.known.Load(key); ok {
 			return digest, nil

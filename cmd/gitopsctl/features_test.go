@@ -20,6 +20,7 @@ func (d *daemon) cannedRoutes() (routes []api.Route) {
 		return err
 	}
 	for _, pattern := range []string{
+		"GET /v1/images/scans", "GET /v1/policy/learned",
 		"GET /v1/builds", "GET /v1/builds/log", "GET /v1/ingress", "GET /v1/notifications", "GET /v1/values",
 		"POST /v1/ui/link", "GET /v1/images", "GET /v1/disk", "GET /v1/addresses", "GET /v1/hook",
 		"GET /v1/standbys", "GET /v1/usage/sources",

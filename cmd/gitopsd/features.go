@@ -28,6 +28,8 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		identityFeature,
 		d.volumeFeature,
 		d.standbyFeature,
+		d.imagePolicyFeature,
+		d.processWatchFeature,
 		dataSafetyFeature,
 		logShippingFeature,
 		networkPolicyFeature,

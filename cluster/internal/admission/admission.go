@@ -117,6 +117,7 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 		return err
 	}
 	if err := p.retryTeamBlocks(ctx); err != nil {
+	if err := p.publishNodeRules(ctx); err != nil {
 		return err
 	}
 	if p.reviewFailed {
