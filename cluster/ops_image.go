@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,6 +22,7 @@ func (n *Node) resolveImages(
 	ctx context.Context, spec manifest.Stack, refs []reconcile.ImageRef,
 ) ([]reconcile.ImageRef, error) {
 	resolved, err := n.reviewer.ResolveImages(ctx, spec, refs)
+	ctx = worker.PullAs(ctx, team.ScopeOfStack(n.View(), spec.Name))
 	for i, ref := range resolved {
 		if ref.Digest == refs[i].Digest {
 			continue

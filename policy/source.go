@@ -42,7 +42,6 @@ type Source struct {
 	Exemptions []Exemption
 	Modules    []Module      // sorted by name
 	Teams      team.Settings // sources and prices
-	Modules    []Module // sorted by name
 
 	Node NodeRules // images.yaml and runtime.yaml
 }

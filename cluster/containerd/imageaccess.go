@@ -12,15 +12,17 @@ import (
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 // This file lets other programs examine images.
 
 // RegistryAccess returns how this node reaches a registry: its login, the directory with its certificates, and
 // whether it is used without TLS. A password without a user is an identity token.
-func (r *Runtime) RegistryAccess(_ context.Context, host string) (user, password, certDir string, plain bool, err error) {
+func (r *Runtime) RegistryAccess(ctx context.Context, host string) (user, password, certDir string, plain bool, err error) {
 	if certDir, err = r.o.Registries.hostDir(host); err == nil {
-		user, password, err = r.creds.get(host)
+		user, password, err = (&registrySession{runtime: r, user: worker.Puller(ctx)}).credentials(host)
 	}
 	return user, password, certDir, slices.Contains(r.o.PlainHTTP, host), err
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -50,6 +51,7 @@ func (j *job) admitImages(ctx context.Context, containers []*manifest.Container)
 	if !j.hasImageGate() {
 		return out
 	}
+	ctx = PullAs(ctx, team.Scope{Source: j.source, Stack: j.task.Stack})
 	images := map[string]Image{}
 	maps.Copy(images, j.images)
 	for _, c := range containers {

@@ -25,7 +25,6 @@ func (d *daemon) cannedRoutes() (routes []api.Route) {
 		"POST /v1/ui/link", "GET /v1/images", "GET /v1/disk", "GET /v1/addresses", "GET /v1/hook",
 		"GET /v1/standbys", "GET /v1/usage/sources",
 		"GET /v1/stores", "GET /v1/identity",
-		"GET /v1/standbys",
 	} {
 		routes = append(routes, api.Route{Pattern: pattern, Role: api.RoleViewer, Scoped: true, Handler: serve})
 	}

@@ -117,6 +117,8 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 		return err
 	}
 	if err := p.retryTeamBlocks(ctx); err != nil {
+		return err
+	}
 	if err := p.publishNodeRules(ctx); err != nil {
 		return err
 	}
