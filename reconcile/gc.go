@@ -61,6 +61,12 @@ func Collect(v *state.View) Plan {
 			}
 		}
 	}
+	for name := range v.Stacks.All() {
+		secrets[manifest.RememberedName(name)] = true
+	}
+	for _, vol := range v.Volumes.All() { // a database that returns to Git needs the password that was generated for it
+		secrets[manifest.RememberedName(vol.Value.Stack)] = true
+	}
 	var p Plan
 	deleteUnused(&p, v.Records, func(key string) bool {
 		node, isOfNode := state.RecordNode(key)

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file removes services and stacks that are no longer in Git.
@@ -138,7 +139,7 @@ func (s *stackRun) removeStack() {
 	item := state.Item{state.Delete[state.Stack](s.name, s.entry.Version)}
 	s.leaveNetworks()
 	for name, sec := range s.v.Secrets.All() {
-		if sec.Value.Stack == s.name {
+		if sec.Value.Stack == s.name && name != manifest.RememberedName(s.name) { // that one follows the volumes
 			item = append(item, state.Delete[state.Secret](name, sec.Version))
 		}
 	}

@@ -33,6 +33,8 @@ type VirtualIP struct {
 	Canary  []netip.Addr
 	Weight  int
 	Proxied []ProxiedPort
+	// Translated lists the ports that lead to another port, or to only some of the backends.
+	Translated []Translation
 }
 
 // Balancing configures the virtual IPs and the routing mesh of a node.

@@ -19,29 +19,61 @@ type ProxiedPort struct {
 	Clients []netip.Addr
 }
 
+// Translation leads from a port of a virtual IP to a port of its backends.
+type Translation struct {
+	Protocol     Protocol
+	Port, Target uint16
+	Backends     []netip.Addr // not empty
+}
+
 const fullWeight = 100
 
 var proxyAddr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// chains returns the chain with the given name, followed by that of the canary if there is one.
+// chains returns the chain with the given name, followed by those that it jumps to. Their names sort after it, so they
+// are deleted after the rules that refer to them.
 func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
-	translate := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 	rules := vip.proxyRules(proxyPort)
-	stable := slices.DeleteFunc(slices.Clone(vip.Backends), func(a netip.Addr) bool {
-		return slices.Contains(vip.Canary, a)
-	})
-	if vip.Weight <= 0 || len(vip.Canary) == 0 || len(stable) == 0 {
-		return []chainSpec{{name: name, rules: append(rules, balanceRules(vip.Backends, "", translate)...)}}
+	var more []chainSpec
+	for _, t := range vip.Translated {
+		own := fmt.Sprintf("%s-%s%d", name, t.Protocol, t.Port)
+		rules = append(rules, ruleSpec{
+			text:  fmt.Sprintf("%s port %d: its chain", t.Protocol, t.Port),
+			exprs: join(protocol(t.Protocol.number()), dport(t.Port), []expr.Any{verdict(expr.VerdictGoto, own)}),
+		})
+		more = append(more, vip.split(own, nil, t.Backends, fmt.Sprintf(", port %d", t.Target), []expr.Any{
+			&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, t.Target)},
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: 2},
+		})...)
 	}
-	canary := name + "-canary" // sorts after name, so it is deleted after the rule that jumps to it
+	translate := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
+	return append(vip.split(name, rules, vip.Backends, "", translate), more...)
+}
+
+// split returns a chain that balances over backends after the given rules, and that of the canary if there is one.
+func (vip VirtualIP) split(
+	name string, rules []ruleSpec, backends []netip.Addr, suffix string, translate []expr.Any,
+) []chainSpec {
+	var stable, tried []netip.Addr
+	for _, a := range backends {
+		if slices.Contains(vip.Canary, a) {
+			tried = append(tried, a)
+		} else {
+			stable = append(stable, a)
+		}
+	}
+	if vip.Weight <= 0 || len(tried) == 0 || len(stable) == 0 {
+		return []chainSpec{{name: name, rules: append(rules, balanceRules(backends, suffix, translate)...)}}
+	}
+	canary := name + "-canary"
 	rules = append(rules, ruleSpec{
 		text:   fmt.Sprintf("%d of %d connections: canary", vip.Weight, fullWeight),
 		weight: vip.Weight,
 		exprs:  append(nextTurn(fullWeight), &expr.Lookup{SourceRegister: 1}, verdict(expr.VerdictGoto, canary)),
 	})
 	return []chainSpec{
-		{name: name, rules: append(rules, balanceRules(stable, "", translate)...)},
-		{name: canary, rules: balanceRules(vip.Canary, "", translate)},
+		{name: name, rules: append(rules, balanceRules(stable, suffix, translate)...)},
+		{name: canary, rules: balanceRules(tried, suffix, translate)},
 	}
 }
 

@@ -148,7 +148,22 @@ func (w *Worker) ensureCheck(
 		return
 	}
 	first := converge.NewStartupCheck(spec, withMonotonicClock(c.Started), from, a.Spec.Update.Deadline.Std())
-	probeOnce := w.pauses.excuse(cctx, id, first.Spec.Timeout.Std(), w.newProber(a, id, spec, probe, image.Shell))
+	var probers []func(context.Context) error
+	for i := range a.Spec.Containers {
+		own, ownProbe := &a.Spec.Containers[i], probe
+		if k == readinessCheck {
+			ownProbe = own.Readiness
+		}
+		if ownProbe != nil && (k == readinessCheck || own.Name == name) {
+			probers = append(probers, w.newPodProber(a, own, ownProbe, c.Attempt, withMonotonicClock(c.Started),
+				from == state.HealthStarting))
+		}
+	}
+	probeOnce := allOf(probers)
+	if probe == nil {
+		probeOnce = w.newProber(a, id, spec, nil, image.Shell)
+	}
+	probeOnce = w.pauses.excuse(cctx, id, first.Spec.Timeout.Std(), probeOnce)
 	canProbeEarly := func() bool {
 		return probe != nil || isListening(fmt.Sprintf("/proc/%d/net", pid), image.Ports, a.Spec.NetworkMode == "host")
 	}
@@ -172,15 +187,29 @@ func withMonotonicClock(t time.Time) time.Time {
 // their own deadlines.
 const readinessStartLimit = manifest.Duration(1000 * time.Hour)
 
-// readinessOf returns the readiness probe of a task. It runs at the start interval until its first success.
+// readinessOf returns the first readiness probe of a task. The probes of all containers run at its interval, and at
+// its start interval until their first success.
 func readinessOf(a *converge.Assignment) (spec manifest.Health, probe *manifest.Probe, has bool) {
-	probe = a.Spec.Main().Readiness
-	if probe == nil {
-		return manifest.Health{}, nil, false
+	for i := range a.Spec.Containers {
+		switch c := &a.Spec.Containers[i]; {
+		case c.Readiness == nil:
+		case probe == nil:
+			probe, spec = c.Readiness, withStartup(c.Readiness.Timing, c)
+			spec.StartPeriod = max(spec.StartPeriod, readinessStartLimit)
+		default:
+			spec.Timeout += withStartup(c.Readiness.Timing, c).Timeout
+		}
 	}
-	spec = probe.Timing
-	spec.StartPeriod = max(spec.StartPeriod, readinessStartLimit)
-	return spec, probe, true
+	return spec, probe, probe != nil
+}
+
+// withStartup adds the time that a container's startup probe may take to the timing of another probe.
+func withStartup(timing manifest.Health, c *manifest.Container) manifest.Health {
+	if p := c.Startup; p != nil {
+		timing.Timeout += p.Timing.Timeout
+		timing.StartPeriod += p.Delay + p.Timing.Interval*manifest.Duration(p.Timing.Retries)
+	}
+	return timing
 }
 
 // checkOf returns the check of a container: the probe of its spec, its health check, or the image's. has is false if
@@ -191,8 +220,8 @@ func (w *Worker) checkOf(
 	c := &a.Spec.Containers[slices.IndexFunc(a.Spec.Containers, func(c manifest.Container) bool {
 		return c.Name == name
 	})]
-	if c.Probe != nil {
-		return c.Probe.Timing, c.Probe, true
+	if probe = cmp.Or(c.Probe, c.Startup); probe != nil {
+		return withStartup(probe.Timing.WithDefaults(nil), c), probe, true
 	}
 	if h := c.Health; h != nil {
 		spec = *h

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		id := containerID(t.ID, c.Name, t.Spec.Name, j.action.Attempt)
 		own := *c
 		own.Env = j.environment(c.Env)
-		if out.err = j.reveal(&own); out.err != nil {
+		if out.err = cmp.Or(j.reveal(&own), checkNonRoot(c, img)); out.err != nil {
 			return out
 		}
 		spec := ContainerSpec{
@@ -134,7 +135,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 // hang, such as the share of a dead file server.
 func isReplaceable(s *manifest.Service, c *manifest.Container, img Image) bool {
 	lasting := slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
-		return m.Kind != manifest.MountTmpfs && m.Kind != manifest.MountContent
+		return m.Kind != manifest.MountTmpfs && m.Kind != manifest.MountContent && m.Kind != manifest.MountScratch
 	})
 	return !lasting && len(img.Config.Volumes) == 0 && !s.Exclusive
 }
@@ -228,4 +229,14 @@ func (j *job) updateLimits(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// checkNonRoot refuses a container that must not run as root, but would. Like Kubernetes, it needs a numeric user.
+func checkNonRoot(c *manifest.Container, img Image) error {
+	user, _, _ := strings.Cut(cmp.Or(c.User, img.Config.User, "0"), ":")
+	if uid, err := strconv.Atoi(user); c.NonRoot && (err != nil || uid == 0) {
+		return &reasonError{ReasonCreate, true, fmt.Errorf(
+			"container %s has runAsNonRoot, but its user is %q; set runAsUser to a number other than 0", c.Name, user)}
+	}
+	return nil
 }

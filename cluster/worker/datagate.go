@@ -20,7 +20,7 @@ func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
 		if img := w.memoryOf(a.ID).images[name]; img.Digest != "" {
 			paths = volumePaths(img)
 		}
-		if len(paths) == 0 {
+		if len(paths) == 0 || a.Spec.Containers[i].ScratchVolumes {
 			continue
 		}
 		if volumes == nil {

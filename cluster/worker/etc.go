@@ -98,8 +98,10 @@ func (j *job) resolvConf() string {
 	search := slices.DeleteFunc(slices.Clone(dns.Search), func(s string) bool { return s == "." })
 	options := dns.Options
 	if j.task.Spec.NetworkMode == "" {
-		search = slices.Insert(search, 0, j.cfg.Domain) // service names win over dns_search
-		if len(dns.Search) == 0 {                       // as in Docker, short names of the LAN resolve too
+		if dns.Domain == "" {
+			search = slices.Insert(search, 0, j.cfg.Domain) // service names win over dns_search
+		}
+		if len(dns.Search) == 0 { // as in Docker, short names of the LAN resolve too
 			file, _ := os.ReadFile(filepath.Join(hostEtc, "resolv.conf"))
 			search = append(search, searchDomains(string(file))...)
 		}

@@ -59,15 +59,20 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 			continue
 		}
 		m := manifest.Mount{Kind: manifest.MountAnonymous, Target: target}
+		if c.ScratchVolumes {
+			m.Kind, m.Source = manifest.MountScratch, c.Name+target
+		}
 		h, err := j.resolveMount(ctx, c, m)
 		if err != nil {
 			return nil, fmt.Errorf("mount the image's volume %s: %w", target, err)
+		}
+		if out = append(out, h); c.ScratchVolumes {
+			continue
 		}
 		j.foundVolumes = append(j.foundVolumes, state.Volume{
 			Name: reconcile.VolumeName(j.task.Stack, c.Name, j.task.Slot, m), Kind: m.Kind, Stack: j.task.Stack,
 			Service: j.task.Service, Slot: j.task.Slot, Node: j.cfg.Node, Own: true,
 		})
-		out = append(out, h)
 	}
 	for _, s := range c.Secrets {
 		if s.HoldsValues() {
@@ -113,8 +118,18 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		return j.resolveVolume(ctx, c, m, h)
 	case manifest.MountAnonymous:
 		h.Source = j.volumeDir(c, m)
-		h.CopyUp = !m.NoCopy
-		return h, os.MkdirAll(h.Source, 0o755)
+		h.CopyUp, h.Real = !m.NoCopy, m.Subpath != ""
+		err := os.MkdirAll(h.Source, 0o755)
+		if err == nil {
+			h.Source, err = j.openVolume(h.Source, m)
+		}
+		return h, err
+	case manifest.MountScratch:
+		dir, err := j.scratchDir(m)
+		if h.CopyUp, h.Real = !m.NoCopy, m.Subpath != ""; err == nil {
+			h.Source, err = j.openVolume(dir, m)
+		}
+		return h, err
 	case manifest.MountData:
 		var err error
 		if h.Source, err = j.dataDir(c, m); err != nil {

@@ -83,13 +83,10 @@ func (j *job) resolveVolume(
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err
 		}
-		h.CopyUp = !m.NoCopy && m.Subpath == ""
-		if m.Subpath != "" {
-			var err error
-			h.Source, err = resolveSubpath(h.Source, m, true)
-			h.Real = true
-			return h, err
-		}
+		h.CopyUp, h.Real = !m.NoCopy && m.Subpath == "", m.Subpath != ""
+		var err error
+		h.Source, err = j.openVolume(h.Source, m)
+		return h, err
 	}
 	return h, nil
 }

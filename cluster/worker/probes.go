@@ -2,7 +2,9 @@ package worker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +14,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -34,15 +41,86 @@ func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Heal
 		}
 		return func(ctx context.Context) error { return w.checkExec(ctx, a, id, command, spec) }
 	}
+	if len(probe.Exec) > 0 {
+		return func(ctx context.Context) error { return w.checkExec(ctx, a, id, probe.Exec, spec) }
+	}
 	host := "127.0.0.1"
 	if addr := probeAddr(a); addr.IsValid() {
 		host = addr.String()
 	}
 	at := net.JoinHostPort(host, fmt.Sprint(probe.Port))
-	if probe.HTTP == "" {
+	switch {
+	case probe.GRPC != nil:
+		return func(ctx context.Context) error { return probeGRPC(ctx, at, *probe.GRPC) }
+	case probe.HTTP == "":
 		return func(ctx context.Context) error { return probeTCP(ctx, at) }
+	case probe.HTTPS:
+		return func(ctx context.Context) error { return probeHTTP(ctx, "https://"+at+probe.HTTP, probe.Headers) }
 	}
-	return func(ctx context.Context) error { return probeHTTP(ctx, "http://"+at+probe.HTTP) }
+	return func(ctx context.Context) error { return probeHTTP(ctx, "http://"+at+probe.HTTP, probe.Headers) }
+}
+
+// newPodProber is like newProber, with the initial delay and the startup probe of a container. A probe that is the
+// container's startup probe ends with its first success.
+func (w *Worker) newPodProber(a *converge.Assignment, c *manifest.Container, probe *manifest.Probe, attempt int,
+	started time.Time, isStarting bool,
+) func(context.Context) error {
+	id := containerID(a.ID, c.Name, a.Spec.Name, attempt)
+	delayed := func(p *manifest.Probe) func(context.Context) error {
+		timing := p.Timing.WithDefaults(nil)
+		run := w.newProber(a, id, timing, p, nil)
+		return func(ctx context.Context) error {
+			if time.Since(started) < p.Delay.Std() {
+				return fmt.Errorf("the probe begins %s after the start", p.Delay)
+			}
+			ctx, cancel := context.WithTimeout(ctx, timing.Timeout.Std())
+			defer cancel()
+			return run(ctx)
+		}
+	}
+	regular := delayed(probe)
+	if c.Startup == nil {
+		return regular
+	}
+	startup := delayed(c.Startup)
+	return func(ctx context.Context) error {
+		if isStarting {
+			if err := startup(ctx); err != nil {
+				return fmt.Errorf("startup probe: %w", err)
+			}
+			isStarting = false
+		}
+		if probe == c.Startup {
+			return nil
+		}
+		return regular(ctx)
+	}
+}
+
+// allOf returns a prober that fails if any of the given ones does.
+func allOf(probers []func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for _, run := range probers {
+			if err := run(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func probeGRPC(ctx context.Context, at, service string) error {
+	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithNoProxy())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	res, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: service})
+	if err == nil && res.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING {
+		err = fmt.Errorf("gRPC health of %s: %s", at, res.GetStatus())
+	}
+	return err
 }
 
 func probeAddr(a *converge.Assignment) netip.Addr {
@@ -116,15 +194,22 @@ func probeTCP(ctx context.Context, at string) error {
 
 // probeClient follows no redirects and keeps no connections, so each probe is one new request.
 var probeClient = &http.Client{
-	Transport:     &http.Transport{DisableKeepAlives: true, Proxy: nil},
+	Transport: &http.Transport{
+		DisableKeepAlives: true, Proxy: nil,
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as in Kubernetes; a probe sends no secret
+	},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-func probeHTTP(ctx context.Context, url string) error {
+func probeHTTP(ctx context.Context, url string, headers map[string]string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
+	for name, value := range headers {
+		req.Header.Set(name, value)
+	}
+	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
 	resp, err := probeClient.Do(req)
 	if err != nil {
 		return err

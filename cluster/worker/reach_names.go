@@ -43,7 +43,10 @@ func (w *Worker) discovery(
 				vip.Addr = netip.Addr{}
 			}
 			serving := endpoints.Resolve(routable)
-			vip.Backends = endpoints.Addrs(serving, id)
+			if len(s.Manifest.Frontends) > 0 {
+				serving = endpoints.Ready(routable)
+			}
+			vip.Backends, vip.Translated = endpoints.Addrs(serving, id), translations(serving, id)
 			vip.Canary, vip.Weight = s.CanaryShare(serving, id)
 			if vip.Addr.IsValid() {
 				vips = append(vips, vip)
@@ -52,6 +55,7 @@ func (w *Worker) discovery(
 			records[id] = append(records[id], slotRecords(view, routable, id)...)
 			records[id] = append(records[id], w.serviceRecords(s, vip)...)
 			records[id] = append(records[id], groupRecords(s, serving, id)...)
+			records[id] = append(records[id], frontendRecords(s, routable, vip)...)
 		}
 	}
 	return records, vips
@@ -147,12 +151,13 @@ func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Re
 		best := endpoints.Resolve(slots[slot])
 		for _, t := range slots[slot] {
 			r := names.Record{Stack: t.Stack, Qualified: true, Addrs: []netip.Addr{t.Addr(id)}}
-			if len(best) == 0 || slices.Contains(best, t) {
+			countsFromOne := t.Manifest.DNS.Domain == "" // db-1 would otherwise name the pod db-0
+			if countsFromOne && (len(best) == 0 || slices.Contains(best, t)) {
 				parts := []string{t.Stack, t.Service, strconv.Itoa(slot)}
 				r.Derived = append(names.TaskNames(t.Stack, t.Service, slot),
 					strings.Join(parts, "-"), strings.Join(parts, "_"))
 			}
-			if t.Manifest.Stateful {
+			if countsFromOne && t.Manifest.Stateful {
 				r.Names = names.TaskNames(t.Stack, t.Service, slot)
 			}
 			if manifest.Templated(t.Manifest.Hostname) {
@@ -228,7 +233,10 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 		if a.Spec.NetworkMode != "" {
 			continue
 		}
-		c := names.Client{Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: routingOf(&a.Spec)}
+		c := names.Client{
+			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: routingOf(&a.Spec),
+			Domain: a.Spec.DNS.Domain, Aliases: a.Spec.DNS.Aliases,
+		}
 		for _, at := range a.Spec.Networks {
 			if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
 				c.Addrs, c.Networks = append(c.Addrs, addr), append(c.Networks, at.Network)

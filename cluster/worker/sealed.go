@@ -51,6 +51,9 @@ func (j *job) reveal(c *manifest.Container) error {
 	if values != nil {
 		*c = c.MapSealable(values.Reveal)
 	}
+	if c.UsesFields {
+		*c = c.MapSealable(j.taskFields().Replace)
+	}
 	return nil
 }
 

@@ -90,7 +90,7 @@ func (j *job) sharedMounts(ctx context.Context, c *manifest.Container, taken map
 	}
 	dir := shmDir(j.cfg.RunDir, j.task.ID, c.Name)
 	bind(dir, shmTarget, false)
-	return out, mountShm(dir, cmp.Or(c.Resources.ShmSize, defaultShm))
+	return out, mountTmpfs(dir, cmp.Or(c.Resources.ShmSize, defaultShm), unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC)
 }
 
 // anonymousVolumes lists those of a container in a task, including its image's.
@@ -128,8 +128,8 @@ func shmDir(runDir, task, container string) string {
 	return filepath.Join(runDir, "tasks", fileName(task), "shm", container)
 }
 
-// mountShm mounts a tmpfs unless there is one. It outlives restarts, because others keep using it.
-func mountShm(dir string, size manifest.Bytes) error {
+// mountTmpfs mounts a tmpfs unless there is one. It outlives restarts, because others keep using it.
+func mountTmpfs(dir string, size manifest.Bytes, flags uintptr) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -138,8 +138,8 @@ func mountShm(dir string, size manifest.Bytes) error {
 		return nil
 	}
 	options := fmt.Sprintf("mode=1777,size=%d", int64(size))
-	if err := unix.Mount("shm", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, options); err != nil {
-		return fmt.Errorf("mount the shared %s: %w", shmTarget, err)
+	if err := unix.Mount("shm", dir, "tmpfs", flags, options); err != nil {
+		return fmt.Errorf("mount a shared tmpfs: %w", err)
 	}
 	return nil
 }

@@ -21,7 +21,23 @@ func (j *job) templateFields() manifest.TemplateFields {
 	f.Task.Slot = strconv.Itoa(t.Slot)
 	f.Task.ID = fmt.Sprintf("%s.%d.%d", f.Service.Name, t.Slot, t.Gen)
 	f.Task.Name = f.Task.ID
+	f.Pod.Ordinal, f.Pod.Generation = strconv.Itoa(t.Slot-1), strconv.Itoa(t.Gen)
 	return f
+}
+
+// taskFields substitutes the facts about the task. One on the host's network has the node's address.
+func (j *job) taskFields() *strings.Replacer {
+	fields, nodeIP := j.templateFields(), cmp.Or(j.node.Addr, j.gateway())
+	taskIP := nodeIP
+	if addr := probeAddr(&j.task); addr.IsValid() {
+		taskIP = addr.String()
+	}
+	const core = 1e9
+	return strings.NewReplacer(
+		manifest.FieldTaskIP, taskIP, manifest.FieldHostname, j.hostname(), manifest.FieldTaskID, fields.Task.ID,
+		manifest.FieldOrdinal, fields.Pod.Ordinal, manifest.FieldNodeIP, nodeIP, manifest.FieldNodeName, j.node.Name,
+		manifest.FieldNodeCPU, fmt.Sprint((int64(j.node.CPU)+core-1)/core),
+		manifest.FieldNodeMemory, fmt.Sprint(int64(j.node.Memory)))
 }
 
 // expandTemplates fills in the templates of a text. An invalid one stays as written; rendering has reported it.

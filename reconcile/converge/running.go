@@ -26,7 +26,8 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
 		}
 	}
-	if rep.Health == state.HealthHealthy && p.a.Spec.Main().Readiness != nil && p.mem.Takes != state.HealthHealthy {
+	hasReadiness := slices.ContainsFunc(p.a.Spec.Containers, func(c manifest.Container) bool { return c.Readiness != nil })
+	if rep.Health == state.HealthHealthy && hasReadiness && p.mem.Takes != state.HealthHealthy {
 		rep.Health = state.HealthStarting
 		if p.mem.Takes == state.HealthUnhealthy { // it was ready before
 			rep.Health = state.HealthUnready

@@ -37,6 +37,8 @@ const (
 	AffinityFormat = 6
 	// VolumePluginFormat is the first log format whose nodes mount volumes through plugins.
 	VolumePluginFormat = 6
+	// PodFormat is the first log format with frontends, scratch volumes and the other features of Kubernetes pods.
+	PodFormat = 6
 	// ComposeKeysFormat is the first log format with blkio_config, IPv6, interface names, SELinux relabeling, uts,
 	// cgroup, umask and the restart policy of a joined service.
 	ComposeKeysFormat = 6

@@ -47,7 +47,7 @@ var inPlacePaths = []string{
 	"shareData", "keepUnhealthy", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod",
 	"containers[].health.startInterval", "containers[].health.retries",
-	"routes", "sleep", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy",
+	"frontends", "routes", "sleep", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy",
 	"containers[].dependsOn",
 	"containers[].restart", "allow", "srv", "containers[].logging.sink",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",

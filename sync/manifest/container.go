@@ -31,6 +31,13 @@ type Container struct {
 	Umask    *uint32        `json:"umask,omitempty"`
 	BlockIO  []BlockLimit   `json:"blockIO,omitempty"`
 
+	// Startup must succeed once before the container's other checks begin.
+	Startup    *Probe `json:"startup,omitempty"`
+	UsesFields bool   `json:"usesFields,omitzero"` // its variables or commands contain a field such as [FieldTaskIP]
+	NonRoot    bool   `json:"nonRoot,omitzero"`    // it must not start as root
+	// ScratchVolumes makes the VOLUME paths of the image scratch space instead of data.
+	ScratchVolumes bool `json:"scratchVolumes,omitzero"`
+
 	// Entrypoint and Command are nil to use the image's. As in Docker, setting Entrypoint clears the image's command.
 	Entrypoint *[]string         `json:"entrypoint,omitempty"`
 	Command    *[]string         `json:"command,omitempty"`
@@ -94,13 +101,20 @@ type Health struct {
 	Retries       int      `json:"retries,omitzero"`
 }
 
-// Probe is a check that the agent performs over the network (x-gitops: probe and readiness). It starts no process in
-// the container.
+// Probe is a check that the agent performs (x-gitops: probe and readiness). Unless it has Exec, it uses the network
+// and starts no process in the container.
 type Probe struct {
 	HTTP   string `json:"http,omitempty"` // path of a GET request; 200 to 399 is healthy
 	TCP    bool   `json:"tcp,omitzero"`   // a connection is enough
 	Port   uint16 `json:"port"`
 	Timing Health `json:"timing,omitzero"`
+
+	// Format 6.
+	HTTPS   bool              `json:"https,omitzero"` // the certificate is not verified
+	Headers map[string]string `json:"headers,omitempty"`
+	GRPC    *string           `json:"grpc,omitempty"` // service name for the gRPC health protocol
+	Exec    []string          `json:"exec,omitempty"`
+	Delay   Duration          `json:"delay,omitzero"` // after the container's start, during which it cannot succeed
 }
 
 // Resources limits and reserves what a container uses.

@@ -59,6 +59,9 @@ const (
 	MountData      MountKind = "data"      // a relative path that is not in the commit; below the data root
 	MountContent   MountKind = "content"   // a file or directory of the commit, read-only
 	MountTmpfs     MountKind = "tmpfs"
+	// MountScratch is a directory that the containers of a task share by Source, and that ends with the task. It is in
+	// memory if it has a Size. Format 6.
+	MountScratch MountKind = "scratch"
 )
 
 // Mount is a mount in a container's file system.
@@ -66,7 +69,8 @@ type Mount struct {
 	Kind   MountKind `json:"kind"`
 	Target string    `json:"target"` // absolute, clean
 	// Source is the real name of a volume, the host path of a bind, the path of data below the stack's data root, or
-	// the path of content relative to the stack's directory.
+	// the path of content relative to the stack's directory. An anonymous volume that has one is the slot's volume
+	// SERVICE/NAME, wherever it is mounted (format 6).
 	Source   string `json:"source,omitempty"`
 	ReadOnly bool   `json:"readOnly,omitzero"`
 	// Digest identifies the blob of content as sha256:HEX: a file, or a directory's list of [ListingEntry].
@@ -76,7 +80,7 @@ type Mount struct {
 	Seed bool   `json:"seed,omitzero"`
 	UID  string `json:"uid,omitempty"` // configs: owner and mode of the file
 	GID  string `json:"gid,omitempty"`
-	Mode uint32 `json:"mode,omitzero"` // content: permission bits for a config; tmpfs: of its root
+	Mode uint32 `json:"mode,omitzero"` // content: permission bits for a config; tmpfs, new volume: of its root
 
 	Relabel     string `json:"relabel,omitempty"`     // for SELinux: z (shared) or Z (private); format 6
 	NoCopy      bool   `json:"noCopy,omitzero"`       // volume: do not fill it from the image

@@ -37,6 +37,12 @@ type DNS struct {
 	Servers []string `json:"servers,omitempty"`
 	Search  []string `json:"search,omitempty"`
 	Options []string `json:"options,omitempty"`
+
+	// Domain, such as cluster.local, holds the names of [Frontend]s. With it, Search replaces the default search list,
+	// and unknown names below it are not forwarded. Format 6, like Aliases.
+	Domain string `json:"domain,omitempty"`
+	// Aliases maps fully qualified names to the names that they stand for, as CNAME records do.
+	Aliases map[string]string `json:"aliases,omitempty"`
 }
 
 // RuleEncryptedNetwork is the rule of the notice for a network that asks for encryption.

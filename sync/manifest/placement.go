@@ -85,13 +85,19 @@ type Constraint struct {
 	label   string // of nodeLabel and engineLabel
 	negated bool   // !=
 	value   string
+	isList  bool         // value has alternatives, separated by |
 	prefix  netip.Prefix // of nodeIP
 }
 
 // ParseConstraint parses KEY==VALUE or KEY!=VALUE as Swarm does, ignoring spaces around both. Keys are
 // case-insensitive, but label names are not. Unknown keys and roles and invalid addresses are errors that include the
-// fix, whereas Swarm would never find a node for them.
+// fix, whereas Swarm would never find a node for them. Since log format 6, KEY in A|B accepts any of several values.
 func ParseConstraint(text string) (Constraint, error) {
+	if key, list, isList := strings.Cut(text, " in "); isList && !strings.Contains(text, "=") {
+		c, err := ParseConstraint(key + "==" + list)
+		c.text, c.isList = text, true
+		return c, err
+	}
 	key, value, found := strings.Cut(text, "==")
 	differ := false
 	if !found {
@@ -223,6 +229,9 @@ func (c Constraint) Match(f *Facts) bool {
 	if c.attr == nodeIP {
 		a, err := netip.ParseAddr(f.Addr)
 		return (err == nil && c.prefix.Contains(a.Unmap())) != c.negated
+	}
+	if c.isList {
+		return slices.ContainsFunc(strings.Split(c.value, "|"), func(v string) bool { return strings.EqualFold(v, c.Of(f)) })
 	}
 	return strings.EqualFold(c.value, c.Of(f)) != c.negated
 }

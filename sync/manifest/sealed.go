@@ -62,6 +62,11 @@ type Values struct {
 	Sets     []VariableSet
 	AgeKeys  []string               // private keys for SOPS files
 	Deployed func() []DeployedStack // may be nil; safe for concurrent use
+	// Remembered returns what the latest rendering of a stack stored as its secret [RememberedName], or nil. The
+	// function may be nil, and is safe for concurrent use.
+	Remembered func(stack string) ([]byte, error)
+	// Login returns the stored credentials for a registry, which may be empty. The function may be nil.
+	Login func(registry string) (user, password string)
 	// OmitEncrypted treats the encrypted values of env files as unset, and encrypted secrets as external.
 	OmitEncrypted bool
 }
@@ -78,6 +83,9 @@ const (
 
 	placeholderStart = "[[sealed."
 )
+
+// RememberedName returns the name of the secret in which a reader keeps generated values and pinned digests.
+func RememberedName(stack string) string { return SealedPrefix + stack + "/.remembered" }
 
 // HoldsValues reports whether the secret holds the values of the container's placeholders.
 func (u SecretUse) HoldsValues() bool {

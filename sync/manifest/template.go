@@ -22,6 +22,10 @@ type TemplateFields struct {
 		ID, Name string // stack_service.slot.generation
 		Slot     string
 	}
+	Pod struct {
+		Ordinal    string // the slot, counted from 0
+		Generation string // unique among the tasks of a service
+	}
 }
 
 // Templated reports whether a text uses one of the [TemplateFields]. Other text in double braces, such as a program's
@@ -34,7 +38,7 @@ func Templated(text string) bool {
 			return false
 		}
 		if strings.Contains(inside, ".Service.") || strings.Contains(inside, ".Node.") ||
-			strings.Contains(inside, ".Task.") {
+			strings.Contains(inside, ".Task.") || inside == ".Pod.Ordinal" || inside == ".Pod.Generation" {
 			return true
 		}
 		rest = next
@@ -57,7 +61,8 @@ func (f *TemplateFields) SetService(stack, service string, labels map[string]str
 
 // templateAction matches what may follow {{, up to its }}: fields, conditions and comparisons.
 var templateAction = regexp.MustCompile(`^(?:[\s()|-]|"[^"\\\n]*"|\d+|(?:if|else|end|and|or|not|eq|ne|lt|le|gt|ge)\b|index\s+\.Service\.Labels\s+"[^"\\\n]*"|` +
-	`\.(?:Service\.(?:ID|Name|Labels\.\w+)|Node\.(?:ID|Hostname|Platform\.(?:OS|Architecture))|Task\.(?:ID|Name|Slot))\b)*\}\}`)
+	`\.(?:Service\.(?:ID|Name|Labels\.\w+)|Node\.(?:ID|Hostname|Platform\.(?:OS|Architecture))|Task\.(?:ID|Name|Slot)|` +
+	`Pod\.(?:Ordinal|Generation))\b)*\}\}`)
 
 // CheckTemplate rejects a template whose run time or output could be unbounded. Anyone who can commit a file can write
 // a template, and Go templates can loop forever.

@@ -131,7 +131,7 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 	switch {
 	case name == d.table.Domain && name != "":
 		return result{}
-	case below:
+	case below, d.clients[source].ownsName(name):
 		return result{rcode: dns.RcodeNameError}
 	}
 	return up

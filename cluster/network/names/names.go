@@ -85,6 +85,10 @@ type Client struct {
 	Namespace string `json:"namespace,omitempty"`
 	// Routing says whether the task may have routes and a firewall of its own.
 	Routing Routing `json:"routing,omitempty"`
+	// Domain is a further domain whose unknown names are not forwarded, such as cluster.local.
+	Domain string `json:"domain,omitempty"`
+	// Aliases maps names to those that they stand for.
+	Aliases map[string]string `json:"aliases,omitempty"`
 }
 
 // Routing describes who controls the routes of a task. A VPN client sends everything but its attached subnets into

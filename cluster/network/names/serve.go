@@ -236,9 +236,10 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 		return
 	}
 	client := addrOf(w.RemoteAddr())
+	req, restore := d.clients[client].followAlias(req)
 	r := d.answer(gateway, client, req.Question[0], int(s.turn.Add(1)>>1)) // A and AAAA come in pairs
 	if !r.forward {
-		s.write(w, req, d.reply(req, r))
+		s.write(w, req, restore(d.reply(req, r)))
 		return
 	}
 	servers := r.resolvers
@@ -253,7 +254,7 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 		m.SetRcode(req, dns.RcodeServerFailure)
 		m.RecursionAvailable = true
 	}
-	s.write(w, req, m)
+	s.write(w, req, restore(m))
 }
 
 // write sends the answer, cut to what the client takes.

@@ -50,6 +50,7 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 			first(5, use{"x-gitops: route", len(s.Routes) > 0}),
 			first(state.RouteRulesFormat, use{"x-gitops: scaleToZero", s.Sleep != nil},
 				use{"a newer route key, such as access", slices.ContainsFunc(s.Routes, isExtendedRoute)}),
+			first(state.PodFormat, use{"Kubernetes objects or a constraint with in", s.UsesPodFeatures()}),
 			first(state.AffinityFormat, use{"x-gitops: affinity", len(s.Placement.Affinity) > 0},
 				use{"x-gitops: antiAffinity", len(s.Placement.AntiAffinity) > 0}),
 			first(state.VolumePluginFormat,

@@ -39,6 +39,9 @@ func HomeKey(vol state.Volume) string {
 func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 	switch m.Kind {
 	case manifest.MountAnonymous:
+		if service, name, isNamed := strings.Cut(m.Source, "/"); isNamed {
+			return SlotVolumes(stack, service, slot) + name
+		}
 		return strings.TrimSuffix(SlotVolumes(stack, container, slot), "/") + m.Target
 	case manifest.MountData, manifest.MountContent:
 		return stack + "/" + m.Source
