@@ -1,0 +1,145 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"helm.sh/helm/v4/pkg/chart/common"
+	commonutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/loader/archive"
+	chart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+	"helm.sh/helm/v4/pkg/engine"
+	"helm.sh/helm/v4/pkg/ignore"
+)
+
+// kubernetesVersion is the version that charts see, and the one that gitopsd's behavior is compared with.
+const kubernetesVersion = "v1.34.0"
+
+// supportedAPIs are announced beside Helm's defaults, which name no kinds.
+var supportedAPIs = strings.Fields(`apps/v1/Deployment apps/v1/StatefulSet apps/v1/DaemonSet batch/v1/CronJob
+	autoscaling/v2/HorizontalPodAutoscaler policy/v1/PodDisruptionBudget networking.k8s.io/v1/Ingress
+	networking.k8s.io/v1/NetworkPolicy gateway.networking.k8s.io/v1 gateway.networking.k8s.io/v1/HTTPRoute`)
+
+// maxPasses bounds the renderings of a chart whose output never settles, such as one that counts up with lookup.
+const maxPasses = 5
+
+// renderChart renders a release until another pass would change nothing. Lookups then find what they will find later,
+// and no generated value of a Secret has changed.
+func renderChart(req *helmRequest) (response, error) {
+	values := newStableValues(req)
+	for range maxPasses {
+		outputs, err := renderOnce(req, values)
+		if err != nil {
+			return response{}, errors.New(values.mask(err.Error()))
+		}
+		if !values.rebind(outputs) && !values.remember(outputs) {
+			values.addKept(outputs)
+			return response{Outputs: outputs, State: values.state, Generated: values.secrets()}, nil
+		}
+	}
+	return response{}, errors.New("the chart renders differently each time that it looks up its own objects; " +
+		"supply those as existing Secrets")
+}
+
+func renderOnce(req *helmRequest, stable *stableValues) (map[string]string, error) {
+	c, err := loadChart(req.Files)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string]any{}
+	for _, text := range req.Values {
+		more, err := loader.LoadValues(strings.NewReader(text))
+		if err != nil {
+			return nil, fmt.Errorf("read the values: %w", err)
+		}
+		values = loader.MergeMaps(values, more)
+	}
+	if err := chartutil.ProcessDependencies(c, values); err != nil {
+		return nil, err
+	}
+	capabilities := common.DefaultCapabilities.Copy()
+	capabilities.APIVersions = slices.Concat(capabilities.APIVersions, supportedAPIs)
+	version, err := common.ParseKubeVersion(kubernetesVersion)
+	if err != nil {
+		return nil, err
+	}
+	capabilities.KubeVersion = *version
+	options := common.ReleaseOptions{Name: req.Release, Namespace: req.Namespace, Revision: 1, IsInstall: true}
+	top, err := commonutil.ToRenderValues(c, values, options, capabilities)
+	if err != nil {
+		return nil, err
+	}
+	outputs, err := engine.Engine{CustomTemplateFuncs: stable.functions()}.RenderWithContext(context.Background(), c, top)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(outputs, func(name, text string) bool {
+		return path.Base(name) == "NOTES.txt" || strings.TrimSpace(text) == ""
+	})
+	for _, crd := range c.CRDObjects() { // the caller refuses them, so their size is of no use
+		outputs[crd.Filename] = fmt.Sprintf("{kind: CustomResourceDefinition, metadata: {name: %q}}", path.Base(crd.Name))
+	}
+	return outputs, nil
+}
+
+func loadChart(files map[string][]byte) (*chart.Chart, error) {
+	rules, err := ignore.Parse(bytes.NewReader(files[ignore.HelmIgnore]))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", ignore.HelmIgnore, err)
+	}
+	rules.AddDefaults()
+	var list []*archive.BufferedFile
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if !isIgnored(rules, name) {
+			list = append(list, &archive.BufferedFile{Name: name, Data: bytes.TrimPrefix(files[name], []byte("\ufeff"))})
+		}
+	}
+	c, err := loader.LoadFiles(list)
+	if err != nil {
+		return nil, err
+	}
+	if c.Metadata.Type == "library" {
+		return nil, fmt.Errorf("%s is a library chart, which deploys nothing", c.Name())
+	}
+	dropRemoteSchemas(c)
+	return c, nil
+}
+
+var remoteReference = regexp.MustCompile(`"\$ref"\s*:\s*"[^#]`)
+
+// dropRemoteSchemas removes the values schemas that refer to others, since nothing can be downloaded here.
+func dropRemoteSchemas(c *chart.Chart) {
+	if remoteReference.Match(c.Schema) {
+		c.Schema = nil
+	}
+	for _, dependency := range c.Dependencies() {
+		dropRemoteSchemas(dependency)
+	}
+}
+
+func isIgnored(rules *ignore.Rules, file string) bool {
+	for name := file; name != "." && name != "/"; name = path.Dir(name) {
+		if rules.Ignore(name, entryInfo{isDir: name != file}) {
+			return true
+		}
+	}
+	return false
+}
+
+// entryInfo has the only method that the rules call.
+type entryInfo struct {
+	fs.FileInfo
+	isDir bool
+}
+
+func (e entryInfo) IsDir() bool { return e.isDir }
