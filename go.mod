@@ -82,6 +82,8 @@ require (
 	tags.cncf.io/container-device-interface v1.1.2
 )
 
+require oras.land/oras-go/v2 v2.6.2
+
 require (
 	cyphar.com/go-pathrs v0.2.5 // indirect
 	filippo.io/hpke v0.4.0 // indirect

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/gitopsd/gitopsd/cmd/internal/downloads"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -61,6 +62,9 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 		Readers: formats.Readers, Root: root, Source: cmp.Or(o.source, filepath.Base(root)),
 		Cluster: o.cluster, AllStacks: o.cluster == "" && o.values == nil, Vars: vars, Profiles: o.profiles,
 		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true,
+	}
+	if dir, err := os.UserCacheDir(); err == nil {
+		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads")}
 	}
 	for _, file := range o.storedFiles {
 		scope := manifest.VariableScope{File: filepath.ToSlash(file)}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cmd/internal/downloads"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 )
 
@@ -52,7 +53,7 @@ func (o *fetchOptions) validate() error {
 }
 
 // openSources validates the flags and opens the Git store in the data directory.
-func (o *fetchOptions) openSources(dataDir, cluster string, log *slog.Logger) (*sources.Sources, error) {
+func (o *fetchOptions) openSources(dataDir, cluster string, plainHTTP []string, log *slog.Logger) (*sources.Sources, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -63,6 +64,7 @@ func (o *fetchOptions) openSources(dataDir, cluster string, log *slog.Logger) (*
 		MaxRepoSize: int64(o.maxRepoSize),
 		Timeout:     o.gitTimeout,
 		Log:         log,
+		Downloads:   downloads.Cache{Dir: filepath.Join(dataDir, "downloads"), PlainHTTP: plainHTTP},
 	})
 }
 

@@ -72,7 +72,7 @@ func (d *daemon) lockInstance(context.Context) error {
 }
 
 func (d *daemon) openSources(context.Context) (err error) {
-	if d.sources, err = d.opts.fetch.openSources(d.opts.dataDir, d.opts.cluster, d.log); err != nil {
+	if d.sources, err = d.opts.fetch.openSources(d.opts.dataDir, d.opts.cluster, d.opts.plainHTTP, d.log); err != nil {
 		return err
 	}
 	if d.webhook, err = d.sources.ListenWebhook(d.opts.hookAddr, d.opts.hookSecret); err != nil {

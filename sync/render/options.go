@@ -40,6 +40,8 @@ type Options struct {
 	// manifest.RuleTree. They are reported for each stack that mounts them.
 	Omitted []manifest.Problem
 
+	Fetcher Fetcher // downloads charts and remote bases; may be nil
+
 	Limits Limits // zero fields have their defaults
 
 	// Values are the cluster's stored variables, SOPS keys and deployed stacks; may be nil.

@@ -79,6 +79,10 @@ func (l *Loader) planEntry(index int, covered map[string]bool) Plan {
 			"path %q of stack %s is not a directory in the repository; correct it",
 			e.Path, cmp.Or(e.Name, path.Base(e.Path))))
 	}
+	if e.Chart != nil { // the entry is all that the stack has in the repository
+		p.Files = []string{l.settings.Path}
+		return p
+	}
 	covered[p.Dir] = true
 	if len(e.Files) > 0 {
 		for _, f := range e.Files {

@@ -62,6 +62,11 @@ func ValuesVersion(v *state.View, source string) string {
 func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) {
 	parent, _ := state.ParentSource(source)
 	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return DeployedStacks(vt.View(), parent) }}
+	out.Remembered = func(stack string) ([]byte, error) { return vt.remembered(source, stack) }
+	out.Login = func(registry string) (user, password string) {
+		user, password, _ = vt.LoginFor(source, "", registry) // without it, the registry reports that one is needed
+		return user, password
+	}
 	for _, s := range valueSecrets(v, source) {
 		var err error
 		if strings.HasPrefix(s.Name, SOPSPrefix) {

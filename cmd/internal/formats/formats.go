@@ -3,11 +3,13 @@ package formats
 
 import (
 	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/kubernetes"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
-// Readers has one line for each format. The first is the default. A stack uses another one only if its entry in
+// Readers lists the formats. The first is the default. A stack uses another one only if its entry in
 // gitops.yaml names that format.
 var Readers = []render.Reader{
 	compose.Reader{},
+	kubernetes.Manifests, kubernetes.Kustomize, kubernetes.Helm, kubernetes.Flux,
 }

@@ -68,7 +68,7 @@ func TestCorpusAfterInit(t *testing.T) {
 			}
 			if file := path.Join(e.Path, e.Files[len(e.Files)-1]); slices.Contains(files, file) {
 				e.Disabled = ""
-				o.Settings = []byte(settingsText([]compose.ProposedStack{e}) + "discover: false\n")
+				o.Settings = []byte(settingsText([]compose.ProposedStack{e}, "") + "discover: false\n")
 				outcomes[file] = outcomesAfterInit(t, o)[file]
 			}
 		}

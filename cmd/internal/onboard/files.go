@@ -46,7 +46,7 @@ func oneLine(text string) string {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
 }
 
-func settingsText(entries []compose.ProposedStack) string {
+func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 	var b strings.Builder
 	b.WriteString(`# The stacks of this repository. A stack's name is part of its volume names, so
 # choose it before the first deployment.
@@ -80,6 +80,7 @@ stacks:
 			fmt.Fprintf(&b, "%s  seed: [%s]\n", indent, yamlList(e.Seeds...))
 		}
 	}
+	b.WriteString(otherFormats)
 	if len(excluded) > 0 {
 		b.WriteString("\n# Not reported as unused. An entry above can still use them.\nexclude:\n")
 	}

@@ -47,12 +47,18 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, er
 		if err != nil {
 			return nil, err
 		}
-		if len(entries) == 0 {
-			return nil, errors.New("no Compose file found; run init in the repository that holds them")
+		others, disabled := "", 0
+		if len(o.Readers) > 1 {
+			if others, disabled, err = proposeOtherFormats(o, entries); err != nil {
+				return nil, err
+			}
 		}
-		o.Settings = []byte(settingsText(entries))
+		if len(entries) == 0 && others == "" {
+			return nil, errors.New("no Compose file found, and no manifest or chart; run init in the repository that holds them")
+		}
+		o.Settings = []byte(settingsText(entries, others))
 		r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
-		r.Disabled = len(slices.DeleteFunc(entries, func(e compose.ProposedStack) bool { return e.Disabled == "" }))
+		r.Disabled = disabled + len(slices.DeleteFunc(entries, func(e compose.ProposedStack) bool { return e.Disabled == "" }))
 	}
 	stacks, problems, err := compose.Survey(ctx, o)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 func copyRelease(source, prefix string) error {
 	found := glob(source, programs...)
 	for _, name := range programs {
-		if name != "gitops-init" && !slices.Contains(found, name) {
+		if name != "gitops-init" && name != "gitops-render" && !slices.Contains(found, name) {
 			return fmt.Errorf("%s is missing from %s; unpack the whole release archive", name, source)
 		}
 	}

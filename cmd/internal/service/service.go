@@ -27,8 +27,8 @@ const (
 	systemctlTimeout = 3 * time.Minute
 )
 
-// programs are installed together. gitops-init exists only in builds from source.
-var programs = []string{"gitops-ingress", "gitops-init", "gitops-keeper", "gitopsctl", "gitopsd"}
+// programs are installed together. gitops-init exists only in builds from source, and gitops-render is optional.
+var programs = []string{"gitops-ingress", "gitops-init", "gitops-keeper", "gitops-render", "gitopsctl", "gitopsd"}
 
 // sharedFiles match the man pages and completions, both in a release archive and under a prefix.
 var sharedFiles = []string{

@@ -84,6 +84,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Hash:        co.Hash,
 		Values:      src.Values,
 		Cache:       s.cache(src.Name),
+		Fetcher:     s.config.Downloads,
 		Omitted:     omitted,
 		Limits:      render.Limits{MountedFileSize: s.config.MaxFileSize},
 	})

@@ -40,6 +40,7 @@ type Config struct {
 	MaxRepoSize int64         // bytes of one fetch, and of the files of one commit; at least twice MaxFileSize
 	Timeout     time.Duration // for one Git operation
 	Log         *slog.Logger
+	Downloads   render.Fetcher // of charts and remote bases; may be nil
 }
 
 // Sources implements [cluster.Sources] with Git and Compose.

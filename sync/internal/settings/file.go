@@ -43,7 +43,7 @@ func Parse(path string, data []byte, formats []string) (*File, []*diag.Fault) {
 }
 
 // HasLocation reports whether an entry declares a stack. Otherwise it configures a discovered one.
-func (e *Stack) HasLocation() bool { return e.Path != "" || len(e.Files) > 0 }
+func (e *Stack) HasLocation() bool { return e.Path != "" || len(e.Files) > 0 || e.Chart != nil }
 
 // validate finds the errors that the struct tags cannot express.
 func (s *File) validate(defaultFormat string) (out []*diag.Fault) {
@@ -93,6 +93,7 @@ func (s *File) validateStack(i int, defaultFormat string, firstLines map[string]
 	if e.Format != "" && e.Format != defaultFormat && !e.HasLocation() {
 		fail("stacks[%d] has format %s, which is not discovered; set path or files", i, e.Format)
 	}
+	e.validateKubernetes(defaultFormat, fail)
 	if e.Name != "" {
 		if NormalizeName(e.Name) != e.Name {
 			fail("invalid stack name %q; use lowercase letters, digits, - and _, starting with a letter or digit", e.Name)

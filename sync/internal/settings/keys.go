@@ -51,7 +51,7 @@ type Stack struct {
 	Name      string                     `yaml:"name" doc:"Stack name. Without path and files, the entry configures the discovered stack of this name."`
 	Path      string                     `yaml:"path" doc:"Stack directory, relative to gitops.yaml."`
 	Files     []string                   `yaml:"files" doc:"Compose files in merge order, relative to path."`
-	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files. Default compose. Other formats need path or files."`
+	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files: compose, kubernetes, kustomize, helm or flux. Default compose. Others need path, files or chart."`
 	Only      []string                   `yaml:"only" doc:"Clusters that run the stack, by name or by labels such as env=prod,region!=us. Default: all."`
 	Clusters  map[string]stackCluster    `yaml:"clusters" doc:"Overrides by cluster name."`
 	Vars      map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for this stack. They override the top-level and cluster variables."`
@@ -79,6 +79,16 @@ type Stack struct {
 
 	SecretStores   []StoreEntry `yaml:"secretStores" doc:"Sealed variables from Vault or another secret store. They override stored variables, and later entries win."`
 	IdentityTokens []TokenEntry `yaml:"identityTokens" doc:"Signed tokens with which tasks prove their identity."`
+
+	Chart       *Chart                    `yaml:"chart" doc:"With format helm, a chart to download instead of the one at path."`
+	Release     string                    `yaml:"release" doc:"Name of the Helm release. Default: the stack's name."`
+	ValuesFiles []string                  `yaml:"valuesFiles" doc:"Helm values files, relative to gitops.yaml. Later files win."`
+	Values      map[string]any            `yaml:"values" doc:"Helm values, which override valuesFiles. They can use variables."`
+	Namespace   string                    `yaml:"namespace" doc:"Namespace of Kubernetes objects that have none. Default: the only one that they name, or the stack's name."`
+	Host        string                    `yaml:"host" doc:"Host name for Ingress rules and HTTPRoutes that have none."`
+	Network     string                    `yaml:"network" doc:"Network of the pods. Default: one for all Kubernetes stacks of the source."`
+	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup."`
+	Skip        []string                  `yaml:"skip" doc:"Kubernetes objects to leave out, as KIND or KIND/NAME."`
 }
 
 // stackCluster holds the overrides for one stack in one cluster.

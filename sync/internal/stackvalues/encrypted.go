@@ -50,6 +50,17 @@ func (r *Resolver) openSOPS(name string, data []byte, decrypt bool) (*sops.File,
 	return f, plain
 }
 
+// Decrypt returns the plaintext of a SOPS file. It returns any other file unchanged, and also a SOPS file after an
+// error or if decryption is skipped.
+func (r *Resolver) Decrypt(name string, data []byte) []byte {
+	if sops.HasCiphertext(data) {
+		if _, plain := r.openSOPS(name, data, !r.OmitEncrypted); plain != nil {
+			return plain
+		}
+	}
+	return data
+}
+
 // DecryptionErrors returns the SOPS errors that were reported so far.
 func (r *Resolver) DecryptionErrors() []manifest.Problem {
 	return slices.DeleteFunc(slices.Clone(r.Problems), func(p manifest.Problem) bool {

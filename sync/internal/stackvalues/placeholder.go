@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -74,3 +75,17 @@ func (r *Resolver) reveal(text string, pos manifest.Pos) []byte {
 
 // Name returns the name of the variable that a placeholder stands for.
 func (v *Placeholders) Name(placeholder string) string { return v.names[placeholder] }
+
+// Seal returns a placeholder for a text, which may itself contain placeholders. origin and name identify its use.
+func (r *Resolver) Seal(origin, name, text string, pos manifest.Pos) string {
+	if text == "" {
+		return ""
+	}
+	if sops.HasCiphertext([]byte(text)) && (r.SkipDecryption || r.OmitEncrypted) {
+		return r.Sealed.add(origin, name, "")
+	}
+	return r.Sealed.add(origin, name, string(r.reveal(text, pos)))
+}
+
+// Value returns the value of a placeholder, or "" if it is unknown.
+func (v *Placeholders) Value(placeholder string) string { return v.values[placeholder] }

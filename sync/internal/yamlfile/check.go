@@ -31,7 +31,7 @@ func (s *Scalar) UnmarshalYAML(n *yaml.Node) error {
 }
 
 // Choices holds the valid values of the fields that have a choices tag, by the value of that tag. A field without
-// an entry does not exist: its key is unknown.
+// an entry does not exist: its key is unknown. Nil choices accept any value.
 type Choices map[string][]string
 
 // Toggle is implemented by a struct that can also be written as true or false.
@@ -82,6 +82,8 @@ func checkKind(n *yaml.Node, t reflect.Type) (want string, ok bool) {
 			return "true or false, or a mapping such as " + toggle.ExampleMapping(), n.ShortTag() == "!!bool"
 		}
 		return "a mapping", false
+	case reflect.Interface:
+		return "", true
 	case reflect.Slice:
 		return "a list", n.Kind == yaml.SequenceNode
 	case reflect.Bool:
@@ -95,7 +97,7 @@ func checkKind(n *yaml.Node, t reflect.Type) (want string, ok bool) {
 // Has reports whether a struct field is a key of the document.
 func (c Choices) Has(f reflect.StructField) bool {
 	name := f.Tag.Get("choices")
-	return f.IsExported() && !f.Anonymous && f.Tag.Get("yaml") != "-" && (name == "" || len(c[name]) > 0)
+	return f.IsExported() && !f.Anonymous && f.Tag.Get("yaml") != "-" && (name == "" || c == nil || len(c[name]) > 0)
 }
 
 // enum returns the valid values of a field, or nil if they are not enumerated.

@@ -16,40 +16,59 @@ import (
 
 // Parse parses a file that has one document with a mapping at the top. For an empty file it returns nil and no
 // fault.
-func Parse(data []byte) (root *yaml.Node, f *diag.Fault) {
+func Parse(data []byte) (*yaml.Node, *diag.Fault) {
+	roots, f := parse(data, true)
+	if len(roots) == 0 {
+		return nil, f
+	}
+	return roots[0], nil
+}
+
+// ParseAll parses a file with any number of documents, each empty or a mapping. It returns the mappings.
+func ParseAll(data []byte) ([]*yaml.Node, *diag.Fault) { return parse(data, false) }
+
+func parse(data []byte, isSingle bool) (roots []*yaml.Node, f *diag.Fault) {
 	// The library is fuzzed by its authors, but a panic on hostile bytes must not end the agent.
 	defer func() {
 		if r := recover(); r != nil {
-			root, f = nil, diag.Faultf(0, "yaml-syntax", "invalid YAML: the parser failed on this file")
+			roots, f = nil, diag.Faultf(0, "yaml-syntax", "invalid YAML: the parser failed on this file")
 		}
 	}()
 	if f := checkText(data); f != nil {
 		return nil, f
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(data))
-	var doc, second yaml.Node
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil, nil
-	} else if err != nil {
-		return nil, Explain(err, data)
+	var docs []*yaml.Node
+	for {
+		doc := new(yaml.Node)
+		if err := dec.Decode(doc); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return nil, Explain(err, data)
+		}
+		if docs = append(docs, doc); isSingle && len(docs) > 1 {
+			return nil, diag.Faultf(doc.Line, "yaml-documents",
+				"the file has more than one YAML document; use one file per stack, or remove the --- line")
+		}
 	}
-	if err := dec.Decode(&second); err == nil {
-		return nil, diag.Faultf(second.Line, "yaml-documents",
-			"the file has more than one YAML document; use one file per stack, or remove the --- line")
-	} else if !errors.Is(err, io.EOF) {
-		return nil, Explain(err, data)
+	all := &yaml.Node{Kind: yaml.SequenceNode} // the limits apply to the file
+	for _, doc := range docs {
+		if len(doc.Content) > 0 && !IsNull(doc.Content[0]) {
+			all.Content = append(all.Content, doc.Content[0])
+		}
 	}
-	if len(doc.Content) == 0 || IsNull(doc.Content[0]) {
-		return nil, nil
+	if roots = all.Content; len(roots) == 1 {
+		all = roots[0]
 	}
-	root = doc.Content[0]
-	if f := (&inspector{sizes: map[*yaml.Node]diag.Weight{}}).inspect(root); f != nil {
+	if f := (&inspector{sizes: map[*yaml.Node]diag.Weight{}}).inspect(all); f != nil {
 		return nil, f
 	}
-	if root.Kind != yaml.MappingNode {
-		return nil, diag.Faultf(root.Line, "yaml-syntax", "the top level must be a mapping (KEY: VALUE)")
+	for _, root := range roots {
+		if root.Kind != yaml.MappingNode {
+			return nil, diag.Faultf(root.Line, "yaml-syntax", "the top level must be a mapping (KEY: VALUE)")
+		}
 	}
-	return root, nil
+	return roots, nil
 }
 
 // IsUTF16 reports whether a file starts with a UTF-16 byte order mark.

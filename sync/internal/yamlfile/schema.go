@@ -38,6 +38,8 @@ func Schema(t reflect.Type) map[string]any {
 		return map[string]any{"type": "object", "additionalProperties": Schema(t.Elem())}
 	case reflect.Slice:
 		return map[string]any{"type": "array", "items": Schema(t.Elem())}
+	case reflect.Interface:
+		return map[string]any{}
 	case reflect.Bool:
 		return map[string]any{"type": "boolean"}
 	case reflect.Int, reflect.Int64:

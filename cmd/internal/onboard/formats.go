@@ -1,0 +1,147 @@
+package onboard
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/compose"
+)
+
+// This file proposes the stacks of formats that are not discovered.
+
+const maxSniffed = 1 << 20
+
+var (
+	workloadKind = regexp.MustCompile(`(?m)^kind: *["']?(Deployment|StatefulSet|DaemonSet|Job|CronJob|Pod|ReplicationController)\b`)
+	fluxRelease  = regexp.MustCompile(`(?m)^kind: *["']?HelmRelease\b`)
+	libraryChart = regexp.MustCompile(`(?m)^type: *["']?library\b`)
+	component    = regexp.MustCompile(`(?m)^kind: *["']?Component\b`)
+	listedPath   = regexp.MustCompile(`(?m)(?:^\s*- +|[\[,] *)["']?([\w./-]+)`)
+	genericName  = regexp.MustCompile(`^(app|base|charts?|deploy(ments?)?|helm(-chart)?|k8s|kube(rnetes)?|kustomize|manifests|overlays)$`)
+)
+
+// directory is what one directory has of the other formats.
+type directory struct {
+	hasChart, hasOverlay, hasWorkload, hasRelease bool
+	listed                                        []string // the paths that its kustomization names
+	isPart                                        bool     // of another's kustomization
+}
+
+// findDirectories reads the YAML files below a source's path, apart from those inside charts and those that Git ignores.
+func findDirectories(o compose.Options) (map[string]*directory, error) {
+	tree, dirs := os.DirFS(filepath.Join(o.Root, o.Path)), map[string]*directory{}
+	err := fs.WalkDir(tree, ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		base, isIgnored := e.Name(), slices.ContainsFunc(o.Ignored, func(p string) bool { return path.Clean(p) == path.Join(o.Path, name) })
+		if e.IsDir() {
+			if name != "." && (base[0] == '.' || isIgnored || slices.Contains([]string{"vendor", "node_modules", "testdata"}, base)) {
+				return fs.SkipDir
+			}
+			dirs[name] = &directory{}
+			if chart, err := fs.ReadFile(tree, path.Join(name, "Chart.yaml")); err == nil {
+				dirs[name].hasChart = !libraryChart.Match(chart)
+				return fs.SkipDir
+			}
+			return nil
+		}
+		info, err := e.Info()
+		if err != nil || isIgnored || !info.Mode().IsRegular() || info.Size() > maxSniffed || !strings.HasPrefix(path.Ext(base), ".y") {
+			return err
+		}
+		data, err := fs.ReadFile(tree, name)
+		d := dirs[path.Dir(name)]
+		d.hasWorkload, d.hasRelease = d.hasWorkload || workloadKind.Match(data), d.hasRelease || fluxRelease.Match(data)
+		if strings.HasPrefix(base, "kustomization.") {
+			d.hasOverlay, d.isPart = true, component.Match(data)
+			for _, m := range listedPath.FindAllSubmatch(data, -1) {
+				d.listed = append(d.listed, path.Join(path.Dir(name), string(m[1])))
+			}
+		}
+		return err
+	})
+	return dirs, err
+}
+
+// contents reports what a directory deploys with the directories that it lists, and marks those as parts.
+func contents(dirs map[string]*directory, name string, seen map[string]bool) (hasWorkload, hasRelease bool) {
+	d := dirs[name]
+	seen[name], hasWorkload, hasRelease = true, d.hasWorkload, d.hasRelease
+	for _, listed := range d.listed {
+		if dirs[listed] == nil {
+			listed = path.Dir(listed)
+		}
+		if dirs[listed] != nil && !seen[listed] {
+			dirs[listed].isPart = true
+			workload, release := contents(dirs, listed, seen)
+			hasWorkload, hasRelease = hasWorkload || workload, hasRelease || release
+		}
+	}
+	return hasWorkload, hasRelease
+}
+
+// proposeOtherFormats returns the entries of gitops.yaml for charts, overlays and manifests, and how many of them are
+// commented out. Directories that may hold the same application, such as overlays, are left for the user to choose.
+func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStack) (text string, disabled int, err error) {
+	dirs, err := findDirectories(o)
+	if err != nil {
+		return "", 0, err
+	}
+	formats := map[string]string{}
+	for name, d := range dirs {
+		switch hasWorkload, hasRelease := contents(dirs, name, map[string]bool{}); {
+		case d.hasChart:
+			formats[name] = "helm"
+		case hasRelease:
+			formats[name] = "flux"
+		case hasWorkload && d.hasOverlay:
+			formats[name] = "kustomize"
+		case hasWorkload:
+			formats[name] = "kubernetes"
+		}
+	}
+	maps.DeleteFunc(formats, func(name, _ string) bool { return dirs[name].isPart })
+	owners := map[string]int{}
+	for _, e := range composeStacks {
+		owners[stackName(e.Path, o.Source)]++
+	}
+	for name := range formats {
+		owners[stackName(application(name), o.Source)]++
+	}
+	for _, dir := range slices.Sorted(maps.Keys(formats)) {
+		name, indent := stackName(application(dir), o.Source), "  "
+		if owners[name] > 1 {
+			indent, disabled = "  # ", disabled+1
+			text += "  ## Not enabled, because another entry may be the same application:\n"
+		}
+		text += fmt.Sprintf("%s- {name: %s, path: %s, format: %s}\n", indent, yamlList(name), yamlList(dir), formats[dir])
+	}
+	return text, disabled, nil
+}
+
+// application returns the directory that an overlay is a variant of, or else the directory itself.
+func application(dir string) string {
+	if path.Base(path.Dir(dir)) == "overlays" {
+		return path.Dir(dir)
+	}
+	return dir
+}
+
+// stackName names a stack after the last part of its path that says more than its format.
+func stackName(dir, source string) string {
+	for genericName.MatchString(path.Base(dir)) {
+		dir = path.Dir(dir)
+	}
+	if dir = path.Base(dir); dir == "." {
+		dir = source
+	}
+	return strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(dir), "-"), "-")
+}

@@ -1,0 +1,38 @@
+package settings
+
+import (
+	"regexp"
+
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
+)
+
+// Chart names a Helm chart outside the repository.
+type Chart struct {
+	URL     string          `yaml:"url" doc:"An OCI reference such as oci://registry.example.org/charts/shop, or the HTTPS URL of a chart repository."`
+	Name    string          `yaml:"name" doc:"Name of the chart in an HTTPS repository."`
+	Version yamlfile.Scalar `yaml:"version" doc:"Version or range. The chart that it first resolves to is kept until it changes. Required."`
+	Digest  string          `yaml:"digest" doc:"sha256:HEX of the OCI manifest or the chart archive. Default: that of the first download."`
+}
+
+var (
+	dnsLabel     = regexp.MustCompile(`^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)?$`)
+	sha256Digest = regexp.MustCompile(`^(sha256:[0-9a-f]{64})?$`)
+)
+
+// validateKubernetes checks the keys of an entry that only some formats have.
+func (e *Stack) validateKubernetes(defaultFormat string, fail func(format string, args ...any)) {
+	isDefault := e.Format == "" || e.Format == defaultFormat
+	switch {
+	case e.Format != "helm" && (e.Chart != nil || e.Release != "" || len(e.Values)+len(e.ValuesFiles) > 0):
+		fail("chart, release, values and valuesFiles need format: helm")
+	case isDefault && (e.Namespace+e.Host+e.Network != "" || len(e.Services)+len(e.Skip) > 0):
+		fail("namespace, host, network, services and skip do not apply to Compose files; set format, or use x-gitops")
+	case !dnsLabel.MatchString(e.Namespace):
+		fail("invalid namespace %q; use lowercase letters, digits and -", e.Namespace)
+	case e.Chart == nil:
+	case e.Name == "" || e.Chart.URL == "" || e.Chart.Version == "":
+		fail("a stack with chart needs name, chart.url and chart.version")
+	case !sha256Digest.MatchString(e.Chart.Digest):
+		fail("chart.digest is %q; use sha256: and 64 hexadecimal digits", e.Chart.Digest)
+	}
+}

@@ -1,0 +1,292 @@
+package kubernetes
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
+)
+
+// converter turns the objects of one stack into its services.
+type converter struct {
+	*loader
+	stack   *render.Converter
+	out     *manifest.Stack
+	blobs   map[string]manifest.BlobRef
+	objects []*object
+	network string
+
+	workloads  []*workload
+	data       map[reference]*dataObject // ConfigMaps and Secrets
+	binaryKeys map[reference][]string    // of ConfigMaps; they become files but not variables
+	claims     map[reference]manifest.Mount
+	services   map[reference]*service
+	aliases    map[string]string // the names of ExternalName Services
+}
+
+// reference names an object.
+type reference struct{ kind, namespace, name string }
+
+func (o *object) ref(kind, name string) reference { return reference{kind, o.namespace, name} }
+
+// steps convert the objects, in this order. Each lists kinds by API group.
+var steps = []struct {
+	kinds   string
+	convert func(*converter, *object)
+}{
+	{"/ConfigMap /Secret", (*converter).readData},
+	{"external-secrets.io/ExternalSecret", (*converter).readExternalSecret},
+	{"bitnami.com/SealedSecret", (*converter).readSealedSecret},
+	{"/PersistentVolumeClaim", (*converter).readClaim},
+	{"apps/Deployment extensions/Deployment apps/StatefulSet apps/DaemonSet extensions/DaemonSet apps/ReplicaSet " +
+		"/ReplicationController", (*converter).readWorkload},
+	{"/Pod batch/Job batch/CronJob", (*converter).readWorkload},
+	{"/Service", (*converter).readService},
+	{"networking.k8s.io/Ingress", (*converter).readIngress},
+	{"gateway.networking.k8s.io/HTTPRoute gateway.networking.k8s.io/GRPCRoute", (*converter).readHTTPRoute},
+	{"autoscaling/HorizontalPodAutoscaler", (*converter).readAutoscaler},
+	{"policy/PodDisruptionBudget", (*converter).readDisruptionBudget},
+	{"networking.k8s.io/NetworkPolicy", (*converter).readNetworkPolicy},
+}
+
+// convert returns the stack of the objects. The caller discards it if an error was reported.
+func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *manifest.Stack {
+	c := &converter{
+		binaryKeys: map[reference][]string{},
+		loader:     l, blobs: blobs, data: map[reference]*dataObject{}, claims: map[reference]manifest.Mount{},
+		services: map[reference]*service{}, aliases: map[string]string{},
+		network: cmp.Or(l.entry.Network, settings.NormalizeName(cmp.Or(l.in.Source(), "source"))+".pods"),
+	}
+	c.stack = l.in.NewStack(c, nil)
+	c.out = c.stack.Out
+	c.selectObjects(objects)
+	isConverted := map[*object]bool{}
+	for _, step := range steps {
+		for _, o := range c.objects {
+			if slices.Contains(strings.Fields(step.kinds), o.group+"/"+o.kind) && !c.report.Stopped() {
+				step.convert(c, o)
+				isConverted[o] = true
+			}
+		}
+	}
+	c.refuseRoles()
+	c.orderHooks()
+	for _, w := range c.workloads {
+		c.applyPodAffinity(w)
+	}
+	for _, o := range c.objects {
+		if isConverted[o] {
+			reportUnread(o)
+		} else if o.kind != "PersistentVolume" { // a claim reads the one that it uses
+			reportKind(o)
+		}
+	}
+	if manifest.HasErrors(c.report.Problems) {
+		return nil
+	}
+	c.finish()
+	return c.out
+}
+
+// selectObjects drops the objects that are skipped or only for tests, and gives the others a namespace.
+func (c *converter) selectObjects(all []*object) {
+	namespaces := map[string]bool{}
+	for _, o := range all {
+		isSkipped := c.isSkipped(o)
+		if phases := hookPhases(o); !isSkipped && (phases == nil || runsWithRelease(phases)) {
+			c.objects = append(c.objects, o)
+			namespaces[o.namespace] = true
+		} else if !isSkipped && !strings.HasPrefix(phases[0], "test") {
+			o.top().notice("is not run: only the hooks of installs and upgrades are")
+		}
+	}
+	namespace := c.name
+	if delete(namespaces, ""); len(namespaces) == 1 {
+		namespace = slices.Collect(maps.Keys(namespaces))[0]
+	}
+	namespace = strings.ReplaceAll(cmp.Or(c.entry.Namespace, namespace), "_", "-")
+	seen := map[reference]*object{}
+	c.objects = slices.DeleteFunc(c.objects, func(o *object) bool {
+		o.namespace = cmp.Or(o.namespace, namespace)
+		key := o.ref(o.group+"/"+o.kind, o.name)
+		first := seen[key]
+		if first == nil {
+			seen[key] = o
+		} else if manifest.Hash(first.plain()) != manifest.Hash(o.plain()) {
+			pos := first.top().pos()
+			o.top().refuse("is also defined at %s:%d; remove one, or list the files to read under files: in gitops.yaml",
+				pos.File, pos.Line)
+		}
+		return first != nil
+	})
+}
+
+// plain returns the object's content without marking it as read.
+func (o *object) plain() any { return node{obj: o, value: o.root}.toValue() }
+
+// refuseRoles refuses pods whose service account has permissions, since they evidently call the Kubernetes API.
+func (c *converter) refuseRoles() {
+	for _, o := range c.objects {
+		if o.kind != "RoleBinding" && o.kind != "ClusterRoleBinding" {
+			continue
+		}
+		for _, subject := range o.top().get("subjects").items() {
+			for _, w := range c.workloads {
+				isAccount := subject.get("kind").str() == "ServiceAccount" && subject.get("name").str() == w.account
+				if isAccount && !c.grantsNothing(o) {
+					subject.add(manifest.Error, RuleAPI, "grants permissions to %s, which therefore %s; if it works "+
+						"without, list %s/%s under skip: in gitops.yaml", w.obj, usesAPI, o.kind, o.name)
+				}
+			}
+		}
+	}
+}
+
+// grantsNothing reports whether a binding's role is in the stack, and allows only the use of pod security policies.
+func (c *converter) grantsNothing(binding *object) bool {
+	kind, name := binding.top().get("roleRef.kind").str(), binding.top().get("roleRef.name").str()
+	return slices.ContainsFunc(c.objects, func(o *object) bool {
+		isCall := func(rule node) bool { return !slices.Equal(rule.get("verbs").strings(), []string{"use"}) }
+		return o.kind == kind && o.name == name && !o.top().get("aggregationRule").exists() &&
+			!slices.ContainsFunc(o.top().get("rules").items(), isCall)
+	})
+}
+
+// finish applies x-gitops and completes the stack.
+func (c *converter) finish() {
+	if len(c.workloads) == 0 {
+		c.report.Errorf(RuleKind, c.entryPos(), "the stack has no Deployment, StatefulSet, DaemonSet, Job, CronJob or Pod; "+
+			"check its path and values")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.entry.Services)) {
+		w := c.workloadNamed(name)
+		if w == nil {
+			c.report.Errorf("settings-value", c.entryPos(), "services: the stack has no workload %q; use one of: %s",
+				name, strings.Join(c.workloadNames(), ", "))
+			continue
+		}
+		if _, ok := c.entry.Services[name]["route"]; ok {
+			delete(w.keys, "routes")
+		}
+		maps.Copy(w.keys, c.entry.Services[name])
+	}
+	slices.SortFunc(c.workloads, func(a, b *workload) int { return strings.Compare(a.Name, b.Name) })
+	for _, w := range c.workloads {
+		if len(c.aliases) > 0 && w.DNS.Domain != "" {
+			w.DNS.Aliases = c.aliases
+		}
+		if len(w.Networks) > 0 {
+			c.out.Networks = []manifest.Network{{Name: c.network, Key: "pods"}}
+		}
+		c.stack.DecodeService(w.Name, map[string]any{extension.Key: w.keys})
+		c.stack.ApplyJob(&w.Service)
+		c.stack.ApplyScheduling(&w.Service)
+		c.stack.ApplyTraffic(&w.Service)
+		c.limitOverlap(w)
+		c.out.Services = append(c.out.Services, w.Service)
+	}
+	c.stack.Finish(nil, nil)
+	c.markHooks()
+	slices.SortFunc(c.out.Volumes, func(a, b manifest.Volume) int { return strings.Compare(a.Name, b.Name) })
+	sealer := stackvalues.Sealer{
+		Resolver: c.in.Values, Out: c.out, Blobs: c.blobs, KeepEncrypted: true,
+		SecretFile: func(string) (string, bool) { return "", false },
+	}
+	sealer.Seal()
+	c.storeMemory(c.out)
+	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
+	c.stack.CheckRouteSecrets()
+}
+
+func (c *converter) workloadNamed(name string) *workload {
+	if i := slices.IndexFunc(c.workloads, func(w *workload) bool { return w.Name == name }); i >= 0 {
+		return c.workloads[i]
+	}
+	return nil
+}
+
+func (c *converter) workloadNames() (out []string) {
+	for _, w := range c.workloads {
+		out = append(out, w.Name)
+	}
+	return out
+}
+
+// selected returns the workloads of a namespace whose pods match.
+func (c *converter) selected(namespace string, s selector) (out []*workload) {
+	for _, w := range c.workloads {
+		if w.obj.namespace == namespace && s.matches(w.labels) {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// Locate implements [extension.Document]. A key of x-gitops leads to the field that it was made from.
+func (c *converter) Locate(path ...string) (manifest.Pos, bool) {
+	if len(path) < 2 || c.workloadNamed(path[1]) == nil {
+		return c.entryPos(), false
+	}
+	w := c.workloadNamed(path[1])
+	if len(path) < 4 || path[2] != extension.Key {
+		return w.obj.top().pos(), len(path) == 2
+	}
+	pos := w.obj.top().pos()
+	for end := 4; end <= len(path); end++ {
+		if from, ok := w.sources[strings.Join(path[3:end], ".")]; ok {
+			pos = from.pos()
+		}
+	}
+	if _, isSet := c.entry.Services[w.Name][path[3]]; isSet {
+		pos = c.entryPos()
+	}
+	return pos, hasPath(w.keys, path[3:])
+}
+
+func hasPath(v any, path []string) bool {
+	if len(path) == 0 {
+		return true
+	}
+	switch v := v.(type) {
+	case map[string]any:
+		child, ok := v[path[0]]
+		return ok && hasPath(child, path[1:])
+	case []any:
+		i, err := strconv.Atoi(path[0])
+		return err == nil && i < len(v) && hasPath(v[i], path[1:])
+	}
+	return false
+}
+
+// LookupService implements [extension.Document].
+func (c *converter) LookupService(name string) (extension.ServiceInfo, bool) {
+	w := c.workloadNamed(name)
+	if w == nil {
+		return extension.ServiceInfo{}, false
+	}
+	info := extension.ServiceInfo{HasRestartPolicy: true}
+	for _, p := range w.ports {
+		info.Expose = append(info.Expose, strconv.Itoa(int(p.Target))+"/"+p.Protocol)
+	}
+	return info, true
+}
+
+// LookupSecret implements [extension.Document]. A secret is written as SECRET.KEY.
+func (c *converter) LookupSecret(key string) (string, bool) {
+	for _, o := range c.objects {
+		name, isOwn := strings.CutPrefix(key, o.name+".")
+		if d := c.data[o.ref("Secret", o.name)]; isOwn && d != nil {
+			if _, ok := d.values[name]; ok {
+				return c.declareSecret(d, name), true
+			}
+		}
+	}
+	return "", false
+}

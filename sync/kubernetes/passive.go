@@ -1,0 +1,190 @@
+package kubernetes
+
+import (
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides about the kinds and fields that the converter does not read.
+
+type handling string
+
+const (
+	needless handling = "Not needed" // nothing has to be done for it here
+	noticed  handling = "Notice"
+	refused  handling = "Refused"
+)
+
+// passive describes fields or kinds, separated by spaces. The reason of a field continues a sentence that begins with
+// its path.
+type passive struct {
+	names    string
+	handling handling
+	reason   string
+}
+
+const usesAPI = "needs the Kubernetes API, which gitopsd does not provide"
+
+// passiveFields begin with a kind, or with a type that several kinds have. * stands for any kind.
+var passiveFields = []passive{
+	{"*.status *.sops *.metadata.labels *.metadata.annotations *.metadata.uid *.metadata.resourceVersion " +
+		"*.metadata.generation *.metadata.creationTimestamp *.metadata.managedFields *.metadata.selfLink " +
+		"*.metadata.finalizers *.metadata.ownerReferences *.metadata.generateName *.immutable " +
+		"PodTemplate.metadata.name PodTemplate.metadata.namespace PodTemplate.metadata.creationTimestamp " +
+		"CronJob.spec.jobTemplate.metadata", needless, "only describes the object"},
+	{"*.spec.selector *.spec.revisionHistoryLimit JobSpec.selector JobSpec.manualSelector " +
+		"JobSpec.ttlSecondsAfterFinished JobSpec.podReplacementPolicy CronJob.spec.failedJobsHistoryLimit",
+		needless, "is bookkeeping that gitopsd does itself"},
+	{"PodSpec.automountServiceAccountToken PodSpec.enableServiceLinks", needless,
+		"changes nothing: pods get no token and no variables for Services"},
+	{"PodSpec.tolerations PodSpec.preemptionPolicy PodSpec.overhead PodSpec.securityContext.fsGroupChangePolicy " +
+		"PodSpec.securityContext.supplementalGroupsPolicy Container.resizePolicy Container.terminationMessagePath " +
+		"Container.terminationMessagePolicy Container.stdinOnce Container.lifecycle.preStop.sleep " +
+		"Service.spec.ipFamilyPolicy Service.spec.ipFamilies Service.spec.clusterIPs Service.spec.healthCheckNodePort " +
+		"Service.spec.allocateLoadBalancerNodePorts Service.spec.trafficDistribution Ingress.spec.ingressClassName " +
+		"Claim.resources Claim.accessModes Claim.storageClassName Claim.selector PersistentVolume.spec.capacity " +
+		"PersistentVolume.spec.accessModes PersistentVolume.spec.persistentVolumeReclaimPolicy " +
+		"PersistentVolume.spec.volumeMode PodDisruptionBudget.spec.unhealthyPodEvictionPolicy " +
+		"*.spec.scaleTargetRef.apiVersion HTTPRoute.spec.rules[].name GRPCRoute.spec.rules[].name " +
+		"ExternalSecret.spec.refreshInterval ExternalSecret.spec.refreshPolicy ExternalSecret.spec.secretStoreRef " +
+		"ExternalSecret.spec.target.creationPolicy ExternalSecret.spec.target.deletionPolicy " +
+		"ExternalSecret.spec.target.template.engineVersion ExternalSecret.spec.target.template.metadata " +
+		"ExternalSecret.spec.target.template.type ExternalSecret.spec.data[].sourceRef " +
+		"ExternalSecret.spec.dataFrom[].sourceRef RemoteRef.conversionStrategy RemoteRef.metadataPolicy Secret.type " +
+		"StatefulSet.spec.volumeClaimTemplates[].apiVersion StatefulSet.spec.volumeClaimTemplates[].kind " +
+		"StatefulSet.spec.volumeClaimTemplates[].status",
+		needless, "has no counterpart here"},
+	{"Flux.interval Flux.retryInterval Flux.timeout Flux.install Flux.upgrade Flux.rollback Flux.uninstall Flux.test " +
+		"Flux.driftDetection Flux.maxHistory Flux.storageNamespace Flux.serviceAccountName Flux.persistentClient " +
+		"Flux.prune Flux.wait Flux.waitStrategy Flux.force Flux.healthChecks Flux.healthCheckExprs Flux.decryption " +
+		"Flux.deletionPolicy Flux.commonMetadata Flux.chart.metadata Flux.chart.spec.interval " +
+		"Flux.chart.spec.reconcileStrategy Flux.layerSelector Flux.type Flux.provider Flux.ignore Flux.insecure",
+		needless, "configures Flux itself"},
+	{"Flux.dependsOn Flux.suspend", noticed, "has no effect; set it for the stack in gitops.yaml"},
+	{"Flux.secretRef", noticed, "has no effect; store the login with `gitopsctl registry login`"},
+	{"Flux.verify Flux.chart.spec.verify", noticed, "has no effect; the chart is pinned by its digest, and no signature is checked"},
+	{"PodSpec.priorityClassName PodSpec.priority PodSpec.schedulerName", noticed,
+		"has no effect; set priority under services: in gitops.yaml"},
+	{"PodSpec.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution " +
+		"PodSpec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution", noticed,
+		"has no effect; only required affinity is applied"},
+	{"PodSpec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution", needless,
+		"is the default: tasks are spread over the nodes"},
+	{"PodSpec.securityContext.seLinuxOptions PodSpec.securityContext.seLinuxChangePolicy " +
+		"Container.securityContext.seLinuxOptions PodSpec.securityContext.appArmorProfile " +
+		"Container.securityContext.appArmorProfile PodSpec.securityContext.windowsOptions " +
+		"Container.securityContext.windowsOptions", noticed, "has no effect; the node's default confinement applies"},
+	{"PodSpec.imagePullSecrets", noticed, "has no effect; store the login with `gitopsctl registry login`"},
+	{"PodSpec.readinessGates PodSpec.setHostnameAsFQDN Container.lifecycle.preStop.httpGet " +
+		"Container.lifecycle.postStart.sleep Probe.terminationGracePeriodSeconds JobSpec.podFailurePolicy " +
+		"Service.spec.sessionAffinityConfig Service.spec.externalIPs Service.spec.loadBalancerClass " +
+		"Ingress.spec.defaultBackend.resource HTTPRoute.spec.rules[].retry " +
+		"HTTPRoute.spec.rules[].timeouts.backendRequest", noticed, "has no effect"},
+	{"Service.spec.loadBalancerIP", noticed,
+		"has no effect; the ports are published on every node, and on each floating address"},
+	{"StatefulSet.spec.persistentVolumeClaimRetentionPolicy", noticed,
+		"has no effect; volumes are kept unless gitops.yaml has pruneVolumes"},
+	{"Claim.dataSource Claim.dataSourceRef", refused,
+		"would fill the volume from a snapshot; remove it, and restore the data with `gitopsctl volume restore`"},
+	{"Service.spec.loadBalancerSourceRanges", refused, "is not enforced; remove it, and use a NetworkPolicy"},
+	{"PodSpec.runtimeClassName", refused, "selects a runtime by a name that only Kubernetes knows; remove it"},
+	{"PodSpec.resourceClaims Container.resources.claims Container.volumeDevices", refused,
+		"needs Kubernetes' device allocation; mount the device as a hostPath in a privileged container"},
+}
+
+// passiveKinds are the kinds that are not converted. All others are refused as custom resources.
+var passiveKinds = []passive{
+	{"Namespace ServiceAccount Role ClusterRole RoleBinding ClusterRoleBinding IngressClass StorageClass PriorityClass " +
+		"PodSecurityPolicy ReferenceGrant", needless, "describes Kubernetes itself. A role that a pod's account has is refused"},
+	{"ServiceMonitor PodMonitor PodMonitoring Probe ScrapeConfig PrometheusRule AlertmanagerConfig GrafanaDashboard " +
+		"GrafanaFolder GrafanaDatasource VMServiceScrape VMPodScrape VMRule VerticalPodAutoscaler", noticed,
+		"has no effect; see the monitoring guide"},
+	{"Certificate Issuer ClusterIssuer", noticed, "has no effect; routes get their own certificates"},
+	{"Gateway GatewayClass", noticed, "has no effect; every node serves the routes on ports 80 and 443"},
+	{"DNSEndpoint", noticed, "has no effect; gitopsd can keep the DNS records of routes itself"},
+	{"SecretStore ClusterSecretStore", noticed, "has no effect; an ExternalSecret reads stored variables"},
+	{"ResourceQuota LimitRange", noticed, "has no effect; set a quota in the policy source"},
+	{"Endpoints EndpointSlice", refused, "is not supported; use a Service of type ExternalName"},
+	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration " +
+		"ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding CSIDriver", refused, usesAPI},
+}
+
+func findPassive(table []passive, name string) *passive {
+	for i := range table {
+		if strings.Contains(" "+table[i].names+" ", " "+name+" ") {
+			return &table[i]
+		}
+	}
+	return nil
+}
+
+// reportKind handles an object that is not converted.
+func reportKind(o *object) {
+	top, skip := o.top().get("kind"), "; remove it, or list "+o.kind+" under skip: in gitops.yaml"
+	top.segments = nil
+	switch p := findPassive(passiveKinds, o.kind); {
+	case p == nil:
+		top.add(manifest.Error, RuleKind, "is unknown, or a custom resource whose operator %s%s", usesAPI, skip)
+	case p.handling == refused:
+		top.add(manifest.Error, RuleKind, "%s%s", p.reason, skip)
+	case p.handling == noticed:
+		top.notice("%s", p.reason)
+	}
+}
+
+// walkFields calls visit for each field that was read to its end, and for each outermost one that was not read.
+func walkFields(n node, field string, visit func(n node, field string, isRead bool)) {
+	if shape := n.obj.shapes[n.value]; shape != "" {
+		field = shape
+	}
+	if n.value.Kind == yaml.SequenceNode {
+		for _, item := range n.items() {
+			walkFields(item, field+"[]", visit)
+		}
+		return
+	}
+	for _, pair := range yamlfile.Pairs(n.value) {
+		isWhole, isRead := n.obj.read[pair[0]]
+		child := node{obj: n.obj, value: yamlfile.Deref(pair[1]), line: pair[0].Line}
+		child.segments = append(n.segments[:len(n.segments):len(n.segments)], pair[0].Value)
+		if isRead && !isWhole && child.value.Kind != yaml.ScalarNode {
+			walkFields(child, field+"."+pair[0].Value, visit)
+		} else {
+			visit(child, field+"."+pair[0].Value, isRead)
+		}
+	}
+}
+
+// reportUnread handles the fields of a converted object that were not read.
+func reportUnread(o *object) {
+	walkFields(o.top(), o.kind, func(n node, field string, isRead bool) {
+		if isRead || isEmpty(n.value) {
+			return
+		}
+		_, rest, _ := strings.Cut(field, ".")
+		p := findPassive(passiveFields, field)
+		if p == nil && strings.HasPrefix(field, o.kind+".") {
+			p = findPassive(passiveFields, "*."+rest)
+		}
+		switch {
+		case p == nil:
+			n.refuse("is unknown or not supported; check its spelling and indentation, or remove it")
+		case p.handling == refused:
+			n.refuse("%s", p.reason)
+		case p.handling == noticed:
+			n.notice("%s", p.reason)
+		}
+	})
+}
+
+// isEmpty reports whether a value asks for nothing.
+func isEmpty(v *yaml.Node) bool {
+	if v.Kind == yaml.ScalarNode {
+		return yamlfile.IsNull(v) || v.Value == "" || v.Value == "false"
+	}
+	return len(v.Content) == 0
+}

@@ -1,0 +1,138 @@
+package kubernetes
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+)
+
+// This file runs gitops-render. The program is a module of its own, so cmd/gitops-render/protocol.go repeats these types.
+
+const (
+	programName = "gitops-render"
+	// protocolVersion changes when the two programs must be upgraded together.
+	protocolVersion = 1
+	maxOutput       = 16 << 20
+)
+
+var renderTimeout = time.Minute
+
+type request struct {
+	Version int
+	Helm    *helmRequest `json:",omitempty"`
+	Overlay string       `json:",omitempty"` // directory of a kustomization
+}
+
+type helmRequest struct {
+	Files              map[string][]byte
+	Values             []string // YAML; later ones win
+	Release, Namespace string
+	State              json.RawMessage   `json:",omitempty"`
+	Sealed             map[string]string // values by token; empty if unknown
+}
+
+// response is a request for a path, or else the result.
+type response struct {
+	Path string
+
+	Error     string
+	Outputs   map[string]string // YAML by template
+	State     json.RawMessage
+	Generated []string
+}
+
+// pathInfo answers a request for a path.
+type pathInfo struct {
+	Error   string
+	Missing bool
+	IsDir   bool
+	Data    []byte
+}
+
+// findProgram looks beside this program, then in PATH.
+func findProgram() (string, error) {
+	if self, err := os.Executable(); err == nil {
+		if path, err := exec.LookPath(filepath.Join(filepath.Dir(self), programName)); err == nil {
+			return path, nil
+		}
+	}
+	path, err := exec.LookPath(programName)
+	if err != nil {
+		return "", errors.New("Helm and Kustomize need the program " + programName + "; install it beside gitopsd and gitopsctl")
+	}
+	return path, nil
+}
+
+// running limits the programs that run at once, each of which may use much memory.
+var running = make(chan struct{}, min(2, runtime.NumCPU()))
+
+// runProgram returns the result of a request. An error means that the program gave none, which may not happen again.
+func runProgram(ctx context.Context, req request, answer func(path string) pathInfo) (res response, err error) {
+	program, err := findProgram()
+	if err != nil {
+		return res, err
+	}
+	select {
+	case running <- struct{}{}:
+		defer func() { <-running }()
+	case <-ctx.Done():
+		return res, ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(ctx, renderTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program)
+	var stderr headBuffer
+	cmd.Env, cmd.Stderr = []string{"GOTRACEBACK=none"}, &stderr
+	stdin, err := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	if err := errors.Join(err, outErr); err != nil {
+		return res, err
+	}
+	if err := cmd.Start(); err != nil {
+		return res, err
+	}
+	limited := &io.LimitedReader{R: stdout, N: maxOutput}
+	send, receive := json.NewEncoder(stdin), json.NewDecoder(limited)
+	req.Version = protocolVersion
+	for err = send.Encode(req); err == nil; err = send.Encode(answer(res.Path)) {
+		res = response{}
+		if err = receive.Decode(&res); err != nil || res.Path == "" || answer == nil {
+			break
+		}
+	}
+	isLate := ctx.Err() != nil
+	if err == nil || limited.N == 0 {
+		cancel()
+	}
+	_ = cmd.Wait() // the response is the result
+	switch {
+	case err == nil:
+		return res, nil
+	case isLate:
+		return res, fmt.Errorf("rendering took longer than %s; look for a loop in the templates", renderTimeout)
+	case limited.N == 0:
+		return res, fmt.Errorf("the rendered output exceeds %d MiB; look for a loop in the templates", maxOutput>>20)
+	}
+	line, _, _ := strings.Cut(stderr.String(), "\n")
+	return res, fmt.Errorf("%s failed (%s): %s", programName, cmd.ProcessState, line)
+}
+
+// headBuffer keeps the beginning of what is written to it.
+type headBuffer struct{ buf bytes.Buffer }
+
+func (b *headBuffer) String() string { return b.buf.String() }
+
+func (b *headBuffer) Write(p []byte) (int, error) {
+	const size = 500
+	b.buf.Write(p[:max(0, min(len(p), size-b.buf.Len()))])
+	return len(p), nil
+}

@@ -1,0 +1,114 @@
+package kubernetes
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// service is a Kubernetes Service.
+type service struct {
+	backends  []*workload
+	name      string            // fully qualified
+	protocols map[uint16]string // appProtocol by port
+}
+
+func (c *converter) readService(o *object) {
+	spec := o.top().get("spec")
+	kind := spec.get("type").oneOf("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
+	s := &service{name: serviceDomain(o.namespace, o.name), protocols: map[uint16]string{}}
+	c.services[o.ref("", o.name)] = s
+	front := manifest.Frontend{Name: s.name, Headless: spec.get("clusterIP").str() == "None"}
+	front.NotReady = spec.get("publishNotReadyAddresses").isTrue() && front.Headless
+	labels := spec.get("selector").stringMap()
+	for path, usual := range map[string]string{"sessionAffinity": "None", "internalTrafficPolicy": "Cluster"} {
+		if value := spec.get(path).str(); value != "" && value != usual {
+			spec.get(path).notice("has no effect; connections go to all ready pods in turn")
+		}
+	}
+	if address := spec.get("clusterIP"); address.str() != "" && !front.Headless {
+		address.notice("has no effect; use the Service's name")
+	}
+	switch pod := labels[podNameLabel]; {
+	case kind == "ExternalName":
+		c.aliases[s.name] = strings.TrimSuffix(spec.get("externalName").str(), ".")
+	case len(labels) == 0:
+		spec.notice("has no selector, so the Service has no address")
+	default:
+		delete(labels, podNameLabel)
+		s.backends = c.selected(o.namespace, equalLabels(labels))
+		if cut := strings.LastIndexByte(pod, '-'); cut > 0 {
+			ordinal, _ := strconv.Atoi(pod[cut+1:])
+			front.Slot, front.Headless = ordinal+1, true
+			s.backends = slices.DeleteFunc(s.backends, func(w *workload) bool { return w.obj.name != pod[:cut] })
+		}
+		// A job's pods match by accident when a chart gives them the labels of the application.
+		s.backends = slices.DeleteFunc(s.backends, func(w *workload) bool { return w.Job() && !front.Headless })
+		if len(s.backends) == 0 {
+			spec.get("selector").notice("matches no pod of this stack, so the Service has no address")
+		}
+	}
+	c.readServicePorts(s, spec, front, kind)
+}
+
+func (c *converter) readServicePorts(s *service, spec node, front manifest.Frontend, kind string) {
+	mode := ""
+	if spec.get("externalTrafficPolicy").oneOf("Cluster", "Local") == "Local" {
+		mode = manifest.PortModeHost
+	}
+	ports, items := map[*workload][]manifest.FrontendPort{}, spec.get("ports").items()
+	for _, n := range items {
+		p := manifest.FrontendPort{Name: n.get("name").str(), Port: n.get("port").port(), Protocol: n.get("protocol").protocol()}
+		target, nodePort := cmp.Or(n.get("targetPort").str(), n.get("port").str()), n.get("nodePort").port()
+		s.protocols[p.Port] = n.get("appProtocol").str()
+		isPublished := false
+		for _, w := range s.backends {
+			if p.Target = w.findPort(target, p.Protocol); p.Target == 0 {
+				continue
+			}
+			ports[w] = append(ports[w], p)
+			if front.Slot > 0 && p.Target != p.Port {
+				n.get("targetPort").refuse("must equal port in a Service that selects one pod")
+			}
+			if other := w.translated(p); other != 0 && other != p.Target && !front.Headless {
+				n.refuse("leads to port %d of %s, but in another Service to port %d; use different port numbers",
+					p.Target, w.obj, other)
+			}
+			switch published := (manifest.Port{Published: nodePort, Target: p.Target, Protocol: p.Protocol, Mode: mode}); {
+			case kind != "NodePort" && kind != "LoadBalancer":
+			case isPublished || front.Slot > 0:
+				n.refuse("can be published only for all pods of one workload; change the selector, or use an Ingress")
+			default:
+				if kind == "LoadBalancer" {
+					published.Published = p.Port
+				}
+				c.out.Origins[w.Name+".ports"], isPublished = n.pos(), true
+				w.publish(published)
+			}
+		}
+	}
+	s.backends = slices.DeleteFunc(s.backends, func(w *workload) bool { return len(items) > 0 && len(ports[w]) == 0 })
+	for _, w := range s.backends {
+		if w.NetworkMode == "host" {
+			spec.notice("selects %s, which is on the host's network and so has no address under this name", w.obj)
+		}
+		front.Ports = ports[w]
+		w.Frontends, c.out.Origins[w.Name+".frontends"] = append(w.Frontends, front), spec.pos()
+		slices.SortFunc(w.Frontends, func(a, b manifest.Frontend) int { return strings.Compare(a.Name, b.Name) })
+	}
+}
+
+// translated returns the target that a port of the workload's virtual IP has so far, or 0.
+func (w *workload) translated(p manifest.FrontendPort) uint16 {
+	for _, f := range w.Frontends {
+		for _, other := range f.Ports {
+			if !f.Headless && other.Port == p.Port && other.Protocol == p.Protocol {
+				return other.Target
+			}
+		}
+	}
+	return 0
+}

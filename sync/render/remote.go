@@ -1,0 +1,87 @@
+package render
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// RemoteKind is the type of a [Remote].
+type RemoteKind string
+
+// The kinds of remote input.
+const (
+	RemoteChart RemoteKind = "chart" // in an OCI registry or an HTTP repository
+	RemoteGit   RemoteKind = "git"
+	RemoteFile  RemoteKind = "file"
+)
+
+// Remote names input from outside the repository.
+type Remote struct {
+	Kind    RemoteKind
+	URL     string
+	Name    string // of a chart in an HTTP repository
+	Version string // a chart's version or range, or a Git ref
+	// Digest pins the content: sha256:HEX, or a commit. Other content is an error.
+	Digest string
+	Source string // that needs it; set by [Input.Fetch]
+	// Login returns the credentials for a host. It may be nil.
+	Login func(host string) (user, password string) `json:"-"`
+}
+
+// Download is the content of a [Remote]. The paths of a chart are relative to its root, and a file has the path "".
+type Download struct {
+	Digest string
+	Files  map[string][]byte
+}
+
+// Fetcher downloads remote input. It is called concurrently, and answers from a cache if the digest is known.
+type Fetcher interface {
+	Fetch(ctx context.Context, r Remote) (Download, error)
+}
+
+// Fetch downloads remote input. A rendering in which that failed is not cached.
+func (in *Input) Fetch(ctx context.Context, r Remote) (Download, error) {
+	if in.loader.opts.Fetcher == nil {
+		return Download{}, errors.New("this command downloads nothing")
+	}
+	r.Source, _, _ = strings.Cut(in.Source(), "#") // a preview shares the downloads of its source
+	r.Login = in.loader.opts.Values.Login
+	got, err := in.loader.opts.Fetcher.Fetch(ctx, r)
+	if err != nil {
+		in.SkipCache()
+	}
+	return got, err
+}
+
+// SkipCache keeps the result out of the cache, after a failure that may pass.
+func (in *Input) SkipCache() { in.rendering.addCondition(func(*Loader) bool { return false }) }
+
+// Source returns the name of the source.
+func (in *Input) Source() string { return in.loader.opts.Source }
+
+// Remembered returns the value that the cluster has for the stack's secret [manifest.RememberedName], or nil. The
+// rendering is reused only while the cluster has that value, or the one that the rendering itself gave the secret.
+func (in *Input) Remembered() ([]byte, error) {
+	stack, r := in.rendering.Found.Name, in.rendering
+	read := func(l *Loader) ([]byte, error) {
+		if l.opts.Values.Remembered == nil {
+			return nil, nil
+		}
+		return l.opts.Values.Remembered(stack)
+	}
+	data, err := read(in.loader)
+	if err != nil {
+		in.SkipCache()
+		return nil, fmt.Errorf("read the stack's generated values: %w", err)
+	}
+	r.addCondition(func(l *Loader) bool {
+		now, err := read(l)
+		isOwn := r.Stack != nil && string(now) == string(r.Stack.SecretValues[manifest.RememberedName(stack)])
+		return err == nil && (isOwn || string(now) == string(data))
+	})
+	return data, nil
+}
