@@ -26,7 +26,7 @@ lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|
 as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
-.PHONY: help check race-check build deps unit test acceptance current compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: help check race-check build core kubernetes deps unit test acceptance current compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -37,7 +37,11 @@ check:
 race-check:
 	@.ci/check-tools race
 
-build: check ## build gitopsd, gitopsctl and their helper programs into ./bin
+build: core ## build gitopsd, gitopsctl and their helper programs into ./bin
+	CGO_ENABLED=0 $(GO) build -C cmd/gitops-render -trimpath -buildvcs=false -ldflags '-s -w' -o $(CURDIR)/bin/ .
+
+# Without Helm and Kustomize, which take minutes to compile.
+core: check
 	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
 
 deps: check ## install containerd, runc and nftables where they are missing
@@ -56,7 +60,11 @@ test: check ## run the package tests, a short simulation and, as root, the core 
 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
 	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 45m -skip '$(lab-core)' $(TESTFLAGS) \
-		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab ./fixtures/demo/tour
+		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/conform/kubernetes ./fixtures/lab ./fixtures/demo/tour \
+		./sync/kubernetes
+
+kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
+	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes
 
 current: check deps ## run the core of the lab, the host tests and adoption with containerd 2 and a current Docker
 	@GO=$(GO) .ci/peers .ci/current .ci/test -tags acceptance -count=1 -p 1 -timeout 30m \
@@ -99,10 +107,10 @@ cover: check ## write cover.out and print the coverage of each package
 bench: check deps ## measure speed and memory against their targets
 	.ci/peers $(GO) run ./fixtures/bench $(BENCHFLAGS)
 
-demo: deps build ## run the guided demo and leave it running; NODES=3 runs a cluster
+demo: deps core ## run the guided demo and leave it running; NODES=3 runs a cluster
 	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour up
 
-demo-stop: build ## remove every trace of the demo, of either kind
+demo-stop: core ## remove every trace of the demo, of either kind
 	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour stop
 
 vm: check ## test the demo, the package and a reboot in Debian 12 and 13 and on arm64, under qemu

@@ -14,6 +14,7 @@ contents:
   - {src: gitopsctl, dst: /usr/bin/gitopsctl}
   - {src: gitops-keeper, dst: /usr/bin/gitops-keeper}
   - {src: gitops-ingress, dst: /usr/bin/gitops-ingress}
+  - {src: gitops-render, dst: /usr/bin/gitops-render}
   - {src: systemd/*, dst: /usr/lib/systemd/system/}
   - {src: share/man/man1/*, dst: /usr/share/man/man1/}
   - {src: share/bash-completion/completions/*, dst: /usr/share/bash-completion/completions/}
