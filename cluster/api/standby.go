@@ -27,6 +27,8 @@ type StandbyRef struct {
 	ID string `json:"id"`
 	// Taken is the time of the copy that the caller accepts for a failover. An older one is refused.
 	Taken time.Time `json:"taken,omitzero"`
+	// UndoRestore accepts a copy from before the last restore of the data.
+	UndoRestore bool `json:"undoRestore,omitempty"`
 }
 
 // StandbyPassRequest asks for the changes since an earlier pass.
@@ -66,6 +68,8 @@ type Standby struct {
 	Automatic bool         `json:"automatic,omitempty"`
 	State     StandbyState `json:"state"`
 	Problem   string       `json:"problem,omitempty"`
+	// BeforeRestore says that the data was restored after the copy was made, so a failover undoes the restore.
+	BeforeRestore bool `json:"beforeRestore,omitempty"`
 	// Failure says why the last failover was abandoned.
 	Failure string `json:"failure,omitempty"`
 	// Taken is when the copy equaled the original, or zero if there is none.

@@ -168,12 +168,16 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	if !s.FromLost {
 		cost += ", and any until it stops; " + s.From + " works, so `gitopsctl volume move` would lose none"
 	}
+	if s.BeforeRestore {
+		cost += "; the copy is from before the last restore, so this UNDOES THE RESTORE"
+	}
 	if yes {
 		c.note("%s", cost)
 	} else if err := c.ask(ctx, cost, "--yes"); err != nil {
 		return err
 	}
-	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, api.StandbyRef{ID: s.ID, Taken: s.Taken})); err != nil {
+	ref := api.StandbyRef{ID: s.ID, Taken: s.Taken, UndoRestore: s.BeforeRestore}
+	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref)); err != nil {
 		return err
 	}
 	return c.awaitFailover(ctx, s)

@@ -41,6 +41,7 @@ type puller struct {
 	*job
 	base       string // the pass that the copy is at, or "" if only a scan can tell
 	scanned    time.Time
+	restored   time.Time            // the last restore of the original when the last pass began
 	prefetched map[string]time.Time // by task
 }
 
@@ -66,20 +67,28 @@ func (j *job) keepCopy(ctx context.Context) {
 			v := j.View()
 			e, _ := plan.Standbys.Get(v, j.sb.ID)
 			left := min(delay, e.Value.Policy.Interval.Std()) - time.Since(began)
-			if left <= 0 {
+			if left <= 0 || e.Value.Restored.After(p.restored) { // a restore has made the copy obsolete
 				break
 			}
-			sleep(ctx, min(left, minRetry))
+			select {
+			case <-ctx.Done():
+			case <-j.Changed(v.Index):
+			case <-time.After(left):
+			}
 		}
 	}
 }
 
 // update runs one pass, and returns what the copy holds afterward.
 func (p *puller) update(ctx context.Context) (plan.Copy, error) {
+	v := p.View()
+	e, _ := plan.Standbys.Get(v, p.sb.ID)
+	p.restored = e.Value.LastRestore(v)
 	c, err := p.openCopy()
 	if err != nil {
 		return plan.Copy{}, err
 	}
+	c.Restored = p.restored
 	before, err := c.Recover()
 	if err != nil || before.Taken.IsZero() || time.Since(p.scanned) > rescanInterval {
 		p.base = ""

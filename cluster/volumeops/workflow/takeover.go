@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -75,4 +76,16 @@ func (g Group) ReplacedBy(v *state.View) string {
 		}
 	}
 	return ""
+}
+
+// LastRestore returns the log time at which the last successful restore of some of the data stopped its users. It is
+// zero if no such operation is on record.
+func (g Group) LastRestore(v *state.View) (last time.Time) {
+	for _, e := range Operations.All(v) {
+		op := &e.Value
+		if op.Kind == Restore && op.IsDecided() && op.Error == "" && op.HeldAt.After(last) && g.Overlaps(op.volumes()) {
+			last = op.HeldAt
+		}
+	}
+	return last
 }

@@ -16,6 +16,8 @@ const (
 	prepareTimeout = time.Hour
 	// retryDelay is how long an automatic failover waits after one was abandoned.
 	retryDelay = 5 * time.Second
+
+	beforeRestore = "its copy is from before the last restore, which a failover would undo"
 )
 
 // RequestFailover returns the change that begins a manual failover, and a message for the user.
@@ -31,9 +33,9 @@ func RequestFailover(
 		return change, "", api.Conflictf("%s is already failing over, or its standby has changed; see `gitopsctl status`",
 			s.Name())
 	}
-	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken}
+	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken, UndoRestore: ref.UndoRestore}
 	s.Failover.FromLost = reconcile.IsNodeLost(v, s.From())
-	why := checkFailover(v, &s)
+	why := cmp.Or(checkFailover(v, &s), checkRestore(v, &s))
 	if why == "" {
 		why = s.Volumes.CheckTakeover(v, now, s.To)
 	}
@@ -86,9 +88,17 @@ func checkFailover(v *state.View, s *Standby) string {
 	return cmp.Or(checkPortable(v, s), s.Volumes.CheckDestination(v, s.To))
 }
 
+// checkRestore refuses a copy from before a restore, unless an operator has accepted that.
+func checkRestore(v *state.View, s *Standby) string {
+	if s.isBeforeRestore(v) && !s.Failover.UndoRestore {
+		return beforeRestore
+	}
+	return ""
+}
+
 // checkAutomatic returns why the service must not fail over without an operator, or "".
 func checkAutomatic(v *state.View, now reconcile.Now, s *Standby) string {
-	if why := checkFailover(v, s); why != "" {
+	if why := cmp.Or(checkFailover(v, s), checkRestore(v, s)); why != "" {
 		return why
 	}
 	if n, _ := v.Nodes.Get(s.From()); n.Value.Gone != nil && n.Value.Gone.Held {
@@ -150,7 +160,7 @@ func (p *planner) decide(s *Standby) state.Item {
 		item, s.Failover.Fenced = append(item, state.Put(id, t.Version, t.Value)), append(s.Failover.Fenced, id)
 	}
 	s.Failover.Taken, s.Failover.Loss = s.Copy(p.v).Taken, manifest.Duration(s.Loss(p.v, p.now))
-	s.Phase, s.Failure = Installing, ""
+	s.Phase, s.Failure, s.Failover.UndoRestore = Installing, "", s.isBeforeRestore(p.v)
 	return append(item, p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s))...)
 }
 
@@ -166,16 +176,20 @@ func (p *planner) findObstacle(s *Standby) string {
 	case s.Failover.Actor == "":
 		return checkAutomatic(p.v, p.now, s)
 	}
-	if why := checkFailover(p.v, s); why != "" {
+	if why := cmp.Or(checkFailover(p.v, s), checkRestore(p.v, s)); why != "" {
 		return why
 	}
 	return s.Volumes.CheckTakeover(p.v, p.now, s.To)
 }
 
 func describeFailover(v *state.View, s *Standby) string {
-	return fmt.Sprintf("%s failed over from %s to %s and gave up at most %s of writes, those after %s",
+	text := fmt.Sprintf("%s failed over from %s to %s and gave up at most %s of writes, those after %s",
 		s.Name(), v.NodeName(s.From()), v.NodeName(s.To), countSeconds(s.Failover.Loss),
 		s.Failover.Taken.UTC().Format(time.RFC3339))
+	if s.Failover.UndoRestore {
+		text += ", and undid a restore"
+	}
+	return text
 }
 
 func countSeconds(d manifest.Duration) string { return state.Count(int(d.Std().Seconds()), "second") }

@@ -62,6 +62,9 @@ type Standby struct {
 	Stopped Instant   `json:"stopped,omitzero"`
 	Lost    time.Time `json:"lost,omitzero"`
 
+	// Restored remembers [Standby.LastRestore] after the record of that operation is deleted.
+	Restored time.Time `json:"restored,omitzero"`
+
 	Failover Failover `json:"failover,omitzero"`
 	Failure  string   `json:"failure,omitempty"` // why the last failover was abandoned
 }
@@ -73,6 +76,8 @@ type Failover struct {
 	Taken    time.Time         `json:"taken,omitzero"`     // of the accepted copy, and later of the one that was used
 	Loss     manifest.Duration `json:"loss,omitzero"`      // set at the decision
 	Fenced   []string          `json:"fenced,omitempty"`   // tasks on the old data
+	// UndoRestore is set if a copy from before a restore was accepted, and later if such a copy was used.
+	UndoRestore bool `json:"undoRestore,omitempty"`
 }
 
 // Report is a node's progress in a phase. That of To also describes the copy.
@@ -93,6 +98,8 @@ type Copy struct {
 	Taken time.Time     `json:"taken"` // it holds all writes before this time, on the clock of its node
 	Sent  int64         `json:"sent"`
 	Pause time.Duration `json:"pause"`
+	// Restored is the value of [Standby.LastRestore] when its pass began.
+	Restored time.Time `json:"restored,omitzero"`
 }
 
 // From returns the node with the original.
@@ -133,6 +140,20 @@ func (s *Standby) IsActive() bool { return s.Phase == Copying || s.Phase == Prep
 func (s *Standby) Copy(v *state.View) Copy {
 	e, _ := Reports.OnNode(s.To).Get(v, s.ID)
 	return e.Value.Copy
+}
+
+// LastRestore identifies the last restore of the original by a log time, which is zero if there was none.
+func (s *Standby) LastRestore(v *state.View) time.Time {
+	if last := s.Volumes.LastRestore(v); last.After(s.Restored) {
+		return last
+	}
+	return s.Restored
+}
+
+// isBeforeRestore reports whether the copy may hold data that a restore has replaced. It compares no wall clocks.
+func (s *Standby) isBeforeRestore(v *state.View) bool {
+	last := s.Copy(v)
+	return !last.Taken.IsZero() && last.Restored.Before(s.LastRestore(v))
 }
 
 // ageAt returns the age of the copy. Wall clocks can disagree and log time stops without a leader, so the larger

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -163,4 +164,60 @@ func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
 	if w.report(time.Time{}); w.View().Records.Len() > 0 {
 		t.Error("records are left")
 	}
+}
+
+// restore records a finished restore of the database.
+func (w *world) restore(failure string) {
+	w.after(time.Second)
+	w.put(workflow.Operations.Set("restore", workflow.Operation{
+		ID: "restore", Kind: workflow.Restore, Stack: "shop", Phase: workflow.Done, HeldAt: w.now.Log, Error: failure,
+		Parts: []workflow.Part{{Node: "n1", Volumes: w.standby().Volumes}},
+	}))
+}
+
+func TestFailoverDoesNotUndoARestoreUnasked(t *testing.T) {
+	w := newWorld(t)
+	taken := w.now.Wall.Add(time.Hour) // wall clocks do not decide which came first
+	w.report(taken)
+	w.restore("")
+	if st := Status(w.View(), w.now)[0]; st.State != api.StandbyStale || !st.BeforeRestore {
+		t.Errorf("got %+v, want a stale copy from before the restore", st)
+	}
+	w.setGone(&state.Gone{Since: w.now.Log})
+	op, _ := workflow.Operations.Get(w.View(), "restore")
+	w.put(workflow.Operations.Delete("restore", op.Version))
+	w.after(20 * time.Second)
+	w.expect(Copying, ReasonStale)
+
+	ref := api.StandbyRef{ID: w.standby().ID}
+	if _, _, err := RequestFailover(w.View(), w.now, ref, "admin"); api.KindOf(err) != api.Conflict {
+		t.Fatalf("got %v, want a conflict", err)
+	}
+	ref.UndoRestore = true
+	change, _, err := RequestFailover(w.View(), w.now, ref, "admin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.put(change)
+	w.report(taken)
+	w.expect(Installing, ReasonHeld)
+	if text := describeFailover(w.View(), new(w.standby())); !strings.Contains(text, "undid a restore") {
+		t.Errorf("%q does not mention the restore", text)
+	}
+}
+
+func TestPassAfterARestoreIsCurrent(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.restore("the snapshot is damaged")
+	w.expect(Copying, "")
+	w.restore("")
+	w.expect(Copying, ReasonStale)
+	s := w.standby()
+	w.put(Reports.OnNode("n2").Set(s.ID, Report{
+		Phase: s.Phase, Since: s.Since, Copy: Copy{Taken: w.now.Wall, Restored: s.LastRestore(w.View())},
+	}))
+	w.expect(Copying, "")
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Preparing, ReasonHeld)
 }

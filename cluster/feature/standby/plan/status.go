@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -52,6 +53,7 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 		out.Taken, out.Loss, out.OldData = s.Failover.Taken, s.Failover.Loss, old.Value.OldData
 	} else if !last.Taken.IsZero() {
 		out.Age, out.Loss = manifest.Duration(s.ageAt(v, instantOf(now))), manifest.Duration(s.Loss(v, now))
+		out.BeforeRestore = s.isBeforeRestore(v)
 	}
 	switch {
 	case s.Phase == Preparing || s.Phase == Installing:
@@ -65,6 +67,8 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 		out.State, out.Problem = api.StandbyMissing, cmp.Or(out.Problem, "the first copy to "+out.To+" is not complete")
 	case checkFailover(v, s) != "":
 		out.State, out.Problem = api.StandbyBlocked, checkFailover(v, s)
+	case out.BeforeRestore:
+		out.State, out.Problem = api.StandbyStale, strings.TrimSuffix(beforeRestore+"; "+out.Problem, "; ")
 	case out.Loss > s.Policy.MaxAge:
 		out.State = api.StandbyStale
 	default:
@@ -112,6 +116,11 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		cause = ": " + st.Problem
 	}
 	failover := "run `gitopsctl failover " + name + "`"
+	withoutCopy := ""
+	if st.FromLost {
+		withoutCopy = "if " + st.From + " is lost for good, restore a backup with `gitopsctl volume restore " + s.Stack +
+			" --node-lost`, or start empty with `gitopsctl volume forget`"
+	}
 	switch {
 	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":
 		return noticef(ReasonCleanup, "", "%s cannot clean up after the standby of %s%s",
@@ -128,9 +137,14 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		n.Severity = api.SeverityError
 		return n
 	case st.State == api.StandbyMissing:
-		return noticef(ReasonMissing, "", "%s has no standby copy%s", name, cause)
+		return noticef(ReasonMissing, withoutCopy, "%s has no standby copy%s", name, cause)
 	case st.State == api.StandbyBlocked:
 		return noticef(ReasonBlocked, "", "%s cannot fail over%s", name, cause)
+	case st.BeforeRestore && st.FromLost:
+		return noticef(ReasonStale, withoutCopy+"; to undo the restore instead, "+failover,
+			"%s does not fail over by itself: %s", name, beforeRestore)
+	case st.BeforeRestore:
+		return noticef(ReasonStale, "", "%s needs a new standby pass%s", name, cause)
 	case st.FromLost:
 		if cause = ""; s.Policy.Automatic {
 			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")

@@ -89,6 +89,9 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 	s := e.Value
 	var item state.Item
 	isOver := s.Progress(p.v).Done || p.v.Nodes.Ref(s.Worker()) == nil
+	if s.IsActive() {
+		s.Restored = s.LastRestore(p.v)
+	}
 	switch s.Phase {
 	case Copying:
 		p.maintain(&s, want)

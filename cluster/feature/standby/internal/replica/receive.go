@@ -39,6 +39,8 @@ func quoteFailure(err error) string { return url.QueryEscape(fmt.Sprintf("%.1000
 type Copy struct {
 	Dir   string   // for the stamp and the journal
 	Trees []string // whose parents exist
+	// Restored goes into the stamp of a pass. See [plan.Copy].
+	Restored time.Time
 }
 
 func (c Copy) file(names ...string) string { return filepath.Join(c.Dir, filepath.Join(names...)) }
@@ -172,7 +174,9 @@ func (c Copy) Receive(stream io.Reader, name string, asked time.Time) error {
 	if err != nil {
 		return err
 	}
-	stamp, err := json.Marshal(plan.Copy{Taken: asked.Add(summary.Delay).UTC(), Sent: counted.bytes, Pause: summary.Pause})
+	stamp, err := json.Marshal(plan.Copy{
+		Taken: asked.Add(summary.Delay).UTC(), Sent: counted.bytes, Pause: summary.Pause, Restored: c.Restored,
+	})
 	if err != nil {
 		return err
 	}
