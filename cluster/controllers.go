@@ -34,6 +34,9 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),
 		control.OnLeader("restore", l.restore.Run),
 	}
+	if l.cfg.Leases != nil {
+		list = append(list, control.OnLeader("lease-watch", l.restore.After(l.runLeaseWatch)))
+	}
 	if l.cfg.Member != nil {
 		list = append(list,
 			control.OnLeader("raft-config", l.restore.After(l.members.RunRaftConfig)),

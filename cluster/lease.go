@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -30,6 +31,8 @@ type grants struct {
 	fenced map[string]bool
 	// pending is set while the result of a liveness proposal is unknown.
 	pending bool
+	// asked holds the time of each node's last request.
+	asked map[string]time.Time
 }
 
 // fence computes a liveness plan and atomically stops granting leases to the nodes that it declares
@@ -84,6 +87,10 @@ func (n *Node) Lease(ctx context.Context, from string, tasks []string) ([]string
 	}
 	n.grants.mu.Lock()
 	defer n.grants.mu.Unlock()
+	if n.grants.asked == nil {
+		n.grants.asked = map[string]time.Time{}
+	}
+	n.grants.asked[from] = time.Now()
 	granted := []string{}
 	if n.grants.fenced[from] {
 		return granted, nil
@@ -95,6 +102,39 @@ func (n *Node) Lease(ctx context.Context, from string, tasks []string) ([]string
 		}
 	}
 	return granted, nil
+}
+
+// runLeaseWatch is the controller that records which nodes have stopped renewing their leases.
+func (l *leader) runLeaseWatch(ctx context.Context, c control.Leader) error {
+	var watch reconcile.LeaseWatch
+	for seen, isNeeded := uint64(0), false; ; {
+		v, now := c.View(), time.Now()
+		if seen == 0 || control.TablesChanged(v, seen, "tasks", "specs") {
+			isNeeded = watch.Follow(v, now)
+		}
+		seen = v.Index
+		l.grants.mu.Lock()
+		item := watch.Lapses(v, l.grants.asked, now)
+		l.grants.mu.Unlock()
+		if len(item) > 0 {
+			_, err := c.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{item}})
+			if err != nil && !errors.Is(err, control.ErrConflict) {
+				return err
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(leaseRetryInterval):
+		}
+		if !isNeeded {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-c.Changed(seen):
+			}
+		}
+	}
 }
 
 // runLeaseRenewal is the controller that renews the leases of this node's exclusive tasks.

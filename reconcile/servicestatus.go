@@ -118,6 +118,9 @@ func (b *statusBuilder) addTasks(key string) {
 		} else if isRuntimeDown(v, t.Value.Node) {
 			r.Value = withUnknownPhase(r.Value,
 				reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
+		} else if hasLapsedLease(v, t.Value) {
+			r.Value = withUnknownPhase(r.Value, reasonf(converge.ReasonLease,
+				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
