@@ -48,6 +48,9 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 			add("%s is global, and its task on %s will be stopped.", t.Key(), v.NodeName(node))
 		case d.hasData(t, spec):
 			add("%s has a local volume and %s.", t.Key(), fate)
+			if hint := d.relocationHint(t.Stack, spec, node, t.Slot); hint != "" {
+				add("To start %s on another node, %s.", t.Key(), hint)
+			}
 		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):
 			add("%s fits on no other node and %s.", t.Key(), fate)
 		}

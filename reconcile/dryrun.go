@@ -96,6 +96,10 @@ func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
 		if after.Nodes.Len() > 1 && s.Action != ActRemove {
 			s.Places, s.Warnings = d.dry.placements(key), d.portWarnings(key)
 		}
+		if moved := s.countMoves(); moved > 0 && s.Action == ActUpdate {
+			s.Action, s.Reason = ActReplace, reasonf(ReasonDisplaced,
+				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
+		}
 	}
 	for _, s := range d.plan.Steps {
 		key := state.ServiceKey(s.Stack, s.Service)
@@ -107,6 +111,16 @@ func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
 		}
 	}
 	return steps
+}
+
+// countMoves counts the tasks that the step of a dry run takes to another node.
+func (s Step) countMoves() (n int) {
+	for _, p := range s.Places {
+		if p.From != "" {
+			n++
+		}
+	}
+	return n
 }
 
 // dryDecision simulates a decision and returns the services that could not be placed. The services

@@ -41,7 +41,7 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 				steps = append(steps, waitStep(s, *why))
 			}
 		}
-		if spec != nil && s.Service != "" && stopsEveryTask(v, s.Action, spec, spec.Service(s.Service)) {
+		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
 			why := reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
 			if s.Action == ActUpdate {
 				why = reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
@@ -153,7 +153,8 @@ func pendingGate(v *state.View, s Step, spec *manifest.Stack, now Now) *state.Re
 }
 
 // stopsEveryTask reports whether a step stops all ready tasks of a service before a new one is ready.
-func stopsEveryTask(v *state.View, action Action, stack *manifest.Stack, next *manifest.Service) bool {
+func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manifest.Service) bool {
+	action := step.Action
 	if next == nil || next.Job() || (action != ActReplace && action != ActUpdate) {
 		return false
 	}
@@ -164,7 +165,7 @@ func stopsEveryTask(v *state.View, action Action, stack *manifest.Stack, next *m
 		}
 	}
 	switch {
-	case ready == 0:
+	case ready == 0, step.Reason.ID == ReasonDisplaced && step.countMoves() < ready:
 		return false
 	case action == ActUpdate:
 		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()

@@ -266,6 +266,9 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
+	if failover := s.failoverCommand(s.name, target, *vol); failover != "" {
+		return awaitNodeReason("%s. To start it on its standby copy, run %s", out, failover)
+	}
 	out += s.recoveryHint(target, vol)
 	return awaitNodeReason("%s. To abandon the data and start empty on another node, "+
 		"run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))

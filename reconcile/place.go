@@ -225,6 +225,10 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) string {
 	} else if e.Value.Availability != state.Drained {
 		return ""
 	}
-	return fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
+	why := fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status)
+	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {
+		why += ". To start it on another node, " + hint
+	}
+	return why
 }

@@ -1,0 +1,97 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// newTwoNodeWorld deploys a revision on n1, and then adds n2.
+func newTwoNodeWorld(t *testing.T, text string) *world {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", text)
+	w.put(state.Set("n2", state.Node{Name: "n2", Block: "10.2.0.0/20", CPU: 4e9, Memory: 8 << 30}))
+	return w
+}
+
+func (w *world) changeFirstNode(change func(*state.Node)) {
+	e, _ := w.view().Nodes.Get("n1")
+	change(&e.Value)
+	w.put(state.Set("n1", e.Value))
+	w.settle(false)
+}
+
+func (w *world) firstService() reconcile.ServiceStatus {
+	return reconcile.Statuses(w.view())[0].Services[0]
+}
+
+func TestLostNodeSuggestsFailover(t *testing.T) {
+	for words, hasStandby := range map[string]bool{"": false, "standby=manual": true} {
+		w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg "+words)
+		w.changeFirstNode(func(n *state.Node) { n.Gone = &state.Gone{Since: w.now} })
+		got := w.firstService().Reason.Message
+		if strings.Contains(got, "`gitopsctl failover shop/db`") != hasStandby ||
+			strings.Contains(got, "volume forget") == hasStandby {
+			t.Errorf("%q: %s", words, got)
+		}
+	}
+}
+
+func TestDrainSuggestsMoveAndFailover(t *testing.T) {
+	for words, hasStandby := range map[string]bool{"": false, "standby=manual": true} {
+		w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg "+words)
+		impact := fmt.Sprint(reconcile.DrainImpact(w.view(), "n1", w.time()))
+		w.changeFirstNode(func(n *state.Node) { n.Availability = state.Drained })
+		for _, got := range []string{impact, w.firstService().Reason.Message} {
+			if !strings.Contains(got, "volume move") || strings.Contains(got, "failover shop/db") != hasStandby {
+				t.Errorf("%q: %s", words, got)
+			}
+		}
+	}
+}
+
+func TestPlanThatMovesATaskIsNotInPlace(t *testing.T) {
+	const text = "shop\n web web:1"
+	for constraint, want := range map[string]reconcile.Action{
+		"node.hostname==n1": reconcile.ActUpdate, "node.hostname==n2": reconcile.ActReplace,
+	} {
+		w := newTwoNodeWorld(t, text)
+		in := w.readRevision("apps", text)
+		in.Bundle.Stacks[0].Service("web").Placement.Constraints = []string{constraint}
+		plan, err := reconcile.Forecast(w.view(), in, w.time())
+		if err != nil || len(plan.Steps) != 1 || plan.Steps[0].Action != want {
+			t.Errorf("%s: got %+v, %v; want %s", constraint, plan.Steps, err, want)
+		}
+	}
+}
+
+func TestTaskWithoutLeaseRenewalsIsNotHealthy(t *testing.T) {
+	w := newTwoNodeWorld(t, "shop\n db db:1 exclusive\n web web:1")
+	var watch reconcile.LeaseWatch
+	asked, now := map[string]time.Time{}, w.now
+	after := func(d time.Duration, want reconcile.Health) {
+		t.Helper()
+		now = now.Add(d)
+		v := *w.view()
+		v.Format = state.StandbyFormat
+		watch.Follow(&v, now)
+		if item := watch.Lapses(&v, asked, now); len(item) > 0 {
+			w.put(item...)
+		}
+		if all := reconcile.Statuses(w.view())[0].Services; all[0].Health != want || all[1].Health != reconcile.Healthy {
+			t.Fatalf("db is %s and web is %s, want db %s", all[0].Health, all[1].Health, want)
+		}
+	}
+	after(0, reconcile.Healthy) // a new leader has had no request yet
+	asked["n1"] = now
+	after(5*time.Second, reconcile.Healthy)
+	after(3*time.Second, reconcile.Degraded)
+	watch, asked = reconcile.LeaseWatch{}, map[string]time.Time{} // the next leader keeps the record
+	after(time.Second, reconcile.Degraded)
+	asked["n1"] = now
+	after(0, reconcile.Healthy)
+}
