@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,8 +29,9 @@ func (r *Runtime) RegistryAccess(ctx context.Context, host string) (user, passwo
 	return user, password, certDir, slices.Contains(r.o.PlainHTTP, host), err
 }
 
-// ExportLayout writes one platform of an image on this node to dir, as an OCI image layout.
-func (r *Runtime) ExportLayout(ctx context.Context, dgst, platform, dir string) error {
+// ExportLayout writes one platform of an image on this node to dir, as an OCI image layout. Layers that the node has
+// only in unpacked form come from the registry of ref, with the login of [worker.Puller].
+func (r *Runtime) ExportLayout(ctx context.Context, ref, dgst, platform, dir string) error {
 	ctx = r.in(ctx)
 	match, err := matcher(platform)
 	if err != nil {
@@ -43,7 +46,11 @@ func (r *Runtime) ExportLayout(ctx context.Context, dgst, platform, dir string) 
 		return wrap(err, "export image %s", dgst)
 	}
 	for _, part := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
-		if err := r.copyBlob(ctx, part.Digest, dir); err != nil {
+		err := r.copyBlob(ctx, part.Digest, dir)
+		if errors.Is(err, fs.ErrNotExist) { // a pull skips the layers that another image has unpacked
+			err = r.fetchBlob(ctx, ref, root.Digest, part, dir)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -70,6 +77,38 @@ func (r *Runtime) copyBlob(ctx context.Context, d digest.Digest, dir string) err
 		return err
 	}
 	defer from.Close()
+	return writeLayoutBlob(dir, d, from)
+}
+
+// fetchBlob downloads a blob of an image into a layout. copyBlob has validated its digest.
+func (r *Runtime) fetchBlob(
+	ctx context.Context, ref string, image digest.Digest, part ocispec.Descriptor, dir string,
+) error {
+	n, err := named(ref)
+	if err != nil {
+		return err
+	}
+	tried := fmt.Sprintf("fetch layer %.19s of image %s", part.Digest, ref)
+	fetcher, err := r.resolver(ctx).Fetcher(ctx, pinned(n, image))
+	if err != nil {
+		return r.registryError(ctx, err, tried, n)
+	}
+	from, err := fetcher.Fetch(ctx, part)
+	if err != nil {
+		return r.registryError(ctx, err, tried, n)
+	}
+	defer from.Close()
+	verifier := part.Digest.Verifier()
+	if err := writeLayoutBlob(dir, part.Digest, io.TeeReader(io.LimitReader(from, part.Size), verifier)); err != nil {
+		return r.registryError(ctx, err, tried, n)
+	}
+	if !verifier.Verified() {
+		return wrongContent(tried, n)
+	}
+	return nil
+}
+
+func writeLayoutBlob(dir string, d digest.Digest, from io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(layoutPath(dir, d)), 0o700); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ const (
 // Runtime gives other programs access to images. cluster/containerd implements it.
 type Runtime interface {
 	RegistryAccess(ctx context.Context, host string) (user, password, certDir string, plain bool, err error)
-	ExportLayout(ctx context.Context, digest, platform, dir string) error
+	ExportLayout(ctx context.Context, ref, digest, platform, dir string) error
 }
 
 // Config holds the dependencies of the feature.

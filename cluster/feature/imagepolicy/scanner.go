@@ -27,7 +27,7 @@ const (
 	maxField    = 64        // characters
 )
 
-// runScanner scans the node's copy of an image, so it needs no registry and also works for built and imported ones.
+// runScanner scans the node's copy of an image, so it also works for built and imported ones.
 // Only one may run at a time.
 func (g *gate) runScanner(ctx context.Context, rule *policy.ScanRule, t target) ([]api.Vulnerability, error) {
 	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
@@ -38,7 +38,7 @@ func (g *gate) runScanner(ctx context.Context, rule *policy.ScanRule, t target) 
 	}
 	defer os.RemoveAll(dir)
 	export := func() error {
-		return g.cfg.Runtime.ExportLayout(ctx, t.Digest, t.Platform, filepath.Join(dir, "image"))
+		return g.cfg.Runtime.ExportLayout(ctx, t.Ref, t.Digest, t.Platform, filepath.Join(dir, "image"))
 	}
 	err := export()
 	if errors.Is(err, worker.ErrNotFound) { // the leader checks a refresh before any node has pulled
