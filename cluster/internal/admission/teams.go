@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -206,6 +207,8 @@ func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out
 		why := "it was not checked yet; run `gitopsctl sync`"
 		if err, asked := in.access[image]; asked && err == nil {
 			continue
+		} else if errors.Is(err, worker.ErrImageDenied) { // its text advises a login that all sources could use
+			why = "the registry denied access: the image does not exist or needs a login"
 		} else if asked {
 			why = err.Error()
 		}
