@@ -66,6 +66,8 @@ type StoreSpec struct {
 type StoreRequest struct {
 	Name   string `json:"name"`
 	Rotate bool   `json:"rotate,omitzero"` // a refresh also replaces leased credentials
+	// DropKeys names the keys whose removal from the store a refresh accepts.
+	DropKeys []string `json:"dropKeys,omitempty"`
 }
 
 // StoreInfo is a secret store with its users.

@@ -94,22 +94,26 @@ func (c *cli) storeListCmd() *cobra.Command {
 }
 
 func (c *cli) storeRefreshCmd() *cobra.Command {
-	var rotate bool
+	var request api.StoreRequest
 	cmd := &cobra.Command{
 		Use: "refresh NAME", Short: "Read a secret store again now",
-		Long: "Read the paths of a store again. Tasks whose values changed are replaced.\n\n" +
-			"Exit codes: 0 success, 2 error.",
+		Long: `Read the paths of a store again, and wait up to 2 minutes for the reads. Tasks whose values changed
+are then replaced. A path that has lost a key keeps its last values, unless --drop-key names the key.
+
+Exit codes: 0 success, 2 error, such as a path that could not be read.`,
 		Example: "  gitopsctl store refresh vault --rotate",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.only(); err != nil {
 				return err
 			}
-			request := api.StoreRequest{Name: args[0], Rotate: rotate}
+			request.Name = args[0]
 			return c.operate(cmd.Context(), api.StoreRefresh.With(api.Operation{}, request))
 		},
 	}
-	cmd.Flags().BoolVar(&rotate, "rotate", false, "also replace all leased credentials")
+	cmd.Flags().BoolVar(&request.Rotate, "rotate", false, "also replace all leased credentials")
+	cmd.Flags().StringArrayVar(&request.DropKeys, "drop-key", nil,
+		"accept that this `key` was removed from the store (repeatable)")
 	return cmd
 }
 

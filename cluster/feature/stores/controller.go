@@ -83,13 +83,14 @@ func (k *keeper) run(ctx context.Context) {
 	}
 }
 
-func (k *keeper) step(ctx context.Context) error {
+func (k *keeper) step(ctx context.Context) (err error) {
 	d, exists := definitions.Get(k.leader.View(), k.store)
 	if !exists {
 		return nil
 	}
 	if d.Version != k.version {
 		k.version, k.due, k.tokenDue = d.Version, map[string]time.Time{}, time.Time{}
+		defer func() { k.passes.Store(k.store, pass{d.Version, err}) }()
 	}
 	maps.DeleteFunc(k.due, func(_ string, at time.Time) bool { return !time.Now().Before(at) })
 	p, err := k.provider(d.Value)

@@ -77,6 +77,31 @@ func deleteValues(v *state.View, key string) state.Item {
 	return changes
 }
 
+// checkKeys returns an error if new values lack a key of the stored ones, which would unset a variable in the tasks.
+func checkKeys(v *state.View, key, store string, next manifest.VariableSet, drop []string) error {
+	kept := map[string]bool{}
+	for _, variable := range next.Variables {
+		kept[variable.Name] = true
+	}
+	listing, _ := listings.Get(v, key)
+	var gone []string
+	for _, variable := range listing.Value.Variables {
+		if !kept[variable.Name] && !slices.Contains(drop, variable.Name) {
+			gone = append(gone, fmt.Sprintf("%.80q", variable.Name))
+		}
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the path no longer has %s; restore each key, or confirm with "+
+		"`gitopsctl store refresh %s --drop-key KEY`", firstFew(gone, ", "), store)
+}
+
+// Refusal implements [secrets.StoreReader].
+func (s *service) Refusal(source string, read manifest.StoreRead) string {
+	return refusal(s.View(), reference{StoreRead: read, Source: source})
+}
+
 // refusal says why a reference may not be read, or is empty.
 func refusal(v *state.View, r reference) string {
 	d, exists := definitions.Get(v, r.Store)
@@ -97,14 +122,16 @@ func (s *service) provider(d definition) (provider, error) {
 }
 
 // read reads a reference and commits what changed. A failure of the store is recorded, not returned, and leaves the
-// values as they are. The caller holds the store's lock.
-func (s *service) read(ctx context.Context, leader control.State, key string, e state.Entry[reference]) error {
+// values as they are. So does a key that is gone, unless drop names it. The caller holds the store's lock.
+func (s *service) read(
+	ctx context.Context, leader control.State, key string, e state.Entry[reference], drop ...string,
+) error {
 	v, next := leader.View(), e.Value
 	var changes state.Item
 	var err error
 	if next.Error = refusal(v, next); next.Error != "" {
 		next.Changed, next.Lease, changes = time.Time{}, "", deleteValues(v, key)
-	} else if changes, err = s.fetch(ctx, v, key, &next); ctx.Err() != nil {
+	} else if changes, err = s.fetch(ctx, v, key, &next, drop); ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
 		next.Error = err.Error()
@@ -116,7 +143,9 @@ func (s *service) read(ctx context.Context, leader control.State, key string, e 
 }
 
 // fetch returns the changes that store new values, and updates the reference.
-func (s *service) fetch(ctx context.Context, v *state.View, key string, r *reference) (state.Item, error) {
+func (s *service) fetch(
+	ctx context.Context, v *state.View, key string, r *reference, drop []string,
+) (state.Item, error) {
 	d, _ := definitions.Get(v, r.Store)
 	p, err := s.provider(d.Value)
 	if err != nil {
@@ -133,6 +162,11 @@ func (s *service) fetch(ctx context.Context, v *state.View, key string, r *refer
 	}
 	if err != nil {
 		return nil, err
+	}
+	if got.LeaseID == "" { // refusing a lease would leave one behind on each attempt
+		if err := checkKeys(v, key, r.Store, set, drop); err != nil {
+			return nil, err
+		}
 	}
 	var old manifest.VariableSet
 	if got.LeaseID+r.Lease == "" && s.Secrets.OpenJSON(key, &old) == nil && slices.Equal(old.Variables, set.Variables) {

@@ -22,9 +22,10 @@ import (
 
 // The reason IDs of this feature.
 const (
-	ReasonRead  = "secret-store.read"
-	ReasonLease = "secret-store.lease"
-	ReasonToken = "secret-store.token"
+	ReasonRead    = "secret-store.read"
+	ReasonLease   = "secret-store.lease"
+	ReasonToken   = "secret-store.token"
+	ReasonPending = "secret-store.pending"
 )
 
 const (
@@ -70,6 +71,7 @@ type service struct {
 	feature.Host
 	command Command
 	locks   sync.Map // a *sync.Mutex by store, held while a reference or lease is worked on
+	passes  sync.Map // the latest pass by store
 }
 
 // New returns the feature. It is idle until a store is defined.
@@ -79,7 +81,7 @@ func New(host feature.Host, command Command) feature.Feature {
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnLeader("stores", s.run)},
 		Operations: []feature.Operation{
-			feature.On(api.StoreSet, s.set), feature.On(api.StoreRemove, remove), feature.On(api.StoreRefresh, refresh),
+			feature.On(api.StoreSet, s.set), feature.On(api.StoreRemove, remove), feature.On(api.StoreRefresh, s.refresh),
 		},
 		Routes:  []api.Route{api.ListStores.Handle(s.list)},
 		Notices: func(v *state.View) []api.Notice { return notices(v, time.Now()) },
@@ -127,18 +129,6 @@ func find(v *state.View, name string) (state.Entry[definition], error) {
 		known = append(known, other)
 	}
 	return e, api.NotFoundf("store", name, known)
-}
-
-func refresh(ctx context.Context, r feature.Request, q api.StoreRequest) (api.Result, error) {
-	e, err := find(r.Leader.View(), q.Name)
-	if err != nil {
-		return api.Result{}, err
-	}
-	if q.Rotate {
-		e.Value.Generation++
-	}
-	return r.Commit(ctx, "requested a refresh of store "+q.Name+"; `gitopsctl store ls` reports the result",
-		definitions.Put(q.Name, e.Version, e.Value))
 }
 
 func remove(ctx context.Context, r feature.Request, q api.StoreRequest) (api.Result, error) {
@@ -216,7 +206,10 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 	for name, e := range tokenErrors.All(v) {
 		add(ReasonToken, "", api.SeverityWarning, "store %s: %s", name, e.Value)
 	}
-	for _, e := range references.All(v) {
+	for key, e := range references.All(v) {
+		if n, isPending := pendingNotice(v, key, e.Value); isPending {
+			all = append(all, n)
+		}
 		if r := e.Value; r.Error != "" && !r.Changed.IsZero() { // without values, the stack itself has the error
 			add(ReasonRead, r.Stack, api.SeverityWarning, "cannot read %s, so tasks keep the last values: %s",
 				r.Origin(), r.Error)

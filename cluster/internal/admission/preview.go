@@ -28,7 +28,9 @@ func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Pre
 	if !isFirst && !slices.Contains(stackSources(rv.View()), b.Source) {
 		return api.Preview{}, api.NotFoundf("source", b.Source, stackSources(rv.View()))
 	}
-	in, err := rv.review(ctx, &Loaded{Bundle: b}, nil)
+	loaded := &Loaded{Bundle: b}
+	rv.failRefused(loaded)
+	in, err := rv.review(ctx, loaded, nil)
 	if err != nil {
 		return api.Preview{}, err
 	}
@@ -53,6 +55,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
 	}
+	rv.failRefused(loaded)
 	in, err := rv.review(ctx, loaded, nil)
 	if err != nil {
 		return api.Preview{}, err

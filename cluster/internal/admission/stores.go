@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -34,13 +35,40 @@ func (p *Pipeline) loadWithStores(ctx context.Context, src Source, rev manifest.
 
 // failUnread fails the stacks that were rendered without the values of a reference. causes explains them.
 func failUnread(loaded *Loaded, causes []manifest.Problem) {
+	failReads(loaded, func(p manifest.Problem) string {
+		if i := slices.IndexFunc(causes, func(c manifest.Problem) bool { return c.Line == p.Line }); i >= 0 {
+			return causes[i].Message
+		}
+		return p.Message
+	})
+}
+
+// failRefused fails the stacks of a plan that refer to a path that their source may not read.
+func (rv *Reviewer) failRefused(loaded *Loaded) {
+	source := loaded.Bundle.Source
+	failReads(loaded, func(p manifest.Problem) string {
+		if rv.cfg.Secrets.Stores == nil {
+			return ""
+		}
+		// A bundle from a client has no StoreReads, but each notice starts with the origin.
+		origin, _, _ := strings.Cut(p.Message, " ")
+		store, path, _ := strings.Cut(origin, ":")
+		if why := rv.cfg.Secrets.Stores.Refusal(source, manifest.StoreRead{Store: store, Path: path}); why != "" {
+			return "cannot read " + origin + ": " + why
+		}
+		return ""
+	})
+}
+
+// failReads turns the notice of an unread reference into an error of its stack, if explain returns a message for it.
+func failReads(loaded *Loaded, explain func(manifest.Problem) string) {
 	b := *loaded.Bundle
 	for _, p := range loaded.Bundle.Problems {
 		if p.Rule != manifest.RuleStoreUnread {
 			continue
 		}
-		if i := slices.IndexFunc(causes, func(c manifest.Problem) bool { return c.Line == p.Line }); i >= 0 {
-			p.Message = causes[i].Message
+		if p.Message = explain(p); p.Message == "" {
+			continue
 		}
 		p.Severity = manifest.Error
 		// Its other problems may follow from the missing values.

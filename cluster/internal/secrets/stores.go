@@ -14,6 +14,8 @@ type StoreReader interface {
 	Supply(
 		ctx context.Context, leader control.State, source string, reads []manifest.StoreRead, keep bool,
 	) ([]manifest.Problem, error)
+	// Refusal says why a source may not read a path, or is empty. It contacts no store.
+	Refusal(source string, read manifest.StoreRead) string
 }
 
 // StoreValuesName returns the name of the secret that holds the [manifest.VariableSet] of a reference. It is among

@@ -1,0 +1,61 @@
+package stores
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// pendingNotice reports values that are newer than the release of a stack that is not being updated.
+func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
+	e, _ := v.Stacks.Get(r.Stack)
+	st := &e.Value
+	if st.Applied == nil || st.Removing || st.Source != r.Source {
+		return api.Notice{}, false
+	}
+	// The listing is written only when the values change.
+	if listing, _ := listings.Get(v, key); !listing.At.After(runningSince(st)) {
+		return api.Notice{}, false
+	}
+	why := holdOf(v, st)
+	message := fmt.Sprintf("%s has new values, but the stack is %s, so tasks may still have the earlier ones",
+		r.Origin(), why)
+	return api.Notice{
+		Stack: r.Stack, Severity: api.SeverityWarning, Reason: state.Reason{ID: ReasonPending, Message: message},
+		Action: "see what holds the stack with `gitopsctl status " + r.Stack + "`",
+	}, why != ""
+}
+
+// runningSince returns the log time at which the oldest release that tasks may run was first applied.
+func runningSince(st *state.Stack) time.Time {
+	release, since := st.Applied.Release, st.Outcome.Started
+	if st.Outcome.Kind != state.Deployed && st.Stable != nil {
+		release = st.Stable.Release
+	}
+	for _, o := range st.History {
+		if o.Release == release && o.Started.Before(since) {
+			since = o.Started
+		}
+	}
+	return since
+}
+
+// holdOf names the state that keeps a stack from taking new values, or is empty.
+func holdOf(v *state.View, st *state.Stack) string {
+	switch status, _ := reconcile.StatusOf(v, st.Name); {
+	case status.Sync == reconcile.Blocked || status.Sync == reconcile.Failed:
+		return string(status.Sync)
+	case status.Outcome.Kind == state.RolledBack || status.Outcome.Kind == state.Stalled:
+		return string(status.Outcome.Kind)
+	case status.Suspended:
+		return "suspended"
+	case st.Pinned != nil:
+		return "pinned"
+	case st.Waits != nil && !reconcile.IsBuilding(st):
+		return "waiting for a sync window"
+	}
+	return ""
+}
