@@ -79,7 +79,7 @@ func (j *job) admitImage(ctx context.Context, c *manifest.Container, img Image) 
 		return nil
 	}
 	beginCall(ctx, ReasonPulling, "checking image %s against policy", c.Image)
-	refusal := j.cfg.gate.Check(ctx, GatedImage{
+	refusal := j.cfg.gate.Check(PullAs(ctx, team.Scope{Source: j.source, Stack: j.task.Stack}), GatedImage{
 		Stack: j.task.Stack, Ref: c.Image, Digest: img.Digest, Platform: c.Platform, IsBuilt: c.IsBuilt(),
 	})
 	if refusal == nil {
