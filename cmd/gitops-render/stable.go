@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/base32"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -85,11 +86,46 @@ func (s *stableValues) functions() template.FuncMap {
 			return values
 		},
 	}
+	out["b64enc"] = s.encoder(base64.StdEncoding.EncodeToString)
+	out["b32enc"] = s.encoder(base32.StdEncoding.EncodeToString)
+	for _, name := range []string{"toJson", "toRawJson", "toPrettyJson"} {
+		encode, _ := original[name].(func(any) string) // as Sprig declares them
+		out[name] = func(v any) string { return s.escapeInJSON(encode(v)) }
+		out["must"+strings.ToUpper(name[:1])+name[1:]] = out[name]
+	}
 	for _, name := range slices.Concat(randomFunctions, derivingFunctions) {
 		f := reflect.ValueOf(original[name])
 		out[name] = reflect.MakeFunc(f.Type(), func(args []reflect.Value) []reflect.Value { return s.call(name, f, args) }).Interface()
 	}
 	return out
+}
+
+// encoder returns a function that encodes the real value of a sealed variable. The result for a secret is secret too.
+func (s *stableValues) encoder(encode func([]byte) string) func(string) string {
+	return func(text string) string {
+		for token, value := range s.sealed {
+			if value != "" && strings.Contains(text, token) { // a client does not know it, and keeps the token
+				text, s.derived = strings.ReplaceAll(text, token, value), append(s.derived, value)
+			}
+		}
+		encoded := encode([]byte(text))
+		if slices.ContainsFunc(s.secrets(), func(secret string) bool { return strings.Contains(text, secret) }) {
+			s.derived = append(s.derived, encoded)
+		}
+		return encoded
+	}
+}
+
+// escapeInJSON replaces each token whose value JSON would write differently.
+func (s *stableValues) escapeInJSON(text string) string {
+	for token, value := range s.sealed {
+		if strings.Contains(text, token) && strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' }) {
+			quoted, _ := json.Marshal(value) // a string
+			escaped := string(quoted[1 : len(quoted)-1])
+			text, s.derived = strings.ReplaceAll(text, token, escaped), append(s.derived, value, escaped)
+		}
+	}
+	return text
 }
 
 func (s *stableValues) reveal(text string) (revealed string, hasToken bool) {

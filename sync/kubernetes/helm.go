@@ -219,6 +219,7 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		}
 		req.Values = append(req.Values, text)
 	}
+	l.warnAboutUpgrades(r)
 	res, err := runProgram(ctx, request{Helm: req}, nil)
 	switch {
 	case err != nil:
@@ -235,6 +236,23 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		l.after.Releases[key], l.generated = res.State, append(l.generated, res.Generated...)
 	}
 	return res.Outputs
+}
+
+// warnAboutUpgrades reports the hooks that ask whether a release is an upgrade, since they may never run.
+func (l *loader) warnAboutUpgrades(r *release) {
+	for _, file := range slices.Sorted(maps.Keys(r.files)) {
+		text := string(r.files[file])
+		before, _, asks := strings.Cut(text, ".Release.IsUpgrade")
+		if !asks || !strings.Contains(text, "helm.sh/hook") || !strings.Contains(file, "templates/") {
+			continue
+		}
+		pos := r.pos
+		if l.isInChart(r, file) {
+			pos = manifest.Pos{File: path.Join(r.dir, file), Line: 1 + strings.Count(before, "\n")}
+		}
+		l.report.Add(manifest.Warn, RuleIgnored, pos, "", "release %s: the hook in %s depends on .Release.IsUpgrade, which "+
+			"is always false, as in `helm template`; if it must run, remove that condition", r.name, file)
+	}
 }
 
 func (l *loader) isInChart(r *release, file string) bool {

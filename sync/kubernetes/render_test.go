@@ -4,6 +4,8 @@ package kubernetes_test
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -179,5 +181,45 @@ func TestSecretThatIsRenderedOnlyOnce(t *testing.T) {
 `))
 	if len(b.Stacks) != 1 || b.Stacks[0].Services[0].Main().Env["password"] == "" {
 		t.Error("the Secret is lost:", problemsOf(b))
+	}
+}
+
+func TestEncodedSecrets(t *testing.T) {
+	const password = `hunter2"\/x`
+	o := chart(t, `{{- $generated := randAlphaNum 14 }}
+{{- if .Release.IsUpgrade }}{kind: Job, metadata: {annotations: {helm.sh/hook: pre-upgrade}}}{{ end }}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: a}
+spec:
+  containers:
+    - name: a
+      image: a
+      env:
+        - {name: BASIC, value: {{ printf "u:%s" .Values.password | b64enc }}}
+        - {name: JSON, value: {{ dict "p" .Values.password | toJson | quote }}}
+        - {name: GENERATED, value: {{ printf "u:%s" $generated | b64enc }}}
+`)
+	settings := `stacks: [{name: shop, path: chart, format: helm, values: {password: "${TOKEN}"}}]`
+	if err := os.WriteFile(o.Root+"/gitops.yaml", []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o.Values.Sets[0].Variables[0].Value = password
+	b := load(t, o)
+	if len(b.Stacks) != 1 || !strings.Contains(problemsOf(b), "all.yaml:2: warning: release shop: the hook in") {
+		t.Fatal(problemsOf(b))
+	}
+	var values manifest.SealedValues
+	if err := json.Unmarshal(b.Stacks[0].SecretValues[".values/shop/a"], &values); err != nil {
+		t.Fatal(err)
+	}
+	env := b.Stacks[0].Services[0].Main().Env
+	for name, want := range map[string]string{
+		"BASIC": base64.StdEncoding.EncodeToString([]byte("u:" + password)), "JSON": `{"p":"hunter2\"\\/x"}`, "GENERATED": "dTp",
+	} {
+		if got := values[env[name]]; !strings.HasPrefix(got, want) {
+			t.Errorf("%s is %q, sealed as %q; want %q, sealed", name, env[name], got, want)
+		}
 	}
 }

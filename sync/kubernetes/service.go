@@ -67,6 +67,7 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 		isPublished := false
 		for _, w := range s.backends {
 			if p.Target = w.findPort(target, p.Protocol); p.Target == 0 {
+				n.get("targetPort").notice("is %q, which is no container port of %s, so it gets no connections there", target, w.obj)
 				continue
 			}
 			ports[w] = append(ports[w], p)

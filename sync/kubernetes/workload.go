@@ -2,10 +2,13 @@ package kubernetes
 
 import (
 	"cmp"
+	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -77,7 +80,22 @@ func (c *converter) readWorkload(o *object) {
 	w.Rollback = w.Update
 	c.readPod(w)
 	if len(w.Containers) > 0 {
+		c.labelAnnotations(w)
 		c.workloads = append(c.workloads, w)
+	}
+}
+
+var checksumAnnotation = regexp.MustCompile(`(?i)checksum|hash|sha\d`)
+
+// labelAnnotations makes a changed annotation replace the pods. It omits checksums and secrets, which could be guessed
+// from the label; a change of the data itself replaces them anyway.
+func (c *converter) labelAnnotations(w *workload) {
+	annotations := maps.Clone(w.annotations)
+	maps.DeleteFunc(annotations, func(name, value string) bool {
+		return name == indexAnnotation || checksumAnnotation.MatchString(name) || c.hasGenerated(value) || sops.HasCiphertext([]byte(value))
+	})
+	if len(annotations) > 0 {
+		w.Main().Labels = map[string]string{"pod-annotations": manifest.Hash(annotations)[:12]}
 	}
 }
 
