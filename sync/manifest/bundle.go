@@ -14,6 +14,8 @@ type Bundle struct {
 	Automation Automation `json:"-"`
 	// StoreReads lists the references to secret stores, including those of broken stacks.
 	StoreReads []StoreRead `json:"-"`
+	// Incomplete is set if a stack failed for a reason that may pass, such as a download.
+	Incomplete bool `json:"-"`
 	// Blobs locates each file that the stacks mount, by digest. It is not part of any hash.
 	Blobs map[string]BlobRef `json:"-"`
 	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.

@@ -58,7 +58,10 @@ func (in *Input) Fetch(ctx context.Context, r Remote) (Download, error) {
 }
 
 // SkipCache keeps the result out of the cache, after a failure that may pass.
-func (in *Input) SkipCache() { in.rendering.addCondition(func(*Loader) bool { return false }) }
+func (in *Input) SkipCache() {
+	in.rendering.isIncomplete = true
+	in.rendering.addCondition(func(*Loader) bool { return false })
+}
 
 // Source returns the name of the source.
 func (in *Input) Source() string { return in.loader.opts.Source }

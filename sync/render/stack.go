@@ -16,9 +16,10 @@ type Rendering struct {
 	Problems []manifest.Problem
 	Survey   *StackSurvey // nil unless this is a survey
 
-	storeReads []manifest.StoreRead
-	isDeclared bool                 // see Plan
-	conditions []func(*Loader) bool // on the cluster's values, under which it can be reused
+	storeReads   []manifest.StoreRead
+	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
+	isDeclared   bool                 // see Plan
+	conditions   []func(*Loader) bool // on the cluster's values, under which it can be reused
 }
 
 func (r *Rendering) addCondition(holds func(*Loader) bool) {

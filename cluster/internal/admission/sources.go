@@ -45,7 +45,7 @@ type Loaded struct {
 	Bundle   *manifest.Bundle
 	Policy   policy.Source // set for a policy source, whose Bundle has no stacks
 	Unsigned *state.Reason // set if the signature is missing or the signer is not allowed
-	// Incomplete is set if a submodule or LFS object could not be fetched. The load is then repeated.
+	// Incomplete is set if a submodule, an LFS object or a download could not be fetched. The load is then repeated.
 	Incomplete bool
 	// Read returns the bytes of a blob of the bundle.
 	Read func(ref manifest.BlobRef) ([]byte, error)

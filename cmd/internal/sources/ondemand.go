@@ -31,7 +31,7 @@ func renderFetching(
 			})
 		}
 		manifest.SortProblems(loaded.Bundle.Problems)
-		loaded.Incomplete = co.Incomplete()
+		loaded.Incomplete = co.Incomplete() || loaded.Bundle.Incomplete
 		return loaded, nil
 	}
 }
