@@ -78,11 +78,12 @@ type decision struct {
 	taken  map[string][]address.Subnet // subnets of the nodes that this plan changes
 	nets   map[string]*state.Network   // networks that this plan changes; nil = removes
 
-	changedVolumes map[string]bool // keys of the volume records that this plan writes
-	located        *data.Locator   // set on first use
-	homeRecords    *bool           // whether any volume has one, set on first use
-	retired        int             // highest task generation of any deleted service
-	ports          map[uint16]bool // host ports that this plan chooses
+	changedVolumes map[string]bool   // keys of the volume records that this plan writes
+	located        *data.Locator     // set on first use
+	homeRecords    *bool             // whether any volume has one, set on first use
+	retired        int               // highest task generation of any deleted service
+	ports          map[uint16]bool   // host ports that this plan chooses
+	taskPorts      map[nodePort]bool // dynamic ports in use, built on first use
 
 	ranks       map[string]map[string]int // by stack and service, built on first use
 	candidates  []evictionCandidate       // built on first use
@@ -163,6 +164,8 @@ type stackRun struct {
 
 	// dataBlockers says why services keep their current spec; see checkUpdate.
 	dataBlockers map[string]state.Reason
+
+	gangs map[string]*gangPlan // built on first use
 
 	awaitsSnapshot bool // no update may start; see isSnapshotAwaited
 }

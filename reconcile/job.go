@@ -221,8 +221,30 @@ func (s *stackRun) jobProgress(job string, svc state.Service) (goesOn bool, fail
 }
 
 // RunJob returns the change that runs a job now, and a message for the user. The new tasks carry
-// the request ID. A schedule is not affected.
+// the request ID. A schedule is not affected. The other jobs of its gang run too.
 func RunJob(
+	v *state.View, stack, service, request string, why state.Reason, now time.Time,
+) (state.Item, string, error) {
+	item, message, err := runOneJob(v, stack, service, request, why, now)
+	gangOf := func(svc state.Service) string {
+		spec, _ := v.Specs.Get(svc.Target)
+		return spec.Value.Service.JobLimit.Gang
+	}
+	own, _ := v.Services.Get(state.ServiceKey(stack, service))
+	for key, e := range v.Services.Below(stack + "/") {
+		if name := key[len(stack)+1:]; err == nil && name != service && gangOf(e.Value) != "" && gangOf(e.Value) == gangOf(own.Value) {
+			var more state.Item
+			more, _, err = runOneJob(v, stack, name, request, why, now)
+			item, message = append(item, more...), "gang "+gangOf(e.Value)+" of "+stack+" is starting"
+		}
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	return item, message, nil
+}
+
+func runOneJob(
 	v *state.View, stack, service, request string, why state.Reason, now time.Time,
 ) (state.Item, string, error) {
 	key := state.ServiceKey(stack, service)

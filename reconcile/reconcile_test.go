@@ -512,6 +512,9 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 		for i := range in.Bundle.Stacks {
 			if svc := in.Bundle.Stacks[i].Service(strings.Join(a.Vals[:min(1, len(a.Vals))], "")); svc != nil {
 				w.extend(&svc.Placement, a.Key, a.Vals[1:])
+				if a.Key == "gang" {
+					svc.JobLimit.Gang, svc.Update.Parallelism = "all", 0
+				}
 			}
 		}
 		if a.Key != "constrain" && a.Key != "spread" {

@@ -112,13 +112,14 @@ func (b *statusBuilder) addTasks(key string) {
 			r.Value.Reason = reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
 		}
 		nodeLost := node.Version == 0 || node.Value.Gone != nil || isCutOff(v, t.Value.Node)
-		if nodeLost {
+		switch {
+		case nodeLost:
 			r.Value = withUnknownPhase(r.Value,
 				reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
-		} else if isRuntimeDown(v, t.Value.Node) {
+		case isRuntimeDown(v, t.Value.Node):
 			r.Value = withUnknownPhase(r.Value,
 				reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
-		} else if hasLapsedLease(v, t.Value) {
+		case hasLapsedLease(v, t.Value):
 			r.Value = withUnknownPhase(r.Value, reasonf(converge.ReasonLease,
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}

@@ -81,7 +81,7 @@ func (s *serviceRun) applyMoves(
 			}
 			left, wait := s.stopPredecessors(t, svc, target)
 			item = append(item, left...)
-			if wait || s.awaitsEviction(t, target) {
+			if wait || s.awaitsEviction(t, target) || s.awaitsGang(svc, target) {
 				svc.Watches = true
 				continue
 			}
@@ -151,6 +151,13 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 	}
 	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
 	m.Ready = m.Ready && !urgent
+	if target.JobLimit.Gang != "" {
+		if why := s.placeInGang(&ask, m.Slot); why != "" {
+			s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+			return nil
+		}
+		m.Ready = true
+	}
 	place := s.placeInSlot(&ask, &m, svc, urgent)
 	takesOver := false
 	if place.Node == "" && len(s.outgoingTasks()) > 0 {
@@ -228,6 +235,11 @@ func (s *serviceRun) placeInSlot(
 func (s *serviceRun) assignTask(
 	svc *state.Service, target *manifest.Service, m rollout.Move, node string,
 ) (state.Item, state.Reason) {
+	id := state.TaskID(s.name, s.service, m.Slot, svc.Gen+1)
+	ports, ok := s.allocateTaskPorts(id, node, target)
+	if !ok {
+		return nil, reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
+	}
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
 		return nil, why
@@ -246,7 +258,7 @@ func (s *serviceRun) assignTask(
 	}
 	svc.Gen++
 	t := &state.Task{
-		ID:       state.TaskID(s.name, s.service, m.Slot, svc.Gen),
+		ID:       id,
 		Stack:    s.name,
 		Service:  s.service,
 		Slot:     m.Slot,
@@ -257,6 +269,7 @@ func (s *serviceRun) assignTask(
 		Restart:  svc.Restart,
 		Desired:  state.DesiredRun,
 		Addrs:    addrs,
+		Ports:    ports,
 		Made:     s.now.Log,
 		Why:      m.Why,
 		Images:   s.pinnedDigests(svc.Target, target),

@@ -90,7 +90,7 @@ type StoreReadInfo struct {
 
 var (
 	storeName   = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
-	headerValue = regexp.MustCompile(`^[ -~]*$`)
+	headerValue = regexp.MustCompile(`^[[:print:]]*$`)
 )
 
 // parseBaseURL accepts an HTTP or HTTPS URL to which a path can be appended.

@@ -131,7 +131,8 @@ func Open(runDir string) (*Book, error) {
 		b.table.Tasks = map[string]task{}
 	}
 	if ended, err := b.table.endPauses(cgroups, math.MaxInt64); err == nil { // otherwise the keeper keeps trying
-		return b, b.forgetPause(ended)
+		err = b.forgetPause(ended)
+		return b, err
 	}
 	return b, nil
 }

@@ -121,7 +121,7 @@ func (s *shipper) followTask(ctx context.Context, view *state.View, id string) {
 			Sink: *c.Logging.Sink,
 		}
 		for _, use := range c.Secrets {
-			if use.HoldsValues() && len(manifest.Placeholders(src.Sink.Receiver)) > 0 {
+			if use.HoldsValues() && use.Target == manifest.ValuesTarget && len(manifest.Placeholders(src.Sink.Receiver)) > 0 {
 				src.Values = use
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/filetemplate"
 )
 
 // job is an action with copies of all its inputs, so that its goroutine touches none of the loop's state.
@@ -32,13 +33,15 @@ type job struct {
 	ports        []network.Port // host ports of the service that are not published yet
 	foundVolumes []state.Volume // volumes that the images declare
 
-	hostNames string // see taskMemory.hostNames
+	instances map[string][]filetemplate.Instance // for its templates
+	hostNames string                             // see taskMemory.hostNames
 }
 
 // actionResult is what an action adds to the memory of its task.
 type actionResult struct {
 	err      error
 	images   map[string]Image
+	isStale  bool  // a template has changed that needs a restart
 	drainErr error // the task was stopped before its drain command succeeded
 }
 
@@ -78,7 +81,10 @@ func (w *Worker) startAction(
 			}
 			return e.Value, ok
 		}
-		j.ports = w.newPorts(view, a)
+		j.ports, j.instances = w.newPorts(view, a), w.instancesFor(view, a)
+		if a.Last.Attempt == 0 { // afterward they are its own
+			j.ports = append(j.ports, dynamicPorts(a)...)
+		}
 	}
 	if action.Verb == converge.Kill {
 		m.Unwell(action.Attempt, &j.task.Spec)
@@ -102,6 +108,9 @@ func (w *Worker) startAction(
 		}
 		w.post(ctx, func() {
 			w.recordResult(action, &j.task.Spec, m, out)
+			if action.Verb == verbMaintain && out.err == nil {
+				m.noteStale(out.isStale, action.Attempt, j.task.Slot)
+			}
 			if t := &j.task; out.drainErr != nil {
 				w.pendingEvents = append(w.pendingEvents, state.Event{
 					Kind: converge.EventTrouble, Stack: t.Stack,
@@ -178,7 +187,8 @@ func (j *job) perform(ctx context.Context) actionResult {
 		}
 		return actionResult{err: j.remove(ctx), drainErr: undrained}
 	case verbMaintain:
-		return actionResult{err: j.maintainContainers(ctx)}
+		isStale, err := j.maintainContainers(ctx)
+		return actionResult{err: err, isStale: isStale}
 	case converge.Limit:
 		return actionResult{err: j.updateLimits(ctx)}
 	case converge.Resume:

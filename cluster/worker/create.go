@@ -65,6 +65,13 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			}
 			out.images[c.Name] = img
 		}
+		own, err := j.revealed(c)
+		if out.err = cmp.Or(err, checkNonRoot(c, img)); out.err == nil {
+			out.err = j.writeTemplates(c, &own)
+		}
+		if out.err != nil {
+			return out
+		}
 		mounts, err := j.resolveMounts(ctx, c, img)
 		if err != nil {
 			out.err = err
@@ -79,11 +86,6 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			}
 		}
 		id := containerID(t.ID, c.Name, t.Spec.Name, j.action.Attempt)
-		own := *c
-		own.Env = j.environment(c.Env)
-		if out.err = cmp.Or(j.reveal(&own), checkNonRoot(c, img)); out.err != nil {
-			return out
-		}
 		spec := ContainerSpec{
 			ID: id, Image: c.Image, Digest: img.Digest, Spec: own, Mounts: mounts, NetNS: ns, Hostname: j.hostname(),
 			Domain:  t.Spec.Domainname,

@@ -35,6 +35,9 @@ func (j *job) pull(ctx context.Context) actionResult {
 }
 
 func (j *job) ensureImage(ctx context.Context, c *manifest.Container) (Image, error) {
+	if c.Image == manifest.ScratchImage {
+		return ScratchImage(ctx, j.cfg.Images)
+	}
 	if c.IsBuilt() {
 		return j.builtImage(ctx, c)
 	}

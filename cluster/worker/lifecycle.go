@@ -31,19 +31,24 @@ const verbMaintain converge.Verb = "maintain"
 // maintainRetry is the least time between failed attempts of verbMaintain.
 const maintainRetry = 5 * time.Second
 
-// maintain starts verbMaintain once for each adopted task and each spec change that may need it.
+// maintain starts verbMaintain once for each adopted task, and for each change of its spec or of the addresses in its
+// templates that may need it.
 func (w *Worker) maintain(
 	ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment,
 ) {
-	needsIt := func(c manifest.Container) bool { return c.ReloadSignal != "" || len(c.PostStart) > 0 }
+	needsIt := func(c manifest.Container) bool { return c.ReloadSignal != "" || len(c.PostStart)+len(c.Templates) > 0 }
 	for i := range assigned {
 		a, m := &assigned[i], w.memoryOf(assigned[i].ID)
 		isRetry := m.Trouble != nil && m.Trouble.Reason.ID == ReasonReload && time.Since(m.Trouble.At) > maintainRetry
-		isDue := m.maintainedSpec != a.Task.Spec || isRetry
+		version := a.Task.Spec
+		if instances := w.instancesFor(view, a); instances != nil {
+			version += manifest.Hash(instances)
+		}
+		isDue := m.maintainedSpec != version || isRetry
 		if !isDue || m.Busy || a.Desired == state.DesiredStop {
 			continue
 		}
-		m.maintainedSpec = a.Task.Spec
+		m.maintainedSpec = version
 		if !slices.ContainsFunc(a.Spec.Containers, needsIt) {
 			continue
 		}
@@ -72,7 +77,7 @@ func (w *Worker) reportFailedReloads() {
 	}
 }
 
-func (j *job) maintainContainers(ctx context.Context) error {
+func (j *job) maintainContainers(ctx context.Context) (isStale bool, err error) {
 	for _, c := range j.task.Spec.StartOrder() {
 		id := containerID(j.task.ID, c.Name, j.task.Spec.Name, j.action.Attempt)
 		if !slices.Contains(j.action.Containers, id) {
@@ -82,16 +87,21 @@ func (j *job) maintainContainers(ctx context.Context) error {
 		if err == nil {
 			err = j.reload(ctx, c, now)
 		}
+		if err == nil {
+			var needsRestart bool
+			needsRestart, err = j.refreshTemplates(ctx, c, now)
+			isStale = isStale || needsRestart
+		}
 		if err != nil {
-			return &reasonError{ReasonReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
+			return false, &reasonError{ReasonReload, false, fmt.Errorf("reload the files of %s: %w", c.Name, err)}
 		}
 		if now.Phase == Running {
 			if err := j.postStart(ctx, c, id); err != nil {
-				return err
+				return false, err
 			}
 		}
 	}
-	return nil
+	return isStale, nil
 }
 
 // postStart runs the remaining post_start hooks of a container, and kills it if one fails.

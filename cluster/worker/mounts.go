@@ -53,7 +53,7 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 	if err != nil {
 		return nil, err
 	}
-	out = slices.Concat(out, shared, identity)
+	out = slices.Concat(out, shared, identity, j.templateMounts(c))
 	for _, target := range volumePaths(img) {
 		if taken[target] {
 			continue

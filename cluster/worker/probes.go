@@ -48,7 +48,7 @@ func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Heal
 	if addr := probeAddr(a); addr.IsValid() {
 		host = addr.String()
 	}
-	at := net.JoinHostPort(host, fmt.Sprint(probe.Port))
+	at := net.JoinHostPort(host, fmt.Sprint(cmp.Or(probe.Port, a.Ports[probe.PortName])))
 	switch {
 	case probe.GRPC != nil:
 		return func(ctx context.Context) error { return probeGRPC(ctx, at, *probe.GRPC) }

@@ -38,7 +38,7 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 		Lost: lostAddresses(view, peers),
 	})
 	w.acknowledgeProxy()
-	w.applyPublished(ctx, published)
+	w.applyPublished(ctx, append(published, w.dynamicPublications(assigned)...))
 	w.applyNames(ctx, network.Names{
 		Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned), LANs: w.localLANs(view),
 		Tasks: dnsNamespaces(assigned),

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -20,26 +19,35 @@ func (w *Worker) sealedValues(a *converge.Assignment) (manifest.SealedValues, er
 	}
 	for i := range a.Spec.Containers {
 		c := &a.Spec.Containers[i]
-		at := slices.IndexFunc(c.Secrets, manifest.SecretUse.HoldsValues)
-		if at < 0 {
-			continue
-		}
-		// Another version of the secret may lack a placeholder, which would become a password.
-		_, e, ok := w.cfg.Log.View().SecretOf(c.Secrets[at])
-		if !ok || e.Value.Ref != c.Secrets[at].Ref {
-			return nil, fmt.Errorf("the sealed variables of %s are not stored; run `gitopsctl sync`", c.Name)
-		}
-		data, err := w.cfg.OpenSecret(e.Value)
-		if err != nil {
-			return nil, err
-		}
-		err = json.Unmarshal(data, &values)
-		clear(data)
-		if err != nil {
-			return nil, fmt.Errorf("the sealed variables of %s have an unknown format; upgrade gitopsd", c.Name)
+		for _, use := range c.Secrets {
+			if !use.HoldsValues() {
+				continue
+			}
+			// Another version of the secret may lack a placeholder, which would become a password.
+			_, e, ok := w.cfg.Log.View().SecretOf(use)
+			if !ok || e.Value.Ref != use.Ref {
+				return nil, fmt.Errorf("the sealed variables of %s are not stored; run `gitopsctl sync`", c.Name)
+			}
+			data, err := w.cfg.OpenSecret(e.Value)
+			if err != nil {
+				return nil, err
+			}
+			err = json.Unmarshal(data, &values)
+			clear(data)
+			if err != nil {
+				return nil, fmt.Errorf("the sealed variables of %s have an unknown format; upgrade gitopsd", c.Name)
+			}
 		}
 	}
 	return values, nil
+}
+
+// revealed returns a container as it runs, apart from what its templates add.
+func (j *job) revealed(c *manifest.Container) (manifest.Container, error) {
+	own := *c
+	own.Env = j.environment(c.Env)
+	err := j.reveal(&own)
+	return own, err
 }
 
 // reveal substitutes the placeholders of a container that is about to be created.

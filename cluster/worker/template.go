@@ -33,11 +33,15 @@ func (j *job) taskFields() *strings.Replacer {
 		taskIP = addr.String()
 	}
 	const core = 1e9
-	return strings.NewReplacer(
+	var ports []string
+	for name, port := range j.task.Ports {
+		ports = append(ports, manifest.PortField(name), strconv.Itoa(int(port)))
+	}
+	return strings.NewReplacer(append(ports,
 		manifest.FieldTaskIP, taskIP, manifest.FieldHostname, j.hostname(), manifest.FieldTaskID, fields.Task.ID,
 		manifest.FieldOrdinal, fields.Pod.Ordinal, manifest.FieldNodeIP, nodeIP, manifest.FieldNodeName, j.node.Name,
 		manifest.FieldNodeCPU, fmt.Sprint((int64(j.node.CPU)+core-1)/core),
-		manifest.FieldNodeMemory, fmt.Sprint(int64(j.node.Memory)))
+		manifest.FieldNodeMemory, fmt.Sprint(int64(j.node.Memory)))...)
 }
 
 // expandTemplates fills in the templates of a text. An invalid one stays as written; rendering has reported it.

@@ -115,6 +115,9 @@ type Memory struct {
 	Ended   state.Reason            // why the previous attempt ended
 	Ends    []time.Time             // exit times, for restart_policy.window
 
+	Stale   int       // attempt that must restart, because the output of a template has changed
+	StaleAt time.Time // when it does
+
 	BesideWhy map[string]string // like Why, for each container in Beside
 }
 

@@ -21,6 +21,10 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 		rep.Ended = rep.Reason
 		return p.planCreate(rep, c.Attempt+1, c.Streak, c.Failures)
 	}
+	if p.mem.Stale == c.Attempt { // not a failure either
+		rep.Phase, rep.Retry, rep.Reason, rep.Ended = state.PhaseWaiting, true, staleReason, staleReason
+		return p.planCreate(rep, c.Attempt+1, 0, c.Failures)
+	}
 	killed := p.wasKilled(c.Attempt)
 	failure := c.ExitCode != 0 || c.OOM || killed
 	rep.ExitCode, rep.Reason = c.ExitCode, p.exitReason(c, killed)

@@ -14,6 +14,14 @@ const NeverPassed = "it has never passed: "
 
 const neverPassedAdvice = "; fix the check, or raise start_period and progressDeadline"
 
+// Reasons of templates.
+const (
+	ReasonTemplate        = "template.failed"
+	ReasonTemplateChanged = "template.changed"
+)
+
+var staleReason = state.Reason{ID: ReasonTemplateChanged, Message: "was stopped because the output of a template changed"}
+
 // planRunning handles an attempt whose containers are all running.
 func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	rep.Phase, rep.Health = state.PhaseRunning, p.mem.Health
@@ -52,7 +60,15 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	if rep.Health == state.HealthUnhealthy && p.planUnhealthy(&rep) {
 		return rep
 	}
+	isStale := p.mem.Stale == rep.Attempt
+	if isStale && p.in.Now.Before(p.mem.StaleAt) {
+		p.wake(p.mem.StaleAt)
+	}
 	switch {
+	case isStale && !p.in.Now.Before(p.mem.StaleAt) && !p.isBackingOff():
+		rep.Health, rep.Reason = state.HealthUnready, staleReason
+		p.stopRemaining()
+		return rep
 	case specChanged && !p.hasPhase(Paused):
 		if !p.isBackingOff() {
 			p.applyLimits()

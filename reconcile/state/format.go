@@ -39,6 +39,8 @@ const (
 	VolumePluginFormat = 6
 	// PodFormat is the first log format with frontends, scratch volumes and the other features of Kubernetes pods.
 	PodFormat = 6
+	// ProgramFormat adds programs without an image, templates, dynamic ports and gangs.
+	ProgramFormat = 6
 	// ComposeKeysFormat is the first log format with blkio_config, IPv6, interface names, SELinux relabeling, uts,
 	// cgroup, umask and the restart policy of a joined service.
 	ComposeKeysFormat = 6

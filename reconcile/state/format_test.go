@@ -158,6 +158,10 @@ func fill(v reflect.Value, depth int, path string) {
 		for i := range 2 {
 			fill(v.Index(i), depth+1, fmt.Sprint(path, i))
 		}
+	case reflect.Array:
+		for i := range v.Len() {
+			fill(v.Index(i), depth+1, fmt.Sprint(path, i))
+		}
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
 		for i := range 2 {

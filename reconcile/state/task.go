@@ -32,6 +32,7 @@ type Task struct {
 	Desired  Desired           `json:"desired"`
 	Images   map[string]string `json:"images,omitempty"` // digests known at creation, by container
 	Addrs    map[string]string `json:"addrs,omitempty"`  // network -> address
+	Ports    map[string]uint16 `json:"ports,omitempty"`  // the dynamic ones, by name; format 6
 	Made     time.Time         `json:"made"`             // log time
 	Done     time.Time         `json:"done,omitzero"`    // log time when it was first ready
 	Why      Reason            `json:"why"`              // why it was created

@@ -30,7 +30,7 @@ func (w writer) task(t *Task) writer {
 		key("gen").number(t.Gen)
 	w = w.key("node").text(t.Node).key("spec").text(t.Spec).key("revision").revision(t.Revision)
 	w = w.valueIfSet("restart", t.Restart != 0, t.Restart).key("desired").text(string(t.Desired))
-	w = w.textsIfSet("images", t.Images).textsIfSet("addrs", t.Addrs)
+	w = w.textsIfSet("images", t.Images).textsIfSet("addrs", t.Addrs).valueIfSet("ports", len(t.Ports) > 0, t.Ports)
 	w = w.key("made").time(t.Made).timeIfSet("done", t.Done).key("why").reason(t.Why).reasonIfSet("stopWhy", t.StopWhy)
 	w = w.timeIfSet("tick", t.Tick).textIfSet("request", t.Request).reasonIfSet("end", t.End).
 		timeIfSet("ended", t.Ended)

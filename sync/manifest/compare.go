@@ -83,7 +83,7 @@ func Compare(old, new *Service) (Effect, []Change) {
 		switch job := new.Job(); {
 		case seeds[changes[i].Path]: // a seed is copied only once
 			changes[i].Effect = InPlace
-		case reloaded[changes[i].Path]:
+		case reloaded[changes[i].Path], changesLiveTemplate(new, changes[i].Path):
 			changes[i].Effect = InPlace
 		case lowersMemoryLimit(changes[i]) && !job:
 			changes[i].Effect = Replace

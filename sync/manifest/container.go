@@ -38,6 +38,8 @@ type Container struct {
 	// ScratchVolumes makes the VOLUME paths of the image scratch space instead of data.
 	ScratchVolumes bool `json:"scratchVolumes,omitzero"`
 
+	Templates []FileTemplate `json:"templates,omitempty"`
+
 	// Entrypoint and Command are nil to use the image's. As in Docker, setting Entrypoint clears the image's command.
 	Entrypoint *[]string         `json:"entrypoint,omitempty"`
 	Command    *[]string         `json:"command,omitempty"`
@@ -110,11 +112,12 @@ type Probe struct {
 	Timing Health `json:"timing,omitzero"`
 
 	// Format 6.
-	HTTPS   bool              `json:"https,omitzero"` // the certificate is not verified
-	Headers map[string]string `json:"headers,omitempty"`
-	GRPC    *string           `json:"grpc,omitempty"` // service name for the gRPC health protocol
-	Exec    []string          `json:"exec,omitempty"`
-	Delay   Duration          `json:"delay,omitzero"` // after the container's start, during which it cannot succeed
+	PortName string            `json:"portName,omitempty"` // of a dynamic port, instead of Port
+	HTTPS    bool              `json:"https,omitzero"`     // the certificate is not verified
+	Headers  map[string]string `json:"headers,omitempty"`
+	GRPC     *string           `json:"grpc,omitempty"` // service name for the gRPC health protocol
+	Exec     []string          `json:"exec,omitempty"`
+	Delay    Duration          `json:"delay,omitzero"` // after the container's start, during which it cannot succeed
 }
 
 // Resources limits and reserves what a container uses.

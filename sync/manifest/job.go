@@ -28,4 +28,6 @@ type JobLimit struct {
 	Deadline Duration `json:"deadline,omitzero"`
 	// Parallelism is how many of the Replicas run at once, like Swarm's MaxConcurrent. 0 means all.
 	Parallelism int `json:"parallelism,omitzero"`
+	// Gang names the jobs of the stack whose tasks all start together or not at all. Format 6.
+	Gang string `json:"gang,omitempty"`
 }

@@ -89,7 +89,7 @@ func RememberedName(stack string) string { return SealedPrefix + stack + "/.reme
 
 // HoldsValues reports whether the secret holds the values of the container's placeholders.
 func (u SecretUse) HoldsValues() bool {
-	return u.Target == ValuesTarget && strings.HasPrefix(u.Secret, SealedPrefix)
+	return (u.Target == ValuesTarget || u.Target == TemplateValuesTarget) && strings.HasPrefix(u.Secret, SealedPrefix)
 }
 
 // HasSealedValues reports whether a container has placeholders that its node must substitute.
@@ -147,6 +147,10 @@ func (c Container) MapSealable(f func(string) string) Container {
 	}
 	if c.Entrypoint != nil {
 		c.Entrypoint = new(mapList(*c.Entrypoint))
+	}
+	c.Templates = slices.Clone(c.Templates)
+	for i := range c.Templates {
+		c.Templates[i] = c.Templates[i].MapSealable(f)
 	}
 	c.PostStart, c.PreStop = mapHooks(c.PostStart, f), mapHooks(c.PreStop, f)
 	if sink := c.Logging.Sink; sink != nil && sink.Driver == LogLoki {

@@ -33,7 +33,8 @@ type Service struct {
 	// SRV names single ports for DNS (x-gitops: srv).
 	SRV map[string]PortRange `json:"srv,omitempty"`
 
-	Frontends []Frontend `json:"frontends,omitempty"` // sorted by name; format 6
+	Frontends    []Frontend    `json:"frontends,omitempty"`    // sorted by name; format 6
+	DynamicPorts []DynamicPort `json:"dynamicPorts,omitempty"` // sorted by name; format 6
 	// FSGroup is a group that gets write access to the task's writable volumes. Format 6.
 	FSGroup *uint32 `json:"fsGroup,omitempty"`
 

@@ -26,6 +26,12 @@ func (v *validator) checkContainer(s *Service, c *Container) {
 				m.Source)
 		}
 	}
+	for _, t := range c.Templates {
+		if targets[t.Target] {
+			v.report("mount-twice", s.Name, c.Name+".templates["+t.Target+"]", "a mount has the target %s too; remove one of them", t.Target)
+		}
+		targets[t.Target] = true
+	}
 	v.checkProcess(s, c)
 	secrets := map[string]bool{}
 	for _, u := range c.Secrets {

@@ -63,6 +63,7 @@ func (v *validator) checkService(s *Service) {
 	v.checkUpdatePolicies(s)
 	v.checkStartFirst(s)
 	v.checkJob(s)
+	v.checkGang(s)
 	v.checkStandby(s)
 	v.checkAutoscale(s)
 	if s.Schedule == nil {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -56,6 +57,10 @@ func (rv *Reviewer) imageUsers(
 		for k := range st.Services[i].Containers {
 			c := &st.Services[i].Containers[k]
 			if c.User != "" || c.IsBuilt() { // the tag of a built image may name an earlier build
+				continue
+			}
+			if c.Image == manifest.ScratchImage {
+				users[c.Image] = worker.ScratchUser
 				continue
 			}
 			d, answered := images[c.Image]

@@ -74,6 +74,9 @@ func (rv *Reviewer) ResolveImages(
 func (rv *Reviewer) resolveImage(ctx context.Context, ref reconcile.ImageRef, needsUser bool) (imageInfo, error) {
 	always, never := ref.PullPolicy == manifest.PullAlways, ref.PullPolicy == manifest.PullNever
 	img, err := rv.cfg.Images.Local(ctx, ref.Image, ref.Platform)
+	if ref.Image == manifest.ScratchImage {
+		img, err = worker.ScratchImage(ctx, rv.cfg.Images)
+	}
 	isLocal := err == nil
 	if preferLocal := never || (img.Imported && !always); !preferLocal {
 		// Leave time for the peers if the registry hangs.

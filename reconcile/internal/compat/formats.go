@@ -51,6 +51,7 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 			first(state.RouteRulesFormat, use{"x-gitops: scaleToZero", s.Sleep != nil},
 				use{"a newer route key, such as access", slices.ContainsFunc(s.Routes, isExtendedRoute)}),
 			first(state.PodFormat, use{"Kubernetes objects or a constraint with in", s.UsesPodFeatures()}),
+			first(state.ProgramFormat, use{"image: scratch, a template, a dynamic port or a gang", s.UsesProgramFeatures()}),
 			first(state.AffinityFormat, use{"x-gitops: affinity", len(s.Placement.Affinity) > 0},
 				use{"x-gitops: antiAffinity", len(s.Placement.AntiAffinity) > 0}),
 			first(state.VolumePluginFormat,

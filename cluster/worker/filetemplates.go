@@ -1,0 +1,156 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/filetemplate"
+)
+
+// This file renders the templates of tasks. The files are on the tmpfs for secrets.
+
+// The tasks of a service restart for a changed template one after another.
+const (
+	restartSplay    = 5 * time.Second
+	maxRestartSplay = time.Minute
+)
+
+func (j *job) templatePath(c *manifest.Container, t manifest.FileTemplate) string {
+	return filepath.Join(j.secretDir(), c.Name, "template."+manifest.Hash(t.Target)[:16])
+}
+
+// renderTemplates returns the output of each template of a container, and the variables that they set. own is the
+// container with its values revealed.
+func (j *job) renderTemplates(c, own *manifest.Container) (texts []string, env map[string]string, err error) {
+	values, err := j.sealedValues(&j.task)
+	if err != nil {
+		return nil, nil, err
+	}
+	fields := j.taskFields()
+	reveal := func(text string) string { return values.Reveal(fields.Replace(text)) }
+	texts, env = make([]string, len(c.Templates)), map[string]string{}
+	data := filetemplate.Data{Env: map[string]string{}, Services: j.instances}
+	maps.Copy(data.Env, own.Env)
+	for _, isEnv := range []bool{true, false} { // files can use those variables
+		for i, written := range c.Templates {
+			if written.Env != isEnv {
+				continue
+			}
+			t, set := written.MapSealable(values.Reveal), map[string]string{}
+			t.Text = written.Text // a value in it must not be read as template syntax
+			text, err := filetemplate.Render(t, data)
+			if err == nil && isEnv {
+				err = filetemplate.ParseEnv(text, set)
+			}
+			if err != nil {
+				return nil, nil, &reasonError{converge.ReasonTemplate, true, fmt.Errorf("template %s: %w", t.Target, err)}
+			}
+			for name, value := range set {
+				env[name], data.Env[name] = reveal(value), reveal(value)
+			}
+			texts[i] = reveal(text)
+		}
+	}
+	return texts, env, nil
+}
+
+// writeTemplates writes the templates of a container that is about to be created, and adds their variables to own.
+func (j *job) writeTemplates(c, own *manifest.Container) error {
+	if len(c.Templates) == 0 {
+		return nil
+	}
+	texts, env, err := j.renderTemplates(c, own)
+	if err != nil {
+		return err
+	}
+	for i, t := range c.Templates {
+		if err := writeOwned(j.templatePath(c, t), strings.NewReader(texts[i]), t.UID, t.GID, t.Mode); err != nil {
+			return err
+		}
+	}
+	own.Templates = nil
+	*own = own.MapSealable(func(text string) string {
+		return manifest.EnvFieldPattern.ReplaceAllStringFunc(text, func(field string) string {
+			name := manifest.EnvFieldPattern.FindStringSubmatch(field)[1]
+			if value, ok := env[name]; ok {
+				return value
+			}
+			return "${" + name + "}"
+		})
+	})
+	if own.Env == nil {
+		own.Env = map[string]string{}
+	}
+	maps.Copy(own.Env, env)
+	return nil
+}
+
+func (j *job) templateMounts(c *manifest.Container) (out []HostMount) {
+	for _, t := range c.Templates {
+		out = append(out, HostMount{Type: "bind", Source: j.templatePath(c, t), Target: t.Target, Options: []string{"rbind", "ro"}})
+	}
+	return out
+}
+
+// refreshTemplates renders the templates of a container again. It rewrites those that change in place and signals the
+// container. If another has changed, it leaves the file, so that the difference outlasts a restart of the agent.
+func (j *job) refreshTemplates(ctx context.Context, c *manifest.Container, now Container) (isStale bool, err error) {
+	if len(c.Templates) == 0 {
+		return false, nil
+	}
+	own, err := j.revealed(c)
+	if err != nil {
+		return false, err
+	}
+	texts, _, err := j.renderTemplates(c, &own)
+	if err != nil {
+		return false, fmt.Errorf("%s; the previous content stays", err) //nolint:errorlint // it is no fault of the running task
+	}
+	var signals, marks []string
+	for i, t := range c.Templates {
+		path := j.templatePath(c, t)
+		pending := path + ".unsignaled"
+		if was, _ := os.ReadFile(path); string(was) != texts[i] && !t.IsLive() {
+			isStale = !j.task.Spec.Job() && !c.InitContainer
+		} else if string(was) != texts[i] {
+			if err := cmp.Or(os.WriteFile(pending, []byte(texts[i]), 0o600), overwriteFile(pending, path)); err != nil {
+				return false, err
+			}
+		}
+		if _, err := os.Stat(pending); err == nil {
+			if marks = append(marks, pending); t.OnChange != manifest.ChangeNothing && !slices.Contains(signals, t.OnChange) {
+				signals = append(signals, t.OnChange)
+			}
+		}
+	}
+	for i := 0; i < len(signals) && now.Phase != Created; i++ {
+		if err := j.Signal(ctx, now.ID, signals[i]); err != nil {
+			return false, err
+		}
+		j.log.Info("template changed", "task", j.task.ID, "container", c.Name, "signal", signals[i])
+	}
+	var errs []error
+	for _, mark := range marks {
+		errs = append(errs, os.Remove(mark))
+	}
+	return isStale, errors.Join(errs...)
+}
+
+// noteStale schedules or cancels the restart of an attempt for its templates.
+func (m *taskMemory) noteStale(isStale bool, attempt, slot int) {
+	if !isStale {
+		m.Stale = 0
+	} else if m.Stale != attempt {
+		m.Stale, m.StaleAt = attempt, time.Now().Add(time.Duration(slot-1)*restartSplay%maxRestartSplay)
+	}
+}
