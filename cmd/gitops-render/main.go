@@ -1,4 +1,4 @@
-// Command gitops-render runs Helm and Kustomize for gitopsd and gitopsctl. It is not meant to be run by hand.
+// Command gitops-render runs Helm, Kustomize and HCL for gitopsd and gitopsctl. It is not meant to be run by hand.
 //
 // It reads one request from stdin and writes the result to stdout, both as JSON. Kustomize asks for each file in the
 // same way. Before it reads anything, the program gives up root, files and the network; see confine.
@@ -20,7 +20,7 @@ const maxMemory = 768 << 20
 
 func main() {
 	if len(os.Args) > 1 {
-		fail("it takes no arguments; gitopsd and gitopsctl run it for Helm charts and Kustomize overlays")
+		fail("it takes no arguments; gitopsd and gitopsctl run it for charts, overlays and Nomad jobs")
 	}
 	if err := confine(); err != nil {
 		fail("enter the sandbox: %v", err)
@@ -36,9 +36,12 @@ func main() {
 	}
 	var res response
 	var err error
-	if req.Helm != nil {
+	switch {
+	case req.Helm != nil:
 		res, err = renderChart(req.Helm)
-	} else {
+	case req.HCL != nil:
+		res = evaluateJob(parent, req.HCL)
+	default:
 		res, err = buildOverlay(parent, req.Overlay)
 	}
 	if err != nil {

@@ -2,7 +2,7 @@ package main
 
 import "encoding/json"
 
-// These types repeat those of sync/kubernetes/process.go.
+// These types repeat those of sync/internal/renderer.
 
 const protocolVersion = 1
 
@@ -15,6 +15,29 @@ type request struct {
 	Version int
 	Helm    *helmRequest
 	Overlay string
+	HCL     *hclRequest
+}
+
+type hclRequest struct {
+	Job       namedFile
+	VarFiles  []namedFile
+	Variables map[string]string
+}
+
+type namedFile struct {
+	Name string
+	Data []byte
+}
+
+// node is an evaluated block or attribute.
+type node struct {
+	Key      string   `json:",omitempty"`
+	Line     int      `json:",omitempty"`
+	Labels   []string `json:",omitempty"`
+	IsObject bool     `json:",omitempty"`
+	IsList   bool     `json:",omitempty"`
+	Text     string   `json:",omitempty"`
+	Children []*node  `json:",omitempty"`
 }
 
 type helmRequest struct {
@@ -31,6 +54,9 @@ type response struct {
 	Outputs   map[string]string `json:",omitempty"`
 	State     *releaseState     `json:",omitempty"`
 	Generated []string          `json:",omitempty"`
+	Tree      *node             `json:",omitempty"`
+	File      string            `json:",omitempty"`
+	Line      int               `json:",omitempty"`
 }
 
 type pathInfo struct {

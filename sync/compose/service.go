@@ -76,6 +76,7 @@ func (c *converter) convertContainer(in types.ServiceConfig, x *extension.Servic
 	c.externalConfigs(in, &k)
 	c.cdiDevices(in, &k)
 	c.lifecycle(in, x, &k)
+	c.ApplyFiles(&k)
 	return k
 }
 

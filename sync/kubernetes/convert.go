@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
-	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -62,7 +61,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 		binaryKeys: map[reference][]string{},
 		loader:     l, blobs: blobs, data: map[reference]*dataObject{}, claims: map[reference]manifest.Mount{},
 		services: map[reference]*service{}, aliases: map[string]string{},
-		network: cmp.Or(l.entry.Network, settings.NormalizeName(cmp.Or(l.in.Source(), "source"))+".pods"),
+		network: l.in.SharedNetwork(),
 	}
 	c.stack = l.in.NewStack(c, nil)
 	c.out = c.stack.Out
@@ -186,6 +185,7 @@ func (c *converter) finish() {
 			c.out.Networks = []manifest.Network{{Name: c.network, Key: "pods"}}
 		}
 		c.stack.DecodeService(w.Name, map[string]any{extension.Key: w.keys})
+		c.stack.ApplyFiles(w.Main())
 		c.stack.ApplyJob(&w.Service)
 		c.stack.ApplyScheduling(&w.Service)
 		c.stack.ApplyTraffic(&w.Service)
@@ -247,22 +247,7 @@ func (c *converter) Locate(path ...string) (manifest.Pos, bool) {
 	if _, isSet := c.entry.Services[w.Name][path[3]]; isSet {
 		pos = c.entryPos()
 	}
-	return pos, hasPath(w.keys, path[3:])
-}
-
-func hasPath(v any, path []string) bool {
-	if len(path) == 0 {
-		return true
-	}
-	switch v := v.(type) {
-	case map[string]any:
-		child, ok := v[path[0]]
-		return ok && hasPath(child, path[1:])
-	case []any:
-		i, err := strconv.Atoi(path[0])
-		return err == nil && i < len(v) && hasPath(v[i], path[1:])
-	}
-	return false
+	return pos, extension.HasPath(w.keys, path[3:])
 }
 
 // LookupService implements [extension.Document].

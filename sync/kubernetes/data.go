@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -64,7 +63,7 @@ func (c *converter) findData(kind string, ref, name node, key string) *dataObjec
 	id, isOptional := ref.obj.ref(kind, name.str()), ref.get("optional").isTrue()
 	d := c.data[id]
 	if d == nil {
-		d = &dataObject{id, c.stored(id.name), ref.pos()}
+		d = &dataObject{id, c.in.StoredEnvFile(id.name), ref.pos()}
 	}
 	_, hasKey := d.values[key]
 	switch {
@@ -80,19 +79,6 @@ func (c *converter) findData(kind string, ref, name node, key string) *dataObjec
 func (l *loader) reportUnstored(at node, problem, file, key string) {
 	at.add(manifest.Error, RuleMissing, "%s; store it with `gitopsctl var set --stack %s --env-file %s %s`",
 		problem, l.name, file, cmp.Or(key, "KEY"))
-}
-
-// stored returns the variables of the source and of the stack for an env file, or nil if there is no such set.
-func (l *loader) stored(file string) (out map[string]string) {
-	for _, dir := range []string{l.in.Base, l.in.Plan.Dir} {
-		if values, ok := l.in.Values.StoredFiles[path.Join(dir, file)]; ok {
-			if out == nil {
-				out = map[string]string{}
-			}
-			maps.Copy(out, values)
-		}
-	}
-	return out
 }
 
 // variableOf returns the text that stands for a value in a variable. That of a Secret is a placeholder.
@@ -128,7 +114,7 @@ func (c *converter) readSealedSecret(o *object) {
 	d := &dataObject{o.ref("Secret", o.name), map[string]string{}, o.top().pos()}
 	for _, key := range encrypted.keys() {
 		var ok bool
-		if d.values[key], ok = c.stored(o.name)[key]; !ok {
+		if d.values[key], ok = c.in.StoredEnvFile(o.name)[key]; !ok {
 			c.reportUnstored(encrypted.key(key), "can be decrypted only by its controller", o.name, key)
 		}
 	}
@@ -151,7 +137,7 @@ func (c *converter) readExternalSecret(o *object) {
 		}
 		from.get("sourceRef").whole()
 		file := remote(from.get("extract"))
-		stored, rename := c.stored(file), readRewrites(from.get("rewrite"))
+		stored, rename := c.in.StoredEnvFile(file), readRewrites(from.get("rewrite"))
 		if prefixes[file] = rename(""); stored == nil {
 			c.reportUnstored(from.get("extract"), "names the key "+file, file, "")
 		}
@@ -163,7 +149,7 @@ func (c *converter) readExternalSecret(o *object) {
 		ref := item.get("remoteRef")
 		file, key := remote(ref), unsafeInName.ReplaceAllString(cmp.Or(ref.get("property").str(), "value"), "-")
 		var ok bool
-		if values[item.get("secretKey").str()], ok = c.stored(file)[key]; !ok {
+		if values[item.get("secretKey").str()], ok = c.in.StoredEnvFile(file)[key]; !ok {
 			c.reportUnstored(ref, "names the key "+file, file, key)
 		}
 	}

@@ -7,10 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
-var RenderTimeout = &renderTimeout
+var RenderTimeout = &renderer.Timeout
 
 // FieldRecorder reads manifests, and collects the fields that the converter used.
 type FieldRecorder struct {

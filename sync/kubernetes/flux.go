@@ -96,7 +96,7 @@ func (l *loader) referencedData(ref node, objects []*object) map[string]string {
 	if o := findObject(objects, ref); o != nil {
 		return l.dataValues(o)
 	}
-	return l.stored(ref.get("name").str())
+	return l.in.StoredEnvFile(ref.get("name").str())
 }
 
 func (l *loader) postBuildVariables(post node, objects []*object, inherited map[string]string) map[string]string {

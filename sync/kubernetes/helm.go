@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -205,7 +206,7 @@ var templatePosition = regexp.MustCompile(`[\w.-]+/((?:charts/[\w.-]+/)*template
 // renderChart returns the YAML of each template.
 func (l *loader) renderChart(ctx context.Context, r *release) map[string]string {
 	key := r.namespace + "/" + r.name
-	req := &helmRequest{
+	req := &renderer.HelmRequest{
 		Files: r.files, Release: r.name, Namespace: r.namespace, State: l.recall().Releases[key], Sealed: map[string]string{},
 	}
 	if r.files == nil || manifest.HasErrors(l.report.Problems) {
@@ -220,14 +221,14 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		req.Values = append(req.Values, text)
 	}
 	l.warnAboutUpgrades(r)
-	res, err := runProgram(ctx, request{Helm: req}, nil)
+	res, err := renderer.Run(ctx, renderer.Request{Helm: req}, nil)
 	switch {
 	case err != nil:
 		l.in.SkipCache()
 		l.report.Errorf(RuleRender, r.pos, "release %s: %v", r.name, err)
 	case res.Error != "":
 		pos := r.pos
-		if m := templatePosition.FindStringSubmatch(res.Error); m != nil && l.isInChart(r, m[1]) {
+		if m := templatePosition.FindStringSubmatch(res.Error); len(m) > 2 && l.isInChart(r, m[1]) {
 			pos.File = path.Join(r.dir, m[1])
 			pos.Line, _ = strconv.Atoi(m[2])
 		}

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -47,7 +48,7 @@ func (b *build) run(ctx context.Context, top map[string]any) []*object {
 	top["buildMetadata"] = []string{"originAnnotations"}
 	b.files[topDir+"/kustomization.yaml"] = manifest.Canonical(top)
 	problems := len(b.report.Problems)
-	res, err := runProgram(ctx, request{Overlay: topDir}, func(name string) pathInfo { return b.answer(ctx, name) })
+	res, err := renderer.Run(ctx, renderer.Request{Overlay: topDir}, func(name string) renderer.PathInfo { return b.answer(ctx, name) })
 	switch {
 	case manifest.HasErrors(b.report.Problems[problems:]): // Kustomize's error is a consequence
 		return nil
@@ -88,7 +89,7 @@ func shortenKustomizeError(text string) string {
 	return fmt.Sprintf("%.1000s", strings.Join(strings.Fields(text), " "))
 }
 
-func (b *build) answer(ctx context.Context, name string) pathInfo {
+func (b *build) answer(ctx context.Context, name string) renderer.PathInfo {
 	file, isInRepository := strings.CutPrefix(name+"/", repositoryDir+"/")
 	file = path.Clean(file)
 	data, isFile := b.files[name]
@@ -98,27 +99,28 @@ func (b *build) answer(ctx context.Context, name string) pathInfo {
 		if err == nil && !info.IsDir() {
 			data, err = b.in.Tree.Read(file)
 		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return pathInfo{Missing: true}
-		} else if err != nil {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return renderer.PathInfo{Missing: true}
+		case err != nil:
 			b.report.Unreadable(file, err, b.pos)
-			return pathInfo{Error: err.Error()}
-		} else if info.IsDir() {
-			return pathInfo{IsDir: true}
+			return renderer.PathInfo{Error: err.Error()}
+		case info.IsDir():
+			return renderer.PathInfo{IsDir: true}
 		}
 		b.read[name], data = string(data), b.in.Values.Decrypt(file, data)
 	case !isFile:
 		for other := range b.files {
 			if strings.HasPrefix(other, name+"/") {
-				return pathInfo{IsDir: true}
+				return renderer.PathInfo{IsDir: true}
 			}
 		}
-		return pathInfo{Missing: true}
+		return renderer.PathInfo{Missing: true}
 	}
 	if isKustomization(name) {
 		data = b.localize(ctx, name, data)
 	}
-	return pathInfo{Data: data}
+	return renderer.PathInfo{Data: data}
 }
 
 // localize downloads the remote resources of a kustomization and refers to the copies. It refuses paths that leave the

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -150,7 +151,7 @@ func walkFields(n node, field string, visit func(n node, field string, isRead bo
 	for _, pair := range yamlfile.Pairs(n.value) {
 		isWhole, isRead := n.obj.read[pair[0]]
 		child := node{obj: n.obj, value: yamlfile.Deref(pair[1]), line: pair[0].Line}
-		child.segments = append(n.segments[:len(n.segments):len(n.segments)], pair[0].Value)
+		child.segments = slices.Concat(n.segments, []string{pair[0].Value})
 		if isRead && !isWhole && child.value.Kind != yaml.ScalarNode {
 			walkFields(child, field+"."+pair[0].Value, visit)
 		} else {

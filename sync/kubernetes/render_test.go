@@ -8,34 +8,23 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/txtar"
 
+	"github.com/gitopsd/gitopsd/fixtures/rendertest"
 	"github.com/gitopsd/gitopsd/sync/kubernetes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
-// TestMain puts gitops-render into PATH.
-func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "render")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	build := exec.Command("go", "build", "-C", "../../cmd/gitops-render", "-ldflags=-s -w", "-o", dir, ".")
-	if out, err := build.CombinedOutput(); err != nil {
-		panic(string(out))
-	}
-	os.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	m.Run()
-}
+func TestMain(m *testing.M) { rendertest.MainWithRenderer(m) }
 
-func TestRendered(t *testing.T) { checkGolden(t, "testdata/rendered") }
+func TestRendered(t *testing.T) {
+	rendertest.CheckGolden(t, "testdata/rendered", *update, readers[1:]...)
+}
 
 func chart(t *testing.T, template string) render.Options {
 	return options(t, txtar.Parse([]byte(`-- gitops.yaml --
@@ -207,7 +196,7 @@ spec:
 	}
 	o.Values.Sets[0].Variables[0].Value = password
 	b := load(t, o)
-	if len(b.Stacks) != 1 || !strings.Contains(problemsOf(b), "all.yaml:2: warning: release shop: the hook in") {
+	if len(b.Stacks) != 1 || !strings.Contains(problemsOf(b), "all.yaml:2: warn: release shop: the hook in") {
 		t.Fatal(problemsOf(b))
 	}
 	var values manifest.SealedValues

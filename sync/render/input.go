@@ -2,6 +2,7 @@ package render
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"path"
 	"reflect"
@@ -28,9 +29,11 @@ type Input struct {
 
 	loader    *Loader
 	rendering *Rendering
+	resources resources
+	storeKeys map[string][]manifest.Variable // of the paths that were read, by origin
 }
 
-func (l *Loader) newInput(p Plan, tree *Tree, r *Rendering) *Input {
+func (l *Loader) newInput(ctx context.Context, p Plan, tree *Tree, r *Rendering) *Input {
 	in := &Input{Plan: p, Tree: tree, Base: l.base, Settings: l.scope(p), loader: l, rendering: r}
 	in.Report = diag.NewReporter(tree)
 	in.Report.Stack = r.Found.Name
@@ -40,7 +43,7 @@ func (l *Loader) newInput(p Plan, tree *Tree, r *Rendering) *Input {
 	if *cmp.Or(p.Entry.StrictVariables, &l.settings.StrictVariables) {
 		values.UnsetLevel = manifest.Error
 	}
-	in.Values = values
+	in.Values, in.resources, in.storeKeys = values, resources{Input: in, ctx: ctx}, map[string][]manifest.Variable{}
 	return in
 }
 
@@ -52,6 +55,7 @@ func (in *Input) NewStack(doc extension.Document, extensions map[string]any) *Co
 		Origins:      map[string]manifest.Pos{"": {File: in.Plan.Files[0]}},
 		SecretValues: map[string][]byte{},
 	})
+	c.Resources = &in.resources
 	var own extension.Stack
 	c.Decode(extensions, &own, "")
 	in.Settings.Apply(c, &own)

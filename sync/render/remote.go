@@ -17,6 +17,8 @@ const (
 	RemoteChart RemoteKind = "chart" // in an OCI registry or an HTTP repository
 	RemoteGit   RemoteKind = "git"
 	RemoteFile  RemoteKind = "file"
+	// RemoteArtifact is a file that is unpacked if it is an archive. It needs a digest.
+	RemoteArtifact RemoteKind = "artifact"
 )
 
 // Remote names input from outside the repository.
@@ -36,6 +38,10 @@ type Remote struct {
 type Download struct {
 	Digest string
 	Files  map[string][]byte
+
+	// Of the Files of an artifact.
+	Executable map[string]bool
+	Links      map[string]string
 }
 
 // Fetcher downloads remote input. It is called concurrently, and answers from a cache if the digest is known.

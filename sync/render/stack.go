@@ -33,7 +33,7 @@ func (l *Loader) render(ctx context.Context, p Plan, tree *Tree) (*Rendering, er
 		p.Files = append(slices.Clip(p.Files), l.scope(p).OverrideFiles(p.Dir)...)
 	}
 	r := l.newRendering(p)
-	in := l.newInput(p, tree, r)
+	in := l.newInput(ctx, p, tree, r)
 	if isDefault {
 		l.defaultReader.Read(ctx, in, &r.Result)
 	} else {

@@ -1,10 +1,11 @@
 // Package downloads fetches the input of stacks that is outside their repository: Helm charts from OCI registries and
-// HTTP repositories, Git repositories, and single files. It keeps each by its digest, so that only the first use needs
+// HTTP repositories, Git repositories, files and archives. It keeps each by its digest, so that only the first use needs
 // the network.
 package downloads
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/gob"
@@ -57,6 +58,8 @@ func (c Cache) Fetch(ctx context.Context, r render.Remote) (got render.Download,
 		got, err = c.fetchGit(ctx, r)
 	case r.Kind == render.RemoteFile:
 		got, err = c.fetchFile(ctx, r)
+	case r.Kind == render.RemoteArtifact:
+		got, err = c.fetchArtifact(ctx, r)
 	case isOCI(r.URL):
 		got, err = c.fetchOCI(ctx, r)
 	default:
@@ -85,7 +88,8 @@ func (c Cache) load(r render.Remote, digest string) (got render.Download, err er
 		return got, errors.New("the cached copy is damaged")
 	}
 	_ = os.Chtimes(c.path(r, digest), time.Time{}, time.Now()) // it is then kept longer
-	return got, gob.NewDecoder(bytes.NewReader(data[sha256.Size:])).Decode(&got)
+	err = gob.NewDecoder(bytes.NewReader(data[sha256.Size:])).Decode(&got)
+	return got, err
 }
 
 func (c Cache) store(r render.Remote, got render.Download) error {
@@ -118,14 +122,15 @@ func verify(got, want, whose string) error {
 type fileSet struct {
 	files map[string][]byte
 	size  int64
+	limit int64 // of size; 0 = maxSize
 }
 
 func (s *fileSet) add(name string, size int64, read func() ([]byte, error)) (err error) {
 	switch s.size += size; {
 	case !fs.ValidPath(name):
 		return fmt.Errorf("the file %.200q is outside the download's directory", name)
-	case s.size > maxSize || len(s.files) >= maxFiles:
-		return fmt.Errorf("it has more than %s or %d files", manifest.Bytes(maxSize), maxFiles)
+	case s.size > cmp.Or(s.limit, maxSize) || len(s.files) >= maxFiles:
+		return fmt.Errorf("it has more than %s or %d files", manifest.Bytes(cmp.Or(s.limit, maxSize)), maxFiles)
 	case s.files == nil:
 		s.files = map[string][]byte{}
 	}

@@ -3,7 +3,9 @@ package formats
 
 import (
 	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/ecs"
 	"github.com/gitopsd/gitopsd/sync/kubernetes"
+	"github.com/gitopsd/gitopsd/sync/nomad"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -12,4 +14,5 @@ import (
 var Readers = []render.Reader{
 	compose.Reader{},
 	kubernetes.Manifests, kubernetes.Kustomize, kubernetes.Helm, kubernetes.Flux,
+	nomad.Reader{}, ecs.Reader{},
 }

@@ -1,6 +1,7 @@
 package onboard
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -24,6 +25,8 @@ var (
 	libraryChart = regexp.MustCompile(`(?m)^type: *["']?library\b`)
 	component    = regexp.MustCompile(`(?m)^kind: *["']?Component\b`)
 	listedPath   = regexp.MustCompile(`(?m)(?:^\s*- +|[\[,] *)["']?([\w./-]+)`)
+	nomadJob     = regexp.MustCompile(`(?m)^job +"([^"]+)" *\{`)
+	taskFamily   = regexp.MustCompile(`"family" *: *"([^"]+)"`)
 	genericName  = regexp.MustCompile(`^(app|base|charts?|deploy(ments?)?|helm(-chart)?|k8s|kube(rnetes)?|kustomize|manifests|overlays)$`)
 )
 
@@ -32,9 +35,21 @@ type directory struct {
 	hasChart, hasOverlay, hasWorkload, hasRelease bool
 	listed                                        []string // the paths that its kustomization names
 	isPart                                        bool     // of another's kustomization
+	jobs                                          []jobFile
 }
 
-// findDirectories reads the YAML files below a source's path, apart from those inside charts and those that Git ignores.
+// jobFile is a Nomad job or an ECS task definition, each of which is a stack.
+type jobFile struct{ file, format, name string }
+
+func (d *directory) sniffJob(file string, data []byte) {
+	if m := nomadJob.FindSubmatch(data); m != nil && path.Ext(file) != ".json" {
+		d.jobs = append(d.jobs, jobFile{file, "nomad", string(m[1])})
+	} else if m := taskFamily.FindSubmatch(data); m != nil && bytes.Contains(data, []byte(`"containerDefinitions"`)) {
+		d.jobs = append(d.jobs, jobFile{file, "ecs", string(m[1])})
+	}
+}
+
+// findDirectories reads the files below a source's path, apart from those inside charts and those that Git ignores.
 func findDirectories(o compose.Options) (map[string]*directory, error) {
 	tree, dirs := os.DirFS(filepath.Join(o.Root, o.Path)), map[string]*directory{}
 	err := fs.WalkDir(tree, ".", func(name string, e fs.DirEntry, err error) error {
@@ -54,11 +69,16 @@ func findDirectories(o compose.Options) (map[string]*directory, error) {
 			return nil
 		}
 		info, err := e.Info()
-		if err != nil || isIgnored || !info.Mode().IsRegular() || info.Size() > maxSniffed || !strings.HasPrefix(path.Ext(base), ".y") {
+		mayBeJob := slices.Contains([]string{".nomad", ".hcl", ".job", ".json"}, path.Ext(base))
+		if err != nil || isIgnored || !info.Mode().IsRegular() || info.Size() > maxSniffed || !mayBeJob && !strings.HasPrefix(path.Ext(base), ".y") {
 			return err
 		}
 		data, err := fs.ReadFile(tree, name)
 		d := dirs[path.Dir(name)]
+		if mayBeJob {
+			d.sniffJob(base, data)
+			return err
+		}
 		d.hasWorkload, d.hasRelease = d.hasWorkload || workloadKind.Match(data), d.hasRelease || fluxRelease.Match(data)
 		if strings.HasPrefix(base, "kustomization.") {
 			d.hasOverlay, d.isPart = true, component.Match(data)
@@ -88,7 +108,7 @@ func contents(dirs map[string]*directory, name string, seen map[string]bool) (ha
 	return hasWorkload, hasRelease
 }
 
-// proposeOtherFormats returns the entries of gitops.yaml for charts, overlays and manifests, and how many of them are
+// proposeOtherFormats returns the entries of gitops.yaml for the other formats, and how many of them are
 // commented out. Directories that may hold the same application, such as overlays, are left for the user to choose.
 func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStack) (text string, disabled int, err error) {
 	dirs, err := findDirectories(o)
@@ -116,13 +136,26 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 	for name := range formats {
 		owners[stackName(application(name), o.Source)]++
 	}
-	for _, dir := range slices.Sorted(maps.Keys(formats)) {
-		name, indent := stackName(application(dir), o.Source), "  "
+	for _, d := range dirs {
+		for _, job := range d.jobs {
+			owners[plainName(job.name)]++
+		}
+	}
+	propose := func(name, dir, rest string) {
+		indent := "  "
 		if owners[name] > 1 {
 			indent, disabled = "  # ", disabled+1
 			text += "  ## Not enabled, because another entry may be the same application:\n"
 		}
-		text += fmt.Sprintf("%s- {name: %s, path: %s, format: %s}\n", indent, yamlList(name), yamlList(dir), formats[dir])
+		text += fmt.Sprintf("%s- {name: %s, path: %s, %s}\n", indent, yamlList(name), yamlList(dir), rest)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
+		if format := formats[dir]; format != "" {
+			propose(stackName(application(dir), o.Source), dir, "format: "+format)
+		}
+		for _, job := range dirs[dir].jobs {
+			propose(plainName(job.name), dir, "format: "+job.format+", files: ["+yamlList(job.file)+"]")
+		}
 	}
 	return text, disabled, nil
 }
@@ -143,5 +176,9 @@ func stackName(dir, source string) string {
 	if dir = path.Base(dir); dir == "." {
 		dir = source
 	}
-	return strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(dir), "-"), "-")
+	return plainName(dir)
+}
+
+func plainName(text string) string {
+	return strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(text), "-"), "-")
 }

@@ -253,7 +253,7 @@ func (r *Reviews) Merge(
 	} else if err != nil {
 		return nil, nil, err
 	}
-	if after.Incomplete && !before.Incomplete {
+	if after.Incomplete && !before.Incomplete && !after.Bundle.Incomplete { // a failed download is among the problems
 		return nil, nil, errors.New("a submodule or LFS file cannot be fetched; see `gitopsctl plan --revision`")
 	}
 	inlineNewFiles(before.Bundle, after)

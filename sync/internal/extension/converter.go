@@ -49,7 +49,8 @@ func (plainDocument) LookupSecret(string) (string, bool)       { return "", fals
 type Converter struct {
 	*diag.Reporter
 	Document
-	Out *manifest.Stack
+	Out       *manifest.Stack
+	Resources Resources
 
 	defaults       Defaults
 	defaultRollout *manifest.Service   // holds the converted Defaults.Rollout; may be nil
@@ -121,6 +122,7 @@ func (c *Converter) ApplyTraffic(s *manifest.Service) {
 	x := c.keysOf(s)
 	c.applyAllow(s, x.Allow)
 	s.SRV = c.convertSRVPorts(s.Name, x.SRV)
+	c.applyDynamicPorts(s, x.DynamicPorts)
 	c.applyRollout(s, x.Rollout)
 }
 
@@ -135,6 +137,7 @@ func (c *Converter) Finish(awaited map[string]bool, former []manifest.FormerMoun
 	c.applyAffinity()
 	c.warnAboutBackups()
 	c.noteUncountedServices()
+	c.completeGangs()
 	c.completeHooks(former)
 	for i := range c.Out.Services { // last, so that becoming a job does not run the hooks again
 		if s := &c.Out.Services[i]; awaited[s.Name] {

@@ -3,6 +3,7 @@ package extension
 import (
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -51,4 +52,20 @@ func properPlace(key string) string {
 		return "of a service"
 	}
 	return ""
+}
+
+// HasPath reports whether a decoded value has a path of keys and indexes.
+func HasPath(v any, path []string) bool {
+	if len(path) == 0 {
+		return true
+	}
+	switch v := v.(type) {
+	case map[string]any:
+		child, ok := v[path[0]]
+		return ok && HasPath(child, path[1:])
+	case []any:
+		i, err := strconv.Atoi(path[0])
+		return err == nil && i < len(v) && HasPath(v[i], path[1:])
+	}
+	return false
 }

@@ -22,6 +22,7 @@ type schedule struct {
 type job struct {
 	Deadline    string `yaml:"deadline" doc:"Time limit of a task, including retries. Default: no limit; 10m for hooks."`
 	Parallelism int    `yaml:"parallelism" min:"1" max:"10000" doc:"Tasks that run at once. Default: all."`
+	Gang        string `yaml:"gang" doc:"Name of a group of the stack's jobs whose tasks all start together, or not at all."`
 }
 
 // expandSchedule expands the short form of a schedule.
@@ -54,7 +55,7 @@ func (c *Converter) ApplyJob(s *manifest.Service) {
 	}
 	if x.Job != nil {
 		s.JobLimit = manifest.JobLimit{
-			Deadline: duration(x.Job.Deadline, "job", "deadline"), Parallelism: x.Job.Parallelism,
+			Deadline: duration(x.Job.Deadline, "job", "deadline"), Parallelism: x.Job.Parallelism, Gang: x.Job.Gang,
 		}
 	}
 	in := x.Schedule

@@ -42,6 +42,10 @@ type Service struct {
 	Reload       string `yaml:"reload" doc:"Signal to send when mounted repository files change, instead of replacing the task."`
 	BuildTimeout string `yaml:"buildTimeout" doc:"Time limit of the image build. Default 30m, at most 6h."`
 
+	HostPrograms bool           `yaml:"hostPrograms" doc:"With image: scratch, mount the node's programs and libraries read-only."`
+	Artifacts    []Artifact     `yaml:"artifacts" doc:"Files and archives to download and mount read-only."`
+	Templates    []fileTemplate `yaml:"templates" doc:"Files or variables that are rendered from addresses, variables and secrets."`
+
 	// The remaining keys apply to the whole task; see TaskKeys.
 	Exclusive  bool     `yaml:"exclusive" doc:"Never run two tasks of a slot at once, even during a network partition."`
 	Disconnect string   `yaml:"disconnect" enum:"keep-original keep-replacement" doc:"Which task stays when a lost node returns. Default keep-replacement."`
@@ -56,6 +60,8 @@ type Service struct {
 
 	Allow *allow                     `yaml:"allow" doc:"Network policy: the connections that the service may accept and make."`
 	SRV   map[string]yamlfile.Scalar `yaml:"srv" doc:"Named container ports for DNS SRV records, such as http: 8080."`
+
+	DynamicPorts map[string]yamlfile.Scalar `yaml:"dynamicPorts" doc:"Ports of the node to allocate for each task, as NAME: CONTAINER_PORT or NAME: same. The number is in PORT_NAME."`
 
 	Disruption *disruption `yaml:"disruption" doc:"Availability to maintain during rollouts, drains and rebalancing."`
 	Drain      *drain      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`
@@ -81,7 +87,9 @@ type Service struct {
 }
 
 // containerKeys are the keys that each container of a task may set.
-var containerKeys = []string{"probe", "seed", "init", "storage", "rollback", "reload", "buildTimeout"}
+var containerKeys = []string{
+	"probe", "seed", "init", "storage", "rollback", "reload", "buildTimeout", "hostPrograms", "artifacts", "templates",
+}
 
 // TaskKeys lists the keys that are set and apply to a whole task instead of one container.
 func TaskKeys(x Service) []string {

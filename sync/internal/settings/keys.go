@@ -86,8 +86,8 @@ type Stack struct {
 	Values      map[string]any            `yaml:"values" doc:"Helm values, which override valuesFiles. They can use variables."`
 	Namespace   string                    `yaml:"namespace" doc:"Namespace of Kubernetes objects that have none. Default: the only one that they name, or the stack's name."`
 	Host        string                    `yaml:"host" doc:"Host name for Ingress rules and HTTPRoutes that have none."`
-	Network     string                    `yaml:"network" doc:"Network of the pods. Default: one for all Kubernetes stacks of the source."`
-	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup."`
+	Network     string                    `yaml:"network" doc:"Network of a stack that is not a Compose file. Default: one for all such stacks of the source."`
+	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup. Nomad and ECS services also take replicas."`
 	Skip        []string                  `yaml:"skip" doc:"Kubernetes objects to leave out, as KIND or KIND/NAME."`
 }
 

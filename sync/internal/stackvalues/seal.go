@@ -61,12 +61,27 @@ func (s *Sealer) checkVisible(v any, service string) {
 	}
 }
 
-// sealContainer adds the secret with a container's values. It returns the container without the
-// texts that may hold placeholders.
+// sealContainer adds the secrets with a container's values. It returns the container without the texts that may hold
+// placeholders. Live templates have their own secret, whose change replaces no task.
 func (s *Sealer) sealContainer(k *manifest.Container) manifest.Container {
+	fixed, live := *k, manifest.Container{}
+	fixed.Templates = nil
+	for _, t := range k.Templates {
+		if t.IsLive() {
+			live.Templates = append(live.Templates, t)
+		} else {
+			fixed.Templates = append(fixed.Templates, t)
+		}
+	}
+	s.sealTexts(k, live, k.Name+manifest.TemplateValuesTarget, manifest.TemplateValuesTarget)
+	return s.sealTexts(k, fixed, k.Name, manifest.ValuesTarget)
+}
+
+// sealTexts gives k a secret with the values that part of it uses.
+func (s *Sealer) sealTexts(k *manifest.Container, part manifest.Container, key, target string) manifest.Container {
 	var used []string
 	pos := s.Out.Origin(k.Name)
-	rest := k.MapSealable(func(text string) string {
+	rest := part.MapSealable(func(text string) string {
 		if sops.HasCiphertext([]byte(text)) {
 			s.Errorf(RuleSOPS, pos, CiphertextMessage)
 		}
@@ -89,7 +104,7 @@ func (s *Sealer) sealContainer(k *manifest.Container) manifest.Container {
 		}
 		data = manifest.Canonical(values)
 	}
-	s.addSealed(k, k.Name, manifest.SecretUse{Target: manifest.ValuesTarget}, data, pos)
+	s.addSealed(k, key, manifest.SecretUse{Target: target}, data, pos)
 	return rest
 }
 

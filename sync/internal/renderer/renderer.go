@@ -1,4 +1,6 @@
-package kubernetes
+// Package renderer runs gitops-render, the confined program with Helm, Kustomize and HCL. The program is a module of
+// its own, so cmd/gitops-render/protocol.go repeats these types.
+package renderer
 
 import (
 	"bytes"
@@ -13,9 +15,9 @@ import (
 	"runtime"
 	"strings"
 	"time"
-)
 
-// This file runs gitops-render. The program is a module of its own, so cmd/gitops-render/protocol.go repeats these types.
+	"github.com/gitopsd/gitopsd/sync/internal/fields"
+)
 
 const (
 	programName = "gitops-render"
@@ -24,15 +26,32 @@ const (
 	maxOutput       = 16 << 20
 )
 
-var renderTimeout = time.Minute
+// Timeout limits one run.
+var Timeout = time.Minute
 
-type request struct {
+// Request asks for one rendering.
+type Request struct {
 	Version int
-	Helm    *helmRequest `json:",omitempty"`
+	Helm    *HelmRequest `json:",omitempty"`
+	HCL     *HCLRequest  `json:",omitempty"`
 	Overlay string       `json:",omitempty"` // directory of a kustomization
 }
 
-type helmRequest struct {
+// HCLRequest is a Nomad job with its variables.
+type HCLRequest struct {
+	Job       NamedFile
+	VarFiles  []NamedFile
+	Variables map[string]string
+}
+
+// NamedFile is a file of the repository.
+type NamedFile struct {
+	Name string
+	Data []byte
+}
+
+// HelmRequest is a chart with its values.
+type HelmRequest struct {
 	Files              map[string][]byte
 	Values             []string // YAML; later ones win
 	Release, Namespace string
@@ -40,18 +59,22 @@ type helmRequest struct {
 	Sealed             map[string]string // values by token; empty if unknown
 }
 
-// response is a request for a path, or else the result.
-type response struct {
+// Response is a request for a path, or else the result.
+type Response struct {
 	Path string
 
 	Error     string
 	Outputs   map[string]string // YAML by template
 	State     json.RawMessage
 	Generated []string
+
+	Tree *fields.Node // of HCL
+	File string       // of an error in HCL
+	Line int
 }
 
-// pathInfo answers a request for a path.
-type pathInfo struct {
+// PathInfo answers a request for a path.
+type PathInfo struct {
 	Error   string
 	Missing bool
 	IsDir   bool
@@ -67,7 +90,7 @@ func findProgram() (string, error) {
 	}
 	path, err := exec.LookPath(programName)
 	if err != nil {
-		return "", errors.New("Helm and Kustomize need the program " + programName + "; install it beside gitopsd and gitopsctl")
+		return "", errors.New("this format needs the program " + programName + "; install it beside gitopsd and gitopsctl")
 	}
 	return path, nil
 }
@@ -75,8 +98,8 @@ func findProgram() (string, error) {
 // running limits the programs that run at once, each of which may use much memory.
 var running = make(chan struct{}, min(2, runtime.NumCPU()))
 
-// runProgram returns the result of a request. An error means that the program gave none, which may not happen again.
-func runProgram(ctx context.Context, req request, answer func(path string) pathInfo) (res response, err error) {
+// Run returns the result of a request. An error means that the program gave none, which may not happen again.
+func Run(ctx context.Context, req Request, answer func(path string) PathInfo) (res Response, err error) {
 	program, err := findProgram()
 	if err != nil {
 		return res, err
@@ -87,7 +110,7 @@ func runProgram(ctx context.Context, req request, answer func(path string) pathI
 	case <-ctx.Done():
 		return res, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, renderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program)
 	var stderr headBuffer
@@ -104,7 +127,7 @@ func runProgram(ctx context.Context, req request, answer func(path string) pathI
 	send, receive := json.NewEncoder(stdin), json.NewDecoder(limited)
 	req.Version = protocolVersion
 	for err = send.Encode(req); err == nil; err = send.Encode(answer(res.Path)) {
-		res = response{}
+		res = Response{}
 		if err = receive.Decode(&res); err != nil || res.Path == "" || answer == nil {
 			break
 		}
@@ -118,7 +141,7 @@ func runProgram(ctx context.Context, req request, answer func(path string) pathI
 	case err == nil:
 		return res, nil
 	case isLate:
-		return res, fmt.Errorf("rendering took longer than %s; look for a loop in the templates", renderTimeout)
+		return res, fmt.Errorf("rendering took longer than %s; look for a loop in the templates", Timeout)
 	case limited.N == 0:
 		return res, fmt.Errorf("the rendered output exceeds %d MiB; look for a loop in the templates", maxOutput>>20)
 	}

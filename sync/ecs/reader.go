@@ -1,0 +1,175 @@
+// Package ecs reads task definitions of Amazon ECS. Each becomes a service named after its family, whose replicas and
+// routes are in gitops.yaml.
+package ecs
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/fields"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
+)
+
+// The rules of this package's problems.
+const (
+	RuleField   = "ecs-field"
+	RuleIgnored = "ecs-ignored"
+)
+
+// Reader implements [render.Reader].
+type Reader struct{ asked map[string]bool }
+
+// Format implements [render.Reader].
+func (Reader) Format() render.Format { return render.Format{Name: "ecs", Title: "task definition"} }
+
+// Detect implements [render.Reader]. A directory of an application has other JSON files too, so the usual names go first.
+func (Reader) Detect(dir render.Dir) (files []string, _ *manifest.Problem) {
+	var named []string
+	for _, e := range dir.Entries {
+		if file := path.Join(dir.Path, e.Name()); !e.IsDir() && path.Ext(file) == ".json" {
+			if files = append(files, file); strings.Contains(strings.ToLower(e.Name()), "task") {
+				named = append(named, file)
+			}
+		}
+	}
+	if named != nil {
+		return named, nil
+	}
+	return files, nil
+}
+
+// Read implements [render.Reader].
+func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
+	b := in.NewBuilder()
+	for _, name := range in.Plan.Files {
+		data, err := in.Tree.Read(name)
+		if err != nil {
+			b.Unreadable(name, err, in.Settings.Pos())
+			continue
+		}
+		value, fault := yamlfile.Parse(in.Values.Decrypt(name, data))
+		if fault != nil {
+			b.Errorf(fault.Rule, manifest.Pos{File: name, Line: fault.Line}, "%s", fault.Message)
+			continue
+		}
+		root := &fields.Node{Key: "task", Line: 1, IsObject: true}
+		if value != nil { // `aws ecs describe-task-definition` wraps it
+			root = fields.FromYAML("task", cmp.Or(yamlfile.Child(value, "taskDefinition"), value))
+		}
+		file := &fields.File{Name: name, Format: "ecs", Report: in.Report, Asked: r.asked}
+		readTask(b, file.Adopt(root))
+		root.ReportUnread(passive)
+	}
+	out.Stack = b.Build()
+}
+
+// task is a service that is being built.
+type task struct {
+	*render.Draft
+	stack      *render.Builder
+	mode       string
+	volumes    map[string]manifest.Mount
+	containers map[string]string // their names here, by those in the file
+}
+
+const (
+	unitsPerCore = 1024
+	maxNumber    = 1 << 30
+)
+
+var amount = regexp.MustCompile(`^(?i)(\d{1,9}(?:\.\d+)?) *(vcpu|gb)?$`)
+
+// units reads the CPU units or MiB of a task, which may be given as vCPU or GB.
+func units(n *fields.Node) int {
+	m := amount.FindStringSubmatch(cmp.Or(n.Str(), "0"))
+	if m == nil {
+		n.Refuse("is %.80q; use a number", n.Text)
+		return 0
+	}
+	value, _ := strconv.ParseFloat(m[1], 64) // the pattern has checked it
+	if m[2] != "" {
+		value *= unitsPerCore
+	}
+	return int(min(value, maxNumber))
+}
+
+func cores(units int) manifest.CPU { return manifest.CPU(units) * 1e9 / unitsPerCore }
+
+func readTask(b *render.Builder, n *fields.Node) {
+	family, definitions := n.Get("family").Str(), n.All("containerDefinitions")
+	main := slices.IndexFunc(definitions, func(c *fields.Node) bool { return c.Get("essential").Bool(true) })
+	if family == "" || main < 0 {
+		n.Refuse("needs a family and an essential container; if the file is something else, list the stack's files " +
+			"under files: in gitops.yaml")
+		return
+	}
+	definitions[0], definitions[main] = definitions[main], definitions[0]
+	t := &task{Draft: b.AddService(family, n), stack: b, volumes: map[string]manifest.Mount{}, containers: map[string]string{}}
+	t.Update.StartFirst = true
+	if t.mode = b.Track(family+".networkMode", n.Get("networkMode")).OneOf("bridge", "awsvpc", "host", "none"); t.mode == "host" || t.mode == "none" {
+		t.NetworkMode = t.mode
+	}
+	t.PID, t.IPC = b.Track(family+".pid", n.Get("pidMode")).OneOf("", "host"), b.Track(family+".ipc", n.Get("ipcMode")).OneOf("", "host", "none")
+	n.Get("runtimePlatform").Get("operatingSystemFamily").OneOf("LINUX")
+	if arch := n.Get("runtimePlatform").Get("cpuArchitecture").OneOf("", "X86_64", "ARM64"); arch != "" {
+		t.Placement.Constraints = []string{"node.platform.arch==" + strings.ToLower(arch)}
+	}
+	for _, v := range n.All("volumes") {
+		t.volumes[v.Get("name").Str()] = t.readVolume(v)
+	}
+	for i, c := range definitions {
+		if t.containers[c.Get("name").Str()] = family; i > 0 {
+			t.containers[c.Get("name").Str()] += "-" + c.Get("name").Str()
+		}
+	}
+	for _, c := range definitions {
+		t.Containers = append(t.Containers, t.readContainer(c))
+	}
+	t.applyTaskLimits(cores(units(n.Get("cpu"))), manifest.Bytes(units(n.Get("memory")))<<20)
+	for i := range t.Containers {
+		for _, d := range t.Containers[i].DependsOn {
+			if on := t.Container(d.Service); on != nil && d.Condition == manifest.Completed {
+				on.InitContainer, on.Restart = true, nil
+			}
+		}
+	}
+}
+
+// applyTaskLimits limits each container to the task's size, and reserves what the containers leave of it.
+func (t *task) applyTaskLimits(cpu manifest.CPU, memory manifest.Bytes) {
+	freeCPU, freeMemory := cpu, memory
+	for i := range t.Containers {
+		r := &t.Containers[i].Resources
+		r.CPU, r.Memory = cpu, cmp.Or(r.Memory, memory)
+		freeCPU, freeMemory = freeCPU-r.ReserveCPU, freeMemory-r.ReserveMemory
+	}
+	r := &t.Main().Resources
+	r.ReserveCPU += max(0, freeCPU)
+	if freeMemory > 0 {
+		r.ReserveMemory = min(r.ReserveMemory+freeMemory, r.Memory)
+	}
+}
+
+func (t *task) readVolume(n *fields.Node) manifest.Mount {
+	name, docker, efs := n.Get("name").Str(), n.Get("dockerVolumeConfiguration"), n.Get("efsVolumeConfiguration")
+	docker.Get("driver").OneOf("local")
+	isShared, isCreated := docker.Get("scope").OneOf("task", "shared") == "shared", docker.Get("autoprovision").Bool(false)
+	switch source := n.Get("host").Get("sourcePath").Str(); {
+	case source != "":
+		return manifest.Mount{Kind: manifest.MountBind, Source: path.Clean(source)}
+	case efs.Exists():
+		efs.Ignore()
+		efs.Notice("is replaced by the external volume %s; copy the data there first", name)
+		fallthrough
+	case isShared:
+		return t.stack.AddVolume(manifest.Volume{Key: name, Name: name, External: !isCreated}, n)
+	}
+	return manifest.Mount{Kind: manifest.MountScratch, Source: name}
+}
