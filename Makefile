@@ -61,7 +61,7 @@ test: check ## run the package tests, a short simulation and, as root, the core 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
 	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 45m -skip '$(lab-core)' $(TESTFLAGS) \
 		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/conform/kubernetes ./fixtures/lab ./fixtures/demo/tour \
-		./sync/kubernetes
+		./sync/kubernetes ./sync/nomad
 
 kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
 	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes
