@@ -56,6 +56,8 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			r.stalled = cmp.Or(r.stalled, svc)
 		case denied && (unfinished || notStarted):
 			r.denied = true
+		case succeeded && (s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled) && s.failedReload(name).ID != "":
+			r.stalled = cmp.Or(r.stalled, &state.Service{Step: state.StepPaused, Reason: s.failedReload(name)})
 		case turn == turnWaits || unfinished, s.next.Outcome.Kind == "" && succeeded && s.awaitsNode(name):
 			return serviceResults{pending: true}
 		case svc.Bad != "" && svc.Bad == want:
@@ -77,6 +79,16 @@ func (s *stackRun) awaitsNode(service string) bool {
 		}
 	}
 	return false
+}
+
+// failedReload returns why a running task of the service lacks the current content of its files, if one does.
+func (s *stackRun) failedReload(service string) state.Reason {
+	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
+		if r := s.v.Reports.Ref(id); r != nil && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
+			return reasonf(converge.ReasonReload, "%s: %s", id, r.Value.Reason.Message)
+		}
+	}
+	return state.Reason{}
 }
 
 // stillAwaitsData reports whether a service of the stack waits for a volume to be moved or chosen.

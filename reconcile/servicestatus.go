@@ -165,8 +165,8 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	exited := complete && !b.target.Job()
 	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
-	if ready && t.Report.Reason.ID == converge.ReasonCrashLoop {
-		b.crashLoop = reasonf(converge.ReasonCrashLoop, "task %d: %s", t.Slot, t.Report.Reason.Message)
+	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
+		b.crashLoop = reasonf(id, "task %d: %s", t.Slot, t.Report.Reason.Message)
 	}
 	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
 		b.stopped = t.Report.Reason

@@ -190,7 +190,8 @@ func failingTask(svc reconcile.ServiceStatus) *reconcile.TaskStatus {
 	for i := range svc.Tasks {
 		t := &svc.Tasks[i]
 		r := t.Report
-		isFailing := r.Reason.ID == converge.ReasonCrashLoop || !r.Ready() && (r.Reason.ID != "" || r.Failures > 0)
+		isFailing := r.Reason.ID == converge.ReasonCrashLoop || r.Reason.ID == converge.ReasonReload ||
+			!r.Ready() && (r.Reason.ID != "" || r.Failures > 0)
 		if !isFailing || t.Earlier || t.Desired == state.DesiredStop || svc.Schedule != nil {
 			continue
 		}

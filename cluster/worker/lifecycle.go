@@ -21,7 +21,7 @@ import (
 // Reasons of lifecycle hooks, reloads and shared namespaces.
 const (
 	ReasonHook   = "task.hook"
-	ReasonReload = "task.reload"
+	ReasonReload = converge.ReasonReload
 	ReasonShared = "task.shared"
 )
 

@@ -14,8 +14,9 @@ const NeverPassed = "it has never passed: "
 
 const neverPassedAdvice = "; fix the check, or raise start_period and progressDeadline"
 
-// Reasons of templates.
+// Reasons of templates and reloads.
 const (
+	ReasonReload          = "task.reload"
 	ReasonTemplate        = "template.failed"
 	ReasonTemplateChanged = "template.changed"
 )
