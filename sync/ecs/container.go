@@ -85,6 +85,9 @@ func (t *task) containerNamed(n *fields.Node) string {
 // secretARN matches the name and the JSON key in an ARN of Secrets Manager, or the name of a parameter.
 var secretARN = regexp.MustCompile(`^(?:arn:[^:]*:secretsmanager:[^:]*:[^:]*:secret:|arn:[^:]*:ssm:[^:]*:[^:]*:parameter)?/?([^:]+):?([^:]*)`)
 
+// randomSuffix ends the name in a complete ARN.
+var randomSuffix = regexp.MustCompile(`-[A-Za-z0-9]{6}$`)
+
 func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 	for _, v := range n.All("environment") {
 		k.Env[v.Get("name").Str()] = t.stack.Track(k.Name+".env["+v.Get("name").Str()+"]", v).Get("value").Str()
@@ -92,15 +95,19 @@ func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 	for _, v := range n.All("secrets") {
 		name, from := v.Get("name").Str(), v.Get("valueFrom")
 		value, ok := t.stack.Resources.Variable(name)
-		if m := secretARN.FindStringSubmatch(from.Str()); !ok && m != nil && t.stack.Resources.HasKeys(m[1]) {
-			keys := t.stack.Resources.StoredKeys(m[1], from.Pos())
-			if value, ok = keys[cmp.Or(m[2], "value")]; keys == nil {
-				ok = true // a plan does not read the store
-			}
+		m := append(secretARN.FindStringSubmatch(from.Str()), "", "", "")
+		secret, key := m[1], cmp.Or(m[2], "value")
+		if !t.stack.Resources.HasKeys(secret) && strings.Contains(from.Text, ":secretsmanager:") {
+			secret = randomSuffix.ReplaceAllString(secret, "")
+		}
+		if !ok && t.stack.Resources.HasKeys(secret) {
+			keys := t.stack.Resources.StoredKeys(secret, from.Pos())
+			value, ok = keys[key]
+			ok = ok || keys == nil // a plan does not read the store
 		}
 		if k.Env[name] = value; !ok {
-			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, "+
-				"or add the secret's name as a path under secretStores in gitops.yaml", name, t.stack.Out.Name, name)
+			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, or list a path %s "+
+				"with the key %s under secretStores in gitops.yaml", name, t.stack.Out.Name, name, secret, key)
 		}
 	}
 }

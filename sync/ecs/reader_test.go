@@ -6,9 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rogpeppe/go-internal/txtar"
+
 	"github.com/gitopsd/gitopsd/fixtures/golden"
 	"github.com/gitopsd/gitopsd/fixtures/rendertest"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files and the reference")
@@ -27,4 +30,21 @@ What gitopsd does with each field. [The guide](../guides/nomad.md) describes how
 refused with its file and line, unless it is empty or false.
 
 `+fields.Reference(slices.Sorted(maps.Keys(asked)), passive), *update)
+}
+
+// A client knows only the keys of a secret store's path.
+func TestClientRendersTheSameSpec(t *testing.T) {
+	var hashes []string
+	for _, value := range []string{"hunter2", ""} {
+		o := rendertest.Options(t, txtar.Parse([]byte(`-- gitops.yaml --
+stacks: [{path: shop, format: ecs, secretStores: [{store: vault, path: kv/db}]}]
+-- shop/task.json --
+{"family": "a", "containerDefinitions": [{"name": "a", "image": "a", "secrets": [{"name": "A", "valueFrom": "kv/db"}]}]}
+`)), Reader{})
+		o.Values.Sets[0].From, o.Values.Sets[0].Variables = "vault:kv/db", []manifest.Variable{{Name: "value", Value: value}}
+		hashes = append(hashes, manifest.Hash(rendertest.Load(t, o).Stacks[0]))
+	}
+	if hashes[0] != hashes[1] {
+		t.Error("a plan would replace the service")
+	}
 }

@@ -73,7 +73,7 @@ func (r *resources) StoredKeys(name string, pos manifest.Pos) map[string]string 
 		}
 		out := map[string]string{}
 		for _, v := range keys {
-			out[v.Name] = r.Values.Seal(read.Origin(), v.Name, v.Value, pos)
+			out[v.Name] = r.Values.SealVariable(read.Origin(), v)
 		}
 		return out
 	}

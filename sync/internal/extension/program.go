@@ -100,7 +100,7 @@ func (c *Converter) applyDynamicPorts(s *manifest.Service, ports map[string]yaml
 	for _, name := range slices.Sorted(maps.Keys(ports)) {
 		target, err := strconv.ParseUint(strings.Replace(string(ports[name]), "same", "0", 1), 10, 16)
 		if err != nil || !portName.MatchString(name) || target != 0 && s.NetworkMode == "host" {
-			c.Refuse(s.Name, key+"."+name, "use a lowercase name, and a container port or same; the host's network needs same")
+			c.Refuse(s.Name, key+"."+name, "use a name of lowercase letters, digits and _, and a container port or same; the host's network needs same")
 		}
 		s.DynamicPorts = append(s.DynamicPorts, manifest.DynamicPort{Name: name, Target: uint16(target)})
 		setField(s.Main(), "PORT_"+strings.ToUpper(name), manifest.PortField(name))

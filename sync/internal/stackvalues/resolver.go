@@ -67,9 +67,7 @@ func (r *Resolver) UseSets(sets []manifest.VariableSet, base string) {
 			r.StoredFiles[file] = map[string]string{}
 		}
 		for _, v := range set.Variables {
-			if !v.Plain {
-				v.Value = r.Sealed.add(origin, v.Name, v.Value)
-			}
+			v.Value = r.SealVariable(origin, v)
 			if v.Name != HostPathsVariable && v.Name != SubnetsVariable { // env_file: .env must not pass them on
 				r.StoredFiles[file][v.Name] = v.Value
 			}
@@ -78,6 +76,14 @@ func (r *Resolver) UseSets(sets []manifest.VariableSet, base string) {
 			}
 		}
 	}
+}
+
+// SealVariable returns the text that stands for a stored variable. A client gets the same one without the value.
+func (r *Resolver) SealVariable(origin string, v manifest.Variable) string {
+	if v.Plain {
+		return v.Value
+	}
+	return r.Sealed.add(origin, v.Name, v.Value)
 }
 
 // EnvSource is an env file that a stack refers to.
