@@ -106,8 +106,8 @@ func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 			ok = ok || keys == nil // a plan does not read the store
 		}
 		if k.Env[name] = value; !ok {
-			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, or list a path %s "+
-				"with the key %s under secretStores in gitops.yaml", name, t.stack.Out.Name, name, secret, key)
+			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, or list the path %q "+
+				"under secretStores in gitops.yaml, and give it the key %q", name, t.stack.Out.Name, name, secret, key)
 		}
 	}
 }
