@@ -190,11 +190,13 @@ func (h *checkHelper) ask(ctx context.Context, req worker.ExecRequest) (result, 
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))
 	}
-	stop := h.stop
-	defer time.AfterFunc(timeout+helperGrace, stop).Stop()
+	limit := time.AfterFunc(timeout+helperGrace, h.stop)
+	defer limit.Stop()
+	// A canceled check may finish first. One that dies with its helper becomes a child of the container's first process,
+	// and PostgreSQL takes that for a crashed backend.
 	defer context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.Canceled) {
-			stop()
+		if errors.Is(ctx.Err(), context.Canceled) && limit.Stop() {
+			limit.Reset(helperGrace)
 		}
 	})()
 	head := []string{strconv.FormatInt(int64(timeout), 10), h.process.Cwd, strconv.Itoa(len(req.Command))}

@@ -171,3 +171,22 @@ func TestRelabel(t *testing.T) {
 		t.Errorf("labeled %q without the option or without SELinux", got)
 	}
 }
+
+func TestCanceledCheckFinishes(t *testing.T) {
+	n := newNode(t)
+	s := n.spec("c", "sleep", "600")
+	s.Spec.Health = &manifest.Health{}
+	n.start(s)
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
+	go func() {
+		for ctx.Err() == nil && len(n.processesOf("c", "0.6543")) == 0 {
+			time.Sleep(5 * time.Millisecond)
+		}
+		cancel()
+	}()
+	req := worker.ExecRequest{Command: []string{"/app", "sleep", "0.6543"}, Timeout: patience, Interval: time.Second}
+	if code, err := n.Exec(ctx, "c", req); code != 0 || err != nil {
+		t.Errorf("the check was killed: %d, %v", code, err)
+	}
+}
