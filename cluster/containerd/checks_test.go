@@ -42,7 +42,10 @@ func TestCheckHelperConfinesLikeRunc(t *testing.T) {
 		"user": func(c *manifest.Container) {
 			c.User, c.WorkingDir, c.NoNewPrivs, c.ReadOnly = "app", "/data", true, true
 			c.Env = map[string]string{"GOMAXPROCS": "2", "TEXT": "a=b\nc"}
-			c.Ulimits = []manifest.Ulimit{{Name: "nofile", Soft: 900, Hard: 900}} // Go programs raise a lower soft limit
+			c.Ulimits = []manifest.Ulimit{
+				{Name: "memlock", Soft: 65536, Hard: 131072},
+				{Name: "nofile", Soft: 900, Hard: 900}, // Go programs raise a lower soft limit
+			}
 			c.Resources.OOMScoreAdj = 300
 		},
 	} {

@@ -403,8 +403,12 @@ func TestRenewerRenewsAndKeepsTheNodesOwnRoots(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()
 	id := <-saved
-	// The rotation is also signaled, so another renewal may follow before the port is asked.
-	eventually(t, "the port uses it", func() bool { return node.Identity().Peer().Serial != before })
+	eventually(t, "the port uses it", func() bool {
+		for len(saved) > 0 { // the rotation is also signaled, so another renewal may follow
+			id = <-saved
+		}
+		return node.Identity() == id
+	})
 	if id.Peer().Serial == before || len(id.Roots().Fingerprints()) != 2 {
 		t.Errorf("it renewed to %+v, trusting %v", id.Peer(), id.Roots().Fingerprints())
 	}
