@@ -140,13 +140,17 @@ func (n *nodeLoop) step(ctx context.Context) {
 }
 
 func (n *nodeLoop) confirmView(ctx context.Context) {
-	if n.Fresh.Age() > maxAge {
-		n.isCurrent = false
-	} else if !n.isCurrent {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		n.isCurrent = n.Fresh.Consistent(ctx) == nil
+	if !n.isCurrent || n.Fresh.Age() > maxAge {
+		n.isCurrent = n.catchUp(ctx)
 	}
+}
+
+// catchUp reports whether a leader has confirmed the view. A low age is not enough: a node that has just started, or
+// that was cut off, hears heartbeats before it has the entries that it missed.
+func (s *service) catchUp(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return s.Fresh.Age() <= maxAge && s.Fresh.Consistent(ctx) == nil
 }
 
 func (n *nodeLoop) observeCluster(v *state.View) {

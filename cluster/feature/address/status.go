@@ -20,7 +20,8 @@ const (
 	ReasonDNSNoTarget = "dns-record.no-target"
 )
 
-func (s *service) show(context.Context, api.Reader, struct{}) (api.AddressStatus, error) {
+func (s *service) show(ctx context.Context, _ api.Reader, _ struct{}) (api.AddressStatus, error) {
+	isCurrent := s.catchUp(ctx)
 	v := s.View()
 	settings := settingsOf(v)
 	status := api.AddressStatus{
@@ -33,7 +34,7 @@ func (s *service) show(context.Context, api.Reader, struct{}) (api.AddressStatus
 			info.Node = v.NodeName(l.Holder)
 		}
 		switch r, _ := reportOf(v, l.Holder, l.Address); {
-		case s.Fresh.Age() > maxAge, l.Holder != "" && !isReachable(v, l.Holder):
+		case !isCurrent, l.Holder != "" && !isReachable(v, l.Holder):
 			info.State = api.AddressUnknown
 		case l.Taken.IsZero() || r.Held != l.Epoch || r.Error != "":
 			info.State = api.AddressPending
