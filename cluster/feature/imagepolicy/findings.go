@@ -79,7 +79,8 @@ func platformOf(v *state.View, node, requested string) string {
 type imageUse struct {
 	stack, service string
 	target
-	scanner string // the node that scans it on schedule
+	isBuilt bool
+	scanner string // the node that scans and audits it
 }
 
 // runningImages lists the images of the running tasks, sorted by service.
@@ -98,7 +99,7 @@ func runningImages(v *state.View) []imageUse {
 		for name, digest := range report.Value.Images {
 			if c := spec.Value.Service.Container(name); c != nil {
 				image := target{c.Image, digest, platformOf(v, t.Node, c.Platform)}
-				uses[t.Key()+" "+image.name()] = imageUse{stack: t.Stack, service: t.Service, target: image}
+				uses[t.Key()+" "+image.name()] = imageUse{stack: t.Stack, service: t.Service, target: image, isBuilt: c.IsBuilt()}
 				if other := scanners[image.name()]; other == "" || order(t.Node) < order(other) {
 					scanners[image.name()] = t.Node
 				}

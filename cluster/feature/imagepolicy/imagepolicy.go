@@ -63,10 +63,13 @@ func New(host feature.Host, cfg Config) feature.Feature {
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("image scans", func(ctx context.Context, _ control.State) error {
-				return g.repeat(ctx, g.scanDue)
+				return g.repeat(ctx, hasScan, g.scanDue)
+			}),
+			control.OnNode("running signatures", func(ctx context.Context, _ control.State) error {
+				return g.repeat(ctx, hasSignatures, (&audit{gate: g}).step)
 			}),
 			control.OnLeader("new vulnerabilities", func(ctx context.Context, l control.Leader) error {
-				return g.repeat(ctx, func(ctx context.Context, v *state.View) error {
+				return g.repeat(ctx, hasScan, func(ctx context.Context, v *state.View) error {
 					return control.ProposeAll(ctx, l, "leader", announce(v, g.rules().Scan, l.Now()))
 				})
 			}),
@@ -88,13 +91,18 @@ func (g *gate) rules() policy.NodeRules {
 	return g.decoded
 }
 
-// stepInterval is the pause between two looks at the running images, while scans are configured.
+// stepInterval is the pause between two looks at the running images.
 const stepInterval = 5 * time.Second
 
-// repeat calls step regularly while scans are configured, and once after each change of the rules.
-func (g *gate) repeat(ctx context.Context, step func(context.Context, *state.View) error) error {
+func hasScan(rules policy.NodeRules) bool       { return rules.Scan != nil }
+func hasSignatures(rules policy.NodeRules) bool { return len(rules.Signatures) > 0 }
+
+// repeat calls step regularly while the rules need it, and once after each change of the rules.
+func (g *gate) repeat(
+	ctx context.Context, needs func(policy.NodeRules) bool, step func(context.Context, *state.View) error,
+) error {
 	for seen := uint64(0); ctx.Err() == nil; {
-		v, isOn := g.View(), g.rules().Scan != nil
+		v, isOn := g.View(), needs(g.rules())
 		if isOn || admission.NodeRules.Changed(v, seen) {
 			if err := step(ctx, v); err != nil {
 				return err
@@ -149,6 +157,9 @@ func (g *gate) notices(v *state.View) (notices []api.Notice) {
 			Reason:   state.Reason{ID: ReasonUnenforced, Message: "some nodes ignore images.yaml and runtime.yaml"},
 			Severity: api.SeverityError, Action: "upgrade gitopsd on all nodes",
 		})
+	}
+	if hasSignatures(rules) {
+		notices = append(notices, unsignedNotices(v)...)
 	}
 	for _, s := range scansOf(v, rules.Scan, g.Now().Wall) {
 		if s.Outcome == api.ScanFailed {
