@@ -132,13 +132,17 @@ func notices(v *state.View, now time.Time) (out []api.Notice) {
 		out = append(out, n)
 	}
 	for _, key := range slices.Sorted(maps.Keys(rules)) {
-		if stack, service := path.Split(key); lacksService(v, stack, service) {
-			message := "runtime.yaml has a rule for " + key + ", but that stack has no such service"
-			out = append(out, api.Notice{
-				Stack: path.Dir(key), Reason: state.Reason{ID: ReasonNoService, Message: message},
-				Action: "correct or remove the rule",
-			})
+		n := api.Notice{Action: "correct or remove the rule"}
+		n.ID, n.Message = ReasonNoService, "runtime.yaml has a rule for "+key
+		switch stack := path.Dir(key); {
+		case v.Stacks.Ref(stack) == nil: // a rule may precede its stack
+			n.Severity, n.Message = api.SeverityInfo, n.Message+", but there is no such stack"
+		case lacksService(v, stack+"/", path.Base(key)):
+			n.Stack, n.Message = stack, n.Message+", but that stack has no such service"
+		default:
+			continue
 		}
+		out = append(out, n)
 	}
 	return out
 }

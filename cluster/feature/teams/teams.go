@@ -22,6 +22,7 @@ const (
 	ReasonShared    = "team.shared"
 	ReasonOverQuota = "team.over-quota"
 	ReasonMisplaced = "team.misplaced"
+	ReasonNoSource  = "team.no-source"
 )
 
 // VolumeSizes measures the volumes that a caller sees.
@@ -49,7 +50,7 @@ func (n *node) notices(v *state.View) []api.Notice {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if v.Index != n.noticeAt {
-		n.noticed, n.noticeAt = append(sharedCredentials(v), exceededLimits(v)...), v.Index
+		n.noticed, n.noticeAt = slices.Concat(sharedCredentials(v), exceededLimits(v), unusedEntries(v)), v.Index
 	}
 	return slices.Clone(n.noticed)
 }
@@ -107,6 +108,28 @@ func clusterLoginsOf(v *state.View, user team.Scope, release *state.Release) (ou
 			if _, scope, ok := secrets.FindLogin(v, registry, user); ok && scope == (team.Scope{}) {
 				out = append(out, registry)
 			}
+		}
+	}
+	return out
+}
+
+// unusedEntries reports limits that name no source, while there is a source that they may have been meant for.
+func unusedEntries(v *state.View) (out []api.Notice) {
+	teams, _ := team.Published.Get(v, "")
+	var unlisted []string
+	for name, e := range v.Sources.All() {
+		if _, isListed := teams.Value.Sources[name]; !isListed && !e.Value.Policy && name == team.Of(name) {
+			unlisted = append(unlisted, name)
+		}
+	}
+	for _, name := range state.Keys(teams.Value.Sources) {
+		if len(unlisted) > 0 && name != team.Others && v.Sources.Ref(name) == nil {
+			out = append(out, api.Notice{
+				Reason: state.Reason{ID: ReasonNoSource, Message: fmt.Sprintf(
+					"policy.yaml has limits for source %s, which does not exist, and no entry for %s",
+					name, state.ListSome(unlisted))},
+				Action: "correct the name, or add the source",
+			})
 		}
 	}
 	return out
