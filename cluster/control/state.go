@@ -78,13 +78,7 @@ func Keys[T state.Object](t state.Table[T]) []string {
 func Await(ctx context.Context, s State, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
-	for view := s.View(); view.Index < index; view = s.View() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.Changed(view.Index):
-		}
-	}
+	Until(ctx, s, func(v *state.View) bool { return v.Index >= index })
 }
 
 // ProposeAll commits items in order, using as many log entries as they need. After an error, some

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,7 +30,6 @@ const (
 type job struct {
 	*service
 	op           workflow.Operation
-	stop         context.CancelFunc
 	bytes, total atomic.Int64
 	waiting      atomic.Pointer[string] // why the work makes no progress
 	snapshots    map[int]workflow.Snapshot
@@ -39,55 +37,28 @@ type job struct {
 	interrupted  bool   // an earlier agent began the phase
 }
 
-// runAgent keeps one job per operation. A job ends before that of the next phase starts.
+// runAgent keeps one job per operation.
 func (s *service) runAgent(ctx context.Context, _ control.State) error {
-	var group sync.WaitGroup
-	defer group.Wait()
-	jobs, ended := map[string]*job{}, make(chan string)
-	for seen := uint64(0); ; {
-		v := s.View()
-		if workflow.Operations.Changed(v, seen) {
-			for _, j := range jobs {
-				if !j.isCurrent(v) {
-					j.stop()
-				}
-			}
-			for id, e := range workflow.Operations.All(v) {
-				r, _ := e.Value.ReportOf(v, s.ID)
-				if jobs[id] != nil || r.Done || !slices.Contains(e.Value.Workers(), s.ID) {
-					continue
-				}
-				jobCtx, stop := context.WithCancel(ctx)
-				j := &job{service: s, op: e.Value, stop: stop, snapshots: map[int]workflow.Snapshot{}}
-				jobs[id], j.attempt = j, api.NewRequestID()
-				group.Go(func() {
-					defer stop()
-					j.run(jobCtx)
-					select {
-					case ended <- id:
-					case <-ctx.Done():
-					}
-				})
+	control.RunJobs(ctx, s.State, workflow.Operations, func(v *state.View) map[string]control.Job {
+		due := map[string]control.Job{}
+		for id, e := range workflow.Operations.All(v) {
+			if r, _ := e.Value.ReportOf(v, s.ID); !r.Done && slices.Contains(e.Value.Workers(), s.ID) {
+				due[id] = &job{service: s, op: e.Value, snapshots: map[int]workflow.Snapshot{}, attempt: api.NewRequestID()}
 			}
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-s.Changed(v.Index):
-		case id := <-ended:
-			delete(jobs, id)
-			seen = 0
-		}
-	}
+		return due
+	})
+	return nil
 }
 
-func (j *job) isCurrent(v *state.View) bool {
+// IsCurrent implements [control.Job].
+func (j *job) IsCurrent(v *state.View) bool {
 	e, _ := workflow.Operations.Get(v, j.op.ID)
 	return e.Value.Phase == j.op.Phase && e.Value.Since.Equal(j.op.Since)
 }
 
-func (j *job) run(ctx context.Context) {
+// Run implements [control.Job].
+func (j *job) Run(ctx context.Context) {
 	// The first report proves that the replica is current, so that a node that replays its log
 	// repeats nothing. It also reveals a crash to the next agent.
 	if !j.report(ctx, workflow.Report{}) {
@@ -123,7 +94,7 @@ func (j *job) report(ctx context.Context, r workflow.Report) bool {
 	for ; ctx.Err() == nil; pause(ctx, reportRetry) {
 		v := j.View()
 		last, begun := j.op.ReportOf(v, j.ID)
-		if last.Done || !j.isCurrent(v) {
+		if last.Done || !j.IsCurrent(v) {
 			return false
 		}
 		j.interrupted = j.interrupted || (begun && last.Attempt != j.attempt)
@@ -133,22 +104,10 @@ func (j *job) report(ctx context.Context, r workflow.Report) bool {
 			Items: []state.Item{{reports.Put(j.op.ID, old.Version, r)}},
 		})
 		if err == nil {
-			return j.await(ctx, func(v *state.View) bool { return v.Index >= res.Index }) && j.isCurrent(j.View())
+			return control.Until(ctx, j.State, func(v *state.View) bool { return v.Index >= res.Index }) && j.IsCurrent(j.View())
 		}
 	}
 	return false
-}
-
-// await reports whether a condition came true before ctx ended.
-func (s *service) await(ctx context.Context, condition func(*state.View) bool) bool {
-	for v := s.View(); !condition(v); v = s.View() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-s.Changed(v.Index):
-		}
-	}
-	return true
 }
 
 // openRepository returns a repository whose delays appear in the job's reports.

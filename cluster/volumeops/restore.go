@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
@@ -193,7 +194,7 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 	defer dump.Close()
 	starting, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	if !j.await(starting, func(v *state.View) bool { return part.ReadyTask(v, j.op.Stack) != nil }) {
+	if !control.Until(starting, j.State, func(v *state.View) bool { return part.ReadyTask(v, j.op.Stack) != nil }) {
 		return fmt.Errorf("%s did not become healthy within %s, so the dump was not loaded", part.Service, readyTimeout)
 	}
 	j.setProgress(0, part.Snapshot.Bytes)

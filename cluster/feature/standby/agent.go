@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -28,51 +27,22 @@ const (
 type job struct {
 	*service
 	sb      plan.Standby
-	stop    context.CancelFunc
 	lastErr string // so that it is logged once
 }
 
-// runAgent keeps one job per standby. A job ends before that of the next phase starts.
+// runAgent keeps one job per standby.
 func (s *service) runAgent(ctx context.Context, _ control.State) error {
-	var group sync.WaitGroup
-	defer group.Wait()
-	jobs, ended := map[string]*job{}, make(chan string)
-	for seen := uint64(0); ; {
-		v := s.View()
-		if plan.Standbys.Changed(v, seen) {
-			s.forgetSenders(v)
-			for _, j := range jobs {
-				if !j.isCurrent(v) {
-					j.stop()
-				}
-			}
-			for id, e := range plan.Standbys.All(v) {
-				if jobs[id] != nil || e.Value.Worker() != s.ID || e.Value.Progress(v).Done {
-					continue
-				}
-				jobCtx, stop := context.WithCancel(ctx)
-				j := &job{service: s, sb: e.Value, stop: stop}
-				jobs[id] = j
-				group.Go(func() {
-					defer stop()
-					j.run(jobCtx)
-					select {
-					case ended <- id:
-					case <-ctx.Done():
-					}
-				})
+	control.RunJobs(ctx, s.State, plan.Standbys, func(v *state.View) map[string]control.Job {
+		s.forgetSenders(v)
+		due := map[string]control.Job{}
+		for id, e := range plan.Standbys.All(v) {
+			if e.Value.Worker() == s.ID && !e.Value.Progress(v).Done {
+				due[id] = &job{service: s, sb: e.Value}
 			}
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-s.Changed(v.Index):
-		case id := <-ended:
-			delete(jobs, id)
-			seen = 0
-		}
-	}
+		return due
+	})
+	return nil
 }
 
 // forgetSenders frees the indexes of the copies that are no longer updated.
@@ -84,12 +54,14 @@ func (s *service) forgetSenders(v *state.View) {
 	}
 }
 
-func (j *job) isCurrent(v *state.View) bool {
+// IsCurrent implements [control.Job].
+func (j *job) IsCurrent(v *state.View) bool {
 	e, _ := plan.Standbys.Get(v, j.sb.ID)
 	return e.Value.Phase == j.sb.Phase && e.Value.Since.Equal(j.sb.Since)
 }
 
-func (j *job) run(ctx context.Context) {
+// Run implements [control.Job].
+func (j *job) Run(ctx context.Context) {
 	// The first report proves that the replica is current, so that a node that replays its log repeats nothing.
 	last, _ := plan.Reports.OnNode(j.ID).Get(j.View(), j.sb.ID)
 	r := plan.Report{Copy: last.Value.Copy, OldData: last.Value.OldData}
@@ -128,7 +100,7 @@ func (j *job) report(ctx context.Context, r plan.Report) bool {
 	reports := plan.Reports.OnNode(j.ID)
 	for ; ctx.Err() == nil; sleep(ctx, reportRetry) {
 		v := j.View()
-		if !j.isCurrent(v) || j.sb.Progress(v).Done {
+		if !j.IsCurrent(v) || j.sb.Progress(v).Done {
 			return false
 		}
 		if !r.Copy.Taken.IsZero() {
@@ -137,22 +109,10 @@ func (j *job) report(ctx context.Context, r plan.Report) bool {
 		old, _ := reports.Get(v, j.sb.ID)
 		item := state.Item{reports.Put(j.sb.ID, old.Version, r)}
 		if res, err := j.Propose(ctx, state.Command{Actor: "node/" + j.ID, Items: []state.Item{item}}); err == nil {
-			return j.await(ctx, func(v *state.View) bool { return v.Index >= res.Index }) && j.isCurrent(j.View())
+			return control.Until(ctx, j.State, func(v *state.View) bool { return v.Index >= res.Index }) && j.IsCurrent(j.View())
 		}
 	}
 	return false
-}
-
-// await reports whether a condition came true before ctx ended.
-func (j *job) await(ctx context.Context, condition func(*state.View) bool) bool {
-	for v := j.View(); !condition(v); v = j.View() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-j.Changed(v.Index):
-		}
-	}
-	return true
 }
 
 func (j *job) copyDir() string { return filepath.Join(j.workDir(), "standby-"+j.sb.ID) }
@@ -180,7 +140,7 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 		return err
 	}
 	if j.sb.Phase == plan.Retiring {
-		if r.OldData = nil; !j.await(ctx, j.sb.CanRetire) {
+		if r.OldData = nil; !control.Until(ctx, j.State, j.sb.CanRetire) {
 			return ctx.Err()
 		}
 	}
