@@ -60,13 +60,14 @@ type gate struct {
 func New(host feature.Host, cfg Config) feature.Feature {
 	g := &gate{Host: host, cfg: cfg, cosigns: make(chan struct{}, 2), scanning: make(chan struct{}, 1)}
 	host.Worker.UseImageGate(g)
+	signatures := &audit{gate: g} // outlasts a restart of its controller, as while there is no leader
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("image scans", func(ctx context.Context, _ control.State) error {
 				return g.repeat(ctx, hasScan, g.scanDue)
 			}),
 			control.OnNode("running signatures", func(ctx context.Context, _ control.State) error {
-				return g.repeat(ctx, hasSignatures, (&audit{gate: g}).step)
+				return g.repeat(ctx, hasSignatures, signatures.step)
 			}),
 			control.OnLeader("new vulnerabilities", func(ctx context.Context, l control.Leader) error {
 				return g.repeat(ctx, hasScan, func(ctx context.Context, v *state.View) error {
