@@ -32,20 +32,36 @@ func (w *Worker) instancesFor(view *state.View, a *converge.Assignment) (out map
 	return out
 }
 
-func (w *Worker) findInstances(view *state.View, a *converge.Assignment, name string) (out []filetemplate.Instance) {
-	isNamed := func(f manifest.Frontend) bool { return f.Name == name+manifest.DiscoveryDomain }
-	own, _ := view.Stacks.Get(a.Stack)
-	var keys []string
-	for stack, e := range view.Stacks.All() {
-		if e.Value.Source != own.Value.Source {
-			continue
-		}
-		for key, svc := range view.Services.Below(stack + "/") {
-			if spec := view.Specs.Ref(svc.Value.Target); spec != nil && slices.ContainsFunc(spec.Value.Service.Frontends, isNamed) {
-				keys = append(keys, key)
+// frontendIndex has the keys of the services behind each discovery name, at one log index.
+type frontendIndex struct {
+	index    uint64
+	services map[sourceName][]string
+}
+
+type sourceName struct{ source, name string }
+
+// find returns the services of a source that have a frontend. The result must not be modified.
+func (x *frontendIndex) find(view *state.View, source, name string) []string {
+	if x.index != view.Index {
+		x.index, x.services = view.Index, map[sourceName][]string{}
+		for stack, e := range view.Stacks.All() {
+			for key, svc := range view.Services.Below(stack + "/") {
+				if spec := view.Specs.Ref(svc.Value.Target); spec != nil {
+					for _, f := range spec.Value.Service.Frontends {
+						at := sourceName{e.Value.Source, f.Name}
+						x.services[at] = slices.Compact(append(x.services[at], key))
+					}
+				}
 			}
 		}
 	}
+	return x.services[sourceName{source, name}]
+}
+
+func (w *Worker) findInstances(view *state.View, a *converge.Assignment, name string) (out []filetemplate.Instance) {
+	isNamed := func(f manifest.Frontend) bool { return f.Name == name+manifest.DiscoveryDomain }
+	own, _ := view.Stacks.Get(a.Stack)
+	keys := w.frontends.find(view, own.Value.Source, name+manifest.DiscoveryDomain)
 	if keys == nil {
 		keys = []string{state.ServiceKey(a.Stack, name)}
 	}

@@ -50,6 +50,7 @@ type Worker struct {
 	publishErr     string         // the same for published ports
 	volumes        volumeState
 	reach          reachState
+	frontends      frontendIndex
 }
 
 // New returns a worker. It changes nothing until Run is called.
