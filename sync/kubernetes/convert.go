@@ -3,12 +3,13 @@ package kubernetes
 import (
 	"cmp"
 	"maps"
+	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
-	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
@@ -70,6 +71,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 	for _, step := range steps {
 		for _, o := range c.objects {
 			if slices.Contains(strings.Fields(step.kinds), o.group+"/"+o.kind) && !c.report.Stopped() {
+				checkVersion(o)
 				step.convert(c, o)
 				isConverted[o] = true
 			}
@@ -92,6 +94,15 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 	}
 	c.finish()
 	return c.out
+}
+
+var knownVersion = regexp.MustCompile(`^([^/]+/)?v1((alpha|beta)\d)?$|^autoscaling/v2(beta[12])?$`)
+
+// checkVersion refuses an API version whose fields may mean something else. Earlier betas are accepted.
+func checkVersion(o *object) {
+	if version := o.top().get("apiVersion"); !knownVersion.MatchString(version.str()) {
+		version.refuse("is %.80q, which is not a known version of %s; use %s", version.str(), o.kind, path.Join(o.group, "v1"))
+	}
 }
 
 // selectObjects drops the objects that are skipped or only for tests, and gives the others a namespace.
@@ -184,22 +195,13 @@ func (c *converter) finish() {
 		if len(w.Networks) > 0 {
 			c.out.Networks = []manifest.Network{{Name: c.network, Key: "pods"}}
 		}
-		c.stack.DecodeService(w.Name, map[string]any{extension.Key: w.keys})
-		c.stack.ApplyFiles(w.Main())
-		c.stack.ApplyJob(&w.Service)
-		c.stack.ApplyScheduling(&w.Service)
-		c.stack.ApplyTraffic(&w.Service)
+		render.ApplyKeys(c.stack, &w.Service, w.keys)
 		c.limitOverlap(w)
 		c.out.Services = append(c.out.Services, w.Service)
 	}
 	c.stack.Finish(nil, nil)
 	c.markHooks()
-	slices.SortFunc(c.out.Volumes, func(a, b manifest.Volume) int { return strings.Compare(a.Name, b.Name) })
-	sealer := stackvalues.Sealer{
-		Resolver: c.in.Values, Out: c.out, Blobs: c.blobs, KeepEncrypted: true,
-		SecretFile: func(string) (string, bool) { return "", false },
-	}
-	sealer.Seal()
+	c.in.Seal(c.out, c.blobs)
 	c.storeMemory(c.out)
 	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
 	c.stack.CheckRouteSecrets()

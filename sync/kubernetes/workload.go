@@ -50,6 +50,9 @@ func (c *converter) readWorkload(o *object) {
 	}
 	w.pod = template.get("spec").as("PodSpec")
 	w.labels, w.annotations = template.get("metadata.labels").stringMap(), template.get("metadata.annotations").stringMap()
+	if o.group == "apps" && !spec.get("selector").selector().matches(w.labels) {
+		spec.get("selector").refuse("does not match the labels of spec.template; make them agree")
+	}
 	w.Update.Parallelism, w.Restart.Condition = 1, manifest.RestartAny
 	w.Hostname = hostPrefix(w.Name) + "-{{.Pod.Generation}}"
 	restart := w.pod.get("restartPolicy").oneOf("Always", "OnFailure", "Never")

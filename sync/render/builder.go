@@ -116,14 +116,28 @@ func (b *Builder) Build() *manifest.Stack {
 		b.Out.Services = append(b.Out.Services, d.Service)
 	}
 	b.Finish(nil, nil)
-	slices.SortFunc(b.Out.Volumes, func(x, y manifest.Volume) int { return strings.Compare(x.Name, y.Name) })
+	b.in.Seal(b.Out, b.in.rendering.Blobs)
+	b.CheckRouteSecrets()
+	return b.Out
+}
+
+// Seal completes the stack of a translated format: it sorts the volumes, and moves stored values into secrets.
+func (in *Input) Seal(out *manifest.Stack, blobs map[string]manifest.BlobRef) {
+	slices.SortFunc(out.Volumes, func(x, y manifest.Volume) int { return strings.Compare(x.Name, y.Name) })
 	sealer := stackvalues.Sealer{
-		Resolver: b.in.Values, Out: b.Out, Blobs: b.in.rendering.Blobs, KeepEncrypted: true,
+		Resolver: in.Values, Out: out, Blobs: blobs, KeepEncrypted: true,
 		SecretFile: func(string) (string, bool) { return "", false },
 	}
 	sealer.Seal()
-	b.CheckRouteSecrets()
-	return b.Out
+}
+
+// ApplyKeys applies x-gitops keys to a service of a translated format.
+func ApplyKeys(c *Converter, s *manifest.Service, keys map[string]any) {
+	c.DecodeService(s.Name, map[string]any{extension.Key: keys})
+	c.ApplyFiles(s.Main())
+	c.ApplyJob(s)
+	c.ApplyScheduling(s)
+	c.ApplyTraffic(s)
 }
 
 func (b *Builder) complete(d *Draft) {
@@ -147,11 +161,7 @@ func (b *Builder) complete(d *Draft) {
 		slices.SortFunc(k.DependsOn, func(x, y manifest.Dependency) int { return strings.Compare(x.Service, y.Service) })
 		k.MapSealable(func(text string) string { k.UsesFields = k.UsesFields || manifest.HasFields(text); return text })
 	}
-	b.DecodeService(d.Name, map[string]any{extension.Key: d.Keys})
-	b.ApplyFiles(d.Main())
-	b.ApplyJob(&d.Service)
-	b.ApplyScheduling(&d.Service)
-	b.ApplyTraffic(&d.Service)
+	ApplyKeys(b.Converter, &d.Service, d.Keys)
 	d.Update.StartFirst = d.Update.StartFirst && !d.Exclusive && b.CanOverlap(d)
 	d.Rollback = d.Update
 	d.Rollback.FailureAction = ""
