@@ -212,3 +212,31 @@ spec:
 		}
 	}
 }
+
+type blogChart struct{}
+
+func (blogChart) Fetch(context.Context, render.Remote) (render.Download, error) {
+	return render.Download{Digest: "sha256:" + strings.Repeat("a", 64), Files: map[string][]byte{
+		"Chart.yaml": []byte("{apiVersion: v2, name: blog, version: 1.4.2}"),
+		"templates/all.yaml": []byte(`
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: {{ .Release.Name }}-db}
+spec:
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+  containers:
+    - {name: db, image: "{{ .Values.image }}", args: [{{ .Values.ingress.host }}], volumeMounts: [{name: data, mountPath: /data}]}
+`)}}, nil
+}
+
+func TestChartExampleOfTheGuide(t *testing.T) {
+	example := rendertest.Examples(t, "kubernetes.md")[1]
+	example.Files = append(example.Files, txtar.File{Name: "blog/values.yaml", Data: []byte("image: db:1")})
+	o := options(t, example)
+	o.Fetcher, o.Vars = blogChart{}, map[string]string{"SMTP_PASSWORD": "example"}
+	if b := load(t, o); len(b.Problems) > 0 || len(b.Stacks) != 1 || b.Stacks[0].Services[0].Backup == nil {
+		t.Errorf("%s%+v", problemsOf(b), b.Stacks)
+	}
+}
