@@ -10,6 +10,8 @@ export interface Concern {
   reason?: Reason;
   link?: { label: string; href: string };
   operation?: Operation;
+  /** The failed task whose last log lines are shown. */
+  output?: { stack: string; task: string };
 }
 
 const toneBySeverity = { critical: "bad", error: "bad", warning: "warn", info: "neutral" } as const;
@@ -48,16 +50,18 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
   const task = blamedTask(stack, { id: reason, message });
   const logs = task ? { label: "See logs", href: taskHref(task) } : tab("See logs", "logs");
   const investigate = isOnStackPage ? logs : tab("Investigate", "");
+  const output = isOnStackPage && task ? { stack, task } : undefined;
   if (severity === "info") return {};
   if (reason.startsWith("backup."))
     return { title: "Backup problem", link: { label: "See backups", href: href("volumes") } };
   switch (kind) {
     case "service":
-      return { title: `${subject} is ${severity === "critical" ? "down" : "degraded"}`, link: investigate };
+      return { title: `${subject} is ${severity === "critical" ? "down" : "degraded"}`, link: investigate, output };
     case "rollback":
       return {
         title: `${stack} was rolled back`,
         link: investigate,
+        output,
         operation: isOnStackPage ? { kind: "retry", stack } : undefined,
       };
     case "drift":

@@ -1,3 +1,4 @@
+import { useLog } from "../api/logs";
 import { useQuery } from "../api/query";
 import type { Concern } from "../attention";
 import { Action } from "./Action";
@@ -36,11 +37,20 @@ function Heading({ title, reason }: { title?: string; reason?: string }) {
   );
 }
 
+const lastLines = 5;
+
+/** The task's page reports a log that cannot be read. */
+function LastLines({ stack, task }: { stack: string; task: string }) {
+  const [{ lines }] = useLog({ stack, task, follow: false }, lastLines);
+  const texts = lines.slice(-lastLines).map(({ text }) => text.slice(0, 500));
+  return texts.length > 0 ? <pre class="mono">{texts.join("\n")}</pre> : null;
+}
+
 export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, link, operation }, i) => (
+      {shown.map(({ tone, title, reason, link, operation, output }, i) => (
         <div class="concern" key={`${i} ${title ?? reason?.id}`}>
           <span class={`emblem ${tone}`}>
             <Icon name={tone} />
@@ -50,6 +60,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
             <p class="muted">
               <Message text={reason?.message} />
             </p>
+            {output && <LastLines {...output} />}
           </div>
           {link && (
             <a class="button" href={link.href}>
