@@ -23,9 +23,13 @@ func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
 	why := holdOf(v, st)
 	message := fmt.Sprintf("%s has new values, but the stack is %s, so tasks may still have the earlier ones",
 		r.Origin(), why)
+	action := "see what holds the stack with `gitopsctl status " + r.Stack + "`"
+	if st.Pinned != nil && r.Lease != "" {
+		action = "leased credentials of an earlier release may be revoked, so use `git revert` and `gitopsctl unpin " + r.Stack + "`"
+	}
 	return api.Notice{
 		Stack: r.Stack, Severity: api.SeverityWarning, Reason: state.Reason{ID: ReasonPending, Message: message},
-		Action: "see what holds the stack with `gitopsctl status " + r.Stack + "`",
+		Action: action,
 	}, why != ""
 }
 
