@@ -54,6 +54,7 @@ func (a *agent) run(ctx context.Context) error {
 		if a.readRules(); len(a.rules) > 0 {
 			err := a.watch(ctx)
 			if err == nil {
+				a.Logger.Info("stopped watching programs")
 				continue
 			}
 			a.status.Error = err.Error()
