@@ -6,11 +6,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 )
 
 // commitsTimeout bounds the wait for the leader, and for a fetch that holds the repository's lock.
 const commitsTimeout = 5 * time.Second
+
+const fetchPoll = 100 * time.Millisecond
 
 // CommitsRoute serves [api.ListCommits] from the leader's copy of the repository.
 func (s *Sources) CommitsRoute(host feature.Host) api.Route {
@@ -41,4 +44,35 @@ func (s *Sources) CommitsRoute(host feature.Host) api.Route {
 		}
 		return commits, err
 	})
+}
+
+// DescribeCommit returns the subject, author and web address of a commit, as far as they are known.
+func (s *Sources) DescribeCommit(
+	ctx context.Context, host feature.Host, source state.Source, commit string,
+) (info api.CommitInfo, link string) {
+	ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
+	defer cancel()
+	found, err := s.awaitSummary(ctx, source, commit)
+	if err != nil {
+		host.Logger.Debug("failed to read a commit", "source", source.Name, "commit", commit, "err", err)
+	}
+	return api.CommitInfo(found), linksOf(host, source).Commit(commit)
+}
+
+// awaitSummary starts no fetch, but waits for the first one of a new leader. It returns the zero value for a commit
+// that a current copy of the repository lacks.
+func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit string) (git.Summary, error) {
+	for spec := (git.Spec{Name: source.Name, URL: source.URL}); ; {
+		found, err := s.store.Summaries(ctx, spec, []string{commit, source.Seen.Commit})
+		if len(found) > 0 && found[0].Commit == commit {
+			return found[0], nil
+		} else if len(found) > 0 || err != nil {
+			return git.Summary{}, err
+		}
+		select {
+		case <-ctx.Done():
+			return git.Summary{}, ctx.Err()
+		case <-time.After(fetchPoll):
+		}
+	}
 }

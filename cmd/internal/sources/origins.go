@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -76,19 +75,4 @@ func linksOf(host feature.Host, source state.Source) forge.Links {
 	src, _ := forge.OpenSource(host.Secrets, source) // without its settings, only public forges are recognized
 	src.URL = source.URL
 	return forge.LinksOf(src)
-}
-
-// DescribeCommit returns the subject, author and web address of a commit, as far as they are known without a fetch.
-func (s *Sources) DescribeCommit(
-	ctx context.Context, host feature.Host, source state.Source, commit string,
-) (info api.CommitInfo, link string) {
-	ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
-	defer cancel()
-	found, err := s.store.Summaries(ctx, git.Spec{Name: source.Name, URL: source.URL}, []string{commit})
-	if err != nil {
-		host.Logger.Debug("failed to read a commit", "source", source.Name, "commit", commit, "err", err)
-	} else if len(found) > 0 {
-		info = api.CommitInfo(found[0])
-	}
-	return info, linksOf(host, source).Commit(commit)
 }
