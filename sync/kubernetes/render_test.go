@@ -205,7 +205,8 @@ spec:
 	}
 	env := b.Stacks[0].Services[0].Main().Env
 	for name, want := range map[string]string{
-		"BASIC": base64.StdEncoding.EncodeToString([]byte("u:" + password)), "JSON": `{"p":"hunter2\"\\/x"}`, "GENERATED": "dTp",
+		"BASIC": base64.StdEncoding.EncodeToString([]byte("u:" + password)), "JSON": `{"p":"hunter2\"\\/x"}`,
+		"GENERATED": "dT", // the third character depends on the random value
 	} {
 		if got := values[env[name]]; !strings.HasPrefix(got, want) {
 			t.Errorf("%s is %q, sealed as %q; want %q, sealed", name, env[name], got, want)
