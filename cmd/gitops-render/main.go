@@ -57,13 +57,13 @@ func fail(format string, args ...any) {
 	os.Exit(1)
 }
 
-// watchMemory ends the program with a clear message before the kernel's limit would.
+// watchMemory ends the program at its limit. The kernel's higher limit stops allocations that are too quick for it.
 func watchMemory() {
 	debug.SetMemoryLimit(maxMemory / 2)
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	for range time.Tick(20 * time.Millisecond) {
 		if metrics.Read(heap); heap[0].Value.Uint64() > maxMemory {
-			fail("rendering needs more than %d MiB of memory; look for a loop in the templates", maxMemory>>20)
+			fail("out of memory")
 		}
 	}
 }

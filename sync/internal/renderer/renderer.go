@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"time"
@@ -24,7 +25,11 @@ const (
 	// protocolVersion changes when the two programs must be upgraded together.
 	protocolVersion = 1
 	maxOutput       = 16 << 20
+	maxMemory       = 768 << 20 // enforced by the program
 )
+
+// outOfMemory matches what the program prints at its limit, and what Go prints if the kernel's limit comes first.
+var outOfMemory = regexp.MustCompile(`out of memory|cannot allocate memory|goroutine stack exceeds`)
 
 // Timeout limits one run.
 var Timeout = time.Minute
@@ -144,6 +149,8 @@ func Run(ctx context.Context, req Request, answer func(path string) PathInfo) (r
 		return res, fmt.Errorf("rendering took longer than %s; look for a loop in the templates", Timeout)
 	case limited.N == 0:
 		return res, fmt.Errorf("the rendered output exceeds %d MiB; look for a loop in the templates", maxOutput>>20)
+	case outOfMemory.MatchString(stderr.String()):
+		return res, fmt.Errorf("rendering needs more than %d MiB of memory; look for a loop in the templates", maxMemory>>20)
 	}
 	line, _, _ := strings.Cut(stderr.String(), "\n")
 	return res, fmt.Errorf("%s failed (%s): %s", programName, cmd.ProcessState, line)
