@@ -32,7 +32,11 @@ func inBubble(t *testing.T, test func(t *testing.T, w *world)) {
 	if _, err := builtin(); err != nil { // it belongs to no bubble
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) { test(t, newWorldOn(t, bubble.New())) })
+	synctest.Test(t, func(t *testing.T) {
+		// This runs last. memberlist's shutdown leaves a probe to time out, and the clock stops with the test.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		test(t, newWorldOn(t, bubble.New()))
+	})
 }
 
 // cut cuts a machine off from all others, or mends that.
