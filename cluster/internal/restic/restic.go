@@ -35,6 +35,8 @@ const (
 	queryTimeout = 2 * time.Minute
 	// interruptGrace is how long an interrupted restic gets to remove its lock.
 	interruptGrace = 10 * time.Second
+	// unlockInterval divides the wait for a lock, because restic does not notice that one has become stale.
+	unlockInterval = 20 * time.Second
 )
 
 // Errors that callers act on.
@@ -88,10 +90,13 @@ func CheckVersion(ctx context.Context) error {
 func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
 	defer r.reportWaiting("")
 	err := r.runOnce(ctx, stdin, stdout, args, 0)
-	if errors.Is(err, errLocked) {
+	for left := r.LockWait; errors.Is(err, errLocked); {
 		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, 0); err == nil {
 			r.reportWaiting(fmt.Sprintf("locked by another process; waiting for up to %s", r.LockWait))
-			err = r.runOnce(ctx, stdin, stdout, args, r.LockWait)
+			err = r.runOnce(ctx, stdin, stdout, args, min(left, unlockInterval))
+		}
+		if left -= unlockInterval; left <= 0 {
+			break
 		}
 	}
 	if err != nil {

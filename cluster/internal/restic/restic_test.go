@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 )
@@ -64,5 +65,21 @@ func TestRepositoryURLs(t *testing.T) {
 		if (err == nil) != valid || (err != nil && strings.Contains(err.Error(), "hidden")) {
 			t.Errorf("%q: %v", url, err)
 		}
+	}
+}
+
+// The holder of the lock still exists at the first unlock, as does a killed process that is not reaped yet.
+func TestLockThatBecomesStaleIsRemoved(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	script := "#!/bin/sh\ncd " + dir + `
+if test $1 = unlock; then test -e once && : >unlocked; : >once; exit; fi
+test -e unlocked || exit 11`
+	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	repo := Repository{LockWait: time.Minute}
+	if err := repo.run(t.Context(), nil, nil, "check"); err != nil {
+		t.Error(err)
 	}
 }
