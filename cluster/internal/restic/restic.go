@@ -90,12 +90,13 @@ func CheckVersion(ctx context.Context) error {
 func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
 	defer r.reportWaiting("")
 	err := r.runOnce(ctx, stdin, stdout, args, 0)
-	for left := r.LockWait; errors.Is(err, errLocked); {
-		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, 0); err == nil {
-			r.reportWaiting(fmt.Sprintf("locked by another process; waiting for up to %s", r.LockWait))
-			err = r.runOnce(ctx, stdin, stdout, args, min(left, unlockInterval))
+	for deadline := time.Now().Add(r.LockWait); errors.Is(err, errLocked); {
+		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, 0); err != nil {
+			break
 		}
-		if left -= unlockInterval; left <= 0 {
+		r.reportWaiting(fmt.Sprintf("locked by another process; waiting for up to %s", r.LockWait))
+		err = r.runOnce(ctx, stdin, stdout, args, max(0, min(time.Until(deadline), unlockInterval)))
+		if time.Now().After(deadline) {
 			break
 		}
 	}
