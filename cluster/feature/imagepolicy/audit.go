@@ -38,14 +38,15 @@ type verdict struct {
 }
 
 func (a *audit) step(ctx context.Context, v *state.View) error {
-	rules, _ := admission.NodeRules.Get(v, "")
+	record, _ := v.Records.Get(admission.NodeRules.Key(""))
+	rules := a.rules() // at least as new as the record, so no verdict outlasts its rules
 	known, found := a.verdicts, map[string]state.Reason{}
-	if rules.Version != a.rulesVersion {
+	if record.Version != a.rulesVersion {
 		known = nil
 	}
-	a.rulesVersion, a.verdicts = rules.Version, map[worker.GatedImage]verdict{}
+	a.rulesVersion, a.verdicts = record.Version, map[worker.GatedImage]verdict{}
 	var running []imageUse
-	if hasSignatures(rules.Value) {
+	if hasSignatures(rules) {
 		running = runningImages(v)
 	}
 	for _, use := range running {
@@ -55,7 +56,7 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 		image := worker.GatedImage{Stack: use.stack, Ref: use.Ref, Digest: use.Digest, IsBuilt: use.isBuilt}
 		last, isKnown := known[image]
 		if !isKnown || last.refusal != nil && time.Since(last.at) > auditRetry {
-			refusal := a.checkSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules.Value, image)
+			refusal := a.checkSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
 			last = verdict{refusal, time.Now()}
 		}
 		if a.verdicts[image] = last; last.refusal == nil {
