@@ -2,6 +2,7 @@ package render
 
 import (
 	"strings"
+	"sync"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -12,24 +13,26 @@ func checkTemplateServices(b *manifest.Bundle) (out []manifest.Problem) {
 	if len(b.Stacks) < len(b.Found) {
 		return nil
 	}
-	var discovered map[string]bool // built on first use
+	discovered := sync.OnceValue(func() map[string]bool { return discoveryNames(b) })
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
+		exists := func(name string) bool { return s.Service(name) != nil || discovered()[name] }
 		for j := range s.Services {
 			for k := range s.Services[j].Containers {
-				c := &s.Services[j].Containers[k]
-				for _, t := range c.Templates {
-					if discovered == nil {
-						discovered = discoveryNames(b)
-					}
-					for _, name := range t.Services {
-						if !discovered[name] && s.Service(name) == nil {
-							out = append(out, problemAt(manifest.Warn, "template-service", s.Name,
-								s.Origin(c.Name+".templates["+t.Target+"]"),
-								"template %s: there is no service %q, so its list is empty; correct the name", t.Target, name))
-						}
-					}
-				}
+				out = append(out, checkTemplates(s, &s.Services[j].Containers[k], exists)...)
+			}
+		}
+	}
+	return out
+}
+
+func checkTemplates(s *manifest.Stack, c *manifest.Container, exists func(string) bool) (out []manifest.Problem) {
+	for _, t := range c.Templates {
+		pos := s.Origin(c.Name + ".templates[" + t.Target + "]")
+		for _, name := range t.Services {
+			if !exists(name) {
+				out = append(out, problemAt(manifest.Warn, "template-service", s.Name, pos,
+					"template %s: there is no service %q, so its list is empty; correct the name", t.Target, name))
 			}
 		}
 	}
