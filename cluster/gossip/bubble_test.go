@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // Each of these stops its nodes at the end, and time stands still after that: a goroutine that Run left behind fails it.
@@ -22,7 +24,7 @@ func TestFiveJoinAndOneDies(t *testing.T) {
 		w.setCut(addressOf(3), "", true)
 		w.setCut("", addressOf(3), true)
 		alive := []*node{all[0], all[1], all[3], all[4]}
-		took := within(t, 5*time.Second, "all see it gone", func() bool {
+		took := timeUntil(t, 5*time.Second, "all see it gone", func() bool {
 			for _, n := range alive {
 				if !n.sees("n3", Gone) {
 					return false
@@ -53,12 +55,12 @@ func TestAWorkerHearsOfAGoneNode(t *testing.T) {
 		all := cluster(t, w, 5, 1)
 		w.setCut(addressOf(3), "", true)
 		w.setCut("", addressOf(3), true)
-		took := within(t, 5*time.Second, "the server sees it gone", func() bool { return all[0].sees("n3", Gone) })
-		slow := within(t, time.Minute, "a worker sees it gone", func() bool { return all[1].sees("n3", Gone) })
+		took := timeUntil(t, 5*time.Second, "the server sees it gone", func() bool { return all[0].sees("n3", Gone) })
+		slow := timeUntil(t, time.Minute, "a worker sees it gone", func() bool { return all[1].sees("n3", Gone) })
 		t.Logf("server after %s, worker after %s", took, took+slow)
 		w.setCut(addressOf(3), "", false)
 		w.setCut("", addressOf(3), false)
-		within(t, time.Minute, "all are here again", func() bool { return whole(all, 5) })
+		wait.Until(t, time.Minute, "all are here again", func() bool { return whole(all, 5) })
 	})
 }
 
@@ -101,7 +103,7 @@ func TestACutLinkIsNoAlarm(t *testing.T) {
 					w.mu.Unlock()
 					cut(w)
 					seen := watch(all[:servers]...)
-					within(t, 5*time.Second, "it is suspected", func() bool { return all[0].sees("n2", Suspected) })
+					wait.Until(t, 5*time.Second, "it is suspected", func() bool { return all[0].sees("n2", Suspected) })
 					time.Sleep(5 * time.Minute)
 					if !all[0].sees("n2", Suspected) {
 						t.Error("n2 is not suspected although nothing arrives from it")
@@ -111,7 +113,7 @@ func TestACutLinkIsNoAlarm(t *testing.T) {
 					}
 					// And when it dies, it is gone.
 					w.setCut(addressOf(2), "", true)
-					took := within(t, 8*time.Second, "n2 is gone", func() bool { return all[0].sees("n2", Gone) })
+					took := timeUntil(t, 8*time.Second, "n2 is gone", func() bool { return all[0].sees("n2", Gone) })
 					t.Logf("gone after %s", took)
 				})
 			})
@@ -133,13 +135,13 @@ func TestPartitionAndHeal(t *testing.T) {
 					}
 				}
 				split(true)
-				within(t, 5*time.Second, "each side sees the other gone", func() bool {
+				wait.Until(t, 5*time.Second, "each side sees the other gone", func() bool {
 					return all[0].count(Gone) == 3 && all[1].count(Gone) == 3 && all[2].count(Gone) == 2
 				})
 				time.Sleep(d)
 				split(false)
-				took := within(t, 2*time.Second, "the servers see all again", func() bool { return whole(all[:3], 5) })
-				all5 := within(t, time.Minute, "all see all again", func() bool { return whole(all, 5) })
+				took := timeUntil(t, 2*time.Second, "the servers see all again", func() bool { return whole(all[:3], 5) })
+				all5 := timeUntil(t, time.Minute, "all see all again", func() bool { return whole(all, 5) })
 				t.Logf("servers %s, workers %s after the partition healed", took, took+all5)
 			})
 		})
@@ -170,7 +172,7 @@ func TestLeaveIsNotGone(t *testing.T) {
 		conf := w.config(3, Server)
 		conf.Incarnation = 2
 		back := start(t, conf)
-		within(t, 10*time.Second, "it is back", func() bool {
+		wait.Until(t, 10*time.Second, "it is back", func() bool {
 			for _, n := range rest {
 				if m, _ := n.member("n3"); m.State != Here || m.Incarnation != 2 {
 					return false
@@ -202,7 +204,7 @@ func TestARestartIsTold(t *testing.T) {
 				conf.Incarnation, conf.Transport = 2, w.end(address)
 				back := start(t, conf)
 				seen := watch(append(rest, back)...)
-				within(t, 2*time.Second, "it is back", func() bool {
+				wait.Until(t, 2*time.Second, "it is back", func() bool {
 					for _, n := range rest {
 						if m, _ := n.member("n3"); m.State != Here || m.Incarnation != 2 || m.Address != address {
 							return false
@@ -292,7 +294,7 @@ func TestStrangersAreRefusedInWords(t *testing.T) {
 				conf := w.config(9, Server)
 				c.change(&conf)
 				stranger := start(t, conf)
-				within(t, 10*time.Second, "it is told", func() bool { return stranger.log.has(c.words) && all[0].log.has(c.there) })
+				wait.Until(t, 10*time.Second, "it is told", func() bool { return stranger.log.has(c.words) && all[0].log.has(c.there) })
 				time.Sleep(30 * time.Second)
 				if !whole(all, 3) || len(all[0].Members()) != 3 {
 					t.Errorf("it is in: %v", all[0].Members())
@@ -310,12 +312,12 @@ func TestALowerIncarnationIsRefused(t *testing.T) {
 		conf := w.config(2, Server)
 		conf.Incarnation = 7
 		two := start(t, conf)
-		within(t, 10*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
+		wait.Until(t, 10*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
 		two.stop()
 		conf = w.config(2, Server)
 		conf.Incarnation = 4
 		old := start(t, conf)
-		within(t, 10*time.Second, "it is told", func() bool { return old.log.has("was seen at 10.0.0.2:7946 with incarnation 7 (local: 4)") })
+		wait.Until(t, 10*time.Second, "it is told", func() bool { return old.log.has("was seen at 10.0.0.2:7946 with incarnation 7 (local: 4)") })
 		if m, _ := one.member("n2"); m.State != Left || m.Incarnation != 7 {
 			t.Errorf("it speaks for n2: %v", m)
 		}
@@ -351,7 +353,7 @@ func TestReplayKeepsNobodyAlive(t *testing.T) {
 				}
 			}
 		}()
-		within(t, 4*time.Second, "n3 is gone", func() bool { return all[0].sees("n3", Gone) })
+		wait.Until(t, 4*time.Second, "n3 is gone", func() bool { return all[0].sees("n3", Gone) })
 		time.Sleep(time.Minute)
 		if !all[0].sees("n3", Gone) {
 			t.Error("n3 is alive by replay")
@@ -368,7 +370,7 @@ func TestMetaSpreads(t *testing.T) {
 		if err := all[3].SetMeta(meta); err != nil {
 			t.Fatal(err)
 		}
-		within(t, 5*time.Second, "all know", func() bool {
+		wait.Until(t, 5*time.Second, "all know", func() bool {
 			for _, n := range all {
 				if m, _ := n.member("n4"); m.Meta != meta {
 					return false
@@ -397,7 +399,7 @@ func TestLateSeeds(t *testing.T) {
 			t.Error("nobody was told that the join fails")
 		}
 		one := start(t, w.config(1, Server))
-		within(t, 15*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
+		wait.Until(t, 15*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
 	})
 }
 
@@ -432,7 +434,7 @@ func TestManyStartAtOnce(t *testing.T) {
 			}
 			all = append(all, start(t, w.config(i, role)))
 		}
-		t.Logf("all know all after %s", within(t, 1500*time.Millisecond, "all are here", func() bool { return whole(all, 60) }))
+		t.Logf("all know all after %s", timeUntil(t, 1500*time.Millisecond, "all are here", func() bool { return whole(all, 60) }))
 	})
 }
 
@@ -449,7 +451,7 @@ func TestAStrangerIsMet(t *testing.T) {
 		two.entries["n1"] = &entry{address: addressOf(1), incarnation: 1}
 		two.detector.known(0, "n1", 1, true)
 		two.mu.Unlock()
-		within(t, 5*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
+		wait.Until(t, 5*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
 	})
 }
 
@@ -473,8 +475,8 @@ func TestWhoIsExpected(t *testing.T) {
 		if one.count(Here) != 1 || one.count(Suspected) != 3 {
 			t.Errorf("at first: %v", one.Members())
 		}
-		within(t, 4*time.Second, "n4 is gone, the others are here", func() bool { return one.sees("n4", Gone) && one.count(Here) == 3 })
-		within(t, 20*time.Second, "the others know", func() bool { return two.count(Here) == 3 && three.count(Here) == 3 })
+		wait.Until(t, 4*time.Second, "n4 is gone, the others are here", func() bool { return one.sees("n4", Gone) && one.count(Here) == 3 })
+		wait.Until(t, 20*time.Second, "the others know", func() bool { return two.count(Here) == 3 && three.count(Here) == 3 })
 		if m, _ := one.member("n3"); m.Meta.Role != Worker {
 			t.Errorf("n3 is %v", m)
 		}

@@ -201,7 +201,7 @@ func (g *Gossip) run(ctx context.Context) error {
 	g.mu.Lock()
 	g.address = advertise
 	g.mu.Unlock()
-	carrier := carry(voucherFilter{transport, g}, advertise, g.log)
+	carrier := carry(voucherFilter{transport, g}, advertise, g.ring, g.log)
 	m, err := memberlist.Create(g.memberlistConfig(carrier))
 	if err != nil {
 		return errors.Join(err, carrier.Shutdown())

@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func TestConfigIsChecked(t *testing.T) {
@@ -152,12 +154,12 @@ func TestLoopback(t *testing.T) {
 				Timing: Timing{Beat: 50 * time.Millisecond, Suspect: 500 * time.Millisecond, Gone: 2 * time.Second},
 			}
 			n := start(t, conf)
-			within(t, 10*time.Second, "it listens", func() bool { return n.Members()[0].Address != "" })
+			wait.Until(t, 10*time.Second, "it listens", func() bool { return n.Members()[0].Address != "" })
 			if len(all) > 0 {
 				n.Join(all[0].Members()[0].Address)
 			}
 			all = append(all, n)
-			within(t, 20*time.Second, "all are here", func() bool { return whole(all, i) })
+			wait.Until(t, 20*time.Second, "all are here", func() bool { return whole(all, i) })
 		}
 		// Rubbish on the port ends nothing.
 		address := all[0].Members()[0].Address
@@ -174,7 +176,7 @@ func TestLoopback(t *testing.T) {
 			c.Close()
 		}
 		all[1].stop()
-		within(t, 10*time.Second, "n2 has left", func() bool { return all[0].sees("n2", Left) && all[2].sees("n2", Left) })
+		wait.Until(t, 10*time.Second, "n2 has left", func() bool { return all[0].sees("n2", Left) && all[2].sees("n2", Left) })
 		if !all[0].sees("n3", Here) {
 			t.Errorf("n3 is not here: %v", all[0].Members())
 		}
@@ -206,7 +208,7 @@ func TestSlowStreamsAreBounded(t *testing.T) {
 		}
 		time.Sleep(streamTimeout + time.Second)
 		two := start(t, w.config(2, Server))
-		within(t, 10*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
+		wait.Until(t, 10*time.Second, "both are here", func() bool { return whole([]*node{one, two}, 2) })
 	})
 }
 

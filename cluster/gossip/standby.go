@@ -2,8 +2,6 @@ package gossip
 
 import (
 	"bytes"
-	"crypto/aes"
-	"crypto/cipher"
 	"net"
 	"net/netip"
 	"slices"
@@ -41,7 +39,7 @@ func (g *Gossip) armStandby(last *armed) {
 		return
 	}
 	*last = armed{key, servers}
-	aead, err := voucherCipher(key)
+	aead, err := newCipher(key)
 	if err != nil {
 		g.log.Error("failed to prepare vouchers; an agent crash will move this node's tasks", "error", err)
 		return
@@ -93,32 +91,11 @@ func (g *Gossip) receiveVoucher(packet []byte) bool {
 	if !isVoucher {
 		return false
 	}
-	if m, err := decodeMessage(g.openVoucher(sealed)); err == nil {
+	text, _ := decrypt(g.ring, sealed, voucherPrefix)
+	if m, err := decodeMessage(text); err == nil {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.detector.takeVoucher(g.now(), m)
 	}
 	return true
-}
-
-// openVoucher decrypts a voucher. It returns nil if no key of the ring fits.
-func (g *Gossip) openVoucher(sealed []byte) []byte {
-	for _, key := range g.ring.GetKeys() {
-		aead, err := voucherCipher(key)
-		if err != nil {
-			continue
-		}
-		if text, err := aead.Open(nil, nil, sealed, voucherPrefix); err == nil {
-			return text
-		}
-	}
-	return nil
-}
-
-func voucherCipher(key []byte) (cipher.AEAD, error) {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 type fakeStandby struct{ plan atomic.Pointer[vouch.Plan] }
@@ -46,7 +47,7 @@ func TestTimeUntilACrashedAgentIsGone(t *testing.T) {
 				serverConf, workerConf := w.config(1, Server), w.config(2, Worker)
 				serverConf.Timing, workerConf.Standby = c.timing, standby
 				server, worker := start(t, serverConf), start(t, workerConf)
-				within(t, time.Minute, "both have joined", func() bool { return whole([]*node{server, worker}, 2) })
+				wait.Until(t, time.Minute, "both have joined", func() bool { return whole([]*node{server, worker}, 2) })
 				time.Sleep(time.Second)
 				if key := bytes.Repeat([]byte{99}, keySize); c.rotate {
 					for _, n := range []*node{server, worker} {
@@ -60,7 +61,7 @@ func TestTimeUntilACrashedAgentIsGone(t *testing.T) {
 				plan, helper := *standby.plan.Load(), w.end(addressOf(22))
 				plan.Packets = c.sent(plan.Packets)
 				go plan.Send(t.Context(), func(p []byte, to netip.AddrPort) { helper.Send(p, to.String()) })
-				took := within(t, time.Minute, "the worker is gone", func() bool { return server.sees("n2", Gone) })
+				took := timeUntil(t, time.Minute, "the worker is gone", func() bool { return server.sees("n2", Gone) })
 				if (took - c.want).Abs() > 3*LAN.Beat {
 					t.Errorf("gone after %s, want %s", took, c.want)
 				}

@@ -1,9 +1,11 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -105,6 +107,7 @@ func (s *sockets) Close() error { return errors.Join(s.tcp.Close(), s.udp.Close(
 type carrier struct {
 	Transport
 	advertise netip.AddrPort
+	inspector inspector
 	log       *slog.Logger
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
@@ -118,9 +121,9 @@ type carrier struct {
 	accepted int
 }
 
-func carry(t Transport, advertise netip.AddrPort, log *slog.Logger) *carrier {
+func carry(t Transport, advertise netip.AddrPort, ring *memberlist.Keyring, log *slog.Logger) *carrier {
 	c := &carrier{
-		Transport: t, advertise: advertise, log: log,
+		Transport: t, advertise: advertise, inspector: inspector{ring}, log: log,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[net.Conn]bool{},
 	}
 	c.ctx, c.end = context.WithCancel(context.Background())
@@ -139,6 +142,10 @@ func (c *carrier) receive() {
 			continue
 		}
 		if len(b) > maxPacket {
+			continue
+		}
+		if err := c.inspector.checkPacket(b); err != nil {
+			c.log.Debug("rejected a gossip packet", "from", from, "error", err)
 			continue
 		}
 		select {
@@ -258,17 +265,19 @@ type stream struct {
 	net.Conn
 	of       *carrier
 	accepted bool
-	read     int
+	message  io.Reader // nil until it was received and checked
 }
 
-// Read has one caller at a time, as memberlist has it.
+// Read returns the one message of the stream. memberlist calls it from one goroutine at a time.
 func (s *stream) Read(b []byte) (int, error) {
-	if s.read >= maxStreamBytes {
-		return 0, fmt.Errorf("gossip stream exceeds %d bytes", maxStreamBytes)
+	if s.message == nil {
+		message, err := s.of.inspector.readStream(s.Conn)
+		s.message = bytes.NewReader(message)
+		if err != nil {
+			return 0, err
+		}
 	}
-	n, err := s.Conn.Read(b)
-	s.read += n
-	return n, err
+	return s.message.Read(b)
 }
 
 func (s *stream) Close() error {

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // web joins the nodes of one process. Packets take a millisecond; each may be lost; links may be cut in each direction.
@@ -256,16 +258,11 @@ func (n *node) count(s State) int {
 	return count
 }
 
-// within waits for cond at most d, and returns how long it took.
-func within(t *testing.T, d time.Duration, what string, cond func() bool) time.Duration {
+// timeUntil returns how long [wait.Until] took.
+func timeUntil(t *testing.T, d time.Duration, what string, cond func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
-	for !cond() {
-		if time.Since(begin) > d {
-			t.Fatalf("%s: not within %s", what, d)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	wait.Until(t, d, what, cond)
 	return time.Since(begin)
 }
 
@@ -280,7 +277,7 @@ func cluster(t *testing.T, w *web, n, servers int) []*node {
 		}
 		all = append(all, start(t, w.config(i, role)))
 	}
-	within(t, 20*time.Second, "all are here", func() bool { return whole(all, n) })
+	wait.Until(t, 20*time.Second, "all are here", func() bool { return whole(all, n) })
 	return all
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // trio starts three servers that know each other: first the leader. The test is in a bubble: there nobody loses the lead because the machine stalls.
@@ -30,7 +32,7 @@ func trio(t *testing.T, w *wires, opts Options) []*running {
 		})
 	}
 	for _, s := range all { // raft gives no vote to a server that it does not know yet
-		until(t, "all know each other", func() bool { known, err := s.Servers(); return err == nil && len(known) == len(all) })
+		wait.Until(t, patience, "all know each other", func() bool { known, err := s.Servers(); return err == nil && len(known) == len(all) })
 	}
 	lead := led(t, "one leads", all, func(*running) error { return nil })
 	return append([]*running{lead}, slices.DeleteFunc(all, func(s *running) bool { return s == lead })...)
@@ -40,7 +42,7 @@ func trio(t *testing.T, w *wires, opts Options) []*running {
 func led(t *testing.T, what string, among []*running, do func(lead *running) error) *running {
 	t.Helper()
 	var lead *running
-	until(t, what, func() bool {
+	wait.Until(t, patience, what, func() bool {
 		lead = leaderOf(among...)
 		return lead != nil && do(lead) == nil
 	})
@@ -114,7 +116,7 @@ func TestALeaderOnTheMinoritySideEnds(t *testing.T) {
 		// Back together: what the old leader decided in its term is stale, and its unknown proposal is applied once at most.
 		w.set(old.opts.Address, false)
 		var lead *running
-		until(t, "one leads all", func() bool {
+		wait.Until(t, patience, "one leads all", func() bool {
 			lead = leaderOf(all...)
 			if lead == nil {
 				return false
@@ -125,7 +127,7 @@ func TestALeaderOnTheMinoritySideEnds(t *testing.T) {
 			return err == nil && res.Stale
 		})
 		lead.put(2)
-		until(t, "all have the same facts", func() bool {
+		wait.Until(t, patience, "all have the same facts", func() bool {
 			v := lead.View()
 			for _, s := range all {
 				if s.View().Index != v.Index || s.View().Hash() != v.Hash() {
@@ -153,7 +155,7 @@ func TestALateServerGetsASnapshot(t *testing.T) {
 			put(t, n, all[:2])
 		}
 		seen := away.View().Index
-		until(t, "the log no longer reaches back", func() bool {
+		wait.Until(t, patience, "the log no longer reaches back", func() bool {
 			lead := leaderOf(all[:2]...)
 			if lead == nil {
 				return false
@@ -163,7 +165,7 @@ func TestALateServerGetsASnapshot(t *testing.T) {
 		})
 		w.set(away.opts.Address, false)
 		put(t, n, all[:2])
-		until(t, "it has caught up", func() bool {
+		wait.Until(t, patience, "it has caught up", func() bool {
 			v := all[0].View()
 			return away.View().Index == v.Index && away.View().Hash() == v.Hash() && v.Events.Len() == 201
 		})
@@ -215,11 +217,11 @@ func TestVerify(t *testing.T) {
 			t.Errorf("the leader's view is %s old", age)
 		}
 		w.set(lead.opts.Address, true)
-		until(t, "a leader that was cut off to be unable to verify that it leads", func() bool { // the answer to a heartbeat may be under way still
+		wait.Until(t, patience, "a leader that was cut off to be unable to verify that it leads", func() bool { // the answer to a heartbeat may be under way still
 			err := lead.Verify(t.Context())
 			return errors.Is(err, ErrNotLeader) || errors.Is(err, ErrNoQuorum)
 		})
-		until(t, "the view to be old", func() bool { return lead.Age() > LAN.Lease })
+		wait.Until(t, patience, "the view to be old", func() bool { return lead.Age() > LAN.Lease })
 	})
 }
 
@@ -238,13 +240,13 @@ func TestNoVoteWithAFullDisk(t *testing.T) {
 		w := newWires()
 		a := start(t, Options{ID: "a", Dir: t.TempDir(), Network: w.end("a")})
 		b := start(t, Options{ID: "b", Dir: t.TempDir(), Network: w.end("b"), Join: true})
-		until(t, "a leads", func() bool { _, ok := a.Leading(); return ok })
+		wait.Until(t, patience, "a leads", func() bool { _, ok := a.Leading(); return ok })
 		member := Server{ID: "b", Address: "b"}
 		if err := a.PutServer(t.Context(), member); err != nil {
 			t.Fatal(err)
 		}
 		a.put(1)
-		until(t, "b has the log", func() bool { return b.View().Index == a.View().Index })
+		wait.Until(t, patience, "b has the log", func() bool { return b.View().Index == a.View().Index })
 		b.room(1)
 		for n := 2; b.Fault() == nil; n++ { // pages that are free are filled first
 			a.put(n)
@@ -259,7 +261,7 @@ func TestNoVoteWithAFullDisk(t *testing.T) {
 		}
 		a.put(1000)
 		b.room(0)
-		until(t, "b votes", func() bool { return a.PutServer(t.Context(), member) == nil })
+		wait.Until(t, patience, "b votes", func() bool { return a.PutServer(t.Context(), member) == nil })
 		a.put(1001)
 	})
 }
@@ -302,9 +304,9 @@ func TestAnOldLeaderWithAFullDisk(t *testing.T) {
 			return err
 		})
 		w.set(old.opts.Address, false)
-		until(t, "the old leader has no room for what was decided", func() bool { return old.Fault() != nil })
+		wait.Until(t, patience, "the old leader has no room for what was decided", func() bool { return old.Fault() != nil })
 		old.room(0)
-		until(t, "it follows again", func() bool { return old.Fault() == nil && old.View().Hash() == next.View().Hash() })
+		wait.Until(t, patience, "it follows again", func() bool { return old.Fault() == nil && old.View().Hash() == next.View().Hash() })
 	})
 }
 
@@ -317,14 +319,14 @@ func TestLogTimeGoesOnWhileNothingIsWritten(t *testing.T) {
 		first := all[0]
 		first.put(1)
 		for _, s := range all {
-			until(t, "all have the entry", func() bool { return s.View().Index == first.View().Index })
+			wait.Until(t, patience, "all have the entry", func() bool { return s.View().Index == first.View().Index })
 		}
 		before := first.Now()
 		passed.Add(int64(10 * time.Hour))
 
 		next := func(among ...*running) *running {
 			var lead *running
-			until(t, "there is a leader", func() bool { lead = leaderOf(among...); return lead != nil })
+			wait.Until(t, patience, "there is a leader", func() bool { lead = leaderOf(among...); return lead != nil })
 			return lead
 		}
 		w.set(first.opts.Address, true)
@@ -335,7 +337,7 @@ func TestLogTimeGoesOnWhileNothingIsWritten(t *testing.T) {
 
 		w.set(second.opts.Address, true)
 		for _, s := range all {
-			until(t, "nobody leads", func() bool {
+			wait.Until(t, patience, "nobody leads", func() bool {
 				s.fsm.lull.mu.Lock()
 				defer s.fsm.lull.mu.Unlock()
 				return s.fsm.lull.since.IsZero()

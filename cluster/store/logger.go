@@ -71,7 +71,7 @@ func (l *raftLogger) level(h hclog.Level) slog.Level {
 func (l *raftLogger) on(h hclog.Level) bool { return l.to.Enabled(context.Background(), l.level(h)) }
 
 // routine says whether a warning tells of what happens at each start or end: raft goes past entries that replay applied, a server that knows no leader yet holds an
-// election, and a snapshot that was due comes too late.
+// election, and a snapshot that was due comes too late or has nothing new.
 func routine(msg string, args []any) bool {
 	says := func(key, value string) bool {
 		at := slices.Index(args, any(key))
@@ -83,7 +83,7 @@ func routine(msg string, args []any) bool {
 	case "heartbeat timeout reached, starting election":
 		return says("last-leader-id", "")
 	case "failed to take snapshot":
-		return says("error", raft.ErrRaftShutdown.Error())
+		return says("error", raft.ErrRaftShutdown.Error()) || says("error", raft.ErrNothingNewToSnapshot.Error())
 	}
 	return false
 }

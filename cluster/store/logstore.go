@@ -23,12 +23,12 @@ import (
 //
 // It also keeps the index up to which entries were known to be committed when the last batch was stored, for Store.replay.
 type logStore struct {
-	db *bbolt.DB
+	db        *bbolt.DB
+	commitFor func(last *raft.Log) uint64 // the commit index to write with a batch; nil = none
 
 	mu          sync.RWMutex
 	first, last uint64 // 0 = no entries
 	commit      uint64 // on disk
-	staged      uint64 // goes to disk with the next batch
 	recent      [recentEntries]raft.Log
 
 	fault atomic.Pointer[error] // why the last batch could not be stored
@@ -185,10 +185,14 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	l.mu.RLock()
-	commit, staged := l.commit, l.staged
-	l.mu.RUnlock()
 	end := entries[len(entries)-1].Index
+	var commit uint64
+	if l.commitFor != nil {
+		commit = min(l.commitFor(entries[len(entries)-1]), end)
+	}
+	l.mu.RLock()
+	advanced := commit > l.commit
+	l.mu.RUnlock()
 	err := l.db.Update(func(tx *bbolt.Tx) error {
 		b := tx.Bucket(logBucket)
 		c := b.Cursor()
@@ -203,10 +207,10 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 				return err
 			}
 		}
-		if staged <= commit {
+		if !advanced {
 			return nil
 		}
-		return tx.Bucket(metaBucket).Put(commitKey, binary.BigEndian.AppendUint64(nil, staged))
+		return tx.Bucket(metaBucket).Put(commitKey, binary.BigEndian.AppendUint64(nil, commit))
 	})
 	if err != nil {
 		err = fmt.Errorf("write %s: %w", l.db.Path(), err)
@@ -216,7 +220,7 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 	l.fault.Store(nil)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.commit = max(l.commit, staged)
+	l.commit = max(l.commit, commit)
 	if end < l.last {
 		clear(l.recent[:])
 	}
@@ -234,7 +238,7 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 }
 
 // DeleteRange is how raft makes place for the entries of another leader, which it stores next: that replaces what is there. Nothing is removed before, as raft goes on by what
-// it remembers where storing fails (1.8.0): it would not find its entries, and never follow again.
+// it remembers where storing fails (1.7.3): it would not find its entries, and never follow again.
 func (l *logStore) DeleteRange(_, _ uint64) error { return nil }
 
 // forget removes the entries up to an index, oldest first, in several transactions: a crash in between leaves no hole.
@@ -279,17 +283,6 @@ func (l *logStore) refreshBounds() error {
 		return nil
 	})
 }
-
-// StageCommitIndex notes the commit index that goes to disk with the next batch.
-func (l *logStore) StageCommitIndex(index uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.staged = max(l.staged, index)
-	return nil
-}
-
-// GetCommitIndex tells raft nothing, so that it leaves the replay to Store.replay, which says why.
-func (l *logStore) GetCommitIndex() (uint64, error) { return 0, nil }
 
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 

@@ -78,9 +78,7 @@ func TestLogStoreCommitIndexIsWrittenWithTheNextEntries(t *testing.T) {
 	if err := l.StoreLogs([]*raft.Log{entry(1, 1, "a"), entry(2, 1, "b")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.StageCommitIndex(2); err != nil {
-		t.Fatal(err)
-	}
+	l.commitFor = func(*raft.Log) uint64 { return 2 }
 	if c := l.committed(); c != 0 {
 		t.Errorf("a staged index counts at once: %d", c)
 	}

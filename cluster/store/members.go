@@ -114,7 +114,18 @@ func (s *Store) transport(ctx context.Context) (raft.Transport, func() error) {
 		MsgpackUseNewTimeFormat: true,
 		ServerAddressProvider:   byID{},
 	})
-	return &calm{NetworkTransport: t, of: s, ending: ctx.Done(), heard: map[raft.ServerID]chan struct{}{}}, func() error { return errors.Join(t.Close(), layer.closeAll()) }
+	c := &calm{
+		NetworkTransport: t, of: s, ending: ctx.Done(),
+		requests: make(chan raft.RPC), heard: map[raft.ServerID]chan struct{}{},
+	}
+	var relay sync.WaitGroup
+	closed := make(chan struct{})
+	relay.Go(func() { s.incoming.relay(t.Consumer(), c.requests, closed) })
+	return c, func() error {
+		close(closed)
+		relay.Wait()
+		return errors.Join(t.Close(), layer.closeAll())
+	}
 }
 
 // calm keeps raft from telling servers again and again what they know. Whoever leads looks each commitTick for what is new to each other server, and would send what
@@ -123,8 +134,9 @@ func (s *Store) transport(ctx context.Context) (raft.Transport, func() error) {
 // It also keeps raft from waiting for longer and longer with the log for a server that is away, up to 10 s: that one would wait as long when it is back.
 type calm struct {
 	*raft.NetworkTransport
-	of     *Store
-	ending <-chan struct{}
+	of       *Store
+	ending   <-chan struct{}
+	requests chan raft.RPC
 
 	mu    sync.Mutex
 	heard map[raft.ServerID]chan struct{} // closed when the server answers a heartbeat; there while somebody waits for that
@@ -221,6 +233,9 @@ type byID struct{}
 func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
+
+// Consumer returns the requests of other servers, which have passed [incomingAppends.relay].
+func (c *calm) Consumer() <-chan raft.RPC { return c.requests }
 
 // EncodePeer is of raft.Transport: how this server tells others its address.
 func (c *calm) EncodePeer(_ raft.ServerID, own raft.ServerAddress) []byte { return []byte(own) }
@@ -358,7 +373,7 @@ func newPipeline(p raft.AppendPipeline, note func(*raft.AppendEntriesRequest, bo
 }
 
 // relay hands the answers on. Raft reads none after the first refusal, as of a server with a full disk, while it may still be sending: that would then wait for ever for
-// a place among the calls under way (1.8.0), and the server would get no entry any more until another one leads.
+// a place among the calls under way (1.7.3), and the server would get no entry any more until another one leads.
 func (p *pipeline) relay() {
 	for refused := false; ; {
 		select {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -27,12 +28,12 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 			lead = put(t, n, all)
 		}
 		survivor := all[2]
-		until(t, "the survivor has all", func() bool { return survivor.View().Index == lead.View().Index })
+		wait.Until(t, patience, "the survivor has all", func() bool { return survivor.View().Index == lead.View().Index })
 		w.set(survivor.opts.Address, true)
 		for n := range 7 {
 			put(t, 100+n, all[:2])
 		}
-		until(t, "both others have it", func() bool { return all[1].View().Index == all[0].View().Index })
+		wait.Until(t, patience, "both others have it", func() bool { return all[1].View().Index == all[0].View().Index })
 		var opts []Options
 		for _, s := range all {
 			s.stop()
@@ -69,27 +70,27 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 		}
 
 		alone := again(2)
-		until(t, "the survivor leads", func() bool { return leaderOf(alone) != nil })
+		wait.Until(t, patience, "the survivor leads", func() bool { return leaderOf(alone) != nil })
 		alone.put(51)
 		if v := alone.View(); v.Events.Len() != 22 || v.Index <= before.Index+leap {
 			t.Errorf("it has %d entries and is at %d, it was at %d", v.Events.Len(), v.Index, before.Index)
 		}
 
 		back := []*running{again(0), again(1)}
-		until(t, "the others go on as they were", func() bool { return leaderOf(back...) != nil })
+		wait.Until(t, patience, "the others go on as they were", func() bool { return leaderOf(back...) != nil })
 		leaderOf(back...).put(60)
 		w.set(survivor.opts.Address, false)
 		for _, b := range back {
-			until(t, "it is a member again", func() bool {
+			wait.Until(t, patience, "it is a member again", func() bool {
 				return alone.PutServer(context.Background(), Server{ID: b.opts.ID, Address: b.opts.Address}) == nil
 			})
 		}
-		until(t, "all have the facts of the survivor", func() bool {
+		wait.Until(t, patience, "all have the facts of the survivor", func() bool {
 			want := alone.View()
 			return leaderOf(alone) != nil && back[0].View().Hash() == want.Hash() && back[1].View().Hash() == want.Hash()
 		})
 		alone.put(52)
-		until(t, "they follow it", func() bool {
+		wait.Until(t, patience, "they follow it", func() bool {
 			return back[0].View().Hash() == alone.View().Hash() && back[1].View().Hash() == alone.View().Hash()
 		})
 		for _, b := range back {
@@ -133,7 +134,7 @@ func TestRecoverKeepsWhatMayBeCommitted(t *testing.T) {
 
 func TestBeginFromFacts(t *testing.T) {
 	old := start(t, Options{Dir: t.TempDir()})
-	until(t, "it leads", func() bool { return leaderOf(old) != nil })
+	wait.Until(t, patience, "it leads", func() bool { return leaderOf(old) != nil })
 	old.put(1)
 	opts := Options{Dir: filepath.Join(t.TempDir(), "log"), ID: "n2"}
 	if err := Begin(opts, state.Fork(old.View())); err != nil {
@@ -143,7 +144,7 @@ func TestBeginFromFacts(t *testing.T) {
 		t.Errorf("a second log in the same directory: %v", err)
 	}
 	s := start(t, opts)
-	until(t, "it leads", func() bool { return leaderOf(s) != nil })
+	wait.Until(t, patience, "it leads", func() bool { return leaderOf(s) != nil })
 	s.put(2)
 	if v := s.View(); v.Events.Len() != 2 || v.Index < leap {
 		t.Errorf("it has %d entries and is at %d", v.Events.Len(), v.Index)
@@ -203,13 +204,13 @@ func TestWorkerFollowsTheSecondRestoreOfABackup(t *testing.T) {
 			}
 			server := start(t, opts)
 			defer server.stop()
-			until(t, "the worker is added", func() bool {
+			wait.Until(t, patience, "the worker is added", func() bool {
 				return server.PutServer(t.Context(), Server{ID: "worker", Address: "worker"}) == nil
 			})
 			for n := range entries {
 				server.put(entries*100 + n)
 			}
-			until(t, "the worker follows "+id, func() bool { return worker.View().Hash() == server.View().Hash() })
+			wait.Until(t, patience, "the worker follows "+id, func() bool { return worker.View().Hash() == server.View().Hash() })
 			time.Sleep(10 * time.Second)
 			return server.View()
 		}

@@ -124,6 +124,7 @@ type Store struct {
 	raft      atomic.Pointer[raft.Raft] // nil until Run
 	opened    time.Time
 	standings standings
+	incoming  incomingAppends
 
 	mu      sync.Mutex
 	reign   *reign        // nil while this server does not lead
@@ -163,6 +164,7 @@ func open(opts Options) (_ *Store, err error) {
 	if s.logs, err = openLog(filepath.Join(opts.Dir, "log.db")); err != nil {
 		return nil, err
 	}
+	s.logs.commitFor = s.commitIndexFor
 	if s.votes, err = openVotes(filepath.Join(opts.Dir, "vote.db")); err != nil {
 		return nil, err
 	}
@@ -179,8 +181,6 @@ func open(opts Options) (_ *Store, err error) {
 	s.conf.CommitTimeout = commitTick
 	s.conf.ShutdownOnRemove = false
 	s.conf.NoLegacyTelemetry = true
-	// The flag makes raft hand its commit index to the log store, which keeps it for replay.
-	s.conf.RestoreCommittedLogs = true
 	// Replay, the time of snapshots and what is removed after them are ours: see replay and compact.
 	s.conf.NoSnapshotRestoreOnStart = true
 	s.conf.SnapshotThreshold = math.MaxUint64
@@ -213,8 +213,8 @@ func (s *Store) bootstrap() error {
 	return nil
 }
 
-// replay brings the state to the last entry that is known to be committed. Raft would do that only after it has started, and blocks for ever where more
-// than 128 batches are to be applied before its own goroutine for that runs (1.8.0). What it applies once more later is skipped by its index.
+// replay brings the state to the last entry that is known to be committed. Raft applies nothing until a leader tells it
+// the commit index. The entries that it then applies again are skipped by their index.
 func (s *Store) replay() error {
 	s.fsm.lull.noted = s.notedTime()
 	base, err := s.restoreSnapshot()

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -54,18 +55,8 @@ func start(t testing.TB, opts Options) *running {
 	return r
 }
 
-// until waits for a condition, and fails the test when it does not come true in time.
-func until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.After(20 * time.Second)
-	for tick := time.NewTicker(2 * time.Millisecond); !ok(); {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
+// patience is how long a test waits for a condition.
+const patience = 20 * time.Second
 
 func event(n int) state.Command {
 	what := state.Event{Kind: "test", Actor: fmt.Sprint(n), Reason: state.Reason{ID: "x", Message: strings.Repeat("m", 300)}}
@@ -85,7 +76,7 @@ func TestALoneServerLeadsAndKeepsItsFacts(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, Options{Dir: dir})
 	begun := time.Now()
-	until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+	wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 	t.Logf("elected after %s", time.Since(begun))
 	changed := s.Changed(s.View().Index)
 	for n := range 100 {
@@ -108,7 +99,7 @@ func TestALoneServerLeadsAndKeepsItsFacts(t *testing.T) {
 	if v := s.View(); v.Index < index-1 {
 		t.Errorf("opened at %d, was at %d", v.Index, index)
 	}
-	until(t, "all entries are applied", func() bool { return s.View().Index >= index })
+	wait.Until(t, patience, "all entries are applied", func() bool { return s.View().Index >= index })
 	if got := s.View().Hash(); got != want {
 		t.Errorf("hash %s after a restart, was %s", got, want)
 	}
@@ -135,7 +126,7 @@ func TestARepeatedRequestIsAppliedOnce(t *testing.T) {
 
 func TestACommandOfAnotherTermChangesNothing(t *testing.T) {
 	s := start(t, Options{Dir: t.TempDir()})
-	until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+	wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 	term, _ := s.Leading()
 	cmd := event(1)
 	cmd.Term = term + 1
@@ -160,7 +151,7 @@ func TestTheLogStaysBounded(t *testing.T) {
 	for ; n < 500; n++ {
 		s.put(n)
 	}
-	until(t, "old entries are removed", func() bool {
+	wait.Until(t, patience, "old entries are removed", func() bool {
 		s.put(n) // it may have come to too few snapshots by now
 		n++
 		first, last := s.logs.bounds()
@@ -180,7 +171,7 @@ func TestTheLogStaysBounded(t *testing.T) {
 			damage(t, filepath.Join(dir, "snapshots", list[0].ID, "state.bin"))
 		}
 		s = start(t, opts)
-		until(t, "all entries are applied", func() bool { return s.View().Index >= index })
+		wait.Until(t, patience, "all entries are applied", func() bool { return s.View().Index >= index })
 		if got := s.View().Hash(); got != want {
 			t.Errorf("hash %s after a restart, was %s", got, want)
 		}
@@ -229,7 +220,7 @@ func TestAnEntryOfTheFutureHalts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := range 2 {
-		until(t, "it halts", func() bool { return s.Halted() != nil })
+		wait.Until(t, patience, "it halts", func() bool { return s.Halted() != nil })
 		_, err := s.Propose(context.Background(), event(2))
 		if !errors.Is(err, ErrHalted) || !errors.Is(err, state.ErrHalt) || !strings.Contains(err.Error(), "upgrade") {
 			t.Errorf("start %d: propose: %v", n, err)
@@ -253,7 +244,7 @@ func TestLogTimeIgnoresTheWallClock(t *testing.T) {
 	set := func(at time.Time) { mu.Lock(); defer mu.Unlock(); clock = at }
 	lead := func() *running {
 		s := start(t, Options{Dir: dir, Now: now})
-		until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+		wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 		return s
 	}
 	s := lead()
@@ -293,7 +284,7 @@ func TestLogTimeOfALullOutlivesAStart(t *testing.T) {
 	var passed atomic.Int64
 	lead := func() *running {
 		s := start(t, Options{Dir: dir, Now: func() time.Time { return time.Now().Add(time.Duration(passed.Load())) }})
-		until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+		wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 		return s
 	}
 	s := lead()
@@ -374,7 +365,7 @@ func TestFullDisk(t *testing.T) {
 	index := s.View().Index
 	// Each failure costs the leader its term. The elections that follow are written down all the same.
 	term := s.raft.Load().CurrentTerm()
-	until(t, "two more elections", func() bool {
+	wait.Until(t, patience, "two more elections", func() bool {
 		if _, err = s.Propose(context.Background(), event(n)); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), "free space") {
 			t.Fatalf("later: %v", err)
 		}
@@ -388,14 +379,14 @@ func TestFullDisk(t *testing.T) {
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it goes on", func() bool { _, err := s.Propose(context.Background(), event(n)); return err == nil })
+	wait.Until(t, patience, "it goes on", func() bool { _, err := s.Propose(context.Background(), event(n)); return err == nil })
 	if s.View().Index <= index {
 		t.Errorf("index %d, was %d", s.View().Index, index)
 	}
 	want := s.View().Hash()
 	s.stop()
 	s = start(t, Options{Dir: dir})
-	until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+	wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 	if got := s.View().Hash(); got != want {
 		t.Errorf("hash %s after a restart, was %s", got, want)
 	}
@@ -408,7 +399,7 @@ func TestQuietStart(t *testing.T) {
 	dir, logger := t.TempDir(), slog.New(slog.NewTextHandler(&out, nil))
 	for range 3 {
 		s := start(t, Options{Dir: dir, Logger: logger, SnapshotEntries: 10})
-		until(t, "it leads", func() bool { _, ok := s.Leading(); return ok })
+		wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
 		for n := range 25 {
 			s.put(n)
 		}
@@ -496,7 +487,7 @@ func BenchmarkPropose(b *testing.B) {
 func TestLogTimeContinuesFromALaterCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, Options{Dir: t.TempDir()})
-		until(t, "it leads", func() bool { return leaderOf(s) != nil })
+		wait.Until(t, patience, "it leads", func() bool { return leaderOf(s) != nil })
 		later := s.Now().Add(time.Hour)
 		if _, err := s.Propose(t.Context(), state.Command{At: later}); err != nil {
 			t.Fatal(err)

@@ -1,0 +1,135 @@
+package store
+
+import (
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// replayed stops a server and returns the view that its directory gives without any other server.
+func (r *running) replayed() *state.View {
+	r.t.Helper()
+	r.stop()
+	s, err := Open(Options{Dir: r.opts.Dir, ID: r.opts.ID, Join: true})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer s.Close()
+	return s.View()
+}
+
+// The commit index is written with the next entries, so only the newest entry may be missing.
+func TestRestartWithoutALeaderReplaysCommittedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := trio(t, newWires(), Options{})
+		var want uint64
+		for n := range 10 {
+			want = all[0].put(n).Index
+		}
+		last := all[0].put(10).Index
+		for _, s := range all {
+			wait.Until(t, patience, "the entries are applied", func() bool { return s.View().Index == last })
+		}
+		for _, s := range all {
+			if got := s.replayed().Index; got < want {
+				t.Errorf("%s replayed up to entry %d, want %d", s.opts.ID, got, want)
+			}
+		}
+	})
+}
+
+func TestRestartReplaysEntriesThatArrivedCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		all := trio(t, w, Options{})
+		late := all[2]
+		w.set(late.opts.Address, true)
+		var want uint64
+		for n := range 10 {
+			want = all[0].put(n).Index
+		}
+		w.set(late.opts.Address, false)
+		wait.Until(t, patience, "the follower catches up", func() bool { return late.View().Index == want })
+		if got := late.replayed().Index; got != want {
+			t.Errorf("replayed up to entry %d, want %d", got, want)
+		}
+	})
+}
+
+func TestRestartSkipsUncommittedEntriesOfALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		old := trio(t, w, Options{})[0]
+		want := old.put(0).Index
+		w.set(old.opts.Address, true)
+		for n := 1; n <= 3; n++ {
+			go old.Propose(t.Context(), event(n))
+			time.Sleep(time.Millisecond)
+		}
+		if _, last := old.logs.bounds(); last != want+3 {
+			t.Fatalf("the log ends at entry %d, want %d", last, want+3)
+		}
+		if got := old.replayed().Index; got != want {
+			t.Errorf("replayed up to entry %d, want %d", got, want)
+		}
+	})
+}
+
+// A leader's commit index applies only to the entries that the follower accepted with it.
+func TestFollowerRecordsTheCommitIndexOfAcceptedEntriesOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		follower := start(t, Options{ID: "b", Dir: t.TempDir(), Network: w.end("b"), Join: true})
+		leader := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: plainStream{w.end("a")}, Logger: follower.conf.Logger, Timeout: time.Second,
+		})
+		defer leader.Close()
+		for _, step := range []struct {
+			name                               string
+			term, prev, prevTerm, last, commit uint64
+			accepted                           bool
+			want                               uint64
+		}{
+			{"first entries", 1, 0, 0, 4, 1, true, 1},
+			{"a log that does not match", 2, 4, 2, 5, 5, false, 1},
+			{"more uncommitted entries", 2, 4, 1, 5, 1, true, 1},
+			{"a deposed leader", 1, 5, 2, 6, 6, false, 1},
+			{"a commit index beyond the batch", 3, 1, 1, 2, 9, true, 2},
+			{"a leader that knows less", 4, 2, 3, 4, 1, true, 2},
+		} {
+			req := &raft.AppendEntriesRequest{
+				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("a"), Addr: []byte("a")},
+				Term:      step.term, PrevLogEntry: step.prev, PrevLogTerm: step.prevTerm, LeaderCommitIndex: step.commit,
+			}
+			for i := step.prev + 1; i <= step.last; i++ {
+				req.Entries = append(req.Entries, &raft.Log{Index: i, Term: step.term, Type: raft.LogNoop})
+			}
+			var resp raft.AppendEntriesResponse
+			if err := leader.AppendEntries("b", "b", req, &resp); err != nil || resp.Success != step.accepted {
+				t.Fatalf("%s: accepted = %v, %v", step.name, resp.Success, err)
+			}
+			if got := follower.logs.committed(); got != step.want {
+				t.Errorf("%s: commit index %d, want %d", step.name, got, step.want)
+			}
+		}
+	})
+}
+
+// plainStream lets a test send Raft requests of its own.
+type plainStream struct{ *end }
+
+func (s plainStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	return s.end.Dial("", string(to), timeout)
+}
+
+func TestSnapshotWithNothingNewIsNoWarning(t *testing.T) {
+	if !routine("failed to take snapshot", []any{"error", raft.ErrNothingNewToSnapshot}) {
+		t.Error("it is logged as a warning")
+	}
+}
