@@ -6,6 +6,8 @@ GO        ?= go
 VERSION   ?= $(shell .ci/version)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
 TESTFLAGS ?=
+# Only the command line selects a group: some shells export a GROUP of their own.
+GROUP     :=
 FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
 
@@ -26,7 +28,8 @@ lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|
 as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
-.PHONY: help check race-check build core kubernetes deps unit test acceptance current compat soak dist lab sim race lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak dist lab sim
+.PHONY: race race-all lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,14 +57,17 @@ unit: check ## run the quick tests; needs no root and installs nothing
 
 test: check ## run the package tests, a short simulation and, as root, the core of the lab
 	@.ci/deps --optional
-	@GO=$(GO) .ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
-	@GO=$(GO) .ci/test -short $(TESTFLAGS) ./$(sim)
-	@GO=$(GO) .ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab
+	@export GO=$(GO); failed=0; \
+	.ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$') || failed=1; \
+	.ci/test -short $(TESTFLAGS) ./$(sim) || failed=1; \
+	.ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
+	exit $$failed
 
-acceptance: check deps ## test with third-party programs and run the long lab scenarios; needs root
-	@GO=$(GO) .ci/peers .ci/test -tags acceptance -count=1 -p 1 -timeout 45m -skip '$(lab-core)' $(TESTFLAGS) \
-		./fixtures/acceptance ./fixtures/conform/engine ./fixtures/conform/kubernetes ./fixtures/lab ./fixtures/demo/tour \
-		./sync/kubernetes ./sync/nomad
+acceptance: check deps ## test with third-party programs and run the long lab scenarios, or one GROUP; needs root
+	@GO=$(GO) GROUP='$(GROUP)' LAB_CORE='$(lab-core)' .ci/acceptance $(TESTFLAGS)
+
+groups: ## list the groups of acceptance tests
+	@GROUP='$(GROUP)' LAB_CORE='$(lab-core)' .ci/acceptance --list
 
 kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
 	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes
@@ -73,6 +79,17 @@ current: check deps ## run the core of the lab, the host tests and adoption with
 
 compat: check ## compare exported names with each release
 	@.ci/compat
+
+cross: check ## compile for the other platforms
+	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./...
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/gitopsctl
+	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/gitopsctl
+
+vuln: check ## check both modules for known vulnerabilities; needs the online database
+	@govulncheck=$$(.ci/tool golang.org/x/vuln/cmd/govulncheck v1.10.0) || exit; failed=0; \
+	"$$govulncheck" ./cmd/... || failed=1; \
+	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
+	exit $$failed
 
 soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, then each fuzz target for FUZZTIME
 	SIM_MOVES=1000 SIM_STANDBYS=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
@@ -89,12 +106,15 @@ lab: check deps ## run the tests against real containerd only, without the test 
 	@GO=$(GO) .ci/test -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(lab))
 
 sim: check ## run SIM_SEEDS seeds of the simulation
-	SIM_SEEDS=$(SIM_SEEDS) $(GO) test -vet=off -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(sim))
+	@GO=$(GO) SIM_SEEDS=$(SIM_SEEDS) .ci/test -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(sim))
 
-race: race-check ## run the tests with the race detector, without the slow ones
+race: race-check ## run the race detector on the packages that have concurrency
 	@.ci/race $(TESTFLAGS)
 
-lint: check ## check formatting, vet and lint
+race-all: race-check ## run the race detector on the other packages too
+	@.ci/race --all $(TESTFLAGS)
+
+lint: check ## check formatting, vet and lint, and the GitHub workflows
 	@.ci/lint
 
 fmt: check ## format all Go files
