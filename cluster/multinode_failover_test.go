@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/fixtures/bubble"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -57,15 +58,12 @@ func TestBubbleLeaderLoss(t *testing.T) {
 		all := []*machine{a, b, c}
 		hearEachOther(all...)
 		leads := func(but *machine) *machine {
-			for began := time.Now(); time.Since(began) <= 3*time.Second; time.Sleep(10 * time.Millisecond) {
-				for _, m := range all {
-					if _, leads := m.cfg.Store.Leading(); leads && m != but {
-						return m
-					}
-				}
-			}
-			t.Fatal("nobody leads after 3 s")
-			return nil
+			at := -1
+			wait.Until(t, 3*time.Second, "a leader", func() bool {
+				at = slices.IndexFunc(all, func(m *machine) bool { _, leads := m.cfg.Store.Leading(); return leads && m != but })
+				return at >= 0
+			})
+			return all[at]
 		}
 		for i := range 5 {
 			old := leads(nil)
@@ -205,7 +203,7 @@ func TestBubbleSlowReturn(t *testing.T) {
 		w.net.Limit(a.address, b.address, 100_000)
 		began := time.Now()
 		b.start()
-		for !b.member.IsCaughtUp() {
+		for !b.member.IsCaughtUp() { // a fixed short interval: the index must be right at the first moment of being caught up
 			time.Sleep(10 * time.Millisecond)
 		}
 		if at := b.View().Index; at < decided {
@@ -615,4 +613,18 @@ func (l *lines) contain(part string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Contains(l.text.String(), part)
+}
+
+func TestBubbleBarrier(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleWorker)
+		b.cut(true)
+		a.do(label("b", "x", "1"))
+		time.AfterFunc(time.Second, func() { b.cut(false) })
+		barrier(b, a)
+		if e, _ := b.View().Nodes.Get(b.id()); e.Value.Labels["x"] != "1" {
+			t.Errorf("after the barrier, b has the labels %v", e.Value.Labels)
+		}
+	})
 }

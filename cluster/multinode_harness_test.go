@@ -27,6 +27,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/bubble"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -365,18 +366,18 @@ const soon = 60 * time.Second
 // until waits for a condition of the machine's view.
 func (m *machine) until(what string, ok func(v *state.View) bool) {
 	m.w.t.Helper()
-	deadline := time.After(soon)
-	for {
-		v := m.View()
-		if ok(v) {
-			return
-		}
-		select {
-		case <-m.Changed(v.Index):
-		case <-time.After(20 * time.Millisecond): // what is waited for may not be of the log
-		case <-deadline:
-			m.w.t.Fatalf("not in time on %s: %s", m.name, what)
-		}
+	wait.Until(m.w.t, soon, what+", on "+m.name, func() bool { return ok(m.View()) })
+}
+
+// barrier waits until every machine has applied the highest log index that any of them had applied when it was called.
+func barrier(all ...*machine) {
+	all[0].w.t.Helper()
+	var highest uint64
+	for _, m := range all {
+		highest = max(highest, m.View().Index)
+	}
+	for _, m := range all {
+		m.until(fmt.Sprint("applied index ", highest), func(v *state.View) bool { return v.Index >= highest })
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -169,17 +169,14 @@ func TestFilesComeBeforeTheRevision(t *testing.T) {
 	if n := have(); n < 2 {
 		t.Errorf("%d of 3 servers have the file of a revision that is in the log", n)
 	}
-	for begin := time.Now(); have() > 0; { // the last server may get its copy after a majority has one
-		if time.Since(begin) > soon {
-			t.Fatalf("%d servers still have the file", have())
-		}
+	wait.Until(t, soon, "all servers to drop the file", func() bool { // the last one may get its copy after a majority has one
 		for _, m := range []*machine{a, b, c} {
 			if _, err := m.cfg.Blobs.GC(nil, 0); err != nil {
 				t.Fatal(err)
 			}
 		}
-		<-time.After(100 * time.Millisecond)
-	}
+		return have() == 0
+	})
 	leads := a
 	var l *leader
 	for _, m := range []*machine{a, b, c} {

@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -373,22 +374,17 @@ func (r *rig) put(changes ...state.Change) {
 // until waits for a condition of the view.
 func (r *rig) until(what string, ok func(v *state.View) bool) {
 	r.t.Helper()
-	deadline := time.After(30 * time.Second)
-	for {
+	wait.For(r.t, 30*time.Second, func() error {
 		v := r.View()
 		if ok(v) {
-			return
+			return nil
 		}
-		select {
-		case <-r.Changed(v.Index):
-		case <-deadline:
-			var out strings.Builder
-			for _, st := range reconcile.Statuses(r.View()) {
-				fmt.Fprintf(&out, "\n%s %s %s %s %v", st.Name, st.Revision, st.Sync, st.Health, st.Reasons)
-			}
-			r.t.Fatalf("not in time: %s%s", what, out.String())
+		var out strings.Builder
+		for _, st := range reconcile.Statuses(v) {
+			fmt.Fprintf(&out, "\n%s %s %s %s %v", st.Name, st.Revision, st.Sync, st.Health, st.Reasons)
 		}
-	}
+		return fmt.Errorf("still waiting for: %s%s", what, out.String())
+	})
 }
 
 // obey reports of every task that it does as it is told; those of images that are named bad… crash.

@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -501,14 +502,11 @@ func TestSlowReaderIsGivenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Nothing is read until the server has counted the request as ended, for which it must give the client up.
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	wait.Until(t, 30*time.Second, "the server to give up on the reader", func() bool {
 		w := httptest.NewRecorder()
 		s.Metrics().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-		if strings.Contains(w.Body.String(), `gitopsd_api_requests_total{code="200",route="GET /v1/inspect"} 1`) {
-			return
-		}
-	}
-	t.Error("the answer still waits for its reader")
+		return strings.Contains(w.Body.String(), `gitopsd_api_requests_total{code="200",route="GET /v1/inspect"} 1`)
+	})
 }
 
 // TestLogsWaitForTheirReader: who reads logs page by page has all the time that they like, until they go.

@@ -15,6 +15,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -371,15 +372,12 @@ func TestStrangersAreBounded(t *testing.T) {
 	for _, c := range open {
 		_ = c.Close()
 	}
-	for deadline := time.Now().Add(20 * time.Second); ; {
+	defer http.DefaultClient.CloseIdleConnections()
+	wait.For(t, 20*time.Second, func() error {
 		resp, err := http.Get("http://" + address + "/v1/status")
 		if err == nil {
 			_ = resp.Body.Close()
-			http.DefaultClient.CloseIdleConnections()
-			return
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("nobody is let in any more: %v", err)
-		}
-	}
+		return err
+	})
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/conform/runtime"
 	"github.com/gitopsd/gitopsd/fixtures/image"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -285,12 +286,7 @@ func (n *node) get(id string) worker.Container {
 // until waits for a condition.
 func (n *node) until(what string, cond func() bool) {
 	n.t.Helper()
-	for end := time.Now().Add(patience); !cond(); {
-		if time.Now().After(end) {
-			n.t.Fatalf("waited too long for %s", what)
-		}
-		<-time.After(10 * time.Millisecond)
-	}
+	wait.Until(n.t, patience, what, cond)
 }
 
 func (n *node) exited(id string) worker.Container {

@@ -13,6 +13,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // resolveOn returns the first address of a name, or "" without an answer.
@@ -28,7 +29,7 @@ func resolveOn(conn net.Conn, name string) string {
 func mustResolve(t *testing.T, ns, server, name, want string) {
 	t.Helper()
 	for _, network := range []string{"udp4", "tcp4"} {
-		eventually(t, fmt.Sprintf("%s resolves %s over %s", server, name, network), func() bool {
+		wait.Until(t, patient, fmt.Sprintf("%s resolves %s over %s", server, name, network), func() bool {
 			conn, err := within(t, ns, func() (net.Conn, error) { return net.DialTimeout(network, server, time.Second) })
 			if err != nil {
 				return false
@@ -109,7 +110,7 @@ func TestLabDNSUpgrade(t *testing.T) {
 	check(t, err)
 	defer conn.Close()
 	resolves := func() bool { return resolveOn(conn, "web.") == "10.210.1.2" }
-	eventually(t, "the new keeper answers under the old rules", resolves)
+	wait.Until(t, patient, "the new keeper answers under the old rules", resolves)
 
 	m, err := New(old.cfg, nil)
 	check(t, err)
@@ -121,11 +122,11 @@ func TestLabDNSUpgrade(t *testing.T) {
 	mustFail(t, m.pin("web"), "10.210.1.1:7001") // the inherited policy still holds
 
 	setWebName(t, m)
-	eventually(t, "the keeper releases port 53", func() bool {
+	wait.Until(t, patient, "the keeper releases port 53", func() bool {
 		l, err := net.ListenPacket("udp4", ":53")
 		return err == nil && l.Close() == nil
 	})
-	eventually(t, "the old socket gets answers", resolves)
+	wait.Until(t, patient, "the old socket gets answers", resolves)
 	if rules := run(t, "", nft, "list", "table", "inet", "wall"); strings.Contains(rules, "dport 53") {
 		t.Errorf("port 53 of the host stays open to tasks:\n%s", rules)
 	}

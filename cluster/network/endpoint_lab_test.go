@@ -16,6 +16,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func inode(t *testing.T, path string) uint64 {
@@ -108,7 +110,7 @@ func TestLabEndpoint(t *testing.T) {
 	t.Run("attaching again changes nothing", func(t *testing.T) {
 		// The kernel tells a bridge that its ports are up a moment later.
 		links := func() string { return run(t, "", "ip", "-o", "link") }
-		eventually(t, "all links are up", func() bool { return !strings.Contains(links(), "state DOWN") })
+		wait.Until(t, patient, "all links are up", func() bool { return !strings.Contains(links(), "state DOWN") })
 		before := links()
 		if again, err := m.Attach(t.Context(), e); err != nil || again != path || inode(t, again) != ns {
 			t.Errorf("%s, %v", again, err)
@@ -164,7 +166,7 @@ func TestLabEndpoint(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			// The host asks for the task's MAC address once a second.
-			eventually(t, name, func() bool { who, _, _ := ask(t, host, "10.210.1.2:80"); return who == "shop/web.1" })
+			wait.Until(t, patient, name, func() bool { who, _, _ := ask(t, host, "10.210.1.2:80"); return who == "shop/web.1" })
 		}
 	})
 	t.Run("a stranger is told", func(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // ownTable keeps an nft process running, which alone may change the table that the commands create.
@@ -18,7 +20,7 @@ func ownTable(t *testing.T) (apply func(commands, want string)) {
 	t.Cleanup(func() { input.Close(); cmd.Wait() })
 	return func(commands, want string) {
 		fmt.Fprintln(input, commands)
-		eventually(t, "nft applies "+commands, func() bool {
+		wait.Until(t, patient, "nft applies "+commands, func() bool {
 			return strings.Contains(run(t, "", nft, "list", "ruleset"), want)
 		})
 	}

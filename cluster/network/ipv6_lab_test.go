@@ -9,6 +9,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // What is published is reachable on the host's IPv6 addresses, too: from outside, from the host and on its loopback.
@@ -44,7 +46,7 @@ func TestLabIPv6(t *testing.T) {
 		who, _, err := hello(c)
 		return who, err
 	}
-	eventually(t, "the keeper serves the last port", func() bool { _, err := answer(host, "[::1]:8084"); return err == nil })
+	wait.Until(t, patient, "the keeper serves the last port", func() bool { _, err := answer(host, "[::1]:8084"); return err == nil })
 	for _, open := range []struct{ ns, to string }{
 		{client, "[2001:db8::1]:8080"}, {host, "[2001:db8::1]:8080"}, {host, "[::1]:8080"},
 		{client, "[2001:db8::1]:8081"}, {host, "[::1]:8082"}, {client, "[2001:db8::1]:8084"},
@@ -64,7 +66,7 @@ func TestLabIPv6(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	eventually(t, "an answer over UDP", func() bool { return say(c) == "web.1" })
+	wait.Until(t, patient, "an answer over UDP", func() bool { return say(c) == "web.1" })
 }
 
 // addIPv6 gives a link an IPv6 address that can be used at once.

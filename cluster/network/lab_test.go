@@ -325,16 +325,6 @@ func publish(t *testing.T, m *Manager, s ...Service) {
 	}
 }
 
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patient); !f(); {
-		if time.Now().After(deadline) {
-			t.Fatal("not in time:", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func needTool(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)

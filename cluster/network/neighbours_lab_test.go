@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func TestLabBesideFirewalls(t *testing.T) {
@@ -191,7 +192,7 @@ func TestLabPort53(t *testing.T) {
 		return c.ReadMsg()
 	}
 	web := m.pin("dns/web.1")
-	eventually(t, "the keeper answers", func() bool { _, err := lookup(web, "udp4", "10.210.1.1:53"); return err == nil })
+	wait.Until(t, patient, "the keeper answers", func() bool { _, err := lookup(web, "udp4", "10.210.1.1:53"); return err == nil })
 	for _, ns := range []string{web, host, m.pin("dns/pihole.1")} {
 		for _, network := range []string{"udp4", "tcp4"} {
 			msg, err := lookup(ns, network, "10.210.1.1:53")
@@ -272,10 +273,10 @@ func TestLabUDP(t *testing.T) {
 	// On a busy machine an earlier answer may still come first.
 	svc.Backends = addrs("10.210.1.3")
 	publish(t, m, svc)
-	eventually(t, "the other task answers", func() bool { return say(c) == "log.2" })
+	wait.Until(t, patient, "the other task answers", func() bool { return say(c) == "log.2" })
 	svc.Backends = nil
 	publish(t, m, svc)
-	eventually(t, "nobody answers", func() bool { return say(c) == "" })
+	wait.Until(t, patient, "nobody answers", func() bool { return say(c) == "" })
 	// The port belongs to us now; a program of the host that holds another is found.
 	l, err := net.Listen("tcp4", "127.0.0.1:7002")
 	if err != nil {
@@ -323,7 +324,7 @@ func TestLabTeardownLeavesNothing(t *testing.T) {
 	if err := writeSysctl(forwardKey, "0"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the uplink's addresses are settled", func() bool { return !strings.Contains(run(t, "", "ip", "-o", "addr"), "tentative") })
+	wait.Until(t, patient, "the uplink's addresses are settled", func() bool { return !strings.Contains(run(t, "", "ip", "-o", "addr"), "tentative") })
 	before := snapshot(t)
 	dir := t.TempDir()
 	cfg := Config{Name: "gl3x", RunDir: dir + "/run", StateDir: dir + "/state"}

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func TestLabPaths(t *testing.T) {
@@ -204,7 +206,7 @@ func TestLabBackends(t *testing.T) {
 			}
 			return n
 		}
-		eventually(t, "only the open connection counts", func() bool { return established() == 1 })
+		wait.Until(t, patient, "only the open connection counts", func() bool { return established() == 1 })
 		less := svc
 		less.Backends = addrs("10.210.1.2", "10.210.1.4")
 		publish(t, m, less)
@@ -226,7 +228,7 @@ func TestLabBackends(t *testing.T) {
 			t.Error("the open connection is not counted")
 		}
 		open["web.2"].Close()
-		eventually(t, "drained", func() bool { return established() == 0 })
+		wait.Until(t, patient, "drained", func() bool { return established() == 0 })
 	})
 	t.Run("the same table sends nothing", func(t *testing.T) {
 		m.mu.Lock()

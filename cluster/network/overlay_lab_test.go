@@ -29,6 +29,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // In these tests each node is a process of its own, in a network namespace of its own; the test's own namespace is the network segment between them.
@@ -342,7 +343,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 	}
 	for i := range nodes {
 		nodes[i] = startNode(t, mode, byte(i+1))
-		eventually(t, "the address is settled", func() bool {
+		wait.Until(t, patient, "the address is settled", func() bool {
 			return !strings.Contains(look(nodes[i], func(t *testing.T) string { return run(t, "", "ip", "-o", "addr") }), "tentative")
 		})
 		clean[i] = look(nodes[i], snapshot)
@@ -380,7 +381,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 	blogA, blogB := n1.attach("blog/web.1", "blog_default "+blog1(2)), n2.attach("blog/web.2", "blog_default "+blog2(2))
 	serveAt(t, host, "outside", 9000)
 	if mode == WireGuard {
-		eventually(t, "the keepers carry", func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", time.Second); return err == nil })
+		wait.Until(t, patient, "the keepers carry", func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", time.Second); return err == nil })
 	}
 	t.Run("tasks of one network reach each other", func(t *testing.T) {
 		mustAsk(t, web1, shop2(2)+":80", "shop/web.2")
@@ -497,7 +498,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 		}
 		// A peer with addresses of its own block passes, which shows that the others would be seen.
 		forge(n2.ns, shop2(77), shop1(2)+":5000")
-		eventually(t, "the honest packet", func() bool { return got.Load() == 1 })
+		wait.Until(t, patient, "the honest packet", func() bool { return got.Load() == 1 })
 		if mode != Routes { // on a trusted segment anyone is who he says he is
 			forge(n2.ns, shop3(2), shop1(2)+":5000")
 			forge(n2.ns, "10.99.0.1", shop1(2)+":5000")
@@ -508,7 +509,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 		forge(n2.ns, blog2(2), shop1(2)+":5000")
 		// What comes after them through the same ways tells that they were dropped.
 		forge(n2.ns, shop2(77), shop1(2)+":5000")
-		eventually(t, "the second honest packet", func() bool { return got.Load() >= 2 })
+		wait.Until(t, patient, "the second honest packet", func() bool { return got.Load() >= 2 })
 		if n := got.Load(); n != 2 {
 			t.Errorf("%d packets came in, want 2", n)
 		}
@@ -517,11 +518,11 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 		t.Run("a peer has no business with the host", func(t *testing.T) {
 			got := count(t, n1.ns, 5001)
 			send(t, n1.ns, shop1(1), shop1(1)+":5001")
-			eventually(t, "the own packet", func() bool { return got.Load() == 1 })
+			wait.Until(t, patient, "the own packet", func() bool { return got.Load() == 1 })
 			toTask := count(t, web1, 5001)
 			send(t, n2.ns, shop2(77), shop1(1)+":5001")
 			send(t, n2.ns, shop2(77), shop1(2)+":5001")
-			eventually(t, "the packet behind it", func() bool { return toTask.Load() == 1 })
+			wait.Until(t, patient, "the packet behind it", func() bool { return toTask.Load() == 1 })
 			if got.Load() != 1 {
 				t.Error("the host got a packet over the overlay")
 			}
@@ -532,11 +533,11 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 		send(t, web1, "", shop2(2)+":6000", "a word in clear")
 		got := count(t, web2, 6000)
 		send(t, web1, "", shop2(2)+":6000", "a word in clear")
-		eventually(t, "it came", func() bool { return got.Load() >= 1 })
+		wait.Until(t, patient, "it came", func() bool { return got.Load() >= 1 })
 		if mode == WireGuard && seen.Load() {
 			t.Error("it was not encrypted")
 		} else if mode != WireGuard {
-			eventually(t, "it was seen, so the test sees", seen.Load)
+			wait.Until(t, patient, "it was seen, so the test sees", seen.Load)
 		}
 	})
 	t.Run("all again changes nothing", func(t *testing.T) {
@@ -586,7 +587,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 				mustFail(t, web1, shop2(2)+":80") // not around the overlay
 			}
 			n1.do(order{Prepare: true})
-			eventually(t, "after "+harm, func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", time.Second); return err == nil })
+			wait.Until(t, patient, "after "+harm, func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", time.Second); return err == nil })
 		}
 	})
 	if mode == WireGuard {
@@ -607,7 +608,7 @@ func testOverlay(t *testing.T, mode Overlay, mtu int) {
 			if n2.peer.Key == old {
 				t.Fatal("the key is the same")
 			}
-			eventually(t, "the old key leads nowhere", func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", noWay); return err != nil })
+			wait.Until(t, patient, "the old key leads nowhere", func() bool { _, _, err := askFor(t, web1, shop2(2)+":80", noWay); return err != nil })
 			introduce(nodes[:]...)
 			mustAsk(t, web1, shop2(2)+":80", "shop/web.2")
 			mustAsk(t, web3, shop2(2)+":80", "shop/web.2")

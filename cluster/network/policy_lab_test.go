@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // labFirewall checks filters without waiting for timeouts: the kernel delivers or drops a datagram
@@ -25,7 +26,7 @@ func (f labFirewall) mustDrop(t *testing.T, path, source, to string) {
 	}
 	before := counters()
 	send(t, path, source, to)
-	eventually(t, "a packet to "+to+" is dropped", func() bool { return counters() != before })
+	wait.Until(t, patient, "a packet to "+to+" is dropped", func() bool { return counters() != before })
 }
 
 func TestLabNetworkPolicy(t *testing.T) {
@@ -91,7 +92,7 @@ func TestLabNetworkPolicy(t *testing.T) {
 	}
 	check(t, m.SetPolicy(t.Context(), policy))
 	send(t, api, "", "10.210.1.2:90")
-	eventually(t, "the allowed datagram arrives", func() bool { return received.Load() == 1 })
+	wait.Until(t, patient, "the allowed datagram arrives", func() bool { return received.Load() == 1 })
 
 	m.bridgeNetfilter = false
 	failure := m.SetPolicy(t.Context(), policy)

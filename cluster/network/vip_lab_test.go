@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func virtualIP(network, addr string, backends ...string) VirtualIP {
@@ -156,7 +157,7 @@ func TestLabVirtualIPs(t *testing.T) {
 		check(t, m.SetNames(t.Context(), Names{Records: map[string][]names.Record{"back": {record}}}))
 		serveNames(t, m)
 		for _, protocol := range []string{"udp", "tcp"} {
-			eventually(t, "an answer over "+protocol, func() bool {
+			wait.Until(t, patient, "an answer over "+protocol, func() bool {
 				reply, err := within(t, m.pin("db"), func() (*dns.Msg, error) {
 					query := new(dns.Msg).SetQuestion("db.", dns.TypeA)
 					reply, _, err := (&dns.Client{Net: protocol}).Exchange(query, "127.0.0.11:53")
@@ -215,7 +216,7 @@ func testMesh(t *testing.T, mode Overlay) {
 		}
 	}
 	for _, n := range nodes {
-		eventually(t, "the peers of "+n.id+" answer", func() bool { return n.try(order{Probe: true}) == "" })
+		wait.Until(t, patient, "the peers of "+n.id+" answer", func() bool { return n.try(order{Probe: true}) == "" })
 	}
 	t.Run("a virtual IP crosses nodes", func(t *testing.T) { mustSee(t, client, "10.209.0.1:80", "server", clientAddr) })
 	t.Run("a published port answers on every node", func(t *testing.T) {
@@ -264,7 +265,7 @@ func testMesh(t *testing.T, mode Overlay) {
 		}
 		want := map[Overlay]string{WireGuard: "mtu 1312", VXLAN: "mtu 1344"}[mode]
 		for _, n := range []*node{n1, n2} {
-			eventually(t, "only the narrow route of "+n.id+" has "+want, func() bool {
+			wait.Until(t, patient, "only the narrow route of "+n.id+" has "+want, func() bool {
 				return n.try(order{Probe: true}) == "" && strings.Count(n.run(t, "", "ip", "route"), want) == 1
 			})
 		}

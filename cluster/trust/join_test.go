@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // cluster is one server that takes machines in.
@@ -159,7 +161,7 @@ func TestTroubleOfTheServerIsNotTold(t *testing.T) {
 	if strings.Contains(err.Error(), "canary") {
 		t.Errorf("told: %v", err)
 	}
-	eventually(t, "it is logged", func() bool { return strings.Contains(x.log.String(), "canary") })
+	wait.Until(t, 30*time.Second, "it is logged", func() bool { return strings.Contains(x.log.String(), "canary") })
 	x.ledger.err = nil
 	if _, err := join(t, j); err != nil {
 		t.Errorf("again, with the same token and key: %v", err)
@@ -403,7 +405,7 @@ func TestRenewerRenewsAndKeepsTheNodesOwnRoots(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- r.Run(ctx) }()
 	id := <-saved
-	eventually(t, "the port uses it", func() bool {
+	wait.Until(t, 30*time.Second, "the port uses it", func() bool {
 		for len(saved) > 0 { // the rotation is also signaled, so another renewal may follow
 			id = <-saved
 		}
@@ -421,7 +423,7 @@ func TestRenewerRenewsAndKeepsTheNodesOwnRoots(t *testing.T) {
 	node.Use(member(t, x.a, "n-2", RoleWorker, noon))
 	ctx, cancel = context.WithCancel(t.Context())
 	go func() { done <- r.Run(ctx) }()
-	eventually(t, "the failure is logged", func() bool { return strings.Contains(node.log.String(), "nobody there") })
+	wait.Until(t, 30*time.Second, "the failure is logged", func() bool { return strings.Contains(node.log.String(), "nobody there") })
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -445,7 +447,7 @@ func TestSlowJoiners(t *testing.T) {
 	_, err := join(t, j)
 	refused(t, err, CodeBusy, "too many connections")
 	silent[0].Close()
-	eventually(t, "there is room again", func() bool {
+	wait.Until(t, 30*time.Second, "there is room again", func() bool {
 		_, err := join(t, j)
 		return err == nil
 	})

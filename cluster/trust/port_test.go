@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 var _ store.Network = (*Network)(nil)
@@ -79,7 +80,7 @@ func TestConnectionsThatAreRefusedAreToldWhy(t *testing.T) {
 			if !strings.Contains(err.Error(), "dial "+x.proto+" at "+x.node+" "+server.addr) {
 				t.Errorf("the error does not say what was tried: %v", err)
 			}
-			eventually(t, "the listening side logs it", func() bool { return strings.Contains(server.log.String(), x.logged) })
+			wait.Until(t, 30*time.Second, "the listening side logs it", func() bool { return strings.Contains(server.log.String(), x.logged) })
 		})
 	}
 	// The listening side judges too, also where a client trusts anybody.
@@ -261,7 +262,7 @@ func TestTheAuthorityIsRotatedUnderTraffic(t *testing.T) {
 		for i := range rounds {
 			begin[i] = rounds[i].Load()
 		}
-		eventually(t, "every node talks on", func() bool {
+		wait.Until(t, 30*time.Second, "every node talks on", func() bool {
 			for i := range rounds {
 				if rounds[i].Load() < begin[i]+2*int64(len(ports)) && !t.Failed() {
 					return false
@@ -337,7 +338,7 @@ func TestGarbageAndSilence(t *testing.T) {
 	closed("garbage", plain(strings.Repeat("\xff", 70000)))
 	closed("a huge record", plain("\x16\x03\x01\xff\xff"+strings.Repeat("a", 65535)))
 	closed("half a handshake", plain("\x16\x03\x01\x02\x00\x01\x00\x01"))
-	eventually(t, "garbage is logged as such", func() bool { return strings.Contains(server.log.String(), "not TLS") })
+	wait.Until(t, 30*time.Second, "garbage is logged as such", func() bool { return strings.Contains(server.log.String(), "not TLS") })
 
 	// Silent connections of one address fill its share; then more are refused at once, until the silent ones have had their time.
 	var silent []net.Conn
@@ -347,7 +348,7 @@ func TestGarbageAndSilence(t *testing.T) {
 	for _, conn := range silent {
 		closed("silence", conn)
 	}
-	eventually(t, "others are served again", func() bool { // on a busy machine a handshake may take longer than this port allows
+	wait.Until(t, 30*time.Second, "others are served again", func() bool { // on a busy machine a handshake may take longer than this port allows
 		conn, err := client.dial(t, protoAPI, server, "n-1")
 		if err != nil {
 			return false

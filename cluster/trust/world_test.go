@@ -193,15 +193,6 @@ func refused(t testing.TB, err error, code Code, words ...string) {
 	}
 }
 
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // ledger is a Backend as the log is: whole records, replaced when they are unchanged.
 type ledger struct {
 	clock *clock

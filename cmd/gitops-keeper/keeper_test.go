@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // TestMain makes the test binary the keeper itself where it is called with a keeper's arguments: package sidecar has acted before this runs,
@@ -85,13 +86,12 @@ func TestLogsOutliveTheirKeeper(t *testing.T) {
 		want += "1 stdout " + text + "\n"
 	}
 	written := func() {
-		for got := ""; got != want; got = entries(t, log) {
-			select {
-			case <-t.Context().Done():
-				t.Fatalf("the log has %q, want %q", got, want)
-			case <-time.After(time.Millisecond):
+		wait.For(t, time.Minute, func() error {
+			if got := entries(t, log); got != want {
+				return fmt.Errorf("the log has %q, want %q", got, want)
 			}
-		}
+			return nil
+		})
 	}
 	for range 5 {
 		say("to one")

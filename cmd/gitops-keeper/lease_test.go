@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // TestLeaseOfAnAgentThatHangs has an agent renew the lease of a program, a keeper kill what has none, and then the agent stopped with SIGSTOP, and ended: the program is dead
@@ -34,7 +34,7 @@ func agentThatHangs(t *testing.T, sig syscall.Signal) (late bool) {
 	agent := keeper(t.Context())
 	agent.Env = append(agent.Env, "KEEPER_TEST_AGENT="+run+"="+group.path)
 	start(t, agent)
-	wait(t, "the agent to write its leases", func() bool { _, err := os.Stat(lease.File(run)); return err == nil })
+	wait.Until(t, time.Minute, "the agent to write its leases", func() bool { _, err := os.Stat(lease.File(run)); return err == nil })
 	keep := keeper(t.Context(), "lease", lease.File(run))
 	keep.Stderr = os.Stderr
 	start(t, keep)
@@ -42,16 +42,16 @@ func agentThatHangs(t *testing.T, sig syscall.Signal) (late bool) {
 	start(t, program)
 	group.add(t, program.Process.Pid)
 	began := lease.Now()
-	wait(t, "a lease to come and go", func() bool { return lease.Now() > began+3*agentLease/2 })
+	wait.Until(t, time.Minute, "a lease to come and go", func() bool { return lease.Now() > began+3*agentLease/2 })
 	if len(group.members(t)) == 0 {
-		wait(t, "the agent to be late, for a program was killed that has its lease renewed", func() bool { _, err := os.Stat(lateFile(run)); return err == nil })
+		wait.Until(t, time.Minute, "the agent to be late, for a program was killed that has its lease renewed", func() bool { _, err := os.Stat(lateFile(run)); return err == nil })
 		return true
 	}
 	if err := agent.Process.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
 	stopped := lease.Now()
-	wait(t, "the program to be killed", func() bool { return len(group.members(t)) == 0 })
+	wait.Until(t, time.Minute, "the program to be killed", func() bool { return len(group.members(t)) == 0 })
 	t.Logf("dead %s after the agent was stopped", lease.Now()-stopped)
 	if err := program.Wait(); err == nil || program.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 		t.Errorf("the program ended with %v", program.ProcessState)
@@ -108,7 +108,7 @@ func cgroupOf(t *testing.T, path string) cgroup {
 		t.Skip("needs control groups to make some in: ", err)
 	}
 	t.Cleanup(func() {
-		wait(t, "the control group to be empty", func() bool { return os.Remove(g.dir) == nil })
+		wait.Until(t, time.Minute, "the control group to be empty", func() bool { return os.Remove(g.dir) == nil })
 		_ = os.Remove(filepath.Dir(g.dir)) // another test may use it
 	})
 	return g
@@ -139,17 +139,4 @@ func start(t *testing.T, cmd *exec.Cmd) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-}
-
-func wait(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
-	defer cancel()
-	for !done() {
-		select {
-		case <-ctx.Done():
-			t.Fatal("timed out waiting for ", what)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
 }

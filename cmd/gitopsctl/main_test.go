@@ -23,6 +23,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/fixtures/golden"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -163,17 +164,16 @@ func (d *daemon) start(ts *testscript.TestScript) {
 	}()
 	client := api.NewClient(socket)
 	defer client.Close()
-	for {
-		if _, err := client.Version(ctx); err == nil {
-			return
-		}
+	ts.Check(wait.Retry(30*time.Second, func() error {
 		select {
 		case err := <-d.ended:
 			d.ended <- err
 			ts.Fatalf("the daemon ended: %v", err)
-		case <-time.After(5 * time.Millisecond):
+		default:
 		}
-	}
+		_, err := client.Version(ctx)
+		return err
+	}))
 }
 
 func (d *daemon) stop(ts *testscript.TestScript) {
@@ -223,11 +223,14 @@ func startNetwork(ts *testscript.TestScript, _ bool, _ []string) {
 
 func restartWorld(ts *testscript.TestScript, _ bool, _ []string) {
 	d := daemonOf(ts)
-	for watched := false; !watched; time.Sleep(5 * time.Millisecond) {
+	ts.Check(wait.Retry(30*time.Second, func() error {
 		d.mu.Lock()
-		watched = d.watched
-		d.mu.Unlock()
-	}
+		defer d.mu.Unlock()
+		if !d.watched {
+			return errors.New("no client watches the daemon")
+		}
+		return nil
+	}))
 	d.stop(ts)
 	ts.Check(d.apply(d.onStart))
 	d.start(ts)

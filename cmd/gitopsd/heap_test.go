@@ -5,6 +5,8 @@ import (
 	"runtime/metrics"
 	"testing"
 	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // The heap may grow while there is work, and no longer.
@@ -24,9 +26,5 @@ func TestHeap(t *testing.T) {
 		}
 	}
 	_ = garbage
-	for until := time.Now().Add(time.Minute); percent() != restPercent; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("it leaves %d %% of garbage, with nothing to do", percent())
-		}
-	}
+	wait.Until(t, time.Minute, "the GC percentage of an idle process", func() bool { return percent() == restPercent })
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -271,22 +272,18 @@ func operate(t *testing.T, node *cluster.Node, op api.Operation) {
 // until waits for a condition that the log may bring.
 func until(t *testing.T, node *cluster.Node, what string, ok func(*state.View) bool) {
 	t.Helper()
-	deadline := time.After(60 * time.Second)
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
-	for !ok(node.View()) {
-		select {
-		case <-node.Changed(node.View().Index):
-		case <-again.C:
-		case <-deadline:
-			v := node.View()
-			for name, s := range v.Sources.All() {
-				t.Logf("source %s: %+v %v", name, s.Value, s.Value.Trouble)
-			}
-			for _, st := range reconcile.Statuses(v) {
-				t.Logf("stack %s: %s %v", st.Name, st.Sync, st.Reasons)
-			}
-			t.Fatalf("not in time: %s", what)
+	wait.For(t, time.Minute, func() error {
+		v := node.View()
+		if ok(v) {
+			return nil
 		}
-	}
+		var out strings.Builder
+		for name, s := range v.Sources.All() {
+			fmt.Fprintf(&out, "\nsource %s: %+v %v", name, s.Value, s.Value.Trouble)
+		}
+		for _, st := range reconcile.Statuses(v) {
+			fmt.Fprintf(&out, "\nstack %s: %s %v", st.Name, st.Sync, st.Reasons)
+		}
+		return fmt.Errorf("still waiting for: %s%s", what, out.String())
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -103,7 +104,7 @@ func TestPostAvoidsLongIdleConnections(t *testing.T) {
 	})))
 	r.expect("200", "GET a.test/")
 	r.expect("200", "POST a.test/ body")
-	await(t, "the proxy to close the idle connection", func() bool { return len(closed) > 0 })
+	wait.Until(t, 30*time.Second, "the proxy to close the idle connection", func() bool { return len(closed) > 0 })
 	r.expect("200", "POST a.test/ body")
 }
 
@@ -120,7 +121,7 @@ func TestRequestsToALostNodeEnd(t *testing.T) {
 	_, request := r.raw("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n")
 	_, socket := r.raw("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	readResponse(t, socket)
-	await(t, "both requests", func() bool { return len(arrived) == 2 })
+	wait.Until(t, 30*time.Second, "both requests", func() bool { return len(arrived) == 2 })
 	r.update(tableOf(manifest.Route{})) // the task is unready before its node is declared gone
 	table := tableOf(manifest.Route{})
 	table.Lost = []string{lost.Task}

@@ -36,15 +36,6 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func await(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("timed out waiting for", what)
-		}
-	}
-}
-
 // rig is a proxy with an HTTP listener on loopback.
 type rig struct {
 	*Proxy

@@ -10,7 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -65,16 +67,16 @@ func TestSupervisor(t *testing.T) {
 	checkStream()
 	stream.Close()
 	r.client.CloseIdleConnections()
-	await(t, "the old process to exit", func() bool { pids := s.PIDs(); return len(pids) == 1 && pids[0] != first })
+	wait.Until(t, 30*time.Second, "the old process to exit", func() bool { pids := s.PIDs(); return len(pids) == 1 && pids[0] != first })
 	if r.expect("200", "GET a.test/"); must(s.Stats(ctx)).Versions["stable"].Requests == 0 {
 		t.Error("the new process counted no request")
 	}
 
 	must(0, s.Stop(ctx))
-	await(t, "a restart after a crash", func() bool { _, err := s.Apply(ctx, table, sockets); return err == nil })
+	wait.Until(t, 30*time.Second, "a restart after a crash", func() bool { _, err := s.Apply(ctx, table, sockets); return err == nil })
 	if len(must(s.Stats(ctx)).Routes) != 1 {
 		t.Error("the restarted process has no table")
 	}
 	must(s.Apply(ctx, &Table{}, nil))
-	await(t, "the unused process to exit", func() bool { return len(s.PIDs()) == 0 })
+	wait.Until(t, 30*time.Second, "the unused process to exit", func() bool { return len(s.PIDs()) == 0 })
 }

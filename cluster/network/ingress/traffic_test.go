@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -146,7 +147,7 @@ func TestConnectionLimits(t *testing.T) {
 	for range 3 {
 		requests.Go(func() { r.expect("200", "GET a.test/") })
 	}
-	await(t, "a pending request", func() bool { return r.config.Load().hosts["a.test"].routes[0].pending.Load() == 1 })
+	wait.Until(t, 30*time.Second, "a pending request", func() bool { return r.config.Load().hosts["a.test"].routes[0].pending.Load() == 1 })
 	r.update(tableOf(route, app))
 	r.expect("503", "GET a.test/")
 	close(release)
@@ -197,9 +198,9 @@ func TestHangingRequestsCountAgainstTheVersion(t *testing.T) {
 		}
 	}
 	client, _ := r.raw("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
-	await(t, "an unanswered request", canaryHas(1, 0))
+	wait.Until(t, 30*time.Second, "an unanswered request", canaryHas(1, 0))
 	client.Close()
-	await(t, "an abandoned request", canaryHas(0, 1))
+	wait.Until(t, 30*time.Second, "an abandoned request", canaryHas(0, 1))
 	if n := r.Stats().Routes[0].Ejections; n > 0 {
 		t.Errorf("a client caused %d ejections", n)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,7 +30,7 @@ func TestRequestWaitsUntilATaskListens(t *testing.T) {
 		got, _ := r.do("POST a.test/ body")
 		result <- got
 	}()
-	await(t, "the request", func() bool { return slices.Equal(r.waiting.await(nil), []string{"shop/web"}) })
+	wait.Until(t, 30*time.Second, "the request", func() bool { return slices.Equal(r.waiting.await(nil), []string{"shop/web"}) })
 	r.expect("503 the service has too many requests", "GET a.test/")
 	if idle, ok := r.Stats().Idle["shop/web"]; idle != 0 || !ok {
 		t.Errorf("idle for %v while a request waits", idle)
@@ -47,7 +48,7 @@ func TestRequestWaitsUntilATaskListens(t *testing.T) {
 	if got := <-result; got != "200 body" {
 		t.Errorf("got %q", got)
 	}
-	await(t, "the service to be idle", func() bool { return r.Stats().Idle["shop/web"] > 0 })
+	wait.Until(t, 30*time.Second, "the service to be idle", func() bool { return r.Stats().Idle["shop/web"] > 0 })
 }
 
 func TestWaitingHasADeadline(t *testing.T) {
@@ -69,5 +70,5 @@ func TestOpenWebSocketCountsAsUse(t *testing.T) {
 		t.Errorf("got %q and %v", line, r.Stats().Idle)
 	}
 	c.Close()
-	await(t, "the service to be idle", func() bool { return r.Stats().Idle["shop/web"] > 0 })
+	wait.Until(t, 30*time.Second, "the service to be idle", func() bool { return r.Stats().Idle["shop/web"] > 0 })
 }

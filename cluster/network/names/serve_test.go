@@ -17,6 +17,8 @@ import (
 
 	"github.com/miekg/dns"
 	"go.uber.org/goleak"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -63,7 +65,7 @@ func startKeeperWith(t *testing.T, resolvConf string) *keeper {
 			t.Error(err)
 		}
 	})
-	eventually(t, "the directory is there", func() bool { return WriteFile(k.path, []byte("not yet")) == nil })
+	wait.Until(t, 10*time.Second, "the directory is there", func() bool { return WriteFile(k.path, []byte("not yet")) == nil })
 	return k
 }
 
@@ -105,16 +107,6 @@ func (k *keeper) mustAsk(network, gateway, name string, typ uint16) *dns.Msg {
 	return m
 }
 
-func eventually(t *testing.T, what string, f func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !f(); {
-		if time.Now().After(deadline) {
-			t.Fatal("not in time:", what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-}
-
 // loopNet is a network whose gateway is a loopback address; each test has its own.
 func loopNet(gateway string, records ...Record) Network {
 	return Network{ID: "net" + gateway, Gateway: netip.MustParseAddr(gateway), Subnet: netip.MustParsePrefix("127.0.0.0/8"), Records: records}
@@ -125,7 +117,7 @@ func TestServeAnswersAndFollowsTheFile(t *testing.T) {
 	const gw = "127.0.77.1"
 	web := Record{Stack: "shop", Names: ServiceNames("shop", "web"), Addrs: parseAddrs([]string{"10.0.0.2"})}
 	k.set(Table{Domain: "svc.internal", Networks: []Network{loopNet(gw, web)}})
-	eventually(t, "the gateway answers", func() bool { m, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil && len(m.Answer) == 1 })
+	wait.Until(t, 10*time.Second, "the gateway answers", func() bool { m, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil && len(m.Answer) == 1 })
 	for _, network := range []string{"udp", "tcp"} {
 		m := k.mustAsk(network, gw, "web.svc.internal.", dns.TypeA)
 		if len(m.Answer) != 1 || m.Answer[0].Header().Ttl > 5 || !m.RecursionAvailable {
@@ -136,19 +128,19 @@ func TestServeAnswersAndFollowsTheFile(t *testing.T) {
 	if err := WriteFile(k.path, []byte(`{"format":99}`)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the bad file is told", func() bool { return strings.Contains(k.log.String(), "format 99") })
+	wait.Until(t, 10*time.Second, "the bad file is told", func() bool { return strings.Contains(k.log.String(), "format 99") })
 	if m := k.mustAsk("udp", gw, "web.", dns.TypeA); len(m.Answer) != 1 {
 		t.Errorf("a bad file changed the names: %v", m)
 	}
 
 	web.Addrs = parseAddrs([]string{"10.0.0.3"})
 	k.set(Table{Domain: "svc.internal", Networks: []Network{loopNet(gw, web)}})
-	eventually(t, "the new address", func() bool {
+	wait.Until(t, 10*time.Second, "the new address", func() bool {
 		m := k.mustAsk("udp", gw, "web.", dns.TypeA)
 		return m.Answer[0].(*dns.A).A.String() == "10.0.0.3"
 	})
 	k.set(Table{Domain: "svc.internal"})
-	eventually(t, "the gateway is gone", func() bool { _, err := k.ask("tcp", gw, "web.", dns.TypeA); return err != nil })
+	wait.Until(t, 10*time.Second, "the gateway is gone", func() bool { _, err := k.ask("tcp", gw, "web.", dns.TypeA); return err != nil })
 }
 
 func TestServeCutsLongAnswers(t *testing.T) {
@@ -159,7 +151,7 @@ func TestServeCutsLongAnswers(t *testing.T) {
 		r.Addrs = append(r.Addrs, netip.AddrFrom4([4]byte{10, 0, 1, byte(i)}))
 	}
 	k.set(Table{Networks: []Network{loopNet(gw, r)}})
-	eventually(t, "up", func() bool { _, err := k.ask("udp", gw, "many.", dns.TypeA); return err == nil })
+	wait.Until(t, 10*time.Second, "up", func() bool { _, err := k.ask("udp", gw, "many.", dns.TypeA); return err == nil })
 	if m := k.mustAsk("udp", gw, "many.", dns.TypeA); !m.Truncated || len(m.Answer) == 0 || len(m.Answer) == 100 {
 		t.Errorf("truncated %t, %d answers", m.Truncated, len(m.Answer))
 	}
@@ -250,7 +242,7 @@ func TestForward(t *testing.T) {
 	use := func(servers ...string) {
 		name := strings.NewReplacer(".", "-", ":", "-").Replace(servers[0])
 		k.set(Table{Domain: "svc.internal", Resolvers: servers, Networks: []Network{loopNet(gw, Record{Names: []string{name}})}})
-		eventually(t, "the table is used", func() bool {
+		wait.Until(t, 10*time.Second, "the table is used", func() bool {
 			m, err := k.ask("udp", gw, name+".", dns.TypeAAAA)
 			return err == nil && m.Rcode == dns.RcodeSuccess && m.Authoritative
 		})
@@ -304,7 +296,7 @@ func TestForwardToAPlainRouter(t *testing.T) {
 	k := startKeeper(t)
 	const gw = "127.0.77.5"
 	k.set(Table{Domain: "svc.internal", Resolvers: []string{pc.LocalAddr().String()}, Networks: []Network{loopNet(gw, Record{Names: []string{"web"}})}})
-	eventually(t, "the gateway answers", func() bool { _, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil })
+	wait.Until(t, 10*time.Second, "the gateway answers", func() bool { _, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil })
 	for _, name := range []string{"example.com.", "long.example.com."} {
 		if m := k.mustAsk("udp", gw, name, dns.TypeA); len(m.Answer) != 1 || m.Truncated != (name == "long.example.com.") {
 			t.Errorf("%s: %v", name, m)
@@ -369,7 +361,7 @@ func TestForwardToTheHostsResolvers(t *testing.T) {
 	}
 	write("nameserver " + stub + "\noptions edns0\n")
 	k.set(Table{Domain: "svc.internal", Networks: []Network{loopNet(gw, Record{Names: []string{"web"}})}})
-	eventually(t, "the gateway answers", func() bool { _, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil })
+	wait.Until(t, 10*time.Second, "the gateway answers", func() bool { _, err := k.ask("udp", gw, "web.", dns.TypeA); return err == nil })
 	says("192.0.2.53")
 	write("nameserver " + gw + "\nnameserver " + other + "\n") // the gateway itself is passed over
 	says("192.0.2.1")
@@ -436,7 +428,7 @@ func TestProxy(t *testing.T) {
 	}
 	set(one)
 	var old net.Conn
-	eventually(t, "the port answers", func() bool { c, who := dial(); old = c; return who == "1" })
+	wait.Until(t, 10*time.Second, "the port answers", func() bool { c, who := dial(); old = c; return who == "1" })
 	if c, err := net.Dial("tcp4", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
 		c.Close()
 		t.Error("the proxy takes IPv4, which is nftables' business")
@@ -453,11 +445,11 @@ func TestProxy(t *testing.T) {
 		n, _ := udp.Read(b)
 		return string(b[:n])
 	}
-	eventually(t, "UDP answers", func() bool { return say() == "1x" })
+	wait.Until(t, 10*time.Second, "UDP answers", func() bool { return say() == "1x" })
 
 	set(two)
-	eventually(t, "new connections go to the new backend", func() bool { _, who := dial(); return who == "2" })
-	eventually(t, "and a UDP client too", func() bool { return say() == "2x" })
+	wait.Until(t, 10*time.Second, "new connections go to the new backend", func() bool { _, who := dial(); return who == "2" })
+	wait.Until(t, 10*time.Second, "and a UDP client too", func() bool { return say() == "2x" })
 	if _, err := io.WriteString(old, "still"); err != nil {
 		t.Fatal(err)
 	}
@@ -475,14 +467,14 @@ func TestProxy(t *testing.T) {
 		}
 	}
 	set()
-	eventually(t, "refused without backends", func() bool { _, who := dial(); return who == "" })
+	wait.Until(t, 10*time.Second, "refused without backends", func() bool { _, who := dial(); return who == "" })
 
 	holder, err := net.Listen("tcp6", at)
 	if err != nil {
 		t.Fatal(err)
 	}
 	set(one)
-	eventually(t, "a port that is held is told", func() bool { return strings.Contains(k.log.String(), "in use") })
+	wait.Until(t, 10*time.Second, "a port that is held is told", func() bool { return strings.Contains(k.log.String(), "in use") })
 	holder.Close()
-	eventually(t, "and taken when it is free", func() bool { _, who := dial(); return who == "1" })
+	wait.Until(t, 10*time.Second, "and taken when it is free", func() bool { _, who := dial(); return who == "1" })
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/cluster/writeback"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -152,19 +153,25 @@ func (f *forgeTest) label(p *fakePull, by int, name string) {
 // until sends webhooks until a condition on the forge or the cluster holds.
 func (f *forgeTest) until(what string, holds func() bool) {
 	f.t.Helper()
-	f.Lock()
-	defer f.Unlock()
-	for deadline := time.Now().Add(time.Minute); !holds(); f.Lock() {
-		if time.Now().After(deadline) {
-			for _, p := range f.pulls {
-				f.t.Logf("%+v", *p)
-			}
-			f.t.Fatalf("timed out waiting for %s; notices: %v", what, f.node.Notices(f.node.View()))
+	check := func() error {
+		f.Lock()
+		defer f.Unlock()
+		if holds() {
+			return nil
 		}
-		f.Unlock()
-		f.reviews.wakeMatching(nil)
-		time.Sleep(10 * time.Millisecond)
+		var pulls strings.Builder
+		for _, p := range f.pulls {
+			fmt.Fprintf(&pulls, "\n%+v", *p)
+		}
+		return fmt.Errorf("still waiting for %s; notices: %v%s", what, f.node.Notices(f.node.View()), &pulls)
 	}
+	wait.For(f.t, time.Minute, func() error {
+		err := check()
+		if err != nil {
+			f.reviews.wakeMatching(nil)
+		}
+		return err
+	})
 }
 
 // expect waits for a commit status and for exactly one comment by the bot, which has all the texts.

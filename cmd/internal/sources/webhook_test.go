@@ -24,6 +24,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -198,7 +199,7 @@ func TestWebhookFlood(t *testing.T) {
 		t.Errorf("of 1000 requests %d were accepted, %d refused, %d too many, %d answered otherwise", accepted.Load(), refused.Load(), limited.Load(), other.Load())
 	}
 	client.CloseIdleConnections()
-	settled(t, "the goroutines of the flood end", func() bool { return requestGoroutines() == 0 && p.open.Load() == 0 })
+	wait.Until(t, 30*time.Second, "the goroutines of the flood end", func() bool { return requestGoroutines() == 0 && p.open.Load() == 0 })
 	p.pass <- struct{}{}
 	<-p.looks // all that was accepted
 	p.pass <- struct{}{}
@@ -207,7 +208,7 @@ func TestWebhookFlood(t *testing.T) {
 		t.Error("the flood is more than one look")
 	case <-time.After(300 * time.Millisecond):
 	}
-	settled(t, "a push is heard after the flood", func() bool {
+	wait.Until(t, 30*time.Second, "a push is heard after the flood", func() bool {
 		code, err := p.send(client, hookKey)
 		return err == nil && code == http.StatusAccepted
 	})
@@ -232,8 +233,8 @@ func TestWebhookSlowSenders(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	settled(t, "all connections are given back", func() bool { return p.open.Load() == 0 })
-	settled(t, "a push is heard after that", func() bool { // it has as little time as the others, and a stall of the machine may take it
+	wait.Until(t, 30*time.Second, "all connections are given back", func() bool { return p.open.Load() == 0 })
+	wait.Until(t, 30*time.Second, "a push is heard after that", func() bool { // it has as little time as the others, and a stall of the machine may take it
 		code, err := p.send(http.DefaultClient, hookKey)
 		return err == nil && code == http.StatusAccepted
 	})
@@ -320,15 +321,4 @@ func TestWebhookOfAFollower(t *testing.T) {
 	}
 	close(f.pass)
 	http.DefaultClient.CloseIdleConnections()
-}
-
-func settled(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
 }

@@ -7,10 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 // A keeper of logs goes on while a container writes that could not be removed; that must not hold up a teardown.
@@ -28,9 +29,7 @@ func TestKeeperThatDoesNotEndIsStopped(t *testing.T) { // not in parallel: a pro
 	if err := k.start(nil); err != nil {
 		t.Fatal(err)
 	}
-	for !k.needed() && t.Context().Err() == nil { // once its table is there it hears no SIGTERM
-		runtime.Gosched()
-	}
+	wait.Until(t, 10*time.Second, "the table, after which the keeper ignores SIGTERM", k.needed)
 	if err := k.Stop(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -67,13 +66,14 @@ func TestKeeperIsUpgraded(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- k.Run(ctx) }()
-		pid, alive := k.alive()
-		for deadline := time.Now().Add(10 * time.Second); (!alive || pid == was) && time.Now().Before(deadline); pid, alive = k.alive() {
-			time.Sleep(time.Millisecond)
-		}
+		var pid int
+		wait.Until(t, 10*time.Second, "a new keeper", func() (alive bool) {
+			pid, alive = k.alive()
+			return alive && pid != was
+		})
 		stop()
-		if err := <-done; err != nil || !alive {
-			t.Fatalf("a keeper runs: %t, %v", alive, err)
+		if err := <-done; err != nil {
+			t.Fatal(err)
 		}
 		return pid
 	}
