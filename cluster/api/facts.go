@@ -14,9 +14,13 @@ import (
 
 // calendar tells when something was by the clocks of the machines. The log's own time stands still while nobody leads: after a night that the machine was off it is hours late. Each event
 // has both times, so they say by how much. It has the places where that changed, in order.
-type calendar []struct {
-	log  time.Time
-	late time.Duration
+type calendar []period
+
+// period is a span of log time that is behind the clocks by the same amount.
+type period struct {
+	first time.Time // log time of its first event
+	from  time.Time // a moment earlier, to include what that event reports
+	late  time.Duration
 }
 
 // lateness is the least change that counts: the clocks of several machines agree no better.
@@ -24,6 +28,7 @@ const lateness = 2 * time.Second
 
 func calendarOf(v *state.View) calendar {
 	var c calendar
+	var previous time.Time
 	for key, e := range v.Events.All() {
 		at, ok := state.EventTime(key)
 		if !ok || e.Value.Time.IsZero() {
@@ -31,23 +36,36 @@ func calendarOf(v *state.View) calendar {
 		}
 		late := e.Value.Time.Sub(at)
 		if len(c) == 0 || (late-c[len(c)-1].late).Abs() > lateness {
-			c = append(c, struct {
-				log  time.Time
-				late time.Duration
-			}{at, late})
+			p := period{first: at, from: at.Add(-lateness), late: late}
+			// Log time resumes where it stopped, so the moment before may belong to the period before an outage.
+			if e.Value.Kind == "standstill" || !previous.Before(p.from) {
+				p.from = at
+			}
+			c = append(c, p)
 		}
+		previous = at
 	}
 	return c
 }
 
-// wall is a log time by the clocks. What was before the oldest event is taken as being as late as that, and what was a moment before an event as late as that event: the two are
-// of one decision.
+// wall converts a log time to wall time. A time before the oldest event is as late as that event, and so is a time a
+// moment before any event, because both come from one decision.
 func (c calendar) wall(t time.Time) time.Time {
+	return c.convert(t, func(p period) time.Time { return p.from })
+}
+
+// taskTime is wall for the times of a task. It ignores later events: a run completes without an event, so the next one
+// may follow an outage.
+func (c calendar) taskTime(t time.Time) time.Time {
+	return c.convert(t, func(p period) time.Time { return p.first })
+}
+
+func (c calendar) convert(t time.Time, startOf func(period) time.Time) time.Time {
 	if t.IsZero() || len(c) == 0 {
 		return t
 	}
 	i := len(c) - 1
-	for i > 0 && c[i].log.After(t.Add(lateness)) {
+	for i > 0 && startOf(c[i]).After(t) {
 		i--
 	}
 	if c[i].late.Abs() <= lateness {
@@ -70,7 +88,7 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	for i := range s.Services {
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]
-			t.Since, t.Made, t.Ended = c.wall(t.Since), c.wall(t.Made), c.wall(t.Ended)
+			t.Since, t.Made, t.Ended = c.taskTime(t.Since), c.taskTime(t.Made), c.taskTime(t.Ended)
 		}
 	}
 	return s

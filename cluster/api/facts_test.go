@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -84,5 +85,35 @@ func TestTimesAreThoseOfTheClocks(t *testing.T) {
 	}
 	if got := secretsOf(f.View())[0].Since; !got.Equal(evening) {
 		t.Errorf("a secret: got %s", got)
+	}
+}
+
+// Log time resumes at the last entry, so the first event after an outage follows that entry by a moment. The outage must
+// not move what happened before it.
+func TestOutageKeepsEarlierTimes(t *testing.T) {
+	deployed := time.Date(2026, 1, 2, 15, 0, 0, 0, time.UTC)
+	for _, test := range []struct {
+		kind            string
+		outage          time.Duration
+		runEnd, outcome time.Time
+	}{
+		{"standstill", 8 * time.Hour, deployed.Add(time.Minute), deployed.Add(time.Minute)},
+		{"accept", 10 * time.Second, deployed.Add(time.Second), deployed}, // too short for an event of its own
+	} {
+		f, resumed := newFake(), test.runEnd.Add(time.Millisecond)
+		f.apply(t,
+			state.Set(state.EventKey(deployed, 0), state.Event{Time: deployed, Kind: "finish"}),
+			state.Set(state.EventKey(resumed, 0), state.Event{Time: resumed.Add(test.outage), Kind: test.kind}))
+		got := calendarOf(f.View()).stack(reconcile.StackStatus{
+			Outcome:  state.Outcome{Ended: test.outcome},
+			Services: []reconcile.ServiceStatus{{Tasks: []reconcile.TaskStatus{{Since: test.runEnd}, {Since: resumed}}}},
+		})
+		tasks := got.Services[0].Tasks
+		if !got.Outcome.Ended.Equal(test.outcome) || !tasks[0].Since.Equal(test.runEnd) {
+			t.Errorf("an outage of %s moved the outcome to %s and the run to %s", test.outage, got.Outcome.Ended, tasks[0].Since)
+		}
+		if want := resumed.Add(test.outage); !tasks[1].Since.Equal(want) {
+			t.Errorf("after an outage of %s: got %s, want %s", test.outage, tasks[1].Since, want)
+		}
 	}
 }
