@@ -86,7 +86,8 @@ func normalizeReport(r state.Report) state.Report {
 }
 
 // reportAppliedSpecs confirms the spec of each task that has no action in progress. An in-place change of ports or
-// limits starts no container, so nothing else would show the leader that it has taken effect.
+// limits starts no container, so nothing else would show the leader that it has taken effect. A task that has ended
+// keeps its report, whose time is shown as the task's end.
 func (w *Worker) reportAppliedSpecs(view *state.View, assigned []converge.Assignment) {
 	if view.Format < state.ReportedSpecFormat {
 		return
@@ -97,7 +98,9 @@ func (w *Worker) reportAppliedSpecs(view *state.View, assigned []converge.Assign
 		if !ok {
 			continue
 		}
-		if report.Spec = a.Task.Spec; w.memory[a.ID] != nil && w.memory[a.ID].Busy {
+		report.Spec = a.Task.Spec
+		isBusy := w.memory[a.ID] != nil && w.memory[a.ID].Busy
+		if isBusy || hasEnded(a.Last) && hasEnded(report) {
 			report.Spec = a.Last.Spec
 		}
 		w.lastReports[a.ID] = report

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -48,4 +49,25 @@ func TestMuchToReport(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Releases before log format 6 reported no spec. Adding it to the report of a finished task would change its time.
+func TestAppliedSpecLeavesFinishedReports(t *testing.T) {
+	for _, test := range []struct {
+		last, now state.Phase
+		want      string
+	}{
+		{state.PhaseComplete, state.PhaseComplete, ""},
+		{state.PhaseFailed, state.PhaseFailed, ""},
+		{state.PhaseRunning, state.PhaseComplete, "current"},
+		{state.PhaseFailed, state.PhaseRunning, "current"},
+	} {
+		w := New(Config{Node: "n1", Log: &oneLog{state: state.New()}})
+		task := state.Task{ID: "shop/job.1.1", Spec: "current"}
+		w.lastReports[task.ID] = state.Report{Phase: test.now}
+		w.reportAppliedSpecs(&state.View{Format: state.Format}, []converge.Assignment{{Task: task, Last: state.Report{Phase: test.last}}})
+		if got := w.lastReports[task.ID].Spec; got != test.want {
+			t.Errorf("%s, then %s: got the spec %q, want %q", test.last, test.now, got, test.want)
+		}
+	}
 }

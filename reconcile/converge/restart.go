@@ -139,7 +139,7 @@ func (p *taskPlanner) firstExited() Container {
 // reboot, drift or manual removal do not count.
 func (p *taskPlanner) countRestarts() int {
 	w := p.a.Spec.Restart.Window.Std()
-	if w == 0 {
+	if w == 0 || p.hasRunEnded() { // a finished run gets no more attempts when its exits leave the window or the memory
 		return max(p.cur[0].Failures, p.cur[0].Streak)
 	}
 	used := 0

@@ -110,6 +110,8 @@ func (p *taskPlanner) plan() state.Report {
 		return p.planCreate(rep, attempt+1, p.cur[0].Streak, p.cur[0].Failures)
 	case p.hasExited():
 		return p.planRestart(rep)
+	case p.hasPhase(Created) && p.hasRunEnded() && p.isFinalReport(attempt): // an earlier agent failed to start it
+		return p.a.Last
 	case p.hasPhase(Created) || !p.complete:
 		return p.planStart(rep)
 	}
@@ -225,6 +227,15 @@ func (p *taskPlanner) waitAfterError(rep *state.Report, t *Trouble) bool {
 		return true
 	}
 	return false
+}
+
+// hasRunEnded reports whether the leader has recorded the task as a finished run of a job.
+func (p *taskPlanner) hasRunEnded() bool { return !p.a.Ended.IsZero() }
+
+// isFinalReport reports whether the last report has the task complete or failed in this attempt.
+func (p *taskPlanner) isFinalReport(attempt int) bool {
+	last := &p.a.Last
+	return last.Attempt == attempt && (last.Phase == state.PhaseComplete || last.Phase == state.PhaseFailed)
 }
 
 // keepTerminalPhase copies a complete or failed phase to rep and reports whether there was one.
