@@ -1,7 +1,7 @@
 // Package compat has the shims that keep an upgrade from changing what is deployed, and lists those of all other
 // packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
-// format 4) or 0.2.0 (commit 240162b6, log format 5). A stack or node keeps such data across later releases until it
-// changes, so a shim is still needed after its release has been replaced everywhere.
+// format 4), 0.2.0 (commit 240162b6, log format 5) or 0.3.0 (commit da8b22c9, log format 6). A stack or node keeps such
+// data across later releases until it changes, so a shim is still needed after its release has been replaced everywhere.
 //
 // # Stacks that 0.1.0 deployed
 //
