@@ -44,7 +44,7 @@ func TestFinishedRunSurvivesAgentRestart(t *testing.T) {
 				Node: "n1", Now: now, Settled: true, Containers: []converge.Container{c},
 				Memory: map[string]converge.Memory{id: {Images: map[string]string{"job": "sha256:1"}}},
 				Assigned: []converge.Assignment{{
-					Task: state.Task{ID: id, Desired: state.DesiredRun, Ended: c.Exited},
+					Task: state.Task{ID: id, Desired: state.DesiredRun},
 					Spec: manifest.Service{
 						Name: "job", Mode: manifest.ReplicatedJob, Restart: test.restart, Containers: []manifest.Container{{Name: "job"}},
 					},

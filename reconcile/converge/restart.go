@@ -139,7 +139,8 @@ func (p *taskPlanner) firstExited() Container {
 // reboot, drift or manual removal do not count.
 func (p *taskPlanner) countRestarts() int {
 	w := p.a.Spec.Restart.Window.Std()
-	if w == 0 || p.hasRunEnded() { // a finished run gets no more attempts when its exits leave the window or the memory
+	// A finished run gets no more attempts when its exits leave the window, or a new agent has forgotten them.
+	if w == 0 || p.hasRunEnded(p.cur[0].Attempt) {
 		return max(p.cur[0].Failures, p.cur[0].Streak)
 	}
 	used := 0

@@ -110,7 +110,7 @@ func (p *taskPlanner) plan() state.Report {
 		return p.planCreate(rep, attempt+1, p.cur[0].Streak, p.cur[0].Failures)
 	case p.hasExited():
 		return p.planRestart(rep)
-	case p.hasPhase(Created) && p.hasRunEnded() && p.isFinalReport(attempt): // an earlier agent failed to start it
+	case p.hasPhase(Created) && p.hasRunEnded(attempt): // an earlier agent failed to start it
 		return p.a.Last
 	case p.hasPhase(Created) || !p.complete:
 		return p.planStart(rep)
@@ -229,8 +229,11 @@ func (p *taskPlanner) waitAfterError(rep *state.Report, t *Trouble) bool {
 	return false
 }
 
-// hasRunEnded reports whether the leader has recorded the task as a finished run of a job.
-func (p *taskPlanner) hasRunEnded() bool { return !p.a.Ended.IsZero() }
+// hasRunEnded reports whether the task is a run of a job that finished in this attempt. It does not rely on
+// [state.Task.Ended], which the replica may lack when the agent starts.
+func (p *taskPlanner) hasRunEnded(attempt int) bool {
+	return p.a.Spec.Job() && p.isFinalReport(attempt)
+}
 
 // isFinalReport reports whether the last report has the task complete or failed in this attempt.
 func (p *taskPlanner) isFinalReport(attempt int) bool {
