@@ -95,6 +95,8 @@ type Node struct {
 
 	requests chan func(*leader) // received by the decision loop of the current term
 	grants   grants
+
+	unreadable unreadableRecords
 }
 
 // New returns a node and its worker, whose connections to the cluster it fills in. Nothing runs
@@ -215,6 +217,7 @@ func (n *Node) propose(ctx context.Context, cmd state.Command) (state.Result, er
 	if max(n.View().Format, cmd.Format) < state.RecordsFormat && cmd.HasRecords() {
 		return state.Result{}, errOldNodes
 	}
+	cmd = cmd.Adapt(n.View())
 	res, err := n.cfg.Store.Propose(ctx, cmd)
 	if errors.Is(err, store.ErrNotLeader) && cmd.Term == 0 {
 		res, err = n.forwardCommand(ctx, cmd)

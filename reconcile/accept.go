@@ -99,6 +99,7 @@ func limitProblems(all []manifest.Problem) []manifest.Problem {
 	size := 0
 	for _, p := range all[:min(len(all), maxProblems)] {
 		p = truncateProblem(p)
+		p.Subject = "" // only admission needs it
 		if size += len(manifest.Canonical(p)); size > maxProblemBytes && len(out) > 0 {
 			break
 		}

@@ -53,6 +53,8 @@ type Build struct {
 // Builds holds the build records.
 const Builds = state.Records[Build]("build")
 
+func init() { state.Declare(Builds) }
+
 // BuildName names the record of a container's image. Stacks never share one.
 func BuildName(stack string, c *manifest.Container) string { return stack + "/" + c.BuildKey() }
 

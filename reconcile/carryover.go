@@ -1,9 +1,11 @@
 package reconcile
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -46,6 +48,12 @@ func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 
 // IgnoresComposeFile reports whether a notice marks a stack that was deployed without COMPOSE_FILE.
 func IgnoresComposeFile(p manifest.Problem) bool { return compat.IgnoresComposeFile(p) }
+
+// UnreadOrigin returns the origin that a [manifest.RuleStoreUnread] problem is about. Clients up to 0.3.0 send no
+// subject.
+func UnreadOrigin(p manifest.Problem) string {
+	return cmp.Or(p.Subject, sentence.StoreOrigin(p.Message))
+}
 
 // WithDeferralNotices adds the earlier notices that keep formerly ignored settings inactive.
 func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {

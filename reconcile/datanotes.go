@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -15,12 +16,27 @@ type DataNote struct {
 	Kind    manifest.MountKind // "path" for SERVICE:PATH, where no named mount has the data
 	Node    string
 	Message string
+	Effect  DataEffect
+}
+
+// DataEffect is the code of a [DataNote].
+type DataEffect string
+
+// The effects of a plan on data.
+const (
+	DataStartsEmpty DataEffect = "starts-empty"
+	DataLeftBehind  DataEffect = "left-behind"
+)
+
+// StartsEmpty reports whether the note is about data that the plan creates. Daemons up to 0.3.0 send no effect.
+func (n DataNote) StartsEmpty() bool {
+	return n.Effect == DataStartsEmpty || n.Effect == "" && sentence.IsEmptyStart(n.Message)
 }
 
 // The messages of data notes. A note about a service that loses its data starts with NoteReplacesData.
 const (
-	NoteStartsEmpty  = "starts empty"
-	NoteReplacesData = "starts empty instead of "
+	NoteStartsEmpty  = sentence.StartsEmpty
+	NoteReplacesData = sentence.StartsEmpty + " instead of "
 	NoteLeftBehind   = "is left behind: no service uses it"
 )
 
@@ -45,7 +61,7 @@ func Data(v *state.View, b *manifest.Bundle) []DataNote {
 func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 	add := func(kind manifest.MountKind, name, message string) {
 		if !slices.ContainsFunc(out, func(n DataNote) bool { return n.Kind == kind && n.Name == name }) {
-			out = append(out, DataNote{Stack: st.Name, Name: name, Kind: kind, Message: message})
+			out = append(out, DataNote{Stack: st.Name, Name: name, Kind: kind, Message: message, Effect: DataStartsEmpty})
 		}
 	}
 	for _, start := range a.emptyStarts(st) {
@@ -89,7 +105,9 @@ func (a *acceptance) dataLeftBehind(stack string, lost []string) (out []DataNote
 			continue
 		}
 		if !slices.ContainsFunc(a.in.Bundle.Stacks, uses) && IsVolumeUsed(a.v, vol) {
-			out = append(out, DataNote{Stack: stack, Name: vol.Name, Kind: vol.Kind, Node: vol.Node, Message: NoteLeftBehind})
+			out = append(out, DataNote{
+				Stack: stack, Name: vol.Name, Kind: vol.Kind, Node: vol.Node, Message: NoteLeftBehind, Effect: DataLeftBehind,
+			})
 		}
 	}
 	return out

@@ -215,7 +215,7 @@ func (s *stackRun) decideRank(rank int) {
 		s.prune()
 		s.updateOutcome()
 	}
-	if !s.deleted && !reflect.DeepEqual(&s.next, &s.entry.Value) { // pointers avoid copies
+	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
 		s.plan.Items = append(s.plan.Items, append(s.relocations, state.PutRef(s.name, s.entry.Version, &s.next)))
 	}
 }

@@ -79,7 +79,7 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 			svc.Step != state.StepRollback && (updating || monitored): // a rollback does not wait for an update
 			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
 		case up.Step == state.StepPaused:
-			stalled = reasonf(converge.ReasonDependedOn, "dependency %s stalled: %s", dep.Service, up.Reason.Message)
+			stalled = passOn(converge.ReasonDependedOn, "dependency "+dep.Service+" stalled: ", up.Reason)
 		case dep.Condition == manifest.Completed:
 			switch why := s.awaitCompletion(dep.Service, *up); {
 			case why.ID != ReasonDependency:
@@ -166,7 +166,7 @@ func (s *stackRun) awaitCompletion(job string, svc state.Service) state.Reason {
 	case goesOn:
 		return reasonf(ReasonDependency, "waiting for %s to complete", job)
 	case failed != nil:
-		return reasonf(converge.ReasonDependedOn, "dependency %s failed: %s", job, failed.Message)
+		return passOn(converge.ReasonDependedOn, "dependency "+job+" failed: ", *failed)
 	}
 	return state.Reason{}
 }

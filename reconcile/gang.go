@@ -134,7 +134,7 @@ func (s *serviceRun) awaitsGang(svc *state.Service, spec *manifest.Service) (wai
 		other, _ := s.v.Services.Get(state.ServiceKey(s.name, at.service))
 		hasFailed := at.task != nil && other.Value.Step == state.StepPaused && slices.Contains(other.Value.Failed, at.task.ID)
 		if hasFailed && svc.Step == state.StepUpdating {
-			svc.Step, svc.Reason = state.StepPaused, reasonf(ReasonJobFailed, "gang %s cannot start: %s", spec.JobLimit.Gang, other.Value.Reason.Message)
+			svc.Step, svc.Reason = state.StepPaused, passOn(ReasonJobFailed, "gang "+spec.JobLimit.Gang+" cannot start: ", other.Value.Reason)
 		}
 	}
 	return waits

@@ -80,7 +80,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	case goesOn:
 		return turnWaits, state.Reason{}
 	case failed != nil:
-		return turnNever, state.Reason{ID: ReasonJobFailed, Message: name + " failed: " + failed.Message}
+		return turnNever, passOn(ReasonJobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
 }

@@ -17,6 +17,8 @@ const (
 	lapseTime = 7 * time.Second
 )
 
+func init() { state.Declare(leaseLapses) }
+
 // LeaseWatch is the leader's memory of when each node began to need leases.
 type LeaseWatch struct {
 	since map[string]time.Time

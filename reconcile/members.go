@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -66,12 +67,6 @@ const (
 	ReasonUnreached = "node.unreached"
 )
 
-// stuckNotReplicating marks a live node that does not replicate the log. The node clears it on
-// reading it. Stored logs contain this exact text and older nodes compare it, so it must not
-// change; see [StuckMessage].
-const stuckNotReplicating = "the log does not reach it, though it is heard: is its clock right, " +
-	"does a firewall let the servers through to its port, and does its disk write?"
-
 // isMassFailure reports whether n lost nodes out of all suggest a common cause.
 func isMassFailure(n, all int) bool { return n >= massFailureMinimum && n*massFailureShare > all }
 
@@ -110,7 +105,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				later(wait)
 				continue
 			}
-			e.Value.Stuck = stuckNotReplicating
+			e.Value.Stuck, e.Value.StuckCause = sentence.NotReplicating, state.CauseNotReplicating // the node clears it
 			plan.addNodeChange(ActStuck, s.Node, e, state.Reason{
 				ID:      ReasonUnreached,
 				Message: v.NodeName(s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
@@ -257,7 +252,7 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 
 // StuckMessage returns the text to show for a [state.Node.Stuck] value.
 func StuckMessage(stuck string) string {
-	if stuck == stuckNotReplicating {
+	if (&state.Node{Stuck: stuck}).StuckBy() == state.CauseNotReplicating {
 		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk"
 	}
 	return stuck

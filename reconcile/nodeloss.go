@@ -64,7 +64,7 @@ func isStuck(v *state.View, id string) bool {
 // gets no leases.
 func isCutOff(v *state.View, id string) bool {
 	e := v.Nodes.Ref(id)
-	return e != nil && e.Value.Stuck == stuckNotReplicating
+	return e != nil && e.Value.StuckBy() == state.CauseNotReplicating
 }
 
 // isTaskUnacknowledged reports whether a stuck node has not confirmed a task's assignment or stop.
@@ -156,7 +156,7 @@ func (s *serviceRun) classifyLostTasks(
 		if waiting > 1 {
 			who = fmt.Sprintf("%d tasks of %s are not rescheduled", waiting, s.key)
 		}
-		s.loss.why = state.Reason{ID: says.ID, Message: who + ": " + says.Message}
+		s.loss.why = passOn(says.ID, who+": ", says)
 	}
 	return slots
 }
@@ -288,17 +288,17 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 			return awaitNodeReason("%s. Restore the connection, "+
 				"or run `gitopsctl node confirm-gone %s` if the node is down", describeHeldNodes(s.v), name)
 		case target.Exclusive && !s.isExclusive(t.Spec):
-			return awaitNodeReason("%s was created before the service became exclusive and may still run on %s. "+
-				"Bring the node back, or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name)
+			return ofTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s. "+
+				"Bring the node back, or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name))
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
-			return awaitNodeReason("%s may still hold its fixed address on %s. Bring the node back, "+
-				"or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name)
+			return ofTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s. Bring the node back, "+
+				"or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name))
 		}
 		if end := s.leaseExpiry(t.Task); !end.IsZero() {
 			s.plan.wakeAt(s.name, end)
-			return reasonf(rollout.ReasonLease,
+			return ofTask(t.ID, reasonf(rollout.ReasonLease,
 				"exclusive task %s may still run on %s. It is replaced when its lease expires",
-				t.ID, describeAbsentNode(s.v, t.Node))
+				t.ID, describeAbsentNode(s.v, t.Node)))
 		}
 	}
 	return state.Reason{}
@@ -354,7 +354,8 @@ func (s *serviceRun) reportAwaitedNodes(svc *state.Service) {
 	switch {
 	case svc.Bad != "" || len(s.unplacedSlots) > 0 || pausedOtherwise:
 	case s.loss.why.ID != "":
-		if svc.Reason = s.loss.why; was != svc.Reason {
+		svc.Reason = s.loss.why
+		if was.ID != svc.Reason.ID || was.Message != svc.Reason.Message { // an older log stores no cause
 			s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Reason})
 		}
 	case rollout.Awaits(was) && svc.Step != state.StepPaused:

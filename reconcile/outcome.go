@@ -40,20 +40,23 @@ func (s *stackRun) collectResults() (r serviceResults) {
 				turn, svc = turnNow, &failed
 			}
 		}
+		attributed := func(why state.Reason) *state.Service {
+			out := *svc
+			out.Reason = ofService(name, why)
+			return &out
+		}
 		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && isUnschedulable(svc.Reason))
 		switch {
 		case turn == turnNever || s.isFailureHook(name):
 		case s.dataBlockers[name].ID != "":
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: s.dataBlockers[name]}}
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, s.dataBlockers[name])}}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
-				explained := *svc
-				explained.Reason = explainPause(s.v, state.ServiceKey(s.name, name), svc)
-				explained.Reason.Message += s.explainKeptRename(name, svc)
-				r.stalled = &explained
+				r.stalled = attributed(explainPause(s.v, state.ServiceKey(s.name, name), svc))
+				r.stalled.Reason.Message += s.explainKeptRename(name, svc)
 			}
 		case succeeded && lacksNode:
-			r.stalled = cmp.Or(r.stalled, svc)
+			r.stalled = cmp.Or(r.stalled, attributed(svc.Reason))
 		case denied && (unfinished || notStarted):
 			r.denied = true
 		case succeeded && (s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled) && s.failedReload(name).ID != "":
@@ -62,7 +65,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			return serviceResults{pending: true}
 		case svc.Bad != "" && svc.Bad == want:
 			if r.rolledBack == nil || r.rolledBack.Along || s.release.Stack.RollbackStack { // prefer the root cause
-				r.rolledBack = svc
+				r.rolledBack = attributed(svc.Reason)
 			}
 		}
 	}
@@ -85,7 +88,7 @@ func (s *stackRun) awaitsNode(service string) bool {
 func (s *stackRun) failedReload(service string) state.Reason {
 	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
 		if r := s.v.Reports.Ref(id); r != nil && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
-			return reasonf(converge.ReasonReload, "%s: %s", id, r.Value.Reason.Message)
+			return ofService(service, ofTask(id, passOn(converge.ReasonReload, id+": ", r.Value.Reason)))
 		}
 	}
 	return state.Reason{}
@@ -115,7 +118,7 @@ func (s *stackRun) updateOutcome() {
 		}
 		return
 	case r.stalled != nil:
-		kind, why.ID = state.Stalled, cmp.Or(r.stalled.Reason.ID, rollout.ReasonPaused)
+		kind, why.ID, why.Cause = state.Stalled, cmp.Or(r.stalled.Reason.ID, rollout.ReasonPaused), r.stalled.Reason.Cause
 		why.Message = cmp.Or(r.stalled.Reason.Message, "a rollout is paused and has not recovered")
 		finished := o.Kind == state.Deployed || o.Kind == state.RolledBack
 		if outage := r.stalled.Step == state.StepDone || rollout.Awaits(why); outage && finished {
@@ -150,7 +153,7 @@ func (s *stackRun) recordOutcome(kind state.OutcomeKind, why state.Reason, to ma
 		Action:   ActFinish,
 		Cause:    CauseRevision,
 		Revision: o.Revision,
-		Reason:   state.Reason{ID: cmp.Or(why.ID, ReasonRolledBack), Message: string(kind) + ": " + why.Message},
+		Reason:   passOn(cmp.Or(why.ID, ReasonRolledBack), string(kind)+": ", why),
 	})
 }
 

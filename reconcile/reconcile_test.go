@@ -55,8 +55,15 @@ import (
 // unheard… is in a registry that does not answer, stays… does not stop until a report says that it is gone.
 func TestReconcile(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
-		datadriven.RunTest(t, path, w.run)
+		// During an upgrade, the log has no cause codes. The released sentences must give the same results.
+		for _, format := range []int{state.CausesFormat - 1, state.Format} {
+			if format < state.Format && strings.HasSuffix(path, "many-tasks") { // it is slow, and about sizes only
+				continue
+			}
+			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+			w.format = format
+			datadriven.RunTest(t, path, w.run)
+		}
 	})
 }
 
@@ -96,7 +103,7 @@ func (w *world) put(changes ...state.Change) {
 func (w *world) apply(c state.Command) {
 	w.t.Helper()
 	c.Format = cmp.Or(w.format, state.Format)
-	data, err := state.Encode(c)
+	data, err := state.Encode(c.Adapt(w.view()))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -107,6 +114,11 @@ func (w *world) apply(c state.Command) {
 	}
 	if len(res.Refused) > 0 || res.Stale || res.Again {
 		w.t.Fatalf("the log did not take what was decided on its newest state: %+v", res)
+	}
+	for _, change := range slices.Concat(c.Items...) {
+		if err := scenario.CheckCauses(w.view(), change); err != nil {
+			w.t.Error(err)
+		}
 	}
 }
 

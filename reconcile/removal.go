@@ -20,6 +20,8 @@ const ReasonPruneWaiting = "prune.waiting"
 // distinguishes a removed entry from a stack whose directory became a submodule.
 const submoduleStacks = state.Records[string]("submodule-stacks")
 
+func init() { state.Declare(submoduleStacks) }
+
 func isInSubmodule(dir string, p manifest.Problem) bool {
 	return p.Rule == submoduleRule && strings.HasPrefix(dir+"/", p.File+"/")
 }

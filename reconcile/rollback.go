@@ -52,7 +52,8 @@ func tasksOf(v *state.View, key string) []rollout.Task {
 
 // stackRollbackReason attributes a stack's rollback to the service that failed.
 func stackRollbackReason(service string, why state.Reason) *state.Reason {
-	return &state.Reason{ID: why.ID, Message: service + ": " + why.Message}
+	why.Cause.Code = state.CauseStackRollback
+	return new(ofService(service, why).Restate("%s: %s", service, why.Message))
 }
 
 // rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
@@ -66,7 +67,7 @@ func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
 	case o.Kind != state.RolledBack:
 		return svc.Reason
 	default:
-		return state.Reason{ID: o.Reason.ID, Message: strings.TrimPrefix(o.Reason.Message, s.service+": ")}
+		return o.Reason.Restate("%s", strings.TrimPrefix(o.Reason.Message, s.service+": "))
 	}
 }
 

@@ -79,7 +79,7 @@ func (s *serviceRun) decideService() {
 	_, isBlocked := s.dataBlockers[s.service]
 	svc.Watches = svc.Watches || isBlocked
 	s.services[s.service] = &svc
-	if !known || !svc.Equal(&e.Value) {
+	if !known || !state.ForFormat(&svc, s.v.Format).Equal(&e.Value) {
 		item = append(item, state.PutRef(s.key, e.Version, &svc))
 	}
 	if len(item) > 0 {

@@ -210,6 +210,7 @@ func (b *statusBuilder) addProblem(t *TaskStatus, why state.Reason) {
 	causedPause := b.svc.Step == state.StepPaused && !rollout.Awaits(stored) && stored.Task(t.Stack) == t.ID
 	if causedPause && !strings.Contains(stored.Message, why.Message) { // the failure has changed since
 		b.st.Reason = reasonf(why.ID, "%s: %s", t.ID, why.Message)
+		b.st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	}
 	b.problem = cmp.Or(b.problem, reasonf(why.ID, "task %d: %s", t.Slot, why.Message))
 }
@@ -350,6 +351,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 		t := &st.Tasks[waits]
 		st.Health, st.Reason = Degraded, reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: %s",
 			t.ID, t.Report.Reason.Message)
+		st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	case last != nil && hasRunFailed(last.Task, last.Report):
 		st.Health, st.Reason = Degraded, runFailureReason(last.Report)
 		if st.Reason.ID == ReasonJobFailed {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -158,6 +157,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
 		}
+		one.Reason = ofService(svc, one.Reason)
 		st.Services = append(st.Services, one)
 	}
 	st.Suspended = s.Suspended != nil || suspendedInGit(s.Wanted)
@@ -179,7 +179,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	unwell := 0 // reasons of unhealthy services come first
 	for _, svc := range st.Services {
 		said := func(r state.Reason) bool {
-			return r.ID == svc.Reason.ID && strings.Contains(r.Message, svc.Reason.Message)
+			return r.ID == svc.Reason.ID && r.Repeats(svc.Reason)
 		}
 		if svc.Reason.ID != "" && !slices.ContainsFunc(st.Reasons, said) {
 			at := len(own)
@@ -187,7 +187,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 				at = unwell
 				unwell++
 			}
-			own = slices.Insert(own, at, state.Reason{ID: svc.Reason.ID, Message: svc.Name + ": " + svc.Reason.Message})
+			own = slices.Insert(own, at, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
 		}
 		if svc.Drifted > 0 && st.Sync == Synced {
 			st.Sync = OutOfSync
@@ -221,7 +221,7 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 			why = "kept because pruning is off"
 		}
 		st := serviceStatus(v, s, name, e.Value.Target)
-		st.Reason = reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why)
+		st.Reason = ofService(name, reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
 		out = append(out, st)
 	}
 	return out
@@ -303,6 +303,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return OutOfSync, append(why, state.Reason{
 			ID:      cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack),
 			Message: describeRollback(s.Outcome),
+			Cause:   s.Outcome.Reason.Cause,
 		})
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)

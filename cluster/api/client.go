@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -164,6 +166,16 @@ func (c *Client) Operate(ctx context.Context, op Operation) (Result, error) {
 // PlanBundle plans a directory that the caller rendered. Values of secrets and the bytes of files stay here.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
 	req := wireBundle{Bundle: b, Places: map[string]wireOrigins{}}
+	if slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
+		// An older daemon refuses a request with a field that it does not know.
+		if v, err := c.Version(ctx); err != nil || v.Format < state.CausesFormat {
+			req.Bundle = new(*b)
+			req.Bundle.Problems = slices.Clone(b.Problems)
+			for i := range req.Bundle.Problems {
+				req.Bundle.Problems[i].Subject = ""
+			}
+		}
+	}
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
 		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files}

@@ -63,6 +63,7 @@ type Concern struct {
 	Stack    string    `json:"stack,omitempty"`
 	Source   string    `json:"source,omitempty"`
 	Node     string    `json:"node,omitempty"` // its name
+	Task     string    `json:"task,omitempty"` // ID of the task that is at fault
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
 
@@ -184,7 +185,7 @@ type Notice struct {
 
 func (n Notice) concern() Concern {
 	c := newConcern(ConcernFeature, cmp.Or(n.Stack, "cluster"), cmp.Or(n.Severity, SeverityWarning), n.Reason)
-	c.Stack, c.Action, c.Since = n.Stack, n.Action, n.Since
+	c.Stack, c.Task, c.Action, c.Since = n.Stack, n.Task(n.Stack), n.Action, n.Since
 	switch {
 	case n.Service != "":
 		c.Subject = state.ServiceKey(n.Stack, n.Service)

@@ -35,7 +35,7 @@ func nodeConcerns(n NodeInfo, e Evidence) []Concern {
 		}
 	case NodeStuck:
 		c.Reason, c.Severity = ReasonNodeStuck, SeverityCritical
-		if n.Stuck == reconcile.StuckRuntime {
+		if n.StuckBy() == state.CauseRuntime {
 			c.Reason = reconcile.ReasonRuntime
 		}
 		namesCause := func(o Notice) bool { return o.Node == n.Name && (o.ID == c.Reason || o.ID == ReasonDiskFull) }
@@ -100,6 +100,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	add := func(kind ConcernKind, severity Severity, why state.Reason) {
 		c := newConcern(kind, s.Name, severity, why)
 		c.Stack, c.Message, c.Inherited = s.Name, s.Name+": "+why.Message, slices.Contains(ofSource, why)
+		c.Task = why.Task(s.Name)
 		if why.ID == rollout.ReasonPolicy {
 			c.Action = "run `gitopsctl explain RULE` for the fix or an exemption"
 		}
@@ -112,9 +113,9 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	isRejected := s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed
 	for i, why := range s.Reasons {
 		isStated := func(r state.Reason) bool {
-			return r.ID == why.ID && (strings.Contains(why.Message, r.Message) || strings.Contains(r.Message, why.Message))
+			return r.ID == why.ID && (why.Repeats(r) || r.Repeats(why))
 		}
-		isOutcome := s.Outcome.Reason.ID != "" && strings.Contains(why.Message, s.Outcome.Reason.Message)
+		isOutcome := s.Outcome.Reason.ID != "" && why.Repeats(s.Outcome.Reason)
 		switch {
 		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || slices.Contains(ofSource, why)):
 			add(ConcernDeployment, SeverityError, why)
@@ -152,7 +153,7 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 	}
 	key := state.ServiceKey(stack.Name, svc.Name)
 	c := newConcern(ConcernService, key, SeverityWarning, svc.Reason)
-	c.Stack, c.Message = stack.Name, key+": "+svc.Reason.Message
+	c.Stack, c.Task, c.Message = stack.Name, svc.Reason.Task(stack.Name), key+": "+svc.Reason.Message
 	task := failingTask(svc)
 	isUnknown := task != nil && task.Report.Reason.ID == reconcile.ReasonRuntime
 	isDown := isUnknown || svc.Ready == 0 && svc.Desired > 0 && !isJobStatus(svc) && !svc.NotStarted
@@ -241,7 +242,7 @@ func namesCommand(message string) bool { return strings.Contains(message, "`gito
 func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	key, r := c.Subject, t.Report
 	why, logs := cmp.Or(r.Reason, r.Ended), "see `gitopsctl logs "+key+"`"
-	c.Reason, c.Since, c.Message = why.ID, t.Since, key+": "+why.Message
+	c.Reason, c.Task, c.Since, c.Message = why.ID, t.ID, t.Since, key+": "+why.Message
 	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
 	switch {
 	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():

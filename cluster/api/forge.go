@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -92,4 +91,6 @@ func ProgressOf(v *state.View, stack string) Progress {
 func (p Preview) MaskSecrets() { maskSteps(p.Steps) }
 
 // StartsEmpty reports whether the note is about data that the plan creates, and not about data that it leaves behind.
-func (d DataNote) StartsEmpty() bool { return strings.HasPrefix(d.Message, reconcile.NoteStartsEmpty) }
+func (d DataNote) StartsEmpty() bool {
+	return reconcile.DataNote{Message: d.Message, Effect: d.Effect}.StartsEmpty()
+}

@@ -287,6 +287,8 @@ type DataNote struct {
 	Kind    string `json:"kind"` // volume, data, anonymous, bind
 	Node    string `json:"node,omitempty"`
 	Message string `json:"message"`
+	// Effect is starts-empty or left-behind.
+	Effect reconcile.DataEffect `json:"effect,omitempty"`
 }
 
 // Summary counts the steps of a plan.

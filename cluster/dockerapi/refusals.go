@@ -32,6 +32,8 @@ type refusal struct {
 // refusals has one record per node.
 const refusals state.Records[[]refusal] = "docker-refusals"
 
+func init() { state.Declare(refusals) }
+
 func (r refusal) isCurrent(v *state.View) bool {
 	return v.Tasks.Ref(r.Task) != nil && grantOf(v, r.Task) == r.Grant
 }

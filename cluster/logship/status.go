@@ -27,6 +27,8 @@ const (
 	failureName    = "failures"
 )
 
+func init() { state.Declare(failureRecords) }
+
 // series holds the labels of the metrics.
 type series struct{ stack, service, driver string }
 

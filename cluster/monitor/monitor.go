@@ -18,6 +18,8 @@ const (
 	listenerName    = "listener"
 )
 
+func init() { state.Declare(listenerRecords) }
+
 const announceRetry = 2 * time.Second
 
 type monitor struct {

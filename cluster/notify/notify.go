@@ -33,6 +33,8 @@ const (
 	defaultGroupWindow = manifest.Duration(5 * time.Minute)
 )
 
+func init() { state.Declare(destinations, deliveries, topics) }
+
 type destination struct {
 	api.NotifySettings
 	Host  string    `json:"host"`

@@ -75,6 +75,8 @@ const (
 	statuses state.Records[sourceStatus] = "forge"
 )
 
+func init() { state.Declare(records, statuses) }
+
 // New returns the feature. The cluster name, which may be empty, appears in comments and statuses.
 func New(host feature.Host, repos Repositories, cluster string) feature.Feature {
 	run := func(ctx context.Context, leader control.Leader) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -58,10 +57,6 @@ var approvalReasons = []string{
 	reconcile.ReasonChanges, reconcile.ReasonRenamed, reconcile.ReasonDataHidden, rollout.ReasonPromote,
 }
 
-// knownCause matches the fixed phrases in the message of a failed rollout.
-var knownCause = regexp.MustCompile(`exit(ed with)? code \d{1,3}\b|out of memory|health ?check|unhealthy|` +
-	`did not become healthy|no such image or tag|denied access|\d{1,4} of \d{1,4} measurements failed`)
-
 // publicReason describes a reason without its free text, which may quote the output of a container.
 func publicReason(why state.Reason) string {
 	if slices.Contains(safeReasons, why.ID) {
@@ -71,7 +66,7 @@ func publicReason(why state.Reason) string {
 	if !ok {
 		return ""
 	}
-	if cause := knownCause.FindString(why.Message); cause != "" {
+	if cause := why.Summary(); cause != "" {
 		entry.Title += ": " + cause
 	}
 	return entry.Title + " [" + why.ID + "]"

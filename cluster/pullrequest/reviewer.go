@@ -16,7 +16,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -277,8 +276,7 @@ func (r *reviewer) review(ctx context.Context, v *state.View, p *pull) error {
 
 // save replicates the record of a pull request if it changed.
 func (r *reviewer) save(ctx context.Context, p *pull) error {
-	if e, _ := r.leader.View().Records.Get(records.Key(p.name())); slices.Equal(
-		[]byte(e.Value.Data), manifest.Canonical(p.record)) {
+	if records.Has(r.leader.View(), p.name(), p.record) {
 		return nil
 	}
 	return r.propose(ctx, records.Set(p.name(), p.record))

@@ -39,6 +39,10 @@ const (
 	singleton    = "current"                                          // the name of the kinds that have one record
 )
 
+func init() {
+	state.Declare(certificates, challenges, userLists, roots, proxies.OnNode(state.AnyNode), portFaults, wakeRequests)
+}
+
 // Proxy controls a node's proxy process. [ingress.Supervisor] implements it.
 type Proxy interface {
 	Apply(context.Context, *ingress.Table, []ingress.Socket) (ingress.State, error)

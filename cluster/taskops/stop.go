@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -39,6 +40,14 @@ func servicesOf(v *state.View, op api.Operation) ([]string, error) {
 	return names, nil
 }
 
+// checkEditable refuses to add or remove one service of an unreadable hold, because the others are unknown.
+func checkEditable(op api.Operation, hold state.Hold) error {
+	if op.Service == "" || hold.Reason.ID != state.ReasonUnreadable {
+		return nil
+	}
+	return api.Conflictf("%s is %s; stop or start the whole stack first", op.Stack, hold.Reason.Message)
+}
+
 func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 	v := r.Leader.View()
 	if host := converge.FindHost(v, r.Stack, r.Service); host != nil {
@@ -49,6 +58,9 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 	}
 	e, exists := state.Holds.Get(v, HoldName(r.Stack))
 	hold := e.Value
+	if err := checkEditable(r.Operation, hold); err != nil {
+		return api.Result{}, err
+	}
 	if r.Service == "" {
 		hold.Targets = nil
 	} else if !exists || !hold.Covers(r.Service) {
@@ -66,9 +78,18 @@ func stop(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error
 func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 	v, name, target := r.Leader.View(), HoldName(r.Stack), path.Join(r.Stack, r.Service)
 	e, exists := state.Holds.Get(v, name)
+	if err := checkEditable(r.Operation, e.Value); err != nil {
+		return api.Result{}, err
+	}
 	changes := append(startJoined(v, r.Stack, r.Service), releaseDockerHolds(v, r.Stack, r.Service)...)
-	if exists && r.Service == "" {
-		changes = append(changes, state.Holds.Delete(name, e.Version))
+	if r.Service == "" {
+		for other, hold := range state.Holds.Below(v, r.Stack+"/") {
+			// An owner that still needs an unreadable hold rewrites it, so nothing else would release this one.
+			isOrphan := hold.Value.Reason.ID == state.ReasonUnreadable && !strings.HasPrefix(other, DockerHoldPrefix(r.Stack))
+			if other == name || isOrphan {
+				changes = append(changes, state.Holds.Delete(other, hold.Version))
+			}
+		}
 	}
 	mustSplitHold := exists && r.Service != "" && e.Value.Covers(r.Service) && converge.FindHost(v, r.Stack, r.Service) == nil
 	if len(changes) > 0 && !mustSplitHold {

@@ -25,6 +25,8 @@ import (
 // listings are the sets without their sealed values, by secret name.
 const listings state.Records[manifest.VariableSet] = "variables"
 
+func init() { state.Declare(listings) }
+
 // maxNamed bounds the variable names in an audit event.
 const maxNamed = 10
 

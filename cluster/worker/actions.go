@@ -146,6 +146,7 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	case converge.Create:
 		m.Network = true
 		m.Health, m.Beside, m.Why, m.Takes, m.TakeWhy = state.HealthUnknown, nil, "", state.HealthUnknown, ""
+		m.NeverPassed = nil
 	case converge.Remove, converge.Reap:
 		m.Network = out.err != nil
 	}

@@ -50,10 +50,22 @@ func (m *taskMemory) stopCheck(k checkKind) {
 }
 
 // recordHealth records the result of a check.
-func (m *taskMemory) recordHealth(k checkKind, h state.Health, why string) {
+func (m *taskMemory) recordHealth(k checkKind, h state.Health, why string, neverPassed bool) {
+	if k != readinessCheck {
+		marks := map[string]bool{} // a copy, because converge may hold the old map
+		maps.Copy(marks, m.NeverPassed)
+		marks[k.sidecar] = neverPassed
+		if why != "" { // a sidecar's error also becomes Why
+			marks[""] = neverPassed
+		}
+		m.NeverPassed = marks
+	}
 	switch {
 	case k == readinessCheck:
 		m.Takes, m.TakeWhy = h, why
+		if neverPassed {
+			m.TakeWhy = converge.NeverPassed + why
+		}
 	case k == healthCheck:
 		m.Health, m.Why = h, why
 	default:
@@ -143,7 +155,7 @@ func (w *Worker) ensureCheck(
 	default:
 		from = state.HealthStarting
 	}
-	m.recordHealth(k, from, "")
+	m.recordHealth(k, from, "", false)
 	if !has {
 		return
 	}
@@ -168,9 +180,9 @@ func (w *Worker) ensureCheck(
 		return probe != nil || isListening(fmt.Sprintf("/proc/%d/net", pid), image.Ports, a.Spec.NetworkMode == "host")
 	}
 	group.Go(func() {
-		w.runCheckLoop(cctx, first, probeOnce, canProbeEarly, func(h state.Health, why string) {
+		w.runCheckLoop(cctx, first, probeOnce, canProbeEarly, func(h state.Health, why string, neverPassed bool) {
 			if m := w.memory[a.ID]; m != nil && m.checks[k] == check {
-				m.recordHealth(k, h, a.Spec.MaskValues(why))
+				m.recordHealth(k, h, a.Spec.MaskValues(why), neverPassed)
 			}
 		})
 	})
@@ -239,7 +251,7 @@ func (w *Worker) checkOf(
 
 // runCheckLoop repeats a check until ctx is done, and posts changes and failures to the loop.
 func (w *Worker) runCheckLoop(ctx context.Context, c converge.Check, probeOnce func(context.Context) error,
-	canProbeEarly func() bool, onResult func(state.Health, string),
+	canProbeEarly func() bool, onResult func(h state.Health, why string, neverPassed bool),
 ) {
 	timer := time.NewTimer(time.Until(c.Next))
 	defer timer.Stop()
@@ -274,11 +286,9 @@ func (w *Worker) runCheckLoop(ctx context.Context, c converge.Check, probeOnce f
 			if err != nil {
 				message = err.Error()
 			}
-			if neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, ErrPermanent) {
-				message = converge.NeverPassed + message
-			}
+			neverPassed := neverHealthy && c.Failed >= max(c.Spec.Retries, 1) && !errors.Is(err, ErrPermanent)
 			h := c.Health
-			w.post(ctx, func() { onResult(h, message) })
+			w.post(ctx, func() { onResult(h, message, neverPassed) })
 		}
 		timer.Reset(max(time.Until(c.Next), 10*time.Millisecond))
 	}

@@ -38,7 +38,8 @@ func (w *Worker) proposeReports(
 	add := func(c state.Change) { items, room = append(items, state.Item{c}), room-c.Size() }
 	for _, id := range slices.Sorted(maps.Keys(reports)) {
 		old, ok := view.Reports.Get(id)
-		if r := reports[id]; room > 0 && (!ok || !reflect.DeepEqual(normalizeReport(old.Value), normalizeReport(r))) {
+		r := *state.ForFormat(new(reports[id]), view.Format)
+		if room > 0 && (!ok || !reflect.DeepEqual(normalizeReport(old.Value), normalizeReport(r))) {
 			add(state.Set(id, r))
 		}
 	}

@@ -91,6 +91,8 @@ const (
 	promotions state.Records[record] = "promotion"
 )
 
+func init() { state.Declare(updates, promotions) }
+
 // New returns the feature. Promotions have their own controller, so that a slow registry does not
 // interrupt their health checks.
 func New(repos Repositories, registry Registry) feature.Feature {

@@ -119,6 +119,9 @@ type Memory struct {
 	StaleAt time.Time // when it does
 
 	BesideWhy map[string]string // like Why, for each container in Beside
+	// NeverPassed marks the checks that have used up their retries without ever passing: "" for that of Why, and the
+	// others by container.
+	NeverPassed map[string]bool
 }
 
 // Trouble is an action that failed.

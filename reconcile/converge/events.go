@@ -50,7 +50,7 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 		}
 		record(EventRecovered, why)
 	}
-	if isJoinedFailure(now.Reason) && !isJoinedFailure(old.Reason) {
+	if now.Reason.IsOfJoined() && !old.Reason.IsOfJoined() {
 		record(EventTrouble, now.Reason)
 	}
 	isNewError := now.Reason.ID != old.Reason.ID && now.Reason.ID != now.Ended.ID

@@ -1,8 +1,7 @@
 package converge
 
 import (
-	"strings"
-
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,13 +22,15 @@ func Gated(why state.Reason) bool {
 	return why.ID == ReasonDependency || why.ID == ReasonDependedOn || why.ID == ReasonStackOrder
 }
 
-// stackPrefix starts the message of a [ReasonDependedOn] that is about another stack. Leaders of
-// earlier versions match on it, so it must not change.
-const stackPrefix = "stack "
-
 // OfStack reports whether a reason produced by [Gate] is about another stack.
 func OfStack(why state.Reason) bool {
-	return why.ID == ReasonStackOrder || why.ID == ReasonDependedOn && strings.HasPrefix(why.Message, stackPrefix)
+	return why.ID == ReasonStackOrder || why.ID == ReasonDependedOn && why.IsOfOtherStack()
+}
+
+func dependencyFailed(code state.CauseCode, dependency, problem string) state.Reason {
+	return state.Reason{
+		ID: ReasonDependedOn, Message: dependency + ", which it depends on, " + problem, Cause: state.Cause{Code: code},
+	}
 }
 
 // Gate returns the reason why a task cannot start yet, or an empty reason if it can. It implements
@@ -77,7 +78,7 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 		}
 		if r.ID != "" {
 			if why := stallReason(o.Value); why.ID != "" {
-				return reasonf(ReasonDependedOn, "%s%s, which it depends on, %s", stackPrefix, other, why.Message)
+				return dependencyFailed(state.CauseOtherStack, sentence.OtherStack+other, why.Message)
 			}
 			return r
 		}
@@ -122,7 +123,7 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	case !ok && dep.Optional:
 		return state.Reason{}
 	case !ok:
-		return reasonf(ReasonDependedOn, "%s, which it depends on, does not exist", dep.Service)
+		return dependencyFailed(state.CauseOwnStack, dep.Service, "does not exist")
 	case spec.Value.Service.Schedule != nil: // scheduled jobs are not waited for
 		return state.Reason{}
 	case scaledToZero && spec.Value.Service.Mode == manifest.Replicated: // as in Compose: there is nothing to wait for
@@ -171,9 +172,9 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	// A failed task may still be replaced while the rollout is in progress.
 	switch step := svc.Value.Step; {
 	case step == state.StepPaused:
-		return reasonf(ReasonDependedOn, "%s, which it depends on, stalled: %s", dep.Service, svc.Value.Reason.Message)
+		return dependencyFailed(state.CauseOwnStack, dep.Service, "stalled: "+svc.Value.Reason.Message)
 	case step == state.StepDone && failed.ID != "":
-		return reasonf(ReasonDependedOn, "%s, which it depends on, failed: %s", dep.Service, failed.Message)
+		return dependencyFailed(state.CauseOwnStack, dep.Service, "failed: "+failed.Message)
 	}
 	return reasonf(ReasonDependency, "waits for %s (%s)", dep.Service, dep.Condition)
 }

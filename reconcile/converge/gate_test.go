@@ -78,10 +78,10 @@ func TestGate(t *testing.T) {
 				r, _ := v.Reports.Get(t.ID)
 				return r.Value
 			})
-			if got != tt.want {
+			if got.ID != tt.want.ID || got.Message != tt.want.Message {
 				t.Errorf("it says %q, want %q", got, tt.want)
 			}
-			if ofStack := tt.ops.Source != "" && got.ID != ""; converge.OfStack(got) != ofStack {
+			if ofStack := tt.ops.Source != "" && got.ID != ""; converge.OfStack(got.Restate("in other words")) != ofStack {
 				t.Errorf("%q is about another stack: %t, want %t", got, !ofStack, ofStack)
 			}
 		})

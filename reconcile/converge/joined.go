@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,6 +24,8 @@ type JoinedRequest struct {
 
 // JoinedRequests are named STACK/SERVICE. Nodes read them from log format 6.
 const JoinedRequests state.Records[JoinedRequest] = "joined"
+
+func init() { state.Declare(JoinedRequests) }
 
 // FindHost returns the target spec of the service in whose tasks a joined service runs, or nil.
 func FindHost(v *state.View, stack, joined string) *manifest.Service {
@@ -114,7 +117,7 @@ func (p *taskPlanner) isAwaited(name string) bool {
 
 // planJoined stops or renews at most one joined service of a running task, and reports those that are down.
 func (p *taskPlanner) planJoined(rep *state.Report) {
-	var failures, stopped []string
+	var failures, stopped, stops []string
 	for _, own := range p.a.Spec.Containers {
 		c := cmp.Or(p.findApart(own.Name), p.container(own.Name))
 		if c == nil || !RestartsAlone(&p.a.Spec, own.Name) {
@@ -124,7 +127,8 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 		case request.Stopped && c.isLive():
 			p.emitJoined(Stop, Action{Attempt: rep.Attempt, Containers: []string{c.ID}})
 		case request.Stopped:
-			stopped = append(stopped, own.Name+" was "+cmp.Or(request.Why, "stopped"))
+			stopped = append(stopped, own.Name)
+			stops = append(stops, sentence.Stopped(own.Name, cmp.Or(request.Why, "stopped")))
 		case c.ID == "" || c.Phase == Created || c.Request != request.Restart:
 			if t := p.mem.Trouble; t != nil {
 				failures = append(failures, own.Name+" cannot start: "+t.Reason.Message)
@@ -135,7 +139,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 				failures = append(failures, problem)
 			}
 		case p.failsCheck(own.Name):
-			why := strings.TrimPrefix(p.mem.BesideWhy[own.Name], NeverPassed)
+			why, _ := p.mem.checkError(own.Name)
 			failures = append(failures, strings.TrimSuffix(own.Name+" fails its health check: "+why, ": "))
 		case c.Renewals > CrashLoopFailures && !p.isInFuture(c.Started):
 			if until := c.Started.Add(minCrashLoop); p.in.Now.Before(until) {
@@ -147,9 +151,10 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	switch {
 	case rep.Reason.ID != "" || !rep.Ready():
 	case len(failures) > 0:
-		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: joinedFailure + strings.Join(failures, ", and ")}
+		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: sentence.JoinedFailure + strings.Join(failures, ", and ")}
+		rep.Reason.Cause.Code = state.CauseJoined
 	case len(stopped) > 0:
-		rep.Reason = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stopped, "; ")}
+		rep.Reason, rep.Stopped = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stops, "; ")}, stopped
 	}
 }
 
@@ -157,14 +162,14 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 // report of a task that is not ready, or has another problem, never says so.
 func OwesStopReport(rep state.Report, joined string) bool {
 	if rep.Reason.ID == ReasonJoinedStopped {
-		return !strings.Contains("; "+rep.Reason.Message, "; "+joined+" was ")
+		return !rep.HasStopped(joined)
 	}
 	return rep.Ready() && rep.Reason.ID == ""
 }
 
 func (p *taskPlanner) failsCheck(name string) bool {
-	return p.mem.Beside[name] == state.HealthUnhealthy ||
-		p.mem.Beside[name] == state.HealthStarting && strings.HasPrefix(p.mem.BesideWhy[name], NeverPassed)
+	_, neverPassed := p.mem.checkError(name)
+	return p.mem.Beside[name] == state.HealthUnhealthy || p.mem.Beside[name] == state.HealthStarting && neverPassed
 }
 
 // awaitedCheck returns a joined service whose health check has no verdict yet, while the attempt has never been
@@ -180,10 +185,6 @@ func (p *taskPlanner) awaitedCheck(attempt int) string {
 	}
 	return ""
 }
-
-const joinedFailure = "has a failing joined service: "
-
-func isJoinedFailure(r state.Reason) bool { return strings.HasPrefix(r.Message, joinedFailure) }
 
 // planJoinedExit applies a restart policy to a joined service that has exited. It describes the problem, if any.
 func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *manifest.RestartPolicy) string {

@@ -3,7 +3,6 @@ package converge
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -169,11 +168,8 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 		}
 		return reasonf(ReasonOOM, "ran out of memory%s", which)
 	case killed:
-		msg := "was stopped for failing its health check"
-		if p.mem.Why != "" {
-			msg += ": " + p.mem.Why
-		}
-		if strings.HasPrefix(p.mem.Why, NeverPassed) {
+		msg := "was stopped for failing its health check" + p.mem.checkDetail()
+		if _, neverPassed := p.mem.checkError(""); neverPassed {
 			msg += neverPassedAdvice
 		}
 		return state.Reason{ID: ReasonUnhealthy, Message: msg}

@@ -2,15 +2,36 @@ package converge
 
 import (
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// NeverPassed starts [Memory.Why] if a check has used up its retries without ever passing.
-const NeverPassed = "it has never passed: "
+// NeverPassed starts the description of a check that has used up its retries without ever passing. At the start of
+// [Memory.Why], it has the same effect as [Memory.NeverPassed].
+const NeverPassed = sentence.NeverPassed
+
+// checkError returns the last error of a check, which is named as in [Memory.NeverPassed].
+func (m *Memory) checkError(name string) (why string, neverPassed bool) {
+	if why = m.Why; name != "" {
+		why = m.BesideWhy[name]
+	}
+	why, neverPassed = sentence.CutNeverPassed(why)
+	return why, neverPassed || m.NeverPassed[name]
+}
+
+// checkDetail returns the end of a message about a failing health check.
+func (m *Memory) checkDetail() string {
+	switch why, neverPassed := m.checkError(""); {
+	case why == "":
+		return ""
+	case neverPassed:
+		return ": " + NeverPassed + why
+	}
+	return ": " + m.Why
+}
 
 const neverPassedAdvice = "; fix the check, or raise start_period and progressDeadline"
 
@@ -31,7 +52,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	}
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
 		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
-		if cause, never := strings.CutPrefix(p.mem.Why, NeverPassed); never {
+		if cause, never := p.mem.checkError(""); never {
 			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
 		}
 	}
@@ -90,9 +111,7 @@ func RestartsUnhealthy(spec *manifest.Service) bool {
 // stopped.
 func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	rep.Reason = reasonf(ReasonUnhealthy, "fails its health check")
-	if p.mem.Why != "" {
-		rep.Reason.Message += ": " + p.mem.Why
-	}
+	rep.Reason.Message += p.mem.checkDetail()
 	// A paused container cannot pass a check. It is handled as drift instead.
 	if !RestartsUnhealthy(&p.a.Spec) || p.hasPhase(Paused) || p.isBackingOff() {
 		return false

@@ -106,10 +106,11 @@ func evaluateAnalysis(step []manifest.Metric, list []state.Metric) (Finding, sta
 	for i := range step {
 		of, m := &step[i], countsAt(list, i)
 		why := func(what string, n, limit int) state.Reason {
+			summary := fmt.Sprintf("%d of %d measurements %s", n, of.Count, what)
 			return state.Reason{
-				ID: ReasonAnalysis,
-				Message: fmt.Sprintf("analysis %s: %d of %d measurements %s (limit %d): %s",
-					of.Name, n, of.Count, what, limit, m.Last),
+				ID:      ReasonAnalysis,
+				Message: fmt.Sprintf("analysis %s: %s (limit %d): %s", of.Name, summary, limit, m.Last),
+				Cause:   state.Cause{Summary: summary},
 			}
 		}
 		if m.Failed > of.FailureLimit {

@@ -144,27 +144,30 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 			if t.Report.Phase == state.PhaseFailed && isExternalCause(why) { // a failed task does not resume by itself
 				why.ID = ReasonFailed
 			}
-			return state.Reason{ID: why.ID, Message: fmt.Sprintf("%s: %s", t.ID, why.Message)}, true
+			return t.blame(why.ID, ": "+why.Message), true
 		}
 	}
 	retrying := t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun
 	if m.in.Target.Job() && retrying && m.isOverdue(t) {
-		return state.Reason{
-			ID: ReasonDeadline,
-			Message: fmt.Sprintf("%s failed %s and did not complete within %s (progressDeadline): %s",
-				t.ID, state.Count(t.Report.Failures, "time"), m.policy.Deadline,
-				cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message)),
-		}, true
+		return t.blame(ReasonDeadline, fmt.Sprintf(" failed %s and did not complete within %s (progressDeadline): %s",
+			state.Count(t.Report.Failures, "time"), m.policy.Deadline,
+			cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message))), true
 	}
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
 	if t.Desired == state.DesiredRun && !t.Report.Ready() && m.isOverdue(t) {
-		msg := fmt.Sprintf("%s did not become healthy within %s (progressDeadline)", t.ID, m.policy.Deadline)
+		why := t.blame(ReasonDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
 		if r := t.Report.Reason.Message; r != "" {
-			msg += ": " + r
+			why.Message += ": " + r
 		}
-		return state.Reason{ID: ReasonDeadline, Message: msg}, true
+		why.Cause.Summary = "did not become healthy"
+		return why, true
 	}
 	return state.Reason{}, false
+}
+
+// blame returns a reason that is due to the task. Its message is the task's ID followed by rest.
+func (t *Task) blame(id, rest string) state.Reason {
+	return state.Reason{ID: id, Message: t.ID + rest, Cause: converge.Blame(t.ID, t.Report)}
 }

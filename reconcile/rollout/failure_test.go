@@ -17,6 +17,7 @@ func TestFailureKeepsItsCauseAfterRestart(t *testing.T) {
 	}
 	out := Next(Input{Service: state.Service{Step: state.StepUpdating}, Slots: []Slot{{Number: 1, Tasks: []Task{task}}}})
 	want := state.Reason{ID: "task.oom", Message: "shop/web.1.2: ran out of memory"}
+	want.Cause = state.Cause{Task: task.ID, Summary: "out of memory"}
 	if out.Service.Reason != want {
 		t.Errorf("reason = %+v, want %+v", out.Service.Reason, want)
 	}

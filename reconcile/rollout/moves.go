@@ -218,14 +218,11 @@ func (m *machine) recordCause(t *Task) {
 	switch {
 	case !m.isActive() || svc.Reason.ID != "":
 	case t.Done.IsZero() && converge.Gated(why): // resumes when the dependency recovers
-		svc.Reason = state.Reason{ID: converge.ReasonDependedOn, Message: t.ID + " " + why.Message}
+		svc.Reason = t.blame(converge.ReasonDependedOn, " "+why.Message)
 	case t.Done.IsZero():
-		svc.Reason = state.Reason{ID: ReasonDeadline, Message: fmt.Sprintf("%s is not healthy: %s", t.ID, why.Message)}
+		svc.Reason = t.blame(ReasonDeadline, " is not healthy: "+why.Message)
 	default:
-		svc.Reason = state.Reason{
-			ID:      ReasonDeadline,
-			Message: fmt.Sprintf("%s is no longer healthy: %s", t.ID, why.Message),
-		}
+		svc.Reason = t.blame(ReasonDeadline, " is no longer healthy: "+why.Message)
 	}
 }
 
@@ -272,10 +269,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 			case m.in.Now.Before(end):
 				m.wakeAt(end)
 			default:
-				svc.Reason = state.Reason{
-					ID:      ReasonLeaving,
-					Message: fmt.Sprintf("%s is waiting for %s, which has not stopped", cur.ID, last.ID),
-				}
+				svc.Reason = cur.blame(ReasonLeaving, " is waiting for "+last.ID+", which has not stopped")
 			}
 		}
 	case cur.AwaitsData() && len(old) > 0:
@@ -303,10 +297,7 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 		return true
 	}
 	if m.isOverdue(cur) {
-		m.blocked = state.Reason{
-			ID:      ReasonDisruption,
-			Message: fmt.Sprintf("%s cannot start: stopping the old task would exceed the disruption budget", cur.ID),
-		}
+		m.blocked = cur.blame(ReasonDisruption, " cannot start: stopping the old task would exceed the disruption budget")
 	}
 	return false
 }
@@ -321,10 +312,7 @@ func (m *machine) failAfter(t *Task, end time.Time, format string, args ...any) 
 	if m.isActive() && !slices.Contains(svc.Failed, t.ID) {
 		svc.Failed = append(slices.Clone(svc.Failed), t.ID)
 		slices.Sort(svc.Failed)
-		svc.Reason = state.Reason{
-			ID:      ReasonDeadline,
-			Message: t.ID + " " + strings.TrimSuffix(fmt.Sprintf(format, args...), ": "),
-		}
+		svc.Reason = t.blame(ReasonDeadline, " "+strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
 		m.wakeAt(m.in.Now)
 	}
 }
@@ -408,6 +396,7 @@ func (m *machine) awaitStoppingTasks(slot Slot) {
 		ID: ReasonLeaving,
 		Message: fmt.Sprintf("slot %d is waiting for one of these tasks to stop: %s",
 			slot.Number, strings.Join(who, ", ")),
+		Cause: state.Cause{Task: who[0]},
 	}
 	svc := &m.out.Service
 	failed := len(svc.Failed) > len(m.in.Service.Failed) // a new failure keeps its reason for the next decision

@@ -49,6 +49,8 @@ const (
 	Origins = state.Records[map[string]manifest.Pos]("route-origins")
 )
 
+func init() { state.Declare(SettingsRecord, Origins) }
+
 // SettingsOf returns the settings with the default ports filled in.
 func SettingsOf(v *state.View) state.Entry[IngressSettings] {
 	e, _ := SettingsRecord.Get(v, SettingsName)

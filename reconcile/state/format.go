@@ -1,7 +1,7 @@
 package state
 
 // Format is the newest log format that this build reads. Released formats never change: a new table
-// or field needs a new format, and may be written only once [View.Format] has reached it. The
+// or field needs a new format (see since.go), and may be written only once [View.Format] has reached it. The
 // leader raises the format when every node reports support for it. Older builds are rejected from
 // then on.
 //
@@ -11,7 +11,11 @@ package state
 //	4  partitions, dependencies between the containers of one task, autoscaling by requests
 //	5  virtual IPs, image volumes, data safety, restricted workers, feature records
 //	6  restore rehearsals, dumps of host paths, restores after the loss of a node
-const Format = 6
+//	7  cause codes
+const Format = 7
+
+// CausesFormat is the first log format with [Reason.Cause] and the other cause codes.
+const CausesFormat = 7
 
 // The features that log format 5 added.
 const (

@@ -82,11 +82,7 @@ func testLog(t *testing.T, format int) {
 // writeLog writes a log with every field of every object, and with each thing that can become of an item.
 func writeLog(t *testing.T) {
 	var log []Command
-	for _, full := range []Change{
-		filled[Cluster](), filled[Node](), filled[Source](), filled[Stack](), filled[Release](), filled[Spec](), filled[Service](), filled[Retired](),
-		filled[Task](), filled[Report](), filled[Volume](), filled[Network](), filled[Image](), filled[Secret](), filled[Event](),
-		filled[Token](), filled[Removed](), filled[Access](), filled[Record](),
-	} {
+	for _, full := range filledObjects() {
 		empty := full
 		empty.Key, empty.Object = full.Table+"/empty", []byte("{}")
 		log = append(log, Command{Request: "make " + full.Table, Actor: "leader", Items: []Item{{full, empty}}})
@@ -121,6 +117,14 @@ func writeLog(t *testing.T) {
 	}
 	if err := os.WriteFile(logOf(Format), out.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func filledObjects() []Change {
+	return []Change{
+		filled[Cluster](), filled[Node](), filled[Source](), filled[Stack](), filled[Release](), filled[Spec](), filled[Service](), filled[Retired](),
+		filled[Task](), filled[Report](), filled[Volume](), filled[Network](), filled[Image](), filled[Secret](), filled[Event](),
+		filled[Token](), filled[Removed](), filled[Access](), filled[Record](),
 	}
 }
 

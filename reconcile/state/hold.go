@@ -1,7 +1,9 @@
 package state
 
 import (
+	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -24,6 +26,31 @@ type Hold struct {
 	// SkipHooks gives the services of a pinned stack their pinned spec without waiting for hooks, so
 	// that the spec they were rolled back from never starts again.
 	SkipHooks bool `json:"skipHooks,omitempty"`
+
+	sparesRunning bool // the targets are unreadable
+}
+
+// Salvage implements [Salvager]. It keeps the fields that it can read. With unreadable targets, no task of the stack
+// starts, and those that run are left alone. With unreadable volumes, all volumes of the stack are locked.
+func (h *Hold) Salvage(v *View, name string, data []byte) {
+	var fields struct{ Targets, Volumes json.RawMessage }
+	isObject := json.Unmarshal(data, &fields) == nil
+	read := func(field json.RawMessage, into any) bool {
+		return isObject && (field == nil || json.Unmarshal(field, into) == nil)
+	}
+	stack, _, _ := strings.Cut(name, "/")
+	*h = Hold{Reason: Reason{ID: ReasonUnreadable, Message: "held by the unreadable record " + Holds.Key(name)}}
+	if !read(fields.Targets, &h.Targets) {
+		h.Targets, h.sparesRunning = nil, true
+	}
+	if !read(fields.Volumes, &h.Volumes) {
+		h.Volumes = nil
+		for key, e := range v.Volumes.All() {
+			if e.Value.Stack == stack {
+				h.Volumes = append(h.Volumes, key)
+			}
+		}
+	}
 }
 
 // HoldTarget selects the tasks of a service that a hold stops. The others keep running.
@@ -42,6 +69,9 @@ func (h Hold) Covers(service string) bool {
 
 // Stops reports whether the hold selects a task of its stack.
 func (h Hold) Stops(task Task) bool {
+	if h.sparesRunning {
+		return false
+	}
 	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool {
 		onNode, inSlot := t.Node == "" || t.Node == task.Node, t.Slot == 0 || t.Slot == task.Slot
 		return t.Service == task.Service && onNode && inSlot
@@ -73,6 +103,8 @@ const PendingImages Records[Image] = "pending-image"
 
 // FinalSnapshots are named by volume key. A node does not delete a volume that has one.
 const FinalSnapshots Records[BackupOrigin] = "final-snapshot"
+
+func init() { Declare(Holds, UpdateGates, PendingImages, FinalSnapshots) }
 
 // BackupOrigin describes the service whose data a snapshot holds. It outlives the service.
 type BackupOrigin struct {

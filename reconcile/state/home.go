@@ -20,3 +20,5 @@ const SlotPins Records[string] = "slot-pin"
 // PrunedVolumes remember which data pruning deleted, so that a service does not return to it unnoticed. A name is the
 // volume's key with the node last. The value is the volume's key.
 const PrunedVolumes Records[string] = "pruned-volume"
+
+func init() { Declare(VolumeHomes, SlotPins, PrunedVolumes) }

@@ -81,6 +81,8 @@ type Node struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// Unreachable lists the IDs of the nodes that this node cannot reach over the overlay, sorted. Format 5.
 	Unreachable []string `json:"unreachable,omitempty"`
+	// StuckCause is the code for Stuck; see [Node.StuckBy].
+	StuckCause CauseCode `json:"stuckCause,omitempty" since:"7"`
 }
 
 // Joining reports whether the node has been admitted but has not registered yet.

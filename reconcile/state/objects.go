@@ -61,10 +61,12 @@ var tables = map[string]tableOps{
 
 var tableNames = slices.Sorted(maps.Keys(tables))
 
-// Reason explains a state with an ID known to `gitopsctl explain` and a specific message.
+// Reason explains a state with an ID known to `gitopsctl explain` and a specific message. Code depends on its ID and
+// its cause, never on the message.
 type Reason struct {
 	ID      string `json:"id"`
 	Message string `json:"message"`
+	Cause   Cause  `json:"cause,omitzero" since:"7"`
 }
 
 func (r Reason) String() string {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/json"
 	"iter"
 	"slices"
@@ -10,7 +11,8 @@ import (
 )
 
 // Record is a setting or status that belongs to one feature. Its key is "KIND/NAME". The state
-// machine does not interpret it, so a feature can add a field without a new log format.
+// machine does not interpret it, so a feature can add a field without a new log format. Each kind must be
+// registered with [Declare].
 type Record struct {
 	Data json.RawMessage `json:"data,omitempty"`
 }
@@ -36,17 +38,47 @@ func (r Records[T]) OnNode(node string) Records[T] { return Records[T](NodeRecor
 // Key returns the table key of a record.
 func (r Records[T]) Key(name string) string { return string(r) + "/" + name }
 
-// Get decodes a record. If it is missing or is not a T, ok is false; the entry's version can be
+// Salvager is implemented by the types of records that restrict something. Such a record must stay in force when it
+// cannot be decoded.
+type Salvager interface {
+	// Salvage sets the value to the safe reading of an unreadable record.
+	Salvage(v *View, name string, data []byte)
+}
+
+// Get decodes a record. If it is missing, or is not a T and T is no [Salvager], ok is false; the entry's version can be
 // passed to Put either way.
 func (r Records[T]) Get(v *View, name string) (e Entry[T], ok bool) {
 	stored, _ := v.Records.Get(r.Key(name))
 	e.Version, e.At = stored.Version, stored.At
-	var value T
-	if stored.Version == 0 || json.Unmarshal(stored.Value.Data, &value) != nil {
+	if stored.Version == 0 {
 		return e, false
 	}
-	e.Value = value
+	value := new(T)
+	if json.Unmarshal(stored.Value.Data, value) != nil {
+		salvager, canSalvage := any(value).(Salvager)
+		if !canSalvage {
+			return e, false
+		}
+		salvager.Salvage(v, name, stored.Value.Data)
+	}
+	e.Value = *value
 	return e, true
+}
+
+// Has reports whether a record exists with the value, apart from fields that this build does not know.
+func (r Records[T]) Has(v *View, name string, value T) bool {
+	e, ok := r.Get(v, name)
+	return ok && bytes.Equal(manifest.Canonical(e.Value), manifest.Canonical(value))
+}
+
+// HasUnreadable reports whether some record of this kind cannot be decoded.
+func (r Records[T]) HasUnreadable(v *View) bool {
+	for key, e := range v.Records.Below(r.Key("")) {
+		if !e.Value.IsReadable(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // Below decodes the records whose names have the prefix, in name order.

@@ -61,17 +61,6 @@ func IsTaskID(id string) bool {
 
 func isNumber(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
-// Task returns the first task ID of the stack in the message, or "". It depends only on the form of
-// the ID, not on the wording.
-func (r Reason) Task(stack string) string {
-	for _, word := range strings.Fields(r.Message) {
-		if id := strings.TrimRight(word, ".,:;)"); strings.HasPrefix(id, stack+"/") && IsTaskID(id) {
-			return id
-		}
-	}
-	return ""
-}
-
 // Key returns the key of the task's service.
 func (t Task) Key() string { return ServiceKey(t.Stack, t.Service) }
 
@@ -140,6 +129,8 @@ type Report struct {
 	StartedUnix int64 `json:"startedUnix,omitempty"`
 	// Spec is the task's spec that the node has applied last. Format 6.
 	Spec string `json:"spec,omitempty"`
+	// Stopped lists the joined services that Reason reports as stopped on request; see [Report.HasStopped].
+	Stopped []string `json:"stopped,omitempty" since:"7"`
 }
 
 // Running reports whether the task's containers run.

@@ -221,6 +221,8 @@ type tableOps struct {
 	set     func(v *View, key string, object json.RawMessage) error
 	restore func(v *View, key string, version uint64, at time.Time, object json.RawMessage) error
 	records func(v *View) iter.Seq[record]
+	// forFormat returns an object without the fields of later formats, or nil if it has none.
+	forFormat func(object json.RawMessage, format int) json.RawMessage
 }
 
 func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
@@ -249,7 +251,8 @@ func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
 		set: func(v *View, key string, object json.RawMessage) error {
 			return put(v, key, v.Index, v.At, object)
 		},
-		restore: put,
+		restore:   put,
+		forFormat: objectForFormat[T],
 		records: func(v *View) iter.Seq[record] {
 			return func(yield func(record) bool) {
 				for k, e := range of(v).All() {

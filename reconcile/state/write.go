@@ -115,7 +115,11 @@ func (w writer) time(t time.Time) writer {
 }
 
 func (w writer) reason(r Reason) writer {
-	return append(append(w, '{').key("id").text(r.ID).key("message").text(r.Message), '}')
+	w = append(w, '{').key("id").text(r.ID).key("message").text(r.Message)
+	if r.Cause != (Cause{}) { // valueIfSet would allocate for every reason
+		w = w.key("cause").value(r.Cause)
+	}
+	return append(w, '}')
 }
 
 func (w writer) revision(r manifest.Revision) writer {

@@ -16,6 +16,8 @@ const (
 	SecretScopes state.Records[Scope] = "secret-scope"
 )
 
+func init() { state.Declare(Published, SecretScopes) }
+
 // Others is the key of the limits for the sources that have no entry of their own.
 const Others = "*"
 
@@ -93,6 +95,9 @@ type Scope struct {
 	Source string `json:"source,omitempty"`
 	Stack  string `json:"stack,omitempty"`
 }
+
+// Salvage implements [state.Salvager]: a secret whose scope is unreadable is available to no stack.
+func (s *Scope) Salvage(*state.View, string, []byte) { *s = Scope{Source: "(unreadable)"} }
 
 // ScopeOfStack returns the narrowest scope that contains a stack. Its source is empty if the stack does not exist.
 func ScopeOfStack(v *state.View, stack string) Scope {

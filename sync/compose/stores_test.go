@@ -51,7 +51,8 @@ func TestSecretStoreReferences(t *testing.T) {
 				secrets += len(s.SecretValues)
 			}
 			isReported := slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool {
-				return p.Rule == c.rule && p.File == "gitops.yaml" && p.Line == 4
+				hasSubject := p.Rule != manifest.RuleStoreUnread || p.Subject == "vault:kv/shop"
+				return hasSubject && p.Rule == c.rule && p.File == "gitops.yaml" && p.Line == 4
 			})
 			if isReported != (c.rule != "") || c.rule == "" && len(b.Stacks) != 1 ||
 				len(b.StoreReads) != c.reads || secrets != c.secrets {

@@ -38,7 +38,7 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 		if at := slices.IndexFunc(sets, func(s manifest.VariableSet) bool { return s.From == read.Origin() }); at >= 0 {
 			set.Variables, in.storeKeys[read.Origin()] = in.selectKeys(e, read, sets[at].Variables), sets[at].Variables
 		} else {
-			in.Report.Add(manifest.Notice, manifest.RuleStoreUnread, read.Pos, "",
+			in.Report.AddAbout(read.Origin(), manifest.Notice, manifest.RuleStoreUnread, read.Pos,
 				"%s is read only when the cluster deploys this revision, so its values are not checked", read.Origin())
 			for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
 				set.Variables = append(set.Variables, manifest.Variable{Name: name})

@@ -43,6 +43,8 @@ const (
 	tick = 500 * time.Millisecond
 )
 
+func init() { state.Declare(leases, reports, settingsRecord, healthFaults, departures, hostRecords) }
+
 // Config holds what the feature needs besides its host.
 type Config struct {
 	Machine *floating.Machine

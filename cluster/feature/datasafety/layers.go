@@ -31,6 +31,8 @@ const (
 	recordName  = "large"
 )
 
+func init() { state.Declare(largeLayers) }
+
 // layerSource is the part of the worker that layerWatch uses.
 type layerSource interface {
 	RunningContainers() map[string]string

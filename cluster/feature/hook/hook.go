@@ -42,6 +42,8 @@ const (
 	checkInterval = time.Second // of the capacity
 )
 
+func init() { state.Declare(definitions, deliveries) }
+
 type definition struct {
 	api.HookSettings
 	Host string `json:"host,omitempty"`

@@ -36,6 +36,8 @@ const (
 	clockSkew = time.Minute // by which a verifier's clock may be behind
 )
 
+func init() { state.Declare(issuers, failures) }
+
 var encode = base64.RawURLEncoding.EncodeToString
 
 var errNoIssuer = api.Conflictf("the cluster issues no identity tokens; an admin runs `gitopsctl identity set URL`")

@@ -25,6 +25,8 @@ const (
 	auditRetry = 5 * time.Minute
 )
 
+func init() { state.Declare(unsigned) }
+
 // audit belongs to the goroutine of its controller.
 type audit struct {
 	*gate

@@ -28,6 +28,8 @@ const (
 	maxNamed      = 5 // findings in one message
 )
 
+func init() { state.Declare(results, announced) }
+
 // target is an image to scan.
 type target struct{ Ref, Digest, Platform string }
 

@@ -42,6 +42,8 @@ const (
 	lostNotice = time.Hour
 )
 
+func init() { state.Declare(statuses, learned) }
+
 // status is the state of a node's watch.
 type status struct {
 	Error  string    `json:"error,omitempty"` // why nothing is watched

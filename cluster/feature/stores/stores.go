@@ -39,6 +39,8 @@ const (
 	leasePrefix       = ".stores/lease/" // the values of each lease, by which its users are found
 )
 
+func init() { state.Declare(definitions, tokenErrors, references, leases, listings) }
+
 type definition struct {
 	api.StoreSettings
 	// Generation grows when leases must be replaced. Vault revokes those of a token when the token ends.

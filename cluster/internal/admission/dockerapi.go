@@ -21,6 +21,8 @@ const (
 	ExposedPorts state.Records[[]string] = "docker-expose"
 )
 
+func init() { state.Declare(DockerGrants, ExposedPorts) }
+
 // resolveDockerSockets applies the policy's choice of socket. It copies what it changes, because
 // revisions share their stacks.
 func (in *revision) resolveDockerSockets(engine *policy.Engine) {

@@ -1,18 +1,18 @@
 package admission
 
 import (
-	"bytes"
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // NodeRules replicates images.yaml and runtime.yaml under the empty name, because only the leader loads the policy
 // source and every node enforces them.
 const NodeRules state.Records[policy.NodeRules] = "node-rules"
+
+func init() { state.Declare(NodeRules) }
 
 // NodeRulesFormat is the first log format whose nodes enforce [NodeRules].
 const NodeRulesFormat = 6
@@ -29,7 +29,7 @@ func (p *Pipeline) publishNodeRules(ctx context.Context) error {
 	switch {
 	case rules.IsZero() && exists:
 		change = NodeRules.Delete("", stored.Version)
-	case rules.IsZero(), bytes.Equal(stored.Value.Data, manifest.Canonical(rules)):
+	case rules.IsZero(), NodeRules.Has(v, "", rules):
 		return nil
 	default:
 		change = NodeRules.Set("", rules)

@@ -134,6 +134,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 			Kind:    string(d.Kind),
 			Node:    d.Node,
 			Message: d.Message,
+			Effect:  d.Effect,
 		})
 	}
 	return out, nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -50,8 +51,7 @@ func (rv *Reviewer) failRefused(loaded *Loaded) {
 		if rv.cfg.Secrets.Stores == nil {
 			return ""
 		}
-		// A bundle from a client has no StoreReads, but each notice starts with the origin.
-		origin, _, _ := strings.Cut(p.Message, " ")
+		origin := reconcile.UnreadOrigin(p) // a bundle from a client has no StoreReads
 		store, path, _ := strings.Cut(origin, ":")
 		if why := rv.cfg.Secrets.Stores.Refusal(source, manifest.StoreRead{Store: store, Path: path}); why != "" {
 			return "cannot read " + origin + ": " + why

@@ -79,14 +79,17 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // the port is closed
 		}
 	}
-	fault := cmp.Or(m.cfg.Store.Halted(), m.cfg.Store.Fault(), m.cfg.RuntimeFault())
+	fault, cause := cmp.Or(m.cfg.Store.Halted(), m.cfg.Store.Fault()), state.CauseStorage
+	if fault == nil {
+		fault, cause = m.cfg.RuntimeFault(), state.CauseRuntime
+	}
 	if fault != nil && v.Nodes.Len() > 1 {
-		record.Stuck = fault.Error()
+		record.Stuck, record.StuckCause = fault.Error(), cause
 	}
 	if peers := m.cfg.UnreachablePeers(); len(peers) > 0 && v.Format >= state.ReachabilityFormat {
 		record.Unreachable = peers
 	}
-	if ok && reflect.DeepEqual(e.Value, record) {
+	if ok && reflect.DeepEqual(&e.Value, state.ForFormat(&record, v.Format)) {
 		return nil
 	}
 	item, now := state.Item{state.Put(m.cfg.ID, e.Version, record)}, m.Now()

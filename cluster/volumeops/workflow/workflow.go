@@ -32,6 +32,8 @@ const (
 	failedRollbacks state.Records[Operation] = "failed-data-rollback"
 )
 
+func init() { state.Declare(Repositories, Operations, Reports, histories, points, failedRollbacks) }
+
 // Reasons in events, holds and notices.
 const (
 	ReasonHeld      = "volume.held"

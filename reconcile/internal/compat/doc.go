@@ -52,10 +52,11 @@
 //
 // # Nodes and clients of an earlier release
 //
-//   - Log formats 2 to 5: [UnsupportedKey] blocks a stack that some node could not read. The constants in
-//     reconcile/state/format.go gate every other newer field and operation.
+//   - Log formats 2 to 6: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
+//     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
 //   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
-//   - 0.1.0 compares the texts of reconcile's stuckNotReplicating and converge's stackPrefix.
+//   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and
+//     parses them.
 //   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/internal/secrets), and its leader seals
 //     only that value for a new node (the fallback in the worker).
 //   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/internal/membership).

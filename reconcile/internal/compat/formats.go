@@ -8,7 +8,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// UnsupportedKey returns a key that needs a newer log format, and the stack or service that uses it.
+// UnsupportedKey returns a key that needs a newer log format, and the stack or service that uses it. The lists
+// below end with format 6. Later fields are found by their `since` tags; only a new value of an old field needs a line.
 func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 	type use struct {
 		key  string
@@ -77,9 +78,12 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 					return len(c.DependsOn) > 0
 				})}),
 			first(5, use{"x-gitops: shareData", s.ShareData}, use{"x-gitops: restartUnhealthy", s.KeepUnhealthy}))
-		if key != "" {
+		if key = cmp.Or(key, state.NewerField(s, format)); key != "" {
 			return s.Name, key
 		}
+	}
+	if key = state.NewerField(spec, format); key != "" {
+		return spec.Name, key
 	}
 	return "", ""
 }

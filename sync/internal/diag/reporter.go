@@ -60,6 +60,15 @@ func (r *Reporter) Add(sev manifest.Severity, rule string, pos manifest.Pos, ser
 		File: pos.File, Line: pos.Line, Message: fmt.Sprintf(format, args...)})
 }
 
+// AddAbout is like Add for a problem with a [manifest.Problem.Subject].
+func (r *Reporter) AddAbout(subject string, sev manifest.Severity, rule string, pos manifest.Pos, format string, args ...any) {
+	count := len(r.Problems)
+	r.Add(sev, rule, pos, "", format, args...)
+	if len(r.Problems) > count {
+		r.Problems[count].Subject = subject
+	}
+}
+
 // Errorf records an error that concerns no single service.
 func (r *Reporter) Errorf(rule string, pos manifest.Pos, format string, args ...any) {
 	r.Add(manifest.Error, rule, pos, "", format, args...)

@@ -23,6 +23,8 @@ const (
 	Reports  state.Records[Report]  = "standby-report"
 )
 
+func init() { state.Declare(Standbys, Reports) }
+
 // Phase is the stage of a standby.
 type Phase string
 

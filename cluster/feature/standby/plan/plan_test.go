@@ -221,3 +221,13 @@ func TestPassAfterARestoreIsCurrent(t *testing.T) {
 	w.setGone(&state.Gone{Since: w.now.Log})
 	w.expect(Preparing, ReasonHeld)
 }
+
+func TestUnreadableStandbyIsNotReplaced(t *testing.T) {
+	w := newWorld(t)
+	for id := range Standbys.All(w.View()) {
+		w.put(state.Set(Standbys.Key(id), state.Record{Data: []byte(`{"phase":7}`)}))
+	}
+	if items, _ := Step(w.View(), w.now, []string{"shop"}); !Standbys.HasUnreadable(w.View()) || len(items) > 0 {
+		t.Errorf("the planner wants %s", manifest.Canonical(items))
+	}
+}

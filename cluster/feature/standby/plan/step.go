@@ -48,6 +48,9 @@ func Step(v *state.View, now reconcile.Now, stacks []string) (items []state.Item
 		}
 		p.advance(e, want)
 	}
+	if len(missing) > 0 && Standbys.HasUnreadable(v) { // it may be the standby that seems to be missing
+		missing = nil
+	}
 	for _, s := range missing {
 		p.create(s)
 	}

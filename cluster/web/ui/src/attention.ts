@@ -1,7 +1,7 @@
 import type { Concern as Reported } from "./api/concerns";
 import type { Operation, Overview, Reason } from "./api/types";
 import { href, taskHref } from "./router";
-import { blamedTask, type Tone } from "./status";
+import type { Tone } from "./status";
 
 /** A concern as it is displayed. The server decides what is one; this file only words and links it. */
 export interface Concern {
@@ -45,9 +45,8 @@ function describeSource({ source, reason }: Reported, { sources }: Overview): Pa
 }
 
 function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
-  const { kind, subject, reason, severity, message, stack = "" } = concern;
+  const { kind, subject, reason, severity, task, stack = "" } = concern;
   const tab = (label: string, name: string) => ({ label, href: href("stacks", stack, name) });
-  const task = blamedTask(stack, { id: reason, message });
   const logs = task ? { label: "See logs", href: taskHref(task) } : tab("See logs", "logs");
   const investigate = isOnStackPage ? logs : tab("Investigate", "");
   const output = isOnStackPage && task ? { stack, task } : undefined;

@@ -1,4 +1,4 @@
-import type { ClusterNode, Reason, Service, StackState, Task } from "./api/types";
+import type { ClusterNode, Service, StackState, Task } from "./api/types";
 
 /** The colors of statuses, most urgent first. */
 export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
@@ -38,9 +38,4 @@ export function nodeStatus(node: ClusterNode) {
 
 export function findReason(stack: StackState, ...ids: string[]) {
   return stack.reasons?.find((reason) => ids.includes(reason.id));
-}
-
-/** Returns the ID of the task that a reason blames, if any. */
-export function blamedTask(stack: string, reason?: Reason) {
-  return reason?.message.match(/[\w.-]+\/[\w.-]+\.\d+\.\d+/g)?.find((id) => id.startsWith(`${stack}/`));
 }

@@ -9,6 +9,7 @@ export interface Concern {
   stack?: string;
   source?: string;
   node?: string;
+  task?: string;
 }
 
 declare module "./types" {

@@ -1,0 +1,29 @@
+package converge
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// summaries describe failures by reason ID. The reasons of images are those of package worker.
+var summaries = map[string]string{
+	ReasonOOM:       "out of memory",
+	ReasonUnhealthy: "health check",
+	"image.missing": "no such image or tag",
+	"image.denied":  "denied access",
+}
+
+// Blame returns the cause of a failure that is due to a task with the given report.
+func Blame(task string, r state.Report) state.Cause {
+	id := cmp.Or(r.Reason.ID, r.Ended.ID)
+	if id == ReasonAttempts || id == ReasonCrashLoop {
+		id = r.Ended.ID
+	}
+	cause := state.Cause{Task: task, Summary: summaries[id]}
+	if id == ReasonExit || id == "" && r.Phase == state.PhaseFailed {
+		cause.Summary = fmt.Sprintf("exited with code %d", r.ExitCode)
+	}
+	return cause
+}
