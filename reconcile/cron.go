@@ -158,21 +158,21 @@ func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedul
 		r.plan.wakeAt(r.name, end)
 		return state.Reason{}
 	}
-	because := t.Report.Reason.Message
+	because := t.Report.Reason
 	if r.isNodeAbsent(t.Node) {
-		because = "it was on " + describeAbsentNode(r.v, t.Node)
+		because = state.Reason{Message: "it was on " + describeAbsentNode(r.v, t.Node)}
 	}
 	return missedRunReason(t.Tick, sched, because)
 }
 
 // missedRunReason explains why a tick has no run.
-func missedRunReason(tick time.Time, sched *manifest.Schedule, because string) state.Reason {
+func missedRunReason(tick time.Time, sched *manifest.Schedule, because state.Reason) state.Reason {
 	why := fmt.Sprintf("the run scheduled for %s did not start within its startingDeadline of %s",
 		tick.Format(timeLayout), sched.StartingDeadline)
-	if because != "" {
-		why += ": " + because
+	if because.Message != "" {
+		why += ": "
 	}
-	return state.Reason{ID: ReasonMissed, Message: why}
+	return passOn(ReasonMissed, why, because)
 }
 
 // dueTick returns the tick that should start a run now, or the zero time.
@@ -262,11 +262,11 @@ func (r *cronRun) startRun(tick time.Time) {
 			end := tick.Add(limit)
 			if !r.now.Wall.Before(end) {
 				r.markTicksHandled(r.svc.Ticks.Of, tick)
-				because := ""
+				var because state.Reason
 				if isUnschedulable(r.svc.Reason) {
-					because = r.svc.Reason.Message
+					because = r.svc.Reason
 				} else if before := r.activeRun(); before != "" && sched.Concurrency == manifest.ConcurrencyForbid {
-					because = before + " is still running"
+					because = ofTask(before, state.Reason{Message: before + " is still running"})
 				}
 				r.svc.Reason = missedRunReason(tick, sched, because)
 				r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})

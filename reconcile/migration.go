@@ -98,6 +98,9 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		if svc.BadReason.Message != "" {
 			cause = " (" + svc.BadReason.Message + ")"
 		}
+		if svc.BadReason.Cause.Task != "" { // the first failure is the one to look at
+			why.Cause = svc.BadReason.Cause
+		}
 		why.Message = fmt.Sprintf("rollback failed: the update to %s failed first%s, "+
 			"then the previous version did (%s); "+
 			"run `gitopsctl retry %s` to deploy the update again, or push a fix", svc.BadRevision, cause, why.Message,

@@ -27,10 +27,11 @@ func OfStack(why state.Reason) bool {
 	return why.ID == ReasonStackOrder || why.ID == ReasonDependedOn && why.IsOfOtherStack()
 }
 
-func dependencyFailed(code state.CauseCode, dependency, problem string) state.Reason {
-	return state.Reason{
-		ID: ReasonDependedOn, Message: dependency + ", which it depends on, " + problem, Cause: state.Cause{Code: code},
-	}
+// dependencyFailed passes the problem of a dependency on, with its cause.
+func dependencyFailed(code state.CauseCode, dependency string, problem state.Reason) state.Reason {
+	why := problem.Restate("%s, which it depends on, %s", dependency, problem.Message)
+	why.ID, why.Cause.Code = ReasonDependedOn, code
+	return why
 }
 
 // Gate returns the reason why a task cannot start yet, or an empty reason if it can. It implements
@@ -78,7 +79,7 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 		}
 		if r.ID != "" {
 			if why := stallReason(o.Value); why.ID != "" {
-				return dependencyFailed(state.CauseOtherStack, sentence.OtherStack+other, why.Message)
+				return dependencyFailed(state.CauseOtherStack, sentence.OtherStack+other, state.Reason{Message: why.Message})
 			}
 			return r
 		}
@@ -123,7 +124,7 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	case !ok && dep.Optional:
 		return state.Reason{}
 	case !ok:
-		return dependencyFailed(state.CauseOwnStack, dep.Service, "does not exist")
+		return dependencyFailed(state.CauseOwnStack, dep.Service, state.Reason{Message: "does not exist"})
 	case spec.Value.Service.Schedule != nil: // scheduled jobs are not waited for
 		return state.Reason{}
 	case scaledToZero && spec.Value.Service.Mode == manifest.Replicated: // as in Compose: there is nothing to wait for
@@ -172,9 +173,10 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	// A failed task may still be replaced while the rollout is in progress.
 	switch step := svc.Value.Step; {
 	case step == state.StepPaused:
-		return dependencyFailed(state.CauseOwnStack, dep.Service, "stalled: "+svc.Value.Reason.Message)
+		why := svc.Value.Reason
+		return dependencyFailed(state.CauseOwnStack, dep.Service, why.Restate("stalled: %s", why.Message))
 	case step == state.StepDone && failed.ID != "":
-		return dependencyFailed(state.CauseOwnStack, dep.Service, "failed: "+failed.Message)
+		return dependencyFailed(state.CauseOwnStack, dep.Service, failed.Restate("failed: %s", failed.Message))
 	}
 	return reasonf(ReasonDependency, "waits for %s (%s)", dep.Service, dep.Condition)
 }
