@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -132,4 +133,23 @@ func TestSnapshotWithNothingNewIsNoWarning(t *testing.T) {
 	if !routine("failed to take snapshot", []any{"error", raft.ErrNothingNewToSnapshot}) {
 		t.Error("it is logged as a warning")
 	}
+}
+
+// A build refuses to start from a snapshot of a newer format. From the log alone, it would halt at the first newer entry
+// and run the tasks of that time.
+func TestANewFormatGetsASnapshot(t *testing.T) {
+	s := start(t, Options{Dir: t.TempDir()})
+	s.put(1)
+	raise := event(2)
+	raise.Format = state.Format
+	res, err := s.Propose(t.Context(), raise)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, patience, func() error {
+		if list, err := s.snaps.List(); err != nil || len(list) != 1 || list[0].Index < res.Index {
+			return fmt.Errorf("%d snapshots (%w) after the format rose in entry %d", len(list), err, res.Index)
+		}
+		return nil
+	})
 }

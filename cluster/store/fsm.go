@@ -18,12 +18,15 @@ import (
 type fsm struct {
 	state   *state.State
 	applied uint64                     // index of the last entry taken
+	format  int                        // of the log after that entry
 	view    atomic.Pointer[state.View] // what everyone else sees
 	halt    atomic.Pointer[error]
 	lull    lull
 
 	since atomic.Uint64 // index that the newest snapshot ends at
 	bytes atomic.Int64  // of the commands applied after it
+	// raised is the index of the last entry that raised the log format.
+	raised atomic.Uint64
 
 	turn sync.Mutex // held while the state changes, and while a request is looked up in it
 
@@ -32,7 +35,7 @@ type fsm struct {
 }
 
 func newFSM(now func() time.Time) *fsm {
-	f := &fsm{state: state.New(), lull: lull{now: now}}
+	f := &fsm{state: state.New(), format: 1, lull: lull{now: now}}
 	f.view.Store(f.state.View())
 	return f
 }
@@ -60,6 +63,10 @@ func (f *fsm) take(entry *raft.Log) answer {
 		return answer{err: err}
 	}
 	f.applied = entry.Index
+	if format := f.state.View().Format; format > f.format {
+		f.format = format
+		f.raised.Store(entry.Index)
+	}
 	f.bytes.Add(int64(len(entry.Data)))
 	return answer{res: res}
 }
@@ -148,7 +155,7 @@ func (f *fsm) Restore(file io.ReadCloser) error {
 		return err
 	}
 	f.turn.Lock()
-	f.state, f.applied = s, s.View().Index
+	f.state, f.applied, f.format = s, s.View().Index, s.View().Format
 	f.turn.Unlock()
 	f.halt.Store(nil)
 	f.bytes.Store(0)

@@ -398,8 +398,13 @@ func (s *Store) compact(ctx context.Context, r *raft.Raft) {
 	}
 }
 
+// due reports whether to take a snapshot. A new log format needs one at once: an older build refuses to start from it,
+// whereas with the log alone it would halt at the first newer entry and run the tasks of that time.
 func (s *Store) due(r *raft.Raft) bool {
 	applied := r.AppliedIndex()
+	if raised := s.fsm.raised.Load(); s.fsm.since.Load() < raised && applied >= raised {
+		return true
+	}
 	return applied-min(s.fsm.since.Load(), applied) >= s.opts.SnapshotEntries || s.fsm.bytes.Load() >= s.opts.SnapshotBytes
 }
 
