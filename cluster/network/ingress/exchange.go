@@ -33,7 +33,8 @@ type exchange struct {
 	isLast       bool        // the connection is closed after the response
 
 	holdsSlot bool
-	try       try // the latest
+	try       try          // the latest
+	answer    responseBody // of that try, if its status is 200
 	retries   int
 	status    int
 	written   int64
@@ -118,6 +119,7 @@ func (x *exchange) finish() {
 		return
 	}
 	x.countTrailerError()
+	x.countUnanswered()
 	x.try.end()
 	if x.holdsSlot {
 		<-x.route.slots

@@ -83,6 +83,9 @@ func (x *exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	x.setSession()
+	if r := x.try.response; r.StatusCode == http.StatusOK && !x.route.H2C { // gRPC reports its errors in trailers
+		x.answer.ReadCloser, r.Body = r.Body, &x.answer
+	}
 	if x.route.H2C && x.try.response.Header["Grpc-Status"] != nil {
 		x.try.response.ContentLength = 0 // a flush would split gRPC's trailers-only response
 	}

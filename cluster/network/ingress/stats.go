@@ -9,6 +9,7 @@ type routeCounters struct {
 	responses          [5]atomic.Uint64
 	microseconds       atomic.Int64
 	retries, ejections atomic.Uint64
+	unanswered         atomic.Uint64
 }
 
 func (c *routeCounters) observe(status int, elapsed time.Duration) {
@@ -50,6 +51,7 @@ func (p *Proxy) Stats() Stats {
 	}
 	for id, c := range config.counters {
 		r := RouteStats{Service: id.service, URL: id.name, Retries: c.retries.Load(), Ejections: c.ejections.Load()}
+		r.Unanswered = c.unanswered.Load()
 		r.Seconds = float64(c.microseconds.Load()) / 1e6
 		for class := range c.responses {
 			r.Responses[class] = c.responses[class].Load()

@@ -134,6 +134,8 @@ type RouteStats struct {
 	Responses          [5]uint64 // 1xx to 5xx
 	Seconds            float64
 	Retries, Ejections uint64
+	// Unanswered counts the responses other than 5xx that broke off, or whose clients gave up waiting for the task.
+	Unanswered uint64 `json:",omitempty"`
 }
 
 // Sample counts the tries sent to one version, so that retries do not hide its errors.

@@ -1,7 +1,10 @@
 package ingress
 
 import (
+	"bufio"
+	"io"
 	"math"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -203,5 +206,40 @@ func TestHangingRequestsCountAgainstTheVersion(t *testing.T) {
 	wait.Until(t, 30*time.Second, "an abandoned request", canaryHas(0, 1))
 	if n := r.Stats().Routes[0].Ejections; n > 0 {
 		t.Errorf("a client caused %d ejections", n)
+	}
+}
+
+func TestResponsesThatStallOrBreakOffCountAgainstTheVersion(t *testing.T) {
+	const sized, chunked = "Content-Length: 10\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n"
+	for name, c := range map[string]struct {
+		response string
+		hangs    bool
+		want     uint64
+	}{
+		"stalls after its header":    {sized, true, 1},
+		"stalls before any chunk":    {chunked, true, 1},
+		"breaks off":                 {sized + "half", false, 1},
+		"is complete":                {sized + "0123456789", false, 0},
+		"is a stream that pauses":    {chunked + "2\r\nhi\r\n", true, 0},
+		"waits for its first events": {"Content-Type: text/event-stream\r\n" + chunked, true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			canary := serveRaw(t, func(conn net.Conn, in *bufio.Reader, _ *http.Request) {
+				io.WriteString(conn, "HTTP/1.1 200 OK\r\n"+c.response)
+				if c.hangs {
+					in.ReadByte() // until the proxy gives up
+				}
+			})
+			r := newRig(t, canaryTable(manifest.Route{Host: "a.test"}, echo(t, "stable"), canary, 100))
+			client, in := r.raw("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n")
+			client.SetDeadline(time.Now().Add(3 * minStall))
+			io.Copy(io.Discard, in)
+			client.Close()
+			wait.Until(t, 30*time.Second, "the request to end", func() bool { return r.Stats().Routes[0].Responses[1] == 1 })
+			if s := r.Stats(); s.Versions["canary"].Errors != c.want || s.Routes[0].Unanswered != c.want || s.Routes[0].Ejections > 0 {
+				t.Errorf("got %+v and %+v, want %d errors", s.Versions["canary"], s.Routes[0], c.want)
+			}
+		})
 	}
 }
