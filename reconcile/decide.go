@@ -167,6 +167,8 @@ type stackRun struct {
 
 	gangs map[string]*gangPlan // built on first use
 
+	answers answers
+
 	awaitsSnapshot bool // no update may start; see isSnapshotAwaited
 }
 
@@ -213,7 +215,10 @@ func (s *stackRun) decideRank(rank int) {
 		s.removeStack()
 	case s.services != nil && !s.revertHandover():
 		s.prune()
-		s.updateOutcome()
+		s.checkRoutes()
+		if !s.revertUnanswered() {
+			s.updateOutcome()
+		}
 	}
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
 		s.plan.Items = append(s.plan.Items, append(s.relocations, state.PutRef(s.name, s.entry.Version, &s.next)))

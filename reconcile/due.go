@@ -60,6 +60,9 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		set[name] = true
 		stacks = append(stacks, name)
 	}
+	for _, name := range stacksWithChangedRouteFaults(v, decided) {
+		set[name] = true
+	}
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
 		for _, stack := range ix.serviceIndex().watch {
 			set[stack.Name] = true

@@ -110,6 +110,7 @@ func (s *stackRun) updateOutcome() {
 		ID:      ReasonDone,
 		Message: "every service is healthy",
 	}, manifest.Revision{}
+	isOpen := o.Kind == "" || o.Kind == state.Stalled // a later outage changes the health, not the result
 	switch {
 	case r.pending:
 		if resumable := o.Reason.ID == ReasonPolicy || awaitsData(o.Reason) && !s.stillAwaitsData() ||
@@ -131,6 +132,10 @@ func (s *stackRun) updateOutcome() {
 		if s.next.Stable != nil {
 			why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, s.next.Stable.Release)
 		}
+	case isOpen && s.answers.failure.ID != "":
+		kind, why = state.Stalled, s.explainUnanswered()
+	case isOpen && s.answers.isPending:
+		return
 	}
 	if o.Kind == kind {
 		rollbackFailed := r.stalled != nil && r.stalled.Bad != ""
@@ -175,6 +180,7 @@ func Follow(s *state.Stack, to state.Applied, now time.Time) {
 		last := s.Outcome
 		back := slices.ContainsFunc(s.History, func(o state.Outcome) bool { return o.Revision == last.Revision })
 		switch {
+		case isUnanswered(last.Reason): // it never served
 		case stalledByOutage(s), isStableStalled(s) && !back: // for example, a manual job run failed
 			last.Kind, last.Reason = state.Deployed, state.Reason{}
 		case last.Kind == "":
@@ -189,6 +195,6 @@ func Follow(s *state.Stack, to state.Applied, now time.Time) {
 			s.History = slices.Delete(s.History, oldest, oldest+1)
 		}
 	}
-	s.Applied, s.Back, s.Banned = &to, nil, nil
+	s.Applied, s.Back, s.Banned, s.Down = &to, nil, nil, state.Reason{}
 	s.Outcome = state.Outcome{Revision: to.Revision, Release: to.Release, Started: now}
 }

@@ -25,6 +25,7 @@ func (s *stackRun) prune() {
 			s.deleteStoppedTasks(name)
 			continue
 		}
+		s.answers.isPruning = s.answers.isPruning || !e.Value.Removing
 		s.removeService(name, reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
 }

@@ -60,6 +60,9 @@ func TestReconcile(t *testing.T) {
 			if format < state.Format && strings.HasSuffix(path, "many-tasks") { // it is slow, and about sizes only
 				continue
 			}
+			if format < state.AnswersFormat && strings.Contains(path, "answers/") {
+				continue
+			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
 			w.format = format
 			datadriven.RunTest(t, path, w.run)
@@ -82,6 +85,9 @@ type world struct {
 	out    strings.Builder
 
 	memory map[string]autoscale.Memory // by service
+
+	sockets map[string]string // by task; see describeSockets
+	kills   map[string]int    // by task
 }
 
 func (w *world) view() *state.View { return w.state.View() }
@@ -388,6 +394,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 			}
 		}
 		w.propose(p)
+	case "errors", "answers", "listen", "kills", "down":
+		w.runAnswersCommand(d, arg)
 	default:
 		w.runDataCommand(d, arg)
 	}
@@ -541,6 +549,7 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 		}
 	}
 	runsOn(&in, d.CmdArgs)
+	addRoutes(&in, d.CmdArgs)
 	for _, r := range []reconcile.Relation{reconcile.RelationRewind, reconcile.RelationDiverged, reconcile.RelationUnknown} {
 		if d.HasArg(string(r)) {
 			in.Relation = r
@@ -725,7 +734,7 @@ func (w *world) settleFor(span time.Duration, show bool) {
 	began := w.now
 	for range 10_000 {
 		p := w.decide()
-		if show && !p.Empty() {
+		if show && !p.Empty() && !w.onlyTracksDowntime(p) {
 			w.say("after %s:", w.now.Sub(began))
 			w.steps(p)
 		}
@@ -803,6 +812,7 @@ func (w *world) nodes() bool {
 		default:
 			r.Phase, r.Health = state.PhaseRunning, state.HealthHealthy
 		}
+		w.describeSockets(&r, e.Value)
 		if old, ok := w.view().Reports.Get(id); !ok || manifest.Hash(old.Value) != manifest.Hash(r) {
 			w.put(state.Set(id, r))
 			news = true

@@ -28,6 +28,7 @@ type serviceRun struct {
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss
+	downSince     time.Time      // as stored
 	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
 	run           state.Task     // tick or request to copy into new job tasks
 
@@ -68,6 +69,8 @@ func (s *serviceRun) decideService() {
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
 	s.vips.Assign(s.v, s.key, &svc, target)
 	pins := s.trackCopies(&svc, target)
+	s.answers.hasRoutes = s.answers.hasRoutes || len(target.Routes) > 0
+	s.downSince, svc.Down, svc.DownSince = svc.DownSince, state.Reason{}, time.Time{}
 	switch {
 	case s.applyHolds(&svc, target, &item):
 	case target.Schedule != nil:
@@ -145,6 +148,10 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	old, next := s.index().spec(svc.Target), s.index().spec(want)
 	if old != nil && next != nil {
 		svc.Scale = initialScale(*svc, old, next)
+		s.answers.isPruning = s.answers.isPruning || isScaledToZero(svc, next) && !isScaledToZero(svc, old)
+	}
+	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
+		svc.Baseline = s.currentBaseline()
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
@@ -202,6 +209,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	if out.Ended {
 		s.reportRolloutEnd(*svc)
 	}
+	s.trackDowntime(svc, target, slots)
 	return item
 }
 

@@ -92,6 +92,9 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	if b.crashLoop.ID != "" && st.Health == Healthy {
 		st.Health = Degraded
 	}
+	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != ReasonPortUnused {
+		st.Health, st.Reason = worse(st.Health, Degraded), cmp.Or(st.Reason, st.Down)
+	}
 	if b.stopped.ID != "" && st.Health == Healthy {
 		st.Health, st.Reason = Suspended, cmp.Or(st.Reason, b.stopped)
 	}
@@ -167,6 +170,10 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
 	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
 		b.crashLoop = reasonf(id, "task %d: %s", t.Slot, t.Report.Reason.Message)
+	}
+	if t.Report.MemoryKills > 0 {
+		why := converge.MemoryKillsReason(b.target, &t.Report)
+		b.crashLoop = cmp.Or(b.crashLoop, why.Restate("task %d: %s", t.Slot, why.Message))
 	}
 	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
 		b.stopped = t.Report.Reason

@@ -68,6 +68,9 @@ func (s *serviceRun) gatherSlots(
 				adopt = append(adopt, t)
 			}
 		}
+		if t.Current && !absent {
+			requireEntrances(&t, &svc, target)
+		}
 		i, ok := at[t.Slot]
 		if !ok {
 			i = len(slots)

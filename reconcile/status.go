@@ -62,6 +62,8 @@ type StackStatus struct {
 	Removing  bool               `json:"removing,omitempty"`
 	// Undecided is set between the acceptance of a change and the first decision about it.
 	Undecided bool `json:"undecided,omitempty"`
+	// Down says which route answers almost only with errors, although all services run.
+	Down state.Reason `json:"down,omitzero"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -97,6 +99,8 @@ type ServiceStatus struct {
 	Asleep bool `json:"asleep,omitempty"`
 	// Joined names the services that run in its tasks through network_mode, including init containers.
 	Joined []string `json:"joined,omitempty"`
+	// Down says why clients cannot reach the service, or one of its ports.
+	Down state.Reason `json:"down,omitzero"`
 }
 
 // ScaleStatus is the autoscaling status of a service.
@@ -140,6 +144,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		Outcome:  s.Outcome,
 		Problems: s.Wanted.Problems,
 		Removing: s.Removing,
+		Down:     s.Down,
 	}
 	lastRolledBack := len(s.History) > 0 && s.History[0].Kind == state.RolledBack
 	if WentBack(s) && s.Outcome.Kind == state.Deployed && lastRolledBack {
@@ -248,6 +253,8 @@ func stackHealth(s state.Stack, st StackStatus) Health {
 		return Progressing
 	case s.Applied == nil:
 		return Missing
+	case s.Down.ID != "":
+		return Degraded
 	}
 	h := Healthy
 	for _, svc := range st.Services {

@@ -88,6 +88,15 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			out, stated = append(out, c), append(stated, svc.Reason)
 		}
 	}
+	if why := s.Down; why.ID != "" && !s.Removing {
+		key := state.ServiceKey(s.Name, why.Cause.Service)
+		c := newConcern(ConcernService, key, SeverityCritical, why)
+		c.Stack, c.Message, c.Action = s.Name, key+": "+why.Message, "see `gitopsctl logs "+s.Name+"`"
+		if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
+			c.Message, c.Action = key+": "+s.Outcome.Reason.Message, ""
+		}
+		out = append(out, c)
+	}
 	if s.Ready {
 		return out
 	}
@@ -125,7 +134,8 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			if !slices.ContainsFunc(out, isDown) || namesCommand(why.Message) && !slices.ContainsFunc(out, saysHow) {
 				add(ConcernDeployment, SeverityError, why)
 			}
-		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome:
+		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome,
+			why.ID == reconcile.ReasonRolledBack: // the whole stack has gone back
 			if !slices.ContainsFunc(out, func(c Concern) bool { return c.Kind == ConcernRollback }) {
 				add(ConcernRollback, SeverityWarning, why)
 			}
@@ -160,7 +170,14 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 	isUnhealthy := svc.Health == reconcile.Degraded || svc.Health == reconcile.Missing
 	cannotStart := svc.Reason.ID == reconcile.ReasonNoPlace && svc.Health != reconcile.Healthy ||
 		task != nil && (task.Report.Retry || task.Report.Phase == state.PhaseUnknown)
+	isExplained := svc.Step == state.StepPaused && isDown // the reason of the pause says more
 	switch {
+	case svc.Down.ID != "" && svc.Down.ID != reconcile.ReasonPortUnused && !isExplained:
+		why := svc.Down
+		if svc.Step == state.StepPaused {
+			why = svc.Reason
+		}
+		c.Severity, c.Reason, c.Task, c.Message = SeverityCritical, why.ID, why.Task(stack.Name), key+": "+why.Message
 	case isUnhealthy, cannotStart: // a rollout that cannot start a task is Progressing until its deadline
 		if isDown {
 			c.Severity = SeverityCritical
@@ -173,6 +190,8 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 	case svc.Drifted > 0:
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+stack.Name+"`"
 	case svc.Reason.ID == reconcile.ReasonUnmeasured:
+	case svc.Down.ID != "":
+		c.Reason, c.Message = svc.Down.ID, key+": "+svc.Down.Message
 	default:
 		return Concern{}, false
 	}
@@ -181,8 +200,14 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 
 // IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
 func (c Concern) IsCrash() bool {
-	crashes := []string{converge.ReasonExit, converge.ReasonOOM, converge.ReasonUnhealthy, converge.ReasonCrashLoop}
+	crashes := []string{converge.ReasonExit, converge.ReasonOOM, converge.ReasonUnhealthy, converge.ReasonCrashLoop,
+		converge.ReasonMemoryKills}
 	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && slices.Contains(crashes, c.Reason)
+}
+
+// IsOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
+func (c Concern) IsOutage() bool {
+	return c.Severity == SeverityCritical && c.Reason != reconcile.ReasonStopped || c.IsCrash()
 }
 
 // failingTask returns the task that best explains why a service is not healthy, or nil.

@@ -102,7 +102,9 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.collectCluster(v, gauge)
 	stacks := map[[2]string]int{}
 	evidence := GatherEvidence(v, m.backend)
-	m.collectConcerns(evidence, v, gauge)
+	concerns := Concerns(evidence)
+	degradeStacks(evidence.Stacks, concerns)
+	m.collectConcerns(concerns, v, gauge)
 	for _, st := range evidence.Stacks {
 		stacks[[2]string{string(st.Sync), string(st.Health)}]++
 		collectStack(v, st, gauge)
@@ -125,10 +127,10 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *metrics) collectConcerns(e Evidence, v *state.View, gauge func(*prometheus.Desc, int, ...string)) {
+func (m *metrics) collectConcerns(concerns []Concern, v *state.View, gauge func(*prometheus.Desc, int, ...string)) {
 	isStale, self := quorumOf(v, m.backend).lost, nodeName(v, m.node)
 	counts := map[[5]string]int{}
-	for _, c := range Concerns(e) {
+	for _, c := range concerns {
 		// A node without a leader must not keep alerts firing that the rest of the cluster has resolved.
 		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == evictedCondition || c.Kind == ConcernNode && c.Node == self
 		if !c.Inherited && (isFirstHand || !isStale) {

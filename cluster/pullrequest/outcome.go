@@ -34,6 +34,9 @@ const (
 	labelKept       = "Kept"
 )
 
+// labelDown marks a stack whose clients get no answers, during its rollout or soon after it.
+const labelDown = "Down"
+
 // sign returns the symbol of a result and its rank, worst first.
 func (r result) sign() (sign string, rank int) {
 	if r.label == labelSuperseded || r.label == labelKept {
@@ -250,6 +253,11 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 			return out, err
 		}
 		out.why = keptServices(v, o.Release, stack)
+		isWatched := o == e.Value.Outcome && r.leader.Now().Log.Before(o.Ended.Add(reconcile.AnswerWatch))
+		if isWatched { // its first requests may still fail
+			out = unlessDown(v, out)
+			out.isFinal = false
+		}
 		return r.unlessSuperseded(ctx, v, p, o.Revision.Commit, out)
 	}
 	out := currentResult(v, stack)
@@ -259,10 +267,21 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 	case out.label == string(api.EndDeployed):
 		out = finalResult(stack, "Already running", "The stack ran this version before the merge.")
 	case !out.isFinal:
-		return out, nil
+		return unlessDown(v, out), nil
 	}
 	src, _ := v.Sources.Get(r.source)
 	return r.unlessSuperseded(ctx, v, p, src.Value.Accepted.Commit, out)
+}
+
+// unlessDown turns a result into a failure while clients cannot reach its stack.
+func unlessDown(v *state.View, out result) result {
+	status, _ := reconcile.StatusOf(v, out.stack)
+	for _, c := range api.Concerns(api.Evidence{Stacks: []reconcile.StackStatus{status}}) {
+		if c.IsOutage() && out.check != forge.Failure {
+			out.check, out.label, out.why = forge.Failure, labelDown, c.Subject+": "+publicReason(c.AsReason())
+		}
+	}
+	return out
 }
 
 // unlessSuperseded returns the result of a commit that contains the merge, if the stack is the same in both.

@@ -80,6 +80,7 @@ func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Front
 		Controllers: []control.Controller{
 			control.OnNode("ingress", r.runNode),
 			control.OnNode("route-probes", r.runProbes),
+			control.OnNode("route-errors", r.runErrorCounter),
 			control.OnLeader("certificates", r.runIssuer),
 			control.OnNode("wake-requests", r.runWakeRequests),
 			control.OnLeader("wake", r.runWaker),

@@ -37,6 +37,7 @@ type Config struct {
 	RunDir       string // files of running tasks; lost at a reboot
 	LogDir       string // log files of tasks
 	CgroupParent string // absolute path that contains each container's cgroup
+	ProcDir      string // mount point of procfs; "" = the sockets of tasks are not reported
 	PluginDir    string // sockets of volume plugins; "" = Docker's directory
 	Domain       string // search domain of tasks, such as svc.internal
 

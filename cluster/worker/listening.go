@@ -29,9 +29,11 @@ func isListening(procNet string, exposed []string, hostNetwork bool) bool {
 		slices.ContainsFunc(listeners(filepath.Join(procNet, "tcp6")), isReachable)
 }
 
-// listeners returns the listening sockets in a /proc/net/tcp table, or none if it cannot be read.
+// listeners returns the sockets that wait for any client in a table such as /proc/net/tcp or udp6, or none if it
+// cannot be read.
 func listeners(table string) []netip.AddrPort {
-	const stateListen = "0A"
+	const stateListen, stateUnconnected = "0A", "07"
+	isUDP := strings.HasPrefix(filepath.Base(table), "udp")
 	f, err := os.Open(table)
 	if err != nil {
 		return nil
@@ -42,8 +44,11 @@ func listeners(table string) []netip.AddrPort {
 	rows.Scan() // header
 	for rows.Scan() {
 		fields := strings.Fields(rows.Text())
-		if len(fields) < 4 || fields[3] != stateListen {
-			break // the kernel lists listeners first
+		if len(fields) < 4 || !isUDP && fields[3] != stateListen {
+			break // the kernel lists TCP listeners first
+		}
+		if isUDP && fields[3] != stateUnconnected {
+			continue
 		}
 		var raw []byte
 		var port uint16

@@ -14,9 +14,10 @@ import (
 // taskMemory is converge's memory of a task, with its running checks.
 type taskMemory struct {
 	converge.Memory
-	checks map[checkKind]*runningCheck
-	images map[string]Image
-	ended  int // newest attempt whose exit is in Ends
+	checks  map[checkKind]*runningCheck
+	images  map[string]Image
+	sockets *socketWatch // nil unless the task runs and its sockets are reported
+	ended   int          // newest attempt whose exit is in Ends
 	// joinedOOM is when a joined service last ran out of memory.
 	joinedOOM time.Time
 
@@ -41,6 +42,7 @@ func (w *Worker) forgetUnassigned(assigned map[string]*converge.Assignment) {
 	for id, m := range w.memory {
 		if assigned[id] == nil && !m.Busy && !m.Network { // kept until the task is reaped
 			m.stopChecks()
+			m.stopSocketWatch()
 			delete(w.memory, id)
 			w.health.forget(id)
 		}
@@ -54,12 +56,12 @@ func (w *Worker) recordExits(assigned map[string]*converge.Assignment) {
 		if a != nil && converge.RestartsAlone(&a.Spec, c.Name) {
 			if c.OOM && c.Exited.After(m.joinedOOM) {
 				m.joinedOOM = c.Exited
-				w.health.countOOMKill(c.Task)
+				w.health.countOOMKills(c.Task, 1)
 			}
 		} else if a != nil && c.Attempt > m.ended && c.Ends(&a.Spec) {
 			m.ended, m.Ends = c.Attempt, append(m.Ends, c.Exited)
 			if c.OOM {
-				w.health.countOOMKill(c.Task)
+				w.health.countOOMKills(c.Task, 1)
 			}
 			m.NoteExit(c)
 		}

@@ -15,7 +15,14 @@ import (
 func (w *Worker) watchRuntime(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.post(ctx, func() { w.dirty = true })
-		err := w.cfg.Runtime.Watch(ctx, func(e Event) { w.post(ctx, func() { w.markChanged(e.ID) }) })
+		err := w.cfg.Runtime.Watch(ctx, func(e Event) {
+			w.post(ctx, func() {
+				if e.Kind == EventOOM {
+					w.noteMemoryEvent(e.ID)
+				}
+				w.markChanged(e.ID)
+			})
+		})
 		if ctx.Err() != nil {
 			return
 		}

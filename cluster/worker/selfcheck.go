@@ -132,20 +132,20 @@ func (w *Worker) publishNetworkHealth() {
 	w.health.network.Store(h)
 }
 
-// OOMKills returns how often each task of this node ran out of memory since the agent started.
+// OOMKills returns how many processes of each task on this node were killed for lack of memory since the agent started.
 func (w *Worker) OOMKills() map[string]int {
 	w.health.mu.Lock()
 	defer w.health.mu.Unlock()
 	return maps.Clone(w.health.oomKills)
 }
 
-func (h *selfCheck) countOOMKill(task string) {
+func (h *selfCheck) countOOMKills(task string, n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.oomKills == nil {
 		h.oomKills = map[string]int{}
 	}
-	h.oomKills[task]++
+	h.oomKills[task] += n
 }
 
 func (h *selfCheck) forget(task string) {

@@ -35,6 +35,7 @@ type Worker struct {
 	containersByID map[string]Container    // as last observed
 	memory         map[string]*taskMemory  // by task
 	lastReports    map[string]state.Report // by task, from the last pass
+	memoryKills    map[string]*memoryKills // by container ID
 	pendingEvents  []state.Event           // not yet proposed to the log
 	dirty          bool                    // any container may have changed
 	touched        map[string]bool         // IDs of containers that may have changed
@@ -65,7 +66,7 @@ func New(cfg Config) *Worker {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
-		touched: map[string]bool{},
+		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
 	}
 }
@@ -226,6 +227,8 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.reportFailedReloads()
 	w.reportImageVolumes(view, assigned)
 	w.reportDockerFacts(view, assigned)
+	w.reportSockets(ctx, group, view, assigned)
+	out.Wake = earliest(out.Wake, w.reportMemoryKills(ctx, group, view, assigned, now))
 	w.makeReachable(ctx, view, assigned)
 	w.publishNetworkHealth()
 	w.forgetUnassigned(byID)

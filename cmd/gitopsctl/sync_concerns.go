@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 )
 
 // A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart.
@@ -28,7 +27,7 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
 	down = map[string]bool{}
 	for _, concern := range concernsFrom(concerns, api.SeverityWarning) {
-		if isOutage(concern) && !down[concern.Stack] {
+		if concern.IsOutage() && !down[concern.Stack] {
 			down[concern.Stack], deployed[concern.Stack].Reason = true, concern.AsReason()
 		} else {
 			c.note("WARNING: %s", reason(concern.AsReason()))
@@ -37,16 +36,11 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	return down, err
 }
 
-// isOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
-func isOutage(concern api.Concern) bool {
-	return concern.Severity == api.SeverityCritical && concern.Reason != reconcile.ReasonStopped || concern.IsCrash()
-}
-
 // confirmedConcerns is like settledConcerns, but also waits until the nodes have applied and probed the routes. They
 // are asked second, so that their confirmation includes new certificates.
 func (c *cli) confirmedConcerns(ctx context.Context, selected func(api.Concern) bool) ([]api.Concern, error) {
 	concerns, err := c.settledConcerns(ctx, selected)
-	if err != nil || slices.ContainsFunc(concerns, isOutage) {
+	if err != nil || slices.ContainsFunc(concerns, api.Concern.IsOutage) {
 		return concerns, err
 	}
 	var routes api.RouteConfirmation
@@ -86,7 +80,7 @@ func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bo
 				c.note("%s: waiting: %s", concern.Stack, cleanLine(concern.Message))
 			}
 		}
-		isDown := slices.ContainsFunc(concerns, isOutage)
+		isDown := slices.ContainsFunc(concerns, api.Concern.IsOutage)
 		if isDown {
 			outages++
 		}

@@ -81,6 +81,7 @@ func (d *daemon) workerConfig() worker.Config {
 		Network:      d.nets,
 		DataRoot:     d.config.Record.DataRoot,
 		RunDir:       d.opts.runDir,
+		ProcDir:      "/proc",
 		LogDir:       filepath.Join(d.opts.dataDir, "logs"),
 		CgroupParent: "/" + d.opts.namespace(),
 		PluginDir:    d.opts.pluginDir,

@@ -21,7 +21,10 @@ func Blame(task string, r state.Report) state.Cause {
 	if id == ReasonAttempts || id == ReasonCrashLoop {
 		id = r.Ended.ID
 	}
-	cause := state.Cause{Task: task, Summary: summaries[id]}
+	cause := state.Cause{Task: task, Summary: cmp.Or(r.Reason.Cause.Summary, summaries[id])}
+	if r.Reason.Cause.Code == state.CauseNeverPassed {
+		cause.Summary = summaries[ReasonUnhealthy]
+	}
 	if id == ReasonExit || id == "" && r.Phase == state.PhaseFailed {
 		cause.Summary = fmt.Sprintf("exited with code %d", r.ExitCode)
 	}

@@ -54,6 +54,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
 			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
+			rep.Reason.Cause.Code = state.CauseNeverPassed
 		}
 	}
 	hasReadiness := slices.ContainsFunc(p.a.Spec.Containers, func(c manifest.Container) bool { return c.Readiness != nil })

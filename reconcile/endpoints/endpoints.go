@@ -9,6 +9,7 @@ package endpoints
 import (
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -39,8 +40,10 @@ type Task struct {
 	*state.Task
 	Manifest *manifest.Service
 
-	fitness fitness
-	avoided bool
+	fitness    fitness
+	avoided    bool
+	failsCheck bool // it runs, has no readiness check, and its health check has failed
+	isClosed   bool // it listens on none of its published ports
 }
 
 // Addr returns the task's address on a network, or the zero Addr if it has none.
@@ -92,12 +95,12 @@ func Find(v *state.View, o Observer, key string) Service {
 			s.Manifest = spec
 		}
 		t := &v.Tasks.Ref(id).Value
-		s.Tasks = append(s.Tasks, Task{
-			Task:     t,
-			Manifest: spec,
-			fitness:  o.rate(v, s.Service, t),
-			avoided:  slices.Contains(o.Avoid, t.Node),
-		})
+		task := Task{Task: t, Manifest: spec, avoided: slices.Contains(o.Avoid, t.Node)}
+		if report, logged, isCandidate := o.reportOf(v, s.Service, t); isCandidate {
+			task.fitness = rate(s.Service, t, &report, logged.Ready())
+			task.failsCheck, task.isClosed = failsCheck(spec, &report), isClosed(spec, &report)
+		}
+		s.Tasks = append(s.Tasks, task)
 	}
 	return s
 }
@@ -109,22 +112,37 @@ func specOf(v *state.View, hash string) *manifest.Service {
 	return nil
 }
 
-// rate returns the fitness of a task. A local task is ready only if the Raft log and the node agree.
-func (o Observer) rate(v *state.View, svc *state.Service, t *state.Task) fitness {
+// reportOf returns the newest report of a task that may get traffic, and the one in the Raft log.
+func (o Observer) reportOf(v *state.View, svc *state.Service, t *state.Task) (newest, logged state.Report, ok bool) {
 	if t.Desired != state.DesiredRun || slices.Contains(svc.Aside, t.Spec) {
-		return excluded
+		return newest, logged, false
 	}
-	logged, _ := v.Reports.Get(t.ID)
-	report := logged.Value
+	e, _ := v.Reports.Get(t.ID)
 	if t.Node == o.Node {
-		report = o.Reports[t.ID]
-	} else if n := v.Nodes.Ref(t.Node); n == nil || n.Value.Gone != nil {
-		return excluded
+		return o.Reports[t.ID], e.Value, true
 	}
+	n := v.Nodes.Ref(t.Node)
+	return e.Value, e.Value, n != nil && n.Value.Gone == nil
+}
+
+func failsCheck(spec *manifest.Service, r *state.Report) bool {
+	hasFailed := r.Health == state.HealthUnhealthy || r.Reason.Cause.Code == state.CauseNeverPassed
+	return r.Running() && hasFailed &&
+		!slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.Readiness != nil })
+}
+
+func isClosed(spec *manifest.Service, r *state.Report) bool {
+	return r.Sockets != nil && len(spec.Ports) > 0 && !slices.ContainsFunc(spec.Ports, func(p manifest.Port) bool {
+		return slices.Contains(r.Sockets.Open, strconv.Itoa(int(p.Target))+"/"+p.Proto())
+	})
+}
+
+// rate returns the fitness of a task. A local task is ready only if the Raft log and the node agree.
+func rate(svc *state.Service, t *state.Task, report *state.Report, isLoggedReady bool) fitness {
 	switch {
 	case svc.Balanced && report.Phase == state.PhaseComplete:
 		return excluded
-	case report.Ready() && logged.Value.Ready():
+	case report.Ready() && isLoggedReady:
 		return ready
 	case !svc.Balanced:
 		return excluded

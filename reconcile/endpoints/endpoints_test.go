@@ -46,6 +46,10 @@ func observe(t *testing.T, services ...service) (*state.View, []endpoints.Servic
 				report.Health, task.Done = state.Health(condition), time.Unix(1, 0).UTC()
 			case "created", "failed", "complete":
 				report = state.Report{Phase: state.Phase(condition)}
+			case "never-passed":
+				report.Health, report.Reason.Cause.Code = state.HealthStarting, state.CauseNeverPassed
+			case "closed":
+				report.Sockets = &state.Sockets{}
 			case "stopping":
 				task.Desired = state.DesiredStop
 			case "aside":
@@ -94,6 +98,11 @@ func TestPublish(t *testing.T) {
 		"forwards":              {[]service{remote}, "s/a [10.0.2.1]"},
 		"prefers local tasks":   {[]service{{tasks: "1:ready 2:ready"}}, "s/a [10.0.1.1]"},
 		"local task not ready":  {[]service{{tasks: "1:starting 2:ready"}}, "s/a [10.0.2.2]"},
+		"all fail their check":  {[]service{{tasks: "1:unhealthy 1:never-passed 1:starting"}}, "s/a [10.0.1.1 10.0.1.2]"},
+		"only remote, failing":  {[]service{{tasks: "2:unhealthy 3:unhealthy"}}, "s/a [10.0.2.1]"},
+		"one passes its check":  {[]service{{tasks: "1:unhealthy 2:ready"}}, "s/a [10.0.2.2]"},
+		"readiness check fails": {[]service{{tasks: "1:unready"}}, "s/a []"},
+		"not listening yet":     {[]service{{tasks: "1:closed 2:ready"}}, "s/a [10.0.2.2]"},
 		"host mode":             {[]service{{tasks: "1:starting 2:ready", port: host}}, "s/a []"},
 		"bound to an address":   {[]service{{tasks: "2:ready", port: bound}}, ""},
 		"not enabled":           {[]service{{tasks: "2:ready", legacy: true}}, ""},

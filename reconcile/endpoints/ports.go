@@ -17,8 +17,8 @@ type Publication struct {
 	Ports   []manifest.Port // with Published filled in
 	// Mesh reports whether the ports are open on every node.
 	Mesh bool
-	// Backends are the ready tasks on this node. If there are none, mesh ports use those on other
-	// nodes. Local tasks come first because they see the client's address.
+	// Backends are the tasks on this node that answer. Mesh ports use other nodes if those have better ones.
+	// Local tasks come first because they see the client's address.
 	Backends []netip.Addr
 	// Local are the service's tasks on this node, ready or not.
 	Local []netip.Addr
@@ -62,8 +62,9 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 			}
 		}
 		tasks := Filter(s.Tasks, isBackend)
-		here := Filter(tasks, func(t Task) bool { return t.Node == node })
-		pub := Publication{Service: s.Key, Backends: backendAddrs(v, Ready(here)), Local: backendAddrs(v, here)}
+		isHere := func(t Task) bool { return t.Node == node }
+		here := Filter(tasks, isHere)
+		pub := Publication{Service: s.Key, Backends: backendAddrs(v, answering(here)), Local: backendAddrs(v, here)}
 		if len(here) > 0 {
 			pub.Ports, pub.priority = nodeLocal, localIdle
 			if len(pub.Backends) > 0 {
@@ -72,16 +73,27 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 			out = append(out, pub)
 		}
 		pub.Ports, pub.Mesh = mesh, true
-		if len(pub.Backends) == 0 {
-			if pub.Backends = backendAddrs(v, Ready(tasks)); len(pub.Backends) > 0 {
-				pub.priority = remoteServing
-			}
+		if best := answering(tasks); len(best) > 0 && !slices.ContainsFunc(best, isHere) {
+			pub.Backends, pub.priority = backendAddrs(v, best), remoteServing
 		}
 		if len(tasks) > 0 {
 			out = append(out, pub)
 		}
 	}
 	return dropDuplicatePorts(out)
+}
+
+// answering returns the tasks behind a published port: the ready ones that listen, or else all ready ones. If there
+// are none, it returns those that fail their health check, as Docker does, because the check itself may be wrong.
+func answering(tasks []Task) []Task {
+	all := Ready(tasks)
+	if listening := Filter(all, func(t Task) bool { return !t.isClosed }); len(listening) > 0 {
+		return listening
+	}
+	if len(all) > 0 {
+		return all
+	}
+	return Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided })
 }
 
 // dropDuplicatePorts leaves each port to the publication with the highest priority.

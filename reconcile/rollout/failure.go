@@ -125,6 +125,12 @@ func (m *machine) deadlineOf(t *Task) time.Time {
 // checkTask reports whether a task has failed: it exited or turned unhealthy before the monitor
 // period ended, or missed the progress deadline.
 func (m *machine) checkTask(t *Task) (state.Reason, bool) {
+	if !t.FailAt.IsZero() {
+		if !m.in.Now.Before(t.FailAt) {
+			return t.blame(t.Report.Reason.ID, ": "+t.Report.Reason.Message), true
+		}
+		m.wakeAt(t.FailAt)
+	}
 	watched := t.Done.IsZero() || m.in.Now.Before(m.startOf(t, t.Done).Add(m.policy.Monitor.Std()))
 	if watched || m.canary || m.in.Target.Job() {
 		// As in SwarmKit, exit code 0 is a failure for a task that must always run.
@@ -146,6 +152,11 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 			}
 			return t.blame(why.ID, ": "+why.Message), true
 		}
+	}
+	if (watched || m.canary) && t.Report.MemoryKills > 0 && !m.isAdopted(t) && !m.in.Target.Job() {
+		why := converge.MemoryKillsReason(&m.in.Target, &t.Report)
+		why.Cause.Task = t.ID
+		return why.Restate("%s: %s", t.ID, why.Message), true
 	}
 	retrying := t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun
 	if m.in.Target.Job() && retrying && m.isOverdue(t) {

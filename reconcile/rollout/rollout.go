@@ -40,6 +40,8 @@ type Task struct {
 	Limit time.Duration
 	// Outdated is set if a new spec or a restart requires the task to be replaced.
 	Outdated bool
+	// FailAt, if set, is when a task that is not ready fails with the reason of its report, before its progress deadline.
+	FailAt time.Time
 }
 
 // Slot is one replica of the service with its tasks, oldest first. It has several during a

@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -121,20 +121,8 @@ func (r Route) On(t endpoints.Task) *manifest.Route {
 
 // PortOn returns the port of a task to which a route leads.
 func PortOn(v *state.View, r *manifest.Route, t endpoints.Task) uint16 {
-	if !r.ImagePort {
-		return r.Port
-	}
 	report, _ := v.Reports.Get(t.ID)
-	var ports []uint16
-	for _, text := range report.Value.Exposed[t.Manifest.Main().Name] {
-		if port, err := strconv.ParseUint(strings.TrimSuffix(text, "/tcp"), 10, 16); err == nil {
-			ports = append(ports, uint16(port))
-		}
-	}
-	if len(ports) != 1 {
-		return r.Port
-	}
-	return ports[0]
+	return converge.RoutePort(r, t.Manifest, &report.Value)
 }
 
 func (r Route) definedFor(t endpoints.Task) *manifest.Route {

@@ -30,6 +30,7 @@ const (
 	CauseOwnStack       CauseCode = "own-stack"       // it is a service of the same stack
 	CauseJoined         CauseCode = "joined"          // a joined service fails, not its task
 	CauseStackRollback  CauseCode = "stack-rollback"  // the whole stack rolls back because of one service
+	CauseNeverPassed    CauseCode = "never-passed"    // a health check has used up its retries without ever passing
 	CauseNotReplicating CauseCode = "not-replicating" // the node is alive, but the log does not reach it
 	CauseRuntime        CauseCode = "runtime"         // its container runtime does not answer
 	CauseStorage        CauseCode = "storage"         // it cannot write or apply the log

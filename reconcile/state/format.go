@@ -11,11 +11,16 @@ package state
 //	4  partitions, dependencies between the containers of one task, autoscaling by requests
 //	5  virtual IPs, image volumes, data safety, restricted workers, feature records
 //	6  restore rehearsals, dumps of host paths, restores after the loss of a node
-//	7  cause codes
+//	7  cause codes, evidence that clients get answers
 const Format = 7
 
-// CausesFormat is the first log format with [Reason.Cause] and the other cause codes.
-const CausesFormat = 7
+// The features that log format 7 added.
+const (
+	// CausesFormat is the first log format with [Reason.Cause] and the other cause codes.
+	CausesFormat = 7
+	// AnswersFormat is the first log format whose nodes report sockets, killed processes and failing routes.
+	AnswersFormat = 7
+)
 
 // The features that log format 5 added.
 const (

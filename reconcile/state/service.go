@@ -74,6 +74,12 @@ type Service struct {
 	BadReason Reason `json:"badReason,omitzero"`
 	// Asleep is the target with which the service was scaled to zero for lack of requests. Format 6.
 	Asleep string `json:"asleep,omitempty"`
+
+	Baseline *Baseline `json:"baseline,omitempty" since:"7"`
+	// Down says why clients cannot reach the service, or one of its ports, although tasks exist.
+	Down Reason `json:"down,omitzero" since:"7"`
+	// DownSince is the log time from which an unfinished rollout has left it without a ready task.
+	DownSince time.Time `json:"downSince,omitzero" since:"7"`
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -91,7 +97,7 @@ func (s *Service) Equal(o *Service) bool {
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
-		s.Asleep == o.Asleep
+		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -103,6 +103,10 @@ type Stack struct {
 	// Successors lists the undeployable stacks that may be this stack under a new name. Its
 	// removal waits for them. Format 5.
 	Successors []string `json:"successors,omitempty"`
+	// Down says which route answers almost only with errors, although all services run.
+	Down Reason `json:"down,omitzero" since:"7"`
+	// Pruned is the log time at which a deployment last began to remove a service from a stack with routes.
+	Pruned time.Time `json:"pruned,omitzero" since:"7"`
 }
 
 // KeepHistory is the number of earlier outcomes that a stack remembers.

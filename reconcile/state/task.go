@@ -131,6 +131,11 @@ type Report struct {
 	Spec string `json:"spec,omitempty"`
 	// Stopped lists the joined services that Reason reports as stopped on request; see [Report.HasStopped].
 	Stopped []string `json:"stopped,omitempty" since:"7"`
+	// Sockets is nil unless the task runs and its node follows them.
+	Sockets *Sockets `json:"sockets,omitempty" since:"7"`
+	// MemoryKills counts the processes that were killed for lack of memory while the attempt kept running. It returns
+	// to zero some minutes after the last one.
+	MemoryKills int `json:"memoryKills,omitempty" since:"7"`
 }
 
 // Running reports whether the task's containers run.

@@ -58,7 +58,8 @@ func (w writer) service(s *Service) writer {
 		w = append(w.key("balanced"), "true"...)
 	}
 	w = w.textsIfSet("vips", s.VIPs).valueIfSet("migrated", s.Migrated, true).reasonIfSet("badReason", s.BadReason)
-	w = w.textIfSet("asleep", s.Asleep)
+	w = w.textIfSet("asleep", s.Asleep).valueIfSet("baseline", s.Baseline != nil, s.Baseline).reasonIfSet("down", s.Down).
+		timeIfSet("downSince", s.DownSince)
 	return append(w, '}')
 }
 

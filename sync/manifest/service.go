@@ -92,6 +92,8 @@ type Service struct {
 	ShareData bool `json:"shareData,omitzero"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
+	// IgnoresAnswers leaves its published ports and routes out of the outcome (x-gitops: rollout: checkAnswers: false).
+	IgnoresAnswers bool `json:"ignoresAnswers,omitzero" since:"7"`
 	// Sensitive lists, sorted, the fields whose value came from a secret variable.
 	// See [Service.MarkSensitive].
 	Sensitive []string `json:"sensitive,omitempty"`

@@ -15,6 +15,7 @@ type Rollout struct {
 	Deadline  string     `yaml:"deadline" doc:"Time after which an unfinished rollout fails, such as 2h."`
 	// ProgressDeadline is Kubernetes' progressDeadlineSeconds, but for each task.
 	ProgressDeadline string `yaml:"progressDeadline" doc:"Time that each new task has to become healthy. Default 5m."`
+	CheckAnswers     *bool  `yaml:"checkAnswers" doc:"Fail a deployment that breaks a published port or route of the service. Default true."`
 }
 
 type blueGreen struct {
@@ -72,6 +73,7 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 	s.RolloutDeadline = duration("deadline", x.Deadline)
 	s.Update.Deadline = duration("progressDeadline", x.ProgressDeadline)
 	s.Rollback.Deadline = s.Update.Deadline
+	s.IgnoresAnswers = x.CheckAnswers != nil && !*x.CheckAnswers
 	switch {
 	case x.Canary != nil && x.BlueGreen != nil, *x == Rollout{} && (s.Name == "" || c.defaultRollout == nil):
 		c.Add(manifest.Error, "rollout", c.rolloutPos(s.Name), s.Name,
@@ -112,7 +114,7 @@ func (c *Converter) applyDefaultRollout(s *manifest.Service) {
 		why = "a global service must define its own rollout"
 	}
 	if !candidate.Job() {
-		s.RolloutDeadline = c.defaultRollout.RolloutDeadline
+		s.RolloutDeadline, s.IgnoresAnswers = c.defaultRollout.RolloutDeadline, c.defaultRollout.IgnoresAnswers
 		s.Update.Deadline, s.Rollback.Deadline = c.defaultRollout.Update.Deadline, c.defaultRollout.Rollback.Deadline
 	}
 	switch {

@@ -1,0 +1,182 @@
+package routing
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/network/ingress"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file reports the routes that answer almost only with errors. It counts the requests of real clients, and sends
+// none. The leader decides what that means for a deployment.
+
+const (
+	minSample      = 5  // requests that are evaluated together
+	failingPercent = 90 // of a sample
+	// sampleLifetime is how long a sample may take to fill, and how long the errors of a route that has served its
+	// revision are reported without further requests.
+	sampleLifetime = 5 * time.Minute
+	// The counters are read more often while a stack with routes is being deployed.
+	busyCountInterval, idleCountInterval = time.Second, 5 * time.Second
+	refreshInterval                      = 15 * time.Second // of the record of a lasting fault
+	maxRouteFaults                       = 200              // per node
+)
+
+// routeWatch is what one node knows about the answers of one route.
+type routeWatch struct {
+	counted ingress.RouteStats // at the start of the current sample
+	since   time.Time          // wall time of that start
+	// startedDeployed is set if the stack was Deployed at that start.
+	startedDeployed bool
+
+	hasAnswered bool
+	proven      time.Time // Outcome.Started of the last deployment after which it answered
+
+	fault               *state.RouteFault // nil while it answers
+	failingSince, wrote time.Time         // wall times
+	failed              time.Time         // wall time of the last failing sample
+}
+
+// observe evaluates the requests since the last sample, if there are enough. It reports whether they failed.
+func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time.Time) (hasFailed bool) {
+	total := func(s ingress.RouteStats) (n uint64) {
+		for _, count := range s.Responses {
+			n += count
+		}
+		return n
+	}
+	if total(stats) < total(w.counted) { // the proxy has restarted
+		w.counted = ingress.RouteStats{}
+	}
+	requests, failed := total(stats)-total(w.counted), stats.Responses[4]-w.counted.Responses[4]
+	if w.hasAnswered { // otherwise it may be normal for clients to leave, as with long polling
+		failed += stats.Unanswered - w.counted.Unanswered
+	}
+	enough := uint64(minSample)
+	if o.Kind == "" { // a single error delays the outcome; the leader waits for more
+		enough = 1
+	}
+	if requests > 0 && requests < enough && now.Sub(w.since) < sampleLifetime {
+		return false
+	}
+	isDeployed := w.startedDeployed && o.Kind == state.Deployed
+	w.counted, w.since, w.startedDeployed = stats, now, o.Kind == state.Deployed
+	switch {
+	case requests < enough:
+		return false
+	case 100*failed < failingPercent*requests:
+		w.fault, w.hasAnswered = nil, true
+		if isDeployed && 2*failed < requests {
+			w.proven = o.Started
+		}
+		return false
+	case w.fault == nil:
+		_, service, _ := strings.Cut(stats.Service, "/")
+		w.failingSince, w.fault = now, &state.RouteFault{
+			Service: service, URL: stats.URL, Deployment: o.Started, HasAnswered: w.hasAnswered, IsProven: w.proven.Equal(o.Started),
+		}
+	}
+	w.failed, w.fault.Lasted = now, now.Sub(w.failingSince)
+	w.fault.Requests, w.fault.Failed = w.fault.Requests+requests, w.fault.Failed+min(failed, requests)
+	return true
+}
+
+// errorCounter follows all routes of one node.
+type errorCounter struct {
+	*router
+	routed  routes.Index
+	watches map[string]*routeWatch // by record name
+}
+
+func (r *router) runErrorCounter(ctx context.Context, _ control.State) error {
+	c := errorCounter{router: r, watches: map[string]*routeWatch{}}
+	for {
+		v := r.View()
+		interval, changed := c.count(ctx, v), r.Changed(v.Index)
+		var due <-chan time.Time
+		if interval > 0 {
+			due, changed = time.After(interval), nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-due:
+		}
+	}
+}
+
+// count reads the proxy's counters and stores the faults. It returns when to count again, or 0 without routes.
+func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	defer cancel()
+	if v.Format < state.AnswersFormat {
+		return 0
+	}
+	var stats ingress.Stats
+	interval := time.Duration(0)
+	if len(c.routed.Services(v)) > 0 {
+		var err error
+		if stats, err = c.proxy.Stats(ctx); err != nil {
+			return checkInterval // the node's loop reports a proxy that does not answer
+		}
+		interval = idleCountInterval
+	}
+	records, now, old := state.RouteFaults.OnNode(c.ID), c.Now().Wall, c.watches
+	c.watches = make(map[string]*routeWatch, len(stats.Routes))
+	var changes []state.Change
+	faults := 0
+	for _, route := range stats.Routes {
+		stack, _, _ := strings.Cut(route.Service, "/")
+		name := fmt.Sprintf("%s/%.16s", stack, manifest.Hash([]string{route.Service, route.URL}))
+		e, _ := v.Stacks.Get(stack)
+		o, w := e.Value.Outcome, old[name]
+		if w == nil {
+			stored, _ := records.Get(v, name)
+			w = newRouteWatch(route, stored, now)
+		}
+		c.watches[name] = w
+		hasFailed := w.observe(route, o, now)
+		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {
+			w.fault = nil
+		}
+		if o.Kind == "" || w.fault != nil {
+			interval = busyCountInterval
+		}
+		if w.fault != nil {
+			faults++
+		}
+		// The leader needs every sample only while it decides.
+		isAwaited := hasFailed && (o.Kind == "" || e.Value.Down.ID == "" && w.fault.Lasted < time.Minute)
+		if hasFailed && faults <= maxRouteFaults && (isAwaited || now.Sub(w.wrote) > refreshInterval) {
+			w.wrote, changes = now, append(changes, records.Set(name, *w.fault))
+		}
+	}
+	for name, e := range records.All(v) {
+		if w := c.watches[name]; w == nil || w.fault == nil {
+			changes = append(changes, records.Delete(name, e.Version))
+		}
+	}
+	if len(changes) > 0 {
+		if err := commit(ctx, c.State, changes...); err != nil {
+			c.Logger.Debug("failed to report the errors of routes", "err", err)
+			return checkInterval
+		}
+	}
+	return interval
+}
+
+// newRouteWatch starts to follow a route. The proxy and the record of a fault outlive the agent.
+func newRouteWatch(stats ingress.RouteStats, stored state.Entry[state.RouteFault], now time.Time) *routeWatch {
+	w := &routeWatch{counted: stats, since: now, hasAnswered: stats.Responses[1]+stats.Responses[2] >= minSample}
+	if stored.Value.Service != "" {
+		w.fault, w.failingSince, w.failed = &stored.Value, now.Add(-stored.Value.Lasted), now
+	}
+	return w
+}

@@ -1,0 +1,152 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file reports the ports on which tasks listen. It reads the kernel's tables instead of connecting, because some
+// servers, such as MySQL, block a host that connects without a handshake.
+
+const (
+	maxOtherPorts  = 32    // reported in addition to those of a task's entrances
+	firstEphemeral = 32768 // from here on, ports come and go
+)
+
+// socketWatch follows the sockets of one attempt of a task.
+type socketWatch struct {
+	pid     int
+	needed  []string // the ports of its entrances, sorted
+	sockets *state.Sockets
+	stop    context.CancelFunc
+}
+
+// reportSockets adds the sockets to the reports of running tasks that have an entrance, or are in a stack with a route.
+func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment) {
+	if view.Format < state.AnswersFormat || w.cfg.ProcDir == "" {
+		return
+	}
+	hasRoutes := map[string]bool{}
+	for _, key := range w.reach.routed.Services(view) {
+		stack, _, _ := strings.Cut(key, "/")
+		hasRoutes[stack] = true
+	}
+	for i := range assigned {
+		a := &assigned[i]
+		m, report := w.memoryOf(a.ID), w.lastReports[a.ID]
+		var needed []string
+		for _, e := range converge.Entrances(&a.Spec, &report) {
+			needed = append(needed, e.Port)
+		}
+		slices.Sort(needed)
+		pid := w.containersByID[containerID(a.ID, a.Service, a.Service, report.Attempt)].PID
+		isShared := a.Spec.NetworkMode != "" // the sockets of other programs would count
+		isWanted := report.Running() && pid != 0 && (len(needed) > 0 || hasRoutes[a.Stack] && !a.Spec.Job() && !isShared)
+		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.needed, needed)) {
+			m.stopSocketWatch()
+		}
+		if m.sockets == nil && isWanted {
+			m.sockets = w.watchSockets(ctx, group, pid, needed, isShared)
+		}
+		if report.Sockets = nil; m.sockets != nil {
+			report.Sockets = m.sockets.sockets
+		}
+		w.lastReports[a.ID] = report
+	}
+}
+
+func (m *taskMemory) stopSocketWatch() {
+	if m.sockets != nil {
+		m.sockets.stop()
+		m.sockets = nil
+	}
+}
+
+// watchSockets reads the sockets at once, so that the first report of a running task has them, and then polls them.
+func (w *Worker) watchSockets(
+	ctx context.Context, group *sync.WaitGroup, pid int, needed []string, onlyNeeded bool,
+) *socketWatch {
+	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
+	last := readSockets(dir, needed, onlyNeeded)
+	ctx, stop := context.WithCancel(ctx)
+	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
+	group.Go(func() {
+		for changed := time.Now(); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(socketPollDelay(time.Since(changed), needed, last)):
+			}
+			// A process that has exited has no tables, which is no evidence about its sockets.
+			if now := readSockets(dir, needed, onlyNeeded); now != nil && !reflect.DeepEqual(now, last) {
+				last, changed = now, time.Now()
+				w.post(ctx, func() { watch.sockets = now })
+			}
+		}
+	})
+	return watch
+}
+
+// socketPollDelay backs off with the time since the last change. It stays short while a port is awaited.
+func socketPollDelay(unchanged time.Duration, needed []string, last *state.Sockets) time.Duration {
+	isAwaited := last != nil && slices.ContainsFunc(needed, func(port string) bool { return !slices.Contains(last.Open, port) })
+	switch {
+	case isAwaited:
+		return min(max(unchanged/10, 20*time.Millisecond), 30*time.Second)
+	case len(needed) > 0:
+		return min(max(unchanged, time.Second), 30*time.Second)
+	}
+	return min(max(unchanged/4, time.Second), 5*time.Minute)
+}
+
+// readSockets returns the sockets in a /proc/PID/net directory, or nil if it cannot be read.
+func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
+	protocols := []string{"tcp"}
+	if slices.ContainsFunc(needed, func(port string) bool { return strings.HasSuffix(port, "/udp") }) {
+		protocols = append(protocols, "udp")
+	}
+	var open, loopback, otherOpen, otherLoopback []string
+	for _, protocol := range protocols {
+		table := filepath.Join(dir, protocol)
+		for _, at := range slices.Concat(listeners(table), listeners(table+"6")) {
+			port := fmt.Sprintf("%d/%s", at.Port(), protocol)
+			switch isNeeded := slices.Contains(needed, port); {
+			case isNeeded && at.Addr().IsLoopback():
+				loopback = append(loopback, port)
+			case isNeeded:
+				open = append(open, port)
+			case onlyNeeded || protocol != "tcp" || at.Port() >= firstEphemeral:
+			case at.Addr().IsLoopback():
+				otherLoopback = append(otherLoopback, port)
+			default:
+				otherOpen = append(otherOpen, port)
+			}
+		}
+	}
+	if _, err := os.Stat(filepath.Join(dir, "tcp")); err != nil {
+		return nil
+	}
+	open, loopback = withSome(open, otherOpen), withSome(loopback, otherLoopback)
+	loopback = slices.DeleteFunc(loopback, func(port string) bool { return slices.Contains(open, port) })
+	return &state.Sockets{Open: open, Loopback: sortedSet(loopback)}
+}
+
+// withSome returns the needed ports and at most maxOtherPorts of the others.
+func withSome(needed, others []string) []string {
+	others = sortedSet(others)
+	return sortedSet(append(needed, others[:min(len(others), maxOtherPorts)]...))
+}
+
+// sortedSet returns nil for an empty list, as a stored report has.
+func sortedSet(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }

@@ -1,0 +1,233 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file includes the answers of a stack's routes in its outcome. It works on the whole stack, because the service
+// that breaks a route is often not the one that has it.
+
+// ReasonRouteErrors is given for a route that answers almost only with errors.
+const ReasonRouteErrors = "route.errors"
+
+// AnswerWatch is how long after a deployment the first errors of its routes still count against it.
+const AnswerWatch = 10 * time.Minute
+
+const (
+	errorGrace   = 15 * time.Second // errors may last this long after the stack's tasks last changed
+	errorSilence = 10 * time.Second // without further errors for this long, the clients have left
+	pruneWatch   = 5 * time.Second  // like the monitor period of an update
+	reportDelay  = time.Second      // between an error and its record, during a deployment
+)
+
+// minFailedRequests is the number of errors in a row that can fail a deployment.
+const minFailedRequests = 5
+
+// answers is what clients get from a stack, apart from its rollouts.
+type answers struct {
+	hasRoutes bool
+	// isPruning is set if this plan removes a service or scales it to zero. Another one may still call it.
+	isPruning bool
+	isPending bool         // it is too early to say that the revision works
+	failure   state.Reason // it does not
+	isBlamed  bool         // a route worked until this revision
+}
+
+func isUnanswered(why state.Reason) bool {
+	return why.ID == ReasonRouteErrors || why.ID == ReasonPortClosed
+}
+
+// checkRoutes adds the errors that the proxies have seen to s.answers, and sets the stack's Down.
+func (s *stackRun) checkRoutes() {
+	o, was := &s.next.Outcome, s.next.Down
+	s.next.Down = state.Reason{}
+	if !s.answers.hasRoutes || s.dry != nil {
+		return
+	}
+	if o.Kind == "" && s.answers.isPruning && s.v.Format >= state.AnswersFormat {
+		s.next.Pruned = s.now.Log
+	}
+	if o.Kind == "" && !s.hasPassed(s.next.Pruned.Add(pruneWatch)) {
+		s.answers.isPending = true
+	}
+	e, found := s.newestRouteFault()
+	if !found {
+		return
+	}
+	settled, starting, isRunning := s.lastChange()
+	fault, grace := e.Value, errorGrace
+	if starting != nil {
+		grace = startTime(starting)
+	}
+	isLasting := !e.At.Before(settled.Add(grace)) && fault.Lasted >= errorSilence && fault.Failed >= minFailedRequests
+	switch {
+	case was.ID != "" && (isRunning || o.Reason.ID == ReasonRouteErrors):
+	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
+		return
+	case !isLasting:
+		s.answers.isPending = s.answers.isPending || o.Kind == "" && !s.hasPassed(e.At.Add(errorSilence))
+		return
+	}
+	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
+	why.Cause = state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
+	if was.ID != "" && was.Cause.Service == fault.Service {
+		why = was // new counts are no news
+	}
+	s.next.Down = why
+	isOwn := fault.Deployment.Equal(o.Started)
+	isLate := o.Kind == state.Deployed && isOwn && !fault.IsProven && e.At.Before(o.Ended.Add(AnswerWatch))
+	if isLate {
+		o.Kind = "" // it was Deployed for lack of requests
+	}
+	s.answers.failure = cmp.Or(s.answers.failure, why)
+	isReverting := o.Kind == state.RolledBack && o.Reason.ID == ReasonRouteErrors // it waits for the failure hook
+	s.answers.isBlamed = isReverting || o.Kind == "" && !isLate && isOwn && fault.HasAnswered && starting == nil
+}
+
+// newestRouteFault returns the fault with the latest errors since the applied revision began to roll out. Restricted
+// workers could forge one.
+func (s *stackRun) newestRouteFault() (newest state.Entry[state.RouteFault], found bool) {
+	for id, node := range s.v.Nodes.All() {
+		if node.Value.Gone != nil || node.Value.Restricted {
+			continue
+		}
+		for _, e := range state.RouteFaults.OnNode(id).Below(s.v, s.name+"/") {
+			spec := s.index().spec(s.release.Services[e.Value.Service])
+			isChecked := spec != nil && !spec.IgnoresAnswers && !isScaledToZero(s.plannedService(e.Value.Service), spec)
+			if isChecked && !e.At.Before(s.next.Outcome.Started) && e.At.After(newest.At) {
+				newest, found = e, true
+			}
+		}
+	}
+	return newest, found
+}
+
+func isScaledToZero(svc *state.Service, spec *manifest.Service) bool {
+	return svc.Replicas(spec) == 0 && !spec.IsGlobal()
+}
+
+// lastChange returns when the stack's tasks last changed, and the spec of an updated service that does not listen on
+// its ports yet, if any. isRunning is false while a service rolls out, is stopped or lacks a ready task.
+func (s *stackRun) lastChange() (at time.Time, starting *manifest.Service, isRunning bool) {
+	at = s.next.Outcome.Started
+	advance := func(to time.Time) {
+		if to.After(at) {
+			at = to
+		}
+	}
+	advance(s.next.Pruned)
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		spec := s.index().spec(svc.Target)
+		if spec == nil || spec.Job() || isScaledToZero(svc, spec) {
+			continue
+		}
+		isServing := false
+		for id, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
+			r := s.v.Reports.Ref(id)
+			if r == nil || t.Value.Desired != state.DesiredRun || !r.Value.Ready() || s.isNodeAbsent(t.Value.Node) {
+				continue
+			}
+			if isServing = true; r.Value.MemoryKills == 0 { // each kill changes the report
+				advance(r.At)
+			}
+			if isOpening(svc.Baseline, r.Value.Sockets) && !t.Value.Made.Before(s.next.Outcome.Started) {
+				starting = spec
+			}
+		}
+		if !isServing || svc.Step != state.StepDone || svc.Hold != "" {
+			return at, nil, false
+		}
+	}
+	return at, starting, true
+}
+
+// isOpening reports whether a task listens on only some of the ports of its predecessors, and on no other.
+func isOpening(before *state.Baseline, now *state.Sockets) bool {
+	if now == nil {
+		return false
+	}
+	if before == nil {
+		return len(now.Open) == 0
+	}
+	wasOpen := func(port string) bool { return slices.Contains(before.Open, port) }
+	return len(now.Open) < len(before.Open) && !slices.ContainsFunc(now.Loopback, wasOpen) &&
+		!slices.ContainsFunc(now.Open, func(port string) bool { return !wasOpen(port) })
+}
+
+// revertUnanswered rolls the whole stack back if its revision broke a route and that is safe. The result is that of
+// revertHandover.
+func (s *stackRun) revertUnanswered() bool {
+	stable := s.revertTarget()
+	if !s.answers.isBlamed || stable == nil || s.next.Pinned != nil || s.revertObstacle(stable) != "" {
+		return false
+	}
+	return s.revert(stable, s.answers.failure)
+}
+
+// revertObstacle says why the stack must not return to the stable release by itself, or "".
+func (s *stackRun) revertObstacle(stable *state.Release) string {
+	for _, name := range stable.Names() {
+		old := s.index().spec(stable.Services[name])
+		if old != nil && s.release.Services[name] == "" && !old.Job() && len(data.Mounts(&stable.Stack, old, nil)) > 0 {
+			return "the removed service " + name + " had data"
+		}
+	}
+	for _, name := range s.names {
+		svc, oldHash := s.plannedService(name), stable.Services[name]
+		spec, old := s.index().spec(svc.Target), s.index().spec(oldHash)
+		switch {
+		case spec == nil || old == nil || spec.Job() || svc.Target == oldHash:
+		case isScaledToZero(svc, spec) && !isScaledToZero(svc, old):
+			return name + " was scaled to zero"
+		case svc.Bad != "":
+			return name + " was already rolled back"
+		case spec.Update.FailureAction == "":
+			for _, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
+				if ranNewImageOnData(s.v, t.Value, oldHash, old) {
+					return "the new image of " + name + " may have migrated local data"
+				}
+			}
+		case spec.Update.FailureAction != manifest.ActionRollback:
+			return name + " has failure_action: " + string(spec.Update.FailureAction)
+		}
+	}
+	return ""
+}
+
+// explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
+func (s *stackRun) explainUnanswered() state.Reason {
+	why, stable := s.answers.failure, s.revertTarget()
+	if why.ID != ReasonRouteErrors {
+		return why
+	}
+	if s.answers.isBlamed && stable != nil && s.revertObstacle(stable) != "" {
+		why.Message += "; not rolled back, because " + s.revertObstacle(stable)
+	}
+	why.Message += "; see `gitopsctl logs " + s.name + "`, and push a fix"
+	if len(s.next.History) > 0 {
+		why.Message += " or run `gitopsctl rollback " + s.name + "`"
+	}
+	return why
+}
+
+// stacksWithChangedRouteFaults returns the stacks whose routes began or ceased to fail after an index.
+func stacksWithChangedRouteFaults(v *state.View, after uint64) (stacks []string) {
+	keys, _ := v.Since(after, "records")
+	for _, key := range keys {
+		node, _ := state.RecordNode(key)
+		if name, isFault := strings.CutPrefix(key, state.RouteFaults.OnNode(node).Key("")); isFault {
+			stack, _, _ := strings.Cut(name, "/")
+			stacks = append(stacks, stack)
+		}
+	}
+	return stacks
+}

@@ -1,0 +1,115 @@
+package reconcile_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// runAnswersCommand runs the commands of testdata/answers:
+//
+//	errors STACK/SERVICE for=D [never] [proven]   its route fails every request for that long, or until a rollback.
+//	                                              It has answered before, unless never; proven: since the deployment
+//	answers STACK/SERVICE                         its route answers again
+//	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
+//	kills TASK N                                  processes of the task were killed for memory
+//	down                                          lists what clients cannot reach
+//
+// `commit` also takes route=(SERVICE,PORT) and unchecked=SERVICE.
+func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) {
+	faults := state.RouteFaults.OnNode("n1")
+	switch d.Cmd {
+	case "errors":
+		var text string
+		d.ScanArgs(w.t, "for", &text)
+		span, err := time.ParseDuration(text)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		stack, service, _ := strings.Cut(arg(0), "/")
+		outcome := func() state.Outcome { return w.view().Stacks.Ref(stack).Value.Outcome }
+		fault := state.RouteFault{
+			Service: service, URL: "http://" + service + ".test", Deployment: outcome().Started,
+			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"),
+		}
+		for ; fault.Lasted < span && outcome().Started.Equal(fault.Deployment); fault.Lasted += time.Second {
+			fault.Failed, fault.Requests = fault.Failed+5, fault.Requests+5
+			w.put(faults.Set(arg(0), fault))
+			w.settleFor(time.Second, false)
+		}
+		w.say("the errors lasted %s", fault.Lasted)
+	case "answers":
+		e, _ := faults.Get(w.view(), arg(0))
+		w.put(faults.Delete(arg(0), e.Version))
+	case "listen":
+		w.sockets = map[string]string{arg(0): arg(1)}
+	case "kills":
+		n, _ := strconv.Atoi(arg(1))
+		w.kills = map[string]int{arg(0): n}
+	case "down":
+		for _, st := range reconcile.Statuses(w.view()) {
+			if st.Down.ID != "" {
+				w.say("%s: %s", st.Name, st.Down)
+			}
+			for _, svc := range st.Services {
+				if svc.Down.ID != "" {
+					w.say("%s/%s: %s", st.Name, svc.Name, svc.Down)
+				}
+			}
+		}
+	}
+}
+
+// describeSockets reports the sockets of a task whose image is named like on-80-lo9090:1, which listens on port 80,
+// and on 9090 of its loopback interface. Other images report none.
+func (w *world) describeSockets(r *state.Report, t state.Task) {
+	name, _, _ := strings.Cut(w.image(t.Spec), ":")
+	if !r.Running() || name != "on" && !strings.HasPrefix(name, "on-") {
+		return
+	}
+	r.Spec, r.Sockets, r.MemoryKills = t.Spec, &state.Sockets{}, w.kills[t.ID]
+	for _, port := range strings.Split(cmp.Or(w.sockets[t.ID], name), "-")[1:] {
+		if local, isLocal := strings.CutPrefix(port, "lo"); isLocal {
+			r.Sockets.Loopback = append(r.Sockets.Loopback, local+"/tcp")
+		} else {
+			r.Sockets.Open = append(r.Sockets.Open, port+"/tcp")
+		}
+	}
+	slices.Sort(r.Sockets.Open)
+}
+
+// onlyTracksDowntime reports whether a plan writes nothing that an older log format has. Such a plan is not printed,
+// so that a scenario has the same output in both formats.
+func (w *world) onlyTracksDowntime(p reconcile.Plan) bool {
+	return len(p.Steps) == 0 && !slices.ContainsFunc(slices.Concat(p.Items...), func(c state.Change) bool {
+		var next state.Service
+		stored := w.view().Services.Ref(c.Key)
+		if c.Table != "services" || stored == nil || json.Unmarshal(c.Object, &next) != nil {
+			return true
+		}
+		return !state.ForFormat(&next, state.AnswersFormat-1).Equal(state.ForFormat(&stored.Value, state.AnswersFormat-1))
+	})
+}
+
+func addRoutes(in *reconcile.Intake, args []datadriven.CmdArg) {
+	for _, a := range args {
+		for i := 0; i < len(in.Bundle.Stacks) && len(a.Vals) > 0; i++ {
+			switch svc := in.Bundle.Stacks[i].Service(a.Vals[0]); {
+			case svc != nil && a.Key == "route":
+				port, _ := strconv.Atoi(a.Vals[1])
+				svc.Routes = append(svc.Routes, manifest.Route{Host: svc.Name + ".test", Port: uint16(port)})
+			case svc != nil && a.Key == "unchecked":
+				svc.IgnoresAnswers = true
+			}
+		}
+	}
+}

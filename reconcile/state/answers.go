@@ -1,0 +1,50 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file has the evidence about whether clients get answers.
+
+// Sockets are the ports on which a running task accepts traffic, written like "80/tcp". The lists are sorted.
+type Sockets struct {
+	// Open has each port that a published port or route leads to and that is open, and some other TCP ports.
+	Open []string `json:"open,omitempty"`
+	// Loopback has those that only the task itself can reach.
+	Loopback []string `json:"loopback,omitempty"`
+}
+
+// Baseline is what worked in a service before its latest update. The update must not break it.
+type Baseline struct {
+	// Entrances maps each published port and route that worked to the task's port that it led to.
+	Entrances map[string]string `json:"entrances,omitempty"`
+	Open      []string          `json:"open,omitempty"` // see [Sockets.Open]
+}
+
+// Equal reports whether two baselines are equal. Either may be nil.
+func (b *Baseline) Equal(o *Baseline) bool {
+	return b == o || b != nil && o != nil && maps.Equal(b.Entrances, o.Entrances) && slices.Equal(b.Open, o.Open)
+}
+
+// RouteFaults are written by each node whose proxy sees a route fail. Use it with OnNode. A name starts with the stack
+// and a slash. The entry's time is that of the latest errors.
+const RouteFaults Records[RouteFault] = "route-errors"
+
+func init() { Declare(RouteFaults) }
+
+// RouteFault describes a route that has answered almost only with errors since it last worked.
+type RouteFault struct {
+	Service  string        `json:"service"`
+	URL      string        `json:"url"`
+	Failed   uint64        `json:"failed"`
+	Requests uint64        `json:"requests"`
+	Lasted   time.Duration `json:"lasted,omitempty"`
+	// Deployment is [Outcome.Started] of the stack when the errors began.
+	Deployment time.Time `json:"deployment"`
+	// HasAnswered is set if the route worked at some time before the errors, and IsProven if it did so after that
+	// deployment had finished.
+	HasAnswered bool `json:"hasAnswered,omitempty"`
+	IsProven    bool `json:"isProven,omitempty"`
+}
