@@ -74,6 +74,7 @@ func (c *converter) convertStack() bool {
 		}
 	}
 	c.Finish(awaited, c.former)
+	c.applyDefaultOrder() // after Finish, so that it does not run the hooks again
 	if len(c.Out.Services) == 0 {
 		c.Add(manifest.Notice, "stack-empty", c.Out.Origins[""], "",
 			"the stack has no enabled services%s", c.describeDisabledProfiles())

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -165,6 +166,26 @@ func (c *converter) update(service, key string, u *types.UpdateConfig) manifest.
 	}
 	out.MaxFailures = int(ratio / 1000)
 	return out
+}
+
+// applyDefaultOrder applies defaults.order of gitops.yaml to the services that name no order.
+func (c *converter) applyDefaultOrder() {
+	if c.settings.File.Defaults.Order != "start-first" {
+		return
+	}
+	for i := range c.Out.Services {
+		s := &c.Out.Services[i]
+		if !c.Out.CanStartFirst(s) {
+			continue
+		}
+		d := cmp.Or(c.project.Services[s.Name].Deploy, &types.DeployConfig{})
+		if d.UpdateConfig == nil || d.UpdateConfig.Order == "" {
+			s.Update.StartFirst = true
+		}
+		if d.RollbackConfig == nil || d.RollbackConfig.Order == "" {
+			s.Rollback.StartFirst = s.Update.StartFirst // whoever forbids an overlap in updates means rollbacks too
+		}
+	}
 }
 
 // exact reads a number that compose-go holds as a float32 as the decimal that was written, in billionths.

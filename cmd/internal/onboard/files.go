@@ -54,6 +54,11 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 # Fail a stack instead of deploying an empty value for an unset variable:
 # strictVariables: true
 
+# Start a new task before the old one stops, where the two share no data, device or address.
+# Give a service that must never run twice deploy.update_config.order: stop-first.
+defaults:
+  order: start-first
+
 stacks:
 `)
 	var excluded []string
