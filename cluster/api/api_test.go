@@ -218,16 +218,12 @@ func TestBundleKeepsItsPlaces(t *testing.T) {
 	f.plan = func(b *manifest.Bundle) (Preview, error) { got = b; return Preview{}, nil }
 	c := serve(t, f)
 	in := &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Services: []manifest.Service{}, Dir: "d", Files: []string{"d/compose.yaml"},
-		Origins:      map[string]manifest.Pos{"web.image": {File: "d/compose.yaml", Line: 3}},
-		SecretValues: map[string][]byte{"pw": []byte(canary)}}}}
+		Origins: map[string]manifest.Pos{"web.image": {File: "d/compose.yaml", Line: 3}}}}}
 	if _, err := c.PlanBundle(t.Context(), in); err != nil {
 		t.Fatal(err)
 	}
 	if pos := got.Stacks[0].Origin("web.image"); pos.Line != 3 || got.Stacks[0].Dir != "d" || got.Source != "home" {
 		t.Errorf("arrived as %+v", got)
-	}
-	if got.Stacks[0].SecretValues != nil {
-		t.Error("the values of secrets went over the wire")
 	}
 }
 

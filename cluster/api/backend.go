@@ -98,8 +98,8 @@ type Live interface {
 
 // Planner says what a revision would change. Nothing of what it is asked about is run or kept.
 type Planner interface {
-	// PlanBundle plans a directory that the caller rendered. The bundle names the source that it stands for; its Blobs and SecretValues are
-	// empty.
+	// PlanBundle plans a directory that the caller rendered. The bundle names the source that it stands for; its Blobs are
+	// empty. Without a commit, its SecretValues may hold a [StandIn].
 	PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error)
 	// PlanRevision fetches a ref of a source (a branch, a tag, refs/pull/7/head or a commit; empty = what the source follows), renders and
 	// plans it.

@@ -15,16 +15,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Client talks to a daemon. It is safe for concurrent use. Its errors are of type *Error where the daemon refused.
@@ -161,26 +157,6 @@ func (c *Client) Access(ctx context.Context) ([]AccessInfo, error) {
 // Operate does one write.
 func (c *Client) Operate(ctx context.Context, op Operation) (Result, error) {
 	return ask[Result](ctx, c, "POST", "/v1/operations", nil, op)
-}
-
-// PlanBundle plans a directory that the caller rendered. Values of secrets and the bytes of files stay here.
-func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
-	req := wireBundle{Bundle: b, Places: map[string]wireOrigins{}}
-	if slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
-		// An older daemon refuses a request with a field that it does not know.
-		if v, err := c.Version(ctx); err != nil || v.Format < state.CausesFormat {
-			req.Bundle = new(*b)
-			req.Bundle.Problems = slices.Clone(b.Problems)
-			for i := range req.Bundle.Problems {
-				req.Bundle.Problems[i].Subject = ""
-			}
-		}
-	}
-	for i := range b.Stacks {
-		s := &b.Stacks[i]
-		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files}
-	}
-	return ask[Preview](ctx, c, "POST", "/v1/plan", nil, req)
 }
 
 // PlanRevision plans a ref of a source; an empty source is the only one, an empty ref what the source follows.

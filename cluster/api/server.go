@@ -443,37 +443,6 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 	return res, err
 }
 
-// wireBundle is a bundle with what its own JSON leaves out because it is no part of any hash: where things were written.
-type wireBundle struct {
-	Bundle *manifest.Bundle       `json:"bundle"`
-	Places map[string]wireOrigins `json:"places"` // by stack
-}
-
-type wireOrigins struct {
-	Origins map[string]manifest.Pos `json:"origins"`
-	Dir     string                  `json:"dir"`
-	Files   []string                `json:"files"`
-}
-
-func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
-	if req.Bundle == nil {
-		return nil, Invalidf("plan needs a bundle")
-	}
-	for i := range req.Bundle.Stacks {
-		st := &req.Bundle.Stacks[i]
-		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
-	}
-	source, err := s.oneSource(CallerOf(ctx), req.Bundle.Source)
-	switch {
-	case err == nil:
-		req.Bundle.Source = source
-	case req.Bundle.Source == "" || len(CallerOf(ctx).Stacks) > 0 || hasStackSource(s.cfg.Backend.View()):
-		return nil, err
-	} // otherwise it is planned as the first source
-	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
-	return finish(CallerOf(ctx).withNewStacks(s.cfg.Backend.View(), p), p), err
-}
-
 func hasStackSource(v *state.View) bool {
 	for _, e := range v.Sources.All() {
 		if !e.Value.Policy {

@@ -302,6 +302,8 @@ type Summary struct {
 	Failed  int `json:"failed"`
 	Waiting int `json:"waiting"` // for a person
 	Refused int `json:"refused"` // tasks without a place
+	// Unknown counts the stacks with secrets that were not compared.
+	Unknown int `json:"unknown,omitzero"`
 }
 
 // Summarize counts the steps of a plan.
@@ -327,6 +329,8 @@ func Summarize(steps []reconcile.Step) Summary {
 			s.Waiting++
 		case reconcile.ActRefuse:
 			s.Refused++
+		case ActUnknown:
+			s.Unknown++
 		}
 	}
 	return s

@@ -168,7 +168,7 @@ func (s *registrySession) configure(host, scheme string) ([]docker.RegistryHost,
 			next := sharedTransport
 			if own, ok := c.Transport.(*http.Transport); ok && !isDefault {
 				own.IdleConnTimeout = 2 * time.Second // no later session reuses its connections
-				own.ResponseHeaderTimeout = 0
+				own.ResponseHeaderTimeout, own.DialContext = 0, registryDialer.DialContext
 				next = own
 			}
 			isDefault = false

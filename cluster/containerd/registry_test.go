@@ -172,3 +172,15 @@ func TestStalledPullResumesOrEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreviewedImagesAvoidLinkLocalAddresses(t *testing.T) {
+	plan := worker.Unreviewed(t.Context())
+	for address, isRefused := range map[string]bool{"169.254.7.7:443": true, "[fe80::1%eth0]:443": true, "192.0.2.1:443": false} {
+		if err := checkAddress(plan, "tcp", address, nil); (err != nil) != isRefused {
+			t.Errorf("%s: got %v", address, err)
+		}
+		if err := checkAddress(t.Context(), "tcp", address, nil); err != nil {
+			t.Errorf("a pull from %s: %v", address, err)
+		}
+	}
+}

@@ -8,10 +8,13 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 const (
@@ -23,10 +26,21 @@ const (
 	defaultHold   = 30 * time.Second // after repeated 429 responses without Retry-After
 )
 
+var registryDialer = &net.Dialer{Timeout: 10 * time.Second, KeepAlive: 30 * time.Second, ControlContext: checkAddress}
+
+// checkAddress implements [worker.Unreviewed]. It sees resolved addresses, also those of redirects and token servers.
+func checkAddress(ctx context.Context, _, address string, _ syscall.RawConn) error {
+	at, err := netip.ParseAddrPort(address)
+	if worker.IsUnreviewed(ctx) && (err != nil || at.Addr().Unmap().IsLinkLocalUnicast()) {
+		return errors.New("link-local addresses are not allowed")
+	}
+	return nil
+}
+
 // sharedTransport keeps connections to registries that have no TLS settings of their own.
 var sharedTransport = &http.Transport{
 	Proxy:                 http.ProxyFromEnvironment,
-	DialContext:           (&net.Dialer{Timeout: 10 * time.Second, KeepAlive: 30 * time.Second}).DialContext,
+	DialContext:           registryDialer.DialContext,
 	TLSHandshakeTimeout:   10 * time.Second,
 	ExpectContinueTimeout: 5 * time.Second,
 	MaxIdleConns:          10,

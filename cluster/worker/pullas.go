@@ -18,3 +18,14 @@ func Puller(ctx context.Context) team.Scope {
 	user, _ := ctx.Value(pullerKey{}).(team.Scope)
 	return user
 }
+
+type unreviewedKey struct{}
+
+// Unreviewed returns a context for image references that nobody has merged. With it, [Images] connects to no link-local
+// address, such as a cloud's metadata service.
+func Unreviewed(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unreviewedKey{}, true)
+}
+
+// IsUnreviewed reports whether a context comes from [Unreviewed].
+func IsUnreviewed(ctx context.Context) bool { return ctx.Value(unreviewedKey{}) != nil }

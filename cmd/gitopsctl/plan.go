@@ -34,7 +34,7 @@ newest commit of the source is planned.
 
 Use -o wide to include the default hardening, or -o markdown for a pull request comment.
 
-Exit codes: 0 no changes, 1 changes, 2 error or denied.`,
+Exit codes: 0 no changes, 1 changes or secrets that were not compared, 2 error or denied.`,
 		Example: "  gitopsctl plan .\n" +
 			"  gitopsctl plan --revision refs/pull/7/head -o markdown",
 		Args: cobra.MaximumNArgs(1),

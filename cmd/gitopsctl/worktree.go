@@ -102,5 +102,12 @@ func (c *cli) loadAsSource(ctx context.Context, o renderOptions) (*manifest.Bund
 		Sets:     slices.DeleteFunc(append(info.Sets, info.FromStores...), func(set manifest.VariableSet) bool { return set.Preview }),
 		Deployed: func() []manifest.DeployedStack { return info.Deployed },
 	}
+	for _, set := range o.values.Sets {
+		for i, variable := range set.Variables {
+			if !variable.Plain {
+				set.Variables[i].Value = api.StandIn(set, variable.Name)
+			}
+		}
+	}
 	return o.load(ctx)
 }

@@ -270,8 +270,10 @@ func (l *loader) valuesFrom(ref node, objects []*object) string {
 			value = map[string]any{name: value}
 		}
 		return l.encodeValues(value, ref.pos())
-	case slices.Equal(manifest.Placeholders(text), []string{text}): // a whole file of values is stored as one variable
-		text, isSecret = l.in.Values.Sealed.Value(text), true
+	case manifest.IsPlaceholder(text): // a whole file of values is stored as one variable
+		if text, isSecret = l.in.Values.Sealed.Value(text), true; manifest.IsPlaceholder(text) { // a client's stand-in
+			text = ""
+		}
 	}
 	if root, _ := yamlfile.Parse([]byte(text)); isSecret { // Helm reports a fault
 		l.hideValues(cmp.Or(root, &yaml.Node{}), func(string) bool { return true })

@@ -113,6 +113,9 @@ func Placeholders(text string) []string {
 	return placeholderPattern.FindAllString(text, -1)
 }
 
+// IsPlaceholder reports whether a text is one placeholder and nothing else.
+func IsPlaceholder(text string) bool { return slices.Equal(Placeholders(text), []string{text}) }
+
 // SealedValues maps placeholders to values.
 type SealedValues map[string]string
 

@@ -14,7 +14,7 @@ import (
 // maxRisks limits the warnings at the top of a plan.
 const maxRisks = 20
 
-// risks lists what a plan destroys, starts empty or takes down, worst first.
+// risks lists what a plan destroys, cannot pull, starts empty or takes down, worst first.
 func risks(p api.Preview) []string {
 	var deleted, empty, down []string
 	removed := map[string]bool{} // stacks
@@ -47,11 +47,23 @@ func risks(p api.Preview) []string {
 			empty = append(empty, "Directory "+d.Name+" "+d.Message)
 		}
 	}
-	all := slices.Compact(slices.Concat(deleted, empty, down))
+	all := slices.Compact(slices.Concat(deleted, missingImages(p), empty, down))
 	if more := len(all) - maxRisks; more > 0 {
 		all = append(all[:maxRisks], fmt.Sprintf("And %d more", more))
 	}
 	return all
+}
+
+// missingImages lists the services that cannot start for lack of an image.
+func missingImages(p api.Preview) (out []string) {
+	for _, s := range p.Steps {
+		for _, warning := range s.Warnings {
+			if warning.ID == api.ReasonImageMissing {
+				out = append(out, "Cannot start "+subject(s)+": "+warning.Message)
+			}
+		}
+	}
+	return out
 }
 
 // Headline is [Verdict] after the plan's worst risk, if it has one. It may name a stack, service or volume.
@@ -71,6 +83,6 @@ func WithoutRisk(headline string) string {
 // otherWarnings returns the warnings of a step that are not among the risks.
 func otherWarnings(s reconcile.Step) []state.Reason {
 	return slices.DeleteFunc(slices.Clone(s.Warnings), func(w state.Reason) bool {
-		return w.ID == reconcile.ReasonDowntime
+		return w.ID == reconcile.ReasonDowntime || w.ID == api.ReasonImageMissing
 	})
 }

@@ -26,7 +26,10 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 	replacement := reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: "db", Warnings: down}
 	renamed := planOf(replacement)
 	renamed.Data = []api.DataNote{{Name: "old", Message: "is left behind"}, {Name: "new", Kind: "volume", Message: "starts empty"}}
+	unpulled := replacement
+	unpulled.Warnings = append(down, state.Reason{ID: api.ReasonImageMissing, Message: "image db:9 is missing"})
 	for want, p := range map[string]api.Preview{
+		"Cannot start shop/db: image db:9":  planOf(unpulled),
 		"Deletes volume pages and its data": planOf(removal, reconcile.Step{Action: reconcile.ActRemove, Volume: "pages"}),
 		"Removes stack wiki":                planOf(removal),
 		"Volume new starts empty":           renamed,
@@ -70,6 +73,14 @@ func TestFieldsAreUnfoldedAndFilesStayInTheirBlock(t *testing.T) {
 		if strings.Contains(got, "<details>") || strings.Count(got, "```") != 2 || strings.Count(got, "<!--") != 1 ||
 			!strings.Contains(got, "=== a.md") || !strings.Contains(got, advice) {
 			t.Errorf("got\n%s", got)
+		}
+	}
+}
+
+func TestOnlyEmptyPlanChangesNothing(t *testing.T) {
+	for action, want := range map[reconcile.Action]string{api.ActUnknown: "1 not compared.", "future": "1 step."} {
+		if got := Verdict(planOf(reconcile.Step{Action: action})); got != "Verdict: allowed. "+want {
+			t.Errorf("%s: %s", action, got)
 		}
 	}
 }

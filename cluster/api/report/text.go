@@ -60,6 +60,7 @@ var marks = map[reconcile.Action]struct {
 	reconcile.ActAccept: {">", Plain},
 	reconcile.ActBlock:  {"!", Bad}, reconcile.ActFail: {"!", Bad}, reconcile.ActRefuse: {"!", Bad},
 	reconcile.ActWait: {"?", Warn}, reconcile.ActFinish: {">", Plain}, reconcile.ActScale: {"~", Warn},
+	api.ActUnknown: {"?", Warn},
 }
 
 // subject is what a step is about: the narrowest thing that it names.
@@ -270,13 +271,17 @@ func counts(p api.Preview) string {
 		what string
 	}{{s.Create, "to create"}, {s.Replace, "to replace"}, {s.Update, "to update in place"}, {s.Stop, "to stop"}, {s.Remove, "to remove"},
 		{s.Blocked, "blocked"}, {s.Failed, "failed"}, {s.Refused, "unschedulable"},
-		{s.Waiting - held, "waiting for approval"}, {held, "on hold"}} {
+		{s.Waiting - held, "waiting for approval"}, {held, "on hold"}, {s.Unknown, "not compared"}} {
 		if n.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n.n, n.what))
 		}
 	}
-	if len(parts) == 0 {
+	switch {
+	case len(parts) > 0:
+	case p.Empty():
 		return "Nothing changes."
+	default: // actions of a newer daemon
+		return Plural(len(p.Steps), "step") + "."
 	}
 	return strings.Join(parts, ", ") + "."
 }
@@ -289,6 +294,8 @@ func verdictOf(p api.Preview) string {
 		return "Verdict: approval required."
 	case p.Summary.Waiting > 0:
 		return "Verdict: allowed, but on hold."
+	case len(missingImages(p)) > 0:
+		return "Verdict: allowed, but an image is missing."
 	case len(p.Findings) > 0:
 		return "Verdict: allowed, with findings."
 	}
@@ -299,7 +306,7 @@ func verdictStyle(p api.Preview) Style {
 	switch {
 	case p.Denied():
 		return Bad
-	case p.Summary.Waiting > 0 || len(p.Findings) > 0 || len(risks(p)) > 0,
+	case p.Summary.Waiting+p.Summary.Unknown > 0 || len(p.Findings) > 0 || len(risks(p)) > 0,
 		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Warnings) > 0 }):
 		return Warn
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,13 +29,18 @@ func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Pre
 	if !isFirst && !slices.Contains(stackSources(rv.View()), b.Source) {
 		return api.Preview{}, api.NotFoundf("source", b.Source, stackSources(rv.View()))
 	}
-	loaded := &Loaded{Bundle: b}
-	rv.failRefused(loaded)
-	in, err := rv.review(ctx, loaded, nil)
-	if err != nil {
-		return api.Preview{}, err
+	if b.Revision.Commit == "" {
+		if err := rv.completeSecrets(ctx, b); err != nil {
+			return api.Preview{}, err
+		}
 	}
-	return rv.preview(ctx, in, reconcile.RelationForward)
+	loaded := &Loaded{Bundle: b}
+	p, err := rv.preview(ctx, loaded)
+	if err == nil {
+		p.Steps = append(p.Steps, uncomparedSteps(rv.View(), loaded.Bundle, p.Steps)...)
+		p.Summary = api.Summarize(p.Steps)
+	}
+	return p, err
 }
 
 // PlanRevision fetches, renders and previews a ref of a source.
@@ -55,12 +61,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
 	}
-	rv.failRefused(loaded)
-	in, err := rv.review(ctx, loaded, nil)
-	if err != nil {
-		return api.Preview{}, err
-	}
-	return rv.preview(ctx, in, reconcile.RelationForward)
+	return rv.preview(ctx, loaded)
 }
 
 // TestSource checks access to a source step by step.
@@ -79,7 +80,13 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 	return rv.cfg.Sources.Test(ctx, src)
 }
 
-func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcile.Relation) (api.Preview, error) {
+func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, error) {
+	ctx = worker.Unreviewed(ctx)
+	rv.failRefused(loaded)
+	in, err := rv.review(ctx, loaded, nil)
+	if err != nil {
+		return api.Preview{}, err
+	}
 	v, err := withSource(rv.View(), in.loaded.Bundle.Source)
 	if err != nil {
 		return api.Preview{}, err
@@ -93,7 +100,7 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		Source:    b.Source,
 		Bundle:    b,
 		Reviews:   in.reviews,
-		Relation:  relation,
+		Relation:  reconcile.RelationForward,
 		Unsigned:  in.loaded.Unsigned,
 		Now:       rv.Now().Log,
 		Platforms: in.platforms,
@@ -107,7 +114,10 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)
 	}
+	plan.Steps = append(plan.Steps, keptSteps(v, b, plan.Steps)...)
+	hideNewRefs(plan.Steps, b)
 	rv.addFileDiffs(plan.Steps, in.loaded)
+	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.Preview{
 		Source:   b.Source,
 		Revision: b.Revision,
@@ -138,6 +148,46 @@ func (rv *Reviewer) preview(ctx context.Context, in *revision, relation reconcil
 		})
 	}
 	return out, nil
+}
+
+// keptSteps returns a step for each stack and service that a revision drops and that keeps running.
+func keptSteps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (out []reconcile.Step) {
+	add := func(stack, service string) {
+		hasStep := slices.ContainsFunc(steps, func(s reconcile.Step) bool {
+			return s.Stack == stack && s.Service == service && (service != "" || s.Cause == reconcile.CausePrune)
+		})
+		if !hasStep && !api.IsSettled(steps, stack) {
+			out = append(out, reconcile.Step{
+				Action: reconcile.ActUpdate, Cause: reconcile.CausePrune, Source: b.Source, Stack: stack, Service: service,
+				Revision: b.Revision, Reason: state.Reason{
+					ID: reconcile.ReasonPruned, Message: "no longer in Git, but keeps running because pruning is off",
+				},
+			})
+		}
+	}
+	isFatal := func(p manifest.Problem) bool { return p.Stack == "" && p.Severity == manifest.Error }
+	if slices.ContainsFunc(b.Problems, isFatal) {
+		return nil // the revision may not list all its stacks
+	}
+	for name, e := range v.Stacks.All() {
+		s := &e.Value
+		if s.Source != b.Source || s.Applied == nil || s.Removing || s.Unlisted {
+			continue
+		}
+		applied, _ := v.Releases.Get(s.Applied.Release)
+		isFound := slices.ContainsFunc(b.Found, func(f manifest.FoundStack) bool { return f.Name == name })
+		if !isFound && (b.Settings.PruneOff || applied.Value.Stack.PruneOff) {
+			add(name, "")
+		}
+		if at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == name }); at >= 0 {
+			for _, service := range applied.Value.Names() {
+				if next := &b.Stacks[at]; next.PruneOff && next.Service(service) == nil {
+					add(name, service)
+				}
+			}
+		}
+	}
+	return out
 }
 
 // withSource returns a view in which a source exists.

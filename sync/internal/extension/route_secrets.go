@@ -11,7 +11,9 @@ import (
 // CheckRouteSecrets validates the certificates and user lists that the revision contains, once they
 // are decrypted. The leader validates the others.
 func (c *Converter) CheckRouteSecrets() {
-	values, seen := c.Out.SecretValues, map[string]bool{}
+	values, seen := maps.Clone(c.Out.SecretValues), map[string]bool{}
+	// A client has only stand-ins for sealed variables.
+	maps.DeleteFunc(values, func(_ string, value []byte) bool { return len(manifest.Placeholders(string(value))) > 0 })
 	isNew := func(key string) bool {
 		was := seen[key]
 		seen[key] = true

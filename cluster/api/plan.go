@@ -1,0 +1,174 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file carries a plan of a local directory from the client to the daemon.
+//
+// The client cannot read sealed variables, so it renders with a [StandIn] for each. It sends the resulting secrets,
+// and the daemon substitutes the real values and compares. What neither can compare is a step of the plan.
+
+// ActUnknown is the action of a step about a stack that may or may not change.
+const ActUnknown reconcile.Action = "unknown"
+
+// Reasons that only plans give.
+const (
+	ReasonUncompared     = "plan.uncompared"
+	ReasonImageMissing   = "plan.image-missing"
+	ReasonImageUnchecked = "plan.image-unchecked"
+)
+
+// StandIn returns the text that a client renders with in place of the value of a sealed variable.
+func StandIn(set manifest.VariableSet, name string) string {
+	return manifest.Placeholder(strings.Join([]string{"stand-in", set.Stack, set.File, set.From}, "\x00"), name)
+}
+
+// UncomparedStep returns the step for secrets of a stack whose new values are unknown.
+func UncomparedStep(source, stack string, secrets []manifest.Secret) reconcile.Step {
+	var names []string
+	for _, s := range secrets {
+		switch key, isDerived := strings.CutPrefix(s.Key, manifest.SealedPrefix); {
+		case s.Name == manifest.RememberedName(stack):
+			names = append(names, "generated values")
+		case isDerived:
+			names = append(names, "sealed values of "+key)
+		default:
+			names = append(names, "secret "+key)
+		}
+	}
+	return reconcile.Step{
+		Action: ActUnknown, Cause: reconcile.CauseRevision, Source: source, Stack: stack,
+		Reason: state.Reason{ID: ReasonUncompared, Message: "tasks may be replaced, because these were not compared: " +
+			state.ListSome(names) + "; push to a branch and run `gitopsctl plan --revision BRANCH`"},
+	}
+}
+
+// wireBundle is a bundle with what its own JSON leaves out because it is no part of any hash.
+type wireBundle struct {
+	Bundle *manifest.Bundle       `json:"bundle"`
+	Places map[string]wireOrigins `json:"places"` // by stack
+	// Secrets holds the values by stack and secret. Clients up to 0.3.0 omit it.
+	Secrets map[string]map[string][]byte `json:"secrets,omitzero"`
+}
+
+type wireOrigins struct {
+	Origins map[string]manifest.Pos `json:"origins"`
+	Dir     string                  `json:"dir"`
+	Files   []string                `json:"files"`
+}
+
+// PlanBundle plans a directory that the caller rendered. It sends the values of secrets, but no mounted files.
+func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
+	req := wireBundle{Bundle: b, Places: map[string]wireOrigins{}}
+	values := map[string]map[string][]byte{}
+	for i := range b.Stacks {
+		s := &b.Stacks[i]
+		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files}
+		if len(suppliedSecrets(s)) > 0 {
+			values[s.Name] = s.SecretValues
+		}
+	}
+	if len(values) > 0 || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
+		// An older daemon refuses a request with a field that it does not know.
+		if v, err := c.Version(ctx); err == nil && v.Format >= state.CausesFormat {
+			req.Secrets = values
+		} else {
+			req.Bundle = new(*b)
+			req.Bundle.Problems = slices.Clone(b.Problems)
+			for i := range req.Bundle.Problems {
+				req.Bundle.Problems[i].Subject = ""
+			}
+		}
+	}
+	p, err := ask[Preview](ctx, c, "POST", "/v1/plan", nil, req)
+	if err == nil && req.Secrets == nil && len(values) > 0 {
+		p.Steps = withUncompared(p, b)
+		p.Summary = Summarize(p.Steps)
+	}
+	return p, err
+}
+
+// suppliedSecrets returns the secrets whose values come with a revision.
+func suppliedSecrets(s *manifest.Stack) []manifest.Secret {
+	return slices.DeleteFunc(slices.Clone(s.Secrets), func(s manifest.Secret) bool { return s.External })
+}
+
+// withUncompared completes the steps from a daemon that was sent no secrets. Up to 0.3.0, it takes them as unchanged.
+func withUncompared(p Preview, b *manifest.Bundle) []reconcile.Step {
+	steps := slices.DeleteFunc(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared })
+	for i := range b.Stacks {
+		if secrets := suppliedSecrets(&b.Stacks[i]); len(secrets) > 0 && !IsSettled(steps, b.Stacks[i].Name) {
+			steps = append(steps, UncomparedStep(p.Source, b.Stacks[i].Name, secrets))
+		}
+	}
+	return steps
+}
+
+// IsSettled reports whether the steps create, block or fail a stack as a whole, so that its secrets do not matter.
+func IsSettled(steps []reconcile.Step, stack string) bool {
+	return slices.ContainsFunc(steps, func(s reconcile.Step) bool {
+		isFinal := s.Action == reconcile.ActCreate || s.Action == reconcile.ActBlock || s.Action == reconcile.ActFail
+		return isFinal && s.Service == "" && (s.Stack == stack || s.Stack == "")
+	})
+}
+
+func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
+	if req.Bundle == nil {
+		return nil, Invalidf("plan needs a bundle")
+	}
+	caller := CallerOf(ctx)
+	for i := range req.Bundle.Stacks {
+		st := &req.Bundle.Stacks[i]
+		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
+		st.SecretValues = caller.comparableValues(s.cfg.Backend.View(), st.Name, req.Secrets[st.Name])
+	}
+	source, err := s.oneSource(caller, req.Bundle.Source)
+	switch {
+	case err == nil:
+		req.Bundle.Source = source
+	case req.Bundle.Source == "" || len(caller.Stacks) > 0 || hasStackSource(s.cfg.Backend.View()):
+		return nil, err
+	} // otherwise it is planned as the first source
+	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
+	for i := range p.Steps {
+		// An older client counts only the actions that it knows, and would print that nothing changes.
+		if p.Steps[i].Action == ActUnknown && req.Secrets == nil {
+			p.Steps[i].Action = reconcile.ActReplace
+		}
+	}
+	return finish(caller.withNewStacks(s.cfg.Backend.View(), p), p), err
+}
+
+// comparableValues drops the values that would let the caller confirm a guess of a secret that it cannot read.
+// Operators can read the secrets of their own stacks with exec.
+func (c Caller) comparableValues(v *state.View, stack string, values map[string][]byte) map[string][]byte {
+	maps.DeleteFunc(values, func(name string, value []byte) bool {
+		stored, exists := v.Secrets.Get(name)
+		mayRead := c.Role.may(RoleOperator) || hasOnlyStandIns(value)
+		return !mayRead || !c.sees(stack) || exists && stored.Value.Stack != stack
+	})
+	return values
+}
+
+// hasOnlyStandIns reports whether a value is one stand-in, or the variables of a container that are one each.
+func hasOnlyStandIns(value []byte) bool {
+	var texts manifest.SealedValues
+	if json.Unmarshal(value, &texts) != nil || len(texts) == 0 {
+		texts = manifest.SealedValues{"": string(value)}
+	}
+	for key, text := range texts {
+		if !manifest.IsPlaceholder(text) || key != "" && !manifest.IsPlaceholder(key) {
+			return false
+		}
+	}
+	return true
+}
