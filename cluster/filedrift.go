@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // fileDrift lists this node's running tasks of one or all stacks whose mounted repository files were edited.
@@ -20,25 +18,15 @@ func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err 
 			continue
 		}
 		d := api.TaskDrift{Task: id, Stack: t.Stack, Service: t.Service, Node: t.Node}
-		spec, _ := v.Specs.Get(t.Spec)
-		for _, c := range spec.Value.Service.Containers {
-			for _, m := range c.Mounts {
-				if m.Kind != manifest.MountContent || m.Seed || ignoresFiles(v, t.Stack, c.Name) {
-					continue
+		for _, f := range n.worker.MountedFiles(v, t) {
+			key := [2]string{f.Path, f.Mount.Source}
+			if _, known := diffs[key]; !known {
+				if diffs[key], err = filediff.Edits(n.cfg.Blobs, f.Path, f.Mount); err != nil {
+					return nil, fmt.Errorf("check the mount at %s of %s: %w", f.Mount.Target, id, err)
 				}
-				source := n.worker.PrivateCopy(id, &c, m)
-				if source == "" {
-					source = n.cfg.Blobs.LaidOut(m.Digest, m.Dir, m.Mode&0o111 != 0)
-				}
-				key := [2]string{source, m.Source}
-				if _, known := diffs[key]; !known {
-					if diffs[key], err = filediff.Edits(n.cfg.Blobs, source, m); err != nil {
-						return nil, fmt.Errorf("check the mount at %s of %s: %w", m.Target, id, err)
-					}
-				}
-				if diffs[key] != "" {
-					d.Drift = append(d.Drift, state.Drift{Kind: api.DriftFile, Path: c.Name + ".files", Have: diffs[key]})
-				}
+			}
+			if diffs[key] != "" {
+				d.Drift = append(d.Drift, state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: diffs[key]})
 			}
 		}
 		if len(d.Drift) > 0 {
@@ -46,15 +34,4 @@ func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err 
 		}
 	}
 	return out, nil
-}
-
-func ignoresFiles(v *state.View, stack, container string) bool {
-	e, _ := v.Stacks.Get(stack)
-	if e.Value.Applied == nil {
-		return false
-	}
-	rel, _ := v.Releases.Get(e.Value.Applied.Release)
-	return slices.ContainsFunc(rel.Value.Stack.IgnoreDrift, func(path string) bool {
-		return path == "files" || path == container+".files"
-	})
 }

@@ -24,6 +24,7 @@ type Config struct {
 	Inspector Inspector
 	Network   Network
 	Content   Content
+	Originals Originals // nil = edits of mounted files go unnoticed
 	Log       Log
 	// OpenSecret unseals a value on this node. The caller owns the bytes.
 	OpenSecret func(s state.Secret) ([]byte, error)

@@ -52,6 +52,7 @@ type Worker struct {
 	volumes        volumeState
 	reach          reachState
 	frontends      frontendIndex
+	edits          editState
 }
 
 // New returns a worker. It changes nothing until Run is called.
@@ -135,6 +136,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			w.dirty = true
 			w.removeOldLogs(view)
 			w.removeStaleContent()
+			w.checkEdits(ctx, group, view)
 			w.checkNetwork(ctx)
 			w.checkBridges(ctx)
 		case <-firewall:
@@ -214,6 +216,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		in.Memory[id] = m.Memory
 	}
 	out := converge.Next(in)
+	w.reportEdits(assigned, out.Reports)
 	for i := range assigned {
 		a := &assigned[i]
 		old, ok := w.lastReports[a.ID]

@@ -18,6 +18,8 @@ const (
 	DriftPaused  = "paused"
 	DriftLimits  = "limits"
 	DriftImage   = "image"
+	// DriftFile is a mounted repository file that was edited on the node. The worker finds it, and it is not corrected.
+	DriftFile = "file"
 	// DriftStranger is a link that another program attached to a managed network. It is never removed.
 	DriftStranger = "stranger"
 )
@@ -28,6 +30,7 @@ const (
 	ReasonDriftPaused  = "drift.paused"
 	ReasonDriftLimits  = "drift.limits"
 	ReasonDriftImage   = "drift.image"
+	ReasonDriftFile    = "drift.file"
 )
 
 // findDrift compares the containers with their spec. A pause is listed first, because nothing else can

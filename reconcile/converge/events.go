@@ -76,6 +76,8 @@ func DriftReason(drift []state.Drift) state.Reason {
 		id = ReasonDriftLimits
 	case DriftImage:
 		id = ReasonDriftImage
+	case DriftFile:
+		id = ReasonDriftFile
 	}
 	return state.Reason{ID: id, Message: describe(drift)}
 }
