@@ -11,7 +11,8 @@ import (
 //
 // A plan moves at most one task, of a fully healthy service, in the order of its update policy. The
 // spread is measured as it will be after all moves in progress. Each move must close a gap of at
-// least two tasks, so rebalancing terminates. Exclusive tasks and tasks with local data never move.
+// least two tasks, so rebalancing terminates. Exclusive tasks and tasks with local data never move, and
+// neither does the only task of a stop-first service.
 
 // ReasonRebalanced is given when a task moves for a more even spread.
 const ReasonRebalanced = "task.rebalanced"
@@ -90,6 +91,10 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		s.policyDenial().ID != "" {
 		return nil
 	}
+	first := s.startsFirst(target)
+	if !first && len(slots) == 1 { // an even spread is not worth an outage
+		return nil
+	}
 	for _, slot := range slots {
 		if slot.Extra || slot.Away || len(slot.Tasks) != 1 {
 			return nil
@@ -128,7 +133,6 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 			continue
 		}
 		ask.Node = to
-		first := s.startsFirst(target)
 		if !first {
 			ask.Instead = []schedule.Held{held}
 		}
