@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -356,7 +357,14 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	wasListed := known && !old.Removing && !old.Unlisted
 	unchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
 	waiting := held != nil || (gated && has(a.v.Releases, next.Wanted.Release))
+	if held == nil && next.Wanted.Decision == state.DecisionAccepted {
+		next.AsRendered = compat.IsAsRendered(a.v, &old, next.Wanted.Release, spec, problems)
+	}
 	if unchanged && (waiting || isUpToDate(old, next.Wanted)) {
+		if next.AsRendered != old.AsRendered {
+			old.AsRendered = true
+			a.plan.Items = append(a.plan.Items, state.Item{state.Put(f.Name, entry.Version, old)})
+		}
 		return
 	}
 	step := Step{Cause: CauseRevision, Source: a.in.Source, Stack: f.Name, Revision: rev}

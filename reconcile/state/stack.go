@@ -107,6 +107,9 @@ type Stack struct {
 	Down Reason `json:"down,omitzero" since:"7"`
 	// Pruned is the log time at which a deployment last began to remove a service from a stack with routes.
 	Pruned time.Time `json:"pruned,omitzero" since:"7"`
+	// AsRendered is set once a release of the stack was accepted without any shim for an earlier version of gitopsd.
+	// No shim applies to it from then on.
+	AsRendered bool `json:"asRendered,omitempty" since:"7"`
 }
 
 // KeepHistory is the number of earlier outcomes that a stack remembers.

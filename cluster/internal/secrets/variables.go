@@ -112,6 +112,9 @@ func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
 	if slices.ContainsFunc(st.Wanted.Problems, reconcile.IgnoresComposeFile) {
 		out = append(out, "COMPOSE_FILE")
 	}
+	if st.AsRendered {
+		return out
+	}
 	release, _ := v.Releases.Get(st.Applied.Release)
 	for _, hash := range release.Value.Services {
 		spec, _ := v.Specs.Get(hash)

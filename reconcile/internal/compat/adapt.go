@@ -18,8 +18,10 @@ func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle
 
 // Deployed is what the cluster has of a stack.
 type Deployed struct {
-	Stack    manifest.Stack // empty unless IsKnown
-	IsKnown  bool
+	Stack   manifest.Stack // empty unless IsKnown
+	IsKnown bool
+	// MayBeOld is set if the stack is known, and an earlier release may have rendered it.
+	MayBeOld bool
 	Problems []manifest.Problem // reported with the wanted release
 }
 
@@ -32,6 +34,7 @@ func FindDeployed(v *state.View, name string) *Deployed {
 	if !out.IsKnown && e.Value.Applied != nil {
 		out.Stack, out.IsKnown = v.Rendered(e.Value.Applied.Release)
 	}
+	out.MayBeOld = out.IsKnown && !e.Value.AsRendered
 	return out
 }
 
@@ -44,7 +47,7 @@ func MayAdapt(next *manifest.Stack, former []manifest.FormerMount) bool {
 // next.Services instead of modifying its elements. The format is that of [AdaptBundle].
 func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount, format int) []manifest.Problem {
 	c := stackAdapter{canMark: format == 0 || format >= state.SensitiveFormat}
-	if deployed.IsKnown && len(former) > 0 {
+	if deployed.MayBeOld && len(former) > 0 {
 		c.keepFormerMounts(next, &deployed.Stack, former)
 	}
 	c.deferLogSinks(next, &deployed.Stack, deployed.Problems)
@@ -63,7 +66,7 @@ func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
 // deferMarks removes the sensitive marks while some node cannot read them, and from a stack that was deployed without
 // them until it changes.
 func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
-	predatesMarks := deployed.IsKnown && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
+	predatesMarks := deployed.MayBeOld && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
 	if !slices.ContainsFunc(next.Services, hasMarks) || (c.canMark && !predatesMarks) {
 		return
 	}

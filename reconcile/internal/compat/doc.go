@@ -3,6 +3,9 @@
 // format 4), 0.2.0 (commit 240162b6, log format 5) or 0.3.0 (commit da8b22c9, log format 6). A stack or node keeps such
 // data across later releases until it changes, so a shim is still needed after its release has been replaced everywhere.
 //
+// A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
+// leaves, such as its notice, or it must skip the stacks that [IsAsRendered] has marked.
+//
 // # Stacks that 0.1.0 deployed
 //
 //   - [keepOlderKeysDormant]: post_start, pre_stop and pull_policy: build were ignored.

@@ -7,6 +7,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+const portKeptRule = "route-port-kept"
+
 // keepDefaultPorts leaves a service on port 80 if it was deployed with a route to that port before the image's port
 // became the default, or if some node does not know that default.
 func keepDefaultPorts(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
@@ -21,19 +23,22 @@ func keepDefaultPorts(v *state.View, b *manifest.Bundle, format int) *manifest.B
 		if !isCloned {
 			out.Stacks, isCloned = slices.Clone(b.Stacks), true
 		}
-		previous := &FindDeployed(v, b.Stacks[i].Name).Stack
+		deployed := FindDeployed(v, b.Stacks[i].Name)
 		services := slices.Clone(b.Stacks[i].Services)
 		for k := range services {
-			s, was := &services[k], previous.Service(services[k].Name)
+			s, was := &services[k], deployed.Stack.Service(services[k].Name)
 			s.Routes = slices.Clone(s.Routes)
 			for n := range s.Routes {
 				r := &s.Routes[n]
 				isSame := func(old manifest.Route) bool {
 					return !old.ImagePort && old.Port == r.Port && old.Match("") == r.Match("")
 				}
-				if hasOlderNode || (was != nil && slices.ContainsFunc(was.Routes, isSame)) {
-					r.ImagePort = false
+				isKept := r.ImagePort && deployed.MayBeOld && was != nil && slices.ContainsFunc(was.Routes, isSame)
+				if isKept && !hasOlderNode {
+					out.Problems = append(slices.Clip(out.Problems), portKeptNotice(&b.Stacks[i], s.Name, n))
+					manifest.SortProblems(out.Problems)
 				}
+				r.ImagePort = r.ImagePort && !isKept && !hasOlderNode
 			}
 		}
 		out.Stacks[i].Services = services
@@ -42,4 +47,12 @@ func keepDefaultPorts(v *state.View, b *manifest.Bundle, format int) *manifest.B
 		return b
 	}
 	return &out
+}
+
+func portKeptNotice(stack *manifest.Stack, service string, route int) manifest.Problem {
+	pos := stack.Origin(manifest.RouteField(service, route))
+	return manifest.Problem{
+		Severity: manifest.Notice, Rule: portKeptRule, Stack: stack.Name, Service: service, File: pos.File, Line: pos.Line,
+		Message: "the route stays on port 80, where an earlier version of gitopsd deployed it; set its port",
+	}
 }
