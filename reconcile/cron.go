@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -97,6 +98,8 @@ func (r *cronRun) loadRuns() {
 			r.stop(t, state.Reason{ID: rollout.ReasonUpdate, Message: "the service now runs on a schedule"})
 		case hasEnded(t.Report):
 			r.recordEnd(t)
+		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && r.gateOf(t).ID == t.Report.Reason.ID:
+			r.replaceRun(t)
 		default:
 			r.enforceDeadlines(t, spec)
 		}
@@ -107,6 +110,14 @@ func (r *cronRun) stop(t *rollout.Task, why state.Reason) {
 	t.Desired, t.StopWhy = state.DesiredStop, why
 	r.changed[t.ID] = true
 	r.addStep(taskStep(ActStop, CauseRevision, &t.Task, why))
+}
+
+// replaceRun requests a run of the target instead of one that its node has refused to start.
+func (r *cronRun) replaceRun(t *rollout.Task) {
+	r.stop(t, reasonf(rollout.ReasonSuperseded, "superseded by %s before it started", r.svc.Revision))
+	if r.svc.Asked == nil && (t.Request != "" || !r.target.Schedule.Suspend) {
+		r.svc.Asked = &state.Asked{Request: t.Request, Why: t.Why}
+	}
 }
 
 // recordEnd marks a run as ended. Only a failure emits an event.
@@ -145,7 +156,7 @@ func (r *cronRun) enforceDeadlines(t *rollout.Task, spec *manifest.Service) {
 func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedule) state.Reason {
 	limit := sched.StartingDeadline.Std()
 	noDeadline := limit == 0 || t.Tick.IsZero()
-	notPending := t.Desired != state.DesiredRun || t.End.ID != "" || hasBegun(t.Report)
+	notPending := t.Desired != state.DesiredRun || t.End.ID != "" || converge.HasBegun(t.Report)
 	nodeHeld := r.isNodeAbsent(t.Node) && !r.isLost(t)
 	if noDeadline || notPending || nodeHeld {
 		return state.Reason{}

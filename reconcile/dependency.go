@@ -53,7 +53,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 }
 
 // holdReason returns why running tasks must not be replaced now: a policy denial, a manual pause,
-// or a dependency that is updating or stalled.
+// a dependency that is updating or stalled, or a newer revision that awaits its turn.
 func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) state.Reason {
 	if svc.Halted != nil {
 		return *svc.Halted
@@ -89,6 +89,10 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 			}
 		}
 	}
+	want := s.release.Services[target.Name]
+	if want != "" && want != svc.Target && svc.Target != svc.Stable && stalled.ID == "" {
+		return reasonf(ReasonDependency, "%s is superseded; waiting to deploy %s", svc.Revision, s.next.Applied.Revision)
+	}
 	return stalled
 }
 
@@ -119,12 +123,37 @@ func (s *stackRun) isOnlyRestarting(svc *state.Service, name string) bool {
 
 // isMet reports whether a node would start a task that has this dependency.
 func (s *stackRun) isMet(dep manifest.Dependency) bool {
-	report := func(t state.Task) state.Report {
-		r, _ := s.v.Reports.Get(t.ID)
-		return r.Value
-	}
 	spec := manifest.Service{DependsOn: []manifest.Dependency{dep}}
-	return converge.GateInStack(s.v, state.Task{Stack: s.name}, &spec, report).ID == ""
+	return converge.GateInStack(s.v, state.Task{Stack: s.name}, &spec, s.storedReport).ID == ""
+}
+
+func (s *stackRun) storedReport(t state.Task) state.Report {
+	r, _ := s.v.Reports.Get(t.ID)
+	return r.Value
+}
+
+// gateOf returns what in its own stack keeps a task from starting, according to the log. Other stacks do not count,
+// because a change in them does not trigger a decision.
+func (s *stackRun) gateOf(t *rollout.Task) state.Reason {
+	spec, ok := s.spec(t.Spec)
+	if !ok {
+		return state.Reason{}
+	}
+	return converge.GateInStack(s.v, t.Task, spec, s.storedReport)
+}
+
+// recheckGate sets the gate of a task that has not started. It drops a reported obstacle that the log shows to be
+// gone, since reports lag.
+func (s *stackRun) recheckGate(t *rollout.Task) {
+	why := t.Report.Reason
+	isBlocked := t.Report.Phase == state.PhaseWaiting && !converge.OfStack(why) &&
+		(why.ID == converge.ReasonDependedOn || why.ID == converge.ReasonSuperseded)
+	if !isBlocked && converge.HasBegun(t.Report) {
+		return
+	}
+	if t.Gate = s.gateOf(t); isBlocked && t.Gate.ID != why.ID {
+		t.Report.Reason = state.Reason{}
+	}
 }
 
 // RestartDelay returns what a requested restart has to wait for, or an empty reason. svc is the service with the

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -98,11 +97,13 @@ func (s *stackRun) lastRun(key, spec string) (completed, failed bool) {
 // cancelReason returns why a task of a rolled-back job must end: a user asked for the rollback, or
 // the task has not started. An automatic rollback lets a started task finish.
 func (s *stackRun) cancelReason(svc *state.Service, t state.Task) state.Reason {
+	r, _ := s.v.Reports.Get(t.ID)
+	isUnstarted := t.Desired == state.DesiredReady || r.Value.Reason.ID == rollout.ReasonSuperseded
 	switch pinned := s.entry.Value.Pinned; {
 	case svc.Instead == "" || t.Spec != svc.Instead || t.End.ID != "":
-	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && t.Desired == state.DesiredReady:
+	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && isUnstarted:
 		return svc.Reason
-	case pinned != nil && svc.Bad == "" && (t.Desired == state.DesiredReady || !WentBack(s.entry.Value)):
+	case pinned != nil && svc.Bad == "" && (isUnstarted || !WentBack(s.entry.Value)):
 		return *pinned
 	}
 	return state.Reason{}
@@ -291,17 +292,6 @@ func (s *stackRun) checkJobDeadline(t state.Task, spec *manifest.Service) state.
 		return state.Reason{}
 	}
 	return reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
-}
-
-// hasBegun reports whether the report shows that the task got past its preparation.
-func hasBegun(r state.Report) bool {
-	switch r.Phase {
-	case state.PhasePending, state.PhasePulling, state.PhaseCreated:
-		return r.Ended.ID != ""
-	case state.PhaseWaiting:
-		return r.Ended.ID != "" || r.Reason.ID == converge.ReasonInit || r.Reason.ID == converge.ReasonOrder
-	}
-	return true
 }
 
 // hasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -12,14 +13,14 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file prevents automatic downgrades. A new image may migrate its data when it starts, and the
-// previous version may be unable to read the result.
+// This file protects migrations. A new version may migrate data when it starts. Stopping it may damage the data,
+// and the previous version may be unable to read the result.
 
 // hasStarted reports whether a container of the task has ever run.
 func hasStarted(t *rollout.Task) bool {
 	r := &t.Report
 	exited := r.Ended.ID != "" || r.Reason.ID == converge.ReasonExit || r.Phase == state.PhaseComplete
-	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && hasBegun(*r))
+	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && converge.HasBegun(*r))
 }
 
 // mayHaveMigrated reports whether an image other than the stable one has run on the local data of
@@ -47,23 +48,141 @@ func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifes
 		return false
 	}
 	for _, m := range data.Mounts(data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
-		image, digest := spec.Value.Service.Container(m.Container).Image, r.Value.Images[m.Container]
-		sameImage := func(c manifest.Container) bool {
-			if pinned := pinOf(v, t.Stack, oldHash, c.Name); pinned != "" && digest != "" {
-				return pinned == digest
-			}
-			return c.Image == image
-		}
-		if !m.Remote && !slices.ContainsFunc(old.Containers, sameImage) {
+		if !m.Remote && hasNewImage(v, t, spec.Value.Service.Container(m.Container), oldHash, old) {
 			return true
 		}
 	}
 	return false
 }
 
+// hasNewImage reports whether a container of a task has an image that the old spec lacks.
+func hasNewImage(v *state.View, t state.Task, c *manifest.Container, oldHash string, old *manifest.Service) bool {
+	r, _ := v.Reports.Get(t.ID)
+	digest := r.Value.Images[c.Name]
+	return !slices.ContainsFunc(old.Containers, func(was manifest.Container) bool {
+		if pinned := pinOf(v, t.Stack, oldHash, was.Name); pinned != "" && digest != "" {
+			return pinned == digest
+		}
+		return was.Image == c.Image
+	})
+}
+
+// dataAtRisk describes the data that a task may migrate, or returns "". The task must have another image or command
+// than the stable version. The data is its own or that of a service that it may use.
+func dataAtRisk(v *state.View, t state.Task, stable string) string {
+	entry := v.Specs.Ref(t.Spec)
+	if entry == nil || t.Spec == stable {
+		return ""
+	}
+	spec, old := &entry.Value.Service, &manifest.Service{}
+	if e := v.Specs.Ref(stable); e != nil {
+		old = &e.Value.Service
+	}
+	hasNewCommand := func(c manifest.Container) bool {
+		was := old.Container(c.Name)
+		return was == nil || !reflect.DeepEqual(was.Command, c.Command) || !reflect.DeepEqual(was.Entrypoint, c.Entrypoint)
+	}
+	if !slices.ContainsFunc(spec.Containers, hasNewCommand) && !hasAnyNewImage(v, t, stable) {
+		return ""
+	}
+	if writesData(v, t, spec) {
+		return "its data"
+	}
+	for key := range v.Services.Below(t.Stack + "/") {
+		for _, other := range v.TasksOf(key) {
+			e := v.Specs.Ref(other.Value.Spec)
+			if e != nil && mayUse(spec, &e.Value.Service) && writesData(v, other.Value, &e.Value.Service) {
+				return "the data of " + other.Value.Service
+			}
+		}
+	}
+	return ""
+}
+
+// mayUse reports whether a service may be a client of another one of its stack. A service that declares no
+// dependencies may use any that it can reach, except for its own dependents.
+func mayUse(client, server *manifest.Service) bool {
+	dependsOn := func(a, b *manifest.Service) bool {
+		return slices.ContainsFunc(a.DependsOn, func(d manifest.Dependency) bool { return d.Service == b.Name })
+	}
+	switch {
+	case server.Job() || server.Name == client.Name:
+		return false
+	case len(client.DependsOn) > 0:
+		return dependsOn(client, server)
+	}
+	isShared := func(at manifest.Attachment) bool {
+		return slices.ContainsFunc(server.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
+	}
+	return !dependsOn(server, client) && (client.NetworkMode == "host" || slices.ContainsFunc(client.Networks, isShared))
+}
+
+// writesData reports whether a task can write to persistent data, including a VOLUME of its image.
+func writesData(v *state.View, t state.Task, spec *manifest.Service) bool {
+	r, _ := v.Reports.Get(t.ID)
+	return len(data.Mounts(data.StackOfTask(v, &t), spec, r.Value.Volumes)) > 0
+}
+
+// MayMigrate reports whether a task that has never been ready may be migrating data. Its node must not stop it for
+// failing a health check.
+func MayMigrate(v *state.View, t state.Task) bool {
+	svc := v.Services.Ref(t.Key())
+	return t.Done.IsZero() && svc != nil && dataAtRisk(v, t, svc.Value.Stable) != ""
+}
+
+// migratingData describes the data that an update may be migrating right now, or returns "". A task counts from its
+// start until it is ready or has crashed.
+func migratingData(v *state.View, svc *state.Service, slots []rollout.Slot) string {
+	if svc.Stable == "" || svc.Stable == svc.Target {
+		return ""
+	}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			t, r := &slot.Tasks[i], &slot.Tasks[i].Report
+			runs := r.Running() || r.Phase == state.PhaseWaiting && converge.HasBegun(*r)
+			isStarting := runs && t.Done.IsZero() && !r.Ready() && !rollout.HasCrashed(r)
+			if t.Spec != svc.Target || t.Desired != state.DesiredRun || !isStarting {
+				continue
+			}
+			// The deployed image has got past its start if it listens, although in the wrong place.
+			if !t.FailAt.IsZero() && !hasAnyNewImage(v, t.Task, svc.Stable) {
+				continue
+			}
+			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
+				return what
+			}
+		}
+	}
+	return ""
+}
+
+func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
+	spec, _ := v.Specs.Get(t.Spec)
+	old, _ := v.Specs.Get(stable)
+	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
+		return hasNewImage(v, t, &c, stable, &old.Value.Service)
+	})
+}
+
+// warnOfChangedData returns the end of a rollback's message if the failed version has run with access to data.
+func warnOfChangedData(v *state.View, key string, svc *state.Service) string {
+	for _, t := range tasksOf(v, key) {
+		if t.Spec == svc.Target && hasStarted(&t) {
+			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
+				return "; the new version ran and may have changed " + what
+			}
+		}
+	}
+	return ""
+}
+
 // mustNotDowngrade reports whether a failed update pauses instead of rolling back by default.
 func mustNotDowngrade(v *state.View, key string, svc *state.Service, target *manifest.Service) bool {
-	return target.Update.FailureAction == "" && !target.Job() && mayHaveMigrated(v, key, svc)
+	if target.Update.FailureAction != "" || target.Job() {
+		return false
+	}
+	return svc.Reason.ID == rollout.ReasonMigrating || mayHaveMigrated(v, key, svc) ||
+		migratingData(v, svc, []rollout.Slot{{Tasks: tasksOf(v, key)}}) != ""
 }
 
 // migratedFromRelease reports whether a new service has run a new image on data that a service of
@@ -93,6 +212,8 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	failed := len(svc.Failed) > 0 || why.ID == rollout.ReasonDeadline || why.ID == rollout.ReasonAnalysis
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
+	case why.ID == rollout.ReasonMigrating:
+		why.Message += "; wait, push a fix, or run `gitopsctl abort " + key + "` to roll back anyway"
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {

@@ -26,6 +26,7 @@ import (
 //	available NODE drain|pause|active     a person's word
 //	label NODE K V                        a person's word
 //	seen NODE=alive|suspected|gone|left[@INCARNATION] … [for=D] [unreached=D]     what gossip says of nodes, and how long the log has not got there: what the log says of them then. An agent's first incarnation is 0
+//	use-gates                             from now on, nodes start a task only if converge.Gate lets them
 //	elect                                 another node leads from now on
 //	confirm NODE / remove NODE [force]    a person's word
 //	source NAME [yes]                     a source is added; yes: its first revision needs no approval
@@ -39,7 +40,7 @@ import (
 //	ban STACK                             policy denies what the stack would be rolled back to
 //	decide                                one plan of Decide, which goes into the log
 //	settle [steps] [for=D]                nodes work and plans go in until nothing happens, or until D is over; steps: shows the plans
-//	report TASK PHASE [failures=N] [why=TEXT]    what a node says
+//	report TASK PHASE [failures=N] [exited] [why=TEXT]    what a node says
 //	advance D                             log time passes
 //	clock D                               the wall clock of who leads is ahead by that, or behind by -D
 //	load STACK/SERVICE N|TROUBLE [for=D]  the service is measured now, and every 15 seconds for that long, and what follows settles
@@ -76,6 +77,7 @@ type world struct {
 	now    time.Time
 	led    time.Time         // when the present leader was elected
 	skew   time.Duration     // of its wall clock
+	gates  bool              // nodes wait for dependencies
 	format int               // of the log; 0 = the newest
 	tags   map[string]string // digests of tags that have moved
 	entry  uint64
@@ -201,6 +203,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.put(state.Put(arg(0), e.Version, e.Value))
 	case "seen":
 		w.seen(d)
+	case "use-gates":
+		w.gates = true
 	case "elect":
 		w.led, w.memory = w.now, nil
 	case "confirm":
@@ -325,6 +329,9 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		d.MaybeScanArgs(t, "why", &words) // a sentence with commas is in brackets
 		if why := strings.Join(words, ", "); why != "" {
 			r.Reason = state.Reason{ID: cmp.Or(text("id"), "task.exited"), Message: why}
+		}
+		if d.HasArg("exited") {
+			r.Ended = state.Reason{ID: "task.exited", Message: "exited with code 1"}
 		}
 		w.put(state.Set(arg(0), r))
 	case "advance":
@@ -799,6 +806,8 @@ func (w *world) nodes() bool {
 			r.Phase, r.Reason = state.PhaseFailed, e.Value.End
 		case e.Value.Desired == state.DesiredReady:
 			r.Phase = state.PhaseCreated
+		case w.gate(e.Value).ID != "":
+			r.Phase, r.Reason = state.PhaseWaiting, w.gate(e.Value)
 		case strings.HasPrefix(image, "unheard"):
 			r.Phase, r.Attempt, r.Images, r.Retry, r.Reason = state.PhasePulling, 0, nil, true, state.Reason{ID: "image.registry", Message: "its registry does not answer"}
 		case strings.HasPrefix(image, "fail"):

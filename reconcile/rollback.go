@@ -184,6 +184,9 @@ func (s *stackRun) rollbackTrigger(spec string) string {
 // rollback makes the stable spec the target again and remembers the bad one, so that it is not
 // tried again until Git changes.
 func (s *serviceRun) rollback(svc *state.Service) {
+	if !svc.Along {
+		svc.Reason.Message += warnOfChangedData(s.v, s.key, svc)
+	}
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {
 		s.next.Back = stackRollbackReason(s.service, why)
@@ -214,8 +217,10 @@ func NotUndone(v *state.View, stack, from, to string) string {
 			continue
 		}
 		for id, t := range v.TasksOf(state.ServiceKey(stack, name)) {
-			if r, _ := v.Reports.Get(id); t.Value.Spec == hash && r.Value.Attempt > 0 &&
-				t.Value.Desired != state.DesiredReady {
+			r, _ := v.Reports.Get(id)
+			isWithdrawn := t.Value.End.ID != "" && t.Value.Done.IsZero() && r.Value.Phase == state.PhaseFailed &&
+				r.Value.StartedUnix == 0 && r.Value.Ended.ID == ""
+			if t.Value.Spec == hash && r.Value.Attempt > 0 && t.Value.Desired != state.DesiredReady && !isWithdrawn {
 				did = append(did, name)
 				break
 			}

@@ -255,6 +255,7 @@ func (s *serviceRun) stepRollout(
 		CanRollBack: s.canRollBack(*svc) && !target.Job(),
 		Exclusion:   s.exclusion,
 		Migrated:    migrated,
+		Migrating:   func() string { return migratingData(s.v, svc, slots) },
 		Now:         s.now.Log,
 	}
 	in.Target.Replicas = svc.Replicas(target)

@@ -342,7 +342,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 		return t.Report.Failures > 0 && !t.Over() && t.Desired != state.DesiredStop && t.Report.Reason.ID != ""
 	})
 	waits := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool {
-		return t.Report.Retry && t.Report.Reason.ID != "" && !hasBegun(t.Report) && t.Desired == state.DesiredRun
+		return t.Report.Retry && t.Report.Reason.ID != "" && !converge.HasBegun(t.Report) && t.Desired == state.DesiredRun
 	})
 	switch {
 	case svc.Removing:

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,7 +32,7 @@ func (s *serviceRun) gatherSlots(
 		t := rollout.Task{Task: e.Value, Version: e.Version}
 		if r, ok := s.v.Reports.Get(t.ID); ok {
 			t.Report, t.Since = r.Value, r.At
-			s.recheckDependency(&t)
+			s.recheckGate(&t)
 			if t.Report.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow)) {
 				s.board().Fail(t.Node, s.key, t.Report.Failures)
 			}
@@ -94,24 +93,6 @@ func (s *serviceRun) gatherSlots(
 		slices.SortFunc(slots[i].Tasks, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	}
 	return slots, adopt
-}
-
-// recheckDependency drops a reported dependency failure that the log shows to be resolved, since
-// reports lag. Reports about other stacks are kept, because a change in another stack does not
-// trigger a decision.
-func (s *stackRun) recheckDependency(t *rollout.Task) {
-	if t.Report.Phase != state.PhaseWaiting || t.Report.Reason.ID != converge.ReasonDependedOn ||
-		converge.OfStack(t.Report.Reason) {
-		return
-	}
-	spec, ok := s.spec(t.Spec)
-	report := func(other state.Task) state.Report {
-		r, _ := s.v.Reports.Get(other.ID)
-		return r.Value
-	}
-	if ok && converge.GateInStack(s.v, t.Task, spec, report).ID != converge.ReasonDependedOn {
-		t.Report.Reason = state.Reason{}
-	}
 }
 
 // markDisplaced records that a task must leave its node.

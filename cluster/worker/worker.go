@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -194,6 +195,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 			a.Images = nil // a pinned image is pulled and checked too, before the task that it replaces stops
 		}
 		a.Gate = converge.Gate(view, a.Task, &a.Spec, func(t state.Task) state.Report { return w.currentReport(view, t) })
+		a.MayMigrate = func() bool { return reconcile.MayMigrate(view, a.Task) }
 	}
 	byID := map[string]*converge.Assignment{}
 	for i := range assigned {

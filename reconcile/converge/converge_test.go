@@ -21,6 +21,7 @@ import (
 //	desired run|ready|stop          what the node is told
 //	late                            its run took too long, and is to end
 //	gate WHY… / open                a dependency is not there yet / is there
+//	migrates yes|no                 whether it may be migrating data
 //	lease D / fence                 the node gets a lease for so long / the keeper kills what has none
 //	exit CODE [oom] [container=C]   a container ends by itself
 //	pause / limit memory=N / image  somebody pauses it, sets a limit, puts another image in its place
@@ -98,6 +99,9 @@ func (h *host) run(t *testing.T, d *datadriven.TestData) string {
 			words = append(words, a.Key)
 		}
 		h.a.Gate = state.Reason{ID: converge.ReasonDependency, Message: strings.Join(words, " ")}
+	case "migrates":
+		migrates := arg() == "yes"
+		h.a.MayMigrate = func() bool { return migrates }
 	case "open":
 		h.a.Gate = state.Reason{}
 	case "exit":

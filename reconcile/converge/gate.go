@@ -19,7 +19,8 @@ type reportFunc = func(state.Task) state.Report
 
 // Gated reports whether a reason was produced by [Gate].
 func Gated(why state.Reason) bool {
-	return why.ID == ReasonDependency || why.ID == ReasonDependedOn || why.ID == ReasonStackOrder
+	return why.ID == ReasonDependency || why.ID == ReasonDependedOn || why.ID == ReasonStackOrder ||
+		why.ID == ReasonSuperseded
 }
 
 // OfStack reports whether a reason produced by [Gate] is about another stack.
@@ -38,7 +39,7 @@ func dependencyFailed(code state.CauseCode, dependency string, problem state.Rea
 // Compose's depends_on and dependsOn between stacks, and is evaluated before every start, so services
 // come back in order after a reboot. One task is enough to meet a condition, except that a job is
 // complete only when all tasks of its last run are. report must return the node's own observation for
-// local tasks and the replicated report for others.
+// local tasks and the replicated report for others. A task of a superseded revision never starts.
 func Gate(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
 	if why := GateInStack(v, t, spec, report); why.ID != "" {
 		return why
@@ -46,8 +47,11 @@ func Gate(v *state.View, t state.Task, spec *manifest.Service, report reportFunc
 	return gateOfStacks(v, t, report)
 }
 
-// GateInStack is the part of [Gate] that is about services of the task's own stack.
+// GateInStack is the part of [Gate] that is about the task's own stack.
 func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
+	if why := gateOfRevision(v, t, spec, report); why.ID != "" {
+		return why
+	}
 	svc, _ := v.Services.Get(t.Key())
 	ran := !t.Done.IsZero() || t.Spec != "" && t.Spec == svc.Value.Stable
 	for _, dep := range spec.DependsOn {

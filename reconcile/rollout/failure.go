@@ -50,6 +50,8 @@ func (m *machine) evaluateFailures() {
 	switch {
 	case goesOn && !m.checkRolloutDeadline(): // the deadline also applies to failure_action: continue
 		return
+	case m.awaitsMigration():
+		svc.Reason = explainMigration(svc.Reason, m.in.Migrating())
 	case action == manifest.ActionRollback:
 		m.out.Rollback = true
 		return
@@ -130,6 +132,9 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 			return t.blame(t.Report.Reason.ID, ": "+t.Report.Reason.Message), true
 		}
 		m.wakeAt(t.FailAt)
+	}
+	if m.isRestartedPod(t) {
+		return m.checkRestartedPod(t)
 	}
 	watched := t.Done.IsZero() || m.in.Now.Before(m.startOf(t, t.Done).Add(m.policy.Monitor.Std()))
 	if watched || m.canary || m.in.Target.Job() {

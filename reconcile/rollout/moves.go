@@ -188,6 +188,7 @@ func (m *machine) settleSlot(slot Slot, cur *Task, old []*Task) bool {
 			}), state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 		}
 		return true
+	case m.isRestartedPod(cur) && !failed && slot.Held == nil: // the next slot waits for it
 	case !cur.Done.IsZero() || failed || slot.Held != nil && m.isOverdue(cur):
 		// The node keeps applying the restart policy, but the rollout no longer waits.
 		m.unready++
@@ -258,6 +259,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		}
 		last := cmp.Or(stoppingTask(slot.Tasks), slot.Behind, m.dataHolder)
 		switch {
+		case last == nil && cur.TakesOver && m.awaitsGate(cur):
 		case last == nil:
 			m.addMove(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
 		case last.Report.Phase == state.PhaseStopping:
@@ -286,11 +288,14 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 	}
 }
 
-// takeDisruption reports whether the disruption budget lets a slot stop serving, and charges it if
-// so. A slot that waits past its deadline pauses the rollout.
+// takeDisruption reports whether a slot may stop serving, and charges the disruption budget if so. Its
+// new task must be able to start. A slot that waits past its deadline pauses the rollout.
 func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 	if !anyServing(slot.Tasks) {
 		return true
+	}
+	if m.awaitsGate(cur) {
+		return false
 	}
 	if m.spare > 0 {
 		m.spare--
@@ -300,6 +305,17 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 		m.blocked = cur.blame(ReasonDisruption, " cannot start: stopping the old task would exceed the disruption budget")
 	}
 	return false
+}
+
+// awaitsGate reports whether a prepared task could not start now. It pauses the rollout at the task's deadline.
+func (m *machine) awaitsGate(cur *Task) bool {
+	if cur.Gate.ID == "" || m.in.Dry {
+		return false
+	}
+	if m.isOverdue(cur) {
+		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: "+cur.Gate.Message)
+	}
+	return true
 }
 
 // failAfter fails a replacement that is still unable to start at the given time.
@@ -343,6 +359,11 @@ func (m *machine) startReplacement(slot Slot) {
 	}
 	paused := m.out.Service.Step == state.StepPaused && !m.in.Unplaced
 	if m.in.Hold.ID != "" || paused || m.out.Service.Step == state.StepDone {
+		// A slot of a deployed service that is left with a superseded task is down. It is healed like an empty one.
+		isDown := !slices.ContainsFunc(old, func(t *Task) bool { return t.Gate.ID != ReasonSuperseded })
+		if isDown && m.in.Service.Stable != "" && !m.in.Target.Job() && m.in.Hold.ID != ReasonPolicy {
+			m.stop(slot, old, state.Reason{ID: ReasonSuperseded, Message: "superseded before it started"})
+		}
 		return
 	}
 	if p := m.policy.Parallelism; p > 0 && m.busy >= p {

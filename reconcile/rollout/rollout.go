@@ -32,6 +32,10 @@ type Task struct {
 	// Current is set if the task needs no replacement to match the target, or the spec on which its
 	// slot is held.
 	Current bool
+	// Gate is why a task that has not started could not start now.
+	Gate state.Reason
+	// TakesOver is set if running the task stops a serving task of a removed service.
+	TakesOver bool
 	// Displaced tasks can't stay on their node.
 	Displaced bool
 	// Alone marks an exclusive task. Its replacement starts only after it is gone.
@@ -84,6 +88,10 @@ type Input struct {
 	Exclusion Exclusion
 	// Migrated makes pause the default failure action, because a new image has run on local data.
 	Migrated bool
+	// Migrating describes the data that a task of the target may be migrating now. A failure then pauses the rollout
+	// until that task is ready or has crashed, unless the failure action is set to rollback.
+	// It may be nil. It reads the whole stack, so it is called only after a failure.
+	Migrating func() string
 }
 
 // Verb is what to do with a slot or a task.
@@ -123,10 +131,11 @@ const (
 	ReasonMissing    = "task.missing"
 	ReasonUpdate     = "task.update"
 	ReasonScale      = "task.scale"
-	ReasonSuperseded = "task.superseded"
+	ReasonSuperseded = converge.ReasonSuperseded
 	ReasonRestart    = "task.restart"
 	ReasonFailed     = "rollout.failed"
 	ReasonDeadline   = "rollout.deadline"
+	ReasonMigrating  = "rollout.migrating"
 	ReasonPaused     = "rollout.paused"
 	ReasonPolicy     = "policy.denied"
 	ReasonAway       = "task.node-awaited"
@@ -147,6 +156,7 @@ func Awaits(why state.Reason) bool { return why.ID == ReasonAway || why.ID == Re
 
 // Next returns the next moves of a rollout.
 func Next(in Input) Output {
+	in.Service = resumeAfterMigration(in)
 	in.Service = trackDependencyWait(in, resumeIfUnblocked(in))
 	if in.Service.Reason.ID == ReasonLeaving && in.Service.Step != state.StepPaused { // derived again below
 		in.Service.Reason = state.Reason{}
@@ -178,6 +188,7 @@ func Next(in Input) Output {
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = false, 0, 0
 	}
 	m.applyExclusion()
+	m.doubtRestartedPods()
 	m.canary = m.isInStep()
 	if m.blueGreen = m.canary && in.Target.BlueGreen != nil; m.blueGreen {
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = true, 0, 0
@@ -195,7 +206,7 @@ func Next(in Input) Output {
 // isExternalCause reports whether a reason can only be resolved outside this rollout.
 func isExternalCause(why state.Reason) bool {
 	return why.ID == converge.ReasonDependedOn || why.ID == ReasonPolicy || why.ID == ReasonDisruption ||
-		why.ID == ReasonLeaving || Awaits(why)
+		why.ID == ReasonLeaving || why.ID == ReasonSuperseded || Awaits(why)
 }
 
 // Spare returns how many more slots the disruption budget lets stop serving, or a large number
@@ -237,7 +248,12 @@ func findTask(tasks []Task, is func(*Task) bool) *Task {
 // resumeIfUnblocked returns the service, resumed if the external cause of its pause is gone.
 func resumeIfUnblocked(in Input) state.Service {
 	svc := in.Service
-	waits := isExternalCause(in.Hold) || gateReason(in.Slots, converge.Gated).ID != ""
+	waits := isExternalCause(in.Hold) || gateReason(in.Slots, converge.Gated).ID != "" ||
+		slices.ContainsFunc(in.Slots, func(slot Slot) bool {
+			cur, _ := splitCurrent(slot.Tasks)
+			return cur != nil && cur.Desired == state.DesiredReady && cur.Gate.ID != "" &&
+				(cur.TakesOver || anyServing(slot.Tasks))
+		})
 	if svc.Reason.ID == ReasonDisruption {
 		waits = Spare(&in.Target, in.Slots, svc.Aside) <= 0
 	}

@@ -1,0 +1,74 @@
+package converge
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ReasonSuperseded is given by a task that will not start, because its revision no longer applies.
+const ReasonSuperseded = "task.superseded"
+
+// HasBegun reports whether the report shows that the task got past its preparation.
+func HasBegun(r state.Report) bool {
+	switch r.Phase {
+	case state.PhasePending, state.PhasePulling, state.PhaseCreated:
+		return r.Ended.ID != ""
+	case state.PhaseWaiting:
+		return r.Ended.ID != "" || r.Reason.ID == ReasonInit || r.Reason.ID == ReasonOrder
+	}
+	return true
+}
+
+// gateOfRevision is the part of [Gate] that keeps a task of a superseded revision from starting. The leader may
+// replace such a task much later, for example after a dependency was updated or a hook has run.
+func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
+	if !t.Done.IsZero() || !isSuperseded(v, t, spec) {
+		return state.Reason{}
+	}
+	// An agent that has just started has no observation of its own.
+	if stored, _ := v.Reports.Get(t.ID); HasBegun(stored.Value) || HasBegun(report(t)) {
+		return state.Reason{}
+	}
+	return reasonf(ReasonSuperseded, "will not start, because %s no longer applies", t.Revision)
+}
+
+// isSuperseded reports whether neither the applied release nor the repair of a deployed service needs a task's spec.
+func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
+	stack, entry := v.Stacks.Ref(t.Stack), v.Services.Ref(t.Key())
+	if stack == nil || stack.Value.Applied == nil || entry == nil {
+		return false
+	}
+	release, svc := v.Releases.Ref(stack.Value.Applied.Release), &entry.Value
+	if release == nil {
+		return false
+	}
+	fits := func(hash string) bool { // the task needs at most a change in place
+		other := v.Specs.Ref(hash)
+		return hash == t.Spec || other != nil && manifest.EffectOf(spec, &other.Value.Service) != manifest.Replace
+	}
+	want := release.Value.Services[t.Service]
+	switch {
+	case fits(want) && (svc.Bad != want || fits(svc.Target)):
+		return false
+	case spec.Job(): // until its turn comes, a job runs its deployed version on schedule and on request
+		return want == "" || !fits(svc.Target) || spec.Schedule == nil && t.Request == ""
+	case svc.Stable == "":
+		return true
+	}
+	target := v.Specs.Ref(svc.Target)
+	isHeldBack := target != nil && t.Slot <= target.Value.Service.Partition
+	// A slot that has stopped its old task must not stay empty until a hook succeeds.
+	fillsSlot := want != "" && fits(svc.Target) && isAloneInSlot(v, t)
+	return !isHeldBack && !fillsSlot && !fits(svc.Stable)
+}
+
+// isAloneInSlot reports whether no other task of the slot is to run.
+func isAloneInSlot(v *state.View, t state.Task) bool {
+	for id, other := range v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
+		node := v.Nodes.Ref(other.Value.Node)
+		if id != t.ID && other.Value.Desired == state.DesiredRun && node != nil && node.Value.Gone == nil {
+			return false
+		}
+	}
+	return true
+}
