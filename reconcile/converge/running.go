@@ -111,7 +111,7 @@ func RestartsUnhealthy(spec *manifest.Service) bool {
 // planUnhealthy handles an attempt that fails its health check and reports whether it is being
 // stopped.
 func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
-	if p.a.MayMigrate != nil && p.a.MayMigrate() {
+	if RestartsUnhealthy(&p.a.Spec) && p.a.MayMigrate != nil && p.a.MayMigrate() {
 		rep.Reason = reasonf(ReasonStarting, "is left running, because it may be migrating data; it fails its health check%s",
 			p.mem.checkDetail())
 		rep.Reason.Cause.Code = state.CauseNeverPassed
