@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -86,6 +87,11 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 		for other, hold := range state.Holds.Below(v, r.Stack+"/") {
 			// An owner that still needs an unreadable hold rewrites it, so nothing else would release this one.
 			isOrphan := hold.Value.Reason.ID == state.ReasonUnreadable && !strings.HasPrefix(other, DockerHoldPrefix(r.Stack))
+			if isOrphan && other != name && !r.Force && workflow.Operations.HasUnreadable(v) {
+				return api.Result{}, api.Conflictf("%s may be stopped for a volume operation whose record cannot be read, "+
+					"so its data may be half restored; upgrade all nodes to the same version, or check the data and run "+
+					"`gitopsctl start %[1]s --force`", r.Stack)
+			}
 			if other == name || isOrphan {
 				changes = append(changes, state.Holds.Delete(other, hold.Version))
 			}

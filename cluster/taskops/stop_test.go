@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -56,5 +57,27 @@ func TestStartReleasesUnreadableHolds(t *testing.T) {
 	web, db := reconcile.HoldsOn(leader.View(), "shop", "web"), reconcile.HoldsOn(leader.View(), "shop", "db")
 	if len(web) != 0 || len(db) != 1 {
 		t.Errorf("after the start, web has the holds %+v and db %+v", web, db)
+	}
+}
+
+func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
+	leader := testLeader{state: state.New()}
+	commit := func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
+		_, err := leader.state.Try(time.Time{}, []state.Item{changes})
+		return api.Result{}, err
+	}
+	request := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Commit: commit}
+	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}),
+		state.Set(state.Holds.Key("shop/volume-1"), state.Record{Data: []byte(`{"targets":7}`)}),
+		state.Set(workflow.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
+
+	_, err := start(t.Context(), request, struct{}{})
+	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); api.KindOf(err) != api.Conflict || len(holds) != 1 {
+		t.Fatalf("got %v and the holds %+v, want a conflict and the hold", err, holds)
+	}
+	request.Force = true
+	_, err = start(t.Context(), request, struct{}{})
+	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); err != nil || len(holds) > 0 {
+		t.Errorf("with force, got %v and the holds %+v", err, holds)
 	}
 }

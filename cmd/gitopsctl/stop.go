@@ -72,8 +72,12 @@ func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
 }
 
 func (c *cli) startCmd() *cobra.Command {
-	return c.stackOperation(&api.Operation{Kind: api.Start.Kind}, "start STACK[/SERVICE]",
+	op := &api.Operation{Kind: api.Start.Kind}
+	cmd := c.stackOperation(op, "start STACK[/SERVICE]",
 		"Start a stopped stack or service",
 		`Start new tasks of the current revision for what stop has stopped. Use status to follow them.`,
 		"  gitopsctl start shop/worker")
+	cmd.Flags().BoolVar(&op.Force, "force", false,
+		"release unreadable holds even if an unreadable volume operation may have left the data half restored")
+	return cmd
 }
