@@ -223,6 +223,12 @@ func (j *job) finishRestore(part workflow.Part) error {
 				return err
 			}
 		}
+		// The node was lost before it could revert, and the volume has gone to another one.
+		if j.op.Error != "" && !workflow.IsTracked(j.View(), j.ID, p.vol) {
+			if err := p.revert(); err != nil {
+				return err
+			}
+		}
 		return p.finish()
 	})
 }

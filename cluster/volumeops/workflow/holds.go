@@ -80,7 +80,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 // clientsOf returns the services that must stop because they could write over the network: to a
 // database that is being loaded, or with the code that is being rolled back.
 func clientsOf(v *state.View, op *Operation) []string {
-	if op.Rollback == nil && !op.loadsDump() {
+	if op.Rollback == nil && !op.loadsDump() || op.releasesClients(v) {
 		return nil
 	}
 	_, rel := applied(v, op.Stack)

@@ -108,7 +108,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return notices
+	return append(notices, strandedNotices(v)...)
 }
 
 // doubts describes what is wrong with backups that succeeded.

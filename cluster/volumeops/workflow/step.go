@@ -167,7 +167,9 @@ func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 	case Stopping:
 		return len(syncHolds(p.v, op)) == 0 && len(runningTasks(p.v, op)) == 0
 	case Aborting:
-		return len(runningUsers(p.v, op)) == 0
+		return len(runningUsers(p.v, op)) == 0 && !op.isBeingRecovered(p.v)
+	case Reverting:
+		return len(op.pending(p.v)) == 0 && !op.isBeingRecovered(p.v)
 	case RollingBack:
 		return op.IsRolledBack(p.v) && (isRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
 	case Starting:
@@ -196,6 +198,9 @@ func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 	if earlier.Phase == Done || earlier.Phase == Discarding {
 		return false
 	}
+	if len(earlier.strandedOn(v)) > 0 {
+		return sharesCopy(op.volumes(), earlier.volumes())
+	}
 	isOwnNode := func(node string) bool { return slices.Contains(op.Nodes(), node) }
 	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool {
 		return slices.ContainsFunc(earlier.volumes(), func(other state.Volume) bool { return overlaps(vol, other) })
@@ -219,7 +224,7 @@ func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 func (op *Operation) isFinished(v *state.View) bool {
 	pending := op.pending(v)
 	canContinue := len(pending) == 0 || slices.ContainsFunc(pending, func(n string) bool { return IsReachable(v, n) })
-	return op.Phase == Done || (op.Phase == Cleaning && !canContinue)
+	return op.Phase == Done || (op.Phase == Cleaning && !canContinue) || len(op.strandedOn(v)) > 0
 }
 
 // completePhase takes the results of the current phase and enters the next one, unless it returns a

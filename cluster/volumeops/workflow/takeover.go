@@ -68,10 +68,30 @@ func (g Group) Holds(v *state.View, stack string) map[string]state.Hold {
 }
 
 // ReplacedBy returns the ID of an undecided restore or move of some of the data, or "".
-func (g Group) ReplacedBy(v *state.View) string {
+func (g Group) ReplacedBy(v *state.View) string { return g.findOperation(v, (*Operation).isReplacing) }
+
+// TakeoverBlocker is ReplacedBy without the failed restores that only wait for the lost node of the group.
+func (g Group) TakeoverBlocker(v *state.View) string {
+	return g.findOperation(v, func(op *Operation) bool {
+		return op.isReplacing() && !slices.Contains(op.strandedOn(v), g[0].Node)
+	})
+}
+
+// AwaitsUndo reports whether the node of the group may still have to put back the data from before a failed restore.
+func (g Group) AwaitsUndo(v *state.View) bool {
+	return g.findOperation(v, func(op *Operation) bool {
+		return op.Kind == Restore && op.Error != "" && op.Phase == Cleaning && slices.Contains(op.pending(v), g[0].Node)
+	}) != ""
+}
+
+func (op *Operation) isReplacing() bool {
+	return (op.Kind == Restore || op.Kind == Move) && !op.IsDecided()
+}
+
+// findOperation returns the ID of a matching operation on some of the data, or "".
+func (g Group) findOperation(v *state.View, matches func(*Operation) bool) string {
 	for id, e := range Operations.All(v) {
-		op := &e.Value
-		if (op.Kind == Restore || op.Kind == Move) && !op.IsDecided() && g.Overlaps(op.volumes()) {
+		if op := &e.Value; matches(op) && g.Overlaps(op.volumes()) {
 			return id
 		}
 	}

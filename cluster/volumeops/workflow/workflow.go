@@ -45,6 +45,7 @@ const (
 	ReasonRetention = "backup.retention-failed"
 	ReasonVerify    = "backup.verify-failed"
 	ReasonRollback  = "volume.rollback-failed"
+	ReasonStranded  = "volume.restore-stranded"
 )
 
 // Kind is what an operation does.

@@ -75,7 +75,7 @@ func checkFailover(v *state.View, s *Standby) string {
 	case !isRecorded(v, s.Volumes) || len(workflow.GroupOf(v, s.Volumes[0])) != len(s.Volumes):
 		return "its volumes have changed since the copy was made"
 	}
-	if id := s.Volumes.ReplacedBy(v); id != "" {
+	if id := s.Volumes.TakeoverBlocker(v); id != "" {
 		return "volume operation " + id + " is in progress"
 	}
 	for _, id := range s.Volumes.Tasks(v) {

@@ -183,9 +183,11 @@ func lostAt(v *state.View, node string) (at time.Time, isLost bool) {
 	return e.At, reconcile.IsNodeLost(v, node)
 }
 
-// CanRetire reports whether From may set the old data aside: no task has it mounted, and no move is replacing it.
+// CanRetire reports whether From may set the old data aside: no task has it mounted, and no move or restore is
+// changing it.
 func (s *Standby) CanRetire(v *state.View) bool {
-	return s.Volumes.ReplacedBy(v) == "" && !slices.ContainsFunc(s.Failover.Fenced, func(id string) bool {
+	isSettled := s.Volumes.ReplacedBy(v) == "" && !s.Volumes.AwaitsUndo(v)
+	return isSettled && !slices.ContainsFunc(s.Failover.Fenced, func(id string) bool {
 		r, _ := v.Reports.Get(id)
 		return v.Tasks.Ref(id) != nil && r.Value.Phase != state.PhaseGone
 	})

@@ -231,3 +231,30 @@ func TestUnreadableStandbyIsNotReplaced(t *testing.T) {
 		t.Errorf("the planner wants %s", manifest.Canonical(items))
 	}
 }
+
+func TestRestoreOnALostNodeDoesNotBlockAFailover(t *testing.T) {
+	w := newWorld(t)
+	taken := w.now.Wall
+	w.report(taken)
+	restore := workflow.Operation{
+		ID: "restore", Kind: workflow.Restore, Stack: "shop", Phase: workflow.Aborting, Error: "n1 is unreachable",
+		Parts: []workflow.Part{{Node: "n1", Volumes: w.standby().Volumes}},
+	}
+	w.put(workflow.Operations.Set("restore", restore))
+	w.expect(Copying, ReasonBlocked)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.report(taken)
+	w.after(13 * time.Second)
+	w.expect(Installing, ReasonHeld)
+
+	restore.Phase = workflow.Cleaning
+	w.put(workflow.Operations.Set("restore", restore), state.Set(oldTask, state.Report{Phase: state.PhaseGone}))
+	s := w.standby()
+	if s.CanRetire(w.View()) {
+		t.Error("n1 may set the half-restored data aside")
+	}
+	w.put(workflow.Reports.OnNode("n1").Set("restore", workflow.Report{Phase: workflow.Cleaning, Done: true}))
+	if !s.CanRetire(w.View()) {
+		t.Error("n1 may not set its data aside after the restore was undone")
+	}
+}

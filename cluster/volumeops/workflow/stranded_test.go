@@ -1,0 +1,73 @@
+package workflow
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// loseDuringRestore returns a world whose node n1 was lost in a phase of a restore, and the ID of that restore.
+func loseDuringRestore(t *testing.T, phase Phase) (*world, string) {
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, shop)
+	if w.hangs = phase; phase == Reverting {
+		w.fails = Loading
+	}
+	w.start(Operation{Kind: Restore, Trigger: Manual})
+	w.setGone("n1", &state.Gone{Since: w.now.Log})
+	w.run(0)
+	w.hangs, w.fails, w.trace = "", "", nil
+	return w, w.last().ID
+}
+
+func (w *world) operation(id string) *Operation {
+	e, _ := Operations.Get(w.view(), id)
+	return &e.Value
+}
+
+func TestRestoreEndsWhenItsNodeIsLost(t *testing.T) {
+	for _, phase := range []Phase{Preparing, Swapping, Loading, Reverting} {
+		t.Run(string(phase), func(t *testing.T) {
+			w, id := loseDuringRestore(t, phase)
+			if st := w.operation(id).Status(w.view()); !st.Finished || st.Error == "" {
+				t.Errorf("the restore has not failed: %+v", st)
+			}
+			isCritical := func(n api.Notice) bool { return n.Severity == api.SeverityCritical }
+			if all := Notices(w.view(), w.now); slices.ContainsFunc(all, isCritical) != (phase != Preparing) {
+				t.Errorf("got the notices %v", all)
+			}
+			w.recover()
+			w.expectVolumes("n2/volume/shop_data")
+			if status, _ := reconcile.StatusOf(w.view(), "shop"); status.Health != reconcile.Healthy {
+				t.Errorf("the stack is %s after the recovery, which is %+v", status.Health, w.last())
+			}
+			w.setGone("n1", nil)
+			if w.run(0); w.operation(id).Phase != Done {
+				t.Errorf("after the node's return, the restore is %s", w.operation(id).Phase)
+			}
+		})
+	}
+}
+
+func TestReturningNodeUndoesItsRestoreBeforeAnyStart(t *testing.T) {
+	for _, recoveryFails := range []bool{false, true} {
+		w, id := loseDuringRestore(t, Loading)
+		if recoveryFails {
+			w.fails = Loading
+			if w.recover(); w.last().Phase != Done || !slices.Contains(w.trace, "loading") {
+				t.Fatalf("the recovery is %s after %v", w.last().Phase, w.trace)
+			}
+			w.fails, w.trace = "", nil
+		}
+		w.expectVolumes("n1/volume/shop_data")
+		w.setGone("n1", nil)
+		w.run(0)
+		reverted, started := slices.Index(w.trace, "reverting"), slices.Index(w.trace, "db:1")
+		if reverted < 0 || started < reverted || w.operation(id).Phase != Done {
+			t.Errorf("the restore is %s after %v", w.operation(id).Phase, w.trace)
+		}
+	}
+}
