@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -61,6 +62,14 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 	if err := api.CheckVolume(v, op); err != nil {
 		return api.Result{}, err
 	}
+	for _, f := range l.features {
+		if f.GuardVolume == nil {
+			continue
+		}
+		if err := f.GuardVolume(v, op); err != nil {
+			return api.Result{}, err
+		}
+	}
 	e, _ := v.Volumes.Get(op.Volume)
 	next := e.Value
 	op.Stack = next.Stack
@@ -71,11 +80,15 @@ func (l *leader) releaseVolume(ctx context.Context, op api.Operation) (api.Resul
 	}
 	if op.Kind == api.OpVolumeForget {
 		message := fmt.Sprintf("forgot volume %s on %s; its data stays on disk", next.Name, on)
-		if services, _ := reconcile.VolumeUsers(v, op.Volume); len(services) > 0 {
+		services, tasks := reconcile.VolumeUsers(v, op.Volume)
+		if len(services) > 0 {
 			message += fmt.Sprintf(", and the next task of %s may start with an empty volume on any node",
 				strings.Join(services, ", "))
 		}
-		return l.commit(ctx, op, message, state.Item{state.Delete[state.Volume](op.Volume, e.Version)})
+		if len(tasks) > 0 {
+			message += "; it is recorded again if a task keeps running on it"
+		}
+		return l.commit(ctx, op, message, append(volumeid.Clear(v, next), state.Delete[state.Volume](op.Volume, e.Version)))
 	}
 	message := fmt.Sprintf("%s is deleting volume %s and its data", on, next.Name)
 	if next.Removing != nil {

@@ -56,3 +56,64 @@ func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 func SlotVolumes(stack, container string, slot int) string {
 	return data.SlotVolumes(stack, container, slot)
 }
+
+// MountsVolume reports whether a task with a spec uses a volume of its node.
+func MountsVolume(t state.Task, spec *manifest.Service, vol state.Volume) bool {
+	return !data.IsOfOtherSlot(vol, t.Service, t.Slot) && data.UsesVolume(t.Stack, spec, vol)
+}
+
+// UnrecordedVolumes returns the local data that has no record, although a task runs on it and is not being replaced.
+func UnrecordedVolumes(v *state.View) (volumes []state.Volume) {
+	seen := map[string]bool{}
+	for id, e := range v.Tasks.All() {
+		t, spec, r := &e.Value, v.Specs.Ref(e.Value.Spec), v.Reports.Ref(id)
+		if t.Desired != state.DesiredRun || spec == nil || r == nil || !r.Value.Running() {
+			continue
+		}
+		for _, vol := range volumesOfTask(data.StackOfTask(v, t), t, &spec.Value.Service, r.Value.Volumes) {
+			if key := data.CopyKey(vol); v.Volumes.Ref(key) == nil && !seen[key] && staysOnItsNode(v, t) {
+				volumes, seen[key] = append(volumes, vol), true
+			}
+		}
+	}
+	return volumes
+}
+
+// volumesOfTask returns the records of a task's local data. imageVolumes is [state.Report.Volumes].
+func volumesOfTask(
+	stack *manifest.Stack, t *state.Task, spec *manifest.Service, imageVolumes map[string][]string,
+) (volumes []state.Volume) {
+	add := func(container string, m manifest.Mount) {
+		vol := state.Volume{
+			Name: VolumeName(t.Stack, container, t.Slot, m), Kind: m.Kind, Stack: t.Stack, Node: t.Node,
+			Own: data.IsOwned(stack, m),
+		}
+		if m.Kind == manifest.MountAnonymous {
+			vol.Service, vol.Slot = t.Service, t.Slot
+		}
+		volumes = append(volumes, vol)
+	}
+	for container, m := range data.LocalMounts(stack, spec) {
+		add(container, m)
+	}
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		for _, target := range imageVolumes[c.Name] {
+			if data.MountAt(c, target) == nil && len(c.VolumesFrom) == 0 { // otherwise it may be another task's
+				add(c.Name, manifest.Mount{Kind: manifest.MountAnonymous, Target: target})
+			}
+		}
+	}
+	return volumes
+}
+
+// staysOnItsNode reports whether a task's node is reachable, and no replacement is planned for the task.
+func staysOnItsNode(v *state.View, t *state.Task) bool {
+	for id, e := range v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
+		if id != t.ID && e.Value.Desired != state.DesiredStop {
+			return false
+		}
+	}
+	svc, _ := v.Services.Get(t.Key())
+	return svc.Value.Target == t.Spec && !svc.Value.Removing && !IsNodeLost(v, t.Node)
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -191,6 +192,7 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 			}
 		}
 		vol.Stack, vol.Node, vol.Removing = op.Stack, op.Node, nil
+		changes = append(changes, volumeid.Clear(v, vol)...) // of an adoption that was undone
 		if key := state.VolumeKey(vol.Node, vol.Kind, vol.Name); v.Volumes.Ref(key) == nil {
 			changes = append(changes, state.Set(key, vol))
 		}

@@ -97,6 +97,8 @@ type Operation struct {
 	// Scope limits a secret, registry login or SOPS key. Rescope lets it replace the scope of a secret.
 	Scope   team.Scope `json:"scope,omitzero"`
 	Rescope bool       `json:"rescope,omitempty"`
+	// DropCopy is the ID of the standby whose copy may be given up with Volume, although it is the last reachable one.
+	DropCopy string `json:"dropCopy,omitempty"`
 	// Payload holds the parameters of an [Action].
 	Payload Payload `json:"payload,omitzero"`
 }

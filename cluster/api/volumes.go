@@ -15,6 +15,14 @@ var ChooseVolume = newAction("volume.choose", RoleAdmin, clusterScope, func(op O
 	return requireVolume(op)
 })
 
+// AcceptVolume lets Operation.Volume, whose data is missing, continue with whatever is at its path.
+var AcceptVolume = newAction("volume.accept", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
+	return requireVolume(op)
+})
+
+// ReasonLastCopy refuses an operation that needs [Operation.DropCopy]. The error's only name is the value for it.
+const ReasonLastCopy = "volume.last-copy"
+
 // FindVolume finds the volume that a person means among those of [Client.Volumes]: by its key, its name, STACK/NAME, or STACK/KEY as the Compose file calls it.
 func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	var found []VolumeInfo

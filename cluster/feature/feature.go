@@ -47,6 +47,8 @@ type Feature struct {
 	// AmendNode may alter a drain, pause, resume or label change before it is committed. It runs in the
 	// decision loop and must not block.
 	AmendNode func(*state.View, *NodeChange) error
+	// GuardVolume may refuse to forget or delete a volume. It runs in the decision loop and must not block.
+	GuardVolume func(*state.View, api.Operation) error
 }
 
 // NodeChange is an operation on a node that is about to be committed.

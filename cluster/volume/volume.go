@@ -30,6 +30,9 @@ const (
 // WorkDir is the directory, next to volumes, that holds their staged and replaced data.
 const WorkDir = ".gitopsd"
 
+// IdentityDir is the directory, next to volumes, that holds the markers of their identities.
+const IdentityDir = ".gitopsd-identity"
+
 // Base returns the directory that contains [Dir] and that no container can replace.
 func Base(root, own string, vol state.Volume) string {
 	switch {
@@ -79,7 +82,7 @@ func Dir(root, own string, vol state.Volume) string {
 
 // ValidName says whether the name of a named volume is that of one directory: nothing that leads to another place.
 func ValidName(name string) bool {
-	return filepath.IsLocal(name) && filepath.Base(name) == name && name != "." && name != WorkDir
+	return filepath.IsLocal(name) && filepath.Base(name) == name && name != "." && name != WorkDir && name != IdentityDir
 }
 
 // anonymousDir is where an anonymous volume is, below the data root: one directory for its stack, its slot and its target, whatever they are called.

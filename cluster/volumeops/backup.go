@@ -16,6 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -147,9 +148,12 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
 			continue
 		}
 		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
-		switch {
-		case err != nil:
+		if err != nil {
 			return fmt.Errorf("volume %s: %w", vol.Name, err)
+		}
+		switch err := volumeid.Check(j.View(), j.cfg.DataRoot, part.DataRoot, vol); {
+		case err != nil: // retention would replace the good snapshots
+			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, worker.ReasonDataMissing)
 		case exists(p.path):
 			s.Volumes[api.SnapshotVolumeName(vol)] = p.path
 		case j.op.Trigger != workflow.Update && j.op.Trigger != workflow.Prune:

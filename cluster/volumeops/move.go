@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -46,6 +47,9 @@ func (s *service) sendVolume(ctx context.Context, _ api.Reader, req api.VolumeCo
 				continue
 			}
 			p, err := locate(s.cfg.DataRoot, part.DataRoot, op.ID, vol)
+			if err == nil {
+				err = volumeid.Check(s.View(), s.cfg.DataRoot, part.DataRoot, vol)
+			}
 			if err == nil {
 				err = s.sendPass(ctx, p, req, w)
 			}

@@ -162,10 +162,17 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	t.Count++
 	t.At = time.Now()
 	m.Trouble = &t
+	if t.Reason.ID == ReasonDataMissing && t.Count > maxDataBackoff {
+		t.Count = maxDataBackoff
+		return
+	}
 	w.log.Warn("task action failed", "task", a.Task, "action", string(a.Verb), "err", t.Reason.Message)
 }
 
 func (j *job) perform(ctx context.Context) actionResult {
+	if err := j.checkData(); err != nil {
+		return actionResult{err: err}
+	}
 	switch j.action.Verb {
 	case converge.Pull:
 		return j.pull(ctx)

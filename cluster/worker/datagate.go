@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // imageVolumes returns the VOLUME paths of a task's images by container, or nil if there are none. For
@@ -90,4 +91,25 @@ func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assign
 		}
 		w.lastReports[a.ID] = report
 	}
+}
+
+// DataCheck returns an error if a task would start without the data that its volumes have had. It may block.
+type DataCheck func(v *state.View, t state.Task, spec *manifest.Service, stack *manifest.Stack) error
+
+// UseDataCheck sets the check that precedes each creation and start of containers. Call it before Run.
+func (w *Worker) UseDataCheck(check DataCheck) { w.dataCheck = check }
+
+// maxDataBackoff limits the failures that count for the backoff, so that a task starts soon after its data is back.
+const maxDataBackoff = 3
+
+// checkData runs the data check if the action would create or mount the task's volumes.
+func (j *job) checkData() error {
+	mounts := j.action.Verb == converge.Create || j.action.Verb == converge.Renew || j.action.Verb == converge.Start
+	if !mounts || j.dataCheck == nil {
+		return nil
+	}
+	if err := j.dataCheck(j.cfg.Log.View(), j.task.Task, &j.task.Spec, &j.stack); err != nil {
+		return &reasonError{ReasonDataMissing, false, err}
+	}
+	return nil
 }

@@ -37,6 +37,7 @@ const (
 	ReasonStop         = "task.stop"
 	ReasonDisk         = "disk.full"
 	ReasonVolume       = "volume.missing"
+	ReasonDataMissing  = "volume.data-missing"
 	ReasonLink         = "volume.link"
 	ReasonUndrained    = "task.undrained"
 )

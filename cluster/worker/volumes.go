@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -120,6 +121,9 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 		}
 	}
 	kept, err := volume.Remove(w.cfg.DataRoot, vol)
+	if err == nil {
+		err = volumeid.RemoveMarker(w.cfg.DataRoot, vol)
+	}
 	if err != nil {
 		why := state.Reason{
 			ID:      ReasonVolumeStuck,
@@ -137,5 +141,6 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 		event = newEvent(ReasonVolumeKept,
 			"volume %s is no longer tracked; its directory is kept because gitopsd did not create it", vol.Name)
 	}
-	return w.cfg.Log.Report(ctx, []state.Item{{state.Delete[state.Volume](key, e.Version)}}, []state.Event{event})
+	item := append(volumeid.Clear(w.cfg.Log.View(), vol), state.Delete[state.Volume](key, e.Version))
+	return w.cfg.Log.Report(ctx, []state.Item{item}, []state.Event{event})
 }

@@ -23,6 +23,7 @@ type Worker struct {
 	// dockerAPI is nil unless UseDockerAPI was called.
 	dockerAPI     DockerAPI
 	writeIdentity IdentityWriter
+	dataCheck     DataCheck
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
 	observingSince atomic.Pointer[time.Time]

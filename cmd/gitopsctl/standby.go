@@ -131,7 +131,7 @@ func findStandby(all []api.Standby, target string) (api.Standby, error) {
 	var names []string
 	for _, s := range all {
 		if s.State != api.StandbyFailedOver && (standbyName(s) == target || state.ServiceKey(s.Stack, s.Service) == target) {
-			if found, names = append(found, s), append(names, standbyName(s)); s.FromLost {
+			if found, names = append(found, s), append(names, standbyName(s)); s.FromLost || s.FromMissing {
 				lost = append(lost, s)
 			}
 		}
@@ -165,7 +165,7 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	}
 	cost := fmt.Sprintf("starting %s on %s gives up at most %s of writes, those after %s",
 		standbyName(s), s.To, lostSeconds(s), s.Taken.UTC().Format(time.RFC3339))
-	if !s.FromLost {
+	if !s.FromLost && !s.FromMissing {
 		cost += ", and any until it stops; " + s.From + " works, so `gitopsctl volume move` would lose none"
 	}
 	if s.BeforeRestore {

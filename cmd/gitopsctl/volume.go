@@ -19,7 +19,7 @@ local data stays on its node until the data is moved. The data is kept when its 
 unless gitops.yaml sets prune: {volumes: true}.`,
 		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.volumeChooseCmd(), c.repositoryCmd(),
 		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
-		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd())
+		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {
@@ -43,7 +43,7 @@ Exit codes: 0 success, 2 error.`,
 }
 
 func (c *cli) volumeForgetCmd() *cobra.Command {
-	var force bool
+	var yes, force bool
 	cmd := &cobra.Command{
 		Use:   "forget VOLUME",
 		Short: "Stop tracking a volume and keep its data",
@@ -52,7 +52,9 @@ where a stack that uses the volume on that node finds it again. VOLUME is a name
 STACK/NAME, or an ID from volume ls -o name.
 
 A volume in use requires --force, because the next task may start with an empty volume on
-another node. Use this when a node is lost for good.
+another node. Use this when a node is lost for good. If a standby has the last reachable copy,
+the command names it and asks, because that copy is deleted. A volume is recorded again if a task
+keeps running on it.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume forget shop/db --force",
@@ -63,9 +65,11 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpVolumeForget, Volume: vol.Key, Force: force})
+			op := api.Operation{Kind: api.OpVolumeForget, Volume: vol.Key, Force: force}
+			return c.giveUpVolume(cmd.Context(), op, yes)
 		},
 	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "give up the last reachable standby copy without a prompt")
 	cmd.Flags().BoolVar(&force, "force", false,
 		"forget the volume even if it is in use; new tasks may start empty on another node")
 	return cmd
@@ -96,7 +100,7 @@ Exit codes: 0 success, 2 error.`,
 				}
 			}
 			op := api.Operation{Kind: api.OpVolumeRemove, Volume: vol.Key, Force: force}
-			if err := c.operate(cmd.Context(), op); err != nil {
+			if err := c.giveUpVolume(cmd.Context(), op, yes); err != nil {
 				return err
 			}
 			return c.untilRemoved(cmd.Context(), vol)

@@ -7,3 +7,7 @@ import (
 )
 
 func dataSafetyFeature(node *cluster.Node) feature.Feature { return datasafety.New(node.Host()) }
+
+func (d *daemon) volumeIdentityFeature(node *cluster.Node) feature.Feature {
+	return datasafety.NewIdentities(node.Host(), d.config.Record.DataRoot)
+}

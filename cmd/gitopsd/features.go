@@ -31,6 +31,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		d.imagePolicyFeature,
 		d.processWatchFeature,
 		dataSafetyFeature,
+		d.volumeIdentityFeature,
 		logShippingFeature,
 		networkPolicyFeature,
 		diffFeature,

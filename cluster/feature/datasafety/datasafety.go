@@ -1,5 +1,5 @@
-// Package datasafety reports data that is at risk and lets an operator resolve it: volumes with copies on several
-// nodes, and containers that keep much data outside any volume.
+// Package datasafety reports data that is at risk and lets an operator resolve it: volumes whose data is missing or
+// that have copies on several nodes, and containers that keep much data outside any volume.
 package datasafety
 
 import (
@@ -19,6 +19,20 @@ func New(host feature.Host) feature.Feature {
 		Controllers: []control.Controller{control.OnNode("writable-layers", layers.run)},
 		Operations:  []feature.Operation{feature.On(api.ChooseVolume, choose)},
 		Notices:     notices,
+	}
+}
+
+// NewIdentities returns the feature that keeps the records and identities of volumes true to the nodes' disks.
+func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
+	watch := identityWatch{node: host.ID, dataRoot: dataRoot, log: host.Logger}
+	host.Worker.UseDataCheck(watch.checkTask)
+	return feature.Feature{
+		Controllers: []control.Controller{
+			control.OnNode("volume identities", watch.run),
+			control.OnLeader("volume records", runRecorder),
+		},
+		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
+		Notices:    func(v *state.View) []api.Notice { return missingNotices(v, host.Now()) },
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 )
 
@@ -69,7 +70,7 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 	return nil
 }
 
-// checkOriginal returns an error unless this node's data is authoritative and not being replaced.
+// checkOriginal returns an error unless this node's data is authoritative, present and not being replaced.
 func (s *service) checkOriginal(sb *plan.Standby) error {
 	v := s.View()
 	if e, _ := plan.Standbys.Get(v, sb.ID); e.Value.Phase != plan.Copying {
@@ -77,6 +78,11 @@ func (s *service) checkOriginal(sb *plan.Standby) error {
 	}
 	if id := sb.Volumes.ReplacedBy(v); id != "" {
 		return fmt.Errorf("volume operation %s is in progress", id)
+	}
+	for _, vol := range sb.Volumes {
+		if err := volumeid.Check(v, s.dataRoot, sb.Roots[vol.Stack], vol); err != nil {
+			return err
+		}
 	}
 	return nil
 }

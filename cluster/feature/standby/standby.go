@@ -45,7 +45,8 @@ func New(host feature.Host, dataRoot string) feature.Feature {
 			api.NodeStandbyPass.HandleStream(s.sendPass),
 			api.NodeStandbyIndex.HandleStream(s.sendIndex),
 		},
-		Notices: func(v *state.View) []api.Notice { return plan.Notices(v, s.Now()) },
+		Notices:     func(v *state.View) []api.Notice { return plan.Notices(v, s.Now()) },
+		GuardVolume: plan.GuardLastCopy,
 	}
 }
 

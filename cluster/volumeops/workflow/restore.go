@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -167,6 +168,31 @@ func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 			svc.Restart++
 			svc.Instead, svc.Step, svc.Started, svc.Failed = "", state.StepUpdating, now, nil
 			item = append(item, state.Put(key, e.Version, svc))
+		}
+	}
+	return item
+}
+
+// LoadingVolumes returns the volumes of the restores that are loading a dump. Tasks use them before the restore ends.
+func LoadingVolumes(v *state.View) (volumes []state.Volume) {
+	for _, e := range Operations.All(v) {
+		if e.Value.Phase == Loading {
+			volumes = append(volumes, e.Value.volumes()...)
+		}
+	}
+	return volumes
+}
+
+// clearIdentities lets the nodes take the data of a successful restore for that of its volumes.
+func clearIdentities(v *state.View, op *Operation) (item state.Item) {
+	if op.Error != "" {
+		return nil
+	}
+	for _, vol := range op.volumes() {
+		for _, e := range v.Volumes.Below(vol.Node + "/") {
+			if Contains(vol, e.Value) {
+				item = append(item, volumeid.Clear(v, e.Value)...)
+			}
 		}
 	}
 	return item

@@ -353,7 +353,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Kind == Backup:
 		item = p.recordBackup(op)
 	case op.Kind == Restore:
-		item = p.recordRollback(op)
+		item = append(p.recordRollback(op), clearIdentities(p.v, op)...)
 	case op.Rehearse:
 		item = p.recordRehearsal(op)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -257,4 +258,54 @@ func TestRestoreOnALostNodeDoesNotBlockAFailover(t *testing.T) {
 	if !s.CanRetire(w.View()) {
 		t.Error("n1 may not set its data aside after the restore was undone")
 	}
+}
+
+func TestCopyOfMissingDataIsKeptAndNotGivenUpUnasked(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	s, forget := w.standby(), api.Operation{Kind: api.OpVolumeForget, Volume: "n1/volume/pg"}
+	if err := GuardLastCopy(w.View(), forget); err != nil {
+		t.Errorf("with the original in place: %v", err)
+	}
+	w.put(volumeid.Put(s.Volumes[0], 0, volumeid.Identity{ID: "a", Problem: "it does not exist"}),
+		state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}), state.Set("n3", state.Node{Name: "n3"}))
+	w.after(time.Second)
+	w.expect(Copying, ReasonBlocked)
+	w.put(state.Set("n2", state.Node{Name: "n2"}))
+	w.after(time.Second)
+	w.expect(Copying, ReasonAvailable)
+	if err := GuardLastCopy(w.View(), forget); api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	forget.DropCopy = s.ID
+	if err := GuardLastCopy(w.View(), forget); err != nil {
+		t.Errorf("with the copy named: %v", err)
+	}
+}
+
+func TestCopyOfALostNodeOutlivesOneForgottenVolume(t *testing.T) {
+	w := newWorld(t)
+	spec, _ := w.View().Specs.Get("db")
+	db := spec.Value.Service
+	db.Containers = []manifest.Container{{Name: "db", Mounts: []manifest.Mount{
+		{Kind: manifest.MountVolume, Source: "pg"}, {Kind: manifest.MountVolume, Source: "wal"},
+	}}}
+	w.put(state.Set("db", state.Spec{Service: db}),
+		state.Set("n1/volume/wal", state.Volume{Name: "wal", Kind: manifest.MountVolume, Stack: "shop", Node: "n1"}))
+	added := w.View().Index
+	w.after(0)
+	for id, e := range Standbys.All(w.View()) { // the copy of one volume
+		if e.Value.Phase == Dropping {
+			w.put(Standbys.Delete(id, e.Version))
+		}
+	}
+	w.report(w.now.Wall)
+	w.after(2 * time.Minute)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	if err := GuardLastCopy(w.View(), api.Operation{Volume: "n1/volume/wal"}); api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	w.put(state.Delete[state.Volume]("n1/volume/wal", added))
+	w.after(time.Second)
+	w.expect(Copying, ReasonBlocked)
 }

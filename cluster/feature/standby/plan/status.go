@@ -45,6 +45,7 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 		FromLost: reconcile.IsNodeLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
 		Problem: s.Progress(v).Error, Taken: last.Taken, Sent: last.Sent, Pause: manifest.Duration(last.Pause),
 	}
+	out.FromMissing = s.IsActive() && !out.FromLost && s.isOriginalMissing(v)
 	for _, vol := range s.Volumes {
 		out.Volumes = append(out.Volumes, vol.Name)
 	}
@@ -145,8 +146,10 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			"%s does not fail over by itself: %s", name, beforeRestore)
 	case st.BeforeRestore:
 		return noticef(ReasonStale, "", "%s needs a new standby pass%s", name, cause)
-	case st.FromLost:
-		if cause = ""; s.Policy.Automatic {
+	case st.FromLost || st.FromMissing:
+		if cause = ""; s.Policy.Automatic && st.FromMissing {
+			cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
+		} else if s.Policy.Automatic {
 			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")
 		}
 		return noticef(ReasonAvailable, failover, "%s has a standby copy on %s that lacks at most %s of writes%s",

@@ -142,8 +142,8 @@ func (p *planner) maintain(s, want *Standby) {
 	}
 	p.noteStop(s)
 	switch {
-	case isLost && isRecorded(p.v, s.Volumes): // the copy may be all that is left, even if Git no longer asks for it
-		if want != nil && s.Policy.Automatic && checkAutomatic(p.v, p.now, s) == "" &&
+	case s.isLastCopy(p.v): // it stays even if Git no longer asks for it
+		if isLost && want != nil && s.Policy.Automatic && checkAutomatic(p.v, p.now, s) == "" &&
 			(s.Failure == "" || p.hasPassed(s.Since.Add(retryDelay))) {
 			s.Phase, s.Failover = Preparing, Failover{FromLost: true}
 		}

@@ -1,0 +1,142 @@
+package datasafety
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps the identities of a node's volumes, and keeps tasks from starting without their data.
+
+// identityInterval is how often a node looks at its volumes. Starts, passes and backups check the disk themselves.
+const identityInterval = 2 * time.Second
+
+// identityWatch compares the volumes of one node with their identities.
+type identityWatch struct {
+	node, dataRoot string
+	log            *slog.Logger
+}
+
+func (w identityWatch) run(ctx context.Context, s control.State) error {
+	tick := time.NewTicker(identityInterval)
+	defer tick.Stop()
+	for {
+		found := make(chan []state.Item, 1)
+		go func() { found <- w.survey(s.View()) }() // a disk that hangs must not keep the agent from exiting
+		select {
+		case <-ctx.Done():
+			return nil
+		case items := <-found:
+			if err := control.ProposeAll(ctx, s, "node/"+w.node, items); err != nil {
+				w.log.Debug("failed to report the identities of volumes; retrying", "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// survey reads the disk, and returns the changes that bring the node's identities up to date.
+func (w identityWatch) survey(v *state.View) (items []state.Item) {
+	if v.Format < state.CausesFormat { // an older leader would not clear an identity after a restore
+		return nil
+	}
+	records := volumeid.Records.OnNode(w.node)
+	for key, e := range v.Records.Below(records.Key("")) {
+		if name := strings.TrimPrefix(key, records.Key("")); v.Volumes.Ref(w.node+"/"+name) == nil {
+			items = append(items, state.Item{records.Delete(name, e.Version)})
+		}
+	}
+	var locked []string
+	for _, e := range state.Holds.All(v) {
+		locked = append(locked, e.Value.Volumes...)
+	}
+	loading := workflow.LoadingVolumes(v)
+	for key, e := range v.Volumes.Below(w.node + "/") {
+		if e.Value.Removing != nil || slices.Contains(locked, key) || isAmong(e.Value, loading) {
+			continue
+		}
+		if item := w.surveyVolume(v, e.Value); len(item) > 0 {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item {
+	e, isKnown := volumeid.Get(v, vol)
+	id, stack := e.Value, &manifest.Stack{DataRoot: e.Value.Root} // the volume may outlive its stack
+	if st := v.Stacks.Ref(vol.Stack); st != nil && st.Value.Applied != nil {
+		if rel := v.Releases.Ref(st.Value.Applied.Release); rel != nil {
+			stack = &rel.Value.Stack
+		}
+	}
+	root := volumeid.RootOf(stack.DataRoot, vol)
+	switch {
+	case isKnown && id.ID == "": // unreadable
+		return nil
+	case !reconcile.IsPortable(stack, vol), isNested(v, vol), isKnown && id.Root != root:
+		return volumeid.Clear(v, vol)
+	case isKnown:
+		id.Problem = volumeid.Verify(w.dataRoot, vol, id)
+	}
+	if id.Problem == "" { // for known data, this follows a directory that an operator has copied
+		stamped, err := volumeid.Stamp(w.dataRoot, root, vol)
+		if err != nil {
+			w.log.Debug("failed to mark a volume; retrying", "volume", vol.Name, "err", err)
+		} else if !isKnown && stamped != "" {
+			id = volumeid.Identity{ID: stamped, Root: root}
+		}
+	}
+	if id == e.Value {
+		return nil
+	}
+	return state.Item{volumeid.Put(vol, e.Version, id)}
+}
+
+// isNested reports whether a data path lies inside another one, through which a task may delete it.
+func isNested(v *state.View, vol state.Volume) bool {
+	if vol.Kind != manifest.MountData && vol.Kind != manifest.MountContent {
+		return false
+	}
+	for _, kind := range []manifest.MountKind{manifest.MountData, manifest.MountContent} {
+		for _, e := range v.Volumes.Below(state.VolumeKey(vol.Node, kind, vol.Stack+"/")) {
+			if workflow.Contains(e.Value, vol) && !workflow.Contains(vol, e.Value) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isAmong(vol state.Volume, others []state.Volume) bool {
+	return slices.ContainsFunc(others, func(o state.Volume) bool { return o.Node == vol.Node && workflow.Contains(o, vol) })
+}
+
+// checkTask implements [worker.DataCheck].
+func (w identityWatch) checkTask(v *state.View, t state.Task, spec *manifest.Service, stack *manifest.Stack) error {
+	for _, e := range v.Volumes.Below(w.node + "/") {
+		vol := e.Value
+		if !reconcile.MountsVolume(t, spec, vol) || !reconcile.IsPortable(stack, vol) {
+			continue
+		}
+		err := volumeid.Check(v, w.dataRoot, stack.DataRoot, vol)
+		if err != nil && !isAmong(vol, workflow.LoadingVolumes(v)) { // a dump is loaded into an empty volume
+			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, ReasonDataMissing)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+package datasafety
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file reports the volumes whose data is missing, and lets an operator go on without it.
+
+// ReasonDataMissing is given for a volume whose node does not find the data that it had.
+const ReasonDataMissing = worker.ReasonDataMissing
+
+// missingNotices returns a notice for each such volume that a service needs. A lost node has concerns of its own.
+func missingNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
+	for node := range v.Nodes.All() {
+		for name, id := range volumeid.Records.OnNode(node).All(v) {
+			e := v.Volumes.Ref(node + "/" + name)
+			if id.Value.Problem == "" || e == nil || reconcile.IsNodeLost(v, node) {
+				continue
+			}
+			if services := reconcile.ServicesNeeding(v, e.Value); len(services) > 0 {
+				out = append(out, missingNotice(v, now, e.Value, id.Value.Problem, services))
+			}
+		}
+	}
+	return out
+}
+
+func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem string, services []string) api.Notice {
+	n := api.Notice{Severity: api.SeverityInfo}
+	n.Stack, n.Service, _ = strings.Cut(services[0], "/")
+	n.Reason = state.Reason{ID: ReasonDataMissing, Message: fmt.Sprintf(
+		"the data of volume %s is missing on %s, so %s cannot start: %s",
+		vol.Name, v.NodeName(vol.Node), state.ListSome(services), problem)}
+	for _, key := range services {
+		if stack, service, _ := strings.Cut(key, "/"); len(reconcile.HoldsOn(v, stack, service)) == 0 {
+			n.Severity = api.SeverityCritical // otherwise all are stopped on purpose
+		}
+	}
+	ways := []string{"mount its disk"}
+	if s := plan.CopyOf(v, vol); s != nil {
+		ways = append(ways, "run `gitopsctl failover "+s.Name()+"` to use the standby copy")
+	}
+	for _, b := range workflow.Backups(v, now, vol.Stack) {
+		if b.Snapshot != "" && isAmong(vol, b.Volumes) {
+			ways = append(ways, "run `gitopsctl volume restore "+state.ServiceKey(b.Stack, b.Service)+"`")
+			break
+		}
+	}
+	n.Action = strings.Join(ways, ", or ") + ", or start without the data with `gitopsctl volume accept " +
+		workflow.Key(vol) + "`"
+	return n
+}
+
+func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	v := r.Leader.View()
+	e, ok := v.Volumes.Get(r.Volume)
+	if !ok {
+		return api.Result{}, api.NotFoundf("volume", r.Volume, control.Keys(v.Volumes))
+	}
+	vol, node := e.Value, v.NodeName(e.Value.Node)
+	if !volumeid.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too
+		return api.Result{}, api.Conflictf("%s does not report the data of volume %s as missing", node, vol.Name)
+	}
+	if err := plan.GuardLastCopy(v, r.Operation); err != nil {
+		return api.Result{}, err
+	}
+	message := fmt.Sprintf("volume %s continues with what is at its path on %s, even if that is nothing", vol.Name, node)
+	return r.Commit(ctx, message, volumeid.Clear(v, vol)...)
+}

@@ -1,0 +1,67 @@
+package datasafety
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file records a forgotten volume again if a task keeps running on it. Otherwise backups and standby copies
+// would leave it out.
+
+// recordInterval gives the scheduler time to replace the tasks that a forgotten volume no longer binds.
+const recordInterval = 2 * time.Second
+
+// recorder remembers the keys of the volumes that had no record at its last step.
+type recorder struct{ unrecorded []string }
+
+func runRecorder(ctx context.Context, l control.Leader) error {
+	tick := time.NewTicker(recordInterval)
+	defer tick.Stop()
+	var r recorder
+	for seen := uint64(0); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		v := l.View()
+		isDue := len(r.unrecorded) > 0 || control.TablesChanged(v, seen, "volumes", "nodes", "reports")
+		if seen = v.Index; !isDue || len(r.step(v)) == 0 {
+			continue
+		}
+		again := recorder{r.unrecorded}
+		if err := l.Do(ctx, func() error {
+			v := l.View()
+			return l.ProposePlan(ctx, &reconcile.Plan{Items: again.step(v)}, v)
+		}); err != nil {
+			return err
+		}
+	}
+}
+
+// step records the volumes that had no record at the last step either, and deletes the identities on removed nodes.
+func (r *recorder) step(v *state.View) (items []state.Item) {
+	var unrecorded []string
+	for _, vol := range reconcile.UnrecordedVolumes(v) {
+		key := workflow.Key(vol)
+		if unrecorded = append(unrecorded, key); slices.Contains(r.unrecorded, key) {
+			items = append(items, state.Item{state.Put(key, 0, vol)})
+		}
+	}
+	r.unrecorded = unrecorded
+	for node := range v.Removed.All() {
+		for key, e := range v.Records.Below(volumeid.Records.OnNode(node).Key("")) {
+			if v.Nodes.Ref(node) == nil {
+				items = append(items, state.Item{state.Delete[state.Record](key, e.Version)})
+			}
+		}
+	}
+	return items
+}

@@ -1,0 +1,53 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file protects a copy while its original cannot be read.
+
+// CopyOf returns a standby that has a complete copy of a volume, or nil.
+func CopyOf(v *state.View, vol state.Volume) *Standby {
+	for _, e := range Standbys.All(v) {
+		s := &e.Value
+		if s.IsActive() && s.From() == vol.Node && s.Volumes.Overlaps(workflow.Group{vol}) && !s.Copy(v).Taken.IsZero() {
+			return s
+		}
+	}
+	return nil
+}
+
+// isOriginalMissing reports whether From has reported that it does not find some of the data.
+func (s *Standby) isOriginalMissing(v *state.View) bool {
+	return slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool { return volumeid.IsMissing(v, vol) })
+}
+
+// isLastCopy reports whether the copy may be all that is left of a volume that nobody has given up.
+func (s *Standby) isLastCopy(v *state.View) bool {
+	isLost := reconcile.IsNodeLost(v, s.From())
+	return slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool {
+		return isRecorded(v, workflow.Group{vol}) && (isLost || volumeid.IsMissing(v, vol))
+	})
+}
+
+// GuardLastCopy refuses an operation that gives up a volume, and with it the last reachable copy, unless the operation
+// names that copy.
+func GuardLastCopy(v *state.View, op api.Operation) error {
+	e, _ := v.Volumes.Get(op.Volume)
+	s := CopyOf(v, e.Value)
+	if s == nil || !s.isLastCopy(v) || op.DropCopy == s.ID {
+		return nil
+	}
+	err := api.Conflictf("this gives up the standby copy of %s on %s from %s, which is the last reachable copy of %s "+
+		"(`gitopsctl failover %[1]s` would use it)", s.Name(), v.NodeName(s.To),
+		s.Copy(v).Taken.UTC().Format(time.RFC3339), e.Value.Name)
+	err.Reason, err.Names = api.ReasonLastCopy, []string{s.ID}
+	return err
+}

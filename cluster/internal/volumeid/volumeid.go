@@ -1,0 +1,85 @@
+// Package volumeid tells the data that a volume had from whatever is at its path now.
+//
+// When a node first finds data in a volume, it writes a random ID to a marker file and to a record in the Raft log.
+// The marker is on the disk of the node's volumes, outside every mount. An identity belongs to one copy: a move or
+// failover gives the new node its own, and whoever replaces or gives up the data on purpose calls [Clear].
+package volumeid
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Records are per node, and named by a volume's key without the node.
+const Records state.Records[Identity] = "volume-identity"
+
+func init() { state.Declare(Records) }
+
+// Identity says that a volume has had data on a node.
+type Identity struct {
+	ID string `json:"id"`
+	// Root is the stack's data root for a path below it. Under another root, the volume's name means other data.
+	Root string `json:"root,omitempty"`
+	// Problem says why the node does not find the data. It is empty while the data is there.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Salvage implements [state.Salvager]. No marker matches the result.
+func (id *Identity) Salvage(*state.View, string, []byte) {
+	*id = Identity{Problem: "the record of its identity is unreadable"}
+}
+
+func nameOf(vol state.Volume) string {
+	return strings.TrimPrefix(state.VolumeKey("", vol.Kind, vol.Name), "/")
+}
+
+// Get returns the identity of a volume on its node.
+func Get(v *state.View, vol state.Volume) (state.Entry[Identity], bool) {
+	return Records.OnNode(vol.Node).Get(v, nameOf(vol))
+}
+
+// Put returns the change that replaces a version of a volume's identity.
+func Put(vol state.Volume, version uint64, id Identity) state.Change {
+	return Records.OnNode(vol.Node).Put(nameOf(vol), version, id)
+}
+
+// Clear returns the changes after which the volumes accept whatever is at their paths, even nothing.
+func Clear(v *state.View, volumes ...state.Volume) (item state.Item) {
+	for _, vol := range volumes {
+		if e, ok := Get(v, vol); ok {
+			change := Records.OnNode(vol.Node).Delete(nameOf(vol), e.Version)
+			change.Force = true // the node may be updating Problem
+			item = append(item, change)
+		}
+	}
+	return item
+}
+
+// IsMissing reports whether the node of a volume has reported that it does not find the data.
+func IsMissing(v *state.View, vol state.Volume) bool {
+	e, _ := Get(v, vol)
+	return e.Value.Problem != ""
+}
+
+// RootOf returns the [Identity.Root] of a volume whose stack has a data root, which may be empty.
+func RootOf(stackRoot string, vol state.Volume) string {
+	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
+		return stackRoot
+	}
+	return ""
+}
+
+// Check returns an error if a volume has had data on this node, and that data is not at its path. It reads the disk.
+func Check(v *state.View, nodeRoot, stackRoot string, vol state.Volume) error {
+	e, ok := Get(v, vol)
+	if !ok || e.Value.ID != "" && e.Value.Root != RootOf(stackRoot, vol) {
+		return nil
+	}
+	if problem := Verify(nodeRoot, vol, e.Value); problem != "" {
+		return fmt.Errorf("the data of volume %s is missing: %s", vol.Name, problem)
+	}
+	return nil
+}
