@@ -195,6 +195,9 @@ func (s *stackRun) revertObstacle(stable *state.Release) string {
 				if ranNewImageOnData(s.v, t.Value, oldHash, old) {
 					return "the new image of " + name + " may have migrated local data"
 				}
+				if what := dataAtRisk(s.v, t.Value, oldHash); what != "" && hasAnyNewImage(s.v, t.Value, oldHash) {
+					return "the new image of " + name + " may have migrated " + what
+				}
 			}
 		case spec.Update.FailureAction != manifest.ActionRollback:
 			return name + " has failure_action: " + string(spec.Update.FailureAction)
