@@ -24,7 +24,7 @@ const AnswerWatch = 10 * time.Minute
 const (
 	errorGrace   = 15 * time.Second // errors may last this long after the stack's tasks last changed
 	errorSilence = 10 * time.Second // without further errors for this long, the clients have left
-	pruneWatch   = 5 * time.Second  // like the monitor period of an update
+	changeWatch  = 5 * time.Second  // like the monitor period of an update
 	reportDelay  = time.Second      // between an error and its record, during a deployment
 )
 
@@ -55,7 +55,7 @@ func (s *stackRun) checkRoutes() {
 	if o.Kind == "" && s.answers.isPruning && s.v.Format >= state.AnswersFormat {
 		s.next.Pruned = s.now.Log
 	}
-	if o.Kind == "" && !s.hasPassed(s.next.Pruned.Add(pruneWatch)) {
+	if o.Kind == "" && !s.hasPassed(s.next.Pruned.Add(changeWatch)) {
 		s.answers.isPending = true
 	}
 	e, found := s.newestRouteFault()
@@ -68,9 +68,15 @@ func (s *stackRun) checkRoutes() {
 		grace = startTime(starting)
 	}
 	isLasting := !e.At.Before(settled.Add(grace)) && fault.Lasted >= errorSilence && fault.Failed >= minFailedRequests
+	isOwn := s.beganInDeployment(fault)
 	switch {
 	case was.ID != "" && (isRunning || o.Reason.ID == ReasonRouteErrors):
 	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
+		// Whether they end shows only a few seconds after all services run again.
+		isHeld := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Hold != "" })
+		if o.Kind == "" && isOwn && fault.HasAnswered && (isHeld || isRunning && !s.hasPassed(settled.Add(changeWatch))) {
+			s.answers.isPending = true
+		}
 		return
 	case !isLasting:
 		s.answers.isPending = s.answers.isPending || o.Kind == "" && !s.hasPassed(e.At.Add(errorSilence))
@@ -82,7 +88,6 @@ func (s *stackRun) checkRoutes() {
 		why = was // new counts are no news
 	}
 	s.next.Down = why
-	isOwn := fault.Deployment.Equal(o.Started)
 	isLate := o.Kind == state.Deployed && isOwn && !fault.IsProven && e.At.Before(o.Ended.Add(AnswerWatch))
 	if isLate {
 		o.Kind = "" // it was Deployed for lack of requests
@@ -90,6 +95,19 @@ func (s *stackRun) checkRoutes() {
 	s.answers.failure = cmp.Or(s.answers.failure, why)
 	isReverting := o.Kind == state.RolledBack && o.Reason.ID == ReasonRouteErrors // it waits for the failure hook
 	s.answers.isBlamed = isReverting || o.Kind == "" && !isLate && isOwn && fault.HasAnswered && starting == nil
+}
+
+// beganInDeployment reports whether errors began in the applied revision, or in an unfinished one that it replaced.
+func (s *stackRun) beganInDeployment(fault state.RouteFault) bool {
+	for _, o := range s.next.History {
+		if o.Kind != state.Superseded {
+			break
+		}
+		if fault.Deployment.Equal(o.Started) {
+			return true
+		}
+	}
+	return fault.Deployment.Equal(s.next.Outcome.Started)
 }
 
 // newestRouteFault returns the fault with the latest errors since the applied revision began to roll out. Restricted

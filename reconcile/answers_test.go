@@ -18,7 +18,8 @@ import (
 // runAnswersCommand runs the commands of testdata/answers:
 //
 //	errors STACK/SERVICE for=D [never] [proven]   its route fails every request for that long, or until a rollback.
-//	                                              It has answered before, unless never; proven: since the deployment
+//	                                              It has answered before, unless never; proven: since the deployment.
+//	                                              With same, they continue those of an earlier revision
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
 //	kills TASK N                                  processes of the task were killed for memory
@@ -41,7 +42,11 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 			Service: service, URL: "http://" + service + ".test", Deployment: outcome().Started,
 			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"),
 		}
-		for ; fault.Lasted < span && outcome().Started.Equal(fault.Deployment); fault.Lasted += time.Second {
+		started := fault.Deployment
+		if e, _ := faults.Get(w.view(), arg(0)); d.HasArg("same") {
+			fault.Deployment = e.Value.Deployment
+		}
+		for ; fault.Lasted < span && outcome().Started.Equal(started); fault.Lasted += time.Second {
 			fault.Failed, fault.Requests = fault.Failed+5, fault.Requests+5
 			w.put(faults.Set(arg(0), fault))
 			w.settleFor(time.Second, false)

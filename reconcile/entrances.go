@@ -111,6 +111,17 @@ func requireEntrances(t *rollout.Task, svc *state.Service, target *manifest.Serv
 	}
 }
 
+// requireRunning makes a task of an unfinished rollout count as failed if it has exited with code 0, although its
+// predecessors listened on a port. A command that forks into the background does that.
+func requireRunning(t *rollout.Task, svc *state.Service, target *manifest.Service) {
+	wasListening := svc.Baseline != nil && len(svc.Baseline.Open) > 0
+	isChecked := svc.Step != state.StepDone && !target.Job() && !target.IgnoresAnswers
+	if wasListening && isChecked && t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseComplete {
+		t.Report.Phase, t.Report.Reason = state.PhaseFailed, reasonf(ReasonStopped, "exited with code 0, although the "+
+			"previous version was a server; keep the program in the foreground, or set `deploy.mode: replicated-job`")
+	}
+}
+
 // reloads reports whether a running task may move its sockets, because it gets new files.
 func reloads(spec *manifest.Service) bool {
 	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.ReloadSignal != "" })

@@ -279,7 +279,11 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.put(state.Put(arg(0), e.Version, next))
 	case "abort":
 		stack, service, _ := strings.Cut(arg(0), "/")
-		w.put(reconcile.Abort(w.view(), stack, service, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: by ann"}, w.now)...)
+		item := reconcile.Abort(w.view(), stack, service, state.Reason{ID: rollout.ReasonAborted, Message: "aborted: by ann"}, w.now)
+		if len(item) == 0 {
+			return "there is nothing to abort\n"
+		}
+		w.put(item...)
 	case "retry":
 		stack, _, _ := strings.Cut(arg(0), "/")
 		e, _ := w.view().Services.Get(arg(0))

@@ -163,6 +163,10 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 			svc.Restart++ // even an in-place change retries a failed job
 		}
 	}
+	// The stack returns to a version that has served. That needs no canary, and must not fall back to the failed one.
+	if WentBack(s.next) && next != nil && !next.Job() {
+		svc.Stable, svc.StableRevision, svc.Aside = want, svc.Revision, nil
+	}
 	if alreadyRan && last != want {
 		svc.Step, svc.Instead, svc.Stable, svc.StableRevision = state.StepDone, last, want, svc.Revision
 	}

@@ -69,6 +69,7 @@ func (s *serviceRun) gatherSlots(
 		}
 		if t.Current && !absent {
 			requireEntrances(&t, &svc, target)
+			requireRunning(&t, &svc, target)
 		}
 		i, ok := at[t.Slot]
 		if !ok {
