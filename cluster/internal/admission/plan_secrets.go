@@ -3,8 +3,8 @@ package admission
 import (
 	"context"
 	"encoding/json"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -113,21 +113,15 @@ func uncomparedSteps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) 
 	return out
 }
 
-// hideNewRefs removes the keyed hashes of planned values from the steps. Whoever can plan a value and see its hash can
-// test guesses.
-func hideNewRefs(steps []reconcile.Step, b *manifest.Bundle) {
-	var pairs []string
-	for i := range b.Stacks {
-		for _, s := range b.Stacks[i].Secrets {
-			if s.Ref != "" {
-				pairs = append(pairs, s.Ref, "***")
-			}
-		}
-	}
-	hide := strings.NewReplacer(pairs...)
+var secretRef = regexp.MustCompile(`hmac-sha256:[0-9a-f]+`)
+
+// hideRefs removes the keyed hashes of secrets from the steps. Whoever can plan a value and see its hash can test
+// guesses.
+func hideRefs(steps []reconcile.Step) {
 	for _, s := range steps {
 		for i := range s.Fields {
-			s.Fields[i].New = hide.Replace(s.Fields[i].New)
+			f := &s.Fields[i]
+			f.Old, f.New = secretRef.ReplaceAllString(f.Old, "***"), secretRef.ReplaceAllString(f.New, "***")
 		}
 	}
 }

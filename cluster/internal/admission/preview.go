@@ -115,7 +115,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)
 	}
 	plan.Steps = append(plan.Steps, keptSteps(v, b, plan.Steps)...)
-	hideNewRefs(plan.Steps, b)
+	hideRefs(plan.Steps)
 	rv.addFileDiffs(plan.Steps, in.loaded)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.Preview{
