@@ -23,6 +23,9 @@ type plannedImage struct{ stack, ref, platform, pullPolicy string }
 // addImageWarnings warns in each step about new images that its tasks could not get. A stack that policy blocks has no
 // such step, so it causes no lookup.
 func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *revision, steps []reconcile.Step) {
+	if rv.cfg.Images == nil {
+		return
+	}
 	images := make([][]plannedImage, len(steps))
 	lookups := map[plannedImage]bool{}
 	warnings := map[plannedImage]*state.Reason{}
