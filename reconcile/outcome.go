@@ -24,6 +24,7 @@ type serviceResults struct {
 // collectResults inspects the services as they will be after this plan.
 func (s *stackRun) collectResults() (r serviceResults) {
 	denied, wasStalled := s.policyDenial().ID != "", s.next.Outcome.Kind == state.Stalled
+	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
 		svc, want := s.plannedService(name), s.release.Services[name]
 		notStarted := svc.Target != want && svc.Bad != want
@@ -47,7 +48,9 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && isUnschedulable(svc.Reason))
 		switch {
-		case turn == turnNever || s.isFailureHook(name):
+		case s.isFailureHook(name):
+		case turn == turnNever:
+			isHeldBack = true
 		case s.dataBlockers[name].ID != "":
 			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, s.dataBlockers[name])}}
 		case turn == turnNow && svc.Step == state.StepPaused:
@@ -69,6 +72,8 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			}
 		}
 	}
+	// The failure has ended in this plan, and the service gets its turn in the next one.
+	r.pending = isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied
 	return r
 }
 
