@@ -115,9 +115,6 @@ func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 		rep.Reason = reasonf(ReasonStarting, "is left running, because it may be migrating data; it fails its health check%s",
 			p.mem.checkDetail())
 		rep.Reason.Cause.Code = state.CauseNeverPassed
-		if rep.Running() {
-			rep.Health = state.HealthStarting
-		}
 		return false
 	}
 	rep.Reason = reasonf(ReasonUnhealthy, "fails its health check")
