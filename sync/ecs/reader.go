@@ -48,6 +48,8 @@ func (Reader) Detect(dir render.Dir) (files []string, _ *manifest.Problem) {
 // Read implements [render.Reader].
 func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 	b := in.NewBuilder()
+	stack := b.Out.Name // the cache keeps the function below
+	deployed := in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == stack })
 	for _, name := range in.Plan.Files {
 		data, err := in.Tree.Read(name)
 		if err != nil {
@@ -64,7 +66,7 @@ func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 			root = fields.FromYAML("task", cmp.Or(yamlfile.Child(value, "taskDefinition"), value))
 		}
 		file := &fields.File{Name: name, Format: "ecs", Report: in.Report, Asked: r.asked}
-		readTask(b, file.Adopt(root))
+		readTask(b, file.Adopt(root), deployed.ExternalVolumes)
 		root.ReportUnread(passive)
 	}
 	out.Stack = b.Build()
@@ -73,10 +75,12 @@ func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 // task is a service that is being built.
 type task struct {
 	*render.Draft
-	stack      *render.Builder
-	mode       string
-	volumes    map[string]manifest.Mount
-	containers map[string]string // their names here, by those in the file
+	stack *render.Builder
+	mode  string
+	// deployedVolumes lists the external volumes that the stack has had.
+	deployedVolumes []string
+	volumes         map[string]manifest.Mount
+	containers      map[string]string // their names here, by those in the file
 }
 
 const (
@@ -102,7 +106,7 @@ func units(n *fields.Node) int {
 
 func cores(units int) manifest.CPU { return manifest.CPU(units) * 1e9 / unitsPerCore }
 
-func readTask(b *render.Builder, n *fields.Node) {
+func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 	family, definitions := n.Get("family").Str(), n.All("containerDefinitions")
 	main := slices.IndexFunc(definitions, func(c *fields.Node) bool { return c.Get("essential").Bool(true) })
 	if family == "" || main < 0 {
@@ -112,6 +116,7 @@ func readTask(b *render.Builder, n *fields.Node) {
 	}
 	definitions[0], definitions[main] = definitions[main], definitions[0]
 	t := &task{Draft: b.AddService(family, n), stack: b, volumes: map[string]manifest.Mount{}, containers: map[string]string{}}
+	t.deployedVolumes = deployedVolumes
 	t.Update.StartFirst = true
 	if t.mode = b.Track(family+".networkMode", n.Get("networkMode")).OneOf("bridge", "awsvpc", "host", "none"); t.mode == "host" || t.mode == "none" {
 		t.NetworkMode = t.mode
@@ -165,6 +170,9 @@ func (t *task) readVolume(n *fields.Node) manifest.Mount {
 	case source != "":
 		return manifest.Mount{Kind: manifest.MountBind, Source: path.Clean(source)}
 	case efs.Exists():
+		if !slices.Contains(t.deployedVolumes, name) { // 0.3.0 used the local name
+			name = efsVolumeName(efs, t.stack.Out.Name+"/"+t.Name+"/"+name)
+		}
 		efs.Ignore()
 		efs.Notice("is replaced by the external volume %s; copy the data there first", name)
 		fallthrough
@@ -172,4 +180,19 @@ func (t *task) readVolume(n *fields.Node) manifest.Mount {
 		return t.stack.AddVolume(manifest.Volume{Key: name, Name: name, External: !isCreated}, n)
 	}
 	return manifest.Mount{Kind: manifest.MountScratch, Source: name}
+}
+
+var notInVolumeName = regexp.MustCompile(`[^a-zA-Z0-9-]+`)
+
+// efsVolumeName names a volume after the directory that it points at, because its name in the file is local to one
+// task definition. The fallback stands for a file system ID that a pipeline would fill in.
+func efsVolumeName(efs *fields.Node, fallback string) string {
+	const longest = 60
+	id, dir := cmp.Or(efs.Get("fileSystemId").Str(), fallback), path.Join("/", efs.Get("rootDirectory").Str())
+	full := path.Join(id, efs.Get("authorizationConfig").Get("accessPointId").Str(), dir)
+	name := strings.Trim(notInVolumeName.ReplaceAllString(full, "_"), "_-")
+	if strings.ReplaceAll(name, "_", "/") != full || len(name) > longest || strings.Contains(full, "_") {
+		name = name[:min(len(name), longest)] + "." + manifest.Hash(full)[:8]
+	}
+	return "efs_" + name
 }

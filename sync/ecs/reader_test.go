@@ -48,3 +48,28 @@ stacks: [{path: shop, format: ecs, secretStores: [{store: vault, path: kv/db}]}]
 		t.Error("a plan would replace the service")
 	}
 }
+
+func TestEFSVolumesAreNamedAfterWhatTheyPointAt(t *testing.T) {
+	for _, c := range []struct{ efs, deployed, want string }{
+		{`"fileSystemId": "fs-1"`, "", "efs_fs-1"},
+		{`"fileSystemId": "fs-1", "rootDirectory": "/billing/"`, "", "efs_fs-1_billing"},
+		{`"fileSystemId": "fs-2", "rootDirectory": "a/b"`, "", "efs_fs-2_a_b"},
+		{`"fileSystemId": "fs-2", "rootDirectory": "/a_b"`, "", "efs_fs-2_a_b." + manifest.Hash("fs-2/a_b")[:8]},
+		{`"fileSystemId": "fs-1", "authorizationConfig": {"accessPointId": "fsap-9"}`, "", "efs_fs-1_fsap-9"},
+		{`"fileSystemId": "fs-1"`, "files", "files"},
+	} {
+		o := rendertest.Options(t, txtar.Parse([]byte(`-- gitops.yaml --
+stacks: [{name: shop, path: shop, format: ecs}]
+-- shop/task.json --
+{"family": "app", "volumes": [{"name": "files", "efsVolumeConfiguration": {`+c.efs+`}}],
+ "containerDefinitions": [{"name": "app", "image": "app:1", "mountPoints": [{"sourceVolume": "files", "containerPath": "/f"}]}]}
+`)), Reader{})
+		o.Values.Deployed = func() []manifest.DeployedStack {
+			return []manifest.DeployedStack{{Name: "shop", ExternalVolumes: []string{c.deployed}}}
+		}
+		b := rendertest.Load(t, o)
+		if len(b.Stacks) != 1 || b.Stacks[0].Services[0].Main().Mounts[0].Source != c.want {
+			t.Errorf("%+v: got %+v, %s", c, b.Stacks, rendertest.Problems(b))
+		}
+	}
+}

@@ -23,10 +23,14 @@ type converter struct {
 	objects []*object
 	network string
 
+	deployed map[string]manifest.DeployedWorkload // by service name
+	names    map[*object]string                   // of the services of workloads
+
 	workloads  []*workload
 	data       map[reference]*dataObject // ConfigMaps and Secrets
 	binaryKeys map[reference][]string    // of ConfigMaps; they become files but not variables
-	claims     map[reference]manifest.Mount
+	claims     map[reference]claim
+	bound      map[*object]bool // the PersistentVolumes that have a claim
 	services   map[reference]*service
 	aliases    map[string]string // the names of ExternalName Services
 }
@@ -45,9 +49,8 @@ var steps = []struct {
 	{"external-secrets.io/ExternalSecret", (*converter).readExternalSecret},
 	{"bitnami.com/SealedSecret", (*converter).readSealedSecret},
 	{"/PersistentVolumeClaim", (*converter).readClaim},
-	{"apps/Deployment extensions/Deployment apps/StatefulSet apps/DaemonSet extensions/DaemonSet apps/ReplicaSet " +
-		"/ReplicationController", (*converter).readWorkload},
-	{"/Pod batch/Job batch/CronJob", (*converter).readWorkload},
+	{serviceKinds, (*converter).readWorkload},
+	{jobKinds, (*converter).readWorkload},
 	{"/Service", (*converter).readService},
 	{"networking.k8s.io/Ingress", (*converter).readIngress},
 	{"gateway.networking.k8s.io/HTTPRoute gateway.networking.k8s.io/GRPCRoute", (*converter).readHTTPRoute},
@@ -60,17 +63,20 @@ var steps = []struct {
 func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *manifest.Stack {
 	c := &converter{
 		binaryKeys: map[reference][]string{},
-		loader:     l, blobs: blobs, data: map[reference]*dataObject{}, claims: map[reference]manifest.Mount{},
-		services: map[reference]*service{}, aliases: map[string]string{},
+		loader:     l, blobs: blobs, data: map[reference]*dataObject{}, claims: map[reference]claim{},
+		services: map[reference]*service{}, aliases: map[string]string{}, bound: map[*object]bool{},
 		network: l.in.SharedNetwork(),
 	}
 	c.stack = l.in.NewStack(c, nil)
 	c.out = c.stack.Out
 	c.selectObjects(objects)
+	name := c.out.Name // the cache keeps the function below
+	c.deployed = l.in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == name }).Workloads
+	c.nameWorkloads()
 	isConverted := map[*object]bool{}
 	for _, step := range steps {
 		for _, o := range c.objects {
-			if slices.Contains(strings.Fields(step.kinds), o.group+"/"+o.kind) && !c.report.Stopped() {
+			if o.isOneOf(step.kinds) && !c.report.Stopped() {
 				checkVersion(o)
 				step.convert(c, o)
 				isConverted[o] = true
@@ -83,9 +89,12 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 		c.applyPodAffinity(w)
 	}
 	for _, o := range c.objects {
-		if isConverted[o] {
+		switch {
+		case isConverted[o]:
 			reportUnread(o)
-		} else if o.kind != "PersistentVolume" { // a claim reads the one that it uses
+		case o.kind == "PersistentVolume":
+			c.reportVolume(o)
+		default:
 			reportKind(o)
 		}
 	}

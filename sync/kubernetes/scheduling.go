@@ -49,7 +49,17 @@ func (w *workload) readPlacement() {
 	if name := w.pod.get("nodeName"); name.str() != "" {
 		w.constrain(name, hostnameLabel, "==", name.str())
 	}
-	for i, term := range w.pod.get("affinity.nodeAffinity." + requiredTerms + ".nodeSelectorTerms").items() {
+	w.requireNodes(w.pod.get("affinity.nodeAffinity." + requiredTerms + ".nodeSelectorTerms"))
+	for _, spread := range w.pod.get("topologySpreadConstraints").whole().items() {
+		if label := spread.get("topologyKey").str(); label != hostnameLabel {
+			w.Placement.Spread = append(w.Placement.Spread, nodeAttribute(label))
+		}
+	}
+}
+
+// requireNodes converts the nodeSelectorTerms of a pod or a PersistentVolume.
+func (w *workload) requireNodes(terms node) {
+	for i, term := range terms.items() {
 		if i > 0 {
 			term.refuse("is an alternative, but all constraints must hold; give the nodes one label, and select that")
 		}
@@ -70,11 +80,6 @@ func (w *workload) readPlacement() {
 			default:
 				w.constrain(e, label, " in ", strings.Join(values, "|"))
 			}
-		}
-	}
-	for _, spread := range w.pod.get("topologySpreadConstraints").whole().items() {
-		if label := spread.get("topologyKey").str(); label != hostnameLabel {
-			w.Placement.Spread = append(w.Placement.Spread, nodeAttribute(label))
 		}
 	}
 }

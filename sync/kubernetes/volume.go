@@ -40,7 +40,7 @@ type file struct {
 func (c *converter) readVolume(w *workload, n node) volume {
 	switch {
 	case n.get("persistentVolumeClaim").exists():
-		m := c.findClaim(n.get("persistentVolumeClaim.claimName"))
+		m := c.findClaim(w, n.get("persistentVolumeClaim.claimName"))
 		m.ReadOnly = n.get("persistentVolumeClaim.readOnly").isTrue() || m.ReadOnly
 		return volume{mount: m}
 	case n.get("hostPath").exists(), n.get("nfs").exists():
@@ -142,56 +142,17 @@ func (c *converter) readStorage(n node, name string) manifest.Mount {
 // declareVolume adds a named volume to the stack. Stacks of one namespace agree on its name.
 func (c *converter) declareVolume(at node, key string, v manifest.Volume) manifest.Mount {
 	v.Key, v.Name = key, at.obj.namespace+"_"+key
+	isOtherShare := func(o manifest.Volume) bool {
+		return o.Name == v.Name && o.Options != nil && v.Options != nil && !maps.Equal(o.Options, v.Options)
+	}
+	if slices.ContainsFunc(c.out.Volumes, isOtherShare) { // the same claim in two namespaces
+		v.Key += "-" + manifest.Hash(v.Options)[:6]
+		v.Name = at.obj.namespace + "_" + v.Key
+	}
 	if !slices.ContainsFunc(c.out.Volumes, func(o manifest.Volume) bool { return o.Name == v.Name }) {
 		c.out.Volumes, c.out.Origins["volumes."+key] = append(c.out.Volumes, v), at.pos()
 	}
 	return manifest.Mount{Kind: manifest.MountVolume, Source: v.Name, NoCopy: true, Mode: openMode}
-}
-
-func checkClaim(spec node) { spec.as("Claim").get("volumeMode").oneOf("Filesystem") }
-
-// readClaim converts a claim to a named volume, or to the storage of the PersistentVolume that it selects.
-func (c *converter) readClaim(o *object) {
-	spec := o.top().get("spec")
-	checkClaim(spec)
-	name, class := spec.get("volumeName").str(), spec.get("storageClassName").str()
-	var matches []*object
-	for _, pv := range c.objects {
-		if pv.kind != "PersistentVolume" {
-			continue
-		}
-		claim, isOfClass := pv.top().get("spec.claimRef").whole().get("name").str(), pv.top().get("spec.storageClassName").str() == class
-		if pv.name == name || name == "" && claim == o.name {
-			matches = []*object{pv}
-			break
-		} else if name+claim == "" && isOfClass && spec.get("selector").selector().matches(pv.top().get("metadata.labels").stringMap()) {
-			matches = append(matches, pv)
-		}
-	}
-	switch {
-	case len(matches) == 1:
-		c.claims[o.ref("", o.name)] = c.readStorage(matches[0].top().get("spec"), o.name)
-		reportUnread(matches[0])
-	case len(matches) > 1:
-		spec.refuse("matches several PersistentVolumes; set volumeName")
-	case name != "":
-		m := c.declareVolume(o.top(), o.name, manifest.Volume{External: true})
-		c.claims[o.ref("", o.name)] = m
-		spec.get("volumeName").notice("names a PersistentVolume that the stack does not define, so the volume %s must "+
-			"exist; copy the data there, or remove volumeName to start empty", m.Source)
-	default:
-		c.claims[o.ref("", o.name)] = c.declareVolume(o.top(), o.name, manifest.Volume{})
-	}
-}
-
-// findClaim returns the mount for a claim. One that the stack does not define must exist on the node.
-func (c *converter) findClaim(name node) manifest.Mount {
-	m, ok := c.claims[name.obj.ref("", name.str())]
-	if !ok {
-		m = c.declareVolume(name, name.str(), manifest.Volume{External: true})
-		name.notice("is not defined in this stack, so the volume %s must exist; add the claim to create it", m.Source)
-	}
-	return m
 }
 
 // mountVolume converts one of a container's volumeMounts.

@@ -35,8 +35,9 @@ func (w *workload) set(key string, value any, from node) { w.keys[key], w.source
 // readWorkload converts an object that has pods.
 func (c *converter) readWorkload(o *object) {
 	w := &workload{obj: o, keys: map[string]any{}, sources: map[string]node{}, volumes: map[string]volume{}}
-	if w.Name, w.Replicas = o.name, 1; c.workloadNamed(w.Name) != nil {
-		w.Name += "-" + strings.ToLower(o.kind)
+	w.Name, w.Replicas = c.names[o], 1
+	if w.Name == "" {
+		return // reported by nameWorkloads
 	}
 	c.out.Origins[w.Name] = o.top().pos()
 	spec := o.top().get("spec")
@@ -54,11 +55,11 @@ func (c *converter) readWorkload(o *object) {
 		spec.get("selector").refuse("does not match the labels of spec.template; make them agree")
 	}
 	w.Update.Parallelism, w.Restart.Condition = 1, manifest.RestartAny
-	w.Hostname = hostPrefix(w.Name) + "-{{.Pod.Generation}}"
+	w.Hostname = w.hostPrefix() + "-{{.Pod.Generation}}"
 	restart := w.pod.get("restartPolicy").oneOf("Always", "OnFailure", "Never")
 	switch o.kind {
 	case "Pod":
-		w.Hostname = hostPrefix(w.Name)
+		w.Hostname = w.hostPrefix()
 		if restart != "Always" {
 			w.Mode, w.Restart.Condition = manifest.ReplicatedJob, manifest.RestartOnFailure
 		}
@@ -102,12 +103,6 @@ func (c *converter) labelAnnotations(w *workload) {
 	}
 }
 
-// hostPrefix leaves room for a number in a host name.
-func hostPrefix(name string) string {
-	const longest = 56
-	return strings.ReplaceAll(name[:min(len(name), longest)], ".", "-")
-}
-
 func (w *workload) readStrategy(strategy node, surge, unavailable string) {
 	rolling := strategy.get("rollingUpdate")
 	more, fewer := rolling.get("maxSurge").share(surge, w.Replicas), rolling.get("maxUnavailable").share(unavailable, w.Replicas)
@@ -135,7 +130,7 @@ func (c *converter) limitOverlap(w *workload) {
 }
 
 func (c *converter) readStatefulSet(w *workload, spec node) {
-	w.Replicas, w.Hostname = spec.get("replicas").count(1), hostPrefix(w.Name)+"-{{.Pod.Ordinal}}"
+	w.Replicas, w.Hostname = spec.get("replicas").count(1), w.hostPrefix()+"-{{.Pod.Ordinal}}"
 	if name := spec.get("serviceName").str(); name != "" {
 		w.Domainname = serviceDomain(w.obj.namespace, name)
 	}
@@ -151,15 +146,8 @@ func (c *converter) readStatefulSet(w *workload, spec node) {
 	if start := spec.get("ordinals.start"); start.count(0) != 0 {
 		start.refuse("must be 0")
 	}
-	for _, claim := range spec.get("volumeClaimTemplates").items() {
-		name := claim.get("metadata").whole().get("name").str()
-		checkClaim(claim.get("spec"))
-		w.volumes[name] = volume{mount: manifest.Mount{
-			Kind: manifest.MountAnonymous, Source: w.Name + "/" + name, NoCopy: true, Mode: openMode,
-		}}
-		if !objectName.MatchString(name) {
-			claim.get("metadata.name").refuse("must consist of lowercase letters, digits, - and .")
-		}
+	for _, template := range spec.get("volumeClaimTemplates").items() {
+		w.volumes[template.get("metadata").whole().get("name").str()] = volume{mount: c.readClaimTemplate(w, template)}
 	}
 }
 
@@ -193,7 +181,7 @@ func (w *workload) readJob(spec node) {
 	}
 	w.set("job", limits, spec)
 	if spec.get("completionMode").oneOf("NonIndexed", "Indexed") == "Indexed" {
-		w.Hostname, w.annotations[indexAnnotation] = hostPrefix(w.Name)+"-{{.Pod.Ordinal}}", manifest.FieldOrdinal
+		w.Hostname, w.annotations[indexAnnotation] = w.hostPrefix()+"-{{.Pod.Ordinal}}", manifest.FieldOrdinal
 	}
 	if spec.get("suspend").isTrue() && w.obj.kind == "Job" {
 		w.Replicas = 0

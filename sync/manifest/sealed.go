@@ -49,14 +49,6 @@ type VariableSet struct {
 	From string `json:"from,omitempty"`
 }
 
-// DeployedStack is what rendering must know to keep the identity of a running stack.
-type DeployedStack struct {
-	Name string `json:"name"`
-	Dir  string `json:"dir"`
-	// Ignores lists the [ProjectSettings] that the stack was deployed without.
-	Ignores []string `json:"ignores,omitempty"`
-}
-
 // Values is what a cluster contributes to the rendering of one source.
 type Values struct {
 	Sets     []VariableSet

@@ -102,10 +102,44 @@ func (vt *Vault) Decode(s state.Secret, into any) error {
 func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack) {
 	for name, e := range v.Stacks.All() {
 		if st := &e.Value; st.Source == source && st.Applied != nil && !st.Removing {
-			out = append(out, manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)})
+			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
+			addRelease(v, &d, st.Applied.Release, true)
+			for _, earlier := range st.History { // their data may still exist
+				addRelease(v, &d, earlier.Release, false)
+			}
+			out = append(out, d)
 		}
 	}
 	return out
+}
+
+// addRelease adds the names that tie a release to its data.
+func addRelease(v *state.View, d *manifest.DeployedStack, hash string, isApplied bool) {
+	release := v.Releases.Ref(hash)
+	if release == nil {
+		return
+	}
+	for _, vol := range release.Value.Stack.Volumes {
+		if vol.External && !slices.Contains(d.ExternalVolumes, vol.Name) {
+			d.ExternalVolumes = append(d.ExternalVolumes, vol.Name)
+		}
+	}
+	for name, hash := range release.Value.Services {
+		spec := v.Specs.Ref(hash)
+		if _, isKnown := d.Workloads[name]; isKnown || spec == nil {
+			continue
+		}
+		w, isWorkload := spec.Value.Service.Workload()
+		if !isWorkload {
+			return
+		}
+		if d.Workloads == nil {
+			d.Workloads = map[string]manifest.DeployedWorkload{}
+		}
+		if isApplied || len(w.Claims) > 0 {
+			d.Workloads[name] = w
+		}
+	}
 }
 
 func ignoredSettings(v *state.View, st *state.Stack) (out []string) {

@@ -1,0 +1,141 @@
+package kubernetes
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file converts PersistentVolumeClaims, the claim templates of StatefulSets, and the PersistentVolumes behind them.
+
+// claim is the storage that a claim stands for.
+type claim struct {
+	mount manifest.Mount
+	pv    *object // nil unless it is bound to a PersistentVolume of the stack
+}
+
+func checkClaim(spec node) { spec.as("Claim").get("volumeMode").oneOf("Filesystem") }
+
+// matchVolumes returns the PersistentVolumes that a claim with a name could be bound to. isExplicit is set if one of
+// the two names the other.
+func (c *converter) matchVolumes(spec node, name string) (matches []*object, isExplicit bool) {
+	wanted, class := spec.get("volumeName").str(), spec.get("storageClassName").str()
+	for _, pv := range c.objects {
+		if pv.kind != "PersistentVolume" {
+			continue
+		}
+		ref := pv.top().get("spec.claimRef").whole()
+		reserved, namespace := ref.get("name").str(), ref.get("namespace").str()
+		isOfClass := pv.top().get("spec.storageClassName").str() == class
+		isForOther := c.claimExists(namespace, name) && namespace != spec.obj.namespace
+		if pv.name == wanted || wanted == "" && reserved == name && !isForOther {
+			return []*object{pv}, true
+		}
+		if wanted+reserved == "" && isOfClass && spec.get("selector").selector().matches(pv.top().get("metadata.labels").stringMap()) {
+			matches = append(matches, pv)
+		}
+	}
+	return matches, false
+}
+
+// claimExists reports whether the stack has a PersistentVolumeClaim, or a StatefulSet whose first pod may create it.
+func (c *converter) claimExists(namespace, name string) bool {
+	return slices.ContainsFunc(c.objects, func(o *object) bool {
+		isClaim := o.kind == "PersistentVolumeClaim" && o.name == name
+		return o.namespace == namespace && (isClaim || o.kind == "StatefulSet" && strings.HasSuffix(name, "-"+o.name+"-0"))
+	})
+}
+
+func (c *converter) bind(pv *object, name string) claim {
+	c.bound[pv] = true
+	return claim{c.readStorage(pv.top().get("spec"), name), pv}
+}
+
+// readClaim converts a claim to a named volume, or to the storage of the PersistentVolume that it selects.
+func (c *converter) readClaim(o *object) {
+	spec, key := o.top().get("spec"), o.ref("", o.name)
+	checkClaim(spec)
+	switch matches, _ := c.matchVolumes(spec, o.name); {
+	case len(matches) == 1:
+		c.claims[key] = c.bind(matches[0], o.name)
+	case len(matches) > 1:
+		spec.refuse("matches several PersistentVolumes; set volumeName")
+	case spec.get("volumeName").str() != "":
+		m := c.declareVolume(o.top(), o.name, manifest.Volume{External: true})
+		c.claims[key] = claim{mount: m}
+		spec.get("volumeName").notice("names a PersistentVolume that the stack does not define, so the volume %s must "+
+			"exist; copy the data there, or remove volumeName to start empty", m.Source)
+	default:
+		c.claims[key] = claim{mount: c.declareVolume(o.top(), o.name, manifest.Volume{})}
+	}
+}
+
+// findClaim returns the mount for a claim. One that the stack does not define must exist on the node.
+func (c *converter) findClaim(w *workload, name node) manifest.Mount {
+	found, ok := c.claims[name.obj.ref("", name.str())]
+	if !ok {
+		found.mount = c.declareVolume(name, name.str(), manifest.Volume{External: true})
+		name.notice("is not defined in this stack, so the volume %s must exist; add the claim to create it", found.mount.Source)
+	}
+	return w.use(found)
+}
+
+// use keeps a workload on the nodes that can reach the storage of a claim.
+func (w *workload) use(found claim) manifest.Mount {
+	if found.pv != nil {
+		w.requireNodes(nodeTerms(found.pv))
+	}
+	return found.mount
+}
+
+func nodeTerms(pv *object) node { return pv.top().get("spec.nodeAffinity.required.nodeSelectorTerms") }
+
+// readClaimTemplate returns the mount for one of a StatefulSet's volumeClaimTemplates. As in Kubernetes, a pod uses
+// the claim TEMPLATE-SET-ORDINAL if there is one, and otherwise a PersistentVolume that matches. All pods of a service
+// have the same mounts, so that works only for a single pod.
+func (c *converter) readClaimTemplate(w *workload, template node) manifest.Mount {
+	name, spec := template.get("metadata").whole().get("name").str(), template.get("spec")
+	checkClaim(spec)
+	if !objectName.MatchString(name) {
+		template.get("metadata.name").refuse("must consist of lowercase letters, digits, - and .")
+	}
+	local := manifest.Mount{Kind: manifest.MountAnonymous, Source: w.Name + "/" + name, NoCopy: true, Mode: openMode}
+	hasLocalData := slices.Contains(c.deployed[w.Name].Claims, name)
+	for ordinal := range min(max(1, w.Replicas), maxObjects) {
+		claimName := name + "-" + w.obj.name + "-" + strconv.Itoa(ordinal)
+		existing, exists := c.claims[w.obj.ref("", claimName)]
+		matches, isExplicit := c.matchVolumes(spec, claimName)
+		matches = slices.DeleteFunc(matches, func(pv *object) bool { return c.bound[pv] })
+		const fix = "give each pod a StatefulSet of its own, or mount the claim under volumes"
+		switch {
+		case !exists && len(matches) == 0:
+			continue
+		case hasLocalData:
+			template.notice("keeps the local volume that it was deployed with, instead of the storage of claim %s; "+
+				"to change that, copy the data there and mount the claim under volumes", claimName)
+		case w.Replicas > 1 && (exists || isExplicit):
+			template.refuse("would use the claim %s for only one of %d pods, which is not supported; %s", claimName, w.Replicas, fix)
+		case exists:
+			return w.use(existing)
+		case w.Replicas > 1 || len(matches) > 1:
+			template.add(manifest.Warn, RuleIgnored, "gets new, empty volumes, although PersistentVolume %s matches it; "+
+				"only a single pod can use one, and only if a claim %s selects it", matches[0].name, claimName)
+		default:
+			return w.use(c.bind(matches[0], claimName))
+		}
+		break
+	}
+	return local
+}
+
+// reportVolume reports the fields of a PersistentVolume that have no effect, or that nothing uses it.
+func (c *converter) reportVolume(pv *object) {
+	if !c.bound[pv] {
+		pv.top().notice("is not used: no claim of this stack is bound to it")
+		return
+	}
+	new(workload).requireNodes(nodeTerms(pv)) // checks them, even if no pod mounts the claim
+	reportUnread(pv)
+}

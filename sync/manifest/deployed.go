@@ -1,0 +1,40 @@
+package manifest
+
+import (
+	"slices"
+	"strings"
+)
+
+// DeployedStack is what rendering must know to keep the identity of a running stack.
+type DeployedStack struct {
+	Name string `json:"name"`
+	Dir  string `json:"dir"`
+	// Ignores lists the [ProjectSettings] that the stack was deployed without.
+	Ignores []string `json:"ignores,omitempty"`
+	// Workloads describes the services that were made from Kubernetes objects, by name.
+	Workloads map[string]DeployedWorkload `json:"workloads,omitempty"`
+	// ExternalVolumes lists the real names of its external volumes.
+	ExternalVolumes []string `json:"externalVolumes,omitempty"`
+}
+
+// DeployedWorkload is what a service's spec says about the Kubernetes object that it was made from.
+type DeployedWorkload struct {
+	Namespace string   `json:"namespace,omitempty"` // empty if its pods do not use the cluster's DNS
+	Claims    []string `json:"claims,omitempty"`    // its volumeClaimTemplates that are local volumes
+}
+
+// Workload describes a service, and reports whether it was evidently made from a Kubernetes object.
+func (s *Service) Workload() (w DeployedWorkload, ok bool) {
+	if s.DNS.Domain != "" && len(s.DNS.Search) > 0 {
+		w.Namespace, _, _ = strings.Cut(s.DNS.Search[0], ".")
+	}
+	for _, c := range s.Containers {
+		for _, m := range c.Mounts {
+			claim, isOwn := strings.CutPrefix(m.Source, s.Name+"/")
+			if m.Kind == MountAnonymous && isOwn && !slices.Contains(w.Claims, claim) {
+				w.Claims = append(w.Claims, claim)
+			}
+		}
+	}
+	return w, len(s.Containers) > 0 && s.Main().ScratchVolumes
+}
