@@ -56,7 +56,7 @@ func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 	for i := range next.Services {
 		spec := &next.Services[i]
 		old, user := a.predecessorOf(spec, next, &applied), data.User{Stack: next.Name, Declarations: next, Spec: spec}
-		if old != nil && a.v.Volumes.Len() > 0 {
+		if old != nil && a.v.Volumes.Len()+len(applied.Stack.Volumes) > 0 {
 			was := data.User{Stack: next.Name, Declarations: &applied.Stack, Spec: old}
 			out = append(out, locator.NewlyAbandoned(&stack.Value, was, user)...)
 		}

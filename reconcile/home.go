@@ -126,6 +126,10 @@ func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
 	if home.Volume != nil || home.Blocker.ID != "" || s.v.Nodes.Len() == 1 {
 		return home.Blocker
 	}
+	if node, blocker := s.findExternal(ask.Spec); node != "" || blocker.ID != "" {
+		ask.Home = node
+		return blocker
+	}
 	linked := local.LinkedServices(ask.Spec)
 	if ask.Home = local.HomeOfLinked(linked); ask.Home == "" && len(linked) > 0 && ask.Spec.JoinedService() == "" {
 		ask.Node = s.chooseForGroup(*ask, linked, slot)

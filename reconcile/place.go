@@ -97,9 +97,9 @@ func isUnschedulable(why state.Reason) bool {
 	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse || awaitsData(why)
 }
 
-// awaitsData reports whether a reason asks an operator to move or choose a volume.
+// awaitsData reports whether a reason asks an operator to move, choose or provide a volume.
 func awaitsData(why state.Reason) bool {
-	return why.ID == ReasonVolumesApart || why.ID == ReasonVolumeSplit
+	return why.ID == ReasonVolumesApart || why.ID == ReasonVolumeSplit || why.ID == ReasonVolumeNotFound
 }
 
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.

@@ -144,6 +144,9 @@ func (s *stackRun) removeStack() {
 			item = append(item, state.Delete[state.Secret](name, sec.Version))
 		}
 	}
+	if s.v.Format >= state.CausesFormat && hasVolumes(s.v, s.name) {
+		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
+	}
 	s.addStep(Step{Action: ActRemove, Cause: CausePrune, Reason: why})
 	rel := state.Entry[state.Release]{}
 	if a := s.entry.Value.Applied; a != nil {
@@ -151,4 +154,14 @@ func (s *stackRun) removeStack() {
 	}
 	s.plan.Items = append(s.plan.Items,
 		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
+}
+
+// hasVolumes reports whether any volume is recorded for a stack.
+func hasVolumes(v *state.View, stack string) bool {
+	for _, e := range v.Volumes.All() {
+		if e.Value.Stack == stack {
+			return true
+		}
+	}
+	return false
 }

@@ -202,6 +202,11 @@ func collectCopyRecords(p *Plan, v *state.View) {
 			p.Items = append(p.Items, state.Item{state.VolumeHomes.Delete(key, e.Version)})
 		}
 	}
+	for stack, e := range state.FormerOwners.All(v) {
+		if has(v.Stacks, stack) && v.Stacks.Ref(stack).Value.Applied != nil || !hasVolumes(v, stack) {
+			p.Items = append(p.Items, state.Item{state.FormerOwners.Delete(stack, e.Version)})
+		}
+	}
 	for slot, e := range state.SlotPins.All(v) {
 		if !has(v.Volumes, e.Value) {
 			p.Items = append(p.Items, state.Item{state.SlotPins.Delete(slot, e.Version)})

@@ -66,7 +66,11 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 		if err != nil {
 			return nil, fmt.Errorf("mount the image's volume %s: %w", target, err)
 		}
-		if out = append(out, h); c.ScratchVolumes {
+		out = append(out, h)
+		if c.ScratchVolumes {
+			if err := markImageScratch(h.Source, target); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		j.foundVolumes = append(j.foundVolumes, state.Volume{

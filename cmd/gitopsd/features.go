@@ -37,6 +37,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		diffFeature,
 		teamsFeature,
 		d.buildFeature,
+		d.foundVolumesFeature,
 	}
 	features := make([]feature.Feature, len(constructors))
 	for i, create := range constructors {

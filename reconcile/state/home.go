@@ -21,4 +21,19 @@ const SlotPins Records[string] = "slot-pin"
 // volume's key with the node last. The value is the volume's key.
 const PrunedVolumes Records[string] = "pruned-volume"
 
-func init() { Declare(VolumeHomes, SlotPins, PrunedVolumes) }
+// FormerOwners hold the source of each removed stack that has left volumes behind, by the stack's name.
+const FormerOwners Records[string] = "former-owner"
+
+// FoundVolumes are written by each node of a cluster. Use it with OnNode and [FoundVolumesName].
+const FoundVolumes Records[Directories] = "found-volumes"
+
+// FoundVolumesName is the name of a node's one record in [FoundVolumes].
+const FoundVolumesName = "directories"
+
+// Directories lists the named volumes that exist on a node without a record, such as external ones before their first use.
+type Directories struct {
+	HasData   map[string]bool `json:"hasData,omitempty"` // by name; false if the directory is empty
+	IsPartial bool            `json:"isPartial,omitempty"`
+}
+
+func init() { Declare(VolumeHomes, SlotPins, PrunedVolumes, FormerOwners, FoundVolumes) }

@@ -33,6 +33,7 @@ type Checker struct {
 	nodes          []Node
 	found          []manifest.FoundStack
 	others         map[string]string // another tenant that uses each "network/NAME" and "volume/NAME"
+	kept           map[string]string // the other tenant that has left each volume behind, by key
 }
 
 // NewChecker returns a checker for a source. found lists the stacks of the revision, which may not exist yet.
@@ -81,7 +82,47 @@ func (c *Checker) CheckNames(st *manifest.Stack) []manifest.Problem {
 			r.add(RuleVolume, "", "volumes."+vol.Key, unshared, "volume", vol.Name, "is used by source "+other, c.tenant)
 		}
 	}
+	if len(r.problems) == 0 {
+		c.checkKeptVolumes(&r)
+	}
 	return r.problems
+}
+
+// checkKeptVolumes refuses the volumes that another source has left behind. A stack with the same name as that
+// source's would find all its data, and its generated passwords.
+func (c *Checker) checkKeptVolumes(r *report) {
+	if c.kept == nil {
+		c.kept = map[string]string{}
+		for key, e := range c.v.Volumes.All() {
+			if owner := c.ownerOf(e.Value.Stack); e.Value.Orphan && owner != "" && owner != c.tenant {
+				c.kept[key] = owner
+			}
+		}
+	}
+	for _, key := range state.Keys(c.kept) {
+		vol := &c.v.Volumes.Ref(key).Value
+		isNamed := vol.Kind == manifest.MountVolume
+		at := slices.IndexFunc(r.stack.Volumes, func(v manifest.Volume) bool { return isNamed && v.Name == vol.Name })
+		if vol.Kind == manifest.MountBind || isNamed && slices.Contains(c.limits.Volumes, vol.Name) ||
+			at < 0 && vol.Stack != r.stack.Name {
+			continue
+		}
+		path := ""
+		if at >= 0 {
+			path = "volumes." + r.stack.Volumes[at].Key
+		}
+		r.add(RuleVolume, "", path, "volume %s of stack %s still belongs to source %s; use another name for the stack or "+
+			"volume, or have an administrator run `gitopsctl volume rm %s`", vol.Name, vol.Stack, c.kept[key], key)
+		return
+	}
+}
+
+// ownerOf returns the tenant that has or last had a stack, or "".
+func (c *Checker) ownerOf(stack string) string {
+	if former, isKnown := state.FormerOwners.Get(c.v, stack); isKnown { // a blocked namesake already has an entry
+		return Of(former.Value)
+	}
+	return ScopeOfStack(c.v, stack).Source
 }
 
 func allowed[T any](list []T) string {

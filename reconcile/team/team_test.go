@@ -163,3 +163,38 @@ func TestNames(t *testing.T) {
 		t.Errorf("the deployed stack has %v, and a new one %v", old, added)
 	}
 }
+
+func TestKeptVolumesStayWithTheirSource(t *testing.T) {
+	fork := state.Fork(cluster(t))
+	kept := func(kind manifest.MountKind, name, stack string) state.Change {
+		return state.Set(state.VolumeKey("n1", kind, name), state.Volume{Kind: kind, Name: name, Stack: stack, Node: "n1", Orphan: true})
+	}
+	if _, err := fork.Try(fork.View().At, []state.Item{{
+		state.FormerOwners.Set("cache", "b"), kept(manifest.MountVolume, "cache_data", "cache"),
+		state.Set("cache", state.Stack{Name: "cache", Source: "a"}), // it is blocked
+		state.FormerOwners.Set("queue", "b"), kept(manifest.MountAnonymous, "queue/web.1/data", "queue"),
+		state.FormerOwners.Set("own", "a#1"), kept(manifest.MountVolume, "own_data", "own"),
+		kept(manifest.MountVolume, "blog_old", "blog"),
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		stack, volume, shared string
+		isBlocked             bool
+	}{
+		{"cache", "cache_data", "", true},
+		{"cache", "fresh", "", true},
+		{"queue", "fresh", "", true},
+		{"new", "cache_data", "", true},
+		{"new", "blog_old", "", true},
+		{"new", "cache_data", "cache_data", false},
+		{"own", "own_data", "", false},
+		{"new", "fresh", "", false},
+	} {
+		problems := checker(fork.View(), team.Limits{Volumes: []string{c.shared}}).CheckNames(
+			stack(c.stack, 1, func(st *manifest.Stack, _ *manifest.Service) { st.Volumes = []manifest.Volume{{Name: c.volume}} }))
+		if isBlocked := len(problems) == 1 && problems[0].Rule == team.RuleVolume; isBlocked != c.isBlocked || len(problems) > 1 {
+			t.Errorf("%+v: got %v", c, problems)
+		}
+	}
+}

@@ -4,6 +4,7 @@ package datasafety
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -16,9 +17,11 @@ import (
 func New(host feature.Host) feature.Feature {
 	layers := &layerWatch{node: host.ID, worker: host.Worker, log: host.Logger}
 	return feature.Feature{
-		Controllers: []control.Controller{control.OnNode("writable-layers", layers.run)},
-		Operations:  []feature.Operation{feature.On(api.ChooseVolume, choose)},
-		Notices:     notices,
+		Controllers: []control.Controller{
+			control.OnNode("writable-layers", layers.run), watchScratch(host.ID, host.Worker.WrittenImageScratch),
+		},
+		Operations: []feature.Operation{feature.On(api.ChooseVolume, choose)},
+		Notices:    notices,
 	}
 }
 
@@ -40,7 +43,7 @@ func notices(v *state.View) (out []api.Notice) {
 	for _, split := range reconcile.Splits(v) {
 		out = append(out, api.Notice{Stack: split.Stack, Reason: split.Reason})
 	}
-	return append(out, layerNotices(v)...)
+	return slices.Concat(out, layerNotices(v), scratchNotices(v))
 }
 
 // choose runs in the decision loop, so that no task is placed on a copy while it is being rejected.

@@ -64,7 +64,7 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		for _, m := range l.writtenMounts(old, was) {
 			isDeclared := m.Kind == manifest.MountAnonymous || slices.Contains(imageVolumes[was.Name], m.Target)
 			paths := l.emptiedPaths(old, next, was, now, m.Mount, isDeclared)
-			if len(paths) == 0 && l.leavesCopies(old.Spec, next.Spec, m.data) {
+			if len(paths) == 0 && m.data.Node != "" && l.leavesCopies(old.Spec, next.Spec, m.data) {
 				paths = []string{m.Target}
 			}
 			for _, target := range paths {
@@ -99,12 +99,17 @@ type writtenMount struct {
 	data state.Volume
 }
 
-// writtenMounts lists the local data that a container can have written, including the volumes of its image.
+// writtenMounts lists the data that a container can have written, including the volumes of its image.
 func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []writtenMount) {
 	for container, m := range LocalMounts(user.Declarations, user.Spec) {
 		key := Key(m.Kind, VolumeName(user.Stack, container, 1, m))
 		if nodes := l.copiesOf(key); container == c.Name && !m.ReadOnly && len(nodes) > 0 {
 			out = append(out, writtenMount{m, *CopyOn(l.v, nodes[0], key)})
+		}
+	}
+	if svc := l.v.Services.Ref(user.key()); svc != nil && svc.Value.Stable != "" { // no node records these
+		for _, m := range remoteMounts(user, c) {
+			out = append(out, writtenMount{m, state.Volume{Kind: m.Kind, Name: m.Source, Stack: user.Stack}})
 		}
 	}
 	prefix := SlotVolumes(user.Stack, c.Name, 1)
@@ -126,17 +131,14 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 func (l *Locator) emptiedPaths(
 	old, next User, was, now *manifest.Container, m manifest.Mount, isDeclared bool,
 ) (paths []string) {
-	identify := func(u User, c *manifest.Container, m manifest.Mount) string {
-		m.ReadOnly = false
-		data, _ := MountOf(u.Declarations, c.Name, m)
-		return data.ID
-	}
-	isSame := func(o manifest.Mount) bool { return identify(next, now, o) == identify(old, was, m) }
+	directory := resolve(old, was.Name, m, m.Target)
+	isSame := func(o manifest.Mount) bool { return resolve(next, now.Name, o, o.Target) == directory }
 	// Repository content in place of data has a check of its own, with the reason data.hidden.
 	isContent := func(o manifest.Mount) bool { return o.Kind == manifest.MountContent && !o.Seed }
 	hasData := func(o manifest.Mount) bool {
 		if o.Kind == manifest.MountAnonymous {
-			return len(l.copiesOf(Key(o.Kind, VolumeName(next.Stack, now.Name, 1, o)))) > 0
+			name := VolumeName(next.Stack, now.Name, 1, o)
+			return name != VolumeName(old.Stack, was.Name, 1, m) && len(l.copiesOf(Key(o.Kind, name))) > 0
 		}
 		isRelocated := o.Kind == m.Kind && o.Source == m.Source || IsPathKind(o.Kind) && IsPathKind(m.Kind) &&
 			old.Declarations.DataRoot != next.Declarations.DataRoot
@@ -145,15 +147,23 @@ func (l *Locator) emptiedPaths(
 	replacement := MountAt(now, m.Target)
 	if replacement == nil && isDeclared {
 		replacement = &manifest.Mount{Kind: manifest.MountAnonymous, Target: m.Target}
+		if now.ScratchVolumes {
+			replacement.Kind = manifest.MountScratch
+		}
 	}
+	outer := coveringMount(now, m.Target)
 	switch {
+	case replacement == nil && outer != nil && resolve(next, now.Name, *outer, m.Target) == directory:
+	case replacement == nil && outer != nil && isSame(*outer): // the data has moved up, so the path shows a part of it
+		return []string{m.Target}
 	case replacement == nil && slices.ContainsFunc(now.Mounts, isSame): // the data has a new path
 	case replacement == nil, !isSame(*replacement) && !isContent(*replacement) && !hasData(*replacement):
 		return []string{m.Target}
 	}
 	for _, o := range now.Mounts {
 		isNewInside := o.Target != m.Target && isWithin(o.Target, m.Target) && MountAt(was, o.Target) == nil
-		if isNewInside && o.Local() && o.Kind != manifest.MountBind && !o.Seed && !hasData(o) {
+		isMoved := isNewInside && resolve(next, now.Name, o, o.Target) != resolve(old, was.Name, m, o.Target)
+		if isMoved && o.Local() && o.Kind != manifest.MountBind && !o.Seed && !hasData(o) {
 			paths = append(paths, o.Target)
 		}
 	}
