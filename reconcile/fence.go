@@ -32,3 +32,27 @@ func HasStopped(v *state.View, t state.Task, now Now) (stopped bool, at time.Tim
 	at = d.leaseExpiry(t)
 	return at.IsZero(), at
 }
+
+// ReasonFewServers warns about a standby in a cluster that does not survive the loss of each node.
+const ReasonFewServers = "standby.few-servers"
+
+// HasFewServers reports whether the cluster has fewer than three servers, and so a single voter.
+func HasFewServers(v *state.View) bool {
+	servers := 0
+	for _, e := range v.Nodes.All() {
+		if e.Value.Role != state.RoleWorker {
+			servers++
+		}
+	}
+	return servers < 3
+}
+
+// CheckStandbyServers returns what the standby of a service cannot do in this cluster, or the zero Reason.
+func CheckStandbyServers(v *state.View, service string) state.Reason {
+	if !HasFewServers(v) {
+		return state.Reason{}
+	}
+	return reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
+		"if it is lost, %[1]s is killed on any node, and neither restarts nor fails over until it returns or you run "+
+		"`gitopsd recover` on another server; join servers until there are 3", service)
+}

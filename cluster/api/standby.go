@@ -68,6 +68,8 @@ type Standby struct {
 	Automatic bool         `json:"automatic,omitempty"`
 	State     StandbyState `json:"state"`
 	Problem   string       `json:"problem,omitempty"`
+	// FewServers says that the cluster has a single voter, whose loss stops the service and prevents a failover.
+	FewServers bool `json:"fewServers,omitempty"`
 	// FromMissing says that From is reachable, but does not find the original.
 	FromMissing bool `json:"fromMissing,omitempty"`
 	// BeforeRestore says that the data was restored after the copy was made, so a failover undoes the restore.

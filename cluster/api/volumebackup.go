@@ -99,6 +99,8 @@ type RepositorySpec struct {
 	CACert      string `json:"caCert,omitempty"` // PEM
 	SSHKey      Word   `json:"sshKey,omitempty"`
 	KnownHosts  string `json:"knownHosts,omitempty"`
+	// AbsentSnapshots passes the keys of [PreparedRepository.Absent] to [AddRepository].
+	AbsentSnapshots []string `json:"absentSnapshots,omitempty"`
 }
 
 // RepositoryName selects a repository.
@@ -109,6 +111,8 @@ type RepositoryName struct {
 // PreparedRepository is the result of [PrepareRepository].
 type PreparedRepository struct {
 	Created bool `json:"created"`
+	// Absent maps the last snapshots that were stored under this name, and that the repository lacks, to their services.
+	Absent map[string]string `json:"absent,omitempty"`
 }
 
 var sftpAddress = regexp.MustCompile(`^sftp:(//)?\w[\w.-]*@[\w\[][^\s@]*$`)

@@ -35,12 +35,19 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 			return api.Result{}, api.Invalidf("%v", err)
 		}
 	}
+	var changes state.Item
+	if e, _ := workflow.AbsentSnapshots.Get(s.View(), in.Name); len(in.AbsentSnapshots) > 0 {
+		changes = append(changes, workflow.AbsentSnapshots.Set(in.Name, in.AbsentSnapshots))
+	} else if e.Version > 0 {
+		changes = append(changes, workflow.AbsentSnapshots.Delete(in.Name, e.Version))
+	}
+	in.AbsentSnapshots = nil
 	sealed, err := s.Secrets.SealJSON(secretPrefix+in.Name, in)
 	if err != nil {
 		return api.Result{}, err
 	}
 	return r.Commit(ctx, "saved repository "+in.Name+"; keep its password outside the cluster",
-		workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))
+		append(changes, workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)
 }
 
 func (s *service) removeRepository(ctx context.Context, r feature.Request, in api.RepositoryName) (api.Result, error) {
@@ -93,6 +100,19 @@ func (s *service) prepareRepository(
 	repo := restic.Repository{RepositorySpec: in, CacheDir: s.cfg.CacheDir}
 	if out.Created, err = repo.Prepare(ctx); err != nil {
 		return out, api.Conflictf("%v", err)
+	}
+	if v := s.View(); v.Format >= state.CausesFormat { // an older leader would reject the result
+		out.Absent = workflow.ExpectedSnapshots(v, in.Repository, s.ID)
+	}
+	if out.Created || len(out.Absent) == 0 {
+		return out, nil
+	}
+	found, err := repo.AllSnapshots(ctx)
+	if err != nil {
+		return out, api.Conflictf("%v", err)
+	}
+	for _, snapshot := range found {
+		delete(out.Absent, snapshot.ID)
 	}
 	return out, nil
 }

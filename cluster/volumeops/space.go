@@ -35,9 +35,15 @@ func checkSpace(dir string, bytes int64) error {
 	if bytes >= 1<<20 {
 		needed = fmt.Sprintf("%d MiB are needed, ", bytes>>20)
 	}
-	return fmt.Errorf("no space left on the disk of %s: %s%d MiB are free, and %d MiB stay reserved for running "+
-		"services", dir, needed, free>>20, reserve>>20)
+	return reserveError(fmt.Sprintf("no space left on the disk of %s: %s%d MiB are free, and %d MiB stay reserved for "+
+		"running services", dir, needed, free>>20, reserve>>20))
 }
+
+// reserveError is an ENOSPC that explains the reserve.
+type reserveError string
+
+func (e reserveError) Error() string { return string(e) }
+func (reserveError) Unwrap() error   { return unix.ENOSPC }
 
 // withReserve calls f, which makes another process write below dir, and cancels it at the reserve.
 func withReserve(ctx context.Context, dir string, f func(context.Context) error) error {

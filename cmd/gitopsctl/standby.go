@@ -101,7 +101,9 @@ func standbyTable(all []api.Standby) *table {
 		if !s.Taken.IsZero() && s.State != api.StandbyFailedOver {
 			age, sent, pause = s.Age.String(), output.Size(s.Sent), s.Pause.Std().Round(time.Millisecond).String()
 		}
-		if s.Automatic {
+		if s.Automatic && s.FewServers {
+			mode = "limited"
+		} else if s.Automatic {
 			mode = "automatic"
 		}
 		if s.State == api.StandbyCurrent && s.Problem == "" {

@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -85,6 +88,11 @@ func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error 
 	}
 	if prepared.Created {
 		c.note("created an empty repository at %s", spec.URL)
+	}
+	if spec.AbsentSnapshots = state.Keys(prepared.Absent); len(prepared.Absent) > 0 {
+		services := slices.Compact(slices.Sorted(maps.Values(prepared.Absent)))
+		c.note("warning: this replaces a repository that has snapshots; %s lacks the last one of %s. If its disk is "+
+			"not mounted, mount it and run this command again", spec.URL, state.ListSome(services))
 	}
 	return c.operate(ctx, api.AddRepository.With(api.Operation{}, spec))
 }

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"io"
+	"syscall"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -41,6 +43,7 @@ type puller struct {
 	*job
 	base       string // the pass that the copy is at, or "" if only a scan can tell
 	scanned    time.Time
+	failures   int                  // of passes, in a row
 	restored   time.Time            // the last restore of the original when the last pass began
 	prefetched map[string]time.Time // by task
 }
@@ -51,7 +54,12 @@ func (j *job) keepCopy(ctx context.Context) {
 	for retry := minRetry; ctx.Err() == nil; {
 		began := time.Now()
 		stamp, err := p.update(ctx)
-		if ctx.Err() != nil || !j.report(ctx, plan.Report{Copy: stamp, Error: j.describe(err)}) {
+		if p.failures++; err == nil || p.isOriginalBusy() {
+			p.failures = 0
+		}
+		r := plan.Report{Copy: stamp, Error: j.describe(err), Failures: p.failures}
+		r.NoSpace = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) // errors of the sender are only text
+		if ctx.Err() != nil || !j.report(ctx, r) {
 			return
 		}
 		p.prefetch(ctx)
@@ -77,6 +85,12 @@ func (j *job) keepCopy(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// isOriginalBusy reports whether passes are expected to fail, for a cause that is reported elsewhere.
+func (p *puller) isOriginalBusy() bool {
+	v := p.View()
+	return reconcile.IsNodeLost(v, p.sb.From()) || p.sb.Volumes.ReplacedBy(v) != ""
 }
 
 // update runs one pass, and returns what the copy holds afterward.

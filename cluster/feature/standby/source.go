@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 )
 
 // This file is the part of the node with the original.
@@ -91,6 +92,10 @@ func (s *service) checkOriginal(sb *plan.Standby) error {
 func (s *service) whilePaused(
 	ctx context.Context, sb *plan.Standby, f func(context.Context) error,
 ) (time.Duration, error) {
+	// While a copy moves, two standbys have the same volumes, and the end of one pause would end the other.
+	lock, _ := s.pausing.LoadOrStore(workflow.Key(sb.Volumes[0]), new(sync.Mutex))
+	lock.(*sync.Mutex).Lock()
+	defer lock.(*sync.Mutex).Unlock()
 	tasks := sb.Volumes.Tasks(s.View())
 	isUser := func(task string) bool { return slices.Contains(tasks, task) }
 	took, err := s.Worker.WhilePaused(ctx, isUser, sb.Policy.MaxPause.Std(), f)

@@ -28,6 +28,7 @@ type service struct {
 	feature.Host
 	dataRoot string
 	senders  sync.Map // *sender by standby ID, on the node with the original
+	pausing  sync.Map // *sync.Mutex by the key of a group's first volume
 	scans    sync.Map // scan by standby ID, on the node with the copy
 }
 
@@ -45,7 +46,7 @@ func New(host feature.Host, dataRoot string) feature.Feature {
 			api.NodeStandbyPass.HandleStream(s.sendPass),
 			api.NodeStandbyIndex.HandleStream(s.sendIndex),
 		},
-		Notices:     func(v *state.View) []api.Notice { return plan.Notices(v, s.Now()) },
+		Notices:     func(v *state.View) []api.Notice { return append(plan.Notices(v, s.Now()), plan.ServerNotices(v)...) },
 		GuardVolume: plan.GuardLastCopy,
 	}
 }

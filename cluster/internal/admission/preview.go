@@ -133,6 +133,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 			out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)
 			continue
 		}
+		out.Problems = append(out.Problems, standbyWarnings(v, st)...)
 		for _, a := range in.stacks[st.Name].applied {
 			out.Hardening = append(out.Hardening, api.Hardening{Stack: st.Name, Applied: a})
 		}
@@ -254,6 +255,19 @@ func unsetSecretWarnings(v *state.View, st *manifest.Stack) []manifest.Problem {
 				Message: fmt.Sprintf(
 					"external secret %s is not set; tasks that use it wait until you run `gitopsctl secret set %s`",
 					sec.Name, sec.Name)})
+		}
+	}
+	return out
+}
+
+// standbyWarnings says what the standbys of a stack could not do in this cluster.
+func standbyWarnings(v *state.View, st *manifest.Stack) (out []manifest.Problem) {
+	for i := range st.Services {
+		if st.Services[i].Standby == nil {
+			continue
+		}
+		if why := reconcile.CheckStandbyServers(v, state.ServiceKey(st.Name, st.Services[i].Name)); why.ID != "" {
+			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: why.ID, Stack: st.Name, Message: why.Message})
 		}
 	}
 	return out

@@ -127,6 +127,11 @@ func (r *Repository) Snapshots(ctx context.Context, stack string) ([]api.Snapsho
 	return r.list(ctx, "--tag="+markerTag+","+encodeTag("stack", stack))
 }
 
+// AllSnapshots lists the snapshots of all stacks, oldest first.
+func (r *Repository) AllSnapshots(ctx context.Context) ([]api.Snapshot, error) {
+	return r.list(ctx, "--tag="+markerTag)
+}
+
 // Snapshot returns a snapshot by its ID.
 func (r *Repository) Snapshot(ctx context.Context, id string) (api.Snapshot, error) {
 	if api.IsSnapshotID(id) {

@@ -450,6 +450,7 @@ func (p *planner) collectRecords() {
 		return ok && e.Value.IsRolledBack(p.v)
 	})
 	collect(state.UpdateGates.Key(""), exists)
+	collect(AbsentSnapshots.Key(""), func(name, _ string) bool { return p.v.Records.Ref(Repositories.Key(name)) != nil })
 	collect(histories.Key(""), func(stack, service string) bool {
 		_, rel := applied(p.v, stack)
 		return specOf(p.v, rel.Services[service]).Backup != nil

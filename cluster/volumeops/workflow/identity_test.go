@@ -3,6 +3,7 @@ package workflow
 import (
 	"testing"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,5 +18,27 @@ func TestOnlyASuccessfulRestoreClearsAnIdentity(t *testing.T) {
 		if isMissing := volumeid.IsMissing(w.view(), vol); isMissing != (w.fails != "") {
 			t.Errorf("after a restore that fails in %q, missing is %t", w.fails, isMissing)
 		}
+	}
+}
+
+func TestReplacedRepositoryHasNoLastSuccess(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	nas := api.Repository{Name: "nas", URL: "/nas"}
+	w.apply(state.Item{Repositories.Set("nas", nas)})
+	w.start(Operation{Kind: Backup, Trigger: Manual})
+	if expected := ExpectedSnapshots(w.view(), nas, "n2"); len(expected) > 0 {
+		t.Errorf("the same directory on another node must have %v", expected)
+	}
+	if expected := ExpectedSnapshots(w.view(), api.Repository{Name: "nas", URL: "/new"}, "n2"); len(expected) != 1 {
+		t.Errorf("another directory must have %v, want the last snapshot", expected)
+	}
+	w.apply(state.Item{AbsentSnapshots.Set("nas", state.Keys(ExpectedSnapshots(w.view(), nas, "n1")))})
+	w.run(0)
+	if w.expectNotice(ReasonAbsent); !Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
+		t.Error("the status shows a success")
+	}
+	w.start(Operation{Kind: Backup, Trigger: Manual})
+	if w.expectNotice(""); Backups(w.view(), w.now, "shop")[0].LastSuccess.IsZero() {
+		t.Error("the status shows no success after a new backup")
 	}
 }

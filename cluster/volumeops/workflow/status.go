@@ -45,10 +45,14 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 	for _, p := range PartsOf(v, stack) {
 		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
 		rejected := reconcile.RejectedNodes(v, p.Volumes)
+		result := e.Value.currentResult(p, rejected)
+		if isAbsent(v, p.Policy.Repository, result.Snapshot) {
+			result = api.BackupResult{Error: result.Error}
+		}
 		all = append(all, api.VolumeBackup{
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
-			Next: e.Value.next(now, e.Value.Tick), BackupResult: e.Value.currentResult(p, rejected),
+			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected,
 		})
 	}
@@ -63,7 +67,11 @@ func Metrics(v *state.View, emit api.Emit) {
 		if len(results) == 0 {
 			results = map[string]api.BackupResult{"": {}}
 		}
+		_, rel := applied(v, stack)
 		for replica, r := range results {
+			if policy := specOf(v, rel.Services[service]).Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
+				r = api.BackupResult{Error: r.Error}
+			}
 			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
 			emit(api.MetricBackupFailing, float64(min(1, len(r.Error))), stack, service, replica)
 			emit(api.MetricBackupSize, float64(r.Bytes), stack, service, replica)
@@ -92,6 +100,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		if why.ID != "" {
 			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why})
 		}
+		notices = append(notices, e.Value.absentNotice(v, stack, service, policy.Repository)...)
 		notices = append(notices, e.Value.doubts(stack, service)...)
 	}
 	for stack, e := range failedRollbacks.All(v) {

@@ -44,6 +44,7 @@ const (
 	ReasonSuspect   = "backup.suspect"
 	ReasonRetention = "backup.retention-failed"
 	ReasonVerify    = "backup.verify-failed"
+	ReasonAbsent    = "backup.snapshot-missing"
 	ReasonRollback  = "volume.rollback-failed"
 	ReasonStranded  = "volume.restore-stranded"
 )

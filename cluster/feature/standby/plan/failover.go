@@ -29,7 +29,7 @@ func RequestFailover(
 	if !ok {
 		return change, "", api.NotFoundf("standby", ref.ID, nil)
 	}
-	if s.Phase != Copying {
+	if s.Phase != Copying || s.Replaces != "" {
 		return change, "", api.Conflictf("%s is already failing over, or its standby has changed; see `gitopsctl status`",
 			s.Name())
 	}

@@ -17,7 +17,8 @@ import (
 func CopyOf(v *state.View, vol state.Volume) *Standby {
 	for _, e := range Standbys.All(v) {
 		s := &e.Value
-		if s.IsActive() && s.From() == vol.Node && s.Volumes.Overlaps(workflow.Group{vol}) && !s.Copy(v).Taken.IsZero() {
+		isUsable := s.IsActive() && s.Replaces == "" && !s.Copy(v).Taken.IsZero()
+		if isUsable && s.From() == vol.Node && s.Volumes.Overlaps(workflow.Group{vol}) {
 			return s
 		}
 	}

@@ -67,6 +67,11 @@ type Standby struct {
 	// Restored remembers [Standby.LastRestore] after the record of that operation is deleted.
 	Restored time.Time `json:"restored,omitzero"`
 
+	// Replaces is the ID of the standby whose copy is dropped when this one has its own.
+	Replaces string `json:"replaces,omitempty"`
+	// Full lists the nodes on which a successor found no room.
+	Full []string `json:"full,omitempty"`
+
 	Failover Failover `json:"failover,omitzero"`
 	Failure  string   `json:"failure,omitempty"` // why the last failover was abandoned
 }
@@ -88,6 +93,10 @@ type Report struct {
 	Since time.Time `json:"since"`
 	Done  bool      `json:"done,omitempty"`
 	Error string    `json:"error,omitempty"`
+
+	// Failures counts the passes that have failed in a row. NoSpace is set if the last one found no room on To.
+	Failures int  `json:"failures,omitempty"`
+	NoSpace  bool `json:"noSpace,omitempty"`
 
 	Copy Copy `json:"copy,omitzero"`
 	// Age is that of the copy when the report was made, on the node's own clock.

@@ -18,13 +18,14 @@ const oldTask = "shop/db.1.1"
 // world is a database on n1 with an automatic standby. Only the planner and the test change it.
 type world struct {
 	*state.State
-	t   *testing.T
-	now reconcile.Now
+	t      *testing.T
+	now    reconcile.Now
+	format int // of the log; 0 leaves it
 }
 
 func newWorld(t *testing.T) *world {
 	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	w := &world{state.New(), t, reconcile.Now{Log: start, Wall: start}}
+	w := &world{State: state.New(), t: t, now: reconcile.Now{Log: start, Wall: start}}
 	db := manifest.Service{
 		Name: "db", Replicas: 1, Exclusive: true,
 		Standby:    &manifest.Standby{MaxAge: manifest.Duration(time.Minute), Automatic: true},
@@ -53,7 +54,7 @@ func task(stack, spec string) state.Change {
 
 func (w *world) put(changes ...state.Change) {
 	w.t.Helper()
-	data, err := state.Encode(state.Command{At: w.now.Log, Items: []state.Item{changes}})
+	data, err := state.Encode(state.Command{Format: w.format, At: w.now.Log, Items: []state.Item{changes}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -308,4 +309,106 @@ func TestCopyOfALostNodeOutlivesOneForgottenVolume(t *testing.T) {
 	w.put(state.Delete[state.Volume]("n1/volume/wal", added))
 	w.after(time.Second)
 	w.expect(Copying, ReasonBlocked)
+}
+
+// on returns the active standby whose copy is on a node. Its ID is empty if there is none.
+func (w *world) on(node string) Standby {
+	for _, e := range Standbys.All(w.View()) {
+		if e.Value.To == node && e.Value.IsActive() {
+			return e.Value
+		}
+	}
+	return Standby{}
+}
+
+func (w *world) reportOn(node string, r Report) {
+	w.t.Helper()
+	s := w.on(node)
+	if s.ID == "" {
+		w.t.Fatalf("there is no standby on %s", node)
+	}
+	r.Phase, r.Since = s.Phase, s.Since
+	w.put(Reports.OnNode(node).Set(s.ID, r))
+	w.after(0)
+}
+
+// expectCopy checks that users see one standby, on a node, and its notice.
+func (w *world) expectCopy(node, reason string) {
+	w.t.Helper()
+	all, notice := Status(w.View(), w.now), append(Notices(w.View(), w.now), api.Notice{})[0]
+	if len(all) != 1 || all[0].To != node || all[0].Taken.IsZero() || notice.ID != reason {
+		w.t.Fatalf("got %+v and %v, want a copy on %s and %q", all, notice, node, reason)
+	}
+}
+
+// newRoomyWorld has a complete copy on n2, and the spare nodes n3 and n4.
+func newRoomyWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.format = state.Format
+	w.put(state.Set("n3", state.Node{Name: "n3"}), state.Set("n4", state.Node{Name: "n4"}))
+	return w
+}
+
+func TestCopyMovesToANodeWithRoomBeforeTheOldOneIsDropped(t *testing.T) {
+	w := newRoomyWorld(t)
+	old := Copy{Taken: w.now.Wall}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures - 1, NoSpace: true})
+	w.expectCopy("n2", "")
+	w.reportOn("n2", Report{Copy: old, Error: "maxPause", Failures: maxFailures})
+	if w.expectCopy("n2", ReasonFailing); w.on("n3").ID != "" {
+		t.Error("the copy moves although its node has room")
+	}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures, NoSpace: true})
+	for _, node := range []string{"n3", "n4", "n4"} { // the last node keeps trying
+		w.reportOn(node, Report{Error: "full", Failures: maxFailures, NoSpace: true})
+		w.expectCopy("n2", ReasonFailing)
+	}
+	w.reportOn("n4", Report{Copy: old})
+	w.expectCopy("n4", "")
+}
+
+func TestDrainedCopyStaysUntilItsSuccessorIsComplete(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}))
+	w.after(0)
+	w.expectCopy("n2", ReasonBlocked)
+	w.reportOn("n3", Report{Copy: Copy{Taken: w.now.Wall}})
+	w.expectCopy("n3", "")
+}
+
+func TestFailoverDuringARelocationUsesTheOldCopy(t *testing.T) {
+	w := newRoomyWorld(t)
+	old := Copy{Taken: w.now.Wall}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures, NoSpace: true})
+	next := w.on("n3").ID
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.reportOn("n2", Report{Copy: old, Done: true})
+	w.after(13 * time.Second)
+	e, _ := Standbys.Get(w.View(), next)
+	if w.View().Volumes.Ref("n2/volume/pg") == nil || e.Value.Phase != Dropping {
+		t.Errorf("the successor is %s, and the standbys are %+v", e.Value.Phase, Status(w.View(), w.now))
+	}
+}
+
+func TestCompleteSuccessorTakesOverWhenTheOriginalIsLost(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}))
+	w.after(0)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.reportOn("n3", Report{Copy: Copy{Taken: w.now.Wall}})
+	if s := w.on("n3"); s.Phase != Preparing {
+		t.Errorf("the successor is %s, and the standbys are %+v", s.Phase, Status(w.View(), w.now))
+	}
+}
+
+func TestStandbyWarnsWithFewerThanThreeServers(t *testing.T) {
+	w := newWorld(t)
+	for _, role := range []state.Role{state.RoleWorker, state.RoleServer} {
+		w.put(state.Set("n3", state.Node{Name: "n3", Role: role}))
+		isFew, notices := Status(w.View(), w.now)[0].FewServers, ServerNotices(w.View())
+		if want := role == state.RoleWorker; isFew != want || (len(notices) == 1) != want {
+			t.Errorf("with a %s as the third node, got %t and %v", role, isFew, notices)
+		}
+	}
 }

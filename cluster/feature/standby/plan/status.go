@@ -16,6 +16,7 @@ import (
 const (
 	ReasonMissing    = "standby.missing"
 	ReasonStale      = "standby.stale"
+	ReasonFailing    = "standby.failing"
 	ReasonBlocked    = "standby.blocked"
 	ReasonAvailable  = "standby.available"
 	ReasonHeld       = "standby.failing-over"
@@ -24,10 +25,10 @@ const (
 	ReasonCleanup    = "standby.cleanup"
 )
 
-// Status describes the standbys, apart from those that are being deleted.
+// Status describes the standbys, apart from successors and those that are being deleted.
 func Status(v *state.View, now reconcile.Now) (all []api.Standby) {
 	for _, e := range Standbys.All(v) {
-		if e.Value.Phase != Dropping {
+		if e.Value.Phase != Dropping && e.Value.Replaces == "" {
 			all = append(all, e.Value.status(v, now))
 		}
 	}
@@ -45,6 +46,7 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 		FromLost: reconcile.IsNodeLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
 		Problem: s.Progress(v).Error, Taken: last.Taken, Sent: last.Sent, Pause: manifest.Duration(last.Pause),
 	}
+	out.FewServers = reconcile.HasFewServers(v)
 	out.FromMissing = s.IsActive() && !out.FromLost && s.isOriginalMissing(v)
 	for _, vol := range s.Volumes {
 		out.Volumes = append(out.Volumes, vol.Name)
@@ -83,6 +85,9 @@ func Notices(v *state.View, now reconcile.Now) (all []api.Notice) {
 	covered := map[string]bool{}
 	for _, e := range Standbys.All(v) {
 		s := &e.Value
+		if s.IsActive() && s.Replaces != "" {
+			continue
+		}
 		if s.IsActive() || s.Phase == Installing {
 			for _, key := range append(s.Volumes.Services(v), state.ServiceKey(s.Stack, s.Service)) {
 				covered[key] = true
@@ -115,6 +120,12 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 	cause := ""
 	if st.Problem != "" {
 		cause = ": " + st.Problem
+	}
+	if next := s.successor(v); next != nil && s.Phase == Copying {
+		cause += "; a new copy is being made on " + v.NodeName(next.To)
+		if failure := next.Progress(v).Error; failure != "" {
+			cause += ", but " + failure
+		}
 	}
 	failover := "run `gitopsctl failover " + name + "`"
 	withoutCopy := ""
@@ -156,8 +167,23 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			name, st.To, countSeconds(st.Loss), cause)
 	case st.State == api.StandbyStale:
 		return noticef(ReasonStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
+	case s.Progress(v).Failures >= maxFailures:
+		return noticef(ReasonFailing, "", "the last passes of %s to %s have failed, so a failover would lose %s of writes%s",
+			name, st.To, countSeconds(st.Loss), cause)
 	}
 	return api.Notice{}
+}
+
+// ServerNotices warns about each service whose standby depends on a single machine.
+func ServerNotices(v *state.View) (all []api.Notice) {
+	for stack := range v.Stacks.All() {
+		for _, service := range state.Keys(policiesOf(v, stack)) {
+			if why := reconcile.CheckStandbyServers(v, state.ServiceKey(stack, service)); why.ID != "" {
+				all = append(all, api.Notice{Stack: stack, Service: service, Reason: why})
+			}
+		}
+	}
+	return all
 }
 
 func noticef(id, action, format string, args ...any) api.Notice {

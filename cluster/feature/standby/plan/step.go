@@ -42,7 +42,7 @@ func Step(v *state.View, now reconcile.Now, stacks []string) (items []state.Item
 	for _, e := range p.all {
 		s := e.Value
 		var want *Standby
-		if at := slices.IndexFunc(missing, s.hasSameData); at >= 0 && s.IsActive() {
+		if at := slices.IndexFunc(missing, s.hasSameData); at >= 0 && s.IsActive() && s.Replaces == "" {
 			want = new(missing[at])
 			missing = slices.Delete(missing, at, at+1)
 		}
@@ -81,8 +81,12 @@ func (p *planner) create(s Standby) {
 	}) {
 		return
 	}
-	s.ID = fmt.Sprintf("%.12s", manifest.Hash([]any{workflow.Key(s.Volumes[0]), p.v.Index, p.now.Wall}))
 	s.To, _ = chooseNode(p.v, &s)
+	p.add(s)
+}
+
+func (p *planner) add(s Standby) {
+	s.ID = fmt.Sprintf("%.12s", manifest.Hash([]any{workflow.Key(s.Volumes[0]), p.v.Index, p.now.Wall}))
 	s.Since = p.now.Log
 	p.items = append(p.items, state.Item{Standbys.Put(s.ID, 0, s)})
 }
@@ -97,7 +101,11 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 	}
 	switch s.Phase {
 	case Copying:
-		p.maintain(&s, want)
+		if s.Replaces != "" {
+			p.followPredecessor(&s)
+		} else {
+			p.maintain(&s, want)
+		}
 	case Preparing:
 		item = p.decide(&s)
 	case Installing:
@@ -142,6 +150,8 @@ func (p *planner) maintain(s, want *Standby) {
 	}
 	p.noteStop(s)
 	switch {
+	case p.isSuperseded(s):
+		s.Phase = Dropping
 	case s.isLastCopy(p.v): // it stays even if Git no longer asks for it
 		if isLost && want != nil && s.Policy.Automatic && checkAutomatic(p.v, p.now, s) == "" &&
 			(s.Failure == "" || p.hasPassed(s.Since.Add(retryDelay))) {
@@ -151,10 +161,8 @@ func (p *planner) maintain(s, want *Standby) {
 		s.Phase = Dropping
 	case s.To == "":
 		s.To, _ = chooseNode(p.v, s)
-	case p.isMisplaced(s):
-		if other, _ := chooseNode(p.v, s); other != "" || p.v.Nodes.Ref(s.To) == nil {
-			s.Phase = Dropping
-		}
+	default:
+		p.relocate(s)
 	}
 }
 
@@ -163,12 +171,12 @@ func (p *planner) isMisplaced(s *Standby) bool {
 	if at, isLost := lostAt(p.v, s.To); isLost {
 		return p.hasPassed(at.Add(replaceAfter))
 	}
-	return s.Volumes.CheckDestination(p.v, s.To) != ""
+	return p.isUnfit(s)
 }
 
 // chooseNode returns the node for a new copy, or why there is none. It prefers those that run no task of the service,
 // and then those with the fewest volumes.
-func chooseNode(v *state.View, s *Standby) (node, why string) {
+func chooseNode(v *state.View, s *Standby, except ...string) (node, why string) {
 	if why = checkPortable(v, s); why != "" {
 		return "", why
 	}
@@ -176,7 +184,7 @@ func chooseNode(v *state.View, s *Standby) (node, why string) {
 	for _, t := range v.TasksOf(state.ServiceKey(s.Stack, s.Service)) {
 		tasks[t.Value.Node]++
 	}
-	nodes := s.Volumes.Destinations(v)
+	nodes := slices.DeleteFunc(s.Volumes.Destinations(v), func(id string) bool { return slices.Contains(except, id) })
 	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(tasks[a], tasks[b]) })
 	for _, id := range nodes {
 		n, _ := v.Nodes.Get(id)
