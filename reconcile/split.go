@@ -145,7 +145,10 @@ func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error)
 		if data.HomeKey(e.Value) != key {
 			continue
 		}
-		if why := lockOf(v, copyID); why != "" {
+		if c := FindConflict(v, VolumeChoose, "", e.Value); c != nil {
+			return nil, "", fmt.Errorf("volume %s is busy: %s", vol.Name, c)
+		}
+		if why := lockOf(v, copyID); why != "" { // the operation's node may be lost, or its record unreadable
 			return nil, "", fmt.Errorf("volume %s is locked (%s); try again afterwards", vol.Name, why)
 		}
 		e.Value.Orphan = e.Value.Node != vol.Node

@@ -192,6 +192,9 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 			}
 		}
 		vol.Stack, vol.Node, vol.Removing = op.Stack, op.Node, nil
+		if c := reconcile.FindConflict(v, reconcile.VolumeChoose, "", vol); c != nil {
+			return nil, api.Conflictf("volume %s is busy: %s", vol.Name, c)
+		}
 		changes = append(changes, volumeid.Clear(v, vol)...) // of an adoption that was undone
 		if key := state.VolumeKey(vol.Node, vol.Kind, vol.Name); v.Volumes.Ref(key) == nil {
 			changes = append(changes, state.Set(key, vol))

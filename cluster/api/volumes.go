@@ -81,6 +81,13 @@ func CheckVolume(v *state.View, op Operation) error {
 	if on == "" {
 		on = vol.Node
 	}
+	action := reconcile.VolumeRemove
+	if op.Kind == OpVolumeForget {
+		action = reconcile.VolumeForget
+	}
+	if c := reconcile.FindConflict(v, action, "", vol); c != nil {
+		return Conflictf("volume %s on %s is busy: %s", vol.Name, on, c)
+	}
 	services, tasks := reconcile.VolumeUsers(v, op.Volume)
 	if op.Kind == OpVolumeForget {
 		if used := slices.Concat(services, tasks); len(used) > 0 && !op.Force {

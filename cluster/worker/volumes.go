@@ -63,6 +63,10 @@ func (w *Worker) removeVolumes(ctx context.Context, group *sync.WaitGroup, view 
 		if view.Records.Ref(state.FinalSnapshots.Key(key)) != nil {
 			continue // the volume's record is written again after the snapshot
 		}
+		if reconcile.FindConflict(view, reconcile.VolumeRemove, "", e.Value) != nil {
+			w.volumes.retryAt[key] = now.Add(time.Second) // the operation fails, and may have to undo its work
+			continue
+		}
 		w.volumes.removing[key] = true
 		delete(w.volumes.retryAt, key)
 		group.Go(func() {

@@ -58,6 +58,8 @@ type Service struct {
 	Key      string
 	Manifest *manifest.Service // the target spec
 	Tasks    []Task            // sorted by ID
+	// IsIsolated is set while only its own stack may reach the service, because data is being loaded.
+	IsIsolated bool
 }
 
 // Services returns all services as the observer sees them, sorted by key.
@@ -80,7 +82,7 @@ func Services(v *state.View, o Observer) []Service {
 
 // Find returns one service. Its Manifest is nil if the service does not exist.
 func Find(v *state.View, o Observer, key string) Service {
-	s := Service{Key: key}
+	s := Service{Key: key, IsIsolated: isIsolated(v, key)}
 	if e := v.Services.Ref(key); e != nil {
 		s.Service, s.Manifest = &e.Value, specOf(v, e.Value.Target)
 	} else {
@@ -99,6 +101,9 @@ func Find(v *state.View, o Observer, key string) Service {
 		if report, logged, isCandidate := o.reportOf(v, s.Service, t); isCandidate {
 			task.fitness = rate(s.Service, t, &report, logged.Ready())
 			task.failsCheck, task.isClosed = failsCheck(spec, &report), isClosed(spec, &report)
+		}
+		if s.IsIsolated {
+			task.Manifest = isolate(spec)
 		}
 		s.Tasks = append(s.Tasks, task)
 	}

@@ -69,6 +69,9 @@ func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 	for i, key := range keys {
 		services[i] = endpoints.Find(v, o, key)
 		ranks[key] = rank(v, &services[i])
+		if services[i].IsIsolated { // network policy lets the proxy pass
+			services[i].Tasks = nil
+		}
 	}
 	slices.SortStableFunc(services, func(a, b endpoints.Service) int { return cmp.Compare(ranks[a.Key], ranks[b.Key]) })
 	var out []Route

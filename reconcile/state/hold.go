@@ -26,6 +26,8 @@ type Hold struct {
 	// SkipHooks gives the services of a pinned stack their pinned spec without waiting for hooks, so
 	// that the spec they were rolled back from never starts again.
 	SkipHooks bool `json:"skipHooks,omitempty"`
+	// Isolates keeps all clients from outside the stack away from the tasks that still run.
+	Isolates bool `json:"isolates,omitempty"`
 
 	sparesRunning bool // the targets are unreadable
 }

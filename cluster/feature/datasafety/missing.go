@@ -73,6 +73,9 @@ func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 	if !volumeid.IsMissing(v, vol) && vol.Removing == nil { // the last snapshot before a deletion checks the data too
 		return api.Result{}, api.Conflictf("%s does not report the data of volume %s as missing", node, vol.Name)
 	}
+	if c := reconcile.FindConflict(v, reconcile.VolumeAccept, "", vol); c != nil {
+		return api.Result{}, api.Conflictf("volume %s on %s is busy: %s", vol.Name, node, c)
+	}
 	if err := plan.GuardLastCopy(v, r.Operation); err != nil {
 		return api.Result{}, err
 	}

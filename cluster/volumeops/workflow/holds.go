@@ -73,6 +73,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	if own.SkipHooks = op.Rollback != nil; op.Phase != Loading {
 		own.Volumes = locked
 	}
+	own.Isolates = op.loadsDump() && op.Phase != Stopping && !op.releasesClients(v)
 	holds[op.Stack] = own
 	return holds
 }
@@ -110,6 +111,22 @@ func loadingServices(v *state.View, op *Operation) map[string]bool {
 		}
 	}
 	return needed
+}
+
+// exposedLoad returns a warning if clients could reach a service while its dump is loaded, or "".
+func exposedLoad(v *state.View, op *Operation) string {
+	_, rel := applied(v, op.Stack)
+	for _, part := range op.Parts {
+		spec := specOf(v, rel.Services[part.Service])
+		isOnLAN := slices.ContainsFunc(spec.Networks, func(at manifest.Attachment) bool {
+			n, _ := v.Networks.Get(at.Network)
+			return n.Value.Macvlan != nil
+		})
+		if op.Kind == Restore && part.Snapshot.Dump && (isOnLAN || spec.NetworkMode == "host") {
+			return part.Service + " is on the host's network or a macvlan network, where clients can reach it during the load"
+		}
+	}
+	return ""
 }
 
 // syncHolds returns the changes that make the stored holds of an operation match its phase.

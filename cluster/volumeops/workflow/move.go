@@ -2,26 +2,15 @@ package workflow
 
 import (
 	"cmp"
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Contains reports whether inner is the same data as outer or lies inside it, regardless of the node.
-func Contains(outer, inner state.Volume) bool {
-	isPath := func(vol state.Volume) bool {
-		return vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
-	}
-	if isPath(outer) && isPath(inner) {
-		return strings.HasPrefix(path.Clean(inner.Name)+"/", path.Clean(outer.Name)+"/")
-	}
-	return outer.Kind == inner.Kind && outer.Name == inner.Name
-}
+func Contains(outer, inner state.Volume) bool { return reconcile.ContainsVolume(outer, inner) }
 
 func overlaps(a, b state.Volume) bool { return Contains(a, b) || Contains(b, a) }
 

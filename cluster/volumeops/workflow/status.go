@@ -30,6 +30,8 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		position := slices.IndexFunc(all, func(e state.Entry[Operation]) bool { return e.Value.ID == op.ID })
 		if other := op.blocker(v, all, position); other != nil {
 			st.Waiting = fmt.Sprintf("waiting for %s %s, which is %s", other.Kind, other.ID, other.Phase)
+		} else if c := op.conflict(v); c != nil {
+			st.Waiting = fmt.Sprintf("waiting for %s %s", c.Action, c.ID)
 		}
 	}
 	for _, p := range op.Parts {

@@ -161,7 +161,7 @@ func (p *planner) checkDeadlines(op *Operation) string {
 func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 	switch op.Phase {
 	case Queued:
-		return op.blocker(p.v, p.all, position) == nil
+		return op.blocker(p.v, p.all, position) == nil && op.conflict(p.v) == nil
 	case Preparing: // a job may have started since the backup was queued
 		return len(op.pending(p.v)) == 0 && (op.Trigger != Scheduled || !wouldInterruptJob(p.v, op))
 	case Stopping:
@@ -199,7 +199,7 @@ func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 		return false
 	}
 	if len(earlier.strandedOn(v)) > 0 {
-		return sharesCopy(op.volumes(), earlier.volumes())
+		return reconcile.SharesCopy(op.volumes(), earlier.volumes())
 	}
 	isOwnNode := func(node string) bool { return slices.Contains(op.Nodes(), node) }
 	related := op.Stack == earlier.Stack || slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool {
@@ -320,7 +320,7 @@ func (p *planner) beginStop(op *Operation) string {
 	if why := checkStop(p.v, op, p.now); why != "" {
 		return why
 	}
-	op.HeldAt = p.now.Log
+	op.HeldAt, op.Warning = p.now.Log, cmp.Or(exposedLoad(p.v, op), op.Warning)
 	for _, t := range runningTasks(p.v, op) {
 		if !slices.Contains(op.Stopped, t.Key()) {
 			op.Stopped = append(op.Stopped, t.Key())

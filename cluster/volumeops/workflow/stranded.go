@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -33,7 +34,8 @@ func (op *Operation) isBeingRecovered(v *state.View) bool {
 		return false
 	}
 	for id, e := range Operations.All(v) {
-		if id != op.ID && !e.Value.IsDecided() && e.Value.Phase != Queued && sharesCopy(e.Value.Lost, op.volumes()) {
+		if id != op.ID && !e.Value.IsDecided() && e.Value.Phase != Queued &&
+			reconcile.SharesCopy(e.Value.Lost, op.volumes()) {
 			return true
 		}
 	}
@@ -43,13 +45,6 @@ func (op *Operation) isBeingRecovered(v *state.View) bool {
 // releasesClients reports whether a failed restore has no data left that the services of its stack could reach.
 func (op *Operation) releasesClients(v *state.View) bool {
 	return len(op.strandedOn(v)) == len(op.Nodes()) || op.isBeingRecovered(v)
-}
-
-// sharesCopy reports whether two lists have data in common on the same node.
-func sharesCopy(a, b []state.Volume) bool {
-	return slices.ContainsFunc(a, func(x state.Volume) bool {
-		return slices.ContainsFunc(b, func(y state.Volume) bool { return x.Node == y.Node && overlaps(x, y) })
-	})
 }
 
 func strandedNotices(v *state.View) (notices []api.Notice) {

@@ -67,15 +67,8 @@ func (g Group) Holds(v *state.View, stack string) map[string]state.Hold {
 	return holdsOf(v, op)
 }
 
-// ReplacedBy returns the ID of an undecided restore or move of some of the data, or "".
+// ReplacedBy returns the ID of a restore or move of some of the data that has begun and is undecided, or "".
 func (g Group) ReplacedBy(v *state.View) string { return g.findOperation(v, (*Operation).isReplacing) }
-
-// TakeoverBlocker is ReplacedBy without the failed restores that only wait for the lost node of the group.
-func (g Group) TakeoverBlocker(v *state.View) string {
-	return g.findOperation(v, func(op *Operation) bool {
-		return op.isReplacing() && !slices.Contains(op.strandedOn(v), g[0].Node)
-	})
-}
 
 // AwaitsUndo reports whether the node of the group may still have to put back the data from before a failed restore.
 func (g Group) AwaitsUndo(v *state.View) bool {
@@ -85,7 +78,7 @@ func (g Group) AwaitsUndo(v *state.View) bool {
 }
 
 func (op *Operation) isReplacing() bool {
-	return (op.Kind == Restore || op.Kind == Move) && !op.IsDecided()
+	return (op.Kind == Restore || op.Kind == Move) && op.Phase != Queued && !op.IsDecided()
 }
 
 // findOperation returns the ID of a matching operation on some of the data, or "".

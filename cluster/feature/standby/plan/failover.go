@@ -75,8 +75,8 @@ func checkFailover(v *state.View, s *Standby) string {
 	case !isRecorded(v, s.Volumes) || len(workflow.GroupOf(v, s.Volumes[0])) != len(s.Volumes):
 		return "its volumes have changed since the copy was made"
 	}
-	if id := s.Volumes.TakeoverBlocker(v); id != "" {
-		return "volume operation " + id + " is in progress"
+	if c := reconcile.FindConflict(v, reconcile.VolumeFailover, s.ID, s.copies()...); c != nil {
+		return c.String()
 	}
 	for _, id := range s.Volumes.Tasks(v) {
 		t := v.Tasks.Ref(id).Value
