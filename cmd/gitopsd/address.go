@@ -14,9 +14,10 @@ func (o *options) floatingAddresses() *floating.Machine { return floating.New(o.
 
 func (d *daemon) addressFeature(node *cluster.Node) feature.Feature {
 	return address.New(node.Host(), address.Config{
-		Machine:    d.opts.floatingAddresses(),
-		CrashGrace: d.opts.failureTimeout + d.opts.restartGrace,
-		HookState:  hook.State,
+		Machine:        d.opts.floatingAddresses(),
+		CrashGrace:     d.opts.failureTimeout + d.opts.restartGrace,
+		FailureTimeout: d.opts.failureTimeout,
+		HookState:      hook.State,
 	})
 }
 

@@ -50,6 +50,8 @@ type Config struct {
 	Machine *floating.Machine
 	// CrashGrace is how long the cluster waits for an agent that crashed while its machine stays up.
 	CrashGrace time.Duration
+	// FailureTimeout is how long the cluster waits for an agent that is silent.
+	FailureTimeout time.Duration
 	// HookState reports whether a hook exists, and whether it has received the current nodes and addresses.
 	HookState func(*state.View) (isSet, isCurrent bool)
 }

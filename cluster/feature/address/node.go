@@ -33,6 +33,8 @@ const (
 	renewInterval   = 2 * time.Second
 	// lifetimeSlack lets an address outlast the leader's patience, so that a stopped agent leaves no gap.
 	lifetimeSlack = renewInterval + 2*time.Second
+	// minHangGrace keeps a busy agent from losing an address. With the slack, it equals the lease of an exclusive task.
+	minHangGrace = 6 * time.Second
 	// failureRetry is how long a node stays out of line after the kernel refused an address.
 	failureRetry = 10 * time.Second
 )
@@ -43,6 +45,7 @@ type nodeLoop struct {
 	slots map[netip.Addr]*slot
 	// isCurrent is set while the view is known to follow a leader.
 	isCurrent bool
+	checkedAt time.Time // when isCurrent was last evaluated
 	// isIrreplaceable is set if the cluster can move no address without this agent.
 	isIrreplaceable bool
 	reachable       int // number of nodes; when it changes, some clients may have missed announcements
@@ -140,9 +143,11 @@ func (n *nodeLoop) step(ctx context.Context) {
 }
 
 func (n *nodeLoop) confirmView(ctx context.Context) {
-	if !n.isCurrent || n.Fresh.Age() > maxAge {
+	// An agent that has hung reads old heartbeats when it resumes, so their age proves nothing.
+	if !n.isCurrent || n.Fresh.Age() > maxAge || time.Since(n.checkedAt) > maxAge {
 		n.isCurrent = n.catchUp(ctx)
 	}
+	n.checkedAt = time.Now()
 }
 
 // catchUp reports whether a leader has confirmed the view. A low age is not enough: a node that has just started, or
@@ -264,8 +269,10 @@ func (s *slot) keep() error {
 	return s.renew(s.claim)
 }
 
+// renew sets the lifetime after which the kernel drops the address if the agent hangs. It does not cover CrashGrace,
+// which a hung agent does not get. If the address expires after a crash, the next node in line notices the silence.
 func (s *slot) renew(claim floating.Claim) error {
-	if err := s.Machine.Hold(s.addr, claim, s.lifetime(s.CrashGrace)); err != nil {
+	if err := s.Machine.Hold(s.addr, claim, s.lifetime(max(s.FailureTimeout, minHangGrace))); err != nil {
 		return err
 	}
 	s.claim, s.renewedAt = claim, time.Now()
