@@ -226,6 +226,8 @@ type VolumeBackup struct {
 	NodeLost bool `json:"nodeLost,omitempty"`
 	// RejectedNodes have a copy of the volumes that was not chosen. Their snapshots are restored only by ID.
 	RejectedNodes []string `json:"rejectedNodes,omitempty"`
+	// SnapshotMissing is set if the repository lacks the last snapshot, which the result then omits.
+	SnapshotMissing bool `json:"snapshotMissing,omitempty"`
 	BackupResult
 }
 

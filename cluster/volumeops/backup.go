@@ -81,7 +81,8 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 		}
 		return taken, nil
 	}
-	if len(j.op.Stopped) > 0 {
+	// A hold also keeps a service from starting. That of a final snapshot ends when the service returns to Git.
+	if len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != workflow.Prune) {
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
 	disk, database := measure(ctx, &s, part)

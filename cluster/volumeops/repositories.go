@@ -24,8 +24,8 @@ const (
 	credentialsTimeout = 30 * time.Second
 	listTimeout        = 3 * time.Minute
 	lockWait           = 10 * time.Minute
-	stoppedLockWait    = time.Minute
-	// stoppedStallLimit, and the 10 seconds that restic gets to exit, end a stop within 30 seconds.
+	// These two, and the 3 seconds that restic gets to exit, end a stop within 30 seconds without progress.
+	stoppedLockWait   = 8 * time.Second
 	stoppedStallLimit = 15 * time.Second
 )
 

@@ -44,6 +44,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		Controllers: []control.Controller{
 			control.OnLeader("volume operations", s.runLeader),
 			control.OnNode("volume agent", s.runAgent),
+			control.OnNode("snapshot presence", s.runPresenceLoop),
 		},
 		Operations: []feature.Operation{
 			feature.On(api.AddRepository, s.addRepository),

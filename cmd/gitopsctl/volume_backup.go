@@ -366,6 +366,8 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 		switch {
 		case b.Error != "":
 			result = cell{"failed", bad}
+		case b.SnapshotMissing:
+			result = cell{"no snapshot in this repository", bad}
 		case b.LastSuccess.IsZero():
 			result = cell{"none yet", warn}
 		case b.VerifyError != "":

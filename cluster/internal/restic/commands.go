@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -34,12 +36,17 @@ type message struct {
 // diagnostics keeps the first lines of standard error and the last one.
 type diagnostics []string
 
+// terminalCode matches the escape sequences that restic prints even without a terminal.
+var terminalCode = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
+
 // add returns the text of the line.
 func (d *diagnostics) add(line []byte) string {
 	const keepFirst = 2
 	var m message
+	line = terminalCode.ReplaceAll(line, nil)
 	_ = json.Unmarshal(line, &m) // most lines are plain text
-	text := strings.Join(strings.Fields(cmp.Or(m.Error.Message, m.Message, string(line))), " ")
+	text := terminalCode.ReplaceAllString(cmp.Or(m.Error.Message, m.Message, string(line)), "")
+	text = strings.Join(strings.Fields(text), " ")
 	if text != "" {
 		*d = append((*d)[:min(len(*d), keepFirst)], text)
 	}
@@ -130,6 +137,18 @@ func (r *Repository) Snapshots(ctx context.Context, stack string) ([]api.Snapsho
 // AllSnapshots lists the snapshots of all stacks, oldest first.
 func (r *Repository) AllSnapshots(ctx context.Context) ([]api.Snapshot, error) {
 	return r.list(ctx, "--tag="+markerTag)
+}
+
+// LacksSnapshot reports whether the repository in a directory certainly does not have a snapshot. It needs no
+// password, and for a full ID only one lookup.
+func LacksSnapshot(dir, id string) bool {
+	dir = filepath.Join(dir, "snapshots")
+	if _, err := os.Stat(filepath.Join(dir, id)); !errors.Is(err, os.ErrNotExist) {
+		return false
+	}
+	all, err := os.ReadDir(dir)
+	hasID := func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), id) }
+	return (err == nil || errors.Is(err, os.ErrNotExist)) && !slices.ContainsFunc(all, hasID)
 }
 
 // Snapshot returns a snapshot by its ID.

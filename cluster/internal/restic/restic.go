@@ -4,6 +4,7 @@ package restic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ const (
 	queryTimeout = 2 * time.Minute
 	// interruptGrace is how long an interrupted restic gets to remove its lock.
 	interruptGrace = 10 * time.Second
+	// stalledGrace replaces it under a stall limit, where a stopped service matters more than a stale lock.
+	stalledGrace = 2 * time.Second
 	// unlockInterval divides the wait for a lock, because restic does not notice that one has become stale.
 	unlockInterval = 20 * time.Second
 )
@@ -51,7 +54,8 @@ type Repository struct {
 	api.RepositorySpec
 	CacheDir string
 	LockWait time.Duration // for a lock that is not stale
-	// StallLimit ends a command that makes no progress for this long. With zero, restic decides.
+	// StallLimit ends a command that makes no progress for this long, plus LockWait if it finds a lock. With zero,
+	// restic decides.
 	StallLimit time.Duration
 	// Waiting, if set, receives why a command makes no progress, and "" when it continues.
 	Waiting func(cause string)
@@ -89,13 +93,19 @@ func CheckVersion(ctx context.Context) error {
 // run runs one command. If the repository is locked, it removes stale locks and tries again.
 func (r *Repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
 	defer r.reportWaiting("")
-	err := r.runOnce(ctx, stdin, stdout, args, 0)
-	for deadline := time.Now().Add(r.LockWait); errors.Is(err, errLocked); {
-		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, 0); err != nil {
+	start := time.Now()
+	err := r.runOnce(ctx, stdin, stdout, args, start.Add(r.StallLimit))
+	for deadline := start.Add(r.LockWait); errors.Is(err, errLocked); {
+		stallAt := deadline.Add(r.StallLimit) // shared, so that slow attempts do not add up
+		if err = r.runOnce(ctx, nil, nil, []string{"unlock"}, stallAt); err != nil {
 			break
 		}
 		r.reportWaiting(fmt.Sprintf("locked by another process; waiting for up to %s", r.LockWait))
-		err = r.runOnce(ctx, stdin, stdout, args, max(0, min(time.Until(deadline), unlockInterval)))
+		retry := args
+		if wait := min(time.Until(deadline), unlockInterval); wait > 0 {
+			retry = append([]string{"--retry-lock=" + wait.String()}, args...)
+		}
+		err = r.runOnce(ctx, stdin, stdout, retry, stallAt)
 		if time.Now().After(deadline) {
 			break
 		}
@@ -115,15 +125,13 @@ func (r *Repository) reportWaiting(cause string) {
 	}
 }
 
+// runOnce runs one process. Under a stall limit, it must show progress by stallAt.
 func (r *Repository) runOnce(
-	ctx context.Context, stdin io.Reader, stdout io.Writer, args []string, lockWait time.Duration,
+	ctx context.Context, stdin io.Reader, stdout io.Writer, args []string, stallAt time.Time,
 ) error {
 	var files memoryFiles
 	defer files.close()
 	var options []string
-	if lockWait > 0 {
-		options = append(options, "--retry-lock="+lockWait.String())
-	}
 	if r.CACert != "" {
 		options = append(options, "--cacert="+files.add(r.CACert))
 	}
@@ -136,7 +144,7 @@ func (r *Repository) runOnce(
 		return fmt.Errorf("pass credentials to restic: %w", files.err)
 	}
 	var stderr diagnostics
-	active := &activity{limit: r.StallLimit, waiting: r.reportWaiting, deadline: time.Now().Add(r.StallLimit + lockWait)}
+	active := &activity{limit: r.StallLimit, waiting: r.reportWaiting, deadline: stallAt}
 	lines := &lineWriter{handle: func(line []byte) { active.diagnostic(time.Now(), stderr.add(line)) }}
 	if status, ok := stdout.(*statusWriter); ok {
 		status.active = active
@@ -144,8 +152,12 @@ func (r *Repository) runOnce(
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cmd := exec.CommandContext(ctx, "restic", slices.Concat(options, args)...)
-	cmd.Env, cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = r.environment(), "/", stdin, stdout, lines
+	out, errOut := &detachableWriter{to: cmp.Or(stdout, io.Discard)}, &detachableWriter{to: lines}
+	cmd.Env, cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = r.environment(), "/", stdin, out, errOut
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptGrace
+	if r.StallLimit > 0 {
+		cmd.WaitDelay = stalledGrace
+	}
 	// restic must not outlive the agent, which will start a stopped service again. The signal is
 	// tied to the thread that starts the process.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
@@ -156,13 +168,17 @@ func (r *Repository) runOnce(
 		var watcher sync.WaitGroup
 		watching, stop := context.WithCancel(ctx)
 		watcher.Go(func() { active.watch(watching, cmd.Process.Pid, cancel) })
-		err = cmd.Wait()
+		err = waitOrAbandon(ctx, cmd)
 		stop()
 		watcher.Wait()
+		out.detach()
+		errOut.detach()
 	}
 	if err != nil {
-		stderr.add(lines.rest)
-		return explain(ctx, err, cmd.ProcessState.ExitCode(), r.mask(strings.Join(stderr, "; ")))
+		if stderr.add(lines.rest); errors.Is(err, errAbandoned) {
+			stderr = append(stderr, err.Error())
+		}
+		return explain(ctx, err, r.mask(strings.Join(stderr, "; ")))
 	}
 	return nil
 }
@@ -194,7 +210,11 @@ func (r *Repository) mask(text string) string {
 	return text
 }
 
-func explain(ctx context.Context, err error, code int, output string) error {
+func explain(ctx context.Context, err error, output string) error {
+	code := -1
+	if exit := new(exec.ExitError); errors.As(err, &exit) {
+		code = exit.ExitCode()
+	}
 	switch {
 	case errors.Is(context.Cause(ctx), errStalled):
 		return fmt.Errorf("%w: %s", context.Cause(ctx), output)

@@ -12,13 +12,49 @@ import (
 // snapshots that went into it, so a copy of it counts as the same.
 
 // AbsentSnapshots lists, by repository, the last snapshots of services that it lacked when it was added again.
+// On a node, it lists those that the node does not find in a directory.
 const AbsentSnapshots state.Records[[]string] = "absent-snapshots"
 
 func init() { state.Declare(AbsentSnapshots) }
 
 func isAbsent(v *state.View, repository, snapshot string) bool {
+	for node := range v.Nodes.All() {
+		if e, _ := AbsentSnapshots.OnNode(node).Get(v, repository); slices.Contains(e.Value, snapshot) {
+			return true
+		}
+	}
 	e, _ := AbsentSnapshots.Get(v, repository)
 	return slices.Contains(e.Value, snapshot)
+}
+
+// SurveyDirectories returns the changes that record which last snapshots of a node's volumes are not in their
+// repositories. It covers those that are directories; lacks reports whether one certainly does not have a snapshot.
+func SurveyDirectories(v *state.View, node string, lacks func(dir, snapshot string) bool) (items []state.Item) {
+	if v.Format < state.CausesFormat {
+		return nil
+	}
+	absent := map[string][]string{}
+	for stack := range v.Stacks.All() {
+		for _, p := range PartsOf(v, stack) {
+			name, id := p.Policy.Repository, lastResult(v, stack, p).Snapshot
+			repo, _ := Repositories.Get(v, name)
+			if p.Node == node && id != "" && strings.HasPrefix(repo.Value.URL, "/") && lacks(repo.Value.URL, id) {
+				absent[name] = append(absent[name], id)
+			}
+		}
+	}
+	records := AbsentSnapshots.OnNode(node)
+	for name, e := range records.All(v) {
+		if absent[name] == nil {
+			items = append(items, state.Item{records.Delete(name, e.Version)})
+		}
+	}
+	for _, name := range state.Keys(absent) {
+		if e, _ := records.Get(v, name); !slices.Equal(e.Value, absent[name]) {
+			items = append(items, state.Item{records.Put(name, e.Version, absent[name])})
+		}
+	}
+	return items
 }
 
 // ExpectedSnapshots returns the last snapshots that a repository must have, with their services, when a node opens it.
@@ -43,10 +79,10 @@ func (h history) absentNotice(v *state.View, stack, service, repository string) 
 	key := state.ServiceKey(stack, service)
 	for _, r := range h.Results {
 		if isAbsent(v, repository, r.Snapshot) {
-			message := "repository " + repository + " was replaced by one that lacks the last snapshot of " + key
+			message := "repository " + repository + " lacks the last snapshot of " + key + ": it was replaced or is not mounted"
 			return []api.Notice{{
 				Stack: stack, Service: service, Reason: state.Reason{ID: ReasonAbsent, Message: message},
-				Action: "add the earlier repository again, or run `gitopsctl volume backup " + key + "`",
+				Action: "mount or add the earlier repository again, or run `gitopsctl volume backup " + key + "`",
 			}}
 		}
 	}

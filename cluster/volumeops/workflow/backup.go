@@ -31,6 +31,7 @@ type history struct {
 	Results  map[string]api.BackupResult `json:"results,omitempty"` // by replica
 	// Saved lists the volumes in the last snapshot of each replica. Earlier releases did not record them.
 	Saved map[string][]state.Volume `json:"saved,omitempty"`
+	Dumps map[string]dumpRecord     `json:"dumps,omitempty"` // by replica
 	// The schedule of rehearsals, and the time up to which its ticks are handled.
 	VerifyCron string    `json:"verifyCron,omitempty"`
 	VerifyTick time.Time `json:"verifyTick,omitzero"`
@@ -42,14 +43,15 @@ func lastResult(v *state.View, stack string, part Part) api.BackupResult {
 	return e.Value.Results[part.Replica]
 }
 
-// updateResults returns the changes that apply update to the backup state of each part.
-func (p *planner) updateResults(op *Operation, update func(*api.BackupResult, Part)) (item state.Item) {
+// updateResults returns the changes that apply update to the backup state of each part. update may change the dump
+// record only together with the result.
+func (p *planner) updateResults(op *Operation, update func(*history, *api.BackupResult, Part)) (item state.Item) {
 	for key, e := range histories.Below(p.v, op.Stack+"/") {
 		results := map[string]api.BackupResult{}
 		maps.Copy(results, e.Value.Results)
 		for _, part := range op.Parts {
 			if result := results[part.Replica]; key == state.ServiceKey(op.Stack, part.Service) {
-				if update(&result, part); result != results[part.Replica] {
+				if update(&e.Value, &result, part); result != results[part.Replica] {
 					results[part.Replica] = result
 				}
 			}
@@ -384,6 +386,7 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 		if result.Error = op.Error; op.Error == "" && s.ID != "" {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes
+			h.recordDump(part)
 		}
 		h.Results[part.Replica], added = result, true
 	}
@@ -394,6 +397,7 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 		})
 	})
 	maps.DeleteFunc(h.Saved, func(replica string, _ []state.Volume) bool { return h.Results[replica].Snapshot == "" })
+	maps.DeleteFunc(h.Dumps, func(replica string, _ dumpRecord) bool { return h.Results[replica].Snapshot == "" })
 	return added
 }
 

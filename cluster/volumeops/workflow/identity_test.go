@@ -42,3 +42,25 @@ func TestReplacedRepositoryHasNoLastSuccess(t *testing.T) {
 		t.Error("the status shows no success after a new backup")
 	}
 }
+
+func TestUnmountedRepositoryHasNoLastSuccess(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	w.apply(state.Item{Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
+	w.start(Operation{Kind: Backup, Trigger: Manual})
+	for _, tt := range []struct {
+		node      string
+		unmounted bool
+		notice    string
+	}{{"n2", true, ""}, {"n1", true, ReasonAbsent}, {"n1", false, ""}} {
+		lacks := func(dir, _ string) bool { return dir == "/nas" && tt.unmounted }
+		w.apply(SurveyDirectories(w.view(), tt.node, lacks)...)
+		w.run(0)
+		w.expectNotice(tt.notice)
+		if b := Backups(w.view(), w.now, "shop")[0]; b.SnapshotMissing != (tt.notice != "") {
+			t.Errorf("%+v: the status is %+v", tt, b)
+		}
+		if again := SurveyDirectories(w.view(), tt.node, lacks); len(again) > 0 {
+			t.Errorf("%+v: a second survey changes %v", tt, again)
+		}
+	}
+}

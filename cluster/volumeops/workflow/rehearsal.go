@@ -99,7 +99,7 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 	if op.Abort != "" {
 		return nil
 	}
-	return p.updateResults(op, func(r *api.BackupResult, part Part) {
+	return p.updateResults(op, func(h *history, r *api.BackupResult, part Part) {
 		if !strings.HasPrefix(r.Snapshot, part.Snapshot.ID) {
 			return
 		}
@@ -107,19 +107,56 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 		if op.Error == "" {
 			r.LastVerified = p.now.Wall.UTC()
 		}
-		if r.VerifiedByCommand && part.Snapshot.Dump {
-			r.Suspect = "" // the dump is small, but has the data
+		dump := h.Dumps[part.Replica]
+		if dump.Confirmed = 0; r.VerifiedByCommand && dump.Command != "" {
+			r.Suspect, dump.Confirmed = "", r.Bytes // the dump is small, but has the data
 		}
+		h.setDump(part.Replica, dump)
 	})
 }
 
+// dumpRecord is what a rehearsal has proved about the dumps of one command.
+type dumpRecord struct {
+	Command   string `json:"command"`             // hash of the one that wrote the last snapshot
+	Confirmed int64  `json:"confirmed,omitempty"` // size of its dump that passed the last rehearsal's command
+}
+
+func (h *history) setDump(replica string, dump dumpRecord) {
+	if delete(h.Dumps, replica); dump.Command == "" {
+		return
+	}
+	if h.Dumps == nil {
+		h.Dumps = map[string]dumpRecord{}
+	}
+	h.Dumps[replica] = dump
+}
+
+// recordDump drops the confirmation unless the same command has written the part's snapshot.
+func (h *history) recordDump(part Part) {
+	command := ""
+	if part.Snapshot.Dump {
+		command = manifest.Hash(part.Policy.Dump)
+	}
+	if command != h.Dumps[part.Replica].Command {
+		h.setDump(part.Replica, dumpRecord{Command: command})
+	}
+}
+
+// isDumpConfirmed reports whether the last rehearsal vouches for a dump: it passed a command on a dump of the same
+// command that was at most twice as large. The size reveals a change of what the command reads, such as a variable.
+func isDumpConfirmed(v *state.View, stack string, part Part, size int64) bool {
+	e, _ := histories.Get(v, state.ServiceKey(stack, part.Service))
+	dump := e.Value.Dumps[part.Replica]
+	return dump.Confirmed > 0 && size >= dump.Confirmed/2 && dump.Command == manifest.Hash(part.Policy.Dump)
+}
+
 // CheckDumpSize returns why a dump of a part is implausibly small for the disk space of its volumes, or "".
-// Small dumps are accepted while the last rehearsal has passed a command.
+// A rehearsal can confirm small dumps.
 func CheckDumpSize(v *state.View, stack string, part Part, dump, disk int64) string {
 	// A database without rows takes tens of megabytes, and its logs can take gigabytes. So the first
 	// bound only catches a dump that has no tables.
 	const emptyRatio, logBytes, dataRatio = 50_000, 2 << 30, 1000
-	if dump >= max(disk/emptyRatio, (disk-logBytes)/dataRatio) || lastResult(v, stack, part).VerifiedByCommand {
+	if dump >= max(disk/emptyRatio, (disk-logBytes)/dataRatio) || isDumpConfirmed(v, stack, part, dump) {
 		return ""
 	}
 	return fmt.Sprintf("the dump has only %d bytes for %d MiB of files; check that the dump command selects the "+

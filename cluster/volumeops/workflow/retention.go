@@ -99,7 +99,7 @@ func (p *planner) recordRetention(op *Operation, failure string) state.Item {
 	if !op.IsApplyingRetention() || op.Trigger == Prune {
 		return nil
 	}
-	return p.updateResults(op, func(r *api.BackupResult, _ Part) { r.RetentionError = failure })
+	return p.updateResults(op, func(_ *history, r *api.BackupResult, _ Part) { r.RetentionError = failure })
 }
 
 // IsSameReplica reports whether two snapshots belong to the same replica of a service in one cluster.

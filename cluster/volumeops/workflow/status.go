@@ -48,14 +48,15 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 		e, _ := histories.Get(v, state.ServiceKey(stack, p.Service))
 		rejected := reconcile.RejectedNodes(v, p.Volumes)
 		result := e.Value.currentResult(p, rejected)
-		if isAbsent(v, p.Policy.Repository, result.Snapshot) {
+		isMissing := isAbsent(v, p.Policy.Repository, result.Snapshot)
+		if isMissing {
 			result = api.BackupResult{Error: result.Error}
 		}
 		all = append(all, api.VolumeBackup{
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
-			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected,
+			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
 		})
 	}
 	return all

@@ -1,0 +1,52 @@
+package workflow
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestRehearsalConfirmsOnlySimilarDumps(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump, Dump: []string{"right"}}, shop)
+	backUp := func() {
+		w.hangs = Snapshotting
+		w.start(Operation{Kind: Backup, Trigger: Manual})
+		id := w.last().ID
+		taken := map[int]Snapshot{0: {ID: id, Time: w.now.Wall, Bytes: 800, Dump: true, Suspect: "small"}}
+		w.apply(state.Item{Reports.OnNode("n1").Set(id, Report{Phase: Snapshotting, Done: true, Snapshots: taken})})
+		w.run(0)
+	}
+	rehearse := func(command ...string) {
+		parts := PartsOf(w.view(), "shop")
+		parts[0].Snapshot.ID = lastResult(w.view(), "shop", parts[0]).Snapshot
+		parts[0].Policy.Verify = &manifest.BackupVerify{Command: command}
+		w.start(Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Parts: parts})
+	}
+	expect := func(when string, size int64, isAccepted bool) {
+		t.Helper()
+		if got := CheckDumpSize(w.view(), "shop", PartsOf(w.view(), "shop")[0], size, 46<<20); (got == "") != isAccepted {
+			t.Errorf("%s, a dump of %d bytes gets %q", when, size, got)
+		}
+	}
+	backUp()
+	expect("without a rehearsal", 800, false)
+	w.expectNotice(ReasonSuspect)
+	rehearse("check")
+	w.expectNotice("")
+	backUp()
+	expect("after a rehearsal", 693, true)
+	expect("after a rehearsal", 300, false)
+
+	w.policy.Dump = []string{"wrong"}
+	w.push("b", shop)
+	expect("with another command", 800, false)
+	rehearse("check")
+	expect("after a rehearsal of the earlier command's dump", 800, false)
+	backUp()
+	expect("after a backup with the new command", 800, false)
+	rehearse("check")
+	expect("after a rehearsal of its dump", 800, true)
+	rehearse()
+	expect("after a rehearsal without a command", 800, false)
+}
