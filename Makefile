@@ -10,6 +10,7 @@ TESTFLAGS ?=
 GROUP     :=
 FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
+DATA_SEEDS ?= 1 2 3
 
 # Tests, tools and programs use the same compiler settings, so that each package is compiled once.
 export CGO_ENABLED = 0
@@ -28,7 +29,7 @@ lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|
 as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
-.PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak dist lab sim
+.PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
 .PHONY: race race-all lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
@@ -91,13 +92,17 @@ vuln: check ## check both modules for known vulnerabilities; needs the online da
 	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
 	exit $$failed
 
-soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, then each fuzz target for FUZZTIME
+soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, soak-data, then each fuzz target for FUZZTIME
 	SIM_MOVES=1000 SIM_STANDBYS=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
+	$(MAKE) soak-data
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \
 		$(GO) test -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) "./$${file%/*}" || exit; \
 	done
+
+soak-data: ## run PostgreSQL on three nodes through 30 operations and faults for each of DATA_SEEDS; needs root
+	DATA_SEEDS='$(DATA_SEEDS)' $(MAKE) acceptance GROUP=soak TESTFLAGS='-parallel 3 $(TESTFLAGS)'
 
 dist: check ## build release archives and packages into ./dist
 	@VERSION=$(VERSION) .ci/dist
