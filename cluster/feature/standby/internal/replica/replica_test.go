@@ -247,3 +247,23 @@ func TestFullDiskKeepsTheCopy(t *testing.T) {
 		p.expect(before)
 	}
 }
+
+func TestSenderNeedsItsDiskOnlyForALargePause(t *testing.T) {
+	p, rng := newPair(t, t.TempDir()), rand.New(rand.NewPCG(1, 2))
+	usable, size := p.source.SpoolDir, 1<<20
+	p.source.SpoolDir = "/dev/null/spool"
+	p.late = func() {
+		for _, root := range p.roots {
+			writeRandom(rng, root+"/file", 0, size)
+		}
+	}
+	p.pass()
+	p.expect(describe(p.roots))
+	size = spoolMemory * 2 / 3
+	if _, _, err := p.send(); err == nil {
+		t.Error("a large pause is held in memory")
+	}
+	p.source.SpoolDir = usable
+	p.pass()
+	p.expect(describe(p.roots))
+}

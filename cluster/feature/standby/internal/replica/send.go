@@ -1,12 +1,13 @@
 // Package replica keeps a crash-consistent copy of several trees on another node.
 //
 // A pass is a multipart stream. It has the changes of each tree while it is in use, then those made meanwhile, and then
-// a [Summary]. The sender reads the second set during a pause, into a local file, so the network never prolongs a pause.
+// a [Summary]. The sender reads the second set during a pause, into a local spool, so the network never prolongs a pause.
 // The receiver stores a whole pass in a journal before it changes the copy, so an interrupted pass leaves the previous
 // copy usable, and an interrupted update can be completed without the sender.
 package replica
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -31,7 +32,7 @@ type Source struct {
 	Trees []func(func(root string) error) error
 	// Pause calls a function while nothing writes to the trees, and returns the length of the pause.
 	Pause func(context.Context, func(context.Context) error) (time.Duration, error)
-	// SpoolDir holds the changes that are read during the pause.
+	// SpoolDir holds the changes that are read during the pause, if they are many.
 	SpoolDir string
 	Asked    time.Time
 }
@@ -68,11 +69,9 @@ func (s Source) sendParts(
 			return nil, err
 		}
 	}
-	spool, err := newSpool(s.SpoolDir)
-	if err != nil {
-		return nil, err
-	}
-	defer spool.file.Close()
+	spool := &spool{dir: s.SpoolDir}
+	defer spool.close()
+	var err error
 	ends := make([]int64, len(s.Trees)+1)
 	summary := Summary{Delay: time.Since(s.Asked)}
 	summary.Pause, err = s.Pause(ctx, func(ctx context.Context) error {
@@ -90,10 +89,11 @@ func (s Source) sendParts(
 	if err != nil {
 		return nil, err
 	}
+	spooled := spool.reader()
 	for i := range s.Trees {
 		part, err := parts.CreatePart(nil)
 		if err == nil {
-			_, err = io.Copy(part, io.NewSectionReader(spool.file, ends[i], ends[i+1]-ends[i]))
+			_, err = io.CopyN(part, spooled, ends[i+1]-ends[i])
 		}
 		if err != nil {
 			return nil, err
@@ -106,33 +106,52 @@ func (s Source) sendParts(
 	return next, json.NewEncoder(part).Encode(summary)
 }
 
-// spool is a file without a name, which never fills the disk.
+// spoolMemory is how much of a pause is held in memory, so that a node with a full disk can still send its data.
+const spoolMemory = 32 << 20
+
+// spool holds the changes of a pause. What exceeds its memory goes to a file without a name, which never fills the disk.
 type spool struct {
-	file *os.File
+	head []byte
+	file *os.File // nil until it is needed
 	dir  string
 	size int64
 }
 
-func newSpool(dir string) (*spool, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	f, err := os.CreateTemp(dir, "spool")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return &spool{file: f, dir: dir}, nil
-}
-
 func (s *spool) Write(p []byte) (int, error) {
+	if s.file == nil && len(s.head)+len(p) <= spoolMemory {
+		s.head, s.size = append(s.head, p...), s.size+int64(len(p))
+		return len(p), nil
+	}
+	if s.file == nil {
+		if err := s.createFile(); err != nil {
+			return 0, err
+		}
+	}
 	if err := volumeops.CheckSpace(s.dir, int64(len(p))); err != nil {
 		return 0, err
 	}
 	n, err := s.file.Write(p)
 	s.size += int64(n)
 	return n, err
+}
+
+func (s *spool) createFile() (err error) {
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	if s.file, err = os.CreateTemp(s.dir, "spool"); err != nil {
+		return err
+	}
+	return os.Remove(s.file.Name())
+}
+
+// reader returns all that was written.
+func (s *spool) reader() io.Reader {
+	return io.MultiReader(bytes.NewReader(s.head), io.NewSectionReader(s.file, 0, s.size-int64(len(s.head))))
+}
+
+func (s *spool) close() {
+	if s.file != nil {
+		s.file.Close()
+	}
 }
