@@ -132,6 +132,9 @@ func toAPIError(err error) error {
 	return err
 }
 
+// NodeID returns the ID of this node.
+func (n *Node) NodeID() string { return n.cfg.ID }
+
 // Age returns how stale the view may be. See [api.Fresh].
 func (n *Node) Age() time.Duration { return n.cfg.Store.Age() }
 

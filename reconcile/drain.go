@@ -46,6 +46,9 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 		switch {
 		case spec.IsGlobal():
 			add("%s is global, and its task on %s will be stopped.", t.Key(), v.NodeName(node))
+		case switchTarget(v, t) != "":
+			add("%s will restart on its standby copy on %s and lose no writes; if that fails, it stays stopped.", t.Key(),
+				v.NodeName(switchTarget(v, t)))
 		case d.hasData(t, spec):
 			add("%s has a local volume and %s.", t.Key(), fate)
 			if hint := d.relocationHint(t.Stack, spec, node, t.Slot); hint != "" {

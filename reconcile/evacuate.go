@@ -291,11 +291,11 @@ func (s *stackRun) isDraining(id string) bool {
 }
 
 // stopDrained stops the tasks on draining nodes as far as the disruption budget allows, and
-// decrements spare.
+// decrements spare. It leaves those that a switchover will stop.
 func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) state.Item {
 	var item state.Item
 	for _, t := range tasks {
-		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) {
+		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || switchTarget(s.v, t.Task) != "" {
 			continue
 		}
 		if t.Report.Ready() {

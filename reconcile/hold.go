@@ -114,13 +114,14 @@ func isRollingBackData(v *state.View, stack string) bool {
 	return false
 }
 
-// stacksWithChangedHolds returns the stacks whose holds, update gates or pending images changed after
-// an index.
+// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
+// changed after an index.
 func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		kind, name, _ := strings.Cut(key, "/")
-		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) {
+		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
+			kind == string(StandbyCovers) {
 			stack, _, _ := strings.Cut(name, "/")
 			stacks = append(stacks, stack)
 		}

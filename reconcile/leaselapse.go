@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -63,4 +64,35 @@ func hasLapsedLease(v *state.View, t state.Task) bool {
 	spec := v.Specs.Ref(t.Spec)
 	return spec != nil && spec.Value.Service.Exclusive && t.Desired == state.DesiredRun &&
 		v.Records.Ref(leaseLapses.Key(t.Node)) != nil
+}
+
+// ExpireLeases corrects the statuses of a node that has had no leader for some time, and so cannot report to the log.
+// It has killed its own exclusive tasks, and cannot know about the others.
+func ExpireLeases(v *state.View, stacks []StackStatus, self string, leaderless time.Duration) {
+	if leaderless <= LeaseTime+killTime {
+		return
+	}
+	d := decision{v: v}
+	for i := range stacks {
+		for j := range stacks[i].Services {
+			svc := &stacks[i].Services[j]
+			for k := range svc.Tasks {
+				t := &svc.Tasks[k]
+				if !t.Report.Running() || t.Desired != state.DesiredRun || !d.isExclusive(t.Spec) {
+					continue
+				}
+				if t.Report.Ready() {
+					svc.Ready = max(0, svc.Ready-1)
+				}
+				t.Report = withUnknownPhase(t.Report,
+					reasonf(converge.ReasonLease, "state unknown: %s kills it unless it reaches a leader", t.NodeName))
+				if t.Node == self {
+					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, reasonf(converge.ReasonLease,
+						"%s has killed it, because its lease ended without a leader; it waits for one", t.NodeName)
+				}
+				svc.Health, svc.Reason = worse(svc.Health, Degraded), t.Report.Reason
+				stacks[i].Health, stacks[i].Ready = worse(stacks[i].Health, Degraded), false
+			}
+		}
+	}
 }

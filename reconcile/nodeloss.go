@@ -263,10 +263,17 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if !absent {
 		return awaitNodeReason("%s. See `gitopsctl node ls` for the node's problem", out)
 	}
+	cover := coverOf(s.v, s.name, target.Name, vol.Node, slot)
+	if cover.IsFailingOver {
+		return awaitNodeReason("%s. A failover to its standby copy is under way", out)
+	}
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
 	if failover := s.failoverCommand(s.name, target, *vol); failover != "" {
+		if cover.UndoesRestore {
+			failover += ", which UNDOES THE LAST RESTORE"
+		}
 		return awaitNodeReason("%s. To start it on its standby copy, run %s", out, failover)
 	}
 	out += s.recoveryHint(target, vol)

@@ -95,3 +95,57 @@ func TestTaskWithoutLeaseRenewalsIsNotHealthy(t *testing.T) {
 	asked["n1"] = now
 	after(0, reconcile.Healthy)
 }
+
+func (w *world) setCover(cover reconcile.StandbyCover) {
+	cover.Targets = []state.HoldTarget{{Service: "db", Node: "n1"}}
+	w.put(reconcile.StandbyCovers.Set("shop/a", cover))
+	w.settle(false)
+}
+
+func TestDrainLeavesATaskToItsSwitchover(t *testing.T) {
+	w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg standby=manual")
+	w.setCover(reconcile.StandbyCover{SwitchTo: "n2"})
+	if got := fmt.Sprint(reconcile.DrainImpact(w.view(), "n1", w.time())); !strings.Contains(got, "standby copy on n2") ||
+		strings.Contains(got, "STOPPED") {
+		t.Errorf("the drain announces %s", got)
+	}
+	w.changeFirstNode(func(n *state.Node) { n.Availability = state.Drained })
+	if w.firstService().Ready != 1 {
+		t.Errorf("the task was stopped before the switchover: %+v", w.firstService())
+	}
+	if w.setCover(reconcile.StandbyCover{}); w.firstService().Ready != 0 {
+		t.Errorf("the task still runs without a switchover: %+v", w.firstService())
+	}
+}
+
+func TestLostNodeStatesWhatAFailoverDoes(t *testing.T) {
+	w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg standby=automatic")
+	w.changeFirstNode(func(n *state.Node) { n.Gone = &state.Gone{Since: w.now} })
+	w.setCover(reconcile.StandbyCover{UndoesRestore: true})
+	if got := w.firstService().Reason.Message; !strings.Contains(got, "UNDOES THE LAST RESTORE") {
+		t.Errorf("after a restore: %s", got)
+	}
+	w.setCover(reconcile.StandbyCover{IsFailingOver: true})
+	if got := w.firstService().Reason.Message; strings.Contains(got, "gitopsctl") || !strings.Contains(got, "under way") {
+		t.Errorf("during a failover: %s", got)
+	}
+}
+
+func TestNodeWithoutALeaderReportsThatItKilledItsTask(t *testing.T) {
+	w := newTwoNodeWorld(t, "shop\n db db:1 volume=pg standby=manual\n web web:1")
+	for _, c := range []struct {
+		self       string
+		leaderless time.Duration
+		want       state.Phase
+	}{
+		{"n1", 5 * time.Second, state.PhaseRunning}, {"n1", time.Minute, state.PhaseWaiting},
+		{"n2", time.Minute, state.PhaseUnknown},
+	} {
+		all := reconcile.Statuses(w.view())
+		reconcile.ExpireLeases(w.view(), all, c.self, c.leaderless)
+		db, web, runs := all[0].Services[0], all[0].Services[1], c.want == state.PhaseRunning
+		if db.Tasks[0].Report.Phase != c.want || (db.Ready == 1) != runs || all[0].Ready != runs || web.Ready != 1 {
+			t.Errorf("%+v: got %+v", c, all[0])
+		}
+	}
+}

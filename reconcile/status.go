@@ -158,6 +158,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	for _, svc := range rel.Names() {
 		one := serviceStatus(v, s, svc, rel.Services[svc])
 		addHoldStatus(v, &one)
+		addUndoneStatus(v, &one)
 		if h := rel.Stack.Hooks; h != nil && svc == h.OnFailure && !hasRolloutFailed(&s) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0

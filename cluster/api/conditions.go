@@ -110,6 +110,9 @@ const maxNamedMissing = 10
 // addConcerns fills in the concerns of a status, and the outages and notices that older clients read.
 func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
+	if self, ok := r.backend.(interface{ NodeID() string }); ok && q.leader == "" {
+		reconcile.ExpireLeases(v, st.Stacks, self.NodeID(), q.age)
+	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	st.Concerns = selectConcerns(Concerns(Evidence{
 		Now: time.Now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,

@@ -8,8 +8,9 @@ import (
 
 // Operations on standby copies. They need the admin role, because services of several stacks can share the data.
 var (
-	FailOver       = newAction[StandbyRef]("standby.failover", RoleAdmin, clusterScope, nil)
-	DiscardStandby = newAction[StandbyRef]("standby.discard", RoleAdmin, clusterScope, nil)
+	FailOver         = newAction[StandbyRef]("standby.failover", RoleAdmin, clusterScope, nil)
+	DiscardStandby   = newAction[StandbyRef]("standby.discard", RoleAdmin, clusterScope, nil)
+	DismissUndoneJob = newAction[UndoneJobRef]("standby.dismiss", RoleAdmin, clusterScope, nil)
 )
 
 // Endpoints for standby copies.
@@ -22,6 +23,9 @@ var (
 		"POST /v1/node/standby-index", roleNode, clusterScope, "Describe a standby copy to the node with the original")
 )
 
+// ReasonFailingOver is given for a service that is stopped for a failover or a switchover.
+const ReasonFailingOver = "standby.failing-over"
+
 // StandbyRef selects a standby.
 type StandbyRef struct {
 	ID string `json:"id"`
@@ -29,6 +33,13 @@ type StandbyRef struct {
 	Taken time.Time `json:"taken,omitzero"`
 	// UndoRestore accepts a copy from before the last restore of the data.
 	UndoRestore bool `json:"undoRestore,omitempty"`
+	// Switch asks for a last pass after the tasks have stopped. If that fails, the service stays where it is.
+	Switch bool `json:"switch,omitempty"`
+}
+
+// UndoneJobRef selects a job whose last run a failover may have undone.
+type UndoneJobRef struct {
+	Job string `json:"job"` // STACK/SERVICE
 }
 
 // StandbyPassRequest asks for the changes since an earlier pass.
@@ -74,6 +85,12 @@ type Standby struct {
 	FromMissing bool `json:"fromMissing,omitempty"`
 	// BeforeRestore says that the data was restored after the copy was made, so a failover undoes the restore.
 	BeforeRestore bool `json:"beforeRestore,omitempty"`
+	// CanSwitch says that a drain of From, or a failover with [StandbyRef.Switch], would try a last pass.
+	CanSwitch bool `json:"canSwitch,omitempty"`
+	// Switch says that the failover has a last pass, and loses no writes.
+	Switch bool `json:"switch,omitempty"`
+	// UndoneJobs names the jobs, with their revisions, whose writes a failover may give up, or may have given up.
+	UndoneJobs []string `json:"undoneJobs,omitempty"`
 	// Failure says why the last failover was abandoned.
 	Failure string `json:"failure,omitempty"`
 	// Taken is when the copy equaled the original, or zero if there is none.

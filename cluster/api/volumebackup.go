@@ -310,6 +310,8 @@ type VolumeOperation struct {
 	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
 	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
 	Waiting string `json:"waiting,omitempty"`
+	// Nodes has the IDs of the nodes that it needs, from its start until it has succeeded or failed.
+	Nodes []string `json:"nodes,omitempty"`
 }
 
 // VolumeOperationRef selects a volume operation.

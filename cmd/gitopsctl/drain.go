@@ -22,11 +22,12 @@ func (c *cli) nodeDrainCmd() *cobra.Command {
 		Use:   "drain NODE",
 		Short: "Move all tasks off a node",
 		Long: `Move the tasks of a node to other nodes and schedule no new ones on it, for example before
-maintenance. A task that cannot move, such as one with a local volume, is stopped until the node is
-resumed. The command names these tasks.
+maintenance. A service with a standby copy switches over to it and loses no writes. A task that
+cannot move, such as one with another local volume, is stopped until the node is resumed. The
+command names these tasks.
 
-With --move-volumes, first move the volumes that are in use to other nodes. If a move fails, the
-node is not drained.
+With --move-volumes, first switch over to the standby copies, and move the other volumes that are
+in use to other nodes. If either fails, the node is not drained.
 
 If clients reach the node through a floating address, DNS records, the health endpoint or the hook,
 it is first paused and withdrawn from them. See "gitopsctl address set --help".
@@ -35,7 +36,7 @@ With --deadline, for a machine that is about to disappear, every task is stopped
 get its stop_grace_period, even if that exceeds a disruption budget.
 
 With --wait, wait until no task runs on the node and the replacements have started. Scheduled
-job runs finish on the node first.
+job runs, backups, restores and moves finish on the node first.
 
 Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 timeout.`,
 		Example:           "  gitopsctl node drain n3 --reason 'kernel update' --wait",
@@ -87,6 +88,14 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
 	err = c.until(limited, "", res.Index, func(st api.Status) (bool, error) {
 		before := progress.pending
 		progress = drainProgressOf(st, node)
+		standbys, _ := c.standbys(limited, "") // an older daemon has none
+		progress.addSwitchovers(standbys, node.Name)
+		operations, _ := c.volumeOperations(limited, "", "")
+		for _, op := range operations {
+			if slices.Contains(op.Nodes, node.ID) {
+				progress.pending = append(progress.pending, op.Kind+" "+op.ID+" to end")
+			}
+		}
 		switch availability, isLeaving, err := c.drainState(limited, node.ID); {
 		case err != nil:
 			return false, err
@@ -116,6 +125,9 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
 		c.note("WARNING: %s/%s has %d of %s ready: %s", svc.Stack, svc.Name, svc.Ready, plural(svc.Desired, "task"),
 			reason(svc.Reason))
 	}
+	for _, s := range progress.unswitched {
+		c.note("WARNING: %s did not switch over to %s: %s", standbyName(s), s.To, s.Failure)
+	}
 	c.note("%s is drained", node.Name)
 	return nil
 }
@@ -138,6 +150,22 @@ type drainProgress struct {
 	pending     []string                  // tasks that have to stop and services that have to start
 	degraded    []reconcile.ServiceStatus // services that waiting will not repair
 	unreachable bool                      // the node cannot confirm that its tasks stopped
+	unswitched  []api.Standby             // whose switchover has failed
+}
+
+// addSwitchovers waits for the services that leave a node for their standby copies, and for their old data to become
+// the new copy.
+func (p *drainProgress) addSwitchovers(all []api.Standby, node string) {
+	for _, s := range all {
+		isRetiring := s.State == api.StandbyFailedOver && s.Switch && !s.FromLost && len(s.OldData) == 0 && s.Problem == ""
+		switch {
+		case s.From != node:
+		case s.CanSwitch && s.Failure != "":
+			p.unswitched = append(p.unswitched, s)
+		case s.CanSwitch, s.State == api.StandbyFailingOver, isRetiring:
+			p.pending = append(p.pending, standbyName(s)+" to switch over to "+s.To)
+		}
+	}
 }
 
 // drainProgressOf compares the status with the node as it was before the drain.
@@ -154,7 +182,7 @@ func drainProgressOf(st api.Status, node api.NodeInfo) (p drainProgress) {
 			affected := slices.ContainsFunc(node.Tasks, func(id string) bool { return state.IsTaskOf(id, key) })
 			switch {
 			case !affected || svc.Ready >= svc.Desired || svc.Completed >= svc.Desired:
-			case svc.Reason.ID == "" || slices.ContainsFunc(svc.Tasks, isStarting):
+			case svc.Reason.ID == "" || svc.Reason.ID == api.ReasonFailingOver || slices.ContainsFunc(svc.Tasks, isStarting):
 				p.pending = append(p.pending, key+" to start")
 			default:
 				p.degraded = append(p.degraded, svc)

@@ -18,12 +18,15 @@ func (c *cli) failoverCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "failover STACK/SERVICE[.SLOT]",
-		Short: "Start a service on its standby copy, giving up the latest writes",
-		Long: `State how many seconds of writes the standby copy lacks, wait until the old tasks have stopped or
-their leases have expired, and start the service on the copy. Services that share its volumes
-move too. The old node keeps its data aside until you run standby discard.
+		Short: "Start a service on its standby copy",
+		Long: `Start a service on its standby copy. Services that share its volumes move too.
 
-If the old node works, volume move loses nothing.
+If the old node works and its last pass succeeded, stop the service, send the last changes, and
+lose no writes. The old data becomes the new standby copy.
+
+Otherwise, state how many seconds of writes the copy lacks, and wait until the old tasks have
+stopped or their leases have expired. The old node keeps its data aside until you run standby
+discard.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl failover shop/db",
@@ -71,9 +74,22 @@ Exit codes: 0 success, 2 error.`,
 		},
 	}
 	discard.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	dismiss := &cobra.Command{
+		Use:   "dismiss STACK/JOB",
+		Short: "Accept the last run of a job that a failover may have undone",
+		Long: `A job that had not ended when the standby copy was made is Degraded after a failover. If none of
+its work is missing, end that warning without running it again.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl standby dismiss shop/announce",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.operate(cmd.Context(), api.DismissUndoneJob.With(api.Operation{}, api.UndoneJobRef{Job: args[0]}))
+		},
+	}
 	return parent("standby", "Manage standby copies of volumes",
 		`A service with x-gitops: standby has a recent copy of its volumes on another node. Use failover to
-start the service on it.`, list, discard)
+start the service on it.`, list, discard, dismiss)
 }
 
 func (c *cli) standbys(ctx context.Context, stack string) ([]api.Standby, error) {
@@ -106,7 +122,9 @@ func standbyTable(all []api.Standby) *table {
 		} else if s.Automatic {
 			mode = "automatic"
 		}
-		if s.State == api.StandbyCurrent && s.Problem == "" {
+		if s.State == api.StandbyFailingOver && s.Switch {
+			result.text = "switching over"
+		} else if s.State == api.StandbyCurrent && s.Problem == "" {
 			result.style = good
 		} else if s.State == api.StandbyCurrent {
 			result.text = "last pass failed"
@@ -158,6 +176,11 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	if err != nil {
 		return err
 	}
+	if age := c.daemon().Age(); age > api.StaleAfter {
+		c.reportedStale = true
+		return fmt.Errorf("%s cannot fail over: there has been no leader for %s; see `gitopsctl explain %s`",
+			target, age.Round(time.Second), api.ReasonNoLeader)
+	}
 	s, err := findStandby(all, target)
 	if err != nil {
 		return err
@@ -165,28 +188,80 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	if s.State == api.StandbyMissing || s.State == api.StandbyBlocked {
 		return fmt.Errorf("%s cannot fail over: %s", standbyName(s), s.Problem)
 	}
-	cost := fmt.Sprintf("starting %s on %s gives up at most %s of writes, those after %s",
-		standbyName(s), s.To, lostSeconds(s), s.Taken.UTC().Format(time.RFC3339))
-	if !s.FromLost && !s.FromMissing {
-		cost += ", and any until it stops; " + s.From + " works, so `gitopsctl volume move` would lose none"
-	}
-	if s.BeforeRestore {
-		cost += "; the copy is from before the last restore, so this UNDOES THE RESTORE"
-	}
-	if yes {
+	if cost := describeFailover(s); yes {
 		c.note("%s", cost)
 	} else if err := c.ask(ctx, cost, "--yes"); err != nil {
 		return err
 	}
-	ref := api.StandbyRef{ID: s.ID, Taken: s.Taken, UndoRestore: s.BeforeRestore}
-	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref)); err != nil {
+	message, err := c.runFailover(ctx, s)
+	if err != nil {
 		return err
 	}
-	return c.awaitFailover(ctx, s)
+	return c.printResult(api.Result{Message: message})
+}
+
+// shouldSwitch reports whether a last pass is likely to succeed.
+func shouldSwitch(s api.Standby) bool { return s.CanSwitch && s.Problem == "" }
+
+// describeFailover states what a failover would cost.
+func describeFailover(s api.Standby) string {
+	if shouldSwitch(s) {
+		return fmt.Sprintf("%s stops on %s, sends its last changes and starts on %s, which loses no writes",
+			standbyName(s), s.From, s.To)
+	}
+	cost := fmt.Sprintf("starting %s on %s gives up at most %s of writes, those after %s",
+		standbyName(s), s.To, lostSeconds(s), s.Taken.UTC().Format(time.RFC3339))
+	if !s.FromLost && !s.FromMissing {
+		cost += ", and any until it stops; if " + s.From + " works, `gitopsctl volume move` would lose none"
+	}
+	if s.BeforeRestore {
+		cost += "; the copy is from before the last restore, so this UNDOES THE RESTORE"
+	}
+	return cost + describeUndone(s)
+}
+
+func describeUndone(s api.Standby) string {
+	if len(s.UndoneJobs) == 0 {
+		return ""
+	}
+	return "; this may UNDO THE JOB " + strings.Join(s.UndoneJobs, " and ")
+}
+
+// runFailover does what describeFailover has stated, and returns the result.
+func (c *cli) runFailover(ctx context.Context, s api.Standby) (string, error) {
+	s.Switch = shouldSwitch(s)
+	ref := api.StandbyRef{ID: s.ID, Taken: s.Taken, UndoRestore: s.BeforeRestore, Switch: s.Switch}
+	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref)); err != nil {
+		return "", err
+	}
+	s, err := c.awaitFailover(ctx, s)
+	if err != nil {
+		return "", err
+	}
+	loss := "without at most " + lostSeconds(s) + " of writes" + describeUndone(s)
+	if s.Switch {
+		loss = "with all its writes"
+	}
+	return fmt.Sprintf("%s is starting on %s %s; see `gitopsctl status %s`", standbyName(s), s.To, loss, s.Stack), nil
+}
+
+// switchOverFrom switches the services of a node to their standby copies, where that loses nothing.
+func (c *cli) switchOverFrom(ctx context.Context, node string) error {
+	all, _ := c.standbys(ctx, "") // an older daemon has none
+	for _, s := range all {
+		if s.From == node && shouldSwitch(s) {
+			message, err := c.runFailover(ctx, s)
+			if err != nil {
+				return err
+			}
+			c.note("%s", message)
+		}
+	}
+	return nil
 }
 
 // awaitFailover waits until the copy is in place. It does not claim that the service is healthy on it.
-func (c *cli) awaitFailover(ctx context.Context, s api.Standby) error {
+func (c *cli) awaitFailover(ctx context.Context, s api.Standby) (api.Standby, error) {
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	for {
@@ -194,19 +269,17 @@ func (c *cli) awaitFailover(ctx context.Context, s api.Standby) error {
 		at := slices.IndexFunc(all, func(o api.Standby) bool { return o.ID == s.ID })
 		switch {
 		case err != nil:
-			return fmt.Errorf("the failover continues; see `gitopsctl status %s`: %w", s.Stack, err)
+			return s, fmt.Errorf("the failover continues; see `gitopsctl status %s`: %w", s.Stack, err)
 		case at < 0 && !slices.ContainsFunc(all, func(o api.Standby) bool {
 			return standbyName(o) == standbyName(s) && o.From == s.To
 		}):
-			return fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
-		case at < 0 || all[at].State == api.StandbyFailedOver: // the record ends at once if there is no old data
-			if at >= 0 {
-				s = all[at]
-			}
-			return c.printResult(api.Result{Message: fmt.Sprintf("%s is starting on %s without at most %s of "+
-				"writes; see `gitopsctl status %s`", standbyName(s), s.To, lostSeconds(s), s.Stack)})
+			return s, fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
+		case at < 0: // the record ends at once if there is no old data
+			return s, nil
+		case all[at].State == api.StandbyFailedOver:
+			return all[at], nil
 		case all[at].State != api.StandbyFailingOver && all[at].Failure != "":
-			return fmt.Errorf("%s did not fail over: %s", standbyName(s), all[at].Failure)
+			return s, fmt.Errorf("%s did not fail over: %s", standbyName(s), all[at].Failure)
 		}
 		select {
 		case <-ctx.Done():

@@ -36,7 +36,8 @@ Exit codes: 0 success, 2 error.`,
 	return cmd
 }
 
-// moveVolumesOff moves a node's volumes one group at a time, and names those that can never move.
+// moveVolumesOff moves a node's volumes one group at a time, and names those that can never move. A group with a
+// standby switches over instead.
 func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
@@ -46,6 +47,9 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 	node, err := c.daemon().Node(ctx, name)
 	if err != nil {
 		return err
+	}
+	if err := c.switchOverFrom(ctx, node.Name); err != nil {
+		return fmt.Errorf("%s was not drained: %w", node.Name, err)
 	}
 	for tried := map[string]bool{}; ; {
 		all, err := c.daemon().Volumes(ctx)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -33,10 +34,10 @@ type job struct {
 // runAgent keeps one job per standby.
 func (s *service) runAgent(ctx context.Context, _ control.State) error {
 	control.RunJobs(ctx, s.State, plan.Standbys, func(v *state.View) map[string]control.Job {
-		s.forgetSenders(v)
+		s.forgetEnded(v)
 		due := map[string]control.Job{}
 		for id, e := range plan.Standbys.All(v) {
-			if e.Value.Worker() == s.ID && !e.Value.Progress(v).Done {
+			if e.Value.Worker() == s.ID && !e.Value.Progress(v).Done && !e.Value.AwaitsOldData(v) {
 				due[id] = &job{service: s, sb: e.Value}
 			}
 		}
@@ -45,11 +46,18 @@ func (s *service) runAgent(ctx context.Context, _ control.State) error {
 	return nil
 }
 
-// forgetSenders frees the indexes of the copies that are no longer updated.
-func (s *service) forgetSenders(v *state.View) {
-	for id := range s.senders.Range {
-		if e, _ := plan.Standbys.Get(v, id.(string)); !e.Value.IsActive() {
-			s.senders.Delete(id)
+// forgetEnded frees the state of the copies that are no longer updated.
+func (s *service) forgetEnded(v *state.View) {
+	for _, byID := range []*sync.Map{&s.senders, &s.pullers} {
+		for id := range byID.Range {
+			if e, _ := plan.Standbys.Get(v, id.(string)); !e.Value.IsActive() {
+				byID.Delete(id)
+			}
+		}
+	}
+	for id := range s.lastPasses.Range {
+		if _, exists := plan.Standbys.Get(v, id.(string)); !exists {
+			s.lastPasses.Delete(id)
 		}
 	}
 }
@@ -69,6 +77,9 @@ func (j *job) Run(ctx context.Context) {
 		return
 	}
 	if j.sb.Phase == plan.Copying {
+		if j.sb.Reverses != "" && r.Copy.Taken.IsZero() {
+			j.reportAdopted(ctx)
+		}
 		j.keepCopy(ctx)
 		return
 	}
@@ -128,6 +139,9 @@ func (j *job) openCopy() (replica.Copy, error) {
 
 // perform does the work of a phase other than copying, and adds its results to the report.
 func (j *job) perform(ctx context.Context, r *plan.Report) error {
+	if j.sb.IsActive() && j.sb.Failover.Switch {
+		return j.takeSwitchPass(ctx, r)
+	}
 	if j.sb.Phase == plan.Preparing {
 		c, err := j.openCopy()
 		if err == nil {
@@ -161,6 +175,11 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 			r.OldData = append(r.OldData, old)
 		} else if old != "" {
 			j.Logger.Warn("set aside a directory that was in the way of a failover", "path", old)
+		}
+	}
+	if j.sb.Phase == plan.Retiring {
+		if err := j.reuseOldData(dirs, r); err != nil {
+			return err
 		}
 	}
 	return os.RemoveAll(j.copyDir())

@@ -38,19 +38,28 @@ type scan struct {
 	indexes []*filetree.Index
 }
 
-// puller is the state between the passes of a job.
+// puller is the state between passes. It outlives a phase, so that a switchover needs no scan.
 type puller struct {
 	*job
 	base       string // the pass that the copy is at, or "" if only a scan can tell
 	scanned    time.Time
 	failures   int                  // of passes, in a row
 	restored   time.Time            // the last restore of the original when the last pass began
+	began      time.Time            // the log time then
 	prefetched map[string]time.Time // by task
 }
 
-// keepCopy pulls a pass at each interval until ctx ends.
+// puller returns the puller of the job's standby. The jobs of one standby never overlap.
+func (j *job) puller() *puller {
+	stored, _ := j.pullers.LoadOrStore(j.sb.ID, new(puller))
+	p := stored.(*puller)
+	p.job = j
+	return p
+}
+
+// keepCopy pulls a pass at each interval, and after each restore, job and rollout, until ctx ends.
 func (j *job) keepCopy(ctx context.Context) {
-	p := puller{job: j}
+	p := j.puller()
 	for retry := minRetry; ctx.Err() == nil; {
 		began := time.Now()
 		stamp, err := p.update(ctx)
@@ -75,7 +84,7 @@ func (j *job) keepCopy(ctx context.Context) {
 			v := j.View()
 			e, _ := plan.Standbys.Get(v, j.sb.ID)
 			left := min(delay, e.Value.Policy.Interval.Std()) - time.Since(began)
-			if left <= 0 || e.Value.Restored.After(p.restored) { // a restore has made the copy obsolete
+			if left <= 0 || e.Value.Restored.After(p.restored) || e.Value.LastChange(v).After(p.began) {
 				break
 			}
 			select {
@@ -97,14 +106,18 @@ func (p *puller) isOriginalBusy() bool {
 func (p *puller) update(ctx context.Context) (plan.Copy, error) {
 	v := p.View()
 	e, _ := plan.Standbys.Get(v, p.sb.ID)
-	p.restored = e.Value.LastRestore(v)
+	p.restored, p.began = e.Value.LastRestore(v), v.At
+	if last := p.sb.LastChange(v); last.After(p.began) {
+		p.began = last
+	}
 	c, err := p.openCopy()
 	if err != nil {
 		return plan.Copy{}, err
 	}
-	c.Restored = p.restored
+	c.Restored, c.Began = p.restored, p.began
 	before, err := c.Recover()
-	if err != nil || before.Taken.IsZero() || time.Since(p.scanned) > rescanInterval {
+	isScanDue := p.sb.Phase == plan.Copying && time.Since(p.scanned) > rescanInterval
+	if err != nil || before.Taken.IsZero() || isScanDue {
 		p.base = ""
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -33,7 +34,8 @@ type sender struct {
 func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPassRequest, w io.Writer) error {
 	source := replica.Source{Asked: time.Now(), SpoolDir: s.workDir()}
 	control.Await(ctx, s, req.Index)
-	e, ok := plan.Standbys.Get(s.View(), req.ID)
+	v := s.View()
+	e, ok := plan.Standbys.Get(v, req.ID)
 	sb, caller := &e.Value, api.CallerOf(ctx).Node
 	if !ok || caller == "" || sb.To != caller || sb.From() != s.ID {
 		return api.Deniedf("", "the calling node has no standby copy of this node's data")
@@ -48,7 +50,11 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 	for _, d := range dirs {
 		source.Trees = append(source.Trees, d.Read)
 	}
+	isLast := sb.CanTakeLastPass(v)
 	source.Pause = func(ctx context.Context, f func(context.Context) error) (time.Duration, error) {
+		if isLast { // nothing runs, so maxPause does not apply
+			return 0, cmp.Or(f(ctx), s.checkOriginal(sb))
+		}
 		return s.whilePaused(ctx, sb, f)
 	}
 	stored, _ := s.senders.LoadOrStore(sb.ID, new(sender))
@@ -67,6 +73,8 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 	from.indexes = map[string][]*filetree.Index{req.Base: base}
 	if from.indexes[req.Pass], err = source.Send(ctx, w, req.Pass, base); err != nil {
 		s.Logger.Debug("failed to send a standby pass", "service", sb.Name(), "err", err) // the receiver reports it
+	} else if isLast {
+		s.lastPasses.Store(sb.ID, source.Asked)
 	}
 	return nil
 }
@@ -74,7 +82,8 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 // checkOriginal returns an error unless this node's data is authoritative, present and not being replaced.
 func (s *service) checkOriginal(sb *plan.Standby) error {
 	v := s.View()
-	if e, _ := plan.Standbys.Get(v, sb.ID); e.Value.Phase != plan.Copying {
+	if e, _ := plan.Standbys.Get(v, sb.ID); !e.Value.IsActive() || e.Value.Phase != sb.Phase ||
+		sb.Phase != plan.Copying && !sb.Failover.Switch {
 		return errors.New("the standby is no longer updated")
 	}
 	if id := sb.Volumes.ReplacedBy(v); id != "" {

@@ -30,6 +30,9 @@ type service struct {
 	senders  sync.Map // *sender by standby ID, on the node with the original
 	pausing  sync.Map // *sync.Mutex by the key of a group's first volume
 	scans    sync.Map // scan by standby ID, on the node with the copy
+	pullers  sync.Map // *puller by standby ID, on the node with the copy
+	// lastPasses has the time.Time at which this process served the last pass of a switchover, by standby ID.
+	lastPasses sync.Map
 }
 
 // New returns the feature.
@@ -40,7 +43,10 @@ func New(host feature.Host, dataRoot string) feature.Feature {
 			control.OnLeader("standby copies", runLeader),
 			control.OnNode("standby agent", s.runAgent),
 		},
-		Operations: []feature.Operation{feature.On(api.FailOver, failOver), feature.On(api.DiscardStandby, discard)},
+		Operations: []feature.Operation{
+			feature.On(api.FailOver, failOver), feature.On(api.DiscardStandby, discard),
+			feature.On(api.DismissUndoneJob, dismiss),
+		},
 		Routes: []api.Route{
 			api.ListStandbys.Handle(s.list),
 			api.NodeStandbyPass.HandleStream(s.sendPass),
@@ -118,6 +124,14 @@ func failOver(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.R
 
 func discard(ctx context.Context, r feature.Request, ref api.StandbyRef) (api.Result, error) {
 	change, message, err := plan.RequestDiscard(r.Leader.View(), r.Leader.Now(), ref.ID)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return r.Commit(ctx, message, change)
+}
+
+func dismiss(ctx context.Context, r feature.Request, ref api.UndoneJobRef) (api.Result, error) {
+	change, message, err := plan.RequestDismiss(r.Leader.View(), ref.Job)
 	if err != nil {
 		return api.Result{}, err
 	}

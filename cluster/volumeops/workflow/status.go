@@ -20,6 +20,9 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		Phase: string(op.Phase), Finished: op.isFinished(v), Error: op.Error, Warning: op.Warning,
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
+	if op.Phase != Queued && !op.IsDecided() {
+		st.Nodes = op.Nodes()
+	}
 	for _, node := range op.Workers() {
 		r, _ := op.ReportOf(v, node)
 		st.Bytes, st.Total, st.Warning = st.Bytes+r.Bytes, st.Total+r.Total, cmp.Or(st.Warning, r.Error)

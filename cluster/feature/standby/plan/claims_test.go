@@ -58,6 +58,14 @@ var beginnings = map[string]func(w *world) bool{
 	"restore":  func(w *world) bool { return w.leavesQueue(workflow.Restore) },
 	"move":     func(w *world) bool { return w.leavesQueue(workflow.Move) },
 	"failover": func(w *world) bool { return w.requestFailover() == nil },
+	"drain": func(w *world) bool {
+		id := w.standby().ID
+		w.format = state.Format
+		if w.setAvailability("n1", state.Drained); w.get(id).Phase == CatchingUp {
+			w.finish(id)
+		}
+		return w.get(id).Phase == Preparing && w.get(id).Failover.Switch
+	},
 	"forget": func(w *world) bool {
 		return api.CheckVolume(w.View(), api.Operation{Kind: api.OpVolumeForget, Volume: claimedVolume, Force: true}) == nil
 	},

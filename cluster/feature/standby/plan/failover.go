@@ -3,6 +3,8 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -35,14 +37,17 @@ func RequestFailover(
 	}
 	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken, UndoRestore: ref.UndoRestore}
 	s.Failover.FromLost = reconcile.IsNodeLost(v, s.From())
-	why := cmp.Or(checkFailover(v, &s), checkRestore(v, &s))
+	phase, why := Preparing, cmp.Or(checkFailover(v, &s), checkRestore(v, &s))
+	if s.Failover.Switch = ref.Switch; ref.Switch {
+		phase, why = CatchingUp, checkSwitch(v, &s)
+	}
 	if why == "" {
 		why = s.Volumes.CheckTakeover(v, now, s.To)
 	}
 	if why != "" {
 		return change, "", api.Conflictf("%s cannot fail over: %s", s.Name(), why)
 	}
-	s.Phase, s.Since, s.Failure = Preparing, now.Log, ""
+	s.Phase, s.Since, s.Failure = phase, now.Log, ""
 	return Standbys.Put(s.ID, e.Version, s),
 		fmt.Sprintf("failing over %s from %s to %s", s.Name(), v.NodeName(s.From()), v.NodeName(s.To)), nil
 }
@@ -110,26 +115,41 @@ func checkAutomatic(v *state.View, now reconcile.Now, s *Standby) string {
 	return s.Volumes.CheckTakeover(v, now, s.To)
 }
 
-// haveStopped reports whether no task can use the original any more.
-func (p *planner) haveStopped(s *Standby) bool {
-	all := true
+// haveStopped reports whether no task can use the original any more. Otherwise by is the log time by which they all
+// will have stopped, or zero if that is unknown.
+func (p *planner) haveStopped(s *Standby) (all bool, by time.Time) {
+	all, isKnown := true, true
 	for _, id := range s.Volumes.Tasks(p.v) {
 		stopped, at := reconcile.HasStopped(p.v, p.v.Tasks.Ref(id).Value, p.now)
 		if all = all && stopped; !at.IsZero() {
 			p.hasPassed(at)
 		}
+		if isKnown = isKnown && (stopped || !at.IsZero()); at.After(by) {
+			by = at
+		}
 	}
-	return all
+	if !isKnown {
+		return false, time.Time{}
+	}
+	return all, by
 }
 
-// noteStop records when the writes on a lost node had ended, so that the stated loss stops growing.
+// noteStop records when the writes on a lost node end, so that the loss is stated alike before and after a failover.
 func (p *planner) noteStop(s *Standby) {
 	lost, isLost := lostAt(p.v, s.From())
 	if !isLost || !lost.Equal(s.Lost) {
 		s.Stopped, s.Lost = Instant{}, time.Time{}
 	}
-	if isLost && s.Stopped.Log.IsZero() && p.haveStopped(s) {
+	if !isLost || !s.Stopped.Log.IsZero() && !s.Stopped.Log.After(p.now.Log) {
+		return
+	}
+	switch all, by := p.haveStopped(s); {
+	case all:
 		s.Stopped, s.Lost = instantOf(p.now), lost
+	case by.IsZero():
+		s.Stopped, s.Lost = Instant{}, time.Time{}
+	case !by.Equal(s.Stopped.Log):
+		s.Stopped, s.Lost = Instant{by, p.now.Wall.UTC().Add(by.Sub(p.now.Log))}, lost
 	}
 }
 
@@ -137,10 +157,9 @@ func (p *planner) noteStop(s *Standby) {
 func (p *planner) decide(s *Standby) state.Item {
 	p.noteStop(s)
 	if why := p.findObstacle(s); why != "" {
-		s.Phase, s.Failover, s.Failure = Copying, Failover{}, why
-		return p.event(s, ReasonAbandoned, "the failover of %s was abandoned: %s", s.Name(), why)
+		return p.abandon(s, why)
 	}
-	if !p.haveStopped(s) || !s.Progress(p.v).Done {
+	if stopped, _ := p.haveStopped(s); !stopped || !s.Progress(p.v).Done {
 		return nil
 	}
 	item := s.Volumes.Reassign(p.v, s.To)
@@ -159,9 +178,29 @@ func (p *planner) decide(s *Standby) state.Item {
 		t.Value.StopWhy = state.Reason{ID: reconcile.ReasonFenced, Message: "its data failed over to " + p.v.NodeName(s.To)}
 		item, s.Failover.Fenced = append(item, state.Put(id, t.Version, t.Value)), append(s.Failover.Fenced, id)
 	}
-	s.Failover.Taken, s.Failover.Loss = s.Copy(p.v).Taken, manifest.Duration(s.Loss(p.v, p.now))
-	s.Phase, s.Failure, s.Failover.UndoRestore = Installing, "", s.isBeforeRestore(p.v)
-	return append(item, p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s))...)
+	s.Phase, s.Failure, s.Failover.Taken = Installing, "", s.Copy(p.v).Taken
+	if s.Failover.Switch {
+		s.Failover.UndoRestore = false
+		return append(item, p.event(s, ReasonSwitchedOver, "%s", describeFailover(p.v, s))...)
+	}
+	undone := s.undoneRuns(p.v)
+	s.Failover.Loss, s.Failover.UndoRestore = manifest.Duration(s.Loss(p.v, p.now)), s.isBeforeRestore(p.v)
+	s.Failover.UndoneJobs = describeRuns(undone)
+	return slices.Concat(item, markUndone(p.v, s, undone), p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s)))
+}
+
+// abandon ends an undecided failover, and returns its event.
+func (p *planner) abandon(s *Standby, why string) state.Item {
+	kind := s.Failover.kind()
+	s.Phase, s.Failover, s.Failure = Copying, Failover{}, why
+	return p.event(s, ReasonAbandoned, "the %s of %s was abandoned: %s", kind, s.Name(), why)
+}
+
+func (f Failover) kind() string {
+	if f.Switch {
+		return "switchover"
+	}
+	return "failover"
 }
 
 // findObstacle returns why an undecided failover must be abandoned, or "".
@@ -173,6 +212,8 @@ func (p *planner) findObstacle(s *Standby) string {
 		return "on " + p.v.NodeName(s.To) + ": " + failure
 	case p.hasPassed(s.Since.Add(prepareTimeout)):
 		return "the old tasks did not stop, or the copy was not ready, within " + prepareTimeout.String()
+	case s.Failover.Switch:
+		return p.findSwitchObstacle(s)
 	case s.Failover.Actor == "":
 		return checkAutomatic(p.v, p.now, s)
 	}
@@ -183,11 +224,18 @@ func (p *planner) findObstacle(s *Standby) string {
 }
 
 func describeFailover(v *state.View, s *Standby) string {
+	if s.Failover.Switch {
+		return fmt.Sprintf("%s switched over from %s to %s and lost no writes", s.Name(), v.NodeName(s.From()),
+			v.NodeName(s.To))
+	}
 	text := fmt.Sprintf("%s failed over from %s to %s and gave up at most %s of writes, those after %s",
 		s.Name(), v.NodeName(s.From()), v.NodeName(s.To), countSeconds(s.Failover.Loss),
 		s.Failover.Taken.UTC().Format(time.RFC3339))
 	if s.Failover.UndoRestore {
 		text += ", and undid a restore"
+	}
+	if jobs := s.Failover.UndoneJobs; len(jobs) > 0 {
+		text += "; that may include the writes of the job " + strings.Join(jobs, " and of ")
 	}
 	return text
 }

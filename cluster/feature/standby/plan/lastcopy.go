@@ -13,6 +13,9 @@ import (
 
 // This file protects a copy while its original cannot be read.
 
+// reasonByOperator is why `volume rm`, which has asked about the last copy, deletes a volume.
+const reasonByOperator = "person"
+
 // CopyOf returns a standby that has a complete copy of a volume, or nil.
 func CopyOf(v *state.View, vol state.Volume) *Standby {
 	for _, e := range Standbys.All(v) {
@@ -34,7 +37,9 @@ func (s *Standby) isOriginalMissing(v *state.View) bool {
 func (s *Standby) isLastCopy(v *state.View) bool {
 	isLost := reconcile.IsNodeLost(v, s.From())
 	return slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool {
-		return isRecorded(v, workflow.Group{vol}) && (isLost || volumeid.IsMissing(v, vol))
+		e := v.Volumes.Ref(workflow.Key(vol))
+		isWanted := e != nil && (e.Value.Removing == nil || e.Value.Removing.ID != reasonByOperator) // a prune can be reverted
+		return isWanted && (isLost || volumeid.IsMissing(v, vol))
 	})
 }
 

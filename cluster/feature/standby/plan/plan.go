@@ -28,15 +28,16 @@ func init() { state.Declare(Standbys, Reports) }
 // Phase is the stage of a standby.
 type Phase string
 
-// The phases. Copying leads to Dropping, or through the others in order.
+// The phases. Copying leads to Dropping, or through the others in order. Only a switchover has CatchingUp.
 const (
-	Copying    Phase = "copying"    // To pulls changes at the interval
-	Preparing  Phase = "preparing"  // To completes and checks its copy, while the old tasks stop
-	Installing Phase = "installing" // the copy is authoritative, and To puts it in place
-	Retiring   Phase = "retiring"   // From sets the old data aside when it returns
-	Retired    Phase = "retired"    // the old data waits for an operator
-	Discarding Phase = "discarding" // From deletes the old data
-	Dropping   Phase = "dropping"   // To deletes the copy
+	Copying    Phase = "copying"     // To pulls changes at the interval
+	CatchingUp Phase = "catching-up" // To pulls one pass while the tasks still run
+	Preparing  Phase = "preparing"   // To completes and checks its copy, while the old tasks stop
+	Installing Phase = "installing"  // the copy is authoritative, and To puts it in place
+	Retiring   Phase = "retiring"    // From sets the old data aside when it returns
+	Retired    Phase = "retired"     // the old data waits for an operator
+	Discarding Phase = "discarding"  // From deletes the old data
+	Dropping   Phase = "dropping"    // To deletes the copy
 )
 
 // Instant is a moment on the leader's two clocks.
@@ -60,7 +61,7 @@ type Standby struct {
 	Phase   Phase             `json:"phase"`
 	Since   time.Time         `json:"since"` // log time at which the phase began
 
-	// Stopped is when the tasks on From were known to have stopped. It holds for the loss of From at Lost, in log time.
+	// Stopped is when the tasks on From have stopped, or will have. It holds for the loss of From at Lost, in log time.
 	Stopped Instant   `json:"stopped,omitzero"`
 	Lost    time.Time `json:"lost,omitzero"`
 
@@ -71,6 +72,11 @@ type Standby struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Full lists the nodes on which a successor found no room.
 	Full []string `json:"full,omitempty"`
+
+	// Reverses is the ID of the switchover whose old data becomes this copy. To keeps it until KeepUntil, in log time,
+	// even if it is drained.
+	Reverses  string    `json:"reverses,omitempty"`
+	KeepUntil time.Time `json:"keepUntil,omitzero"`
 
 	Failover Failover `json:"failover,omitzero"`
 	Failure  string   `json:"failure,omitempty"` // why the last failover was abandoned
@@ -85,6 +91,10 @@ type Failover struct {
 	Fenced   []string          `json:"fenced,omitempty"`   // tasks on the old data
 	// UndoRestore is set if a copy from before a restore was accepted, and later if such a copy was used.
 	UndoRestore bool `json:"undoRestore,omitempty"`
+	// Switch is set for a switchover. Without an Actor, a drain has caused it.
+	Switch bool `json:"switch,omitempty"`
+	// UndoneJobs describes the jobs whose writes the copy may have lacked. It is set at the decision.
+	UndoneJobs []string `json:"undoneJobs,omitempty"`
 }
 
 // Report is a node's progress in a phase. That of To also describes the copy.
@@ -111,6 +121,8 @@ type Copy struct {
 	Pause time.Duration `json:"pause"`
 	// Restored is the value of [Standby.LastRestore] when its pass began.
 	Restored time.Time `json:"restored,omitzero"`
+	// Began is a log time from before its pass began.
+	Began time.Time `json:"began,omitzero"`
 }
 
 // From returns the node with the original.
@@ -127,7 +139,7 @@ func (s *Standby) Name() string {
 // Worker returns the node that has work in the current phase, or "".
 func (s *Standby) Worker() string {
 	switch s.Phase {
-	case Copying, Preparing, Installing, Dropping:
+	case Copying, CatchingUp, Preparing, Installing, Dropping:
 		return s.To
 	case Retiring, Discarding:
 		return s.From()
@@ -145,7 +157,9 @@ func (s *Standby) Progress(v *state.View) Report {
 }
 
 // IsActive reports whether the original is still authoritative, and the copy wanted.
-func (s *Standby) IsActive() bool { return s.Phase == Copying || s.Phase == Preparing }
+func (s *Standby) IsActive() bool {
+	return s.Phase == Copying || s.Phase == CatchingUp || s.Phase == Preparing
+}
 
 // Copy returns the last copy that To has reported. Its time is zero if there is none.
 func (s *Standby) Copy(v *state.View) Copy {

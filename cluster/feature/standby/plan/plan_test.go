@@ -412,3 +412,16 @@ func TestStandbyWarnsWithFewerThanThreeServers(t *testing.T) {
 		}
 	}
 }
+
+func TestLastCopyOutlivesAPruneButNotARemoval(t *testing.T) {
+	for why, want := range map[string]Phase{reconcile.ReasonPruned: Copying, reasonByOperator: Dropping} {
+		w := newWorld(t)
+		w.report(w.now.Wall)
+		vol := w.standby().Volumes[0]
+		vol.Removing = &state.Reason{ID: why}
+		w.put(state.Set(workflow.Key(vol), vol))
+		if w.setGone(&state.Gone{Since: w.now.Log}); w.standby().Phase != want {
+			t.Errorf("%s: the standby is %s, want %s", why, w.standby().Phase, want)
+		}
+	}
+}

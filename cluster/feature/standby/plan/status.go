@@ -14,15 +14,16 @@ import (
 
 // The reasons of concerns, events and holds.
 const (
-	ReasonMissing    = "standby.missing"
-	ReasonStale      = "standby.stale"
-	ReasonFailing    = "standby.failing"
-	ReasonBlocked    = "standby.blocked"
-	ReasonAvailable  = "standby.available"
-	ReasonHeld       = "standby.failing-over"
-	ReasonAbandoned  = "standby.abandoned"
-	ReasonFailedOver = "standby.failed-over"
-	ReasonCleanup    = "standby.cleanup"
+	ReasonMissing      = "standby.missing"
+	ReasonStale        = "standby.stale"
+	ReasonFailing      = "standby.failing"
+	ReasonBlocked      = "standby.blocked"
+	ReasonAvailable    = "standby.available"
+	ReasonHeld         = api.ReasonFailingOver
+	ReasonAbandoned    = "standby.abandoned"
+	ReasonFailedOver   = "standby.failed-over"
+	ReasonSwitchedOver = "standby.switched-over"
+	ReasonCleanup      = "standby.cleanup"
 )
 
 // Status describes the standbys, apart from successors and those that are being deleted.
@@ -46,7 +47,8 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 		FromLost: reconcile.IsNodeLost(v, s.From()), Automatic: s.Policy.Automatic, Failure: s.Failure,
 		Problem: s.Progress(v).Error, Taken: last.Taken, Sent: last.Sent, Pause: manifest.Duration(last.Pause),
 	}
-	out.FewServers = reconcile.HasFewServers(v)
+	out.FewServers, out.Switch = reconcile.HasFewServers(v), s.Failover.Switch
+	out.CanSwitch = s.Phase == Copying && checkSwitch(v, s) == ""
 	out.FromMissing = s.IsActive() && !out.FromLost && s.isOriginalMissing(v)
 	for _, vol := range s.Volumes {
 		out.Volumes = append(out.Volumes, vol.Name)
@@ -54,12 +56,13 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 	if !s.IsActive() {
 		old, _ := Reports.OnNode(s.From()).Get(v, s.ID)
 		out.Taken, out.Loss, out.OldData = s.Failover.Taken, s.Failover.Loss, old.Value.OldData
+		out.UndoneJobs = s.Failover.UndoneJobs
 	} else if !last.Taken.IsZero() {
 		out.Age, out.Loss = manifest.Duration(s.ageAt(v, instantOf(now))), manifest.Duration(s.Loss(v, now))
-		out.BeforeRestore = s.isBeforeRestore(v)
+		out.BeforeRestore, out.UndoneJobs = s.isBeforeRestore(v), describeRuns(s.undoneRuns(v))
 	}
 	switch {
-	case s.Phase == Preparing || s.Phase == Installing:
+	case s.Phase == CatchingUp || s.Phase == Preparing || s.Phase == Installing:
 		out.State = api.StandbyFailingOver
 	case !s.IsActive():
 		out.State = api.StandbyFailedOver
@@ -137,6 +140,8 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":
 		return noticef(ReasonCleanup, "", "%s cannot clean up after the standby of %s%s",
 			v.NodeName(s.Worker()), name, cause)
+	case s.Phase == Retiring && st.Switch && !st.FromLost:
+		return api.Notice{}
 	case s.Phase == Retiring:
 		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
 	case s.Phase == Retired:
@@ -144,6 +149,11 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
 	case s.Phase == Dropping || s.Phase == Discarding:
 		return api.Notice{}
+	case st.State == api.StandbyFailingOver && st.Switch:
+		if s.Phase == CatchingUp && s.Progress(v).Done {
+			cause = " when its running jobs, its backups and its disruption budget allow"
+		}
+		return noticef(ReasonHeld, "", "%s is switching over from %s to %s%s", name, st.From, st.To, cause)
 	case st.State == api.StandbyFailingOver:
 		n := noticef(ReasonHeld, "", "%s is failing over from %s to %s%s", name, st.From, st.To, cause)
 		n.Severity = api.SeverityError
@@ -151,7 +161,14 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 	case st.State == api.StandbyMissing:
 		return noticef(ReasonMissing, withoutCopy, "%s has no standby copy%s", name, cause)
 	case st.State == api.StandbyBlocked:
-		return noticef(ReasonBlocked, "", "%s cannot fail over%s", name, cause)
+		action := ""
+		if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
+			action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
+		}
+		return noticef(ReasonBlocked, action, "%s cannot fail over%s", name, cause)
+	case st.CanSwitch && s.Failure != "" && isDrained(v, s.From()):
+		return noticef(ReasonAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
+			"%s has not switched over from the drained node %s, and will try again: %s", name, st.From, s.Failure)
 	case st.BeforeRestore && st.FromLost:
 		return noticef(ReasonStale, withoutCopy+"; to undo the restore instead, "+failover,
 			"%s does not fail over by itself: %s", name, beforeRestore)
@@ -162,6 +179,9 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
 		} else if s.Policy.Automatic {
 			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")
+		}
+		if len(st.UndoneJobs) > 0 {
+			cause = ", perhaps also those of the job " + strings.Join(st.UndoneJobs, " and of ") + cause
 		}
 		return noticef(ReasonAvailable, failover, "%s has a standby copy on %s that lacks at most %s of writes%s",
 			name, st.To, countSeconds(st.Loss), cause)

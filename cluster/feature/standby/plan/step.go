@@ -55,6 +55,7 @@ func Step(v *state.View, now reconcile.Now, stacks []string) (items []state.Item
 		p.create(s)
 	}
 	p.collectReports()
+	p.collectUndone()
 	return p.items, p.wake
 }
 
@@ -85,10 +86,13 @@ func (p *planner) create(s Standby) {
 	p.add(s)
 }
 
-func (p *planner) add(s Standby) {
+func (p *planner) add(s Standby) { p.items = append(p.items, p.insert(s)) }
+
+// insert returns the change that stores a new standby.
+func (p *planner) insert(s Standby) state.Item {
 	s.ID = fmt.Sprintf("%.12s", manifest.Hash([]any{workflow.Key(s.Volumes[0]), p.v.Index, p.now.Wall}))
 	s.Since = p.now.Log
-	p.items = append(p.items, state.Item{Standbys.Put(s.ID, 0, s)})
+	return state.Item{Standbys.Put(s.ID, 0, s)}
 }
 
 // advance moves a standby to its next phase if it can. want is what its stack asks for now, or nil.
@@ -106,11 +110,17 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 		} else {
 			p.maintain(&s, want)
 		}
+	case CatchingUp:
+		item = p.catchUp(&s)
 	case Preparing:
 		item = p.decide(&s)
 	case Installing:
-		if s.Progress(p.v).Done || !isRecorded(p.v, s.Volumes.On(s.To)) { // an operator may give up on To
+		isGivenUp := !isRecorded(p.v, s.Volumes.On(s.To)) // by an operator
+		if s.Progress(p.v).Done || isGivenUp {
 			s.Phase = Retiring
+		}
+		if s.Phase == Retiring && s.Failover.Switch && !isGivenUp && !reconcile.IsNodeLost(p.v, s.From()) {
+			item = p.reverse(&s)
 		}
 	case Retiring, Retired:
 		old, _ := Reports.OnNode(s.From()).Get(p.v, s.ID)
@@ -127,7 +137,7 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 	if s.Phase != e.Value.Phase {
 		s.Since = p.now.Log
 	}
-	switch item = append(item, syncHolds(p.v, &s)...); {
+	switch item = slices.Concat(item, syncHolds(p.v, &s), syncCovers(p.v, &s)); {
 	case s.Phase == "":
 		p.items = append(p.items, append(item, Standbys.Delete(s.ID, e.Version)))
 	case len(item) > 0 || !reflect.DeepEqual(s, e.Value):
@@ -142,7 +152,7 @@ func isRecorded(v *state.View, group workflow.Group) bool {
 	})
 }
 
-// maintain keeps a copy on a suitable node, and begins an automatic failover.
+// maintain keeps a copy on a suitable node, and begins an automatic failover or the switchover of a drain.
 func (p *planner) maintain(s, want *Standby) {
 	isLost := reconcile.IsNodeLost(p.v, s.From())
 	if want != nil {
@@ -161,13 +171,16 @@ func (p *planner) maintain(s, want *Standby) {
 		s.Phase = Dropping
 	case s.To == "":
 		s.To, _ = chooseNode(p.v, s)
-	default:
+	case !p.switchIfDrained(s):
 		p.relocate(s)
 	}
 }
 
 // isMisplaced reports whether the node with the copy cannot take over, and is not expected to soon.
 func (p *planner) isMisplaced(s *Standby) bool {
+	if p.isInMaintenance(s) {
+		return false
+	}
 	if at, isLost := lostAt(p.v, s.To); isLost {
 		return p.hasPassed(at.Add(replaceAfter))
 	}
@@ -243,7 +256,7 @@ func syncHolds(v *state.View, s *Standby) (item state.Item) {
 	}
 	for _, stack := range state.Keys(want) {
 		name, hold := state.HoldName(stack, owner), want[stack]
-		hold.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for the failover of " + s.Name()}
+		hold.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for the " + s.Failover.kind() + " of " + s.Name()}
 		if s.Phase == Installing && stack == s.Stack {
 			hold.Volumes = nil
 			for _, vol := range s.Volumes.On(s.To) {

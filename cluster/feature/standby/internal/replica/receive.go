@@ -39,8 +39,8 @@ func quoteFailure(err error) string { return url.QueryEscape(fmt.Sprintf("%.1000
 type Copy struct {
 	Dir   string   // for the stamp and the journal
 	Trees []string // whose parents exist
-	// Restored goes into the stamp of a pass. See [plan.Copy].
-	Restored time.Time
+	// Restored and Began go into the stamp of a pass. See [plan.Copy].
+	Restored, Began time.Time
 }
 
 func (c Copy) file(names ...string) string { return filepath.Join(c.Dir, filepath.Join(names...)) }
@@ -85,6 +85,26 @@ func (c Copy) Recover() (stamp plan.Copy, err error) {
 		return plan.Copy{}, errors.Join(fmt.Errorf("the copy is damaged: %w", err), c.giveUp())
 	}
 	return stamp, nil
+}
+
+// Adopt moves trees that a stamp describes into the place of a copy that has none yet.
+func (c Copy) Adopt(trees []string, stamp plan.Copy) error {
+	raw, err := json.Marshal(stamp)
+	if err := errors.Join(err, os.MkdirAll(c.file(incomingName), 0o700)); err != nil {
+		return err
+	}
+	for i, root := range c.Trees {
+		if err := os.Rename(trees[i], root); err != nil {
+			return err
+		}
+		if _, err := filetree.Flush(filepath.Dir(root)); err != nil {
+			return err
+		}
+	}
+	if err := writeFile(c.file(incomingName, stampName), bytes.NewReader(raw)); err != nil {
+		return err
+	}
+	return rename(c.file(incomingName, stampName), c.file(stampName))
 }
 
 // giveUp removes the stamps first, so that the rest of a journal is never applied.
@@ -176,6 +196,7 @@ func (c Copy) Receive(stream io.Reader, name string, asked time.Time) error {
 	}
 	stamp, err := json.Marshal(plan.Copy{
 		Taken: asked.Add(summary.Delay).UTC(), Sent: counted.bytes, Pause: summary.Pause, Restored: c.Restored,
+		Began: c.Began,
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,107 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file keeps a failover from silently undoing a job. A job can write over the network, so every job of a stack
+// that uses the data counts. None runs again by itself, because its other effects would be repeated too.
+
+// stacks returns the sorted stacks whose services use the data.
+func (s *Standby) stacks(v *state.View) []string { return state.Keys(s.Volumes.Holds(v, s.Stack)) }
+
+// jobRuns returns the tasks of the jobs without a schedule in the stacks.
+func jobRuns(v *state.View, stacks []string) (runs []state.Task) {
+	for _, stack := range stacks {
+		for _, e := range v.Tasks.Below(stack + "/") {
+			spec := v.Specs.Ref(e.Value.Spec)
+			if spec != nil && spec.Value.Service.Job() && spec.Value.Service.Schedule == nil {
+				runs = append(runs, e.Value)
+			}
+		}
+	}
+	return runs
+}
+
+// LastChange returns the log time at which a job or a rollout last ended in a stack that uses the data. A copy from
+// before that time needs a pass at once.
+func (s *Standby) LastChange(v *state.View) time.Time {
+	stacks, ends := s.stacks(v), []time.Time{{}}
+	for _, stack := range stacks {
+		e, _ := v.Stacks.Get(stack)
+		ends = append(ends, e.Value.Outcome.Ended)
+	}
+	for _, t := range jobRuns(v, stacks) {
+		ends = append(ends, t.Ended)
+	}
+	return slices.MaxFunc(ends, time.Time.Compare)
+}
+
+// undoneRuns returns one task of each job whose last run may have written something that the copy lacks.
+func (s *Standby) undoneRuns(v *state.View) (runs []state.Task) {
+	e, _ := Reports.OnNode(s.To).Get(v, s.ID)
+	began := e.Value.Copy.Began
+	if began.IsZero() { // an older version made the copy
+		began = e.At.Add(-e.Value.Age)
+	}
+	for _, t := range jobRuns(v, s.stacks(v)) {
+		r, _ := v.Reports.Get(t.ID)
+		svc, _ := v.Services.Get(t.Key())
+		isLatest := t.Desired != state.DesiredStop &&
+			reconcile.UndoneJob{Spec: t.Spec, Restart: t.Restart}.IsLatestRun(v, t.Key()) && !svc.Value.Removing
+		endedLater := r.Value.Phase == state.PhaseComplete && (t.Ended.IsZero() || t.Ended.After(began))
+		continues := r.Value.Running() && t.Node != s.From() // on From it starts over
+		isListed := slices.ContainsFunc(runs, func(o state.Task) bool { return o.Key() == t.Key() })
+		if isLatest && (endedLater || continues) && !isListed {
+			runs = append(runs, t)
+		}
+	}
+	return runs
+}
+
+func describeRuns(runs []state.Task) (names []string) {
+	for _, t := range runs {
+		names = append(names, fmt.Sprintf("%s (revision %s)", t.Key(), t.Revision))
+	}
+	return names
+}
+
+// markUndone returns the changes that keep the jobs Degraded until they run again.
+func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) {
+	if v.Format < state.CausesFormat {
+		return nil
+	}
+	for _, t := range runs {
+		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
+			"copy was made; run `gitopsctl job run %s`, or `gitopsctl standby dismiss %[3]s` if nothing is missing",
+			s.Name(), t.Revision, t.Key())
+		item = append(item, reconcile.UndoneJobs.Set(t.Key(), reconcile.UndoneJob{
+			Spec: t.Spec, Restart: t.Restart, Reason: state.Reason{ID: reconcile.ReasonJobUndone, Message: message},
+		}))
+	}
+	return item
+}
+
+// RequestDismiss returns the change that accepts the last run of a job after a failover, and a message for the user.
+func RequestDismiss(v *state.View, job string) (change state.Change, message string, err error) {
+	e, ok := reconcile.UndoneJobs.Get(v, job)
+	if !ok {
+		return change, "", api.Conflictf("no failover has undone a job named %s; see `gitopsctl status`", job)
+	}
+	return reconcile.UndoneJobs.Delete(job, e.Version), "the last run of " + job + " counts as complete", nil
+}
+
+// collectUndone deletes the marks of the jobs that have run again or are gone.
+func (p *planner) collectUndone() {
+	for key, e := range reconcile.UndoneJobs.All(p.v) {
+		if !e.Value.IsLatestRun(p.v, key) {
+			p.items = append(p.items, state.Item{reconcile.UndoneJobs.Delete(key, e.Version)})
+		}
+	}
+}
