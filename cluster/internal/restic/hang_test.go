@@ -70,7 +70,8 @@ func TestSlowProgressIsNoStall(t *testing.T) {
 }
 
 func TestErrorsHaveNoTerminalCodes(t *testing.T) {
-	err := backUpWith(t, Repository{}, `printf '\033[2Ksignal received\r\n\033[2K{"message":"it \\u001b[1mbroke"}' >&2; exit 1`)
+	const script = `printf '\033[2Ksignal received\r\n\033[2K{"message":"it \\u001b[1mbroke"}' >&2; exit 1`
+	err := backUpWith(t, Repository{}, script)
 	if err == nil || !strings.HasSuffix(err.Error(), ": signal received; it broke") {
 		t.Errorf("got %q", err)
 	}
