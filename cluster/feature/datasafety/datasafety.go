@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -27,7 +28,7 @@ func New(host feature.Host) feature.Feature {
 
 // NewIdentities returns the feature that keeps the records and identities of volumes true to the nodes' disks.
 func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
-	watch := identityWatch{node: host.ID, dataRoot: dataRoot, log: host.Logger}
+	watch := identityWatch{node: host.ID, disk: volumeid.Dir(dataRoot), log: host.Logger}
 	host.Worker.UseDataCheck(watch.checkTask)
 	return feature.Feature{
 		Controllers: []control.Controller{

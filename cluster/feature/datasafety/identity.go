@@ -23,8 +23,9 @@ const identityInterval = 2 * time.Second
 
 // identityWatch compares the volumes of one node with their identities.
 type identityWatch struct {
-	node, dataRoot string
-	log            *slog.Logger
+	node string
+	disk volumeid.Disk
+	log  *slog.Logger
 }
 
 func (w identityWatch) run(ctx context.Context, s control.State) error {
@@ -91,13 +92,13 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 	case !reconcile.IsPortable(stack, vol), isNested(v, vol), isKnown && id.Root != root:
 		return volumeid.Clear(v, vol)
 	case isKnown:
-		id.Problem = volumeid.Verify(w.dataRoot, vol, id)
+		id.Problem = w.disk.Verify(vol, id)
 	}
 	if id.Problem == "" { // for known data, this follows a directory that an operator has copied
-		stamped, err := volumeid.Stamp(w.dataRoot, root, vol)
+		stamped, err := w.disk.Stamp(root, vol)
 		if err != nil {
 			w.log.Debug("failed to mark a volume; retrying", "volume", vol.Name, "err", err)
-		} else if !isKnown && stamped != "" {
+		} else if (!isKnown || id.ID == volumeid.Arrived) && stamped != "" {
 			id = volumeid.Identity{ID: stamped, Root: root}
 		}
 	}
@@ -133,7 +134,7 @@ func (w identityWatch) checkTask(v *state.View, t state.Task, spec *manifest.Ser
 		if !reconcile.MountsVolume(t, spec, vol) || !reconcile.IsPortable(stack, vol) {
 			continue
 		}
-		err := volumeid.Check(v, w.dataRoot, stack.DataRoot, vol)
+		err := volumeid.CheckDisk(v, w.disk, stack.DataRoot, vol)
 		if err != nil && !isAmong(vol, workflow.LoadingVolumes(v)) { // a dump is loaded into an empty volume
 			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, ReasonDataMissing)
 		}

@@ -36,7 +36,7 @@ const pgKey = "n1/volume/pg"
 
 func newSite(t *testing.T, format int) *site {
 	s := &site{T: t, state: state.New(), format: format}
-	s.watch = identityWatch{node: "n1", dataRoot: t.TempDir(), log: slog.New(slog.DiscardHandler)}
+	s.watch = identityWatch{node: "n1", disk: volumeid.Dir(t.TempDir()), log: slog.New(slog.DiscardHandler)}
 	s.spec = manifest.Service{Name: "db", Replicas: 1, Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{
 		{Kind: manifest.MountVolume, Source: "pg", Target: "/pg"},
 		{Kind: manifest.MountData, Source: "files", Target: "/files"},
@@ -83,7 +83,7 @@ func (s *site) deploy(stack manifest.Stack) {
 func (s *site) shell(script string) {
 	s.Helper()
 	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir = s.watch.dataRoot
+	cmd.Dir = string(s.watch.disk.(volumeid.Dir))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		s.Fatalf("%v: %s", err, out)
 	}

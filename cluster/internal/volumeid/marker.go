@@ -126,6 +126,7 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 		return data + " does not exist"
 	case err != nil:
 		return err.Error()
+	case id.ID == Arrived:
 	case isEmpty && (m.ID != id.ID || m.Inode != inode):
 		return data + " was replaced by an empty directory"
 	case markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist):

@@ -2,7 +2,7 @@
 //
 // When a node first finds data in a volume, it writes a random ID to a marker file and to a record in the Raft log.
 // The marker is on the disk of the node's volumes, outside every mount. An identity belongs to one copy: a move or
-// failover gives the new node its own, and whoever replaces or gives up the data on purpose calls [Clear].
+// failover gives the new node its own. Whoever puts data in place calls [Expect], and whoever gives it up [Clear].
 package volumeid
 
 import (
@@ -58,6 +58,19 @@ func Clear(v *state.View, volumes ...state.Volume) (item state.Item) {
 	return item
 }
 
+// Arrived is the ID of data that a move, failover or restore has put in place, until its node has marked it. Whatever
+// is at the path matches it.
+const Arrived = "arrived"
+
+// Expect returns the changes after which a volume's path must exist, whatever identity the volume had.
+func Expect(v *state.View, stackRoot string, vol state.Volume) state.Item {
+	root := RootOf(stackRoot, vol)
+	if v.Format < state.CausesFormat || root != "" && vol.Own { // it is from before the stack had a data root
+		return Clear(v, vol)
+	}
+	return state.Item{Records.OnNode(vol.Node).Set(nameOf(vol), Identity{ID: Arrived, Root: root})}
+}
+
 // IsMissing reports whether the node of a volume has reported that it does not find the data.
 func IsMissing(v *state.View, vol state.Volume) bool {
 	e, _ := Get(v, vol)
@@ -72,13 +85,35 @@ func RootOf(stackRoot string, vol state.Volume) string {
 	return ""
 }
 
+// Disk reads and marks the volumes of one node.
+type Disk interface {
+	Stamp(stackRoot string, vol state.Volume) (id string, err error)
+	Verify(vol state.Volume, id Identity) (problem string)
+}
+
+// Dir is the [Disk] at a node's data root.
+type Dir string
+
+// Stamp implements [Disk] with [Stamp].
+func (d Dir) Stamp(stackRoot string, vol state.Volume) (string, error) {
+	return Stamp(string(d), stackRoot, vol)
+}
+
+// Verify implements [Disk] with [Verify].
+func (d Dir) Verify(vol state.Volume, id Identity) string { return Verify(string(d), vol, id) }
+
 // Check returns an error if a volume has had data on this node, and that data is not at its path. It reads the disk.
 func Check(v *state.View, nodeRoot, stackRoot string, vol state.Volume) error {
+	return CheckDisk(v, Dir(nodeRoot), stackRoot, vol)
+}
+
+// CheckDisk is [Check] for any disk.
+func CheckDisk(v *state.View, disk Disk, stackRoot string, vol state.Volume) error {
 	e, ok := Get(v, vol)
 	if !ok || e.Value.ID != "" && e.Value.Root != RootOf(stackRoot, vol) {
 		return nil
 	}
-	if problem := Verify(nodeRoot, vol, e.Value); problem != "" {
+	if problem := disk.Verify(vol, e.Value); problem != "" {
 		return fmt.Errorf("the data of volume %s is missing: %s", vol.Name, problem)
 	}
 	return nil

@@ -1,10 +1,13 @@
 package workflow
 
 import (
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,6 +64,62 @@ func TestUnmountedRepositoryHasNoLastSuccess(t *testing.T) {
 		}
 		if again := SurveyDirectories(w.view(), tt.node, lacks); len(again) > 0 {
 			t.Errorf("%+v: a second survey changes %v", tt, again)
+		}
+	}
+}
+
+// A node that loses its disk before it has marked the data must not start the volume empty.
+func TestDataIsExpectedFromTheEntryThatPutsItInPlace(t *testing.T) {
+	for name, bring := range map[string]func(*world, state.Volume) (node string){
+		"restore": func(w *world, vol state.Volume) string {
+			w.start(Operation{Kind: Restore, Trigger: Manual})
+			return vol.Node
+		},
+		"move": func(w *world, vol state.Volume) string {
+			op, err := PlanMove(w.view(), w.now, Key(vol), "n2")
+			w.must(err)
+			w.start(op)
+			return "n2"
+		},
+		"failover": func(w *world, vol state.Volume) string {
+			w.apply(Group{vol}.Reassign(w.view(), "n2"))
+			return "n2"
+		},
+	} {
+		w, disk := newWorld(t, manifest.Backup{}, "shop\n  db db:1 volume=data"), t.TempDir()
+		vol := PartsOf(w.view(), "shop")[0].Volumes[0]
+		vol.Node = bring(w, vol)
+		if volumeid.Check(w.view(), disk, "", vol) == nil {
+			t.Errorf("after a %s, an empty disk passes", name)
+		}
+		w.must(os.MkdirAll(volume.Dir(disk, "", vol), 0o755))
+		if err := volumeid.Check(w.view(), disk, "", vol); err != nil {
+			t.Errorf("after a %s, the unmarked data is refused: %v", name, err)
+		}
+	}
+}
+
+func TestMoveToItsOwnNodeAdvisesNoDeletion(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	vol := PartsOf(w.view(), "shop")[0].Volumes[0]
+	if _, err := PlanMove(w.view(), w.now, Key(vol), vol.Node); err == nil || strings.Contains(err.Error(), "volume rm") {
+		t.Errorf("got %v, want a refusal that keeps the only copy", err)
+	}
+}
+
+func TestFailedMoveOfAVolumeWithoutDataAdvisesToForgetIt(t *testing.T) {
+	for _, hasData := range []bool{false, true} {
+		w := newWorld(t, manifest.Backup{}, "shop\n  db db:1 volume=data")
+		vol := state.Volume{Node: "n1", Kind: manifest.MountVolume, Name: "shop_unused", Stack: "shop", Own: true}
+		if w.apply(state.Item{state.Set(Key(vol), vol)}); hasData {
+			w.apply(state.Item{volumeid.Put(vol, 0, volumeid.Identity{ID: "a"})})
+		}
+		op, err := PlanMove(w.view(), w.now, Key(vol), "n2")
+		w.must(err)
+		w.fails = Syncing
+		w.start(op)
+		if got := All(w.view())[0].Value.Error; got == "" || strings.Contains(got, "volume forget") == hasData {
+			t.Errorf("with data %t, the error is %q", hasData, got)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -123,6 +124,9 @@ func destinations(v *state.View, from, to string) (nodes []string) {
 func checkDestination(v *state.View, op *Operation) string {
 	name := nodeName(v, op.To)
 	for _, vol := range op.volumes() {
+		if vol.Node == op.To {
+			return vol.Name + " is on " + name + " already"
+		}
 		if IsTracked(v, op.To, vol) {
 			vol.Node = op.To
 			return name + " already has " + vol.Name + "; if you do not need that copy, run `gitopsctl volume rm " +
@@ -165,7 +169,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 	if why := checkDestination(v, op); why != "" {
 		return nil, why
 	}
-	item, seen := reassignVolumes(v, op), map[string]bool{}
+	item, seen := Group(moved).Reassign(v, op.To), map[string]bool{}
 	for _, vol := range moved {
 		_, tasks := reconcile.VolumeUsers(v, Key(vol))
 		for _, id := range tasks {
@@ -178,4 +182,20 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 		}
 	}
 	return item, ""
+}
+
+// emptyVolumeHint names the way out after a failed move of a volume that no task has filled. If its directory was
+// never created, no move can succeed.
+func (op *Operation) emptyVolumeHint(v *state.View) string {
+	if op.Kind != Move || v.Format < state.CausesFormat {
+		return ""
+	}
+	for _, vol := range Group(op.volumes()).Outermost() {
+		_, hasData := volumeid.Get(v, vol)
+		if _, tasks := reconcile.VolumeUsers(v, Key(vol)); !hasData && len(tasks) == 0 {
+			return "; " + nodeName(v, vol.Node) + " has reported no data in " + vol.Name +
+				", and if it has none, run `gitopsctl volume forget " + Key(vol) + " --force` instead"
+		}
+	}
+	return ""
 }

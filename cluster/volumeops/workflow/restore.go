@@ -183,17 +183,31 @@ func LoadingVolumes(v *state.View) (volumes []state.Volume) {
 	return volumes
 }
 
-// clearIdentities lets the nodes take the data of a successful restore for that of its volumes.
-func clearIdentities(v *state.View, op *Operation) (item state.Item) {
+// renewIdentities lets the nodes take the data of a successful restore for that of its volumes.
+func renewIdentities(v *state.View, op *Operation) (item state.Item) {
 	if op.Error != "" {
 		return nil
 	}
-	for _, vol := range op.volumes() {
-		for _, e := range v.Volumes.Below(vol.Node + "/") {
-			if Contains(vol, e.Value) {
-				item = append(item, volumeid.Clear(v, e.Value)...)
+	for _, part := range op.Parts {
+		for _, vol := range part.Outermost() {
+			for key, e := range v.Volumes.Below(vol.Node + "/") {
+				if Contains(vol, e.Value) && (key != Key(vol) || part.InPlace) {
+					item = append(item, volumeid.Clear(v, e.Value)...)
+				}
 			}
 		}
+		if !part.InPlace {
+			item = append(item, expectData(v, part.Volumes)...)
+		}
+	}
+	return item
+}
+
+// expectData returns the changes that keep tasks from creating volumes again that have just been put in place.
+func expectData(v *state.View, volumes Group) (item state.Item) {
+	for _, vol := range volumes.Outermost() {
+		_, rel := applied(v, vol.Stack)
+		item = append(item, volumeid.Expect(v, rel.Stack.DataRoot, vol)...)
 	}
 	return item
 }

@@ -123,7 +123,7 @@ func (p *planner) findFailure(op *Operation) string {
 			return "node " + nodeName(p.v, node) + " is unreachable" + op.recoveryHint()
 		}
 		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
-			return "on " + nodeName(p.v, node) + ": " + r.Error
+			return "on " + nodeName(p.v, node) + ": " + r.Error + op.emptyVolumeHint(p.v)
 		}
 	}
 	volumes := op.volumes()
@@ -353,7 +353,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Kind == Backup:
 		item = p.recordBackup(op)
 	case op.Kind == Restore:
-		item = append(p.recordRollback(op), clearIdentities(p.v, op)...)
+		item = append(p.recordRollback(op), renewIdentities(p.v, op)...)
 	case op.Rehearse:
 		item = p.recordRehearsal(op)
 	}

@@ -57,7 +57,7 @@ func (g Group) CheckTakeover(v *state.View, now reconcile.Now, to string) string
 
 // Reassign returns the changes that make the copy on another node authoritative.
 func (g Group) Reassign(v *state.View, to string) state.Item {
-	return reassignVolumes(v, asMove(g, to))
+	return append(reassignVolumes(v, asMove(g, to)), expectData(v, g.On(to))...)
 }
 
 // Holds returns, by stack, the holds that stop the users of the volumes. That of the given stack also locks them.
