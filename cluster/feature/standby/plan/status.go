@@ -149,6 +149,8 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
 	case s.Phase == Dropping || s.Phase == Discarding:
 		return api.Notice{}
+	case s.isStalled(v):
+		return s.stalledNotice(v)
 	case st.State == api.StandbyFailingOver && st.Switch:
 		if s.Phase == CatchingUp && s.Progress(v).Done {
 			cause = " when its running jobs, its backups and its disruption budget allow"
