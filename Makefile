@@ -93,7 +93,7 @@ vuln: check ## check both modules for known vulnerabilities; needs the online da
 	exit $$failed
 
 soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, soak-data, then each fuzz target for FUZZTIME
-	SIM_MOVES=1000 SIM_STANDBYS=1000 SIM_CONCERNS=1000 SIM_HOMES=3000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
+	SIM_DATA=2000 SIM_CONCERNS=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
 	$(MAKE) soak-data
