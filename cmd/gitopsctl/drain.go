@@ -52,13 +52,15 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 			if moveVolumes && op.Deadline > 0 {
 				return errors.New("--move-volumes cannot keep a deadline: move the volumes first, or leave out --deadline")
 			}
+			var before api.NodeInfo // has the tasks that --move-volumes takes away
 			if moveVolumes {
-				if err := c.moveVolumesOff(cmd.Context(), args[0]); err != nil {
+				var err error
+				if before, err = c.moveVolumesOff(cmd.Context(), args[0]); err != nil {
 					return err
 				}
 			}
 			if op.Node = args[0]; wait {
-				return c.drainAndWait(cmd.Context(), op)
+				return c.drainAndWait(cmd.Context(), op, before.Tasks)
 			}
 			return c.operate(cmd.Context(), op)
 		},
@@ -70,13 +72,15 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 	return cmd
 }
 
-func (c *cli) drainAndWait(ctx context.Context, op api.Operation) error {
+// drainAndWait also waits for the replacements of the tasks that have already moved.
+func (c *cli) drainAndWait(ctx context.Context, op api.Operation, moved []string) error {
 	limited, cancel := c.limit(ctx, waitLimit)
 	defer cancel()
 	node, err := c.daemon().Node(limited, op.Node)
 	if err != nil {
 		return err
 	}
+	node.Tasks = append(node.Tasks, moved...)
 	res, err := c.write(limited, op)
 	if err != nil {
 		return err

@@ -37,8 +37,8 @@ Exit codes: 0 success, 2 error.`,
 }
 
 // moveVolumesOff moves a node's volumes one group at a time, and names those that can never move. A group with a
-// standby switches over instead.
-func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
+// standby switches over instead. It returns the node as it was before.
+func (c *cli) moveVolumesOff(ctx context.Context, name string) (api.NodeInfo, error) {
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	request := c.request
@@ -46,10 +46,10 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 	defer func() { c.request = request }()
 	node, err := c.daemon().Node(ctx, name)
 	if err != nil {
-		return err
+		return node, err
 	}
 	if err := c.switchOverFrom(ctx, node.Name); err != nil {
-		return fmt.Errorf("%s was not drained: %w", node.Name, err)
+		return node, fmt.Errorf("%s was not drained: %w", node.Name, err)
 	}
 	for tried := map[string]bool{}; ; {
 		all, err := c.daemon().Volumes(ctx)
@@ -57,7 +57,7 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 			return v.Node == node.ID && !v.Orphan && !tried[v.Key]
 		})
 		if err != nil || at < 0 {
-			return err
+			return node, err
 		}
 		tried[all[at].Key] = true
 		done, err := c.awaitVolumeOperation(ctx,
@@ -66,7 +66,7 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) error {
 		case api.KindOf(err) == api.Invalid:
 			c.note("WARNING: %v", err)
 		case err != nil:
-			return fmt.Errorf("%s was not drained: %w", node.Name, err)
+			return node, fmt.Errorf("%s was not drained: %w", node.Name, err)
 		default:
 			c.note("%s", describeVolumeResult(done[0]))
 		}
