@@ -244,8 +244,9 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 		message += fmt.Sprintf("; %s will be rescheduled", state.Count(runs, "task"))
 	}
 	if len(data) > 0 {
-		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until you run `gitopsctl volume "+
-			"forget`", state.Count(len(data), "volume"))
+		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until it fails over to a standby "+
+			"copy, you restore it with `gitopsctl volume restore STACK --node-lost`, or you give it up with "+
+			"`gitopsctl volume forget`", state.Count(len(data), "volume"))
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }

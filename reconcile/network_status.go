@@ -151,7 +151,7 @@ func describeOverlayFault(v *state.View, from, to string) state.Reason {
 	cluster, _ := v.Clusters.Get("cluster")
 	detail := "by its task addresses; allow routed traffic between the nodes' address blocks"
 	if kind, port, ok := strings.Cut(cluster.Value.Overlay, " on port "); ok && kind != "routes" {
-		detail = "on " + port + "/udp; open this port in both directions so that their tasks can connect"
+		detail = "on " + port + "/udp; either that machine is down, or this port must be opened in both directions"
 	}
 	message := fmt.Sprintf("%s cannot reach %s %s", v.NodeName(from), v.NodeName(to), detail)
 	return state.Reason{ID: ReasonOverlayUnreachable, Message: message}
