@@ -49,7 +49,7 @@ func (d *decision) relocationHint(stack string, spec *manifest.Service, node str
 		case hint == "":
 			hint = "run `gitopsctl volume move " + vol.Name + " NODE`"
 			if failover := d.failoverCommand(stack, spec, vol); failover != "" {
-				hint += ", or " + failover + ", which uses the standby copy"
+				hint += ", or " + failover + ", which gives up the writes since the last standby copy"
 			}
 		}
 	}

@@ -15,24 +15,25 @@ import (
 )
 
 func (c *cli) failoverCmd() *cobra.Command {
-	var yes bool
+	var yes, switchover bool
 	cmd := &cobra.Command{
 		Use:   "failover STACK/SERVICE[.SLOT]",
 		Short: "Start a service on its standby copy",
-		Long: `Start a service on its standby copy. Services that share its volumes move too.
+		Long: `State how many seconds of writes the standby copy lacks, wait until the old tasks have stopped or
+their leases have expired, and start the service on the copy. Services that share its volumes
+move too. The old node keeps its data aside until you run standby discard.
 
-If the old node works and its last pass succeeded, stop the service, send the last changes, and
-lose no writes. The old data becomes the new standby copy.
-
-Otherwise, state how many seconds of writes the copy lacks, and wait until the old tasks have
-stopped or their leases have expired. The old node keeps its data aside until you run standby
-discard.
+If the old node works, --switchover stops the service, sends the last changes and loses no
+writes. The old data then becomes the new standby copy.
 
 Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl failover shop/db",
+		Example: "  gitopsctl failover shop/db\n  gitopsctl failover shop/db --switchover",
 		Args:    cobra.ExactArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.failOver(cmd.Context(), args[0], yes) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.failOver(cmd.Context(), args[0], yes, switchover)
+		},
 	}
+	cmd.Flags().BoolVar(&switchover, "switchover", false, "take a last pass from the old node, and lose no writes")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }
@@ -167,7 +168,7 @@ func findStandby(all []api.Standby, target string) (api.Standby, error) {
 	return api.Standby{}, fmt.Errorf("each replica of %s has its own data; name one of %s", target, state.ListSome(names))
 }
 
-func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
+func (c *cli) failOver(ctx context.Context, target string, yes, switchover bool) error {
 	stack, service, _ := strings.Cut(target, "/")
 	if stack == "" || service == "" {
 		return api.Invalidf("%q is not STACK/SERVICE", target)
@@ -188,6 +189,7 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	if s.State == api.StandbyMissing || s.State == api.StandbyBlocked {
 		return fmt.Errorf("%s cannot fail over: %s", standbyName(s), s.Problem)
 	}
+	s.Switch = switchover
 	if cost := describeFailover(s); yes {
 		c.note("%s", cost)
 	} else if err := c.ask(ctx, cost, "--yes"); err != nil {
@@ -200,19 +202,20 @@ func (c *cli) failOver(ctx context.Context, target string, yes bool) error {
 	return c.printResult(api.Result{Message: message})
 }
 
-// shouldSwitch reports whether a last pass is likely to succeed.
-func shouldSwitch(s api.Standby) bool { return s.CanSwitch && s.Problem == "" }
-
 // describeFailover states what a failover would cost.
 func describeFailover(s api.Standby) string {
-	if shouldSwitch(s) {
+	if s.Switch {
 		return fmt.Sprintf("%s stops on %s, sends its last changes and starts on %s, which loses no writes",
 			standbyName(s), s.From, s.To)
 	}
 	cost := fmt.Sprintf("starting %s on %s gives up at most %s of writes, those after %s",
 		standbyName(s), s.To, lostSeconds(s), s.Taken.UTC().Format(time.RFC3339))
 	if !s.FromLost && !s.FromMissing {
-		cost += ", and any until it stops; if " + s.From + " works, `gitopsctl volume move` would lose none"
+		lossless := "`gitopsctl volume move`"
+		if s.CanSwitch {
+			lossless = "--switchover"
+		}
+		cost += ", and any until it stops; if " + s.From + " works, " + lossless + " would lose none"
 	}
 	if s.BeforeRestore {
 		cost += "; the copy is from before the last restore, so this UNDOES THE RESTORE"
@@ -229,7 +232,6 @@ func describeUndone(s api.Standby) string {
 
 // runFailover does what describeFailover has stated, and returns the result.
 func (c *cli) runFailover(ctx context.Context, s api.Standby) (string, error) {
-	s.Switch = shouldSwitch(s)
 	ref := api.StandbyRef{ID: s.ID, Taken: s.Taken, UndoRestore: s.BeforeRestore, Switch: s.Switch}
 	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref)); err != nil {
 		return "", err
@@ -249,7 +251,8 @@ func (c *cli) runFailover(ctx context.Context, s api.Standby) (string, error) {
 func (c *cli) switchOverFrom(ctx context.Context, node string) error {
 	all, _ := c.standbys(ctx, "") // an older daemon has none
 	for _, s := range all {
-		if s.From == node && shouldSwitch(s) {
+		if s.From == node && s.CanSwitch && s.Problem == "" { // a last pass is likely to succeed
+			s.Switch = true
 			message, err := c.runFailover(ctx, s)
 			if err != nil {
 				return err

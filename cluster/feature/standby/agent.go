@@ -158,6 +158,11 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 			return ctx.Err()
 		}
 	}
+	if j.sb.Phase == plan.Installing {
+		if err := (replica.Copy{Dir: j.copyDir()}).CheckTaken(j.sb.Failover.Taken); err != nil {
+			return err
+		}
+	}
 	volumes := j.sb.Volumes.Outermost()
 	for i, d := range dirs {
 		switch {

@@ -87,6 +87,24 @@ func (c Copy) Recover() (stamp plan.Copy, err error) {
 	return stamp, nil
 }
 
+// CheckTaken returns an error if the copy is older than a given one, as when another disk has been mounted. Unlike
+// Recover it changes nothing, and accepts a copy whose trees have been moved into place.
+func (c Copy) CheckTaken(taken time.Time) error {
+	raw, err := os.ReadFile(c.file(stampName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // it is deleted after the installation, which itself fails without the trees
+	}
+	var stamp plan.Copy
+	if err := errors.Join(err, json.Unmarshal(raw, &stamp)); err != nil {
+		return err
+	}
+	if stamp.Taken.Before(taken) {
+		return fmt.Errorf("the copy on this disk is from %s, but the failover accepted one from %s; mount the right disk",
+			stamp.Taken.UTC().Format(time.RFC3339), taken.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
 // Adopt moves trees that a stamp describes into the place of a copy that has none yet.
 func (c Copy) Adopt(trees []string, stamp plan.Copy) error {
 	raw, err := json.Marshal(stamp)

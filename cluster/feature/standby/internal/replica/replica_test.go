@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 )
 
@@ -266,4 +267,17 @@ func TestSenderNeedsItsDiskOnlyForALargePause(t *testing.T) {
 	p.source.SpoolDir = usable
 	p.pass()
 	p.expect(describe(p.roots))
+}
+
+func TestOlderCopyIsNotInstalled(t *testing.T) {
+	c, taken := Copy{Dir: filepath.Join(t.TempDir(), "copy")}, time.Unix(100, 0)
+	if err := c.CheckTaken(taken); err != nil {
+		t.Errorf("after an installation: %v", err)
+	}
+	if err := c.Adopt(nil, plan.Copy{Taken: taken}); err != nil {
+		t.Fatal(err)
+	}
+	if same, later := c.CheckTaken(taken), c.CheckTaken(taken.Add(time.Second)); same != nil || later == nil {
+		t.Errorf("got %v for the accepted copy and %v for an older one", same, later)
+	}
 }
