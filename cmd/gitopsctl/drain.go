@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,8 @@ func (c *cli) drainAndWait(ctx context.Context, op api.Operation, moved []string
 			reason(svc.Reason))
 	}
 	for _, s := range progress.unswitched {
-		c.note("WARNING: %s did not switch over to %s: %s", standbyName(s), s.To, s.Failure)
+		c.note("WARNING: %s did not switch over, and its data is still on %s: %s", standbyName(s), s.From,
+			cmp.Or(s.Problem, s.Failure, "see `gitopsctl standby ls`"))
 	}
 	c.note("%s is drained", node.Name)
 	return nil
@@ -154,7 +156,7 @@ type drainProgress struct {
 	pending     []string                  // tasks that have to stop and services that have to start
 	degraded    []reconcile.ServiceStatus // services that waiting will not repair
 	unreachable bool                      // the node cannot confirm that its tasks stopped
-	unswitched  []api.Standby             // whose switchover has failed
+	unswitched  []api.Standby             // whose switchover has failed or is impossible
 }
 
 // addSwitchovers waits for the services that leave a node for their standby copies, and for their old data to become
@@ -164,10 +166,10 @@ func (p *drainProgress) addSwitchovers(all []api.Standby, node string) {
 		isRetiring := s.State == api.StandbyFailedOver && s.Switch && !s.FromLost && len(s.OldData) == 0 && s.Problem == ""
 		switch {
 		case s.From != node:
-		case s.CanSwitch && s.Failure != "":
-			p.unswitched = append(p.unswitched, s)
-		case s.CanSwitch, s.State == api.StandbyFailingOver, isRetiring:
+		case s.CanSwitch && s.Failure == "", s.State == api.StandbyFailingOver, isRetiring:
 			p.pending = append(p.pending, standbyName(s)+" to switch over to "+s.To)
+		case s.State != api.StandbyFailedOver:
+			p.unswitched = append(p.unswitched, s)
 		}
 	}
 }

@@ -189,6 +189,9 @@ func (c *cli) failOver(ctx context.Context, target string, yes, switchover bool)
 	if s.State == api.StandbyMissing || s.State == api.StandbyBlocked {
 		return fmt.Errorf("%s cannot fail over: %s", standbyName(s), s.Problem)
 	}
+	if s.State == api.StandbyFailingOver {
+		return fmt.Errorf("%s is already failing over to %s; see `gitopsctl status %s`", standbyName(s), s.To, s.Stack)
+	}
 	s.Switch = switchover
 	if cost := describeFailover(s); yes {
 		c.note("%s", cost)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 )
 
 // A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart.
@@ -27,7 +28,8 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
 	down = map[string]bool{}
 	for _, concern := range concernsFrom(concerns, api.SeverityWarning) {
-		if concern.IsOutage() && !down[concern.Stack] {
+		isUndone := concern.ID == reconcile.ReasonJobUndone // a part of the deployment may be missing
+		if (concern.IsOutage() || isUndone) && !down[concern.Stack] {
 			down[concern.Stack], deployed[concern.Stack].Reason = true, concern.AsReason()
 		} else {
 			c.note("WARNING: %s", reason(concern.AsReason()))

@@ -36,7 +36,9 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 			control.OnLeader("volume records", runRecorder),
 		},
 		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
-		Notices:    func(v *state.View) []api.Notice { return missingNotices(v, host.Now()) },
+		Notices: func(v *state.View) []api.Notice {
+			return append(missingNotices(v, host.Now()), unreachableNotices(v, host.Now())...)
+		},
 	}
 }
 

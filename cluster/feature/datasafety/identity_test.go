@@ -262,3 +262,15 @@ func TestForgottenVolumeOfARunningTaskIsRecordedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbackDoesNotHideTheWayOutOfALostNode(t *testing.T) {
+	s := newSite(t, state.Format)
+	s.apply(state.Item{state.Set("n1", state.Node{Name: "n1", Gone: &state.Gone{}})})
+	for reason, want := range map[string]int{"task.node-awaited": 0, "task.start": 1} {
+		s.apply(state.Item{state.Set("shop/db", state.Service{Target: "db", Reason: state.Reason{ID: reason}})})
+		got := unreachableNotices(s.View(), reconcile.Now{})
+		if len(got) != want || want > 0 && !strings.Contains(got[0].Action, "gitopsctl volume forget n1/") {
+			t.Errorf("with the reason %s, got %+v", reason, got)
+		}
+	}
+}

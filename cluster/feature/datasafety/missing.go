@@ -48,19 +48,22 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 			n.Severity = api.SeverityCritical // otherwise all are stopped on purpose
 		}
 	}
-	ways := []string{"mount its disk"}
+	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or start without the data with `gitopsctl volume accept " +
+		workflow.Key(vol) + "`"
+	return n
+}
+
+// waysBack lists the commands that bring a volume's data back, each after ", or".
+func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags string) (ways string) {
 	if s := plan.CopyOf(v, vol); s != nil {
-		ways = append(ways, "run `gitopsctl failover "+s.Name()+"` to use the standby copy")
+		ways += ", or run `gitopsctl failover " + s.Name() + "` to use the standby copy"
 	}
 	for _, b := range workflow.Backups(v, now, vol.Stack) {
 		if b.Snapshot != "" && isAmong(vol, b.Volumes) {
-			ways = append(ways, "run `gitopsctl volume restore "+state.ServiceKey(b.Stack, b.Service)+"`")
-			break
+			return ways + ", or run `gitopsctl volume restore " + state.ServiceKey(b.Stack, b.Service) + restoreFlags + "`"
 		}
 	}
-	n.Action = strings.Join(ways, ", or ") + ", or start without the data with `gitopsctl volume accept " +
-		workflow.Key(vol) + "`"
-	return n
+	return ways
 }
 
 func accept(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {

@@ -28,6 +28,7 @@ const (
 	// Images are pulled again at this interval, because unused ones may be pruned.
 	prefetchInterval = 10 * time.Minute
 	prefetchTimeout  = 10 * time.Minute
+	prefetchRetry    = 30 * time.Second
 	// The first retry comes after minRetry, and later ones back off to the standby's interval.
 	minRetry = 2 * time.Second
 )
@@ -60,6 +61,7 @@ func (j *job) puller() *puller {
 // keepCopy pulls a pass at each interval, and after each restore, job and rollout, until ctx ends.
 func (j *job) keepCopy(ctx context.Context) {
 	p := j.puller()
+	var prefetchFailed time.Time
 	for retry := minRetry; ctx.Err() == nil; {
 		began := time.Now()
 		stamp, err := p.update(ctx)
@@ -71,7 +73,12 @@ func (j *job) keepCopy(ctx context.Context) {
 		if ctx.Err() != nil || !j.report(ctx, r) {
 			return
 		}
-		p.prefetch(ctx)
+		if time.Since(prefetchFailed) > prefetchRetry {
+			if err := p.prefetch(ctx); err != nil && ctx.Err() == nil {
+				prefetchFailed = time.Now()
+				p.Logger.Warn("failed to pull an image ahead of a failover", "service", p.sb.Name(), "err", err)
+			}
+		}
 		delay := 24 * time.Hour
 		if err != nil {
 			delay, retry = retry, min(2*retry, delay)
@@ -184,8 +191,8 @@ func (r watchedReader) Read(p []byte) (int, error) {
 	return r.Reader.Read(p)
 }
 
-// prefetch keeps image downloads out of a failover.
-func (p *puller) prefetch(ctx context.Context) {
+// prefetch keeps image downloads out of a failover. One that fails or is interrupted is repeated at the next call.
+func (p *puller) prefetch(ctx context.Context) (failed error) {
 	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
 	defer cancel()
 	v, last := p.View(), p.prefetched
@@ -197,11 +204,12 @@ func (p *puller) prefetch(ctx context.Context) {
 		if p.prefetched[id] = last[id]; time.Since(last[id]) < prefetchInterval {
 			continue
 		}
-		p.prefetched[id] = time.Now()
-		if err := p.Worker.Prefetch(ctx, v, id); err != nil && ctx.Err() == nil {
-			p.Logger.Warn("failed to pull an image ahead of a failover", "task", id, "err", err)
+		err := p.Worker.Prefetch(ctx, v, id)
+		if failed = cmp.Or(failed, err); err == nil {
+			p.prefetched[id] = time.Now()
 		}
 	}
+	return failed
 }
 
 // sendIndex serves the index of a copy to the node with the original, and to nobody else.

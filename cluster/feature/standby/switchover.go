@@ -2,6 +2,7 @@ package standby
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -18,6 +19,11 @@ const startTime = 5 * time.Second
 func (j *job) takeSwitchPass(ctx context.Context, r *plan.Report) (err error) {
 	if j.sb.Phase == plan.Preparing && !control.Until(ctx, j.State, j.sb.CanTakeLastPass) {
 		return ctx.Err()
+	}
+	if j.sb.Phase == plan.CatchingUp { // the service must not be down during a download
+		if err := j.puller().prefetch(ctx); err != nil {
+			return fmt.Errorf("pulling the images: %w", err)
+		}
 	}
 	r.Copy, err = j.puller().update(ctx)
 	return err

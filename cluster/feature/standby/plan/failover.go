@@ -75,9 +75,16 @@ func checkFailover(v *state.View, s *Standby) string {
 		return "it has no complete copy"
 	case taken.Before(s.Failover.Taken):
 		return "its copy is older than the one that was accepted"
+	}
+	return checkHandover(v, s)
+}
+
+// checkHandover is checkFailover for a copy that is complete.
+func checkHandover(v *state.View, s *Standby) string {
+	switch {
 	case reconcile.IsNodeLost(v, s.To):
 		return v.NodeName(s.To) + ", which has the copy, is unreachable"
-	case !isRecorded(v, s.Volumes) || len(workflow.GroupOf(v, s.Volumes[0])) != len(s.Volumes):
+	case s.haveVolumesChanged(v):
 		return "its volumes have changed since the copy was made"
 	}
 	if c := reconcile.FindConflict(v, reconcile.VolumeFailover, s.ID, s.copies()...); c != nil {
@@ -91,6 +98,10 @@ func checkFailover(v *state.View, s *Standby) string {
 		}
 	}
 	return cmp.Or(checkPortable(v, s), s.Volumes.CheckDestination(v, s.To))
+}
+
+func (s *Standby) haveVolumesChanged(v *state.View) bool {
+	return !isRecorded(v, s.Volumes) || len(workflow.GroupOf(v, s.Volumes[0])) != len(s.Volumes)
 }
 
 // checkRestore refuses a copy from before a restore, unless an operator has accepted that.

@@ -34,12 +34,15 @@ func (s *Standby) isOriginalMissing(v *state.View) bool {
 }
 
 // isLastCopy reports whether the copy may be all that is left of a volume that nobody has given up.
-func (s *Standby) isLastCopy(v *state.View) bool {
+func (s *Standby) isLastCopy(v *state.View) bool { return len(s.lastCopies(v)) > 0 }
+
+// lastCopies returns those volumes.
+func (s *Standby) lastCopies(v *state.View) []state.Volume {
 	isLost := reconcile.IsNodeLost(v, s.From())
-	return slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool {
+	return slices.DeleteFunc(slices.Clone(s.Volumes), func(vol state.Volume) bool {
 		e := v.Volumes.Ref(workflow.Key(vol))
 		isWanted := e != nil && (e.Value.Removing == nil || e.Value.Removing.ID != reasonByOperator) // a prune can be reverted
-		return isWanted && (isLost || volumeid.IsMissing(v, vol))
+		return !isWanted || !isLost && !volumeid.IsMissing(v, vol)
 	})
 }
 

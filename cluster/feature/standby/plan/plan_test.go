@@ -309,6 +309,9 @@ func TestCopyOfALostNodeOutlivesOneForgottenVolume(t *testing.T) {
 	w.put(state.Delete[state.Volume]("n1/volume/wal", added))
 	w.after(time.Second)
 	w.expect(Copying, ReasonBlocked)
+	if n := Notices(w.View(), w.now)[0]; !strings.Contains(n.Action, "volume forget n1/volume/pg") {
+		t.Errorf("%+v does not say how to get a new standby", n)
+	}
 }
 
 // on returns the active standby whose copy is on a node. Its ID is empty if there is none.

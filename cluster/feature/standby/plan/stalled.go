@@ -24,13 +24,17 @@ func (s *Standby) stalledNotice(v *state.View) api.Notice {
 			action += ", or restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`"
 		}
 	}
-	var forget []string
-	for _, vol := range s.Volumes.On(s.To) {
-		forget = append(forget, "`gitopsctl volume forget "+workflow.Key(vol)+" --force`")
-	}
-	n := noticef(ReasonHeld, action+", or give up the copy with "+strings.Join(forget, " and "),
+	n := noticef(ReasonHeld, action+", or give up the copy with "+forgetCommands(s.Volumes.On(s.To)),
 		"%s is stopped, because %s cannot put its standby copy in place: %s; the old data is still on %s",
 		s.Name(), to, cause, v.NodeName(s.From()))
 	n.Severity = api.SeverityCritical
 	return n
+}
+
+func forgetCommands(volumes []state.Volume) string {
+	var commands []string
+	for _, vol := range volumes {
+		commands = append(commands, "`gitopsctl volume forget "+workflow.Key(vol)+" --force`")
+	}
+	return strings.Join(commands, " and ")
 }

@@ -50,9 +50,7 @@ func (s *Standby) status(v *state.View, now reconcile.Now) api.Standby {
 	out.FewServers, out.Switch = reconcile.HasFewServers(v), s.Failover.Switch
 	out.CanSwitch = s.Phase == Copying && checkSwitch(v, s) == ""
 	out.FromMissing = s.IsActive() && !out.FromLost && s.isOriginalMissing(v)
-	for _, vol := range s.Volumes {
-		out.Volumes = append(out.Volumes, vol.Name)
-	}
+	out.Volumes = namesOf(s.Volumes)
 	if !s.IsActive() {
 		old, _ := Reports.OnNode(s.From()).Get(v, s.ID)
 		out.Taken, out.Loss, out.OldData = s.Failover.Taken, s.Failover.Loss, old.Value.OldData
@@ -167,6 +165,10 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
 			action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
 		}
+		if kept := s.lastCopies(v); len(kept) > 0 && s.haveVolumesChanged(v) {
+			cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
+			action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
+		}
 		return noticef(ReasonBlocked, action, "%s cannot fail over%s", name, cause)
 	case st.CanSwitch && s.Failure != "" && isDrained(v, s.From()):
 		return noticef(ReasonAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
@@ -210,4 +212,11 @@ func ServerNotices(v *state.View) (all []api.Notice) {
 
 func noticef(id, action, format string, args ...any) api.Notice {
 	return api.Notice{Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}, Action: action}
+}
+
+func namesOf(volumes []state.Volume) (names []string) {
+	for _, vol := range volumes {
+		names = append(names, vol.Name)
+	}
+	return names
 }

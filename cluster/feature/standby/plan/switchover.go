@@ -28,6 +28,11 @@ func isDrained(v *state.View, node string) bool {
 
 // checkSwitch returns why a last pass could not bring the service to the copy, or "".
 func checkSwitch(v *state.View, s *Standby) string {
+	return cmp.Or(checkOriginal(v, s), checkFailover(v, s))
+}
+
+// checkOriginal returns why From cannot send a last pass, or "".
+func checkOriginal(v *state.View, s *Standby) string {
 	switch {
 	case v.Format < state.CausesFormat:
 		return "some nodes run an older version"
@@ -36,7 +41,13 @@ func checkSwitch(v *state.View, s *Standby) string {
 	case s.isOriginalMissing(v):
 		return v.NodeName(s.From()) + " does not find the data"
 	}
-	return checkFailover(v, s)
+	return ""
+}
+
+// awaitsCopy reports whether a switchover lacks only a complete copy, and one is being made.
+func (s *Standby) awaitsCopy(v *state.View) bool {
+	return s.To != "" && s.Copy(v).Taken.IsZero() && s.Progress(v).Failures < maxFailures &&
+		cmp.Or(checkOriginal(v, s), checkHandover(v, s)) == ""
 }
 
 // switchIfDrained begins a switchover if From is drained. It reports whether it has.
@@ -57,7 +68,7 @@ func (p *planner) catchUp(s *Standby) state.Item {
 	isDrain, r := s.Failover.Actor == "", s.Progress(p.v)
 	why := checkSwitch(p.v, s)
 	switch {
-	case isDrain && !isDrained(p.v, s.From()):
+	case isDrain && (!isDrained(p.v, s.From()) || s.awaitsCopy(p.v)):
 		s.Phase, s.Failover = Copying, Failover{}
 	case why != "":
 		return p.abandon(s, why)
@@ -147,7 +158,7 @@ func (s *Standby) defersDrain(v *state.View) bool {
 		return !s.isReadyToStop(v)
 	}
 	hasFailed := s.Failure != "" && isDrained(v, s.From())
-	return s.Phase == Copying && !hasFailed && HasPolicy(v, s.Stack) && checkSwitch(v, s) == ""
+	return s.Phase == Copying && !hasFailed && HasPolicy(v, s.Stack) && (checkSwitch(v, s) == "" || s.awaitsCopy(v))
 }
 
 // syncCovers returns the changes that publish what the standby can do.

@@ -228,3 +228,13 @@ func TestFailoverNamesTheJobsThatItUndoes(t *testing.T) {
 		t.Errorf("the status still shows %q as undone", undone())
 	}
 }
+
+func TestDrainWaitsForACopyThatHasToBeMadeAgain(t *testing.T) {
+	w, id := newDrainedWorld(t)
+	w.reportOn("n2", Report{Error: "the copy is damaged"})
+	w.expectSwitch(id, Copying, true)
+	w.reportOn("n2", Report{Error: "I/O error", Failures: maxFailures})
+	w.expectSwitch(id, Copying, false)
+	w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall}})
+	w.expectSwitch(id, CatchingUp, true)
+}
