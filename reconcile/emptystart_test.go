@@ -67,6 +67,19 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 	}
 }
 
+func TestNameOfAClaimIsNotAPath(t *testing.T) {
+	w := vipWorld(t, state.Format)
+	for _, image := range []string{"web:1", "web:2"} {
+		stacks := mountingStack("anonymous:web/store:/d")
+		c := &stacks[0].Services[0].Containers[0]
+		c.ScratchVolumes, c.Image = true, image
+		w.deployRouted("fleet", stacks)
+	}
+	if waiting := w.view().Sources.Ref("fleet").Value.Waiting; len(waiting) > 0 || w.view().Volumes.Len() != 1 {
+		t.Errorf("with %d volumes, a new image waits for %v", w.view().Volumes.Len(), waiting)
+	}
+}
+
 func TestExternalVolumesSteerPlacement(t *testing.T) {
 	w := vipWorld(t, state.Format)
 	found := func(node string, hasData map[string]bool) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -99,7 +100,8 @@ func (s *serviceRun) gatherSlots(
 // markDisplaced records that a task must leave its node.
 func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *manifest.Service, node *schedule.Node) {
 	why := cmp.Or(s.displacementReason(target, node), s.brokenAffinity(target, node))
-	if why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) {
+	if why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) &&
+		!endpoints.IsIsolated(s.v, s.key) { // a task that loads a dump finishes first
 		if s.displaced == nil {
 			s.displaced = map[string]string{}
 		}

@@ -381,6 +381,7 @@ func (s *Store) Halted() error { return s.fsm.halted() }
 func (s *Store) compact(ctx context.Context, r *raft.Raft) {
 	var retry <-chan time.Time
 	for {
+		seen := s.View().Index // read first, so that an entry that is applied during the check wakes the loop
 		if retry == nil && s.fsm.halted() == nil && s.due(r) {
 			if err := s.snapshot(r); err != nil {
 				s.opts.Logger.Warn("Raft snapshot failed; retrying in a minute", "error", err)
@@ -393,7 +394,7 @@ func (s *Store) compact(ctx context.Context, r *raft.Raft) {
 			return
 		case <-retry:
 			retry = nil
-		case <-s.fsm.changed(s.View().Index):
+		case <-s.fsm.changed(seen):
 		}
 	}
 }
@@ -401,10 +402,10 @@ func (s *Store) compact(ctx context.Context, r *raft.Raft) {
 // due reports whether to take a snapshot. A new log format needs one at once: an older build refuses to start from it,
 // whereas with the log alone it would halt at the first newer entry and run the tasks of that time.
 func (s *Store) due(r *raft.Raft) bool {
-	applied := r.AppliedIndex()
-	if raised := s.fsm.raised.Load(); s.fsm.since.Load() < raised && applied >= raised {
+	if s.fsm.since.Load() < s.fsm.raised.Load() {
 		return true
 	}
+	applied := r.AppliedIndex()
 	return applied-min(s.fsm.since.Load(), applied) >= s.opts.SnapshotEntries || s.fsm.bytes.Load() >= s.opts.SnapshotBytes
 }
 

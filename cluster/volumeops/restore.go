@@ -232,3 +232,26 @@ func (j *job) finishRestore(part workflow.Part) error {
 		return p.finish()
 	})
 }
+
+// handleLostData sets aside or discards the data that this node had when a recovery gave it up.
+func (j *job) handleLostData(ctx context.Context) error {
+	part := j.op.LostPart()
+	if j.op.Phase == workflow.Discarding {
+		return j.eachPlace(part, (*place).discard)
+	}
+	isUnused := func(v *state.View) bool { return !j.op.IsLostDataInUse(v) }
+	if !control.Until(ctx, j.State, isUnused) {
+		return ctx.Err()
+	}
+	found := false
+	err := j.eachPlace(part, func(p *place) (err error) {
+		d := Directory{p: p}
+		if exists(p.path) && !workflow.IsTracked(j.View(), j.ID, p.vol) {
+			err = d.Retire()
+		}
+		found = found || d.Replaced() != ""
+		return err
+	})
+	j.snapshots[0] = workflow.Snapshot{ReplacesNothing: !found}
+	return err
+}

@@ -280,7 +280,7 @@ func (c *cli) awaitFailover(ctx context.Context, s api.Standby) (api.Standby, er
 			return standbyName(o) == standbyName(s) && o.From == s.To
 		}):
 			return s, fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
-		case at < 0: // the record ends at once if there is no old data
+		case at < 0: // the record of a switchover ends at once
 			return s, nil
 		case all[at].State == api.StandbyFailedOver:
 			return all[at], nil

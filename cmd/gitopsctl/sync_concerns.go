@@ -28,7 +28,7 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
 	down = map[string]bool{}
 	for _, concern := range concernsFrom(concerns, api.SeverityWarning) {
-		isUndone := concern.ID == reconcile.ReasonJobUndone // a part of the deployment may be missing
+		isUndone := concern.Reason == reconcile.ReasonJobUndone // a part of the deployment may be missing
 		if (concern.IsOutage() || isUndone) && !down[concern.Stack] {
 			down[concern.Stack], deployed[concern.Stack].Reason = true, concern.AsReason()
 		} else {

@@ -82,7 +82,7 @@ func Services(v *state.View, o Observer) []Service {
 
 // Find returns one service. Its Manifest is nil if the service does not exist.
 func Find(v *state.View, o Observer, key string) Service {
-	s := Service{Key: key, IsIsolated: isIsolated(v, key)}
+	s := Service{Key: key, IsIsolated: IsIsolated(v, key)}
 	if e := v.Services.Ref(key); e != nil {
 		s.Service, s.Manifest = &e.Value, specOf(v, e.Value.Target)
 	} else {

@@ -7,8 +7,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// isIsolated reports whether a hold isolates the stack of a service.
-func isIsolated(v *state.View, key string) bool {
+// IsIsolated reports whether a hold isolates the stack of a service.
+func IsIsolated(v *state.View, key string) bool {
 	if v.Records.Len() == 0 {
 		return false
 	}

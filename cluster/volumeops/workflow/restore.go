@@ -211,3 +211,28 @@ func expectData(v *state.View, volumes Group) (item state.Item) {
 	}
 	return item
 }
+
+// checkLoadable returns why no task can load a dump of the operation, or "". A drain spares a task that exists.
+func checkLoadable(v *state.View, op *Operation) string {
+	for _, part := range op.Parts {
+		if op.Kind != Restore || !part.Snapshot.Dump || op.Phase == Queued {
+			continue
+		}
+		isApart := func(other Part) bool {
+			return other.Service == part.Service && other.Slot == part.Slot && other.Replica == part.Replica &&
+				other.Node != part.Node
+		}
+		if at := slices.IndexFunc(op.Parts, isApart); at >= 0 {
+			return "the volumes of " + part.Service + " are on several nodes; run `gitopsctl volume move " +
+				Key(op.Parts[at].Volumes[0]) + " " + nodeName(v, part.Node) + "` first"
+		}
+		hasTask := false
+		for _, e := range v.TasksOf(state.ServiceKey(op.Stack, part.Service)) {
+			hasTask = hasTask || op.Phase == Loading && e.Value.Node == part.Node && e.Value.Desired != state.DesiredStop
+		}
+		if n, _ := v.Nodes.Get(part.Node); n.Value.Availability == state.Drained && !hasTask {
+			return n.Value.Name + " is drained, so no task can load the dump; run `gitopsctl node resume " + n.Value.Name + "`"
+		}
+	}
+	return ""
+}

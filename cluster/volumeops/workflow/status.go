@@ -123,7 +123,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return append(notices, strandedNotices(v)...)
+	return slices.Concat(notices, strandedNotices(v), retiredNotices(v))
 }
 
 // doubts describes what is wrong with backups that succeeded.

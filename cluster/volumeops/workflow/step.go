@@ -41,6 +41,9 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 	for i, e := range p.all {
 		if e.Value.Phase != Done {
 			p.advance(e, i)
+		} else if op := e.Value; op.canRetire(v) {
+			op.Phase, op.Since = Retiring, now.Log
+			p.items = append(p.items, state.Item{Operations.Put(op.ID, e.Version, op)})
 		}
 	}
 	for _, stack := range stacks {
@@ -137,7 +140,7 @@ func (p *planner) findFailure(op *Operation) string {
 			return "volume " + vol.Name + " is no longer on " + nodeName(p.v, vol.Node)
 		}
 	}
-	return p.checkDeadlines(op)
+	return cmp.Or(checkLoadable(p.v, op), p.checkDeadlines(op))
 }
 
 func (p *planner) checkDeadlines(op *Operation) string {
@@ -195,7 +198,11 @@ func (op *Operation) blocker(v *state.View, all []state.Entry[Operation], positi
 // waitsFor reports whether an earlier operation must end first. Those of one stack run in order, and
 // a node runs one scheduled backup per repository.
 func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
-	if earlier.Phase == Done || earlier.Phase == Discarding {
+	if earlier.Unretired && earlier.IsDecided() && IsReachable(v, earlier.lostNode()) &&
+		reconcile.SharesCopy(op.copies(), earlier.Lost) {
+		return true // it would take that data for its own old data
+	}
+	if earlier.Phase == Done || earlier.Phase == Discarding || earlier.Phase == Retiring {
 		return false
 	}
 	if len(earlier.strandedOn(v)) > 0 {
@@ -250,6 +257,8 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 		if starting, failed := unreadyServices(p.v, op); len(starting)+len(failed) > 0 {
 			op.Warning = append(failed, starting...)[0] + " is not ready; see `gitopsctl status`"
 		}
+	case Retiring:
+		op.noteRetired(p.v, warning)
 	case Discarding:
 		op.OldData, op.Warning = warning != "", warning
 		item = deleteReports(p.v, op) // so that the phase can be repeated
@@ -344,6 +353,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	}
 	replaces := slices.ContainsFunc(op.Parts, func(p Part) bool { return !p.Snapshot.ReplacesNothing })
 	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move) && replaces
+	op.Unretired = op.Error == "" && len(op.Lost) > 0 && p.v.Format >= state.CausesFormat
 	for _, part := range op.Parts {
 		if op.Error == "" {
 			op.Warning = cmp.Or(op.Warning, part.Snapshot.Suspect)
@@ -362,7 +372,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 }
 
 func deleteReports(v *state.View, op *Operation) (item state.Item) {
-	for _, node := range op.Nodes() {
+	for _, node := range op.withLostNode() {
 		if e, _ := Reports.OnNode(node).Get(v, op.ID); e.Version > 0 {
 			item = append(item, Reports.OnNode(node).Delete(op.ID, e.Version))
 		}
@@ -375,7 +385,7 @@ func (p *planner) collectOperations() {
 	finished := map[string]int{}
 	for _, e := range slices.Backward(p.all) {
 		op, keep := &e.Value, maxKeep
-		if op.Phase != Done || op.OldData {
+		if op.Phase != Done || op.OldData || op.Unretired && p.v.Nodes.Ref(op.lostNode()) != nil {
 			continue
 		}
 		if finished[op.Stack]++; finished[op.Stack] > keepFinished {

@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -68,6 +69,42 @@ func TestReturningNodeUndoesItsRestoreBeforeAnyStart(t *testing.T) {
 		reverted, started := slices.Index(w.trace, "reverting"), slices.Index(w.trace, "db:1")
 		if reverted < 0 || started < reverted || w.operation(id).Phase != Done {
 			t.Errorf("the restore is %s after %v", w.operation(id).Phase, w.trace)
+		}
+	}
+}
+
+func TestNodeThatReturnsAfterARecoverySetsItsDataAside(t *testing.T) {
+	w, _ := loseDuringRestore(t, Preparing)
+	w.recover()
+	id := w.last().ID
+	w.run(2 * maxKeep)
+	w.setGone("n1", nil)
+	w.hangs = Retiring
+	w.run(0)
+	move, err := PlanMove(w.view(), w.now, "n2/volume/shop_data", "n1")
+	w.must(err)
+	if w.start(move); w.last().Phase != Queued {
+		t.Errorf("a move to n1 is %s before n1 has set its data aside", w.last().Phase)
+	}
+	w.hangs = ""
+	w.run(0)
+	isNamed := func(n api.Notice) bool { return n.ID == ReasonRetired && strings.Contains(n.Action, "discard "+id) }
+	if op := w.operation(id); !op.OldData || op.Phase != Done || !slices.ContainsFunc(Notices(w.view(), w.now), isNamed) {
+		t.Errorf("the recovery is %+v, with the notices %v", op, Notices(w.view(), w.now))
+	}
+	w.expectVolumes("n1/volume/shop_data")
+}
+
+func TestDrainDoesNotStallARestore(t *testing.T) {
+	for phase, succeeds := range map[Phase]bool{Swapping: false, Loading: true} {
+		w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump}, shop)
+		w.hangs = phase
+		w.start(Operation{Kind: Restore, Trigger: Manual})
+		w.setNode(1, state.Drained)
+		w.run(0)
+		w.hangs = ""
+		if w.run(0); w.last().Phase != Done && w.last().Phase != Starting || (w.last().Error == "") != succeeds {
+			t.Errorf("after a drain while it was %s, the restore is %s: %s", phase, w.last().Phase, w.last().Error)
 		}
 	}
 }

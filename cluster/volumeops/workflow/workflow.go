@@ -47,6 +47,7 @@ const (
 	ReasonAbsent    = "backup.snapshot-missing"
 	ReasonRollback  = "volume.rollback-failed"
 	ReasonStranded  = "volume.restore-stranded"
+	ReasonRetired   = "volume.old-data"
 )
 
 // Kind is what an operation does.
@@ -89,6 +90,7 @@ const (
 	Cleaning     Phase = "cleaning"
 	Starting     Phase = "starting"
 	Done         Phase = "done"
+	Retiring     Phase = "retiring" // the lost node of a recovery has returned, and sets its data aside
 	Discarding   Phase = "discarding"
 )
 
@@ -147,6 +149,10 @@ type Operation struct {
 	Error    string        `json:"error,omitempty"`
 	Warning  string        `json:"warning,omitempty"`
 	OldData  bool          `json:"oldData,omitempty"`
+	// Unretired is set from the success of a recovery until its lost node has looked for its data. Retired is set if
+	// that node has set some aside.
+	Unretired bool `json:"unretired,omitempty"`
+	Retired   bool `json:"retired,omitempty"`
 }
 
 // Report is a node's progress in one phase.
@@ -184,7 +190,7 @@ func sorted(v *state.View, kind state.Records[Operation], prefix string) (all []
 
 // IsDecided reports whether the operation has succeeded or failed, and holds nothing any more.
 func (op *Operation) IsDecided() bool {
-	return slices.Contains([]Phase{Cleaning, Starting, Done, Discarding}, op.Phase)
+	return slices.Contains([]Phase{Cleaning, Starting, Done, Retiring, Discarding}, op.Phase)
 }
 
 // Nodes returns the nodes that take part in the operation.
@@ -207,7 +213,14 @@ func (op *Operation) Workers() []string {
 			return []string{op.To}
 		}
 		return op.Nodes()
-	case Snapshotting, Swapping, Loading, Reverting, Cleaning, Discarding:
+	case Snapshotting, Swapping, Loading, Reverting, Cleaning:
+		return op.Nodes()
+	case Retiring:
+		return []string{op.lostNode()}
+	case Discarding:
+		if op.Retired {
+			return op.withLostNode()
+		}
 		return op.Nodes()
 	default:
 		return nil
@@ -299,6 +312,8 @@ func (op *Operation) Summary(v *state.View) string {
 		return what + " to " + nodeName(v, op.To)
 	case op.Rehearse:
 		return "rehearsed restore of " + strings.Join(names, ", ")
+	case op.Retired:
+		return what + " that was on " + nodeName(v, op.lostNode())
 	case len(op.Lost) > 0:
 		return what + " on " + nodeName(v, op.Parts[0].Node)
 	case op.Rollback != nil:

@@ -112,6 +112,9 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 			out = append(out, writtenMount{m, state.Volume{Kind: m.Kind, Name: m.Source, Stack: user.Stack}})
 		}
 	}
+	if c.ScratchVolumes { // the image's volumes keep nothing, and the names of its claims are no paths
+		return out
+	}
 	prefix := SlotVolumes(user.Stack, c.Name, 1)
 	key := Key(manifest.MountAnonymous, prefix)
 	for _, node := range l.copiesOf(key) {

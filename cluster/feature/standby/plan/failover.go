@@ -171,7 +171,7 @@ func (p *planner) decide(s *Standby) state.Item {
 		return p.abandon(s, why)
 	}
 	if stopped, _ := p.haveStopped(s); !stopped || !s.Progress(p.v).Done {
-		return nil
+		return stopUnlisted(p.v, s)
 	}
 	item := s.Volumes.Reassign(p.v, s.To)
 	if n, ok := p.v.Nodes.Get(s.From()); ok { // the entry fails if the node has come back and may have a new lease
@@ -198,6 +198,21 @@ func (p *planner) decide(s *Standby) state.Item {
 	s.Failover.Loss, s.Failover.UndoRestore = manifest.Duration(s.Loss(p.v, p.now)), s.isBeforeRestore(p.v)
 	s.Failover.UndoneJobs = describeRuns(undone)
 	return slices.Concat(item, markUndone(p.v, s, undone), p.event(s, ReasonFailedOver, "%s", describeFailover(p.v, s)))
+}
+
+// stopUnlisted returns the changes that stop the users of the volumes that are no longer in Git, which no hold does.
+// Their pruning may be waiting for the service that is to fail over.
+func stopUnlisted(v *state.View, s *Standby) (item state.Item) {
+	for _, id := range s.Volumes.Tasks(v) {
+		t, _ := v.Tasks.Get(id)
+		isListed := appliedRelease(v, t.Value.Stack).Services[t.Value.Service] != ""
+		if !isListed && !s.Failover.FromLost && t.Value.Desired != state.DesiredStop {
+			t.Value.Desired = state.DesiredStop
+			t.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "stopped for the failover of " + s.Name()}
+			item = append(item, state.Put(id, t.Version, t.Value))
+		}
+	}
+	return item
 }
 
 // abandon ends an undecided failover, and returns its event.

@@ -142,6 +142,9 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		return api.Notice{}
 	case s.Phase == Retiring:
 		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
+	case s.Phase == Retired && len(st.OldData) == 0:
+		return noticef(ReasonFailedOver, "to end this warning, run `gitopsctl standby discard "+s.ID+"`",
+			"%s; %s did not find the old data, which is at the volume's path if its disk returns", describeFailover(v, s), st.From)
 	case s.Phase == Retired:
 		return noticef(ReasonFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
 			"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))

@@ -124,7 +124,8 @@ func (p *planner) advance(e state.Entry[Standby], want *Standby) {
 		}
 	case Retiring, Retired:
 		old, _ := Reports.OnNode(s.From()).Get(p.v, s.ID)
-		if p.v.Nodes.Ref(s.From()) == nil || s.Phase == Retiring && isOver && len(old.Value.OldData) == 0 {
+		isReused := s.Phase == Retiring && isOver && s.Failover.Switch && len(old.Value.OldData) == 0
+		if p.v.Nodes.Ref(s.From()) == nil || isReused { // a loss stays on record even if no old data was found
 			s.Phase = ""
 		} else if isOver {
 			s.Phase = Retired
