@@ -96,7 +96,7 @@ func TestRecoveryStartsTheServiceOnlyOnRestoredData(t *testing.T) {
 		}
 		w.setGone("n1", nil)
 		w.run(0)
-		w.expect("", reconcile.Healthy)
+		w.expect("retiring", reconcile.Healthy)
 	}
 }
 
