@@ -80,7 +80,7 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 	for i := range st.Services {
 		for _, m := range data.LocalMounts(st, &st.Services[i]) {
 			isShown := m.Kind == manifest.MountVolume || m.Kind == manifest.MountData
-			if isShown && !slices.ContainsFunc(locator.ExistingKeys(st.Name, m), locator.IsIntact) {
+			if isShown && !hasFoundData(a.v, st, m) && !slices.ContainsFunc(locator.ExistingKeys(st.Name, m), locator.IsIntact) {
 				add(m.Kind, VolumeName(st.Name, "", 0, m), NoteStartsEmpty)
 			}
 		}

@@ -123,11 +123,12 @@ func standbyTable(all []api.Standby) *table {
 		} else if s.Automatic {
 			mode = "automatic"
 		}
-		if s.State == api.StandbyFailingOver && s.Switch {
+		switch {
+		case s.State == api.StandbyFailingOver && s.Switch:
 			result.text = "switching over"
-		} else if s.State == api.StandbyCurrent && s.Problem == "" {
+		case s.State == api.StandbyCurrent && s.Problem == "":
 			result.style = good
-		} else if s.State == api.StandbyCurrent {
+		case s.State == api.StandbyCurrent:
 			result.text = "last pass failed"
 		}
 		t.add(s.ID, text(standbyName(s)), text(s.From), text(s.To), text(age), text(mode), result,

@@ -112,9 +112,12 @@ func (p *puller) isOriginalBusy() bool {
 // update runs one pass, and returns what the copy holds afterward.
 func (p *puller) update(ctx context.Context) (plan.Copy, error) {
 	v := p.View()
-	e, _ := plan.Standbys.Get(v, p.sb.ID)
+	e, exists := plan.Standbys.Get(v, p.sb.ID)
+	if !exists {
+		e.Value = p.sb
+	}
 	p.restored, p.began = e.Value.LastRestore(v), v.At
-	if last := p.sb.LastChange(v); last.After(p.began) {
+	if last := e.Value.LastChange(v); last.After(p.began) {
 		p.began = last
 	}
 	c, err := p.openCopy()

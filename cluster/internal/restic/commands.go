@@ -37,7 +37,7 @@ type message struct {
 type diagnostics []string
 
 // terminalCode matches the escape sequences that restic prints even without a terminal.
-var terminalCode = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
+var terminalCode = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)
 
 // add returns the text of the line.
 func (d *diagnostics) add(line []byte) string {

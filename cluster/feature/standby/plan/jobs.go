@@ -29,10 +29,10 @@ func jobRuns(v *state.View, stacks []string) (runs []state.Task) {
 	return runs
 }
 
-// LastChange returns the log time at which a job or a rollout last ended in a stack that uses the data. A copy from
-// before that time needs a pass at once.
+// LastChange returns the log time at which a job or a rollout last ended in a stack that uses the data, or at
+// which the copy became unwanted. A copy from before that time needs a pass at once.
 func (s *Standby) LastChange(v *state.View) time.Time {
-	stacks, ends := s.stacks(v), []time.Time{{}}
+	stacks, ends := s.stacks(v), []time.Time{s.Unwanted}
 	for _, stack := range stacks {
 		e, _ := v.Stacks.Get(stack)
 		ends = append(ends, e.Value.Outcome.Ended)

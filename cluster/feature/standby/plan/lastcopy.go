@@ -16,6 +16,9 @@ import (
 // reasonByOperator is why `volume rm`, which has asked about the last copy, deletes a volume.
 const reasonByOperator = "person"
 
+// confirmTimeout is how long an unwanted copy is kept if passes fail although From is not lost and has its data.
+const confirmTimeout = 10 * time.Minute
+
 // CopyOf returns a standby that has a complete copy of a volume, or nil.
 func CopyOf(v *state.View, vol state.Volume) *Standby {
 	for _, e := range Standbys.All(v) {
@@ -40,10 +43,29 @@ func (s *Standby) isLastCopy(v *state.View) bool { return len(s.lastCopies(v)) >
 func (s *Standby) lastCopies(v *state.View) []state.Volume {
 	isLost := reconcile.IsNodeLost(v, s.From())
 	return slices.DeleteFunc(slices.Clone(s.Volumes), func(vol state.Volume) bool {
-		e := v.Volumes.Ref(workflow.Key(vol))
-		isWanted := e != nil && (e.Value.Removing == nil || e.Value.Removing.ID != reasonByOperator) // a prune can be reverted
-		return !isWanted || !isLost && !volumeid.IsMissing(v, vol)
+		return !isKept(v, vol) || !isLost && !volumeid.IsMissing(v, vol)
 	})
+}
+
+// isKept reports whether nobody has given a volume up. A prune can be reverted, so it does not count.
+func isKept(v *state.View, vol state.Volume) bool {
+	e := v.Volumes.Ref(workflow.Key(vol))
+	return e != nil && (e.Value.Removing == nil || e.Value.Removing.ID != reasonByOperator)
+}
+
+// isDispensable reports whether a copy that no stack asks for may be deleted. From may have failed without anyone
+// knowing yet, so that takes one more pass, which proves that the original is there.
+func (p *planner) isDispensable(s *Standby) bool {
+	last := s.Copy(p.v)
+	if p.v.Format < state.CausesFormat || last.Taken.IsZero() || reconcile.IsNodeLost(p.v, s.To) ||
+		!slices.ContainsFunc(s.Volumes, func(vol state.Volume) bool { return isKept(p.v, vol) }) {
+		return true
+	}
+	if s.Unwanted.IsZero() {
+		s.Unwanted = p.now.Log
+		return false
+	}
+	return !last.Began.Before(s.Unwanted) || p.hasPassed(s.Unwanted.Add(confirmTimeout))
 }
 
 // GuardLastCopy refuses an operation that gives up a volume, and with it the last reachable copy, unless the operation

@@ -68,6 +68,9 @@ type Standby struct {
 	// Restored remembers [Standby.LastRestore] after the record of that operation is deleted.
 	Restored time.Time `json:"restored,omitzero"`
 
+	// Unwanted is the log time since which no stack asks for the copy, while the original seems to be intact.
+	Unwanted time.Time `json:"unwanted,omitzero"`
+
 	// Replaces is the ID of the standby whose copy is dropped when this one has its own.
 	Replaces string `json:"replaces,omitempty"`
 	// Full lists the nodes on which a successor found no room.

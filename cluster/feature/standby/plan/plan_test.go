@@ -168,6 +168,26 @@ func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
 	}
 }
 
+func TestCopyIsDroppedOnlyAfterAPassHasFoundTheOriginal(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.after(time.Second)
+	w.after(time.Minute) // n1 is off, but not declared gone
+	if s := w.standby(); s.Phase != Copying || s.LastChange(w.View()).IsZero() {
+		t.Fatalf("got %+v, want a copy that asks for a pass", s)
+	}
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(2 * confirmTimeout)
+	w.setGone(nil)
+	w.after(time.Second)
+	if s := w.standby(); s.Phase != Copying {
+		t.Fatalf("the copy is %s before n1 has shown its data", s.Phase)
+	}
+	if w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall, Began: w.now.Log}}); w.standby().Phase != Dropping {
+		t.Errorf("the copy is %s after a pass", w.standby().Phase)
+	}
+}
+
 // restore records a finished restore of the database.
 func (w *world) restore(failure string) {
 	w.after(time.Second)

@@ -159,6 +159,9 @@ func (p *planner) maintain(s, want *Standby) {
 	if want != nil {
 		s.Stack, s.Service, s.Policy = want.Stack, want.Service, want.Policy
 	}
+	if want != nil || s.isLastCopy(p.v) {
+		s.Unwanted = time.Time{}
+	}
 	p.noteStop(s)
 	switch {
 	case p.isSuperseded(s):
@@ -169,7 +172,9 @@ func (p *planner) maintain(s, want *Standby) {
 			s.Phase, s.Failover = Preparing, Failover{FromLost: true}
 		}
 	case want == nil:
-		s.Phase = Dropping
+		if p.isDispensable(s) {
+			s.Phase = Dropping
+		}
 	case s.To == "":
 		s.To, _ = chooseNode(p.v, s)
 	case !p.switchIfDrained(s):
