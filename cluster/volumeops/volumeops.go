@@ -86,6 +86,7 @@ type watcher struct {
 	seen   uint64
 	stacks map[string]bool // with backup policies
 	active bool            // an operation is in progress
+	awaits bool            // a recovery waits for its lost node
 }
 
 // observe reports whether the changes up to a view call for a step.
@@ -104,10 +105,13 @@ func (w *watcher) observe(v *state.View) bool {
 		}
 	}
 	if workflow.Operations.Changed(v, w.seen) {
+		due, w.active, w.awaits = true, false, false
+		for _, e := range workflow.Operations.All(v) {
+			w.active, w.awaits = w.active || e.Value.Phase != workflow.Done, w.awaits || e.Value.Unretired
+		}
+	}
+	if nodes, _ := v.Since(w.seen, "nodes"); w.awaits && len(nodes) > 0 {
 		due = true
-		w.active = slices.ContainsFunc(workflow.All(v), func(e state.Entry[workflow.Operation]) bool {
-			return e.Value.Phase != workflow.Done
-		})
 	}
 	requested := state.FinalSnapshots.Changed(v, w.seen) || state.PendingImages.Changed(v, w.seen)
 	due = due || w.active || requested
