@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"fmt"
+	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -22,6 +24,8 @@ import (
 const (
 	maxOtherPorts  = 32    // reported in addition to those of a task's entrances
 	firstEphemeral = 32768 // from here on, ports come and go
+	// recountLimit is how long an unchanged number of sockets is taken to mean the same sockets.
+	recountLimit = 5 * time.Second
 )
 
 // socketWatch follows the sockets of one attempt of a task.
@@ -87,6 +91,7 @@ func (w *Worker) watchSockets(
 	ctx context.Context, group *sync.WaitGroup, pid int, needed []string, onlyNeeded bool,
 ) *socketWatch {
 	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
+	counts, read := countSockets(dir), time.Now()
 	last := readSockets(dir, needed, onlyNeeded)
 	ctx, stop := context.WithCancel(ctx)
 	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
@@ -97,6 +102,11 @@ func (w *Worker) watchSockets(
 				return
 			case <-time.After(socketPollDelay(time.Since(changed), needed, last)):
 			}
+			current := countSockets(dir)
+			if len(current) > 0 && maps.Equal(current, counts) && time.Since(read) < recountLimit {
+				continue
+			}
+			counts, read = current, time.Now()
 			// A process that has exited has no tables, which is no evidence about its sockets.
 			if now := readSockets(dir, needed, onlyNeeded); now != nil && !reflect.DeepEqual(now, last) {
 				last, changed = now, time.Now()
@@ -125,10 +135,16 @@ func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
 	if slices.ContainsFunc(needed, func(port string) bool { return strings.HasSuffix(port, "/udp") }) {
 		protocols = append(protocols, "udp")
 	}
+	counts := countSockets(dir)
+	read := func(table string) []netip.AddrPort {
+		if counts[table] == "0" {
+			return nil
+		}
+		return listeners(filepath.Join(dir, table))
+	}
 	var open, loopback, otherOpen, otherLoopback []string
 	for _, protocol := range protocols {
-		table := filepath.Join(dir, protocol)
-		for _, at := range slices.Concat(listeners(table), listeners(table+"6")) {
+		for _, at := range slices.Concat(read(protocol), read(protocol+"6")) {
 			port := fmt.Sprintf("%d/%s", at.Port(), protocol)
 			switch isNeeded := slices.Contains(needed, port); {
 			case isNeeded && at.Addr().IsLoopback():
@@ -149,6 +165,21 @@ func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
 	open, loopback = withSome(open, otherOpen), withSome(loopback, otherLoopback)
 	loopback = slices.DeleteFunc(loopback, func(port string) bool { return slices.Contains(open, port) })
 	return &state.Sockets{Open: open, Loopback: sortedSet(loopback)}
+}
+
+// countSockets returns the number of sockets in each table of a /proc/PID/net directory, if it is known. That is
+// cheap, whereas reading a TCP table walks the connection hash table of the whole machine.
+func countSockets(dir string) map[string]string {
+	counts := map[string]string{}
+	for _, name := range []string{"sockstat", "sockstat6"} {
+		text, _ := os.ReadFile(filepath.Join(dir, name))
+		for line := range strings.Lines(string(text)) {
+			if f := strings.Fields(line); len(f) >= 3 && f[1] == "inuse" {
+				counts[strings.ToLower(strings.TrimSuffix(f[0], ":"))] = f[2]
+			}
+		}
+	}
+	return counts
 }
 
 // withSome returns the needed ports and at most maxOtherPorts of the others.

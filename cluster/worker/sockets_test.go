@@ -37,4 +37,10 @@ func TestReadSockets(t *testing.T) {
 			t.Errorf("%v: got %s, want %s", c.needed, got, c.want)
 		}
 	}
+	if err := os.WriteFile(filepath.Join(dir, "sockstat6"), []byte("TCP6: inuse 0\nUDP6: inuse 1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(readSockets(dir, nil, false)); got != "&{[80/tcp 9090/tcp] [81/tcp 82/tcp]}" {
+		t.Errorf("got %s, although the IPv6 table is counted as empty", got)
+	}
 }
