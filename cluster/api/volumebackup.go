@@ -112,7 +112,8 @@ type RepositoryName struct {
 type PreparedRepository struct {
 	Created bool `json:"created"`
 	// Absent maps the last snapshots that were stored under this name, and that the repository lacks, to their services.
-	Absent map[string]string `json:"absent,omitempty"`
+	// It is a pointer because released programs may compare values of this type.
+	Absent *map[string]string `json:"absent,omitempty"`
 }
 
 var sftpAddress = regexp.MustCompile(`^sftp:(//)?\w[\w.-]*@[\w\[][^\s@]*$`)

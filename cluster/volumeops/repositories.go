@@ -101,10 +101,12 @@ func (s *service) prepareRepository(
 	if out.Created, err = repo.Prepare(ctx); err != nil {
 		return out, api.Conflictf("%v", err)
 	}
-	if v := s.View(); v.Format >= state.CausesFormat { // an older leader would reject the result
-		out.Absent = workflow.ExpectedSnapshots(v, in.Repository, s.ID)
+	v := s.View()
+	absent := workflow.ExpectedSnapshots(v, in.Repository, s.ID)
+	if len(absent) == 0 || v.Format < state.CausesFormat { // an older leader would reject the result
+		return out, nil
 	}
-	if out.Created || len(out.Absent) == 0 {
+	if out.Absent = &absent; out.Created {
 		return out, nil
 	}
 	found, err := repo.AllSnapshots(ctx)
@@ -112,7 +114,7 @@ func (s *service) prepareRepository(
 		return out, api.Conflictf("%v", err)
 	}
 	for _, snapshot := range found {
-		delete(out.Absent, snapshot.ID)
+		delete(absent, snapshot.ID)
 	}
 	return out, nil
 }

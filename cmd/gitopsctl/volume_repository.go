@@ -89,8 +89,9 @@ func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error 
 	if prepared.Created {
 		c.note("created an empty repository at %s", spec.URL)
 	}
-	if spec.AbsentSnapshots = state.Keys(prepared.Absent); len(prepared.Absent) > 0 {
-		services := slices.Compact(slices.Sorted(maps.Values(prepared.Absent)))
+	if prepared.Absent != nil && len(*prepared.Absent) > 0 {
+		spec.AbsentSnapshots = state.Keys(*prepared.Absent)
+		services := slices.Compact(slices.Sorted(maps.Values(*prepared.Absent)))
 		c.note("warning: this replaces a repository that has snapshots; %s lacks the last one of %s. If its disk is "+
 			"not mounted, mount it and run this command again", spec.URL, state.ListSome(services))
 	}
