@@ -159,7 +159,7 @@ func undoTakeover(v *state.View, op *Operation) state.Item {
 	taken := slices.DeleteFunc(onNode(op.Lost, op.Parts[0].Node), func(vol state.Volume) bool {
 		return v.Volumes.Ref(Key(vol)) == nil || v.Volumes.Ref(state.VolumeKey(from, vol.Kind, vol.Name)) != nil
 	})
-	return reassignVolumes(v, asMove(taken, from))
+	return append(reassignVolumes(v, asMove(taken, from)), expectData(v, onNode(taken, from))...) // its disk may be gone
 }
 
 // recoveryHint names the recovery after an ordinary restore has found its node unreachable.

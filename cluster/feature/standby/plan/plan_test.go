@@ -188,6 +188,13 @@ func TestCopyIsDroppedOnlyAfterAPassHasFoundTheOriginal(t *testing.T) {
 	}
 }
 
+func TestUnwantedStandbyWithoutACopyIsDropped(t *testing.T) {
+	w := newWorld(t)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Dropping, "")
+}
+
 // restore records a finished restore of the database.
 func (w *world) restore(failure string) {
 	w.after(time.Second)

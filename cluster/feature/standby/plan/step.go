@@ -166,6 +166,8 @@ func (p *planner) maintain(s, want *Standby) {
 	switch {
 	case p.isSuperseded(s):
 		s.Phase = Dropping
+	case want == nil && s.Copy(p.v).Taken.IsZero() && s.Reverses == "": // it has nothing, and would block a new standby
+		s.Phase = Dropping
 	case s.isLastCopy(p.v): // it stays even if Git no longer asks for it
 		if isLost && want != nil && s.Policy.Automatic && checkAutomatic(p.v, p.now, s) == "" &&
 			(s.Failure == "" || p.hasPassed(s.Since.Add(retryDelay))) {
