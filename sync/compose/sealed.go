@@ -1,8 +1,10 @@
 package compose
 
 import (
+	"slices"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
@@ -51,6 +53,26 @@ func isSealable(keys []string) bool {
 	return false
 }
 
+// isVariableName reports whether a placeholder comes before the = in an item of an environment list.
+func isVariableName(keys []string, text, placeholder string) bool {
+	name, _, _ := strings.Cut(text, "=")
+	return slices.Equal(keys[len(keys)-2:], []string{"environment", "[]"}) && strings.Contains(name, placeholder)
+}
+
+// isCommandLine reports whether Compose splits the sealable text at keys into words.
+func isCommandLine(keys []string) bool {
+	last := keys[len(keys)-1]
+	return (last == "command" || last == "entrypoint") && keys[len(keys)-2] != "environment"
+}
+
+// addsWords reports whether a command line has more words with the real value of a placeholder.
+func (s *scanner) addsWords(line, placeholder string) bool {
+	var sealed, revealed types.ShellCommand
+	return sealed.DecodeMapstructure(line) == nil &&
+		revealed.DecodeMapstructure(strings.ReplaceAll(line, placeholder, s.Sealed.Value(placeholder))) == nil &&
+		len(revealed) > len(sealed)
+}
+
 // checkSealed reports whether a file uses sealed values only where they can stay sealed.
 func (s *scanner) checkSealed(u *unit) bool {
 	before := s.Errors
@@ -63,6 +85,12 @@ func (s *scanner) checkSealed(u *unit) bool {
 			switch field := strings.ReplaceAll(strings.Join(keys, "."), ".[]", ""); {
 			case !isSealable(keys):
 				s.RefuseSealed(placeholder, field, u.pos(n))
+			case isVariableName(keys, u.text(n), placeholder):
+				s.RefuseSealed(placeholder, "the name of a variable in "+field, u.pos(n))
+			case isCommandLine(keys) && s.addsWords(u.text(n), placeholder):
+				s.Errorf(stackvalues.RuleSealed, u.pos(n), "variable %s is sealed, so it cannot be split into the words of %s; "+
+					"quote it to pass one argument, or if it is not secret, run `gitopsctl var set --stack %s --plain %[1]s`",
+					s.Sealed.Name(placeholder), field, s.Stack)
 			case len(keys) == 3 && keys[0] == "services":
 				s.Add(manifest.Notice, stackvalues.RuleSealed, u.pos(n), keys[1], "sealed variable %s is not split into words "+
 					"or unquoted in %s; if it holds several arguments, store it with --plain",

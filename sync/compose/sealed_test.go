@@ -217,3 +217,19 @@ func TestHostEnvFileIsNotRead(t *testing.T) {
 		"gitops.yaml":    "stacks: [{name: b, envFiles: [" + file + "]}]",
 	}), "[path-outside] (a/web)", "[path-outside] (b)")
 }
+
+func TestPlaceholdersDecideNothing(t *testing.T) {
+	for field, want := range map[string]string{
+		`command: serve $FLAGS`:                      "compose.yaml:4: error: variable FLAGS is sealed",
+		`post_start: [{command: "run $FLAGS"}]`:      "compose.yaml:4: error: variable FLAGS is sealed",
+		`environment: [$PAIR]`:                       "compose.yaml:4: error: variable PAIR is sealed",
+		`command: serve "$FLAGS"`:                    `["serve","--canary --b"]`,
+		`command: [serve, $FLAGS]`:                   `["serve","--canary --b"]`,
+		`environment: ["A=${FLAGS:+on}${NONE:+on}"]`: `"A":"on"`,
+		`environment: ["A=${NONE:-off}${NONE-off}"]`: `"A":"off"`,
+		`hostname: ${FLAGS:+on}`:                     "!error",
+	} {
+		files := map[string]string{"shop/compose.yaml": "services:\n  web:\n    image: a\n    " + field}
+		expectSealed(t, withValues(t, files, storedSet("shop", "", "FLAGS=--canary --b", "PAIR=A=canary", "NONE=")), want)
+	}
+}

@@ -112,7 +112,7 @@ func (t *task) readArtifact(n *fields.Node) {
 
 func (t *task) readTemplate(n *fields.Node) {
 	file := manifest.FileTemplate{
-		Target: t.inTask(n.Get("destination"), ""), Text: n.Get("data").Str(), Env: n.Get("env").Bool(false),
+		Target: t.inTask(n.Get("destination"), ""), Text: n.Get("data").Sealable(), Env: n.Get("env").Bool(false),
 		Delimiters: [2]string{n.Get("left_delimiter").Str(), n.Get("right_delimiter").Str()},
 		UID:        n.Get("uid").Str(), GID: n.Get("gid").Str(),
 	}

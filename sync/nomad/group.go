@@ -36,7 +36,7 @@ func readJob(b *render.Builder, job *fields.Node) {
 		return
 	}
 	job.Label()
-	if centers := job.Strings("datacenters"); len(centers) > 0 && !slices.Contains(centers, "*") && !slices.Contains(centers, "dc1") {
+	if centers := job.Sealables("datacenters"); len(centers) > 0 && !slices.Contains(centers, "*") && !slices.Contains(centers, "dc1") {
 		job.Get("datacenters").Notice("has no effect; to select nodes, add a constraint on ${node.datacenter} and label them")
 	}
 	for _, n := range groups {

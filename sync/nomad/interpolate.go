@@ -23,18 +23,18 @@ func (t *task) setRuntime(name, value string) {
 }
 
 func (t *task) addRuntimeVariables() {
-	job, centers := t.job.Label(), append(t.job.Strings("datacenters"), "dc1")
+	job, centers := t.job.Label(), append(t.job.Sealables("datacenters"), "dc1")
 	t.k.Env, t.runtime = map[string]string{}, map[string]string{
 		"attr.unique.hostname": manifest.FieldNodeName, "node.unique.name": manifest.FieldNodeName, "attr.kernel.name": "linux",
 		"attr.unique.network.ip-address": manifest.FieldNodeIP, "node.datacenter": centers[0],
 		"JOB": job, "TASKGROUP": t.node.Label(), "TASK": t.at.Label(),
 	}
 	for name, value := range map[string]string{
-		"ALLOC_DIR": allocDir, "TASK_DIR": localDir, "SECRETS_DIR": secretsDir, "JOB_ID": job, "JOB_NAME": cmp.Or(t.job.Get("name").Str(), job),
+		"ALLOC_DIR": allocDir, "TASK_DIR": localDir, "SECRETS_DIR": secretsDir, "JOB_ID": job, "JOB_NAME": cmp.Or(t.job.Get("name").Sealable(), job),
 		"GROUP_NAME": t.node.Label(), "TASK_NAME": t.at.Label(), "ALLOC_ID": manifest.FieldTaskID,
 		"SHORT_ALLOC_ID": manifest.FieldTaskID, "ALLOC_INDEX": manifest.FieldOrdinal, "DC": centers[0],
 		"ALLOC_NAME": job + "." + t.node.Label() + "[" + manifest.FieldOrdinal + "]",
-		"REGION":     cmp.Or(t.job.Get("region").Str(), "global"), "NAMESPACE": cmp.Or(t.job.Get("namespace").Str(), "default"),
+		"REGION":     cmp.Or(t.job.Get("region").Sealable(), "global"), "NAMESPACE": cmp.Or(t.job.Get("namespace").Sealable(), "default"),
 		"MEMORY_LIMIT": strconv.FormatInt(int64(t.k.Resources.ReserveMemory>>20), 10),
 	} {
 		t.setRuntime("NOMAD_"+name, value)
@@ -69,7 +69,7 @@ func (t *task) addRuntimeVariables() {
 
 // expand fills in the references of a text. Like Nomad, it leaves an unknown variable for a shell.
 func (t *task) expand(n *fields.Node) string {
-	return reference.ReplaceAllStringFunc(n.Str(), func(written string) string {
+	return reference.ReplaceAllStringFunc(n.Sealable(), func(written string) string {
 		name := strings.TrimPrefix(written[2:len(written)-1], "env.")
 		value, ok := t.k.Env[name]
 		if !ok {
@@ -90,7 +90,7 @@ func (t *task) expand(n *fields.Node) string {
 
 // constant is like expand for a field that must be the same for all tasks.
 func (t *task) constant(n *fields.Node) string {
-	text := t.expand(n)
+	text := n.Plain(t.expand(n))
 	if manifest.HasFields(text) {
 		n.Refuse("must be the same for all tasks; only env, args and templates can differ")
 	}

@@ -138,7 +138,7 @@ func (t *task) readService(n *fields.Node) {
 	if t.NetworkMode == "host" {
 		n.Notice("is listed in templates, but DNS lacks %s, because the task is on the host's network", f.Name)
 	}
-	if slices.ContainsFunc(n.Strings("tags"), func(tag string) bool {
+	if slices.ContainsFunc(n.Sealables("tags"), func(tag string) bool {
 		return strings.HasPrefix(tag, "traefik.") || strings.HasPrefix(tag, "urlprefix-")
 	}) {
 		n.Get("tags").Notice("configure a proxy that cannot read them; set route for %s under services: in gitops.yaml", t.Name)

@@ -5,7 +5,6 @@
 package nomad
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"path"
@@ -72,7 +71,9 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 	for i, isReadable := 0, b.Errors == 0; isReadable && i < len(jobs); i++ {
 		req.Job = jobs[i]
 		if root := evaluate(ctx, in, req); root != nil {
-			file := &fields.File{Name: req.Job.Name, Format: "nomad", Report: in.Report, Asked: r.asked}
+			file := &fields.File{
+				Name: req.Job.Name, Format: "nomad", Report: in.Report, Asked: r.asked, RefuseSealed: in.Values.RefuseSealed,
+			}
 			readJob(b, file.Adopt(root).Get("job"))
 			root.ReportUnread(passive)
 		}
@@ -83,7 +84,7 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 var (
 	levantField   = regexp.MustCompile(`\[\[-? *\.([\w.]+) *-?\]\]`)
 	ownDelimiters = regexp.MustCompile(`left_delimiter\s*=\s*"\[\[`)
-	hclEscaper    = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "${", "$${", "%{", "%%{")
+	hclEscaper    = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "${", "$${", "%{", "%%{")
 )
 
 // fillLevant replaces each [[ .a.b ]] of a job that was written for Levant with the variable a_b.
@@ -108,20 +109,24 @@ func fillLevant(b *render.Builder, file, text string) (out []byte) {
 	return out
 }
 
-// evaluate returns the content of a job file, or nil after an error.
-func evaluate(ctx context.Context, in *render.Input, req renderer.HCLRequest) *fields.Node {
-	res, err := renderer.Run(ctx, renderer.Request{HCL: &req}, func(name string) renderer.PathInfo {
+func runRenderer(ctx context.Context, in *render.Input, req renderer.HCLRequest) (renderer.Response, error) {
+	return renderer.Run(ctx, renderer.Request{HCL: &req}, func(name string) renderer.PathInfo {
 		data, err := in.Tree.Read(path.Join(path.Dir(req.Job.Name), name))
 		if err != nil {
 			return renderer.PathInfo{Error: err.Error()}
 		}
 		return renderer.PathInfo{Data: data}
 	})
-	pos := manifest.Pos{File: cmp.Or(res.File, req.Job.Name), Line: res.Line}
-	switch {
+}
+
+// evaluate returns the content of a job file, or nil after an error.
+func evaluate(ctx context.Context, in *render.Input, req renderer.HCLRequest) *fields.Node {
+	res, err := runRenderer(ctx, in, req)
+	switch pos := errorPos(req, res); {
 	case err != nil:
 		in.SkipCache()
 		in.Report.Errorf(RuleSyntax, pos, "%v", err)
+	case !checkSealed(ctx, in, req, res):
 	case res.Error != "":
 		in.Report.Errorf(RuleSyntax, pos, "%s", res.Error)
 	case in.Report.Charge(weigh(res.Tree), pos):

@@ -23,6 +23,8 @@ type File struct {
 	Format string // its rules are FORMAT-field and FORMAT-ignored
 	Report *diag.Reporter
 	Asked  map[string]bool // collects the names of the fields that the reader looks for; may be nil
+	// RefuseSealed reports a placeholder in a field that cannot pass it on. It may be nil.
+	RefuseSealed func(placeholder, field string, pos manifest.Pos)
 }
 
 // Node is an object, a list or a text. A field that is absent is an empty node. The items of a list have its key.
@@ -37,6 +39,7 @@ type Node struct {
 	file             *File
 	owner            string // key of the enclosing object
 	isAbsent, isRead bool
+	isSealed         bool // it was refused for a placeholder, which explains any other error
 }
 
 // Adopt returns a tree as the content of the file.
@@ -81,12 +84,14 @@ func (n *Node) Label() string {
 		n.Refuse("needs one name in quotes before its {")
 		return ""
 	}
-	return n.Labels[0]
+	return n.Plain(n.Labels[0])
 }
 
 // Refuse reports an error. The text continues a sentence that begins with the field's name.
 func (n *Node) Refuse(format string, args ...any) {
-	n.file.Report.Errorf(n.file.Format+"-field", n.Pos(), "%s "+format, append([]any{n.Name()}, args...)...)
+	if !n.isSealed {
+		n.file.Report.Errorf(n.file.Format+"-field", n.Pos(), "%s "+format, append([]any{n.Name()}, args...)...)
+	}
 	n.Ignore()
 }
 
@@ -151,13 +156,28 @@ func (n *Node) Entries(key string) (out []*Node) {
 		if object.Ignore(); !object.IsObject {
 			object.Refuse("must be a block or an object")
 		}
+		for _, entry := range object.Children {
+			entry.Plain(entry.Key)
+		}
 		out = append(out, object.Children...)
 	}
 	return out
 }
 
-// Str returns a text, a number or a boolean as text.
-func (n *Node) Str() string {
+// Plain returns a text that comes from the field, and refuses it if it has the placeholder of a sealed value.
+func (n *Node) Plain(text string) string {
+	if found := manifest.Placeholders(text); len(found) > 0 && !n.isSealed && n.file.RefuseSealed != nil {
+		n.isSealed = true
+		n.file.RefuseSealed(found[0], n.Name(), n.Pos())
+	}
+	return text
+}
+
+// Str returns a text, a number or a boolean as text. It refuses a sealed value.
+func (n *Node) Str() string { return n.Plain(n.Sealable()) }
+
+// Sealable is like Str for a field that only a container reads, so that it may hold placeholders.
+func (n *Node) Sealable() string {
 	if n.IsObject || n.IsList {
 		n.Refuse("must be a single value")
 	}
@@ -168,6 +188,14 @@ func (n *Node) Str() string {
 func (n *Node) Strings(key string) (out []string) {
 	for _, item := range n.All(key) {
 		out = append(out, item.Str())
+	}
+	return out
+}
+
+// Sealables is like Strings for a list that may hold placeholders.
+func (n *Node) Sealables(key string) (out []string) {
+	for _, item := range n.All(key) {
+		out = append(out, item.Sealable())
 	}
 	return out
 }
