@@ -105,6 +105,11 @@ func (s *stackRun) stillAwaitsData() bool {
 		slices.ContainsFunc(s.names, func(name string) bool { return awaitsData(s.plannedService(name).Reason) })
 }
 
+// hasPausedService reports whether a rollout of the stack is paused after this plan.
+func (s *stackRun) hasPausedService() bool {
+	return slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Step == state.StepPaused })
+}
+
 // updateOutcome records the result of the applied revision once it is known.
 func (s *stackRun) updateOutcome() {
 	if s.next.Back != nil && s.entry.Value.Back == nil { // a rollback of the stack starts now
@@ -119,7 +124,7 @@ func (s *stackRun) updateOutcome() {
 	switch {
 	case r.pending:
 		if resumable := o.Reason.ID == ReasonPolicy || awaitsData(o.Reason) && !s.stillAwaitsData() ||
-			o.Reason.ID == rollout.ReasonAway; resumable && o.Kind == state.Stalled {
+			o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && !s.hasPausedService(); resumable && o.Kind == state.Stalled {
 			o.Kind, o.Reason, o.Ended = "", state.Reason{}, time.Time{}
 		}
 		return
@@ -144,7 +149,8 @@ func (s *stackRun) updateOutcome() {
 	}
 	if o.Kind == kind {
 		rollbackFailed := r.stalled != nil && r.stalled.Bad != ""
-		if (o.Reason.ID == rollout.ReasonAway || awaitsData(why) || rollbackFailed) && why.Message != "" {
+		isOutdated := o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && why.ID != o.Reason.ID
+		if (isOutdated || awaitsData(why) || rollbackFailed) && why.Message != "" {
 			o.Reason = why
 		}
 		return

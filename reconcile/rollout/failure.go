@@ -145,7 +145,9 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 		if m.in.Target.Job() { // a job may retry
 			bad = false
 		} else if m.isAdopted(t) { // earlier failures do not count
-			bad = t.Report.Health == state.HealthUnhealthy
+			isNewlyReady := !t.Done.Before(m.in.Service.Started) // as after a refusal
+			bad = t.Report.Health == state.HealthUnhealthy ||
+				isNewlyReady && !t.Report.Ready() && t.Report.Ended.ID == converge.ReasonExit && t.Report.ExitCode != 0
 		}
 		if bad || t.Report.Phase == state.PhaseFailed {
 			why := cmp.Or(t.Report.Reason, t.Report.Ended) // the task may already run again

@@ -157,6 +157,7 @@ func Awaits(why state.Reason) bool { return why.ID == ReasonAway || why.ID == Re
 // Next returns the next moves of a rollout.
 func Next(in Input) Output {
 	in.Service = resumeAfterMigration(in)
+	in.Service = resumeAfterRefusal(in)
 	in.Service = trackDependencyWait(in, resumeIfUnblocked(in))
 	if in.Service.Reason.ID == ReasonLeaving && in.Service.Step != state.StepPaused { // derived again below
 		in.Service.Reason = state.Reason{}

@@ -33,6 +33,7 @@ import (
 // blue-green=(PAUSE|promote,KEEP[,analysis]); rollout-deadline=D for all of it. An analysis measures one thing 3 times, every 10s: of these, one may fail and one be inconclusive.
 // FATE, of the slots named by slots=1,3 or of all: crash=D (after it runs), well (it ends with code 0 then, and always has to run), unhealthy (never gets healthy), no-image, heals=D (after a crash), gated, waits (its node
 // does not start it: what it depends on stalled; until go). measures=(succeeded,failed,inconclusive,error): what measurements find, the last word again and again.
+// unsigned=D: its node refuses the image for that long.
 // address: the service has a fixed address. stateful: x-gitops: stateful, and partition=N. stops=D: how long tasks take to stop.
 // Pulling, starting and stopping take a second each.
 func TestRollout(t *testing.T) {
@@ -59,6 +60,7 @@ type version struct {
 }
 
 type fate struct {
+	unsigned  time.Duration
 	measures  []string
 	slots     []int
 	crash     time.Duration
@@ -233,6 +235,8 @@ func (w *world) version(t *testing.T, name string, d *datadriven.TestData) {
 			v.fate.well, v.spec.Restart.Condition = true, manifest.RestartAny
 		case "unhealthy":
 			v.fate.unhealthy = true
+		case "unsigned":
+			v.fate.unsigned = duration(t, val)
 		case "no-image":
 			v.fate.noImage = true
 		case "gated":
@@ -508,7 +512,13 @@ func (w *world) make(of string, slot int, ready bool, why state.Reason) *task {
 	}
 	w.tasks[tk.ID] = tk
 	tk.Report.Phase = state.PhasePulling
-	w.after(tk, step, func() {
+	var create func()
+	create = func() {
+		if f := w.fateOf(tk); f.unsigned > 0 && tk.Report.Failures == 0 {
+			tk.Report.Reason, tk.Report.Failures = state.Reason{ID: "image.unsigned", Message: "no signature"}, 1
+			w.after(tk, f.unsigned, create)
+			return
+		}
 		if f := w.fateOf(tk); f.noImage {
 			tk.Report.Reason = state.Reason{ID: "image.missing", Message: "image web:" + tk.Spec + " does not exist"}
 			tk.Report.Failures = 1
@@ -522,7 +532,8 @@ func (w *world) make(of string, slot int, ready bool, why state.Reason) *task {
 		default:
 			w.begin(tk)
 		}
-	})
+	}
+	w.after(tk, step, create)
 	return tk
 }
 
@@ -551,7 +562,7 @@ func (w *world) begin(tk *task) {
 		if f.unhealthy {
 			tk.Report.Health = state.HealthStarting
 		}
-		if f.crash > 0 && tk.Report.Failures == 0 {
+		if f.crash > 0 && (tk.Report.Failures == 0 || f.unsigned > 0 && tk.Report.Ended.ID == "") {
 			code := 1
 			if f.well {
 				code = 0

@@ -1,0 +1,42 @@
+package rollout
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file resumes a rollout that paused because a node refused to create a task.
+
+// refusals are the reasons for which a node retries a task that it has not started, until someone removes the cause.
+var refusals = []string{"image.unsigned", "image.vulnerable", "volume.missing", "volume.link", "volume.private"}
+
+// IsRefusal reports whether a pause with this reason ends once the refused tasks run.
+func IsRefusal(why state.Reason) bool { return slices.Contains(refusals, why.ID) }
+
+// resumeAfterRefusal returns the service, resumed if each task that was refused has become ready in its first attempt.
+// Those tasks are then monitored from now on.
+func resumeAfterRefusal(in Input) state.Service {
+	svc := in.Service
+	if svc.Step != state.StepPaused || !IsRefusal(svc.Reason) || svc.Bad != "" {
+		return svc
+	}
+	recovered := 0
+	for _, slot := range in.Slots {
+		switch cur, _ := splitCurrent(slot.Tasks); {
+		case cur == nil || !slices.Contains(svc.Failed, cur.ID):
+		case cur.Report.Ended.ID == converge.ReasonExit && cur.Report.ExitCode != 0: // the pause has another cause now
+			svc.Reason = cur.blame(converge.ReasonExit, ": "+cur.Report.Ended.Message)
+			return svc
+		case !isServing(cur) || cur.Report.Attempt > 1:
+			return svc
+		default:
+			recovered++
+		}
+	}
+	if recovered > 0 {
+		svc.Step, svc.Started, svc.Failed, svc.Reason = state.StepUpdating, in.Now, nil, state.Reason{}
+	}
+	return svc
+}
