@@ -2,6 +2,7 @@ package imagepolicy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,11 +23,14 @@ const (
 )
 
 // tail keeps the end of what is written to it.
-type tail struct{ data []byte }
+type tail struct {
+	data  []byte
+	limit int // 0 is maxStderr
+}
 
 func (t *tail) Write(p []byte) (int, error) {
 	t.data = append(t.data, p...)
-	t.data = t.data[max(0, len(t.data)-maxStderr):]
+	t.data = t.data[max(0, len(t.data)-cmp.Or(t.limit, maxStderr)):]
 	return len(p), nil
 }
 

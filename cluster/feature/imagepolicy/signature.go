@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,8 @@ import (
 
 const (
 	cosignTimeout = time.Minute
+	// maxCosignOutput holds thousands of signatures. A keyless one takes about 6 KB.
+	maxCosignOutput = 32 << 20
 	// verifiedRetention is how long a node remembers a verified digest that it does not start again.
 	verifiedRetention = 90 * 24 * time.Hour
 	// emptyTrustedRoot keeps cosign from fetching Sigstore's root, which a key without a log does not need.
@@ -37,6 +40,9 @@ func (g *gate) checkSignature(ctx context.Context, rules policy.NodeRules, image
 	}
 	rule, found := rules.SignatureRuleFor(image.Stack, name.Name())
 	switch {
+	case image.Ref == manifest.ScratchImage && !rule.Unsigned:
+		return refuse(ReasonUnsigned, image, "stands for a program without an image, which has no signature; "+
+			"set `unsigned: allow` for %s in images.yaml", name.Name())
 	case !found:
 		return refuse(ReasonUnsigned, image, "matches no signature rule; add one for %s to images.yaml", name.Name())
 	case rule.Unsigned:
@@ -114,13 +120,24 @@ func (g *gate) verify(ctx context.Context, registry, ref string, s policy.Signer
 	}
 	// cosign reads the signature tag only if the image has no bundle at all, not even an attestation.
 	for _, format := range []string{"--new-bundle-format=true", "--new-bundle-format=false"} {
-		var out tail
-		err = runProgram(ctx, dir, env, &out, "cosign", append(args, format, ref)...)
-		if err = interpretCosign(out.data, err, ref); !errors.Is(err, errUnsigned) {
+		err = runCosign(ctx, dir, env, append(args, format), ref)
+		if err != nil && strings.Contains(err.Error(), "unknown flag: --new-bundle-format") { // deprecated since 3.1
+			return runCosign(ctx, dir, env, args, ref)
+		}
+		if !errors.Is(err, errUnsigned) {
 			break
 		}
 	}
 	return err
+}
+
+func runCosign(ctx context.Context, dir string, env, args []string, ref string) error {
+	out := tail{limit: maxCosignOutput}
+	err := runProgram(ctx, dir, env, &out, "cosign", append(slices.Clip(args), ref)...)
+	if err == nil && len(out.data) == maxCosignOutput {
+		return fmt.Errorf("cosign printed more than %s; delete some of the image's signatures", manifest.Bytes(maxCosignOutput))
+	}
+	return interpretCosign(out.data, err, ref)
 }
 
 // prepareCosign writes the files that cosign needs to dir, and returns its arguments and variables.

@@ -1,6 +1,8 @@
 package imagepolicy
 
 import (
+	"context"
+	"os"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -24,5 +26,31 @@ func TestCosignMustNameTheDigest(t *testing.T) {
 		if interpretCosign([]byte(out), nil, "app@sha256:b") == nil {
 			t.Errorf("%q passes", out)
 		}
+	}
+}
+
+type openRegistry struct{ Runtime }
+
+func (openRegistry) RegistryAccess(context.Context, string) (_, _, _ string, _ bool, _ error) { return }
+
+func TestCosignVariants(t *testing.T) {
+	const claim = `{"critical": {"type": "cosign container image signature", "image": {"docker-manifest-digest": "sha256:a"}}}`
+	for name, script := range map[string]string{
+		"many signatures": `printf '['; for i in $(seq 2000); do printf '%s,' "$CLAIM"; done; echo "$CLAIM]"`,
+		"without the flag": `case "$*" in *--new-bundle*) echo 'Error: unknown flag: --new-bundle-format' >&2; exit 1; esac
+			echo "[$CLAIM]"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := os.WriteFile(dir+"/cosign", []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+			t.Setenv("CLAIM", claim)
+			g := &gate{cfg: Config{Runtime: openRegistry{}, RunDir: dir}, cosigns: make(chan struct{}, 1)}
+			if err := g.verify(t.Context(), "registry.test", "app@sha256:a", policy.Signer{Key: "key"}); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }
