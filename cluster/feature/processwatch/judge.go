@@ -90,8 +90,9 @@ func (a *agent) lookUp(ctx context.Context, id string, since time.Time) *contain
 
 // judge handles an event, and reports false if it cannot be attributed yet.
 func (a *agent) judge(ctx context.Context, e pendingEvent, isLast bool) bool {
+	args := e.Arguments()
 	// The ID of a task's container has a dot or a hash after a dash. Builds have other cgroups here.
-	if isRuntimeInit(e.Event) || !taskCgroup.MatchString(e.Cgroup) {
+	if isRuntimeInit(e.Event, args, nil) || !taskCgroup.MatchString(e.Cgroup) {
 		return true
 	}
 	c := a.lookUp(ctx, e.Cgroup, time.Time{})
@@ -107,8 +108,7 @@ func (a *agent) judge(ctx context.Context, e pendingEvent, isLast bool) bool {
 		key = c.task.Key()
 		rule, ok = a.rules[key]
 	}
-	isOwnInit := e.Program == initProgram && len(e.Ancestors) > 0 && e.Ancestors[0] == c.PID
-	if !ok || c.spec == nil || isOwnInit || rule.Allows(e.Program) {
+	if !ok || c.spec == nil || c.isOwnInit(e.Event) || isRuntimeInit(e.Event, args, c.spec) || rule.Allows(e.Program) {
 		return true
 	}
 	origin := a.originOf(c, e.Event)
@@ -134,13 +134,25 @@ func (a *agent) judge(ctx context.Context, e pendingEvent, isLast bool) bool {
 	return true
 }
 
-// isRuntimeInit recognizes the first stage of runc, which newer versions start inside the container's cgroup.
-func isRuntimeInit(e execs.Event) bool {
-	if !e.IsHostPID || !strings.HasPrefix(e.Program, "/proc/self/") {
-		return false
-	}
-	args := e.Arguments()
-	return len(args) == 2 && args[1] == "init"
+// isOwnInit recognizes the agent's first process for `init: true`, also in a container that has exited and so has no PID.
+func (c *container) isOwnInit(e execs.Event) bool {
+	k := c.spec.Container(c.name)
+	isFirst := len(e.Ancestors) > 0 && e.Ancestors[0] == c.PID
+	return e.Program == initProgram && (isFirst || c.Phase == worker.Exited && k != nil && k.Init)
+}
+
+// runtimeProgram matches the names under which runc starts itself, or the sealed copy of itself that 1.1 makes.
+var runtimeProgram = regexp.MustCompile(`^(/proc/self/exe|(/proc/self|/dev)/fd/\d+)$`)
+
+// isRuntimeInit recognizes the first stage of runc, which can be in the container's cgroup before it enters the
+// namespaces. Any process can choose its name and arguments, so it must also be in a namespace of the host that the
+// task's processes are not in. spec is nil if the task is not known yet.
+func isRuntimeInit(e execs.Event, args []string, spec *manifest.Service) bool {
+	hasOwnPIDs := spec != nil && spec.PID != "host" && !slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return c.PIDFrom != manifest.ContainerRef{}
+	})
+	isOutside := e.IsHostPID && (e.IsHostMounts || hasOwnPIDs)
+	return isOutside && runtimeProgram.MatchString(e.Program) && len(args) == 2 && args[1] == "init"
 }
 
 // originOf finds the nearest ancestor that is the container's first process or a command of the agent. It returns ""

@@ -33,12 +33,13 @@ var ringSize = 4 << 20
 
 // Event is one successful exec.
 type Event struct {
-	Cgroup    string // the name of the direct child of the watched cgroup
-	Program   string // as passed to the kernel; it ends in "…" if it was too long
-	UID       int
-	IsHostPID bool  // the process is in the host's PID namespace
-	Ancestors []int // host PIDs, starting with its own
-	IsDeep    bool  // Ancestors is incomplete
+	Cgroup       string // the name of the direct child of the watched cgroup
+	Program      string // as passed to the kernel; it ends in "…" if it was too long
+	UID          int
+	IsHostPID    bool  // the process is in the host's PID namespace
+	IsHostMounts bool  // the process is in the mount namespace of the agent or of PID 1
+	Ancestors    []int // host PIDs, starting with its own
+	IsDeep       bool  // Ancestors is incomplete
 
 	arguments   string
 	isTruncated bool
@@ -55,12 +56,13 @@ func (e Event) Arguments() []string {
 
 // Watcher receives events. It is not safe for concurrent use.
 type Watcher struct {
-	dir     string
-	id      uint64
-	reader  *ringbuf.Reader
-	lost    *ebpf.Map
-	record  ringbuf.Record
-	closers []io.Closer
+	dir        string
+	id         uint64
+	hostMounts []uint64
+	reader     *ringbuf.Reader
+	lost       *ebpf.Map
+	record     ringbuf.Record
+	closers    []io.Closer
 }
 
 // Dir returns the directory of a cgroup in the hierarchy that identifies containers on this machine.
@@ -96,7 +98,7 @@ func Open(dir string) (_ *Watcher, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the kernel's BTF: %w", err)
 	}
-	w := &Watcher{dir: dir, id: inode(dir)}
+	w := &Watcher{dir: dir, id: inode(dir), hostMounts: []uint64{inode("/proc/self/ns/mnt"), inode("/proc/1/ns/mnt")}}
 	defer func() {
 		if err != nil {
 			w.Close()
@@ -154,7 +156,7 @@ func (w *Watcher) Read(timeout time.Duration) (events []Event, err error) {
 		} else if err != nil {
 			return events, err
 		}
-		if events = append(events, decode(w.record.RawSample)); w.reader.AvailableBytes() == 0 {
+		if events = append(events, w.decode(w.record.RawSample)); w.reader.AvailableBytes() == 0 {
 			break
 		}
 	}
@@ -167,7 +169,7 @@ func (w *Watcher) Lost() (count uint64, err error) {
 	return count, err
 }
 
-func decode(record []byte) Event {
+func (w *Watcher) decode(record []byte) Event {
 	word := func(at int) int { return int(binary.NativeEndian.Uint32(record[at:])) }
 	text := func(at, size int) string {
 		value, _, _ := bytes.Cut(record[at:at+size], []byte{0})
@@ -178,6 +180,7 @@ func decode(record []byte) Event {
 		Cgroup: text(atName, maxName), Program: text(atPath, maxPath), UID: word(atUID), IsHostPID: word(atLevel) == 0,
 		arguments: string(record[atArguments:][:min(length, maxArguments)]), isTruncated: length > maxArguments,
 	}
+	e.IsHostMounts = word(atMounts) != 0 && slices.Contains(w.hostMounts, uint64(word(atMounts)))
 	if len(e.Program) == maxPath-1 {
 		e.Program += "/…" // so that no wildcard for the cut name matches
 	}

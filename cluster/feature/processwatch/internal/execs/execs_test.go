@@ -53,7 +53,7 @@ func TestWatch(t *testing.T) {
 				t.Fatalf("%v: %+v", err, events)
 			}
 			e := events[0]
-			if e.Cgroup != "a" || e.Program != "/bin/true" || e.UID != 0 || e.Ancestors[1] != shell || !e.IsHostPID {
+			if e.Cgroup != "a" || e.Program != "/bin/true" || e.UID != 0 || e.Ancestors[1] != shell || !e.IsHostPID || !e.IsHostMounts {
 				t.Errorf("%+v", e)
 			}
 			for i, want := range [][]string{{"/bin/true", "one", "two words"}, {"/bin/true", "x", "…"}} {
@@ -74,5 +74,14 @@ func TestFullBufferIsCounted(t *testing.T) {
 	lost, _ := w.Lost()
 	if err != nil || lost == 0 || len(events)+int(lost) != 60 {
 		t.Fatalf("%v: %d events and %d lost", err, len(events), lost)
+	}
+}
+
+func TestOtherMountNamespace(t *testing.T) {
+	w, run := watchOwn(t, Dir(""))
+	run("a", "unshare --mount /bin/true; :")
+	events, err := w.Read(time.Second)
+	if err != nil || len(events) != 2 || !events[0].IsHostMounts || events[1].IsHostMounts {
+		t.Fatalf("%v: %+v", err, events)
 	}
 }

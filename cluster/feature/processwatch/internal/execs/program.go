@@ -16,9 +16,10 @@ const (
 	maxArguments = 1024
 
 	atUID        = 0
-	atLevel      = 4 // of the PID namespace
-	atArgsLength = 8 // before truncation
-	atAncestors  = 16
+	atLevel      = 4  // of the PID namespace
+	atArgsLength = 8  // before truncation
+	atMounts     = 16 // inode number of the mount namespace
+	atAncestors  = 24
 	atName       = atAncestors + 4*maxAncestors
 	atPath       = atName + maxName
 	atArguments  = atPath + maxPath
@@ -141,6 +142,8 @@ func assemble(types *btf.Spec, parent uint64, unified bool, ring, lost int) (asm
 	a.read(asm.FnProbeReadKernelStr, record, atPath, maxPath, asm.R0, 0)
 	a.follow(asm.R0, task, l.offset("task_struct", "thread_pid"))
 	a.read(asm.FnProbeReadKernel, record, atLevel, 4, asm.R0, l.offset("pid", "level"))
+	a.follow(asm.R0, task, l.offset("task_struct", "nsproxy"), l.offset("nsproxy", "mnt_ns"))
+	a.read(asm.FnProbeReadKernel, record, atMounts, 4, asm.R0, l.offset("mnt_namespace", "ns")+l.offset("ns_common", "inum"))
 
 	const start, end = asm.R7, asm.R8
 	a.follow(end, task, l.offset("task_struct", "mm"))
