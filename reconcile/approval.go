@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -187,18 +188,23 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 		}
 	}
 	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
+	limit := func(lost, of int) string {
+		if lost*100 > of*budget {
+			return fmt.Sprintf("the prune budget is %d%%", budget)
+		}
+		return "removing all of them needs approval under any prune budget"
+	}
 	switch {
 	case over(len(gone), stacks):
-		return reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); the prune budget is %d%%",
-			len(gone), stacks, strings.Join(gone, ", "), budget), true
+		return reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); %s",
+			len(gone), stacks, strings.Join(gone, ", "), limit(len(gone), stacks)), true
 	case over(lost, services):
-		return reasonf(ReasonBudget, "the revision removes %d of %d services; the prune budget is %d%%",
-			lost, services, budget), true
+		return reasonf(ReasonBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
 	}
 	if data, of := a.lostVolumes(gone); over(len(data), of) {
 		return reasonf(ReasonBudget,
-			"the revision deletes %d of %d volumes with their data (%s); the prune budget is %d%%",
-			len(data), of, strings.Join(data, ", "), budget), true
+			"the revision deletes %d of %d volumes with their data (%s); %s",
+			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}
 	return state.Reason{}, false
 }
