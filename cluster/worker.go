@@ -10,6 +10,7 @@ import (
 // newWorker connects a worker to the cluster.
 func (n *Node) newWorker(w worker.Config) *worker.Worker {
 	w.Log, w.OpenSecret, w.Content, w.Behind = workerLog{n}, n.secrets.Open, n.files, n.reviewer.CheckMountTarget
+	w.CheckMount = n.reviewer.CheckNodeMount
 	if n.cfg.Blobs != nil {
 		w.Originals = n.cfg.Blobs
 	}

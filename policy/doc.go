@@ -38,8 +38,10 @@
 //	# exemptions.yaml
 //	exemptions:
 //	  - rule: baseline/engine-sockets
+//	    source: infra            # without it, the first source that has the stack
 //	    stack: proxy
 //	    service: traefik         # without it, all services
+//	    path: /run/docker.sock   # without it, all host paths
 //	    reason: Traefik routes to containers of the host's Docker.
 //	    until: 2027-01-31        # the last day on which it counts (UTC)
 //

@@ -76,7 +76,9 @@ func (e *Engine) ResolveDockerSockets(s manifest.Stack) (resolved manifest.Stack
 // dockerSocketKind also counts expired exemptions: the stack is then blocked with an explanation,
 // instead of being restarted with another socket at midnight.
 func (e *Engine) dockerSocketKind(s manifest.Stack, service, container string) manifest.MountKind {
-	finding := Finding{Rule: "baseline/engine-sockets", Stack: s.Name, Service: service, Container: container}
+	finding := Finding{
+		Rule: ruleEngineSockets, Stack: s.Name, Service: service, Container: container, HostPath: "/run/docker.sock",
+	}
 	isExempt := slices.ContainsFunc(e.opts.Source.Exemptions, func(x Exemption) bool { return x.covers(finding) })
 	isEnforced := weaker(e.Level(&s), e.setLevel(Baseline, &Input{Stack: s})) == Enforce
 	if e.DockerGrants().Of(s.Name) == "" && (isExempt || !isEnforced) {

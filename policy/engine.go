@@ -450,7 +450,8 @@ func (e *Engine) Review(ctx context.Context, in Input) (Verdict, error) {
 	}
 	for i := range findings {
 		f := &findings[i]
-		e.exempt(f, in.Now, &v)
+		e.exempt(f, &in, &v)
+		f.WayOut = in.Stack.Advise(f.WayOut)
 		pos := in.Stack.Origin(f.Path)
 		f.File, f.Line = pos.File, pos.Line
 		switch f.Severity {
@@ -520,40 +521,6 @@ func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) 
 	return out, nil
 }
 
-// Behind judges where a path of the host really leads on a node. Links that somebody made, a container among them, are in no file, so no review saw it. Written is the
-// path that was reviewed, empty for one that nobody has to ask for. An error says what the baseline rules have against real and not against written; writing real in the
-// file is the way out, since then it is reviewed.
-func (e *Engine) Behind(ctx context.Context, s *manifest.Stack, written, real string, readOnly bool) error {
-	in := Input{Gate: RevisionGate, Stack: manifest.Stack{Name: s.Name, Policy: s.Policy}}
-	if weaker(e.Level(&in.Stack), e.setLevel(Baseline, &in)) != Enforce {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.opts.Timeout)
-	defer cancel()
-	against := func(path string) ([]Finding, error) {
-		m := manifest.Mount{Kind: manifest.MountBind, Source: path, Target: "/", ReadOnly: readOnly}
-		c := manifest.Container{Name: "the task", Mounts: []manifest.Mount{m}} // the name begins the message
-		in.Stack.Services = []manifest.Service{{Name: c.Name, Containers: []manifest.Container{c}}}
-		val, err := inputValue(in, nil, e.config())
-		if err != nil {
-			return nil, err
-		}
-		// Tightened checks must neither stop a deployed task nor count as an exemption of written.
-		found, err := e.eval(ctx, Baseline, val)
-		return slices.DeleteFunc(found, func(f Finding) bool { return f.Tightened }), err
-	}
-	found, err := against(real)
-	if err != nil || len(found) == 0 {
-		return err
-	}
-	if written != "" {
-		if let, err := against(written); err != nil || len(let) > 0 {
-			return err
-		}
-	}
-	return errors.New(found[0].Message)
-}
-
 func (e *Engine) config() configFacts {
 	facts := configFacts{Registries: append([]string{}, e.opts.Source.Registries...), DefaultCapabilities: DefaultCapabilities(), Private: []string{}}
 	for _, dir := range e.opts.Private {
@@ -598,6 +565,7 @@ func (e *Engine) finding(o map[string]any) Finding {
 	if d, ok := o["finding"].(map[string]any); ok {
 		f.Service, f.Container, f.Path, f.Message = str(d["service"]), str(d["container"]), str(d["path"]), str(d["message"])
 		f.WayOut = cmp.Or(str(d["way_out"]), f.WayOut)
+		f.HostPath = str(d["host"])
 		f.Tightened, _ = d["tightened"].(bool)
 	}
 	f.Message, f.WayOut = clean(cmp.Or(f.Message, r.Title+".")), clean(f.WayOut)
@@ -624,34 +592,6 @@ func clean(s string) string {
 		return string(r[:maxMessage]) + "…"
 	}
 	return s
-}
-
-// exempt marks a finding that an exemption covers, and notes when the verdict must be renewed for it. Of several that count, the last to
-// end is used, so that one more exemption never makes a verdict worse or shorter.
-func (e *Engine) exempt(f *Finding, now time.Time, v *Verdict) {
-	var used *Exemption
-	for i := range e.opts.Source.Exemptions {
-		x := &e.opts.Source.Exemptions[i]
-		if x.covers(*f) && (used == nil || x.Until.After(used.Until)) {
-			used = x
-		}
-	}
-	if used == nil {
-		return
-	}
-	f.Exemption, f.Until = used.Reason, used.Until
-	if !now.Before(used.Until) {
-		f.Message += fmt.Sprintf(" Its exemption expired on %s.", lastDay(used.Until))
-		return
-	}
-	f.Exempted, f.Severity = true, manifest.Notice
-	if used.Until.Equal(permanent) {
-		f.Until = time.Time{}
-		return
-	}
-	if v.Until.IsZero() || used.Until.Before(v.Until) {
-		v.Until = used.Until
-	}
 }
 
 // The ids of findings that no rule makes.

@@ -26,7 +26,7 @@ type Applied struct {
 	Service  string `json:"service"` // as written in Compose: a container of a task has its own
 	Path     string `json:"path"`    // the field, as Stack.Origin takes it
 	Value    string `json:"value"`
-	GiveBack string `json:"giveBack"` // a line of Compose, to be written below the service
+	GiveBack string `json:"giveBack"` // a line in the format of the stack's files
 }
 
 // Harden returns the stack with the limits that nobody wrote, and tells all that is restricted unasked. Capabilities, seccomp and
@@ -44,6 +44,9 @@ func Harden(s manifest.Stack, d Defaults) (manifest.Stack, []Applied) {
 		for j := range svc.Containers {
 			told = append(told, harden(&svc.Containers[j], d)...)
 		}
+	}
+	for i := range told {
+		told[i].GiveBack = s.AdviseLine(told[i].GiveBack)
 	}
 	return s, told
 }

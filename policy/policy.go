@@ -91,6 +91,11 @@ type Input struct {
 	Gate  Gate
 	Stack manifest.Stack
 	Now   time.Time // decides which exemptions count; also given to the rules
+	// Source is the stack's source, or for a preview its parent. If it is empty, the exemptions of all sources count.
+	Source string
+	// Grantee is the first source that had a stack of this name while it had exemptions, if any. Those that name no
+	// source are only for it.
+	Grantee string
 	// Items are the plan's, of this stack. Only the plan gate reads them.
 	Items []Item
 	// ImageUsers tells the USER of images whose configuration is known, by Container.Image; "" is an image without USER, which is root.
@@ -135,7 +140,8 @@ type Finding struct {
 	Stack     string `json:"stack,omitempty"`
 	Service   string `json:"service,omitempty"`
 	Container string `json:"container,omitempty"`
-	Path      string `json:"path,omitempty"` // the field, as Stack.Origin takes it
+	Path      string `json:"path,omitempty"`     // the field, as Stack.Origin takes it
+	HostPath  string `json:"hostPath,omitempty"` // what it mounts, for an exemption with a path
 	File      string `json:"file,omitempty"`
 	Line      int    `json:"line,omitzero"`
 
@@ -163,7 +169,10 @@ func (f Finding) Problem() manifest.Problem {
 	case f.WayOut != "":
 		msg += " " + f.WayOut
 	}
-	return manifest.Problem{Severity: f.Severity, Rule: f.Rule, Stack: f.Stack, Service: f.Service, File: f.File, Line: f.Line, Message: msg}
+	return manifest.Problem{
+		Severity: f.Severity, Rule: f.Rule, Stack: f.Stack, Service: f.Service, File: f.File, Line: f.Line, Message: msg,
+		Subject: f.HostPath,
+	}
 }
 
 func (f Finding) String() string { return f.Problem().String() }

@@ -60,21 +60,6 @@ type Module struct {
 	Source string
 }
 
-// Exemption lets one stack break one rule for a time. A permanent one ends in the year 9999.
-type Exemption struct {
-	Rule    string    `json:"rule"`
-	Stack   string    `json:"stack"`
-	Service string    `json:"service,omitempty"` // empty: all of the stack
-	Reason  string    `json:"reason"`
-	Until   time.Time `json:"until"` // the first instant at which it no longer counts: midnight UTC after the day that is written
-	File    string    `json:"file,omitempty"`
-	Line    int       `json:"line,omitzero"`
-}
-
-func (e Exemption) covers(f Finding) bool {
-	return e.Rule == f.Rule && e.Stack == f.Stack && (e.Service == "" || e.Service == f.Service || e.Service == f.Container)
-}
-
 const dayLayout = "2006-01-02"
 
 // permanent is the end of an exemption with `until: never`. It is also the latest end, because JSON
@@ -207,29 +192,7 @@ func (s *Source) readExemptions(file string, data []byte) error {
 	d, root := parseYAML(file, data)
 	d.fields(root, map[string]func(*yaml.Node){"exemptions": func(n *yaml.Node) {
 		for _, item := range d.list(n) {
-			e := Exemption{File: file, Line: item.Line}
-			hasUntil := false
-			ok := d.fields(item, map[string]func(*yaml.Node){
-				"rule":    func(n *yaml.Node) { e.Rule = d.text(n) },
-				"stack":   func(n *yaml.Node) { e.Stack = d.text(n) },
-				"service": func(n *yaml.Node) { e.Service = d.text(n) },
-				"reason":  func(n *yaml.Node) { e.Reason = d.text(n) },
-				"until":   func(n *yaml.Node) { e.Until, hasUntil = d.day(n), true },
-			})
-			for _, need := range []struct {
-				missing  bool
-				name, as string
-			}{
-				{e.Rule == "", "rule", "rule: baseline/engine-sockets"},
-				{e.Stack == "", "stack", "stack: shop"},
-				{strings.TrimSpace(e.Reason) == "", "reason", "reason: Collects host metrics."},
-				{!hasUntil, "until", "until: 2027-01-31"},
-			} {
-				if ok && need.missing && !d.failed(item.Line) {
-					d.fail(item, "the exemption has no %q; add it, as in `%s`", need.name, need.as)
-				}
-			}
-			s.Exemptions = append(s.Exemptions, e)
+			s.Exemptions = append(s.Exemptions, d.exemption(item))
 		}
 	}})
 	if err := d.err(); err != nil {

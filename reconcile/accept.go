@@ -100,7 +100,9 @@ func limitProblems(all []manifest.Problem) []manifest.Problem {
 	size := 0
 	for _, p := range all[:min(len(all), maxProblems)] {
 		p = truncateProblem(p)
-		p.Subject = "" // only admission needs it
+		if !strings.Contains(p.Rule, "/") { // only admission needs it, except that explain prints the path of a finding
+			p.Subject = ""
+		}
 		if size += len(manifest.Canonical(p)); size > maxProblemBytes && len(out) > 0 {
 			break
 		}

@@ -64,6 +64,7 @@ type wireOrigins struct {
 	Origins map[string]manifest.Pos `json:"origins"`
 	Dir     string                  `json:"dir"`
 	Files   []string                `json:"files"`
+	Format  string                  `json:"format,omitempty"`
 }
 
 // PlanBundle plans a directory that the caller rendered. It sends the values of secrets, but no mounted files.
@@ -72,12 +73,13 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 	values := map[string]map[string][]byte{}
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
-		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files}
+		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files, s.Format}
 		if len(suppliedSecrets(s)) > 0 {
 			values[s.Name] = s.SecretValues
 		}
 	}
-	if len(values) > 0 || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
+	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" })
+	if len(values) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
 		// An older daemon refuses a request with a field that it does not know.
 		if v, err := c.Version(ctx); err == nil && v.Format >= state.CausesFormat {
 			req.Secrets = values
@@ -86,6 +88,10 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 			req.Bundle.Problems = slices.Clone(b.Problems)
 			for i := range req.Bundle.Problems {
 				req.Bundle.Problems[i].Subject = ""
+			}
+			for name, place := range req.Places {
+				place.Format = ""
+				req.Places[name] = place
 			}
 		}
 	}
@@ -129,6 +135,7 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 	for i := range req.Bundle.Stacks {
 		st := &req.Bundle.Stacks[i]
 		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
+		st.Format = req.Places[st.Name].Format
 		st.SecretValues = caller.comparableValues(s.cfg.Backend.View(), st.Name, req.Secrets[st.Name])
 	}
 	source, err := s.oneSource(caller, req.Bundle.Source)

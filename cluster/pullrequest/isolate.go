@@ -132,7 +132,7 @@ func (s *isolation) run(domain string) error {
 	from := s.original
 	s.stack = manifest.Stack{
 		Name: s.stackName(from.Name), Policy: "enforce", Hooks: from.Hooks, SecretValues: map[string][]byte{},
-		Origins: maps.Clone(from.Origins), Exposed: from.Exposed, Dir: from.Dir, Files: from.Files,
+		Origins: maps.Clone(from.Origins), Exposed: from.Exposed, Dir: from.Dir, Files: from.Files, Format: from.Format,
 	}
 	if err := json.Unmarshal(manifest.Canonical(from.Services), &s.stack.Services); err != nil {
 		return fmt.Errorf("copy stack %s: %w", from.Name, err)
@@ -314,7 +314,7 @@ func (s *isolation) isolateContainer(c *manifest.Container) {
 
 func isPrivateMount(m *manifest.Mount) bool {
 	switch m.Kind {
-	case manifest.MountAnonymous, manifest.MountTmpfs:
+	case manifest.MountAnonymous, manifest.MountTmpfs, manifest.MountScratch:
 		return true
 	case manifest.MountContent:
 		return !m.Seed || filepath.IsLocal(m.Source)

@@ -38,3 +38,16 @@ func TestNoticesNameThePreviewsSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestScratchSpaceIsAllowed(t *testing.T) {
+	for kind, want := range map[manifest.MountKind]int{manifest.MountScratch: 1, manifest.MountBind: 0} {
+		c := manifest.Container{Name: "web", Mounts: []manifest.Mount{{Kind: kind, Source: "alloc", Target: "/alloc"}}}
+		b := &manifest.Bundle{Stacks: []manifest.Stack{{
+			Name: "shop", Services: []manifest.Service{{Name: "web", Containers: []manifest.Container{c}}},
+		}}}
+		got, err := Preview{Source: "apps", Number: 1, Stacks: []string{"shop"}}.Isolate(b, api.PreviewSpec{})
+		if err != nil || len(got.Stacks) != want {
+			t.Errorf("%s: got %+v, %v", kind, got, err)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,7 +33,9 @@ type Config struct {
 	// Behind evaluates policy for the real path that a stack's mount resolves to on this node, as
 	// [policy.Engine.Behind] does. If it is nil, symbolic links may lead anywhere.
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
-	gate   ImageGate // nil unless UseImageGate was called
+	// CheckMount evaluates every host path, as [policy.Engine.CheckMount] does. If it is nil, all are allowed.
+	CheckMount func(policy.NodeMount) error
+	gate       ImageGate // nil unless UseImageGate was called
 
 	DataRoot     string // contains volumes and data paths
 	RunDir       string // files of running tasks; lost at a reboot

@@ -39,6 +39,7 @@ const (
 	ReasonVolume       = "volume.missing"
 	ReasonDataMissing  = "volume.data-missing"
 	ReasonLink         = "volume.link"
+	ReasonPrivate      = "volume.private"
 	ReasonUndrained    = "task.undrained"
 )
 

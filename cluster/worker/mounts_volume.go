@@ -76,9 +76,12 @@ func (j *job) resolveVolume(
 		}
 		h.Source = j.volumeDir(c, m)
 		if _, err := os.Stat(h.Source); v.External && errors.Is(err, os.ErrNotExist) {
+			otherFix := ", or remove `external: true`"
+			if c.ScratchVolumes { // not Compose, which alone has that key
+				otherFix = ""
+			}
 			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
-				"external volume %s does not exist on this node; create it with `mkdir -p %s`, or remove `external: true`",
-				v.Name, h.Source)}
+				"external volume %s does not exist on this node; create it with `mkdir -p %s`%s", v.Name, h.Source, otherFix)}
 		}
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err

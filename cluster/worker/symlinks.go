@@ -1,17 +1,21 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -34,7 +38,7 @@ func (j *job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
 	if err != nil || real == own || strings.HasPrefix(real, own+"/") {
 		return real, err
 	}
-	return real, j.checkLinkPolicy("", dir, real, m.ReadOnly)
+	return real, cmp.Or(j.checkLinkPolicy("", dir, real, m.ReadOnly), j.checkHostPath(real, real, m.ReadOnly))
 }
 
 // resolveHostPath returns the real path of a host path, if policy allows it. Policy evaluated the path as written, but
@@ -42,10 +46,35 @@ func (j *job) dataDir(c *manifest.Container, m manifest.Mount) (string, error) {
 // whole host.
 func (j *job) resolveHostPath(path string, readOnly bool) (string, error) {
 	real, err := resolveLinks(path)
-	if err != nil || real == filepath.Clean(path) {
+	if err == nil && real != filepath.Clean(path) {
+		err = j.checkLinkPolicy(path, path, real, readOnly)
+	}
+	if err != nil {
 		return real, err
 	}
-	return real, j.checkLinkPolicy(path, path, real, readOnly)
+	return real, j.checkHostPath(path, real, readOnly)
+}
+
+// checkHostPath refuses this node's own directories, which the leader's review could not know.
+func (j *job) checkHostPath(written, real string, readOnly bool) error {
+	if j.cfg.CheckMount == nil {
+		return nil
+	}
+	m := policy.NodeMount{
+		Stack: &j.stack, Service: &j.task.Spec, Source: team.Of(j.source), Written: written, Real: real, ReadOnly: readOnly,
+		Resolve: func(path string) string {
+			real, _ := resolveLinks(path) // a path that cannot be resolved is compared as it is written
+			return cmp.Or(real, path)
+		},
+	}
+	if svc, _ := j.cfg.Log.View().Services.Get(j.task.Key()); svc.Value.Stable != j.task.Task.Spec {
+		m.Now = time.Now()
+	}
+	if err := j.cfg.CheckMount(m); err != nil {
+		return &reasonError{ReasonPrivate, true, fmt.Errorf("%w; mount another directory, or have the path exempted "+
+			"from baseline/host-paths", err)}
+	}
+	return nil
 }
 
 func (j *job) checkLinkPolicy(reviewed, path, real string, readOnly bool) error {

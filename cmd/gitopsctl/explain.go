@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -118,9 +119,12 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 	var subjects []string
 	for _, s := range status.Stacks {
 		for _, p := range s.Problems {
-			subject := fmt.Sprintf("stack: %q", s.Name)
+			subject := fmt.Sprintf("source: %q\n      stack: %q", team.Of(s.Source), s.Name)
 			if p.Service != "" {
 				subject += fmt.Sprintf("\n      service: %q", p.Service)
+			}
+			if p.Subject != "" {
+				subject += fmt.Sprintf("\n      path: %q", p.Subject)
 			}
 			if p.Rule == rule && p.Severity != manifest.Notice && !slices.Contains(subjects, subject) {
 				subjects = append(subjects, subject)

@@ -54,7 +54,11 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 		rep.Phase = state.PhaseFailed
 		limit := "restarted " + state.Count(of, "time") + ", the limit set by restart_policy.max_attempts"
 		if p.a.Spec.Schedule != nil && of == manifest.DefaultBackoffLimit {
-			limit = fmt.Sprintf(`failed %d times (default: %d retries; restart: "no" runs it once)`, of+1, of)
+			hint := `; restart: "no" runs it once`
+			if p.a.Spec.Main().ScratchVolumes { // not Compose, which alone has that key
+				hint = ""
+			}
+			limit = fmt.Sprintf("failed %d times (default: %d retries%s)", of+1, of, hint)
 		}
 		rep.Reason = reasonf(ReasonAttempts, "%s; %s", rep.Reason.Message, limit)
 		p.stopRemaining()

@@ -21,8 +21,11 @@ const (
 	RuleImage   = "team.image"
 )
 
-// IsRule reports whether a problem's rule is one of this package.
-func IsRule(rule string) bool { return strings.HasPrefix(rule, "team.") }
+// RuleProtocol is the rule of the notices of [Limits.NarrowPorts].
+const RuleProtocol = "team.protocol"
+
+// IsRule reports whether a problem's rule is one with which this package blocks a stack.
+func IsRule(rule string) bool { return strings.HasPrefix(rule, "team.") && rule != RuleProtocol }
 
 // Checker checks the stacks of one source against its limits and against what other sources own.
 type Checker struct {
@@ -53,7 +56,7 @@ func (r *report) add(rule, service, path, format string, args ...any) {
 	pos := r.stack.Origin(path)
 	r.problems = append(r.problems, manifest.Problem{
 		Severity: manifest.Error, Rule: rule, Stack: r.stack.Name, Service: service, File: pos.File, Line: pos.Line,
-		Message: fmt.Sprintf(format, args...),
+		Message: r.stack.Advise(fmt.Sprintf(format, args...)),
 	})
 }
 
@@ -151,7 +154,7 @@ func (c *Checker) checkService(r *report, svc *manifest.Service) {
 	}
 	if l.Ports != nil && svc.NetworkMode == "host" {
 		r.add(RulePort, svc.Name, svc.Name+".network_mode",
-			"source %s is limited to some ports, but network_mode: host can use any; publish ports instead", c.tenant)
+			"source %s is limited to some ports, but `network_mode: host` can use any; publish ports instead", c.tenant)
 	}
 	if l.Nodes != nil && l.matchingNodes(svc, c.nodes) == 0 && (Limits{}).matchingNodes(svc, c.nodes) > 0 {
 		r.add(RuleNode, svc.Name, svc.Name+".deploy.placement",

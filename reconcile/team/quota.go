@@ -199,12 +199,12 @@ func (c *Checker) CheckQuota(stacks []*manifest.Stack, freed map[string]bool) ma
 // checkUncounted refuses more of what a quota cannot count.
 func (c *Checker) checkUncounted(r *report, held, asked Demand) {
 	const unsized = "source %s has a %s quota, but %s has no %[2]s reservation or limit; " +
-		"set deploy.resources.reservations.%[4]s"
+		"set `deploy.resources.reservations.%[4]s`"
 	for i := range r.stack.Services {
 		svc := &r.stack.Services[i]
 		if asked.overlapping > held.overlapping && overlaps(svc) {
 			r.add(RuleQuota, svc.Name, svc.Name, "source %s has a quota, but the runs of %s may overlap without "+
-				"limit; use concurrency: forbid or replace", c.tenant, svc.Name)
+				"limit; set `concurrency: forbid`", c.tenant, svc.Name)
 		}
 		for k := range svc.Containers {
 			name := svc.Containers[k].Name

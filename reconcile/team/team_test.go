@@ -3,6 +3,7 @@ package team_test
 import (
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -195,6 +196,34 @@ func TestKeptVolumesStayWithTheirSource(t *testing.T) {
 			stack(c.stack, 1, func(st *manifest.Stack, _ *manifest.Service) { st.Volumes = []manifest.Volume{{Name: c.volume}} }))
 		if isBlocked := len(problems) == 1 && problems[0].Rule == team.RuleVolume; isBlocked != c.isBlocked || len(problems) > 1 {
 			t.Errorf("%+v: got %v", c, problems)
+		}
+	}
+}
+
+func TestNomadPortsFitTheRange(t *testing.T) {
+	job := stack("new", 1, func(st *manifest.Stack, s *manifest.Service) {
+		st.Format, s.Ports = "nomad", manifest.Ports{{Published: 8080}, {Published: 8080, Protocol: "udp"}}
+	})
+	for text, want := range map[string]int{"8000-8099": 0, "8080/udp": 1, "9000": -1} {
+		allowed, _ := manifest.ParsePortRange(text)
+		limits := team.Limits{Ports: []manifest.PortRange{allowed}}
+		got, notices := limits.NarrowPorts(*job)
+		problems := checker(cluster(t), limits).CheckNames(&got)
+		if want < 0 && (len(problems) != 1 || len(notices) != 0) || want >= 0 && (len(problems) != 0 || len(notices) != 1 ||
+			!slices.Equal(got.Services[0].Ports, job.Services[0].Ports[want:want+1])) {
+			t.Errorf("%s: got %v, %v, %v", text, got.Services[0].Ports, notices, problems)
+		}
+	}
+}
+
+func TestQuotaAdviceNamesTheKeysOfTheFormat(t *testing.T) {
+	for format, want := range map[string]string{"": "concurrency: forbid", "nomad": "prohibit_overlap", "kubernetes": "concurrencyPolicy"} {
+		st := stack("new", 1, func(st *manifest.Stack, s *manifest.Service) {
+			st.Format, s.Schedule = format, &manifest.Schedule{Concurrency: manifest.ConcurrencyAllow}
+		})
+		got := checker(cluster(t), team.Limits{Quota: manifest.Quota{Tasks: 9}}).CheckQuota([]*manifest.Stack{st}, nil)["new"]
+		if len(got) != 1 || !strings.Contains(got[0].Message, want) {
+			t.Errorf("%q: got %v", format, got)
 		}
 	}
 }

@@ -30,7 +30,8 @@ type Problem struct {
 	File     string   `json:"file,omitempty"`
 	Line     int      `json:"line,omitempty"`
 	Message  string   `json:"message"` // the problem and its fix, in one or two sentences
-	// Subject is what the problem is about, for code that needs it: the origin for [RuleStoreUnread].
+	// Subject is what the problem is about, for code that needs it: the origin for [RuleStoreUnread], and the
+	// host path for a finding of policy.
 	Subject string `json:"subject,omitempty" since:"7"`
 }
 

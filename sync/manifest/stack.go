@@ -39,6 +39,8 @@ type Stack struct {
 	// Dir and Files are where the stack was found. They are not part of the hash, so moving a directory is no change.
 	Dir   string   `json:"-"`
 	Files []string `json:"-"`
+	// Format names the format of the files, for [Stack.Advise]. It is empty for Compose and in a stored release.
+	Format string `json:"-"`
 	// SecretValues has the values of the secrets in the revision, by Secret.Name. They are sealed before anything is
 	// written to the Raft log.
 	SecretValues map[string][]byte `json:"-"`

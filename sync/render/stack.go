@@ -69,7 +69,9 @@ func readOptIn(ctx context.Context, reader Reader, in *Input, r *Rendering) {
 
 // finish applies the checks that all formats share, and discards the stack if there is an error.
 func (r *Rendering) finish(in *Input) {
-	in.addIdentityTokens(r.Stack)
+	if in.addIdentityTokens(r.Stack); r.Stack != nil && in.Plan.format != in.loader.defaultFormat() {
+		r.Stack.Format = in.Plan.format
+	}
 	r.Problems, r.storeReads = in.Report.Problems, in.storeReads(r.Found.Name)
 	if in.Plan.Problem != nil {
 		problem := *in.Plan.Problem

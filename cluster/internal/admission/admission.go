@@ -80,7 +80,9 @@ type Pipeline struct {
 	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
 	reviewFailed bool                   // that review did not finish and must be repeated
 	teamsOf      *policy.Engine         // the policy whose settings for sources are published
-	teamsIndex   uint64                 // index up to which retryTeamBlocks has seen changes
+	grantsOf     *policy.Engine         // the policy that grants is from
+	grants       map[string]policy.Grant
+	teamsIndex   uint64 // index up to which retryTeamBlocks has seen changes
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -111,6 +113,9 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 		return err
 	}
 	if err := p.publishDockerGrants(ctx); err != nil {
+		return err
+	}
+	if err := p.publishGrants(ctx); err != nil {
 		return err
 	}
 	if err := p.publishTeams(ctx); err != nil {

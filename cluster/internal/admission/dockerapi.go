@@ -23,20 +23,22 @@ const (
 
 func init() { state.Declare(DockerGrants, ExposedPorts) }
 
-// resolveDockerSockets applies the policy's choice of socket. It copies what it changes, because
-// revisions share their stacks.
+// resolveDockerSockets applies the policy's choice of socket.
 func (in *revision) resolveDockerSockets(engine *policy.Engine) {
 	for i := range in.loaded.Bundle.Stacks {
-		spec, changed := engine.ResolveDockerSockets(in.loaded.Bundle.Stacks[i])
-		if !changed {
-			continue
+		if spec, changed := engine.ResolveDockerSockets(in.loaded.Bundle.Stacks[i]); changed {
+			in.replaceStack(i, spec)
 		}
-		loaded, bundle, hardened := *in.loaded, *in.loaded.Bundle, *in.stacks[spec.Name]
-		bundle.Stacks, in.stacks = slices.Clone(bundle.Stacks), maps.Clone(in.stacks)
-		hardened.spec, hardened.hash = spec, manifest.Hash(&spec)
-		bundle.Stacks[i], in.stacks[spec.Name] = spec, &hardened
-		loaded.Bundle, in.loaded = &bundle, &loaded
 	}
+}
+
+// replaceStack copies what it changes, because revisions share their stacks.
+func (in *revision) replaceStack(i int, spec manifest.Stack) {
+	loaded, bundle, hardened := *in.loaded, *in.loaded.Bundle, *in.stacks[spec.Name]
+	bundle.Stacks, in.stacks = slices.Clone(bundle.Stacks), maps.Clone(in.stacks)
+	hardened.spec, hardened.hash = spec, manifest.Hash(&spec)
+	bundle.Stacks[i], in.stacks[spec.Name] = spec, &hardened
+	loaded.Bundle, in.loaded = &bundle, &loaded
 }
 
 // publishDockerGrants keeps [DockerGrants] equal to the active policy.

@@ -19,6 +19,7 @@ type hardenedStack struct {
 	spec    manifest.Stack
 	hash    string
 	applied []policy.Applied
+	ports   []manifest.Ports // of each service, before policy narrowed them
 }
 
 func harden(rendered manifest.Stack, defaults policy.Defaults) *hardenedStack {
@@ -27,6 +28,7 @@ func harden(rendered manifest.Stack, defaults policy.Defaults) *hardenedStack {
 	h.spec, h.applied = policy.Harden(rendered, defaults)
 	for i := range h.spec.Services {
 		manifest.Resolve(&h.spec.Services[i])
+		h.ports = append(h.ports, h.spec.Services[i].Ports)
 	}
 	h.hash = manifest.Hash(&h.spec)
 	return h

@@ -51,7 +51,8 @@ func (rv *Reviewer) reviewPlan(
 		if at := slices.IndexFunc(in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == name }); at >= 0 {
 			spec = in.Bundle.Stacks[at]
 		}
-		r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, images[name])
+		input := policy.Input{Gate: policy.PlanGate, Stack: spec, Source: in.Source, Items: items}
+		r, err := rv.evaluate(ctx, engine, input, images[name])
 		if err != nil {
 			return nil, err
 		}

@@ -1,12 +1,14 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -43,19 +45,24 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 	if err != nil {
 		return err
 	}
+	notices := in.narrowPorts(engine)
 	in.resolveDockerSockets(engine)
 	in.reviews, in.policy, in.unresolved = make(map[string]reconcile.Review, len(in.stacks)), engine.Hash(), false
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
-		if in.canReuseVerdict(before, st.Name) {
+		if in.canReuseVerdict(before, st.Name) && len(notices[st.Name]) == 0 {
 			in.reviews[st.Name] = before.reviews[st.Name]
 			continue
 		}
 		images := in.images[st.Name]
-		input := policy.Input{Gate: policy.RevisionGate, Stack: *st, Sets: enforcedSets(in.loaded.Bundle.Source)}
-		if in.reviews[st.Name], err = rv.evaluate(ctx, engine, input, images); err != nil {
+		source := in.loaded.Bundle.Source
+		input := policy.Input{Gate: policy.RevisionGate, Stack: *st, Source: source, Sets: enforcedSets(source)}
+		review, err := rv.evaluate(ctx, engine, input, images)
+		if err != nil {
 			return err
 		}
+		review.Findings = append(review.Findings, notices[st.Name]...)
+		in.reviews[st.Name] = review
 		_, _, unresolved := rv.imageUsers(ctx, engine, st, images)
 		in.unresolved = in.unresolved || len(unresolved) > 0
 	}
@@ -67,7 +74,8 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 func (rv *Reviewer) evaluate(
 	ctx context.Context, engine *policy.Engine, in policy.Input, images map[string]imageInfo,
 ) (reconcile.Review, error) {
-	in.Now = rv.cfg.Now()
+	in.Now, in.Grantee = rv.cfg.Now(), granteeOf(rv.View(), in.Stack.Name)
+	in.Source = cmp.Or(team.Of(in.Source), team.ScopeOfStack(rv.View(), in.Stack.Name).Source)
 	in.Deployed = func() (manifest.Stack, bool) {
 		v := rv.View()
 		e, _ := v.Stacks.Get(in.Stack.Name)
@@ -83,6 +91,9 @@ func (rv *Reviewer) evaluate(
 	}
 	r := reconcile.Review{Deny: !verdict.Allowed(), Policy: verdict.PolicyHash, Until: verdict.Until}
 	for _, f := range verdict.Findings {
+		if rv.View().Format < state.CausesFormat { // findings are stored
+			f.HostPath = ""
+		}
 		r.Findings = append(r.Findings, f.Problem())
 	}
 	if err != nil {

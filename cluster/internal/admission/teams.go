@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -26,6 +27,27 @@ func (rv *Reviewer) teamChecker(v *state.View, source string, found []manifest.F
 		settings, nodes = engine.Teams(), reconcile.TeamNodes(v)
 	}
 	return team.NewChecker(v, settings, source, nodes, found)
+}
+
+// narrowPorts applies [team.Limits.NarrowPorts] to the ports as they were rendered, and returns its notices by stack.
+func (in *revision) narrowPorts(engine *policy.Engine) map[string][]manifest.Problem {
+	limits, notices := engine.Teams().Of(in.loaded.Bundle.Source), map[string][]manifest.Problem{}
+	for i, current := range in.loaded.Bundle.Stacks {
+		if current.Format == "" {
+			continue
+		}
+		spec := current
+		spec.Services = slices.Clone(spec.Services)
+		for s, ports := range in.stacks[spec.Name].ports {
+			spec.Services[s].Ports = ports
+		}
+		spec, notices[spec.Name] = limits.NarrowPorts(spec)
+		hasSamePorts := func(a, b manifest.Service) bool { return slices.Equal(a.Ports, b.Ports) }
+		if !slices.EqualFunc(spec.Services, current.Services, hasSamePorts) {
+			in.replaceStack(i, spec)
+		}
+	}
+	return notices
 }
 
 // reviewTeam adds to the reviews what the source may not use. The result depends on the other stacks, so it is

@@ -5,7 +5,7 @@
 #   devices that the container can create itself.
 # custom:
 #   way_out: >-
-#     Remove `devices` and `device_cgroup_rules`, or add the exemption that `gitopsctl explain baseline/devices` prints.
+#     Remove it from `devices`, or add the exemption that `gitopsctl explain baseline/devices` prints.
 package baseline.devices
 
 harmless := {"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"}
@@ -24,7 +24,9 @@ deny contains data.lib.finding(c, sprintf("devices[%s]", [device.target]), messa
 	message := sprintf("%s uses the device %s.", [c.container.name, device.source])
 }
 
-deny contains data.lib.finding(c, sprintf("cgroupRules[%d]", [i]), sprintf("%s allows devices with the cgroup rule %q.", [c.container.name, rule])) if {
+deny contains object.union(data.lib.finding(c, sprintf("cgroupRules[%d]", [i]), message), {"way_out": way_out}) if {
 	some c in data.lib.containers
 	some i, rule in c.container.cgroupRules
+	message := sprintf("%s allows devices with the cgroup rule %q.", [c.container.name, rule])
+	way_out := "Remove it from `device_cgroup_rules`, or add the exemption that `gitopsctl explain baseline/devices` prints."
 }

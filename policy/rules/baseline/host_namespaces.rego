@@ -8,10 +8,18 @@
 #     Publish ports instead of `network_mode: host`, and remove `pid`, `ipc`, `uts`, `cgroup` and `userns_mode`.
 package baseline.host_namespaces
 
+ways_out := {
+	"networkMode": "Publish ports instead of `network_mode: host`.",
+	"pid": "Remove `pid: host`.",
+	"ipc": "Remove `ipc: host`.",
+	"userns": "Remove `userns_mode: host`.",
+}
+
 deny contains {
 	"service": service.name,
 	"path": sprintf("%s.%s", [service.name, field]),
 	"message": sprintf("%s uses the host's %s namespace.", [service.name, name]),
+	"way_out": ways_out[field],
 } if {
 	some service in input.stack.services
 	some field, name in {"networkMode": "network", "pid": "PID", "ipc": "IPC", "userns": "user"}

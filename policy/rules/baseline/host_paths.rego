@@ -28,10 +28,7 @@ sensitive(mount) if strings.any_prefix_match(mount.dir, trees)
 
 sensitive(mount) if strings.any_prefix_match(trees, mount.dir)
 
-# The agent's own directories are wherever it was told.
-sensitive(mount) if strings.any_prefix_match(mount.dir, input.config.private)
-
-sensitive(mount) if strings.any_prefix_match(input.config.private, mount.dir)
+sensitive(mount) if data.lib.private(mount)
 
 sensitive(mount) if mount.host == "/home"
 
@@ -50,6 +47,7 @@ deny contains data.lib.report(mount, how) if {
 	sensitive(mount)
 	not fine(mount)
 	not data.lib.engine(mount) # told by baseline/engine-sockets
+	not data.lib.host_program(mount) # told by baseline/host-programs
 	how := {true: ", which is sensitive even read-only", false: ", which is sensitive"}[mount.read_only]
 }
 

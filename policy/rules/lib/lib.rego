@@ -50,12 +50,13 @@ slash("/") := "/"
 slash(path) := concat("", [path, "/"]) if path != "/"
 
 # report makes a finding of a host mount: who mounts what, and why that is not right.
-report(m, why) := finding(m.at, sprintf("mounts[%s]", [m.mount.target]), message) if {
+report(m, why) := object.union(finding(m.at, sprintf("mounts[%s]", [m.mount.target]), message), {"host": m.host}) if {
 	message := sprintf("%s mounts host path %s%s.", [m.at.container.name, written(m.mount), why])
 }
 
 report(m, why) := {
 	"path": sprintf("volumes.%s", [m.volume]),
+	"host": m.host,
 	"message": sprintf("volume %s binds host path %s%s.", [m.volume, m.host, why]),
 }
 
@@ -68,6 +69,21 @@ written(mount) := sprintf("%s (resolves to %s)", [mount.source, mount.host]) if 
 within(path, dir) if path == dir
 
 within(path, dir) if startswith(path, concat("", [dir, "/"]))
+
+# private says whether a host mount shows any of the agent's own directories, wherever it was told to keep them.
+private(mount) if strings.any_prefix_match(mount.dir, input.config.private)
+
+private(mount) if strings.any_prefix_match(input.config.private, mount.dir)
+
+# host_program says whether a mount only gives a task without an image the node's programs.
+host_program(mount) if {
+	mount.at.container.image == "docker.io/library/scratch:latest"
+	mount.host in {"/usr", "/etc/alternatives"}
+	mount.mount.target == mount.host
+	mount.read_only
+	not mount.mount.recursive
+	not private(mount)
+}
 
 engine_sockets := {
 	"buildkitd.sock", "containerd-debug.sock", "containerd.sock", "containerd.sock.ttrpc", "cri-dockerd.sock", "crio.sock", "docker-desktop.sock",

@@ -4,7 +4,7 @@
 #   Most programs need none of Docker's default capabilities. Only NET_BIND_SERVICE may be added back.
 # custom:
 #   way_out: >-
-#     Set `cap_drop: [ALL]`, and `cap_add: [NET_BIND_SERVICE]` if the program listens on a port below 1024.
+#     Set `cap_drop: [ALL]`, and list NET_BIND_SERVICE in `cap_add` if the program listens on a port below 1024.
 package restricted.drop_all
 
 deny contains data.lib.finding(c, "capDrop", sprintf("%s does not drop all capabilities.", [c.container.name])) if {

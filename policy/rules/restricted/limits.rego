@@ -4,7 +4,7 @@
 #   A container without limits can starve the host and all other workloads on it.
 # custom:
 #   way_out: >-
-#     Set `deploy: {resources: {limits: {memory: 256M, cpus: "0.5"}}}`, or `defaults:` in gitops.yaml.
+#     Set memory and CPU with `deploy.resources.limits`, or with `defaults:` in gitops.yaml.
 package restricted.limits
 
 deny contains data.lib.finding(c, sprintf("resources.%s", [field]), sprintf("%s has no %s limit.", [c.container.name, name])) if {

@@ -5,7 +5,7 @@
 #   container escape.
 # custom:
 #   way_out: >-
-#     Set `user:` to a non-zero ID, such as `user: "1000:1000"`, and give that user the directories it writes to.
+#     Set `user:` to a non-zero ID, such as 1000, and give that user the directories it writes to.
 package restricted.non_root
 
 # The runtime reads a number with its sign: +0 and -0 are 0.

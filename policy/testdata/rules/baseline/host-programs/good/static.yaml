@@ -1,0 +1,1 @@
+container: {image: docker.io/library/scratch:latest}
