@@ -59,7 +59,7 @@ var formatKeys = map[string][3]string{
 }
 
 var (
-	formatColumns = map[string]int{"kubernetes": 0, "nomad": 1, "ecs": 2}
+	formatColumns = map[string]int{"kubernetes": 0, "kustomize": 0, "helm": 0, "flux": 0, "nomad": 1, "ecs": 2}
 	quotedKey     = regexp.MustCompile("`[^`]+`")
 )
 
