@@ -58,6 +58,10 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
+	if r, loses := a.checkGeneratedValues(); loses {
+		r.Message += "; to continue, run `" + approve + "`"
+		why = append(why, r)
+	}
 	if r, over := a.checkPruneBudget(gone); over {
 		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)

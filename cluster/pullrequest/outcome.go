@@ -57,7 +57,8 @@ var safeReasons = []string{
 
 var approvalReasons = []string{
 	reconcile.ReasonApproval, reconcile.ReasonFirst, reconcile.ReasonRewind, reconcile.ReasonBudget,
-	reconcile.ReasonChanges, reconcile.ReasonRenamed, reconcile.ReasonDataHidden, rollout.ReasonPromote,
+	reconcile.ReasonChanges, reconcile.ReasonRenamed, reconcile.ReasonGeneratedLost,
+	reconcile.ReasonDataHidden, rollout.ReasonPromote,
 }
 
 // publicReason describes a reason without its free text, which may quote the output of a container.

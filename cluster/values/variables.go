@@ -1,4 +1,5 @@
-// Package values stores the variables and SOPS keys that revisions are rendered with.
+// Package values stores the variables and SOPS keys that revisions are rendered with, and manages the values
+// that charts generate.
 //
 // The variables of one scope are one sealed secret, so an import is atomic. A record repeats their
 // names and plain values, so that any node can list them. Admission notices a change by itself.
@@ -15,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -48,8 +50,13 @@ func NewForCluster(host feature.Host, cluster string) feature.Feature {
 			feature.On(api.CreateSOPSKey, s.createKey),
 			feature.On(api.ImportSOPSKeys, s.importKeys),
 			feature.On(api.RemoveSOPSKey, s.removeKey),
+			feature.On(api.ShowGenerated, s.showGenerated),
+			feature.On(api.SetGenerated, s.setGenerated),
+			feature.On(api.ResetGenerated, s.resetGenerated),
 		},
-		Routes: []api.Route{api.ListValues.Handle(s.list)},
+		Controllers: []control.Controller{control.OnLeader("generated values", s.runEditCollector)},
+		Routes:      []api.Route{api.ListValues.Handle(s.list), api.ListGenerated.Handle(s.listGenerated)},
+		Notices:     (&certificateWatch{host: host}).notices,
 	}
 }
 

@@ -174,20 +174,23 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 	case phase == workflow.Cleaning:
 		return j.clean(ctx, part)
 	case phase == workflow.Swapping:
+		if err := j.swapValues(ctx, index, part); err != nil {
+			return err
+		}
 		return j.eachPlace(part, (*place).swap)
 	case phase == workflow.Reverting:
-		return j.eachPlace(part, (*place).revert)
+		return errors.Join(j.eachPlace(part, (*place).revert), j.revertValues(ctx, index))
 	case phase == workflow.Loading:
 		return j.load(ctx, part)
 	case kind == workflow.Backup:
-		j.snapshots[index], err = j.backUp(ctx, part)
+		j.snapshots[index], err = j.backUp(ctx, index, part)
 		return err
 	case j.op.Rehearse:
 		return j.rehearse(ctx, part)
 	case kind == workflow.Verify:
 		return j.verify(ctx, part)
 	case kind == workflow.Restore:
-		j.snapshots[index], err = j.stage(ctx, part)
+		j.snapshots[index], err = j.stage(ctx, index, part)
 	default:
 		err = j.receive(ctx, part)
 	}

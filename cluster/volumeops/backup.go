@@ -61,7 +61,7 @@ func (j *job) describe(part workflow.Part) api.Snapshot {
 
 // backUp takes a snapshot. Before a stop, it uploads the live data, which proves that the repository
 // works and leaves only the difference to upload during the stop.
-func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Snapshot, err error) {
+func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken workflow.Snapshot, err error) {
 	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == workflow.Preparing
 	if early && !stopped {
 		return taken, nil
@@ -73,6 +73,11 @@ func (j *job) backUp(ctx context.Context, part workflow.Part) (taken workflow.Sn
 	repo, err := j.openRepository(ctx, part.Policy.Repository)
 	if err != nil {
 		return taken, err
+	}
+	if early || !stopped || j.op.Cold { // once, and not while the service is stopped for the backup
+		if err := j.saveValues(ctx, repo, &s, index); err != nil {
+			return taken, err
+		}
 	}
 	if early {
 		s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
@@ -289,6 +294,13 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	for _, s := range all {
 		if workflow.IsSameReplica(s, latest) && isPreupload(s) {
 			unusable = append(unusable, s.ID)
+		}
+	}
+	if len(expired) > 0 {
+		remaining := slices.DeleteFunc(all, func(s api.Snapshot) bool { return slices.Contains(expired, s.ID) })
+		values, err := j.expiredValues(ctx, repo, latest, remaining)
+		if expired = append(expired, values...); err != nil {
+			return err
 		}
 	}
 	return repo.Forget(ctx, append(unusable, expired...), len(expired) > 0)

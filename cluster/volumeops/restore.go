@@ -84,13 +84,16 @@ func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.R
 }
 
 // stage downloads a snapshot next to the volumes, without touching them.
-func (j *job) stage(ctx context.Context, part workflow.Part) (workflow.Snapshot, error) {
+func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflow.Snapshot, error) {
 	repo, s, err := j.openRestorable(ctx, part)
 	if err != nil {
 		return workflow.Snapshot{}, err
 	}
 	staged := workflow.Snapshot{
 		ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: s.Consistency == manifest.ConsistencyDump, ReplacesNothing: true,
+	}
+	if staged.Suspect, err = j.stageValues(ctx, repo, s, index); err != nil {
+		return staged, err
 	}
 	var replaced int64
 	err = j.eachPlace(part, func(p *place) error {
@@ -111,7 +114,7 @@ func (j *job) stage(ctx context.Context, part workflow.Part) (workflow.Snapshot,
 	if err != nil || !staged.Dump {
 		return staged, err
 	}
-	staged.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, s.Bytes, replaced)
+	staged.Suspect = joinWarnings(workflow.CheckDumpSize(j.View(), j.op.Stack, part, s.Bytes, replaced), staged.Suspect)
 	p, err := j.firstPlace(part)
 	if err == nil {
 		err = os.MkdirAll(p.work, 0o700)

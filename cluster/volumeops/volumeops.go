@@ -64,6 +64,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			api.ListRepositories.Handle(s.listRepositories),
 			api.PrepareRepository.Handle(s.prepareRepository),
 			api.NodeRepository.Handle(s.serveCredentials),
+			api.NodeGenerated.Handle(s.serveValues),
 			api.ListSnapshots.Handle(s.listSnapshots),
 			api.ListVolumeBackups.Handle(s.listBackups),
 			api.ListVolumeOperations.Handle(s.listOperations),

@@ -33,21 +33,45 @@ var supportedAPIs = strings.Fields(`apps/v1/Deployment apps/v1/StatefulSet apps/
 // maxPasses bounds the renderings of a chart whose output never settles, such as one that counts up with lookup.
 const maxPasses = 5
 
-// renderChart renders a release until another pass would change nothing. Lookups then find what they will find later,
-// and no generated value of a Secret has changed.
+// renderChart renders a release, after the requested changes of its generated values.
 func renderChart(req *helmRequest) (response, error) {
 	values := newStableValues(req)
+	for _, from := range req.Inherit {
+		values.inherit(from)
+	}
+	outputs, err := settle(req, values)
+	if err != nil {
+		return response{}, err
+	}
+	secrets := values.describe(req, outputs)
+	used, err := values.edit(req, secrets)
+	if err == nil && len(used) > 0 {
+		outputs, err = settle(req, values)
+		secrets = values.describe(req, outputs)
+	}
+	if err != nil {
+		return response{}, err
+	}
+	values.enforce(outputs, secrets)
+	return response{
+		Outputs: outputs, State: values.state, Generated: values.secrets(), Chart: values.chart, Secrets: secrets, Used: used,
+	}, nil
+}
+
+// settle renders a release until another pass would change nothing. Lookups then find what they will find later, and
+// no generated value of a Secret has changed.
+func settle(req *helmRequest, values *stableValues) (map[string]string, error) {
 	for range maxPasses {
 		outputs, err := renderOnce(req, values)
 		if err != nil {
-			return response{}, errors.New(values.mask(err.Error()))
+			return nil, errors.New(values.mask(err.Error()))
 		}
 		if !values.rebind(outputs) && !values.remember(outputs) {
 			values.addKept(outputs)
-			return response{Outputs: outputs, State: values.state, Generated: values.secrets()}, nil
+			return outputs, nil
 		}
 	}
-	return response{}, errors.New("the chart renders differently each time that it looks up its own objects; " +
+	return nil, errors.New("the chart renders differently each time that it looks up its own objects; " +
 		"supply those as existing Secrets")
 }
 
@@ -56,6 +80,7 @@ func renderOnce(req *helmRequest, stable *stableValues) (map[string]string, erro
 	if err != nil {
 		return nil, err
 	}
+	stable.chart = c.Name()
 	values := map[string]any{}
 	for _, text := range req.Values {
 		more, err := loader.LoadValues(strings.NewReader(text))

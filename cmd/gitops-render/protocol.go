@@ -4,7 +4,7 @@ import "encoding/json"
 
 // These types repeat those of sync/internal/renderer.
 
-const protocolVersion = 1
+const protocolVersion = 2
 
 type conversation struct {
 	in  *json.Decoder
@@ -46,6 +46,20 @@ type helmRequest struct {
 	Release, Namespace string
 	State              *releaseState
 	Sealed             map[string]string
+	Inherit            []inheritance
+	Reset              []string
+	Set                map[string][]byte
+}
+
+type inheritance struct {
+	State   *releaseState
+	Renames map[string]string
+}
+
+type generatedSecret struct {
+	Template       string
+	Data           map[string][]byte
+	Generated, Set []string
 }
 
 type response struct {
@@ -57,6 +71,10 @@ type response struct {
 	Tree      *node             `json:",omitempty"`
 	File      string            `json:",omitempty"`
 	Line      int               `json:",omitempty"`
+
+	Chart   string                      `json:",omitempty"`
+	Secrets map[string]*generatedSecret `json:",omitempty"`
+	Used    []string                    `json:",omitempty"`
 }
 
 type pathInfo struct {

@@ -30,6 +30,8 @@ type releaseState struct {
 	Keys map[string]string `json:"keys,omitempty"`
 	// Objects holds those that the chart looks up, by kind, namespace and name.
 	Objects map[string]map[string]any `json:"objects,omitempty"`
+	// Set holds the values that an administrator gave to keys of Secrets, which outrank what the chart generates.
+	Set map[string][]byte `json:"set,omitempty"`
 }
 
 var (
@@ -46,6 +48,7 @@ const shortestSecret = 6
 
 type stableValues struct {
 	state     *releaseState
+	chart     string
 	namespace string
 	sealed    map[string]string // by token
 	calls     map[string]int    // of this pass
@@ -54,14 +57,13 @@ type stableValues struct {
 }
 
 func newStableValues(req *helmRequest) *stableValues {
-	s := &stableValues{state: &releaseState{}, namespace: req.Namespace, sealed: req.Sealed}
-	if req.State != nil {
-		s.state = req.State
+	state := &releaseState{
+		Results: map[string]json.RawMessage{}, Keys: map[string]string{}, Objects: map[string]map[string]any{},
+		Set: map[string][]byte{},
 	}
-	if s.state.Results == nil {
-		s.state.Results = map[string]json.RawMessage{}
-	}
-	return s
+	data, _ := json.Marshal(req.State) // it was decoded; the copy leaves the request unchanged
+	_ = json.Unmarshal(data, state)
+	return &stableValues{state: state, namespace: req.Namespace, sealed: req.Sealed}
 }
 
 // functions starts a pass, and returns the template functions that differ from Helm's.
@@ -276,24 +278,33 @@ func (s *stableValues) remember(outputs map[string]string) bool {
 	maps.Copy(keys, s.state.Keys) // a key that is disabled may return
 	maps.Copy(objects, s.state.Objects)
 	for id, values := range s.dataObjects(outputs) {
-		parts, data := strings.SplitN(id, "/", 3), map[string]any{}
+		data := map[string]any{}
 		for key, value := range values {
 			if s.callOf(value) != "" {
 				keys[id+"/"+key] = value
 			}
-			if value, _ = s.reveal(value); parts[0] == "Secret" {
+			if set, isSet := s.state.Set[id+"/"+key]; isSet {
+				value = string(set)
+			}
+			if value, _ = s.reveal(value); strings.HasPrefix(id, secretPrefix) {
 				value = base64.StdEncoding.EncodeToString([]byte(value))
 			}
 			data[key] = value
 		}
 		if s.lookedUp[id] {
-			metadata := map[string]any{"namespace": parts[1], "name": parts[2]}
-			objects[id] = map[string]any{"apiVersion": "v1", "kind": parts[0], "metadata": metadata, "data": data}
+			objects[id] = newObject(id, data)
 		}
 	}
 	isChanged := len(objects) > 0 && !reflect.DeepEqual(objects, s.state.Objects)
 	s.state.Keys, s.state.Objects = keys, objects
 	return isChanged
+}
+
+func newObject(id string, data map[string]any) map[string]any {
+	kind, rest, _ := strings.Cut(id, "/")
+	namespace, name, _ := strings.Cut(rest, "/")
+	metadata := map[string]any{"namespace": namespace, "name": name}
+	return map[string]any{"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": data}
 }
 
 // addKept adds the objects that the chart no longer renders because it has found them.
@@ -309,6 +320,9 @@ func (s *stableValues) addKept(outputs map[string]string) {
 // secrets lists the values that must not be stored in clear text.
 func (s *stableValues) secrets() []string {
 	out := slices.Concat(s.derived, slices.Collect(maps.Values(s.state.Keys)))
+	for _, value := range s.state.Set {
+		out = append(out, string(value))
+	}
 	for _, value := range s.sealed { // lookup can return it
 		if len(s.state.Objects) > 0 && len(value) >= shortestSecret {
 			out = append(out, value)

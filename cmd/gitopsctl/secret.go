@@ -16,10 +16,10 @@ import (
 )
 
 func (c *cli) secretCmd() *cobra.Command {
-	return parent("secret", "Manage external secrets",
+	return parent("secret", "Manage external secrets and generated values",
 		`Manage the secrets that Compose files declare as external. Values are stored encrypted and can
-be read only by the tasks that mount them.`,
-		c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd())
+be read only by the tasks that mount them. "secret generated" manages what Helm charts generate.`,
+		c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd(), c.generatedCmd())
 }
 
 func (c *cli) secretSetCmd() *cobra.Command {
@@ -45,9 +45,7 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			if bytes.HasSuffix(value, []byte("\n")) && bytes.Count(value, []byte("\n")) == 1 {
-				c.note("WARNING: the trailing newline is part of the value; use `printf %%s` to omit it")
-			}
+			c.warnAboutNewline(value)
 			op.Secret = &api.SecretValue{Name: args[0], Value: value}
 			return c.operate(cmd.Context(), op)
 		},
@@ -55,6 +53,12 @@ Exit codes: 0 success, 2 error.`,
 	addScopeFlags(cmd, &op.Scope, "secret")
 	cmd.Flags().BoolVar(&op.Rescope, "rescope", false, "replace the scope that the secret has")
 	return cmd
+}
+
+func (c *cli) warnAboutNewline(value []byte) {
+	if bytes.HasSuffix(value, []byte("\n")) && bytes.Count(value, []byte("\n")) == 1 {
+		c.note("WARNING: the trailing newline is part of the value; use `printf %%s` to omit it")
+	}
 }
 
 func (c *cli) readSecret(ctx context.Context, name string) ([]byte, error) {

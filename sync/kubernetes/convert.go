@@ -211,7 +211,7 @@ func (c *converter) finish() {
 	c.stack.Finish(nil, nil)
 	c.markHooks()
 	c.in.Seal(c.out, c.blobs)
-	c.storeMemory(c.out)
+	c.storeMemory()
 	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
 	c.stack.CheckRouteSecrets()
 }

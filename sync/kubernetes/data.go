@@ -14,7 +14,7 @@ import (
 )
 
 // This file reads ConfigMaps and Secrets. One that the stack does not define comes from the variables that are stored
-// for an env file of its name.
+// for an env file of its name, or else from the chart of another stack.
 
 // dataObject is a ConfigMap or a Secret. Its values may contain placeholders.
 type dataObject struct {
@@ -64,6 +64,11 @@ func (c *converter) findData(kind string, ref, name node, key string) *dataObjec
 	d := c.data[id]
 	if d == nil {
 		d = &dataObject{id, c.in.StoredEnvFile(id.name), ref.pos()}
+	}
+	if d.values == nil && kind == "Secret" {
+		if d.values = c.in.GeneratedSecret(id.namespace+"/"+id.name, ref.pos()); d.values != nil {
+			c.data[id] = d
+		}
 	}
 	_, hasKey := d.values[key]
 	switch {

@@ -205,10 +205,8 @@ var templatePosition = regexp.MustCompile(`[\w.-]+/((?:charts/[\w.-]+/)*template
 
 // renderChart returns the YAML of each template.
 func (l *loader) renderChart(ctx context.Context, r *release) map[string]string {
-	key := r.namespace + "/" + r.name
-	req := &renderer.HelmRequest{
-		Files: r.files, Release: r.name, Namespace: r.namespace, State: l.recall().Releases[key], Sealed: map[string]string{},
-	}
+	req := &renderer.HelmRequest{Files: r.files, Release: r.name, Namespace: r.namespace, Sealed: map[string]string{}}
+	l.addState(req, r)
 	if r.files == nil || manifest.HasErrors(l.report.Problems) {
 		return nil
 	}
@@ -234,7 +232,7 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		}
 		l.report.Errorf(RuleRender, pos, "release %s: %.1000s", r.name, strings.Join(strings.Fields(res.Error), " "))
 	default:
-		l.after.Releases[key], l.generated = res.State, append(l.generated, res.Generated...)
+		l.keepState(r, &res)
 	}
 	return res.Outputs
 }
@@ -276,7 +274,7 @@ func (l *loader) parseRendered(r *release, template, text string) []*object {
 // adopt gives rendered objects their release's namespace, and their placeholders back.
 func (l *loader) adopt(r *release, objects []*object) {
 	for _, o := range objects {
-		o.namespace = cmp.Or(o.namespace, r.namespace)
+		o.namespace, l.releaseOf[o] = cmp.Or(o.namespace, r.namespace), r.key()
 		mapScalars(o.root, func(text string) string {
 			if text = l.restoreTokens(text); strings.Contains(strings.ToLower(text), tokenPrefix) {
 				o.top().refuse("has a sealed variable that the chart has changed, as by shortening it; " +

@@ -2,8 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"encoding/json"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -30,17 +28,10 @@ type loader struct {
 	entry  *settings.Stack
 	name   string
 
+	remembering
 	objects   int
-	before    *memory           // as the cluster has it; nil until it is needed
-	after     memory            // as this rendering leaves it
 	tokens    map[string]string // placeholders by the token that stands for each in a chart
 	generated []string          // secret values in clear text, which no spec may contain
-}
-
-// memory is what the renderings of a stack share. It is stored as a secret.
-type memory struct {
-	Digests  map[string]string          `json:"digests,omitempty"`  // by download
-	Releases map[string]json.RawMessage `json:"releases,omitempty"` // the state of gitops-render, by Helm release
 }
 
 func newLoader(in *render.Input, name string) *loader {
@@ -49,37 +40,6 @@ func newLoader(in *render.Input, name string) *loader {
 }
 
 func (l *loader) entryPos() manifest.Pos { return l.in.Settings.Pos() }
-
-// recall returns the stack's memory. If it is unreadable the stack fails, since it would otherwise get new passwords.
-func (l *loader) recall() *memory {
-	if l.before != nil {
-		return l.before
-	}
-	l.before = &memory{}
-	data, err := l.in.Remembered()
-	if err != nil {
-		l.report.Errorf(RuleRender, l.entryPos(), "%v", err)
-	} else if data != nil && json.Unmarshal(data, l.before) != nil {
-		l.report.Errorf(RuleRender, l.entryPos(), "the stack's generated values have an unknown format; upgrade gitopsd")
-	}
-	l.after = memory{Digests: map[string]string{}, Releases: map[string]json.RawMessage{}}
-	maps.Copy(l.after.Releases, l.before.Releases) // a release may return, and its volumes with it
-	return l.before
-}
-
-// storeMemory adds the memory to a stack, if it was used.
-func (l *loader) storeMemory(stack *manifest.Stack) {
-	if l.before == nil {
-		return
-	}
-	name, data := manifest.RememberedName(stack.Name), manifest.Canonical(l.after)
-	if len(data) > manifest.MaxSecret {
-		l.report.Errorf("limit", l.entryPos(), "the values that the stack's charts generate or look up exceed %s; "+
-			"split the stack, or supply them as Secrets", manifest.Bytes(manifest.MaxSecret))
-	}
-	stack.Secrets = append(stack.Secrets, manifest.Secret{Name: name, Key: manifest.SealedPrefix + path.Base(name)})
-	stack.SecretValues[name] = data
-}
 
 func (l *loader) hasGenerated(text string) bool {
 	return slices.ContainsFunc(l.generated, func(secret string) bool { return strings.Contains(text, secret) })

@@ -73,7 +73,22 @@ func (r Reader) Detect(dir render.Dir) ([]string, *manifest.Problem) {
 
 // Read implements [render.Reader].
 func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) {
+	earlier := *in.Report
 	l := newLoader(in, out.Found.Name)
+	if r.read(ctx, l, out); out.Stack == nil {
+		return
+	}
+	// Only the converted stack shows which data a release has, and so whose generated values it needs.
+	if successions := l.findSuccessions(); len(successions) > 0 {
+		*in.Report = earlier
+		clear(out.Blobs)
+		l = newLoader(in, out.Found.Name)
+		l.successions, out.Stack = successions, nil
+		r.read(ctx, l, out)
+	}
+}
+
+func (r Reader) read(ctx context.Context, l *loader, out *render.Result) {
 	var objects []*object
 	switch r {
 	case Helm:
@@ -83,7 +98,7 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 	default:
 		objects = l.readFiles(ctx, r == Kustomize)
 	}
-	if !manifest.HasErrors(in.Report.Problems) && !in.Report.Stopped() {
+	if !manifest.HasErrors(l.report.Problems) && !l.report.Stopped() {
 		out.Stack = convert(l, objects, out.Blobs)
 	}
 }

@@ -57,11 +57,24 @@ type Values struct {
 	// Remembered returns what the latest rendering of a stack stored as its secret [RememberedName], or nil. The
 	// function may be nil, and is safe for concurrent use.
 	Remembered func(stack string) ([]byte, error)
+	// Generated returns what the cluster has for all stacks of the source. It is nil for a client.
+	Generated func() (GeneratedValues, error)
 	// Login returns the stored credentials for a registry, which may be empty. The function may be nil.
 	Login func(registry string) (user, password string)
 	// OmitEncrypted treats the encrypted values of env files as unset, and encrypted secrets as external.
 	OmitEncrypted bool
 }
+
+// GeneratedValues is the encoded form of what package generated decides with.
+type GeneratedValues struct {
+	Memories map[string][]byte            // by stack
+	Edits    map[string]map[string][]byte // by stack and ID; IDs grow with time
+	Data     map[string]bool              // the keys of the data that exists
+}
+
+// RuleGeneratedLost is the rule of the warning that a chart would use existing data with other generated values. A
+// revision that has one waits for approval.
+const RuleGeneratedLost = "data.generated-values"
 
 // String hides the values.
 func (Values) String() string { return stars }

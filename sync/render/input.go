@@ -82,14 +82,14 @@ func (in *Input) HasListedFiles() bool { return len(in.Plan.Entry.Files)+len(in.
 // SourceVariables returns the variables that the cluster stores for all stacks of the source.
 func (in *Input) SourceVariables() []manifest.VariableSet { return in.StackVariables("") }
 
-// StackVariables returns the variables that the cluster stores for one stack, followed by those from secret stores.
-// They override [Input.SourceVariables].
+// StackVariables returns the variables that the cluster stores for one stack, followed by those from secret stores
+// and generated Secrets. They override [Input.SourceVariables].
 func (in *Input) StackVariables(stack string) []manifest.VariableSet {
 	sets := in.loader.sets[stack]
 	in.rendering.addCondition(func(l *Loader) bool {
 		return len(sets)+len(l.sets[stack]) == 0 || reflect.DeepEqual(sets, l.sets[stack])
 	})
-	return in.applyStores(stack, sets)
+	return append(in.applyStores(stack, sets), in.generatedVariables(stack)...)
 }
 
 // FindDeployed returns the first deployed stack that matches, or the zero value. The cache keeps matches and calls

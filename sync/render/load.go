@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // Load renders a tree. Errors in its files are among the bundle's problems. Load itself fails only if Root or Path
@@ -33,6 +34,9 @@ func Load(ctx context.Context, o Options) (*manifest.Bundle, error) {
 	}
 	rendered, err := l.renderAll(ctx, plans)
 	if err != nil {
+		return nil, err
+	}
+	if err := l.renderUsers(ctx, plans, rendered); err != nil {
 		return nil, err
 	}
 	o.Cache.retain(plans)
@@ -55,6 +59,10 @@ type Loader struct {
 	sets     map[string][]manifest.VariableSet // stored variables by stack; "" for the source
 	deployed func() []manifest.DeployedStack
 	needs    *stackvalues.Needs // nil unless this is a survey
+
+	generated  func() (*generated.Stored, error)
+	memories   map[string]*generated.Memory // of the stacks that this load has rendered; see renderUsers
+	stackNames []string                     // of the plans
 }
 
 // Open reads gitops.yaml and finds the stacks of a tree, without reading them.
@@ -71,8 +79,12 @@ func Open(ctx context.Context, o Options) (*Loader, []Plan, error) {
 	if o.Values.Deployed != nil {
 		l.deployed = sync.OnceValue(o.Values.Deployed)
 	}
+	l.generated = sync.OnceValues(l.readStored)
 	l.readSettings()
 	plans, err := l.planStacks()
+	for i := range plans {
+		l.stackNames = append(l.stackNames, cmp.Or(plans[i].Name, l.defaultName(plans[i].Dir)))
+	}
 	return l, plans, err
 }
 

@@ -20,6 +20,7 @@ type Rendering struct {
 	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
 	isDeclared   bool                 // see Plan
 	conditions   []func(*Loader) bool // on the cluster's values, under which it can be reused
+	sharing      []func(*Loader) bool // those of the conditions that concern the Secrets of other stacks
 }
 
 func (r *Rendering) addCondition(holds func(*Loader) bool) {

@@ -25,6 +25,9 @@ func (rv *Reviewer) completeSecrets(ctx context.Context, b *manifest.Bundle) err
 	if err != nil {
 		return err
 	}
+	if err := addSuccessions(b, values); err != nil {
+		return err
+	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		variables, complete := variablesByStandIn(values.Sets, st.Name), map[string][]byte{}
@@ -33,7 +36,7 @@ func (rv *Reviewer) completeSecrets(ctx context.Context, b *manifest.Bundle) err
 		for name, draft := range st.SecretValues {
 			value, ok := revealSecret(draft, holdsValues(st, name), variables)
 			if stored, exists := v.Secrets.Get(name); ok && exists && isGenerated {
-				ref, err := rv.cfg.Secrets.Ref(ctx, name, value)
+				ref, err := rv.cfg.Secrets.ValueRef(ctx, st.Name, name, value)
 				if err != nil {
 					return err
 				}

@@ -162,7 +162,11 @@ func (r *Repository) Snapshot(ctx context.Context, id string) (api.Snapshot, err
 		"see `gitopsctl volume snapshots`", r.Name, id)
 }
 
-func (r *Repository) list(ctx context.Context, filter string) (all []api.Snapshot, err error) {
+func (r *Repository) list(ctx context.Context, filter string) ([]api.Snapshot, error) {
+	return r.listMarked(ctx, markerTag, filter)
+}
+
+func (r *Repository) listMarked(ctx context.Context, marker, filter string) (all []api.Snapshot, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	var stored []storedSnapshot
@@ -175,7 +179,7 @@ func (r *Repository) list(ctx context.Context, filter string) (all []api.Snapsho
 		return nil, fmt.Errorf("repository %s: read the list of snapshots: %w", r.Name, invalid)
 	}
 	for _, s := range stored {
-		if api.IsSnapshotID(s.ID) && slices.Contains(s.Tags, markerTag) {
+		if api.IsSnapshotID(s.ID) && slices.Contains(s.Tags, marker) {
 			all = append(all, s.decode(r.Name))
 		}
 	}

@@ -28,6 +28,9 @@ func (vt *Vault) SealBundle(
 		if rest, ok := strings.CutPrefix(sec.Name, manifest.SealedPrefix); ok && !strings.HasPrefix(rest, st.Name+"/") {
 			return "", fmt.Errorf("the secret does not belong to stack %s", st.Name)
 		}
+		if sec.Name == manifest.RememberedName(st.Name) && awaitsApproval(vt.View(), source, st.Name, b) {
+			return vt.ValueRef(ctx, st.Name, sec.Name, st.SecretValues[sec.Name])
+		}
 		return vt.sealStackSecret(ctx, leader, st, sec)
 	})
 }
@@ -41,7 +44,7 @@ func (vt *Vault) PreviewBundle(ctx context.Context, v *state.View, b *manifest.B
 			have, _ := v.Secrets.Get(sec.Name)
 			return have.Value.Ref, nil
 		}
-		return vt.Ref(ctx, sec.Name, value)
+		return vt.ValueRef(ctx, st.Name, sec.Name, value)
 	})
 }
 
@@ -94,11 +97,14 @@ func (vt *Vault) sealStackSecret(
 		}
 		return have.Value.Ref, nil
 	}
-	ref, err := vt.Ref(ctx, sec.Name, value)
+	ref, err := vt.ValueRef(ctx, st.Name, sec.Name, value)
 	if err != nil {
 		return "", err
 	}
 	if known && have.Value.Ref == ref {
+		if sec.Name == manifest.RememberedName(st.Name) {
+			return ref, vt.updateMemory(ctx, st.Name, have, value)
+		}
 		return ref, vt.setOwner(ctx, leader, sec.Name, have, st.Name)
 	}
 	return ref, vt.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Actor: "leader"})

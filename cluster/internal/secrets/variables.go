@@ -47,13 +47,16 @@ func valueSecrets(v *state.View, source string) (out []state.Secret) {
 	return out
 }
 
-// ValuesVersion changes when the variables or keys of a source do. It decrypts nothing, and is empty
-// if there are none.
+// ValuesVersion changes when the variables, keys or edits of generated values of a source do. It
+// decrypts nothing, and is empty if there are none.
 func ValuesVersion(v *state.View, source string) string {
 	const nonceBytes = 25 // each encryption starts with a new nonce
 	var version []byte
 	for _, s := range valueSecrets(v, source) {
 		version = append(version, s.Sealed[:min(len(s.Sealed), nonceBytes)]...)
+	}
+	for name := range v.Secrets.Below(editsPrefix + source + "/") {
+		version = append(version, name...)
 	}
 	return string(version)
 }
@@ -63,6 +66,7 @@ func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) 
 	parent, _ := state.ParentSource(source)
 	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return DeployedStacks(vt.View(), parent) }}
 	out.Remembered = func(stack string) ([]byte, error) { return vt.remembered(source, stack) }
+	out.Generated = func() (manifest.GeneratedValues, error) { return vt.generatedValues(source) }
 	out.Login = func(registry string) (user, password string) {
 		user, password, _ = vt.LoginFor(source, "", registry) // without it, the registry reports that one is needed
 		return user, password

@@ -311,7 +311,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	}
 	op := p.newBackup(name, Update, name)
 	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
-	if len(op.Parts) == 0 {
+	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) {
 		p.items = append(p.items, reconcile.OpenUpdateGate(p.v, name, gate, p.now.Log))
 		return
 	}

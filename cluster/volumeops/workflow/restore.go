@@ -147,8 +147,8 @@ func (p *planner) recordRollback(op *Operation) (item state.Item) {
 	return append(item, state.Put(op.Stack, e.Version, e.Value))
 }
 
-// isRetargeted reports whether every service would start with the spec of the applied release.
-func isRetargeted(v *state.View, stack string) bool {
+// IsRetargeted reports whether every service would start with the spec of the applied release.
+func IsRetargeted(v *state.View, stack string) bool {
 	_, rel := applied(v, stack)
 	for name, want := range rel.Services {
 		svc, _ := v.Services.Get(state.ServiceKey(stack, name))

@@ -18,12 +18,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
+	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 const (
 	programName = "gitops-render"
 	// protocolVersion changes when the two programs must be upgraded together.
-	protocolVersion = 1
+	protocolVersion = 2
 	maxOutput       = 16 << 20
 	maxMemory       = 768 << 20 // enforced by the program
 )
@@ -62,6 +63,11 @@ type HelmRequest struct {
 	Release, Namespace string
 	State              json.RawMessage   `json:",omitempty"`
 	Sealed             map[string]string // values by token; empty if unknown
+
+	// Changes of the state, in the order in which they apply. Keys are named as by [generated.Name].
+	Inherit []generated.Inheritance `json:",omitempty"`
+	Reset   []string                `json:",omitempty"`
+	Set     map[string][]byte       `json:",omitempty"`
 }
 
 // Response is a request for a path, or else the result.
@@ -72,6 +78,9 @@ type Response struct {
 	Outputs   map[string]string // YAML by template
 	State     json.RawMessage
 	Generated []string
+	Chart     string // its name
+	Secrets   map[string]generated.Secret
+	Used      []string // the names of Reset and Set that the release has
 
 	Tree *fields.Node // of HCL
 	File string       // of an error in HCL

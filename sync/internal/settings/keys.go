@@ -77,8 +77,9 @@ type Stack struct {
 	StrictVariables *bool    `yaml:"strictVariables" doc:"Fail the stack if it uses an unset variable without a default. Default: the top-level value."`
 	KeepEncrypted   bool     `yaml:"keepEncrypted" doc:"Mount SOPS files without decrypting them, for programs that have their own key. Default false."`
 
-	SecretStores   []StoreEntry `yaml:"secretStores" doc:"Sealed variables from Vault or another secret store. They override stored variables, and later entries win."`
-	IdentityTokens []TokenEntry `yaml:"identityTokens" doc:"Signed tokens with which tasks prove their identity."`
+	GeneratedSecrets []GeneratedEntry `yaml:"generatedSecrets" doc:"Sealed variables from Secrets that the charts of other stacks generate. They override all other variables."`
+	SecretStores     []StoreEntry     `yaml:"secretStores" doc:"Sealed variables from Vault or another secret store. They override stored variables, and later entries win."`
+	IdentityTokens   []TokenEntry     `yaml:"identityTokens" doc:"Signed tokens with which tasks prove their identity."`
 
 	Chart       *Chart                    `yaml:"chart" doc:"With format helm, a chart to download instead of the one at path."`
 	Release     string                    `yaml:"release" doc:"Name of the Helm release. Default: the stack's name."`

@@ -28,6 +28,13 @@ type StoreEntry struct {
 	EnvFile string            `yaml:"envFile" doc:"The env file to supply, relative to the stack's directory. Default .env, which is also used for interpolation."`
 }
 
+// GeneratedEntry takes variables from a Secret that the chart of another stack generates.
+type GeneratedEntry struct {
+	Secret  string            `yaml:"secret" doc:"The Secret, as NAMESPACE/NAME."`
+	Vars    map[string]string `yaml:"vars" doc:"Variables to set, each with the key that supplies it. Default: one variable for each key."`
+	EnvFile string            `yaml:"envFile" doc:"The env file to supply, relative to the stack's directory. Default .env, which is also used for interpolation."`
+}
+
 // TokenEntry requests an identity token for the tasks of a service.
 type TokenEntry struct {
 	Service  string `yaml:"service" doc:"Service whose tasks get the token."`
@@ -60,7 +67,7 @@ func (s Scope) ItemPos(key string, index int) manifest.Pos {
 	return pos
 }
 
-// validateStores checks the secretStores and identityTokens of an entry.
+// validateStores checks the secretStores, generatedSecrets and identityTokens of an entry.
 func (s Scope) validateStores() (out []*diag.Fault) {
 	var key string
 	var index int
@@ -76,6 +83,16 @@ func (s Scope) validateStores() (out []*diag.Fault) {
 			fail("invalid store %.80q; use a name that `gitopsctl store ls` lists", e.Store)
 		case !manifest.IsStorePath(e.Path):
 			fail("invalid path %.80q; use %s", e.Path, manifest.StorePathSyntax)
+		}
+		for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
+			if !variableName.MatchString(name) || e.Vars[name] == "" {
+				fail("invalid variable %.80q; write NAME: KEY, as in DB_PASSWORD: password", name)
+			}
+		}
+	}
+	for i, e := range s.Entry.GeneratedSecrets {
+		if key, index = "generatedSecrets", i; i == maxStoreEntries {
+			fail("more than the limit of %d entries; split the stack", maxStoreEntries)
 		}
 		for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
 			if !variableName.MatchString(name) || e.Vars[name] == "" {
