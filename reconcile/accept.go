@@ -53,6 +53,8 @@ type Intake struct {
 	Unchanged map[string]bool
 	// CarriedOver is set if Bundle is a result of [CarryOver], which Accept then does not repeat.
 	CarriedOver bool
+	// Compared is set if Bundle is a result of [KeepDeployed], which the source then records.
+	Compared bool
 
 	approved bool // set for a preview, which assumes approval
 }
@@ -209,6 +211,9 @@ func (a *acceptance) run() {
 		next.Accepted, next.PruneVolumes = rev, a.in.Bundle.Settings.PruneVolumes
 		if next.Approved != rev.Commit { // an approval does not cover a later return to that commit
 			next.Approved = ""
+		}
+		if a.in.Compared && a.v.Format >= state.CausesFormat {
+			next.Reading = max(next.Reading, compat.Reading)
 		}
 		a.acceptStacks()
 		a.prune(gone)

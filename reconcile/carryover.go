@@ -46,6 +46,15 @@ func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	return &out
 }
 
+// KeepDeployed keeps the stacks of a carried-over bundle as they are deployed, if only an upgrade of gitopsd makes them
+// render differently. isFirst is set for a leader's first rendering of the source.
+func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bundle {
+	return compat.KeepDeployed(v, b, isFirst)
+}
+
+// PredatesReading reports whether an earlier release may have deployed what a stack exposes.
+func PredatesReading(v *state.View, s *state.Stack) bool { return compat.PredatesReading(v, s) }
+
 // IgnoresComposeFile reports whether a notice marks a stack that was deployed without COMPOSE_FILE.
 func IgnoresComposeFile(p manifest.Problem) bool { return compat.IgnoresComposeFile(p) }
 

@@ -97,6 +97,13 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		}
 		out = append(out, c)
 	}
+	for _, p := range s.Problems {
+		if p.Rule == manifest.RuleExposed || p.Rule == manifest.RuleClosed {
+			c := newConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message})
+			c.Stack, c.Message = s.Name, s.Name+": "+p.Message
+			out = append(out, c)
+		}
+	}
 	if s.Ready {
 		return out
 	}

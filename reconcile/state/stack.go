@@ -32,6 +32,8 @@ type Source struct {
 	Trouble      *Reason            `json:"trouble,omitempty"` // the last fetch failed
 	Removing     bool               `json:"removing,omitempty"`
 	Problems     []manifest.Problem `json:"problems,omitempty"` // of the revision as a whole
+	// Reading numbers the newest way of rendering files whose results were compared with the source's deployed stacks.
+	Reading int `json:"reading,omitzero" since:"7"`
 }
 
 // Decision is the result of reviewing a stack in a revision.

@@ -15,7 +15,18 @@ type DeployedStack struct {
 	Workloads map[string]DeployedWorkload `json:"workloads,omitempty"`
 	// ExternalVolumes lists the real names of its external volumes.
 	ExternalVolumes []string `json:"externalVolumes,omitempty"`
+	// Open lists the hosts and published ports, such as 1883/tcp, that an earlier version opened to all clients.
+	Open []string `json:"open,omitempty"`
 }
+
+// Rules of the problems that say what stays as an earlier version deployed it.
+const (
+	RuleKept    = "upgrade-kept"
+	RuleExposed = "route-exposed"
+)
+
+// RuleClosed is the rule of a route or port that serves nobody until gitops.yaml lists its clients.
+const RuleClosed = "route-closed"
 
 // DeployedWorkload is what a service's spec says about the Kubernetes object that it was made from.
 type DeployedWorkload struct {

@@ -75,6 +75,7 @@ type Pipeline struct {
 	control.Leader
 	revisions    map[string]*revision   // latest reviewed revision by source
 	accepted     map[string]*acceptance // by source
+	compared     map[string]bool        // the sources whose renderings were compared with their deployed stacks
 	watched      []Source               // last argument of Sources.Follow
 	watchedIndex uint64                 // index up to which source changes were applied to watched
 	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
@@ -96,6 +97,7 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 		Leader:    leader,
 		revisions: map[string]*revision{},
 		accepted:  map[string]*acceptance{},
+		compared:  map[string]bool{},
 	}
 }
 

@@ -191,6 +191,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		return err
 	}
 	bundle = reconcile.CarryOver(p.View(), bundle, p.View().Readable(p.cfg.ID))
+	bundle = reconcile.KeepDeployed(p.View(), bundle, !p.compared[source])
 	input := reconcile.Intake{
 		Source:    source,
 		Bundle:    bundle,
@@ -202,6 +203,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		Format:    p.View().Readable(p.cfg.ID),
 
 		CarriedOver: true,
+		Compared:    true,
 	}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err
@@ -214,6 +216,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		plan := reconcile.Accept(view, input)
 		if plan.Empty() {
 			p.accepted[source] = newAcceptance(view, in, input)
+			p.compared[source] = p.compared[source] || p.accepted[source] != nil
 			if err := p.publishExposedPorts(ctx, bundle); err != nil {
 				return err
 			}

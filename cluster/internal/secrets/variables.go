@@ -108,6 +108,9 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 		if st := &e.Value; st.Source == source && st.Applied != nil && !st.Removing {
 			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
 			addRelease(v, &d, st.Applied.Release, true)
+			if d.Workloads != nil && reconcile.PredatesReading(v, st) {
+				d.Open = openEntrances(v, st.Applied.Release)
+			}
 			for _, earlier := range st.History { // their data may still exist
 				addRelease(v, &d, earlier.Release, false)
 			}
@@ -115,6 +118,21 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 		}
 	}
 	return out
+}
+
+// openEntrances lists the hosts and the published ports of a release.
+func openEntrances(v *state.View, release string) (out []string) {
+	stack, _ := v.Rendered(release)
+	for i := range stack.Services {
+		for _, r := range stack.Services[i].Routes {
+			out = append(out, r.Host)
+		}
+		for _, p := range stack.Services[i].Ports {
+			out = append(out, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
 }
 
 // addRelease adds the names that tie a release to its data.

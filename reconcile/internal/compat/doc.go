@@ -33,6 +33,11 @@
 //   - Home records and slot pins in reconcile/internal/data: a volume could get copies on several nodes, and a hold
 //     stopped a slot without recording its node.
 //
+// # Stacks that any earlier release deployed
+//
+//   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
+//   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
+//
 // # State, files and processes that 0.1.0 left
 //
 //   - reconcile: stalledByOutage reads an outage that was stored as a Stalled outcome, and rollbackReason a cause that

@@ -21,7 +21,7 @@ func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Proble
 		defersLogs := p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
 		defersFiles := IgnoresComposeFile(p) && !slices.ContainsFunc(problems, IgnoresComposeFile)
 		isDeferral := showsDormantKeys(p) || showsLateKeys(p) || defersLogs || defersFiles
-		if isDeferral && !slices.Contains(problems, p) {
+		if (isDeferral || p.Rule == manifest.RuleExposed) && !slices.Contains(problems, p) {
 			problems = append(problems, p)
 		}
 	}

@@ -1,0 +1,57 @@
+package reconcile_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestKeepDeployed(t *testing.T) {
+	// A step is a leader's rendering of a commit. An empty value fails to render.
+	type step struct {
+		commit, value string
+		isFirst       bool
+		want          string
+	}
+	for name, steps := range map[string][]step{
+		"until the next commit":  {{"c1", "new", true, "old"}, {"c1", "new", false, "old"}, {"c2", "new", false, "new"}},
+		"also for a new leader":  {{"c1", "new", true, "old"}, {"c1", "new", true, "old"}},
+		"until a value changes":  {{"c1", "new", true, "old"}, {"c1", "set", false, "set"}},
+		"after a failure":        {{"c1", "", true, "old"}, {"c1", "new", false, "old"}, {"c1", "set", false, "set"}},
+		"not without a change":   {{"c1", "old", true, "old"}, {"c1", "set", false, "set"}},
+		"not for a newer commit": {{"c2", "new", true, "new"}},
+		"only once":              {{"c1", "old", true, "old"}, {"c1", "set", true, "set"}},
+	} {
+		for _, format := range []int{state.CausesFormat - 1, state.Format} {
+			if name == "only once" && format < state.CausesFormat { // an older node could not keep the mark
+				continue
+			}
+			w := newSourceWorld(t, format)
+			w.deploysAsRendered("c1", "env.A=old", nil)
+			for i, s := range steps {
+				in, err := scenario.Intake("fleet", s.commit, "shop\n  web web:1 env.A="+s.value)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if s.value == "" {
+					in.Bundle.Stacks = nil
+				}
+				in.Bundle, in.Compared = reconcile.KeepDeployed(w.view(), in.Bundle, s.isFirst), true
+				w.propose(reconcile.Accept(w.view(), in))
+				stack := w.view().Stacks.Ref("shop").Value
+				applied, _ := w.view().Rendered(stack.Applied.Release)
+				hasNotice := slices.ContainsFunc(stack.Wanted.Problems, func(p manifest.Problem) bool { return p.Rule == manifest.RuleKept })
+				if got := applied.Services[0].Main().Env["A"]; got != s.want || hasNotice != (s.want != s.value) {
+					t.Errorf("%s, format %d, step %d: A is %s, want %s; the notice: %t", name, format, i, got, s.want, hasNotice)
+				}
+				if again := reconcile.Accept(w.view(), in); !again.Empty() {
+					t.Errorf("%s, format %d, step %d does not settle", name, format, i)
+				}
+			}
+		}
+	}
+}
