@@ -151,11 +151,17 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		}
 		h.Real = true
 		_, err = os.Stat(h.Source)
+		if errors.Is(err, os.ErrNotExist) && m.CreatesFile {
+			err = os.WriteFile(h.Source, nil, 0o644) //nolint:gosec // the kubelet's mode
+		}
 		if errors.Is(err, os.ErrNotExist) {
 			if m.MustExist {
-				return h, &reasonError{ReasonVolume, true, fmt.Errorf(
-					"host path %s does not exist on this node; create it, or use the short volume syntax, which creates it",
-					m.Source)}
+				advice := ", or use the short volume syntax, which creates it"
+				if c.ScratchVolumes { // it is not from a Compose file
+					advice = ""
+				}
+				return h, &reasonError{ReasonVolume, true,
+					fmt.Errorf("host path %s does not exist on this node; create it%s", m.Source, advice)}
 			}
 			err = os.MkdirAll(h.Source, 0o755)
 		}

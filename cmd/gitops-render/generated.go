@@ -104,7 +104,7 @@ func (s *stableValues) describe(req *helmRequest, outputs map[string]string) map
 	maps.DeleteFunc(probe.state.Results, func(call string, _ json.RawMessage) bool {
 		return slices.ContainsFunc(cheapFunctions, func(name string) bool { return strings.HasPrefix(call, name) })
 	})
-	probed, err := renderOnce(req, probe)
+	probed, err := renderChecked(req, probe)
 	if err != nil { // the chart needs what it has kept
 		probed = nil
 	}

@@ -62,7 +62,10 @@ func renderChart(req *helmRequest) (response, error) {
 // no generated value of a Secret has changed.
 func settle(req *helmRequest, values *stableValues) (map[string]string, error) {
 	for range maxPasses {
-		outputs, err := renderOnce(req, values)
+		outputs, err := renderChecked(req, values)
+		if errors.As(err, new(*sealedError)) { // its text has no value
+			return nil, err
+		}
 		if err != nil {
 			return nil, errors.New(values.mask(err.Error()))
 		}
@@ -75,19 +78,19 @@ func settle(req *helmRequest, values *stableValues) (map[string]string, error) {
 		"supply those as existing Secrets")
 }
 
-func renderOnce(req *helmRequest, stable *stableValues) (map[string]string, error) {
+// renderOnce renders a chart. reveal, unless it is nil, replaces the texts of its values.
+func renderOnce(req *helmRequest, stable *stableValues, reveal func(string) any) (map[string]string, error) {
 	c, err := loadChart(req.Files)
 	if err != nil {
 		return nil, err
 	}
 	stable.chart = c.Name()
-	values := map[string]any{}
-	for _, text := range req.Values {
-		more, err := loader.LoadValues(strings.NewReader(text))
-		if err != nil {
-			return nil, fmt.Errorf("read the values: %w", err)
-		}
-		values = loader.MergeMaps(values, more)
+	values, err := stable.mergeValues(req)
+	if err != nil {
+		return nil, err
+	}
+	if reveal != nil {
+		values, _ = mapTexts(values, reveal).(map[string]any)
 	}
 	if err := chartutil.ProcessDependencies(c, values); err != nil {
 		return nil, err

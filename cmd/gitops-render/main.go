@@ -8,6 +8,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -39,6 +40,8 @@ func main() {
 	switch {
 	case req.Helm != nil:
 		res, err = renderChart(req.Helm)
+	case req.Substitute != nil:
+		res = substituteAll(req.Substitute)
 	case req.HCL != nil:
 		res = evaluateJob(parent, req.HCL)
 	default:
@@ -46,6 +49,9 @@ func main() {
 	}
 	if err != nil {
 		res = response{Error: err.Error()}
+	}
+	if sealed, ok := errors.AsType[*sealedError](err); ok {
+		res.Deciding = sealed.tokens
 	}
 	if err := parent.out.Encode(res); err != nil {
 		fail("write the result: %v", err)

@@ -16,6 +16,30 @@ type request struct {
 	Helm    *helmRequest
 	Overlay string
 	HCL     *hclRequest
+
+	Substitute *substituteRequest
+}
+
+type substituteRequest struct {
+	Objects           []string
+	Variables, Sealed map[string]string
+}
+
+type substituted struct {
+	Object, Error      string
+	Unset, Collections []string
+}
+
+type derivedValue struct{ Name, Value string }
+
+type fluxValues struct {
+	Inline string
+	From   []valuesItem
+}
+
+type valuesItem struct {
+	Name, Text, Path string
+	IsLiteral        bool
 }
 
 type hclRequest struct {
@@ -43,6 +67,7 @@ type node struct {
 type helmRequest struct {
 	Files              map[string][]byte
 	Values             []string
+	Flux               *fluxValues
 	Release, Namespace string
 	State              *releaseState
 	Sealed             map[string]string
@@ -75,6 +100,10 @@ type response struct {
 	Chart   string                      `json:",omitempty"`
 	Secrets map[string]*generatedSecret `json:",omitempty"`
 	Used    []string                    `json:",omitempty"`
+
+	Deciding    []string                `json:",omitempty"`
+	Substituted []substituted           `json:",omitempty"`
+	Derived     map[string]derivedValue `json:",omitempty"`
 }
 
 type pathInfo struct {

@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cmd/internal/downloads"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -37,7 +39,7 @@ func (o *renderOptions) flags(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.vars, "var", nil, "set a variable as `KEY=VALUE` (repeatable)")
 	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from a `file` in .env syntax (repeatable)")
 	f.StringArrayVar(&o.storedFiles, "stored-file", nil,
-		"assume that the cluster stores the env_file at this `path`, relative to gitops.yaml (repeatable)")
+		"assume that the cluster stores the env_file at this `path`, relative to gitops.yaml, or the Secret of this name (repeatable)")
 	f.StringVar(&o.cluster, "cluster", "", "apply the settings for this cluster `name` in gitops.yaml")
 	f.StringSliceVar(&o.profiles, "profile", nil, "enable a Compose `profile` (repeatable)")
 	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(render.DefaultMountedFileSize).String(),
@@ -61,7 +63,7 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 	opts = render.Options{
 		Readers: formats.Readers, Root: root, Source: cmp.Or(o.source, filepath.Base(root)),
 		Cluster: o.cluster, AllStacks: o.cluster == "" && o.values == nil, Vars: vars, Profiles: o.profiles,
-		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true,
+		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true, URLs: remoteURLs(ctx, root),
 	}
 	if dir, err := os.UserCacheDir(); err == nil {
 		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads")}
@@ -108,8 +110,34 @@ func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.path, err)
 	}
-	b.Problems = append(b.Problems, notices...)
+	if b.Problems = append(b.Problems, notices...); o.values == nil { // a daemon knows the ports of its ingress
+		b.Problems = append(b.Problems, ingressPortWarnings(b.Stacks)...)
+	}
 	return b, nil
+}
+
+// ingressPortWarnings reports the default ports of the ingress where they are published, if a stack has a route.
+func ingressPortWarnings(stacks []manifest.Stack) (out []manifest.Problem) {
+	hasRoute := false
+	for i := range stacks {
+		for k := range stacks[i].Services {
+			s := &stacks[i].Services[k]
+			hasRoute = hasRoute || slices.ContainsFunc(s.Routes, func(r manifest.Route) bool { return !r.Internal })
+			for _, p := range s.Ports {
+				if pos := stacks[i].Origin(s.Name + ".ports"); p.Proto() == "tcp" && (p.Published == 80 || p.Published == 443) {
+					out = append(out, manifest.Problem{
+						Severity: manifest.Warn, Rule: routes.ReasonPort, Stack: stacks[i].Name, File: pos.File, Line: pos.Line,
+						Message: fmt.Sprintf("%s publishes port %d, which routes need unless the ingress was moved; "+
+							"publish another, for a Kubernetes workload with ports under services: in gitops.yaml", s.Name, p.Published),
+					})
+				}
+			}
+		}
+	}
+	if !hasRoute {
+		return nil
+	}
+	return out
 }
 
 // tree finds the root of the repository that the path lies in, since that is what its files may name; the directory itself where there is

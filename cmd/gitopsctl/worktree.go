@@ -41,6 +41,17 @@ func ignoredFiles(ctx context.Context, root string) ([]string, error) {
 	return strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }), nil
 }
 
+// remoteURLs lists the remotes of a work tree.
+func remoteURLs(ctx context.Context, root string) (urls []string) {
+	file := filepath.Join(root, ".git")
+	out, _ := exec.CommandContext(ctx, "git", "--git-dir", file, "config", "--local", "--get-regexp", `^remote\..*\.url$`).Output()
+	for line := range strings.Lines(string(out)) { // there are none without Git or a remote
+		_, url, _ := strings.Cut(strings.TrimSpace(line), " ")
+		urls = append(urls, url)
+	}
+	return urls
+}
+
 // hideIgnored sets opts.Ignored, or returns a notice that says why ignored files are read.
 func hideIgnored(ctx context.Context, opts *render.Options, target string) []manifest.Problem {
 	ignored, err := ignoredFiles(ctx, opts.Root)

@@ -91,6 +91,11 @@ func (c *converter) readContainer(w *workload, n node, name string) manifest.Con
 	}
 	if named, err := imageref.ParseNormalizedNamed(strings.TrimSpace(n.get("image").str())); err == nil {
 		k.Image = imageref.TagNameOnly(named).String()
+	} else if m := substitution.FindStringSubmatch(n.get("image").str()); m != nil {
+		n.get("image").refuse("has the placeholder %s; set substitute: true and vars: {%s: VALUE} for the stack in gitops.yaml",
+			m[0], m[1])
+	} else if sealed := manifest.Placeholders(n.get("image").str()); len(sealed) > 0 {
+		c.in.Values.RefuseSealed(sealed[0], "an image", n.get("image").pos())
 	} else {
 		n.get("image").refuse("is %q, which is not an image reference: %v", n.get("image").str(), err)
 	}

@@ -24,6 +24,7 @@ type converter struct {
 	network string
 
 	deployed map[string]manifest.DeployedWorkload // by service name
+	open     []string                             // see [manifest.DeployedStack.Open]
 	names    map[*object]string                   // of the services of workloads
 
 	workloads  []*workload
@@ -71,7 +72,8 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 	c.out = c.stack.Out
 	c.selectObjects(objects)
 	name := c.out.Name // the cache keeps the function below
-	c.deployed = l.in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == name }).Workloads
+	deployed := l.in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == name })
+	c.deployed, c.open = deployed.Workloads, deployed.Open
 	c.nameWorkloads()
 	isConverted := map[*object]bool{}
 	for _, step := range steps {
@@ -204,7 +206,9 @@ func (c *converter) finish() {
 		if len(w.Networks) > 0 {
 			c.out.Networks = []manifest.Network{{Name: c.network, Key: "pods"}}
 		}
+		c.replacePorts(w)
 		render.ApplyKeys(c.stack, &w.Service, w.keys)
+		w.guardPorts()
 		c.limitOverlap(w)
 		c.out.Services = append(c.out.Services, w.Service)
 	}
@@ -274,14 +278,15 @@ func (c *converter) LookupService(name string) (extension.ServiceInfo, bool) {
 	return info, true
 }
 
-// LookupSecret implements [extension.Document]. A secret is written as SECRET.KEY.
+// LookupSecret implements [extension.Document]. A secret is written as [NAMESPACE/]SECRET.KEY.
 func (c *converter) LookupSecret(key string) (string, bool) {
-	for _, o := range c.objects {
-		name, isOwn := strings.CutPrefix(key, o.name+".")
-		if d := c.data[o.ref("Secret", o.name)]; isOwn && d != nil {
-			if _, ok := d.values[name]; ok {
-				return c.declareSecret(d, name), true
-			}
+	byName := func(a, b reference) int {
+		return cmp.Or(cmp.Compare(a.namespace, b.namespace), cmp.Compare(a.name, b.name))
+	}
+	for _, ref := range slices.SortedFunc(maps.Keys(c.data), byName) {
+		name, isOwn := strings.CutPrefix(strings.TrimPrefix(key, ref.namespace+"/"), ref.name+".")
+		if _, has := c.data[ref].values[name]; has && isOwn && ref.kind == "Secret" {
+			return c.declareSecret(c.data[ref], name), true
 		}
 	}
 	return "", false

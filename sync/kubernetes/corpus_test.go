@@ -67,7 +67,7 @@ func readCSV(t *testing.T, file string) [][]string {
 
 var (
 	missingValue    = regexp.MustCompile("--env-file (\\S+) (\\S+)`")
-	missingVariable = regexp.MustCompile(`keeps the text \$\{(\w+)\}`)
+	missingVariable = regexp.MustCompile(`uses \$\{(\w+)\}, which is not set`)
 )
 
 // loadUnit renders a unit, and stores the secrets that it asks for. It returns the first remaining error.

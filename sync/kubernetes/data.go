@@ -76,14 +76,23 @@ func (c *converter) findData(kind string, ref, name node, key string) *dataObjec
 	case c.data[id] != nil:
 		name.add(manifest.Error, RuleMissing, "names the %s %s, which has no key %s", kind, id.name, key)
 	default:
-		c.reportUnstored(name, fmt.Sprintf("names the %s %s, which the stack does not define", kind, id.name), id.name, key)
+		value := c.reportUnstored(name, fmt.Sprintf("names the %s %s, which the stack does not define", kind, id.name), id.name, key)
+		if key != "" {
+			d.values = map[string]string{key: value}
+		}
 	}
 	return d
 }
 
-func (l *loader) reportUnstored(at node, problem, file, key string) {
+// reportUnstored reports a key that is missing from the stored variables of an env file. A check without a daemon may
+// assume that it is stored; it returns a placeholder then.
+func (l *loader) reportUnstored(at node, problem, file, key string) string {
+	if value, ok := l.in.AssumeStored(file, cmp.Or(key, "KEY"), at.pos()); ok {
+		return value
+	}
 	at.add(manifest.Error, RuleMissing, "%s; store it with `gitopsctl var set --stack %s --env-file %s %s`",
 		problem, l.name, file, cmp.Or(key, "KEY"))
+	return ""
 }
 
 // variableOf returns the text that stands for a value in a variable. That of a Secret is a placeholder.
@@ -120,7 +129,7 @@ func (c *converter) readSealedSecret(o *object) {
 	for _, key := range encrypted.keys() {
 		var ok bool
 		if d.values[key], ok = c.in.StoredEnvFile(o.name)[key]; !ok {
-			c.reportUnstored(encrypted.key(key), "can be decrypted only by its controller", o.name, key)
+			d.values[key] = c.reportUnstored(encrypted.key(key), "can be decrypted only by its controller", o.name, key)
 		}
 	}
 	c.data[d.reference] = d
@@ -155,7 +164,7 @@ func (c *converter) readExternalSecret(o *object) {
 		file, key := remote(ref), unsafeInName.ReplaceAllString(cmp.Or(ref.get("property").str(), "value"), "-")
 		var ok bool
 		if values[item.get("secretKey").str()], ok = c.in.StoredEnvFile(file)[key]; !ok {
-			c.reportUnstored(ref, "names the key "+file, file, key)
+			values[item.get("secretKey").str()] = c.reportUnstored(ref, "names the key "+file, file, key)
 		}
 	}
 	out := values
@@ -205,8 +214,7 @@ func (c *converter) fillTemplate(n node, values, prefixes map[string]string) str
 		value, ok := values[m[1]+m[2]]
 		for _, file := range slices.Sorted(maps.Keys(prefixes)) {
 			if key, hasPrefix := strings.CutPrefix(m[1]+m[2], prefixes[file]); !ok && hasPrefix {
-				c.reportUnstored(n, "uses the value "+m[1]+m[2], file, key)
-				return ""
+				return c.reportUnstored(n, "uses the value "+m[1]+m[2], file, key)
 			}
 		}
 		if !ok {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
-
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -23,8 +21,7 @@ const (
 )
 
 func (l *loader) expandFlux(ctx context.Context, objects []*object) []*object {
-	vars := l.in.Variables(l.in.Values.Stored)
-	objects = l.expandKustomizations(ctx, objects, vars, len(vars) > 0, 0)
+	objects = l.expandKustomizations(ctx, objects)
 	var out []*object
 	for _, o := range objects {
 		switch {
@@ -45,36 +42,42 @@ func (l *loader) isSkipped(o *object) bool {
 	return slices.Contains(l.entry.Skip, o.kind) || slices.Contains(l.entry.Skip, o.kind+"/"+o.name)
 }
 
-// expandKustomizations substitutes variables in the objects if asked to, and builds the Kustomizations among them.
-func (l *loader) expandKustomizations(
-	ctx context.Context, objects []*object, vars map[string]string, substitutes bool, depth int,
-) (out []*object) {
-	for i, o := range objects {
-		if substitutes && o.annotation("kustomize"+fluxSuffix+"/substitute").str() != "disabled" {
-			mapScalars(o.root, func(text string) string {
-				return substitute(text, vars, func(name string) {
-					o.top().add(manifest.Warn, "variable-unset", "keeps the text ${%s}, because that variable is not set", name)
-				})
-			})
-			objects[i] = newObject(o.root, o.origin, l.report)
+// expandKustomizations replaces the Kustomizations among the objects by what they build. Flux retries one until what it
+// refers to exists, so those whose references are known come first.
+func (l *loader) expandKustomizations(ctx context.Context, objects []*object) []*object {
+	l.applyPostBuild(ctx, objects, l.readPostBuild(node{obj: &object{}}, nil))
+	depths := map[*object]int{}
+	isKustomization := func(o *object) bool { return o.group == "kustomize"+fluxSuffix }
+	for slices.ContainsFunc(objects, isKustomization) && !l.report.Stopped() {
+		i := slices.IndexFunc(objects, func(o *object) bool { return isKustomization(o) && hasReferences(o, objects) })
+		if i < 0 {
+			i = slices.IndexFunc(objects, isKustomization)
 		}
-	}
-	for _, o := range objects {
+		o, spec := objects[i], objects[i].top().get("spec").as("Flux")
+		var built []*object
 		switch {
-		case o.group != "kustomize"+fluxSuffix:
-			out = append(out, o)
-		case l.isSkipped(o) || l.report.Stopped():
-		case depth == maxFluxDepth:
-			l.report.Stop(o.top().pos(), "%s is nested in %d others; remove the cycle, or list it under skip:", o, depth)
+		case l.isSkipped(o):
+		case depths[o] == maxFluxDepth:
+			l.report.Stop(o.top().pos(), "%s is nested in %d others; remove the cycle, or list it under skip:", o, depths[o])
 		default:
-			spec := o.top().get("spec").as("Flux")
-			own := l.postBuildVariables(spec.get("postBuild"), objects, vars)
-			built := l.buildKustomization(ctx, spec, objects)
-			out = append(out, l.expandKustomizations(ctx, built, own, len(own) > 0, depth+1)...)
+			built = l.buildKustomization(ctx, spec, objects)
+			l.applyPostBuild(ctx, built, l.readPostBuild(spec.get("postBuild"), objects))
 			reportUnread(o)
 		}
+		for _, child := range built {
+			depths[child] = depths[o] + 1
+		}
+		objects = slices.Concat(objects[:i], built, objects[i+1:])
 	}
-	return out
+	return objects
+}
+
+// hasReferences reports whether the objects include the source and the variables of a Kustomization.
+func hasReferences(o *object, objects []*object) bool {
+	source := o.top().get("spec.sourceRef")
+	isMissing := func(ref node) bool { return findObject(objects, ref) == nil }
+	return (source.get("name").str() == bootstrapSource || !isMissing(source)) &&
+		!slices.ContainsFunc(o.top().get("spec.postBuild.substituteFrom").items(), isMissing)
 }
 
 // findObject returns the object that a reference with kind and name selects, or nil.
@@ -99,31 +102,54 @@ func (l *loader) referencedData(ref node, objects []*object) map[string]string {
 	return l.in.StoredEnvFile(ref.get("name").str())
 }
 
-func (l *loader) postBuildVariables(post node, objects []*object, inherited map[string]string) map[string]string {
-	vars := maps.Clone(inherited)
-	for _, ref := range post.get("substituteFrom").items() { // the stack's own variables may stand in for a missing one
-		for name, value := range l.referencedData(ref, objects) {
-			if vars[name] = value; ref.get("kind").str() == "Secret" && len(manifest.Placeholders(value)) == 0 {
-				vars[name] = l.in.Values.Seal("substitute", name, value, ref.pos())
+// readPostBuild returns the variables of a Kustomization, or nil if it substitutes none. The stack's own variables
+// stand in for a ConfigMap or Secret that is kept elsewhere.
+func (l *loader) readPostBuild(n node, objects []*object) *postBuild {
+	post := &postBuild{vars: l.in.Variables(l.in.Values.Stored), isComplete: n.exists()}
+	substitutes := l.substitutes() || n.get("substituteStrategy").oneOf("WithVariables", "Always") == "Always"
+	for _, ref := range n.get("substituteFrom").items() {
+		values := l.referencedData(ref, objects)
+		isUnknown := values == nil && !ref.get("optional").isTrue()
+		post.isComplete = post.isComplete && !isUnknown
+		substitutes = substitutes || isUnknown || len(values)+len(post.vars) > 0
+		for name, value := range values {
+			if ref.get("kind").str() == "Secret" && len(manifest.Placeholders(value)) == 0 {
+				value = l.in.Values.Seal("substitute", name, value, ref.pos())
 			}
+			post.vars[name] = value
 		}
 	}
-	maps.Copy(vars, post.get("substitute").stringMap())
-	return vars
+	own := n.get("substitute").stringMap()
+	if !substitutes && len(own) == 0 {
+		return nil
+	}
+	maps.Copy(post.vars, own)
+	return post
 }
 
-// gitRemote returns the download for a GitRepository. It returns false for the repository that Flux was bootstrapped
-// from, or one that the stack does not define, which are taken to be this one.
-func gitRemote(source *object) (render.Remote, bool) {
-	if source == nil || source.name == "flux-system" {
-		return render.Remote{}, false
+const bootstrapSource = "flux-system"
+
+// fetchRepository downloads a GitRepository. It returns false for this repository, which is also what the one that Flux
+// was bootstrapped from and one that the stack does not define are taken to be.
+func (l *loader) fetchRepository(ctx context.Context, source *object, by manifest.Pos) (map[string][]byte, bool) {
+	if source == nil || source.name == bootstrapSource {
+		return nil, false
 	}
 	spec := source.top().get("spec").as("Flux")
-	defer reportUnread(source)
-	return render.Remote{
-		Kind: render.RemoteGit, URL: spec.get("url").str(), Digest: spec.get("ref.commit").str(),
-		Version: cmp.Or(spec.get("ref.name").str(), spec.get("ref.tag").str(), spec.get("ref.branch").str()),
-	}, true
+	branch := cmp.Or(spec.get("ref.name").str(), spec.get("ref.tag").str(), spec.get("ref.branch").str())
+	remote := render.Remote{Kind: render.RemoteGit, URL: spec.get("url").str(), Digest: spec.get("ref.commit").str(), Version: branch}
+	branch = strings.TrimPrefix(branch, "refs/heads/")
+	follows := remote.Digest == "" && !spec.get("ref.tag").exists() && !strings.HasPrefix(branch, "refs/")
+	if follows && l.in.IsOwnRepository(remote.URL, branch) {
+		return nil, false
+	}
+	reportUnread(source)
+	files := l.fetch(ctx, remote, by)
+	if follows && files != nil {
+		spec.get("url").notice("stays at commit %.8s, its first download; to update it, set ref.commit or ref.tag",
+			l.after.Digests[downloadKey(remote)])
+	}
+	return files, true
 }
 
 func (l *loader) buildKustomization(ctx context.Context, spec node, objects []*object) []*object {
@@ -131,12 +157,17 @@ func (l *loader) buildKustomization(ctx context.Context, spec node, objects []*o
 	b, dir := l.newBuild(spec.pos()), path.Join("/", spec.get("path").str())[1:]
 	base := inRepository(dir)
 	var resources, components []string
-	if remote, ok := gitRemote(findObject(objects, spec.get("sourceRef"))); ok {
-		for name, data := range l.fetch(ctx, remote, spec.pos()) {
+	if files, ok := l.fetchRepository(ctx, findObject(objects, spec.get("sourceRef")), spec.pos()); ok {
+		for name, data := range files {
 			b.files[path.Join(remotePrefix, name)] = data
 		}
 		base = path.Join("..", remotePrefix, dir)
-		resources = []string{base}
+		for _, name := range listDownloaded(files, dir) {
+			resources = append(resources, path.Join("..", remotePrefix, name))
+		}
+		if files != nil && resources == nil {
+			spec.get("path").refuse("has no manifests in the repository; correct it")
+		}
 	} else {
 		resources = l.listResources(cmp.Or(dir, "."), spec.get("path"))
 	}
@@ -171,112 +202,50 @@ func (l *loader) listResources(dir string, by node) (out []string) {
 	return out
 }
 
-func (l *loader) expandRelease(ctx context.Context, o *object, objects []*object) (out []*object) {
-	spec := o.top().get("spec").as("Flux")
-	target := spec.get("targetNamespace").str()
-	r := &release{
-		name:      cmp.Or(spec.get("releaseName").str(), strings.TrimPrefix(target+"-"+o.name, "-")),
-		namespace: cmp.Or(target, o.namespace, l.entry.Namespace, strings.ReplaceAll(l.name, "_", "-")), pos: o.top().pos(),
-	}
-	l.findChart(ctx, r, spec, objects)
-	for _, name := range spec.get("chart.spec.valuesFiles").strings() {
-		data, ok := r.files[strings.TrimPrefix(path.Clean(name), r.dir+"/")]
-		if r.values = append(r.values, string(data)); !ok && r.files != nil {
-			spec.get("chart.spec.valuesFiles").refuse("names %s, which the chart lacks", name)
+// listDownloaded is like listResources for the files of another repository.
+func listDownloaded(files map[string][]byte, dir string) (out []string) {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if dir != "" && !strings.HasPrefix(name, dir+"/") || strings.Contains("/"+name, "/.") {
+			continue
 		}
-	}
-	for _, ref := range spec.get("valuesFrom").items() {
-		r.values = append(r.values, l.valuesFrom(ref, objects))
-	}
-	r.values = append(r.values, l.encodeValues(spec.get("values").toValue(), r.pos))
-	outputs, renderers := l.renderChart(ctx, r), spec.get("postRenderers").items()
-	for _, template := range slices.Sorted(maps.Keys(outputs)) {
-		out = append(out, l.parseRendered(r, template, outputs[template])...)
-	}
-	for _, renderer := range renderers {
-		b, top := l.newBuild(renderer.pos()), map[string]any{"resources": []string{"rendered.yaml"}}
-		top["patches"], top["images"] = renderer.get("kustomize.patches").toValue(), renderer.get("kustomize.images").toValue()
-		var text []byte
-		for _, rendered := range out {
-			text = slices.Concat(text, []byte("\n---\n"), manifest.Canonical(rendered.plain()))
+		resource := ""
+		if isManifest(name) && path.Ext(name) != ".json" {
+			resource = name
 		}
-		if b.files[topDir+"/rendered.yaml"] = text; len(out) > 0 {
-			out = b.run(ctx, top)
-			l.adopt(r, out)
+		for parent := path.Dir(name); ; parent = path.Dir(parent) { // the outermost kustomization decides
+			if slices.ContainsFunc(kustomizationNames, func(k string) bool { return files[path.Join(parent, k)] != nil }) {
+				resource = parent
+			}
+			if parent == cmp.Or(dir, ".") {
+				break
+			}
+		}
+		if resource != "" && !slices.Contains(out, resource) {
+			out = append(out, resource)
 		}
 	}
 	return out
 }
 
-// findChart sets the files of a HelmRelease's chart.
-func (l *loader) findChart(ctx context.Context, r *release, spec node, objects []*object) {
-	ref := spec.get("chartRef")
-	if !ref.exists() {
-		ref = spec.get("chart.spec.sourceRef")
+// warnAboutParent reports a Flux Kustomization beside the stack's directory that deploys it, since the stack then lacks
+// its namespace, components and variables.
+func (l *loader) warnAboutParent() {
+	dir := l.in.Plan.Dir
+	if l.in.HasListedFiles() || dir == "." {
+		return
 	}
-	name, version := spec.get("chart.spec.chart").str(), cmp.Or(spec.get("chart.spec.version").str(), "*")
-	source, kind := findObject(objects, ref), ref.get("kind").oneOf("HelmRepository", "OCIRepository", "GitRepository")
-	if kind == "GitRepository" {
-		dir := path.Join("/", name)[1:]
-		remote, isRemote := gitRemote(source)
-		if !isRemote {
-			r.dir = cmp.Or(dir, ".")
-			r.files = l.readChart(ctx, r.dir, r.pos, 0)
-			return
-		}
-		files := map[string][]byte{}
-		for file, data := range l.fetch(ctx, remote, r.pos) {
-			if rel, ok := strings.CutPrefix(file, strings.TrimPrefix(dir+"/", "/")); ok {
-				files[rel] = data
+	for _, name := range []string{"ks.yaml", "install.yaml", "flux-kustomization.yaml"} {
+		file := path.Join(path.Dir(dir), name)
+		data, _ := l.in.Tree.Read(file) // most stacks have none
+		roots, _ := yamlfile.ParseAll(data)
+		for _, root := range roots {
+			group, target := yamlfile.Child(root, "apiVersion"), yamlfile.Child(yamlfile.Child(root, "spec"), "path")
+			if group != nil && target != nil && strings.HasPrefix(group.Value, "kustomize"+fluxSuffix) &&
+				path.Join("/", target.Value) == "/"+dir {
+				l.report.Add(manifest.Warn, RuleIgnored, manifest.Pos{File: file, Line: target.Line}, "", "this Kustomization "+
+					"deploys %s, but its namespace, components and variables do not apply; in gitops.yaml, give the stack "+
+					"format: flux, the path of this file, and files: [%s]", dir, name)
 			}
 		}
-		r.files = l.addDependencies(ctx, files, "", r.pos, 0)
-		return
 	}
-	if source == nil {
-		ref.add(manifest.Error, RuleMissing, "names the %s %s, which the stack lacks; add its file under files: in gitops.yaml",
-			kind, ref.get("name").str())
-		return
-	}
-	from := source.top().get("spec").as("Flux")
-	remote := render.Remote{Kind: render.RemoteChart, URL: strings.TrimSuffix(from.get("url").str(), "/"), Name: name, Version: version}
-	switch {
-	case kind == "OCIRepository":
-		remote.Version = cmp.Or(from.get("ref.semver").str(), from.get("ref.tag").str(), "latest")
-		if remote.Version, remote.Digest, _ = strings.Cut(remote.Version, "@"); from.get("ref.digest").exists() {
-			remote.Digest = from.get("ref.digest").str()
-		}
-	case strings.HasPrefix(remote.URL, "oci://"):
-		remote.URL, remote.Name = remote.URL+"/"+name, ""
-	}
-	reportUnread(source)
-	r.files = l.fetch(ctx, remote, from.pos())
-}
-
-// valuesFrom returns the values that one item of a HelmRelease's valuesFrom adds.
-func (l *loader) valuesFrom(ref node, objects []*object) string {
-	key, target := cmp.Or(ref.get("valuesKey").str(), "values.yaml"), ref.get("targetPath").str()
-	text, ok := l.referencedData(ref, objects)[key]
-	isSecret := ref.get("kind").str() == "Secret"
-	switch {
-	case !ok && !ref.get("optional").isTrue():
-		l.reportUnstored(ref, "names values that the stack does not define", ref.get("name").str(), key)
-	case ok && target != "":
-		var value any = text
-		if isSecret {
-			value = l.in.Values.Seal("values:"+ref.get("name").str(), key, text, ref.pos())
-		}
-		for _, name := range slices.Backward(strings.Split(target, ".")) {
-			value = map[string]any{name: value}
-		}
-		return l.encodeValues(value, ref.pos())
-	case manifest.IsPlaceholder(text): // a whole file of values is stored as one variable
-		if text, isSecret = l.in.Values.Sealed.Value(text), true; manifest.IsPlaceholder(text) { // a client's stand-in
-			text = ""
-		}
-	}
-	if root, _ := yamlfile.Parse([]byte(text)); isSecret { // Helm reports a fault
-		l.hideValues(cmp.Or(root, &yaml.Node{}), func(string) bool { return true })
-	}
-	return text
 }

@@ -34,6 +34,7 @@ type release struct {
 	dir             string            // of a chart in the repository
 	files           map[string][]byte // nil after an error
 	values          []string
+	flux            *renderer.FluxValues
 }
 
 // readRelease renders the chart of the stack's entry.
@@ -77,7 +78,13 @@ func (l *loader) readValues(file string, data []byte) string {
 	} else if root != nil && sops.HasCiphertext(data) {
 		l.hideValues(root, func(value string) bool { return !strings.Contains(string(data), value) })
 	}
-	return string(plain)
+	if !l.substitutes() {
+		return string(plain)
+	}
+	return substituteSet(string(plain), l.in.Variables(l.in.Values.Stored), func(name string) {
+		l.report.Add(l.in.Values.UnsetLevel, "variable-unset", manifest.Pos{File: file}, "", "${%s} is not set and so "+
+			"stays as text; run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s}", name, l.name)
+	})
 }
 
 // hideValues records the scalars below a node that are secret.
@@ -99,7 +106,7 @@ func (l *loader) inlineValues() string {
 		return ""
 	}
 	vars := l.in.Variables(l.in.Values.Stored)
-	mapScalars(&root, func(text string) string {
+	substituteValues(&root, func(text string) string {
 		return substitute(text, vars, func(name string) {
 			l.report.Errorf("variable-required", l.entryPos(), "values use the variable %s, which is not set; "+
 				"run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s} for the text itself", name, l.name)
@@ -211,12 +218,13 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		return nil
 	}
 	for _, text := range r.values {
-		for _, placeholder := range manifest.Placeholders(text) { // templates and YAML leave a plain word alone
-			token := tokenPrefix + manifest.Hash(placeholder)[:16]
-			l.tokens[token], req.Sealed[token] = placeholder, l.in.Values.Sealed.Value(placeholder)
-			text = strings.ReplaceAll(text, placeholder, token)
+		req.Values = append(req.Values, l.tokenize(text, req.Sealed))
+	}
+	if req.Flux = r.flux; r.flux != nil {
+		r.flux.Inline = l.tokenize(r.flux.Inline, req.Sealed)
+		for i := range r.flux.From {
+			r.flux.From[i].Text = l.tokenize(r.flux.From[i].Text, req.Sealed)
 		}
-		req.Values = append(req.Values, text)
 	}
 	l.warnAboutUpgrades(r)
 	res, err := renderer.Run(ctx, renderer.Request{Helm: req}, nil)
@@ -224,13 +232,15 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 	case err != nil:
 		l.in.SkipCache()
 		l.report.Errorf(RuleRender, r.pos, "release %s: %v", r.name, err)
+	case len(res.Deciding) > 0:
+		l.refuseDeciding(r.pos, res.Deciding, "in release "+r.name+" "+res.Error)
 	case res.Error != "":
 		pos := r.pos
 		if m := templatePosition.FindStringSubmatch(res.Error); len(m) > 2 && l.isInChart(r, m[1]) {
 			pos.File = path.Join(r.dir, m[1])
 			pos.Line, _ = strconv.Atoi(m[2])
 		}
-		l.report.Errorf(RuleRender, pos, "release %s: %.1000s", r.name, strings.Join(strings.Fields(res.Error), " "))
+		l.report.Errorf(RuleRender, pos, "release %s: %.1000s", r.name, strings.Join(strings.Fields(l.restoreTokens(res.Error)), " "))
 	default:
 		l.keepState(r, &res)
 	}
@@ -275,40 +285,6 @@ func (l *loader) parseRendered(r *release, template, text string) []*object {
 func (l *loader) adopt(r *release, objects []*object) {
 	for _, o := range objects {
 		o.namespace, l.releaseOf[o] = cmp.Or(o.namespace, r.namespace), r.key()
-		mapScalars(o.root, func(text string) string {
-			if text = l.restoreTokens(text); strings.Contains(strings.ToLower(text), tokenPrefix) {
-				o.top().refuse("has a sealed variable that the chart has changed, as by shortening it; " +
-					"give the chart an existing Secret instead")
-			}
-			return text
-		})
+		l.restoreObject(o)
 	}
-}
-
-const tokenPrefix = "gitopssealed"
-
-var tokenPattern = regexp.MustCompile(tokenPrefix + `[0-9a-f]{16}`)
-
-func (l *loader) restoreTokens(text string) string {
-	return tokenPattern.ReplaceAllStringFunc(text, func(token string) string { return cmp.Or(l.tokens[token], token) })
-}
-
-var substitution = regexp.MustCompile(`\$?\$\{([A-Za-z_]\w*)(?:(:?[-=])([^{}]*))?\}`)
-
-// substitute replaces ${NAME}, ${NAME:-default} and ${NAME:=default}. $${NAME} is the text itself, and so is an unset
-// variable, for which it calls unset.
-func substitute(text string, vars map[string]string, unset func(name string)) string {
-	return substitution.ReplaceAllStringFunc(text, func(match string) string {
-		m := substitution.FindStringSubmatch(match)
-		switch value, isSet := vars[m[1]]; {
-		case strings.HasPrefix(match, "$$"):
-			return match[1:]
-		case isSet && (value != "" || !strings.HasPrefix(m[2], ":")):
-			return value
-		case m[2] != "":
-			return m[3]
-		}
-		unset(m[1])
-		return match
-	})
 }

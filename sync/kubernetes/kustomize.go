@@ -37,10 +37,12 @@ type build struct {
 	pos   manifest.Pos
 	files map[string][]byte // outside the repository, by absolute path
 	read  map[string]string // the text of the repository's files, by absolute path
+	// charts holds the release of each file that an item of helmCharts has rendered.
+	charts map[string]*release
 }
 
 func (l *loader) newBuild(pos manifest.Pos) *build {
-	return &build{loader: l, pos: pos, files: map[string][]byte{}, read: map[string]string{}}
+	return &build{loader: l, pos: pos, files: map[string][]byte{}, read: map[string]string{}, charts: map[string]*release{}}
 }
 
 // run builds a kustomization in topDir.
@@ -60,6 +62,7 @@ func (b *build) run(ctx context.Context, top map[string]any) []*object {
 	}
 	objects := b.parse([]byte(res.Outputs[""]), origin{pos: b.pos})
 	for _, o := range objects {
+		b.restoreObject(o)
 		var from struct{ Path, ConfiguredIn string }
 		if root, _ := yamlfile.Parse([]byte(o.annotation("config.kubernetes.io/origin").str())); root != nil {
 			from.Path = cmp.Or(yamlfile.Child(root, "path"), &yaml.Node{}).Value
@@ -68,6 +71,8 @@ func (b *build) run(ctx context.Context, top map[string]any) []*object {
 		name := path.Join(topDir, cmp.Or(from.Path, from.ConfiguredIn))
 		if file, ok := strings.CutPrefix(name, repositoryDir+"/"); ok {
 			o.pos, o.source = manifest.Pos{File: file}, b.read[name]
+		} else if r := b.charts[name]; r != nil {
+			o.pos, b.releaseOf[o] = r.pos, r.key()
 		}
 	}
 	return objects
@@ -81,7 +86,7 @@ func shortenKustomizeError(text string) string {
 	}
 	text = strings.NewReplacer(".."+repositoryDir+"/", "", repositoryDir+"/", "").Replace(text)
 	if strings.Contains(text, "--enable-helm") {
-		return "helmCharts is not supported; give the chart a stack with format: helm, or use a HelmRelease and format: flux"
+		return "this form of a chart is not supported; list the chart under helmCharts"
 	}
 	if _, cause, found := strings.Cut(text, "must resolve to a file': "); found { // it first tries a directory as a file
 		text = cause
@@ -118,9 +123,9 @@ func (b *build) answer(ctx context.Context, name string) renderer.PathInfo {
 		return renderer.PathInfo{Missing: true}
 	}
 	if isKustomization(name) {
-		data = b.localize(ctx, name, data)
+		data = b.inflateCharts(ctx, name, b.localize(ctx, name, data))
 	}
-	return renderer.PathInfo{Data: data}
+	return renderer.PathInfo{Data: []byte(b.tokenize(string(data), nil))}
 }
 
 // localize downloads the remote resources of a kustomization and refers to the copies. It refuses paths that leave the

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -41,13 +42,21 @@ func newLoader(in *render.Input, name string) *loader {
 
 func (l *loader) entryPos() manifest.Pos { return l.in.Settings.Pos() }
 
+func (l *loader) defaultNamespace() string {
+	return strings.ReplaceAll(cmp.Or(l.entry.Namespace, l.name), "_", "-")
+}
+
 func (l *loader) hasGenerated(text string) bool {
 	return slices.ContainsFunc(l.generated, func(secret string) bool { return strings.Contains(text, secret) })
 }
 
+func downloadKey(r render.Remote) string {
+	return manifest.Hash([]any{r.Kind, r.URL, r.Name, r.Version})[:16]
+}
+
 // fetch downloads remote input, and pins it to the digest that it had first. It returns nil after an error.
 func (l *loader) fetch(ctx context.Context, r render.Remote, by manifest.Pos) map[string][]byte {
-	key := manifest.Hash([]any{r.Kind, r.URL, r.Name, r.Version})[:16]
+	key := downloadKey(r)
 	if pinned := l.recall().Digests[key]; r.Digest == "" {
 		r.Digest = pinned
 	}
@@ -82,7 +91,7 @@ func (l *loader) readFiles(ctx context.Context, isOverlay bool) (out []*object) 
 			if data, err := l.in.Tree.Read(file); err != nil {
 				l.report.Unreadable(file, err, l.entryPos())
 			} else {
-				out = append(out, l.parse(l.in.Values.Decrypt(file, data), origin{pos: pos, isExact: true})...)
+				out = append(out, l.parse(l.in.Values.Decrypt(file, data), origin{pos: pos, isExact: true, source: string(data)})...)
 			}
 		}
 	}
@@ -128,14 +137,10 @@ func (l *loader) unwrap(root *yaml.Node, from origin) (out []*object) {
 	return out
 }
 
-// mapScalars replaces the text of each scalar below a node. Without quotes, the new text decides its type.
+// mapScalars replaces the text of each scalar below a node.
 func mapScalars(n *yaml.Node, f func(string) string) {
 	if n.Kind == yaml.ScalarNode {
-		if text := f(n.Value); text != n.Value {
-			if n.Value = text; n.Style == 0 && text != "" {
-				n.Tag = ""
-			}
-		}
+		n.Value = f(n.Value)
 	}
 	for _, child := range n.Content {
 		mapScalars(child, f)

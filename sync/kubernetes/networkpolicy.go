@@ -12,7 +12,7 @@ func (c *converter) readNetworkPolicy(o *object) {
 	spec := o.top().get("spec")
 	types := spec.get("policyTypes").strings()
 	if len(types) == 0 {
-		if types = []string{"Ingress"}; spec.get("egress").exists() {
+		if types = []string{"Ingress"}; len(spec.get("egress").items()) > 0 {
 			types = append(types, "Egress")
 		}
 	}

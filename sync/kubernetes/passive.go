@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -46,7 +47,7 @@ var passiveFields = []passive{
 		"PodSpec.securityContext.supplementalGroupsPolicy Container.resizePolicy Container.terminationMessagePath " +
 		"Container.terminationMessagePolicy Container.stdinOnce Container.lifecycle.preStop.sleep " +
 		"Service.spec.ipFamilyPolicy Service.spec.ipFamilies Service.spec.clusterIPs Service.spec.healthCheckNodePort " +
-		"Service.spec.allocateLoadBalancerNodePorts Service.spec.trafficDistribution Ingress.spec.ingressClassName " +
+		"Service.spec.allocateLoadBalancerNodePorts Service.spec.trafficDistribution Service.spec.loadBalancerSourceRanges " +
 		"Claim.resources Claim.accessModes Claim.storageClassName Claim.selector PersistentVolume.spec.capacity " +
 		"PersistentVolume.spec.accessModes PersistentVolume.spec.persistentVolumeReclaimPolicy " +
 		"PersistentVolume.spec.volumeMode PodDisruptionBudget.spec.unhealthyPodEvictionPolicy " +
@@ -82,7 +83,7 @@ var passiveFields = []passive{
 	{"PodSpec.imagePullSecrets", noticed, "has no effect; store the login with `gitopsctl registry login`"},
 	{"PodSpec.readinessGates PodSpec.setHostnameAsFQDN Container.lifecycle.preStop.httpGet " +
 		"Container.lifecycle.postStart.sleep Probe.terminationGracePeriodSeconds JobSpec.podFailurePolicy " +
-		"Service.spec.sessionAffinityConfig Service.spec.externalIPs Service.spec.loadBalancerClass " +
+		"Service.spec.sessionAffinityConfig Service.spec.externalIPs " +
 		"Ingress.spec.defaultBackend.resource HTTPRoute.spec.rules[].retry " +
 		"HTTPRoute.spec.rules[].timeouts.backendRequest", noticed, "has no effect"},
 	{"Service.spec.loadBalancerIP", noticed,
@@ -91,7 +92,6 @@ var passiveFields = []passive{
 		"has no effect; volumes are kept unless gitops.yaml has pruneVolumes"},
 	{"Claim.dataSource Claim.dataSourceRef", refused,
 		"would fill the volume from a snapshot; remove it, and restore the data with `gitopsctl volume restore`"},
-	{"Service.spec.loadBalancerSourceRanges", refused, "is not enforced; remove it, and use a NetworkPolicy"},
 	{"PodSpec.runtimeClassName", refused, "selects a runtime by a name that only Kubernetes knows; remove it"},
 	{"PodSpec.resourceClaims Container.resources.claims Container.volumeDevices", refused,
 		"needs Kubernetes' device allocation; mount the device as a hostPath in a privileged container"},
@@ -105,10 +105,14 @@ var passiveKinds = []passive{
 		"GrafanaFolder GrafanaDatasource VMServiceScrape VMPodScrape VMRule VerticalPodAutoscaler", noticed,
 		"has no effect; see the monitoring guide"},
 	{"Certificate Issuer ClusterIssuer", noticed, "has no effect; routes get their own certificates"},
-	{"Gateway GatewayClass", noticed, "has no effect; every node serves the routes on ports 80 and 443"},
+	{"Gateway GatewayClass", noticed, "has no effect; every node serves the routes, to the clients under allowFrom in gitops.yaml"},
 	{"DNSEndpoint", noticed, "has no effect; gitopsd can keep the DNS records of routes itself"},
 	{"SecretStore ClusterSecretStore", noticed, "has no effect; an ExternalSecret reads stored variables"},
 	{"ResourceQuota LimitRange", noticed, "has no effect; set a quota in the policy source"},
+	{"IngressRoute VirtualService Route HTTPProxy", refused,
+		"is a route of another proxy, and may restrict access; write it as route under services: in gitops.yaml"},
+	{"ScaledObject", refused, "needs KEDA; write it as autoscale or scaleToZero under services: in gitops.yaml"},
+	{"HelmChart HelmChartConfig", refused, "needs k3s; write it as a stack with format: helm and chart in gitops.yaml"},
 	{"Endpoints EndpointSlice", refused, "is not supported; use a Service of type ExternalName"},
 	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration " +
 		"ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding CSIDriver", refused, usesAPI},
@@ -123,13 +127,20 @@ func findPassive(table []passive, name string) *passive {
 	return nil
 }
 
+var guardKind = regexp.MustCompile(`Policy|Middleware|Auth|Security|Firewall|Filter|Access|Plugin|RateLimit|TLSOption`)
+
 // reportKind handles an object that is not converted.
 func reportKind(o *object) {
 	top, skip := o.top().get("kind"), "; remove it, or list "+o.kind+" under skip: in gitops.yaml"
 	top.segments = nil
 	switch p := findPassive(passiveKinds, o.kind); {
+	case p == nil && guardKind.MatchString(o.kind):
+		top.add(manifest.Error, RuleKind, "may restrict access, and is not supported; set the same limits under services: in "+
+			"gitops.yaml, with allow or a route's allowFrom, basicAuth or forwardAuth, and only then list %s under skip:", o.kind)
 	case p == nil:
 		top.add(manifest.Error, RuleKind, "is unknown, or a custom resource whose operator %s%s", usesAPI, skip)
+	case p.handling == refused && strings.HasSuffix(p.reason, "gitops.yaml"):
+		top.add(manifest.Error, RuleKind, "%s, and then list %s under skip:", p.reason, o.kind)
 	case p.handling == refused:
 		top.add(manifest.Error, RuleKind, "%s%s", p.reason, skip)
 	case p.handling == noticed:

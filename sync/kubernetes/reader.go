@@ -39,9 +39,9 @@ const (
 
 const chartFile = "Chart.yaml"
 
-func isKustomization(file string) bool {
-	return slices.Contains([]string{"kustomization.yaml", "kustomization.yml", "Kustomization"}, path.Base(file))
-}
+var kustomizationNames = []string{"kustomization.yaml", "kustomization.yml", "Kustomization"}
+
+func isKustomization(file string) bool { return slices.Contains(kustomizationNames, path.Base(file)) }
 
 func isManifest(file string) bool {
 	base := path.Base(file)
@@ -97,6 +97,10 @@ func (r Reader) read(ctx context.Context, l *loader, out *render.Result) {
 		objects = l.expandFlux(ctx, l.readFiles(ctx, true))
 	default:
 		objects = l.readFiles(ctx, r == Kustomize)
+		l.fillPlaceholders(objects)
+	}
+	if r != Helm {
+		l.warnAboutParent()
 	}
 	if !manifest.HasErrors(l.report.Problems) && !l.report.Stopped() {
 		out.Stack = convert(l, objects, out.Blobs)
@@ -129,5 +133,8 @@ func (r Reader) FilterProblems(b *manifest.Bundle, problems []manifest.Problem) 
 		}
 		return false
 	})
+	if !manifest.HasErrors(problems) { // a broken stack may have the Service
+		problems = append(problems, unknownServices(b.Stacks)...)
+	}
 	return problems
 }

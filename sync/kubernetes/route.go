@@ -2,6 +2,8 @@ package kubernetes
 
 import (
 	"cmp"
+	"crypto/x509"
+	"encoding/pem"
 	"maps"
 	"regexp"
 	"slices"
@@ -11,12 +13,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file converts Ingresses and HTTPRoutes to the routes of x-gitops.
+// This file converts Ingresses to the routes of x-gitops.
 
 type route = map[string]any
 
-// addRoute gives a route to the workload behind a port of a Service. port is a number or a name.
-func (c *converter) addRoute(r route, at, name node, port string) {
+// addRoute gives a route to the workload behind a port of a Service, for the clients of its entrances. port is a number
+// or a name.
+func (c *converter) addRoute(r route, entrances []entrance, at, name node, port string) {
 	s := c.services[at.obj.ref("", name.str())]
 	switch {
 	case s == nil || len(s.backends) == 0:
@@ -44,22 +47,50 @@ func (c *converter) addRoute(r route, at, name node, port string) {
 	if protocol := protocols[s.protocols[front.Ports[i].Port]]; protocol != "" && r["protocol"] == nil {
 		r["protocol"] = protocol
 	}
+	if own := c.entry.Services[w.Name]; own["route"] != nil || own["routes"] != nil { // they replace this one
+		return
+	}
+	host, _ := r["host"].(string)
+	allowed := c.admit(entrances, strings.ToLower(host))
+	if listed, ok := r["allowFrom"].([]string); ok {
+		own, invalid := parseClients(listed)
+		if allowed = allowed.intersect(own); invalid != "" || len(listed) == 0 {
+			at.obj.top().refuse("has the source range %.80q; use an address or a network such as 10.0.0.0/8", invalid)
+		}
+	}
+	delete(r, "allowFrom")
 	routes, _ := w.keys["routes"].([]any)
-	if !slices.ContainsFunc(routes, func(o any) bool { return manifest.Hash(o) == manifest.Hash(r) }) {
+	id := manifest.Hash(r) // objects of several entrances can have the same route
+	if earlier, ok := w.routes[id]; ok {
+		r, allowed = earlier.route, earlier.union(allowed)
+	} else if allowed.isNobody() {
+		return
+	} else {
 		w.keys["routes"], w.sources["routes."+strconv.Itoa(len(routes))] = append(routes, r), at
 	}
+	w.routes[id], r["allowFrom"] = servedRoute{r, allowed}, allowed.texts()
+	if allowed.isAll {
+		delete(r, "allowFrom")
+	}
+}
+
+// servedRoute is a route with its clients.
+type servedRoute struct {
+	route route
+	clients
 }
 
 func (c *converter) readIngress(o *object) {
 	spec := o.top().get("spec")
 	base, rewrite := readAnnotations(o)
+	entrances := ingressEntrances(o)
 	add := func(host string, path, backend node) {
 		r := maps.Clone(base)
 		r["host"] = cmp.Or(host, c.entry.Host)
-		c.readTLS(r, o.namespace, host)
+		c.readTLS(r, host)
 		readIngressPath(r, path, rewrite)
 		port := backend.get("service.port")
-		c.addRoute(r, backend, backend.get("service.name"), cmp.Or(port.get("number").str(), port.get("name").str()))
+		c.addRoute(r, entrances, backend, backend.get("service.name"), cmp.Or(port.get("number").str(), port.get("name").str()))
 	}
 	for _, tls := range spec.get("tls").items() {
 		tls.get("hosts").strings()
@@ -80,7 +111,7 @@ func (c *converter) readIngress(o *object) {
 
 // readTLS sets the certificate of a host. It has plain HTTP only if no Ingress lists it under tls. A Secret that the
 // stack lacks is what cert-manager would create, so the route gets its own certificate.
-func (c *converter) readTLS(r route, namespace, host string) {
+func (c *converter) readTLS(r route, host string) {
 	if host == "" {
 		return
 	}
@@ -95,13 +126,30 @@ func (c *converter) readTLS(r route, namespace, host string) {
 			if len(hosts) > 0 && !slices.Contains(hosts, host) && !slices.Contains(hosts, "*."+parent) {
 				continue
 			}
-			if d := c.data[reference{"Secret", namespace, name}]; d != nil && d.values["tls.crt"] != "" {
-				r["certificate"], r["key"] = name+".tls.crt", name+".tls.key"
-			}
+			c.useCertificate(r, reference{"Secret", o.namespace, name}, tls.get("secretName"))
 			return
 		}
 	}
 	r["tls"] = "off"
+}
+
+// useCertificate gives a route the certificate of a Secret that the stack defines or stores, if it is one for the host.
+func (c *converter) useCertificate(r route, secret reference, at node) {
+	if stored := c.in.StoredEnvFile(secret.name); c.data[secret] == nil && stored["tls.crt"] != "" {
+		c.data[secret] = &dataObject{secret, stored, at.pos()}
+	}
+	if c.data[secret] == nil || c.data[secret].values["tls.crt"] == "" {
+		return
+	}
+	host, _ := r["host"].(string)
+	if block, _ := pem.Decode([]byte(c.data[secret].values["tls.crt"])); block != nil {
+		if leaf, err := x509.ParseCertificate(block.Bytes); err == nil && leaf.VerifyHostname(host) != nil {
+			at.notice("has no certificate for %s, so the route gets its own", host)
+			return
+		}
+	}
+	name := secret.namespace + "/" + secret.name
+	r["certificate"], r["key"] = name+".tls.crt", name+".tls.key"
 }
 
 // strippedPrefix matches the usual way to remove a prefix with ingress-nginx, such as /api(/|$)(.*).
@@ -129,7 +177,20 @@ func readIngressPath(r route, n, rewrite node) {
 }
 
 // guardAnnotation matches the annotations that may restrict access, which must not be dropped.
-var guardAnnotation = regexp.MustCompile(`auth|middlewares|snippet|source-range|allowlist|whitelist|denylist|inbound-cidrs`)
+var guardAnnotation = regexp.MustCompile(`auth|middlewares|snippet|source-range|(allow|white|deny|black)-?list|inbound-cidrs|plugins|waf|modsecurity`)
+
+var controllerAnnotation = regexp.MustCompile(`ingress\.|nginx\.org|haproxy|konghq\.com`)
+
+// annotationAdvice names the counterparts of common annotations.
+var annotationAdvice = map[string]string{
+	"limit-rps":          "; set the route with rateLimit under services: in gitops.yaml",
+	"limit-rpm":          "; set the route with rateLimit under services: in gitops.yaml",
+	"limit-connections":  "; set the route with limits under services: in gitops.yaml",
+	"proxy-read-timeout": "; a route waits without a limit, unless it has timeout under services: in gitops.yaml",
+	"proxy-body-size":    "; routes do not limit the size of a request",
+	"ssl-redirect":       "; a host under tls always redirects to HTTPS",
+	"force-ssl-redirect": "; list the host under tls, which redirects it to HTTPS",
+}
 
 // readAnnotations converts the annotations of ingress controllers that have a counterpart.
 func readAnnotations(o *object) (r route, rewrite node) {
@@ -143,114 +204,13 @@ func readAnnotations(o *object) (r route, rewrite node) {
 			r["allowFrom"] = strings.Fields(strings.ReplaceAll(n.str(), ",", " "))
 		case name == nginx+"affinity":
 			r["sticky"] = true
-		case !strings.Contains(name, "ingress.") && !strings.Contains(name, "nginx.org") && !strings.Contains(name, "haproxy"):
+		case name == traefikEntryPoints, name == "alb.ingress.kubernetes.io/scheme", !controllerAnnotation.MatchString(name):
 		case guardAnnotation.MatchString(name):
 			n.refuse("may restrict access, and is not supported; set the routes under services: in gitops.yaml, and " +
 				"list the Ingress under skip:")
 		case name != nginx+"rewrite-target" && name != "kubernetes.io/ingress.class":
-			n.notice("has no effect")
+			n.notice("has no effect%s", annotationAdvice[name[strings.LastIndexByte(name, '/')+1:]])
 		}
 	}
 	return r, rewrite
-}
-
-func (c *converter) readHTTPRoute(o *object) {
-	spec := o.top().get("spec")
-	if parents := spec.get("parentRefs").whole(); parents.exists() {
-		parents.notice("has no effect: every node serves the route to all clients that reach it")
-	}
-	hosts := spec.get("hostnames").strings()
-	if len(hosts) == 0 {
-		hosts = []string{c.entry.Host}
-	}
-	for _, rule := range spec.get("rules").items() {
-		base, backends := readFilters(rule), rule.get("backendRefs").items()
-		if o.kind == "GRPCRoute" {
-			base["protocol"] = "grpc"
-		}
-		if len(backends) == 0 && base["redirect"] != nil { // a redirect is served in the name of any of the backends
-			for _, other := range spec.get("rules").items() {
-				backends = append(backends, other.get("backendRefs").items()...)
-			}
-			backends = backends[:min(1, len(backends))]
-		}
-		if len(backends) != 1 {
-			rule.get("backendRefs").whole().refuse("must name one Service; to split traffic, set a canary in gitops.yaml")
-			continue
-		}
-		backend := backends[0]
-		backend.get("kind").oneOf("Service")
-		backend.get("group").oneOf("")
-		backend.get("namespace").oneOf(o.namespace)
-		backend.get("weight").str()
-		matches := rule.get("matches").items()
-		if len(matches) == 0 {
-			matches = []node{{obj: o}}
-		}
-		for _, host := range hosts {
-			for _, match := range matches {
-				r := maps.Clone(base)
-				r["host"] = host
-				readMatch(r, match)
-				c.addRoute(r, rule, backend.get("name"), backend.get("port").str())
-			}
-		}
-	}
-}
-
-func readMatch(r route, match node) {
-	switch path := match.get("path.value").str(); match.get("path.type").oneOf("PathPrefix", "Exact", "RegularExpression") {
-	case "RegularExpression":
-		r["pathRegex"] = "^(?:" + path + ")$"
-	case "Exact":
-		r["path"], r["exact"] = path, true
-	default:
-		r["path"] = path
-	}
-	headers := map[string]any{}
-	for _, header := range match.get("headers").items() {
-		header.get("type").oneOf("Exact")
-		headers[header.get("name").str()], r["headers"] = header.get("value").str(), headers
-	}
-}
-
-func readFilters(rule node) route {
-	r := route{}
-	if timeout := rule.get("timeouts.request").str(); strings.ContainsAny(timeout, "123456789") {
-		r["timeout"] = timeout
-	}
-	if rule.get("sessionPersistence").whole().exists() {
-		r["sticky"] = true
-	}
-	for _, filter := range rule.get("filters").items() {
-		switch filter.get("type").oneOf("RequestHeaderModifier", "ResponseHeaderModifier", "URLRewrite", "RequestRedirect") {
-		case "RequestHeaderModifier":
-			r["requestHeaders"] = readHeaderChanges(filter.get("requestHeaderModifier"))
-		case "ResponseHeaderModifier":
-			r["responseHeaders"] = readHeaderChanges(filter.get("responseHeaderModifier"))
-		case "URLRewrite":
-			filter.get("urlRewrite.path.type").oneOf("ReplacePrefixMatch")
-			r["stripPrefix"] = filter.get("urlRewrite.path.replacePrefixMatch").oneOf("/") == "/"
-		case "RequestRedirect":
-			to := filter.get("requestRedirect")
-			to.get("path.type").oneOf("ReplacePrefixMatch", "ReplaceFullPath")
-			target := to.get("path.replacePrefixMatch").str() + to.get("path.replaceFullPath").str()
-			if scheme, host := to.get("scheme").oneOf("https", "http"), to.get("hostname").str(); host != "" {
-				target = scheme + "://" + host + target
-			}
-			r["redirect"] = map[string]any{"to": target, "status": to.get("statusCode").count(302)}
-		}
-	}
-	return r
-}
-
-func readHeaderChanges(n node) map[string]any {
-	out := map[string]any{}
-	for _, header := range slices.Concat(n.get("set").items(), n.get("add").items()) {
-		out[header.get("name").str()] = header.get("value").str()
-	}
-	for _, name := range n.get("remove").strings() {
-		out[name] = ""
-	}
-	return out
 }

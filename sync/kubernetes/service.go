@@ -59,6 +59,10 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 	if spec.get("externalTrafficPolicy").oneOf("Cluster", "Local") == "Local" {
 		mode = manifest.PortModeHost
 	}
+	var way entrance
+	if kind == "NodePort" || kind == "LoadBalancer" {
+		way = serviceEntrance(spec.obj)
+	}
 	ports, items := map[*workload][]manifest.FrontendPort{}, spec.get("ports").items()
 	for _, n := range items {
 		p := manifest.FrontendPort{Name: n.get("name").str(), Port: n.get("port").port(), Protocol: n.get("protocol").protocol()}
@@ -87,7 +91,7 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 					published.Published = p.Port
 				}
 				c.out.Origins[w.Name+".ports"], isPublished = n.pos(), true
-				w.publish(published)
+				c.publishFor(w, published, way)
 			}
 		}
 	}

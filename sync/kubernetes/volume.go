@@ -135,7 +135,8 @@ func (c *converter) readStorage(n node, name string) manifest.Mount {
 	kind := n.get("hostPath.type").oneOf("", "DirectoryOrCreate", "Directory", "File", "Socket", "CharDevice", "BlockDevice",
 		"FileOrCreate")
 	return manifest.Mount{
-		Kind: manifest.MountBind, Source: path.Clean(source.str()), MustExist: kind != "" && kind != "DirectoryOrCreate",
+		Kind: manifest.MountBind, Source: path.Clean(source.str()), CreatesFile: kind == "FileOrCreate",
+		MustExist: kind != "" && kind != "DirectoryOrCreate",
 	}
 }
 

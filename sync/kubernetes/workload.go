@@ -27,6 +27,9 @@ type workload struct {
 
 	keys    map[string]any  // its x-gitops
 	sources map[string]node // by dotted key of x-gitops, the field that it was made from
+
+	routes  map[string]servedRoute // by the hash of all but their clients
+	guarded []guardedPort
 }
 
 // set adds a key of x-gitops.
@@ -35,6 +38,7 @@ func (w *workload) set(key string, value any, from node) { w.keys[key], w.source
 // readWorkload converts an object that has pods.
 func (c *converter) readWorkload(o *object) {
 	w := &workload{obj: o, keys: map[string]any{}, sources: map[string]node{}, volumes: map[string]volume{}}
+	w.routes = map[string]servedRoute{}
 	w.Name, w.Replicas = c.names[o], 1
 	if w.Name == "" {
 		return // reported by nameWorkloads

@@ -87,6 +87,8 @@ type Mount struct {
 	Subpath     string `json:"subpath,omitempty"`     // of a volume
 	Propagation string `json:"propagation,omitempty"` // bind
 	MustExist   bool   `json:"mustExist,omitzero"`    // bind in long syntax: a missing host path is an error
+	// CreatesFile makes a missing host path an empty file, if its directory exists.
+	CreatesFile bool `json:"createsFile,omitzero" since:"7"`
 	// Recursive controls the submounts of a bind. By default they are included, and read-only with the bind if the node
 	// supports that. "disabled" excludes them, "writable" leaves them writable, and "readonly" fails the start if they
 	// cannot be made read-only.

@@ -127,6 +127,8 @@ type RouteTLS struct {
 type Redirect struct {
 	To     string `json:"to"`
 	Status int    `json:"status"`
+	// DropsPath leaves out the rest of the request's path, which is otherwise appended.
+	DropsPath bool `json:"dropsPath,omitzero" since:"7"`
 }
 
 // ForwardAuth has another service approve each request.

@@ -164,7 +164,7 @@ func (l *Loader) isCurrent(e *cacheEntry, p *Plan) bool {
 func (l *Loader) sharedSettingsKey() string {
 	o := &l.opts
 	return manifest.Hash([]any{
-		l.scope(Plan{}).SharedInputs(), o.Vars, o.Profiles, o.Source, o.Limits,
+		l.scope(Plan{}).SharedInputs(), o.Vars, o.Profiles, o.Source, o.Limits, o.URLs, o.Branch,
 		o.Values.AgeKeys, o.Values.OmitEncrypted, o.SkipDecryption,
 	})
 }

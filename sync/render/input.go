@@ -59,6 +59,12 @@ func (in *Input) NewStack(doc extension.Document, extensions map[string]any) *Co
 	var own extension.Stack
 	c.Decode(extensions, &own, "")
 	in.Settings.Apply(c, &own)
+	if e := &in.Plan.Entry; e.Format != "" && e.Format != in.loader.opts.Readers[0].Format().Name {
+		for _, key := range e.IdleKeys() {
+			in.Report.Add(manifest.Warn, "key-no-effect", in.Settings.Pos(), "", "%s has no effect with format %s; remove it",
+				key, e.Format)
+		}
+	}
 	return c
 }
 

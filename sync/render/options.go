@@ -25,6 +25,10 @@ type Options struct {
 	Vars     map[string]string // override .env and gitops.yaml
 	Profiles []string          // enabled in addition to those of gitops.yaml
 
+	// URLs are those of the repository, and Branch is the one that the source follows. Both may be empty.
+	URLs   []string
+	Branch string
+
 	// HostCluster selects the stacks instead of Cluster if it is not nil, as for a preview.
 	HostCluster *string
 	// AllStacks ignores the selection of stacks by cluster, for tools that work on the whole repository.

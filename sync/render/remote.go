@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -71,6 +73,17 @@ func (in *Input) SkipCache() {
 
 // Source returns the name of the source.
 func (in *Input) Source() string { return in.loader.opts.Source }
+
+// repositoryURL matches a Git URL of any protocol, with its host and its path.
+var repositoryURL = regexp.MustCompile(`^(?:\w+://)?(?:[^@/]*@)?([^:/]*)(?::\d+/|[:/])/*(.*?)(?:\.git)?/*$`)
+
+// IsOwnRepository reports whether a URL and a branch, which may be empty, name what is being rendered.
+func (in *Input) IsOwnRepository(url, branch string) bool {
+	o := &in.loader.opts
+	identify := func(url string) string { return strings.ToLower(repositoryURL.ReplaceAllString(url, "$1/$2")) }
+	return (branch == "" || o.Branch == "" || branch == o.Branch) &&
+		slices.ContainsFunc(o.URLs, func(own string) bool { return identify(own) == identify(url) })
+}
 
 // Remembered returns the value that the cluster has for the stack's secret [manifest.RememberedName], or nil. The
 // rendering is reused only while the cluster has that value, or the one that the rendering itself gave the secret.

@@ -49,6 +49,18 @@ func (in *Input) StoredEnvFile(file string) (out map[string]string) {
 	return out
 }
 
+// AssumeStored returns a placeholder for a key that the stored variables of an env file lack, if the caller cannot know
+// them: in a survey, which lists the key, and for a file that a client was told to assume.
+func (in *Input) AssumeStored(file, key string, pos manifest.Pos) (string, bool) {
+	needs, stored := in.Values.Needs, in.StoredEnvFile(file)
+	if needs != nil {
+		needs.Keys[[2]string{file, key}] = pos
+	} else if stored == nil || len(stored) > 0 || !in.Values.SkipDecryption {
+		return "", false
+	}
+	return in.Values.SealVariable("assumed:"+file, manifest.Variable{Name: key}), true
+}
+
 // findRead returns the stack's reference to a path. That of Vault's KV store, version 2, may be written without data.
 func (r *resources) findRead(name string) (manifest.StoreRead, bool) {
 	mount, rest, _ := strings.Cut(name, "/")

@@ -43,6 +43,7 @@ type MissingVariable struct {
 	Pos     manifest.Pos
 	Plain   bool   // a field that cannot be sealed uses it
 	Example string // the value that the survey assumed
+	File    string // the env file that it belongs to, if it is a key of a Secret or a ConfigMap
 }
 
 // ExampleProvider is implemented by a reader whose fields do not accept an arbitrary word.
@@ -157,6 +158,9 @@ func (s *StackSurvey) finish(r *Rendering, needs *stackvalues.Needs) {
 	s.Seeds, s.SecretFiles = slices.Sorted(maps.Keys(needs.Seeds)), needs.SecretFiles
 	for i := range s.Missing {
 		s.Missing[i].Plain = needs.Fields[s.Missing[i].Name] != ""
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(needs.Keys), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
+		s.Missing = append(s.Missing, MissingVariable{File: key[0], Name: key[1], Pos: needs.Keys[key]})
 	}
 	for _, set := range s.Local {
 		isInterpolated := needs.ProjectFiles[path.Join(s.Dir, cmp.Or(set.File, ".env"))]

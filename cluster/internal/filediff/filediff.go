@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/sergi/go-diff/diffmatchpatch"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filemask"
 )
 
 // Limits of a diff.
@@ -31,7 +33,7 @@ func Unified(name string, before, after []byte) string {
 		return Note(name, "too large to show")
 	case isBinary(before) || isBinary(after):
 		return Note(name, "binary")
-	case secretFile.MatchString(name):
+	case filemask.IsSecretFile(name):
 		return Note(name, "not shown: it is named like a secret")
 	}
 	lines := hunks(compare(splitLines(before), splitLines(after)))
@@ -68,7 +70,7 @@ func compare(before, after []string) (out []line) {
 		}
 		return encoded
 	}
-	maskedBefore, maskedAfter := mask(before), mask(after)
+	maskedBefore, maskedAfter := filemask.Lines(before), filemask.Lines(after)
 	i, j := 0, 0
 	for _, d := range diffmatchpatch.New().DiffMainRunes(encode(before), encode(after), false) {
 		for range utf8.RuneCountInString(d.Text) {
@@ -82,7 +84,7 @@ func compare(before, after []string) (out []line) {
 			default:
 				text := maskedAfter[j]
 				if text != maskedBefore[i] { // it is a secret on one side
-					text = stars
+					text = filemask.Stars
 				}
 				out = append(out, line{' ', text, i, j})
 				i, j = i+1, j+1

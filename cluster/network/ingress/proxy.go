@@ -175,7 +175,7 @@ func (x *exchange) redirectToHTTPS() {
 
 func (x *exchange) redirect() {
 	to := x.route.Redirect.To
-	if rest := trimEscaped(x.in.URL.EscapedPath(), len(x.route.Path)); rest != "" {
+	if rest := trimEscaped(x.in.URL.EscapedPath(), len(x.route.Path)); rest != "" && !x.route.Redirect.DropsPath {
 		to = strings.TrimSuffix(to, "/") + "/" + strings.TrimLeft(rest, "/") // never //host
 	}
 	if x.in.URL.RawQuery != "" {

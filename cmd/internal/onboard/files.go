@@ -195,7 +195,9 @@ func (l *valueList) addShared(stacks []compose.StackSurvey) {
 	users, isPlain := map[string]int{}, map[string]bool{}
 	for i := range stacks {
 		for _, v := range stacks[i].Missing {
-			users[v.Name], isPlain[v.Name] = users[v.Name]+1, isPlain[v.Name] || v.Plain
+			if v.File == "" {
+				users[v.Name], isPlain[v.Name] = users[v.Name]+1, isPlain[v.Name] || v.Plain
+			}
 		}
 	}
 	l.shared = map[string]bool{}
@@ -218,10 +220,12 @@ func (l *valueList) addStack(s *compose.StackSurvey) {
 		l.addImport(s, file, nil, "not in this work tree")
 	}
 	for _, v := range s.Missing {
-		if l.shared[v.Name] {
+		command := "var set " + l.scope(s.Name)
+		if v.File != "" {
+			command += " --env-file " + shellWord(v.File)
+		} else if l.shared[v.Name] {
 			continue
 		}
-		command := "var set " + l.scope(s.Name)
 		if v.Plain {
 			command += " --plain"
 		}

@@ -25,6 +25,7 @@ var (
 	libraryChart = regexp.MustCompile(`(?m)^type: *["']?library\b`)
 	component    = regexp.MustCompile(`(?m)^kind: *["']?Component\b`)
 	listedPath   = regexp.MustCompile(`(?m)(?:^\s*- +|[\[,] *)["']?([\w./-]+)`)
+	namespaceKey = regexp.MustCompile(`(?m)^namespace: *["']?([a-z0-9-]+)`)
 	nomadJob     = regexp.MustCompile(`(?m)^job +"([^"]+)" *\{`)
 	taskFamily   = regexp.MustCompile(`"family" *: *"([^"]+)"`)
 	genericName  = regexp.MustCompile(`^(app|base|charts?|deploy(ments?)?|helm(-chart)?|k8s|kube(rnetes)?|kustomize|manifests|overlays)$`)
@@ -36,6 +37,8 @@ type directory struct {
 	listed                                        []string // the paths that its kustomization names
 	isPart                                        bool     // of another's kustomization
 	jobs                                          []jobFile
+	namespace                                     string // of its kustomization
+	objects                                       []*fluxObject
 }
 
 // jobFile is a Nomad job or an ECS task definition, each of which is a stack.
@@ -80,7 +83,11 @@ func findDirectories(o compose.Options) (map[string]*directory, error) {
 			return err
 		}
 		d.hasWorkload, d.hasRelease = d.hasWorkload || workloadKind.Match(data), d.hasRelease || fluxRelease.Match(data)
-		if strings.HasPrefix(base, "kustomization.") {
+		d.sniffFlux(name, data)
+		if strings.HasPrefix(base, "kustomization.") && !bytes.Contains(data, []byte("apiVersion: kustomize.toolkit")) {
+			if m := namespaceKey.FindSubmatch(data); m != nil {
+				d.namespace = string(m[1])
+			}
 			d.hasOverlay, d.isPart = true, component.Match(data)
 			for _, m := range listedPath.FindAllSubmatch(data, -1) {
 				d.listed = append(d.listed, path.Join(path.Dir(name), string(m[1])))
@@ -115,7 +122,8 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 	if err != nil {
 		return "", 0, err
 	}
-	formats := map[string]string{}
+	flux := fluxRepository{dirs, o.Path}
+	fluxStacks, formats := flux.stacks(), map[string]string{}
 	for name, d := range dirs {
 		switch hasWorkload, hasRelease := contents(dirs, name, map[string]bool{}); {
 		case d.hasChart:
@@ -135,6 +143,9 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 	}
 	for name := range formats {
 		owners[stackName(application(name), o.Source)]++
+	}
+	for _, s := range fluxStacks {
+		owners[plainName(s.name)]++
 	}
 	for _, d := range dirs {
 		for _, job := range d.jobs {
@@ -156,6 +167,9 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 		for _, job := range dirs[dir].jobs {
 			propose(plainName(job.name), dir, "format: "+job.format+", files: ["+yamlList(job.file)+"]")
 		}
+	}
+	for _, s := range fluxStacks {
+		propose(plainName(s.name), path.Dir(s.file), flux.entry(s))
 	}
 	return text, disabled, nil
 }

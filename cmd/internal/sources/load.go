@@ -79,6 +79,8 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Path:        src.Path,
 		Source:      src.Name,
 		Revision:    manifest.Revision{Ref: co.Ref, Commit: co.Commit},
+		URLs:        []string{src.URL},
+		Branch:      src.Branch,
 		Cluster:     s.config.Cluster,
 		HostCluster: s.config.hostCluster,
 		Hash:        co.Hash,

@@ -1,6 +1,7 @@
 package extension
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -71,7 +72,7 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 		return manifest.Duration(max(d, 0))
 	}
 	s.RolloutDeadline = duration("deadline", x.Deadline)
-	s.Update.Deadline = duration("progressDeadline", x.ProgressDeadline)
+	s.Update.Deadline = cmp.Or(duration("progressDeadline", x.ProgressDeadline), s.Update.Deadline)
 	s.Rollback.Deadline = s.Update.Deadline
 	s.IgnoresAnswers = x.CheckAnswers != nil && !*x.CheckAnswers
 	switch {
@@ -115,7 +116,8 @@ func (c *Converter) applyDefaultRollout(s *manifest.Service) {
 	}
 	if !candidate.Job() {
 		s.RolloutDeadline, s.IgnoresAnswers = c.defaultRollout.RolloutDeadline, c.defaultRollout.IgnoresAnswers
-		s.Update.Deadline, s.Rollback.Deadline = c.defaultRollout.Update.Deadline, c.defaultRollout.Rollback.Deadline
+		s.Update.Deadline = cmp.Or(c.defaultRollout.Update.Deadline, s.Update.Deadline)
+		s.Rollback.Deadline = s.Update.Deadline
 	}
 	switch {
 	case len(candidate.Canary) == 0 && candidate.BlueGreen == nil:

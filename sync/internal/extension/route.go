@@ -180,7 +180,7 @@ func (r *routeReader) readRedirect() {
 		return
 	}
 	to, status := r.in.Redirect.To, cmp.Or(r.in.Redirect.Status, 308)
-	r.out.Redirect = manifest.Redirect{To: to, Status: status}
+	r.out.Redirect = manifest.Redirect{To: to, Status: status, DropsPath: !*cmp.Or(r.in.Redirect.KeepPath, new(true))}
 	u, err := url.Parse(to)
 	isURL := err == nil && u.Host != "" && slices.Contains([]string{"http", "https"}, u.Scheme)
 	isPath := err == nil && u.Host == "" && strings.HasPrefix(to, "/")

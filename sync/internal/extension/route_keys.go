@@ -70,6 +70,8 @@ type scaleToZero struct {
 type redirect struct {
 	To     string `yaml:"to" doc:"URL or path. The rest of the request's path and its query are appended. Required."`
 	Status int    `yaml:"status" min:"301" max:"308" doc:"301, 302, 303, 307 or 308. Default 308."`
+	// KeepPath is false for Gateway API's ReplaceFullPath.
+	KeepPath *bool `yaml:"keepPath" doc:"Whether the rest of the request's path is appended. Default true."`
 }
 
 type forwardAuth struct {

@@ -62,6 +62,9 @@ func (r *routeReader) secret(key, name string) string {
 			return s.Name
 		}
 	}
+	if secret, ok := r.c.LookupSecret(name); ok {
+		return secret
+	}
 	r.refuse(key, "%s is not the name of a secret; declare one under the top-level secrets", key)
 	return ""
 }

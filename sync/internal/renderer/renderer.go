@@ -41,6 +41,38 @@ type Request struct {
 	Helm    *HelmRequest `json:",omitempty"`
 	HCL     *HCLRequest  `json:",omitempty"`
 	Overlay string       `json:",omitempty"` // directory of a kustomization
+
+	Substitute *SubstituteRequest `json:",omitempty"`
+}
+
+// SubstituteRequest asks for the substitution of a Flux Kustomization's postBuild.
+type SubstituteRequest struct {
+	Objects   []string // JSON
+	Variables map[string]string
+	Sealed    map[string]string // values by token; empty if unknown
+}
+
+// Substituted is the result for one object.
+type Substituted struct {
+	Object, Error string
+	Unset         []string // variables without a default
+	Collections   []string // tokens that stand for a whole list or mapping
+}
+
+// DerivedValue is the result of a function of a sealed variable.
+type DerivedValue struct{ Name, Value string }
+
+// FluxValues are the values of a HelmRelease.
+type FluxValues struct {
+	Inline string // YAML
+	From   []ValuesItem
+}
+
+// ValuesItem is one item of valuesFrom.
+type ValuesItem struct {
+	Name       string // for messages
+	Text, Path string
+	IsLiteral  bool
 }
 
 // HCLRequest is a Nomad job with its variables.
@@ -59,7 +91,8 @@ type NamedFile struct {
 // HelmRequest is a chart with its values.
 type HelmRequest struct {
 	Files              map[string][]byte
-	Values             []string // YAML; later ones win
+	Values             []string    // YAML; later ones win
+	Flux               *FluxValues `json:",omitempty"` // merged last
 	Release, Namespace string
 	State              json.RawMessage   `json:",omitempty"`
 	Sealed             map[string]string // values by token; empty if unknown
@@ -81,6 +114,10 @@ type Response struct {
 	Chart     string // its name
 	Secrets   map[string]generated.Secret
 	Used      []string // the names of Reset and Set that the release has
+	Deciding  []string // the tokens whose real values cause Error
+
+	Substituted []Substituted
+	Derived     map[string]DerivedValue // by token
 
 	Tree *fields.Node // of HCL
 	File string       // of an error in HCL
@@ -112,17 +149,24 @@ func findProgram() (string, error) {
 // running limits the programs that run at once, each of which may use much memory.
 var running = make(chan struct{}, min(2, runtime.NumCPU()))
 
+type nestedKey struct{}
+
+// Nested returns the context for a run inside the answer to another. It takes that run's place, which waits meanwhile.
+func Nested(ctx context.Context) context.Context { return context.WithValue(ctx, nestedKey{}, true) }
+
 // Run returns the result of a request. An error means that the program gave none, which may not happen again.
 func Run(ctx context.Context, req Request, answer func(path string) PathInfo) (res Response, err error) {
 	program, err := findProgram()
 	if err != nil {
 		return res, err
 	}
-	select {
-	case running <- struct{}{}:
-		defer func() { <-running }()
-	case <-ctx.Done():
-		return res, ctx.Err()
+	if ctx.Value(nestedKey{}) == nil {
+		select {
+		case running <- struct{}{}:
+			defer func() { <-running }()
+		case <-ctx.Done():
+			return res, ctx.Err()
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

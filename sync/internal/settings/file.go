@@ -70,6 +70,7 @@ func (s *File) validate(defaultFormat string) (out []*diag.Fault) {
 			fail("volumePlugins", "volumePlugins: invalid name %q; use the name of the plugin's socket without .sock", name)
 		}
 	}
+	validateAllowFrom(s.AllowFrom, func(format string, args ...any) { fail("allowFrom", format, args...) })
 	out = append(out, s.validateSelection()...)
 	if _, err := bytesize.Parse(s.Defaults.Memory); err != nil {
 		fail("defaults", "defaults.memory: %v", err)
@@ -94,6 +95,7 @@ func (s *File) validateStack(i int, defaultFormat string, firstLines map[string]
 		fail("stacks[%d] has format %s, which is not discovered; set path or files", i, e.Format)
 	}
 	e.validateKubernetes(defaultFormat, fail)
+	validateAllowFrom(e.AllowFrom, fail)
 	if e.Name != "" {
 		if NormalizeName(e.Name) != e.Name {
 			fail("invalid stack name %q; use lowercase letters, digits, - and _, starting with a letter or digit", e.Name)

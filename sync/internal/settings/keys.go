@@ -39,6 +39,8 @@ type File struct {
 
 	VolumePlugins []string `yaml:"volumePlugins" doc:"Volume drivers that the nodes have a plugin for. Volumes with other drivers are local."`
 
+	AllowFrom map[string][]string `yaml:"allowFrom" doc:"Client addresses or CIDRs by ingress class, gateway or Service/NAME. [all] admits everyone, and [] nobody."`
+
 	ImageUpdates []imageUpdateEntry `yaml:"imageUpdates" doc:"Images that the agent keeps up to date in Git."`
 	Promotions   []promotionEntry   `yaml:"promotions" doc:"Pull requests that pin a healthy stack's digests elsewhere."`
 
@@ -90,6 +92,9 @@ type Stack struct {
 	Network     string                    `yaml:"network" doc:"Network of a stack that is not a Compose file. Default: one for all such stacks of the source."`
 	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup. Nomad and ECS services also take replicas."`
 	Skip        []string                  `yaml:"skip" doc:"Kubernetes objects to leave out, as KIND or KIND/NAME."`
+
+	AllowFrom  map[string][]string `yaml:"allowFrom" doc:"As at the top level, for this stack."`
+	Substitute *bool               `yaml:"substitute" doc:"Replace ${NAME} by the stack's variables in Kubernetes files, values files and ECS files. With false, such text stays without a message."`
 }
 
 // stackCluster holds the overrides for one stack in one cluster.

@@ -27,6 +27,8 @@ func (e *Stack) validateKubernetes(defaultFormat string, fail func(format string
 		fail("chart, release, values and valuesFiles need format: helm")
 	case isDefault && (e.Namespace+e.Host+e.Network != "" || len(e.Services)+len(e.Skip) > 0):
 		fail("namespace, host, network, services and skip do not apply to Compose files; set format, or use x-gitops")
+	case isDefault && (e.Substitute != nil || len(e.AllowFrom) > 0):
+		fail("substitute and allowFrom do not apply to Compose files; remove them, and set allowFrom in a route")
 	case !dnsLabel.MatchString(e.Namespace):
 		fail("invalid namespace %q; use lowercase letters, digits and -", e.Namespace)
 	case e.Chart == nil:
@@ -35,4 +37,24 @@ func (e *Stack) validateKubernetes(defaultFormat string, fail func(format string
 	case !sha256Digest.MatchString(e.Chart.Digest):
 		fail("chart.digest is %q; use sha256: and 64 hexadecimal digits", e.Chart.Digest)
 	}
+}
+
+// IdleKeys returns the keys of an entry that have no effect on its format, which is not Compose.
+func (e *Stack) IdleKeys() (keys []string) {
+	isKubernetes := e.Format != "nomad" && e.Format != "ecs"
+	for _, k := range []struct {
+		name   string
+		isIdle bool
+	}{
+		{"profiles", len(e.Profiles) > 0}, {"seed", len(e.Seed) > 0}, {"envFiles", len(e.EnvFiles) > 0},
+		{"keepEncrypted", e.KeepEncrypted}, {"dataRoot", e.DataRoot != "" && isKubernetes},
+		{"namespace", e.Namespace != "" && !isKubernetes}, {"host", e.Host != "" && !isKubernetes},
+		{"skip", len(e.Skip) > 0 && !isKubernetes}, {"allowFrom", len(e.AllowFrom) > 0 && !isKubernetes},
+		{"substitute", e.Substitute != nil && e.Format == "nomad"},
+	} {
+		if k.isIdle {
+			keys = append(keys, k.name)
+		}
+	}
+	return keys
 }

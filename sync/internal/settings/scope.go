@@ -53,7 +53,7 @@ func (s Scope) SharedInputs() []any {
 	f := s.File
 	return []any{
 		f.Path, s.Cluster, s.Vars(), s.Profiles(nil), s.placement(),
-		f.Defaults, f.Windows, f.Policy, f.DataRoot, f.StrictVariables, f.VolumePlugins,
+		f.Defaults, f.Windows, f.Policy, f.DataRoot, f.StrictVariables, f.VolumePlugins, f.AllowFrom,
 		f.Line("defaults", -1), f.Line("policy", -1), f.Line("dataRoot", -1),
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/envfile"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Needs collects what a stack needs from outside Git during a survey. It is nil otherwise.
@@ -12,9 +13,10 @@ type Needs struct {
 	Fields       map[string]string   // by variable, a field that cannot be sealed and uses it
 	derived      map[string][]string // by variable of a project's env file, those that it refers to
 	Missing      map[string]variables.Reference
-	Files        map[string]bool   // absent env files, and whether they are required
-	ProjectFiles map[string]bool   // env files used for interpolation
-	Values       map[string]string // for interpolation
+	Keys         map[[2]string]manifest.Pos // absent keys of Secrets and ConfigMaps, by env file and name
+	Files        map[string]bool            // absent env files, and whether they are required
+	ProjectFiles map[string]bool            // env files used for interpolation
+	Values       map[string]string          // for interpolation
 	Seeds        map[string]bool
 	SecretFiles  map[string]string
 }
@@ -24,7 +26,7 @@ func NewNeeds() *Needs {
 	return &Needs{
 		Fields: map[string]string{}, derived: map[string][]string{}, Missing: map[string]variables.Reference{},
 		Files: map[string]bool{}, ProjectFiles: map[string]bool{},
-		Seeds: map[string]bool{}, SecretFiles: map[string]string{},
+		Seeds: map[string]bool{}, SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
 	}
 }
 

@@ -1,4 +1,5 @@
-package filediff
+// Package filemask hides the secrets in the text of configuration files.
+package filemask
 
 import (
 	"regexp"
@@ -8,7 +9,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-const stars = "***"
+// Stars replaces a secret.
+const Stars = "***"
 
 var (
 	// secretFile matches the names of files that hold credentials without naming them.
@@ -21,9 +23,20 @@ var (
 	passwordHash = regexp.MustCompile(`\$+(2[abxy]?|apr1|[156y]|argon2\w*|pbkdf2[\w-]*)\$\S+`)
 )
 
-// mask hides private keys, password hashes, what [manifest.MaskText] finds, and the rest of a line after a name
+// IsSecretFile reports whether a file's name says that all of it is secret.
+func IsSecretFile(name string) bool { return secretFile.MatchString(name) }
+
+// Text returns the masked content of a file.
+func Text(name, text string) string {
+	if IsSecretFile(name) {
+		return Stars
+	}
+	return strings.Join(Lines(strings.Split(text, "\n")), "\n")
+}
+
+// Lines hides private keys, password hashes, what [manifest.MaskText] finds, and the rest of a line after a name
 // like a secret's. It also hides the lines that are indented below such a name.
-func mask(lines []string) []string {
+func Lines(lines []string) []string {
 	out := make([]string, len(lines))
 	inKey, secretIndent := false, -1
 	for i, text := range lines {
@@ -34,7 +47,7 @@ func mask(lines []string) []string {
 		case indent == len(text):
 			out[i] = text
 		case inKey || secretIndent >= 0 && indent > secretIndent:
-			out[i] = text[:indent] + stars
+			out[i] = text[:indent] + Stars
 			inKey = inKey && !strings.Contains(text, "-----END")
 		default:
 			var namesSecret bool
@@ -49,7 +62,7 @@ func mask(lines []string) []string {
 }
 
 func maskLine(text string) (masked string, namesSecret bool) {
-	text = passwordHash.ReplaceAllLiteralString(manifest.MaskText(text), stars)
+	text = passwordHash.ReplaceAllLiteralString(manifest.MaskText(text), Stars)
 	for _, m := range setting.FindAllStringSubmatchIndex(text, -1) {
 		name := strings.ToLower(text[m[2]:m[3]])
 		// In nginx, proxy_pass and its relatives name a server.
@@ -62,7 +75,7 @@ func maskLine(text string) (masked string, namesSecret bool) {
 		if m[1] == len(text) {
 			return text, true
 		}
-		return text[:m[1]] + stars, true
+		return text[:m[1]] + Stars, true
 	}
 	return text, false
 }

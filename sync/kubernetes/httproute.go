@@ -1,0 +1,156 @@
+package kubernetes
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// readHTTPRoute converts an HTTPRoute or a GRPCRoute to the routes of x-gitops.
+func (c *converter) readHTTPRoute(o *object) {
+	spec := o.top().get("spec")
+	entrances := gatewayEntrances(spec.get("parentRefs"))
+	hosts := spec.get("hostnames").strings()
+	if len(hosts) == 0 {
+		hosts = []string{c.entry.Host}
+	}
+	if slices.ContainsFunc(hosts, func(host string) bool { return strings.HasPrefix(host, "*.") }) {
+		spec.get("hostnames").notice("has a wildcard, which matches only one label here; list deeper names too")
+	}
+	for _, rule := range spec.get("rules").items() {
+		base, backends := readFilters(rule), rule.get("backendRefs").items()
+		if len(backends) > 0 {
+			backends = slices.DeleteFunc(backends, func(n node) bool { return n.get("weight").count(1) == 0 })
+			if rule.get("backendRefs").whole(); len(backends) == 0 {
+				rule.get("backendRefs").notice("has only weights of 0, so there is no route")
+				continue
+			}
+		}
+		redirect, isRedirect := base["redirect"].(map[string]any)
+		if isRedirect && redirect["to"] == "" && redirect["keepPath"] == nil { // only to HTTPS, as every route does
+			rule.get("matches").whole()
+			continue
+		}
+		if o.kind == "GRPCRoute" {
+			base["protocol"] = "grpc"
+		}
+		if len(backends) == 0 && isRedirect { // it is served in the name of any backend
+			backends = c.anyBackend(o)
+		}
+		if len(backends) != 1 {
+			rule.get("backendRefs").whole().refuse("must name one Service; to split traffic, set a canary in gitops.yaml")
+			continue
+		}
+		backend := backends[0]
+		backend.get("kind").oneOf("Service")
+		backend.get("group").oneOf("")
+		backend.get("namespace").oneOf(o.namespace)
+		matches := rule.get("matches").items()
+		if len(matches) == 0 {
+			matches = []node{{obj: o}}
+		}
+		for _, host := range hosts {
+			for _, match := range matches {
+				r := maps.Clone(base)
+				r["host"] = host
+				readMatch(r, match)
+				if isRedirect {
+					r["redirect"] = completeRedirect(redirect, r)
+				}
+				c.addRoute(r, entrances, rule, backend.get("name"), backend.get("port").str())
+			}
+		}
+	}
+}
+
+// anyBackend returns a backend of a route, or else one of another route in its namespace.
+func (c *converter) anyBackend(own *object) []node {
+	for _, o := range slices.Concat([]*object{own}, c.objects) {
+		for i := 0; o.kind == own.kind && o.namespace == own.namespace && i < len(o.top().get("spec.rules").items()); i++ {
+			if backends := o.top().get("spec.rules").items()[i].get("backendRefs").items(); len(backends) > 0 {
+				return backends[:1]
+			}
+		}
+	}
+	return nil
+}
+
+// readRedirect converts a filter. The result has keepPath only if the filter changes the path.
+func readRedirect(n node) map[string]any {
+	out := map[string]any{"to": "", "status": n.get("statusCode").count(302)}
+	if scheme, host := n.get("scheme").oneOf("https", "http"), n.get("hostname").str(); host != "" {
+		out["to"] = scheme + "://" + host
+	} else if scheme == "http" && !n.get("path").exists() {
+		n.get("scheme").refuse("cannot lead from HTTPS to HTTP on one host; remove the rule")
+	}
+	if path := n.get("path"); path.exists() {
+		out["keepPath"] = path.get("type").oneOf("ReplacePrefixMatch", "ReplaceFullPath") == "ReplacePrefixMatch"
+		out["to"] = fmt.Sprint(out["to"], cmp.Or(path.get("replacePrefixMatch").str()+path.get("replaceFullPath").str(), "/"))
+	}
+	return out
+}
+
+// completeRedirect adapts a redirect to a route, which appends only what follows its own path.
+func completeRedirect(redirect map[string]any, r route) map[string]any {
+	out := maps.Clone(redirect)
+	if path, _ := r["path"].(string); out["keepPath"] == nil && path != "/" {
+		out["to"] = fmt.Sprint(out["to"], path)
+	}
+	if r["exact"] == true { // nothing follows it
+		delete(out, "keepPath")
+	}
+	return out
+}
+
+func readMatch(r route, match node) {
+	switch path := match.get("path.value").str(); match.get("path.type").oneOf("PathPrefix", "Exact", "RegularExpression") {
+	case "RegularExpression":
+		r["pathRegex"] = "^(?:" + path + ")$"
+	case "Exact":
+		r["path"], r["exact"] = path, true
+	default:
+		r["path"] = path
+	}
+	headers := map[string]any{}
+	for _, header := range match.get("headers").items() {
+		header.get("type").oneOf("Exact")
+		headers[header.get("name").str()], r["headers"] = header.get("value").str(), headers
+	}
+}
+
+func readFilters(rule node) route {
+	r := route{}
+	if timeout := rule.get("timeouts.request").str(); strings.ContainsAny(timeout, "123456789") {
+		r["timeout"] = timeout
+	}
+	if rule.get("sessionPersistence").whole().exists() {
+		r["sticky"] = true
+	}
+	for _, filter := range rule.get("filters").items() {
+		switch filter.get("type").oneOf("RequestHeaderModifier", "ResponseHeaderModifier", "URLRewrite", "RequestRedirect") {
+		case "RequestHeaderModifier":
+			r["requestHeaders"] = readHeaderChanges(filter.get("requestHeaderModifier"))
+		case "ResponseHeaderModifier":
+			r["responseHeaders"] = readHeaderChanges(filter.get("responseHeaderModifier"))
+		case "URLRewrite":
+			filter.get("urlRewrite.path.type").oneOf("ReplacePrefixMatch")
+			r["stripPrefix"] = filter.get("urlRewrite.path.replacePrefixMatch").oneOf("/") == "/"
+		case "RequestRedirect":
+			r["redirect"] = readRedirect(filter.get("requestRedirect"))
+		}
+	}
+	return r
+}
+
+func readHeaderChanges(n node) map[string]any {
+	out := map[string]any{}
+	for _, header := range slices.Concat(n.get("set").items(), n.get("add").items()) {
+		out[header.get("name").str()] = header.get("value").str()
+	}
+	for _, name := range n.get("remove").strings() {
+		out[name] = ""
+	}
+	return out
+}
