@@ -158,7 +158,7 @@ func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.No
 // causeOf classifies a reason. Changes forced by nodes count as healing.
 func causeOf(why state.Reason) Cause {
 	switch why.ID {
-	case ReasonDisplaced, ReasonNodeGone, ReasonPreempted, ReasonRebalanced:
+	case ReasonDisplaced, ReasonNodeGone, ReasonPreempted, ReasonRebalanced, rollout.ReasonRotated:
 		return CauseHeal
 	}
 	return CauseRevision

@@ -37,6 +37,8 @@ import (
 //	                                      also: runs=(SERVICE,PLATFORM…)    what registries said that the service's images run on
 //	again [runs=(SERVICE,PLATFORM…)] [warn=STACK]    the newest revision is judged again, as after a person's word, or with what was found out since
 //	approve / suspend STACK / resume STACK / pin STACK / restart STACK/SERVICE / promote STACK/SERVICE / retry STACK/SERVICE / abort STACK/SERVICE     a person's words
+//	lease SECRET [bad]                    the secret, which holds leased credentials, gets a new lease; bad: tasks crash with it
+//	renewed TASK                          a node says that the task has the current credentials
 //	ban STACK                             policy denies what the stack would be rolled back to
 //	decide                                one plan of Decide, which goes into the log
 //	settle [steps] [for=D]                nodes work and plans go in until nothing happens, or until D is over; steps: shows the plans
@@ -62,6 +64,9 @@ func TestReconcile(t *testing.T) {
 				continue
 			}
 			if format < state.AnswersFormat && strings.Contains(path, "answers/") {
+				continue
+			}
+			if format < state.CredentialsFormat && strings.Contains(path, "credentials/") {
 				continue
 			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
@@ -90,6 +95,9 @@ type world struct {
 
 	sockets map[string]string // by task; see describeSockets
 	kills   map[string]int    // by task
+
+	badLeases map[uint64]bool   // by log index
+	renewed   map[string]uint64 // see state.Report.Credentials, by task
 }
 
 func (w *world) view() *state.View { return w.state.View() }
@@ -407,6 +415,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		w.propose(p)
 	case "errors", "answers", "listen", "kills", "down":
 		w.runAnswersCommand(d, arg)
+	case "lease", "renewed":
+		w.runCredentialsCommand(d, arg)
 	default:
 		w.runDataCommand(d, arg)
 	}
@@ -816,7 +826,7 @@ func (w *world) nodes() bool {
 			r.Phase, r.Attempt, r.Images, r.Retry, r.Reason = state.PhasePulling, 0, nil, true, state.Reason{ID: "image.registry", Message: "its registry does not answer"}
 		case strings.HasPrefix(image, "fail"):
 			r.Phase, r.ExitCode, r.Failures, r.Reason = state.PhaseFailed, 1, 1, state.Reason{ID: "task.exited", Message: "exited with code 1"}
-		case strings.HasPrefix(image, "crash"):
+		case strings.HasPrefix(image, "crash"), w.hasBadCredentials(&e.Value):
 			r.Phase, r.Failures, r.Retry, r.Reason = state.PhaseWaiting, 1, true, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 		case strings.HasPrefix(image, "sick"):
 			r.Phase, r.Health = state.PhaseRunning, state.HealthStarting
@@ -826,6 +836,7 @@ func (w *world) nodes() bool {
 			r.Phase, r.Health = state.PhaseRunning, state.HealthHealthy
 		}
 		w.describeSockets(&r, e.Value)
+		r.Credentials = w.renewed[id]
 		if old, ok := w.view().Reports.Get(id); !ok || manifest.Hash(old.Value) != manifest.Hash(r) {
 			w.put(state.Set(id, r))
 			news = true

@@ -32,6 +32,9 @@ type serviceRun struct {
 	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
 	run           state.Task     // tick or request to copy into new job tasks
 
+	rotation  map[string]rollout.RotationRules // by spec, built on first use
+	unrotated state.Reason                     // as stored
+
 	recordedVolumes []string // keys of the volume records in the service's item
 }
 
@@ -71,6 +74,7 @@ func (s *serviceRun) decideService() {
 	pins := s.trackCopies(&svc, target)
 	s.answers.hasRoutes = s.answers.hasRoutes || len(target.Routes) > 0
 	s.downSince, svc.Down, svc.DownSince = svc.DownSince, state.Reason{}, time.Time{}
+	s.unrotated, svc.Unrotated = svc.Unrotated, state.Reason{}
 	switch {
 	case s.applyHolds(&svc, target, &item):
 	case target.Schedule != nil:
@@ -182,7 +186,8 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		s.prepareJob(svc)
 	}
 	s.restartAfterDependencies(svc, target)
-	slots, inPlace := s.gatherSlots(*svc, target)
+	withSuccessors, inPlace := s.gatherSlots(*svc, target)
+	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
 		beginRollout(svc, s.now.Log)
 	}
@@ -202,13 +207,15 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		s.rollback(svc)
 	} else if len(inPlace) == 0 || s.dry != nil { // a plan can write each task only once
 		item = s.changeTasks(svc, target, slots, out.Moves, item)
+		hasChanges := len(item) > 0
+		item = s.rotateCredentials(svc, target, withSuccessors, out.Moves, item)
 		if out.Ended && s.dry == nil {
 			s.requestStackRollback(svc, target)
 		}
 		if len(svc.Failed) <= failedBefore { // a new failure keeps its reason for the next decision
 			s.reportAwaitedNodes(svc)
 		}
-		out.Ended = s.checkPlacementDeadline(svc, target, len(item) > 0) || out.Ended
+		out.Ended = s.checkPlacementDeadline(svc, target, hasChanges) || out.Ended
 	}
 	if out.Ended {
 		s.reportRolloutEnd(*svc)
@@ -284,7 +291,7 @@ func (s *serviceRun) changeTasks(
 	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
 ) state.Item {
 	item = append(item, s.stopDuplicates()...)
-	item = append(item, s.applyMoves(svc, target, slots, moves)...)
+	item = append(item, s.applyMoves(svc, target, slots, moves, s.tendTasks(slots))...)
 	item = append(item, s.evacuate(svc, target, slots, moves)...)
 	if len(item) == 0 {
 		item = s.rebalance(svc, target, slots)

@@ -92,6 +92,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	if b.crashLoop.ID != "" && st.Health == Healthy {
 		st.Health = Degraded
 	}
+	b.addRotation()
 	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != ReasonPortUnused {
 		st.Health, st.Reason = worse(st.Health, Degraded), cmp.Or(st.Reason, st.Down)
 	}
@@ -450,7 +451,7 @@ func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
 	}
 	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		scaledUp := st.Autoscale != nil && t.Why.ID == rollout.ReasonMissing
-		asked := t.Why.ID == ReasonRebalanced || t.Why.ID == ReasonDisplaced || scaledUp
+		asked := t.Why.ID == ReasonRebalanced || t.Why.ID == ReasonDisplaced || t.Why.ID == rollout.ReasonRotated || scaledUp
 		// A reason in these states only describes progress.
 		starting := t.Report.Health == state.HealthStarting || (t.Report.Phase == state.PhasePulling && !t.Report.Retry)
 		untroubled := t.Report.Failures == 0 && (starting || t.Report.Reason.ID == "")

@@ -25,23 +25,33 @@ func (s *stackRun) isItemFull(item state.Item) bool {
 	return true
 }
 
-// applyMoves turns the rollout's moves into changes of tasks.
-func (s *serviceRun) applyMoves(
-	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move,
-) state.Item {
+// tendTasks records the digests that tasks have reported, and deletes the tasks that are gone.
+func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	var item state.Item
-	tasks := map[string]*rollout.Task{}
 	learnt := map[string]bool{}
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			if len(moves) > 0 {
-				tasks[t.ID] = t
-			}
 			item = append(item, s.recordDigests(t, learnt)...)
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
 				item = append(item, deleteTask(s.v, t.ID, t.Version)...)
 			}
+		}
+	}
+	return item
+}
+
+// applyMoves turns moves into changes of tasks, and appends them to item.
+func (s *serviceRun) applyMoves(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
+) state.Item {
+	if len(moves) == 0 {
+		return item
+	}
+	tasks := map[string]*rollout.Task{}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			tasks[slot.Tasks[i].ID] = &slot.Tasks[i]
 		}
 	}
 	made := 0
@@ -275,6 +285,8 @@ func (s *serviceRun) assignTask(
 		Images:   s.pinnedDigests(svc.Target, target),
 		Tick:     s.run.Tick,
 		Request:  s.run.Request,
+
+		Credentials: s.credentialsForTask(target),
 	}
 	if m.Ready {
 		t.Desired = state.DesiredReady

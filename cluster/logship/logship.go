@@ -157,8 +157,12 @@ func (s *shipper) connector(src source) func(context.Context) (session, error) {
 	var values manifest.SealedValues
 	return func(ctx context.Context) (session, error) {
 		if src.Values.HoldsValues() && values == nil {
-			key, _, _ := s.View().SecretOf(src.Values)
-			if err := s.Secrets.OpenJSON(key, &values); err != nil {
+			_, e, _ := s.View().SecretOf(src.Values)
+			data, err := s.View().OpenFilled(e.Value, s.Secrets.Open)
+			if err == nil {
+				err = json.Unmarshal(data, &values)
+			}
+			if clear(data); err != nil {
 				return nil, fmt.Errorf("unseal the variables of the log driver: %w", err)
 			}
 			src.Sink.Receiver = values.Reveal(src.Sink.Receiver)

@@ -35,6 +35,9 @@ type job struct {
 
 	instances map[string][]filetemplate.Instance // for its templates
 	hostNames string                             // see taskMemory.hostNames
+
+	view        *state.View // at the start, so that all values of an action are from one lease
+	credentials uint64      // log index of the leased credentials that the task had then
 }
 
 // actionResult is what an action adds to the memory of its task.
@@ -56,13 +59,13 @@ func (w *Worker) startAction(
 	m.Busy = true
 	j := job{
 		Worker: w, action: action, images: maps.Clone(m.images), nets: maps.Clone(w.networks),
-		networkErrs: w.networkErrors,
+		networkErrs: w.networkErrors, view: view,
 	}
 	if m.hostNames != nil {
 		j.hostNames = *m.hostNames
 	}
 	if a != nil {
-		j.task = *a
+		j.task, j.credentials = *a, max(m.credentials, state.CredentialsOf(&a.Task, &a.Last))
 		j.digests = w.knownDigests(view, a.ID)
 		if st, ok := view.Stacks.Get(a.Stack); ok {
 			j.source, j.policy = st.Value.Source, st.Value.Wanted.Verdict.Policy
@@ -100,7 +103,8 @@ func (w *Worker) startAction(
 	group.Go(func() {
 		out := j.perform(actionCtx)
 		out.err = w.maskError(&j.task, out.err)
-		if actionCtx.Err() != nil {
+		isCanceled := actionCtx.Err() != nil
+		if isCanceled {
 			out.err = nil // a canceled action is not a failure of the task
 		}
 		if ctx.Err() != nil {
@@ -108,6 +112,9 @@ func (w *Worker) startAction(
 		}
 		w.post(ctx, func() {
 			w.recordResult(action, &j.task.Spec, m, out)
+			if out.err == nil && !isCanceled {
+				m.credentials = j.credentialsAfter()
+			}
 			if action.Verb == verbMaintain && out.err == nil {
 				m.noteStale(out.isStale, action.Attempt, j.task.Slot)
 			}

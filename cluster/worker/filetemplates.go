@@ -32,7 +32,7 @@ func (j *job) templatePath(c *manifest.Container, t manifest.FileTemplate) strin
 // renderTemplates returns the output of each template of a container, and the variables that they set. own is the
 // container with its values revealed.
 func (j *job) renderTemplates(c, own *manifest.Container) (texts []string, env map[string]string, err error) {
-	values, err := j.sealedValues(&j.task)
+	values, err := j.openValues(j.view, &j.task)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -121,7 +121,7 @@ func (j *job) refreshTemplates(ctx context.Context, c *manifest.Container, now C
 		path := j.templatePath(c, t)
 		pending := path + ".unsignaled"
 		if was, _ := os.ReadFile(path); string(was) != texts[i] && !t.IsLive() {
-			isStale = !j.task.Spec.Job() && !c.InitContainer
+			isStale = !j.task.Spec.Job() && !c.InitContainer && !j.awaitsSuccessor()
 		} else if string(was) != texts[i] {
 			if err := cmp.Or(os.WriteFile(pending, []byte(texts[i]), 0o600), overwriteFile(pending, path)); err != nil {
 				return false, err

@@ -44,6 +44,9 @@ func (w *Worker) maintain(
 		if instances := w.instancesFor(view, a); instances != nil {
 			version += manifest.Hash(instances)
 		}
+		if newest := view.CredentialNeedsOf(&a.Spec).Newest; newest > 0 {
+			version += strconv.FormatUint(newest, 10)
+		}
 		isDue := m.maintainedSpec != version || isRetry
 		if !isDue || m.Busy || a.Desired == state.DesiredStop {
 			continue

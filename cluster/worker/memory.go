@@ -24,6 +24,7 @@ type taskMemory struct {
 	preparing       *preparation // nil unless a pull or create is in progress
 	stopPlanVersion [2]string    // spec and release of the stop plan on disk
 	maintainedSpec  string       // see Worker.maintain
+	credentials     uint64       // see state.Report.Credentials
 	hostNames       *string      // service names in /etc/hosts of a host-network task; nil until computed
 }
 

@@ -207,7 +207,7 @@ func (j *job) secretMount(c *manifest.Container, s manifest.SecretUse) (HostMoun
 			fmt.Errorf("value is not set; run `gitopsctl secret set %s`", s.Secret),
 		}
 	}
-	value, err := j.cfg.OpenSecret(sec)
+	value, err := j.view.OpenFilled(sec, j.cfg.OpenSecret)
 	if err != nil {
 		return HostMount{}, err
 	}

@@ -67,6 +67,7 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 	s := &Sandbox{job: job{
 		Worker: &Worker{cfg: cfg, log: w.log},
 		action: converge.Action{Task: task.ID, Attempt: 1},
+		view:   view,
 		task:   converge.Assignment{Task: task, Spec: isolate(spec.Value.Service)},
 		stack:  view.ReleaseOf(&stack.Value, task.Service, task.Spec).Stack,
 		node:   node.Value, source: stack.Value.Source, digests: task.Images, images: map[string]Image{},

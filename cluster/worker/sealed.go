@@ -5,18 +5,34 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// sealedValues opens the values of the placeholders in a task. The task may be nil.
+// sealedValues opens the values of the placeholders in a task, and adds the earlier leased values for masking. The
+// task may be nil.
 func (w *Worker) sealedValues(a *converge.Assignment) (manifest.SealedValues, error) {
-	var values manifest.SealedValues
-	if a == nil {
-		return values, nil
+	if a == nil || !slices.ContainsFunc(a.Spec.Containers, manifest.HasSealedValues) {
+		return nil, nil
 	}
+	view := w.cfg.Log.View()
+	values, err := w.openValues(view, a)
+	if values != nil {
+		for i, value := range w.leasedValues(view, &a.Spec) {
+			values[strconv.Itoa(i)] = value // no placeholder has such a name
+		}
+	}
+	return values, err
+}
+
+// openValues opens the values of the placeholders in a task, with the leased credentials of a view.
+func (w *Worker) openValues(view *state.View, a *converge.Assignment) (manifest.SealedValues, error) {
+	var values manifest.SealedValues
 	for i := range a.Spec.Containers {
 		c := &a.Spec.Containers[i]
 		for _, use := range c.Secrets {
@@ -24,11 +40,11 @@ func (w *Worker) sealedValues(a *converge.Assignment) (manifest.SealedValues, er
 				continue
 			}
 			// Another version of the secret may lack a placeholder, which would become a password.
-			_, e, ok := w.cfg.Log.View().SecretOf(use)
+			_, e, ok := view.SecretOf(use)
 			if !ok || e.Value.Ref != use.Ref {
 				return nil, fmt.Errorf("the sealed variables of %s are not stored; run `gitopsctl sync`", c.Name)
 			}
-			data, err := w.cfg.OpenSecret(e.Value)
+			data, err := view.OpenFilled(e.Value, w.cfg.OpenSecret)
 			if err != nil {
 				return nil, err
 			}
@@ -52,7 +68,7 @@ func (j *job) revealed(c *manifest.Container) (manifest.Container, error) {
 
 // reveal substitutes the placeholders of a container that is about to be created.
 func (j *job) reveal(c *manifest.Container) error {
-	values, err := j.sealedValues(&j.task)
+	values, err := j.openValues(j.view, &j.task)
 	if err != nil {
 		return &reasonError{ReasonCreate, false, err}
 	}

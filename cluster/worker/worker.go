@@ -232,6 +232,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.lastReports = out.Reports
 	w.reportFailedReloads()
 	w.reportImageVolumes(view, assigned)
+	w.reportCredentials(assigned)
 	w.reportDockerFacts(view, assigned)
 	w.reportSockets(ctx, group, view, assigned)
 	out.Wake = earliest(out.Wake, w.reportMemoryKills(ctx, group, view, assigned, now))

@@ -53,7 +53,7 @@ Exit codes: 0 success, 2 error.`,
 	f.StringVar(&spec.Namespace, "namespace", "", "Vault `namespace`")
 	f.BoolVar(&spec.AllowHTTP, "allow-http", false, "accept a URL without TLS")
 	f.DurationVar((*time.Duration)(&spec.Refresh), "refresh", 5*time.Minute,
-		"read values without a lease again after this `duration`")
+		"read values without a lease again after this `duration`, and retry a failing store at least that often")
 	return cmd
 }
 

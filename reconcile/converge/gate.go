@@ -53,7 +53,7 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 		return why
 	}
 	svc, _ := v.Services.Get(t.Key())
-	ran := !t.Done.IsZero() || t.Spec != "" && t.Spec == svc.Value.Stable
+	ran := !t.Done.IsZero() || t.Why.ID == ReasonRotated || t.Spec != "" && t.Spec == svc.Value.Stable
 	for _, dep := range spec.DependsOn {
 		if dep.Condition == manifest.Completed && ran { // a later version of the job does not undo its completion
 			continue

@@ -8,6 +8,9 @@ import (
 // ReasonSuperseded is given by a task that will not start, because its revision no longer applies.
 const ReasonSuperseded = "task.superseded"
 
+// ReasonRotated is why a task replaces one of the same spec whose leased credentials are outdated.
+const ReasonRotated = "task.credentials"
+
 // HasBegun reports whether the report shows that the task got past its preparation.
 func HasBegun(r state.Report) bool {
 	switch r.Phase {
@@ -22,7 +25,7 @@ func HasBegun(r state.Report) bool {
 // gateOfRevision is the part of [Gate] that keeps a task of a superseded revision from starting. The leader may
 // replace such a task much later, for example after a dependency was updated or a hook has run.
 func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
-	if !t.Done.IsZero() || !isSuperseded(v, t, spec) {
+	if !t.Done.IsZero() || t.Why.ID == ReasonRotated || !isSuperseded(v, t, spec) {
 		return state.Reason{}
 	}
 	// An agent that has just started has no observation of its own.

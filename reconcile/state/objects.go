@@ -145,6 +145,8 @@ type Secret struct {
 	Stack  string            `json:"stack,omitempty"` // owning stack; empty if set by a user
 	// SetAt is the log time when the value was set. If it is zero, use [Entry.At]. Format 5.
 	SetAt time.Time `json:"setAt,omitzero"`
+	// Leased lists the [LeasedPath] of each marker in the value. Open such a secret with [View.OpenFilled].
+	Leased []string `json:"leased,omitempty" since:"7"`
 }
 
 // Event is one line of history. Keys grow with time.

@@ -80,6 +80,8 @@ type Service struct {
 	Down Reason `json:"down,omitzero" since:"7"`
 	// DownSince is the log time from which an unfinished rollout has left it without a ready task.
 	DownSince time.Time `json:"downSince,omitzero" since:"7"`
+	// Unrotated says why some tasks do not get the current leased credentials.
+	Unrotated Reason `json:"unrotated,omitzero" since:"7"`
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -97,7 +99,8 @@ func (s *Service) Equal(o *Service) bool {
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
-		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince)
+		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
+		s.Unrotated == o.Unrotated
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -43,6 +43,9 @@ type Task struct {
 	// End cancels a job's run. Unlike a stopped task, it keeps its log and counts as failed.
 	End   Reason    `json:"end,omitzero"`
 	Ended time.Time `json:"ended,omitzero"` // log time when a job's task finished and freed its resources
+
+	// Credentials is a log index whose leased credentials the task has at least, or 0 if it uses none.
+	Credentials uint64 `json:"credentials,omitempty" since:"7"`
 }
 
 // TaskID derives the id of a task.
@@ -136,6 +139,8 @@ type Report struct {
 	// MemoryKills counts the processes that were killed for lack of memory while the attempt kept running. It returns
 	// to zero some minutes after the last one.
 	MemoryKills int `json:"memoryKills,omitempty" since:"7"`
+	// Credentials overrides [Task.Credentials] once a restart or a rewritten template has brought newer ones.
+	Credentials uint64 `json:"credentials,omitempty" since:"7"`
 }
 
 // Running reports whether the task's containers run.

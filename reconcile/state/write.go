@@ -33,7 +33,7 @@ func (w writer) task(t *Task) writer {
 	w = w.textsIfSet("images", t.Images).textsIfSet("addrs", t.Addrs).valueIfSet("ports", len(t.Ports) > 0, t.Ports)
 	w = w.key("made").time(t.Made).timeIfSet("done", t.Done).key("why").reason(t.Why).reasonIfSet("stopWhy", t.StopWhy)
 	w = w.timeIfSet("tick", t.Tick).textIfSet("request", t.Request).reasonIfSet("end", t.End).
-		timeIfSet("ended", t.Ended)
+		timeIfSet("ended", t.Ended).valueIfSet("credentials", t.Credentials != 0, t.Credentials)
 	return append(w, '}')
 }
 
@@ -59,7 +59,7 @@ func (w writer) service(s *Service) writer {
 	}
 	w = w.textsIfSet("vips", s.VIPs).valueIfSet("migrated", s.Migrated, true).reasonIfSet("badReason", s.BadReason)
 	w = w.textIfSet("asleep", s.Asleep).valueIfSet("baseline", s.Baseline != nil, s.Baseline).reasonIfSet("down", s.Down).
-		timeIfSet("downSince", s.DownSince)
+		timeIfSet("downSince", s.DownSince).reasonIfSet("unrotated", s.Unrotated)
 	return append(w, '}')
 }
 

@@ -26,6 +26,8 @@ type FileTemplate struct {
 	Services  []string                     `json:"services,omitempty"`  // those that it names, sorted
 	Variables map[string]string            `json:"variables,omitempty"` // those that it names and that are set
 	Stored    map[string]map[string]string `json:"stored,omitempty"`    // the keys of each secret that it names
+	// JSONKeys lists the sorted keys of each secret whose values are JSON; see [Variable.JSON].
+	JSONKeys map[string][]string `json:"jsonKeys,omitempty" since:"7"`
 }
 
 // Values of [FileTemplate.OnChange].
@@ -72,7 +74,8 @@ func changesLiveTemplate(s *Service, path string) bool {
 		return rest == "secrets["+TemplateValuesTarget+"].ref" || slices.ContainsFunc(c.Templates, func(t FileTemplate) bool {
 			field, isOwn := strings.CutPrefix(rest, "templates["+t.Target+"].")
 			field = strings.FieldsFunc(field+".-", func(r rune) bool { return r == '.' || r == '[' })[0]
-			return isOwn && t.IsLive() && slices.Contains([]string{"text", "services", "variables", "stored"}, field)
+			return isOwn && t.IsLive() &&
+				slices.Contains([]string{"text", "services", "variables", "stored", "jsonKeys"}, field)
 		})
 	}
 	return false

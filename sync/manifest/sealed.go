@@ -27,6 +27,8 @@ type Variable struct {
 	Value string `json:"value,omitempty"`
 	// Plain allows the value in fields that are stored and shown in clear text.
 	Plain bool `json:"plain,omitzero"`
+	// JSON is set if a secret store has the value as a Boolean, a number, a list or an object.
+	JSON bool `json:"json,omitzero"`
 }
 
 // ProjectSettings are the variables that configure a Compose project itself.
@@ -47,6 +49,8 @@ type VariableSet struct {
 	Variables []Variable `json:"variables"`
 	// From is the [StoreRead.Origin] of a set that holds the keys of a path in a secret store.
 	From string `json:"from,omitempty"`
+	// Leased is set if secrets get a [LeaseMarker] in place of each value.
+	Leased bool `json:"leased,omitzero"`
 }
 
 // Values is what a cluster contributes to the rendering of one source.

@@ -97,6 +97,16 @@ func (r *resources) StoredKeys(name string, pos manifest.Pos) map[string]string 
 	return out
 }
 
+func (r *resources) JSONKeys(name string) (keys []string) {
+	read, _ := r.findRead(name)
+	for _, v := range r.storeKeys[read.Origin()] {
+		if v.JSON {
+			keys = append(keys, v.Name)
+		}
+	}
+	return keys
+}
+
 var checksumPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 func (r *resources) MountArtifact(a extension.Artifact, pos manifest.Pos) (mounts []manifest.Mount) {

@@ -36,7 +36,11 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 			set.File = file
 		}
 		if at := slices.IndexFunc(sets, func(s manifest.VariableSet) bool { return s.From == read.Origin() }); at >= 0 {
-			set.Variables, in.storeKeys[read.Origin()] = in.selectKeys(e, read, sets[at].Variables), sets[at].Variables
+			keys := sets[at].Variables
+			if sets[at].Leased {
+				keys = in.Values.Sealed.Lease(sets[at])
+			}
+			set.Variables, in.storeKeys[read.Origin()] = in.selectKeys(e, read, keys), keys
 		} else {
 			in.Report.AddAbout(read.Origin(), manifest.Notice, manifest.RuleStoreUnread, read.Pos,
 				"%s is read only when the cluster deploys this revision, so its values are not checked", read.Origin())

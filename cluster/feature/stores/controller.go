@@ -1,6 +1,7 @@
 package stores
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -14,7 +15,8 @@ import (
 
 const (
 	checkInterval = time.Second
-	retryInterval = 5 * time.Second
+	retryInterval = 5 * time.Second  // after the first failure that concerns a lease or the token
+	rereadDelay   = 30 * time.Second // after the first failure of a path without a lease
 )
 
 // run keeps one goroutine for each store, so that a slow store delays no other.
@@ -68,6 +70,20 @@ type keeper struct {
 	version  uint64               // of the definition that due belongs to
 	due      map[string]time.Time // earliest next attempt by reference or lease
 	tokenDue time.Time
+	tokenTTL time.Duration  // as last seen
+	failures map[string]int // in a row, by reference or lease; "" is the token
+}
+
+// backOff counts a failure, and returns when to try again. The delay doubles up to the limit.
+func (k *keeper) backOff(key string, first, limit time.Duration) time.Time {
+	delay := first << min(k.failures[key], 20)
+	k.failures[key]++
+	return time.Now().Add(min(delay, limit))
+}
+
+// retryLimit returns the longest delay for something that expires. It leaves several attempts within the TTL.
+func retryLimit(d definition, ttl time.Duration) time.Duration {
+	return max(retryInterval, min(d.Refresh.Std(), ttl/10))
 }
 
 func (k *keeper) run(ctx context.Context) {
@@ -89,7 +105,7 @@ func (k *keeper) step(ctx context.Context) (err error) {
 		return nil
 	}
 	if d.Version != k.version {
-		k.version, k.due, k.tokenDue = d.Version, map[string]time.Time{}, time.Time{}
+		k.version, k.due, k.tokenDue, k.failures = d.Version, map[string]time.Time{}, time.Time{}, map[string]int{}
 		defer func() { k.passes.Store(k.store, pass{d.Version, err}) }()
 	}
 	maps.DeleteFunc(k.due, func(_ string, at time.Time) bool { return !time.Now().Before(at) })
@@ -97,12 +113,14 @@ func (k *keeper) step(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	errs := []error{k.tendToken(ctx, p)}
+	errs := []error{k.upgradeLeases(ctx, k.leader), k.tendToken(ctx, d.Value, p)}
 	for key, e := range leases.All(k.leader.View()) {
 		if e.Value.Store == k.store && k.due[key].IsZero() {
 			hasFailed, err := k.tendLease(ctx, k.leader, p, key)
 			if errs = append(errs, err); hasFailed {
-				k.due[key] = time.Now().Add(retryInterval)
+				k.due[key] = k.backOff(key, retryInterval, retryLimit(d.Value, e.Value.TTL.Std()))
+			} else {
+				delete(k.failures, key)
 			}
 		}
 	}
@@ -114,7 +132,7 @@ func (k *keeper) step(ctx context.Context) (err error) {
 	return errors.Join(errs...)
 }
 
-func (k *keeper) tendToken(ctx context.Context, p provider) error {
+func (k *keeper) tendToken(ctx context.Context, d definition, p provider) error {
 	if time.Now().Before(k.tokenDue) {
 		return nil
 	}
@@ -122,7 +140,11 @@ func (k *keeper) tendToken(ctx context.Context, p provider) error {
 	if p.Kind == api.StoreVault {
 		wait, err = p.renewToken(ctx)
 	}
-	k.tokenDue = time.Now().Add(max(wait, retryInterval))
+	if err != nil && wait == 0 {
+		k.tokenDue = k.backOff("", retryInterval, retryLimit(d, cmp.Or(k.tokenTTL, 10*time.Minute)))
+	} else {
+		k.tokenDue, k.tokenTTL, k.failures[""] = time.Now().Add(max(wait, retryInterval)), 3*wait, 0
+	}
 	switch old, exists := tokenErrors.Get(k.leader.View(), k.store); {
 	case ctx.Err() != nil:
 	case err == nil && exists:
@@ -137,17 +159,28 @@ func (k *keeper) tendReference(ctx context.Context, d definition, key string) er
 	defer k.lock(k.store)()
 	v := k.leader.View()
 	e, exists := references.Get(v, key)
-	if !exists || !isDue(v, d, e.Value, time.Now()) {
+	if changes := retireUnlisted(v, key, e); len(changes) > 0 {
+		return commit(ctx, k.leader, changes...)
+	}
+	if !exists || e.Value.isDormant(v) || !isDue(v, d, e.Value, time.Now()) {
 		return nil
 	}
 	k.due[key] = time.Now().Add(retryInterval) // also bounds how fast leases are created
 	if err := k.read(ctx, k.leader, key, e); err != nil {
 		return err
 	}
-	if e, _ = references.Get(k.leader.View(), key); e.Value.Lease+e.Value.Error == "" {
+	e, _ = references.Get(k.leader.View(), key)
+	l, isLeased := leases.Get(k.leader.View(), e.Value.Lease)
+	switch {
+	case e.Value.Error != "" && (isLeased || e.Value.Leased):
+		k.due[key] = k.backOff(key, retryInterval, retryLimit(d, cmp.Or(l.Value.TTL, d.Refresh).Std()))
+	case e.Value.Error != "": // a lasting failure must not exhaust the store's rate limit
+		k.due[key] = k.backOff(key, rereadDelay, d.Refresh.Std())
+	case !isLeased:
 		k.due[key] = time.Now().Add(d.Refresh.Std())
-	} else if e.Value.Lease == "" { // a lasting failure must not exhaust the store's rate limit
-		k.due[key] = time.Now().Add(min(d.Refresh.Std(), 6*retryInterval))
+		fallthrough
+	default:
+		delete(k.failures, key)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package stores
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -13,7 +14,7 @@ import (
 func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
 	e, _ := v.Stacks.Get(r.Stack)
 	st := &e.Value
-	if st.Applied == nil || st.Removing || st.Source != r.Source {
+	if st.Applied == nil || st.Removing || st.Source != r.Source || r.Unlisted || isRotated(v, r) {
 		return api.Notice{}, false
 	}
 	// The listing is written only when the values change.
@@ -21,16 +22,35 @@ func pendingNotice(v *state.View, key string, r reference) (api.Notice, bool) {
 		return api.Notice{}, false
 	}
 	why := holdOf(v, st)
-	message := fmt.Sprintf("%s has new values, but the stack is %s, so tasks may still have the earlier ones",
-		r.Origin(), why)
+	message := fmt.Sprintf("%s has new values, but stack %s is %s, so tasks may still have the earlier ones",
+		r.Origin(), r.Stack, why)
 	action := "see what holds the stack with `gitopsctl status " + r.Stack + "`"
 	if st.Pinned != nil && r.Lease != "" {
-		action = "leased credentials of an earlier release may be revoked, so use `git revert` and `gitopsctl unpin " + r.Stack + "`"
+		action = "leased credentials of an earlier release may be revoked, so use `git revert` and " +
+			"`gitopsctl unpin " + r.Stack + "`"
 	}
 	return api.Notice{
 		Stack: r.Stack, Severity: api.SeverityWarning, Reason: state.Reason{ID: ReasonPending, Message: message},
 		Action: action,
 	}, why != ""
+}
+
+// isRotated reports whether new credentials reach the tasks without a new release. They do not if the cluster itself
+// reads them, or if a release from before log format 7 has values that could not be replaced with markers.
+func isRotated(v *state.View, r reference) bool {
+	if !r.Leased {
+		return false
+	}
+	isUsed := false
+	for _, e := range secretsOf(v, liveSpecs(v, r.Stack)) {
+		latest, _ := v.Secrets.Get(e.Value.Name)
+		isMarked := slices.Contains(e.Value.Leased, r.leasedPath())
+		if !isMarked && slices.Contains(latest.Value.Leased, r.leasedPath()) {
+			return false
+		}
+		isUsed = isUsed || isMarked
+	}
+	return isUsed
 }
 
 // runningSince returns the log time at which the oldest release that tasks may run was first applied.

@@ -198,14 +198,15 @@ func (r response) variables() (out []manifest.Variable, err error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(r.Data)) {
 		var value string
-		if json.Unmarshal(r.Data[key], &value) != nil {
+		isJSON := json.Unmarshal(r.Data[key], &value) != nil
+		if isJSON {
 			value = string(r.Data[key])
 		}
 		if key == "" || strings.ContainsAny(key, "=\x00\n") || strings.ContainsRune(value, 0) {
 			return nil, errors.New("a key is empty or has = or a line break, or a value has a NUL byte; " +
 				"encode binary data as base64")
 		}
-		out = append(out, manifest.Variable{Name: key, Value: value, Plain: value == ""})
+		out = append(out, manifest.Variable{Name: key, Value: value, Plain: value == "", JSON: isJSON})
 	}
 	return out, nil
 }
@@ -221,7 +222,9 @@ func (p provider) renewToken(ctx context.Context) (time.Duration, error) {
 		Data struct {
 			TTL, Period int
 			Renewable   bool
+			Role        string
 			Limit       int `json:"explicit_max_ttl"`
+			FirstTTL    int `json:"creation_ttl"`
 		}
 		Auth response
 	}
@@ -232,15 +235,23 @@ func (p provider) renewToken(ctx context.Context) (time.Duration, error) {
 	if ttl == 0 {
 		return time.Hour, nil // it never expires
 	}
+	isPeriodic := token.Data.Period > 0
 	if token.Data.Renewable {
-		if data, err = p.call(ctx, "auth/token/renew-self", struct{}{}); err != nil {
+		// The period of a token role is not in the lookup. Such a token shows by getting its period whatever it requests.
+		request, mayHavePeriod := map[string]int{}, !isPeriodic && token.Data.Role != ""
+		if mayHavePeriod {
+			request["increment"] = token.Data.FirstTTL + 1
+		}
+		if data, err = p.call(ctx, "auth/token/renew-self", request); err != nil {
 			return 0, fmt.Errorf("cannot renew its token: %w", err)
 		} else if json.Unmarshal(data, &token) != nil {
 			return 0, errNotAnObject
 		}
 		ttl = token.Auth.ttl()
+		isPeriodic = isPeriodic || mayHavePeriod && token.Auth.Seconds >= token.Data.FirstTTL &&
+			token.Auth.Seconds != request["increment"]
 	}
-	if isEndless := token.Data.Period > 0 && token.Data.Limit == 0; !isEndless && ttl < warnWithin {
+	if isEndless := isPeriodic && token.Data.Limit == 0; !isEndless && ttl < warnWithin {
 		err = errors.New("its token can expire within 7 days, and its leases with it; set a periodic token")
 	}
 	return min(ttl/3, time.Hour), err

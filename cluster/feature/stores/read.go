@@ -20,13 +20,21 @@ func (s *service) Supply(
 	if api.IsPreviewSource(source) || leader.View().Readable(s.ID) < state.StoresFormat {
 		return nil, nil
 	}
+	_ = s.upgradeLeases(ctx, leader) // the controller reports a failure, which must not hold the revision
 	wanted, tried := map[string]bool{}, map[string]bool{}
 	for _, read := range reads {
 		key := secrets.StoreValuesName(source, read)
 		wanted[key] = true
 		e, _ := references.Get(leader.View(), key)
 		next := reference{StoreRead: read, Source: source}
-		if !tried[key] && (e.Value.Changed.IsZero() || refusal(leader.View(), next) != "") {
+		if e.Value.Unlisted {
+			if err := s.setListed(ctx, leader, key, read.Store, true); err != nil {
+				return nil, err
+			}
+			e, _ = references.Get(leader.View(), key)
+		}
+		isBackingOff := e.Value.Error != "" && secrets.IsPoll(ctx)
+		if !tried[key] && (e.Value.Changed.IsZero() && !isBackingOff || refusal(leader.View(), next) != "") {
 			if err := s.readFirst(ctx, leader, key, next); err != nil {
 				return nil, err
 			}
@@ -39,8 +47,8 @@ func (s *service) Supply(
 		}
 	}
 	for key, e := range references.All(leader.View()) {
-		if e.Value.Source == source && !wanted[key] && !keep {
-			if err := s.forget(ctx, leader, key, e.Value.Store); err != nil {
+		if e.Value.Source == source && !wanted[key] && !keep && !e.Value.Unlisted {
+			if err := s.setListed(ctx, leader, key, e.Value.Store, false); err != nil {
 				return nil, err
 			}
 		}
@@ -57,6 +65,37 @@ func (s *service) readFirst(ctx context.Context, leader control.State, key strin
 		return nil // the controller was faster
 	}
 	return s.read(ctx, leader, key, e)
+}
+
+// setListed records whether the newest revision has a reference. One that no release needs either is deleted.
+func (s *service) setListed(ctx context.Context, leader control.State, key, store string, isListed bool) error {
+	defer s.lock(store)()
+	v := leader.View()
+	e, exists := references.Get(v, key)
+	if !exists {
+		return nil
+	}
+	e.Value.Unlisted = !isListed
+	if changes := retireUnlisted(v, key, e); len(changes) > 0 {
+		return commit(ctx, leader, changes...)
+	}
+	return commit(ctx, leader, references.Put(key, e.Version, e.Value))
+}
+
+// retireUnlisted returns the changes that delete the values of a dormant reference, and the reference itself unless a
+// rollback could need it.
+func retireUnlisted(v *state.View, key string, e state.Entry[reference]) state.Item {
+	r := e.Value
+	switch {
+	case !r.isDormant(v):
+		return nil
+	case !usesPath(v, storedSpecs(v, r.Stack), r.leasedPath()):
+		return append(deleteValues(v, key), references.Delete(key, e.Version))
+	case r.Changed.IsZero() && r.Error == "":
+		return nil
+	}
+	r.Changed, r.Lease, r.Error = time.Time{}, "", ""
+	return append(deleteValues(v, key), references.Put(key, e.Version, r))
 }
 
 // forget deletes a reference with its values. Tasks keep their own copies, and a lease is retired.
@@ -169,30 +208,52 @@ func (s *service) fetch(
 		}
 	}
 	var old manifest.VariableSet
-	if got.LeaseID+r.Lease == "" && s.Secrets.OpenJSON(key, &old) == nil && slices.Equal(old.Variables, set.Variables) {
+	hasOld := s.Secrets.OpenJSON(key, &old) == nil
+	untyped := withoutTypes(set.Variables)
+	if hasOld && got.LeaseID+r.Lease == "" &&
+		(slices.Equal(old.Variables, set.Variables) || !r.Typed && slices.Equal(old.Variables, untyped)) {
 		return nil, nil
 	}
+	// Types are part of a template's spec, so values from before log format 7 get them only with a change of their own.
+	isCurrentFormat := v.Format >= state.CredentialsFormat
+	isTyped := isCurrentFormat && (r.Typed || !r.Leased && r.Lease == "")
+	if !isTyped {
+		set.Variables = untyped
+	}
+	set.Leased = got.LeaseID != "" && isCurrentFormat && !r.needsUpgrade()
 	sealed, err := s.Secrets.SealJSON(key, set)
 	if err != nil {
 		return nil, err
 	}
 	listing := set
-	listing.Variables = nil
-	for _, variable := range set.Variables {
-		listing.Variables = append(listing.Variables, manifest.Variable{Name: variable.Name, Plain: variable.Plain})
+	listing.Variables, listing.Leased = slices.Clone(set.Variables), false
+	for i := range listing.Variables {
+		listing.Variables[i].Value = ""
 	}
 	changes, leaseKey := state.Item{state.Set(key, sealed), listings.Set(key, listing)}, ""
 	if got.LeaseID != "" {
 		leaseKey = manifest.Hash([]string{r.Store, got.LeaseID})[:32]
-		if sealed, err = s.Secrets.SealJSON(leasePrefix+leaseKey, set); err != nil {
+		if sealed, err = s.Secrets.SealLease(leasePrefix+leaseKey, r.leasedPath(), set); err != nil {
 			return nil, err
 		}
 		l := lease{
 			StoreRead: r.StoreRead, Reference: key, ID: got.LeaseID, Generation: d.Value.Generation,
 			TTL: manifest.Duration(got.ttl()), Expires: now.Add(got.ttl()), Final: !got.Renewable,
 		}
+		if set.Leased {
+			l.LeasedPath = r.leasedPath()
+			changes = append(changes, l.publish(leaseKey))
+		}
 		changes = append(changes, state.Set(sealed.Name, sealed), leases.Set(leaseKey, l))
 	}
-	r.Changed, r.Lease = now, leaseKey
+	r.Changed, r.Lease, r.Leased, r.Typed = now, leaseKey, set.Leased, isTyped
 	return changes, nil
+}
+
+func withoutTypes(variables []manifest.Variable) []manifest.Variable {
+	variables = slices.Clone(variables)
+	for i := range variables {
+		variables[i].JSON = false
+	}
+	return variables
 }

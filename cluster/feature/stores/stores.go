@@ -2,7 +2,8 @@
 //
 // Admission passes the references of each revision to the leader, which reads those that are new. Their values are
 // sealed among the source's stored variables, so tasks never depend on a store, and a change replaces only the tasks
-// that use it. A controller reads them again, and renews, replaces and revokes leases.
+// that use it. A controller reads them again, and renews, replaces and revokes leases. Leased values are no part of a
+// release: they are published as [state.Credentials], and reach whichever versions run.
 package stores
 
 import (
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -36,7 +38,7 @@ const (
 	listings    state.Records[manifest.VariableSet] = "variables" // see package values
 
 	credentialsPrefix = ".stores/credentials/"
-	leasePrefix       = ".stores/lease/" // the values of each lease, by which its users are found
+	leasePrefix       = ".stores/lease/" // the values of each lease
 )
 
 func init() { state.Declare(definitions, tokenErrors, references, leases, listings) }
@@ -59,6 +61,20 @@ type reference struct {
 	Changed time.Time `json:"changed,omitzero"` // zero without values
 	Lease   string    `json:"lease,omitempty"`  // key of the current lease
 	Error   string    `json:"error,omitempty"`
+
+	Leased bool `json:"leased,omitzero"` // see [manifest.VariableSet.Leased]
+	Typed  bool `json:"typed,omitzero"`  // its values have [manifest.Variable.JSON]
+	// Unlisted is set if only earlier releases use the path. It has a lease while one of them runs.
+	Unlisted bool `json:"unlisted,omitzero"`
+}
+
+func (r reference) leasedPath() string {
+	return state.LeasedPath(r.Source, r.Stack, manifest.OriginID(r.Origin()))
+}
+
+// isDormant reports whether nothing needs the values of a reference at present.
+func (r reference) isDormant(v *state.View) bool {
+	return r.Unlisted && !usesPath(v, liveSpecs(v, r.Stack), r.leasedPath())
 }
 
 // allows reports whether a source may read a path.
@@ -74,6 +90,8 @@ type service struct {
 	command Command
 	locks   sync.Map // a *sync.Mutex by store, held while a reference or lease is worked on
 	passes  sync.Map // the latest pass by store
+
+	isUpgraded atomic.Bool // see upgradeLeases
 }
 
 // New returns the feature. It is idle until a store is defined.
@@ -182,7 +200,7 @@ func (s *service) list(context.Context, api.Reader, struct{}) ([]api.StoreInfo, 
 		failure, _ := tokenErrors.Get(v, name)
 		info := api.StoreInfo{StoreSettings: d.Value.StoreSettings, Error: failure.Value, Reads: []api.StoreReadInfo{}}
 		for key, e := range references.All(v) {
-			if r := e.Value; r.Store == name {
+			if r := e.Value; r.Store == name && !r.isDormant(v) {
 				l, _ := leases.Get(v, r.Lease)
 				if r.Error == "" {
 					r.Error = l.Value.Error
@@ -200,6 +218,9 @@ func (s *service) list(context.Context, api.Reader, struct{}) ([]api.StoreInfo, 
 
 func notices(v *state.View, now time.Time) (all []api.Notice) {
 	add := func(id, stack string, severity api.Severity, format string, args ...any) {
+		if stack != "" { // a store fails for many stacks at once
+			format, args = "stack %s: "+format, append([]any{stack}, args...)
+		}
 		all = append(all, api.Notice{
 			Stack: stack, Severity: severity, Action: "run `gitopsctl store ls`",
 			Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)},
@@ -221,6 +242,7 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 		l := e.Value
 		at := l.Expires.Format(time.RFC3339)
 		switch {
+		case l.Lapsing:
 		case l.Unused:
 			add(ReasonLease, l.Stack, api.SeverityWarning, "cannot revoke an unused lease of %s, which expires at %s: %s",
 				l.Origin(), at, l.Error)
@@ -231,7 +253,8 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 				l.Origin(), at, l.Error)
 		case l.Final && isRetired(v, key, l) && l.Expires.Sub(now) < l.TTL.Std()/4:
 			add(ReasonLease, l.Stack, api.SeverityError,
-				"tasks still use earlier credentials from %s, which expire at %s; let the stack update", l.Origin(), at)
+				"tasks still use earlier credentials from %s, which expire at %s; see `gitopsctl status %s`",
+				l.Origin(), at, l.Stack)
 		}
 	}
 	return all

@@ -57,7 +57,7 @@ func TestHTTPProvider(t *testing.T) {
 	p := provider{StoreSettings: api.StoreSettings{Kind: api.StoreHTTP, URL: server.URL}}
 	p.Token = "token"
 	want := []manifest.Variable{
-		{Name: "A", Value: "x\ny"}, {Name: "B", Value: "12345678901234567890"}, {Name: "C", Plain: true},
+		{Name: "A", Value: "x\ny"}, {Name: "B", Value: "12345678901234567890", JSON: true}, {Name: "C", Plain: true},
 	}
 	if got, err := readVariables(t, p, "good"); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v", got, err)

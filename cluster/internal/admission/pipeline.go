@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,7 +68,7 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			t.Revision, t.Err = p.ResolveTip(ctx, e.Value)
 		}
 		if t.Err == nil {
-			t.Err = p.Admit(ctx, e.Value, t.Revision)
+			t.Err = p.Admit(secrets.DuringPoll(ctx), e.Value, t.Revision)
 		}
 		if !errors.Is(t.Err, control.ErrConflict) {
 			break

@@ -31,7 +31,7 @@ func (vt *Vault) SealBundle(
 		if sec.Name == manifest.RememberedName(st.Name) && awaitsApproval(vt.View(), source, st.Name, b) {
 			return vt.ValueRef(ctx, st.Name, sec.Name, st.SecretValues[sec.Name])
 		}
-		return vt.sealStackSecret(ctx, leader, st, sec)
+		return vt.sealStackSecret(ctx, leader, source, st, sec)
 	})
 }
 
@@ -44,7 +44,7 @@ func (vt *Vault) PreviewBundle(ctx context.Context, v *state.View, b *manifest.B
 			have, _ := v.Secrets.Get(sec.Name)
 			return have.Value.Ref, nil
 		}
-		return vt.ValueRef(ctx, st.Name, sec.Name, value)
+		return vt.refOfRendered(ctx, v, st.Name, sec.Name, value, state.LeasedPathsIn(b.Source, st.Name, value))
 	})
 }
 
@@ -87,7 +87,7 @@ func withRefs(
 
 // sealStackSecret returns a secret's reference, first storing the value if the revision changed it.
 func (vt *Vault) sealStackSecret(
-	ctx context.Context, leader control.State, st *manifest.Stack, sec manifest.Secret,
+	ctx context.Context, leader control.State, source string, st *manifest.Stack, sec manifest.Secret,
 ) (string, error) {
 	have, known := vt.View().Secrets.Get(sec.Name)
 	value, supplied := st.SecretValues[sec.Name]
@@ -97,17 +97,19 @@ func (vt *Vault) sealStackSecret(
 		}
 		return have.Value.Ref, nil
 	}
-	ref, err := vt.ValueRef(ctx, st.Name, sec.Name, value)
+	leased := state.LeasedPathsIn(source, st.Name, value)
+	ref, err := vt.refOfRendered(ctx, vt.View(), st.Name, sec.Name, value, leased)
 	if err != nil {
 		return "", err
 	}
-	if known && have.Value.Ref == ref {
+	hasMarkers := len(leased)+len(have.Value.Leased) > 0 // the reference may then be that of another spelling
+	if known && have.Value.Ref == ref && (!hasMarkers || vt.holds(have.Value, value, leased)) {
 		if sec.Name == manifest.RememberedName(st.Name) {
 			return ref, vt.updateMemory(ctx, st.Name, have, value)
 		}
 		return ref, vt.setOwner(ctx, leader, sec.Name, have, st.Name)
 	}
-	return ref, vt.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Actor: "leader"})
+	return ref, vt.Put(ctx, Write{Name: sec.Name, Stack: st.Name, Value: value, Ref: ref, Leased: leased, Actor: "leader"})
 }
 
 // setOwner records which stack supplies a secret. Users may set a secret that has no owner.

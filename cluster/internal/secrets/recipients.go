@@ -57,8 +57,8 @@ func usedByTask(v *state.View, t *state.Task) (keys []string) {
 	for i := range e.Value.Service.Containers {
 		keys = append(keys, loginKeys(RegistryOf(e.Value.Service.Containers[i].Image), user)...)
 		for _, s := range e.Value.Service.Containers[i].Secrets {
-			key, _, _ := v.SecretOf(s)
-			keys = append(keys, key, s.Secret)
+			key, secret, _ := v.SecretOf(s)
+			keys = append(append(keys, key, s.Secret), leaseKeys(v, &secret.Value)...)
 		}
 	}
 	return keys

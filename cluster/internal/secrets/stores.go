@@ -18,6 +18,15 @@ type StoreReader interface {
 	Refusal(source string, read manifest.StoreRead) string
 }
 
+type pollKey struct{}
+
+// DuringPoll marks an admission that no user has requested. [StoreReader.Supply] then leaves a failing path to the
+// store's own retries, which back off.
+func DuringPoll(ctx context.Context) context.Context { return context.WithValue(ctx, pollKey{}, true) }
+
+// IsPoll reports whether a context is from [DuringPoll].
+func IsPoll(ctx context.Context) bool { return ctx.Value(pollKey{}) != nil }
+
 // StoreValuesName returns the name of the secret that holds the [manifest.VariableSet] of a reference. It is among
 // the source's variables, so a change renders the source again, and previews do not get it.
 func StoreValuesName(source string, r manifest.StoreRead) string {

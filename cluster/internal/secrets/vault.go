@@ -52,7 +52,8 @@ type Write struct {
 	Name    string
 	Stack   string // the stack whose revision supplies the value; empty if a user set it
 	Value   []byte
-	Ref     string // see [Vault.Ref]
+	Ref     string   // see [Vault.Ref]
+	Leased  []string // see [state.Secret.Leased]
 	Actor   string
 	Request string       // optional ID that makes the write idempotent
 	Event   *state.Event // optional audit event
@@ -65,7 +66,7 @@ func (vt *Vault) Put(ctx context.Context, s Write) error {
 	if err != nil {
 		return err
 	}
-	sealed.Ref, sealed.Stack, sealed.SetAt = s.Ref, s.Stack, vt.setTime()
+	sealed.Ref, sealed.Stack, sealed.SetAt, sealed.Leased = s.Ref, s.Stack, vt.setTime(), s.Leased
 	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref {
 		// A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}

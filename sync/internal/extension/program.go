@@ -26,6 +26,8 @@ type Resources interface {
 	// StoredKeys returns the keys of a secret store's path or of a stored env file. It returns nil if they are not
 	// known, which it reports.
 	StoredKeys(name string, pos manifest.Pos) map[string]string
+	// JSONKeys returns the sorted keys of a secret store's path whose values are not strings.
+	JSONKeys(name string) []string
 }
 
 // Artifact is a download that a container mounts.

@@ -86,6 +86,12 @@ func (c *Converter) AddTemplate(k *manifest.Container, t manifest.FileTemplate, 
 	for _, name := range refs.Secrets {
 		t.Stored[name] = c.Resources.StoredKeys(name, pos)
 		isKnown = isKnown && t.Stored[name] != nil
+		if keys := c.Resources.JSONKeys(name); len(keys) > 0 {
+			if t.JSONKeys == nil {
+				t.JSONKeys = map[string][]string{}
+			}
+			t.JSONKeys[name], isKnown = keys, false // a placeholder cannot stand in for a list or an object
+		}
 	}
 	if c.Errors == errors && isKnown && c.Charge(diag.Weight{Bytes: len(t.Text), Values: 100}, pos) {
 		text, err := filetemplate.Render(t, trial)

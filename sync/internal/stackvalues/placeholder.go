@@ -16,6 +16,24 @@ const RuleSealed = "variable-sealed"
 type Placeholders struct {
 	names  map[string]string     // variable name by placeholder
 	values manifest.SealedValues // lacks the values that a client cannot know
+
+	leased    manifest.LeasedValues // for the markers in values
+	disclosed bool                  // a reader got the real value of a marker
+}
+
+// Lease registers the keys of a leased path, and returns them with markers as their values.
+func (v *Placeholders) Lease(set manifest.VariableSet) []manifest.Variable {
+	if v.leased == nil {
+		v.leased = manifest.LeasedValues{}
+	}
+	v.leased.Add(set)
+	keys := slices.Clone(set.Variables)
+	for i, key := range keys {
+		if key.Value != "" {
+			keys[i].Value = manifest.LeaseMarker(set.From, key.Name)
+		}
+	}
+	return keys
 }
 
 // add registers a variable and returns its placeholder. An empty value is unknown.
@@ -88,4 +106,12 @@ func (r *Resolver) Seal(origin, name, text string, pos manifest.Pos) string {
 }
 
 // Value returns the value of a placeholder, or "" if it is unknown.
-func (v *Placeholders) Value(placeholder string) string { return v.values[placeholder] }
+func (v *Placeholders) Value(placeholder string) string {
+	value := v.values[placeholder]
+	if len(v.leased) == 0 {
+		return value
+	}
+	filled, _ := v.leased.Fill([]byte(value))
+	v.disclosed = v.disclosed || string(filled) != value
+	return string(filled)
+}

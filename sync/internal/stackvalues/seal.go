@@ -46,10 +46,29 @@ func (s *Sealer) Seal() {
 		}
 		s.checkVisible(&visible, visible.Name)
 	}
+	s.markLeased()
 	rest := *s.Out
 	rest.Services = nil
 	s.checkVisible(&rest, "")
 	slices.SortStableFunc(s.Out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// markLeased leaves markers for leased values in the secrets of tasks, and only in those.
+func (s *Sealer) markLeased() {
+	leased := s.Sealed.leased
+	if len(leased) == 0 {
+		return
+	}
+	isReadByCluster := s.Out.ClusterSecrets()
+	for name, value := range s.Out.SecretValues {
+		switch {
+		case name == manifest.RememberedName(s.Out.Name):
+		case isReadByCluster(name):
+			s.Out.SecretValues[name], _ = leased.Fill(value)
+		case s.Sealed.disclosed: // a chart encodes the real value for a Secret, from which it is decoded again
+			s.Out.SecretValues[name] = leased.Conceal(value)
+		}
+	}
 }
 
 // checkVisible finds the placeholders that no ${...} put there, such as those of a label_file.

@@ -51,3 +51,18 @@ func TestParseEnv(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretKeepsItsTypes(t *testing.T) {
+	got, err := filetemplate.Render(manifest.FileTemplate{
+		Text: `{{with secret "kv"}}{{if .Data.data.debug}}on{{else}}off{{end}} {{range .Data.hosts}}{{.}};{{end}} ` +
+			`{{.Data.pool.size}} {{.Data.data | toJSON}}{{end}}`,
+		Stored: map[string]map[string]string{"kv": {
+			"debug": "false", "hosts": `["a", "b"]`, "id": "12345678901234567890", "pool": `{"size": 3}`, "text": "false",
+		}},
+		JSONKeys: map[string][]string{"kv": {"debug", "hosts", "id", "pool"}},
+	}, filetemplate.Data{})
+	want := `off a;b; 3 {"debug":false,"hosts":["a","b"],"id":12345678901234567890,"pool":{"size":3},"text":"false"}`
+	if err != nil || got != want {
+		t.Errorf("got %s, %v", got, err)
+	}
+}

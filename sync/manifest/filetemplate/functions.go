@@ -58,12 +58,22 @@ func (r *run) values(path string) (map[string]string, error) {
 
 // secret has the shape of Vault's response, for both versions of its KV store.
 func (r *run) secret(path string) (struct{ Data map[string]any }, error) {
-	values, err := r.values(path)
-	r.spend(len(values))
-	data := map[string]any{"data": values}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		data[key] = values[key]
+	texts, err := r.values(path)
+	r.spend(len(texts))
+	values := make(map[string]any, len(texts))
+	for _, key := range slices.Sorted(maps.Keys(texts)) {
+		values[key] = texts[key]
 	}
+	for _, key := range r.JSONKeys[path] {
+		r.spend(len(texts[key]))
+		decoder := json.NewDecoder(strings.NewReader(texts[key]))
+		decoder.UseNumber() // as in Vault's client
+		if value := any(nil); decoder.Decode(&value) == nil {
+			values[key] = value
+		}
+	}
+	data := map[string]any{"data": values}
+	maps.Copy(data, values)
 	return struct{ Data map[string]any }{data}, err
 }
 

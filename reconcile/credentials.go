@@ -1,0 +1,127 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file replaces the tasks whose leased credentials are outdated; see [rollout.Rotation]. Jobs are never replaced:
+// a run keeps its lease until it ends, and the next run gets the current one.
+
+// rotationRules returns how the tasks of a spec get new credentials.
+func (s *serviceRun) rotationRules(hash string) rollout.RotationRules {
+	rules, isKnown := s.rotation[hash]
+	if isKnown {
+		return rules
+	}
+	if spec, ok := s.spec(hash); ok && !spec.Job() {
+		rules.UpdatePolicy, rules.Needs = spec.Update, s.v.CredentialNeedsOf(spec)
+		rules.StartFirst = rules.StartFirst || spec.BlueGreen != nil
+		rules.MustNotOverlap = spec.Single() || s.exclusion != rollout.ExcludeNone
+		if spec.Stateful {
+			rules.Parallelism = 1
+		}
+	}
+	if s.rotation == nil {
+		s.rotation = map[string]rollout.RotationRules{}
+	}
+	s.rotation[hash] = rules
+	return rules
+}
+
+// rotateCredentials appends the changes of a rotation to item, which holds all other changes of the service's tasks.
+// moves are those of the rollout.
+func (s *serviceRun) rotateCredentials(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
+) state.Item {
+	if s.dry != nil || !s.v.HasCredentials() {
+		return item
+	}
+	isLeased := func(t rollout.Task) bool { return s.rotationRules(t.Spec).Needs.Newest > 0 }
+	if !slices.ContainsFunc(slots, func(slot rollout.Slot) bool { return slices.ContainsFunc(slot.Tasks, isLeased) }) {
+		return item
+	}
+	r := rollout.Rotation{
+		Service: svc, Slots: slots, Rules: s.rotationRules, Rollout: moves, Changed: changedSlots(s.key, slots, item),
+		Spare: rollout.Spare(target, slots, svc.Aside), Now: s.now.Log,
+	}
+	if len(r.Changed) > 0 { // the next plan sees the remaining budget
+		r.Spare = min(r.Spare, 0)
+	}
+	out := r.Next()
+	s.plan.wakeAt(s.name, out.Wake)
+	svc.Unrotated = out.Problem
+	// A successor without a place must not pause or fail the rollout, so its reason is kept apart.
+	apart, unplaced := *svc, s.unplacedSlots
+	apart.Step, apart.Reason, s.unplacedSlots = state.StepDone, state.Reason{}, nil
+	steps := len(s.plan.Steps)
+	item = append(item, s.applyMoves(&apart, target, slots, out.Moves, nil)...)
+	if len(s.unplacedSlots) > 0 {
+		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st Step) bool {
+			return st.Action == ActRefuse
+		})...)
+		svc.Unrotated = cmp.Or(svc.Unrotated, reasonf(rollout.ReasonUnrotated,
+			"a task with new credentials cannot be placed: %s", apart.Reason.Message))
+	}
+	svc.Gen, s.unplacedSlots = apart.Gen, unplaced
+	svc.Watches = svc.Watches || apart.Watches || svc.Unrotated.ID != ""
+	if svc.Unrotated.ID != "" && s.unrotated.ID == "" {
+		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Unrotated})
+	}
+	return item
+}
+
+// changedSlots returns the slots of a service in which an item writes a task.
+func changedSlots(service string, slots []rollout.Slot, item state.Item) map[int]bool {
+	written := map[string]bool{}
+	for _, c := range item {
+		if c.Table == "tasks" {
+			written[c.Key[:strings.LastIndexByte(c.Key, '.')]] = true
+		}
+	}
+	changed := map[int]bool{}
+	for _, slot := range slots {
+		if written[state.SlotKey(service, slot.Number)] {
+			changed[slot.Number] = true
+		}
+	}
+	return changed
+}
+
+// credentialsForTask returns [state.Task.Credentials] for a new task.
+func (d *decision) credentialsForTask(spec *manifest.Service) uint64 {
+	if len(d.v.CredentialNeedsOf(spec).Paths) == 0 {
+		return 0
+	}
+	return d.v.Index
+}
+
+// addRotation adds the progress or the problem of a rotation to the status of a service.
+func (b *statusBuilder) addRotation() {
+	st := &b.st
+	if why := b.svc.Unrotated; why.ID != "" {
+		if st.Health = worse(st.Health, Degraded); st.Step != state.StepPaused {
+			st.Reason = why
+		}
+		return
+	}
+	if !b.v.HasCredentials() {
+		return
+	}
+	for i := 0; i < len(st.Tasks) && st.Health == Healthy; i++ {
+		t := &st.Tasks[i]
+		if t.Desired != state.DesiredRun || !t.Report.Running() {
+			continue
+		}
+		spec := b.v.Specs.Ref(t.Spec)
+		if spec != nil && !spec.Value.Service.Job() &&
+			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
+			st.Health, st.Reason = Progressing, reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
+		}
+	}
+}

@@ -1,0 +1,294 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// A rotation gives each task that has outdated credentials a successor of the same spec. It runs beside the rollout,
+// which does not see a successor until it has taken over. So no pause or step holds a rotation, and a rotation
+// neither advances nor fails a rollout. If a successor does not become healthy, its predecessor keeps running and the
+// remaining slots wait, until it recovers or there are newer credentials.
+
+// The reasons of a rotation.
+const (
+	ReasonRotated   = converge.ReasonRotated
+	ReasonUnrotated = "task.credentials-held"
+)
+
+// maxTrial bounds how long a successor must stay ready before it counts. A longer monitor period could outlast the
+// earlier credentials.
+const maxTrial = 5 * time.Second
+
+// RotationRules say how the tasks of one spec are replaced.
+type RotationRules struct {
+	manifest.UpdatePolicy
+	MustNotOverlap bool
+	Needs          state.CredentialNeeds
+}
+
+// Rotation is everything that [Rotation.Next] reads.
+type Rotation struct {
+	Service *state.Service
+	Slots   []Slot
+	Rules   func(spec string) RotationRules
+	Rollout []Move       // those of the rollout in the same plan
+	Changed map[int]bool // slots that the plan changes already
+	Spare   int          // see [Spare]
+	Now     time.Time    // log time
+
+	out RotationOutput
+}
+
+// RotationOutput is the result of [Rotation.Next].
+type RotationOutput struct {
+	Moves   []Move
+	Problem state.Reason // why some tasks do not get the current credentials
+	Wake    time.Time
+}
+
+// HideSuccessors returns the slots without the successors that have not taken over. It does not modify slots.
+func HideSuccessors(slots []Slot) []Slot {
+	visible, isCopy := slots, false
+	for i, slot := range slots {
+		next, old := findSuccessor(slot.Tasks)
+		if old == nil {
+			continue
+		}
+		if !isCopy {
+			visible, isCopy = slices.Clone(slots), true
+		}
+		visible[i].Tasks = slices.DeleteFunc(slices.Clone(slot.Tasks), func(t Task) bool { return t.ID == next.ID })
+	}
+	return visible
+}
+
+// findSuccessor returns a slot's newest successor, and the task that it has yet to take over from. Both may be nil.
+func findSuccessor(tasks []Task) (next, old *Task) {
+	for i := range tasks {
+		if t := &tasks[i]; t.Why.ID == ReasonRotated && t.Desired != state.DesiredStop {
+			next = t
+		}
+	}
+	if next == nil || !next.Done.IsZero() {
+		return next, nil
+	}
+	return next, findTask(tasks, func(t *Task) bool {
+		return t.Gen < next.Gen && t.Spec == next.Spec && t.Desired == state.DesiredRun
+	})
+}
+
+// Next returns the moves that bring the tasks closer to the current credentials.
+func (r *Rotation) Next() RotationOutput {
+	busy := 0
+	var waiting []*Task
+	for _, slot := range r.Slots {
+		if slot.Extra || slot.Away {
+			continue
+		}
+		next, old := findSuccessor(slot.Tasks)
+		stale := findTask(slot.Tasks, func(t *Task) bool { return r.needsSuccessor(slot, t) })
+		switch {
+		case old != nil:
+			if r.handOver(slot, next, old) {
+				busy++
+			}
+		case next != nil && next != stale && r.finish(slot, next):
+			busy++
+		case stale != nil && !r.Changed[slot.Number] && !Full(slot.Tasks):
+			waiting = append(waiting, stale)
+		}
+	}
+	slices.SortStableFunc(waiting, func(a, b *Task) int { return servingRank(a) - servingRank(b) })
+	for _, t := range waiting {
+		rules := r.Rules(t.Spec)
+		if rules.Parallelism > 0 && busy >= rules.Parallelism && isServing(t) {
+			continue
+		}
+		busy++
+		r.out.Moves = append(r.out.Moves, Move{
+			Verb: Make, Slot: t.Slot, Ready: !r.startsFirst(t), Held: &state.Kept{Spec: t.Spec, Revision: t.Revision},
+			Why: state.Reason{ID: ReasonRotated, Message: "replaces " + t.ID + ", whose credentials are ending"},
+		})
+	}
+	return r.out
+}
+
+func servingRank(t *Task) int {
+	if isServing(t) {
+		return 1
+	}
+	return 0
+}
+
+func (r *Rotation) isStale(t *Task) bool {
+	return state.CredentialsOf(&t.Task, &t.Report) < r.Rules(t.Spec).Needs.Fixed
+}
+
+// needsSuccessor reports whether a task runs with outdated credentials, and nothing else is about to decide its fate.
+// A task that has yet to start gets the current ones from its node. So would one that has crashed, but only after its
+// backoff.
+func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
+	if t.Desired != state.DesiredRun || !r.isStale(t) {
+		return false
+	}
+	switch step := r.Service.Step; {
+	case t.Why.ID == ReasonRotated && t.Done.IsZero() && hasFailed(&t.Report):
+		return true
+	case t.Report.Phase == state.PhaseWaiting:
+		return HasCrashed(&t.Report) && !t.Done.IsZero() && !slices.Contains(r.Service.Failed, t.ID)
+	case !t.Report.Running():
+		return false
+	case !t.Done.IsZero() || t.Report.Ready() || t.Why.ID == ReasonRotated:
+		return true
+	case step != state.StepDone && step != state.StepPaused, r.Service.Reason.ID == ReasonMigrating:
+		return false
+	}
+	// It has never been ready, which may be due to its credentials. But a failed update is not tried again.
+	isUpdate := r.Service.Stable != "" && r.Service.Stable != t.Spec
+	return !isUpdate && findTask(slot.Tasks, func(o *Task) bool { return o != t && o.Desired != state.DesiredStop }) == nil
+}
+
+// startsFirst also applies while two versions overlap in the slot, because the rollout relies on the old one serving.
+func (r *Rotation) startsFirst(t *Task) bool {
+	rules := r.Rules(t.Spec)
+	at := slices.IndexFunc(r.Slots, func(s Slot) bool { return s.Number == t.Slot })
+	overlaps := findTask(r.Slots[at].Tasks, func(o *Task) bool { return o != t && o.Desired == state.DesiredRun }) != nil
+	return !rules.MustNotOverlap && (rules.StartFirst || overlaps)
+}
+
+// handOver advances a slot that has a successor and its predecessor. It reports whether the next slot must wait.
+func (r *Rotation) handOver(slot Slot, next, old *Task) (isBusy bool) {
+	rules := r.Rules(next.Spec)
+	replaced := state.Reason{ID: ReasonRotated, Message: "replaced by " + next.ID + ", which has new credentials"}
+	isPrepared := next.Desired == state.DesiredReady && next.Report.Phase == state.PhaseCreated
+	hasContainers := isPrepared || converge.HasBegun(next.Report) || hasFailed(&next.Report)
+	switch {
+	case slices.ContainsFunc(r.Rollout, func(m Move) bool { return m.Verb == Stop && m.Task == old.ID }):
+		why := state.Reason{ID: ReasonSuperseded, Message: "the rollout no longer needs its version in this slot"}
+		r.out.Moves = append(r.out.Moves, Move{Verb: Stop, Slot: slot.Number, Task: next.ID, Why: why})
+	case old.Report.Phase == state.PhaseComplete || !r.isStale(old) && old.Report.Ready():
+		r.move(Stop, next, state.Reason{ID: ReasonRotated, Message: old.ID + " no longer needs to be replaced"})
+	case hasContainers && r.isStale(next) && !next.Report.Ready():
+		r.move(Stop, next, state.Reason{ID: ReasonRotated, Message: "there are newer credentials"})
+	case isPrepared || next.AwaitsData():
+		if r.mayInterrupt(slot, next) {
+			r.move(Stop, old, replaced)
+		}
+	case !next.Report.Ready():
+		r.checkProgress(next)
+	case r.hasPassed(next.Since.Add(min(rules.Monitor.Std(), maxTrial))):
+		r.move(Done, next, state.Reason{})
+		r.move(Stop, old, replaced)
+		return rules.Delay > 0
+	default:
+		r.checkProgress(next)
+		return rules.Delay > 0 || HasCrashed(&next.Report)
+	}
+	return true
+}
+
+// mayInterrupt reports whether a slot may stop serving until its successor is ready, and charges the budget if so.
+func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
+	if !anyServing(slot.Tasks) {
+		return true
+	}
+	isOtherDown := slices.ContainsFunc(r.Slots, func(s Slot) bool {
+		isRotating := findTask(s.Tasks, func(t *Task) bool { return t.Why.ID == ReasonRotated && t.Done.IsZero() }) != nil
+		return !s.Extra && !s.Away && !isRotating && (r.Changed[s.Number] || !anyServing(s.Tasks))
+	})
+	switch due := r.Rules(next.Spec).Needs.Due; {
+	case next.Gate.ID != "":
+		if r.hasPassed(due) {
+			r.report(next, "cannot start: "+next.Gate.Message)
+		}
+	case r.Spare <= 0:
+		if r.hasPassed(due) {
+			r.report(next, "cannot start: stopping the old task would exceed the disruption budget")
+		}
+	case !isOtherDown || r.hasPassed(due):
+		r.Spare--
+		return true
+	}
+	return false
+}
+
+// finish advances a successor whose predecessor was told to stop. It reports whether the next slot must wait.
+func (r *Rotation) finish(slot Slot, next *Task) (isBusy bool) {
+	rules := r.Rules(next.Spec)
+	switch {
+	case r.isStale(next) && !next.Done.IsZero(): // it is from an earlier rotation
+		return false
+	case next.Done.IsZero() && next.Report.Ready():
+		r.move(Done, next, state.Reason{})
+	case next.Desired == state.DesiredReady && next.Report.Phase == state.PhaseCreated:
+		if !next.Current && stoppingTask(slot.Tasks) == nil { // the rollout starts a current task
+			r.move(Run, next, state.Reason{})
+		}
+	case next.Report.Phase == state.PhaseComplete:
+		return false
+	case !next.Report.Ready():
+		r.checkProgress(next)
+	default:
+		end := next.Done.Add(rules.Delay.Std())
+		if HasCrashed(&next.Report) || !rules.StartFirst || rules.MustNotOverlap { // it has had no trial
+			if trial := next.Since.Add(min(rules.Monitor.Std(), maxTrial)); trial.After(end) {
+				end = trial
+			}
+		}
+		return r.hasStaleTasks() && !r.hasPassed(end)
+	}
+	return true
+}
+
+func (r *Rotation) hasStaleTasks() bool {
+	return slices.ContainsFunc(r.Slots, func(s Slot) bool {
+		return findTask(s.Tasks, func(t *Task) bool { return r.needsSuccessor(s, t) }) != nil
+	})
+}
+
+// checkProgress reports a successor that has failed or is late, unless the rotation is over.
+func (r *Rotation) checkProgress(next *Task) {
+	if !next.Done.IsZero() && !r.hasStaleTasks() {
+		return
+	}
+	rules := r.Rules(next.Spec)
+	end := next.Made.Add(rules.Deadline.Std())
+	if due := rules.Needs.Due; due.After(next.Made) && due.Before(end) {
+		end = due
+	}
+	if hasFailed(&next.Report) || !next.Report.Ready() && r.hasPassed(end) {
+		r.report(next, "is not healthy: "+cmp.Or(next.Report.Ended.Message, next.Report.Reason.Message, "it is starting"))
+	}
+}
+
+// hasFailed reports whether an attempt of a task that has not completed went wrong.
+func hasFailed(r *state.Report) bool {
+	return r.Phase != state.PhaseComplete &&
+		(HasCrashed(r) || r.Phase == state.PhaseFailed || r.Health == state.HealthUnhealthy)
+}
+
+func (r *Rotation) report(next *Task, problem string) {
+	r.out.Problem = cmp.Or(r.out.Problem, next.blame(ReasonUnrotated, fmt.Sprintf(" has new credentials and %s", problem)))
+}
+
+// hasPassed reports whether a time has come, and otherwise schedules a wakeup.
+func (r *Rotation) hasPassed(at time.Time) bool {
+	if r.Now.Before(at) && (r.out.Wake.IsZero() || at.Before(r.out.Wake)) {
+		r.out.Wake = at
+	}
+	return !r.Now.Before(at)
+}
+
+// move adds a move unless the plan changes the slot already, which leads to another decision.
+func (r *Rotation) move(verb Verb, t *Task, why state.Reason) {
+	if !r.Changed[t.Slot] {
+		r.out.Moves = append(r.out.Moves, Move{Verb: verb, Slot: t.Slot, Task: t.ID, Why: why})
+	}
+}
