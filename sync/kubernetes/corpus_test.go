@@ -72,7 +72,7 @@ var (
 
 // loadUnit renders a unit, and stores the secrets that it asks for. It returns the first remaining error.
 func loadUnit(t *testing.T, corpus, repository, entry string) *manifest.Problem {
-	values := map[string]map[string]string{"": {"CLUSTER": "example"}}
+	values := map[string]map[string]string{"": {}}
 	for {
 		o := render.Options{
 			Readers: readers, Root: filepath.Join(corpus, repository), Source: "corpus", Fetcher: corpusCharts(corpus),
@@ -130,6 +130,9 @@ func TestCorpus(t *testing.T) {
 		}
 		if strings.HasSuffix(row[1], ".yaml") {
 			where = fmt.Sprintf("files: [%q]", row[1])
+		}
+		if format == "flux" { // a unit is a directory without the Kustomization that substitutes in it
+			where += ", substitute: true"
 		}
 		problem := loadUnit(t, corpus, strings.Replace(row[0], "/", "__", 1), "{name: unit, format: "+format+", "+where+"}")
 		isApplication := row[2] == "yes" && !strings.Contains(row[3], "api-")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -227,6 +228,8 @@ func listDownloaded(files map[string][]byte, dir string) (out []string) {
 	return out
 }
 
+var usualKustomizationFile = regexp.MustCompile(`\b(ks|install|flux)\b.*\.ya?ml$`)
+
 // warnAboutParent reports a Flux Kustomization beside the stack's directory that deploys it, since the stack then lacks
 // its namespace, components and variables.
 func (l *loader) warnAboutParent() {
@@ -234,9 +237,13 @@ func (l *loader) warnAboutParent() {
 	if l.in.HasListedFiles() || dir == "." {
 		return
 	}
-	for _, name := range []string{"ks.yaml", "install.yaml", "flux-kustomization.yaml"} {
-		file := path.Join(path.Dir(dir), name)
-		data, _ := l.in.Tree.Read(file) // most stacks have none
+	entries, _ := l.in.Tree.ReadDir(path.Dir(dir)) // this is only a hint, so the cache need not depend on the parent
+	for _, e := range entries {
+		name, file := e.Name(), path.Join(path.Dir(dir), e.Name())
+		if !usualKustomizationFile.MatchString(name) {
+			continue
+		}
+		data, _ := l.in.Tree.Read(file)
 		roots, _ := yamlfile.ParseAll(data)
 		for _, root := range roots {
 			group, target := yamlfile.Child(root, "apiVersion"), yamlfile.Child(yamlfile.Child(root, "spec"), "path")

@@ -184,7 +184,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 	return item, ""
 }
 
-// emptyVolumeHint names the way out after a failed move of a volume that no task has filled. If its directory was
+// emptyVolumeHint says how to continue after a failed move of a volume that no task has filled. If its directory was
 // never created, no move can succeed.
 func (op *Operation) emptyVolumeHint(v *state.View) string {
 	if op.Kind != Move || v.Format < state.CausesFormat {
