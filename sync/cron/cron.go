@@ -72,8 +72,12 @@ func read(line, zone string) (schedule, error) {
 		return s, fmt.Errorf("cron expression %q has %d fields; use five (minute, hour, day, month, weekday), "+
 			"such as 0 3 * * *, or @daily", line, len(fields))
 	}
-	text := line
+	text, within := line, 0
 	if len(fields) == 5 {
+		var err error
+		if within, err = cutLast(fields); err != nil {
+			return s, fmt.Errorf("invalid cron expression %q: %w", line, err)
+		}
 		text = strings.Join(append(fields[:4:4], sundays(fields[4])), " ")
 	}
 	of, err := parser.Parse(text)
@@ -86,7 +90,9 @@ func read(line, zone string) (schedule, error) {
 			spec.Dom |= starBit
 		}
 	}
-	s.of = of
+	if s.of = of; within > 0 {
+		s.of = monthEnd{of, within}
+	}
 	s.clocks = len(fields) == 5 && !strings.HasPrefix(fields[1], "*") || len(fields) == 1 && line != "@hourly"
 	return s, nil
 }
