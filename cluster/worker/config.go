@@ -17,6 +17,7 @@ import (
 // Config configures a worker. Logger and the fields that document a zero value are optional.
 type Config struct {
 	Node    string
+	Address string // of the node, for as long as it is alone and its record has none; "" = that of the bridge
 	Cluster string // ID; containers of other clusters are left alone
 
 	Runtime   Runtime

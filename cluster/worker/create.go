@@ -72,7 +72,11 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		if out.err != nil {
 			return out
 		}
+		addNomadEnv(&own) // after the templates, whose output an upgrade must not change
 		mounts, err := j.resolveMounts(ctx, c, img)
+		if err == nil {
+			err = createAllocDirs(c, mounts)
+		}
 		if err != nil {
 			out.err = err
 			return out

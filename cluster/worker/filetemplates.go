@@ -50,7 +50,7 @@ func (j *job) renderTemplates(c, own *manifest.Container) (texts []string, env m
 			t.Text = written.Text // a value in it must not be read as template syntax
 			text, err := filetemplate.Render(t, data)
 			if err == nil && isEnv {
-				err = filetemplate.ParseEnv(text, set)
+				err = filetemplate.ReadEnv(t, text, set)
 			}
 			if err != nil {
 				return nil, nil, &reasonError{converge.ReasonTemplate, true, fmt.Errorf("template %s: %w", t.Target, err)}
@@ -113,6 +113,9 @@ func (j *job) refreshTemplates(ctx context.Context, c *manifest.Container, now C
 		return false, err
 	}
 	texts, _, err := j.renderTemplates(c, &own)
+	if err == nil && j.keepsBridgeAddress(c, texts) {
+		return false, nil
+	}
 	if err != nil {
 		return false, fmt.Errorf("%s; the previous content stays", err) //nolint:errorlint // it is no fault of the running task
 	}
@@ -144,6 +147,27 @@ func (j *job) refreshTemplates(ctx context.Context, c *manifest.Container, now C
 		errs = append(errs, os.Remove(mark))
 	}
 	return isStale, errors.Join(errs...)
+}
+
+// keepsBridgeAddress reports whether a container's files differ from texts only in the address of a single node, for
+// which releases up to 0.3.0 gave that of the bridge. An upgrade must not restart the container.
+func (j *job) keepsBridgeAddress(c *manifest.Container, texts []string) bool {
+	isWritten := func(texts []string) bool {
+		return slices.EqualFunc(c.Templates, texts, func(t manifest.FileTemplate, text string) bool {
+			was, _ := os.ReadFile(j.templatePath(c, t))
+			return string(was) == text
+		})
+	}
+	if j.node.Addr != "" || j.cfg.Address == "" || isWritten(texts) {
+		return false
+	}
+	former := *j
+	former.node.Addr = j.gateway()
+	own, err := former.revealed(c)
+	if err == nil {
+		texts, _, err = former.renderTemplates(c, &own)
+	}
+	return err == nil && isWritten(texts)
 }
 
 // noteStale schedules or cancels the restart of an attempt for its templates.

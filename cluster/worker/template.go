@@ -27,17 +27,25 @@ func (j *job) templateFields() manifest.TemplateFields {
 
 // taskFields substitutes the facts about the task. One on the host's network has the node's address.
 func (j *job) taskFields() *strings.Replacer {
-	fields, nodeIP := j.templateFields(), cmp.Or(j.node.Addr, j.gateway())
+	fields, nodeIP := j.templateFields(), cmp.Or(j.node.Addr, j.cfg.Address, j.gateway())
 	taskIP := nodeIP
 	if addr := probeAddr(&j.task); addr.IsValid() {
 		taskIP = addr.String()
 	}
 	const core = 1e9
-	var ports []string
+	var pairs []string
 	for name, port := range j.task.Ports {
-		ports = append(ports, manifest.PortField(name), strconv.Itoa(int(port)))
+		pairs = append(pairs, manifest.PortField(name), strconv.Itoa(int(port)))
 	}
-	return strings.NewReplacer(append(ports,
+	for i := range j.task.Spec.Containers {
+		for _, value := range j.task.Spec.Containers[i].Env { // only variables hold labels
+			for _, m := range manifest.LabelFieldPattern.FindAllStringSubmatch(value, -1) {
+				pairs = append(pairs, m[0], j.node.Labels[m[1]])
+			}
+		}
+	}
+	arch, _, _ := strings.Cut(fields.Node.Platform.Architecture, "/")
+	return strings.NewReplacer(append(pairs, manifest.FieldNodeArch, arch,
 		manifest.FieldTaskIP, taskIP, manifest.FieldHostname, j.hostname(), manifest.FieldTaskID, fields.Task.ID,
 		manifest.FieldOrdinal, fields.Pod.Ordinal, manifest.FieldNodeIP, nodeIP, manifest.FieldNodeName, j.node.Name,
 		manifest.FieldNodeCPU, fmt.Sprint((int64(j.node.CPU)+core-1)/core),

@@ -16,7 +16,7 @@ import (
 
 // addRoutesFlag makes init convert Traefik labels if --routes is given. It takes the options that init's flags set.
 func (c *cli) addRoutesFlag(cmd *cobra.Command, o *initOptions) {
-	const usage = "only convert Traefik labels to routes in the Compose files; exit with 1 if some need your attention"
+	const usage = "only convert Traefik labels and Nomad tags to routes; exit with 1 if some need your attention"
 	isSet, run := cmd.Flags().Bool("routes", false, usage), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !*isSet {

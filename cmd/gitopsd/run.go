@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"time"
@@ -72,7 +73,12 @@ func run(ctx context.Context, o *options, version string) error {
 }
 
 func (d *daemon) workerConfig() worker.Config {
+	address := d.config.Record.Addr
+	if ip, _ := netip.ParseAddr(address); ip.IsLoopback() { // a task would reach itself
+		address = ""
+	}
 	return worker.Config{
+		Address:      address,
 		Node:         d.config.ID,
 		Cluster:      d.config.Cluster.ID,
 		Runtime:      d.runtime,

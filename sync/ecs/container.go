@@ -2,6 +2,7 @@ package ecs
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -23,13 +24,19 @@ func megabytes(n *fields.Node) manifest.Bytes { return manifest.Bytes(n.Number(0
 func (t *task) readContainer(n *fields.Node) manifest.Container {
 	k := manifest.Container{Name: t.containers[n.Get("name").Str()], Env: map[string]string{}, ScratchVolumes: true}
 	get := func(key string) *fields.Node { return t.stack.Track(k.Name+"."+key, n.Get(key)) }
-	k.Image, k.User, k.WorkingDir = t.stack.Image(get("image").Str(), n.Get("image")), get("user").Str(), n.Get("workingDirectory").Str()
+	if image := get("image"); strings.Contains(image.Str(), "${") {
+		image.Refuse("is %.200q, with a placeholder; in gitops.yaml, set substitute: true for the stack, and the variable under vars:",
+			image.Text)
+	} else {
+		k.Image = t.stack.Image(image.Str(), image)
+	}
+	k.User, k.WorkingDir = get("user").Str(), n.Get("workingDirectory").Str()
 	k.Privileged, k.ReadOnly = get("privileged").Bool(false), n.Get("readonlyRootFilesystem").Bool(false)
 	k.TTY, k.StdinOpen = n.Get("pseudoTerminal").Bool(false), n.Get("interactive").Bool(false)
-	if words := n.Strings("entryPoint"); words != nil {
+	if words := n.Sealables("entryPoint"); words != nil {
 		k.Entrypoint = &words
 	}
-	if words := n.Strings("command"); words != nil {
+	if words := n.Sealables("command"); words != nil {
 		k.Command = &words
 	}
 	if restarts := n.Get("restartPolicy").Get("enabled").Bool(false); !n.Get("essential").Bool(true) && !restarts {
@@ -40,7 +47,7 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 	t.StopGrace = max(t.StopGrace, seconds(n.Get("stopTimeout"), 30), 1)
 	check := n.Get("healthCheck")
 	k.Health = &manifest.Health{
-		Test: check.Strings("command"), Interval: seconds(check.Get("interval"), 30), Timeout: seconds(check.Get("timeout"), 5),
+		Test: check.Sealables("command"), Interval: seconds(check.Get("interval"), 30), Timeout: seconds(check.Get("timeout"), 5),
 		Retries: check.Get("retries").Number(3, maxNumber), StartPeriod: seconds(check.Get("startPeriod"), 0),
 	}
 	if test := k.Health.Test; !check.Exists() {
@@ -49,6 +56,10 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 		check.Refuse("needs a command that begins with CMD or CMD-SHELL")
 	}
 	for _, d := range n.All("dependsOn") {
+		if slices.Contains(t.logRouters, d.Get("containerName").Str()) {
+			d.Ignore()
+			continue
+		}
 		conditions := map[string]manifest.Condition{"START": manifest.Started, "HEALTHY": manifest.Healthy}
 		k.DependsOn = append(k.DependsOn, manifest.Dependency{
 			Service:   t.containerNamed(d.Get("containerName")),
@@ -89,8 +100,17 @@ var secretARN = regexp.MustCompile(`^(?:arn:[^:]*:secretsmanager:[^:]*:[^:]*:sec
 var randomSuffix = regexp.MustCompile(`-[A-Za-z0-9]{6}$`)
 
 func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
+	for _, file := range slices.Backward(n.All("environmentFiles")) { // the first one wins
+		file.Get("type").OneOf("s3")
+		from := file.Get("value")
+		if name := path.Base(from.Str()); t.stack.Resources.HasKeys(name) {
+			maps.Copy(k.Env, t.stack.Resources.StoredKeys(name, from.Pos()))
+		} else {
+			from.Refuse("is in S3; download it, and run `gitopsctl var import --stack %s --env-file %s FILE`", t.stack.Out.Name, name)
+		}
+	}
 	for _, v := range n.All("environment") {
-		k.Env[v.Get("name").Str()] = t.stack.Track(k.Name+".env["+v.Get("name").Str()+"]", v).Get("value").Str()
+		k.Env[v.Get("name").Str()] = t.stack.Track(k.Name+".env["+v.Get("name").Str()+"]", v).Get("value").Sealable()
 	}
 	for _, v := range n.All("secrets") {
 		name, from := v.Get("name").Str(), v.Get("valueFrom")

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -56,20 +57,40 @@ func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 			b.Unreadable(name, err, in.Settings.Pos())
 			continue
 		}
-		value, fault := yamlfile.Parse(in.Values.Decrypt(name, data))
+		root, fault := parse(name, fillPlaceholders(in, name, in.Values.Decrypt(name, data)))
 		if fault != nil {
 			b.Errorf(fault.Rule, manifest.Pos{File: name, Line: fault.Line}, "%s", fault.Message)
 			continue
 		}
-		root := &fields.Node{Key: "task", Line: 1, IsObject: true}
-		if value != nil { // `aws ecs describe-task-definition` wraps it
-			root = fields.FromYAML("task", cmp.Or(yamlfile.Child(value, "taskDefinition"), value))
+		if !b.Charge(root.Weight(), manifest.Pos{File: name}) {
+			continue
 		}
-		file := &fields.File{Name: name, Format: "ecs", Report: in.Report, Asked: r.asked}
+		if i := slices.IndexFunc(root.Children, func(n *fields.Node) bool { return n.Key == "taskDefinition" }); i >= 0 {
+			root = root.Children[i] // `aws ecs describe-task-definition` wraps it
+			root.Key = "task"
+		}
+		file := &fields.File{Name: name, Format: "ecs", Report: in.Report, Asked: r.asked, RefuseSealed: in.Values.RefuseSealed}
 		readTask(b, file.Adopt(root), deployed.ExternalVolumes)
 		root.ReportUnread(passive)
 	}
 	out.Stack = b.Build()
+}
+
+// parse reads JSON. It falls back to YAML, which `aws --cli-input-yaml` and releases up to 0.3.0 accept too.
+func parse(name string, data []byte) (*fields.Node, *diag.Fault) {
+	root, jsonFault := fields.FromJSON("task", data)
+	if jsonFault == nil {
+		return root, nil
+	}
+	switch value, fault := yamlfile.Parse(data); {
+	case fault != nil && path.Ext(name) == ".json":
+		return nil, jsonFault
+	case fault != nil:
+		return nil, fault
+	case value != nil:
+		return fields.FromYAML("task", value), nil
+	}
+	return &fields.Node{Key: "task", Line: 1, IsObject: true}, nil
 }
 
 // task is a service that is being built.
@@ -79,6 +100,7 @@ type task struct {
 	mode  string
 	// deployedVolumes lists the external volumes that the stack has had.
 	deployedVolumes []string
+	logRouters      []string // the containers that are left out
 	volumes         map[string]manifest.Mount
 	containers      map[string]string // their names here, by those in the file
 }
@@ -106,9 +128,37 @@ func units(n *fields.Node) int {
 
 func cores(units int) manifest.CPU { return manifest.CPU(units) * 1e9 / unitsPerCore }
 
+func isEssential(container *fields.Node) bool { return container.Get("essential").Bool(true) }
+
+// withoutLogRouters leaves out the containers of FireLens, which get neither logs nor a configuration here. It returns
+// their names. A task that has no other essential container keeps them.
+func withoutLogRouters(all []*fields.Node) (kept []*fields.Node, names []string) {
+	isRouter := func(c *fields.Node) bool { return c.Get("firelensConfiguration").Exists() }
+	kept = slices.DeleteFunc(slices.Clone(all), isRouter)
+	isLeftOut := slices.ContainsFunc(kept, isEssential)
+	for _, c := range all {
+		switch firelens := c.Get("firelensConfiguration"); {
+		case !firelens.Exists():
+		case isLeftOut:
+			names = append(names, c.Get("name").Str())
+			firelens.Notice("makes %s a log router, which is left out; the node keeps the logs for `gitopsctl logs`, and can ship them",
+				c.Get("name").Str())
+			c.Ignore()
+		default:
+			firelens.Notice("has no effect; the node keeps the logs for `gitopsctl logs`, and can ship them")
+			firelens.Ignore()
+		}
+	}
+	if !isLeftOut {
+		return all, nil
+	}
+	return kept, names
+}
+
 func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 	family, definitions := n.Get("family").Str(), n.All("containerDefinitions")
-	main := slices.IndexFunc(definitions, func(c *fields.Node) bool { return c.Get("essential").Bool(true) })
+	definitions, routers := withoutLogRouters(definitions)
+	main := slices.IndexFunc(definitions, isEssential)
 	if family == "" || main < 0 {
 		n.Refuse("needs a family and an essential container; if the file is something else, list the stack's files " +
 			"under files: in gitops.yaml")
@@ -116,7 +166,7 @@ func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 	}
 	definitions[0], definitions[main] = definitions[main], definitions[0]
 	t := &task{Draft: b.AddService(family, n), stack: b, volumes: map[string]manifest.Mount{}, containers: map[string]string{}}
-	t.deployedVolumes = deployedVolumes
+	t.deployedVolumes, t.logRouters = deployedVolumes, routers
 	t.Update.StartFirst = true
 	if t.mode = b.Track(family+".networkMode", n.Get("networkMode")).OneOf("bridge", "awsvpc", "host", "none"); t.mode == "host" || t.mode == "none" {
 		t.NetworkMode = t.mode

@@ -8,6 +8,7 @@ import (
 
 	imageref "github.com/distribution/reference"
 
+	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -91,7 +92,7 @@ func (c *converter) readContainer(w *workload, n node, name string) manifest.Con
 	}
 	if named, err := imageref.ParseNormalizedNamed(strings.TrimSpace(n.get("image").str())); err == nil {
 		k.Image = imageref.TagNameOnly(named).String()
-	} else if m := substitution.FindStringSubmatch(n.get("image").str()); m != nil {
+	} else if m := variables.PipelineReference.FindStringSubmatch(n.get("image").str()); m != nil {
 		n.get("image").refuse("has the placeholder %s; set substitute: true and vars: {%s: VALUE} for the stack in gitops.yaml",
 			m[0], m[1])
 	} else if sealed := manifest.Placeholders(n.get("image").str()); len(sealed) > 0 {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
+	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -81,7 +82,7 @@ func (l *loader) readValues(file string, data []byte) string {
 	if !l.substitutes() {
 		return string(plain)
 	}
-	return substituteSet(string(plain), l.in.Variables(l.in.Values.Stored), func(name string) {
+	return variables.FillSet(string(plain), l.in.Variables(l.in.Values.Stored), func(name string) {
 		l.report.Add(l.in.Values.UnsetLevel, "variable-unset", manifest.Pos{File: file}, "", "${%s} is not set and so "+
 			"stays as text; run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s}", name, l.name)
 	})
@@ -107,7 +108,7 @@ func (l *loader) inlineValues() string {
 	}
 	vars := l.in.Variables(l.in.Values.Stored)
 	substituteValues(&root, func(text string) string {
-		return substitute(text, vars, func(name string) {
+		return variables.Fill(text, vars, func(name string) {
 			l.report.Errorf("variable-required", l.entryPos(), "values use the variable %s, which is not set; "+
 				"run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s} for the text itself", name, l.name)
 		})

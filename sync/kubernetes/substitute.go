@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -100,7 +99,7 @@ func (l *loader) reportUnsubstituted(o *object, severity manifest.Severity) {
 	if l.entry.Substitute != nil || len(vars) == 0 {
 		return
 	}
-	for _, m := range substitution.FindAllStringSubmatch(string(manifest.Canonical(o.plain())), -1) {
+	for _, m := range variables.PipelineReference.FindAllStringSubmatch(string(manifest.Canonical(o.plain())), -1) {
 		if _, isSet := vars[m[1]]; isSet && !strings.HasPrefix(m[0], "$$") {
 			delete(vars, m[1])
 			o.top().add(severity, "variable-unused", "has the text ${%s}, which is not replaced by the stack's variable; "+
@@ -118,43 +117,12 @@ func (l *loader) fillPlaceholders(objects []*object) {
 			continue
 		}
 		mapScalars(o.root, func(text string) string {
-			return substituteSet(text, vars, func(name string) {
+			return variables.FillSet(text, vars, func(name string) {
 				l.reportUnset(o, l.in.Values.UnsetLevel, name, " and so stays as text")
 			})
 		})
 		objects[i] = newObject(o.root, o.origin, l.report)
 	}
-}
-
-var substitution = regexp.MustCompile(`\$?\$\{([A-Za-z_]\w*)(?:(:?[-=])([^{}]*))?\}`)
-
-// substitute replaces ${NAME}, ${NAME:-default} and ${NAME:=default}. $${NAME} is the text itself, and so is an unset
-// variable, for which it calls unset.
-func substitute(text string, vars map[string]string, unset func(name string)) string {
-	return substitution.ReplaceAllStringFunc(text, func(match string) string {
-		m := substitution.FindStringSubmatch(match)
-		switch value, isSet := vars[m[1]]; {
-		case strings.HasPrefix(match, "$$"):
-			return match[1:]
-		case isSet && (value != "" || !strings.HasPrefix(m[2], ":")):
-			return value
-		case m[2] != "":
-			return m[3]
-		}
-		unset(m[1])
-		return match
-	})
-}
-
-// substituteSet is like substitute, but leaves the default of an unset variable to the script that may contain it.
-func substituteSet(text string, vars map[string]string, unset func(name string)) string {
-	return substitution.ReplaceAllStringFunc(text, func(match string) string {
-		m := substitution.FindStringSubmatch(match)
-		if _, isSet := vars[m[1]]; !isSet && m[2] != "" && !strings.HasPrefix(match, "$$") {
-			return match
-		}
-		return substitute(match, vars, unset)
-	})
 }
 
 // substituteValues replaces the variables in Helm values. One that is true or false becomes a boolean, since a

@@ -91,6 +91,8 @@ func Compare(old, new *Service) (Effect, []Change) {
 		case job && (strings.HasSuffix(changes[i].Path, ".resources.cpuShares") ||
 			strings.HasSuffix(changes[i].Path, ".resources.cpuset")):
 			changes[i].Effect = InPlace
+		case job && strings.HasSuffix(changes[i].Path, "].nomad"): // nor do other rules for a template that is the same
+			changes[i].Effect = InPlace
 		case changes[i].Path == "mode" && canFinish(old) && canFinish(new): // the existing task counts as the job's run
 			changes[i].Effect = InPlace
 		}

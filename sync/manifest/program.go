@@ -23,6 +23,9 @@ type FileTemplate struct {
 	Env        bool      `json:"env,omitzero"`       // its NAME=VALUE lines are also variables of the container
 	OnChange   string    `json:"onChange,omitempty"` // [ChangeRestart], [ChangeNothing] or a signal
 
+	// Nomad selects Nomad's rules for the lines of Env and for split. It is set only if the template uses either.
+	Nomad bool `json:"nomad,omitzero" since:"7"`
+
 	Services  []string                     `json:"services,omitempty"`  // those that it names, sorted
 	Variables map[string]string            `json:"variables,omitempty"` // those that it names and that are set
 	Stored    map[string]map[string]string `json:"stored,omitempty"`    // the keys of each secret that it names

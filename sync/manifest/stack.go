@@ -36,6 +36,8 @@ type Stack struct {
 	Origins map[string]Pos `json:"-"`
 	// Exposed lists the `expose` entries by container. Not part of the hash.
 	Exposed map[string][]string `json:"-"`
+	// Tagged lists the services of Nomad jobs that have tags for Traefik. Not part of the hash.
+	Tagged []TaggedPort `json:"-"`
 	// Dir and Files are where the stack was found. They are not part of the hash, so moving a directory is no change.
 	Dir   string   `json:"-"`
 	Files []string `json:"-"`

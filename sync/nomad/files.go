@@ -3,13 +3,12 @@ package nomad
 import (
 	"cmp"
 	"io/fs"
-	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +16,7 @@ import (
 // This file converts a task's directories, templates, artifacts and mounts. The task's directory is the container's root.
 
 const (
-	allocDir   = "/alloc"
+	allocDir   = manifest.NomadAllocDir
 	localDir   = "/local"
 	secretsDir = "/secrets"
 )
@@ -89,26 +88,7 @@ func (t *task) readFiles() {
 	}
 }
 
-func (t *task) readArtifact(n *fields.Node) {
-	a := extension.Artifact{
-		URL: t.constant(n.Get("source")), Checksum: n.Get("options").Get("checksum").Str(), Target: t.inTask(n.Get("destination"), "local"),
-		InDirectory: n.Get("mode").OneOf("any", "dir", "file") != "file",
-	}
-	if u, err := url.Parse(a.URL); err == nil && u.Query().Has("checksum") {
-		query := u.Query()
-		a.Checksum = query.Get("checksum")
-		query.Del("checksum")
-		u.RawQuery = query.Encode()
-		a.URL = u.String()
-	}
-	mounts := t.stack.Resources.MountArtifact(a, n.Pos())
-	if !a.InDirectory && len(mounts) == 1 && !mounts[0].Dir { // an archive of one file
-		mounts[0].Target = a.Target
-	}
-	for _, m := range mounts {
-		t.mount(m, m.Target, n)
-	}
-}
+var splitCall = regexp.MustCompile(`\bsplit\s+["` + "`" + `$(.]`)
 
 func (t *task) readTemplate(n *fields.Node) {
 	file := manifest.FileTemplate{
@@ -128,11 +108,19 @@ func (t *task) readTemplate(n *fields.Node) {
 			signal.Refuse("is missing")
 		}
 	}
-	if n.Get("source").Exists() {
-		n.Get("source").Refuse("names a file on the node; commit the template, and write data = file(\"NAME\")")
-		return
+	if source := n.Get("source"); source.Exists() {
+		data, ok := t.stack.ReadArtifact(&t.k, t.inTask(source, ""))
+		if file.Text = string(data); !ok || n.Get("data").Exists() {
+			source.Refuse("must name a file of one of the task's artifacts, without data; or commit the template, and write " +
+				"data = file(\"NAME\")")
+			return
+		}
 	}
-	t.addTemplateVariables(file.Text)
+	t.k.Mounts = slices.DeleteFunc(t.k.Mounts, func(m manifest.Mount) bool { // the output replaces an artifact's file
+		return m.Kind == manifest.MountContent && !m.Dir && m.Target == file.Target
+	})
+	file.Nomad = file.Env || splitCall.MatchString(file.Text)
+	t.addTemplateVariables(file.Text, n)
 	t.stack.AddTemplate(&t.k, file, n.Pos())
 }
 

@@ -29,6 +29,17 @@ const (
 
 var notInName = regexp.MustCompile(`[^\w.-]+`)
 
+// groupBareTasks gives each task that is directly in a job a group of the same name, as Nomad does.
+func groupBareTasks(root *fields.Node) {
+	for _, job := range root.Children {
+		for i, n := range job.Children {
+			if job.Key == "job" && n.Key == "task" {
+				job.Children[i] = &fields.Node{Key: "group", Line: n.Line, Labels: n.Labels, IsObject: true, Children: []*fields.Node{n}}
+			}
+		}
+	}
+}
+
 func readJob(b *render.Builder, job *fields.Node) {
 	groups := job.All("group")
 	if len(groups) == 0 {
@@ -90,6 +101,8 @@ func (g *group) readMode() {
 	case !periodic.Exists():
 	case kind != "batch" || len(times) != 1:
 		periodic.Refuse("needs type = \"batch\" and one cron expression; write a job for each")
+	case g.Replicas > 1:
+		g.node.Get("count").Refuse("must be 1 in a periodic job; write a group for each task")
 	default:
 		parts := strings.Fields(times[0])
 		if len(parts) == 7 && parts[0] == "0" { // seconds
@@ -145,6 +158,16 @@ var (
 	alternatives = regexp.MustCompile(`^\^\(?([\w|-]+)\)?\$$`)
 )
 
+var architectures = []string{"386", "amd64", "arm", "arm64", "ppc64le", "riscv64", "s390x"}
+
+// matchingArchitectures returns those that a regular expression finds, separated by |.
+func matchingArchitectures(expression string) string {
+	pattern, err := regexp.Compile(expression)
+	return strings.Join(slices.DeleteFunc(slices.Clone(architectures), func(arch string) bool {
+		return err != nil || !pattern.MatchString(arch)
+	}), "|")
+}
+
 // nodeKey returns the key of a constraint for one of Nomad's node attributes, or "".
 func nodeKey(attribute string) string {
 	name := strings.TrimSuffix(strings.TrimPrefix(attribute, "${"), "}")
@@ -158,8 +181,10 @@ func (g *group) readConstraints(owner *fields.Node) {
 	for _, n := range owner.All("constraint") {
 		attribute, value := n.Get("attribute").Str(), n.Get("value").Str()
 		key, operator := nodeKey(attribute), cmp.Or(n.Get("operator").Str(), "=")
-		if pattern := n.Get("regexp"); pattern.Exists() {
-			operator, value = "regexp", pattern.Str()
+		for _, short := range []string{"regexp", "set_contains", "set_contains_any", "version", "semver"} {
+			if operand := n.Get(short); operand.Exists() {
+				operator, value = short, operand.Str()
+			}
 		}
 		add := func(text string) {
 			if g.stack.Track(g.Name+".placement", n); !slices.Contains(g.Placement.Constraints, key+text) {
@@ -182,6 +207,10 @@ func (g *group) readConstraints(owner *fields.Node) {
 			add(" in " + strings.ReplaceAll(strings.ReplaceAll(value, " ", ""), ",", "|"))
 		case operator == "regexp" && names != nil:
 			add(" in " + names[1])
+		case operator == "regexp" && key == "node.platform.arch" && matchingArchitectures(value) != "":
+			add(" in " + matchingArchitectures(value))
+		case operator == "set_contains":
+			n.Refuse("uses set_contains, but a label has one value; give the nodes a label for each item, and compare those with =")
 		default:
 			n.Get("operator").Refuse("is %.80q, which is not supported here; use =, !=, set_contains_any, or a regexp such as ^(a|b)$", operator)
 		}
@@ -220,7 +249,10 @@ func (g *group) readTasks() (ok bool) {
 		main = slices.IndexFunc(nodes, func(n *fields.Node) bool { return hook(n) == "" })
 	}
 	if main < 0 {
-		g.node.Refuse("needs a task without a lifecycle block")
+		g.node.Refuse("needs a task without a lifecycle block; remove that of its main task")
+		for _, key := range []string{"region", "namespace", "name", "meta", "update"} { // only tasks read them
+			g.job.Get(key).Ignore()
+		}
 		return false
 	}
 	nodes[0], nodes[main] = nodes[main], nodes[0]
@@ -256,6 +288,7 @@ func (g *group) readTasks() (ok bool) {
 	for _, n := range g.node.All("service") {
 		tasks[0].readService(n)
 	}
+	g.noteSharedPorts(tasks)
 	for _, t := range tasks {
 		g.Containers = append(g.Containers, t.k)
 	}

@@ -2,7 +2,9 @@ package nomad
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,6 +29,7 @@ func (t *task) addRuntimeVariables() {
 	t.k.Env, t.runtime = map[string]string{}, map[string]string{
 		"attr.unique.hostname": manifest.FieldNodeName, "node.unique.name": manifest.FieldNodeName, "attr.kernel.name": "linux",
 		"attr.unique.network.ip-address": manifest.FieldNodeIP, "node.datacenter": centers[0],
+		"attr.cpu.arch": t.architecture(), "node.region": cmp.Or(t.job.Get("region").Sealable(), "global"),
 		"JOB": job, "TASKGROUP": t.node.Label(), "TASK": t.at.Label(),
 	}
 	for name, value := range map[string]string{
@@ -61,20 +64,35 @@ func (t *task) addRuntimeVariables() {
 			t.setRuntime("NOMAD_META_"+n.Key, t.expand(n))
 		}
 	}
+	maps.Copy(t.runtime, t.k.NomadEnv()) // the node adds them to the environment
 	for _, n := range t.at.Entries("env") {
 		t.k.Env[n.Key] = t.expand(n)
 		t.stack.Track(t.k.Name+".env["+n.Key+"]", n)
 	}
 }
 
+// architecture returns the one that the group's constraints require, or else the field for that of the node.
+func (t *task) architecture() string {
+	for _, constraint := range t.Placement.Constraints {
+		if arch, ok := strings.CutPrefix(constraint, "node.platform.arch=="); ok && slices.Contains(architectures, arch) {
+			return arch
+		}
+	}
+	return manifest.FieldNodeArch
+}
+
+func (t *task) lookUp(written string) (name, value string, ok bool) {
+	name = strings.TrimPrefix(written[2:len(written)-1], "env.")
+	if value, ok = t.k.Env[name]; !ok {
+		value, ok = t.runtime[name]
+	}
+	return name, value, ok
+}
+
 // expand fills in the references of a text. Like Nomad, it leaves an unknown variable for a shell.
 func (t *task) expand(n *fields.Node) string {
 	return reference.ReplaceAllStringFunc(n.Sealable(), func(written string) string {
-		name := strings.TrimPrefix(written[2:len(written)-1], "env.")
-		value, ok := t.k.Env[name]
-		if !ok {
-			value, ok = t.runtime[name]
-		}
+		name, value, ok := t.lookUp(written)
 		switch root, _, isNested := strings.Cut(name, "."); {
 		case !t.stack.Charge(diag.Weight{Bytes: len(value)}, n.Pos()):
 		case ok:
@@ -91,19 +109,29 @@ func (t *task) expand(n *fields.Node) string {
 // constant is like expand for a field that must be the same for all tasks.
 func (t *task) constant(n *fields.Node) string {
 	text := n.Plain(t.expand(n))
-	if manifest.HasFields(text) {
+	if strings.Contains(text, manifest.FieldNodeArch) {
+		n.Refuse("must be the same on all nodes; add a constraint that ${attr.cpu.arch} equals one value, or write a group for each")
+	} else if manifest.HasFields(text) {
 		n.Refuse("must be the same for all tasks; only env, args and templates can differ")
 	}
 	return text
 }
 
-var nodeVariable = regexp.MustCompile(`\benv "([\w.-]+)"`)
+var nodeVariable = regexp.MustCompile(`\benv\s+["` + "`" + `]([\w.-]+)["` + "`]")
 
-// addTemplateVariables gives a template the names that it reads with env but that no environment can have.
-func (t *task) addTemplateVariables(text string) {
+// addTemplateVariables gives a template the names that it reads with env but that the environment lacks.
+func (t *task) addTemplateVariables(text string, from *fields.Node) {
 	for _, m := range nodeVariable.FindAllStringSubmatch(text, -1) {
-		if value, ok := t.runtime[m[1]]; ok && t.k.Env[m[1]] == "" {
+		value, ok := t.runtime[m[1]]
+		label, isLabel := strings.CutPrefix(nodeKey(m[1]), "node.labels.")
+		switch {
+		case t.k.Env[m[1]] != "":
+		case ok:
 			t.k.Env[m[1]] = value
+		case isLabel:
+			t.k.Env[m[1]] = manifest.LabelField(label)
+		case strings.HasPrefix(m[1], "attr."), strings.HasPrefix(m[1], "node."):
+			from.Notice("reads %s, which nodes do not provide here, so it is empty; label them, and read meta.LABEL", m[1])
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,7 +68,9 @@ func (g *group) findPort(label string) *port {
 
 // chooseNetwork reads what a task says about the network of its group.
 func (t *task) chooseNetwork(isFirst bool) {
-	t.readPorts(t.at.Get("resources").Get("network")) // its place before Nomad 0.12
+	former := t.at.Get("resources").Get("network") // its place before Nomad 0.12
+	former.Get("mode").OneOf("host", "bridge")
+	t.readPorts(former)
 	config := t.at.Get("config")
 	for _, entry := range config.Entries("port_map") {
 		if p := t.findPort(entry.Key); p != nil {
@@ -138,16 +141,46 @@ func (t *task) readService(n *fields.Node) {
 	if t.NetworkMode == "host" {
 		n.Notice("is listed in templates, but DNS lacks %s, because the task is on the host's network", f.Name)
 	}
-	if slices.ContainsFunc(n.Sealables("tags"), func(tag string) bool {
-		return strings.HasPrefix(tag, "traefik.") || strings.HasPrefix(tag, "urlprefix-")
-	}) {
-		n.Get("tags").Notice("configure a proxy that cannot read them; set route for %s under services: in gitops.yaml", t.Name)
-	}
+	t.readTags(n, name, p)
 	for _, check := range n.All("check") {
 		t.readCheck(check, n, p)
 	}
 	n.Get("check_restart").Ignore() // even without a check
 	t.readConnect(n.Get("connect"), name)
+}
+
+// readTags keeps the tags for Traefik, which `gitopsctl init --routes` converts.
+func (t *task) readTags(n *fields.Node, name string, p *port) {
+	block, hasFabio := manifest.TaggedPort{Service: t.Name, Name: name, Port: cmp.Or(p, &port{}).to, Pos: n.Get("tags").Pos()}, false
+	for _, tag := range n.Sealables("tags") {
+		if hasFabio = hasFabio || strings.HasPrefix(tag, "urlprefix-"); strings.HasPrefix(tag, "traefik.") {
+			block.Tags = append(block.Tags, reference.ReplaceAllStringFunc(tag, func(written string) string {
+				if _, value, ok := t.lookUp(written); ok && t.stack.Charge(diag.Weight{Bytes: len(value)}, block.Pos) {
+					return value
+				}
+				return written
+			}))
+		}
+	}
+	if block.Tags != nil {
+		t.stack.Out.Tagged = append(t.stack.Out.Tagged, block)
+	}
+	switch {
+	case t.stack.HasRoutes(t.Name):
+	case block.Tags != nil:
+		n.Get("tags").Notice("configure a proxy that cannot read them; run `gitopsctl init --routes` to convert them to routes")
+	case hasFabio:
+		n.Get("tags").Notice("configure a proxy that cannot read them; set route for %s under services: in gitops.yaml", t.Name)
+	}
+}
+
+// noteSharedPorts reports Docker tasks that run side by side and that have a network namespace each in Nomad.
+func (g *group) noteSharedPorts(tasks []*task) {
+	tasks = slices.DeleteFunc(slices.Clone(tasks), func(t *task) bool { return t.k.InitContainer || t.k.Image == manifest.ScratchImage })
+	if len(tasks) > 1 && g.NetworkMode == "" && g.node.Get("network").Get("mode").Str() != "bridge" {
+		tasks[1].at.Notice("%s shares one network namespace with %s here, so they cannot listen on the same port; if they do, "+
+			"give each its own group, and otherwise set mode = \"bridge\" in the group's network", tasks[1].at.Label(), tasks[0].at.Label())
+	}
 }
 
 // readCheck makes a check decide about traffic, and with check_restart also about restarts.

@@ -29,5 +29,4 @@ var passive = []fields.Passive{
 	{Handling: fields.Refused, Reason: "needs Nomad's API; use a batch job, and `gitopsctl job run`", Names: "job.parameterized task.dispatch_payload"},
 	{Handling: fields.Refused, Reason: "needs Nomad's plugins; use a Docker volume plugin or devices", Names: "task.csi_plugin resources.device"},
 	{Handling: fields.Refused, Reason: "is not supported; give each cluster the stack in gitops.yaml", Names: "job.multiregion"},
-	{Handling: fields.Refused, Reason: "must be inside a group", Names: "job.task"},
 }

@@ -59,6 +59,9 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 	for _, file := range in.Plan.Files {
 		if data, err := in.Tree.Read(file); err != nil {
 			b.Unreadable(file, err, in.Settings.Pos())
+		} else if at := packSyntax.FindIndex(data); at != nil && !ownDelimiters.Match(data) {
+			b.Errorf(RuleSyntax, manifest.Pos{File: file, Line: diag.LineAt(data, at[0])},
+				"this is part of a Nomad pack, which is not supported; commit the job that `nomad-pack render` prints")
 		} else if isVarFile(file) {
 			req.VarFiles = append(req.VarFiles, renderer.NamedFile{Name: file, Data: data})
 		} else {
@@ -74,6 +77,7 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 			file := &fields.File{
 				Name: req.Job.Name, Format: "nomad", Report: in.Report, Asked: r.asked, RefuseSealed: in.Values.RefuseSealed,
 			}
+			groupBareTasks(root)
 			readJob(b, file.Adopt(root).Get("job"))
 			root.ReportUnread(passive)
 		}
@@ -83,6 +87,7 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 
 var (
 	levantField   = regexp.MustCompile(`\[\[-? *\.([\w.]+) *-?\]\]`)
+	packSyntax    = regexp.MustCompile(`(?m)^[^#\n]*\[\[-? *(var|meta|template) +"|^pack *\{`)
 	ownDelimiters = regexp.MustCompile(`left_delimiter\s*=\s*"\[\[`)
 	hclEscaper    = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "${", "$${", "%{", "%%{")
 )
@@ -129,17 +134,8 @@ func evaluate(ctx context.Context, in *render.Input, req renderer.HCLRequest) *f
 	case !checkSealed(ctx, in, req, res):
 	case res.Error != "":
 		in.Report.Errorf(RuleSyntax, pos, "%s", res.Error)
-	case in.Report.Charge(weigh(res.Tree), pos):
+	case in.Report.Charge(res.Tree.Weight(), pos):
 		return res.Tree
 	}
 	return nil
-}
-
-func weigh(n *fields.Node) diag.Weight {
-	w := diag.Weight{Values: 1, Bytes: len(n.Text)}
-	for _, child := range n.Children {
-		own := weigh(child)
-		w.Values, w.Bytes = w.Values+own.Values, w.Bytes+own.Bytes
-	}
-	return w
 }

@@ -24,9 +24,8 @@ type task struct {
 }
 
 const (
-	megahertzPerCore = 2000
-	maxMegabytes     = 1 << 30
-	core             = 1e9
+	maxMegabytes = 1 << 30
+	core         = 1e9
 )
 
 func (t *task) read() {
@@ -86,8 +85,10 @@ func megabytes(n *fields.Node, fallback int) manifest.Bytes {
 func (t *task) readResources(n *fields.Node) {
 	r := &t.k.Resources
 	r.ReserveMemory = megabytes(n.Get("memory"), 300)
-	r.Memory = max(r.ReserveMemory, megabytes(n.Get("memory_max"), 0))
-	r.ReserveCPU = manifest.CPU(n.Get("cpu").Number(100, maxMegabytes)) * (core / megahertzPerCore)
+	if most := n.Get("memory_max"); most.Str() != "-1" { // -1 is no limit
+		r.Memory = max(r.ReserveMemory, megabytes(most, 0))
+	}
+	r.ReserveCPU = manifest.CPU(n.Get("cpu").Number(100, maxMegabytes)) * manifest.NomadMegahertz
 	if cores := n.Get("cores").Number(0, maxCount); cores > 0 {
 		r.ReserveCPU, r.CPU = manifest.CPU(cores)*core, manifest.CPU(cores)*core
 	}

@@ -91,6 +91,12 @@ func (b *Builder) AddVolume(v manifest.Volume, from *fields.Node) manifest.Mount
 	return manifest.Mount{Kind: manifest.MountVolume, Source: v.Name}
 }
 
+// HasRoutes reports whether gitops.yaml gives a service a route.
+func (b *Builder) HasRoutes(service string) bool {
+	keys := b.in.Plan.Entry.Services[service]
+	return keys["route"] != nil || keys["routes"] != nil
+}
+
 func (b *Builder) find(name string) *Draft {
 	if i := slices.IndexFunc(b.drafts, func(d *Draft) bool { return d.Name == name }); i >= 0 {
 		return b.drafts[i]
@@ -118,6 +124,7 @@ func (b *Builder) Build() *manifest.Stack {
 	b.Finish(nil, nil)
 	b.in.Seal(b.Out, b.in.rendering.Blobs)
 	b.CheckRouteSecrets()
+	b.in.resources.storePins(b.Out)
 	return b.Out
 }
 

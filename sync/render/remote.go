@@ -19,8 +19,11 @@ const (
 	RemoteChart RemoteKind = "chart" // in an OCI registry or an HTTP repository
 	RemoteGit   RemoteKind = "git"
 	RemoteFile  RemoteKind = "file"
-	// RemoteArtifact is a file that is unpacked if it is an archive. It needs a digest.
+	// RemoteArtifact is a file that is unpacked if it is an archive. Name may replace the URL's extension, and
+	// Version may be a checksum of another kind, such as md5:HEX.
 	RemoteArtifact RemoteKind = "artifact"
+	// RemoteGitArtifact is all of the directory Name in a Git repository.
+	RemoteGitArtifact RemoteKind = "git-artifact"
 )
 
 // Remote names input from outside the repository.

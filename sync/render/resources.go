@@ -1,27 +1,12 @@
 package render
 
 import (
-	"cmp"
 	"context"
 	"maps"
-	"net/url"
 	"path"
-	"regexp"
-	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
-	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// RuleArtifact is the rule of an artifact that cannot be used.
-const RuleArtifact = "artifact"
-
-// Limits of one stack's artifacts, which the leader keeps in memory.
-const (
-	maxArtifactBytes  = 256 << 20
-	maxArtifactMounts = 100 // entries at the top of one archive
 )
 
 // resources implements [extension.Resources] for one rendering.
@@ -29,6 +14,7 @@ type resources struct {
 	*Input
 	ctx           context.Context
 	artifactBytes int
+	pins          artifactPins
 }
 
 func (r *resources) Variable(name string) (string, bool) {
@@ -105,69 +91,4 @@ func (r *resources) JSONKeys(name string) (keys []string) {
 		}
 	}
 	return keys
-}
-
-var checksumPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
-
-func (r *resources) MountArtifact(a extension.Artifact, pos manifest.Pos) (mounts []manifest.Mount) {
-	fail := func(problem string) []manifest.Mount {
-		r.Report.Errorf(RuleArtifact, pos, "artifact %s: %s", a.URL, problem)
-		return nil
-	}
-	u, err := url.Parse(a.URL)
-	switch {
-	case err != nil || !strings.HasPrefix(u.Scheme, "http") || len(manifest.Placeholders(a.URL)) > 0:
-		return fail("only an HTTPS URL without sealed values is supported; commit other files to the repository")
-	case !checksumPattern.MatchString(a.Checksum):
-		return fail("it needs a checksum, as sha256: and the output of sha256sum")
-	case !path.IsAbs(a.Target):
-		return fail("target must be an absolute path")
-	case r.artifactBytes > maxArtifactBytes:
-		return fail("the stack has more than " + manifest.Bytes(maxArtifactBytes).String() + " of artifacts; split it, or use an image")
-	}
-	got, err := r.Fetch(r.ctx, Remote{Kind: RemoteArtifact, URL: a.URL, Digest: a.Checksum})
-	if err != nil {
-		return fail(err.Error())
-	}
-	addBlob := func(data []byte) string {
-		digest := checkout.Digest(data)
-		r.rendering.Blobs[digest] = manifest.BlobRef{Data: append(data[:0:0], data...), Size: int64(len(data))}
-		if r.artifactBytes += len(data); len(data) == 0 {
-			r.rendering.Blobs[digest] = manifest.BlobRef{Data: []byte{}}
-		}
-		return digest
-	}
-	// Each entry at the top is a mount of its own, so that the target can hold other files too.
-	listings := map[string][]manifest.ListingEntry{}
-	for _, name := range slices.Sorted(maps.Keys(got.Files)) {
-		top, rest, isBelow := strings.Cut(name, "/")
-		e := manifest.ListingEntry{Path: rest, Link: got.Links[name]}
-		if e.Link == "" {
-			e.Digest, e.Exec, e.Size = addBlob(got.Files[name]), got.Executable[name], int64(len(got.Files[name]))
-		} else if !isBelow || !strings.HasPrefix(path.Join(path.Dir(name), e.Link)+"/", top+"/") || strings.Count(e.Link, "../") > strings.Count(rest, "/") {
-			return fail("the link " + name + " is not inside one directory of the archive")
-		}
-		if isBelow {
-			listings[top] = append(listings[top], e)
-			continue
-		}
-		if a.InDirectory {
-			top = cmp.Or(top, path.Base(u.Path))
-		}
-		m := manifest.Mount{Kind: manifest.MountContent, Target: path.Join(a.Target, top), ReadOnly: true, Digest: e.Digest}
-		if e.Exec {
-			m.Mode = 0o555
-		}
-		mounts = append(mounts, m)
-	}
-	for _, top := range slices.Sorted(maps.Keys(listings)) {
-		mounts = append(mounts, manifest.Mount{
-			Kind: manifest.MountContent, Target: path.Join(a.Target, top), ReadOnly: true, Dir: true,
-			Digest: addBlob(manifest.Canonical(listings[top])),
-		})
-	}
-	if len(mounts) == 0 || len(mounts) > maxArtifactMounts {
-		return fail("the archive must have between 1 and 100 entries at its top")
-	}
-	return mounts
 }

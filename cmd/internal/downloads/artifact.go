@@ -4,16 +4,22 @@ import (
 	"archive/tar"
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
+	"crypto/md5"
+	"crypto/sha1"
+	"crypto/sha512"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/url"
+	"os"
 	"path"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -26,12 +32,18 @@ func (c Cache) fetchArtifact(ctx context.Context, r render.Remote) (render.Downl
 	if err != nil {
 		return render.Download{}, err
 	}
-	if got := digestOf(data); got != r.Digest {
-		return render.Download{}, fmt.Errorf("the file has the checksum %s, not %s; correct the URL or the checksum", got, r.Digest)
+	for _, want := range []string{r.Version, r.Digest} {
+		if got := checksumLike(want, data); got != want {
+			return render.Download{}, fmt.Errorf("the file has the checksum %s, not %s; correct the URL or the checksum", got, want)
+		}
 	}
-	a := unpacked{fileSet: fileSet{limit: maxArtifact}, executable: map[string]bool{}, links: map[string]string{}}
+	a := newUnpacked()
 	u, _ := url.Parse(r.URL) // get has parsed it
-	switch name := u.Path; {
+	name := u.Path
+	if r.Name != "" {
+		name = "." + r.Name
+	}
+	switch {
 	case strings.HasSuffix(name, ".zip"):
 		err = a.unzip(data)
 	case strings.HasSuffix(name, ".tar"):
@@ -41,7 +53,7 @@ func (c Cache) fetchArtifact(ctx context.Context, r render.Remote) (render.Downl
 		if unzipped, err = gzip.NewReader(bytes.NewReader(data)); err == nil {
 			err = a.untar(io.LimitReader(unzipped, 2*maxArtifact))
 		}
-	case strings.Contains(path.Base(name), ".tar."):
+	case strings.Contains(path.Base(name), ".tar."), r.Name != "" && r.Name != "false" && r.Name != "0":
 		err = errors.New("only .tar, .tar.gz, .tgz and .zip archives are supported")
 	default:
 		a.files, a.executable[""] = map[string][]byte{"": data}, true
@@ -49,7 +61,68 @@ func (c Cache) fetchArtifact(ctx context.Context, r render.Remote) (render.Downl
 	if err == nil {
 		err = a.checkLinks()
 	}
-	return render.Download{Digest: r.Digest, Files: a.files, Executable: a.executable, Links: a.links}, err
+	return render.Download{Digest: digestOf(data), Files: a.files, Executable: a.executable, Links: a.links}, err
+}
+
+// checksumLike returns the checksum of data with the algorithm of another one, or "" if that is empty.
+func checksumLike(other string, data []byte) string {
+	switch kind, _, _ := strings.Cut(other, ":"); kind {
+	case "":
+		return ""
+	case "md5":
+		return fmt.Sprintf("md5:%x", md5.Sum(data)) //nolint:gosec // the job chose it, and the pin is SHA-256
+	case "sha1":
+		return fmt.Sprintf("sha1:%x", sha1.Sum(data)) //nolint:gosec // as above
+	case "sha512":
+		return fmt.Sprintf("sha512:%x", sha512.Sum512(data))
+	}
+	return digestOf(data)
+}
+
+// fetchGitArtifact downloads one directory of a commit, and fails if it cannot get all of it.
+func (c Cache) fetchGitArtifact(ctx context.Context, r render.Remote) (got render.Download, _ error) {
+	a := newUnpacked()
+	err := c.visitCommit(ctx, r, maxArtifact, func(co *git.Checkout) error {
+		got.Digest = co.Commit
+		for _, p := range co.Problems {
+			if r.Name == "." || strings.HasPrefix(p.Path+"/", r.Name+"/") {
+				return fmt.Errorf("%s cannot be part of an artifact (%s); name a directory without it, after //", p.Path, p.Kind)
+			}
+		}
+		tree, err := fs.Sub(os.DirFS(co.Dir), r.Name)
+		if info, _ := fs.Stat(os.DirFS(co.Dir), r.Name); err != nil || info == nil || !info.IsDir() {
+			return fmt.Errorf("commit %.8s has no directory %.200q", co.Commit, r.Name)
+		}
+		return cmp.Or(a.addTree(tree), a.checkLinks())
+	})
+	got.Files, got.Executable, got.Links = a.files, a.executable, a.links
+	return got, err
+}
+
+func (a *unpacked) addTree(tree fs.FS) error {
+	return fs.WalkDir(tree, ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		if e.Type() == fs.ModeSymlink {
+			link, err := fs.ReadLink(tree, name)
+			return cmp.Or(err, a.addEntry(name, e.Type(), 0, link, strings.NewReader("")))
+		}
+		file, err := tree.Open(name)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		info, err := file.Stat()
+		if err != nil {
+			return err
+		}
+		return a.addEntry(name, info.Mode(), info.Size(), "", file)
+	})
+}
+
+func newUnpacked() *unpacked {
+	return &unpacked{fileSet: fileSet{limit: maxArtifact}, executable: map[string]bool{}, links: map[string]string{}}
 }
 
 // unpacked collects the entries of an archive in memory. A link also has an empty file.

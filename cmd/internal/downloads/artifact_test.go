@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -54,5 +56,45 @@ func TestZipArtifact(t *testing.T) {
 	_ = w.Close()
 	if got, err := fetchServed(t, "/a.zip", data.Bytes()); err != nil || string(got.Files["a/b"]) != "text" || got.Executable["a/b"] {
 		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func TestArtifactWithoutSHA256(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("abc")) }))
+	defer server.Close()
+	for _, c := range []struct{ checksum, pin, archive, want string }{
+		{"", "", "false", "<nil>"},
+		{"md5:900150983cd24fb0d6963f7d28e17f72", "", "false", "<nil>"},
+		{"sha1:a9993e364706816aba3e25717850c26c9cd0d89d", "", "false", "<nil>"},
+		{"md5:" + strings.Repeat("0", 32), "", "false", "has the checksum md5:9001"},
+		{"", digestOf([]byte("earlier")), "false", "has the checksum sha256:ba78"},
+		{"", "", "", "unpack the archive"},
+		{"", "", "7z", "archives are supported"},
+	} {
+		got, err := Cache{Dir: t.TempDir()}.Fetch(t.Context(), render.Remote{
+			Kind: render.RemoteArtifact, URL: server.URL + "/a.zip", Name: c.archive, Version: c.checksum, Digest: c.pin,
+		})
+		if !strings.Contains(fmt.Sprint(err), c.want) || err == nil && got.Digest != digestOf(got.Files[""]) {
+			t.Errorf("%+v: got %+v, %v", c, got, err)
+		}
+	}
+}
+
+func TestGitArtifact(t *testing.T) {
+	r := repo.New(t, filepath.Join(t.TempDir(), "app.git"))
+	commit := r.CommitTree(r.Tree(
+		r.Subtree("conf", r.File("large", strings.Repeat("x", 2<<20)), r.Link("link", "large")), r.Link("out", "/etc"),
+	), "first", nil)
+	r.Tag("v1", commit)
+	server := httptest.NewServer(r.Handler(""))
+	defer server.Close()
+	for dir, want := range map[string]string{"conf": "<nil>", ".": "out cannot be part", "typo": "has no directory", "..": "has no directory"} {
+		got, err := Cache{Dir: t.TempDir()}.Fetch(t.Context(), render.Remote{
+			Kind: render.RemoteGitArtifact, URL: server.URL + "/app.git", Name: dir, Version: "v1",
+		})
+		isComplete := got.Digest == commit && len(got.Files["large"]) == 2<<20 && got.Links["link"] == "large"
+		if !strings.Contains(fmt.Sprint(err), want) || err == nil && !isComplete {
+			t.Errorf("%s: got %d files at %s, %v", dir, len(got.Files), got.Digest, err)
+		}
 	}
 }

@@ -60,6 +60,8 @@ func (c Cache) Fetch(ctx context.Context, r render.Remote) (got render.Download,
 		got, err = c.fetchFile(ctx, r)
 	case r.Kind == render.RemoteArtifact:
 		got, err = c.fetchArtifact(ctx, r)
+	case r.Kind == render.RemoteGitArtifact:
+		got, err = c.fetchGitArtifact(ctx, r)
 	case isOCI(r.URL):
 		got, err = c.fetchOCI(ctx, r)
 	default:

@@ -3,6 +3,7 @@ package compat
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,6 +60,8 @@ func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 				use{"a volume plugin", slices.ContainsFunc(spec.Volumes, manifest.Volume.IsPlugin)}),
 			first(state.StoresFormat,
 				use{"identityTokens", some(func(c manifest.Container) bool { return len(c.Identity) > 0 })}),
+			first(state.CausesFormat, use{"a node's architecture or meta data", some(manifest.UsesNodeFields)},
+				use{"L in a cron expression", s.Schedule != nil && hasLastDay(s.Schedule.Cron)}),
 			first(state.StandbyFormat, use{"x-gitops: standby", s.Standby != nil}),
 			first(5, use{"x-gitops: backup", s.Backup != nil}),
 			first(state.RehearsalFormat, use{"x-gitops: backup: verify", s.Backup != nil && s.Backup.Verify != nil}),
@@ -130,3 +133,9 @@ func newerComposeKey(stack *manifest.Stack, s *manifest.Service, format int) str
 func isExtendedRoute(r manifest.Route) bool { return r.IsExtended() }
 
 func isMacvlan(n manifest.Network) bool { return n.Macvlan != nil }
+
+// hasLastDay reports whether a cron expression has an L in its day or weekday.
+func hasLastDay(line string) bool {
+	fields := strings.Fields(strings.ToUpper(line))
+	return len(fields) == 5 && strings.Contains(fields[2]+fields[4], "L")
+}

@@ -36,7 +36,14 @@ type Artifact struct {
 	Checksum string `yaml:"checksum" doc:"sha256:HEX of the download. Required."`
 	Target   string `yaml:"target" doc:"Absolute path of the file, or of the directory that gets the archive's entries. Required."`
 	// InDirectory puts a single file into Target, under the name that it has in the URL.
-	InDirectory bool `yaml:"-"`
+	InDirectory bool   `yaml:"-"`
+	FileName    string `yaml:"-"` // replaces that name
+	// MayPin allows another kind of checksum or none. The artifact then keeps the content of its first download.
+	MayPin    bool   `yaml:"-"`
+	Archive   string `yaml:"-"` // replaces the extension of the URL; false means no archive
+	Directory string `yaml:"-"` // the part of an archive or a repository to use
+	IsGit     bool   `yaml:"-"`
+	Ref       string `yaml:"-"`
 }
 
 // hostProgramPaths hold the host's programs and what they need. /bin and /lib are links into /usr.

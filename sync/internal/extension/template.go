@@ -96,7 +96,7 @@ func (c *Converter) AddTemplate(k *manifest.Container, t manifest.FileTemplate, 
 	if c.Errors == errors && isKnown && c.Charge(diag.Weight{Bytes: len(t.Text), Values: 100}, pos) {
 		text, err := filetemplate.Render(t, trial)
 		if err == nil && t.Env {
-			err = filetemplate.ParseEnv(text, map[string]string{})
+			err = filetemplate.ReadEnv(t, text, map[string]string{})
 		}
 		if err != nil {
 			fail("%v", err)

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"maps"
 	"path"
 
 	"github.com/gitopsd/gitopsd/sync/internal/bytesize"
@@ -38,6 +39,11 @@ func (s Scope) Apply(c *extension.Converter, own *extension.Stack) {
 	defaults := extension.Defaults{Placement: s.placement(), Rollout: own.Rollout, AccessRules: own.AccessRules}
 	if e.Rollout != nil {
 		defaults.Rollout, defaults.RolloutPos = e.Rollout, s.Pos()
+	}
+	if len(e.AccessRules) > 0 {
+		defaults.AccessRules = map[string]*extension.AccessRule{}
+		maps.Copy(defaults.AccessRules, own.AccessRules)
+		maps.Copy(defaults.AccessRules, e.AccessRules)
 	}
 	c.SetDefaults(defaults)
 

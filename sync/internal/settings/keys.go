@@ -74,6 +74,8 @@ type Stack struct {
 	Hooks     *extension.Hooks           `yaml:"hooks" doc:"Jobs that run once for each release of the stack."`
 	Rollout   *extension.Rollout         `yaml:"rollout" doc:"Default rollout for services that define none."`
 
+	AccessRules map[string]*extension.AccessRule `yaml:"accessRules" doc:"Named rules that the routes of all stacks of the source can use."`
+
 	Seed            []string `yaml:"seed" doc:"Mounted repository paths that are copied once and then kept as writable data, relative to the stack's directory."`
 	EnvFiles        []string `yaml:"envFiles" doc:"Env files for interpolation instead of .env, relative to the stack's directory. Later files win."`
 	StrictVariables *bool    `yaml:"strictVariables" doc:"Fail the stack if it uses an unset variable without a default. Default: the top-level value."`

@@ -107,7 +107,7 @@ func (r *run) functions() template.FuncMap {
 			return fallback
 		},
 		"add":   func(a, b int) int { return a + b },
-		"split": func(by, text string) []string { r.measure(16, text); return strings.Split(text, by) },
+		"split": r.split,
 		"join": func(with string, list []string) string {
 			r.measure(len(list), with)
 			r.measure(1, list)
