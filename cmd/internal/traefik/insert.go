@@ -6,6 +6,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -13,7 +14,8 @@ import (
 
 var errLayout = errors.New("an anchor or the layout of its file prevents a safe edit; write it by hand")
 
-// insert adds a value under a path of keys, the last of which must be new. It only adds text, and fails unless the
+// insert adds a value under a path of keys, the last of which must be new. A number selects an item of a list.
+// It only adds text, and fails unless the
 // result means the same as before apart from that value.
 func insert(content string, keys []string, value any) (string, error) {
 	mapping, err := parse(content)
@@ -22,6 +24,10 @@ func insert(content string, keys []string, value any) (string, error) {
 	}
 	rest := keys
 	for len(rest) > 1 {
+		if i, err := strconv.Atoi(rest[0]); err == nil && mapping.Kind == yaml.SequenceNode && i < len(mapping.Content) {
+			mapping, rest = mapping.Content[i], rest[1:]
+			continue
+		}
 		i := slices.IndexFunc(mapping.Content, func(n *yaml.Node) bool { return n.Value == rest[0] })
 		if i < 0 || i%2 == 1 {
 			break
@@ -105,10 +111,17 @@ func hasOnlyAdded(before, edited string, keys []string, added map[string]any) bo
 	if yaml.Unmarshal([]byte(before), &want) != nil || yaml.Unmarshal([]byte(edited), &got) != nil {
 		return false
 	}
-	mapping := want
+	var at any = want
 	for _, key := range keys {
-		mapping, _ = mapping[key].(map[string]any)
+		mapping, _ := at.(map[string]any)
+		list, _ := at.([]any)
+		if i, err := strconv.Atoi(key); err == nil && i < len(list) {
+			at = list[i]
+		} else {
+			at = mapping[key]
+		}
 	}
+	mapping, _ := at.(map[string]any)
 	for key, value := range added {
 		if _, exists := mapping[key]; exists || mapping == nil {
 			return false

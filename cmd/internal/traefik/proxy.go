@@ -210,7 +210,11 @@ func (p *proxy) exposes(s *service) bool {
 	if p.static == nil {
 		return isExposed
 	}
-	return isExposed && slices.ContainsFunc([]string{"providers.docker", "providers.swarm"}, func(provider string) bool {
+	providers := []string{"providers.docker", "providers.swarm"}
+	if s.block != nil {
+		providers = tagProviders
+	}
+	return isExposed && slices.ContainsFunc(providers, func(provider string) bool {
 		label := labelConstraint.FindStringSubmatch(p.static.get(provider + ".constraints").value)
 		needsLabel := strings.EqualFold(p.static.get(provider+".exposedbydefault").value, "false")
 		return p.static.has(provider) && (enable.isTrue() || !needsLabel) && (len(label) == 0 || s.labels[label[1]].value == label[2])

@@ -33,13 +33,16 @@ func (o *object) expand(raw string, pos manifest.Pos) text {
 	return o.owner.stack.expand(raw, pos)
 }
 
+// labelProviders gives one name to the providers that read labels or tags.
+var labelProviders = strings.NewReplacer("swarm", "docker", "consulcatalog", "docker", "nomad", "docker")
+
 // qualify returns NAME@PROVIDER for a name that the object refers to.
 func (o *object) qualify(name string) string {
 	name, provider, _ := strings.Cut(name, "@")
 	if provider == "" && o.owner == nil {
 		provider = "file"
 	}
-	return name + "@" + strings.Replace(cmp.Or(provider, "docker"), "swarm", "docker", 1)
+	return name + "@" + labelProviders.Replace(cmp.Or(provider, "docker"))
 }
 
 type router struct {
@@ -245,7 +248,8 @@ func (c *converter) findBackend(from *object, name string) (*service, settings, 
 		return from.owner, all, nil
 	}
 	candidates := slices.DeleteFunc(slices.Clone(c.services), func(s *service) bool {
-		return provider != "docker" || !s.labels.has("traefik.http.services."+bare+".loadbalancer")
+		isImplicit := s.block != nil && s.block.Name == bare && !s.labels.has("traefik.http.services")
+		return provider != "docker" || !isImplicit && !s.labels.has("traefik.http.services."+bare+".loadbalancer")
 	})
 	if len(candidates) > 1 && slices.Contains(candidates, from.owner) {
 		candidates = []*service{from.owner}
@@ -259,6 +263,9 @@ func (c *converter) findBackend(from *object, name string) (*service, settings, 
 // task returns the service whose tasks run the container, which differs with network_mode: service:NAME.
 func (c *converter) task(s *service) *service {
 	name, isJoined := strings.CutPrefix(s.last("network_mode"), "service:")
+	if s.block != nil { // the first service block stands for the group
+		name, isJoined = s.name, true
+	}
 	for _, other := range c.services {
 		if isJoined && other.stack == s.stack && other.name == name {
 			return other
@@ -269,7 +276,9 @@ func (c *converter) task(s *service) *service {
 
 // port follows Traefik, which uses the lowest port by default. It returns nil if only the image has ports.
 func (s *service) port(backend settings) any {
-	if given := backend.get("server.port"); given.raw != "" {
+	if given := backend.get("server.port"); s.block != nil {
+		return s.taggedPort(given.value)
+	} else if given.raw != "" {
 		return number(given.raw)
 	}
 	var ports []int
@@ -322,6 +331,8 @@ func (c *converter) readTarget(r *router) error {
 	switch obstacle := cmp.Or(r.owner.obstacle, s.obstacle); {
 	case obstacle != "":
 		return errors.New(obstacle)
+	case s.block != nil && r.route.Port == nil:
+		return errors.New("its service has no port, or a dynamic one on the host's network; give it a static one")
 	case backend.has("server.url"):
 		return errors.New("its service leads to a URL, and routes lead only to tasks")
 	case r.target.hasRoutes && slices.ContainsFunc(r.matches, r.target.lacksRoute):
@@ -331,7 +342,7 @@ func (c *converter) readTarget(r *router) error {
 	}
 	content, err := c.read(r.target.file)
 	if err == nil {
-		_, err = insert(content, []string{"services", r.target.name, "x-gitops", "routes"}, []route{{}})
+		_, err = insert(content, r.target.routesKeys(), []route{{}})
 	}
 	return err
 }

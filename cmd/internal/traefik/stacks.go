@@ -89,10 +89,16 @@ func splitList(list string) (items []string) {
 
 type stack struct {
 	*compose.StackSurvey
-	vars map[string]string
+	vars  map[string]string
+	entry []string // the keys of a Nomad stack's entry in gitops.yaml
 }
 
+func (s *stack) isNomad() bool { return s.Stack != nil && s.Stack.Format == "nomad" }
+
 func (s *stack) expand(raw string, pos manifest.Pos) text {
+	if s.isNomad() { // its variables are filled in, and gitops.yaml has none
+		return text{raw, raw, pos}
+	}
 	value, err := compose.Interpolate(raw, func(name string) (string, bool) {
 		if value, ok := s.vars[name]; ok {
 			return value, true
@@ -114,6 +120,7 @@ type service struct {
 	keys      map[string][]*yaml.Node // by key, the value of each file
 	obstacle  string                  // why its labels are incomplete, or it cannot be edited
 	hasRoutes bool
+	block     *manifest.TaggedPort // set instead of keys for a service block of a Nomad job
 }
 
 // last returns the value of a scalar key.
@@ -223,6 +230,12 @@ func (c *converter) readStack(survey *compose.StackSurvey) error {
 		return nil
 	}
 	s := &stack{StackSurvey: survey, vars: map[string]string{}}
+	if s.isNomad() {
+		c.readTags(s)
+	}
+	if s.Stack != nil && s.Stack.Format != "" {
+		return nil
+	}
 	env := path.Join(s.Dir, ".env")
 	if content, err := c.read(env); err == nil {
 		_ = compose.ParseVars(env, []byte(content), s.vars) // the variables of an encrypted file are unknown
@@ -236,6 +249,9 @@ func (c *converter) readStack(survey *compose.StackSurvey) error {
 			root, err = parse(content)
 		}
 		if err != nil && (strings.Contains(content, "traefik") || errors.Is(err, fs.ErrPermission)) {
+			if i := slices.IndexFunc(s.Problems, func(p manifest.Problem) bool { return p.Severity == manifest.Error }); i >= 0 {
+				err = errors.New(s.Problems[i].String()) // it may not be YAML at all
+			}
 			return fmt.Errorf("%s may have Traefik labels, but cannot be read: %w", file, err)
 		}
 		for name := range entries(entries(entries(root)["x-gitops"])["accessRules"]) {

@@ -1,4 +1,4 @@
-// Package traefik converts the Traefik labels of a work tree to routes and access rules. It returns the edited files
+// Package traefik converts the Traefik labels and Nomad tags of a work tree to routes and access rules. It returns the edited files
 // and writes nothing.
 //
 // No route admits a request that Traefik refused. A router that cannot be converted also holds back those that would
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path"
 	"slices"
 	"strings"
 
@@ -50,7 +51,7 @@ func Convert(ctx context.Context, o compose.Options) (*Result, error) {
 	}
 	defer root.Close()
 	c := newConverter(root, o.Vars)
-	c.ignored = o.Ignored
+	c.ignored, c.settingsFile = o.Ignored, path.Join(o.Path, "gitops.yaml")
 	stacks, err := c.findStacks(ctx, o)
 	if err != nil {
 		return nil, err
@@ -59,9 +60,10 @@ func Convert(ctx context.Context, o compose.Options) (*Result, error) {
 }
 
 type converter struct {
-	root    *os.Root
-	vars    map[string]string
-	ignored []string // by Git
+	root         *os.Root
+	vars         map[string]string
+	ignored      []string // by Git
+	settingsFile string
 
 	services    []*service
 	proxy       proxy

@@ -63,7 +63,7 @@ func (c *converter) write() error {
 	}
 	for _, s := range c.services {
 		if len(routes[s]) > 0 {
-			if err := c.edit(s.file, routes[s], "services", s.name, "x-gitops", "routes"); err != nil {
+			if err := c.edit(s.file, routes[s], s.routesKeys()...); err != nil {
 				return err
 			}
 		}
@@ -123,12 +123,21 @@ func (c *converter) writeRule(rule *accessRule, user *stack, awaited map[string]
 		return nil
 	}
 	c.rules[rule.name] = false
+	home, place := cmp.Or(rule.home, user), "the top-level x-gitops: accessRules of any stack"
+	if home.isNomad() {
+		place = "accessRules of any stack in gitops.yaml"
+		if rule.body["basicAuth"] != nil {
+			rule.body, rule.hint = nil, "store the users of its middleware with `gitopsctl var set`, and name that variable in basicAuth"
+		}
+	}
 	if rule.body == nil {
 		awaited[rule.name] = "the access rule " + rule.name
-		c.addStep("define the access rule %s under the top-level x-gitops: accessRules of any stack: %s", rule.name, rule.hint)
+		c.addStep("define the access rule %s under %s: %s", rule.name, place, rule.hint)
 		return nil
 	}
-	home := cmp.Or(rule.home, user)
+	if home.isNomad() {
+		return c.edit(c.settingsFile, rule.body, append(slices.Clip(home.entry), "accessRules", rule.name)...)
+	}
 	if home == c.proxy.stackOrNil() && home != user {
 		c.addStep("keep %s when you remove the Traefik service, because it defines access rules", home.Files[0])
 	}
