@@ -144,7 +144,8 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}
 		}
-	case s.Outcome.Kind == state.Deployed && isRestarting(v, name): // the outcome is that of the tasks it replaces
+	case s.Outcome.Kind == state.Deployed && (isRestarting(v, name) || slices.ContainsFunc(st.Services, isRotating)):
+		// The outcome is that of the tasks that are being replaced.
 	default:
 		p.End, p.To = Ending(s.Outcome.Kind), s.Outcome.To
 		if s.Outcome.Reason.ID != "" {
@@ -166,6 +167,14 @@ func isRestarting(v *state.View, stack string) bool {
 		}
 	}
 	return false
+}
+
+// isRotating reports whether the tasks of a service are getting new credentials, and nothing has gone wrong so far.
+func isRotating(svc reconcile.ServiceStatus) bool {
+	isSuccessor := func(t reconcile.TaskStatus) bool {
+		return t.Why.ID == rollout.ReasonRotated && t.Desired != state.DesiredStop && t.Done.IsZero()
+	}
+	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == reconcile.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
 }
 
 // asked counts the tasks of a service that the applied release asks for, and those that are of it. A service's own counts are about its target, which is another one
