@@ -119,7 +119,7 @@ func (l *loader) valuesFrom(ref node, objects []*object) (renderer.ValuesItem, b
 		text = l.in.Values.Seal("values:"+name, key, text, ref.pos())
 	case item.Path != "":
 	case manifest.IsPlaceholder(text): // a whole file of values is stored as one variable
-		if text = l.in.Values.Sealed.Value(text); manifest.IsPlaceholder(text) { // a client's stand-in
+		if text = l.in.Values.Sealed.Disclose(text); manifest.IsPlaceholder(text) { // a client's stand-in
 			text = ""
 		}
 		fallthrough

@@ -21,7 +21,7 @@ func (l *loader) tokenize(text string, sealed map[string]string) string {
 		token := tokenPrefix + manifest.Hash(placeholder)[:16]
 		l.tokens[token], text = placeholder, strings.ReplaceAll(text, placeholder, token)
 		if sealed != nil {
-			sealed[token] = l.in.Values.Sealed.Value(placeholder)
+			sealed[token] = l.in.Values.Sealed.Disclose(placeholder)
 		}
 	}
 	return text

@@ -3,10 +3,13 @@ package manifest
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"maps"
+	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -14,7 +17,26 @@ import (
 // Ref, and with it the spec and the release, stay the same when the lease is replaced. A node fills in the current
 // values when it creates a container.
 
-var markerPattern = regexp.MustCompile(`\[\[leased\.([0-9a-f]{16})\.[0-9a-f]{16}\]\]`)
+var markerPattern = regexp.MustCompile(`\[\[leased\.([0-9a-f]{16})\.[0-9a-f]{16}(\.\w+)?\]\]`)
+
+// leaseEncoding is a function that a node applies to a leased value. A marker that needs it ends with its suffix.
+type leaseEncoding struct {
+	suffix string
+	encode func(string) string
+}
+
+var leaseEncodings = []leaseEncoding{
+	{"", func(value string) string { return value }},
+	{".url", url.QueryEscape},
+	{".base64", func(value string) string { return base64.StdEncoding.EncodeToString([]byte(value)) }},
+	{".quoted", func(value string) string { return withoutQuotes(strconv.Quote(value)) }},
+	{".json", func(value string) string {
+		data, _ := json.Marshal(value) // a string
+		return withoutQuotes(string(data))
+	}},
+}
+
+func withoutQuotes(text string) string { return text[1 : len(text)-1] }
 
 // OriginID returns the form of a [StoreRead.Origin] that markers contain.
 func OriginID(origin string) string { return Hash(origin)[:16] }
@@ -48,11 +70,14 @@ func (v LeasedValues) Fill(secret []byte) (filled []byte, isComplete bool) {
 	isComplete = true
 	filled = mapSecretTexts(secret, func(text string) string {
 		return markerPattern.ReplaceAllStringFunc(text, func(marker string) string {
-			value, isKnown := v[marker]
-			if !isKnown {
-				value, isComplete = marker, false
+			suffix := markerPattern.FindStringSubmatch(marker)[2]
+			value, isKnown := v[strings.TrimSuffix(marker, suffix+"]]")+"]]"]
+			i := slices.IndexFunc(leaseEncodings, func(e leaseEncoding) bool { return e.suffix == suffix })
+			if !isKnown || i < 0 {
+				isComplete = false
+				return marker
 			}
-			return value
+			return leaseEncodings[i].encode(value)
 		})
 	})
 	return filled, isComplete
@@ -62,16 +87,17 @@ func (v LeasedValues) Fill(secret []byte) (filled []byte, isComplete bool) {
 // coincidence.
 const MinConcealed = 8
 
-// Conceal returns a copy of a secret with markers in place of the values. It is for secrets that were not assembled
-// from placeholders.
+// Conceal returns a copy of a secret with markers in place of the values and their encodings. It is for secrets that
+// were not assembled from placeholders.
 func (v LeasedValues) Conceal(secret []byte) []byte {
 	markers := slices.SortedFunc(maps.Keys(v), func(a, b string) int {
 		return cmp.Or(len(v[b])-len(v[a]), strings.Compare(a, b)) // one value may contain another
 	})
 	var pairs []string
 	for _, marker := range markers {
-		if len(v[marker]) >= MinConcealed {
-			pairs = append(pairs, marker, marker, v[marker], marker)
+		for i := 0; i < len(leaseEncodings) && len(v[marker]) >= MinConcealed; i++ { // the first of equal texts wins
+			encoded := strings.TrimSuffix(marker, "]]") + leaseEncodings[i].suffix + "]]"
+			pairs = append(pairs, encoded, encoded, leaseEncodings[i].encode(v[marker]), encoded)
 		}
 	}
 	replacer := strings.NewReplacer(pairs...)

@@ -39,6 +39,7 @@ func (l *Loader) newInput(ctx context.Context, p Plan, tree *Tree, r *Rendering)
 	in.Report.Stack = r.Found.Name
 	values := stackvalues.NewResolver(in.Report, p.Dir)
 	values.AgeKeys, values.OmitEncrypted = l.opts.Values.AgeKeys, l.opts.Values.OmitEncrypted
+	values.Sealed.Disguise = l.disguise
 	values.SkipDecryption, values.Needs = l.opts.SkipDecryption, l.needs
 	if *cmp.Or(p.Entry.StrictVariables, &l.settings.StrictVariables) {
 		values.UnsetLevel = manifest.Error

@@ -59,6 +59,7 @@ type Loader struct {
 	sets     map[string][]manifest.VariableSet // stored variables by stack; "" for the source
 	deployed func() []manifest.DeployedStack
 	needs    *stackvalues.Needs // nil unless this is a survey
+	disguise string             // see withMarkers
 
 	generated  func() (*generated.Stored, error)
 	memories   map[string]*generated.Memory // of the stacks that this load has rendered; see renderUsers

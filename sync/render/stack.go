@@ -29,6 +29,14 @@ func (r *Rendering) addCondition(holds func(*Loader) bool) {
 
 // render reads one stack through a tree of its own. It fails only if ctx ends, because the result may be incomplete.
 func (l *Loader) render(ctx context.Context, p Plan, tree *Tree) (*Rendering, error) {
+	r, in, err := l.read(ctx, p, tree)
+	if err == nil && r.Stack != nil && in.Values.Sealed.Disclosed() != nil {
+		err = l.withMarkers(ctx, p, r, in.Values.Sealed.Disclosed())
+	}
+	return r, err
+}
+
+func (l *Loader) read(ctx context.Context, p Plan, tree *Tree) (*Rendering, *Input, error) {
 	isDefault := p.format == l.defaultFormat()
 	if !isDefault {
 		p.Files = append(slices.Clip(p.Files), l.scope(p).OverrideFiles(p.Dir)...)
@@ -41,10 +49,10 @@ func (l *Loader) render(ctx context.Context, p Plan, tree *Tree) (*Rendering, er
 		readOptIn(ctx, l.readers[p.format], in, r)
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("render the stacks: %w", err)
+		return nil, nil, fmt.Errorf("render the stacks: %w", err)
 	}
 	r.finish(in)
-	return r, nil
+	return r, in, nil
 }
 
 // newRendering names a stack before its files are read, so that a broken stack is still found.

@@ -18,7 +18,9 @@ type Placeholders struct {
 	values manifest.SealedValues // lacks the values that a client cannot know
 
 	leased    manifest.LeasedValues // for the markers in values
-	disclosed bool                  // a reader got the real value of a marker
+	disclosed bool                  // see Disclose
+	// Disguise, unless it is empty, is the ending of the texts that Disclose returns in place of leased values.
+	Disguise string
 }
 
 // Lease registers the keys of a leased path, and returns them with markers as their values.
@@ -107,11 +109,39 @@ func (r *Resolver) Seal(origin, name, text string, pos manifest.Pos) string {
 
 // Value returns the value of a placeholder, or "" if it is unknown.
 func (v *Placeholders) Value(placeholder string) string {
-	value := v.values[placeholder]
-	if len(v.leased) == 0 {
-		return value
+	return v.fill(placeholder, v.leased)
+}
+
+func (v *Placeholders) fill(placeholder string, leased manifest.LeasedValues) string {
+	if len(leased) == 0 {
+		return v.values[placeholder]
 	}
-	filled, _ := v.leased.Fill([]byte(value))
-	v.disclosed = v.disclosed || string(filled) != value
+	filled, _ := leased.Fill([]byte(v.values[placeholder]))
 	return string(filled)
+}
+
+// Disclose is like Value, for a reader whose result may contain the value in any encoding.
+func (v *Placeholders) Disclose(placeholder string) string {
+	value := v.fill(placeholder, v.disguised())
+	v.disclosed = v.disclosed || value != v.values[placeholder]
+	return value
+}
+
+func (v *Placeholders) disguised() manifest.LeasedValues {
+	if v.Disguise == "" {
+		return v.leased
+	}
+	out := manifest.LeasedValues{}
+	for marker := range v.leased {
+		out[marker] = "leased" + manifest.Hash(marker)[:16] + v.Disguise
+	}
+	return out
+}
+
+// Disclosed returns the leased values if a reader was given any of them.
+func (v *Placeholders) Disclosed() manifest.LeasedValues {
+	if !v.disclosed {
+		return nil
+	}
+	return v.leased
 }

@@ -53,7 +53,8 @@ func (s *Sealer) Seal() {
 	slices.SortStableFunc(s.Out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// markLeased leaves markers for leased values in the secrets of tasks, and only in those.
+// markLeased leaves markers for leased values in the secrets of tasks, and only in those. If a reader had the real
+// values, it leaves none, since a task must never get a part of one lease and a part of another.
 func (s *Sealer) markLeased() {
 	leased := s.Sealed.leased
 	if len(leased) == 0 {
@@ -61,13 +62,17 @@ func (s *Sealer) markLeased() {
 	}
 	isReadByCluster := s.Out.ClusterSecrets()
 	for name, value := range s.Out.SecretValues {
-		switch {
-		case name == manifest.RememberedName(s.Out.Name):
-		case isReadByCluster(name):
-			s.Out.SecretValues[name], _ = leased.Fill(value)
-		case s.Sealed.disclosed: // a chart encodes the real value for a Secret, from which it is decoded again
-			s.Out.SecretValues[name] = leased.Conceal(value)
+		if name == manifest.RememberedName(s.Out.Name) {
+			continue
 		}
+		isDisguised := s.Sealed.Disguise != ""
+		if isDisguised { // lookup can return a real value
+			value = leased.Conceal(s.Sealed.disguised().Conceal(value))
+		}
+		if isReadByCluster(name) || s.Sealed.disclosed && !isDisguised {
+			value, _ = leased.Fill(value)
+		}
+		s.Out.SecretValues[name] = value
 	}
 }
 
