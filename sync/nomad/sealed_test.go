@@ -37,7 +37,17 @@ config { image = "app:1" }
 func TestPlaceholdersDecideNothing(t *testing.T) {
 	env := func(expression string) string { return jobWith("", "", "env { A = "+expression+" }") }
 	group := func(text string) string { return jobWith("", ";"+text, "") }
+	template := func(data, rest string) string {
+		return jobWith("", "", "template {\ndestination = \"a\"\n"+rest+"\ndata = <<E\n"+data+"\nE\n}")
+	}
 	for _, c := range []struct{ job, line string }{
+		{template(`{{ if eq "${var.tier}" "hunter2" }}a{{ end }}`, ""), "8"},
+		{template(`A={{ "${var.tier}" | toUpper }}`, "env = true"), "8"},
+		{template(`{{ $t := "${var.tier}" }}{{ len $t }}`, ""), "8"},
+		{template(`{{ add ${var.tier} 1 }}`, ""), "8"},
+		{template(`{{ with secret "kv/${var.tier}" }}{{ end }}`, ""), "8"},
+		{template(`<< toUpper "${var.tier}" >>`, "left_delimiter = \"<<\"\nright_delimiter = \">>\""), "8"},
+		{env(`"{{if eq \"${var.tier}\" \"a\"}}b{{end}}{{.Task.Slot}}"`), "8"},
 		{env(`var.tier == "hunter2" ? "a" : "b"`), "8"},
 		{env(`var.tier != "hunter2"`), "8"},
 		{env(`"%{ if var.tier == "hunter2" }a%{ endif }"`), "8"},
@@ -68,7 +78,8 @@ func TestPlaceholdersDecideNothing(t *testing.T) {
 
 func TestSealedValuesPassThrough(t *testing.T) {
 	job := jobWith("validation {\ncondition = strlen(var.tier) > 3\nerror_message = \"Too short.\"\n}", "",
-		"env {\nA = \"a-${var.tier}\"\nB = join(\":\", [var.tier, \"[[ .tier ]]\"])\nC = var.tier != \"\" ? 1 : 0\n}")
+		"env {\nA = \"a-${var.tier}\"\nB = join(\":\", [var.tier, \"[[ .tier ]]\"])\nC = var.tier != \"\" ? 1 : 0\n}\n"+
+			"template {\ndestination = \"a\"\ndata = <<E\n{{ if eq (key \"tier\") \"a\" }}${var.tier}{{ end }}\nE\n}")
 	for _, value := range []string{"hunter2 \"${a}\"\n", "cafe\u0301", ""} { // a client does not know the value
 		b := loadJob(t, job, manifest.Variable{Name: "tier", Value: value})
 		if len(b.Stacks) != 1 || len(manifest.Placeholders(b.Stacks[0].Services[0].Main().Env["B"])) != 2 {

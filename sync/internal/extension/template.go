@@ -7,10 +7,12 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/moby/sys/signal"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/manifest/filetemplate"
 )
@@ -18,7 +20,10 @@ import (
 // RuleTemplate is the rule of a template that cannot be rendered.
 const RuleTemplate = "template"
 
-const maxTemplates = 32 // of one container
+const (
+	maxTemplates = 32 // of one container
+	maxRescans   = 20 // to explain a syntax error
+)
 
 type fileTemplate struct {
 	Source   string `yaml:"source" doc:"File with the template, relative to the stack's directory."`
@@ -44,12 +49,37 @@ var (
 	notInVariable   = regexp.MustCompile(`\W`)
 )
 
+// sealedInAction returns the name of a sealed variable whose placeholder is part of a template's syntax, or "". refs and
+// err are the result of its scan.
+func sealedInAction(t manifest.FileTemplate, refs filetemplate.References, err error) string {
+	suspects := refs.Sealed
+	if all := manifest.Placeholders(t.Text); err != nil && len(all) > 0 { // one may be outside quotes
+		for _, placeholder := range all[:min(len(all), maxRescans)] {
+			t.Text = strings.ReplaceAll(t.Text, placeholder, "0")
+			if _, err := filetemplate.Scan(t); err == nil {
+				suspects = append(suspects, placeholder)
+				break
+			}
+		}
+	}
+	if len(suspects) == 0 {
+		return ""
+	}
+	return strings.Split(suspects[0], ".")[1]
+}
+
 // AddTemplate gives a template the values that it names, tries it, and adds it to a container.
 func (c *Converter) AddTemplate(k *manifest.Container, t manifest.FileTemplate, pos manifest.Pos) {
 	fail := func(format string, args ...any) {
 		c.Add(manifest.Error, RuleTemplate, pos, k.Name, "template %s: %s", t.Target, fmt.Sprintf(format, args...))
 	}
 	refs, err := filetemplate.Scan(t)
+	if name := sealedInAction(t, refs, err); name != "" {
+		c.Add(manifest.Error, stackvalues.RuleSealed, pos, k.Name, "variable %s is sealed, so it cannot be written into an action "+
+			"of template %s; read it there with (variable %[1]q), or if the value is not secret, run "+
+			"`gitopsctl var set --stack %[3]s --plain %[1]s`", name, t.Target, c.Out.Name)
+		return
+	}
 	_, badSignal := signal.ParseSignal(t.OnChange)
 	isSignal, errors := t.IsLive() && t.OnChange != manifest.ChangeNothing, c.Errors
 	switch {

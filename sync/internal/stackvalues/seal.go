@@ -38,6 +38,7 @@ func (s *Sealer) Seal() {
 		visible.Containers = nil
 		for j := range s.Out.Services[i].Containers {
 			k := &s.Out.Services[i].Containers[j]
+			s.checkEnvTemplates(k)
 			s.sealMounts(k)
 			visible.Containers = append(visible.Containers, s.sealContainer(k))
 			slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int {

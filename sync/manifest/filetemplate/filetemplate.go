@@ -40,6 +40,7 @@ type References struct {
 	Services, Secrets []string
 	Variables         []string
 	Required          []string // the variables without a default
+	Sealed            []string // the placeholders in its actions, which would stand in for their values
 }
 
 // Scan checks the syntax of a template, and returns what it refers to.
@@ -103,7 +104,7 @@ func (r *run) parse() (*template.Template, References, error) {
 	if t.Tree != nil {
 		s.walk(t.Root)
 	}
-	for _, list := range []*[]string{&s.Services, &s.Secrets, &s.Variables, &s.Required} {
+	for _, list := range []*[]string{&s.Services, &s.Secrets, &s.Variables, &s.Required, &s.Sealed} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
@@ -126,6 +127,8 @@ func (s *scanner) walk(node parse.Node) {
 		}
 	case *parse.ActionNode:
 		s.walk(n.Pipe)
+	case *parse.StringNode:
+		s.Sealed = append(s.Sealed, manifest.Placeholders(n.Text)...)
 	case *parse.ChainNode:
 		s.walk(n.Node)
 	case *parse.IfNode:
