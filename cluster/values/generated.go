@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file lets an administrator list, show, set and reset the values that charts generate.
@@ -28,7 +28,7 @@ type generatedKey struct {
 }
 
 // keysOf returns the keys of a memory. Those of removed releases are omitted if another release has the same.
-func keysOf(stack string, m *generated.Memory, isRemoved bool) (out []generatedKey) {
+func keysOf(stack string, m *manifest.GeneratedMemory, isRemoved bool) (out []generatedKey) {
 	names := state.Keys(m.Releases)
 	rank := func(name string) int {
 		if r := m.Releases[name]; r.IsRemoved {
@@ -59,7 +59,7 @@ func keysOf(stack string, m *generated.Memory, isRemoved bool) (out []generatedK
 	}
 	for _, name := range state.Keys(m.Unused) {
 		k := generatedKey{value: m.Unused[name], GeneratedValue: api.GeneratedValue{Stack: stack, State: api.GeneratedUnused}}
-		k.Secret, k.Key = generated.SplitName(name)
+		k.Secret, k.Key = manifest.SplitGeneratedName(name)
 		out = append(out, k)
 	}
 	return out
@@ -70,7 +70,7 @@ func findKeys(keys []generatedKey, secret, key string) (found []int) {
 	for i, k := range keys {
 		if k.Key == key && k.Secret == secret {
 			return []int{i}
-		} else if k.Key == key && generated.IsNamed(k.Secret, secret) {
+		} else if k.Key == key && manifest.IsSecretNamed(k.Secret, secret) {
 			found = append(found, i)
 		}
 	}
@@ -87,19 +87,19 @@ func (s store) generatedKeys(v *state.View, source, stack string) ([]generatedKe
 		return nil, err
 	}
 	if owner := secrets.MemoryOwner(v, stack); owner != source && owner != "" {
-		m = &generated.Memory{}
+		m = &manifest.GeneratedMemory{}
 	}
 	_, isFormer := state.FormerOwners.Get(v, stack)
 	keys := keysOf(stack, m, isFormer)
 	for _, e := range secrets.QueuedEdits(v) {
-		var edit generated.Edit
+		var edit manifest.GeneratedEdit
 		if e.Source != source || e.Stack != stack || slices.Contains(m.Edits, e.ID) {
 			continue
 		} else if err := s.Secrets.Decode(e.Value, &edit); err != nil {
 			return nil, err
 		}
 		for _, name := range slices.DeleteFunc(append(edit.Reset, edit.Set), func(name string) bool { return name == "" }) {
-			secret, key := generated.SplitName(name)
+			secret, key := manifest.SplitGeneratedName(name)
 			found := findKeys(keys, secret, key)
 			if len(found) == 0 {
 				found = []int{len(keys)}
@@ -220,7 +220,7 @@ func (s store) setGenerated(ctx context.Context, r feature.Request, in api.Gener
 	if k.Release == "" || k.State == api.GeneratedKept {
 		effect = "no deployed chart generates it, so it applies once one does"
 	}
-	change, err := s.Secrets.QueueEdit(sel.Source, in.Stack, generated.Edit{Set: generated.Name(k.Secret, k.Key), Value: in.Value})
+	change, err := s.Secrets.QueueEdit(sel.Source, in.Stack, manifest.GeneratedEdit{Set: manifest.GeneratedName(k.Secret, k.Key), Value: in.Value})
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -239,7 +239,7 @@ func (s store) resetGenerated(ctx context.Context, r feature.Request, in api.Gen
 	if err != nil {
 		return api.Result{}, err
 	}
-	var edit generated.Edit
+	var edit manifest.GeneratedEdit
 	var changes []state.Change
 	for _, key := range slices.Compact(slices.Sorted(slices.Values(in.Keys))) {
 		k, err := sel.find(key)
@@ -250,7 +250,7 @@ func (s store) resetGenerated(ctx context.Context, r feature.Request, in api.Gen
 			return api.Result{}, api.Conflictf("release %s is no longer in Git; reset its values after it has returned", k.Release)
 		}
 		if changes, in.Secret = append(changes, dropEdits(k)...), k.Secret; !k.isNew {
-			edit.Reset = append(edit.Reset, generated.Name(k.Secret, k.Key))
+			edit.Reset = append(edit.Reset, manifest.GeneratedName(k.Secret, k.Key))
 		}
 	}
 	if len(edit.Reset) > 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // This file is the leader's share of keeping generated values with snapshots. A restore stages two edits for each
@@ -25,7 +24,7 @@ const (
 
 // stagedEdit is an edit with the names of the keys that it changes.
 type stagedEdit struct {
-	Edit  generated.Edit
+	Edit  manifest.GeneratedEdit
 	Names []string
 }
 
@@ -66,7 +65,7 @@ func (s *service) stepValues(ctx context.Context, node string, step api.Generate
 
 // stageEdits stores what a restore must change, and returns a warning about the values that it cannot bring back.
 func (s *service) stageEdits(
-	ctx context.Context, op *workflow.Operation, part workflow.Part, memory *generated.Memory, step api.GeneratedStep,
+	ctx context.Context, op *workflow.Operation, part workflow.Part, memory *manifest.GeneratedMemory, step api.GeneratedStep,
 ) (warning string, err error) {
 	v, from := s.View(), step.Snapshot
 	cluster, _ := v.Clusters.Get("cluster")
@@ -87,7 +86,7 @@ func (s *service) stageEdits(
 	if from.Source != part.Source {
 		return warn("has generated values, which stay with source %s", from.Source), nil
 	}
-	var saved generated.Saved
+	var saved manifest.SavedValues
 	if json.Unmarshal(step.Values, &saved) != nil {
 		return "", api.Invalidf("those of snapshot %.8s have an unknown format; upgrade gitopsd", from.ID)
 	}
@@ -100,7 +99,7 @@ func (s *service) stageEdits(
 		name := workflow.StagedValuesOf(op.ID) + manifest.Hash(c.Do.Into)[:16]
 		for _, staged := range []struct {
 			suffix string
-			edit   generated.Edit
+			edit   manifest.GeneratedEdit
 		}{{doSuffix, c.Do}, {undoSuffix, c.Undo}} { // a log entry has room for only one
 			sealed, err := s.Secrets.SealJSON(name+staged.suffix, stagedEdit{staged.edit, c.Names})
 			if err == nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
@@ -18,34 +17,34 @@ import (
 
 // remembering is the part of a loader that concerns the memory.
 type remembering struct {
-	before *generated.Memory // as the cluster has it; nil until it is needed
-	after  generated.Memory  // as this rendering leaves it
+	before *manifest.GeneratedMemory // as the cluster has it; nil until it is needed
+	after  manifest.GeneratedMemory  // as this rendering leaves it
 
-	edits       []generated.Edit // that before lacks
+	edits       []manifest.GeneratedEdit // that before lacks
 	usedBy      map[string][]string
-	rendered    map[string]generated.Release
+	rendered    map[string]manifest.GeneratedRelease
 	releaseOf   map[*object]string
-	successions []generated.Succession // set for a second reading
+	successions []manifest.Succession // set for a second reading
 }
 
 func (r *release) key() string { return r.namespace + "/" + r.name }
 
 // recall returns the stack's memory. If it is unreadable the stack fails, since it would otherwise get new passwords.
-func (l *loader) recall() *generated.Memory {
+func (l *loader) recall() *manifest.GeneratedMemory {
 	if l.before != nil {
 		return l.before
 	}
 	data, readErr := l.in.Remembered()
-	before, parseErr := generated.Parse(data)
+	before, parseErr := manifest.ParseMemory(data)
 	stack := l.name // the cache keeps the function below
-	edits, editsErr := render.FromGenerated(l.in, func(s *generated.Stored, _ []string) []generated.Edit { return s.Edits[stack] })
+	edits, editsErr := render.FromGenerated(l.in, func(s *manifest.GeneratedStore, _ []string) []manifest.GeneratedEdit { return s.Edits[stack] })
 	if err := cmp.Or(readErr, parseErr, editsErr); err != nil {
 		l.report.Errorf(RuleRender, l.entryPos(), "%v", err)
 	}
 	l.before, l.edits = before, before.Pending(edits)
-	l.usedBy, l.rendered, l.releaseOf = map[string][]string{}, map[string]generated.Release{}, map[*object]string{}
-	l.after = generated.Memory{
-		Digests: map[string]string{}, States: map[string]json.RawMessage{}, Releases: map[string]generated.Release{},
+	l.usedBy, l.rendered, l.releaseOf = map[string][]string{}, map[string]manifest.GeneratedRelease{}, map[*object]string{}
+	l.after = manifest.GeneratedMemory{
+		Digests: map[string]string{}, States: map[string]json.RawMessage{}, Releases: map[string]manifest.GeneratedRelease{},
 		Unused: map[string][]byte{},
 	}
 	maps.Copy(l.after.States, before.States) // a release may return, and its volumes with it
@@ -82,8 +81,8 @@ func (l *loader) addState(req *renderer.HelmRequest, r *release) {
 // keepState records the result of rendering a release.
 func (l *loader) keepState(r *release, res *renderer.Response) {
 	l.after.States[r.key()], l.generated = res.State, append(l.generated, res.Generated...)
-	l.rendered[r.key()] = generated.Release{
-		Chart: res.Chart, Secrets: res.Secrets, HasValues: len(res.Secrets) > 0 || generated.HasResults(res.State),
+	l.rendered[r.key()] = manifest.GeneratedRelease{
+		Chart: res.Chart, Secrets: res.Secrets, HasValues: len(res.Secrets) > 0 || manifest.HasRandomResults(res.State),
 	}
 	for _, name := range res.Used {
 		l.usedBy[name] = append(l.usedBy[name], r.key())
@@ -103,9 +102,9 @@ func (c *converter) describeReleases() {
 				isClaim := m.Kind == manifest.MountAnonymous && strings.HasPrefix(m.Source, w.Name+"/")
 				switch {
 				case isClaim:
-					r.Data = append(r.Data, generated.DataKey(m.Kind, c.name+"/"+w.Name))
+					r.Data = append(r.Data, manifest.DataKey(m.Kind, c.name+"/"+w.Name))
 				case !m.ReadOnly && (m.Kind == manifest.MountVolume || m.Kind == manifest.MountBind):
-					r.Data = append(r.Data, generated.DataKey(m.Kind, m.Source))
+					r.Data = append(r.Data, manifest.DataKey(m.Kind, m.Source))
 				}
 			}
 		}
@@ -116,12 +115,12 @@ func (c *converter) describeReleases() {
 }
 
 // findSuccessions returns how the rendered releases continue earlier ones.
-func (l *loader) findSuccessions() []generated.Succession {
+func (l *loader) findSuccessions() []manifest.Succession {
 	if len(l.rendered) == 0 {
 		return nil
 	}
 	stack, rendered := l.name, l.rendered // the cache keeps the function below
-	found, _ := render.FromGenerated(l.in, func(s *generated.Stored, stacks []string) []generated.Succession {
+	found, _ := render.FromGenerated(l.in, func(s *manifest.GeneratedStore, stacks []string) []manifest.Succession {
 		return s.Follow(stack, rendered, stacks)
 	}) // recall has reported an error
 	return found
@@ -140,7 +139,7 @@ func (c *converter) storeMemory() {
 	for key, r := range c.rendered {
 		was := c.before.Releases[key]
 		r.Lineage, r.Generation = cmp.Or(was.Lineage, c.name+"/"+key), was.Generation
-		if at := slices.IndexFunc(c.successions, func(s generated.Succession) bool { return s.Release == key }); at >= 0 {
+		if at := slices.IndexFunc(c.successions, func(s manifest.Succession) bool { return s.Release == key }); at >= 0 {
 			s, pos := c.successions[at], c.entryPos()
 			if r.Lineage, r.Generation = cmp.Or(s.Lineage, r.Lineage), s.Generation; s.Problem.Rule != "" {
 				s.Problem.File, s.Problem.Line = pos.File, pos.Line
@@ -158,15 +157,15 @@ func (c *converter) storeMemory() {
 // reportUnused drops the values that charts have taken, and reports those that remain.
 func (l *loader) reportUnused() {
 	for _, name := range slices.Sorted(maps.Keys(l.after.Unused)) {
-		secret, key := generated.SplitName(name)
+		secret, key := manifest.SplitGeneratedName(name)
 		switch users := slices.Compact(l.usedBy[name]); len(users) {
 		case 0:
-			l.report.Add(manifest.Warn, generated.RuleUnused, l.entryPos(), "", "a value was set for the key %s of the Secret "+
+			l.report.Add(manifest.Warn, manifest.RuleGeneratedUnused, l.entryPos(), "", "a value was set for the key %s of the Secret "+
 				"%s, but no chart of the stack generates it; see `gitopsctl secret generated ls %s`", key, secret, l.name)
 		case 1:
 			delete(l.after.Unused, name)
 		default:
-			l.report.Errorf(generated.RuleUnused, l.entryPos(), "a value was set for the key %s of the Secret %s, which the "+
+			l.report.Errorf(manifest.RuleGeneratedUnused, l.entryPos(), "a value was set for the key %s of the Secret %s, which the "+
 				"releases %s and %s both have; reset it, and set it with the namespace", key, secret, users[0], users[1])
 		}
 	}

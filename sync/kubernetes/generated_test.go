@@ -12,7 +12,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/fixtures/rendertest"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // vaultChart has a password behind lookup, a transformed random value, a certificate, and a fixed claim.
@@ -58,7 +57,7 @@ func newKeeper(t *testing.T) *keeper {
 	}}
 }
 
-func (k *keeper) edit(stack string, e generated.Edit) {
+func (k *keeper) edit(stack string, e manifest.GeneratedEdit) {
 	if k.stored.Edits[stack] == nil {
 		k.stored.Edits[stack] = map[string][]byte{}
 	}
@@ -94,8 +93,8 @@ func (k *keeper) deploy(stack, release string) map[string]string {
 	return files
 }
 
-func (k *keeper) memory(stack string) *generated.Memory {
-	m, err := generated.Parse(k.stored.Memories[stack])
+func (k *keeper) memory(stack string) *manifest.GeneratedMemory {
+	m, err := manifest.ParseMemory(k.stored.Memories[stack])
 	if err != nil {
 		k.Fatal(err)
 	}
@@ -119,10 +118,10 @@ func TestGeneratedValuesFollowTheData(t *testing.T) {
 	k := newKeeper(t)
 	first := k.deploy("s", "one")
 	k.expectChanged("renaming the release", first, k.deploy("s", "two"), "")
-	if got := problemsOf(k.bundle); !strings.Contains(got, generated.RuleFollows) {
+	if got := problemsOf(k.bundle); !strings.Contains(got, manifest.RuleGeneratedFollows) {
 		t.Error("the plan would not show that:", got)
 	}
-	k.edit("s", generated.Edit{Set: "prod/two-keys/password", Value: []byte("rotated-password")})
+	k.edit("s", manifest.GeneratedEdit{Set: "prod/two-keys/password", Value: []byte("rotated-password")})
 	rotated := k.deploy("s", "two")
 	k.expectChanged("returning to the old name", rotated, k.deploy("s", "one"), "")
 	k.expectChanged("renaming the stack", rotated, k.deploy("t", "three"), "")
@@ -133,30 +132,30 @@ func TestGeneratedValuesFollowTheData(t *testing.T) {
 
 func TestEditsOfGeneratedValues(t *testing.T) {
 	k := newKeeper(t)
-	k.edit("s", generated.Edit{Set: "one-keys/password", Value: []byte("from-kubernetes")})
-	k.edit("s", generated.Edit{Set: "prod/one-keys/digest", Value: []byte("\xff binary")})
-	k.edit("s", generated.Edit{Set: "one-keys/user", Value: []byte("not-generated")})
+	k.edit("s", manifest.GeneratedEdit{Set: "one-keys/password", Value: []byte("from-kubernetes")})
+	k.edit("s", manifest.GeneratedEdit{Set: "prod/one-keys/digest", Value: []byte("\xff binary")})
+	k.edit("s", manifest.GeneratedEdit{Set: "one-keys/user", Value: []byte("not-generated")})
 	now := k.deploy("s", "one")
 	if now["url"] != "db://app:from-kubernetes@db" || now["digest"] != "\xff binary" || now["user"] != "app" {
 		t.Errorf("the first deployment has %q", now)
 	}
-	if got := problemsOf(k.bundle); !strings.Contains(got, generated.RuleUnused) || strings.Contains(got, "not-generated") {
+	if got := problemsOf(k.bundle); !strings.Contains(got, manifest.RuleGeneratedUnused) || strings.Contains(got, "not-generated") {
 		t.Error("want a warning without the value, got", got)
 	}
 	if got := k.memory("s").Releases["prod/one"].Secrets["prod/one-keys"].Generated; fmt.Sprint(got) != "[digest password tls.crt tls.key url]" {
 		t.Error("the generated keys are", got)
 	}
 	for _, step := range []struct {
-		edit generated.Edit
+		edit manifest.GeneratedEdit
 		want string
 	}{
-		{generated.Edit{Reset: []string{"one-keys/user"}}, ""},
-		{generated.Edit{Reset: []string{"prod/one-keys/tls.crt"}}, "tls.crt tls.key"},
-		{generated.Edit{Reset: []string{"prod/one-keys/digest"}}, "digest"},
-		{generated.Edit{Reset: []string{"prod/one-keys/digest"}}, "digest"},
-		{generated.Edit{Reset: []string{"prod/one-keys/password"}}, "password url"},
-		{generated.Edit{Set: "prod/one-keys/password", Value: []byte("short")}, "password url"},
-		{generated.Edit{Set: "prod/one-keys/tls.crt", Value: []byte("own certificate")}, "tls.crt"},
+		{manifest.GeneratedEdit{Reset: []string{"one-keys/user"}}, ""},
+		{manifest.GeneratedEdit{Reset: []string{"prod/one-keys/tls.crt"}}, "tls.crt tls.key"},
+		{manifest.GeneratedEdit{Reset: []string{"prod/one-keys/digest"}}, "digest"},
+		{manifest.GeneratedEdit{Reset: []string{"prod/one-keys/digest"}}, "digest"},
+		{manifest.GeneratedEdit{Reset: []string{"prod/one-keys/password"}}, "password url"},
+		{manifest.GeneratedEdit{Set: "prod/one-keys/password", Value: []byte("short")}, "password url"},
+		{manifest.GeneratedEdit{Set: "prod/one-keys/tls.crt", Value: []byte("own certificate")}, "tls.crt"},
 	} {
 		k.edit("s", step.edit)
 		next := k.deploy("s", "one")
@@ -187,10 +186,10 @@ func TestRestoredGeneratedValues(t *testing.T) {
 func TestMemoryOfAnEarlierVersion(t *testing.T) {
 	k := newKeeper(t)
 	first := k.deploy("s", "one")
-	old := generated.Essence(k.stored.Memories["s"])
+	old := manifest.MemoryEssence(k.stored.Memories["s"])
 	k.stored.Memories["s"] = old
 	k.expectChanged("the upgrade", first, k.deploy("s", "one"), "")
-	if string(generated.Essence(k.stored.Memories["s"])) != string(old) || len(k.bundle.Problems) > 0 {
+	if string(manifest.MemoryEssence(k.stored.Memories["s"])) != string(old) || len(k.bundle.Problems) > 0 {
 		t.Error("the upgrade would make a new release", problemsOf(k.bundle))
 	}
 	k.stored.Memories["s"] = old
@@ -226,7 +225,7 @@ services: {web: {image: web, environment: {DB: "${DB}"}}}
 				t.Errorf("after %s, %s has %s, want %s and only sealed", when, st.Name, sealed, password)
 			}
 		}
-		k.edit("s", generated.Edit{Reset: []string{"prod/one-keys/password"}})
+		k.edit("s", manifest.GeneratedEdit{Reset: []string{"prod/one-keys/password"}})
 	}
 	if k.load(fmt.Sprintf(users, "other", "mistyped") + vaultChart); len(k.bundle.Stacks) != 1 {
 		t.Error("another namespace or a missing key is accepted:", problemsOf(k.bundle))

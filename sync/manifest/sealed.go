@@ -69,7 +69,7 @@ type Values struct {
 	OmitEncrypted bool
 }
 
-// GeneratedValues is the encoded form of what package generated decides with.
+// GeneratedValues is the encoded form of a [GeneratedStore].
 type GeneratedValues struct {
 	Memories map[string][]byte            // by stack
 	Edits    map[string]map[string][]byte // by stack and ID; IDs grow with time

@@ -10,7 +10,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/envfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // This file gives a stack the values that charts have generated elsewhere in its source.
@@ -19,20 +18,20 @@ import (
 const maxSharingRounds = 4
 
 // readStored returns what the cluster has for the source, which for a client is nothing.
-func (l *Loader) readStored() (*generated.Stored, error) {
+func (l *Loader) readStored() (*manifest.GeneratedStore, error) {
 	if l.opts.Values.Generated == nil {
-		return &generated.Stored{}, nil
+		return &manifest.GeneratedStore{}, nil
 	}
 	stored, err := l.opts.Values.Generated()
 	if err != nil {
-		return &generated.Stored{}, err
+		return &manifest.GeneratedStore{}, err
 	}
-	return generated.Decode(stored), nil
+	return manifest.DecodeGenerated(stored), nil
 }
 
 // FromGenerated returns what derive makes of the source's generated values and the names of the revision's stacks.
 // The cache keeps derive, and reuses the rendering only while it returns the same.
-func FromGenerated[T any](in *Input, derive func(stored *generated.Stored, stacks []string) T) (T, error) {
+func FromGenerated[T any](in *Input, derive func(stored *manifest.GeneratedStore, stacks []string) T) (T, error) {
 	stored, err := in.loader.generated()
 	if err != nil {
 		in.SkipCache()
@@ -74,7 +73,7 @@ func (in *Input) GeneratedSecret(name string, by manifest.Pos) map[string]string
 		return nil
 	}
 	if len(stacks) > 1 {
-		in.Report.Errorf(generated.RuleShared, by, "the stacks %s and %s both generate the Secret %s; give one another namespace",
+		in.Report.Errorf(manifest.RuleGeneratedShared, by, "the stacks %s and %s both generate the Secret %s; give one another namespace",
 			stacks[0], stacks[1], name)
 	}
 	out := map[string]string{}
@@ -99,7 +98,7 @@ func (in *Input) generatedVariables(stack string) (out []manifest.VariableSet) {
 			set.File = file
 		}
 		if values == nil {
-			in.Report.Errorf(generated.RuleShared, pos, "no other stack of this source generates the Secret %.130q; "+
+			in.Report.Errorf(manifest.RuleGeneratedShared, pos, "no other stack of this source generates the Secret %.130q; "+
 				"write it as NAMESPACE/NAME, as `gitopsctl secret generated ls` does", e.Secret)
 		}
 		keys := maps.Clone(e.Vars)
@@ -112,7 +111,7 @@ func (in *Input) generatedVariables(stack string) (out []manifest.VariableSet) {
 		for _, name := range slices.Sorted(maps.Keys(keys)) {
 			value, ok := values[keys[name]]
 			if !ok && values != nil {
-				in.Report.Errorf(generated.RuleShared, pos, "the Secret %s has no key %.80q; correct vars.%s", e.Secret, keys[name], name)
+				in.Report.Errorf(manifest.RuleGeneratedShared, pos, "the Secret %s has no key %.80q; correct vars.%s", e.Secret, keys[name], name)
 			}
 			if !isSetting(name) {
 				set.Variables = append(set.Variables, manifest.Variable{Name: name, Value: value, Plain: ok && value == ""})
@@ -129,10 +128,10 @@ func (l *Loader) renderUsers(ctx context.Context, plans []Plan, rendered []*Rend
 		return nil
 	}
 	for range maxSharingRounds {
-		l.memories = map[string]*generated.Memory{}
+		l.memories = map[string]*manifest.GeneratedMemory{}
 		for _, r := range rendered {
 			if r.Stack != nil { // it has encoded the memory itself
-				l.memories[r.Found.Name], _ = generated.Parse(r.Stack.SecretValues[manifest.RememberedName(r.Found.Name)])
+				l.memories[r.Found.Name], _ = manifest.ParseMemory(r.Stack.SecretValues[manifest.RememberedName(r.Found.Name)])
 			}
 		}
 		isSettled := true

@@ -17,7 +17,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // Load renders a tree. Errors in its files are among the bundle's problems. Load itself fails only if Root or Path
@@ -61,9 +60,9 @@ type Loader struct {
 	needs    *stackvalues.Needs // nil unless this is a survey
 	disguise string             // see withMarkers
 
-	generated  func() (*generated.Stored, error)
-	memories   map[string]*generated.Memory // of the stacks that this load has rendered; see renderUsers
-	stackNames []string                     // of the plans
+	generated  func() (*manifest.GeneratedStore, error)
+	memories   map[string]*manifest.GeneratedMemory // of the stacks that this load has rendered; see renderUsers
+	stackNames []string                             // of the plans
 }
 
 // Open reads gitops.yaml and finds the stacks of a tree, without reading them.

@@ -4,7 +4,6 @@ import (
 	"maps"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
 // addSuccessions adds the problems that a rendering with the cluster's generated values would report to a bundle that
@@ -14,15 +13,15 @@ func addSuccessions(b *manifest.Bundle, values *manifest.Values) error {
 	if err != nil {
 		return err
 	}
-	stored := generated.Decode(encoded)
+	stored := manifest.DecodeGenerated(encoded)
 	var stacks []string
 	for _, f := range b.Found {
 		stacks = append(stacks, f.Name)
 	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
-		memory, _ := generated.Parse(st.SecretValues[manifest.RememberedName(st.Name)]) // if unreadable, it is not compared
-		maps.DeleteFunc(memory.Releases, func(_ string, r generated.Release) bool { return r.IsRemoved })
+		memory, _ := manifest.ParseMemory(st.SecretValues[manifest.RememberedName(st.Name)]) // if unreadable, it is not compared
+		maps.DeleteFunc(memory.Releases, func(_ string, r manifest.GeneratedRelease) bool { return r.IsRemoved })
 		for _, s := range stored.Follow(st.Name, memory.Releases, stacks) {
 			if s.Problem.Rule != "" {
 				b.Problems = append(b.Problems, s.Problem)

@@ -10,12 +10,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
-// This file stores the values that charts generate. See package generated.
+// This file stores the values that charts generate. See [manifest.GeneratedMemory].
 
-// editsPrefix starts the names of the secrets that hold one [generated.Edit] each: SOURCE/STACK/ID.
+// editsPrefix starts the names of the secrets that hold one [manifest.GeneratedEdit] each: SOURCE/STACK/ID.
 const editsPrefix = ".generated/"
 
 // EditsOf returns the name prefix of a stack's edits.
@@ -38,7 +37,7 @@ func QueuedEdits(v *state.View) (out []QueuedEdit) {
 }
 
 // QueueEdit returns the change that has the next rendering of a stack apply an edit.
-func (vt *Vault) QueueEdit(source, stack string, edit generated.Edit) (state.Change, error) {
+func (vt *Vault) QueueEdit(source, stack string, edit manifest.GeneratedEdit) (state.Change, error) {
 	id := fmt.Sprintf("%020d", vt.Now().Log.UnixNano())
 	sealed, err := vt.SealJSON(EditsOf(source, stack)+id, edit)
 	return state.Put(sealed.Name, 0, sealed), err
@@ -64,8 +63,8 @@ func RememberedStacks(v *state.View) (stacks []string) {
 }
 
 // Memory unseals the memory of a stack, which is empty if there is none.
-func (vt *Vault) Memory(v *state.View, stack string) (*generated.Memory, error) {
-	m := &generated.Memory{}
+func (vt *Vault) Memory(v *state.View, stack string) (*manifest.GeneratedMemory, error) {
+	m := &manifest.GeneratedMemory{}
 	if e, ok := v.Secrets.Get(manifest.RememberedName(stack)); ok {
 		return m, vt.Decode(e.Value, m)
 	}
@@ -108,7 +107,7 @@ func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, e
 		if e.Value.Kind == manifest.MountAnonymous { // STACK/SERVICE.SLOT/CLAIM
 			name = e.Value.Stack + "/" + e.Value.Service
 		}
-		out.Data[generated.DataKey(e.Value.Kind, name)] = true
+		out.Data[manifest.DataKey(e.Value.Kind, name)] = true
 	}
 	return out, nil
 }
@@ -116,7 +115,7 @@ func (vt *Vault) generatedValues(source string) (out manifest.GeneratedValues, e
 // ValueRef returns the reference of a value that a revision supplies. What a memory only describes does not count.
 func (vt *Vault) ValueRef(ctx context.Context, stack, name string, value []byte) (string, error) {
 	if name == manifest.RememberedName(stack) {
-		value = generated.Essence(value)
+		value = manifest.MemoryEssence(value)
 	}
 	return vt.Ref(ctx, name, value)
 }

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -97,10 +97,10 @@ type HelmRequest struct {
 	State              json.RawMessage   `json:",omitempty"`
 	Sealed             map[string]string // values by token; empty if unknown
 
-	// Changes of the state, in the order in which they apply. Keys are named as by [generated.Name].
-	Inherit []generated.Inheritance `json:",omitempty"`
-	Reset   []string                `json:",omitempty"`
-	Set     map[string][]byte       `json:",omitempty"`
+	// Changes of the state, in the order in which they apply. Keys are named as by [manifest.GeneratedName].
+	Inherit []manifest.Inheritance `json:",omitempty"`
+	Reset   []string               `json:",omitempty"`
+	Set     map[string][]byte      `json:",omitempty"`
 }
 
 // Response is a request for a path, or else the result.
@@ -112,7 +112,7 @@ type Response struct {
 	State     json.RawMessage
 	Generated []string
 	Chart     string // its name
-	Secrets   map[string]generated.Secret
+	Secrets   map[string]manifest.GeneratedSecret
 	Used      []string // the names of Reset and Set that the release has
 	Deciding  []string // the tokens whose real values cause Error
 

@@ -1,4 +1,4 @@
-package generated_test
+package manifest_test
 
 import (
 	"encoding/json"
@@ -6,32 +6,31 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/gitopsd/gitopsd/sync/manifest/generated"
 )
 
-// parse reads releases that are written as STACK:RELEASE:CHART:DATA,DATA and separated by spaces. Data that starts
+// parseReleases reads releases that are written as STACK:RELEASE:CHART:DATA,DATA and separated by spaces. Data that starts
 // with / is a host path.
-func parse(text string) map[string]*generated.Memory {
-	out := map[string]*generated.Memory{}
+func parseReleases(text string) map[string]*manifest.GeneratedMemory {
+	out := map[string]*manifest.GeneratedMemory{}
 	for _, release := range strings.Fields(text) {
 		f := strings.Split(release, ":")
 		if out[f[0]] == nil {
-			out[f[0]] = &generated.Memory{States: map[string]json.RawMessage{}, Releases: map[string]generated.Release{}}
+			out[f[0]] = &manifest.GeneratedMemory{States: map[string]json.RawMessage{}, Releases: map[string]manifest.GeneratedRelease{}}
 		}
-		r := generated.Release{Chart: f[2], HasValues: true, Lineage: f[0] + ":" + f[1]}
+		r := manifest.GeneratedRelease{Chart: f[2], HasValues: true, Lineage: f[0] + ":" + f[1]}
 		for _, name := range strings.Split(f[3], ",") {
 			kind := manifest.MountVolume
 			if strings.HasPrefix(name, "/") {
 				kind = manifest.MountBind
 			}
-			r.Data = append(r.Data, generated.DataKey(kind, name))
+			r.Data = append(r.Data, manifest.DataKey(kind, name))
 		}
 		out[f[0]].Releases[f[1]], out[f[0]].States[f[1]] = r, json.RawMessage(r.Lineage)
 	}
 	return out
 }
 
-func TestFollow(t *testing.T) {
+func TestFollowGeneratedValues(t *testing.T) {
 	for _, c := range []struct{ name, stored, next, want string }{
 		{"unchanged", "s:a:pg:db", "s:a:pg:db", ""},
 		{"renamed release", "s:a:pg:db", "s:b:pg:db", "s:a"},
@@ -48,10 +47,10 @@ func TestFollow(t *testing.T) {
 		{"the other user leaves", "s:a:arr:db,/media s:b:arr:files,/media", "s:a:arr:db,/media", ""},
 		{"the closer of two", "s:a:arr:db,/media s:b:arr:files,/media", "s:c:arr:files,/media", "s:b"},
 	} {
-		stored := generated.Stored{
-			Memories: parse(c.stored), Data: map[string]bool{"volume:db": true, "volume:files": true, "bind:/media": true},
+		stored := manifest.GeneratedStore{
+			Memories: parseReleases(c.stored), Data: map[string]bool{"volume:db": true, "volume:files": true, "bind:/media": true},
 		}
-		next, got := parse(c.next), ""
+		next, got := parseReleases(c.next), ""
 		var stacks []string
 		for stack := range next {
 			stacks = append(stacks, stack)

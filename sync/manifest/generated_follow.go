@@ -1,12 +1,10 @@
-package generated
+package manifest
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file finds the release whose values a renamed or moved one must take over.
@@ -17,19 +15,19 @@ type Succession struct {
 	Inherit    *Inheritance // nil if the release keeps the values that it has
 	Lineage    string       // empty if it keeps its own
 	Generation int
-	Problem    manifest.Problem // its rule is empty if there is nothing to report
+	Problem    Problem // its rule is empty if there is nothing to report
 }
 
-// holder is a release of any stack.
-type holder struct {
-	Release
+// releaseHolder is a release of any stack.
+type releaseHolder struct {
+	GeneratedRelease
 	stack, key string
 }
 
-func (h holder) String() string { return "release " + h.key + " of stack " + h.stack }
+func (h releaseHolder) String() string { return "release " + h.key + " of stack " + h.stack }
 
 // names lists what identifies a release besides its data.
-func (h holder) names() (out []string) {
+func (h releaseHolder) names() (out []string) {
 	for _, service := range h.Services {
 		out = append(out, "service:"+h.stack+"/"+service)
 	}
@@ -39,23 +37,23 @@ func (h holder) names() (out []string) {
 	return out
 }
 
-func common(a, b []string) []string {
+func intersect(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return !slices.Contains(b, s) })
 }
 
-// candidate is an earlier release that shares data or names with a rendered one.
-type candidate struct {
-	holder
+// predecessor is an earlier release that shares data or names with a rendered one.
+type predecessor struct {
+	releaseHolder
 	data, names []string
 	isLive      bool // it may continue beside the rendered one
 }
 
 // Follow compares the releases that a stack renders with the stored ones. stacks names those of the revision. A
 // release inherits only from a single predecessor with the same chart. If other values may protect its data, it gets a
-// problem with [manifest.RuleGeneratedLost], for which the revision waits.
-func (s *Stored) Follow(stack string, rendered map[string]Release, stacks []string) (out []Succession) {
+// problem with [RuleGeneratedLost], for which the revision waits.
+func (s *GeneratedStore) Follow(stack string, rendered map[string]GeneratedRelease, stacks []string) (out []Succession) {
 	for _, key := range sortedKeys(rendered) {
-		if r := (holder{rendered[key], stack, key}); r.HasValues {
+		if r := (releaseHolder{rendered[key], stack, key}); r.HasValues {
 			if next, ok := s.follow(r, rendered, stacks); ok {
 				out = append(out, next)
 			}
@@ -64,16 +62,16 @@ func (s *Stored) Follow(stack string, rendered map[string]Release, stacks []stri
 	return out
 }
 
-func (s *Stored) follow(r holder, rendered map[string]Release, stacks []string) (Succession, bool) {
-	memory := cmp.Or(s.Memories[r.stack], &Memory{})
-	own := holder{memory.Releases[r.key], r.stack, r.key}
+func (s *GeneratedStore) follow(r releaseHolder, rendered map[string]GeneratedRelease, stacks []string) (Succession, bool) {
+	memory := cmp.Or(s.Memories[r.stack], &GeneratedMemory{})
+	own := releaseHolder{memory.Releases[r.key], r.stack, r.key}
 	next := Succession{Release: r.key, Generation: own.Generation}
 	if _, isDescribed := memory.Releases[r.key]; !isDescribed && memory.States[r.key] != nil {
 		return next, false // an earlier version has deployed it
 	}
-	found := s.candidates(r, own, rendered, stacks)
+	found := s.predecessors(r, own, rendered, stacks)
 	if len(found) == 0 {
-		if renames, _ := MatchSecrets(own.Secrets, r.Secrets); own.Chart == r.Chart && hasRename(renames) {
+		if renames, _ := matchSecrets(own.Secrets, r.Secrets); own.Chart == r.Chart && hasRename(renames) {
 			next.Inherit = &Inheritance{State: memory.States[r.key], Renames: renames}
 			return next, true
 		}
@@ -86,14 +84,14 @@ func (s *Stored) follow(r holder, rendered map[string]Release, stacks []string) 
 	for _, c := range found {
 		next.Generation = max(next.Generation, c.Generation+1)
 	}
-	switch renames, missing := MatchSecrets(best.Secrets, r.Secrets); {
+	switch renames, missing := matchSecrets(best.Secrets, r.Secrets); {
 	case best.Chart != r.Chart:
 		next.Problem = s.lost(r, best.data, fmt.Sprintf("it was that of %s, with the chart %s", best, best.Chart))
 	case best.isLive:
 		next.Problem = s.lost(r, best.data, fmt.Sprintf("it is also that of %s", best))
-	case len(found) > 1 && compareCandidates(r, best, found[1]) == 0:
+	case len(found) > 1 && comparePredecessors(r, best, found[1]) == 0:
 		next.Problem = s.lost(r, best.data, fmt.Sprintf("it was that of both %s and %s", best, found[1]))
-	case own.HasValues && own.Lineage != best.Lineage && len(common(own.Data, r.Data)) > 0:
+	case own.HasValues && own.Lineage != best.Lineage && len(intersect(own.Data, r.Data)) > 0:
 		next.Problem = s.lost(r, best.data, fmt.Sprintf("it was that of %s, and the release has other data too", best))
 	default:
 		next.Lineage = best.Lineage
@@ -101,33 +99,33 @@ func (s *Stored) follow(r holder, rendered map[string]Release, stacks []string) 
 		if len(missing) > 0 {
 			next.Problem = s.lost(r, best.data, fmt.Sprintf("it has nothing in place of the Secret %s of %s", missing[0], best))
 		}
-		next.Problem = cmp.Or(next.Problem, manifest.Problem{
-			Severity: manifest.Notice, Rule: RuleFollows, Stack: r.stack,
+		next.Problem = cmp.Or(next.Problem, Problem{
+			Severity: Notice, Rule: RuleGeneratedFollows, Stack: r.stack,
 			Message: fmt.Sprintf("release %s takes over the generated values of %s", r.key, best),
 		})
 	}
 	return next, true
 }
 
-// candidates returns the possible predecessors of r, the likeliest first. own is what is stored under its name.
-func (s *Stored) candidates(r, own holder, rendered map[string]Release, stacks []string) (out []candidate) {
+// predecessors returns the possible predecessors of r, the likeliest first. own is what is stored under its name.
+func (s *GeneratedStore) predecessors(r, own releaseHolder, rendered map[string]GeneratedRelease, stacks []string) (out []predecessor) {
 	for _, stack := range sortedKeys(s.Memories) {
 		for _, key := range sortedKeys(s.Memories[stack].Releases) {
-			c := candidate{holder: holder{s.Memories[stack].Releases[key], stack, key}}
+			c := predecessor{releaseHolder: releaseHolder{s.Memories[stack].Releases[key], stack, key}}
 			if !c.HasValues || stack == r.stack && key == r.key {
 				continue
 			}
-			if c.data = common(c.Data, r.Data); c.Chart == r.Chart {
-				c.names = common(c.holder.names(), r.names())
+			if c.data = intersect(c.Data, r.Data); c.Chart == r.Chart {
+				c.names = intersect(c.releaseHolder.names(), r.names())
 			}
 			now, isRendered := rendered[key]
 			isListed := stack != r.stack && !c.IsRemoved && slices.Contains(stacks, stack)
-			isKnown := own.HasValues && len(common(c.data, own.Data)) == len(c.data)
+			isKnown := own.HasValues && len(intersect(c.data, own.Data)) == len(c.data)
 			isNewer := c.Lineage == own.Lineage && c.Generation > own.Generation
 			hasVolume := slices.ContainsFunc(c.data, func(d string) bool { return !isHostPath(d) })
 			switch {
 			case len(c.data)+len(c.names) == 0, isKnown && !isNewer:
-			case stack == r.stack && isRendered && (len(c.data) == 0 || len(common(c.data, now.Data)) > 0): // they share it
+			case stack == r.stack && isRendered && (len(c.data) == 0 || len(intersect(c.data, now.Data)) > 0): // they share it
 			case isListed && (!hasVolume || c.Chart != r.Chart || isKnown && !own.IsRemoved): // likewise
 			default:
 				c.isLive = isListed && key != r.key // with the same name, it moves between the stacks
@@ -136,17 +134,17 @@ func (s *Stored) candidates(r, own holder, rendered map[string]Release, stacks [
 		}
 	}
 	all := slices.Clone(out)
-	out = slices.DeleteFunc(out, func(c candidate) bool {
-		return slices.ContainsFunc(all, func(o candidate) bool { return o.Lineage == c.Lineage && o.Generation > c.Generation })
+	out = slices.DeleteFunc(out, func(c predecessor) bool {
+		return slices.ContainsFunc(all, func(o predecessor) bool { return o.Lineage == c.Lineage && o.Generation > c.Generation })
 	})
-	slices.SortStableFunc(out, func(a, b candidate) int { return compareCandidates(r, a, b) })
+	slices.SortStableFunc(out, func(a, b predecessor) int { return comparePredecessors(r, a, b) })
 	return out
 }
 
-func isHostPath(key string) bool { return strings.HasPrefix(key, DataKey(manifest.MountBind, "")) }
+func isHostPath(key string) bool { return strings.HasPrefix(key, DataKey(MountBind, "")) }
 
-func compareCandidates(r holder, a, b candidate) int {
-	sameChart := func(c candidate) int {
+func comparePredecessors(r releaseHolder, a, b predecessor) int {
+	sameChart := func(c predecessor) int {
 		if c.Chart == r.Chart {
 			return 1
 		}
@@ -156,15 +154,15 @@ func compareCandidates(r holder, a, b candidate) int {
 }
 
 // findUndescribed returns a release with values that is gone and whose data is unknown, or "".
-func (s *Stored) findUndescribed(r holder, rendered map[string]Release, stacks []string) string {
+func (s *GeneratedStore) findUndescribed(r releaseHolder, rendered map[string]GeneratedRelease, stacks []string) string {
 	for _, stack := range sortedKeys(s.Memories) {
 		m := s.Memories[stack]
 		for _, key := range sortedKeys(m.States) {
 			_, isDescribed := m.Releases[key]
 			_, isRendered := rendered[key]
 			isGone := stack == r.stack && !isRendered || !slices.Contains(stacks, stack)
-			if isGone && !isDescribed && HasResults(m.States[key]) {
-				return holder{stack: stack, key: key}.String()
+			if isGone && !isDescribed && HasRandomResults(m.States[key]) {
+				return releaseHolder{stack: stack, key: key}.String()
 			}
 		}
 	}
@@ -172,21 +170,21 @@ func (s *Stored) findUndescribed(r holder, rendered map[string]Release, stacks [
 }
 
 // lost returns the problem of a release that gets data without its values, or none if the data does not exist.
-func (s *Stored) lost(r holder, data []string, why string) manifest.Problem {
+func (s *GeneratedStore) lost(r releaseHolder, data []string, why string) Problem {
 	at := slices.IndexFunc(data, func(key string) bool { return s.Data[key] })
 	if at < 0 {
-		return manifest.Problem{}
+		return Problem{}
 	}
 	_, name, _ := strings.Cut(data[at], ":")
-	return manifest.Problem{
-		Severity: manifest.Warn, Rule: manifest.RuleGeneratedLost, Stack: r.stack,
+	return Problem{
+		Severity: Warn, Rule: RuleGeneratedLost, Stack: r.stack,
 		Message: fmt.Sprintf("release %s would use the data in %s with other generated values: %s; "+
 			"copy those that it needs with `gitopsctl secret generated show` and `set`", r.key, name, why),
 	}
 }
 
-// MatchSecrets returns the new name of each earlier Secret of a chart, and those that have no counterpart.
-func MatchSecrets(before, after map[string]Secret) (renames map[string]string, missing []string) {
+// matchSecrets returns the new name of each earlier Secret of a chart, and those that have no counterpart.
+func matchSecrets(before, after map[string]GeneratedSecret) (renames map[string]string, missing []string) {
 	renames = map[string]string{}
 	left := sortedKeys(after)
 	nameOf := func(secret string) string { _, name, _ := strings.Cut(secret, "/"); return name }
