@@ -30,7 +30,7 @@ func Desired(v *state.View, stack string, spec *state.Spec) int {
 	key := state.ServiceKey(stack, spec.Service.Name)
 	if !spec.Service.IsGlobal() {
 		svc, _ := v.Services.Get(key)
-		return svc.Value.Replicas(&spec.Service)
+		return wantedReplicas(v, &svc.Value, &spec.Service)
 	}
 	s := stackRun{decision: &decision{v: v}, name: stack}
 	pins := s.nodeSlots(key, &spec.Service, spec.Platforms)
@@ -59,7 +59,7 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
-	out := make([]int, svc.Replicas(target)+s.canarySlots(svc, target))
+	out := make([]int, wantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
 	for i := range out {
 		out[i] = i + 1
 	}

@@ -47,7 +47,27 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 	}
 	if svc.Asked != nil {
 		s.run.Request = svc.Asked.Request
+		if IsSpared(s.v, svc) {
+			svc.Instead = ""
+		}
 	}
+}
+
+// IsSpared reports whether a job was rolled back from a version without replicas, such as an install hook after an
+// upgrade. No task can stand in for its earlier run, so it has none.
+func IsSpared(v *state.View, svc *state.Service) bool {
+	if svc.Instead == "" {
+		return false
+	}
+	from := v.Specs.Ref(svc.Instead)
+	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
+}
+
+func wantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
+	if IsSpared(v, svc) {
+		return 0
+	}
+	return svc.Replicas(spec)
 }
 
 // completedBefore reports whether a pinned stack returns to a job spec that has already completed.

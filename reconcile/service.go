@@ -269,7 +269,7 @@ func (s *serviceRun) stepRollout(
 		Migrating:   func() string { return migratingData(s.v, svc, slots) },
 		Now:         s.now.Log,
 	}
-	in.Target.Replicas = svc.Replicas(target)
+	in.Target.Replicas = wantedReplicas(s.v, svc, target)
 	in.SkipOverlappingSteps()
 	if s.dry != nil { // a dry run replaces everything at once
 		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, s.policyDenial()

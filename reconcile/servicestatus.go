@@ -65,6 +65,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	for _, c := range b.target.Containers[1:] {
 		st.Joined = append(st.Joined, c.Name)
 	}
+	st.Containers = podContainers(v, &stack, b.target)
 	for _, p := range b.target.Ports {
 		if p.Published == 0 {
 			p.Published = svc.Ports[converge.PortName(p)]
@@ -129,7 +130,7 @@ func (b *statusBuilder) addTasks(key string) {
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
-			ts.Image = spec.Value.Service.Main().Image
+			ts.Image, ts.Pod = spec.Value.Service.Main().Image, podName(&spec.Value.Service, &ts.Task)
 		}
 		ts.Earlier = runs.isEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)

@@ -99,6 +99,8 @@ type ServiceStatus struct {
 	Asleep bool `json:"asleep,omitempty"`
 	// Joined names the services that run in its tasks through network_mode, including init containers.
 	Joined []string `json:"joined,omitempty"`
+	// Containers has the containers of a Kubernetes workload, by their names in its pod.
+	Containers map[string]string `json:"containers,omitempty"`
 	// Down says why clients cannot reach the service, or one of its ports.
 	Down state.Reason `json:"down,omitzero"`
 }
@@ -119,6 +121,7 @@ type TaskStatus struct {
 	Since    time.Time `json:"since"` // log time of the last report
 	Image    string    `json:"image"`
 	Earlier  bool      `json:"earlier,omitzero"` // retained from an earlier run of a job
+	Pod      string    `json:"pod,omitempty"`    // the name that it would have in Kubernetes
 }
 
 // Over reports whether the task ended and is not started again.

@@ -58,6 +58,37 @@ type wireBundle struct {
 	Places map[string]wireOrigins `json:"places"` // by stack
 	// Secrets holds the values by stack and secret. Clients up to 0.3.0 omit it.
 	Secrets map[string]map[string][]byte `json:"secrets,omitzero"`
+	// Files holds mounted content that no file of the repository has, such as that of ConfigMaps, by digest.
+	Files map[string][]byte `json:"files,omitempty"`
+}
+
+// Limits of wireBundle.Files. A plan shows no diff of a larger file.
+const (
+	maxPlannedFile  = 256 << 10
+	maxPlannedFiles = 8 << 20
+)
+
+func renderedFiles(b *manifest.Bundle) map[string][]byte {
+	files, size := map[string][]byte{}, 0
+	for _, digest := range state.Keys(b.Blobs) {
+		if data := b.Blobs[digest].Data; data != nil && len(data) <= min(maxPlannedFile, maxPlannedFiles-size) {
+			files[digest], size = data, size+len(data)
+		}
+	}
+	return files
+}
+
+// forOlderDaemon returns a bundle without the fields that daemons up to 0.3.0 refuse.
+func forOlderDaemon(b *manifest.Bundle) *manifest.Bundle {
+	out := *b
+	out.Problems, out.Stacks = slices.Clone(b.Problems), slices.Clone(b.Stacks)
+	for i := range out.Problems {
+		out.Problems[i].Subject = ""
+	}
+	for i := range out.Stacks {
+		out.Stacks[i].Charts, out.Stacks[i].MainContainers = nil, nil
+	}
+	return &out
 }
 
 type wireOrigins struct {
@@ -67,7 +98,8 @@ type wireOrigins struct {
 	Format  string                  `json:"format,omitempty"`
 }
 
-// PlanBundle plans a directory that the caller rendered. It sends the values of secrets, but no mounted files.
+// PlanBundle plans a directory that the caller rendered. It sends the values of secrets, and the mounted files that
+// rendering has produced, but none of the repository.
 func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, error) {
 	req := wireBundle{Bundle: b, Places: map[string]wireOrigins{}}
 	values := map[string]map[string][]byte{}
@@ -79,16 +111,13 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 		}
 	}
 	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" })
-	if len(values) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
+	files := renderedFiles(b)
+	if len(values)+len(files) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
 		// An older daemon refuses a request with a field that it does not know.
 		if v, err := c.Version(ctx); err == nil && v.Format >= state.CausesFormat {
-			req.Secrets = values
+			req.Secrets, req.Files = values, files
 		} else {
-			req.Bundle = new(*b)
-			req.Bundle.Problems = slices.Clone(b.Problems)
-			for i := range req.Bundle.Problems {
-				req.Bundle.Problems[i].Subject = ""
-			}
+			req.Bundle = forOlderDaemon(b)
 			for name, place := range req.Places {
 				place.Format = ""
 				req.Places[name] = place
@@ -137,6 +166,12 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
 		st.Format = req.Places[st.Name].Format
 		st.SecretValues = caller.comparableValues(s.cfg.Backend.View(), st.Name, req.Secrets[st.Name])
+	}
+	if caller.Role.may(RoleOperator) { // a diff confirms the guess of a masked line
+		req.Bundle.Blobs = map[string]manifest.BlobRef{}
+		for digest, data := range req.Files {
+			req.Bundle.Blobs[digest] = manifest.BlobRef{Data: data, Size: int64(len(data))}
+		}
 	}
 	source, err := s.oneSource(caller, req.Bundle.Source)
 	switch {

@@ -509,6 +509,7 @@ func finish(c Caller, p Preview) Preview {
 	p.Findings = slices.DeleteFunc(p.Findings, hidden)
 	p.Hardening = slices.DeleteFunc(p.Hardening, func(h Hardening) bool { return !c.sees(h.Stack) })
 	p.Data = slices.DeleteFunc(p.Data, func(d DataNote) bool { return !c.sees(d.Stack) })
+	p.Charts = slices.DeleteFunc(p.Charts, func(chart ChartChange) bool { return !c.sees(chart.Stack) })
 	maskSteps(p.Steps)
 	p.Summary = Summarize(p.Steps)
 	if p.Steps == nil {

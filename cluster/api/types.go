@@ -272,8 +272,18 @@ type Preview struct {
 	// Hardening lists the restrictions that nobody wrote, with the line that gives each back.
 	Hardening []Hardening `json:"hardening,omitempty"`
 	// Data names each volume or directory that would start empty or be left behind.
-	Data    []DataNote `json:"data,omitempty"`
-	Summary Summary    `json:"summary"`
+	Data []DataNote `json:"data,omitempty"`
+	// Charts lists the Helm releases that are added or removed, or get another chart.
+	Charts  []ChartChange `json:"charts,omitempty"`
+	Summary Summary       `json:"summary"`
+}
+
+// ChartChange names the chart and version of a Helm release before and after a plan.
+type ChartChange struct {
+	Stack   string `json:"stack"`
+	Release string `json:"release"`       // NAMESPACE/NAME
+	Old     string `json:"old,omitempty"` // empty for a new release, and if an earlier version of gitopsd deployed it
+	New     string `json:"new,omitempty"`
 }
 
 // Hardening is a restriction of a stack that nobody wrote.
@@ -393,6 +403,8 @@ type LogLine struct {
 	Attempt int       `json:"attempt,omitempty"`
 	Partial bool      `json:"partial,omitempty"` // the line goes on in the next one of this stream
 	Text    []byte    `json:"text"`              // as the program wrote it, without a newline
+
+	Container string `json:"container,omitempty"` // empty for the main one
 }
 
 // ExecRequest is a command to run in a task.

@@ -181,6 +181,7 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)
 	})
 	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool { return isOther(h.Stack) })
+	plan.Charts = slices.DeleteFunc(plan.Charts, func(c api.ChartChange) bool { return isOther(c.Stack) })
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {

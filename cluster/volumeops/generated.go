@@ -90,7 +90,7 @@ func (j *job) stageValues(ctx context.Context, repo *restic.Repository, s api.Sn
 	return res.Warning, err
 }
 
-// swapValues applies the staged values, and waits until the services would start with them. A dump cannot be loaded
+// swapValues applies the staged values, and waits until the service would start with them. A dump cannot be loaded
 // without them, because the service initializes its empty volumes with the values that it starts with.
 func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) error {
 	if !workflow.HasStagedValues(j.View(), j.op.ID) {
@@ -108,7 +108,7 @@ func (j *job) swapValues(ctx context.Context, index int, part workflow.Part) err
 	waiting, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	isDeployed := func(v *state.View) bool {
-		return v.Index >= res.Index && secrets.HasDeployedMemory(v, j.op.Stack) && workflow.IsRetargeted(v, j.op.Stack)
+		return v.Index >= res.Index && secrets.HasDeployedMemory(v, j.op.Stack) && part.HasAppliedSpec(v, j.op.Stack)
 	}
 	control.Until(waiting, j.State, func(v *state.View) bool { return isDeployed(v) || whyFrozen(v, j.op.Stack) != "" })
 	if v := j.View(); !isDeployed(v) {

@@ -59,7 +59,9 @@ func dataOf(object map[string]any) map[string]any {
 // withoutObjects returns a copy for which lookup finds nothing, as in a first rendering.
 func (s *stableValues) withoutObjects(req helmRequest) *stableValues {
 	req.State = &releaseState{Results: maps.Clone(s.state.Results), Keys: maps.Clone(s.state.Keys)}
-	return newStableValues(&req)
+	fresh := newStableValues(&req)
+	fresh.isFresh = true
+	return fresh
 }
 
 // secretData returns the revealed data of the rendered Secrets.

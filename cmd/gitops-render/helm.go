@@ -39,14 +39,22 @@ func renderChart(req *helmRequest) (response, error) {
 	for _, from := range req.Inherit {
 		values.inherit(from)
 	}
-	outputs, err := settle(req, values)
+	render := func() (map[string]string, error) {
+		install := values.renderInstall(req)
+		outputs, err := settle(req, values)
+		if err == nil {
+			values.addInstalled(outputs, install)
+		}
+		return outputs, err
+	}
+	outputs, err := render()
 	if err != nil {
 		return response{}, err
 	}
 	secrets := values.describe(req, outputs)
 	used, err := values.edit(req, secrets)
 	if err == nil && len(used) > 0 {
-		outputs, err = settle(req, values)
+		outputs, err = render()
 		secrets = values.describe(req, outputs)
 	}
 	if err != nil {
@@ -54,7 +62,8 @@ func renderChart(req *helmRequest) (response, error) {
 	}
 	values.enforce(outputs, secrets)
 	return response{
-		Outputs: outputs, State: values.state, Generated: values.secrets(), Chart: values.chart, Secrets: secrets, Used: used,
+		Outputs: outputs, State: values.state, Generated: values.secrets(), Secrets: secrets, Used: used,
+		Chart: values.chart.Name, ChartVersion: values.chart.Version,
 	}, nil
 }
 
@@ -84,7 +93,7 @@ func renderOnce(req *helmRequest, stable *stableValues, reveal func(string) any)
 	if err != nil {
 		return nil, err
 	}
-	stable.chart = c.Name()
+	stable.chart = c.Metadata
 	values, err := stable.mergeValues(req)
 	if err != nil {
 		return nil, err
@@ -102,7 +111,10 @@ func renderOnce(req *helmRequest, stable *stableValues, reveal func(string) any)
 		return nil, err
 	}
 	capabilities.KubeVersion = *version
-	options := common.ReleaseOptions{Name: req.Release, Namespace: req.Namespace, Revision: 1, IsInstall: true}
+	options := common.ReleaseOptions{Name: req.Release, Namespace: req.Namespace, Revision: 1}
+	// Charts refuse to upgrade if their lookups find nothing.
+	options.IsUpgrade = req.IsUpgrade && !stable.isFresh
+	options.IsInstall = !options.IsUpgrade
 	top, err := commonutil.ToRenderValues(c, values, options, capabilities)
 	if err != nil {
 		return nil, err

@@ -69,6 +69,7 @@ type helmRequest struct {
 	Values             []string
 	Flux               *fluxValues
 	Release, Namespace string
+	IsUpgrade          bool
 	State              *releaseState
 	Sealed             map[string]string
 	Inherit            []inheritance
@@ -97,9 +98,10 @@ type response struct {
 	File      string            `json:",omitempty"`
 	Line      int               `json:",omitempty"`
 
-	Chart   string                      `json:",omitempty"`
-	Secrets map[string]*generatedSecret `json:",omitempty"`
-	Used    []string                    `json:",omitempty"`
+	Chart        string                      `json:",omitempty"`
+	ChartVersion string                      `json:",omitempty"`
+	Secrets      map[string]*generatedSecret `json:",omitempty"`
+	Used         []string                    `json:",omitempty"`
 
 	Deciding    []string                `json:",omitempty"`
 	Substituted []substituted           `json:",omitempty"`

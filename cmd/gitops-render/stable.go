@@ -16,6 +16,7 @@ import (
 	"text/template"
 
 	"github.com/Masterminds/sprig/v3"
+	chart "helm.sh/helm/v4/pkg/chart/v2"
 	"sigs.k8s.io/yaml"
 )
 
@@ -48,7 +49,8 @@ const shortestSecret = 6
 
 type stableValues struct {
 	state     *releaseState
-	chart     string
+	chart     *chart.Metadata
+	isFresh   bool // rendered as a new installation, whatever the request
 	namespace string
 	sealed    map[string]string // by token
 	calls     map[string]int    // of this pass

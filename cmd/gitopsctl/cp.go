@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -35,7 +34,7 @@ Exit codes: 0 success, 2 error.`,
 		},
 	}
 	cmd.Flags().BoolVarP(&req.KeepOwners, "archive", "a", false, "keep the numeric owner and group of each file")
-	cmd.Flags().StringVar(&req.Container, "container", "",
+	cmd.Flags().StringVarP(&req.Container, "container", "c", "",
 		"use the container with this `name` (default: the main container)")
 	return cmd
 }
@@ -52,12 +51,12 @@ func (c *cli) cp(ctx context.Context, req api.CopyRequest, from, to string) erro
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	limited, stop := c.limit(ctx, readLimit)
-	task, joined, err := c.findContainer(limited, match[1])
+	task, container, err := c.findContainer(limited, match[1], req.Container)
 	stop()
 	if err != nil {
 		return err
 	}
-	req.Task, req.Container, req.Path, req.Actor = task.ID, cmp.Or(req.Container, joined), match[2], c.actor()
+	req.Task, req.Container, req.Path, req.Actor = task.ID, container, match[2], c.actor()
 	r, w := io.Pipe()
 	defer r.Close()
 	if req.Upload {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -67,7 +66,7 @@ Exit codes: that of the command, or 125 if it could not be run.`,
 	f.StringVarP(&o.req.User, "user", "u", "", "run as this `user` or UID (default: the container's user)")
 	f.StringVar(&o.req.WorkingDir, "workdir", "", "run in this `directory`")
 	f.StringArrayVarP(&o.req.Env, "env", "e", nil, "set an environment variable, as `KEY=VALUE` (repeatable)")
-	f.StringVar(&o.req.Container, "container", "",
+	f.StringVarP(&o.req.Container, "container", "c", "",
 		"run in the container with this `name` (default: the main container)")
 	return cmd
 }
@@ -77,12 +76,12 @@ func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 		return 0, errors.New("standard input is not a terminal: omit -t")
 	}
 	limited, cancel := c.limit(ctx, readLimit)
-	task, joined, err := c.findContainer(limited, o.task)
+	task, container, err := c.findContainer(limited, o.task, o.req.Container)
 	cancel()
 	if err != nil {
 		return 0, err
 	}
-	o.req.Task, o.req.Container, o.req.Actor = task.ID, cmp.Or(o.req.Container, joined), c.actor()
+	o.req.Task, o.req.Container, o.req.Actor = task.ID, container, c.actor()
 	ctx, cancel = c.limit(ctx, 0)
 	defer cancel()
 	streams := api.ClientStreams{Stdout: direct{c}, Stderr: c.err}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +36,8 @@ func (c *cli) logsCmd() *cobra.Command {
 		Use:   "logs STACK[/SERVICE[.SLOT[.GENERATION]]]",
 		Short: "Show the logs of a stack, service or task",
 		Long: `Show standard output and standard error in time order, unmodified. For a stack or service, each
-line starts with the task name.
+line starts with the task name. A Kubernetes pod can be named as STACK/POD; if it has several
+containers, each line names its container.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl logs shop/web --follow\n" +
@@ -50,8 +52,8 @@ Exit codes: 0 success, 2 error.`,
 	o.flags(cmd)
 	f := cmd.Flags()
 	f.BoolVarP(&o.previous, "previous", "p", false, "show the logs of the previous attempt")
-	f.StringVar(&o.container, "container", "", "show only the container with this `name` (default: all of a task)")
-	f.BoolVar(&o.noPrefix, "no-prefix", false, "omit the task name from each line")
+	f.StringVarP(&o.container, "container", "c", "", "show only the container with this `name` (default: all of a task)")
+	f.BoolVar(&o.noPrefix, "no-prefix", false, "omit the task and container from each line")
 	return cmd
 }
 
@@ -88,10 +90,15 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	if err != nil {
 		return err
 	}
-	q.Container = cmp.Or(o.container, q.Container)
+	if q.Container, err = resolveContainer(st, q.Stack, q.Service, cmp.Or(o.container, q.Container)); err != nil {
+		return err
+	}
 	ctx, cancel = c.limit(ctx, 0)
 	defer cancel()
 	p := logPrinter{c: c, o: o, one: one, stack: q.Stack, open: map[string]bool{}}
+	if q.Container == "" {
+		p.status = st
+	}
 	if q.Follow || c.timeout > 0 {
 		err = c.daemon().Logs(ctx, q, p.line)
 	} else {
@@ -159,15 +166,25 @@ type logPrinter struct {
 	o          logsOptions
 	one        bool
 	stack      string
+	status     api.Status // for the names of containers; empty if lines need none
 	hasPrinted bool
 	open       map[string]bool // task and stream whose last piece was no whole line
 }
+
+// containerOf returns the name of a line's container, if its pod has several.
+func (p *logPrinter) containerOf(l api.LogLine) string {
+	service := generationSuffix.ReplaceAllString(strings.TrimPrefix(l.Task, p.stack+"/"), "")
+	return containerLabel(podContainers(p.status, p.stack, service), cmp.Or(l.Container, service))
+}
+
+var generationSuffix = regexp.MustCompile(`\.\d+\.\d+$`)
 
 func (p *logPrinter) line(l api.LogLine) error {
 	if slices.Contains(p.o.without, l.Task) {
 		return nil
 	}
 	p.hasPrinted = true
+	container := p.containerOf(l)
 	if p.c.output == "json" {
 		err := output.JSONLine(p.c.out, struct {
 			Task    string    `json:"task"`
@@ -176,7 +193,9 @@ func (p *logPrinter) line(l api.LogLine) error {
 			Attempt int       `json:"attempt,omitempty"`
 			Partial bool      `json:"partial,omitempty"`
 			Text    string    `json:"text"`
-		}{l.Task, l.Time, l.Stream, l.Attempt, l.Partial, string(l.Text)})
+
+			Container string `json:"container,omitempty"`
+		}{l.Task, l.Time, l.Stream, l.Attempt, l.Partial, string(l.Text), container})
 		return errors.Join(err, p.c.flush())
 	}
 	out, ok := p.c.out.(flusher)
@@ -185,15 +204,19 @@ func (p *logPrinter) line(l api.LogLine) error {
 	}
 	key := l.Task + l.Stream
 	if !p.open[key] {
-		if !p.one && !p.o.noPrefix {
-			_, _ = out.WriteString(strings.TrimPrefix(l.Task, p.stack+"/") + " | ")
+		prefix := container
+		if !p.one {
+			prefix = strings.TrimSpace(strings.TrimPrefix(l.Task, p.stack+"/") + " " + container)
+		}
+		if prefix != "" && !p.o.noPrefix {
+			_, _ = out.WriteString(prefix + " | ")
 		}
 		if p.o.timestamps {
 			_, _ = out.WriteString(l.Time.UTC().Format(time.RFC3339Nano) + " ")
 		}
 	}
 	// Pieces of one line follow each other but for those of other tasks and streams; only without a prefix can they be joined.
-	p.open[key] = l.Partial && p.one
+	p.open[key] = l.Partial && p.one && (container == "" || p.o.noPrefix)
 	_, _ = out.Write(l.Text)
 	if !p.open[key] {
 		_ = out.WriteByte('\n')

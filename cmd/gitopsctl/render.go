@@ -31,6 +31,7 @@ type renderOptions struct {
 	profiles    []string
 	maxFileSize string
 	storedFiles []string
+	certDirs    []string
 	ignoredEnv  bool
 	values      *manifest.Values // of the source that the path stands for; nil without a daemon
 }
@@ -40,6 +41,8 @@ func (o *renderOptions) flags(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.varFiles, "var-file", nil, "read variables from a `file` in .env syntax (repeatable)")
 	f.StringArrayVar(&o.storedFiles, "stored-file", nil,
 		"assume that the cluster stores the env_file at this `path`, relative to gitops.yaml, or the Secret of this name (repeatable)")
+	f.StringSliceVar(&o.certDirs, "registry-certs-dir", downloads.DefaultCertDirs,
+		"`directories` with HOST/ca.crt, for the download of charts")
 	f.StringVar(&o.cluster, "cluster", "", "apply the settings for this cluster `name` in gitops.yaml")
 	f.StringSliceVar(&o.profiles, "profile", nil, "enable a Compose `profile` (repeatable)")
 	f.StringVar(&o.maxFileSize, "max-file-size", manifest.Bytes(render.DefaultMountedFileSize).String(),
@@ -66,7 +69,7 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true, URLs: remoteURLs(ctx, root),
 	}
 	if dir, err := os.UserCacheDir(); err == nil {
-		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads")}
+		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads"), CertDirs: o.certDirs}
 	}
 	for _, file := range o.storedFiles {
 		scope := manifest.VariableScope{File: filepath.ToSlash(file)}

@@ -14,22 +14,28 @@ import (
 
 // taskHelp tells how a task is named on the command line.
 const taskHelp = `TASK is shop/web.1.3 (slot 1, generation 3), shop/web.1 (the current task of slot 1) or
-shop/web (the first running task).`
+shop/web (the first running task). For Kubernetes workloads it may be a pod, such as shop/db-0.`
 
 // findTask finds the task that a person means.
 func (c *cli) findTask(ctx context.Context, name string) (reconcile.TaskStatus, error) {
-	task, _, err := c.findContainer(ctx, name)
+	task, _, err := c.findContainer(ctx, name, "")
 	return task, err
 }
 
-// findContainer is findTask that also returns the container, if the name is that of a joined service.
-func (c *cli) findContainer(ctx context.Context, name string) (task reconcile.TaskStatus, container string, err error) {
+// findContainer is findTask that also returns the container that is wanted, or else the joined service that the name is
+// that of.
+func (c *cli) findContainer(ctx context.Context, name, wanted string) (task reconcile.TaskStatus, container string, err error) {
 	st, err := c.daemon().Status(ctx, "")
 	if err != nil {
 		return task, "", err
 	}
+	if name, err = resolvePod(st, name); err != nil {
+		return task, "", err
+	}
 	name, container = resolveJoined(st.Stacks, name)
-	task, err = selectTask(st, name)
+	if task, err = selectTask(st, name); err == nil && wanted != "" {
+		container, err = resolveContainer(st, task.Stack, task.Service, wanted)
+	}
 	return task, container, err
 }
 
@@ -60,7 +66,7 @@ func selectTask(st api.Status, name string) (reconcile.TaskStatus, error) {
 	found := false
 	var known []string
 	for _, t := range allTasks(st) {
-		known = append(known, t.ID)
+		known = append(known, namesOf(t)...)
 		slot := fmt.Sprintf("%s/%s.%d", t.Stack, t.Service, t.Slot)
 		switch {
 		case t.ID == name:
@@ -85,6 +91,13 @@ func selectTask(st api.Status, name string) (reconcile.TaskStatus, error) {
 		stack, stack)
 }
 
+func namesOf(t reconcile.TaskStatus) []string {
+	if t.Pod == "" {
+		return []string{t.ID}
+	}
+	return []string{t.ID, t.Stack + "/" + t.Pod}
+}
+
 // better says whether a task is the one that is meant, rather than another of its slot or service: one that runs, else the newest.
 func better(t, than reconcile.TaskStatus) bool {
 	if t.Report.Running() != than.Report.Running() {
@@ -105,6 +118,9 @@ func allTasks(st api.Status) []reconcile.TaskStatus {
 
 // logTarget reads what logs are of: STACK, STACK/SERVICE or a task. one says that it is a single task.
 func logTarget(st api.Status, name string, q *api.LogQuery) (one bool, err error) {
+	if name, err = resolvePod(st, name); err != nil {
+		return false, err
+	}
 	name, q.Container = resolveJoined(st.Stacks, name)
 	stack, rest, deep := strings.Cut(name, "/")
 	q.Stack = stack
@@ -125,7 +141,7 @@ func logTarget(st api.Status, name string, q *api.LogQuery) (one bool, err error
 	newest := state.Task{}
 	var known []string
 	for _, t := range allTasks(st) {
-		known = append(known, t.ID)
+		known = append(known, namesOf(t)...)
 		if t.ID == name || fmt.Sprintf("%s/%s.%d", t.Stack, t.Service, t.Slot) == name && t.Gen > newest.Gen {
 			newest = t.Task
 		}

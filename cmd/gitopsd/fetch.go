@@ -32,7 +32,7 @@ func (o *fetchOptions) addFlags(f *pflag.FlagSet) {
 	f.Var(&o.maxFileSize, "max-file-size", "largest repository file that a service may mount; the same on all nodes")
 	f.Var(&o.maxRepoSize, "max-repo-size", "size limit of one Git fetch and of one commit; at least twice --max-file-size")
 	f.DurationVar(&o.gitTimeout, "git-timeout", sources.DefaultTimeout, "time limit of one Git fetch")
-	f.StringSliceVar(&o.registries.CertDirs, "registry-certs-dir", []string{"/etc/containerd/certs.d", "/etc/docker/certs.d"},
+	f.StringSliceVar(&o.registries.CertDirs, "registry-certs-dir", downloads.DefaultCertDirs,
 		"directories with REGISTRY/hosts.toml or REGISTRY/ca.crt; the first match is used")
 	f.StringSliceVar(&o.cdiDirs, "cdi-spec-dir", []string{"/etc/cdi", "/var/run/cdi"},
 		"directories with CDI specs of GPUs and other devices")
@@ -64,7 +64,7 @@ func (o *fetchOptions) openSources(dataDir, cluster string, plainHTTP []string, 
 		MaxRepoSize: int64(o.maxRepoSize),
 		Timeout:     o.gitTimeout,
 		Log:         log,
-		Downloads:   downloads.Cache{Dir: filepath.Join(dataDir, "downloads"), PlainHTTP: plainHTTP},
+		Downloads:   downloads.Cache{Dir: filepath.Join(dataDir, "downloads"), PlainHTTP: plainHTTP, CertDirs: o.registries.CertDirs},
 	})
 }
 

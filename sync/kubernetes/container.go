@@ -23,6 +23,12 @@ func (c *converter) readContainers(w *workload) {
 		return n.get("name").str() == w.annotations["kubectl.kubernetes.io/default-container"]
 	}))
 	regular[0], regular[main] = regular[main], regular[0]
+	if name := regular[0].get("name").str(); name != w.Name && name != "" {
+		if c.out.MainContainers == nil {
+			c.out.MainContainers = map[string]string{}
+		}
+		c.out.MainContainers[w.Name] = name
+	}
 	for _, n := range slices.Concat(regular, first) {
 		c.readPorts(w, n.as("Container"))
 	}

@@ -86,6 +86,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 		}
 	}
 	c.refuseRoles()
+	c.orderWaves()
 	c.orderHooks()
 	for _, w := range c.workloads {
 		c.applyPodAffinity(w)
@@ -214,6 +215,7 @@ func (c *converter) finish() {
 	}
 	c.stack.Finish(nil, nil)
 	c.markHooks()
+	c.markSyncHooks()
 	c.in.Seal(c.out, c.blobs)
 	c.storeMemory()
 	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })

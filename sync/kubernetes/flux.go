@@ -132,7 +132,7 @@ const bootstrapSource = "flux-system"
 
 // fetchRepository downloads a GitRepository. It returns false for this repository, which is also what the one that Flux
 // was bootstrapped from and one that the stack does not define are taken to be.
-func (l *loader) fetchRepository(ctx context.Context, source *object, by manifest.Pos) (map[string][]byte, bool) {
+func (l *loader) fetchRepository(ctx context.Context, source *object, by manifest.Pos, paths ...string) (map[string][]byte, bool) {
 	if source == nil || source.name == bootstrapSource {
 		return nil, false
 	}
@@ -145,6 +145,7 @@ func (l *loader) fetchRepository(ctx context.Context, source *object, by manifes
 		return nil, false
 	}
 	reportUnread(source)
+	remote.Paths = paths
 	files := l.fetch(ctx, remote, by)
 	if follows && files != nil {
 		spec.get("url").notice("stays at commit %.8s, its first download; to update it, set ref.commit or ref.tag",
@@ -158,7 +159,11 @@ func (l *loader) buildKustomization(ctx context.Context, spec node, objects []*o
 	b, dir := l.newBuild(spec.pos()), path.Join("/", spec.get("path").str())[1:]
 	base := inRepository(dir)
 	var resources, components []string
-	if files, ok := l.fetchRepository(ctx, findObject(objects, spec.get("sourceRef")), spec.pos()); ok {
+	paths := []string{dir}
+	for _, component := range spec.get("components").strings() {
+		paths = append(paths, path.Join(dir, component))
+	}
+	if files, ok := l.fetchRepository(ctx, findObject(objects, spec.get("sourceRef")), spec.pos(), paths...); ok {
 		for name, data := range files {
 			b.files[path.Join(remotePrefix, name)] = data
 		}

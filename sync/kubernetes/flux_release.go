@@ -67,7 +67,7 @@ func (l *loader) findChart(ctx context.Context, r *release, spec node, objects [
 	source, kind := findObject(objects, ref), ref.get("kind").oneOf("HelmRepository", "OCIRepository", "GitRepository")
 	if kind == "GitRepository" {
 		dir := path.Join("/", name)[1:]
-		remote, isRemote := l.fetchRepository(ctx, source, r.pos)
+		remote, isRemote := l.fetchRepository(ctx, source, r.pos, dir)
 		if !isRemote {
 			r.dir = cmp.Or(dir, ".")
 			r.files = l.readChart(ctx, r.dir, r.pos, 0)

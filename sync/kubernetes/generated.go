@@ -25,6 +25,8 @@ type remembering struct {
 	rendered    map[string]manifest.GeneratedRelease
 	releaseOf   map[*object]string
 	successions []manifest.Succession // set for a second reading
+	charts      map[string]manifest.Chart
+	upgrades    map[string]bool // by release; see isUpgrade
 }
 
 func (r *release) key() string { return r.namespace + "/" + r.name }
@@ -65,7 +67,7 @@ func (l *loader) recall() *manifest.GeneratedMemory {
 
 // addState gives a request the state of its release, and the changes to that.
 func (l *loader) addState(req *renderer.HelmRequest, r *release) {
-	req.State, req.Set = l.recall().States[r.key()], l.after.Unused
+	req.State, req.Set, req.IsUpgrade = l.recall().States[r.key()], l.after.Unused, l.isUpgrade(r)
 	for _, s := range l.successions {
 		if s.Release == r.key() && s.Inherit != nil {
 			req.Inherit = append(req.Inherit, *s.Inherit)
@@ -84,6 +86,7 @@ func (l *loader) keepState(r *release, res *renderer.Response) {
 	l.rendered[r.key()] = manifest.GeneratedRelease{
 		Chart: res.Chart, Secrets: res.Secrets, HasValues: len(res.Secrets) > 0 || manifest.HasRandomResults(res.State),
 	}
+	l.charts[r.key()] = manifest.Chart{Release: r.key(), Name: res.Chart, Version: res.ChartVersion}
 	for _, name := range res.Used {
 		l.usedBy[name] = append(l.usedBy[name], r.key())
 	}
@@ -132,6 +135,7 @@ func (c *converter) storeMemory() {
 		return
 	}
 	c.describeReleases()
+	secrets := c.addCharts()
 	for key, r := range c.before.Releases {
 		r.IsRemoved = true
 		c.after.Releases[key] = r
@@ -139,6 +143,9 @@ func (c *converter) storeMemory() {
 	for key, r := range c.rendered {
 		was := c.before.Releases[key]
 		r.Lineage, r.Generation = cmp.Or(was.Lineage, c.name+"/"+key), was.Generation
+		if r.Install = was.Install; !c.upgrades[key] {
+			r.Install = secrets
+		}
 		if at := slices.IndexFunc(c.successions, func(s manifest.Succession) bool { return s.Release == key }); at >= 0 {
 			s, pos := c.successions[at], c.entryPos()
 			if r.Lineage, r.Generation = cmp.Or(s.Lineage, r.Lineage), s.Generation; s.Problem.Rule != "" {

@@ -36,6 +36,7 @@ type release struct {
 	files           map[string][]byte // nil after an error
 	values          []string
 	flux            *renderer.FluxValues
+	isTemplate      bool // rendered as by `helm template`, so never an upgrade
 }
 
 // readRelease renders the chart of the stack's entry.
@@ -227,7 +228,6 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 			r.flux.From[i].Text = l.tokenize(r.flux.From[i].Text, req.Sealed)
 		}
 	}
-	l.warnAboutUpgrades(r)
 	res, err := renderer.Run(ctx, renderer.Request{Helm: req}, nil)
 	switch {
 	case err != nil:
@@ -246,23 +246,6 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 		l.keepState(r, &res)
 	}
 	return res.Outputs
-}
-
-// warnAboutUpgrades reports the hooks that ask whether a release is an upgrade, since they may never run.
-func (l *loader) warnAboutUpgrades(r *release) {
-	for _, file := range slices.Sorted(maps.Keys(r.files)) {
-		text := string(r.files[file])
-		before, _, asks := strings.Cut(text, ".Release.IsUpgrade")
-		if !asks || !strings.Contains(text, "helm.sh/hook") || !strings.Contains(file, "templates/") {
-			continue
-		}
-		pos := r.pos
-		if l.isInChart(r, file) {
-			pos = manifest.Pos{File: path.Join(r.dir, file), Line: 1 + strings.Count(before, "\n")}
-		}
-		l.report.Add(manifest.Warn, RuleIgnored, pos, "", "release %s: the hook in %s depends on .Release.IsUpgrade, which "+
-			"is always false, as in `helm template`; if it must run, remove that condition", r.name, file)
-	}
 }
 
 func (l *loader) isInChart(r *release, file string) bool {

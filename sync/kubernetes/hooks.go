@@ -9,16 +9,33 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file converts the hooks of Helm and Argo CD. As in Argo CD, every release counts as an install and an upgrade.
+// This file converts the hooks of Helm and Argo CD. Outside a Helm release, every deployment counts as an install and an
+// upgrade, as in Argo CD.
+
+func annotatedPhases(o *object) []string {
+	text := cmp.Or(o.annotation("helm.sh/hook").str(), o.annotation("argocd.argoproj.io/hook").str())
+	return strings.Fields(strings.NewReplacer("PreSync", "pre-install", "PostSync", "post-install", ",", " ").Replace(text))
+}
 
 // hookPhases returns the phases of a hook in Helm's terms, or nil if the object is none.
 func hookPhases(o *object) []string {
-	text := cmp.Or(o.annotation("helm.sh/hook").str(), o.annotation("argocd.argoproj.io/hook").str())
-	argo := strings.NewReplacer("PreSync", "pre-install", "PostSync", "post-install", ",", " ")
-	if phases := strings.Fields(argo.Replace(text)); len(phases) > 0 && phases[0] != "Sync" {
+	if phases := annotatedPhases(o); len(phases) > 0 && phases[0] != "Sync" {
 		return phases
 	}
 	return nil
+}
+
+// duePhases returns the phases in which a hook runs in this deployment.
+func (c *converter) duePhases(o *object) []string {
+	isUpgrade, isOfRelease := c.upgrades[c.releaseOf[o]]
+	if !isOfRelease || !o.annotation("helm.sh/hook").exists() {
+		return hookPhases(o)
+	}
+	suffix := "-install"
+	if isUpgrade {
+		suffix = "-upgrade"
+	}
+	return slices.DeleteFunc(hookPhases(o), func(phase string) bool { return !strings.HasSuffix(phase, suffix) })
 }
 
 func runsWithRelease(phases []string) bool {
@@ -30,8 +47,10 @@ func runsWithRelease(phases []string) bool {
 // hookChains returns the jobs that run before and after the other workloads, in order.
 func (c *converter) hookChains() (before, after []*workload) {
 	for _, w := range c.workloads {
-		switch phases := hookPhases(w.obj); {
+		switch phases := c.duePhases(w.obj); {
 		case phases == nil || !w.Job() || w.obj.kind == "CronJob":
+		case len(phases) == 0: // it stays a service without tasks, so that a rollback knows that it has run
+			w.Replicas = 0
 		case slices.Contains(phases, "pre-install"), slices.Contains(phases, "pre-upgrade"):
 			before = append(before, w)
 		default:
@@ -40,7 +59,7 @@ func (c *converter) hookChains() (before, after []*workload) {
 	}
 	weight := func(w *workload) int {
 		n, _ := strconv.Atoi(cmp.Or(w.obj.annotation("helm.sh/hook-weight").str(), // Helm takes anything else as 0
-			w.obj.annotation("argocd.argoproj.io/sync-wave").str()))
+			w.obj.annotation(waveAnnotation).str()))
 		return n
 	}
 	byWeight := func(a, b *workload) int {
@@ -72,9 +91,9 @@ func (c *converter) orderHooks() {
 			*last = w.Name
 		}
 	}
-	// A hook that Helm runs only before upgrades can count on the chart's databases, which a first release lacks.
+	// A hook that runs before an upgrade can count on the chart's databases, which may be new or stopped for a restore.
 	chain(before, &c.out.Hooks.PreDeploy, func(hook, other *workload) bool {
-		return !slices.Contains(hookPhases(hook.obj), "pre-install") && c.holdsData(other) &&
+		return !slices.Contains(c.duePhases(hook.obj), "pre-install") && c.holdsData(other) &&
 			other.Main().Image != hook.Main().Image
 	})
 	chain(after, &c.out.Hooks.PostDeploy, func(_, _ *workload) bool { return true })

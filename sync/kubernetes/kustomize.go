@@ -149,6 +149,7 @@ func (b *build) localize(ctx context.Context, name string, data []byte) []byte {
 				continue
 			}
 			dir := remotePrefix + manifest.Hash(remote)[:12]
+			remote.Paths = []string{subpath}
 			for rel, content := range b.fetch(ctx, remote, pos) {
 				b.files[path.Join(dir, cmp.Or(rel, subpath))] = content
 			}

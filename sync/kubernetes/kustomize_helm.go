@@ -33,6 +33,7 @@ func (b *build) inflateCharts(ctx context.Context, name string, data []byte) []b
 	resources, _ := out["resources"].([]any)
 	for _, item := range o.top().get("helmCharts").items() {
 		r := b.readChartItem(ctx, item.as("HelmChart"), path.Dir(name))
+		r.isTemplate = true
 		var text []byte
 		outputs := b.renderChart(renderer.Nested(ctx), r)
 		for _, template := range slices.Sorted(maps.Keys(outputs)) {

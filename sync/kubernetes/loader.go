@@ -37,7 +37,9 @@ type loader struct {
 
 func newLoader(in *render.Input, name string) *loader {
 	in.Values.UseSets(slices.Concat(in.SourceVariables(), in.StackVariables(name)), in.Base)
-	return &loader{in: in, report: in.Report, entry: &in.Plan.Entry, name: name, tokens: map[string]string{}}
+	l := &loader{in: in, report: in.Report, entry: &in.Plan.Entry, name: name, tokens: map[string]string{}}
+	l.charts, l.upgrades = map[string]manifest.Chart{}, map[string]bool{}
+	return l
 }
 
 func (l *loader) entryPos() manifest.Pos { return l.in.Settings.Pos() }

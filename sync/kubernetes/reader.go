@@ -7,6 +7,7 @@ package kubernetes
 
 import (
 	"context"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -78,12 +79,14 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 	if r.read(ctx, l, out); out.Stack == nil {
 		return
 	}
-	// Only the converted stack shows which data a release has, and so whose generated values it needs.
-	if successions := l.findSuccessions(); len(successions) > 0 {
+	// Only the converted stack shows which data a release has, and so whose generated values it needs, and
+	// whether it is an upgrade.
+	successions, upgrades := l.findSuccessions(), l.findUpgrades(out.Stack)
+	if len(successions) > 0 || !maps.Equal(upgrades, l.upgrades) {
 		*in.Report = earlier
 		clear(out.Blobs)
 		l = newLoader(in, out.Found.Name)
-		l.successions, out.Stack = successions, nil
+		l.successions, l.upgrades, out.Stack = successions, upgrades, nil
 		r.read(ctx, l, out)
 	}
 }

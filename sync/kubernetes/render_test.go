@@ -176,7 +176,6 @@ func TestSecretThatIsRenderedOnlyOnce(t *testing.T) {
 func TestEncodedSecrets(t *testing.T) {
 	const password = `hunter2"\/x`
 	o := chart(t, `{{- $generated := randAlphaNum 14 }}
-{{- if .Release.IsUpgrade }}{kind: Job, metadata: {annotations: {helm.sh/hook: pre-upgrade}}}{{ end }}
 ---
 apiVersion: v1
 kind: Pod
@@ -196,7 +195,7 @@ spec:
 	}
 	o.Values.Sets[0].Variables[0].Value = password
 	b := load(t, o)
-	if len(b.Stacks) != 1 || !strings.Contains(problemsOf(b), "all.yaml:2: warn: release shop: the hook in") {
+	if len(b.Stacks) != 1 {
 		t.Fatal(problemsOf(b))
 	}
 	var values manifest.SealedValues

@@ -17,6 +17,11 @@ type DeployedStack struct {
 	ExternalVolumes []string `json:"externalVolumes,omitempty"`
 	// Open lists the hosts and published ports, such as 1883/tcp, that an earlier version opened to all clients.
 	Open []string `json:"open,omitempty"`
+	// StableServices and StableReleases name the workloads and the Helm releases of its last successful deployment.
+	StableServices []string `json:"stableServices,omitempty"`
+	StableReleases []string `json:"stableReleases,omitempty"`
+	// Installs holds [Chart.Install] of the applied Helm releases that have one.
+	Installs map[string]string `json:"installs,omitempty"`
 }
 
 // Rules of the problems that say what stays as an earlier version deployed it.

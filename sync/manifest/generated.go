@@ -39,6 +39,8 @@ type GeneratedRelease struct {
 	Services  []string                   `json:"services,omitempty"`
 	Data      []string                   `json:"data,omitempty"`   // see [DataKey]
 	IsRemoved bool                       `json:"removed,omitzero"` // the stack no longer has it
+	// Install is a hash of the stack's secrets when the release was last rendered as an install. See [Chart.Install].
+	Install string `json:"install,omitempty"`
 
 	// A release that inherits values gets the lineage of its predecessor, and a higher generation.
 	Lineage    string `json:"lineage,omitempty"`

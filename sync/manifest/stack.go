@@ -31,6 +31,11 @@ type Stack struct {
 	// HasStandby is the same for standby copies. Log format 6.
 	HasStandby bool `json:"hasStandby,omitzero"`
 
+	// Charts lists the Helm releases that the stack was rendered from, sorted.
+	Charts []Chart `json:"charts,omitempty" since:"7"`
+	// MainContainers has the name that the main container of each service has in its Kubernetes pod, if that differs.
+	MainContainers map[string]string `json:"mainContainers,omitempty" since:"7"`
+
 	// Origins has the position of each field, by service and field path ("web.privileged"), or "" for the stack. It is
 	// not part of the hash.
 	Origins map[string]Pos `json:"-"`

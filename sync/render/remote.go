@@ -34,15 +34,19 @@ type Remote struct {
 	Version string // a chart's version or range, or a Git ref
 	// Digest pins the content: sha256:HEX, or a commit. Other content is an error.
 	Digest string
-	Source string // that needs it; set by [Input.Fetch]
+	// Paths are those of a Git repository that are needed. If all of it is too large, only they and what they refer to
+	// are kept.
+	Paths  []string `json:"-"`
+	Source string   // that needs it; set by [Input.Fetch]
 	// Login returns the credentials for a host. It may be nil.
 	Login func(host string) (user, password string) `json:"-"`
 }
 
 // Download is the content of a [Remote]. The paths of a chart are relative to its root, and a file has the path "".
 type Download struct {
-	Digest string
-	Files  map[string][]byte
+	Digest    string
+	Files     map[string][]byte
+	IsPartial bool // only what [Remote.Paths] need
 
 	// Of the Files of an artifact.
 	Executable map[string]bool

@@ -101,6 +101,12 @@ func markdownSections(w io.Writer, p api.Preview) {
 			fmt.Fprintf(w, "\nAnd %d more steps.\n", n)
 		}
 	}
+	if len(p.Charts) > 0 {
+		fmt.Fprint(w, "\n#### Charts\n\n")
+		for _, c := range p.Charts {
+			fmt.Fprintf(w, "- %s\n", code(describeChart(c)))
+		}
+	}
 	markdownProblems(w, "Policy", p.Findings)
 	markdownProblems(w, "Problems", p.Problems)
 	if len(p.Data) > 0 {

@@ -185,6 +185,11 @@ func (t Text) writeAbout(p api.Preview) {
 		}
 		return n > 0
 	}
+	if section("Charts", len(p.Charts)) {
+		for _, c := range p.Charts {
+			fmt.Fprintf(t.Out, "  %s\n", CleanLine(describeChart(c)))
+		}
+	}
 	if section("Data", len(p.Data)) {
 		for _, d := range p.Data {
 			fmt.Fprintf(t.Out, "  %s: %s\n", CleanLine(d.Name), CleanLine(d.Message))
@@ -320,4 +325,12 @@ func (t Text) Problems(ps []manifest.Problem) {
 		sev := string(p.Severity) + ": "
 		fmt.Fprintln(t.Out, strings.Replace(line, sev, t.paint(severityStyles[p.Severity], sev), 1))
 	}
+}
+
+func describeChart(c api.ChartChange) string {
+	change := c.New
+	if c.Old != "" {
+		change = c.Old + " -> " + cmp.Or(c.New, "removed")
+	}
+	return c.Stack + ", release " + c.Release + ": " + change
 }

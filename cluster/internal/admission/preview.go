@@ -128,6 +128,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
+		out.Charts = append(out.Charts, chartChanges(v, b.Source, st)...)
 		out.Findings = append(out.Findings, input.Reviews[st.Name].Findings...)
 		if _, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
 			out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)

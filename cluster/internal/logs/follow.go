@@ -49,7 +49,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 				read.Since = time.Now()
 			}
 			g.Go(func() error {
-				return tasklog.Read(gctx, d.path, read, func(e tasklog.Entry) error { return each(logLine(d.task, e)) })
+				return tasklog.Read(gctx, d.path, read, func(e tasklog.Entry) error { return each(logLine(d, e)) })
 			})
 		}
 		for _, f := range local {

@@ -89,13 +89,18 @@ func (rd *Reader) taskLogs(task string, attempts tasklog.Attempts) []logDir {
 	return dirs
 }
 
-func logLine(task string, e tasklog.Entry) api.LogLine {
+func logLine(d logDir, e tasklog.Entry) api.LogLine {
+	container := filepath.Base(d.path)
+	if _, name, _ := strings.Cut(d.task, "/"); strings.HasPrefix(name, container+".") { // named after the service
+		container = ""
+	}
 	return api.LogLine{
-		Task:    task,
-		Time:    e.Time,
-		Stream:  string(e.Stream),
-		Attempt: e.Attempt,
-		Partial: e.Partial,
-		Text:    slices.Clone(e.Text),
+		Container: container,
+		Task:      d.task,
+		Time:      e.Time,
+		Stream:    string(e.Stream),
+		Attempt:   e.Attempt,
+		Partial:   e.Partial,
+		Text:      slices.Clone(e.Text),
 	}
 }

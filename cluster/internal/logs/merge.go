@@ -51,7 +51,7 @@ func (rd *Reader) readMerged(
 				Tail:     q.Tail,
 				Attempts: d.attempts,
 			}, func(e tasklog.Entry) error {
-				return line(logLine(d.task, e))
+				return line(logLine(d, e))
 			})
 			if err != nil {
 				return fmt.Errorf("read the log of %s: %w", d.task, err)

@@ -63,8 +63,7 @@ func ValuesVersion(v *state.View, source string) string {
 
 // Values unseals what a source is rendered with.
 func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) {
-	parent, _ := state.ParentSource(source)
-	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return DeployedStacks(vt.View(), parent) }}
+	out := &manifest.Values{Deployed: func() []manifest.DeployedStack { return deployedFor(vt.View(), source) }}
 	out.Remembered = func(stack string) ([]byte, error) { return vt.remembered(source, stack) }
 	out.Generated = func() (manifest.GeneratedValues, error) { return vt.generatedValues(source) }
 	out.Login = func(registry string) (user, password string) {
@@ -102,6 +101,28 @@ func (vt *Vault) Decode(s state.Secret, into any) error {
 	return nil
 }
 
+// deployedFor returns the stacks that a source is rendered with. A preview keeps the names of its parent's stacks, but
+// installs their charts itself.
+func deployedFor(v *state.View, source string) []manifest.DeployedStack {
+	parent, number, isPreview := strings.Cut(source, "#")
+	out := DeployedStacks(v, parent)
+	if !isPreview {
+		return out
+	}
+	for i := range out {
+		out[i].StableServices, out[i].StableReleases, out[i].Installs = nil, nil, nil
+	}
+	for _, own := range DeployedStacks(v, source) {
+		name := strings.TrimSuffix(own.Name, "-pr-"+number)
+		at := slices.IndexFunc(out, func(d manifest.DeployedStack) bool { return d.Name == name })
+		if at < 0 {
+			at, out = len(out), append(out, manifest.DeployedStack{Name: name})
+		}
+		out[at].StableServices, out[at].StableReleases, out[at].Installs = own.StableServices, own.StableReleases, own.Installs
+	}
+	return out
+}
+
 // DeployedStacks describes the stacks of a source that have an applied release.
 func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack) {
 	for name, e := range v.Stacks.All() {
@@ -110,6 +131,9 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 			addRelease(v, &d, st.Applied.Release, true)
 			if d.Workloads != nil && reconcile.PredatesReading(v, st) {
 				d.Open = openEntrances(v, st.Applied.Release)
+			}
+			if d.Workloads != nil {
+				addCharts(v, &d, st)
 			}
 			for _, earlier := range st.History { // their data may still exist
 				addRelease(v, &d, earlier.Release, false)
@@ -133,6 +157,26 @@ func openEntrances(v *state.View, release string) (out []string) {
 	}
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// addCharts adds what tells the install of a Helm release from an upgrade.
+func addCharts(v *state.View, d *manifest.DeployedStack, st *state.Stack) {
+	applied, _ := v.Releases.Get(st.Applied.Release)
+	for _, chart := range applied.Value.Stack.Charts {
+		if chart.Install != "" {
+			if d.Installs == nil {
+				d.Installs = map[string]string{}
+			}
+			d.Installs[chart.Release] = chart.Install
+		}
+	}
+	if st.Stable != nil {
+		stable, _ := v.Releases.Get(st.Stable.Release)
+		d.StableServices = stable.Value.Names()
+		for _, chart := range stable.Value.Stack.Charts {
+			d.StableReleases = append(d.StableReleases, chart.Release)
+		}
+	}
 }
 
 // addRelease adds the names that tie a release to its data.

@@ -45,3 +45,11 @@ func (p *planner) isUpdatedByRestore(stack string) bool {
 		return e.Value.Stack == stack && e.Value.Phase == Swapping && HasStagedValues(p.v, e.Value.ID)
 	})
 }
+
+// HasAppliedSpec reports whether the part's service would start with the spec of the applied release. Others may wait
+// for a hook that needs it.
+func (p Part) HasAppliedSpec(v *state.View, stack string) bool {
+	_, rel := applied(v, stack)
+	svc, _ := v.Services.Get(state.ServiceKey(stack, p.Service))
+	return svc.Value.Target == rel.Services[p.Service]
+}

@@ -147,8 +147,8 @@ func (p *planner) recordRollback(op *Operation) (item state.Item) {
 	return append(item, state.Put(op.Stack, e.Version, e.Value))
 }
 
-// IsRetargeted reports whether every service would start with the spec of the applied release.
-func IsRetargeted(v *state.View, stack string) bool {
+// isRetargeted reports whether every service would start with the spec of the applied release.
+func isRetargeted(v *state.View, stack string) bool {
 	_, rel := applied(v, stack)
 	for name, want := range rel.Services {
 		svc, _ := v.Services.Get(state.ServiceKey(stack, name))
@@ -164,7 +164,7 @@ func IsRetargeted(v *state.View, stack string) bool {
 // Otherwise the next update would skip its migration.
 func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 	for key, e := range v.Services.Below(stack + "/") {
-		if svc := e.Value; svc.Instead != "" {
+		if svc := e.Value; svc.Instead != "" && !reconcile.IsSpared(v, &svc) {
 			svc.Restart++
 			svc.Instead, svc.Step, svc.Started, svc.Failed = "", state.StepUpdating, now, nil
 			item = append(item, state.Put(key, e.Version, svc))

@@ -175,7 +175,7 @@ func (p *planner) isPhaseComplete(op *Operation, position int) bool {
 	case Reverting:
 		return len(op.pending(p.v)) == 0 && !op.isBeingRecovered(p.v)
 	case RollingBack:
-		return op.IsRolledBack(p.v) && (IsRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
+		return op.IsRolledBack(p.v) && (isRetargeted(p.v, op.Stack) || p.hasPassed(op.Since.Add(startTimeout)))
 	case Starting:
 		starting, _ := unreadyServices(p.v, op)
 		return len(starting) == 0 || p.hasPassed(op.Since.Add(startTimeout))

@@ -3,6 +3,7 @@ package downloads
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -18,13 +19,17 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"go.yaml.in/yaml/v4"
 	"oras.land/oras-go/v2/content"
+	"oras.land/oras-go/v2/errdef"
 	"oras.land/oras-go/v2/registry/remote"
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/gitopsd/gitopsd/sync/render"
 )
 
-const chartMediaType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+const (
+	chartMediaType = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
+	indexFile      = "/index.yaml"
+)
 
 func isOCI(address string) bool { return strings.HasPrefix(address, "oci://") }
 
@@ -50,7 +55,7 @@ func selectVersion(versions []string, want string) (int, error) {
 
 // fetchIndexed downloads a chart from an HTTP repository.
 func (c Cache) fetchIndexed(ctx context.Context, r render.Remote) (got render.Download, err error) {
-	base, err := url.Parse(strings.TrimSuffix(r.URL, "/") + "/index.yaml")
+	base, err := url.Parse(strings.TrimSuffix(r.URL, "/") + indexFile)
 	if err != nil || r.Name == "" {
 		return got, errors.New("use an oci:// reference, or an https:// repository with the chart's name")
 	}
@@ -88,7 +93,7 @@ func (c Cache) fetchIndexed(ctx context.Context, r render.Remote) (got render.Do
 		return got, err
 	}
 	got.Digest = digestOf(data)
-	if err = verify(got.Digest, r.Digest, "the pinned one"); err == nil && entries[i].Digest != "" {
+	if err = verify(got.Digest, r.Digest, "the pinned one"); err == nil && r.Digest == "" && entries[i].Digest != "" {
 		err = verify(got.Digest, "sha256:"+strings.TrimPrefix(entries[i].Digest, "sha256:"), "that in the index")
 	}
 	if err == nil {
@@ -103,9 +108,19 @@ type indexEntry struct {
 	URLs    []string `yaml:"urls"`
 }
 
+var errNoChart = errors.New("the repository has no such chart")
+
 // parseIndex returns the versions of one chart. Of an index as Helm writes it, only that chart's lines are parsed,
 // because a large one would need a gigabyte.
 func parseIndex(data []byte, name string) ([]indexEntry, error) {
+	var asJSON struct{ Entries map[string]json.RawMessage }
+	if json.Unmarshal(data, &asJSON) == nil { // from `helm repo index --json`
+		var entries []indexEntry
+		if json.Unmarshal(asJSON.Entries[name], &entries) != nil || len(entries) == 0 {
+			return nil, errNoChart
+		}
+		return entries, nil
+	}
 	if _, rest, found := bytes.Cut(data, []byte("\n  "+name+":\n")); found {
 		data = []byte("entries:\n  " + name + ":\n")
 		for line := range bytes.Lines(rest) {
@@ -119,11 +134,14 @@ func parseIndex(data []byte, name string) ([]indexEntry, error) {
 	var index struct {
 		Entries map[string][]indexEntry `yaml:"entries"`
 	}
-	if len(data) <= maxParsed && yaml.Unmarshal(data, &index) != nil {
+	if len(data) > maxParsed {
+		return nil, fmt.Errorf("%w, or its index is too large for the unusual layout that it has", errNoChart)
+	}
+	if yaml.Unmarshal(data, &index) != nil {
 		return nil, errors.New("index.yaml is not the index of a chart repository")
 	}
 	if len(index.Entries[name]) == 0 {
-		return nil, errors.New("the repository has no such chart")
+		return nil, errNoChart
 	}
 	return index.Entries[name], nil
 }
@@ -140,21 +158,7 @@ func (c Cache) fetchOCI(ctx context.Context, r render.Remote) (got render.Downlo
 		client.Credential = auth.StaticCredential(host, auth.Credential{Username: user, Password: password})
 	}
 	repository.Client, repository.PlainHTTP = client, c.isPlain(host)
-	reference := strings.ReplaceAll(r.Version, "+", "_")
-	if r.Digest != "" {
-		reference = r.Digest
-	} else if strings.ContainsAny(reference, "*^~<>= |") || strings.HasSuffix(reference, ".x") {
-		var tags []string
-		if err := repository.Tags(ctx, "", func(page []string) error { tags = append(tags, page...); return ctx.Err() }); err != nil {
-			return got, err
-		}
-		i, err := selectVersion(tags, r.Version)
-		if err != nil {
-			return got, err
-		}
-		reference = tags[i]
-	}
-	descriptor, err := repository.Resolve(ctx, reference)
+	descriptor, err := resolveVersion(ctx, repository, r)
 	if err != nil {
 		return got, err
 	}
@@ -180,6 +184,26 @@ func (c Cache) fetchOCI(ctx context.Context, r render.Remote) (got render.Downlo
 	got.Digest = descriptor.Digest.String()
 	got.Files, err = unpackChart(data)
 	return got, err
+}
+
+// resolveVersion returns the manifest of a digest or tag, or else of the newest tag in a range such as 1.2 or 1.X.
+func resolveVersion(ctx context.Context, repository *remote.Repository, r render.Remote) (ocispec.Descriptor, error) {
+	found, err := repository.Resolve(ctx, cmp.Or(r.Digest, strings.ReplaceAll(r.Version, "+", "_")))
+	_, notExact := semver.StrictNewVersion(r.Version)
+	_, notRange := semver.NewConstraint(r.Version)
+	isMissing := errors.Is(err, errdef.ErrNotFound) || errors.Is(err, errdef.ErrInvalidReference)
+	if !isMissing || r.Digest != "" || notExact == nil || notRange != nil {
+		return found, err
+	}
+	var tags []string
+	if err := repository.Tags(ctx, "", func(page []string) error { tags = append(tags, page...); return ctx.Err() }); err != nil {
+		return found, err
+	}
+	i, err := selectVersion(tags, r.Version)
+	if err != nil {
+		return found, err
+	}
+	return repository.Resolve(ctx, tags[i])
 }
 
 // unpackChart returns the files of a chart's archive, without its top directory.

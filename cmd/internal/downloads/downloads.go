@@ -39,6 +39,8 @@ type Cache struct {
 	Dir string
 	// PlainHTTP lists the hosts, as host:port, that are contacted without TLS. Loopback addresses always are.
 	PlainHTTP []string
+	// CertDirs may have a subdirectory with the certificates of each host, as for Docker.
+	CertDirs []string
 }
 
 var digestPattern = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|[0-9a-f]{40}|[0-9a-f]{64})?$`)
@@ -48,8 +50,10 @@ func (c Cache) Fetch(ctx context.Context, r render.Remote) (got render.Download,
 	if !digestPattern.MatchString(r.Digest) {
 		return got, fmt.Errorf("invalid digest %.80q; use sha256:HEX, or a full commit", r.Digest)
 	}
-	if got, err = c.load(r, r.Digest); err == nil {
-		return got, nil
+	for _, isPartial := range []bool{false, true} {
+		if got, err = c.load(c.path(r, r.Digest, isPartial)); err == nil {
+			return got, nil
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -77,19 +81,23 @@ func (c Cache) Fetch(ctx context.Context, r render.Remote) (got render.Download,
 }
 
 // path names the cached copy. It includes the source, so that knowing a digest gives no access to a private chart.
-func (c Cache) path(r render.Remote, digest string) string {
-	return filepath.Join(c.Dir, manifest.Hash([]any{r.Source, r.Kind, r.URL, r.Name, digest}))
+func (c Cache) path(r render.Remote, digest string, isPartial bool) string {
+	key := []any{r.Source, r.Kind, r.URL, r.Name, digest}
+	if isPartial {
+		key = append(key, r.Paths)
+	}
+	return filepath.Join(c.Dir, manifest.Hash(key))
 }
 
-func (c Cache) load(r render.Remote, digest string) (got render.Download, err error) {
-	data, err := os.ReadFile(c.path(r, digest))
+func (c Cache) load(file string) (got render.Download, err error) {
+	data, err := os.ReadFile(file)
 	if err != nil {
 		return got, err
 	}
 	if sum := sha256.Sum256(data[min(len(data), sha256.Size):]); !bytes.HasPrefix(data, sum[:]) {
 		return got, errors.New("the cached copy is damaged")
 	}
-	_ = os.Chtimes(c.path(r, digest), time.Time{}, time.Now()) // it is then kept longer
+	_ = os.Chtimes(file, time.Time{}, time.Now()) // it is then kept longer
 	err = gob.NewDecoder(bytes.NewReader(data[sha256.Size:])).Decode(&got)
 	return got, err
 }
@@ -106,7 +114,7 @@ func (c Cache) store(r render.Remote, got render.Download) error {
 		}
 	}
 	sum := sha256.Sum256(data.Bytes())
-	return maybe.WriteFile(c.path(r, got.Digest), append(sum[:], data.Bytes()...), 0o600)
+	return maybe.WriteFile(c.path(r, got.Digest, got.IsPartial), append(sum[:], data.Bytes()...), 0o600)
 }
 
 func digestOf(data []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(data)) }

@@ -104,4 +104,18 @@ func TestGit(t *testing.T) {
 	if got, err = (Cache{Dir: t.TempDir()}).Fetch(t.Context(), remote); err != nil || string(got.Files["deploy/a.yaml"]) != "1" {
 		t.Errorf("another node does not get the pinned commit: %q, %v", got.Files, err)
 	}
+
+	pictures := repo.Files{}
+	for i := range 40 {
+		pictures[fmt.Sprintf("docs/%d.png", i)] = strings.Repeat("x", 900<<10)
+	}
+	remote.Digest, remote.Paths = r.Commit("pictures", pictures), []string{"deploy"}
+	cache := Cache{Dir: t.TempDir()}
+	if got, err = cache.Fetch(t.Context(), remote); err != nil || len(got.Files) != 1 {
+		t.Errorf("a small base in a large repository has %d files: %v", len(got.Files), err)
+	}
+	remote.Paths = []string{"docs"}
+	if got, _ = cache.Fetch(t.Context(), remote); got.Files["deploy/a.yaml"] != nil {
+		t.Error("another base gets the cached files of the first")
+	}
 }

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"os"
+	"path"
 	"regexp"
 	"strings"
 
@@ -52,18 +52,19 @@ func (c Cache) visitCommit(ctx context.Context, r render.Remote, maxFile int64, 
 
 // fetchGit downloads the files of a commit. Files over 1 MiB and links are left out.
 func (c Cache) fetchGit(ctx context.Context, r render.Remote) (got render.Download, err error) {
-	var set fileSet
 	err = c.visitCommit(ctx, r, 1<<20, func(co *git.Checkout) error {
-		got.Digest = co.Commit
-		tree := os.DirFS(co.Dir)
-		return fs.WalkDir(tree, ".", func(name string, e fs.DirEntry, err error) error {
-			if err != nil || !e.Type().IsRegular() {
-				return err
+		set := newSelection(os.DirFS(co.Dir))
+		err := set.addAll(".")
+		if got.IsPartial = err != nil && len(r.Paths) > 0; got.IsPartial {
+			set = newSelection(set.tree)
+			for _, name := range r.Paths {
+				if err = set.addPath(path.Clean(name)); err != nil {
+					break
+				}
 			}
-			data, err := fs.ReadFile(tree, name)
-			return set.add(name, int64(len(data)), func() ([]byte, error) { return data, err })
-		})
+		}
+		got.Digest, got.Files = co.Commit, set.files
+		return err
 	})
-	got.Files = set.files
 	return got, err
 }

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -39,13 +40,21 @@ func (c Cache) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.URL.Scheme != "https" && !c.isPlain(req.URL.Host) {
 		return nil, errors.New("the URL must use https, unless gitopsd has the host under --plain-http")
 	}
-	return transport.RoundTrip(req)
+	own, err := c.transportFor(req.URL.Host)
+	if err != nil {
+		return nil, err
+	}
+	return own.RoundTrip(req)
 }
 
 func (c Cache) get(ctx context.Context, r render.Remote, address string, limit int64) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, errors.New("invalid URL")
+	}
+	if r.Kind == render.RemoteArtifact || r.Kind == render.RemoteChart && !strings.HasSuffix(req.URL.Path, indexFile) {
+		// Some servers label an archive as gzip-encoded, which the transport would undo before it is hashed.
+		req.Header.Set("Accept-Encoding", "identity")
 	}
 	if r.Login != nil && r.Kind == render.RemoteChart {
 		if user, password := r.Login(req.URL.Host); password != "" {

@@ -13,7 +13,7 @@ func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle
 	b = keepUnfetchedFiles(v, b)
 	b = deferLateKeys(v, b)
 	b = keepOlderKeysDormant(v, b)
-	return keepDefaultPorts(v, b, format)
+	return deferNames(v, keepDefaultPorts(v, b, format), format)
 }
 
 // Deployed is what the cluster has of a stack.

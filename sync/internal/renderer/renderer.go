@@ -94,6 +94,7 @@ type HelmRequest struct {
 	Values             []string    // YAML; later ones win
 	Flux               *FluxValues `json:",omitempty"` // merged last
 	Release, Namespace string
+	IsUpgrade          bool              `json:",omitempty"`
 	State              json.RawMessage   `json:",omitempty"`
 	Sealed             map[string]string // values by token; empty if unknown
 
@@ -107,14 +108,15 @@ type HelmRequest struct {
 type Response struct {
 	Path string
 
-	Error     string
-	Outputs   map[string]string // YAML by template
-	State     json.RawMessage
-	Generated []string
-	Chart     string // its name
-	Secrets   map[string]manifest.GeneratedSecret
-	Used      []string // the names of Reset and Set that the release has
-	Deciding  []string // the tokens whose real values cause Error
+	Error        string
+	Outputs      map[string]string // YAML by template
+	State        json.RawMessage
+	Generated    []string
+	Chart        string // its name
+	ChartVersion string
+	Secrets      map[string]manifest.GeneratedSecret
+	Used         []string // the names of Reset and Set that the release has
+	Deciding     []string // the tokens whose real values cause Error
 
 	Substituted []Substituted
 	Derived     map[string]DerivedValue // by token

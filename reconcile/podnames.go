@@ -1,0 +1,41 @@
+package reconcile
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file gives a status the names that the files of a Kubernetes workload use.
+
+// podName returns the name of a task's pod, or "" if it is none.
+func podName(spec *manifest.Service, t *state.Task) string {
+	if !strings.Contains(spec.Hostname, "{{.Pod.") {
+		return ""
+	}
+	return strings.NewReplacer("{{.Pod.Ordinal}}", strconv.Itoa(t.Slot-1), "{{.Pod.Generation}}", strconv.Itoa(t.Gen)).
+		Replace(spec.Hostname)
+}
+
+// podContainers returns the containers of a service by their names in its pod, or nil if it is none.
+func podContainers(v *state.View, stack *state.Stack, spec *manifest.Service) map[string]string {
+	main := ""
+	if stack.Applied != nil && spec.Main().ScratchVolumes {
+		if release := v.Releases.Ref(stack.Applied.Release); release != nil {
+			main = release.Value.Stack.MainContainers[spec.Name]
+		}
+	}
+	if main == "" && !strings.Contains(spec.Hostname, "{{.Pod.") {
+		return nil
+	}
+	out := map[string]string{}
+	for i := range spec.Containers[1:] {
+		name := spec.Containers[i+1].Name
+		out[strings.TrimPrefix(name, spec.Name+"-")] = name
+	}
+	out[cmp.Or(main, spec.Name)] = spec.Main().Name // an earlier release has not recorded its name
+	return out
+}
