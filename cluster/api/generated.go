@@ -24,7 +24,7 @@ var (
 		"Save or restore the generated values that belong to a snapshot")
 )
 
-// Reasons of concerns about generated values.
+// ReasonGeneratedExpiry is the reason of the concern about a generated certificate near its end.
 const ReasonGeneratedExpiry = "generated.certificate-expiring"
 
 // The states of a [GeneratedValue].

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
@@ -59,7 +60,7 @@ func appliedSecret(v *state.View, name string) (state.Entry[state.Secret], bool)
 
 func (is *issuer) openUserSecret(v *state.View, name string) ([]byte, error) {
 	e, ok := appliedSecret(v, name)
-	if !ok || name[0] == '.' {
+	if !ok || name[0] == '.' && !strings.HasPrefix(name, manifest.SealedPrefix) { // a stack can name only its own of those
 		return nil, fmt.Errorf("secret %s has no value; set it with `gitopsctl secret set %[1]s`", name)
 	}
 	return is.Secrets.Open(e.Value)

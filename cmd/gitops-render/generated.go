@@ -217,7 +217,8 @@ func (s *stableValues) reset(req *helmRequest, secret, key string) error {
 			delete(next.state.Results, call)
 		}
 		outputs, err := settle(req, next)
-		return next, next.secretData(outputs), err
+		data := next.secretData(outputs)
+		return next, data, err
 	}
 	base, before, err := render(s)
 	if err != nil {

@@ -23,7 +23,7 @@ func cutLast(fields []string) (within int, _ error) {
 		fields[4] = weekday
 		return 7, nil
 	case hasDay, hasWeekday:
-		return 0, errors.New("L must be alone in the day field, or follow one weekday as in 5L, and the other of the two must be *")
+		return 0, errors.New("the letter L must be alone in the day field, or follow one weekday as in 5L, and the other of the two must be *")
 	}
 	return 0, nil
 }

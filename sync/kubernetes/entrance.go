@@ -23,7 +23,7 @@ type entrance struct {
 }
 
 var (
-	privateName = regexp.MustCompile(`(?i)intern(al|e\b)|intranet|private|tailscale|tailnet|wireguard|netbird|vpn|admin|` +
+	privateName = regexp.MustCompile(`(?i)intern(al|e\b)|intranet|private|no[nt]?-?public|tailscale|tailnet|wireguard|netbird|vpn|admin|` +
 		`\b(lan|local|int|wg|office|home|mgmt)\b`)
 	publicName     = regexp.MustCompile(`(?i)extern|public|internet`)
 	controllerName = regexp.MustCompile(`^(ingress-)?(nginx|traefik|haproxy|contour|caddy|cilium|istio|kong|apisix|envoy|` +
@@ -36,15 +36,26 @@ func isPublic(name string) bool {
 }
 
 // ingressEntrances returns the entrances of an Ingress.
-func ingressEntrances(o *object) (out []entrance) {
+func (c *converter) ingressEntrances(o *object) (out []entrance) {
 	class := o.top().get("spec.ingressClassName")
 	if class.str() == "" {
 		class = o.annotation("kubernetes.io/ingress.class")
+	}
+	for _, other := range c.objects {
+		isDefault := other.kind == "IngressClass" && other.annotation("ingressclass.kubernetes.io/is-default-class").isTrue()
+		if class.str() == "" && isDefault {
+			class = other.top().get("metadata.name")
+		}
 	}
 	scheme, points := o.annotation("alb.ingress.kubernetes.io/scheme"), o.annotation(traefikEntryPoints)
 	e := entrance{class.str(), class, class.str() == "" || controllerName.MatchString(class.str()) || isPublic(class.str())}
 	if scheme.exists() {
 		e = entrance{scheme.str(), scheme, isPublic(scheme.str())}
+	}
+	for _, name := range o.top().get("metadata.annotations").keys() {
+		if n := o.annotation(name); e.isPublic && controllerAnnotation.MatchString(name) && isPrivateSwitch(name, n.str()) {
+			e = entrance{name: "private", at: n}
+		}
 	}
 	for name := range strings.FieldsFuncSeq(points.str(), func(r rune) bool { return r == ',' || r == ' ' }) {
 		if !e.isPublic || isPublic(name) || slices.Contains([]string{"web", "websecure", "http", "https"}, name) {
@@ -77,22 +88,41 @@ func gatewayEntrances(parents node) (out []entrance) {
 }
 
 var (
-	addressAnnotation = regexp.MustCompile(`(?i)loadBalancerIPs?$|cilium[./].*ips$|address-pool$`)
-	schemeAnnotation  = regexp.MustCompile(`(?i)load-?balancer|address-pool$`)
+	addressAnnotation  = regexp.MustCompile(`(?i)loadBalancerIPs?$|cilium[./].*ips$|address-pool$`)
+	balancerAnnotation = regexp.MustCompile(`(?i)load-?balancer|address-pool$|^service\.(beta\.)?kubernetes\.io/`)
+	// limitAnnotation matches the ways in which clouds limit the clients of a load balancer.
+	limitAnnotation = regexp.MustCompile(`(?i)source-ranges|allowed-|(allow|white|deny|black)-?list|\bacl\b|firewall|security-groups?$`)
+	privateSwitch   = regexp.MustCompile(`(?i)/.*(internal|private|disable-public)`)
 )
+
+const (
+	sourceRangesAnnotation = "service.beta.kubernetes.io/load-balancer-source-ranges"
+	awsAnnotation          = "service.beta.kubernetes.io/aws-load-balancer-"
+)
+
+// isPrivateSwitch reports whether an annotation turns on something whose name says private.
+func isPrivateSwitch(name, value string) bool {
+	return privateSwitch.MatchString(name) && value != "false"
+}
 
 // serviceEntrance returns the entrance of a Service that publishes its ports.
 func serviceEntrance(o *object) entrance {
 	e := entrance{"Service/" + o.name, o.top().get("spec.type"), true}
-	if class := o.top().get("spec.loadBalancerClass"); privateName.MatchString(class.str()) {
+	class, controller := o.top().get("spec.loadBalancerClass"), o.annotation(awsAnnotation+"type")
+	isInternalByDefault := !o.annotation(awsAnnotation + "scheme").exists() // for AWS's own controller
+	if privateName.MatchString(class.str()) || isInternalByDefault && class.str() == "service.k8s.aws/nlb" {
 		e.at, e.isPublic = class, false
+	} else if isInternalByDefault && (controller.str() == "external" || controller.str() == "nlb-ip") {
+		e.at, e.isPublic = controller, false
 	}
 	for _, name := range o.top().get("metadata.annotations").keys() {
 		n := o.annotation(name)
-		isInternal := strings.Contains(name, "internal") && n.str() != "false" || privateName.MatchString(n.str())
-		if schemeAnnotation.MatchString(name) && isInternal && !strings.Contains(name, "hostname") {
+		mayLimit := isPrivateSwitch(name, n.str()) || privateName.MatchString(n.str()) || limitAnnotation.MatchString(name)
+		switch {
+		case name == sourceRangesAnnotation || strings.Contains(name, "hostname"):
+		case balancerAnnotation.MatchString(name) && mayLimit:
 			e.at, e.isPublic = n, false
-		} else if addressAnnotation.MatchString(name) {
+		case addressAnnotation.MatchString(name):
 			n.notice("%s", findPassive(passiveFields, "Service.spec.loadBalancerIP").reason)
 		}
 	}
@@ -180,7 +210,7 @@ func (c *converter) admit(entrances []entrance, what string) (out clients) {
 	return out
 }
 
-// guardedPort is a container port that is published for some clients only.
+// guardedPort is a container port that is published, with its clients.
 type guardedPort struct {
 	manifest.PortRange
 	clients
@@ -189,25 +219,35 @@ type guardedPort struct {
 
 // publishFor publishes a port of a Service for the clients of its entrance, if there are any.
 func (c *converter) publishFor(w *workload, p manifest.Port, e entrance) {
-	allowed := c.admit([]entrance{e}, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
-	if ranges := e.at.obj.top().get("spec.loadBalancerSourceRanges"); len(ranges.strings()) > 0 {
-		own, invalid := parseClients(ranges.strings())
-		if allowed = allowed.intersect(own); invalid != "" {
-			ranges.refuse("has %.80q; use a network such as 10.0.0.0/8", invalid)
-		}
+	o := e.at.obj
+	allowed, ranges := c.admit([]entrance{e}, fmt.Sprintf("%d/%s", p.Published, p.Proto())), o.top().get("spec.loadBalancerSourceRanges")
+	listed := ranges.strings()
+	if len(listed) == 0 {
+		ranges = o.annotation(sourceRangesAnnotation)
+		listed = strings.Fields(strings.ReplaceAll(ranges.str(), ",", " "))
 	}
-	if !allowed.isNobody() {
-		w.publish(p)
+	if own, invalid := parseClients(listed); invalid != "" {
+		ranges.refuse("has %.80q; use a network such as 10.0.0.0/8", invalid)
+	} else if len(listed) > 0 {
+		allowed = allowed.intersect(own)
 	}
-	if !allowed.isAll && !allowed.isNobody() {
-		port := manifest.PortRange{First: p.Target, Last: p.Target, Protocol: p.Proto()}
+	if allowed.isNobody() {
+		return
+	}
+	w.publish(p)
+	port := manifest.PortRange{First: p.Target, Last: p.Target, Protocol: p.Proto()}
+	switch i := slices.IndexFunc(w.guarded, func(g guardedPort) bool { return g.PortRange == port }); {
+	case i < 0:
 		w.guarded = append(w.guarded, guardedPort{port, allowed, e.at})
+	case !slices.Equal(slices.Sorted(slices.Values(w.guarded[i].texts())), slices.Sorted(slices.Values(allowed.texts()))):
+		o.top().refuse("leads to port %s of %s for other clients than %s, but a limit applies to that port as a whole; "+
+			"give both the same clients, or list one Service under skip: in gitops.yaml", port, w.obj, w.guarded[i].at.obj)
 	}
 }
 
 // guardPorts narrows a service's network policy, so that only the listed addresses reach its guarded ports.
 func (w *workload) guardPorts() {
-	if len(w.guarded) == 0 {
+	if w.guarded = slices.DeleteFunc(w.guarded, func(g guardedPort) bool { return g.isAll }); len(w.guarded) == 0 {
 		return
 	}
 	if w.NetworkMode != "" {

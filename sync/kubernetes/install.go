@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/render"
 )
 
 // This file tells the install of a Helm release from an upgrade.
@@ -53,7 +54,25 @@ func (l *loader) findUpgrades(stack *manifest.Stack) map[string]bool {
 			slices.ContainsFunc(l.rendered[chart.Release].Services, func(s string) bool { return slices.Contains(d.StableServices, s) })
 		isSameInstall := chart.Install != "" && chart.Install == d.Installs[chart.Release] &&
 			(was.Install == "" || was.Install == now.Install) // a client has no memory
-		out[chart.Release] = wasDeployed && !isSameInstall
+		out[chart.Release] = (wasDeployed || l.continuesOtherStack(chart.Release)) && !isSameInstall
 	}
 	return out
+}
+
+// continuesOtherStack reports whether a release has the chart and existing data of one in a stack that is no longer in
+// Git. An install hook would overwrite what the renamed stack has stored.
+func (l *loader) continuesOtherStack(release string) bool {
+	own := l.rendered[release] // the cache keeps the function below
+	found, _ := render.FromGenerated(l.in, func(s *manifest.GeneratedStore, stacks []string) bool {
+		for stack, memory := range s.Memories {
+			for _, r := range memory.Releases {
+				isShared := func(key string) bool { return s.Data[key] && slices.Contains(r.Data, key) }
+				if r.Chart == own.Chart && !slices.Contains(stacks, stack) && slices.ContainsFunc(own.Data, isShared) {
+					return true
+				}
+			}
+		}
+		return false
+	}) // recall has reported an error
+	return found
 }

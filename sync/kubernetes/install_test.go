@@ -105,3 +105,22 @@ func TestInstallAndUpgrade(t *testing.T) {
 		}
 	}
 }
+
+// A renamed stack has the data that its install hook has set up, unless another stack only shares the volume.
+func TestRenamedStackIsUpgraded(t *testing.T) {
+	files := func(names ...string) string {
+		text := "-- gitops.yaml --\nstacks:\n"
+		for _, name := range names {
+			text += "  - {name: " + name + ", path: chart, format: helm, namespace: prod, release: " + name + "}\n"
+		}
+		return text + vaultChart + "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: seed, annotations: {helm.sh/hook: post-install}},\n" +
+			" spec: {template: {spec: {containers: [{name: c, image: job}]}}}}\n"
+	}
+	for want, names := range [][]string{{"new"}, {"new", "old"}} {
+		k := newKeeper(t)
+		k.load(files("old"))
+		if k.load(files(names...)); len(k.bundle.Stacks) == 0 || k.bundle.Stacks[0].Service("seed").Replicas != want {
+			t.Errorf("with the stacks %v, the install hook does not have %d replicas: %s", names, want, problemsOf(k.bundle))
+		}
+	}
+}

@@ -83,7 +83,7 @@ type servedRoute struct {
 func (c *converter) readIngress(o *object) {
 	spec := o.top().get("spec")
 	base, rewrite := readAnnotations(o)
-	entrances := ingressEntrances(o)
+	entrances := c.ingressEntrances(o)
 	add := func(host string, path, backend node) {
 		r := maps.Clone(base)
 		r["host"] = cmp.Or(host, c.entry.Host)
@@ -204,7 +204,8 @@ func readAnnotations(o *object) (r route, rewrite node) {
 			r["allowFrom"] = strings.Fields(strings.ReplaceAll(n.str(), ",", " "))
 		case name == nginx+"affinity":
 			r["sticky"] = true
-		case name == traefikEntryPoints, name == "alb.ingress.kubernetes.io/scheme", !controllerAnnotation.MatchString(name):
+		case name == traefikEntryPoints, name == "alb.ingress.kubernetes.io/scheme", !controllerAnnotation.MatchString(name),
+			isPrivateSwitch(name, n.str()): // see ingressEntrances
 		case guardAnnotation.MatchString(name):
 			n.refuse("may restrict access, and is not supported; set the routes under services: in gitops.yaml, and " +
 				"list the Ingress under skip:")

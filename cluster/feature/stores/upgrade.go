@@ -23,7 +23,7 @@ func (s *service) upgradeLeases(ctx context.Context, leader control.State) error
 		return nil
 	}
 	for name := range definitions.All(v) { // sorted, and nobody else takes two
-		defer s.lock(name)()
+		defer s.lock(name)() //nolint:gocritic // all are held until the end
 	}
 	byStack := map[[2]string][]string{}
 	for key, e := range references.All(leader.View()) {
