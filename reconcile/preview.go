@@ -207,7 +207,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 		}
 	}
 	for i := range out {
-		if h := rel.Value.Stack.Hooks; h != nil && out[i].Service == h.OnFailure && out[i].Action != ActRemove {
+		if h := rel.Value.Stack.Hooks; h != nil && h.OnFailure != "" && out[i].Service == h.OnFailure && out[i].Action != ActRemove {
 			out[i].Reason.Message += "; it runs only if the revision fails"
 		}
 	}

@@ -66,7 +66,9 @@ var passiveFields = []passive{
 		"Flux.deletionPolicy Flux.commonMetadata Flux.chart.metadata Flux.chart.spec.interval " +
 		"Flux.chart.spec.reconcileStrategy Flux.layerSelector Flux.type Flux.provider Flux.ignore Flux.insecure",
 		needless, "configures Flux itself"},
-	{"Flux.dependsOn Flux.suspend", noticed, "has no effect; set it for the stack in gitops.yaml"},
+	{"Flux.dependsOn", noticed, "has no effect: a stack's workloads start together; to order them, make two stacks with dependsOn " +
+		"in gitops.yaml"},
+	{"Flux.suspend", noticed, "has no effect; set it for the stack in gitops.yaml"},
 	{"Flux.secretRef", noticed, "has no effect; store the login with `gitopsctl registry login`"},
 	{"Flux.verify Flux.chart.spec.verify", noticed, "has no effect; the chart is pinned by its digest, and no signature is checked"},
 	{"PodSpec.priorityClassName PodSpec.priority PodSpec.schedulerName", noticed,

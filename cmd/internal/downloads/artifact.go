@@ -34,7 +34,8 @@ func (c Cache) fetchArtifact(ctx context.Context, r render.Remote) (render.Downl
 	}
 	for _, want := range []string{r.Version, r.Digest} {
 		if got := checksumLike(want, data); got != want {
-			return render.Download{}, fmt.Errorf("the file has the checksum %s, not %s; correct the URL or the checksum", got, want)
+			return render.Download{}, fmt.Errorf("the file has the checksum %s, not %s; correct the URL or the checksum, "+
+				"or set this one if the file has changed since its first download", got, want)
 		}
 	}
 	a := newUnpacked()

@@ -26,6 +26,7 @@ var (
 	component    = regexp.MustCompile(`(?m)^kind: *["']?Component\b`)
 	listedPath   = regexp.MustCompile(`(?m)(?:^\s*- +|[\[,] *)["']?([\w./-]+)`)
 	namespaceKey = regexp.MustCompile(`(?m)^namespace: *["']?([a-z0-9-]+)`)
+	helmCharts   = regexp.MustCompile(`(?m)^helmCharts:`)
 	nomadJob     = regexp.MustCompile(`(?m)^job +"([^"]+)" *\{`)
 	taskFamily   = regexp.MustCompile(`"family" *: *"([^"]+)"`)
 	genericName  = regexp.MustCompile(`^(app|base|charts?|deploy(ments?)?|helm(-chart)?|k8s|kube(rnetes)?|kustomize|manifests|overlays)$`)
@@ -38,6 +39,7 @@ type directory struct {
 	isPart                                        bool     // of another's kustomization
 	jobs                                          []jobFile
 	namespace                                     string // of its kustomization
+	inflatesCharts                                bool   // its kustomization has helmCharts
 	objects                                       []*fluxObject
 }
 
@@ -88,7 +90,8 @@ func findDirectories(o compose.Options) (map[string]*directory, error) {
 			if m := namespaceKey.FindSubmatch(data); m != nil {
 				d.namespace = string(m[1])
 			}
-			d.hasOverlay, d.isPart = true, component.Match(data)
+			d.hasOverlay, d.isPart, d.inflatesCharts = true, component.Match(data), helmCharts.Match(data)
+			d.hasWorkload = d.hasWorkload || d.inflatesCharts
 			for _, m := range listedPath.FindAllSubmatch(data, -1) {
 				d.listed = append(d.listed, path.Join(path.Dir(name), string(m[1])))
 			}
@@ -136,7 +139,10 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 			formats[name] = "kubernetes"
 		}
 	}
-	maps.DeleteFunc(formats, func(name, _ string) bool { return dirs[name].isPart })
+	maps.DeleteFunc(formats, func(name, format string) bool {
+		owner, _, _ := strings.Cut("./"+name, "/charts/")
+		return dirs[name].isPart || format == "helm" && dirs[path.Clean(owner)].inflatesCharts
+	})
 	owners := map[string]int{}
 	for _, e := range composeStacks {
 		owners[stackName(e.Path, o.Source)]++

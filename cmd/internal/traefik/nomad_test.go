@@ -47,8 +47,10 @@ const taggedJob = `job "shop" {
 func TestNomadTags(t *testing.T) {
 	const shop = "shop.test:80 [traefik-review];"
 	for middleware, want := range map[string]string{
-		"lan@nomad":    shop + "admin.test:81 [traefik-review lan];lan",
-		"auth":         shop + "admin.test:81 [traefik-review auth];", // closed until the rule is defined
+		"lan@nomad": shop + "admin.test:81 [traefik-review lan];lan",
+		"auth":      shop + "admin.test:81 [traefik-review auth];", // closed until the rule is defined
+		`auth", "traefik.http.routers.admin.entrypoints=internal`: shop + "admin.test:81 [entrypoint-internal traefik-review auth];",
+
 		"geo":          shop,
 		"${meta.auth}": shop,
 	} {

@@ -236,10 +236,12 @@ func (p *proxy) defaultEntryPoints() []string {
 	return []string{"http"}
 }
 
+var privateEntryPoint = regexp.MustCompile(`(?i)intern(al|e\b)|intranet|private|tail(scale|net)|vpn|admin|\b(lan|local|wg)\b`)
+
 // isPublic reports whether an entry point is reached as the ingress is: on port 80 or 443 of all addresses.
 func (p *proxy) isPublic(entryPoint string) bool {
 	if p.static == nil {
-		return true // the route awaits a review anyway
+		return !privateEntryPoint.MatchString(entryPoint) // the route awaits a review anyway
 	}
 	address := p.static.get("entrypoints." + entryPoint + ".address").value
 	if entryPoint == "http" && len(p.static.below("entrypoints")) == 0 {
