@@ -27,8 +27,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cmd/internal/buildinfo"
-	"github.com/gitopsd/gitopsd/cmd/internal/reference"
-	"github.com/gitopsd/gitopsd/cmd/internal/usage"
 )
 
 // The exit codes that all commands share. What else a command returns is in its help.
@@ -176,25 +174,14 @@ func (c *cli) note(format string, args ...any) {
 	fmt.Fprintln(c.err, report.CleanText(fmt.Sprintf(format, args...)))
 }
 
-const (
-	groupLook    = "look"
-	groupCheck   = "check"
-	groupOperate = "operate"
-	groupTask    = "task"
-)
-
 func (c *cli) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "gitopsctl",
 		Short: "Inspect and control a gitopsd cluster",
-		Long: `gitopsctl shows what gitopsd runs, checks revisions before they are deployed, and controls
-rollouts and nodes. To change what runs, commit to Git.
+		Long: `gitopsctl shows and controls what gitopsd runs. To change what runs, commit to Git.
 
-If the result of a write is unknown, retry with --request-id and the ID from the error. It is
-applied only once.
-
-Exit codes: 0 success, 2 error, 130 interrupted, 143 terminated. Some commands define more; see
-their help.`,
+Run "gitopsctl COMMAND --help" for the flags and examples of a command.
+Exit codes: 0 success, 2 error, 130 interrupted, 143 terminated. Some commands define more.`,
 		Example: "  gitopsctl status\n" +
 			"  gitopsctl plan .\n" +
 			"  gitopsctl sync shop --wait",
@@ -226,138 +213,8 @@ their help.`,
 	f.BoolVar(&c.noColor, "no-color", false, "disable colors (env NO_COLOR)")
 	f.StringVar(&c.request, "request-id", "", "retry the write with this request `id`; it is applied only once")
 	_ = f.MarkHidden("request-id") // the error that it is for names it
-	root.AddGroup(&cobra.Group{ID: groupLook, Title: "Status Commands:"},
-		&cobra.Group{ID: groupCheck, Title: "Review Commands:"},
-		&cobra.Group{ID: groupOperate, Title: "Management Commands:"},
-		&cobra.Group{ID: groupTask, Title: "Debugging Commands:"})
-	for _, g := range []struct {
-		id   string
-		cmds []*cobra.Command
-	}{
-		{groupLook, []*cobra.Command{
-			c.statusCmd(),
-			c.uiCmd(),
-			c.diffCmd(),
-			c.rolloutCmd(),
-			c.historyCmd(),
-			c.getCmd(),
-			c.psCmd(),
-			c.usageCmd(),
-			c.recommendCmd(),
-			c.eventsCmd(),
-			c.auditCmd(),
-			c.explainCmd(),
-		}},
-		{groupCheck, []*cobra.Command{
-			c.planCmd(),
-			c.initCmd(),
-			c.validateCmd(),
-			c.renderCmd(),
-			c.scaleCmd(),
-			c.setCmd(),
-			c.policyCmd(),
-		}},
-		{groupOperate, []*cobra.Command{
-			c.syncCmd(),
-			c.approveCmd(),
-			c.suspendCmd(),
-			c.resumeCmd(),
-			c.promoteCmd(),
-			c.pauseCmd(),
-			c.abortCmd(),
-			c.retryCmd(),
-			c.rollbackCmd(),
-			c.unpinCmd(),
-			c.adoptCmd(),
-			c.stopCmd(),
-			c.startCmd(),
-			c.restartCmd(),
-			c.refreshCmd(),
-			c.networkCmd(),
-			c.ingressCmd(),
-			c.jobCmd(),
-			c.sourceCmd(),
-			c.secretCmd(),
-			c.varCmd(),
-			c.sopsCmd(),
-			c.registryCmd(),
-			c.buildCmd(),
-			c.imageCmd(),
-			c.volumeCmd(),
-			c.standbyCmd(),
-			c.failoverCmd(),
-			c.diskCmd(),
-			c.nodeCmd(),
-			c.tokenCmd(),
-			c.accessCmd(),
-			c.addressCmd(),
-			c.hookCmd(),
-			c.storeCmd(),
-			c.identityCmd(),
-			c.notifyCmd(),
-			c.rotateCmd(),
-			c.backupCmd(),
-		}},
-		{groupTask, []*cobra.Command{
-			c.logsCmd(),
-			c.execCmd(),
-			c.topCmd(),
-			c.cpCmd(),
-			c.portForwardCmd(),
-			c.inspectCmd(),
-		}},
-		{"", []*cobra.Command{c.contextCmd(), c.versionCmd(), c.completionCmd(), reference.ManCommand()}},
-	} {
-		for _, cmd := range g.cmds {
-			cmd.GroupID = g.id
-			root.AddCommand(cmd)
-		}
-	}
-	foldHelp(root)
-	addExamples(root)
-	usage.Tell(root)
+	c.addCommands(root)
 	return root
-}
-
-// helpWidth is how wide help is, in letters.
-const helpWidth = 96
-
-// foldHelp breaks the lines of all long helps. Indented lines, empty ones, and those that begin with exit codes or an option stand by themselves.
-func foldHelp(cmd *cobra.Command) {
-	var lines []string
-	for _, l := range strings.Split(cmd.Long, "\n") {
-		n := len(lines) - 1
-		apart := l == "" || strings.HasPrefix(l, " ") || strings.HasPrefix(l, "Exit codes") || strings.HasPrefix(l, "-")
-		if n < 0 || apart || lines[n] == "" || strings.HasPrefix(lines[n], " ") {
-			lines = append(lines, l)
-		} else {
-			lines[n] += " " + l
-		}
-	}
-	for i, l := range lines {
-		if !strings.HasPrefix(l, " ") {
-			lines[i] = report.Wrap(l, helpWidth)
-		}
-	}
-	cmd.Long = strings.Join(lines, "\n")
-	for _, sub := range cmd.Commands() {
-		foldHelp(sub)
-	}
-}
-
-// addExamples gives a command group the first example of each subcommand, and a plain list
-// command its two usual forms.
-func addExamples(cmd *cobra.Command) {
-	var lines []string
-	for _, sub := range cmd.Commands() {
-		addExamples(sub)
-		first, _, _ := strings.Cut(sub.Example, "\n")
-		lines = append(lines, first)
-	}
-	if cmd.Use == "ls" {
-		lines = []string{"  " + cmd.CommandPath(), "  " + cmd.CommandPath() + " -o json"}
-	}
-	cmd.Example = cmp.Or(cmd.Example, strings.Join(lines, "\n"))
 }
 
 // parent makes a command that only holds others.

@@ -33,6 +33,7 @@ directory is given.`,
 	root.AddCommand(runCmd(o, version), checkCmd(o), installCmd(o), uninstallCmd(o), importCmd(o),
 		stopTasksCmd(o), teardownCmd(o), recoverCmd(o), restoreCmd(o), completionCmd(), reference.ManCommand())
 	root.CompletionOptions.DisableDefaultCmd = true
+	groupAgentFlags(root)
 	usage.Tell(root)
 	return root
 }

@@ -45,7 +45,22 @@ func arguments(cmd *cobra.Command, args []string, err error) string {
 	return err.Error()
 }
 
+const adviceKey = "advice/"
+
+// Advise says what to do instead of subcommands that cmd lacks, by their names.
+func Advise(cmd *cobra.Command, advice map[string]string) {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	for name, text := range advice {
+		cmd.Annotations[adviceKey+name] = text
+	}
+}
+
 func unknownCommand(cmd *cobra.Command, name string) error {
+	if advice := cmd.Annotations[adviceKey+name]; advice != "" {
+		return fmt.Errorf("%s has no command %q\n  %s", cmd.CommandPath(), name, advice)
+	}
 	var known []string
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
@@ -58,6 +73,9 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 }
 
 func flagError(cmd *cobra.Command, err error) error {
+	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 { // such as `up -d`
+		return unknownCommand(cmd, args[0])
+	}
 	hint := ""
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
