@@ -35,10 +35,11 @@ their source without --yes first. Adopt projects that share a network in one com
 
 After a preview, adopt imports the images and ignored env files, and compares each container with
 the commit. Then it stops all containers, copies their volumes and relative data paths, and starts
-the stacks. If that fails or is interrupted, all projects run in Docker again. Their data is only read.
+the stacks. If that fails or is interrupted, all projects run in Docker again, with the data that
+the stacks have written meanwhile.
 
---undo returns projects to Docker, together with those that were adopted in the same command. After a
-successful adoption it copies the newer data back.
+--undo returns projects to Docker, together with those that were adopted in the same command, and
+copies the newer data back.
 
 --timeout limits each wait for the daemon (default 10m), not the copy.
 
@@ -57,7 +58,7 @@ Exit codes: 0 success, 2 error.`,
 	f.BoolVar(&o.All, "all", false, "adopt every running project that a source has a stack for")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the preview and change nothing")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not prompt for confirmation")
-	f.BoolVar(&o.Force, "force", false, "continue although the commit differs from what runs, or containers are cut off")
+	f.BoolVar(&o.Force, "force", false, "accept differences from the commit, lost files, and unhealthy or cut-off containers")
 	f.BoolVar(&o.undo, "undo", false, "return to Docker after an adoption that succeeded or was killed")
 	f.StringVar(&o.Stack, "stack", "", "`name` of the stack (default: the project's name)")
 	f.StringVar(&o.Source, "source", "", "`name` of the source that has the stack, if there are several")
@@ -97,6 +98,11 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 		return err
 	}
 	names := c.warnAboutAdoption(previews, skipped)
+	for _, p := range previews {
+		for i := 0; i < len(p.Risks) && (o.dryRun || !o.yes); i++ { // otherwise Run reports them next
+			c.note("warning: needs --force: %s", p.Risks[i])
+		}
+	}
 	if o.dryRun {
 		return nil
 	}
@@ -136,7 +142,7 @@ type surveys map[string][]compose.StackSurvey
 
 // project renders a project with the env files that Git ignores, or with all of them outside a work tree.
 func (cache surveys) project(ctx context.Context, dir string, files []string) (_ compose.StackSurvey, err error) {
-	opts := compose.Options{Readers: formats.Readers, Root: enclosingWorkTree(dir), Source: "adopt"}
+	opts := compose.Options{Readers: formats.Readers, Root: adopt.EnclosingWorkTree(dir), Source: "adopt"}
 	if opts.Root == "" {
 		opts.Root = dir
 		opts.Ignored, err = fs.Glob(os.DirFS(dir), "*.env*")
@@ -179,15 +185,6 @@ func (cache surveys) listedIn(ctx context.Context, opts compose.Options, dir str
 			return nil, nil
 		}
 	}
-}
-
-func enclosingWorkTree(dir string) string {
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, ".git")); err == nil {
-			return dir
-		}
-	}
-	return ""
 }
 
 func (c *cli) printAdoption(previews []adopt.Preview, isSingle bool) error {
@@ -235,6 +232,9 @@ func listAdoptionSteps(p adopt.Preview, step func(name string, objects ...string
 		default:
 			step("keep", name)
 		}
+	}
+	for _, l := range p.Leftovers {
+		step("leave behind", l.Container+": "+l.String())
 	}
 	step("publish", p.Ports...)
 	step("start", "stack "+p.Stack+" of source "+p.Source)

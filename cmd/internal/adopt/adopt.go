@@ -2,8 +2,8 @@
 //
 // Everything that can fail early happens while Docker still serves: the stacks are accepted but kept
 // stopped, and values and images are imported. The cutover then stops Docker's containers, copies
-// their data and starts the stacks. Docker's data is only read. A journal lets the cutover be undone,
-// even after this process was killed or has succeeded.
+// their data and starts the stacks. A journal lets the cutover be undone, even after this process was
+// killed or has succeeded. What the stacks have written by then is copied back, and no data is deleted.
 package adopt
 
 import (
@@ -153,7 +153,7 @@ func (a *Adoption) accept(summary string, differences []string) error {
 	return nil
 }
 
-// Run performs the previewed adoption. If it fails, all projects run in Docker again.
+// Run performs the previewed adoption. If it fails, all projects run in Docker again, with the newest data.
 func (a *Adoption) Run(ctx context.Context) error {
 	unlock, err := lockDir(a.journalDir())
 	if err != nil {
@@ -166,7 +166,7 @@ func (a *Adoption) Run(ctx context.Context) error {
 	}
 	if err == nil {
 		j.Time = time.Now()
-		err = a.writeJournal(j)
+		err = a.writeJournal(j, unfinishedSuffix)
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nDocker's %s not stopped", err, a.wording("project was", "projects were"))

@@ -18,18 +18,19 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// partialSuffix marks a copy until all copies are complete.
-const partialSuffix = ".adopting"
-
 // recoveryTime is how long a stalled stack may keep retrying. Many programs crash until their
 // database is up.
 const recoveryTime = time.Minute
 
 func (a *Adoption) cutOver(ctx context.Context, j *journal) error {
 	err := a.stopAndCopy(ctx, j)
+	if err == nil {
+		a.disableRestarts(ctx, j)
+		j.Started = time.Now()
+		err = a.writeJournal(j, unfinishedSuffix)
+	}
 	mayRun := err == nil
 	if mayRun {
-		a.disableRestarts(ctx, j)
 		err = a.start(ctx)
 	}
 	ctx = context.WithoutCancel(ctx)
@@ -37,7 +38,13 @@ func (a *Adoption) cutOver(ctx context.Context, j *journal) error {
 		return a.markFinished(j)
 	}
 	a.Logf("adoption failed; returning to Docker")
-	if undoErr := a.undo(ctx, j, mayRun); undoErr != nil {
+	var undoErr error
+	if mayRun {
+		undoErr = a.returnAfterFailure(ctx, j)
+	} else {
+		undoErr = a.undo(ctx, j, false)
+	}
+	if undoErr != nil {
 		return fmt.Errorf("%w\nReturning to Docker also failed: %w\nFix that and run `gitopsctl adopt %s --undo`",
 			err, undoErr, j.Stacks[0])
 	}
@@ -73,7 +80,7 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 	}
 	for _, t := range j.Copies {
 		a.Logf("copying %s to %s", t.From, t.To)
-		if err := copyTree(ctx, t.From, t.To+partialSuffix); err != nil {
+		if err := copyTree(ctx, t.From, t.partial()); err != nil {
 			return err
 		}
 	}
@@ -81,7 +88,7 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 		return err
 	}
 	for _, t := range j.Copies {
-		if err := moveDurably(t.To+partialSuffix, t.To); err != nil {
+		if err := moveDurably(t.partial(), t.To); err != nil {
 			return err
 		}
 	}

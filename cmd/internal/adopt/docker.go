@@ -65,9 +65,12 @@ func inspect[T any](ctx context.Context, d docker, kind string, names ...string)
 // container holds the fields of `docker inspect` that adoption needs.
 type container struct {
 	ID, Name, Image string
+	Created         time.Time
 	State           struct {
-		Running   bool
-		StartedAt time.Time
+		Running, Restarting bool
+		Pid                 int
+		Health              struct{ Status string }
+		StartedAt           time.Time
 	}
 	Config     config
 	HostConfig struct {

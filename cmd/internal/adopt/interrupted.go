@@ -6,41 +6,22 @@ import (
 	"os"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file handles an adoption that was killed after it had started stacks. They run on, and take writes.
 
-// deployedStacks returns the stacks of a journal that have been Deployed, and reports whether all of them run.
-func (a *Adoption) deployedStacks(ctx context.Context, j *journal) (deployed []string, isComplete bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	running := 0
-	for _, stack := range j.Stacks {
-		status, err := a.Client.Status(ctx, stack)
-		if err != nil && api.KindOf(err) != api.NotFound {
-			return nil, false, err
-		}
-		for _, s := range status.Stacks {
-			if s.Outcome.Kind == state.Deployed {
-				deployed = append(deployed, stack)
-				if s.Health != reconcile.Suspended {
-					running++
-				}
-			}
-		}
-	}
-	return deployed, running == len(j.Stacks), nil
-}
+func isDeployed(s reconcile.StackStatus) bool { return s.Outcome.Kind == state.Deployed }
 
 // finishInterrupted records each killed adoption as finished if all its stacks were deployed. The caller holds the lock.
 func (a *Adoption) finishInterrupted(ctx context.Context) error {
 	unfinished, err := a.findJournals(unfinishedSuffix)
 	for _, j := range unfinished {
-		_, isComplete, err := a.deployedStacks(ctx, j)
-		if err == nil && isComplete && len(j.Restart) > 0 { // older journals lack what the way back needs
+		running, err := a.filterStacks(ctx, j.Stacks, func(s reconcile.StackStatus) bool {
+			return isDeployed(s) && s.Health != reconcile.Suspended
+		})
+		if len(running) == len(j.Stacks) && !j.Returned && len(j.Restart) > 0 { // older journals lack the way back
 			a.Logf("the interrupted adoption of %s has succeeded", strings.Join(j.Stacks, ", "))
 			err = a.markFinished(j)
 		}
@@ -56,12 +37,30 @@ func (a *Adoption) markFinished(j *journal) error {
 	return cmp.Or(os.RemoveAll(finished), moveDurably(a.journalPath(j, unfinishedSuffix), finished))
 }
 
-// undoInterrupted returns to Docker's own data. It asks first if that leaves the writes of a deployed stack behind.
+// undoInterrupted copies the data of started stacks back. If Docker has run since, or the journal does not tell,
+// Docker keeps its own data, and the user is asked first.
 func (a *Adoption) undoInterrupted(ctx context.Context, j *journal, confirm func(string) error) error {
-	deployed, _, err := a.deployedStacks(ctx, j)
-	if err == nil && len(deployed) > 0 {
-		err = confirm("Docker continues with its data from before the cutover; what " + strings.Join(deployed, ", ") +
-			" wrote since then is set aside in NAME.failed-TIME")
+	writers, restarted, err := j.Stacks, "", error(nil)
+	switch {
+	case j.Returned:
+		writers = nil
+	case j.Started.IsZero():
+		writers, err = a.filterStacks(ctx, j.Stacks, isDeployed)
+	default:
+		if restarted, err = a.findRestarted(ctx, j); err == nil && restarted == "" {
+			return a.returnStarted(ctx, j, func(back []transfer) error {
+				if err := a.checkWayBack(ctx, j, back); err != nil {
+					return err
+				}
+				return a.confirmReturn(j, back, confirm)
+			})
+		} else if err == nil {
+			a.Logf("warning: container %s has run since the cutover, so its data is not replaced", restarted)
+		}
+	}
+	if err == nil && len(writers) > 0 {
+		err = confirm("Docker continues with its own data; what " + strings.Join(writers, ", ") +
+			" wrote since the cutover is set aside in NAME.failed-TIME")
 	}
 	if err != nil {
 		return err

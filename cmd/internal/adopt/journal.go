@@ -34,6 +34,10 @@ type journal struct {
 	Restart  map[string]string `json:"restart,omitempty"`  // policy by container
 	Shapes   map[string]shape  `json:"shapes,omitempty"`   // by stack
 
+	// From Started until Returned, the stacks have the newest data. Earlier versions stored neither.
+	Started  time.Time `json:"started,omitzero"`
+	Returned bool      `json:"returned,omitempty"`
+
 	outcome string // labels the copies that an undo leaves behind
 }
 
@@ -41,6 +45,7 @@ type journal struct {
 type shape struct {
 	Images map[string]string `json:"images"` // by service
 	Paths  []string          `json:"paths"`
+	Copies []string          `json:"copies,omitempty"` // the destinations, also of anonymous volumes
 }
 
 func shapeOf(layout api.Layout) shape {
@@ -62,8 +67,8 @@ func (a *Adoption) journalPath(j *journal, suffix string) string {
 	return filepath.Join(a.journalDir(), j.Stacks[0]+suffix)
 }
 
-func (a *Adoption) writeJournal(j *journal) error {
-	return writeDurably(a.journalPath(j, unfinishedSuffix), manifest.Canonical(j))
+func (a *Adoption) writeJournal(j *journal, suffix string) error {
+	return writeDurably(a.journalPath(j, suffix), manifest.Canonical(j))
 }
 
 // findJournals returns the journals that involve the selected projects, newest first.

@@ -237,11 +237,12 @@ func (p *plan) compareWithCommit(source, committed string) error {
 	if err != nil {
 		return err
 	}
+	p.checkDeletedFiles(source, committed)
 	return filepath.WalkDir(source, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		isSeparate := name != source && (entry.Name() == ".git" || p.project.mounts(name))
+		isSeparate := name != source && (entry.Name() == ".git" || entry.Name() == asideDir || p.project.mounts(name))
 		if isSeparate && entry.IsDir() {
 			return fs.SkipDir
 		}
@@ -250,6 +251,18 @@ func (p *plan) compareWithCommit(source, committed string) error {
 		}
 		p.differ("%s is not in the commit, or differs from it; commit it, or list the mount's path under "+
 			"`seed` in the stack's entry in gitops.yaml", name)
+		return fs.SkipAll
+	})
+}
+
+// checkDeletedFiles reports the first file that the stack would get back, such as an installer that removed itself.
+func (p *plan) checkDeletedFiles(source, committed string) {
+	_ = filepath.WalkDir(committed, func(name string, entry fs.DirEntry, err error) error {
+		own := source + name[len(committed):]
+		if _, absent := os.Lstat(own); err != nil || entry.IsDir() || !os.IsNotExist(absent) {
+			return nil
+		}
+		p.differ("%s is in the commit, but not in the checkout; commit its removal, or update the checkout", own)
 		return fs.SkipAll
 	})
 }

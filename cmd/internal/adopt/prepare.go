@@ -20,7 +20,7 @@ import (
 
 // prepare does everything that is possible while Docker's projects keep running.
 func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
-	if err := a.checkCutOff(); err != nil {
+	if err := errors.Join(a.checkCutOff(), a.checkRisks()); err != nil {
 		return nil, err
 	}
 	if err := a.submit(ctx); err != nil {
@@ -54,7 +54,7 @@ func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
 		return nil, err
 	}
 	for _, step := range []func(context.Context) error{
-		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages,
+		a.checkDependencies, a.checkDifferences, a.importSecrets, a.importImages, a.recheckRisks,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -82,7 +82,11 @@ func (a *Adoption) newJournal() (j *journal, err error) {
 	var layouts []api.Layout
 	for _, m := range a.moves {
 		layouts, j.Copies = append(layouts, m.layout), append(j.Copies, m.plan.copies...)
-		j.Shapes[m.stack] = shapeOf(m.layout)
+		s := shapeOf(m.layout)
+		for _, t := range m.plan.copies {
+			s.Copies = append(s.Copies, t.To)
+		}
+		j.Shapes[m.stack] = s
 		for _, c := range m.project.containers {
 			if j.Restart[c.ID] = c.restartPolicy(); c.State.Running {
 				j.Containers = append(j.Containers, c.ID)

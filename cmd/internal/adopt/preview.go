@@ -34,6 +34,10 @@ type Preview struct {
 	CutOff  []string `json:"cutOff,omitempty"`  // containers that stay in Docker and lose their connection
 	// StaleRules are the firewall rules that would no longer protect Ports.
 	StaleRules []string `json:"staleRules,omitempty"`
+
+	Leftovers []Leftover `json:"leftovers,omitempty"`
+	// Risks describes the data and service that would be lost. Run fails on them without [Options.Force].
+	Risks []string `json:"risks,omitempty"`
 }
 
 // The values of [Data.Action].
@@ -90,6 +94,7 @@ func (a *Adoption) Preview(ctx context.Context) (previews []Preview, skipped []s
 		if err := a.describe(m); err != nil {
 			return nil, nil, err
 		}
+		a.describeRisks(ctx, m)
 		previews = append(previews, m.preview)
 	}
 	return previews, skipped, nil
@@ -310,8 +315,8 @@ func (o *offers) load(ctx context.Context) error {
 		}
 		o.added[s.Name] = map[string]bool{}
 		for _, step := range planned.Steps {
-			isDeployed := func(s reconcile.StackStatus) bool { return s.Name == step.Stack }
-			if step.Stack != "" && !slices.ContainsFunc(o.status.Stacks, isDeployed) {
+			isKnown := func(s reconcile.StackStatus) bool { return s.Name == step.Stack }
+			if step.Stack != "" && !slices.ContainsFunc(o.status.Stacks, isKnown) {
 				o.added[s.Name][step.Stack] = true
 			}
 		}

@@ -34,7 +34,7 @@ func lockDir(dir string) (unlock func(), err error) {
 }
 
 func copyTree(ctx context.Context, from, to string) error {
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+	if err := prepareAside(to); err != nil {
 		return err
 	}
 	return filetree.Copy(ctx, from, to)

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +16,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Undo returns projects to Docker, each with those of the same cutover. Once all stacks were deployed,
-// Undo calls confirm and copies their newer data back. Otherwise Docker continues with its own data.
+// Undo returns projects to Docker, each with those of the same cutover. If the stacks have newer data,
+// Undo calls confirm and copies it back.
 func (a *Adoption) Undo(ctx context.Context, confirm func(question string) error) error {
 	unlock, err := lockDir(a.journalDir())
 	if err != nil {
@@ -60,42 +58,55 @@ func (a *Adoption) Undo(ctx context.Context, confirm func(question string) error
 
 // goBack reverses a successful adoption. No data is deleted: Docker's old copies and the stacks' are renamed.
 func (a *Adoption) goBack(ctx context.Context, j *journal, confirm func(string) error) error {
-	if err := a.checkWayBack(ctx, j); err != nil {
-		return fmt.Errorf("%w\nNothing was changed", err)
+	back := j.wayBack(nil)
+	if err := a.checkWayBack(ctx, j, back); err != nil {
+		return err
 	}
-	back := make([]transfer, len(j.Copies))
-	for i, t := range j.Copies {
-		back[i] = transfer{From: t.To, To: t.From}
-		a.Logf("will copy %s (%s) back to %s", t.To, output.Size(diskUsage(t.To)), t.From)
-	}
-	stacks := strings.Join(j.Stacks, ", ")
 	if err := checkSpace(back); err != nil {
 		return err
 	}
-	if err := confirm("this stops " + stacks + " and returns the data to Docker"); err != nil {
+	if err := a.confirmReturn(j, back, confirm); err != nil {
 		return err
 	}
+	j.outcome = "returned"
+	return a.returnData(ctx, j, finishedSuffix, back)
+}
+
+func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(string) error) error {
+	for _, t := range back {
+		a.Logf("will copy %s (%s) back to %s", t.From, output.Size(diskUsage(t.From)), t.To)
+	}
+	return confirm("this stops " + strings.Join(j.Stacks, ", ") + " and returns the data to Docker")
+}
+
+// returnData stops the stacks, copies their data back, and starts Docker's containers. suffix is the journal's.
+func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, back []transfer) error {
 	if err := a.stopStacks(ctx, j.Stacks); err != nil {
 		return err
 	}
 	if err := a.copyBack(ctx, back); err != nil {
-		return fmt.Errorf("%w\nNothing runs now. Repeat the command, or run `gitopsctl start` for each of: %s", err, stacks)
+		return fmt.Errorf("%w\nNothing runs now. Repeat the undo, or run `gitopsctl start` for each of: %s",
+			err, strings.Join(j.Stacks, ", "))
 	}
-	// From here on Docker has the newest data, as in an unfinished adoption.
-	if err := moveDurably(a.journalPath(j, finishedSuffix), a.journalPath(j, unfinishedSuffix)); err != nil {
+	j.Returned = true
+	if err := a.writeJournal(j, unfinishedSuffix); err != nil {
 		return err
 	}
-	j.outcome = "returned"
+	if suffix != unfinishedSuffix {
+		if err := os.Remove(a.journalPath(j, suffix)); err != nil {
+			return err
+		}
+	}
 	return a.undo(context.WithoutCancel(ctx), j, true)
 }
 
 func (a *Adoption) copyBack(ctx context.Context, back []transfer) error {
 	for _, t := range back {
 		a.Logf("copying %s to %s", t.From, t.To)
-		if err := os.RemoveAll(t.To + partialSuffix); err != nil {
+		if err := os.RemoveAll(t.partial()); err != nil {
 			return err
 		}
-		if err := copyTree(ctx, t.From, t.To+partialSuffix); err != nil {
+		if err := copyTree(ctx, t.From, t.partial()); err != nil {
 			return errors.Join(err, removePartialCopies(back))
 		}
 	}
@@ -103,7 +114,7 @@ func (a *Adoption) copyBack(ctx context.Context, back []transfer) error {
 		if err := a.setAside(t.To, "before-adoption", "Docker's old copy"); err != nil {
 			return err
 		}
-		if err := moveDurably(t.To+partialSuffix, t.To); err != nil {
+		if err := moveDurably(t.partial(), t.To); err != nil {
 			return err
 		}
 	}
@@ -111,7 +122,12 @@ func (a *Adoption) copyBack(ctx context.Context, back []transfer) error {
 }
 
 // checkWayBack fails unless Docker's containers can continue with the stacks' data.
-func (a *Adoption) checkWayBack(ctx context.Context, j *journal) error {
+func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w\nNothing was changed", err)
+		}
+	}()
 	containers, err := inspect[container](ctx, a.docker, "container", state.Keys(j.Restart)...)
 	if err != nil {
 		return fmt.Errorf("%w; the way back needs Docker's old containers", err)
@@ -137,13 +153,8 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal) error {
 		}
 		differences = append(differences, j.Shapes[stack].changes(stack, m.layout)...)
 	}
-	for _, t := range j.Copies {
-		if _, err := os.Lstat(t.To); err != nil {
-			return fmt.Errorf("the stack's data is missing: %w", err)
-		}
-		if _, err := os.Lstat(t.From); err == nil && !isSameDevice(t.From, filepath.Dir(t.From)) {
-			return fmt.Errorf("%s is a mount point, which cannot be replaced; unmount it first", t.From)
-		}
+	if err := checkReplaceable(back); err != nil {
+		return err
 	}
 	return a.accept("Docker's containers may not fit the current data", differences)
 }
@@ -195,13 +206,6 @@ func (s shape) changes(stack string, layout api.Layout) (out []string) {
 	return out
 }
 
-func removePartialCopies(copies []transfer) (err error) {
-	for _, t := range copies {
-		err = errors.Join(err, os.RemoveAll(t.To+partialSuffix))
-	}
-	return err
-}
-
 // undo needs the daemon only if a stack may run. Docker is not started until the stacks have stopped,
 // because both would write to the same host paths.
 func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
@@ -222,7 +226,6 @@ func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	for _, id := range state.Keys(j.Restart) {
 		errs = append(errs, a.docker.run(ctx, queryTimeout, nil, "update", "--restart="+j.Restart[id], id))
 	}
-	// Complete copies are kept, because the stack may have accepted writes.
 	for _, t := range j.Copies {
 		errs = append(errs, a.setAside(t.To, cmp.Or(j.outcome, "failed"), "the stack's copy"))
 	}
@@ -235,21 +238,11 @@ func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	return os.Remove(a.journalPath(j, unfinishedSuffix))
 }
 
-func (a *Adoption) setAside(name, label, what string) error {
-	aside := name + "." + label + "-" + time.Now().UTC().Format("20060102T150405.000")
-	err := os.Rename(name, aside)
-	if err == nil {
-		a.Logf("kept %s in %s", what, aside)
-	} else if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
+// minUndoTimeout applies because a short --timeout may be the reason for the undo.
+const minUndoTimeout = 5 * time.Minute
 
-// stopStacks has its own time limit, because a short --timeout may be the reason for the undo.
 func (a *Adoption) stopStacks(ctx context.Context, stacks []string) error {
-	const minTimeout = 5 * time.Minute
-	a.Timeout = max(a.Timeout, minTimeout)
+	a.Timeout = max(a.Timeout, minUndoTimeout)
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	if err := a.hold(ctx, stacks, notAdopted); err != nil {
