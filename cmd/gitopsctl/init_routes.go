@@ -14,9 +14,9 @@ import (
 	"github.com/gitopsd/gitopsd/cmd/internal/traefik"
 )
 
-// addRoutesFlag makes init convert Traefik labels if --routes is given. It takes the options that init's flags set.
+// addRoutesFlag makes init convert a proxy's configuration if --routes is given. It takes the options that init's flags set.
 func (c *cli) addRoutesFlag(cmd *cobra.Command, o *initOptions) {
-	const usage = "only convert Traefik labels and Nomad tags to routes; exit with 1 if some need your attention"
+	const usage = "only convert the sites of Traefik, nginx-proxy or Caddy to routes; exit with 1 if some need attention"
 	isSet, run := cmd.Flags().Bool("routes", false, usage), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !*isSet {

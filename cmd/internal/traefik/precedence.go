@@ -57,7 +57,8 @@ func (c *converter) holdBack() {
 		for _, r := range c.routers {
 			for _, other := range c.routers {
 				if r != other && r.isRouted() && c.takesRequests(r, other) {
-					r.failure = fmt.Sprintf("its route would take requests that Traefik gives to router %s (%s)", other.name, other.pos.File)
+					r.failure = fmt.Sprintf("its route would take requests that %s gives to router %s (%s)",
+						other.proxy, other.name, other.pos.File)
 					hasChanged = true
 				}
 			}

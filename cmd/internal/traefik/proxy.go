@@ -38,11 +38,16 @@ func (s *service) arguments() (args []string) {
 	return args
 }
 
-func (s *service) isTraefik() bool {
+// imageName returns the last part of the image's repository.
+func (s *service) imageName() string {
 	image, _, _ := strings.Cut(s.last("image"), "@")
 	image, _, _ = strings.Cut(path.Base(image), ":")
+	return image
+}
+
+func (s *service) isTraefik() bool {
 	args := s.arguments()
-	return image == "traefik" || (len(args) > 0 && path.Base(args[0]) == "traefik")
+	return s.imageName() == "traefik" || (len(args) > 0 && path.Base(args[0]) == "traefik")
 }
 
 func (c *converter) readProxy() {
@@ -125,7 +130,11 @@ func (c *converter) hasDirectory(target string) bool {
 
 // mountedFile maps a path in Traefik's container to the work tree. It is empty for a mount of something else.
 func (c *converter) mountedFile(target string) (file string, isMounted bool) {
-	s, longest := c.proxy.service, 0
+	return c.mountedFileOf(c.proxy.service, target)
+}
+
+func (c *converter) mountedFileOf(s *service, target string) (file string, isMounted bool) {
+	longest := 0
 	target = path.Join("/", target)
 	for _, key := range []string{"volumes", "configs", "secrets"} {
 		for _, item := range s.items(key, "source", "target") {
@@ -236,22 +245,28 @@ func (p *proxy) defaultEntryPoints() []string {
 	return []string{"http"}
 }
 
-var privateEntryPoint = regexp.MustCompile(`(?i)intern(al|e\b)|intranet|private|tail(scale|net)|vpn|admin|\b(lan|local|wg)\b`)
+var privateName = regexp.MustCompile(`(?i)intern(al|e\b)|intranet|private|no[nt]?-?public|tailscale|tailnet|wireguard|` +
+	`netbird|vpn|admin|\b(lan|local|int|wg|office|home|mgmt)\b`)
 
 // isPublic reports whether an entry point is reached as the ingress is: on port 80 or 443 of all addresses.
 func (p *proxy) isPublic(entryPoint string) bool {
 	if p.static == nil {
-		return !privateEntryPoint.MatchString(entryPoint) // the route awaits a review anyway
+		return !privateName.MatchString(entryPoint) // the route awaits a review anyway
 	}
 	address := p.static.get("entrypoints." + entryPoint + ".address").value
 	if entryPoint == "http" && len(p.static.below("entrypoints")) == 0 {
 		address = ":80"
 	}
 	port, isWildcard := strings.CutPrefix(strings.TrimPrefix(strings.TrimSuffix(address, "/tcp"), "0.0.0.0"), ":")
-	if p.service.last("network_mode") == "host" {
-		return isWildcard && (port == "80" || port == "443")
+	return isWildcard && p.service.publishesToAll(port)
+}
+
+// publishesToAll reports whether a container's port is port 80 or 443 of all addresses.
+func (s *service) publishesToAll(port string) bool {
+	if s.last("network_mode") == "host" {
+		return port == "80" || port == "443"
 	}
-	return isWildcard && slices.ContainsFunc(p.service.items("ports", "host_ip", "published", "target"), func(item string) bool {
+	return slices.ContainsFunc(s.items("ports", "host_ip", "published", "target"), func(item string) bool {
 		item = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSuffix(item, "/tcp"), "0.0.0.0"), ":")
 		return item == "80:"+port || item == "443:"+port
 	})

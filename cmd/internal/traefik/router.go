@@ -47,6 +47,7 @@ func (o *object) qualify(name string) string {
 
 type router struct {
 	object
+	proxy    string  // that served it
 	matches  []match // nil if it handles no HTTP request
 	priority int
 	guards   []string // the middlewares that may refuse a request
@@ -107,10 +108,10 @@ func (c *converter) addObjects(all settings, owner *service) {
 		}
 	}
 	for _, o := range objectsOf(all.below("http.routers"), owner) {
-		c.routers = append(c.routers, &router{object: *o})
+		c.routers = append(c.routers, &router{proxy: "Traefik", object: *o})
 	}
 	for _, o := range append(objectsOf(all.below("tcp.routers"), owner), objectsOf(all.below("udp.routers"), owner)...) {
-		c.routers = append(c.routers, &router{object: *o, failure: "it routes TCP or UDP; publish a port instead"})
+		c.routers = append(c.routers, &router{proxy: "Traefik", object: *o, failure: "it routes TCP or UDP; publish a port instead"})
 	}
 }
 
@@ -335,6 +336,13 @@ func (c *converter) readTarget(r *router) error {
 		return errors.New("its service has no port, or a dynamic one on the host's network; give it a static one")
 	case backend.has("server.url"):
 		return errors.New("its service leads to a URL, and routes lead only to tasks")
+	}
+	return c.checkTarget(r)
+}
+
+// checkTarget fails if the routes cannot be added to the target's file.
+func (c *converter) checkTarget(r *router) error {
+	switch {
 	case r.target.hasRoutes && slices.ContainsFunc(r.matches, r.target.lacksRoute):
 		return fmt.Errorf("service %s has other routes already; add this one by hand", r.target.name)
 	case r.target.hasRoutes:

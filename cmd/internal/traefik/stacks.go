@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -23,6 +24,8 @@ const (
 	// unknownMark begins the stand-in for a variable that has no value in the work tree.
 	unknownMark = "unknown-variable-"
 )
+
+var mentionsProxy = regexp.MustCompile(`traefik|VIRTUAL_HOST|caddy(_\d+)?\.`)
 
 // text is a value as it is written in a Compose file, and with its variables replaced.
 type text struct {
@@ -121,6 +124,9 @@ type service struct {
 	obstacle  string                  // why its labels are incomplete, or it cannot be edited
 	hasRoutes bool
 	block     *manifest.TaggedPort // set instead of keys for a service block of a Nomad job
+
+	env, allLabels settings // for the proxies other than Traefik
+	isIncomplete   bool     // they may lack what other files add
 }
 
 // last returns the value of a scalar key.
@@ -248,24 +254,28 @@ func (c *converter) readStack(survey *compose.StackSurvey) error {
 		if err == nil {
 			root, err = parse(content)
 		}
-		if err != nil && (strings.Contains(content, "traefik") || errors.Is(err, fs.ErrPermission)) {
+		if err != nil && (mentionsProxy.MatchString(content) || errors.Is(err, fs.ErrPermission)) {
 			if i := slices.IndexFunc(s.Problems, func(p manifest.Problem) bool { return p.Severity == manifest.Error }); i >= 0 {
 				err = errors.New(s.Problems[i].String()) // it may not be YAML at all
 			}
-			return fmt.Errorf("%s may have Traefik labels, but cannot be read: %w", file, err)
+			return fmt.Errorf("%s may configure a proxy, but cannot be read: %w", file, err)
 		}
 		for name := range entries(entries(entries(root)["x-gitops"])["accessRules"]) {
 			c.rules[name] = true
 		}
 		for name, node := range entries(entries(root)["services"]) {
 			if services[name] == nil {
-				services[name] = &service{stack: s, name: name, file: file, labels: settings{}, keys: map[string][]*yaml.Node{}}
+				services[name] = &service{
+					stack: s, name: name, file: file, keys: map[string][]*yaml.Node{},
+					labels: settings{}, env: settings{}, allLabels: settings{},
+				}
 			}
 			services[name].merge(file, node)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		services[name].addInheritedLabels()
+		services[name].addInheritedSiteSettings()
 		c.services = append(c.services, services[name])
 	}
 	return nil
@@ -302,6 +312,7 @@ func (s *service) merge(file string, node *yaml.Node) {
 			s.file = file
 		}
 	}
+	s.mergeSiteSettings(file, keys)
 	own := entries(keys["x-gitops"])
 	s.hasRoutes = s.hasRoutes || own["route"] != nil || own["routes"] != nil
 }
@@ -311,10 +322,7 @@ func (s *service) addInheritedLabels() {
 	if len(s.keys["extends"])+len(s.keys["label_file"]) == 0 {
 		return
 	}
-	var rendered *manifest.Service
-	if s.stack.Stack != nil {
-		rendered = s.stack.Stack.Service(s.name)
-	}
+	rendered := s.rendered()
 	if rendered == nil {
 		s.obstacle = "the labels from extends or label_file are unknown; fix the errors of `gitopsctl validate`"
 		return

@@ -1,5 +1,5 @@
-// Package traefik converts the Traefik labels and Nomad tags of a work tree to routes and access rules. It returns the edited files
-// and writes nothing.
+// Package traefik converts the Traefik labels and Nomad tags of a work tree to routes and access rules, and likewise
+// the sites of nginx-proxy and caddy-docker-proxy. It returns the edited files and writes nothing.
 //
 // No route admits a request that Traefik refused. A router that cannot be converted also holds back those that would
 // receive its requests. Where Traefik's configuration is not in the work tree, the route names an undefined access
@@ -97,6 +97,8 @@ func (c *converter) convert(stacks []compose.StackSurvey) (*Result, error) {
 			r.failure = err.Error()
 		}
 	}
+	c.readNginxSites()
+	c.readCaddySites()
 	c.mergePlainRouters()
 	c.holdBack()
 	if err := c.write(); err != nil {
@@ -107,8 +109,11 @@ func (c *converter) convert(stacks []compose.StackSurvey) (*Result, error) {
 		result.Routers = append(result.Routers, c.describe(r))
 	}
 	result.Steps = slices.Sorted(maps.Keys(c.steps))
-	if len(c.files) > 0 {
-		result.Steps = append(result.Steps, "remove the Traefik service in the same commit, because routes need ports 80 and 443")
+	for _, r := range c.routers {
+		step := "remove the " + r.proxy + " service in the same commit, because routes need ports 80 and 443"
+		if len(c.files) > 0 && r.isRouted() && !slices.Contains(result.Steps, step) {
+			result.Steps = append(result.Steps, step)
+		}
 	}
 	return result, nil
 }
