@@ -30,6 +30,7 @@ func (c *cli) initCmd() *cobra.Command {
   gitops.yaml                  the stacks; variants and overlays are commented out
   gitops-init/exemptions.yaml  the policy exemptions that they need, for review
   gitops-init/policy.yaml      the Docker API grants that they need, if any
+  gitops-init/docker.txt       what replaces programs that write to Docker, if any
   gitops-init/values.txt       the commands that store the values missing from Git
 
 An existing gitops.yaml is used and never changed. No daemon is needed.

@@ -13,9 +13,9 @@ const maxExposed = 64
 
 // useDockerAPI turns binds of docker.sock into mounts of the read-only API, and records `expose` for it.
 func (c *converter) useDockerAPI(in types.ServiceConfig, mounts []manifest.Mount) {
-	if _, ok := in.Environment["VIRTUAL_HOST"]; ok {
+	if _, ok := in.Environment["VIRTUAL_HOST"]; ok && !hasRoutes(in) {
 		c.Report(manifest.Notice, dockerclient.RuleUnreadLabels, in.Name, "environment", "nginx-proxy cannot read VIRTUAL_HOST, "+
-			"because the Docker API hides the environment; use x-gitops: routes, or a proxy that reads labels")
+			"because the Docker API hides the environment; run `gitopsctl init --routes` to convert it")
 	}
 	if len(in.Expose) > 0 {
 		if c.Out.Exposed == nil {
@@ -34,15 +34,18 @@ func (c *converter) useDockerAPI(in types.ServiceConfig, mounts []manifest.Mount
 	}
 }
 
+func hasRoutes(in types.ServiceConfig) bool {
+	own, _ := in.Extensions[extension.Key].(map[string]any)
+	return own["route"] != nil || own["routes"] != nil
+}
+
 // noteEngineUse reports the labels and sockets that would work only with a container engine's API.
 func (c *converter) noteEngineUse(in types.ServiceConfig, k manifest.Container) {
 	var deployLabels map[string]string
 	if in.Deploy != nil {
 		deployLabels = in.Deploy.Labels
 	}
-	own, _ := in.Extensions[extension.Key].(map[string]any)
-	hasRoutes := own["route"] != nil || own["routes"] != nil
-	dockerclient.CheckLabels(k.Labels, deployLabels, hasRoutes, func(n dockerclient.Notice, isOnContainer bool) {
+	dockerclient.CheckLabels(k.Labels, deployLabels, hasRoutes(in), func(n dockerclient.Notice, isOnContainer bool) {
 		key := "deploy.labels"
 		if isOnContainer {
 			key = "labels"
@@ -64,3 +67,9 @@ func DockerGrant(image string) string { return dockerclient.Grant(image) }
 
 // IsImageUpdater reports whether imageUpdates replaces the program in an image, such as Watchtower.
 func IsImageUpdater(image string) bool { return dockerclient.IsImageUpdater(image) }
+
+// DockerAlternative returns what replaces a known program that must write to the Docker API, or "". isCreator
+// reports whether it needs a container engine.
+func DockerAlternative(image string) (instead string, isCreator bool) {
+	return dockerclient.Alternative(image)
+}

@@ -116,16 +116,6 @@ exemptions:
 	return b.String()
 }
 
-// updatesText replaces an updater such as Watchtower.
-const updatesText = `
-# This replaces Watchtower, which cannot update tasks; remove its service. Updates are
-# written to Git, so the source needs credentials that can push.
-imageUpdates:
-  - all: true
-    schedule: 0 4 * * *
-    automerge: [digest, patch]
-`
-
 // grantsText proposes the Docker API grants of known programs. It returns "" if none is needed.
 func grantsText(stacks []compose.StackSurvey) string {
 	var b strings.Builder

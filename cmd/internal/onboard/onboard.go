@@ -78,30 +78,24 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, er
 		}
 	}
 	manifest.SortProblems(problems)
-	if len(r.Files) > 0 && slices.ContainsFunc(stacks, runsUpdater) {
-		r.Files[0].Content += updatesText
+	updates := proposeUpdates(stacks)
+	if len(r.Files) > 0 {
+		r.Files[0].Content, updates = r.Files[0].Content+updates, ""
 	}
+	docker := proposeForDockerWriters(stacks, updates)
 	values := valueList{source: o.Source, base: o.Path}
 	values.addShared(stacks)
 	for i := range stacks {
 		values.addStack(&stacks[i])
 	}
 	r.Problems, r.Exemptions, r.Values = problems, len(denials), values.count
-	r.Files = append(r.Files, File{Directory + "/" + policy.ExemptionsFile, exemptionsText(denials)},
+	r.Files = append(r.Files, File{Directory + "/" + policy.ExemptionsFile, exemptionsText(denials) + docker.exemptions},
 		File{Directory + "/values.txt", valuesHeader + values.text.String()})
 	if grants := grantsText(stacks); grants != "" {
 		r.Files = append(r.Files, File{Directory + "/" + policy.SettingsFile, grants})
 	}
+	r.Files = append(r.Files, docker.files...)
 	return r, nil
-}
-
-func runsUpdater(s compose.StackSurvey) bool {
-	for c := range containersOf(&s) {
-		if compose.IsImageUpdater(c.Image) {
-			return true
-		}
-	}
-	return false
 }
 
 func notEvaluated(s *compose.StackSurvey) manifest.Problem {

@@ -20,6 +20,7 @@ const (
 	noProxyHint    = "no service of this source mounts /var/run/docker.sock; add the proxy to this source"
 	useImageUpdate = "use imageUpdates in gitops.yaml, or `gitopsctl refresh`"
 	useWebUI       = "use gitopsd's web UI or gitopsctl"
+	useEngine      = "give it an engine of its own, or the node's; `gitopsctl init` proposes both"
 	useSchedule    = "use x-gitops: schedule"
 )
 
@@ -32,11 +33,11 @@ type client struct {
 
 var clients = []client{
 	{"", useImageUpdate, "watchtower shepherd ouroboros"},
-	{"", useWebUI, "portainer dockge swarmpit komodo yacht"},
+	{"", useWebUI, "portainer dockge swarmpit komodo yacht dockhand"},
 	{"", useSchedule, "swarm-cronjob"},
-	{"", "gitopsd removes unused images by itself", "docker-gc"},
-	{"", "give it an engine of its own, such as docker:dind",
-		"act_runner gitlab-runner drone-runner woodpecker-agent jenkins"},
+	{"", "gitopsd removes unused images by itself", "docker-gc docker-cleanup"},
+	{"", useEngine, "act_runner gitlab-runner drone-runner woodpecker-agent jenkins forgejo-runner github-runner " +
+		"actions-runner buildkite teamcity-agent jupyterhub pterodactyl"},
 	{"control", "gitopsd also restarts unhealthy tasks by itself", "autoheal deunhealth"},
 	{"control", "or " + useSchedule, "ofelia chadburn deck-chores"},
 	{"control", "or use x-gitops: backup", "docker-volume-backup nautical-backup"},
@@ -68,6 +69,15 @@ func Grant(image string) string {
 func IsImageUpdater(image string) bool {
 	_, client := find(image)
 	return client.instead == useImageUpdate
+}
+
+// Alternative returns what replaces a known program that must write to the Docker API, or "". isCreator reports
+// whether it needs a container engine.
+func Alternative(image string) (instead string, isCreator bool) {
+	if _, client := find(image); client.grant == "" {
+		return client.instead, client.instead == useEngine
+	}
+	return "", false
 }
 
 // labelReaders are programs that read labels through the Docker API, by the prefix of the labels.
