@@ -102,7 +102,7 @@ func (s *stackRun) failedReload(service string) state.Reason {
 // stillAwaitsData reports whether a service of the stack waits for a volume to be moved or chosen.
 func (s *stackRun) stillAwaitsData() bool {
 	return len(s.dataBlockers) > 0 ||
-		slices.ContainsFunc(s.names, func(name string) bool { return awaitsData(s.plannedService(name).Reason) })
+		slices.ContainsFunc(s.names, func(name string) bool { return AwaitsData(s.plannedService(name).Reason) })
 }
 
 // hasPausedService reports whether a rollout of the stack is paused after this plan.
@@ -123,7 +123,7 @@ func (s *stackRun) updateOutcome() {
 	isOpen := o.Kind == "" || o.Kind == state.Stalled // a later outage changes the health, not the result
 	switch {
 	case r.pending:
-		if resumable := o.Reason.ID == ReasonPolicy || awaitsData(o.Reason) && !s.stillAwaitsData() ||
+		if resumable := o.Reason.ID == ReasonPolicy || AwaitsData(o.Reason) && !s.stillAwaitsData() ||
 			o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && !s.hasPausedService(); resumable && o.Kind == state.Stalled {
 			o.Kind, o.Reason, o.Ended = "", state.Reason{}, time.Time{}
 		}
@@ -150,7 +150,7 @@ func (s *stackRun) updateOutcome() {
 	if o.Kind == kind {
 		rollbackFailed := r.stalled != nil && r.stalled.Bad != ""
 		isOutdated := o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && why.ID != o.Reason.ID
-		if (isOutdated || awaitsData(why) || rollbackFailed) && why.Message != "" {
+		if (isOutdated || AwaitsData(why) || rollbackFailed) && why.Message != "" {
 			o.Reason = why
 		}
 		return

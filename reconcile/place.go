@@ -94,11 +94,11 @@ func (d *decision) freePort() uint16 {
 
 // isUnschedulable reports whether a reason explains why a task cannot be created.
 func isUnschedulable(why state.Reason) bool {
-	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse || awaitsData(why)
+	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse || AwaitsData(why)
 }
 
-// awaitsData reports whether a reason asks an operator to move, choose or provide a volume.
-func awaitsData(why state.Reason) bool {
+// AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
+func AwaitsData(why state.Reason) bool {
 	return why.ID == ReasonVolumesApart || why.ID == ReasonVolumeSplit || why.ID == ReasonVolumeNotFound
 }
 

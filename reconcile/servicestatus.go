@@ -230,6 +230,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 	paused := svc.Step == state.StepPaused
 	if paused && st.Reason == svc.Reason {
 		st.Reason = explainPause(b.v, key, svc)
+		st.NeedsDecision = st.Reason != svc.Reason
 	}
 	taskSaysMore := b.problem.ID != "" && (b.problem.ID != ReasonNodeGone || svc.Bad != "")
 	if st.Reason.ID == "" || (!paused && taskSaysMore) {

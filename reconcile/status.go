@@ -62,6 +62,8 @@ type StackStatus struct {
 	Removing  bool               `json:"removing,omitempty"`
 	// Undecided is set between the acceptance of a change and the first decision about it.
 	Undecided bool `json:"undecided,omitempty"`
+	// DependsOn names the stacks that its tasks wait for.
+	DependsOn []string `json:"dependsOn,omitempty"`
 	// Down says which route answers almost only with errors, although all services run.
 	Down state.Reason `json:"down,omitzero"`
 }
@@ -86,6 +88,8 @@ type ServiceStatus struct {
 	Reason    state.Reason      `json:"reason,omitzero"`
 	// NotStarted is set if the stack's rollout stalled before it reached the service.
 	NotStarted bool `json:"notStarted,omitempty"`
+	// NeedsDecision is set if the rollout can neither continue nor roll back by itself. Reason has the options.
+	NeedsDecision bool `json:"needsDecision,omitempty"`
 	// Canary describes the current canary or blue-green step.
 	Canary state.Reason `json:"canary,omitzero"`
 	Tasks  []TaskStatus `json:"tasks,omitempty"`
@@ -156,7 +160,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	var rel state.Release
 	if s.Applied != nil {
 		r, _ := v.Releases.Get(s.Applied.Release)
-		rel = r.Value
+		rel, st.DependsOn = r.Value, r.Value.Stack.DependsOn
 	}
 	for _, svc := range rel.Names() {
 		one := serviceStatus(v, s, svc, rel.Services[svc])

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -64,10 +63,24 @@ type Concern struct {
 	Source   string    `json:"source,omitempty"`
 	Node     string    `json:"node,omitempty"` // its name
 	Task     string    `json:"task,omitempty"` // ID of the task that is at fault
+
+	// These say the same as Message and Action, in parts for people.
+	Title string `json:"title,omitempty"` // a headline that quotes no program
+	Cause string `json:"cause,omitempty"`
+	Hint  string `json:"hint,omitempty"` // something else that may be the cause
+	Next  string `json:"next,omitempty"`
+	// CausedBy is the subject of the concern that this one only follows from, which lists it under Affects.
+	CausedBy string   `json:"causedBy,omitempty"`
+	Affects  []string `json:"affects,omitempty"`
+
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
 
-	named []string // the stacks that Message names, if there may be several
+	named       []string // the stacks that Message names, if there may be several
+	isDependent bool     // it only waits for a dependency
+	awaitsStack bool     // that dependency is another stack
+	blamedTask  string   // the task whose failure it waits for
+	follows     string   // the subject of its direct cause
 }
 
 // Sentence returns the message followed by the action.
@@ -146,13 +159,17 @@ func Concerns(e Evidence) []Concern {
 		if IsPreviewSource(c.Source) { // a broken preview is no outage
 			c.Severity = c.Severity.atMost(SeverityError)
 		}
-		includesAction := strings.Contains(c.Message, "; ") || strings.Contains(c.Message, ". ") ||
-			namesCommand(c.Message)
-		if c.Action == "" && !includesAction && c.Reason != "" && c.Severity != SeverityInfo {
+		if _, advice := SplitAdvice(c.Message); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
+			if c.IsCrash() {
+				c.Action = "see `gitopsctl logs " + c.Subject + "`"
+			}
 		}
+		*c = c.Described()
 	}
 	sortConcerns(all)
+	traceCauses(all, e.Stacks)
+	attributeCauses(all)
 	return all
 }
 
@@ -230,7 +247,9 @@ const hiddenProblem = "a cluster-wide problem may affect your stacks: contact an
 func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus, isOneStack bool) []Concern {
 	isScoped := len(caller.Stacks) > 0
 	if !isScoped && !isOneStack {
-		return slices.DeleteFunc(all, func(c Concern) bool { return c.Inherited })
+		all = slices.DeleteFunc(all, func(c Concern) bool { return c.Inherited })
+		attributeCauses(all)
+		return all
 	}
 	stacks, sources, nodes := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, s := range listed {
@@ -267,6 +286,7 @@ func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus
 			continue
 		case isScoped && c.Reason != ReasonNoLeader:
 			c = newConcern(ConcernCluster, "cluster", c.Severity, state.Reason{ID: c.Reason, Message: hiddenProblem})
+			c = c.Described()
 			if slices.ContainsFunc(out, func(o Concern) bool { return o.Reason == c.Reason && o.Stack == "" }) {
 				continue
 			}
@@ -274,5 +294,6 @@ func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus
 		out = append(out, c)
 	}
 	sortConcerns(out)
+	attributeCauses(out)
 	return out
 }

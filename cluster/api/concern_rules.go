@@ -26,6 +26,7 @@ func nodeConcerns(n NodeInfo, e Evidence) []Concern {
 	case NodeGone, NodeHeld:
 		c.Reason, c.Since, c.Action = reconcile.ReasonGone, n.Gone.Since, "check the machine, its agent and its network"
 		c.Message = fmt.Sprintf("%s has been unreachable for %s", c.Subject, max(0, e.Now.Sub(c.Since)).Round(time.Second))
+		c.Title = c.Subject + " is unreachable"
 		if presence == NodeHeld {
 			c.Reason = reconcile.ReasonHeld
 			c.Action = "if it is down, run `gitopsctl node confirm-gone " + n.Name + "` to replace its tasks"
@@ -42,7 +43,8 @@ func nodeConcerns(n NodeInfo, e Evidence) []Concern {
 		if slices.ContainsFunc(e.Notices, namesCause) {
 			return nil
 		}
-		c.Message = c.Subject + " is stuck: " + reconcile.StuckMessage(n.Stuck)
+		c.Title = c.Subject + " is stuck"
+		c.Message = c.Title + ": " + reconcile.StuckMessage(n.Stuck)
 	default:
 		return nil
 	}
@@ -92,6 +94,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		key := state.ServiceKey(s.Name, why.Cause.Service)
 		c := newConcern(ConcernService, key, SeverityCritical, why)
 		c.Stack, c.Message, c.Action = s.Name, key+": "+why.Message, "see `gitopsctl logs "+s.Name+"`"
+		c.Title = key + " answers with errors"
 		if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
 			c.Message, c.Action = key+": "+s.Outcome.Reason.Message, ""
 		}
@@ -105,6 +108,12 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		}
 	}
 	if s.Ready {
+		isKept := func(why state.Reason) bool { return why.ID == reconcile.ReasonPruned }
+		if i := slices.IndexFunc(s.Reasons, isKept); i >= 0 { // Git no longer has it, or one of its services
+			c := newConcern(ConcernDeployment, s.Name, SeverityInfo, s.Reasons[i])
+			c.Stack, c.Message = s.Name, s.Name+": "+c.Message
+			out = append(out, c)
+		}
 		return out
 	}
 	var ofSource []state.Reason
@@ -116,7 +125,9 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	add := func(kind ConcernKind, severity Severity, why state.Reason) {
 		c := newConcern(kind, s.Name, severity, why)
 		c.Stack, c.Message, c.Inherited = s.Name, s.Name+": "+why.Message, slices.Contains(ofSource, why)
-		c.Task = why.Task(s.Name)
+		c.Task, c.Title = why.Task(s.Name), stackTitle(s, kind, severity)
+		c.awaitsStack = converge.OfStack(why)
+		c.isDependent = c.awaitsStack
 		if why.ID == rollout.ReasonPolicy {
 			c.Action = "run `gitopsctl explain RULE` for the fix or an exemption"
 		}
@@ -137,9 +148,12 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			add(ConcernDeployment, SeverityError, why)
 		case s.Outcome.Kind == state.Stalled && why == s.Outcome.Reason:
 			// A failing service has the current cause, but only the outcome may say how to continue.
-			saysHow := func(c Concern) bool { return namesCommand(c.Message) }
-			if !slices.ContainsFunc(out, isDown) || namesCommand(why.Message) && !slices.ContainsFunc(out, saysHow) {
+			hasID := func(r state.Reason) bool { return r.ID == why.ID }
+			at := indexOfOutage(out, state.ServiceKey(s.Name, why.Cause.Service))
+			if at < 0 || reconcile.AwaitsData(why) && !slices.ContainsFunc(stated, hasID) {
 				add(ConcernDeployment, SeverityError, why)
+			} else if !slices.ContainsFunc(stated, hasID) || out[at].Reason != why.ID {
+				_, out[at].Next = SplitAdvice(ShortCommits(why.Message))
 			}
 		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome,
 			why.ID == reconcile.ReasonRolledBack: // the whole stack has gone back
@@ -160,7 +174,56 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			add(ConcernDeployment, SeverityError, state.Reason{ID: ReasonStackMissing, Message: "it is not deployed"})
 		}
 	}
+	addHints(out, s.Problems)
 	return out
+}
+
+// indexOfOutage finds the error of a service, or else the first one of any. It returns -1 if there is none.
+func indexOfOutage(all []Concern, service string) int {
+	isDown := func(c Concern) bool { return c.Severity.AtLeast(SeverityError) }
+	if i := slices.IndexFunc(all, func(c Concern) bool { return c.Subject == service && isDown(c) }); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(all, isDown)
+}
+
+// stackTitle is the headline of a concern about a whole stack, or "" if its reason says more.
+func stackTitle(s reconcile.StackStatus, kind ConcernKind, severity Severity) string {
+	switch {
+	case kind == ConcernRollback:
+		return s.Name + " was rolled back"
+	case severity == SeverityInfo:
+		return ""
+	case s.Sync == reconcile.Failed:
+		return s.Name + " cannot be deployed"
+	case s.Sync == reconcile.Blocked:
+		return s.Name + " is blocked"
+	case s.Outcome.Kind == state.Stalled:
+		return s.Name + " has stalled"
+	}
+	return s.Name + " is not deployed"
+}
+
+// RuleVariableUnset is the problem of a variable without a value.
+const RuleVariableUnset = "variable-unset"
+
+// addHints points from the failures of a stack's tasks to its unset variables, which programs rarely name.
+func addHints(concerns []Concern, problems []manifest.Problem) {
+	at := slices.IndexFunc(problems, func(p manifest.Problem) bool { return p.Rule == RuleVariableUnset })
+	for i := range concerns {
+		if c := &concerns[i]; at >= 0 && (c.IsCrash() || c.Task != "" && !c.IsWaiting() && !c.isDependent) {
+			what, _ := SplitAdvice(problems[at].Message)
+			c.Hint = what + " (" + Location(problems[at]) + ")"
+		}
+	}
+}
+
+// Location returns the file and line of a problem, or else its stack.
+func Location(p manifest.Problem) string {
+	if p.File != "" && p.Line > 0 {
+		return fmt.Sprintf("%s:%d", p.File, p.Line)
+	}
+	return cmp.Or(p.File, p.Stack)
 }
 
 // serviceConcern returns the most serious concern of a service.
@@ -185,6 +248,7 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 			why = svc.Reason
 		}
 		c.Severity, c.Reason, c.Task, c.Message = SeverityCritical, why.ID, why.Task(stack.Name), key+": "+why.Message
+		c.Title = key + " is down"
 	case isUnhealthy, cannotStart: // a rollout that cannot start a task is Progressing until its deadline
 		if isDown {
 			c.Severity = SeverityCritical
@@ -192,6 +256,13 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 			c.Severity = SeverityError
 		}
 		describeOutage(&c, svc, task)
+		c.Title = key + " " + outageState(svc, isUnknown, isDown)
+		why := svc.Reason
+		if task != nil && c.Reason == task.Report.Reason.ID {
+			why = task.Report.Reason
+		}
+		c.isDependent = svc.NotStarted || converge.Gated(why) && why.ID == c.Reason && why.ID != converge.ReasonSuperseded
+		c.awaitsStack, c.blamedTask = c.isDependent && converge.OfStack(why), why.Task(stack.Name)
 	case svc.Reason.ID == rollout.ReasonPromote, svc.Reason.ID == rollout.ReasonHalted:
 		c.Kind = ConcernDeployment
 	case svc.Drifted > 0:
@@ -203,6 +274,25 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 		return Concern{}, false
 	}
 	return c, true
+}
+
+// outageState says in a few words how a service fails.
+func outageState(svc reconcile.ServiceStatus, isUnknown, isDown bool) string {
+	switch {
+	case isUnknown:
+		return "may be down"
+	case isDown:
+		return "is down"
+	case svc.NotStarted:
+		return "has not started"
+	case isJobStatus(svc):
+		return "did not complete"
+	case svc.Ready < svc.Desired:
+		return "is partly down"
+	case svc.Step == state.StepDone:
+		return "is failing"
+	}
+	return "cannot finish its update"
 }
 
 // IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
@@ -250,7 +340,7 @@ func describeOutage(c *Concern, svc reconcile.ServiceStatus, task *reconcile.Tas
 		c.Reason = cmp.Or(c.Reason, ReasonStackMissing)
 		c.Message = strings.TrimSuffix("no task is running for "+key+": "+svc.Reason.Message, ": ")
 		return
-	case task != nil && (c.Reason == "" || !isJobStatus(svc) && isBetterExplained(svc.Reason, task.Report)):
+	case task != nil && (c.Reason == "" || !isJobStatus(svc) && isBetterExplained(svc, task.Report)):
 		describeTask(c, task)
 	case c.Reason == "":
 		c.Reason, c.Message = rollout.ReasonMissing, key+" is waiting for its tasks to start"
@@ -261,13 +351,13 @@ func describeOutage(c *Concern, svc reconcile.ServiceStatus, task *reconcile.Tas
 }
 
 // isBetterExplained reports whether a task's report says more than its service's reason. That is not so if the
-// service waits for something else, or if its reason names a command.
-func isBetterExplained(why state.Reason, r state.Report) bool {
+// service waits for something else, such as a user's decision.
+func isBetterExplained(svc reconcile.ServiceStatus, r state.Report) bool {
+	why := svc.Reason
 	isAboutTask := strings.HasPrefix(why.ID, "rollout.") || why.ID == r.Reason.ID || why.ID == r.Ended.ID
-	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && (!namesCommand(why.Message) || namesCommand(r.Reason.Message))
+	awaitsUser := svc.NeedsDecision || why.ID == rollout.ReasonPromote || why.ID == rollout.ReasonHalted
+	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && !awaitsUser
 }
-
-func namesCommand(message string) bool { return strings.Contains(message, "`gitopsctl ") }
 
 // describeTask words a concern after a task's report. The reason of a crashing task is that of its last exit, so that
 // it does not change with every start.

@@ -95,6 +95,13 @@ func TestConcernsByReader(t *testing.T) {
 			}})},
 			all: "error vpn policy.denied",
 		},
+		"stack that is kept because pruning is off": {
+			changes: []state.Change{state.Set("wiki", state.Stack{
+				Name: "wiki", Source: "apps", Applied: &state.Applied{Release: "r"}, Outcome: state.Outcome{Kind: state.Deployed},
+				Wanted: state.Wanted{Release: "r", Decision: state.DecisionAccepted}, Unlisted: true,
+			})},
+			all: "info wiki prune",
+		},
 		"notices": {
 			notices: []api.Notice{
 				{Stack: "wiki", Reason: state.Reason{ID: "backup.failed"}},
@@ -144,5 +151,39 @@ func TestOlderDaemonsFailTheSameWay(t *testing.T) {
 	isSame := func(a, b api.Concern) bool { return a.Severity == b.Severity && a.Sentence() == b.Sentence() }
 	if got := api.OlderConcerns(st, ""); err != nil || len(got) != 1 || !slices.EqualFunc(got, st.Concerns, isSame) {
 		t.Errorf("got %+v, %v; want %+v", got, err, st.Concerns)
+	}
+}
+
+func TestCausesFoldOnlyWhatFollows(t *testing.T) {
+	down := func(name string, why state.Reason, node string) reconcile.ServiceStatus {
+		task := reconcile.TaskStatus{NodeName: node, Report: state.Report{Phase: state.PhaseWaiting, Reason: why}}
+		return reconcile.ServiceStatus{
+			Name: name, Desired: 1, Health: reconcile.Degraded, Reason: why, Tasks: []reconcile.TaskStatus{task},
+		}
+	}
+	exited, onLostNode := state.Reason{ID: "task.exited"}, state.Reason{ID: reconcile.ReasonNodeGone}
+	awaits := func(code state.CauseCode, task string) state.Reason {
+		return state.Reason{ID: "depends_on.failed", Cause: state.Cause{Code: code, Task: task}}
+	}
+	e := api.Evidence{
+		Nodes: []api.NodeInfo{{Node: state.Node{Name: "beta", Gone: &state.Gone{}}}},
+		Stacks: []reconcile.StackStatus{
+			{Name: "a", Services: []reconcile.ServiceStatus{
+				down("cache", exited, "beta"), down("db", exited, "alpha"), down("files", onLostNode, "beta"),
+				down("web", awaits(state.CauseOwnStack, "a/db.1.1"), "alpha"),
+			}},
+			{Name: "b", DependsOn: []string{"c"}, Services: []reconcile.ServiceStatus{down("web", awaits(state.CauseOtherStack, ""), "alpha")}},
+			{Name: "c", Services: []reconcile.ServiceStatus{down("db", onLostNode, "beta")}},
+		},
+	}
+	var got []string
+	for _, c := range api.Causes(api.Concerns(e)) {
+		got = append(got, fmt.Sprint(c.Severity, " ", c.Title, c.Affects))
+	}
+	want := []string{
+		"critical node beta is unreachable[a/files b/web c/db]", "critical a/cache is down[]", "critical a/db is down[a/web]",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -115,7 +115,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	st.Concerns = selectConcerns(Concerns(Evidence{
-		Now: time.Now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,
+		Now: r.now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,
 		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
 	}), r.caller, st.Stacks, isOneStack)
 	degradeStacks(st.Stacks, st.Concerns)

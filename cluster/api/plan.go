@@ -27,6 +27,24 @@ const (
 	ReasonImageUnchecked = "plan.image-unchecked"
 )
 
+// PreviewOf returns the plan of a bundle with the given steps, before policy and the cluster add their findings.
+func PreviewOf(v *state.View, b *manifest.Bundle, steps []reconcile.Step) Preview {
+	p := Preview{
+		Source: b.Source, Revision: b.Revision, Steps: steps, Problems: slices.Clone(b.Problems), Summary: Summarize(steps),
+	}
+	for i := range b.Stacks {
+		if b.Stacks[i].Format == "" {
+			p.Compose = append(p.Compose, b.Stacks[i].Name)
+		}
+	}
+	for _, d := range reconcile.Data(v, b) {
+		p.Data = append(p.Data, DataNote{
+			Stack: d.Stack, Name: d.Name, Kind: string(d.Kind), Node: d.Node, Message: d.Message, Effect: d.Effect,
+		})
+	}
+	return p
+}
+
 // StandIn returns the text that a client renders with in place of the value of a sealed variable.
 func StandIn(set manifest.VariableSet, name string) string {
 	return manifest.Placeholder(strings.Join([]string{"stand-in", set.Stack, set.File, set.From}, "\x00"), name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,6 +18,14 @@ type Reader struct {
 	live    Live
 	caller  Caller
 	server  *Server // set for the handler of a Route
+}
+
+// now returns the wall time, by the server's clock if there is one.
+func (r Reader) now() time.Time {
+	if r.server != nil {
+		return r.server.cfg.Now()
+	}
+	return time.Now()
 }
 
 // NewReader returns a Reader for a caller. Only Drift, Usage and Inspect use live.
@@ -110,7 +119,7 @@ func (r Reader) Drift(ctx context.Context, stack string) ([]TaskDrift, error) {
 	}
 	v := r.backend.View()
 	for i := range out {
-		out[i].NodeName = nodeName(v, out[i].Node)
+		out[i].NodeName, out[i].Compose = nodeName(v, out[i].Node), RunsCompose(v, out[i].Stack)
 	}
 	maskDrift(out)
 	return out, nil

@@ -276,6 +276,8 @@ type Preview struct {
 	// Charts lists the Helm releases that are added or removed, or get another chart.
 	Charts  []ChartChange `json:"charts,omitempty"`
 	Summary Summary       `json:"summary"`
+	// Compose names the stacks that come from Compose files; see [ComposeKey].
+	Compose []string `json:"compose,omitempty"`
 }
 
 // ChartChange names the chart and version of a Helm release before and after a plan.
@@ -365,7 +367,8 @@ type TaskDrift struct {
 	// NodeName is what people call the node. The server fills it in.
 	NodeName string        `json:"nodeName,omitempty"`
 	Drift    []state.Drift `json:"drift"`
-	Healed   bool          `json:"healed,omitempty"` // the stack heals drift; else it only reports it
+	Healed   bool          `json:"healed,omitempty"`  // the stack heals drift; else it only reports it
+	Compose  bool          `json:"compose,omitempty"` // the stack comes from Compose files; see [ComposeKey]
 }
 
 // AdviceAfter is how many minutes a container has to be watched before there is advice for it: what it does when it starts, and in a quiet moment, says little of what it needs.

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -64,7 +65,7 @@ var approvalReasons = []string{
 // publicReason describes a reason without its free text, which may quote the output of a container.
 func publicReason(why state.Reason) string {
 	if slices.Contains(safeReasons, why.ID) {
-		return why.Message
+		return api.ShortCommits(why.Message)
 	}
 	entry, ok := explain.Of(why.ID)
 	if !ok {
@@ -72,6 +73,9 @@ func publicReason(why state.Reason) string {
 	}
 	if cause := why.Summary(); cause != "" {
 		entry.Title += ": " + cause
+		if why.ID == converge.ReasonExit || why.ID == converge.ReasonOOM { // the title only repeats it
+			entry.Title = cause
+		}
 	}
 	return entry.Title + " [" + why.ID + "]"
 }
@@ -124,6 +128,9 @@ func formatResults(results []result) string {
 		_, rankB := b.sign()
 		return rankA - rankB
 	})
+	if len(results) == 1 && results[0].stack == "" { // the heading has its label
+		return report.Escape(results[0].why)
+	}
 	var out strings.Builder
 	out.WriteString("| Stack | Outcome | Why |\n|---|---|---|\n")
 	for _, r := range results {
@@ -131,6 +138,13 @@ func formatResults(results []result) string {
 		fmt.Fprintf(&out, "| %s | %s %s | %s |\n", report.Code(r.stack), sign, r.label, report.Escape(r.why))
 	}
 	return out.String()
+}
+
+// formatOutcome sorts the results of a merge, worst first, and returns its section of the comment.
+func formatOutcome(source, commit string, results []result) string {
+	table := formatResults(results)
+	sign, _ := results[0].sign()
+	return fmt.Sprintf("### %s %s: %s %s\n\n%s", sign, results[0].label, report.Escape(source), shortCommit(commit), table)
 }
 
 func (r *reviewer) reviewMerged(ctx context.Context, v *state.View, p *pull) error {
@@ -142,11 +156,9 @@ func (r *reviewer) reviewMerged(ctx context.Context, v *state.View, p *pull) err
 		if err != nil {
 			return err
 		}
-		table := formatResults(results)
+		outcome := formatOutcome(r.source, p.MergeCommit, results)
 		p.Check, p.Summary = results[0].check, results[0].label
-		sign, _ := results[0].sign()
-		err = r.publish(ctx, p, p.MergeCommit, fmt.Sprintf("### %s %s: %s %s\n\n%s",
-			sign, p.Summary, report.Escape(r.source), shortCommit(p.MergeCommit), table))
+		err = r.publish(ctx, p, p.MergeCommit, outcome)
 		if err != nil || slices.ContainsFunc(results, func(r result) bool { return !r.isFinal }) {
 			return err
 		}
@@ -277,7 +289,7 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 // unlessDown turns a result into a failure while clients cannot reach its stack.
 func unlessDown(v *state.View, out result) result {
 	status, _ := reconcile.StatusOf(v, out.stack)
-	for _, c := range api.Concerns(api.Evidence{Stacks: []reconcile.StackStatus{status}}) {
+	for _, c := range api.Causes(api.Concerns(api.Evidence{Stacks: []reconcile.StackStatus{status}})) {
 		if c.IsOutage() && out.check != forge.Failure {
 			out.check, out.label, out.why = forge.Failure, labelDown, c.Subject+": "+publicReason(c.AsReason())
 		}

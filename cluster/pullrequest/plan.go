@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -170,23 +171,34 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 }
 
 // publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
-// not fail every check. It also omits the data that the base has left behind already.
+// not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, and the
+// default restrictions of services that exist.
 func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(s reconcile.Step) bool { return isOther(s.Stack) })
-	plan.Problems = slices.DeleteFunc(plan.Problems, isOtherProblem)
+	plan.Problems = slices.DeleteFunc(plan.Problems, func(p manifest.Problem) bool {
+		isSame := func(b manifest.Problem) bool { b.Line = p.Line; return b == p }
+		isStanding := p.Rule == api.RuleVariableUnset && p.Severity != manifest.Error && slices.ContainsFunc(base.Problems, isSame)
+		return isOther(p.Stack) || isStanding
+	})
 	plan.Findings = slices.DeleteFunc(plan.Findings, isOtherProblem)
 	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool {
 		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)
 	})
-	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool { return isOther(h.Stack) })
+	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool {
+		return isOther(h.Stack) || !slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool {
+			return s.Action == reconcile.ActCreate && s.Stack == h.Stack && s.Service == h.Service
+		})
+	})
+	plan.Compose = slices.DeleteFunc(plan.Compose, isOther)
 	plan.Charts = slices.DeleteFunc(plan.Charts, func(c api.ChartChange) bool { return isOther(c.Stack) })
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {
 		// These may repeat why an earlier revision failed.
-		isStanding := step.Action == reconcile.ActWait || strings.HasPrefix(step.Reason.ID, "build.")
+		isStanding := step.Action == reconcile.ActWait || strings.HasPrefix(step.Reason.ID, "build.") ||
+			step.Reason.ID == rollout.ReasonAway
 		if isStanding && step.Stack != "" {
 			plan.Steps[i].Reason.Message = publicReason(step.Reason)
 		}

@@ -144,7 +144,7 @@ func (p *pull) writeMissingValues(
 ) {
 	for _, problem := range wanted.Problems {
 		if slices.Contains(variableRules, problem.Rule) {
-			what, _, _ := strings.Cut(problem.Message, "; ") // the rest is advice for production
+			what, _ := api.SplitAdvice(problem.Message) // the advice is for production
 			command := fmt.Sprintf("gitopsctl var set --source %s --stack %s --preview NAME", p.Source, original)
 			fmt.Fprintf(out, "- %s: %s. Run %s\n", report.Code(problem.File), report.Escape(what), report.Code(command))
 		}

@@ -99,8 +99,9 @@ func (c *cli) statusOfAllContexts(ctx context.Context, target string, strict boo
 			own, stacks = concernsFrom(r.Status.Concerns, api.SeverityWarning), r.Status.Stacks
 		}
 		code = max(code, statusCode(own, r.Stale, strict))
-		for _, w := range own {
-			w.Message = r.Context + ": " + w.Message
+		for _, w := range api.Causes(own) {
+			w.CausedBy = "" // another context may have the same subject
+			w.Title = r.Context + ": " + w.Title
 			warnings = append(warnings, w)
 		}
 		for i, row := range stackTable(c, stacks).rows {

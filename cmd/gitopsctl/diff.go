@@ -59,7 +59,7 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 			fmt.Fprintln(c.out, cleanLine(d.Task))
 		}
 	case len(all) == 0:
-		c.note("%s", cmp.Or(c.unobserved(ctx, stack), same))
+		c.noteWrapped(cmp.Or(c.unobserved(ctx, stack), same))
 	default:
 		c.writeDifferences(all[:len(all)-len(drifts)])
 		for _, d := range drifts {
@@ -91,23 +91,22 @@ func (c *cli) unobserved(ctx context.Context, stack string) string {
 func (c *cli) writeDifferences(all []api.Difference) {
 	for i, d := range all {
 		if i == 0 || all[i-1].Stack != d.Stack {
-			fmt.Fprintf(c.out, "%s differs from %s", c.paint(bold, cleanLine(d.Stack)), cleanLine(d.Git.String()))
-			if d.Reason.ID != "" {
-				fmt.Fprint(c.out, ": ", report.Reason(d.Reason))
-			}
-			fmt.Fprintln(c.out)
+			cause, next := api.SplitAdvice(api.ShortCommits(d.Reason.Message))
+			c.textReport().Headline(bold, cleanLine(d.Stack),
+				reason(state.Reason{ID: d.Reason.ID, Message: "differs from " + cmp.Or(report.Commit(d.Git), "Git")}))
+			c.textReport().Details(report.Detail{Label: "cause", Text: cause}, report.Detail{Label: "next", Text: next})
 		}
 		if d.Service != "" {
 			what := ""
 			if d.Running.Commit != "" {
-				what = " runs " + d.Running.String()
+				what = " runs " + revision(d.Running)
 			}
 			if len(d.Tasks) > 0 {
 				what += " in " + report.Plural(len(d.Tasks), "task")
 			}
 			fmt.Fprintln(c.out, c.paint(bold, cleanLine(d.Task))+cleanLine(what))
 		}
-		c.writeSides(d.Drift)
+		c.writeSides(d.TaskDrift)
 	}
 }
 
@@ -126,12 +125,16 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 		where = " on " + cleanLine(node)
 	}
 	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(bold, cleanLine(d.Task)), where, what)
-	c.writeSides(d.Drift)
+	c.writeSides(d)
 }
 
 // writeSides writes what runs as removed and Git as added, in the direction of a plan.
-func (c *cli) writeSides(drift []state.Drift) {
-	for _, f := range drift {
+func (c *cli) writeSides(d api.TaskDrift) {
+	for _, f := range d.Drift {
+		if d.Compose && d.Service != "" && (f.Kind == api.DriftField || strings.HasPrefix(f.Path, "containers[")) {
+			f.Have, f.Want = report.ComposeValue(f.Path, f.Have), report.ComposeValue(f.Path, f.Want)
+			f.Path = api.ComposeKey(d.Service, f.Path)
+		}
 		title := strings.TrimSpace(c.paint(warn, cleanLine(f.Kind)) + " " + cleanLine(f.Path))
 		switch f.Kind {
 		case api.DriftFile:

@@ -130,7 +130,7 @@ func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 	}
 	line := fmt.Sprintf("%s  %-9s %s", at, e.Kind, what)
 	if e.Revision.Commit != "" {
-		line += " " + e.Revision.String()
+		line += " " + revision(e.Revision)
 	}
 	_, err := fmt.Fprintln(c.out, strings.TrimRight(cleanLine(line+who)+": "+reason(e.Reason), ": "))
 	c.writeLastWords(words)

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,6 +50,9 @@ Exit codes: 0 success, 2 error.`,
 				t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),
 					text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
 			}
+			if c.isTable() {
+				c.addSubjects(ctx, t, h.Stack)
+			}
 			var tasks []string
 			for _, o := range h.Outcomes {
 				if task := o.Reason.Task(h.Stack); failed(o) && task != "" && c.output != "name" && len(tasks) < state.KeepFailures {
@@ -70,6 +75,24 @@ Exit codes: 0 success, 2 error.`,
 			}
 			return nil
 		},
+	}
+}
+
+// addSubjects adds a column after the first, if the daemon knows the commits that name the rows.
+func (c *cli) addSubjects(ctx context.Context, t *table, stack string) {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	commits, _ := api.ListCommits.Call(ctx, c.daemon(), api.StackQuery{Stack: stack}) // the history is useful without
+	subjects := map[string]string{}
+	for _, commit := range commits {
+		subjects[commit.Commit] = commit.Subject
+	}
+	if len(subjects) == 0 {
+		return
+	}
+	t.columns = slices.Insert(t.columns, 1, "SUBJECT")
+	for i, id := range t.names {
+		t.rows[i] = slices.Insert(t.rows[i], 1, text(fmt.Sprintf("%.50s", subjects[id])))
 	}
 }
 

@@ -63,6 +63,7 @@ func TestScripts(t *testing.T) {
 			e.Setenv("XDG_CONFIG_HOME", filepath.Join(e.WorkDir, "config"))
 			e.Setenv("SUDO_USER", "ann")
 			e.Setenv("TZ", "UTC")
+			e.Setenv("COLUMNS", "10000") // patterns match whole sentences; a script about the layout unsets it
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,7 +46,20 @@ func (c *cli) printData(v any) error {
 func (c *cli) useColor() bool { return c.outTTY && !c.noColor }
 
 func (c *cli) textReport() report.Text {
-	return report.Text{Out: c.out, Color: c.useColor(), Wide: c.output == "wide"}
+	return report.Text{Out: c.out, Color: c.useColor(), Wide: c.output == "wide", Width: c.width()}
+}
+
+// errReport is like textReport, for stderr.
+func (c *cli) errReport() report.Text {
+	return report.Text{Out: c.err, Color: c.errTTY && !c.noColor, Width: c.width()}
+}
+
+// width returns the column at which messages wrap: COLUMNS, or that of a narrow terminal.
+func (c *cli) width() int {
+	if columns, err := strconv.Atoi(c.getenv("COLUMNS")); err == nil && columns > 0 {
+		return columns
+	}
+	return min(cmp.Or(c.columns, report.Width), report.Width)
 }
 
 func (c *cli) writeProblems(problems []manifest.Problem) { c.textReport().Problems(problems) }
@@ -115,13 +130,8 @@ func dash(s string) string {
 	return s
 }
 
-// revision writes a revision, or a dash.
-func revision(r manifest.Revision) string {
-	if r.Commit == "" {
-		return "-"
-	}
-	return r.String()
-}
+// revision writes the short ID of a commit, or a dash.
+func revision(r manifest.Revision) string { return dash(report.Commit(r)) }
 
 // listCmd is an ls: it asks the daemon for all, and add makes a line of each in a copy of the table.
 func listCmd[T any](c *cli, short, long string, head table, ask func(*api.Client, context.Context) ([]T, error), add func(*table, T)) *cobra.Command {

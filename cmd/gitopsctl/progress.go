@@ -75,7 +75,7 @@ var likelyMistakes = []string{"variable-unset", "data-like-file", "seed-changed"
 func (c *cli) noteWarnings(st api.Status, stack string) {
 	for _, concern := range concernsFrom(st.Concerns, api.SeverityError) {
 		if concern.Kind == api.ConcernCluster || concern.Kind == api.ConcernNode { // the outcome covers the stacks
-			c.note("WARNING: %s", reason(concern.AsReason()))
+			c.noteConcerns(concern)
 		}
 	}
 	var problems []manifest.Problem
@@ -89,7 +89,7 @@ func (c *cli) noteWarnings(st api.Status, stack string) {
 		otherStack := stack != "" && p.Stack != "" && p.Stack != stack
 		isWarning := p.Severity == manifest.Warn || slices.Contains(likelyMistakes, p.Rule)
 		if isWarning && !otherStack {
-			c.note("%s", cleanLine(p.String()))
+			c.noteWrapped(p.String())
 		}
 	}
 }
@@ -122,7 +122,7 @@ func currentActivity(svc reconcile.ServiceStatus) string {
 			return cmp.Or(t.Report.Reason.Message, "pulling image "+t.Image)
 		}
 	}
-	return cmp.Or(svc.Reason.Message, string(svc.Step), "done")
+	return cmp.Or(api.ShortCommits(svc.Reason.Message), string(svc.Step), "done")
 }
 
 func terminalSize(w io.Writer) (columns, rows int) {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,11 +57,9 @@ func (c *cli) ps(ctx context.Context, stack string, all bool) error {
 		}
 	}
 	if c.isTable() {
-		for _, concern := range concernsFrom(st.Concerns, api.SeverityWarning) {
-			if concern.Kind == api.ConcernService {
-				c.note("WARNING: %s", reason(concern.AsReason()))
-			}
-		}
+		c.noteConcerns(slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
+			return concern.Kind != api.ConcernService
+		})...)
 	}
 	return c.print(t, tasks)
 }

@@ -49,14 +49,16 @@ type environment struct {
 	in                    io.Reader
 	out, err              io.Writer
 	inTTY, outTTY, errTTY bool
+	columns               int // of the terminal, or 0
 	getenv                func(string) string
 	now                   func() time.Time
 }
 
 // system is the environment of a real run.
 func system() environment {
+	columns, _, _ := term.GetSize(int(os.Stdout.Fd())) // fails without a terminal
 	return environment{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr,
+		columns: max(columns, 0), in: os.Stdin, out: os.Stdout, err: os.Stderr,
 		inTTY: term.IsTerminal(int(os.Stdin.Fd())), outTTY: supportsEscapes(os.Stdout),
 		errTTY: supportsEscapes(os.Stderr),
 		getenv: os.Getenv, now: time.Now,
@@ -162,7 +164,7 @@ func (c *cli) code(ctx context.Context, err error) int {
 }
 
 func (c *cli) complain(err error) {
-	fmt.Fprintf(c.err, "gitopsctl: %s\n", report.CleanText(err.Error()))
+	c.errReport().Error("gitopsctl:", err.Error())
 	var refused *api.Error
 	if errors.As(err, &refused) && refused.Reason != "" && refused.Kind == api.Denied {
 		fmt.Fprintf(c.err, "gitopsctl: for details, run: gitopsctl explain %s\n", cleanLine(refused.Reason))
@@ -172,6 +174,11 @@ func (c *cli) complain(err error) {
 // note tells of progress.
 func (c *cli) note(format string, args ...any) {
 	fmt.Fprintln(c.err, report.CleanText(fmt.Sprintf(format, args...)))
+}
+
+// noteWrapped prints one line of text to stderr, and continues it on indented lines.
+func (c *cli) noteWrapped(text string) {
+	fmt.Fprintln(c.err, report.Hang("", cleanLine(text), "    ", c.width()))
 }
 
 func (c *cli) root() *cobra.Command {
@@ -317,7 +324,7 @@ func (c *cli) printResult(res api.Result) error {
 	if c.structured() {
 		return c.printData(res)
 	}
-	fmt.Fprintln(c.out, cleanLine(res.Message))
+	fmt.Fprintln(c.out, cleanLine(api.ShortCommits(res.Message)))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,8 +20,8 @@ func (c *cli) statusCmd() *cobra.Command {
 	cmd := c.watchable(&cobra.Command{
 		Use:   "status [STACK[/SERVICE]]",
 		Short: "Show the sync status, health and last outcome of each stack",
-		Long: `Show all stacks, or one stack with its services and tasks. Concerns come first, as WARNING lines,
-most serious first. Notes follow the tables.
+		Long: `Show all stacks, or one stack with its services and tasks. Concerns come first, one for each cause:
+CRITICAL, ERROR, then WARNING. Notes follow the tables. Messages wrap at 100 columns, or at COLUMNS.
 
 SYNC compares the stack with Git. HEALTH describes its tasks. OUTCOME is the result of its last
 rollout. After a rollback, REVISION shows the running revision, followed by the failed one.
@@ -88,7 +89,11 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
 	warnings := concernsFrom(st.Concerns, api.SeverityWarning)
 	if c.reportedStale = st.NoQuorum; !c.structured() || st.NoQuorum {
-		c.writeConcerns(warnings)
+		shown := warnings
+		if stack != "" {
+			shown = api.WithoutAwaitedNodes(warnings)
+		}
+		c.writeConcerns(shown)
 	}
 	var words []lastWords
 	if stack != "" && c.output != "name" && failed(st.Stacks[0].Outcome) {
@@ -137,38 +142,39 @@ func concernsFrom(all []api.Concern, least api.Severity) []api.Concern {
 }
 
 func (c *cli) writeNotes(notes []api.Concern) {
+	notes = slices.DeleteFunc(slices.Clone(notes), func(note api.Concern) bool { return note.CausedBy != "" })
 	if len(notes) > 0 {
 		fmt.Fprintln(c.out)
 	}
 	for _, note := range notes {
-		fmt.Fprintln(c.out, "Note:", reason(note.AsReason()))
+		c.textReport().Concern(note)
 	}
 }
 
-// maxWarnings limits the lines above a table. A blocked overlay port causes one per pair of nodes.
+// maxWarnings limits the concerns above a table. A blocked overlay port causes one per pair of nodes.
 const maxWarnings = 25
 
-// writeConcerns prints warnings above a table, or to stderr if a program reads stdout.
+// writeConcerns prints the causes of warnings above a table, or to stderr if a program reads stdout.
 func (c *cli) writeConcerns(warnings []api.Concern) {
-	out := c.err
+	out, causes := c.errReport(), api.Causes(warnings)
 	if c.isTable() {
-		out = c.out
+		out = c.textReport()
 	}
-	for _, w := range warnings[:min(len(warnings), maxWarnings)] {
-		label, color := "WARNING:", warn
-		if w.Severity.AtLeast(api.SeverityError) {
-			color = bad
-		}
-		if c.isTable() {
-			label = c.paint(color, label)
-		}
-		fmt.Fprintln(out, label, reason(w.AsReason()))
+	for _, cause := range causes[:min(len(causes), maxWarnings)] {
+		out.Concern(cause)
 	}
-	if n := len(warnings) - maxWarnings; n > 0 {
-		fmt.Fprintf(out, "WARNING: %d more; `gitopsctl status -o json` lists them all\n", n)
+	if n := len(causes) - maxWarnings; n > 0 {
+		fmt.Fprintf(out.Out, "And %d more; `gitopsctl status -o json` lists them all\n", n)
 	}
-	if len(warnings) > 0 && c.isTable() {
-		fmt.Fprintln(out)
+	if len(causes) > 0 && c.isTable() {
+		fmt.Fprintln(out.Out)
+	}
+}
+
+// noteConcerns prints the causes of concerns to stderr.
+func (c *cli) noteConcerns(concerns ...api.Concern) {
+	for _, cause := range api.Causes(concerns) {
+		c.errReport().Concern(cause)
 	}
 }
 
@@ -252,10 +258,15 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 		c.writeTable(t)
 	}
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
-		return slices.ContainsFunc(concerns, func(c api.Concern) bool { return strings.Contains(c.Message, p.String()) })
+		isRejection := p.Severity == manifest.Error && slices.ContainsFunc(s.Reasons, func(r state.Reason) bool {
+			return r.Message == p.String()
+		})
+		return isRejection && slices.ContainsFunc(concerns, func(c api.Concern) bool { return c.Kind == api.ConcernDeployment })
 	})
 	if len(problems) > 0 {
 		fmt.Fprintln(c.out)
-		c.writeProblems(problems)
+	}
+	for _, p := range problems {
+		fmt.Fprintln(c.out, report.Hang("", cleanLine(p.String()), "    ", c.width()))
 	}
 }

@@ -95,11 +95,7 @@ func (c *cli) unfinished(ctx context.Context, target string) {
 		if one && s.Name != target || !one && target != "" && s.Source != target {
 			continue
 		}
-		for _, concern := range st.Concerns {
-			if concern.Stack == s.Name {
-				c.note("%s", reason(concern.AsReason()))
-			}
-		}
+		c.noteConcerns(slices.DeleteFunc(slices.Clone(st.Concerns), func(o api.Concern) bool { return o.Stack != s.Name })...)
 		for _, svc := range s.Services {
 			if s.Ready || svc.Step == state.StepDone && svc.Ready >= svc.Desired {
 				continue
@@ -160,7 +156,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		if o.wait {
 			c.note("%s: %s", res.Source, revision(res.Revision))
 		} else if !c.structured() {
-			fmt.Fprintln(c.out, cleanLine(res.Message))
+			fmt.Fprintln(c.out, cleanLine(api.ShortCommits(res.Message)))
 		}
 	}
 	if !o.wait {
@@ -184,7 +180,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			found, err = c.daemon().WatchProgress(ctx, s, stack, results[i].Index, func(p api.Progress) error {
 				if what := progressOf(p); told[p.Stack] != what && (p.End != "" || !c.hasLiveProgress()) {
 					told[p.Stack] = what
-					c.note("%s: %s", p.Stack, what)
+					c.noteWrapped(p.Stack + ": " + what)
 				}
 				return nil
 			})
@@ -215,21 +211,23 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 	if len(down) > 0 {
 		code = exitStuck
 	}
-	t := &table{columns: []string{"STACK", "REVISION", "OUTCOME", "TASKS", "REASON"}}
+	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
 	for _, p := range ends {
 		code = max(code, endCode(p.End))
 		outcome := word(string(p.End))
 		if p.To.Commit != "" {
-			outcome.text += " to " + p.To.String()
+			outcome.text += " to " + revision(p.To)
 		}
-		why := ""
-		if (p.End != api.EndDeployed || down[p.Stack]) && p.Reason.Message != "" {
-			why = reason(p.Reason)
-		}
-		t.add(p.Stack, text(p.Stack), text(revision(p.Revision)), outcome, text(fmt.Sprintf("%d/%d", p.Ready, p.Desired)), text(why))
+		t.add(p.Stack, text(p.Stack), text(revision(p.Revision)), outcome, text(fmt.Sprintf("%d/%d", p.Ready, p.Desired)))
 	}
 	if err := c.print(t, ends); err != nil {
 		return err
+	}
+	if concerns := endConcerns(ends, down); len(concerns) > 0 && c.isTable() {
+		fmt.Fprintln(c.out)
+		for _, concern := range concerns {
+			c.textReport().Concern(concern)
+		}
 	}
 	for _, p := range ends {
 		if p.End == api.EndStalled || p.End == api.EndRolledBack {
@@ -247,7 +245,7 @@ func (c *cli) unknown(ctx context.Context, o syncOptions) error {
 	}
 	for _, concern := range st.Concerns {
 		if concern.Kind == api.ConcernSource {
-			c.note("%s", reason(concern.AsReason()))
+			c.noteConcerns(concern)
 		}
 	}
 	code := exitError

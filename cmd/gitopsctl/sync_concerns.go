@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,14 +9,15 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart.
 const outageChecks = 10
 
 // confirmDeployed checks that the deployed stacks also work. It waits for routes that are not confirmed yet, prints
-// the stacks' warnings, and gives each stack that is down its concern as the reason. It returns those stacks.
-func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down map[string]bool, err error) {
+// the stacks' warnings, and gives each stack that is down its concern as the reason. It returns those concerns.
+func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down map[string]api.Concern, err error) {
 	deployed := map[string]*api.Progress{}
 	for i, p := range ends {
 		if p.End == api.EndDeployed {
@@ -26,15 +28,24 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 		return nil, nil
 	}
 	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
-	down = map[string]bool{}
-	for _, concern := range concernsFrom(concerns, api.SeverityWarning) {
-		isUndone := concern.Reason == reconcile.ReasonJobUndone // a part of the deployment may be missing
-		if (concern.IsOutage() || isUndone) && !down[concern.Stack] {
-			down[concern.Stack], deployed[concern.Stack].Reason = true, concern.AsReason()
-		} else {
-			c.note("WARNING: %s", reason(concern.AsReason()))
+	down = map[string]api.Concern{}
+	var others []api.Concern
+	warnings := concernsFrom(concerns, api.SeverityWarning)
+	isEffect := func(c api.Concern) bool { return c.CausedBy != "" }
+	for _, effects := range []bool{false, true} { // a cause explains more
+		for _, concern := range warnings {
+			_, isKnown := down[concern.Stack]
+			isUndone := concern.Reason == reconcile.ReasonJobUndone // a part of the deployment may be missing
+			switch {
+			case isEffect(concern) != effects:
+			case (concern.IsOutage() || isUndone) && !isKnown:
+				down[concern.Stack], deployed[concern.Stack].Reason = concern, concern.AsReason()
+			case !effects || !isKnown:
+				others = append(others, concern)
+			}
 		}
 	}
+	c.noteConcerns(others...)
 	return down, err
 }
 
@@ -57,8 +68,8 @@ func (c *cli) confirmedConcerns(ctx context.Context, selected func(api.Concern) 
 		return concerns, nil
 	}
 	if len(routes.Unconfirmed) > 0 {
-		c.note("WARNING: these nodes have not confirmed that they serve the routes: %s; see `gitopsctl status`",
-			cleanLine(strings.Join(routes.Unconfirmed, ", ")))
+		c.noteWrapped("WARNING: these nodes have not confirmed that they serve the routes: " +
+			strings.Join(routes.Unconfirmed, ", ") + "; see `gitopsctl status`")
 	}
 	return c.settledConcerns(ctx, selected)
 }
@@ -79,7 +90,7 @@ func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bo
 			}
 			if isPending = true; !announced[concern.Subject] {
 				announced[concern.Subject] = true
-				c.note("%s: waiting: %s", concern.Stack, cleanLine(concern.Message))
+				c.noteWrapped(concern.Stack + ": waiting: " + concern.Message)
 			}
 		}
 		isDown := slices.ContainsFunc(concerns, api.Concern.IsOutage)
@@ -95,4 +106,44 @@ func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bo
 		case <-time.After(progressInterval):
 		}
 	}
+}
+
+// endings word the ends of a rollout that need attention.
+var endings = map[api.Ending]struct {
+	severity api.Severity
+	state    string
+}{
+	api.EndRolledBack: {api.SeverityError, "was rolled back"},
+	api.EndAborted:    {api.SeverityError, "was rolled back on request"},
+	api.EndStalled:    {api.SeverityError, "has stalled"},
+	api.EndBlocked:    {api.SeverityError, "is blocked"},
+	api.EndFailed:     {api.SeverityError, "cannot be deployed"},
+	api.EndSuspended:  {api.SeverityWarning, "is suspended"},
+	api.EndPinned:     {api.SeverityWarning, "is pinned"},
+	api.EndSuperseded: {api.SeverityWarning, "has moved on to a newer commit"},
+}
+
+// endConcerns explains the rollouts that did not end well. Stacks that end for the same reason share a concern.
+func endConcerns(ends []api.Progress, down map[string]api.Concern) (out []api.Concern) {
+	for _, p := range ends {
+		ending, isBad := endings[p.End]
+		if p.Reason.ID == "rollout.promote" || p.Reason.ID == "rollout.halted" {
+			ending.severity, ending.state = api.SeverityWarning, "is waiting for promotion"
+		}
+		why := state.Reason{ID: p.Reason.ID, Message: p.Reason.Message}
+		same := slices.IndexFunc(out, func(c api.Concern) bool { return c.AsReason() == why })
+		switch concern, isDown := down[p.Stack]; {
+		case isDown:
+			out = append(out, concern)
+		case !isBad || p.Reason.Message == "":
+		case same >= 0 && p.Stack != "":
+			out[same].Affects = append(out[same].Affects, p.Stack)
+		default:
+			out = append(out, api.Concern{
+				Subject: p.Stack, Severity: ending.severity, Reason: p.Reason.ID, Message: p.Reason.Message,
+				Title: cmp.Or(p.Stack, "commit "+revision(p.Revision)) + " " + ending.state,
+			})
+		}
+	}
+	return out
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -71,7 +72,7 @@ func Truncate(comment string, limit int) string {
 func markdownSections(w io.Writer, p api.Preview) {
 	of := md(p.Source)
 	if p.Revision.Commit != "" {
-		of += " " + code(p.Revision.String())
+		of += " " + code(Commit(p.Revision))
 	}
 	sign := "✅"
 	if p.Denied() {
@@ -81,16 +82,22 @@ func markdownSections(w io.Writer, p api.Preview) {
 	}
 	fmt.Fprintf(w, "%s\n### %s Plan of %s\n\n", marker, sign, of)
 	for _, risk := range risks(p) {
-		fmt.Fprintf(w, "⚠️ **%s**\n\n", md(risk))
+		fmt.Fprintf(w, "⚠️ **%s**\n\n", md(risk.text))
+		if risk.next != "" {
+			fmt.Fprintf(w, "Next: %s\n\n", md(risk.next))
+		}
 	}
 	fmt.Fprintf(w, "**%s** %s\n", verdictOf(p), counts(p))
 	if len(p.Steps) > 0 {
 		fmt.Fprint(w, "\n| | Action | What | Why |\n|---|---|---|---|\n")
 		for _, s := range p.Steps[:min(len(p.Steps), maxSteps)] {
 			m := marks[s.Action]
-			why := md(s.Reason.Message)
+			why := md(api.ShortCommits(s.Reason.Message))
 			for _, line := range placesOf(s) {
 				why += "<br>" + md(line)
+			}
+			if hasPause(s) {
+				why += "<br>" + pauseNote
 			}
 			for _, warning := range otherWarnings(s) {
 				why += "<br>**Warning:** " + md(warning.Message)
@@ -108,20 +115,24 @@ func markdownSections(w io.Writer, p api.Preview) {
 		}
 	}
 	markdownProblems(w, "Policy", p.Findings)
-	markdownProblems(w, "Problems", p.Problems)
+	markdownProblems(w, "Problems", otherProblems(p))
 	if len(p.Data) > 0 {
 		fmt.Fprint(w, "\n#### Data\n\n| Stack | Name | What happens |\n|---|---|---|\n")
 		for _, d := range p.Data {
 			fmt.Fprintf(w, "| %s | %s | %s |\n", code(d.Stack), code(d.Name), md(d.Message))
 		}
 	}
-	markdownFields(w, p.Steps) // after the findings, so that a long comment loses these first
+	markdownFields(w, p) // after the findings, so that a long comment loses these first
 	if len(p.Hardening) > 0 {
-		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n| Service | Value | Override with "+
-			"|\n|---|---|---|\n",
+		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n"+
+			"| Service | Setting | Value | Override with |\n|---|---|---|---|\n",
 			Plural(len(p.Hardening), "restriction"))
 		for _, h := range p.Hardening {
-			fmt.Fprintf(w, "| %s | %s | %s |\n", code(h.Stack+"/"+h.Service), md(h.Value), code(h.GiveBack))
+			setting := strings.TrimPrefix(h.Path, h.Service+".")
+			if slices.Contains(p.Compose, h.Stack) {
+				setting = api.ComposeKey(h.Service, setting)
+			}
+			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", code(h.Stack+"/"+h.Service), code(setting), md(h.Value), code(h.GiveBack))
 		}
 		fmt.Fprint(w, "\n</details>\n")
 	}
@@ -135,15 +146,15 @@ func where(s reconcile.Step) string {
 }
 
 // markdownFields writes a table of the changed fields for each step, followed by the diffs of its files.
-func markdownFields(w io.Writer, steps []reconcile.Step) {
+func markdownFields(w io.Writer, p api.Preview) {
 	left := maxFields
-	for _, s := range steps {
+	for _, s := range p.Steps {
 		if len(s.Fields) == 0 {
 			continue
 		}
 		var rows, diffs strings.Builder
-		for _, f := range s.Fields[:min(len(s.Fields), left)] {
-			if f = f.Mask(); f.Diff != "" {
+		for _, f := range fieldsOf(p, s)[:min(len(s.Fields), left)] {
+			if f.Diff != "" {
 				diffs.WriteString(f.Diff)
 			} else {
 				fmt.Fprintf(&rows, "| %s | %s | %s |\n", code(f.Path), code(f.Old), code(f.New))

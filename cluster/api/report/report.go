@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -78,8 +79,9 @@ func Wrap(text string, width int) string {
 
 // Reason formats a reason with the ID that `gitopsctl explain` takes.
 func Reason(r state.Reason) string {
-	if r.ID == "" || strings.HasSuffix(r.Message, "["+r.ID+"]") {
-		return CleanLine(r.Message)
+	text, id := CleanLine(api.ShortCommits(r.Message)), " ["+CleanLine(r.ID)+"]"
+	if r.ID == "" {
+		return text
 	}
-	return CleanLine(r.Message) + " [" + CleanLine(r.ID) + "]"
+	return strings.TrimSuffix(text, id) + id // a problem of a file has it already
 }

@@ -14,44 +14,90 @@ import (
 // maxRisks limits the warnings at the top of a plan.
 const maxRisks = 20
 
-// risks lists what a plan destroys, cannot pull, starts empty or takes down, worst first.
-func risks(p api.Preview) []string {
-	var deleted, empty, down []string
+// risk is something in a plan that needs a decision before it is merged.
+type risk struct{ text, next string }
+
+// risks lists the data that a plan deletes, what will fail, what starts without its data and what stays down.
+func risks(p api.Preview) []risk {
+	var deleted, failing, empty, down []risk
+	add := func(list *[]risk, text string) { *list = append(*list, risk{text: text}) }
+	for _, text := range missingImages(p) {
+		add(&failing, text)
+	}
+	for _, problem := range p.Problems {
+		if lacksValue(p, problem) {
+			what, next := api.SplitAdvice(problem.Message)
+			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
+		}
+	}
 	removed := map[string]bool{} // stacks
 	for _, s := range p.Steps {
 		switch {
 		case s.Action == reconcile.ActRemove && s.Volume != "":
-			deleted = append(deleted, "Deletes volume "+s.Volume+" and its data")
+			add(&deleted, "Deletes volume "+s.Volume+" and its data")
 		case s.Action == reconcile.ActRemove && s.Service == "":
 			removed[s.Stack] = true
-			down = append(down, "Removes stack "+s.Stack)
+			add(&down, "Removes stack "+s.Stack)
 		case s.Action == reconcile.ActRemove && !removed[s.Stack]:
-			down = append(down, "Removes service "+subject(s))
+			add(&down, "Removes service "+subject(s))
 		case s.Action == reconcile.ActRefuse:
-			down = append(down, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
+			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
 		case s.Action == reconcile.ActStop:
-			down = append(down, "Stops "+subject(s))
+			add(&down, "Stops "+subject(s))
 		}
 		for _, warning := range s.Warnings {
-			if warning.ID == reconcile.ReasonDowntime {
-				down = append(down, "Downtime: "+warning.Message)
+			if warning.ID == reconcile.ReasonDowntime && !hasPause(s) {
+				add(&down, "Downtime: "+warning.Message)
 			}
 		}
 	}
+	mayReplaceData := len(deleted) > 0 || abandonsData(p) // otherwise it is only new, and empty as expected
 	for _, d := range p.Data {
 		switch {
-		case !d.StartsEmpty():
+		case !d.StartsEmpty() || !mayReplaceData:
 		case d.Kind == string(manifest.MountVolume):
-			empty = append(empty, "Volume "+d.Name+" "+d.Message)
+			add(&empty, "Volume "+d.Name+" "+d.Message)
 		default:
-			empty = append(empty, "Directory "+d.Name+" "+d.Message)
+			add(&empty, "Directory "+d.Name+" "+d.Message)
 		}
 	}
-	all := slices.Compact(slices.Concat(deleted, missingImages(p), empty, down))
+	all := slices.Compact(slices.Concat(deleted, failing, empty, down))
 	if more := len(all) - maxRisks; more > 0 {
-		all = append(all[:maxRisks], fmt.Sprintf("And %d more", more))
+		all = append(all[:maxRisks], risk{text: fmt.Sprintf("And %d more", more)})
 	}
 	return all
+}
+
+// abandonsData reports whether a plan leaves data behind, or starts a service without the data that it had.
+func abandonsData(p api.Preview) bool {
+	isOld := func(d api.DataNote) bool { return !d.StartsEmpty() || d.Kind == "path" }
+	return slices.ContainsFunc(p.Data, isOld) || slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool {
+		return s.Reason.ID == reconcile.ReasonStartsEmpty || s.Reason.ID == reconcile.ReasonRenamed
+	})
+}
+
+// lacksValue reports whether a problem is an unset variable or secret of a stack that the plan deploys.
+func lacksValue(p api.Preview, problem manifest.Problem) bool {
+	isUnset := problem.Rule == api.RuleVariableUnset || problem.Rule == "secret-unset"
+	return isUnset && problem.Severity == manifest.Warn &&
+		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return s.Stack == problem.Stack && s.Changes() })
+}
+
+// otherProblems returns the problems of a plan that are not among its risks.
+func otherProblems(p api.Preview) []manifest.Problem {
+	if len(risks(p)) > maxRisks { // not all are shown
+		return p.Problems
+	}
+	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool { return lacksValue(p, q) })
+}
+
+const pauseNote = "down until its new tasks are ready"
+
+// hasPause reports whether a step takes a service down only while it replaces its tasks. That is usual for a single
+// replica, and so no risk.
+func hasPause(s reconcile.Step) bool {
+	return s.Action == reconcile.ActReplace &&
+		slices.ContainsFunc(s.Warnings, func(w state.Reason) bool { return w.ID == reconcile.ReasonDowntime })
 }
 
 // missingImages lists the services that cannot start for lack of an image.
@@ -72,7 +118,7 @@ func Headline(p api.Preview) string {
 	if len(all) == 0 {
 		return Verdict(p)
 	}
-	return fmt.Sprintf("Warning: %.200s. %s", CleanLine(all[0]), Verdict(p))
+	return fmt.Sprintf("Warning: %.200s. %s", CleanLine(all[0].text), Verdict(p))
 }
 
 // WithoutRisk reduces a [Headline] to its [Verdict].

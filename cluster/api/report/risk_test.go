@@ -28,12 +28,21 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 	renamed.Data = []api.DataNote{{Name: "old", Message: "is left behind"}, {Name: "new", Kind: "volume", Message: "starts empty"}}
 	unpulled := replacement
 	unpulled.Warnings = append(down, state.Reason{ID: api.ReasonImageMissing, Message: "image db:9 is missing"})
+	scaledToZero := replacement
+	scaledToZero.Action = reconcile.ActUpdate
+	ordinary := planOf(replacement)
+	ordinary.Data = renamed.Data[1:]
+	unset := ordinary
+	unset.Problems = []manifest.Problem{{
+		Severity: manifest.Warn, Rule: "variable-unset", Stack: "shop", File: "shop/compose.yaml", Line: 7, Message: "A is unset; set it",
+	}}
 	for want, p := range map[string]api.Preview{
 		"Cannot start shop/db: image db:9":  planOf(unpulled),
 		"Deletes volume pages and its data": planOf(removal, reconcile.Step{Action: reconcile.ActRemove, Volume: "pages"}),
 		"Removes stack wiki":                planOf(removal),
 		"Volume new starts empty":           renamed,
-		"Downtime: shop/db is down":         planOf(replacement),
+		"Downtime: shop/db is down":         planOf(scaledToZero),
+		"shop/compose.yaml:7: A is unset":   unset,
 		"Cannot start ml/gpu":               planOf(reconcile.Step{Action: reconcile.ActRefuse, Stack: "ml", Service: "gpu"}),
 	} {
 		var text strings.Builder
@@ -47,6 +56,10 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 	}
 	if got := markdownOf(planOf(reconcile.Step{Action: reconcile.ActCreate})); strings.Contains(got, "⚠️") {
 		t.Errorf("a harmless plan warns:\n%s", got)
+	}
+	got := markdownOf(ordinary)
+	if strings.Contains(got, "⚠️") || !strings.Contains(got, pauseNote) || !strings.Contains(got, "starts empty") {
+		t.Errorf("a restart and a new volume must be listed without a warning:\n%s", got)
 	}
 }
 

@@ -2,9 +2,11 @@ package report
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +47,7 @@ type Text struct {
 	Out   io.Writer
 	Color bool // use ANSI colors
 	Wide  bool // also list the default hardening
+	Width int  // at which messages wrap; 0 means [Width]
 }
 
 func (t Text) paint(s Style, text string) string { return s.Paint(text, t.Color) }
@@ -82,11 +85,12 @@ func subject(s reconcile.Step) string {
 func (t Text) Plan(p api.Preview) {
 	title := "Plan of " + p.Source
 	if p.Revision.Commit != "" {
-		title += " " + p.Revision.String()
+		title += " " + Commit(p.Revision)
 	}
 	fmt.Fprintln(t.Out, t.paint(Bold, CleanLine(title)))
 	for _, risk := range risks(p) {
-		fmt.Fprintln(t.Out, t.paint(Warn, "WARNING: "+CleanLine(risk)))
+		t.Headline(Warn, "WARNING:", risk.text)
+		t.Details(Detail{"next", risk.next})
 	}
 	if len(p.Steps) > 0 {
 		fmt.Fprintln(t.Out)
@@ -108,10 +112,13 @@ func (t Text) Plan(p api.Preview) {
 		for _, line := range placesOf(s) {
 			fmt.Fprintln(t.Out, "    "+CleanLine(line))
 		}
+		if hasPause(s) {
+			fmt.Fprintln(t.Out, "    "+pauseNote)
+		}
 		for _, warning := range otherWarnings(s) {
 			fmt.Fprintln(t.Out, "    "+t.paint(Warn, "warning: ")+Reason(warning))
 		}
-		for _, f := range s.Fields {
+		for _, f := range fieldsOf(p, s) {
 			t.writeField(f)
 		}
 	}
@@ -198,8 +205,8 @@ func (t Text) writeAbout(p api.Preview) {
 	if section("Policy", len(p.Findings)) {
 		t.Problems(p.Findings)
 	}
-	if section("Problems", len(p.Problems)) {
-		t.Problems(p.Problems)
+	if problems := otherProblems(p); section("Problems", len(problems)) {
+		t.Problems(problems)
 	}
 	if t.Wide && section("Default hardening (with the line that overrides it)", len(p.Hardening)) {
 		t.writeHardening(p.Hardening)
@@ -230,8 +237,45 @@ func indented(text, margin string) string {
 	return margin + strings.ReplaceAll(text, "\n", "\n"+margin)
 }
 
+// fieldsOf returns the changed fields of a step, masked, and named as in the stack's files.
+func fieldsOf(p api.Preview, s reconcile.Step) (out []manifest.Change) {
+	for _, f := range s.Fields {
+		if f = f.Mask(); s.Service != "" && slices.Contains(p.Compose, s.Stack) {
+			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
+			f.Path = api.ComposeKey(s.Service, f.Path)
+		}
+		out = append(out, f)
+	}
+	return out
+}
+
+// ComposeValue returns the JSON value of a field, with ports in Compose's short syntax.
+func ComposeValue(path, value string) string {
+	var ports []manifest.Port
+	isList, isOne := path == "ports", strings.HasPrefix(path, "ports[") && strings.HasSuffix(path, "]")
+	if isList && json.Unmarshal([]byte(value), &ports) != nil || isOne && json.Unmarshal([]byte("["+value+"]"), &ports) != nil {
+		return value
+	}
+	var list []string
+	for _, p := range ports {
+		if p.Mode != "" { // the short syntax cannot say it
+			return value
+		}
+		text := strconv.Itoa(int(p.Target))
+		if p.Published != 0 {
+			text = fmt.Sprintf("%d:%s", p.Published, text)
+		} else if p.HostIP != "" {
+			text = ":" + text
+		}
+		if p.HostIP != "" {
+			text = net.JoinHostPort(p.HostIP, text)
+		}
+		list = append(list, strconv.Quote(strings.TrimSuffix(fmt.Sprintf("%s/%s", text, p.Proto()), "/tcp")))
+	}
+	return cmp.Or(strings.Join(list, ", "), value)
+}
+
 func (t Text) writeField(f manifest.Change) {
-	f = f.Mask()
 	effect := ""
 	if f.Effect == manifest.InPlace {
 		effect = t.paint(Faint, " (in place)")
@@ -301,6 +345,8 @@ func verdictOf(p api.Preview) string {
 		return "Verdict: allowed, but on hold."
 	case len(missingImages(p)) > 0:
 		return "Verdict: allowed, but an image is missing."
+	case slices.ContainsFunc(p.Problems, func(q manifest.Problem) bool { return lacksValue(p, q) }):
+		return "Verdict: allowed, but a value is not set."
 	case len(p.Findings) > 0:
 		return "Verdict: allowed, with findings."
 	}
@@ -312,7 +358,7 @@ func verdictStyle(p api.Preview) Style {
 	case p.Denied():
 		return Bad
 	case p.Summary.Waiting+p.Summary.Unknown > 0 || len(p.Findings) > 0 || len(risks(p)) > 0,
-		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Warnings) > 0 }):
+		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(otherWarnings(s)) > 0 }):
 		return Warn
 	}
 	return Good

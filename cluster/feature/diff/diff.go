@@ -80,7 +80,7 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 		out = append(out, difference(name, "", manifest.Revision{}, []state.Drift{}))
 	}
 	for i := range out {
-		out[i].Git, out[i].Reason = git, why
+		out[i].Git, out[i].Reason, out[i].Compose = git, why, api.RunsCompose(c.v, name)
 	}
 	return out
 }

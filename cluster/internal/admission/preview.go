@@ -118,13 +118,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	hideRefs(plan.Steps)
 	rv.addFileDiffs(plan.Steps, in.loaded)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
-	out := api.Preview{
-		Source:   b.Source,
-		Revision: b.Revision,
-		Steps:    plan.Steps,
-		Problems: slices.Clone(b.Problems),
-		Summary:  api.Summarize(plan.Steps),
-	}
+	out := api.PreviewOf(v, b, plan.Steps)
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
@@ -138,16 +132,6 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		for _, a := range in.stacks[st.Name].applied {
 			out.Hardening = append(out.Hardening, api.Hardening{Stack: st.Name, Applied: a})
 		}
-	}
-	for _, d := range reconcile.Data(v, b) {
-		out.Data = append(out.Data, api.DataNote{
-			Stack:   d.Stack,
-			Name:    d.Name,
-			Kind:    string(d.Kind),
-			Node:    d.Node,
-			Message: d.Message,
-			Effect:  d.Effect,
-		})
 	}
 	return out, nil
 }

@@ -1,0 +1,184 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file finds the concerns that only follow from another one, so that people are told each cause once.
+
+// reasonNoTasks is the notice of a route whose service has no ready task.
+const reasonNoTasks = "route.no-tasks"
+
+// waitingReasons say that a service lacks tasks, without blaming the service.
+var waitingReasons = []string{
+	reconcile.ReasonNodeGone, reconcile.ReasonRuntime, reconcile.ReasonNoPlace, rollout.ReasonAway, rollout.ReasonLease,
+	rollout.ReasonMissing, converge.ReasonLease, converge.ReasonLost, converge.ReasonStarting, converge.ReasonDependency,
+	"image.pulling", "task.preparing", ReasonStackMissing, reasonNoTasks,
+}
+
+// IsWaiting reports whether a concern is about tasks that wait for a node or are starting, and have not failed.
+func (c Concern) IsWaiting() bool { return c.Stack != "" && slices.Contains(waitingReasons, c.Reason) }
+
+// takesTasksDown reports whether a concern is about a node that runs nothing, as far as the cluster knows.
+func (c Concern) takesTasksDown() bool {
+	return c.Kind == ConcernNode &&
+		(c.Reason == reconcile.ReasonGone || c.Reason == reconcile.ReasonHeld || c.Reason == reconcile.ReasonRuntime)
+}
+
+// canCause reports whether other concerns can follow from this one.
+func (c Concern) canCause() bool {
+	return c.takesTasksDown() || c.Severity.AtLeast(SeverityWarning) && (c.Kind == ConcernService || c.Kind == ConcernDeployment)
+}
+
+// traceCauses records what each concern directly follows from.
+func traceCauses(all []Concern, stacks []reconcile.StackStatus) {
+	var lostNodes []string
+	ofStack := map[string][]*Concern{} // those that can be causes
+	for i := range all {
+		if c := &all[i]; c.takesTasksDown() {
+			lostNodes = append(lostNodes, c.Node)
+		} else if c.canCause() {
+			ofStack[c.Stack] = append(ofStack[c.Stack], c)
+		}
+	}
+	statuses := make(map[string]*reconcile.StackStatus, len(stacks))
+	for i := range stacks {
+		statuses[stacks[i].Name] = &stacks[i]
+	}
+	for i := range all {
+		c, s := &all[i], statuses[all[i].Stack]
+		if s == nil {
+			continue
+		}
+		if node := lostNodeOf(c, s, lostNodes); node != "" && c.Kind != ConcernFeature {
+			c.follows = "node " + node
+		} else {
+			c.follows = dependencyOf(c, s, ofStack)
+		}
+	}
+}
+
+// lostNodeOf returns the lost node that a concern waits for, or "".
+func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
+	if len(lost) == 0 || !c.IsWaiting() {
+		return ""
+	}
+	for _, svc := range s.Services {
+		for _, t := range svc.Tasks {
+			isSubject := c.Subject == s.Name || c.Subject == state.ServiceKey(s.Name, svc.Name)
+			if isSubject && !t.Earlier && slices.Contains(lost, t.NodeName) {
+				return t.NodeName
+			}
+		}
+	}
+	if len(lost) == 1 && (c.Reason == rollout.ReasonAway || c.Reason == reconcile.ReasonNodeGone) { // no task is left
+		return lost[0]
+	}
+	return ""
+}
+
+// dependencyOf returns the subject of the service or stack that a concern waits for, or "".
+func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Concern) string {
+	find := func(stack string, matches func(*Concern) bool) string {
+		for _, o := range ofStack[stack] {
+			if o != c && matches(o) {
+				return o.Subject
+			}
+		}
+		return ""
+	}
+	if c.Kind == ConcernFeature {
+		return find(s.Name, func(o *Concern) bool {
+			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
+		})
+	}
+	if !c.isDependent {
+		return ""
+	}
+	isOwnFault := func(o *Concern) bool { return !o.isDependent && o.Severity.AtLeast(SeverityError) }
+	if c.awaitsStack {
+		for _, other := range s.DependsOn {
+			if subject := find(other, func(o *Concern) bool { return o.Severity.AtLeast(SeverityError) }); subject != "" {
+				return subject
+			}
+		}
+		return ""
+	}
+	blamed := func(o *Concern) bool { return isOwnFault(o) && strings.HasPrefix(c.blamedTask, o.Subject+".") }
+	waitsToo := func(o *Concern) bool { return o.awaitsStack }
+	return cmp.Or(find(s.Name, blamed), find(s.Name, isOwnFault), find(s.Name, waitsToo))
+}
+
+// attributeCauses sets CausedBy and Affects among the concerns that a reader gets.
+func attributeCauses(all []Concern) {
+	causes := map[string]*Concern{}
+	for i := range all {
+		c := &all[i]
+		c.CausedBy, c.Affects = "", nil
+		if causes[c.Subject] == nil && c.canCause() {
+			causes[c.Subject] = c
+		}
+	}
+	for i := range all {
+		c, root := &all[i], &all[i]
+		for seen := []*Concern{c}; causes[root.follows] != nil; seen = append(seen, root) {
+			if root = causes[root.follows]; slices.Contains(seen, root) { // a cycle has no cause
+				root = c
+				break
+			}
+		}
+		if root == c {
+			continue
+		}
+		c.CausedBy = root.Subject
+		isListed := func(subject string) bool { return subject == c.Subject || strings.HasPrefix(subject, c.Subject+"/") }
+		if !isListed(root.Subject) && !slices.ContainsFunc(root.Affects, isListed) {
+			root.Affects = append(root.Affects, c.Subject)
+		}
+	}
+}
+
+// WithoutAwaitedNodes omits the lost nodes that services only wait for. For a single stack, the concerns of those
+// services say more: where their data is, and how to go on without the node.
+func WithoutAwaitedNodes(all []Concern) []Concern {
+	return slices.DeleteFunc(slices.Clone(all), func(node Concern) bool {
+		return node.Reason == reconcile.ReasonGone && slices.ContainsFunc(all, func(c Concern) bool {
+			return c.CausedBy == node.Subject && c.Reason == rollout.ReasonAway
+		})
+	})
+}
+
+// Causes returns one described concern for each cause, most serious first. It omits those that follow from another
+// one in the list, and raises the severity of that one to theirs.
+func Causes(all []Concern) []Concern {
+	var out, effects []Concern
+	for _, c := range all {
+		if c.CausedBy == "" {
+			out = append(out, c.Described())
+		} else {
+			effects = append(effects, c)
+		}
+	}
+	for _, effect := range effects {
+		i := slices.IndexFunc(out, func(c Concern) bool { return c.Subject == effect.CausedBy && c.canCause() })
+		if i < 0 {
+			out = append(out, effect.Described())
+		} else if effect.Severity.AtLeast(out[i].Severity) {
+			out[i].Severity = effect.Severity
+		}
+	}
+	for i := range out {
+		if c := &out[i]; c.Kind == ConcernNode && len(c.Affects) > 0 {
+			c.Next = joinAdvice(c.Next, "`gitopsctl status STACK` has more options")
+		}
+	}
+	sortConcerns(out)
+	return out
+}

@@ -1,0 +1,129 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Width is the number of columns that messages fit into.
+const Width = 100
+
+// Commit returns the short ID of a revision's commit, or "".
+func Commit(r manifest.Revision) string { return fmt.Sprintf("%.8s", r.Commit) }
+
+// Hang returns the prefix and the text, broken into lines of at most width columns, the later ones after the margin.
+// Code in backticks stays on one line if it can, so that a command can be copied. Longer words are not broken.
+func Hang(prefix, text, margin string, width int) string {
+	var lines []string
+	line, isEmpty := prefix, true
+	for _, word := range words(text, width-len(margin)) {
+		if !isEmpty && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width {
+			lines, line, isEmpty = append(lines, line), margin, true
+		}
+		if !isEmpty {
+			line += " "
+		}
+		line, isEmpty = line+word, false
+	}
+	return strings.Join(append(lines, line), "\n")
+}
+
+// words splits text at spaces, but not within code of up to limit bytes.
+func words(text string, limit int) (out []string) {
+	for fields := strings.Fields(text); len(fields) > 0; {
+		n := 1
+		for code := fields[0]; strings.Count(code, "`")%2 == 1; n++ {
+			if n == len(fields) || len(code)+1+len(fields[n]) > limit {
+				n = 1
+				break
+			}
+			code += " " + fields[n]
+		}
+		out, fields = append(out, strings.Join(fields[:n], " ")), fields[n:]
+	}
+	return out
+}
+
+// Detail is a labeled line below a headline.
+type Detail struct{ Label, Text string }
+
+// Details returns what there is to say below the title of a described concern.
+func Details(c api.Concern) (out []Detail) {
+	if c.Cause == c.Title {
+		c.Cause = ""
+	}
+	for _, d := range []Detail{{"cause", c.Cause}, {"affects", state.ListSome(c.Affects)}, {"hint", c.Hint}, {"next", c.Next}} {
+		if d.Text != "" {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// Details writes indented lines whose texts are aligned.
+func (t Text) Details(details ...Detail) {
+	const margin = "           "
+	for _, d := range details {
+		if d.Text != "" {
+			label := fmt.Sprintf("  %-*s", len(margin)-2, d.Label+":")
+			fmt.Fprintln(t.Out, Hang(label, CleanLine(d.Text), margin, cmp.Or(t.Width, Width)))
+		}
+	}
+}
+
+// Headline writes a label in a style, and a text that continues on indented lines.
+func (t Text) Headline(style Style, label, text string) {
+	line := Hang(label+" ", CleanLine(text), "    ", cmp.Or(t.Width, Width))
+	fmt.Fprintln(t.Out, t.paint(style, label)+line[len(label):])
+}
+
+var severityLabels = map[api.Severity]struct {
+	text  string
+	style Style
+}{
+	api.SeverityCritical: {"CRITICAL:", Bold + ";" + Bad}, api.SeverityError: {"ERROR:", Bad},
+	api.SeverityWarning: {"WARNING:", Warn},
+}
+
+// Concern writes a headline with the severity, the title and the reason ID, and below it the cause and the next step.
+// A note is only its message.
+func (t Text) Concern(c api.Concern) {
+	label, ok := severityLabels[c.Severity]
+	if !ok {
+		t.Headline(Plain, "Note:", Reason(c.AsReason()))
+		return
+	}
+	c = c.Described()
+	t.Headline(label.style, label.text, Reason(state.Reason{ID: c.Reason, Message: c.Title}))
+	t.Details(Details(c)...)
+}
+
+// Error writes an error after a label. One that is too long for a line is divided into a headline, its cause and the
+// next step.
+func (t Text) Error(label, message string) {
+	width := cmp.Or(t.Width, Width)
+	message, more, _ := strings.Cut(api.ShortCommits(CleanText(message)), "\n")
+	fits := func(text string) bool { return len(label)+1+utf8.RuneCountInString(text) <= width }
+	if fits(message) {
+		fmt.Fprintln(t.Out, label, message)
+	} else {
+		headline, next := api.SplitAdvice(message)
+		cause := ""
+		for at := len(headline); !fits(headline) && at > 0; {
+			if at = strings.LastIndex(headline[:at], ": "); at > 0 && fits(headline[:at]) {
+				headline, cause = headline[:at], headline[at+len(": "):]
+			}
+		}
+		t.Headline(Plain, label, headline)
+		t.Details(Detail{"cause", cause}, Detail{"next", next})
+	}
+	for line := range strings.Lines(more) { // these may be aligned, or a program's output
+		fmt.Fprintln(t.Out, strings.TrimSuffix(line, "\n"))
+	}
+}
