@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -63,4 +64,16 @@ func (n *Node) noQuorumError() error {
 	return api.NoQuorumf(
 		"no quorum: %s unreachable; bring a majority of the servers back, or see `gitopsd recover --help`",
 		strings.Join(down, ", "))
+}
+
+// Unheard returns the IDs of the nodes whose heartbeats are missing, also before they count as gone.
+func (n *Node) Unheard() (ids []string) {
+	if pool := n.member.Gossip(); pool != nil {
+		for _, other := range pool.Members() {
+			if other.State != gossip.Here {
+				ids = append(ids, other.ID)
+			}
+		}
+	}
+	return ids
 }

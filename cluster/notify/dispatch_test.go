@@ -317,3 +317,38 @@ func TestPartlyRejectedMailIsSentOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestEachRemovalIsSentOnce(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		for round := range 2 {
+			removal := state.Event{Kind: "remove", Stack: "wiki", Reason: state.Reason{ID: "prune"}}
+			c.apply(state.Set("wiki", state.Stack{Name: "wiki", Removing: true}), state.Set(fmt.Sprint(round, "a"), removal))
+			stack, _ := c.View().Stacks.Get("wiki")
+			c.apply(state.Delete[state.Stack]("wiki", stack.Version), state.Set(fmt.Sprint(round, "b"), removal))
+			c.expect(time.Minute, "removed wiki x1")
+		}
+	})
+}
+
+func TestOverlayFaultOfADyingNodeIsNotSent(t *testing.T) {
+	s := state.New()
+	if _, err := s.Try(time.Now(), []state.Item{{
+		state.Set("n1", state.Node{Name: "n1", Unreachable: []string{"n2"}}), state.Set("n2", state.Node{Name: "n2"}),
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	const subject = "notice/overlay.unreachable/"
+	e := api.Evidence{Conditions: []state.Reason{reconcile.OverlayFaults(s.View())[0].Reason}}
+	for unheard, want := range map[string]int{"": 1, "n3": 1, "n2": 0} {
+		o := observe(s.View(), e)
+		o.deferOverlay(s.View(), strings.Fields(unheard))
+		if got := (topic{}).advance(destination{}, subject, o, reconcile.Now{}); len(got.Pending) != want {
+			t.Errorf("without heartbeats of %q: queued %+v", unheard, got.Pending)
+		}
+	}
+	open := topic{Open: &problem{Recovery: "resolved"}}
+	o := observe(s.View(), api.Evidence{})
+	if o.deferOverlay(state.New().View(), []string{"n2"}); len(open.advance(destination{}, subject, o, reconcile.Now{}).Pending) > 0 {
+		t.Error("the fault is resolved while its node is down")
+	}
+}

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 const (
@@ -45,7 +47,13 @@ func (n notification) text() string {
 	if n.Author != "" {
 		text += "\nAuthor: " + n.Author
 	}
-	return strings.TrimSpace(text + "\n" + n.Message)
+	lines := strings.Split(strings.TrimSpace(text+"\n"+n.Message), "\n")
+	for i, line := range lines {
+		if utf8.RuneCountInString(line) > report.Width {
+			lines[i] = report.Hang("", line, "  ", report.Width)
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 func (n notification) links() []string { return strings.Fields(n.CommitURL + " " + n.URL) }

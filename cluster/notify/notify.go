@@ -79,7 +79,11 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
 	d := dispatcher{State: leader, send: n.send, details: n.details, observe: func(v *state.View) observation {
-		return observe(v, api.GatherEvidence(v, n.host.Backend))
+		o := observe(v, api.GatherEvidence(v, n.host.Backend))
+		if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
+			o.deferOverlay(v, gossip.Unheard())
+		}
+		return o
 	}}
 	return d.run(ctx)
 }

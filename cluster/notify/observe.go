@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -23,8 +24,10 @@ type signal struct {
 	occurrences []occurrence // oldest first
 	// unsettled keeps a reported problem open although it does not hold right now.
 	unsettled bool
-	// inherited marks a stack's copy of its source's problem, for destinations limited to stacks.
+	// inherited marks a problem that follows from one outside the stack, for destinations limited to stacks.
 	inherited bool
+	// remark is the text of a recovery that happens now.
+	remark string
 }
 
 // problem is reported when it appears and when its fingerprint changes.
@@ -50,7 +53,11 @@ func observe(v *state.View, e api.Evidence) observation {
 		stack, _ := v.Stacks.Get(status.Name)
 		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value)}
 		// A stack whose fix is still rolling out has not recovered yet.
-		o["health/"+status.Name] = signal{unsettled: status.Health == reconcile.Progressing}
+		health := signal{unsettled: status.Health == reconcile.Progressing}
+		if status.Outcome.Kind == state.RolledBack {
+			health.remark = "It runs the previous version."
+		}
+		o["health/"+status.Name], o[effectPrefix+status.Name] = health, health
 		o["blocked/"+status.Name] = signal{}
 	}
 	for _, source := range e.Sources {
@@ -61,17 +68,91 @@ func observe(v *state.View, e api.Evidence) observation {
 	for _, node := range e.Nodes {
 		o["node/"+node.ID] = signal{}
 	}
-	for _, c := range api.Concerns(e) {
-		if !api.IsPreviewSource(c.Source) {
-			o.addConcern(v, c)
+	all := slices.DeleteFunc(api.Concerns(e), func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
+	if hasNodeJustReturned(v, e.Now) { // its tasks are starting, which is part of its recovery
+		all = slices.DeleteFunc(all, func(c api.Concern) bool {
+			isStarting := c.IsWaiting() && !strings.HasPrefix(c.CausedBy, "node ")
+			if isStarting {
+				o.keepOpen(c.Stack)
+			}
+			return isStarting
+		})
+	}
+	for _, c := range api.Causes(all) {
+		o.addConcern(v, c)
+	}
+	for _, c := range all {
+		if c.CausedBy != "" && c.Severity != api.SeverityInfo {
+			o.addEffect(v, c)
 		}
 	}
 	o.addEvents(v)
 	return o
 }
 
+// returnGrace is how long the tasks of a node that has returned may take to start before that is a problem.
+const returnGrace = 2 * time.Minute
+
+func hasNodeJustReturned(v *state.View, now time.Time) bool {
+	for _, e := range v.Events.All() {
+		if e.Value.Reason.ID == reconcile.ReasonReturned && e.Value.Stack == "" && now.Sub(e.Value.Time) < returnGrace {
+			return true
+		}
+	}
+	return false
+}
+
+// keepOpen prevents the recovery of a stack whose problem is reported elsewhere, or not yet.
+func (o observation) keepOpen(stack string) {
+	for _, subject := range []string{"health/" + stack, effectPrefix + stack, "blocked/" + stack} {
+		if s := o[subject]; s.problem == nil {
+			s.unsettled = true
+			o[subject] = s
+		}
+	}
+}
+
+// effectPrefix starts the subject of what a stack suffers from a node or another stack.
+const effectPrefix = "effect/"
+
+// addEffect adds a concern that follows from another one. Only destinations that cannot get the cause receive it.
+func (o observation) addEffect(v *state.View, c api.Concern) {
+	stack, _, _ := strings.Cut(c.CausedBy, "/")
+	if stack == c.Stack {
+		return
+	}
+	if _, p := problemOf(v, c); o[effectPrefix+c.Stack].problem == nil {
+		p.Fingerprint = c.CausedBy
+		o[effectPrefix+c.Stack] = signal{problem: &p, inherited: true}
+	}
+	o.keepOpen(c.Stack)
+}
+
+// deferOverlay withholds the overlay's faults, and their end, while a node that is going down explains them.
+func (o observation) deferOverlay(v *state.View, unheard []string) {
+	isDown := func(name string) bool {
+		return slices.ContainsFunc(unheard, func(id string) bool { return v.NodeName(id) == name })
+	}
+	isOwnFault := func(f reconcile.OverlayFault) bool { return !isDown(f.From) && !isDown(f.To) }
+	if len(unheard) > 0 && !slices.ContainsFunc(reconcile.OverlayFaults(v), isOwnFault) {
+		o[noticePrefix+reconcile.ReasonOverlayUnreachable+"/"] = signal{unsettled: true}
+	}
+}
+
+// detailsOf returns the lines below the title of a concern.
+func detailsOf(c api.Concern) string {
+	c.Cause = truncate(c.Cause, maxText/2) // leaves room for the next step
+	var lines []string
+	for _, d := range report.Details(c) {
+		lines = append(lines, d.Label+": "+d.Text)
+	}
+	return strings.Join(lines, "\n")
+}
+
 func describe(kind string, severity api.NotifySeverity, stack, title string, why state.Reason) notification {
-	return notification{Kind: kind, Severity: severity, Stack: stack, Title: title, Reason: why.ID, Message: why.Message}
+	return notification{
+		Kind: kind, Severity: severity, Stack: stack, Title: title, Reason: why.ID, Message: api.ShortCommits(why.Message),
+	}
 }
 
 func outcomes(v *state.View, s state.Stack) (list []occurrence) {
@@ -82,10 +163,11 @@ func outcomes(v *state.View, s state.Stack) (list []occurrence) {
 		completesRollback := failed(previous) && previous.To == o.Revision && o.Release == deployed.Release
 		switch {
 		case failed(o):
-			title := fmt.Sprintf("%s: rolled back %s", s.Name, o.Revision)
+			title := fmt.Sprintf("%s: rolled back %s", s.Name, report.Commit(o.Revision))
 			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
+			n.Message = detailsOf(api.Concern{Message: o.Reason.Message}.Described())
 		case o.Kind == state.Deployed && !completesRollback:
-			title := fmt.Sprintf("%s: deployed %s", s.Name, o.Revision)
+			title := fmt.Sprintf("%s: deployed %s", s.Name, report.Commit(o.Revision))
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
 			n.Message, deployed = summarizeDeployment(v, deployed, o), o
 		}
@@ -120,7 +202,7 @@ func (o observation) addConcern(v *state.View, c api.Concern) {
 		return
 	}
 	if first := o[subject].problem; first != nil {
-		first.Message += "\n" + p.Message
+		first.Message += "\n\n" + p.Title + "\n" + p.Message
 		if p.Fingerprint != "" {
 			first.Fingerprint = shortHash(first.Fingerprint + p.Fingerprint)
 		}
@@ -135,42 +217,46 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	if c.Severity.AtLeast(api.SeverityError) {
 		severity = api.NotifySeverityError
 	}
-	owner := cmp.Or(c.Stack, c.Subject)
-	p.notification = describe(kindNotice, severity, c.Stack, owner+": "+c.Reason, c.AsReason())
-	p.Node, p.Recovery = c.Node, owner+": recovered"
+	p.notification = describe(kindNotice, severity, c.Stack, c.Title, state.Reason{ID: c.Reason, Message: detailsOf(c)})
+	p.Node, p.Recovery = c.Node, c.Subject+" is back"
 	switch {
 	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
 	case c.Severity == api.SeverityInfo && c.Kind != api.ConcernFeature, c.Reason == ReasonFailed,
 		c.Reason == api.ReasonRoutePending:
 	case c.Kind == api.ConcernService:
-		subject, p.Kind, p.Title = "health/"+c.Stack, kindDegraded, owner+": degraded"
-		p.Fingerprint = c.Subject + string(severity)
+		subject, p.Kind, p.Fingerprint = "health/"+c.Stack, kindDegraded, c.Subject+string(severity)
+		if c.Severity != api.SeverityCritical {
+			p.Recovery = c.Subject + " is healthy again"
+		}
 	case c.Kind == api.ConcernDeployment:
 		stack, _ := v.Stacks.Get(c.Stack)
-		subject, p.Kind, p.Title = "blocked/"+c.Stack, kindBlocked, owner+": deployment blocked"
+		subject, p.Kind = "blocked/"+c.Stack, kindBlocked
 		p.Commit, p.Fingerprint = stack.Value.Wanted.Revision.Commit, c.Reason+stack.Value.Wanted.Release
-		p.Recovery = owner + ": no longer blocked"
+		p.Recovery = c.Stack + " is no longer blocked"
 		if c.Reason != reconcile.ReasonRender && stack.Value.Outcome.Kind != state.Stalled {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
 		}
 	case c.Kind == api.ConcernSource:
 		source, _ := v.Sources.Get(c.Source)
-		subject, p.Kind, p.Title, p.Fingerprint = "source/"+c.Source, kindBlocked, owner+": failing", c.Reason
+		subject, p.Kind, p.Fingerprint, p.Recovery = "source/"+c.Source, kindBlocked, c.Reason, c.Subject+" has recovered"
 		if source.Value.Trouble == nil {
-			p.Title, p.Severity, p.Commit = owner+": deployment blocked", api.NotifySeverityWarning, source.Value.Seen.Commit
+			p.Severity, p.Commit = api.NotifySeverityWarning, source.Value.Seen.Commit
 			p.Fingerprint += p.Commit
 		}
 		if source.Value.Trouble == nil && len(source.Value.Waiting) == 0 && c.Severity == api.SeverityWarning {
-			p.Kind, p.Title, p.Fingerprint = kindNotice, owner+": "+c.Reason, c.Reason
+			p.Kind, p.Fingerprint = kindNotice, c.Reason
 		}
 	case c.Reason == reconcile.ReasonGone, c.Reason == reconcile.ReasonHeld:
 		id, _ := api.FindGone(v, c.Node) // fails only if several lost nodes have the name; they then share a subject
-		subject, p.Kind, p.Title = "node/"+id, kindNodeLost, owner+": lost"
+		subject, p.Kind = "node/"+id, kindNodeLost
+		if severity != api.NotifySeverityError { // drained; it is news if a service turns out to need it
+			p.Fingerprint = string(severity)
+		}
 	default:
-		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, owner+": "+c.Reason+" is resolved"
+		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, "Resolved: "+c.Title
 		switch {
 		case strings.HasPrefix(c.Reason, "backup."):
-			p.Kind, p.Severity, p.Title = kindBackup, api.NotifySeverityError, owner+": backup problem"
+			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
 		case strings.HasPrefix(c.Reason, "image"): // each new version is news; other messages vary with time
 			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
 		}
@@ -181,6 +267,12 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 // addEvents adds what leaves no other trace: corrected drift, removed stacks and deleted volumes.
 func (o observation) addEvents(v *state.View) {
 	isPreview := map[string]bool{}
+	lastPrune := map[string]uint64{} // a stack has an event when its removal starts, and one when it ends
+	for _, e := range v.Events.All() {
+		if isStackRemoval(e.Value) {
+			lastPrune[e.Value.Stack] = e.Version
+		}
+	}
 	for _, e := range v.Events.All() {
 		event := e.Value
 		if event.Source != "" && event.Stack != "" {
@@ -189,14 +281,14 @@ func (o observation) addEvents(v *state.View) {
 		var n notification
 		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
 		case event.Kind == converge.EventDrift:
-			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, event.Task+": drift", event.Reason)
+			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, titleOf(event.Task, event.Reason), event.Reason)
 		case event.Kind == api.EventSecurity && event.Stack != "":
-			title := state.ServiceKey(event.Stack, event.Service) + ": " + event.Reason.ID
+			title := titleOf(state.ServiceKey(event.Stack, event.Service), event.Reason)
 			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
 		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:
 			title := cmp.Or(event.Stack, "cluster") + ": volume deleted"
 			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)
-		case isRemoval && event.Reason.ID == reconcile.ReasonPruned && event.Service == "" && v.Stacks.Ref(event.Stack) == nil:
+		case isRemoval && isStackRemoval(event) && e.Version == lastPrune[event.Stack] && v.Stacks.Ref(event.Stack) == nil:
 			n = describe(kindRemoved, api.NotifySeverityInfo, event.Stack, event.Stack+": removed", event.Reason)
 		default:
 			continue
@@ -204,4 +296,12 @@ func (o observation) addEvents(v *state.View) {
 		subject := n.Kind + "/" + event.Stack
 		o[subject] = signal{occurrences: append(o[subject].occurrences, occurrence{n, e.At, e.Version})}
 	}
+}
+
+func isStackRemoval(e state.Event) bool {
+	return e.Kind == string(reconcile.ActRemove) && e.Reason.ID == reconcile.ReasonPruned && e.Service == ""
+}
+
+func titleOf(subject string, why state.Reason) string {
+	return api.Concern{Subject: subject, Reason: why.ID}.Described().Title
 }

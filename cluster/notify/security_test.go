@@ -23,7 +23,7 @@ func TestSecurityEventsAreSentOnce(t *testing.T) {
 	o := observation{}
 	o.addEvents(s.View())
 	got := topic{}.advance(destination{}, "security/shop", o, now).advance(destination{}, "security/shop", o, now)
-	if len(got.Pending) != 1 || got.Pending[0].Title != "shop/web: image.vulnerable" || got.Pending[0].Count != 1 {
+	if len(got.Pending) != 1 || got.Pending[0].Title != "shop/web: an image has known vulnerabilities" || got.Pending[0].Count != 1 {
 		t.Errorf("got %+v", got.Pending)
 	}
 }

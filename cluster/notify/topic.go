@@ -128,7 +128,10 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 		if t.Open != nil && t.Open.Recovery != "" { // bypasses the severity filter, which the problem passed
 			n := t.Open.notification
 			n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
-			n.Title, n.Message = t.Open.Recovery, "Resolved: "+n.Message
+			n.Title, n.Message = t.Open.Recovery, s.remark
+			if !n.Time.IsZero() { // older versions did not store it
+				n.Title += " after " + formatSpan(now.Wall.Sub(n.Time))
+			}
 			t.enqueue(subject, n, now)
 		}
 		t.Open = nil
@@ -136,7 +139,10 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 		// An open problem that became less serious stays open until it recovers.
 	case t.Open == nil || t.Open.Fingerprint != s.problem.Fingerprint:
 		open := *s.problem
-		open.notification = open.sanitized()
+		open.notification, open.Time = open.sanitized(), now.Wall.UTC()
+		if t.Open != nil && t.Open.Recovery == open.Recovery { // the same outage has changed
+			open.Time = t.Open.Time
+		}
 		t.Open = &open
 		t.enqueue(subject, open.notification, now)
 	}
@@ -170,6 +176,14 @@ func (t *topic) acknowledge(d destination, batch []notification, now reconcile.N
 		}
 	}
 	return changed
+}
+
+// formatSpan rounds a duration for a title: 40s, 3m or 2h5m.
+func formatSpan(d time.Duration) string {
+	if d = max(d, 0).Round(time.Second); d < time.Minute {
+		return d.String()
+	}
+	return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
 }
 
 func shortHash(text string) string {
