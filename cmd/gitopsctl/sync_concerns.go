@@ -139,10 +139,16 @@ func endConcerns(ends []api.Progress, down map[string]api.Concern) (out []api.Co
 		case same >= 0 && p.Stack != "":
 			out[same].Affects = append(out[same].Affects, p.Stack)
 		default:
-			out = append(out, api.Concern{
+			concern = api.Concern{
 				Subject: p.Stack, Severity: ending.severity, Reason: p.Reason.ID, Message: p.Reason.Message,
 				Title: cmp.Or(p.Stack, "commit "+revision(p.Revision)) + " " + ending.state,
-			})
+			}.Described()
+			if p.End == api.EndRolledBack {
+				concern.Next = cmp.Or(concern.Next, "push a fix to try again")
+			} else if concern.Severity == api.SeverityError && concern.Reason != "" {
+				concern.Next = cmp.Or(concern.Next, "see `gitopsctl explain "+concern.Reason+"`")
+			}
+			out = append(out, concern)
 		}
 	}
 	return out
