@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -52,4 +53,39 @@ func TestIdleClusterRaisesLogFormat(t *testing.T) {
 			t.Errorf("format after the last upgrade = %d, want %d", got, state.Format)
 		}
 	})
+}
+
+// An older leader would drop the setting, and then refuse the source.
+func TestPlainHTTPSourceNeedsNewNodes(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.machine("a")
+		a.seedLog(t, state.Set("n-old", state.Node{
+			Name: "old", Role: state.RoleWorker, Format: 6, SealKey: w.machine("old").key.Public(),
+		}))
+		a.start()
+		time.Sleep(time.Minute)
+		add := func() error {
+			spec := api.SourceSpec{Name: "lan", URL: "/srv/lan", PlainHTTP: true}
+			op := api.Operation{Kind: api.OpSourceAdd, ID: api.NewRequestID(), SourceSpec: &spec}
+			_, err := a.Operate(t.Context(), op)
+			return err
+		}
+		if err := add(); api.KindOf(err) != api.Conflict || a.View().Sources.Ref("lan") != nil {
+			t.Fatalf("with an old node: %v", err)
+		}
+		old, _ := a.View().Nodes.Get("n-old")
+		old.Value.Format = state.Format
+		a.put(state.Put("n-old", old.Version, old.Value))
+		err := add()
+		if e, _ := a.View().Sources.Get("lan"); err != nil || !e.Value.PlainHTTP {
+			t.Errorf("after the upgrade: %+v, %v", e.Value, err)
+		}
+	})
+}
+
+func TestNewClusterStartsWithAPlainHTTPSource(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.start(setup{sources: []state.Source{{Name: "lan", PlainHTTP: true}}})
+	r.until("lan is followed", func(v *state.View) bool { e, _ := v.Sources.Get("lan"); return e.Value.PlainHTTP })
 }

@@ -142,6 +142,10 @@ func (l *leader) bootstrap(ctx context.Context) error {
 		if _, ok := l.View().Sources.Get(src.Name); ok {
 			continue
 		}
+		if err := l.checkSourceFormat(src.Source); err != nil { // the cluster needs its leader anyway
+			l.log.Error("failed to add the source of --source", "err", err)
+			continue
+		}
 		if err := l.putSource(ctx, src, api.Operation{Actor: "first start"}); err != nil {
 			return err
 		}

@@ -173,6 +173,9 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 // the wrong URL.
 func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) error {
 	next := src.Source
+	if err := l.checkSourceFormat(next); err != nil {
+		return err
+	}
 	var sealed state.Secret
 	if src.Credentials != (Credentials{}) {
 		next.Auth = secrets.SourcePrefix + src.Name
@@ -211,6 +214,15 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 		}
 	}
 	return control.ErrConflict
+}
+
+// checkSourceFormat refuses a source that would lose a setting in the log format that all nodes read.
+func (n *Node) checkSourceFormat(src state.Source) error {
+	if field := state.NewerField(&src, n.View().Readable(n.cfg.ID)); field != "" {
+		return api.Conflictf("source %s: an older gitopsd in the cluster does not support %s; upgrade all nodes "+
+			"first (see `gitopsctl node ls -o wide`)", src.Name, field)
+	}
+	return nil
 }
 
 // checkSourceKind ensures that a source keeps its kind and that policy comes from only one place.

@@ -196,6 +196,8 @@ type SourceSpec struct {
 	Forge *ForgeSpec `json:"forge,omitempty"`
 	// Policy says that it holds the policy (policy.yaml, exemptions.yaml, *.rego), and no stacks.
 	Policy bool `json:"policy,omitempty"`
+	// PlainHTTP allows http:// for the repository and the forge's API, which exposes the credentials to the network.
+	PlainHTTP bool `json:"plainHTTP,omitempty"`
 }
 
 // Check says what can't be followed whatever is at the URL. What is at the URL is for [Client.TestSource].

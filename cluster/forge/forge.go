@@ -207,8 +207,12 @@ func Locate(src Source) (root, repository string, err error) {
 		root = "https://api." + u.Host
 	}
 	root = strings.TrimSuffix(cmp.Or(spec.API, root), "/")
-	if u, err = url.Parse(root); err != nil || u.User != nil || !isPrivate(u) {
+	if u, err = url.Parse(root); err != nil || u.User != nil || (u.Scheme != "https" && u.Scheme != "http") {
 		return "", "", errors.New("the forge's API needs an https URL without credentials; set --forge-api")
+	}
+	if !isPrivate(u) && !src.PlainHTTP {
+		return "", "", errors.New("the forge's API needs an https URL; set --forge-api, or --plain-http if you " +
+			"trust the network")
 	}
 	if prefix := strings.Trim(strings.TrimSuffix(u.Path, apiPath), "/"); spec.Kind == "gitlab" {
 		repository = strings.TrimPrefix(repository, prefix+"/")

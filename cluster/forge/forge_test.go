@@ -58,6 +58,22 @@ func TestLocate(t *testing.T) {
 	}
 }
 
+func TestLocateWithoutTLS(t *testing.T) {
+	for _, c := range [][3]string{
+		{"http://h.test:3000/o/r.git", "", "http://h.test:3000/api/v1"},
+		{"git@h.test:o/r.git", "http://h.test:3000/api/v1", "http://h.test:3000/api/v1"},
+	} {
+		src := sourceAt(c[0], api.ForgeSpec{Kind: "gitea", API: c[1]})
+		if _, _, err := Locate(src); err == nil || !strings.Contains(err.Error(), "--plain-http") {
+			t.Errorf("%v: the refusal should name the flag: %v", c, err)
+		}
+		src.PlainHTTP = true
+		if root, _, err := Locate(src); root != c[2] {
+			t.Errorf("%v: got %q, %v", c, root, err)
+		}
+	}
+}
+
 func TestFailuresAreExplainedAndRateLimitsPauseRequests(t *testing.T) {
 	reset := time.Now().Add(30 * time.Minute).UTC()
 	quota := fmt.Sprintf("%[1]sRateLimit-Remaining:0,%[1]sRateLimit-Reset:%d", "X-", reset.Unix())

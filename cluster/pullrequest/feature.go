@@ -170,7 +170,8 @@ func (m *manager) run(ctx context.Context) error {
 func settingsHash(v *state.View, name string) string {
 	e, _ := v.Sources.Get(name)
 	secret, _ := v.Secrets.Get(e.Value.Auth)
-	return manifest.Hash([]any{e.Value.URL, e.Value.Branch, e.Value.Path, e.Value.Interval, secret.Value.Sealed})
+	s := e.Value
+	return manifest.Hash([]any{s.URL, s.Branch, s.Path, s.Interval, s.PlainHTTP, secret.Value.Sealed})
 }
 
 func (m *manager) update(ctx context.Context, v *state.View) error {

@@ -41,6 +41,8 @@ func (o *sourceOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.spec.Username, "username", "", "https: user `name` (default: the user in the URL, or git)")
 	f.StringVar(&o.token, "token-file", "", "https: file with a token or password; - reads standard input")
 	f.StringVar(&o.ca, "ca-file", "", "https: PEM file with additional CA certificates")
+	f.BoolVar(&o.spec.PlainHTTP, "plain-http", false,
+		"allow http:// for the repository and its forge; the token is sent unencrypted")
 	f.StringVar(&o.key, "key-file", "", "ssh: private key file")
 	f.StringVar(&o.passphrase, "passphrase-file", "", "ssh: file with the key's passphrase; - reads standard input")
 	f.StringVar(&o.knownHosts, "known-hosts-file", "", "ssh: known_hosts file (default: the daemon's own)")
@@ -94,6 +96,7 @@ func (c *cli) sourceAddCmd() *cobra.Command {
 		Short: "Add or update a Git source",
 		Long: `Add a Git repository as a source, or replace the settings of the source with that name.
 URL is https://, ssh://, user@host:path, or a directory on the daemon's machine.
+A server without TLS needs --plain-http.
 The first revision waits for "gitopsctl approve" unless you pass --yes.
 
 With --forge, each pull request gets a comment with its plan and a commit status.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,6 +80,19 @@ func TestInstalledSettingsReachOtherCommands(t *testing.T) {
 	t.Setenv("GITOPSD_BIND", "variable")
 	if got, _ := parseWith(t, file, checkCmd, "--bind=flag"); got.name != "variable" || got.bind != "flag" {
 		t.Errorf("wrong precedence: name %q, bind %q", got.name, got.bind)
+	}
+}
+
+func TestSourceWithoutTLSNeedsItsHost(t *testing.T) {
+	for hosts, isAllowed := range map[string]bool{"": false, "gitea.lan:5000": false, "a:1,gitea.lan:3000": true} {
+		o, _ := parseWith(t, filepath.Join(t.TempDir(), "none"), installCmd,
+			"--source=http://gitea.lan:3000/o/r.git", "--plain-http="+hosts)
+		got, err := o.initial()
+		if isAllowed && (err != nil || !got[0].PlainHTTP) {
+			t.Errorf("--plain-http %s: %v", hosts, err)
+		} else if !isAllowed && (err == nil || !strings.Contains(err.Error(), "--plain-http gitea.lan:3000")) {
+			t.Errorf("--plain-http %s: the refusal should name the flag and its value: %v", hosts, err)
+		}
 	}
 }
 

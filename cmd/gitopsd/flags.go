@@ -31,7 +31,7 @@ func (o *options) addGlobalFlags(f *pflag.FlagSet) {
 		"containerd snapshotter, such as overlayfs, native, btrfs or zfs")
 	f.StringVar(&o.keeper, "keeper", "", "path of gitops-keeper (default: next to gitopsd)")
 	f.StringSliceVar(&o.plainHTTP, "plain-http", nil,
-		"registries (host:port) to contact without TLS; always allowed on loopback")
+		"registries and Git servers (host:port) to contact without TLS; always allowed on loopback")
 	f.StringVar(&o.logLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 }
 

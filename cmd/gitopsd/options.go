@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/netip"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -173,8 +175,15 @@ func (o *options) initial() ([]cluster.Source, error) {
 		*f.into = string(b)
 	}
 	s.Token = strings.TrimSpace(s.Token)
+	u, err := url.Parse(s.URL)
+	isPlain := err == nil && u.Scheme == "http"
+	s.PlainHTTP = isPlain && slices.Contains(o.plainHTTP, u.Host)
 	src := cluster.SourceOf(s)
 	if err := errors.Join(s.Check(), sources.Validate(src)); err != nil {
+		if src.PlainHTTP = true; isPlain && s.Check() == nil && sources.Validate(src) == nil { // here the flag has a value
+			return nil, fmt.Errorf("--source: %s has no TLS, so others on the network could read the token and change "+
+				"commits; use https, or --plain-http %[1]s if you trust the network", u.Host)
+		}
 		return nil, err
 	}
 	return []cluster.Source{src}, nil
@@ -183,8 +192,8 @@ func (o *options) initial() ([]cluster.Source, error) {
 var notName = regexp.MustCompile(`[^a-z0-9-]+`)
 
 // sourceName derives a source's name from its URL: the last part of the path.
-func sourceName(url string) string {
-	base := strings.TrimSuffix(strings.TrimRight(url, "/"), ".git")
+func sourceName(address string) string {
+	base := strings.TrimSuffix(strings.TrimRight(address, "/"), ".git")
 	if i := strings.LastIndexAny(base, "/:"); i >= 0 {
 		base = base[i+1:]
 	}

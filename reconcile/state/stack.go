@@ -34,6 +34,8 @@ type Source struct {
 	Problems     []manifest.Problem `json:"problems,omitempty"` // of the revision as a whole
 	// Reading numbers the newest way of rendering files whose results were compared with the source's deployed stacks.
 	Reading int `json:"reading,omitzero" since:"7"`
+	// PlainHTTP allows fetches, pushes and requests to the forge without TLS.
+	PlainHTTP bool `json:"plainHTTP,omitzero" since:"7"`
 }
 
 // Decision is the result of reviewing a stack in a revision.

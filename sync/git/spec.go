@@ -20,9 +20,11 @@ type Spec struct {
 	Name string
 	// URL is https://host/path, ssh://user@host:port/path, user@host:path, an absolute path on this
 	// machine or file:///path. User and password in an https URL are taken as credentials and are
-	// never shown. Plain http:// is for this machine's own addresses; beyond them it is accepted only
-	// without credentials and with Verify on, because anyone on the way can replace what is fetched.
+	// never shown. Plain http:// is for this machine's own addresses; beyond them it needs PlainHTTP, or
+	// Verify and no credentials, because anyone on the way can replace what is fetched.
 	URL string
+	// PlainHTTP allows an http:// URL on any host, also with credentials.
+	PlainHTTP bool
 	// Branch is a branch's name, or a full ref name that begins with refs/ (a pull request's head).
 	// Without Branch and Tag, the branch that the remote's HEAD names is followed.
 	Branch string
@@ -197,13 +199,14 @@ func (s Spec) location() (location, error) {
 	}
 	token := s.Auth.Token != "" || l.password != ""
 	verified := s.Verify.Mode == VerifySSH || s.Verify.Mode == VerifyGPG
-	if l.scheme == schemeHTTP && !isLoopback(l.host) {
+	if l.scheme == schemeHTTP && !isLoopback(l.host) && !s.PlainHTTP {
 		if token {
-			return l, fail(InvalidSource, "credentials would be sent unencrypted over plain http", "use https")
+			return l, fail(InvalidSource, "credentials would be sent unencrypted over plain http",
+				"use https, or --plain-http if you trust the network")
 		}
 		if !verified {
 			return l, fail(InvalidSource, "commits fetched over plain http can be modified in transit",
-				"use https, or --verify ssh or gpg without credentials")
+				"use https, --verify ssh or gpg, or --plain-http if you trust the network")
 		}
 	}
 	return l, nil

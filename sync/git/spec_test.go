@@ -74,6 +74,8 @@ func TestRefusedSpecs(t *testing.T) {
 		{Spec{URL: "http://example.com/a"}, "modified in transit"},
 		{Spec{URL: "http://10.0.0.1/a"}, "modified in transit"},
 		{Spec{URL: "http://u:" + canary + "@example.com/a"}, "sent unencrypted"},
+		{Spec{URL: "http://example.com/a"}, "--plain-http"},
+		{Spec{URL: "http://example.com/a", Auth: Auth{Token: canary}}, "--plain-http"},
 		{Spec{URL: "file://host/a"}, "must not name a host"},
 		{Spec{URL: "/srv/../etc"}, "has .., . or // in it"},
 		{Spec{URL: "/"}, "is / or has"},

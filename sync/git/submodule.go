@@ -108,7 +108,7 @@ func (o origin) at(loc location) (origin, error) {
 	default:
 		auth = Auth{CA: auth.CA}
 	}
-	return origin{Spec{URL: loc.String(), Auth: auth}, loc}, nil
+	return origin{Spec{URL: loc.String(), PlainHTTP: o.spec.PlainHTTP, Auth: auth}, loc}, nil
 }
 
 var defaultPorts = map[scheme]string{schemeHTTPS: "443", schemeHTTP: "80", schemeSSH: "22"}

@@ -10,8 +10,8 @@ type TokenIssuer interface {
 
 // renewToken takes the credentials of the next request from the issuer, if there is one.
 func (r *httpRemote) renewToken(ctx context.Context) error {
-	isPrivate := r.base.Scheme == string(schemeHTTPS) || isLoopback(r.base.Hostname())
-	if r.spec.Auth.Issuer == nil || !isPrivate {
+	isTrusted := r.base.Scheme == string(schemeHTTPS) || isLoopback(r.base.Hostname()) || r.spec.PlainHTTP
+	if r.spec.Auth.Issuer == nil || !isTrusted {
 		return nil
 	}
 	token, err := r.spec.Auth.Issuer.Token(ctx)

@@ -101,6 +101,8 @@ func SourceOf(s api.SourceSpec) Source {
 			Known:    s.KnownHosts,
 			Yes:      s.Yes || s.Policy,
 			Policy:   s.Policy,
+
+			PlainHTTP: s.PlainHTTP,
 		},
 		Credentials: Credentials{
 			Username: s.Username, Token: s.Token, PrivateKey: s.Key, Passphrase: s.Passphrase, CA: s.CA,
@@ -123,6 +125,8 @@ func settingsOf(s state.Source) state.Source {
 		Known:    s.Known,
 		Auth:     s.Auth,
 		Policy:   s.Policy,
+
+		PlainHTTP: s.PlainHTTP,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/url"
 	"os"
 	"path"
 	"regexp"
@@ -37,6 +38,9 @@ func (c Cache) visitCommit(ctx context.Context, r render.Remote, maxFile int64, 
 	}
 	defer store.Close()
 	spec, tip := git.Spec{Name: "download", URL: r.URL}, git.Tip{Commit: cmp.Or(r.Digest, r.Version)}
+	if u, err := url.Parse(r.URL); err == nil {
+		spec.PlainHTTP = c.isPlain(u.Host)
+	}
 	if !commitPattern.MatchString(tip.Commit) {
 		spec.Branch = r.Version
 		if tip, err = store.Resolve(ctx, spec); errors.Is(err, git.RefNotFound) && r.Version != "" {

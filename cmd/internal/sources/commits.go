@@ -37,7 +37,7 @@ func (s *Sources) CommitsRoute(host feature.Host) api.Route {
 		}
 		stack, _ := host.View().Stacks.Get(q.Stack)
 		source, _ := host.View().Sources.Get(stack.Value.Source)
-		summaries, err := s.store.Summaries(ctx, git.Spec{Name: source.Value.Name, URL: source.Value.URL}, ids)
+		summaries, err := s.store.Summaries(ctx, fetchedSpec(source.Value), ids)
 		commits := make([]api.CommitInfo, len(summaries))
 		for i, summary := range summaries {
 			commits[i] = api.CommitInfo(summary)
@@ -62,7 +62,7 @@ func (s *Sources) DescribeCommit(
 // awaitSummary starts no fetch, but waits for the first one of a new leader. It returns the zero value for a commit
 // that a current copy of the repository lacks.
 func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit string) (git.Summary, error) {
-	for spec := (git.Spec{Name: source.Name, URL: source.URL}); ; {
+	for spec := fetchedSpec(source); ; {
 		found, err := s.store.Summaries(ctx, spec, []string{commit, source.Seen.Commit})
 		if len(found) > 0 && found[0].Commit == commit {
 			return found[0], nil

@@ -31,17 +31,19 @@ var forgeClients sync.Map
 type cachedClient struct {
 	forge.Client
 	url         string
+	plainHTTP   bool
 	credentials cluster.Credentials
 }
 
 func forgeClient(src cluster.Source) (forge.Client, error) {
 	stored, _ := forgeClients.Load(src.Name)
-	if c, ok := stored.(cachedClient); ok && c.url == src.URL && c.credentials == src.Credentials {
+	c, ok := stored.(cachedClient)
+	if ok && c.url == src.URL && c.plainHTTP == src.PlainHTTP && c.credentials == src.Credentials {
 		return c.Client, nil
 	}
 	client, err := forge.New(src)
 	if err == nil {
-		forgeClients.Store(src.Name, cachedClient{client, src.URL, src.Credentials})
+		forgeClients.Store(src.Name, cachedClient{client, src.URL, src.PlainHTTP, src.Credentials})
 	}
 	return client, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
@@ -92,7 +93,7 @@ func Validate(src cluster.Source) error { return spec(src).Check() }
 func spec(src cluster.Source) git.Spec {
 	return git.Spec{
 		Name: src.Name, URL: src.URL, Branch: src.Branch, Tag: src.Tag, Path: src.Path,
-		Interval: time.Duration(src.Interval),
+		Interval: time.Duration(src.Interval), PlainHTTP: src.PlainHTTP,
 		Auth: git.Auth{
 			Username: src.Credentials.Username, Token: src.Credentials.Token, CA: src.Credentials.CA,
 			PrivateKey: src.Credentials.PrivateKey, Passphrase: src.Credentials.Passphrase, KnownHosts: src.Known,
@@ -100,6 +101,11 @@ func spec(src cluster.Source) git.Spec {
 		},
 		Verify: git.Verify{Mode: git.Mode(src.Verify), AllowedSigners: src.Signers, Keyring: src.Signers},
 	}
+}
+
+// fetchedSpec selects the fetched copy of a repository. It is for reads that use no network, so any URL will do.
+func fetchedSpec(src state.Source) git.Spec {
+	return git.Spec{Name: src.Name, URL: src.URL, PlainHTTP: true}
 }
 
 // Run implements cluster.Sources.
