@@ -205,8 +205,9 @@ func (d *daemon) serveUI(ctx context.Context) error {
 }
 
 func (d *daemon) uiFeature(node *cluster.Node) feature.Feature {
-	routes := append(api.DashboardRoutes(d.opts.cluster),
-		d.sources.CommitsRoute(node.Host()), d.sources.OriginRoute(node.Host()), api.CreateUILink.Handle(d.createUILink))
+	host := node.Host()
+	routes := append(api.DashboardRoutes(d.opts.cluster), d.sources.CommitsRoute(host), d.sources.OriginRoute(host),
+		d.sources.FilesRoute(host), api.CreateUILink.Handle(d.createUILink))
 	return feature.Feature{Routes: routes}
 }
 

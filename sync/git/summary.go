@@ -17,25 +17,18 @@ type Summary struct {
 
 // Summaries describes those of the commits that have been fetched for spec. It uses no network.
 func (s *Store) Summaries(ctx context.Context, spec Spec, commits []string) (found []Summary, err error) {
-	ctx, done, loc, err := s.begin(ctx, "read commits of", spec, &err)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	for _, id := range commits {
-		if !isHexID(id) || !repo.objects().has(plumbing.NewHash(id)) {
-			continue
+	err = s.readFetched(ctx, "read commits of", spec, func(objects *objectStore) error {
+		for _, id := range commits {
+			if !isHexID(id) || !objects.has(plumbing.NewHash(id)) {
+				continue
+			}
+			c, err := readCommit(objects, plumbing.NewHash(id))
+			if err != nil {
+				return err
+			}
+			found = append(found, Summary{Commit: id, Author: c.author, Subject: c.subject, Time: c.when})
 		}
-		c, err := readCommit(repo.objects(), plumbing.NewHash(id))
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, Summary{Commit: id, Author: c.author, Subject: c.subject, Time: c.when})
-	}
-	return found, nil
+		return nil
+	})
+	return found, err
 }

@@ -32,9 +32,9 @@ func (s *Sources) rememberOrigins(b *manifest.Bundle, submodules []string) {
 		next[b.Stacks[i].Name] = stackOrigins{b.Revision.Commit, b.Stacks[i].Origins, submodules}
 	}
 	if s.origins == nil {
-		s.origins = map[string]map[string]stackOrigins{}
+		s.origins, s.files = map[string]map[string]stackOrigins{}, map[string]map[string]stackFiles{}
 	}
-	s.origins[b.Source] = next
+	s.origins[b.Source], s.files[b.Source] = next, filesOf(b)
 }
 
 // OriginRoute serves [api.GetServiceOrigin] from the leader's renderings.

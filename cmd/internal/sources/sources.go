@@ -61,6 +61,7 @@ type Sources struct {
 	news    chan struct{}            // signals a change of invalid
 
 	origins map[string]map[string]stackOrigins // by source and stack; guarded by mu
+	files   map[string]map[string]stackFiles   // likewise
 }
 
 // Open opens or creates the store in c.Dir. Nothing is polled before Run.

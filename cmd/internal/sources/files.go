@@ -1,0 +1,132 @@
+package sources
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/git"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	maxListedFiles = 500
+	maxShownFile   = 256 << 10 // bytes
+)
+
+// stackFiles names what may be shown of a stack. The rest of its directory may hold secrets, or belong to other stacks.
+type stackFiles struct {
+	commit   string
+	defining []string
+	mounted  []string // files and directories
+	secrets  [][]byte // the values of the secrets in the commit, shared with the render cache
+}
+
+// filesOf returns the files of each stack in a rendering. Of a broken stack, only the defining ones are known.
+func filesOf(b *manifest.Bundle) map[string]stackFiles {
+	all := make(map[string]stackFiles, len(b.Found))
+	for _, found := range b.Found {
+		all[found.Name] = stackFiles{commit: b.Revision.Commit, defining: found.Files}
+	}
+	var secrets [][]byte
+	for i := range b.Stacks {
+		for _, value := range b.Stacks[i].SecretValues {
+			secrets = append(secrets, value)
+		}
+	}
+	for i := range b.Stacks {
+		stack := &b.Stacks[i]
+		files := all[stack.Name]
+		files.mounted, files.secrets = mountedPaths(stack), secrets
+		all[stack.Name] = files
+	}
+	return all
+}
+
+func mountedPaths(stack *manifest.Stack) (paths []string) {
+	if stack.Format != "" { // only in Compose is the source of a mount a path in the repository
+		return nil
+	}
+	for i := range stack.Services {
+		for k := range stack.Services[i].Containers {
+			for _, m := range stack.Services[i].Containers[k].Mounts {
+				if m.Kind == manifest.MountContent && m.Source != "" {
+					paths = append(paths, path.Join(stack.Dir, m.Source))
+				}
+			}
+		}
+	}
+	return paths
+}
+
+// FilesRoute serves [api.GetStackFiles] from the leader's copy of the repository.
+func (s *Sources) FilesRoute(host feature.Host) api.Route {
+	serve := func(ctx context.Context, r api.Reader, q api.StackFileQuery) (api.StackFiles, error) {
+		if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
+			return api.StackFiles{}, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
+		defer cancel()
+		if leader, _ := host.Fresh.Voters(); leader != "" && leader != host.ID && host.Peers.CanForward(ctx) {
+			client, err := host.Peers.Client(leader)
+			if err != nil {
+				return api.StackFiles{}, err
+			}
+			return api.GetStackFiles.Call(ctx, client, q)
+		}
+		stack, _ := host.View().Stacks.Get(q.Stack)
+		source, _ := host.View().Sources.Get(stack.Value.Source)
+		files, err := s.readFiles(ctx, source.Value, q)
+		if files.File.Path != "" {
+			files.File.URL = linksOf(host, source.Value).File(files.Commit, files.File.Path, 0)
+		}
+		return files, err
+	}
+	return api.GetStackFiles.Handle(serve)
+}
+
+func (s *Sources) readFiles(
+	ctx context.Context, source state.Source, q api.StackFileQuery,
+) (out api.StackFiles, err error) {
+	s.mu.Lock()
+	known, ok := s.files[source.Name][q.Stack]
+	s.mu.Unlock()
+	if !ok {
+		return out, nil
+	}
+	var files []git.File
+	for _, paths := range [][]string{known.defining, known.mounted} {
+		found, err := s.store.ListFiles(ctx, fetchedSpec(source), known.commit, paths, maxListedFiles+1)
+		if err != nil {
+			return out, err
+		}
+		files = append(files, slices.DeleteFunc(found, func(f git.File) bool { return slices.Contains(files, f) })...)
+	}
+	out.Commit, out.Truncated = known.commit, len(files) > maxListedFiles
+	for _, f := range files[:min(len(files), maxListedFiles)] {
+		out.Paths = append(out.Paths, f.Path)
+	}
+	at := slices.IndexFunc(out.Paths, func(p string) bool { return q.Path == "" || p == q.Path })
+	if at < 0 && q.Path != "" {
+		return api.StackFiles{}, api.NotFoundf("file", q.Path, out.Paths)
+	} else if at < 0 {
+		return out, nil
+	}
+	name := out.Paths[at]
+	data, err := s.store.ReadFile(ctx, fetchedSpec(source), files[at], maxShownFile)
+	switch {
+	case errors.Is(err, git.TooLarge):
+		out.File = api.StackFile{Path: name, Withheld: api.WithheldLarge}
+	case err != nil:
+		return api.StackFiles{}, err
+	case slices.ContainsFunc(known.secrets, func(value []byte) bool { return slices.Equal(value, data) }):
+		out.File = api.StackFile{Path: name, Withheld: api.WithheldSecret}
+	default:
+		out.File = api.MaskFile(name, data)
+	}
+	return out, nil
+}
