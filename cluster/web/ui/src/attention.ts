@@ -53,6 +53,8 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
   if (severity === "info") return {};
   if (reason.startsWith("backup."))
     return { title: "Backup problem", link: { label: "See backups", href: href("volumes") } };
+  if (reason === "secret.missing")
+    return { title: `${subject} needs a secret`, link: { label: "See secrets", href: href("secrets") } };
   switch (kind) {
     case "service":
       return { title: `${subject} is ${severity === "critical" ? "down" : "degraded"}`, link: investigate, output };

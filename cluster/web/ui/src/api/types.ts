@@ -208,11 +208,21 @@ export interface Volume {
   since: string;
 }
 
+export interface BackupVolume {
+  name: string;
+  kind: string;
+  stack: string;
+  node: string;
+}
+
 export interface Backup {
   stack: string;
   service: string;
   replica?: string;
+  volumes: BackupVolume[];
+  inPlace?: boolean;
   nodeLost?: boolean;
+  rejectedNodes?: string[];
   repository: string;
   consistency: string;
   next?: string;
@@ -221,9 +231,33 @@ export interface Backup {
   error?: string;
 }
 
+export interface Standby {
+  id: string;
+  stack: string;
+  service: string;
+  slot?: number;
+  from: string;
+  to?: string;
+  state: string;
+  problem?: string;
+  failure?: string;
+  fromLost?: boolean;
+  fromMissing?: boolean;
+  beforeRestore?: boolean;
+  canSwitch?: boolean;
+  undoneJobs?: string[];
+  taken?: string;
+  loss?: string;
+}
+
 export interface Snapshot {
   id: string;
+  repository: string;
+  stack: string;
   service: string;
+  replica?: string;
+  nodeId: string;
+  volumes?: Record<string, string>;
   time: string;
   trigger: string;
   revision: Revision;
@@ -318,6 +352,42 @@ export interface Operation {
   node?: string;
   revision?: string;
   full?: boolean;
+  sourceSpec?: object;
+  secret?: object;
+  scope?: object;
+  payload?: object;
+}
+
+export interface SourceReport {
+  steps: { name: string; ok: boolean; detail: string }[];
+}
+
+export interface Secret {
+  name: string;
+  stack?: string;
+  since: string;
+  nodes: number;
+}
+
+export interface VariableScope {
+  source?: string;
+  stack?: string;
+  file?: string;
+  preview?: boolean;
+}
+
+export interface Variable {
+  name: string;
+  value?: string;
+  plain?: boolean;
+}
+
+export interface StackFile {
+  path: string;
+  text?: string;
+  masked?: boolean;
+  withheld?: "secret" | "binary" | "large";
+  url?: string;
 }
 
 export interface NodeUsage {
@@ -382,7 +452,10 @@ export interface Responses {
   disk: { node: string; error?: string; uses: DiskUse[] }[];
   images: { node: string; error?: string; images: NodeImage[] }[];
   repositories: { name: string }[];
-  secrets: { name: string; stack?: string; since: string; nodes: number }[];
+  secrets: Secret[];
+  values: { sets: (VariableScope & { variables: Variable[] | null })[] | null };
+  standbys: Standby[];
+  "stack/files": { commit?: string; paths?: string[]; truncated?: boolean; file?: StackFile };
   volumes: Volume[];
   "volumes/backups": Backup[];
   "volumes/snapshots": Snapshot[];

@@ -20,6 +20,10 @@ const labels: Record<string, string> = {
   "node.resume": "Resume",
   "job.run": "Run now",
   "volume.backup": "Back up",
+  "volume.restore": "Restore",
+  "volume.recover": "Restore",
+  "source.remove": "Remove",
+  "var.remove": "Remove",
 };
 
 /** The operations that show their effect and ask for confirmation. */
@@ -41,16 +45,22 @@ function labelOf({ kind, full }: Operation) {
   return full ? "Promote fully" : (labels[kind] ?? humanize(kind));
 }
 
-/** Sends operations. After an unknown result it reuses the request ID, so a retry applies once. */
+/** Returns the operation to send. It may first ask the server, and throws an APIError for the user. */
+type Prepare = () => Promise<Operation> | Operation;
+
+/** Sends operations. After an unknown result it reuses the request ID, so a retry of the same one applies once. */
 function useOperation(onError: (message: string) => void) {
   const [busy, setBusy] = useState(false);
-  const id = useRef("");
-  const run = async (operation: Operation) => {
-    id.current ||= crypto.randomUUID();
+  const unanswered = useRef<{ id: string; body: string }>(undefined);
+  const run = async (prepare: Prepare) => {
     setBusy(true);
     try {
-      const result = await post<{ message?: string }>("/v1/operations", { ...operation, id: id.current });
-      id.current = "";
+      const operation = await prepare();
+      const body = JSON.stringify(operation);
+      const id = unanswered.current?.body === body ? unanswered.current.id : crypto.randomUUID();
+      unanswered.current = { id, body };
+      const result = await post<{ message?: string }>("/v1/operations", { ...operation, id });
+      unanswered.current = undefined;
       toast.set({ tone: "good", text: result.message ?? "Done." });
       refresh();
       return true;
@@ -64,13 +74,32 @@ function useOperation(onError: (message: string) => void) {
   return { busy, run };
 }
 
+/** Sends the operation of the open dialog, and closes that on success. */
+export function useDialogOperation() {
+  const [error, setError] = useState("");
+  // The user may close this dialog, and open another, before the response arrives.
+  const own = useRef(dialog.value);
+  const isOpen = () => dialog.value === own.current;
+  const { busy, run } = useOperation((text) => (isOpen() ? setError(text) : toast.set({ tone: "bad", text })));
+  const failure = error && (
+    <p class="banner bad" role="alert">
+      <Message text={error} />
+    </p>
+  );
+  const runAndClose = async (prepare: Prepare) => {
+    setError("");
+    if ((await run(prepare)) && isOpen()) closeDialog();
+  };
+  return { busy, failure, run: runAndClose };
+}
+
 /** A button for an operation. It is hidden unless the user's role permits the operation. */
 export function Action({ operation, primary }: Props & { primary?: boolean }) {
   const { identity, overview } = useCluster();
   const { busy, run } = useOperation((text) => toast.set({ tone: "bad", text }));
   if (!identity.operations.includes(operation.kind)) return null;
   const Confirmation = confirmations[operation.kind];
-  const start = () => (Confirmation ? dialog.set(<Confirmation operation={operation} />) : run(operation));
+  const start = () => (Confirmation ? dialog.set(<Confirmation operation={operation} />) : run(() => operation));
   return (
     <button type="button" class={primary ? "primary" : undefined} disabled={busy || overview.noQuorum} onClick={start}>
       {labelOf(operation)}
@@ -96,33 +125,24 @@ export function ServiceActions({ stack, service }: { stack: Stack; service?: str
 interface ConfirmProps<T> extends Props {
   effect: Query<T>;
   subject?: string;
+  label?: string;
   danger?: boolean;
   children: (effect: T) => ComponentChildren;
 }
 
-function Confirm<T>({ operation, effect, subject, danger, children }: ConfirmProps<T>) {
-  const [error, setError] = useState("");
-  // The user may close this dialog, and open another, before the response arrives.
-  const own = useRef(dialog.value);
-  const isOpen = () => dialog.value === own.current;
-  const { busy, run } = useOperation((text) => (isOpen() ? setError(text) : toast.set({ tone: "bad", text })));
+export function Confirm<T>({ operation, effect, subject, label, danger, children }: ConfirmProps<T>) {
+  const { busy, run, failure } = useDialogOperation();
   const name = subject ?? [operation.source, operation.stack, operation.service].filter(Boolean).join("/");
-  const confirm = async () => {
-    if ((await run(operation)) && isOpen()) closeDialog();
-  };
+  const verb = label ?? labelOf(operation);
+  const confirm = () => run(() => operation);
   const button = (
     <button type="button" class={danger ? "danger" : "primary"} disabled={busy || !effect.data} onClick={confirm}>
-      {labelOf(operation)}
+      {verb}
     </button>
   );
   return (
-    <Dialog title={`${labelOf(operation)}: ${name}`} action={button} busy={busy}>
+    <Dialog title={`${verb}: ${name}`} action={button} busy={busy} notice={failure}>
       <Loaded query={effect}>{children}</Loaded>
-      {error && (
-        <p class="banner bad" role="alert">
-          <Message text={error} />
-        </p>
-      )}
     </Dialog>
   );
 }

@@ -4,6 +4,7 @@ import { type LogLine, type LogSource, useLog } from "../api/logs";
 import { count, formatDateTime } from "../format";
 import { useParameter } from "../router";
 import { taskName } from "../status";
+import { Store, useStore } from "../store";
 import { Card, Empty, Search } from "./layout";
 import { Badge } from "./text";
 
@@ -14,6 +15,10 @@ const wrappedPage = 500;
 const overscan = 15;
 const defaultTail = 1000;
 const tails = [defaultTail, 10_000, 100_000];
+
+const phoneQuery = matchMedia("(max-width: 760px)"); // as in the style sheet
+const isPhone = new Store(phoneQuery.matches);
+phoneQuery.addEventListener("change", ({ matches }) => isPhone.set(matches));
 
 function searchPattern(search: string) {
   return search ? new RegExp(`(${search.replace(/[^\w\s]/g, "\\$&")})`, "i") : undefined;
@@ -35,7 +40,9 @@ function download(lines: LogLine[], name: string) {
 /** With services, the user can select one of them. */
 export function Logs({ source: whole, services = [] }: { source: LogSource; services?: string[] }) {
   const [service, setService] = useParameter("service");
-  const [wrap, setWrap] = useParameter("wrap");
+  const [chosenWrap, setWrap] = useParameter("wrap");
+  const wrapsByDefault = useStore(isPhone);
+  const wrap = chosenWrap ? chosenWrap === "1" : wrapsByDefault;
   const source = services.includes(service) ? { ...whole, service } : whole;
   const [search] = useParameter("q");
   const [tail, setTail] = useParameter("tail");
@@ -67,7 +74,7 @@ export function Logs({ source: whole, services = [] }: { source: LogSource; serv
           <option value={n}>Last {count(n, "line")}</option>
         ))}
       </select>
-      <button type="button" aria-pressed={!!wrap} onClick={() => setWrap(wrap ? "" : "1")}>
+      <button type="button" aria-pressed={wrap} onClick={() => setWrap(wrap ? "0" : "1")}>
         Wrap
       </button>
       <button
@@ -93,8 +100,8 @@ export function Logs({ source: whole, services = [] }: { source: LogSource; serv
       {log.error && <p class="banner warn">{log.error}</p>}
       {lines.length > 0 ? (
         <Viewport
-          key={wrap && search}
-          wrap={!!wrap}
+          key={wrap ? `wrapped ${search}` : ""}
+          wrap={wrap}
           lines={lines}
           pattern={pattern}
           showTask={!source.task}
@@ -121,6 +128,12 @@ interface ViewportProps {
 function lineContent({ text, styled }: LogLine, pattern?: RegExp) {
   if (pattern) return text.split(pattern).map((part, i) => (i % 2 ? <mark>{part}</mark> : part));
   return styled ? styledSpans(styled).map((span) => <span class={span.classes}>{span.text}</span>) : text;
+}
+
+/** Reports whether two lines have the same task and displayed time. */
+function isSameMoment(line: LogLine, previous?: LogLine) {
+  const second = ({ milliseconds }: LogLine) => Math.floor(milliseconds / 1000);
+  return line.task === previous?.task && second(line) === second(previous);
 }
 
 /** Renders only the lines near the scroll position, or one page of wrapped lines. */
@@ -166,10 +179,12 @@ function Viewport({ lines, pattern, showTask, wrap, following, onFollow }: Viewp
     >
       {wrap && first > 0 && turnPage(-1, "Earlier lines")}
       <div style={wrap ? {} : { height: `${lines.length * lineHeight}px`, paddingTop: `${first * lineHeight}px` }}>
-        {lines.slice(first, first + size).map((line, i) => (
+        {lines.slice(first, first + size).map((line, i, shown) => (
           <div key={first + i} class="line" data-stream={line.stream}>
-            <time title={line.time}>{formatDateTime(line.milliseconds)}</time>
-            {showTask && <b>{taskName(line.task)}</b>}
+            <span class={isSameMoment(line, shown[i - 1]) ? "meta repeated" : "meta"}>
+              <time title={line.time}>{formatDateTime(line.milliseconds)}</time>
+              {showTask && <b>{taskName(line.task)}</b>}
+            </span>
             {lineContent(line, pattern)}
           </div>
         ))}

@@ -75,7 +75,7 @@ export function NodeErrors({ answers = [] }: { answers?: { node: string; error?:
   );
 }
 
-export function Empty({ icon, title, children }: Titled & { icon: IconName }) {
+export function Empty({ icon, title, action, children }: Titled & { icon: IconName; action?: ComponentChildren }) {
   return (
     <div class="empty">
       <span class={`emblem ${icon === "good" ? "good" : "neutral"}`}>
@@ -83,6 +83,7 @@ export function Empty({ icon, title, children }: Titled & { icon: IconName }) {
       </span>
       <h2>{title}</h2>
       {children && <p class="muted">{children}</p>}
+      {action}
     </div>
   );
 }

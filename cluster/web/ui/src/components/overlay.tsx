@@ -21,12 +21,15 @@ export function Dialog({
   title,
   action,
   busy,
+  notice,
   children,
 }: {
   title: string;
   action?: ComponentChildren;
   /** Whether the action was sent and can no longer be canceled. */
   busy?: boolean;
+  /** Stays in view while the content scrolls. */
+  notice?: ComponentChildren;
   children: ComponentChildren;
 }) {
   const element = useRef<HTMLDialogElement>(null);
@@ -38,6 +41,7 @@ export function Dialog({
       <div class="content" tabIndex={0}>
         {children}
       </div>
+      {notice}
       <footer class="row">
         <button type="button" onClick={() => element.current?.close()}>
           {action && !busy ? "Cancel" : "Close"}

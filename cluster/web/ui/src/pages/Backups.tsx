@@ -6,8 +6,11 @@ import { Card, Empty, Loaded, Table } from "../components/layout";
 import { Dialog, dialog } from "../components/overlay";
 import { Badge, CommitID, Dash, Message, Meter, StackLink, Time } from "../components/text";
 import { formatBytes } from "../format";
+import { AddRepository } from "./Repository";
+import { Restore } from "./Restore";
 
 function Snapshots({ stack }: { stack: string }) {
+  const backups = useQuery("volumes/backups", { stack }).data ?? [];
   const query = useQuery("volumes/snapshots", { stack }, "never"); // each request runs restic
   return (
     <Dialog title={`Snapshots of ${stack}`}>
@@ -28,6 +31,7 @@ function Snapshots({ stack }: { stack: string }) {
               ),
               Revision: (s) => <CommitID revision={s.revision} />,
               Size: (s) => formatBytes(s.bytes),
+              Actions: (s) => <Restore snapshot={s} backups={backups} />,
             }}
           />
         )}
@@ -83,7 +87,9 @@ export function Backups({ stack }: { stack: string }) {
               Size: (b) => (b.lastSuccess ? formatBytes(b.bytes ?? 0) : <Dash />),
               Next: (b) => <Time at={b.next} />,
               Actions: (b) =>
-                !isMissing(b) && (
+                isMissing(b) ? (
+                  <AddRepository name={b.repository} />
+                ) : (
                   <>
                     <button type="button" onClick={() => dialog.set(<Snapshots stack={b.stack} />)}>
                       Snapshots

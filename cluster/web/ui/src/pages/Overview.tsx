@@ -1,7 +1,6 @@
 import type { StackSummary } from "../api/types";
 import { concernsOf, needsAttention, toneOfConcern } from "../attention";
 import { useCluster } from "../cluster";
-import { Action } from "../components/Action";
 import { Concerns } from "../components/Concerns";
 import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
 import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
@@ -9,9 +8,10 @@ import { count, humanize, matches } from "../format";
 import { href, useParameter } from "../router";
 import { nodeStatus, toneOf, tones } from "../status";
 import { PullRequests } from "./Changes";
+import { AddSource, Sources } from "./Sources";
 
 function Stacks() {
-  const { stacks, concerns } = useCluster().overview;
+  const { stacks, sources, concerns } = useCluster().overview;
   const worst = new Map(
     concerns
       .filter(needsAttention)
@@ -29,8 +29,8 @@ function Stacks() {
         Search by name, source or status.
       </Empty>
     ) : (
-      <Empty icon="service" title="No stacks yet">
-        Push a Compose file to Git, then run <code>gitopsctl source add NAME URL</code>.
+      <Empty icon="service" title="No stacks yet" action={sources.length === 0 && <AddSource primary />}>
+        Each directory with a Compose file in a Git source becomes a stack.
       </Empty>
     );
   return (
@@ -54,35 +54,6 @@ function Stacks() {
               <Dash />
             ),
           Source: (s) => s.source,
-        }}
-      />
-    </Card>
-  );
-}
-
-function Sources() {
-  return (
-    <Card title="Sources">
-      <Table
-        rows={useCluster().overview.sources}
-        rowKey={(s) => s.name}
-        empty={<Empty icon="route" title="No sources" />}
-        columns={{
-          Source: (s) => (
-            <>
-              <strong>{s.name}</strong>
-              <small class="clip" title={s.url}>
-                {s.url}
-              </small>
-            </>
-          ),
-          State: (s) => <Badge status={s.state} />,
-          Revision: (s) => (
-            <>
-              <CommitID revision={s.seen} /> {s.seen?.ref}
-            </>
-          ),
-          Actions: (s) => <Action operation={{ kind: "sync", source: s.name }} />,
         }}
       />
     </Card>

@@ -1,33 +1,117 @@
+import { useState } from "preact/hooks";
+import { APIError } from "../api/client";
 import { useQuery } from "../api/query";
+import type { Secret } from "../api/types";
+import { useCluster } from "../cluster";
+import { type Entries, Field, Form, OpenDialog } from "../components/Form";
 import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
 import { StackLink, Time } from "../components/text";
 import { count, matches } from "../format";
 import { useParameter } from "../router";
+import { Variables } from "./Variables";
+
+function toBase64(bytes: Uint8Array) {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
+async function secretOperation(entries: Entries) {
+  const [typed, file] = [entries.exact("value"), await entries.bytes("file")];
+  if (typed && file) throw new APIError("Enter a value or choose a file, not both.");
+  const value = file ?? new TextEncoder().encode(typed);
+  if (value.length === 0) throw new APIError("The value is empty. Nothing was changed.");
+  const source = entries.text("source");
+  return {
+    kind: "secret.set",
+    secret: { name: entries.text("name"), value: toBase64(value) },
+    scope: source ? { source } : undefined,
+  };
+}
+
+function SecretForm({ secrets, initial = "" }: { secrets: Secret[]; initial?: string }) {
+  const { sources } = useCluster().overview;
+  const [name, setName] = useState(initial);
+  const [hasLostLines, setLostLines] = useState(false);
+  const exists = secrets.some((secret) => secret.name === name.trim());
+  return (
+    <Form title="Set a secret" label={exists ? "Replace" : "Set"} submit={secretOperation}>
+      <Field
+        label="Name"
+        name="name"
+        required
+        value={name}
+        onInput={(e) => setName(e.currentTarget.value)}
+        hint="The name of an external secret in a Compose file."
+      />
+      <Field
+        type="password"
+        label="Value"
+        name="value"
+        onPaste={(e) => {
+          // An input would silently join the lines of a key or certificate.
+          const hasLines = /[\r\n]/.test(e.clipboardData?.getData("text").trim() ?? "");
+          if (hasLines) e.preventDefault();
+          setLostLines(hasLines);
+        }}
+      />
+      {hasLostLines && <p class="banner warn">Nothing was pasted. For a value with several lines, choose a file.</p>}
+      <Field type="file" label="Or a file" name="file" hint="Its exact bytes, including a final newline." />
+      {exists ? (
+        <p class="banner warn">
+          The current value of {name} cannot be recovered. Tasks that use the secret are replaced.
+        </p>
+      ) : (
+        <label>
+          <span>Available to</span>
+          <select name="source">
+            <option value="">All sources</option>
+            {sources.map((source) => (
+              <option value={source.name}>Source {source.name}</option>
+            ))}
+          </select>
+        </label>
+      )}
+    </Form>
+  );
+}
+
+function Secrets({ secrets }: { secrets: Secret[] }) {
+  const [search] = useParameter("q");
+  const tools = (
+    <OpenDialog kind="secret.set" label="Set secret">
+      <SecretForm secrets={secrets} />
+    </OpenDialog>
+  );
+  return (
+    <Card title={count(secrets.length, "secret")} tools={tools}>
+      <Table
+        rows={secrets.filter((s) => matches(search, s.name, s.stack))}
+        rowKey={(s) => s.name}
+        empty={<Empty icon="secrets" title={search ? "No matching secrets" : "No secrets"} />}
+        columns={{
+          Secret: (s) => <strong>{s.name}</strong>,
+          "Set by": (s) => (s.stack ? <StackLink name={s.stack} /> : "A user"),
+          "Readable on": (s) => count(s.nodes, "node"),
+          Changed: (s) => <Time at={s.since} />,
+          Actions: (s) =>
+            !s.stack && (
+              <OpenDialog kind="secret.set" label="Replace">
+                <SecretForm secrets={secrets} initial={s.name} />
+              </OpenDialog>
+            ),
+        }}
+      />
+    </Card>
+  );
+}
 
 export function SecretsPage() {
-  const [search] = useParameter("q");
   return (
     <>
-      <PageHeader title="Secrets">
-        Values are never shown. Set one with <code>gitopsctl secret set</code>.
+      <PageHeader title="Secrets and variables" actions={<Search label="Filter by name" />}>
+        Values that are kept outside Git. Secrets and sealed variables are never shown.
       </PageHeader>
-      <Loaded query={useQuery("secrets")}>
-        {(secrets) => (
-          <Card title={count(secrets.length, "secret")} tools={<Search label="Filter secrets" />}>
-            <Table
-              rows={secrets.filter((s) => matches(search, s.name, s.stack))}
-              rowKey={(s) => s.name}
-              empty={<Empty icon="secrets" title={search ? "No matching secrets" : "No secrets"} />}
-              columns={{
-                Secret: (s) => <strong>{s.name}</strong>,
-                "Set by": (s) => (s.stack ? <StackLink name={s.stack} /> : "A user"),
-                "Readable on": (s) => count(s.nodes, "node"),
-                Changed: (s) => <Time at={s.since} />,
-              }}
-            />
-          </Card>
-        )}
-      </Loaded>
+      <Loaded query={useQuery("secrets")}>{(secrets) => <Secrets secrets={secrets} />}</Loaded>
+      <Variables />
     </>
   );
 }

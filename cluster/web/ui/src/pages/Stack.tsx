@@ -15,6 +15,7 @@ import { href } from "../router";
 import { findReason, serviceStatus } from "../status";
 import { Changes } from "./Changes";
 import { Events } from "./Events";
+import { Files } from "./Files";
 import { History } from "./History";
 import { Rollouts } from "./Rollout";
 import { Tasks } from "./Task";
@@ -28,6 +29,7 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["summary", Summary],
   ["rollout", Rollouts],
   ["changes", Changes],
+  ["files", Files],
   ["policy", Findings],
   ["history", History],
   ["tasks", ({ stack }) => <Tasks title="Tasks" tasks={stack.services.flatMap(({ tasks = [] }) => tasks)} />],
@@ -158,6 +160,7 @@ function Tabs({ stack, current }: Props & { current: string }) {
     changes: stack.pending?.steps.length,
     policy: stack.problems?.length,
   };
+  const isViewer = useCluster().identity.role === "viewer";
   const nav = useRef<HTMLElement>(null);
   useEffect(() => {
     const strip = nav.current;
@@ -173,12 +176,14 @@ function Tabs({ stack, current }: Props & { current: string }) {
   }, [current]);
   return (
     <nav class="tabs" aria-label="Stack" ref={nav}>
-      {[...tabs.keys()].map((tab) => (
-        <a key={tab} href={href("stacks", stack.name, tab)} aria-current={tab === current ? "page" : undefined}>
-          {humanize(tab)}
-          {!!counters[tab] && <span class="counter neutral">{counters[tab]}</span>}
-        </a>
-      ))}
+      {[...tabs.keys()]
+        .filter((tab) => tab !== "files" || !isViewer)
+        .map((tab) => (
+          <a key={tab} href={href("stacks", stack.name, tab)} aria-current={tab === current ? "page" : undefined}>
+            {humanize(tab)}
+            {!!counters[tab] && <span class="counter neutral">{counters[tab]}</span>}
+          </a>
+        ))}
     </nav>
   );
 }

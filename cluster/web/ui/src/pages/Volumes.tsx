@@ -5,6 +5,7 @@ import { Badge, Dash, NodeLink, StackLink, Time } from "../components/text";
 import { formatBytes, matches } from "../format";
 import { useParameter } from "../router";
 import { Backups, VolumeOperations } from "./Backups";
+import { Standbys } from "./Standbys";
 
 function Size({ size }: { size?: VolumeSize }) {
   if (!size) return <Dash />;
@@ -62,6 +63,7 @@ export function Volumes({ stack = "" }: { stack?: string }) {
     <>
       <LocalData stack={stack} />
       <Backups stack={stack} />
+      <Standbys stack={stack} />
       <VolumeOperations stack={stack} />
     </>
   );

@@ -1,0 +1,69 @@
+import type { Backup, BackupVolume, Snapshot } from "../api/types";
+import { Confirm } from "../components/Action";
+import { OpenDialog } from "../components/Form";
+import { CommitID } from "../components/text";
+import { formatDateTime } from "../format";
+
+/** Mirrors api.SnapshotVolumeName. */
+function nameInSnapshot({ name, kind, stack }: BackupVolume) {
+  const prefix = stack + (kind === "volume" ? "_" : "/");
+  return name.startsWith(prefix) ? `${kind}:${name.slice(prefix.length)}` : `named:${name}`;
+}
+
+/** Returns the volumes that a snapshot can restore. As in the CLI, data of another node's separate copy cannot. */
+function volumesIn(snapshot: Snapshot, backup: Backup) {
+  const node = backup.volumes[0]?.node;
+  const isSeparate =
+    backup.replica === node || snapshot.replica === snapshot.nodeId || backup.rejectedNodes?.includes(snapshot.nodeId);
+  if ((isSeparate && snapshot.nodeId !== node) || snapshot.repository !== backup.repository) return [];
+  return backup.volumes.filter((volume) => snapshot.volumes?.[nameInSnapshot(volume)]);
+}
+
+/** A button that restores a snapshot, if it fits one of the stack's backups. */
+export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Backup[] }) {
+  const fitting = backups.filter((backup) => volumesIn(snapshot, backup).length > 0);
+  const isLost = fitting.some(({ nodeLost }) => nodeLost);
+  const targets = fitting.filter(({ nodeLost }) => !isLost || nodeLost);
+  if (targets.length === 0) return null;
+  const items = targets.map((backup) => ({
+    snapshot: snapshot.id,
+    service: backup.service,
+    volumes: volumesIn(snapshot, backup).map(({ node, kind, name }) => `${node}/${kind}/${name.replace(/^\//, "")}`),
+  }));
+  const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack: snapshot.stack, payload: { items } };
+  return (
+    <OpenDialog kind={operation.kind} label="Restore">
+      <Confirm
+        operation={operation}
+        effect={{ data: targets }}
+        subject={`${snapshot.stack}/${snapshot.service}`}
+        danger
+      >
+        {() => (
+          <>
+            {targets
+              .flatMap((backup) => volumesIn(snapshot, backup))
+              .map(({ name }) => (
+                <p>
+                  <strong>{name}</strong> returns to {formatDateTime(snapshot.time)} (snapshot{" "}
+                  <code>{snapshot.id.slice(0, 8)}</code>, revision <CommitID revision={snapshot.revision} />
+                  ).
+                </p>
+              ))}
+            <p class="banner warn">Later writes are discarded.</p>
+            {targets.some(({ inPlace }) => inPlace) ? (
+              <p class="banner bad">No copy of the current data on the host path is kept.</p>
+            ) : isLost ? (
+              <p>The node with this data is lost. The services start on another node once the data is there.</p>
+            ) : (
+              <p>
+                Services that use the data stop briefly. The current data is kept aside until{" "}
+                <code>gitopsctl volume discard</code>.
+              </p>
+            )}
+          </>
+        )}
+      </Confirm>
+    </OpenDialog>
+  );
+}
