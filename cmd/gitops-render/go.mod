@@ -1,6 +1,6 @@
 module github.com/gitopsd/gitopsd/cmd/gitops-render
 
-go 1.26.8
+go 1.26.6
 
 require (
 	github.com/Masterminds/sprig/v3 v3.3.0

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,9 @@ type installOptions struct {
 	prefix     string
 	noStart    bool
 	skipChecks bool
+
+	// Whether --source and --ui are on the command line. An upgrade, whose output may be logged, prints no sign-in link.
+	hasSource, hasUI bool
 }
 
 // pathFlags name files. They are saved as absolute paths, because the service runs in /.
@@ -49,12 +53,18 @@ func installCmd(o *options) *cobra.Command {
 		Use:   "install",
 		Short: "Install and start gitopsd as a systemd service",
 		Long: `Check this machine, install the programs and systemd units, and start the service.
+With --source, also test that repository. With --ui, print a link that signs in to the web UI.
 
 The flags of run are saved in /etc/default/gitopsd; an empty value removes a saved setting. Run the
 command again to change settings, or from a newer archive to upgrade. Containers keep running.
+The cluster stores the source and its token, so their flags and files are needed only once.
 If gitopsd was installed from a deb or rpm package, the package's files are used.`,
-		Example: "  sudo ./gitopsd install\n  sudo gitopsd install --join 192.0.2.10 --token TOKEN",
-		Args:    cobra.NoArgs,
+		Example: "  sudo gitopsd install --source https://git.example.org/me/homelab.git --ui 127.0.0.1:7480\n" +
+			"  sudo gitopsd install --join 192.0.2.10 --token TOKEN",
+		Args: func(cmd *cobra.Command, args []string) error { // runs before the saved settings are applied
+			in.hasSource, in.hasUI = o.source.URL != "", o.ui.address.Listen != ""
+			return cobra.NoArgs(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			settings, err := settingsOf(cmd.Flags()) // before complete fills in defaults
 			if err != nil {
@@ -148,19 +158,28 @@ func (in installOptions) install(ctx context.Context, o *options, settings map[s
 	if err := svc.Restart(ctx); err != nil {
 		return err
 	}
-	if err := waitForAgent(ctx, svc, o.socket); err != nil {
+	client := api.NewClient(o.socket)
+	defer client.Close()
+	if err := waitForAgent(ctx, svc, client); err != nil {
 		return fmt.Errorf("%w; see `journalctl -u %s -n 20`, then run this command again", err, svc.Name)
 	}
 	fmt.Fprintln(out, "gitopsd is running. Next: gitopsctl status")
-	return service.UpdateSettings(svc.SettingsFile(), map[string]string{variableName("token"): ""}) // it is used up
+	usedUp := map[string]string{variableName("token"): ""}
+	if in.hasSource && reportSource(ctx, client, cmp.Or(o.source.Name, sourceName(o.source.URL)), out) {
+		for _, flag := range sourceFlags {
+			usedUp[variableName(flag)] = ""
+		}
+	}
+	if in.hasUI {
+		printSignIn(ctx, client, out)
+	}
+	return service.UpdateSettings(svc.SettingsFile(), usedUp)
 }
 
 // waitForAgent waits until the agent serves its API and has the cluster's state.
-func waitForAgent(ctx context.Context, svc service.Service, socket string) error {
+func waitForAgent(ctx context.Context, svc service.Service, client *api.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	client := api.NewClient(socket)
-	defer client.Close()
 	for {
 		if v, err := client.Version(ctx); err == nil && v.Index > 0 {
 			return nil
