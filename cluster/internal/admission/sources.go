@@ -1,10 +1,12 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"reflect"
 	"slices"
 
@@ -87,6 +89,13 @@ func SourceOf(s api.SourceSpec) Source {
 	verify := s.Verify
 	if verify == "none" {
 		verify = ""
+	}
+	// A password in the URL would be stored in clear text, and shown in the audit trail.
+	if u, err := url.Parse(s.URL); err == nil && (u.Scheme == "https" || u.Scheme == "http") {
+		if password, _ := u.User.Password(); password != "" {
+			u.User = url.User(u.User.Username())
+			s.URL, s.Token = u.String(), cmp.Or(s.Token, password)
+		}
 	}
 	return Source{
 		Source: state.Source{
