@@ -11,7 +11,7 @@ export interface Concern {
   link?: { label: string; href: string };
   operation?: Operation;
   /** The failed task whose last log lines are shown. */
-  output?: { stack: string; task: string };
+  output?: { stack: string; task: string; previous?: boolean };
 }
 
 const toneBySeverity = { critical: "bad", error: "bad", warning: "warn", info: "neutral" } as const;

@@ -102,6 +102,11 @@ export interface Service {
   joined?: string[];
 }
 
+/** The fields of a service's configuration that the page interprets. It shows all others as they are. */
+export interface ServiceConfig {
+  routes?: { host?: string; path?: string; port?: number | string; imagePort?: boolean }[];
+}
+
 export interface ServiceDetail {
   target: string;
   volumes?: string[];
@@ -131,6 +136,7 @@ export interface Task {
   revision: Revision;
   addrs?: Record<string, string>;
   made: string;
+  earlier?: boolean;
   report: { phase?: string; health?: string; attempt?: number; reason?: Reason };
 }
 
@@ -444,7 +450,7 @@ export interface Responses {
   nodes: ClusterNode[];
   jobs: Service[];
   "jobs/runnable": string[];
-  "service/config": object;
+  "service/config": ServiceConfig;
   "service/origin": { file?: string; line?: number; commit?: string; url?: string };
   "usage/nodes": NodeUsage[];
   "usage/history": { node: string; error?: string; points: UsagePoint[] }[];

@@ -40,8 +40,8 @@ function Heading({ title, reason }: { title?: string; reason?: string }) {
 const lastLines = 5;
 
 /** The task's page reports a log that cannot be read. */
-function LastLines({ stack, task }: { stack: string; task: string }) {
-  const [{ lines }] = useLog({ stack, task, follow: false }, lastLines);
+function LastLines(source: NonNullable<Concern["output"]>) {
+  const [{ lines }] = useLog({ ...source, follow: false }, lastLines);
   const texts = lines.slice(-lastLines).map(({ text }) => text.slice(0, 500));
   return texts.length > 0 ? <pre class="mono">{texts.join("\n")}</pre> : null;
 }

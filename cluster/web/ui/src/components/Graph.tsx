@@ -1,4 +1,4 @@
-import type { Route, Service, Stack } from "../api/types";
+import type { Route, Service, Stack, Task } from "../api/types";
 import { humanize } from "../format";
 import { href, taskHref } from "../router";
 import { type Tone, taskName, taskStatus, toneOf } from "../status";
@@ -48,14 +48,17 @@ function entryBoxes(service: Service, routes: Route[]): Box[] {
 }
 
 /** Returns the tasks of a service. If there are too many, healthy ones are left out first. */
-function taskBoxes({ stack, tasks = [] }: Service, canary?: string): Box[] {
+function taskBoxes({ stack, schedule, tasks = [] }: Service, canary?: string): Box[] {
+  // The failure of a job's run is history once the job has run again.
+  const isPast = ({ earlier, made }: Task) =>
+    earlier || (schedule && tasks.some((other) => Date.parse(other.made) > Date.parse(made)));
   const boxes = tasks.map(
     (task): Box => ({
       kind: "task",
       row: 0,
       title: taskName(task.id) + (task.spec === canary ? " (canary)" : ""),
       detail: `${humanize(taskStatus(task))} · ${task.nodeName ?? "no node"}`,
-      tone: toneOf(taskStatus(task)),
+      tone: toneOf(taskStatus(task)) === "bad" && isPast(task) ? "neutral" : toneOf(taskStatus(task)),
       link: taskHref(task.id),
     }),
   );

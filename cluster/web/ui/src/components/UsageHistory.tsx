@@ -38,11 +38,18 @@ function Plots({ answers, hours, isNode }: { answers: Responses["usage/history"]
   );
 }
 
+/** Returns the shortest period that has all samples, so that a new service does not appear as a spike. */
+function shortestPeriod(answers: Responses["usage/history"]) {
+  const now = Date.now() / 1000;
+  const oldest = Math.min(now, ...answers.map(({ points }) => points[0]?.time ?? now));
+  return Object.keys(periods).find((hours) => now - oldest <= Number(hours) * 3600) ?? "24";
+}
+
 /** Charts the recorded usage of a node, or of a service with one line for each node. */
 export function UsageHistory({ scope }: { scope: { node: string } | { stack: string; service: string } }) {
   const query = useQuery("usage/history", scope, 30_000);
   const [chosen, setPeriod] = useParameter("hours");
-  const period = Object.hasOwn(periods, chosen) ? chosen : "24";
+  const period = Object.hasOwn(periods, chosen) ? chosen : shortestPeriod(query.data ?? []);
   const tools = (
     <select aria-label="Period" value={period} onChange={(e) => setPeriod(e.currentTarget.value)}>
       {Object.entries(periods).map(([hours, label]) => (

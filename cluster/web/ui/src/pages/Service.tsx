@@ -1,6 +1,6 @@
 import { get } from "../api/client";
 import { useLoader, useQuery } from "../api/query";
-import type { Responses, Service, Stack } from "../api/types";
+import type { Responses, Route, Service, ServiceConfig, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { ServiceActions } from "../components/Action";
 import { Concerns } from "../components/Concerns";
@@ -17,7 +17,7 @@ function isNested(value: unknown): value is object {
 }
 
 function formatValue(value: unknown) {
-  return typeof value === "string" && /^[\w/*]([^\n]*\S)?$/.test(value) ? value : JSON.stringify(value);
+  return typeof value === "string" && /^[\w/*$]([^\n]*\S)?$/.test(value) ? value : JSON.stringify(value);
 }
 
 /** Writes JSON as indented lines, with the name of each object first. */
@@ -33,6 +33,37 @@ function toLines(value: object): string[] {
     .flatMap(([key, item]) =>
       isNested(item) ? [`${key}:`, ...toLines(item).map((line) => `  ${line}`)] : [`${key}: ${formatValue(item)}`],
     );
+}
+
+const sealedPrefix = ".values/";
+
+/** Drops empty settings and the secret that carries sealed variables, and names those variables. */
+function withoutInternals(value: unknown, isUserMap = false): unknown {
+  if (typeof value === "string") return value.replace(/\[\[sealed\.(\w*)\.[0-9a-f]+\]\]/g, (_, name) => `\${${name}}`);
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) {
+    const isCarrier = (item: { secret?: string; target?: string }) =>
+      item?.secret?.startsWith(sealedPrefix) && item.target?.startsWith("/sealed-");
+    return value.filter((item) => !isCarrier(item)).map((item) => withoutInternals(item));
+  }
+  const entries = Object.entries(value)
+    .filter(([key, item]) => isUserMap || (item !== "" && !key.startsWith(sealedPrefix)))
+    .map(([key, item]) => [key, withoutInternals(item, ["env", "labels", "headers"].includes(key))] as const);
+  const wasEmptied = (key: string, item: unknown) =>
+    typeof item === "object" && Object.keys(item ?? {}).length === 0 && key.startsWith("secret");
+  return Object.fromEntries(entries.filter(([key, item]) => !wasEmptied(key, item)));
+}
+
+/** Shows the port that each route uses. The stored one is only a fallback if the image's port is preferred. */
+function withRoutePorts(config: ServiceConfig, live: Route[]): ServiceConfig {
+  if (!config.routes) return config;
+  const routes = config.routes.map(({ imagePort, ...route }) => {
+    const used = live.find(
+      ({ host, path, tasks }) => tasks > 0 && host === route.host && (path ?? "") === (route.path ?? ""),
+    );
+    return imagePort ? { ...route, port: used?.port ?? `the image's only port, or else ${route.port}` } : route;
+  });
+  return { ...config, routes };
 }
 
 function Origin({ stack, name }: { stack: Stack; name: string }) {
@@ -56,6 +87,9 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
   const { name, reason, schedule } = service;
   const scope = { stack: stack.name, service: name };
   const config = useQuery("service/config", scope);
+  const routes = useQuery("routes", { stack: stack.name }).data?.filter((route) => route.service === name) ?? [];
+  const format = (value: ServiceConfig) =>
+    toLines(withoutInternals(withRoutePorts(value, routes)) as object).join("\n");
   const actions = (
     <>
       <a class="button" href={`${href("stacks", stack.name, "logs")}?${new URLSearchParams({ service: name })}`}>
@@ -84,7 +118,7 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
       <Tasks title="Tasks" tasks={service.tasks ?? []} />
       <UsageHistory scope={scope} />
       <Card title="Effective configuration" tools={<Origin stack={stack} name={name} />}>
-        <Loaded query={config}>{(value) => <pre class="mono prose padded">{toLines(value).join("\n")}</pre>}</Loaded>
+        <Loaded query={config}>{(value) => <pre class="mono prose padded">{format(value)}</pre>}</Loaded>
       </Card>
     </>
   );

@@ -17,6 +17,7 @@ async function sourceSpec(entries: Entries) {
     url: entries.text("url"),
     branch: entries.text("branch"),
     path: entries.text("path"),
+    username: entries.text("username"),
     token: entries.text("token"),
     plainHTTP: entries.isChecked("plainHTTP"),
     key: await entries.fileText("key"),
@@ -71,10 +72,16 @@ function SourceForm() {
         hint={isSSH ? "Only for comments on pull requests." : "For a private repository. It is stored encrypted."}
       />
       <details>
-        <summary>Branch, directory and pull requests</summary>
+        <summary>More settings</summary>
         <div class="fields">
           <Field label="Branch" name="branch" placeholder="The default branch" />
           <Field label="Directory with the stacks" name="path" placeholder="The whole repository" />
+          <Field
+            label="User name"
+            name="username"
+            placeholder="git"
+            hint="For a server that needs one with the token."
+          />
           <label>
             <span>Comment on pull requests</span>
             <select name="forge">

@@ -38,11 +38,24 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["events", ({ stack }) => <Events stack={stack.name} />],
 ]);
 
+/** A task can outlive its rollback. Its newest lines then say nothing about the failure, but its previous attempt does. */
+function withFailedOutput(concern: Concern, stack: Stack): Concern {
+  const { output } = concern;
+  const task = stack.services.flatMap(({ tasks = [] }) => tasks).find(({ id }) => id === output?.task);
+  if (!output || task?.report.phase !== "running" || task.desired === "stop") return concern;
+  return { ...concern, output: (task.report.attempt ?? 1) > 1 ? { ...output, previous: true } : undefined };
+}
+
 /** Lists the stack's concerns. A stack that is ready may also have remarks, such as a kept service. */
 function stackConcerns(stack: Stack, overview: Overview): Concern[] {
   const remarks = stack.ready ? (stack.reasons ?? []) : [];
   return [
-    ...stack.concerns.filter(({ reason }) => reason !== "cluster.no-leader").map((c) => display(c, overview, true)),
+    ...stack.concerns
+      .filter(({ reason }) => reason !== "cluster.no-leader")
+      .map((c) => {
+        const shown = display(c, overview, true);
+        return c.kind === "rollback" ? withFailedOutput(shown, stack) : shown;
+      }),
     ...remarks
       .filter(({ id }) => !stack.concerns.some(({ reason }) => reason === id))
       .map((reason): Concern => ({ tone: "neutral", reason })),
