@@ -106,7 +106,7 @@ func Parse(file string, data []byte, into map[string]string, format string, look
 	case err == nil:
 		return nil
 	case format != "" && format != dotenv.DotEnv:
-		return diag.Faultf(0, "env-file", "env_file %s: unsupported format %q; remove format", file, format)
+		return diag.Faultf(0, "env-file", "env_file %s: unknown format %q; use raw, or remove format", file, format)
 	}
 	return explain(err, data)
 }

@@ -134,18 +134,24 @@ func (r *Resolver) LoadEnv(
 		return r.loadEncryptedEnv(file, data, into, lookup)
 	}
 	missed := map[string]bool{}
+	var list []envfile.Assignment
 	work, f := envfile.CheckSize(data)
 	if f == nil {
 		if !r.Charge(diag.Weight{Bytes: envfile.ByteCost * (len(data) + work)}, by) {
 			return nil, false
 		}
-		f = envfile.Parse(file, data, into, format, envfile.RecordMisses(envfile.WithFallback(lookup, into), missed))
+		if format == envfile.RawFormat {
+			list, f = envfile.ParseRaw(data, into, lookup)
+		} else {
+			f = envfile.Parse(file, data, into, format, envfile.RecordMisses(envfile.WithFallback(lookup, into), missed))
+			list = envfile.Assignments(data)
+		}
 	}
 	if f != nil {
 		r.Errorf(f.Rule, manifest.Pos{File: file, Line: f.Line}, "%s", f.Message)
 		return nil, false
 	}
-	list, size := envfile.Assignments(data), 0
+	size := 0
 	for _, value := range into {
 		size += len(value)
 	}

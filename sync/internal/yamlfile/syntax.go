@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 )
@@ -72,5 +73,19 @@ func Explain(err error, data []byte) *diag.Fault {
 			break
 		}
 	}
+	// The parser stops on the line with such a character, or on the next one with content.
+	for at := min(line, len(lines)); at > 0; at-- {
+		if m := invisible.FindSubmatch(lines[at-1]); m != nil {
+			r, _ := utf8.DecodeRune(m[1])
+			return diag.Faultf(at, "yaml-syntax", "invalid YAML: the line has the invisible character %U, "+
+				"such as a no-break space from a web page; replace it with a plain space", r)
+		}
+		if content := bytes.TrimSpace(lines[at-1]); at < line && len(content) > 0 && content[0] != '#' {
+			break
+		}
+	}
 	return diag.Faultf(line, "yaml-syntax", "invalid YAML: %s", text)
 }
+
+// invisible matches a character that only looks like a space, in the indentation or after a dash or a key's colon.
+var invisible = regexp.MustCompile(`^ *(?:- *)?(?:[\w./-]+:)?([\x{a0}\x{2000}-\x{200d}\x{202f}\x{205f}\x{2060}\x{3000}])`)
