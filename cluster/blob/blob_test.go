@@ -368,10 +368,7 @@ func TestHostileListings(t *testing.T) {
 		"no digest":           `[{"path":"a"}]`,
 		"bad digest":          `[{"path":"a","digest":"sha256:../../x"}]`,
 		"file and link":       `[{"path":"a","digest":"` + d + `","link":"b"}]`,
-		"link to the root":    `[{"path":"a","link":"/etc"}]`,
-		"link out":            `[{"path":"a","link":".."}]`,
-		"link out from below": `[{"path":"x/a","link":"../../etc"}]`,
-		"link out and back":   `[{"path":"a","link":"../x/b"}]`,
+		"zero byte in a link": `[{"path":"a","link":"b\u0000"}]`,
 	} {
 		if list, err := ParseListing([]byte(text)); !errors.Is(err, ErrListing) {
 			t.Errorf("%s: %v, %v", name, list, err)
@@ -390,7 +387,7 @@ func FuzzListing(f *testing.F) {
 			return
 		}
 		for _, e := range list {
-			if !filepath.IsLocal(e.Path) || e.Link != "" && !filepath.IsLocal(filepath.Join(filepath.Dir(e.Path), e.Link)) {
+			if !filepath.IsLocal(e.Path) {
 				t.Errorf("%+v passes", e)
 			}
 		}

@@ -19,8 +19,8 @@ import (
 // ErrListing says that a listing makes no sense, or names what lies outside its directory.
 var ErrListing = errors.New("invalid directory listing")
 
-// ReadListing reads a listing and checks it: paths are relative, clean, unique and inside; links end inside too; none passes through another entry that
-// is no directory.
+// ReadListing reads a listing and checks it: paths are relative, clean, unique and inside, and none passes through
+// another entry. A link may lead anywhere, so only containers may follow it.
 func (s *Store) ReadListing(digest string) ([]manifest.ListingEntry, error) {
 	data, err := s.Read(digest)
 	if err != nil {
@@ -71,30 +71,10 @@ func checkEntry(e manifest.ListingEntry) error {
 		return nil
 	case e.Digest != "":
 		return errors.New("is both a file and a link")
-	case path.IsAbs(e.Link) || !filepath.IsLocal(path.Join("x", path.Dir(e.Path), e.Link)) || escapes(path.Dir(e.Path), e.Link):
-		return fmt.Errorf("is a link to %q, outside the directory", e.Link)
+	case strings.ContainsRune(e.Link, 0):
+		return fmt.Errorf("is a link to the invalid path %q", e.Link)
 	}
 	return nil
-}
-
-// escapes says whether a link in dir leads out of the top at any of its steps.
-func escapes(dir, link string) bool {
-	depth := 0
-	if dir != "." {
-		depth = strings.Count(dir, "/") + 1
-	}
-	for step := range strings.SplitSeq(link, "/") {
-		switch step {
-		case "", ".":
-		case "..":
-			if depth--; depth < 0 {
-				return true
-			}
-		default:
-			depth++
-		}
-	}
-	return strings.ContainsRune(link, 0)
 }
 
 // Materialise lays out a content directory from its listing and returns its path, for read-only mounting. It is complete or not there: what is there

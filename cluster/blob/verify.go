@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -87,13 +88,13 @@ func (s *Store) isIntact(path string, want manifest.ListingEntry) bool {
 			return stored.Size() == info.Size()
 		}
 	}
-	f, err := os.Open(path)
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a container may have swapped it for a pipe
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	sum := sha256.New()
-	_, err = io.Copy(sum, f)
+	_, err = io.Copy(sum, io.LimitReader(f, info.Size()+1))
 	return err == nil && digestOf(sum) == want.Digest
 }
 

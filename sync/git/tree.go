@@ -247,6 +247,26 @@ func (l *listing) resolveLinks() {
 	// A link over a link that was refused is refused by the same walk: it meets the same end.
 }
 
+// Reasons of follow for a link that is not to be delivered to a container either.
+const (
+	notCheckedOut = ", which is not checked out"
+	unsafeTarget  = "contains a control character or a backslash"
+)
+
+// UnresolvedLinks returns, by path, the targets of the links that the checkout lacks because they lead to nothing in the
+// commit. Inside a container, they may resolve.
+func (c *Checkout) UnresolvedLinks() map[string]string {
+	links := map[string]string{}
+	for i := 0; c.list != nil && i < len(c.list.Entries); i++ {
+		if e := &c.list.Entries[i]; e.Mode == modeLink && e.Absent && e.Target != "" {
+			if _, why := c.list.follow(e.Path, e.Target); why != unsafeTarget && !strings.HasSuffix(why, notCheckedOut) {
+				links[e.Path] = e.Target
+			}
+		}
+	}
+	return links
+}
+
 // follow returns where the link at p to target leads, or why it cannot be kept.
 func (l *listing) follow(p, target string) (end, why string) {
 	switch {
@@ -255,7 +275,7 @@ func (l *listing) follow(p, target string) (end, why string) {
 	case strings.HasPrefix(target, "/"):
 		return "", "is absolute"
 	case strings.ContainsAny(target, "\x00\\") || strings.IndexFunc(target, func(r rune) bool { return r < 0x20 || r == 0x7f }) >= 0:
-		return "", "contains a control character or a backslash"
+		return "", unsafeTarget
 	}
 	var at []string // where we are, as parts of a path without links
 	if d := path.Dir(p); d != "." {
@@ -282,7 +302,7 @@ func (l *listing) follow(p, target string) (end, why string) {
 		case !ok:
 			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not in the commit"
 		case e.Absent && (e.Mode != modeLink || e.Target == ""):
-			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + ", which is not checked out"
+			return "", "leads to " + fmt.Sprintf("%q", printable(here, 200)) + notCheckedOut
 		case e.Mode == modeLink:
 			if hops++; hops > 40 {
 				return "", "forms a loop"

@@ -115,7 +115,7 @@ func (l *Loader) indexReaders() error {
 func (l *Loader) openTree(ctx context.Context) (err error) {
 	o := &l.opts
 	l.tree, err = checkout.Open(ctx, checkout.Config{
-		Root: o.Root, Limits: o.Limits, Hash: o.Hash, Omitted: o.Omitted, Ignored: o.Ignored,
+		Root: o.Root, Limits: o.Limits, Hash: o.Hash, Omitted: o.Omitted, Links: o.Links, Ignored: o.Ignored,
 	})
 	if err != nil {
 		return err

@@ -43,6 +43,8 @@ type Options struct {
 	// Omitted describes the entries of the commit that the checkout lacks, with rules that begin with
 	// manifest.RuleTree. They are reported for each stack that mounts them.
 	Omitted []manifest.Problem
+	// Links has the targets of those omitted entries that are symbolic links, by path. Mounted directories keep them.
+	Links map[string]string
 
 	Fetcher Fetcher // downloads charts and remote bases; may be nil
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -73,6 +74,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 			Severity: manifest.Notice, Rule: manifest.RuleTree + string(p.Kind), File: p.Path, Message: p.Text,
 		})
 	}
+	links := co.UnresolvedLinks()
 	b, err := render.Load(ctx, render.Options{
 		Readers:     formats.Readers,
 		Root:        co.Dir,
@@ -88,12 +90,17 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Cache:       s.cache(src.Name),
 		Fetcher:     s.config.Downloads,
 		Omitted:     omitted,
+		Links:       links,
 		Limits:      render.Limits{MountedFileSize: s.config.MaxFileSize},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)
 	}
-	b.Problems = append(b.Problems, omitted...)
+	for _, p := range omitted {
+		if links[p.File] == "" || !isBelowMount(b, p.File) {
+			b.Problems = append(b.Problems, p)
+		}
+	}
 	manifest.SortProblems(b.Problems)
 	open := func(ref manifest.BlobRef) (io.ReadCloser, error) {
 		if ref.Data != nil {
@@ -109,6 +116,23 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		defer r.Close()
 		return io.ReadAll(r)
 	}}, nil
+}
+
+// isBelowMount reports whether a file is in a directory that some stack mounts.
+func isBelowMount(b *manifest.Bundle, file string) bool {
+	for i := range b.Stacks {
+		for k := range b.Stacks[i].Services {
+			for _, c := range b.Stacks[i].Services[k].StartOrder() {
+				for _, m := range c.Mounts {
+					dir := path.Join(b.Stacks[i].Dir, m.Source)
+					if m.Dir && m.Source != "" && (dir == "." || strings.HasPrefix(file, dir+"/")) {
+						return true
+					}
+				}
+			}
+		}
+	}
+	return false
 }
 
 // loadPolicy reads a policy source. What is wrong with it is a problem of its revision.

@@ -39,7 +39,7 @@ func (t *Tree) BuildContext(dir string, ignoreFiles []string) (Content, error) {
 			"exclude files with .dockerignore",
 			dir, t.Limits.ContentFiles, manifest.Bytes(t.Limits.ContentSize), manifest.Bytes(t.Limits.MountedFileSize))}
 	}
-	return Content{Digest: w.store(), Blobs: w.blobs, Omitted: omitted}, err
+	return Content{Digest: w.store(), Blobs: w.blobs, Omitted: append(omitted, w.omitted...)}, err
 }
 
 func (t *Tree) readDockerignore(candidates []string) (*patternmatcher.PatternMatcher, error) {

@@ -72,6 +72,7 @@ func (t *Tree) readContent(rel string) (Content, error) {
 	if err := w.walk(resolved); err != nil {
 		return Content{}, err
 	}
+	omitted = append(omitted, w.omitted...)
 	out := Content{Digest: w.store(), IsDir: true, Blobs: w.blobs, Omitted: omitted, OnlyPlaceholders: len(omitted) == 0}
 	for _, e := range w.entries {
 		out.OnlyPlaceholders = out.OnlyPlaceholders && slices.Contains(placeholderFiles, path.Base(e.Path))

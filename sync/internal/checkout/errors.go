@@ -36,3 +36,11 @@ func WithoutPath(err error) error {
 	}
 	return err
 }
+
+// linkError is a symbolic link that a stack names, and that the checkout of a commit cannot have.
+type linkError struct{ path, target string }
+
+func (e linkError) Error() string {
+	return fmt.Sprintf("%s is a symbolic link to %.200q, which is missing from the commit or contains the link; "+
+		"name the target directly", e.path, e.target)
+}

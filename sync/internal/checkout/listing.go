@@ -3,10 +3,15 @@ package checkout
 import (
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,6 +22,7 @@ type listing struct {
 	top     string
 	entries []manifest.ListingEntry
 	blobs   map[string]manifest.BlobRef
+	omitted []manifest.Problem
 	bytes   int64
 	skip    func(name string, isDir bool) bool // may be nil
 }
@@ -26,26 +32,39 @@ func (w *listing) walk(dir string) error {
 	if err != nil {
 		return fmt.Errorf("list %s: %w", dir, WithoutPath(err))
 	}
+	types, spellings := map[string]fs.FileMode{}, map[string]int{}
 	for _, e := range list {
-		name := path.Join(dir, e.Name())
+		types[e.Name()] = e.Type()
+		spellings[strings.ToLower(e.Name())]++
+	}
+	for name := range w.tree.links[dir] {
+		types[name] = fs.ModeSymlink
+	}
+	for _, base := range slices.Sorted(maps.Keys(types)) {
+		name, kind := path.Join(dir, base), types[base]
 		switch {
-		case e.Name() == ".git", w.skip != nil && w.skip(name, e.IsDir()):
-			continue
-		case e.IsDir():
-			if err := w.walk(name); err != nil {
-				return err
-			}
-		case e.Type()&fs.ModeSymlink != 0:
-			if err := w.link(name); err != nil {
-				return err
-			}
+		case base == ".git", w.skip != nil && w.skip(name, kind.IsDir()):
+		// The next two occur only in a work tree. The checkout of its commit lacks such entries too.
+		case !utf8.ValidString(base) || strings.ContainsRune(base, '\\') || strings.ContainsFunc(base, unicode.IsControl):
+			w.omit(ruleName, strconv.Quote(name), "the name has a backslash, a control character or invalid UTF-8; rename it")
+		case spellings[strings.ToLower(base)] > 1:
+			w.omit(ruleCollision, name, "another name differs from it only by case; rename one")
+		case kind.IsDir():
+			err = w.walk(name)
+		case kind&fs.ModeSymlink != 0:
+			err = w.link(name)
 		default:
-			if err := w.file(name); err != nil {
-				return err
-			}
+			err = w.file(name)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+func (w *listing) omit(rule, name, why string) {
+	w.omitted = append(w.omitted, manifest.Problem{Rule: rule, File: name, Message: why})
 }
 
 func (w *listing) relative(name string) string {
@@ -76,29 +95,22 @@ func (w *listing) file(name string) error {
 	return w.add(entry)
 }
 
-// link keeps a symbolic link within the mounted directory, and copies a target elsewhere in the repository.
+// link copies a file that is elsewhere in the repository, and keeps any other symbolic link as it is. Only containers
+// follow those.
 func (w *listing) link(name string) error {
-	resolved, err := w.tree.Resolve(name)
-	if err != nil {
-		return err
-	}
-	if resolved == w.top || strings.HasPrefix(resolved, w.top+"/") || w.top == "." {
-		target, err := os.Readlink(w.tree.Abs(name))
-		if err != nil {
+	target, isOmitted := w.tree.links[path.Dir(name)][path.Base(name)]
+	if !isOmitted {
+		var err error
+		if target, err = os.Readlink(w.tree.Abs(name)); err != nil {
 			return fmt.Errorf("read link %s: %w", name, WithoutPath(err))
 		}
-		if filepath.IsAbs(target) {
-			return fmt.Errorf("symbolic link %s is absolute; make it relative: %w", name, ErrOutside)
+		if resolved, err := w.tree.Resolve(name); err == nil && !filepath.IsAbs(target) && !IsWithin(resolved, w.top) {
+			if info, err := w.tree.Stat(name); err == nil && !info.IsDir() {
+				return w.file(name)
+			}
 		}
-		return w.add(manifest.ListingEntry{Path: w.relative(name), Link: filepath.ToSlash(target)})
 	}
-	if info, err := w.tree.Stat(name); err != nil {
-		return err
-	} else if info.IsDir() {
-		return fmt.Errorf("symbolic link %s points to a directory outside the mount; mount that directory separately",
-			name)
-	}
-	return w.file(name)
+	return w.add(manifest.ListingEntry{Path: w.relative(name), Link: filepath.ToSlash(target)})
 }
 
 // store adds the listing itself to the blobs and returns its digest.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"os"
+	"path"
 	"regexp"
 	"strings"
 
@@ -12,7 +13,9 @@ import (
 
 // Rules of the entries that a checkout lacks.
 const (
+	ruleCollision = manifest.RuleTree + "collision"
 	ruleLFS       = manifest.RuleTree + "lfs"
+	ruleName      = manifest.RuleTree + "name"
 	ruleSubmodule = manifest.RuleTree + "submodule"
 	ruleTooLarge  = manifest.RuleTree + "too-large"
 )
@@ -24,7 +27,8 @@ func (t *Tree) omittedAround(rel string, skip func(name string, isDir bool) bool
 	var unusable error
 	for _, p := range t.omitted {
 		isBelow := IsWithin(p.File, rel) && (skip == nil || !skip(p.File, false))
-		if !isBelow && !IsWithin(rel, p.File) {
+		_, isKeptLink := t.links[path.Dir(p.File)][path.Base(p.File)]
+		if (!isBelow || isKeptLink) && !IsWithin(rel, p.File) {
 			continue
 		}
 		t.recordAccess(p.File) // Config.Hash then has the entry fetched

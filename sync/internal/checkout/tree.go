@@ -26,9 +26,10 @@ type Tree struct {
 	Root     string // absolute, without symbolic links
 	Limits   Limits
 	hash     func(string) (string, bool)
-	omitted  []manifest.Problem // see Config
-	Canceled func() error       // the error of the load's context
-	ignored  map[string]bool    // see Config
+	omitted  []manifest.Problem           // see Config
+	links    map[string]map[string]string // Config.Links, by directory and name
+	Canceled func() error                 // the error of the load's context
+	ignored  map[string]bool              // see Config
 
 	// The remaining fields belong to one rendering; see Fork.
 	accessed  map[string]bool
@@ -45,6 +46,7 @@ type Config struct {
 	Limits  Limits
 	Hash    func(path string) (string, bool) // nil for a work tree
 	Omitted []manifest.Problem
+	Links   map[string]string
 	Ignored []string
 }
 
@@ -60,6 +62,13 @@ func Open(ctx context.Context, c Config) (*Tree, error) {
 	t := (&Tree{Root: root, Limits: c.Limits, Canceled: ctx.Err, hash: c.Hash, omitted: c.Omitted}).Fork()
 	if c.Hash == nil {
 		t.omitted = slices.Concat(c.Omitted, t.submodules())
+	}
+	t.links = map[string]map[string]string{}
+	for name, target := range c.Links {
+		if t.links[path.Dir(name)] == nil {
+			t.links[path.Dir(name)] = map[string]string{}
+		}
+		t.links[path.Dir(name)][path.Base(name)] = target
 	}
 	t.ignored = map[string]bool{}
 	for _, name := range c.Ignored {
@@ -129,6 +138,9 @@ func (t *Tree) Resolve(rel string) (string, error) {
 		if t.isIgnored(resolved) {
 			return "", omittedError{rel}
 		}
+		if target, err := os.Readlink(t.Abs(rel)); err == nil && (IsWithin(rel, resolved) || filepath.IsAbs(target)) {
+			return "", linkError{rel, target}
+		}
 		// The result also depends on each link along the path.
 		t.recordAccess(resolved)
 		for p := path.Dir(rel); p != "."; p = path.Dir(p) {
@@ -145,17 +157,22 @@ func (t *Tree) explainUnresolved(rel string, err error) error {
 		return fmt.Errorf("symbolic link %s forms a loop; replace it with a file", rel)
 	case !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("resolve %s: %w", rel, WithoutPath(err))
+	case t.links[path.Dir(rel)][path.Base(rel)] != "":
+		return linkError{rel, t.links[path.Dir(rel)][path.Base(rel)]}
 	case t.IsInCommit(rel):
 		return omittedError{rel}
 	}
 	if rel != "." { // the part that exists must not lead outside either
-		if _, err := t.Resolve(path.Dir(rel)); errors.Is(err, ErrOutside) || errors.As(err, &omittedError{}) {
+		if _, err := t.Resolve(path.Dir(rel)); errors.Is(err, ErrOutside) || errors.As(err, &omittedError{}) ||
+			errors.As(err, &linkError{}) {
 			return err
 		}
 	}
 	target, err := os.Readlink(t.Abs(rel))
 	if err == nil && (filepath.IsAbs(target) || !IsInside(path.Join(path.Dir(rel), target))) {
 		return ErrOutside
+	} else if err == nil {
+		return linkError{rel, target}
 	}
 	return fmt.Errorf("%s: %w", rel, fs.ErrNotExist)
 }
