@@ -102,6 +102,10 @@ func (l *leader) restartJoined(ctx context.Context, op api.Operation) (api.Resul
 	if err := converge.CheckJoined(v, op.Stack, host, op.Service); err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
+	if op.Fresh {
+		return api.Result{}, api.Conflictf("%s runs in the tasks of %s; run `gitopsctl restart %s --fresh`",
+			key, host.Name, state.ServiceKey(op.Stack, host.Name))
+	}
 	e, _ := converge.JoinedRequests.Get(v, key)
 	if e.Value.Stopped {
 		return api.Result{}, api.Conflictf("%s is stopped; run `gitopsctl start %s`", key, key)

@@ -150,11 +150,17 @@ func (l *leader) restartServices(
 			continue
 		}
 		next := e.Value
-		if target, _ := v.Specs.Get(next.Target); target.Value.Service.Job() {
+		target, _ := v.Specs.Get(next.Target)
+		if target.Value.Service.Job() {
 			jobs++
 			continue
 		}
 		next.Restart++
+		if spec := &target.Value.Service; op.Fresh {
+			next.Fresh = next.Restart
+		} else if spec.ContainerFiles == manifest.KeepFiles && (spec.Update.StartFirst || spec.BlueGreen != nil) {
+			delays += "; a task of " + name + " that starts beside the old one does not get its container's files"
+		}
 		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
 		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" {

@@ -17,7 +17,11 @@ const seedChangedRule = "seed-changed"
 // log format that all nodes read; 0 means that of this build. CarryOver is idempotent and does not
 // modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = compat.AdaptBundle(v, b, format)
+	plain, changed := compat.WithoutWrites(v, b, format)
+	return compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
+}
+
+func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	out, cloned := *b, false
 	var notices []manifest.Problem
 	for i := range b.Stacks {
@@ -88,7 +92,7 @@ func seedNotices(next, previous *manifest.Stack, reported []manifest.Problem) (n
 				Severity: manifest.Notice, Rule: seedChangedRule, Stack: next.Name, Service: container,
 				File: pos.File, Line: pos.Line,
 				Message: "the seed of " + target + " changed, which has no effect on existing copies; " +
-					"edit the copy, or remove x-gitops seed to mount the repository's files read-only",
+					"edit the copy, or remove x-gitops seed to follow the repository's files",
 			})
 		}
 	}

@@ -50,12 +50,20 @@ func (s *serviceRun) stackDeclarations() *manifest.Stack {
 
 // homeNode is the node that holds the slot's local data.
 func (s *serviceRun) homeNode(target *manifest.Service, slot int) string {
-	return s.localData().FindHome(target, slot).Node()
+	return data.Home{Volume: s.homeVolume(target, slot)}.Node()
 }
 
 // homeVolume returns a volume that ties a slot to a node, or nil. A removed node still counts.
 func (s *serviceRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
-	return s.localData().FindHome(target, slot).Volume
+	return s.findHome(target, slot).Volume
+}
+
+func (s *serviceRun) findHome(target *manifest.Service, slot int) data.Home {
+	home := s.localData().FindHome(target, slot)
+	if home.Volume == nil && home.Blocker.ID == "" {
+		home.Volume = s.writtenHome(target, slot)
+	}
+	return home
 }
 
 // checkUpdate returns why the service must keep its current spec: its slots could not get their data under the wanted
@@ -119,7 +127,7 @@ func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
 	if ask.Spec.IsGlobal() {
 		return local.CheckGlobalCopy(ask.Spec, ask.Node, len(s.slotNodes))
 	}
-	home := local.FindHome(ask.Spec, slot)
+	home := s.findHome(ask.Spec, slot)
 	if home.Volume != nil {
 		ask.Home = home.Volume.Node
 	}

@@ -259,6 +259,9 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if runsElsewhere || nodeWorks {
 		return state.Reason{}
 	}
+	if vol.Kind == writtenKind {
+		return awaitNodeReason("%s", explainWrittenHome(vol, describeAbsentNode(s.v, vol.Node)))
+	}
 	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, describeAbsentNode(s.v, vol.Node))
 	if !absent {
 		return awaitNodeReason("%s. See `gitopsctl node ls` for the node's problem", out)

@@ -225,6 +225,9 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) string {
 	} else if e.Value.Availability != state.Drained {
 		return ""
 	}
+	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == writtenKind {
+		return state.SlotKey(s.key, slot) + " cannot run: " + explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status)
+	}
 	why := fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status)
 	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {

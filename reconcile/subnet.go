@@ -89,7 +89,9 @@ func (s *stackRun) allocateAddress(
 	}
 	if addr == "" {
 		fix := "scale its services to 0 and back to get a larger subnet, or move some to another network"
-		if n.Subnet != "" {
+		if n.Pool != nil && n.Pool.Range != "" {
+			fix = "set a larger ip_range under ipam.config"
+		} else if n.Subnet != "" {
 			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
 		}
 		return "", fmt.Sprintf("network %s (%s) has no free address left on %s; %s",
@@ -182,6 +184,9 @@ func (s *stackRun) network(name string) state.Network {
 	declared := asDeclared(s.name, s.release.Stack.Networks[at])
 	unchanged := n.Subnet == declared.Subnet && n.Gateway == declared.Gateway && n.Internal == declared.Internal
 	unchanged = unchanged && n.Macvlan.Equal(declared.Macvlan)
+	if n.Subnet == declared.Subnet { // it applies to the next addresses, even while tasks have others
+		n.Pool = declared.Pool
+	}
 	if known && (unchanged || s.index().addresses().busy[name] > 0) {
 		return n
 	}
@@ -190,7 +195,9 @@ func (s *stackRun) network(name string) state.Network {
 
 // asDeclared returns the initial state of a declared network.
 func asDeclared(stack string, n manifest.Network) state.Network {
-	return state.Network{Stack: stack, Internal: n.Internal, Subnet: n.Subnet, Gateway: n.Gateway, Macvlan: n.Macvlan}
+	return state.Network{
+		Stack: stack, Internal: n.Internal, Subnet: n.Subnet, Gateway: n.Gateway, Macvlan: n.Macvlan, Pool: n.Pool,
+	}
 }
 
 // subnet returns the network's subnet on a node, and allocates it in n if necessary. chosen lists

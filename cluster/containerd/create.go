@@ -15,7 +15,6 @@ import (
 	tasktypes "github.com/containerd/containerd/api/types/task"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
-	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/containerd/errdefs"
 	"github.com/containerd/typeurl/v2"
 	"github.com/moby/sys/signal"
@@ -102,22 +101,15 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	}
 	// The record comes first: it refuses a second container of this id, and containerd keeps the snapshot for its sake.
 	_, err = r.client.ContainerService().Create(ctx, containers.Container{
-		ID: spec.ID, Labels: labels, Image: img.record, Spec: encoded, Snapshotter: r.o.Snapshotter, SnapshotKey: spec.ID,
-		Runtime: runtime,
+		ID: spec.ID, Labels: labels, Image: img.record, Spec: encoded, Snapshotter: r.o.Snapshotter,
+		SnapshotKey: firstOf(spec.Layer, spec.ID), Runtime: runtime,
 	})
 	if err != nil {
 		return false, wrap(err, "create container %s", spec.ID)
 	}
-	ours := snapshots.WithLabels(map[string]string{managedLabel: "true"})
-	rootfs, err := r.client.SnapshotService(r.o.Snapshotter).Prepare(ctx, spec.ID, img.chain, ours)
+	rootfs, err := r.prepareLayer(ctx, spec, img)
 	if err != nil {
-		if errdefs.IsNotFound(err) {
-			r.forget(img)
-		}
-		return true, wrap(err, "create the root file system of %s", spec.ID)
-	}
-	if err := r.addDockerFiles(ctx, img, rootfs); err != nil {
-		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
+		return true, err
 	}
 	if err := r.prepareFiles(spec, rootfs); err != nil {
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)

@@ -11,21 +11,27 @@ import (
 )
 
 // addDockerFiles creates /.dockerenv and /etc/mtab, which Docker adds to every container. Programs use
-// them to detect a container and to list mounts.
-func (r *Runtime) addDockerFiles(ctx context.Context, img *imageFacts, rootfs []mount.Mount) error {
+// them to detect a container and to list mounts. A kept layer gets them only if its creation was interrupted.
+func (r *Runtime) addDockerFiles(ctx context.Context, img *imageFacts, rootfs []mount.Mount, isKept bool) error {
 	users, err := r.users(ctx, img)
 	if err != nil {
 		return err
+	}
+	write := func(dir string) error {
+		if _, err := os.Lstat(dir + "/.dockerenv"); err == nil && isKept {
+			return nil
+		}
+		return writeDockerFiles(dir, users.etc)
 	}
 	// Unmounting an overlay syncs the whole disk, so write to its upper directory instead of mounting it.
 	if len(rootfs) == 1 && rootfs[0].Type == "overlay" {
 		for _, option := range rootfs[0].Options {
 			if upper, ok := strings.CutPrefix(option, "upperdir="); ok {
-				return writeDockerFiles(upper, users.etc)
+				return write(upper)
 			}
 		}
 	}
-	return r.withMounted(rootfs, func(root string) error { return writeDockerFiles(root, users.etc) })
+	return r.withMounted(rootfs, write)
 }
 
 // writeDockerFiles writes the files below dir. etc describes the image's /etc, and is nil if there is none.

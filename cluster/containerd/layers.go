@@ -3,7 +3,13 @@ package containerd
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/containerd/v2/core/snapshots"
+	"github.com/containerd/errdefs"
+
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -12,9 +18,44 @@ func (r *Runtime) LayerSize(ctx context.Context, id string) (manifest.Bytes, err
 	if r.o.Snapshotter == "native" { // its snapshots include a copy of the image
 		return 0, errors.ErrUnsupported
 	}
-	usage, err := r.client.SnapshotService(r.o.Snapshotter).Usage(r.in(ctx), id)
+	rec, err := r.client.ContainerService().Get(r.in(ctx), id)
+	var usage snapshots.Usage
+	if err == nil {
+		usage, err = r.client.SnapshotService(r.o.Snapshotter).Usage(r.in(ctx), rec.SnapshotKey)
+	}
 	if err != nil {
 		return 0, wrap(err, "measure the writable layer of container %s", id)
 	}
 	return manifest.Bytes(usage.Size), nil
+}
+
+// prepareLayer returns the root file system of a container: its kept layer if that exists, or else a new one.
+func (r *Runtime) prepareLayer(ctx context.Context, spec *worker.ContainerSpec, img *imageFacts) ([]mount.Mount, error) {
+	sn, labels := r.client.SnapshotService(r.o.Snapshotter), map[string]string{managedLabel: "true"}
+	if spec.Layer != "" {
+		labels[gcRootLabel] = "kept"
+	}
+	rootfs, err := sn.Prepare(ctx, firstOf(spec.Layer, spec.ID), img.chain, snapshots.WithLabels(labels))
+	isKept := spec.Layer != "" && errdefs.IsAlreadyExists(err)
+	if isKept {
+		rootfs, err = sn.Mounts(ctx, spec.Layer)
+	}
+	if err != nil {
+		if errdefs.IsNotFound(err) {
+			r.forget(img)
+		}
+		return nil, wrap(err, "create the root file system of %s", spec.ID)
+	}
+	if err := r.addDockerFiles(ctx, img, rootfs, isKept); err != nil {
+		return nil, fmt.Errorf("create container %s: %w", spec.ID, err)
+	}
+	return rootfs, nil
+}
+
+// RemoveLayer implements [worker.LayerKeeper].
+func (r *Runtime) RemoveLayer(ctx context.Context, layer string) error {
+	if err := r.client.SnapshotService(r.o.Snapshotter).Remove(r.in(ctx), layer); !errdefs.IsNotFound(err) {
+		return wrap(err, "remove the writable layer %s", layer)
+	}
+	return nil
 }

@@ -444,7 +444,8 @@ func ownNamespaces(c *worker.ContainerSpec, h host) ([]specs.LinuxNamespace, map
 	if c.IPCMode != "host" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.IPCNamespace})
 	}
-	if h.unified && c.Spec.CgroupNS != "host" { // for privileged ones, too: an engine in a container would else work in the machine's groups, past all limits
+	// Privileged containers get one too. An engine inside would otherwise create its cgroups outside their limits.
+	if h.unified && c.Spec.CgroupNS != "host" || c.Spec.CgroupNS == "private" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.CgroupNamespace})
 	}
 	sysctls := map[string]string{}

@@ -69,6 +69,12 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 		}
 		out.Problems = append(out.Problems, problem)
 	}
+	for _, image := range b.Buildable {
+		if slices.Contains(p.Stacks, image.Stack) {
+			image.Stack = p.stackName(image.Stack)
+			out.Buildable = append(out.Buildable, image)
+		}
+	}
 	for i := range b.Stacks {
 		if !slices.Contains(p.Stacks, b.Stacks[i].Name) {
 			continue

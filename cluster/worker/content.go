@@ -71,11 +71,15 @@ func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error
 	return j.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 }
 
-// resolveContent resolves a mount of repository files: read-only, or the writable copy of a seed.
+// resolveContent resolves a mount of repository files: read-only, or the writable copy of a seed. The source of a
+// checkout depends on the image's user, so the caller adds it.
 func (j *job) resolveContent(
 	ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount,
 ) (HostMount, error) {
 	var err error
+	if m.Checkout {
+		return h, nil
+	}
 	if m.Seed {
 		h.Real = true
 		h.Source, err = j.dataDir(c, m)

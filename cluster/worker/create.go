@@ -117,7 +117,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			spec.Stack, spec.Service = t.Stack, t.Service
 		}
 		beginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
-		err = j.cfg.Runtime.Create(ctx, spec)
+		err = j.createContainer(ctx, spec)
 		if errors.Is(err, ErrNotFound) { // an operator or disk pressure removed the image
 			if img, err = j.ensureImage(ctx, c); err == nil {
 				err = j.admitImage(ctx, c, img)
@@ -126,7 +126,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 				maps.Copy(j.images, out.images)
 				j.images[c.Name] = img // an image that was built again has a new digest
 				spec.Digest, out.images = img.Digest, j.images
-				err = j.cfg.Runtime.Create(ctx, spec)
+				err = j.createContainer(ctx, spec)
 			}
 		}
 		if err != nil {
@@ -135,6 +135,13 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		}
 	}
 	return out
+}
+
+func (j *job) createContainer(ctx context.Context, spec ContainerSpec) (err error) {
+	if spec.Layer, err = j.claimLayer(ctx, &spec); err != nil {
+		return err
+	}
+	return j.cfg.Runtime.Create(ctx, spec)
 }
 
 // isReplaceable reports whether a container keeps no data that its successor would miss, and mounts nothing that can
@@ -208,6 +215,9 @@ func (j *job) start(ctx context.Context) error {
 		if err := j.guardContainers(ctx); err != nil {
 			return &reasonError{converge.ReasonLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}
 		}
+	}
+	if err := j.settleCheckouts(ctx, true); err != nil {
+		return err
 	}
 	for _, c := range j.task.Spec.StartOrder() {
 		id := containerID(j.task.ID, c.Name, j.task.Spec.Name, j.action.Attempt)

@@ -38,7 +38,7 @@ type MountedFile struct {
 	Path      string // on this node
 }
 
-// MountedFiles returns the mounts of a local task whose edits are drift. It may be called from any goroutine.
+// MountedFiles returns the mounts of a local task that `diff` compares with Git. It may be called from any goroutine.
 func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []MountedFile) {
 	var ignored []string
 	if e, _ := view.Stacks.Get(task.Stack); e.Value.Applied != nil {
@@ -56,10 +56,14 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 				continue
 			}
 			path := w.PrivateCopy(task.ID, c, m)
-			if path == "" {
+			if m.Checkout {
+				path = w.checkouts.Path(checkoutKey(task.Stack, m), task.ID)
+			} else if path == "" {
 				path = w.cfg.Originals.LaidOut(m.Digest, m.Dir, m.Mode&0o111 != 0)
 			}
-			out = append(out, MountedFile{c.Name, m, path})
+			if path != "" {
+				out = append(out, MountedFile{c.Name, m, path})
+			}
 		}
 	}
 	return out
@@ -111,7 +115,7 @@ func (w *Worker) checkEdits(ctx context.Context, group *sync.WaitGroup, view *st
 		drift := map[attemptKey][]state.Drift{}
 		for key, task := range attempts {
 			for _, f := range w.MountedFiles(view, task) {
-				if ctx.Err() == nil && check.isEdited(f) {
+				if ctx.Err() == nil && !f.Mount.Checkout && check.isEdited(f) { // writes to a checkout are intended
 					drift[key] = append(drift[key], state.Drift{
 						Kind: converge.DriftFile, Path: f.Mount.Target + " in " + f.Container,
 						Have: "edited on the node", Want: "as in Git",

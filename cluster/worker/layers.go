@@ -13,6 +13,12 @@ type LayerSizer interface {
 	LayerSize(ctx context.Context, id string) (manifest.Bytes, error)
 }
 
+// LayerKeeper is an optional interface of a [Runtime] that honors [ContainerSpec.Layer].
+type LayerKeeper interface {
+	// RemoveLayer deletes a layer that no container has. Removing a missing layer is not an error.
+	RemoveLayer(ctx context.Context, layer string) error
+}
+
 // RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
 func (w *Worker) RunningContainers() map[string]string {
 	tasks := map[string]string{}

@@ -23,8 +23,8 @@ type mountPoint struct {
 // directory, which runc cannot create there. It updates the sources in mounts, which is sorted by target.
 func (j *job) createMountPoints(c *manifest.Container, workingDir string, mounts []HostMount) error {
 	for _, m := range c.Mounts {
-		isShared := m.Kind == manifest.MountContent && !m.Seed
-		isReadOnlyData := m.ReadOnly && (m.Kind == manifest.MountData || m.Seed)
+		isShared := m.Kind == manifest.MountContent && !m.Seed && !m.Checkout
+		isReadOnlyData := m.ReadOnly && (m.Kind == manifest.MountData || m.Seed || m.Checkout)
 		if !isShared && !isReadOnlyData {
 			continue
 		}

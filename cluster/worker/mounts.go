@@ -37,6 +37,9 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 	for _, m := range c.Mounts {
 		taken[m.Target] = true
 		h, err := j.resolveMount(ctx, c, m)
+		if err == nil && m.Checkout {
+			h.Source, err = j.acquireCheckout(ctx, c, img, m)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
 		}

@@ -130,6 +130,10 @@ type ContainerSpec struct {
 	// applies, unless SecurityOpt has unconfined.
 	Seccomp string
 
+	// Layer names the writable layer of a [LayerKeeper]. It is created if it is missing, and outlives the container. If
+	// Layer is empty, the container gets a layer that is removed with it.
+	Layer string
+
 	LogDir string // where the keeper writes the container's log files
 
 	// Containers of one Stack that start together may share the runtime's helper process, so that they start sooner and

@@ -41,6 +41,10 @@ func (j *job) remove(ctx context.Context) error {
 			return fmt.Errorf("detach networks: %w", err)
 		}
 	}
+	j.removeUnneededLayers(ctx, j.layerDir(&j.task.Task), j.task.ID)
+	if err := j.settleCheckouts(ctx, false); err != nil { // the next start or sweep tries again
+		j.log.Warn("failed to update written repository files", "task", j.task.ID, "err", err)
+	}
 	return j.removeFiles(ctx)
 }
 

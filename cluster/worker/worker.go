@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -31,6 +33,9 @@ type Worker struct {
 	running atomic.Pointer[[]Container]
 	health  selfCheck
 	pauses  pauses
+	// layerLock keeps a writable layer from being removed while a task claims it.
+	layerLock sync.Mutex
+	checkouts workcopy.Store
 
 	// The loop owns the remaining fields.
 	containers     []converge.Container
@@ -69,7 +74,8 @@ func New(cfg Config) *Worker {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
-		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
+		checkouts: workcopy.Store{Dir: filepath.Join(cfg.DataRoot, "checkouts")},
+		touched:   map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
 	}
 }
@@ -138,6 +144,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			w.dirty = true
 			w.removeOldLogs(view)
 			w.removeStaleContent()
+			w.sweepLayers(ctx, group, view)
 			w.checkEdits(ctx, group, view)
 			w.checkNetwork(ctx)
 			w.checkBridges(ctx)

@@ -48,6 +48,12 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 		rep.Phase = state.PhaseCreated // the old task holds the address until it is gone
 		return rep
 	}
+	if p.awaitsFiles() {
+		if p.a.Desired != state.DesiredRun {
+			rep.Phase = state.PhaseCreated
+		}
+		return rep
+	}
 	if p.a.Spec.JoinedService() != "" { // it can be created only once that service has started
 		if p.a.Desired != state.DesiredRun {
 			rep.Phase = state.PhaseCreated
@@ -75,6 +81,27 @@ func (p *taskPlanner) sharesAddress() bool {
 			addr := t.Addrs[at.Network]
 			return addr != "" && addr == p.a.Addrs[at.Network]
 		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsFiles reports whether the task will take over the files of a container that still exists. Two containers must
+// not have them mounted at once. A task that is meant to run beside the old one starts without them.
+func (p *taskPlanner) awaitsFiles() bool {
+	if p.a.Spec.ContainerFiles != manifest.KeepFiles || p.a.Spec.Job() || len(p.all) > 0 {
+		return false
+	}
+	for i := range p.in.Assigned {
+		old := &p.in.Assigned[i]
+		if old.Gen >= p.a.Gen || old.Slot != p.a.Slot || old.Service != p.a.Service || old.Stack != p.a.Stack {
+			continue
+		}
+		runsBeside := old.Desired == state.DesiredRun && p.a.Desired == state.DesiredRun
+		holdsFiles := old.Desired == state.DesiredRun ||
+			slices.ContainsFunc(p.in.Containers, func(c Container) bool { return c.Task == old.ID })
+		if holdsFiles && !runsBeside && manifest.EffectOf(&old.Spec, &p.a.Spec) != manifest.Replace {
 			return true
 		}
 	}

@@ -120,12 +120,14 @@ type Network struct {
 	Released []string `json:"released,omitempty"`
 	// Macvlan is set if Subnet is a LAN that the tasks join directly. Format 5.
 	Macvlan *manifest.Macvlan `json:"macvlan,omitempty"`
+
+	Pool *manifest.AddressPool `json:"pool,omitempty" since:"7"`
 }
 
 // Equal reports whether two networks are equal, without the cost of reflection.
 func (n *Network) Equal(o *Network) bool {
 	return n.Stack == o.Stack && n.Internal == o.Internal && maps.Equal(n.Subnets, o.Subnets) &&
-		n.Subnet == o.Subnet && n.Gateway == o.Gateway && n.Macvlan.Equal(o.Macvlan) &&
+		n.Subnet == o.Subnet && n.Gateway == o.Gateway && n.Macvlan.Equal(o.Macvlan) && n.Pool.Equal(o.Pool) &&
 		maps.Equal(n.Cursor, o.Cursor) && slices.Equal(n.Released, o.Released)
 }
 

@@ -48,6 +48,8 @@ type Service struct {
 	Halted  *Reason `json:"halted,omitempty"`
 	Reason  Reason  `json:"reason,omitzero"`
 	Restart uint64  `json:"restart,omitempty"` // counts `gitopsctl restart`: tasks of a lower generation are replaced
+	// Fresh is Restart after the last `restart --fresh`. Tasks from then on get no files of earlier containers.
+	Fresh uint64 `json:"fresh,omitempty" since:"7"`
 	// After maps each dependency with restart: true to the newest task generation that has been
 	// handled.
 	After    map[string]int `json:"after,omitempty"`
@@ -94,7 +96,8 @@ func (s *Service) Equal(o *Service) bool {
 		slices.Equal(s.Aside, o.Aside) && s.Instead == o.Instead && s.Stage == o.Stage && s.StageAt.Equal(o.StageAt) &&
 		(len(s.Metrics)+len(o.Metrics) == 0 || reflect.DeepEqual(s.Metrics, o.Metrics)) &&
 		equalPointees(s.Halted, o.Halted) && s.Reason == o.Reason &&
-		s.Restart == o.Restart && maps.Equal(s.After, o.After) && s.Removing == o.Removing && s.Watches == o.Watches &&
+		s.Restart == o.Restart && s.Fresh == o.Fresh && maps.Equal(s.After, o.After) &&
+		s.Removing == o.Removing && s.Watches == o.Watches &&
 		s.Gen == o.Gen && s.Hold == o.Hold &&
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&

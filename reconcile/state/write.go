@@ -48,7 +48,8 @@ func (w writer) service(s *Service) writer {
 	w = w.textIfSet("instead", s.Instead).numberIfSet("stage", s.Stage).timeIfSet("stageAt", s.StageAt).
 		valueIfSet("metrics", len(s.Metrics) > 0, s.Metrics)
 	w = w.valueIfSet("halted", s.Halted != nil, s.Halted).reasonIfSet("reason", s.Reason).
-		valueIfSet("restart", s.Restart != 0, s.Restart).valueIfSet("after", len(s.After) > 0, s.After)
+		valueIfSet("restart", s.Restart != 0, s.Restart).valueIfSet("fresh", s.Fresh != 0, s.Fresh).
+		valueIfSet("after", len(s.After) > 0, s.After)
 	w = w.valueIfSet("removing", s.Removing, true).textIfSet("hold", string(s.Hold)).
 		valueIfSet("watches", s.Watches, true).numberIfSet("gen", s.Gen).
 		valueIfSet("ports", len(s.Ports) > 0, s.Ports)

@@ -34,17 +34,27 @@ const (
 	maxBuildChain   = 16 // builds for one image
 )
 
-// isBuilt reports whether a service's image is built instead of pulled.
-func (c *converter) isBuilt(in types.ServiceConfig) bool {
+// isBuilt reports whether a service's image is built instead of pulled, and explains why it is not.
+func (c *converter) isBuilt(p *part) bool {
+	in, k := p.compose, p.service.Main()
 	if in.Build == nil || in.Image == "" {
 		return in.Build != nil
 	}
 	dir, inside := c.Tree.Rel(in.Build.Context)
-	if in.PullPolicy != types.PullPolicyBuild || !inside {
-		return false
+	image := manifest.Buildable{Stack: c.Out.Name, Service: in.Name, Image: k.Image, Platform: k.Platform, PullPolicy: k.PullPolicy}
+	why := "%s is built only if it cannot be pulled; set pull_policy: build to deploy each change of the context"
+	switch {
+	case !inside || c.Tree.IsAbsent(dir):
+		why = "the build context is not in the repository, so %s is pulled; commit the context to build it"
+	case in.PullPolicy == types.PullPolicyBuild:
+		return true
+	case k.PullPolicy == manifest.PullAlways:
+		why = "build is ignored, because pull_policy has %s pulled; set pull_policy: build to build it"
+	case c.input.IsUnpullable(image):
+		return true
 	}
-	_, err := c.Tree.Stat(dir)
-	return !errors.Is(err, fs.ErrNotExist)
+	c.Report(manifest.Notice, "build", in.Name, "build", why, in.Image)
+	return false
 }
 
 // builds gives a build to each service that has one, and to each that runs another service's image.
@@ -53,8 +63,7 @@ func (c *converter) builds(parts map[string]*part) {
 	for _, name := range sortedKeys(parts) {
 		p, k := parts[name], parts[name].service.Main()
 		c.refuseBuiltNames(name, "image", k.Image)
-		if !c.isBuilt(p.compose) {
-			c.reportUnbuilt(p.compose)
+		if !c.isBuilt(p) {
 			continue
 		}
 		c.recordOrigin(name+".builds", "services", name, "build")
@@ -64,6 +73,7 @@ func (c *converter) builds(parts map[string]*part) {
 		}
 		last := &chain.builds[len(chain.builds)-1]
 		last.Service, last.Tag = "", k.Image
+		last.IsFallback = p.compose.Image != "" && p.compose.PullPolicy != types.PullPolicyBuild
 		byImage[cmp.Or(k.Image, "docker.io/library/"+c.Out.Name+"-"+name+":latest")] = k
 		k.Builds, k.PullPolicy = chain.builds, manifest.PullNever
 		k.Image = path.Join(manifest.BuildRegistry, imagePath(c.Out.Name), imagePath(name)) +
@@ -92,21 +102,6 @@ var nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
 // imagePath turns a name into a component of an image reference.
 func imagePath(name string) string {
 	return cmp.Or(strings.Trim(nonAlphanumeric.ReplaceAllString(strings.ToLower(name), "-"), "-"), "x")
-}
-
-func (c *converter) reportUnbuilt(in types.ServiceConfig) {
-	switch {
-	case in.Build == nil:
-	case in.PullPolicy == types.PullPolicyBuild:
-		c.Report(manifest.Notice, "build", in.Name, "build",
-			"the build context is not in the repository, so %s is pulled; commit the context to build it", in.Image)
-	case in.PullPolicy == types.PullPolicyNever:
-		c.Report(manifest.Notice, "build", in.Name, "build", "build is ignored, and pull_policy is never; "+
-			"set pull_policy: build, or load %s with `gitopsd import`", in.Image)
-	default:
-		c.Report(manifest.Notice, "build", in.Name, "build",
-			"build is ignored and %s is pulled; set pull_policy: build to build it", in.Image)
-	}
 }
 
 func (c *converter) buildTimeout(p *part) manifest.Duration {

@@ -20,6 +20,7 @@ type converter struct {
 	*scanner
 	*extension.Converter // holds the stack in Out
 
+	input    *render.Input
 	plan     *render.Plan
 	settings settings.Scope
 	project  *types.Project
@@ -27,6 +28,7 @@ type converter struct {
 	blobs    map[string]manifest.BlobRef
 	former   []manifest.FormerMount
 
+	committed  map[[2]string]bool         // mounts of repository paths, by service and target; true without :ro
 	shared     map[string]bool            // names of the volumes with storage: shared
 	perTask    map[string]bool            // keys of the volumes that exist once per task
 	perService map[string]manifest.Volume // volumes that exist once per service, by key; their names are templates
@@ -36,9 +38,9 @@ type converter struct {
 func newConverter(r *stackReader, project *types.Project, vars *variables.Set) *converter {
 	return &converter{
 		scanner: r.scanner, Converter: r.in.NewStack(document{r.scanner, project}, project.Extensions),
-		plan: r.plan, settings: r.in.Settings, project: project, vars: vars, blobs: r.result.Blobs,
+		input: r.in, plan: r.plan, settings: r.in.Settings, project: project, vars: vars, blobs: r.result.Blobs,
 		shared: map[string]bool{}, perTask: map[string]bool{}, perService: map[string]manifest.Volume{},
-		used: map[string]bool{},
+		used: map[string]bool{}, committed: map[[2]string]bool{},
 	}
 }
 
@@ -89,6 +91,9 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
+	c.markCheckouts() // after Finish, like the next two, so that an upgrade does not run the hooks again
+	c.markContainerFiles(parts)
+	c.bridgePools()
 	c.CheckRouteSecrets()
 	return true
 }

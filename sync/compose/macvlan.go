@@ -36,7 +36,13 @@ func macvlanOf(in types.NetworkConfig, refuse refuseFunc) *manifest.Macvlan {
 		refuse("ipam", "macvlan needs the subnet of the LAN; set it under ipam.config")
 		return out
 	}
-	pool := in.Ipam.Config[i]
+	pool := poolOf(in.Ipam.Config[i], refuse)
+	out.Range, out.Reserved = pool.Range, pool.Reserved
+	return out
+}
+
+// poolOf reads ip_range and aux_addresses.
+func poolOf(pool *types.IPAMPool, refuse refuseFunc) (out manifest.AddressPool) {
 	subnet, _ := netip.ParsePrefix(pool.Subnet) // manifest.Validate reports an invalid one
 	if pool.IPRange != "" {
 		part, err := netip.ParsePrefix(pool.IPRange)
@@ -56,6 +62,29 @@ func macvlanOf(in types.NetworkConfig, refuse refuseFunc) *manifest.Macvlan {
 	return out
 }
 
+// bridgePools applies the pools of bridge networks. Earlier releases ignored them, so a mistake is only a warning.
+func (c *converter) bridgePools() {
+	for i := range c.Out.Networks {
+		n := &c.Out.Networks[i]
+		for _, in := range c.project.Networks[n.Key].Ipam.Config {
+			if n.Macvlan != nil || n.External || in == nil || in.IPRange == "" && len(in.AuxiliaryAddresses) == 0 {
+				continue
+			}
+			isValid := true
+			warn := func(part, format string, args ...any) {
+				pos, _ := c.Locate("networks", n.Key, part)
+				isValid = false
+				c.Add(manifest.Warn, "key-no-effect", pos, "", "networks."+n.Key+": "+format, args...)
+			}
+			if strings.Contains(in.Subnet, ":") {
+				warn("ipam", "ip_range and aux_addresses have no effect on IPv6; set ipv6_address on the services")
+			} else if pool := poolOf(in, warn); isValid {
+				n.Pool = &pool
+			}
+		}
+	}
+}
+
 // isMacvlanKey reports whether an attribute that other networks ignore belongs to a macvlan network.
 func isMacvlanKey(model map[string]any, path []string) bool {
 	if len(path) < 3 || path[0] != "networks" {
@@ -63,9 +92,7 @@ func isMacvlanKey(model map[string]any, path []string) bool {
 	}
 	networks, _ := model["networks"].(map[string]any)
 	network, _ := networks[path[1]].(map[string]any)
-	return network["driver"] == "macvlan" && slices.ContainsFunc(path[2:], func(key string) bool {
-		return key == "driver_opts" || key == "ip_range" || key == "aux_addresses"
-	})
+	return network["driver"] == "macvlan" && slices.Contains(path[2:], "driver_opts")
 }
 
 // dropMacvlanPorts ignores the ports of a service that has only macvlan networks, as Docker does.

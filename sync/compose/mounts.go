@@ -174,7 +174,6 @@ func (c *converter) mounts(in types.ServiceConfig, x *extension.Service) []manif
 			out = append(out, m)
 		}
 	}
-	c.tellReadOnly(in, out)
 	slices.SortStableFunc(out, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 	return out
 }
@@ -300,6 +299,9 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	}
 	maps.Copy(c.blobs, got.Blobs)
 	out, ok := c.contentMount(m, name, got, seed), true
+	if !seed {
+		c.committed[[2]string{in.Name, m.Target}] = !v.ReadOnly
+	}
 	former := out
 	former.Digest = got.FormerDigest
 	switch {
@@ -332,7 +334,7 @@ func (c *converter) checkSeeds() {
 	}
 }
 
-// contentMount completes the mount of a repository path: read-only, or as a writable copy.
+// contentMount completes the mount of a repository path. Only a seed is writable at first; see markCheckouts.
 func (c *converter) contentMount(m manifest.Mount, name string, got checkout.Content, seed bool) manifest.Mount {
 	m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, c.fromStack(name), got.Digest, got.IsDir, seed
 	if seed {
@@ -394,31 +396,6 @@ func kept(name string) string {
 		return path.Join("up", kept(rest))
 	}
 	return name
-}
-
-// tellReadOnly says once a service which files of the repository the program can't write although the file does not say :ro.
-func (c *converter) tellReadOnly(in types.ServiceConfig, mounts []manifest.Mount) {
-	writable := map[string]bool{}
-	for _, v := range in.Volumes {
-		if !v.ReadOnly {
-			writable[path.Clean(v.Target)] = true
-		}
-	}
-	var targets []string
-	for _, m := range mounts {
-		if m.Kind == manifest.MountContent && !m.Seed && writable[m.Target] {
-			targets = append(targets, m.Target)
-		}
-	}
-	if len(targets) == 0 {
-		return
-	}
-	slices.Sort(targets)
-	pos, _ := c.Locate("services", in.Name, "volumes", targets[0])
-	c.Add(manifest.Notice,
-		"content-read-only", pos, in.Name,
-		"repository files are mounted read-only: %s; add :ro, or use x-gitops seed for a writable copy",
-		strings.Join(targets, ", "))
 }
 
 // tmpfsOptions are passed to the runtime unchanged.

@@ -27,9 +27,7 @@ func (c *converter) hostNamespaces(in types.ServiceConfig, k *manifest.Container
 	default:
 		k.UTS = in.Uts
 	}
-	if in.Cgroup == "host" { // the schema allows only private besides
-		k.CgroupNS = in.Cgroup
-	}
+	k.CgroupNS = in.Cgroup // the schema allows only host and private
 	c.recordOrigin(in.Name+".uts", "services", in.Name, "uts")
 	c.recordOrigin(in.Name+".cgroupNS", "services", in.Name, "cgroup")
 }

@@ -17,7 +17,10 @@ type Build struct {
 	// Service names a build whose result is an additional context of a later one.
 	Service string `json:"service,omitempty"`
 	// Tag is the image: that stands beside build:, if there is one.
-	Tag        string `json:"tag,omitempty"`
+	Tag string `json:"tag,omitempty"`
+	// IsFallback is set if the image is built only because Tag could not be pulled.
+	IsFallback bool `json:"fallback,omitzero" since:"7"`
+
 	Context    string `json:"context"`    // digest of the listing, after .dockerignore
 	Dockerfile string `json:"dockerfile"` // digest
 	Target     string `json:"target,omitempty"`
@@ -46,6 +49,15 @@ type BuildContext struct {
 	Digest  string `json:"digest,omitempty"` // of a listing
 	Image   string `json:"image,omitempty"`
 	Service string `json:"service,omitempty"` // an earlier [Build] of the same container
+}
+
+// Buildable is an image that a stack pulls, and could build from the repository instead.
+type Buildable struct {
+	Stack      string `json:"stack"`
+	Service    string `json:"service"`
+	Image      string `json:"image"`
+	Platform   string `json:"platform,omitempty"`
+	PullPolicy string `json:"pullPolicy,omitempty"`
 }
 
 // IsBuilt reports whether the container's image is built from the repository.

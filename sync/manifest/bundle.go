@@ -18,6 +18,8 @@ type Bundle struct {
 	Incomplete bool `json:"-"`
 	// Blobs locates each file that the stacks mount, by digest. It is not part of any hash.
 	Blobs map[string]BlobRef `json:"-"`
+	// Buildable lists the images to render again as [Values.Unpullable] if they cannot be pulled.
+	Buildable []Buildable `json:"buildable,omitempty"`
 	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.
 	FormerMounts map[string][]FormerMount `json:"formerMounts,omitempty"`
 }

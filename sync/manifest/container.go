@@ -27,7 +27,7 @@ type Container struct {
 	// Restart is the policy of a joined service, if it differs from its task's. Format 6, like the fields below.
 	Restart  *RestartPolicy `json:"restart,omitempty"`
 	UTS      string         `json:"uts,omitempty"`      // "" or "host"
-	CgroupNS string         `json:"cgroupNS,omitempty"` // "" or "host"
+	CgroupNS string         `json:"cgroupNS,omitempty"` // "host", "private", or "" for private only with cgroup v2
 	Umask    *uint32        `json:"umask,omitempty"`
 	BlockIO  []BlockLimit   `json:"blockIO,omitempty"`
 

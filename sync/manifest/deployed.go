@@ -20,6 +20,8 @@ type DeployedStack struct {
 	// StableServices and StableReleases name the workloads and the Helm releases of its last successful deployment.
 	StableServices []string `json:"stableServices,omitempty"`
 	StableReleases []string `json:"stableReleases,omitempty"`
+	// Built lists the images that it builds because they could not be pulled.
+	Built []string `json:"built,omitempty"`
 	// Installs holds [Chart.Install] of the applied Helm releases that have one.
 	Installs map[string]string `json:"installs,omitempty"`
 }

@@ -57,7 +57,7 @@ const (
 	MountAnonymous MountKind = "anonymous" // a separate volume for each slot, kept with the slot
 	MountBind      MountKind = "bind"      // an absolute path of the host
 	MountData      MountKind = "data"      // a relative path that is not in the commit; below the data root
-	MountContent   MountKind = "content"   // a file or directory of the commit, read-only
+	MountContent   MountKind = "content"   // a file or directory of the commit
 	MountTmpfs     MountKind = "tmpfs"
 	// MountScratch is a directory that the containers of a task share by Source, and that ends with the task. It is in
 	// memory if it has a Size. Format 6.
@@ -77,7 +77,10 @@ type Mount struct {
 	Digest string `json:"digest,omitempty"`
 	Dir    bool   `json:"dir,omitzero"` // content is a directory
 	// Seed copies the content once into a writable directory kept like a volume (x-gitops: seed).
-	Seed bool   `json:"seed,omitzero"`
+	Seed bool `json:"seed,omitzero"`
+	// Checkout mounts content from the node's writable copy, which the stack's mounts of the same source share.
+	Checkout bool `json:"checkout,omitzero" since:"7"`
+
 	UID  string `json:"uid,omitempty"` // configs: owner and mode of the file
 	GID  string `json:"gid,omitempty"`
 	Mode uint32 `json:"mode,omitzero"` // content: permission bits for a config; tmpfs, new volume: of its root

@@ -17,6 +17,19 @@ type Network struct {
 	IPv6     bool              `json:"ipv6,omitzero"`     // format 6
 	Subnet6  string            `json:"subnet6,omitempty"` // with IPv6; empty = a unique local prefix
 	Labels   map[string]string `json:"labels,omitempty"`
+
+	Pool *AddressPool `json:"pool,omitempty" since:"7"` // of a bridge; nil for the whole subnet
+}
+
+// AddressPool limits the addresses that are allocated from a subnet.
+type AddressPool struct {
+	Range    string   `json:"range,omitempty"`    // ip_range: CIDR
+	Reserved []string `json:"reserved,omitempty"` // aux_addresses, sorted
+}
+
+// Equal reports whether two pools are equal. Either may be nil.
+func (p *AddressPool) Equal(o *AddressPool) bool {
+	return p == o || p != nil && o != nil && p.Range == o.Range && slices.Equal(p.Reserved, o.Reserved)
 }
 
 // Attachment puts a service on a network.

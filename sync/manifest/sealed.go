@@ -65,6 +65,8 @@ type Values struct {
 	Generated func() (GeneratedValues, error)
 	// Login returns the stored credentials for a registry, which may be empty. The function may be nil.
 	Login func(registry string) (user, password string)
+	// Unpullable lists the images that are built if they stand beside a build section, besides [DeployedStack.Built].
+	Unpullable []string
 	// OmitEncrypted treats the encrypted values of env files as unset, and encrypted secrets as external.
 	OmitEncrypted bool
 }

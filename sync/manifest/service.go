@@ -90,6 +90,9 @@ type Service struct {
 	// ShareData lets an old and a new task use the same local data during an update
 	// (x-gitops: shareData).
 	ShareData bool `json:"shareData,omitzero"`
+	// ContainerFiles says whether a restart keeps what the containers wrote outside their mounts (x-gitops: keepFiles).
+	// Empty means [DiscardFiles].
+	ContainerFiles ContainerFiles `json:"containerFiles,omitempty" since:"7"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
 	// IgnoresAnswers leaves its published ports and routes out of the outcome (x-gitops: rollout: checkAnswers: false).
@@ -219,4 +222,13 @@ type Disconnect string
 const (
 	KeepReplacement Disconnect = ""              // "keep-replacement"
 	KeepOriginal    Disconnect = "keep-original" // once it is healthy again
+)
+
+// ContainerFiles is what a restart does with the writable layers of a task's containers.
+type ContainerFiles string
+
+// The values of [Service.ContainerFiles].
+const (
+	KeepFiles    ContainerFiles = "keep"
+	DiscardFiles ContainerFiles = "discard"
 )

@@ -52,6 +52,7 @@ func (l *Loader) addStack(b *manifest.Bundle, r *Rendering) {
 	}
 	b.Stacks = append(b.Stacks, copyStack(r.Stack))
 	maps.Copy(b.Blobs, r.Blobs)
+	b.Buildable = append(b.Buildable, r.buildable...)
 	if len(l.settings.ImageUpdates)+len(l.settings.Promotions) > 0 {
 		if b.Automation.EnvFiles == nil {
 			b.Automation.EnvFiles = map[string][]string{}

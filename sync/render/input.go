@@ -123,3 +123,18 @@ func (l *Loader) dirName(dir string) string {
 	}
 	return cmp.Or(settings.NormalizeName(l.opts.Source), settings.NormalizeName(path.Base(l.tree.Root)))
 }
+
+// IsUnpullable reports whether an image that the stack can build is known to be unavailable. Otherwise the image is
+// listed in the bundle, for the cluster to look it up.
+func (in *Input) IsUnpullable(b manifest.Buildable) bool {
+	is := func(l *Loader) bool {
+		return slices.Contains(l.opts.Values.Unpullable, b.Image) ||
+			slices.ContainsFunc(l.deployed(), func(d manifest.DeployedStack) bool { return slices.Contains(d.Built, b.Image) })
+	}
+	was := is(in.loader)
+	in.rendering.addCondition(func(l *Loader) bool { return is(l) == was })
+	if !was {
+		in.rendering.buildable = append(in.rendering.buildable, b)
+	}
+	return was
+}

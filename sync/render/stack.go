@@ -17,6 +17,7 @@ type Rendering struct {
 	Survey   *StackSurvey // nil unless this is a survey
 
 	storeReads   []manifest.StoreRead
+	buildable    []manifest.Buildable
 	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
 	isDeclared   bool                 // see Plan
 	conditions   []func(*Loader) bool // on the cluster's values, under which it can be reused

@@ -1,5 +1,6 @@
 // Package diff compares Git with what runs. It covers versions that were rolled back, are being rolled out or are
-// held. Changes that were made on a node are drift, which each node reports.
+// held. Changes that were made on a node are drift, which each node reports. The package also records what programs
+// write to mounted repository files.
 package diff
 
 import (
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -30,7 +32,11 @@ func New(host feature.Host) feature.Feature {
 		}
 		return out, err
 	}
-	return feature.Feature{Routes: []api.Route{api.ListDifferences.Handle(list)}}
+	return feature.Feature{
+		Routes:      []api.Route{api.ListDifferences.Handle(list)},
+		Controllers: []control.Controller{control.OnNode("written-files", recorder{host}.run)},
+		Notices:     writtenNotices,
+	}
 }
 
 // comparison serves one request.

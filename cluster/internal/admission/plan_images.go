@@ -31,7 +31,10 @@ func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *rev
 	warnings := map[plannedImage]*state.Reason{}
 	for i, s := range steps {
 		if h := in.stack(s.Stack); h != nil && (s.Action == reconcile.ActCreate || s.Action == reconcile.ActReplace) {
-			images[i] = newImages(v, s.Stack, h.spec.Service(s.Service))
+			images[i] = slices.DeleteFunc(newImages(v, s.Stack, h.spec.Service(s.Service)), func(image plannedImage) bool {
+				isBuildable := func(b manifest.Buildable) bool { return b.Stack == image.stack && b.Image == image.ref }
+				return slices.ContainsFunc(in.loaded.Bundle.Buildable, isBuildable) && rv.canBuild()
+			})
 		}
 		for _, image := range images[i] {
 			if len(lookups) < maxPlannedImages {

@@ -57,7 +57,7 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if err != nil {
 		return api.Preview{}, err
 	}
-	loaded, err := rv.load(ctx, src, manifest.Revision{Ref: ref})
+	loaded, err := rv.load(worker.Unreviewed(ctx), src, manifest.Revision{Ref: ref})
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
 	}
@@ -116,7 +116,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	}
 	plan.Steps = append(plan.Steps, keptSteps(v, b, plan.Steps)...)
 	hideRefs(plan.Steps)
-	rv.addFileDiffs(plan.Steps, in.loaded)
+	rv.addFileDiffs(v, plan.Steps, in.loaded)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
 	for i := range b.Stacks {
@@ -187,7 +187,7 @@ func withSource(v *state.View, name string) (*state.View, error) {
 }
 
 // addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
-func (rv *Reviewer) addFileDiffs(steps []reconcile.Step, loaded *Loaded) {
+func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded) {
 	open := func(digest string) (io.ReadCloser, error) {
 		switch ref, isNew := loaded.Bundle.Blobs[digest]; {
 		case ref.Data != nil:
@@ -197,6 +197,7 @@ func (rv *Reviewer) addFileDiffs(steps []reconcile.Step, loaded *Loaded) {
 		}
 		return rv.cfg.Blobs.Open(digest)
 	}
+	addWrittenWarnings(v, steps, loaded.Bundle, open)
 	for _, s := range steps {
 		if len(s.Fields) == 0 {
 			continue

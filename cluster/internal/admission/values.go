@@ -19,6 +19,9 @@ func (rv *Reviewer) load(ctx context.Context, src Source, rev manifest.Revision)
 		return nil, err
 	}
 	own := *loaded
+	if err := rv.buildUnpullable(ctx, src, rev, &own); err != nil {
+		return nil, err
+	}
 	own.valuesVersion = secrets.ValuesVersion(view, src.Name)
 	return &own, nil
 }

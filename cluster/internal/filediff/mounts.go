@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -57,9 +58,7 @@ func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 	if beforeErr != nil || afterErr != nil {
 		return Note(name, "content not available")
 	}
-	all := maps.Clone(before)
-	maps.Copy(all, after)
-	changed := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(p string) bool { return before[p] == after[p] })
+	changed := differingPaths(before, after)
 	var out strings.Builder
 	for _, p := range changed[:min(len(changed), MaxFiles)] {
 		if file := path.Join(name, p); before[p].Digest == after[p].Digest {
@@ -72,6 +71,29 @@ func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 		out.WriteString(Note(name, fmt.Sprintf("%d more files", more)))
 	}
 	return out.String()
+}
+
+func differingPaths(before, after map[string]manifest.ListingEntry) []string {
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(p string) bool { return before[p] == after[p] })
+}
+
+// ChangedFiles returns the files that differ between two versions of a mount, by their paths from the stack's directory.
+func (open Opener) ChangedFiles(was, next manifest.Mount) ([]string, error) {
+	if was.Digest == next.Digest {
+		return nil, nil
+	}
+	if !next.Dir {
+		return []string{next.Source}, nil
+	}
+	before, beforeErr := open.entries(was.Digest)
+	after, afterErr := open.entries(next.Digest)
+	changed := differingPaths(before, after)
+	for i := range changed {
+		changed[i] = path.Join(next.Source, changed[i])
+	}
+	return changed, cmp.Or(beforeErr, afterErr)
 }
 
 func (open Opener) diffFile(name, oldDigest, newDigest string) string {
@@ -101,11 +123,16 @@ func (open Opener) entries(digest string) (map[string]manifest.ListingEntry, err
 // they are equal.
 func Edits(blobs *blob.Store, source string, m manifest.Mount) (string, error) {
 	edits, err := blobs.Edits(source, m.Digest, m.Dir)
+	dir, file := source, ""
+	if !m.Dir {
+		dir, file = filepath.Split(source)
+	}
+	openHere := Opener(func(name string) (io.ReadCloser, error) { return openRegular(dir, name) })
 	var out strings.Builder
 	for _, e := range edits[:min(len(edits), MaxFiles)] {
 		name := path.Join(cmp.Or(m.Source, m.Target), e.Path)
 		want, wantErr := Opener(blobs.Open).read(e.Digest, MaxSize)
-		have, haveErr := Opener(openRegular).read(filepath.Join(source, e.Path), MaxSize)
+		have, haveErr := openHere.read(cmp.Or(e.Path, file), MaxSize)
 		switch {
 		case e.Digest == "": // only what is in Git is known to be fit for viewers
 			out.WriteString(Note(name, "added, or a changed link"))
@@ -123,9 +150,15 @@ func Edits(blobs *blob.Store, source string, m manifest.Mount) (string, error) {
 	return out.String(), err
 }
 
-func openRegular(name string) (io.ReadCloser, error) {
-	if info, err := os.Lstat(name); err != nil || !info.Mode().IsRegular() {
+// openRegular stays inside dir, where a container may have put links and pipes.
+func openRegular(dir, name string) (io.ReadCloser, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	if info, err := root.Lstat(name); err != nil || !info.Mode().IsRegular() {
 		return nil, cmp.Or(err, fs.ErrInvalid)
 	}
-	return os.Open(name)
+	return root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }

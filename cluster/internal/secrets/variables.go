@@ -129,6 +129,7 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 		if st := &e.Value; st.Source == source && st.Applied != nil && !st.Removing {
 			d := manifest.DeployedStack{Name: name, Dir: st.Dir, Ignores: ignoredSettings(v, st)}
 			addRelease(v, &d, st.Applied.Release, true)
+			d.Built = fallbackBuilds(v, st.Applied.Release)
 			if d.Workloads != nil && reconcile.PredatesReading(v, st) {
 				d.Open = openEntrances(v, st.Applied.Release)
 			}
@@ -225,4 +226,21 @@ func ignoredSettings(v *state.View, st *state.Stack) (out []string) {
 		}
 	}
 	return out
+}
+
+// fallbackBuilds returns the sorted images that a release builds because they could not be pulled.
+func fallbackBuilds(v *state.View, release string) (images []string) {
+	rel, _ := v.Releases.Get(release)
+	for _, hash := range rel.Value.Services {
+		spec := v.Specs.Ref(hash)
+		for i := 0; spec != nil && i < len(spec.Value.Service.Containers); i++ {
+			for _, b := range spec.Value.Service.Containers[i].Builds {
+				if b.IsFallback {
+					images = append(images, b.Tag)
+				}
+			}
+		}
+	}
+	slices.Sort(images)
+	return slices.Compact(images)
 }

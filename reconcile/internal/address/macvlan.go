@@ -5,28 +5,40 @@ import (
 	"net/netip"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReserveLAN returns fixed with the addresses that other machines have on a macvlan network.
+// poolOf returns the limits of a network's allocations, or nil.
+func poolOf(n *state.Network) *manifest.AddressPool {
+	if n.Macvlan != nil {
+		return &manifest.AddressPool{Range: n.Macvlan.Range, Reserved: n.Macvlan.Reserved}
+	}
+	return n.Pool
+}
+
+// ReserveLAN returns fixed with the network's aux_addresses, and the addresses of the nodes on a macvlan network.
 func ReserveLAN(v *state.View, n *state.Network, fixed map[string]int) map[string]int {
-	if n.Macvlan == nil {
+	pool := poolOf(n)
+	if pool == nil {
 		return fixed
 	}
 	out := map[string]int{}
 	maps.Copy(out, fixed)
-	for _, addr := range n.Macvlan.Reserved {
+	for _, addr := range pool.Reserved {
 		out[addr]++
 	}
-	for _, node := range v.Nodes.All() {
-		out[node.Value.Addr]++
+	if n.Macvlan != nil {
+		for _, node := range v.Nodes.All() {
+			out[node.Value.Addr]++
+		}
 	}
 	return out
 }
 
-// limitToIPRange narrows a half-open range of addresses to the ip_range of a macvlan network.
+// limitToIPRange narrows a half-open range of addresses to the ip_range of a network.
 func limitToIPRange(n *state.Network, first, end uint64) (uint64, uint64) {
-	if n.Macvlan != nil {
-		if part, err := netip.ParsePrefix(n.Macvlan.Range); err == nil && part.Addr().Is4() {
+	if pool := poolOf(n); pool != nil {
+		if part, err := netip.ParsePrefix(pool.Range); err == nil && part.Addr().Is4() {
 			from, to := span(part)
 			return max(first, from), min(end, to)
 		}

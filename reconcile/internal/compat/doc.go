@@ -35,6 +35,7 @@
 //
 // # Stacks that any earlier release deployed
 //
+//   - [WithoutWrites] and [RestoreWrites]: repository mounts were read-only, and a restart discarded the container's files.
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
 //   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
 //

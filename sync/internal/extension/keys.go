@@ -83,6 +83,7 @@ type Service struct {
 	AntiAffinity []string `yaml:"antiAffinity" doc:"Services of the stack that never share a node with this one."`
 
 	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
+	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true, or false with deploy.restart_policy. Compose files only."`
 	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true."`
 }
 

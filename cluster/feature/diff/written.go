@@ -1,0 +1,145 @@
+package diff
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reasons about files that programs wrote to a mount from the repository.
+const (
+	reasonLeftBehind = "files.left-behind"
+	reasonReplaced   = "files.replaced"
+	reasonUnshared   = "files.unshared"
+)
+
+const (
+	sweepInterval = 5 * time.Second
+	// sweepPause is the pause after a sweep as a multiple of its duration, which limits the cost of large directories.
+	sweepPause    = 1000
+	maxSweepPause = 2 * time.Minute
+)
+
+// recorder keeps this node's [reconcile.Written] records current.
+type recorder struct{ feature.Host }
+
+func (r recorder) run(ctx context.Context, _ control.State) error {
+	for pause := sweepInterval; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+		began := time.Now()
+		all, err := r.Worker.SweepCheckouts(ctx)
+		pause = min(max(sweepInterval, sweepPause*time.Since(began)), maxSweepPause)
+		if err != nil && !errors.Is(err, worker.ErrUnavailable) && ctx.Err() == nil {
+			r.Logger.Warn("failed to check written repository files; retrying", "err", err)
+		}
+		if items := r.changes(all, err == nil); len(items) > 0 {
+			if err := control.ProposeAll(ctx, r, "node/"+r.ID, items); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// changes returns what makes the records equal to all. If that list is incomplete, no record is deleted.
+func (r recorder) changes(all []reconcile.WrittenFiles, isComplete bool) (items []state.Item) {
+	v, records, found := r.View(), reconcile.Written.OnNode(r.ID), map[string]bool{}
+	for _, files := range all {
+		name := reconcile.WrittenName(files.Stack, files.Source)
+		if found[name] = true; !records.Has(v, name, files) {
+			items = append(items, state.Item{records.Set(name, files)})
+		}
+	}
+	for name, e := range records.All(v) {
+		if isComplete && !found[name] {
+			items = append(items, state.Item{records.Delete(name, e.Version)})
+		}
+	}
+	return items
+}
+
+func writtenNotices(v *state.View) (out []api.Notice) {
+	for node, files := range reconcile.WrittenTo(v, "") {
+		if v.Stacks.Ref(files.Stack) == nil {
+			continue
+		}
+		add := func(id string, severity api.Severity, service, action, format string, args ...any) {
+			out = append(out, api.Notice{
+				Stack: files.Stack, Service: service, Severity: severity, Action: action,
+				Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)},
+			})
+		}
+		name := v.NodeName(node)
+		if files.Replaced != "" {
+			add(reasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
+				"a newer version replaced files that were written to %s on %s", files.Source, name)
+		}
+		if len(files.Files) == 0 {
+			continue
+		}
+		if files.Unshared != "" {
+			add(reasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
+				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)
+		}
+		here, away := usersOf(v, node, files)
+		switch {
+		case len(here)+len(away) == 0 && !mountsSource(v, files):
+			add(reasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+", then delete its parent directory",
+				"the files that were written to %s on %s are no longer mounted", files.Source, name)
+		case len(away) > 0:
+			service := away[0]
+			severity := api.SeverityWarning
+			if slices.Contains(here, service) { // replicas are expected to differ
+				severity = api.SeverityInfo
+			}
+			add(reasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
+				"%s runs on another node without the files that were written to %s on %s", service, files.Source, name)
+		}
+	}
+	return out
+}
+
+// usersOf returns the services whose running tasks mount a path on a node, and on other nodes.
+func usersOf(v *state.View, node string, files reconcile.WrittenFiles) (here, away []string) {
+	for id, e := range v.Tasks.Below(files.Stack + "/") {
+		t := &e.Value
+		if r, _ := v.Reports.Get(id); t.Desired != state.DesiredRun || !r.Value.Running() || !hasCheckout(v, t.Spec, files.Source) {
+			continue
+		}
+		if t.Node == node {
+			here = append(here, t.Service)
+		} else {
+			away = append(away, t.Service)
+		}
+	}
+	return here, away
+}
+
+func mountsSource(v *state.View, files reconcile.WrittenFiles) bool {
+	for _, e := range v.Services.Below(files.Stack + "/") {
+		if hasCheckout(v, e.Value.Target, files.Source) {
+			return true
+		}
+	}
+	return false
+}
+
+func hasCheckout(v *state.View, hash, source string) bool {
+	spec, _ := v.Specs.Get(hash)
+	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout && m.Source == source })
+	})
+}

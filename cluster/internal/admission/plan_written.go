@@ -1,0 +1,70 @@
+package admission
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
+func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundle, open filediff.Opener) {
+	for i := range steps {
+		s := &steps[i]
+		if s.Volume != "" || s.Action != reconcile.ActReplace && s.Action != reconcile.ActRemove {
+			continue
+		}
+		var next *manifest.Service
+		if at := slices.IndexFunc(b.Stacks, func(st manifest.Stack) bool { return st.Name == s.Stack }); at >= 0 {
+			next = b.Stacks[at].Service(s.Service)
+		}
+		svc, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
+		running, _ := v.Specs.Get(svc.Value.Target)
+		for node, files := range reconcile.WrittenTo(v, s.Stack) {
+			was := findCheckout(&running.Value.Service, files.Source)
+			if was == nil || was.ReadOnly || len(files.Files) == 0 {
+				continue
+			}
+			why := explainLoss(files, v.NodeName(node), *was, findCheckout(next, files.Source), open)
+			if why.ID != "" && !slices.Contains(s.Warnings, why) {
+				s.Warnings = append(s.Warnings, why)
+			}
+		}
+	}
+}
+
+// findCheckout returns a service's mount of the writable copy of a path, preferably one that writes, or nil.
+func findCheckout(s *manifest.Service, source string) (found *manifest.Mount) {
+	for i := 0; s != nil && i < len(s.Containers); i++ {
+		for k, m := range s.Containers[i].Mounts {
+			if m.Checkout && m.Source == source && (found == nil || found.ReadOnly) {
+				found = &s.Containers[i].Mounts[k]
+			}
+		}
+	}
+	return found
+}
+
+func explainLoss(files reconcile.WrittenFiles, node string, was manifest.Mount, next *manifest.Mount, open filediff.Opener) state.Reason {
+	if next == nil || next.Dir != was.Dir {
+		return state.Reason{ID: "files.left-behind", Message: fmt.Sprintf(
+			"the files that were written to %s on %s will no longer be mounted; they stay on that node", files.Source, node)}
+	}
+	changed, err := open.ChangedFiles(was, *next)
+	verb := "replaces"
+	if isUncertain := err != nil || len(files.Files) >= reconcile.MaxWrittenFiles; isUncertain {
+		verb = "may replace"
+	} else {
+		changed = slices.DeleteFunc(changed, func(name string) bool {
+			return !slices.Contains(files.Files, reconcile.WrittenFileID(name))
+		})
+	}
+	if len(changed) == 0 {
+		return state.Reason{}
+	}
+	return state.Reason{ID: "files.replaced", Message: fmt.Sprintf(
+		"the commit %s what was written to %s on %s; the written version is kept on that node", verb, state.ListSome(changed), node)}
+}

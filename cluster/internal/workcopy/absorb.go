@@ -1,0 +1,120 @@
+package workcopy
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// absorb moves the writes of an unused copy to c, and deletes that copy. Where both differ from the unused copy's
+// version, c wins. It can be repeated after an interruption.
+func (c *workCopy) absorb(old *workCopy) error {
+	if c.Owner.UID != 0 && old.Owner != c.Owner {
+		if err := old.changeOwner(c.Owner); err != nil {
+			return err
+		}
+	}
+	from, err := old.openFiles()
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := c.openFiles()
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	for name, was := range old.Files {
+		if (entry{}).matches(from, name) && c.isUntouched(to, name, was) {
+			err = errors.Join(err, to.Remove(name))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	err = fs.WalkDir(from.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		if d.IsDir() {
+			return c.absorbDir(old, from, to, name)
+		}
+		return c.absorbFile(old, from, to, name)
+	})
+	if err != nil {
+		return err
+	}
+	return old.remove()
+}
+
+// isUntouched reports whether neither a commit nor a program has changed a path since it was as in another version.
+func (c *workCopy) isUntouched(root *os.Root, name string, was entry) bool {
+	return c.Files[name].content == was.content && c.Files[name].matches(root, name)
+}
+
+// absorbDir moves a directory that a program added, unless c has one of that name.
+func (c *workCopy) absorbDir(old *workCopy, from, to *os.Root, name string) error {
+	if !(entry{}).matches(to, name) || old.hasCommittedBelow(name) || c.hasFileAbove(to, name) {
+		return nil
+	}
+	if err := errors.Join(c.makeParents(to, name), move(from, to, name)); err != nil {
+		return err
+	}
+	return fs.SkipDir
+}
+
+func (c *workCopy) hasCommittedBelow(dir string) bool {
+	for name := range c.Files {
+		if len(name) > len(dir) && name[len(dir)] == '/' && name[:len(dir)] == dir {
+			return true
+		}
+	}
+	return false
+}
+
+// hasFileAbove reports whether something other than a directory is on the way to a path.
+func (c *workCopy) hasFileAbove(root *os.Root, name string) bool {
+	for i, r := range name {
+		if r != '/' {
+			continue
+		}
+		if info, err := root.Lstat(name[:i]); err == nil && !info.IsDir() {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) error {
+	was, isCommitted := old.Files[name]
+	switch {
+	case isCommitted && was.matches(from, name):
+		return nil
+	case c.hasFileAbove(to, name) || !c.isUntouched(to, name, was):
+		if isBlank(from, name) || haveSameContent(from, to, name) {
+			return nil
+		}
+		return old.setAside(from, name)
+	}
+	in, err := openRegular(from, name, os.O_RDONLY)
+	if err == nil {
+		defer in.Close()
+	}
+	if err != nil || !isCommitted {
+		return errors.Join(c.makeParents(to, name), move(from, to, name))
+	}
+	// A committed file stays in the old copy, where its absence would mean that the program removed it.
+	info, err := in.Stat()
+	if err != nil {
+		return err
+	}
+	owner, _ := info.Sys().(*syscall.Stat_t)
+	return errors.Join(overwrite(to, name, in), to.Lchown(name, int(owner.Uid), int(owner.Gid)), to.Chmod(name, info.Mode().Perm()))
+}
+
+func haveSameContent(a, b *os.Root, name string) bool {
+	first, errA := sumOf(a, name)
+	second, errB := sumOf(b, name)
+	return errA == nil && errB == nil && first == second
+}

@@ -1,0 +1,109 @@
+package workcopy
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// This file finds what programs have changed in a copy.
+
+// entry is a committed file or symbolic link.
+type entry struct {
+	content
+	// Size and ModTime are those of the file in the copy. While they match, it is not read.
+	Size    int64 `json:"size,omitempty"`
+	ModTime int64 `json:"modTime,omitempty"`
+}
+
+// content identifies what a path holds. It is zero for a path that holds nothing.
+type content struct {
+	Sum  string `json:"sum,omitempty"`
+	Link string `json:"link,omitempty"`
+	Exec bool   `json:"exec,omitempty"`
+}
+
+func (c *workCopy) openFiles() (*os.Root, error) { return os.OpenRoot(filepath.Join(c.dir, filesDir)) }
+
+// openRegular refuses anything but a regular file, and does not block on a pipe.
+func openRegular(root *os.Root, name string, flag int) (*os.File, error) {
+	if info, err := root.Lstat(name); err != nil || !info.Mode().IsRegular() {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: errors.Join(err, fs.ErrInvalid)}
+	}
+	f, err := root.OpenFile(name, flag|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(err, fs.ErrInvalid, f.Close())
+	}
+	return f, nil
+}
+
+func sumOf(root *os.Root, name string) (string, error) {
+	f, err := openRegular(root, name, os.O_RDONLY)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return hex.EncodeToString(sum.Sum(nil)), err
+}
+
+// matches reports whether a path holds what the entry says. Owners and modes do not count.
+func (e entry) matches(root *os.Root, name string) bool {
+	info, err := root.Lstat(name)
+	switch {
+	case err != nil:
+		return e.content == content{}
+	case e.Link != "":
+		target, _ := root.Readlink(name)
+		return target == e.Link
+	case e.Sum == "" || !info.Mode().IsRegular() || info.Size() != e.Size:
+		return false
+	case info.ModTime().UnixNano() == e.ModTime:
+		return true
+	}
+	sum, err := sumOf(root, name)
+	return err == nil && sum == e.Sum
+}
+
+// isBlank reports whether an uncommitted path holds no data. It may be a mount point.
+func isBlank(root *os.Root, name string) bool {
+	info, err := root.Lstat(name)
+	return err != nil || info.IsDir() || info.Size() == 0
+}
+
+// written returns up to limit paths that were changed, removed or added.
+func (c *workCopy) written(limit int) (paths []string, err error) {
+	root, err := c.openFiles()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	for _, name := range slices.Sorted(maps.Keys(c.Files)) {
+		if len(paths) < limit && !c.Files[name].matches(root, name) {
+			paths = append(paths, name)
+		}
+	}
+	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
+		switch _, isCommitted := c.Files[name]; {
+		case len(paths) >= limit:
+			return fs.SkipAll
+		case errors.Is(err, fs.ErrNotExist): // the program removed it meanwhile
+			return nil
+		case err == nil && !isCommitted && !d.IsDir() && !isBlank(root, name):
+			paths = append(paths, name)
+		}
+		return err
+	})
+	return paths, err
+}

@@ -1,0 +1,346 @@
+// Package workcopy keeps a node's writable copies of mounted repository files.
+//
+// While nothing is written, each version of a mounted path has its own copy, so that a rollout does not change the files
+// of the old tasks. A copy with writes is shared by all later tasks and updated in place, as `git pull` updates a
+// checkout. Writes that reach an old copy after its successor was created are moved there when its last task has ended.
+// A written file that has to give way is set aside, never deleted.
+//
+// Containers control what is inside a copy, so all access goes through [os.Root].
+package workcopy
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/google/renameio/v2"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	filesDir    = "files"
+	indexFile   = "index.json"
+	replacedDir = "replaced"
+)
+
+// Store holds the copies below one directory. It is safe for concurrent use.
+type Store struct {
+	Dir   string
+	locks sync.Map // *sync.Mutex by the directory of a Key
+}
+
+// Key names a mounted path.
+type Key struct {
+	Stack  string `json:"stack"`
+	Source string `json:"source"` // relative to the stack's directory
+	IsDir  bool   `json:"dir"`
+}
+
+// Version is the content of a mounted path in one commit.
+type Version struct {
+	Digest string
+	Fetch  func() (path string, err error) // returns the unchanged file or directory
+	// IsRollback brings back the written files that were set aside when this version was left.
+	IsRollback bool
+	// MountPoints are paths inside the directory that must not be removed, because that would detach a mount.
+	MountPoints []string
+}
+
+// Owner is the user of a container that writes.
+type Owner struct{ UID, GID int }
+
+// Tasks describes the node's tasks.
+type Tasks struct {
+	// IsLive reports whether a task has containers that may still run.
+	IsLive func(task string) bool
+	// Newest returns the version that the newest of some tasks mounts.
+	Newest func(tasks []string) (v Version, ok bool)
+}
+
+// Request asks for a copy for a new container.
+type Request struct {
+	Key
+	Task    string
+	Version Version
+	Owner   Owner // root for a container that only reads
+	// IsPeer reports whether a task belongs to the same service. The files keep their owner while others use them.
+	IsPeer func(task string) bool
+	// IsTemporary has the copy deleted with its stack, whatever was written.
+	IsTemporary bool
+}
+
+// index describes one copy, like the index of a Git checkout.
+type index struct {
+	Key
+	Digest      string           `json:"digest"`
+	Owner       Owner            `json:"owner"`
+	IsTemporary bool             `json:"temporary,omitempty"`
+	Tasks       map[string]bool  `json:"tasks"` // its users; true once they have started
+	Files       map[string]entry `json:"files"`
+}
+
+type workCopy struct {
+	index
+	dir    string
+	number int // later copies have higher ones
+}
+
+// mountPath returns what containers mount. A mounted file is the only entry of its directory.
+func (c *workCopy) mountPath() string {
+	if c.IsDir {
+		return filepath.Join(c.dir, filesDir)
+	}
+	return filepath.Join(c.dir, filesDir, path.Base(c.Source))
+}
+
+func (c *workCopy) save() error {
+	return renameio.WriteFile(filepath.Join(c.dir, indexFile), manifest.Canonical(c.index), 0o600)
+}
+
+func (s *Store) dirOf(k Key) string {
+	name := url.PathEscape(path.Base(path.Join("/repository", k.Source)))
+	return filepath.Join(s.Dir, k.Stack, name[:min(len(name), 64)]+"-"+manifest.Hash(k)[:8])
+}
+
+// open locks the directory of a key and returns its copies, oldest first. The caller must unlock it, even after an
+// error.
+func (s *Store) open(dir string) (copies []*workCopy, unlock func(), err error) {
+	lock, _ := s.locks.LoadOrStore(dir, &sync.Mutex{})
+	lock.(*sync.Mutex).Lock()
+	unlock = lock.(*sync.Mutex).Unlock
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, unlock, err
+	}
+	for _, e := range entries {
+		c := &workCopy{dir: filepath.Join(dir, e.Name())}
+		if c.number, err = strconv.Atoi(e.Name()); err != nil {
+			continue
+		}
+		data, err := os.ReadFile(filepath.Join(c.dir, indexFile))
+		if err == nil {
+			err = json.Unmarshal(data, &c.index)
+		}
+		if err != nil {
+			return nil, unlock, fmt.Errorf("%w; save what you need from %s, then delete that directory", err, c.dir)
+		}
+		copies = append(copies, c)
+	}
+	slices.SortFunc(copies, func(a, b *workCopy) int { return cmp.Compare(a.number, b.number) })
+	return copies, unlock, nil
+}
+
+// Acquire returns the path to mount. It may hold another version until [Store.Settle] is called for the task's start.
+func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
+	copies, unlock, err := s.open(s.dirOf(r.Key))
+	defer unlock()
+	if err != nil {
+		return "", err
+	}
+	c, err := choose(copies, r)
+	if c == nil && err == nil {
+		c, err = s.create(r, copies)
+	}
+	if err != nil {
+		return "", err
+	}
+	isShared := slices.ContainsFunc(slices.Collect(maps.Keys(c.Tasks)), func(task string) bool {
+		return tasks.IsLive(task) && !r.IsPeer(task)
+	})
+	if r.Owner.UID != 0 && r.Owner != c.Owner && (c.Owner.UID == 0 || !isShared) {
+		if err := c.changeOwner(r.Owner); err != nil {
+			return "", err
+		}
+	}
+	c.Tasks[r.Task] = c.Tasks[r.Task] // a restarted task has started before
+	return c.mountPath(), c.save()
+}
+
+// choose returns the task's earlier copy, or else the newest with writes, or else one of the wanted version, or nil.
+func choose(copies []*workCopy, r Request) (same *workCopy, err error) {
+	for _, c := range copies {
+		if _, isUser := c.Tasks[r.Task]; isUser {
+			return c, nil
+		}
+	}
+	for _, c := range slices.Backward(copies) {
+		if written, err := c.written(1); err != nil || len(written) > 0 {
+			return c, err
+		}
+		if same == nil && c.Digest == r.Version.Digest {
+			same = c
+		}
+	}
+	return same, nil
+}
+
+// create makes a copy. It gets its number only when it is complete.
+func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
+	c := &workCopy{dir: filepath.Join(s.dirOf(r.Key), "new"), number: 1}
+	c.index = index{Key: r.Key, Owner: r.Owner, IsTemporary: r.IsTemporary, Tasks: map[string]bool{}}
+	if len(earlier) > 0 {
+		c.number += earlier[len(earlier)-1].number
+	}
+	files := filepath.Join(c.dir, filesDir)
+	err := errors.Join(os.RemoveAll(c.dir), os.MkdirAll(files, 0o700), os.Chmod(files, 0o755), //nolint:gosec // as in a checkout
+		os.Chown(files, r.Owner.UID, r.Owner.GID))
+	if err == nil {
+		err = c.update(r.Version)
+	}
+	final := filepath.Join(s.dirOf(r.Key), strconv.Itoa(c.number))
+	if err == nil {
+		err = os.Rename(c.dir, final)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(c.dir))
+	}
+	c.dir = final
+	return c, nil
+}
+
+// Settle gives each copy the version of its newest started task, and moves the writes of unused copies to the current
+// one. starting is a task that is about to start, or "".
+func (s *Store) Settle(k Key, starting string, tasks Tasks) error {
+	copies, unlock, err := s.open(s.dirOf(k))
+	defer unlock()
+	if err == nil {
+		_, err = settle(copies, starting, tasks)
+	}
+	return err
+}
+
+// settle returns the copies that remain.
+func settle(copies []*workCopy, starting string, tasks Tasks) ([]*workCopy, error) {
+	var used, unused []*workCopy
+	for _, c := range copies {
+		if err := c.follow(starting, tasks); err != nil {
+			return copies, err
+		}
+		if len(c.Tasks) > 0 {
+			used = append(used, c)
+		} else {
+			unused = append(unused, c)
+		}
+	}
+	if len(used) == 0 && len(unused) > 0 {
+		used, unused = unused[len(unused)-1:], unused[:len(unused)-1]
+	}
+	for _, c := range unused {
+		if err := used[len(used)-1].absorb(c); err != nil {
+			return copies, fmt.Errorf("carry over the files written to %s: %w", c.Source, err)
+		}
+	}
+	return used, nil
+}
+
+// follow updates the list of a copy's users, and then its files.
+func (c *workCopy) follow(starting string, tasks Tasks) error {
+	before := maps.Clone(c.Tasks)
+	var started []string
+	for task, hasStarted := range before {
+		if task != starting && !tasks.IsLive(task) {
+			delete(c.Tasks, task)
+		} else if hasStarted || task == starting {
+			c.Tasks[task], started = true, append(started, task)
+		}
+	}
+	if v, ok := tasks.Newest(started); ok && v.Digest != c.Digest {
+		return c.update(v)
+	}
+	if maps.Equal(before, c.Tasks) {
+		return nil
+	}
+	return c.save()
+}
+
+// Path returns what a task has mounted, or "".
+func (s *Store) Path(k Key, task string) string {
+	copies, unlock, _ := s.open(s.dirOf(k)) // the task reports an unreadable copy when it starts
+	defer unlock()
+	for _, c := range copies {
+		if _, isUser := c.Tasks[task]; isUser {
+			return c.mountPath()
+		}
+	}
+	return ""
+}
+
+// Status describes what was written to a mounted path.
+type Status struct {
+	Key
+	Path     string   // of the newest copy
+	Written  []string // committed files first; for a mounted file, its name
+	Replaced string   // the directory of the files that were set aside, or "" if there are none
+}
+
+// Sweep settles all copies, and deletes those that hold nothing worth keeping. It returns the paths that have writes,
+// with up to limit of their files. isMounted reports whether the stack still exists and whether it mounts the path.
+func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, isMounted func(Key) (hasStack, hasMount bool)) ([]Status, error) {
+	var all []Status
+	stacks, err := os.ReadDir(s.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	errs := []error{err}
+	for _, stack := range stacks {
+		dirs, err := os.ReadDir(filepath.Join(s.Dir, stack.Name()))
+		errs = append(errs, err)
+		for _, dir := range dirs {
+			status, err := s.sweep(filepath.Join(s.Dir, stack.Name(), dir.Name()), limit, tasksOf, isMounted)
+			if errs = append(errs, err); len(status.Written) > 0 || status.Replaced != "" {
+				all = append(all, status)
+			}
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, isMounted func(Key) (bool, bool)) (Status, error) {
+	copies, unlock, err := s.open(dir)
+	defer unlock()
+	if err != nil || len(copies) == 0 {
+		return Status{}, err
+	}
+	status := Status{Key: copies[0].Key}
+	copies, err = settle(copies, "", tasksOf(status.Key))
+	for _, c := range copies {
+		written, listErr := c.written(limit - len(status.Written))
+		status.Path, status.Written, err = c.mountPath(), append(status.Written, written...), errors.Join(err, listErr)
+	}
+	if hasFiles(filepath.Join(dir, replacedDir)) {
+		status.Replaced = filepath.Join(dir, replacedDir)
+	}
+	hasStack, hasMount := isMounted(status.Key)
+	isKept := len(status.Written) > 0 || status.Replaced != ""
+	if last := copies[len(copies)-1]; err != nil || hasMount || len(last.Tasks) > 0 || isKept && (hasStack || !last.IsTemporary) {
+		return status, err
+	}
+	return Status{}, errors.Join(copies[0].remove(), os.RemoveAll(dir))
+}
+
+// remove deletes a copy. It loses its number first, so that an interrupted deletion is not taken for a program's.
+func (c *workCopy) remove() error {
+	old := filepath.Join(filepath.Dir(c.dir), "old")
+	return errors.Join(os.RemoveAll(old), os.Rename(c.dir, old), os.RemoveAll(old))
+}
+
+func hasFiles(dir string) (found bool) {
+	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error { // it usually does not exist
+		if found = err == nil && !d.IsDir(); found {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}

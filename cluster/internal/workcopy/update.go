@@ -1,0 +1,337 @@
+package workcopy
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file changes the files of a copy.
+
+// update applies the difference between the copy's version and another. It can be repeated after an interruption.
+func (c *workCopy) update(v Version) error {
+	src, next, err := c.readVersion(v)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	root, err := c.openFiles()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	// Removals come first, because a directory may take the place of a file.
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Files)), func(name string) bool { return next[name].Sum+next[name].Link != "" })
+	for _, name := range append(names, slices.Sorted(maps.Keys(next))...) {
+		was, want := c.Files[name], next[name]
+		if was.content == want.content {
+			next[name] = was
+			continue
+		}
+		if err := c.replace(root, name, was, want, src, v); err != nil {
+			return fmt.Errorf("update %s: %w", path.Join(c.Source, name), err)
+		}
+		if info, err := root.Lstat(name); err == nil && want.Sum != "" {
+			want.ModTime = info.ModTime().UnixNano()
+			next[name] = want
+		}
+		if v.IsRollback {
+			if err := c.restore(root, name, v.Digest); err != nil {
+				return fmt.Errorf("restore %s: %w", path.Join(c.Source, name), err)
+			}
+		}
+	}
+	c.Digest, c.Files = v.Digest, next
+	return c.save()
+}
+
+// source is the unchanged content of a version.
+type source struct {
+	*os.Root
+	file string // the name of a mounted file, which differs from that in the copy
+}
+
+func (s source) open(name string) (*os.File, error) {
+	if s.file != "" {
+		name = s.file
+	}
+	return s.Open(name)
+}
+
+func (c *workCopy) readVersion(v Version) (src source, files map[string]entry, err error) {
+	dir, err := v.Fetch()
+	top := "."
+	if !c.IsDir {
+		dir, top = filepath.Split(dir)
+		src.file = top
+	}
+	if err == nil {
+		src.Root, err = os.OpenRoot(dir)
+	}
+	if err != nil {
+		return src, nil, err
+	}
+	files = map[string]entry{}
+	err = fs.WalkDir(src.FS(), top, func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		var e entry
+		info, err := d.Info()
+		if err == nil && d.Type() == fs.ModeSymlink {
+			e.Link, err = src.Readlink(name)
+		} else if err == nil {
+			e.Size, e.Exec = info.Size(), info.Mode()&0o100 != 0
+			e.Sum, err = sumOf(src.Root, name)
+		}
+		if !c.IsDir {
+			name = path.Base(c.Source)
+		}
+		files[name] = e
+		return err
+	})
+	if err != nil {
+		return src, nil, errors.Join(err, src.Close())
+	}
+	return src, files, nil
+}
+
+// replace gives a path its new content, or removes it. Directories stay, because they may be mount points.
+func (c *workCopy) replace(root *os.Root, name string, was, want entry, src source, v Version) error {
+	isRemoval := want.content == content{}
+	if !isRemoval {
+		if err := c.makeParents(root, name); err != nil {
+			return err
+		}
+	}
+	info, err := root.Lstat(name)
+	switch {
+	case err != nil:
+	case isRemoval && (info.IsDir() || slices.Contains(v.MountPoints, name)):
+		return nil
+	case info.IsDir() || !was.matches(root, name) && !want.matches(root, name) && !isBlank(root, name):
+		if err := c.setAside(root, name); err != nil {
+			return err
+		}
+	}
+	if want.Sum == "" {
+		if err := root.Remove(name); err != nil && info != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if isRemoval {
+			return nil
+		}
+		return errors.Join(root.Symlink(want.Link, name), inheritOwner(root, name))
+	}
+	in, err := src.open(name)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	if err := overwrite(root, name, in); err != nil || was.Exec == want.Exec && !want.Exec {
+		return err
+	}
+	if want.Exec {
+		return root.Chmod(name, 0o755)
+	}
+	return root.Chmod(name, 0o644)
+}
+
+// overwrite keeps the inode of an existing file, because it may be mounted. It replaces anything else, and a program
+// that is running.
+func overwrite(root *os.Root, name string, in io.Reader) error {
+	out, err := openRegular(root, name, os.O_WRONLY)
+	if err != nil {
+		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if out, err = root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+			return err
+		}
+		err = errors.Join(out.Chmod(0o644), inheritOwner(root, name))
+	}
+	size, copyErr := io.Copy(out, in)
+	// After a power cut, a lost update would look like a program's write.
+	return errors.Join(err, copyErr, out.Truncate(size), out.Sync(), out.Close())
+}
+
+// inheritOwner gives a new path the owner of its directory, which the program may have changed.
+func inheritOwner(root *os.Root, name string) error {
+	info, err := root.Lstat(path.Dir(name))
+	if err != nil {
+		return err
+	}
+	owner, _ := info.Sys().(*syscall.Stat_t)
+	return root.Lchown(name, int(owner.Uid), int(owner.Gid))
+}
+
+// makeParents creates the directories above a path, and sets aside what is in their way.
+func (c *workCopy) makeParents(root *os.Root, name string) error {
+	dir := path.Dir(name)
+	if dir == "." {
+		return nil
+	}
+	if err := c.makeParents(root, dir); err != nil {
+		return err
+	}
+	if info, err := root.Lstat(dir); err == nil && info.IsDir() {
+		return nil
+	} else if err == nil {
+		if err := c.moveAside(root, dir); err != nil {
+			return err
+		}
+	}
+	return errors.Join(root.Mkdir(dir, 0o700), root.Chmod(dir, 0o755), inheritOwner(root, dir))
+}
+
+// openAside opens the directory for the files that were written while the copy had a version.
+func (c *workCopy) openAside(digest string, create bool) (*os.Root, error) {
+	hex := strings.TrimPrefix(digest, "sha256:")
+	dir := filepath.Join(filepath.Dir(c.dir), replacedDir, hex[:min(len(hex), 12)])
+	if create {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return nil, err
+		}
+	}
+	return os.OpenRoot(dir)
+}
+
+// reserveAside makes room for a path among the files that are set aside. An earlier one gets a number.
+func (c *workCopy) reserveAside(name string) (*os.Root, error) {
+	aside, err := c.openAside(c.Digest, true)
+	if err != nil {
+		return nil, err
+	}
+	parts := strings.Split(name, "/")
+	for i := range parts {
+		at := path.Join(parts[:i+1]...)
+		info, statErr := aside.Lstat(at)
+		if statErr != nil || at != name && info.IsDir() {
+			continue
+		}
+		number := 1
+		for !(entry{}).matches(aside, at+".~"+strconv.Itoa(number)) {
+			number++
+		}
+		err = errors.Join(err, aside.Rename(at, at+".~"+strconv.Itoa(number)))
+	}
+	if err = errors.Join(err, aside.MkdirAll(path.Dir(name), 0o700)); err != nil {
+		return nil, errors.Join(err, aside.Close())
+	}
+	return aside, nil
+}
+
+// setAside saves what a program wrote at a path. A regular file stays there, to be overwritten.
+func (c *workCopy) setAside(root *os.Root, name string) error {
+	in, err := openRegular(root, name, os.O_RDONLY)
+	if err != nil {
+		if info, err := root.Lstat(name); err == nil && info.IsDir() && !hasEntries(root, name) {
+			return root.RemoveAll(name)
+		}
+		return c.moveAside(root, name)
+	}
+	defer in.Close()
+	aside, err := c.reserveAside(name)
+	if err != nil {
+		return err
+	}
+	defer aside.Close()
+	out, err := aside.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Sync(), out.Close())
+}
+
+// hasEntries reports whether a directory holds anything but directories.
+func hasEntries(root *os.Root, dir string) bool {
+	return fs.WalkDir(root.FS(), dir, func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			return fs.ErrExist
+		}
+		return err
+	}) != nil
+}
+
+func (c *workCopy) moveAside(root *os.Root, name string) error {
+	aside, err := c.reserveAside(name)
+	if err != nil {
+		return err
+	}
+	defer aside.Close()
+	return move(root, aside, name)
+}
+
+// restore brings back the file that was set aside when the copy left a version, if there is one.
+func (c *workCopy) restore(root *os.Root, name, digest string) error {
+	aside, err := c.openAside(digest, false)
+	if err != nil {
+		return nil //nolint:nilerr // nothing was set aside
+	}
+	defer aside.Close()
+	in, err := openRegular(aside, name, os.O_RDONLY)
+	if err != nil {
+		return nil //nolint:nilerr // nor this file
+	}
+	defer in.Close()
+	if err := errors.Join(c.makeParents(root, name), overwrite(root, name, in)); err != nil {
+		return err
+	}
+	return aside.Remove(name)
+}
+
+// move renames a path to the same one in another root.
+func move(from, to *os.Root, name string) error {
+	src, err := from.OpenFile(path.Dir(name), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := to.OpenFile(path.Dir(name), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer dst.Close()
+	if err := unix.Renameat(int(src.Fd()), path.Base(name), int(dst.Fd()), path.Base(name)); err != nil {
+		return &fs.PathError{Op: "move", Path: name, Err: err}
+	}
+	return nil
+}
+
+// changeOwner hands the files of the copy's owner to another user.
+func (c *workCopy) changeOwner(to Owner) error {
+	root, err := c.openFiles()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	err = fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = root.Lstat(name)
+		}
+		if err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == c.Owner.UID {
+			err = root.Lchown(name, to.UID, to.GID)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a running program removed it
+			return nil
+		}
+		return err
+	})
+	if err == nil {
+		c.Owner = to
+	}
+	return err
+}

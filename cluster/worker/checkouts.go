@@ -1,0 +1,166 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file connects tasks to the writable copies of repository files, which package workcopy keeps.
+
+func checkoutKey(stack string, m manifest.Mount) workcopy.Key {
+	return workcopy.Key{Stack: stack, Source: m.Source, IsDir: m.Dir}
+}
+
+// acquireCheckout returns the path of the copy that a new container mounts.
+func (j *job) acquireCheckout(ctx context.Context, c *manifest.Container, img Image, m manifest.Mount) (string, error) {
+	beginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
+	_, isPreview := state.ParentSource(j.source)
+	request := workcopy.Request{
+		Key: checkoutKey(j.task.Stack, m), Task: j.task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
+		IsPeer: func(task string) bool {
+			t, _ := j.view.Tasks.Get(task)
+			return t.Value.Service == j.task.Service
+		},
+	}
+	if users, ok := j.cfg.Runtime.(UserResolver); ok && !m.ReadOnly {
+		var err error
+		if request.Owner.UID, request.Owner.GID, err = users.ResolveUser(ctx, c, img.Digest); err != nil {
+			return "", err
+		}
+	}
+	return j.checkouts.Acquire(request, j.checkoutTasks(ctx, request.Key, ""))
+}
+
+func (w *Worker) versionOf(ctx context.Context, c *manifest.Container, m manifest.Mount) workcopy.Version {
+	v := workcopy.Version{Digest: m.Digest, Fetch: func() (string, error) {
+		return w.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
+	}}
+	if !m.Dir { // a mounted file may differ only in its mode
+		v.Digest += fmt.Sprintf("-%o", m.Mode)
+	}
+	add := func(target string) {
+		if rel, isNested := strings.CutPrefix(target, m.Target+"/"); isNested {
+			v.MountPoints = append(v.MountPoints, rel)
+		}
+	}
+	for _, other := range c.Mounts {
+		add(other.Target)
+	}
+	for _, secret := range c.Secrets {
+		add(secret.Target)
+	}
+	return v
+}
+
+// checkoutTasks describes the users of a mounted path. leaving is a task whose containers were just removed, or "".
+func (w *Worker) checkoutTasks(ctx context.Context, key workcopy.Key, leaving string) workcopy.Tasks {
+	isLive := func(id string) bool {
+		view := w.cfg.Log.View()
+		t, isKnown := view.Tasks.Get(id)
+		r, _ := view.Reports.Get(id)
+		mayRun := isKnown && t.Value.Node == w.cfg.Node && t.Value.Ended.IsZero() && r.Value.Phase != state.PhaseGone
+		return id != leaving && (mayRun || slices.Contains(slices.Collect(maps.Values(w.RunningContainers())), id))
+	}
+	newest := func(ids []string) (v workcopy.Version, found bool) {
+		view, best := w.cfg.Log.View(), uint64(0)
+		var last *state.Task
+		for _, id := range ids {
+			e := view.Tasks.Ref(id)
+			if e == nil || e.Value.Desired == state.DesiredStop {
+				continue
+			}
+			if last == nil || e.Value.Made.After(last.Made) || e.Value.Made.Equal(last.Made) && e.Version > best {
+				last, best = &e.Value, e.Version
+			}
+		}
+		if last == nil {
+			return v, false
+		}
+		spec, _ := view.Specs.Get(last.Spec)
+		svc, _ := view.Services.Get(last.Key())
+		for _, c := range spec.Value.Service.StartOrder() {
+			for _, m := range c.Mounts {
+				if m.Checkout && checkoutKey(last.Stack, m) == key {
+					v, found = w.versionOf(ctx, c, m), true
+					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec
+				}
+			}
+		}
+		return v, found
+	}
+	return workcopy.Tasks{IsLive: isLive, Newest: newest}
+}
+
+// settleCheckouts brings the task's copies up to date before it starts, or after it was removed.
+func (j *job) settleCheckouts(ctx context.Context, isStarting bool) error {
+	starting, leaving := j.task.ID, ""
+	if !isStarting {
+		starting, leaving = leaving, starting
+	}
+	var errs []error
+	for i := range j.task.Spec.Containers {
+		for _, m := range j.task.Spec.Containers[i].Mounts {
+			if key := checkoutKey(j.task.Stack, m); m.Checkout {
+				if err := j.checkouts.Settle(key, starting, j.checkoutTasks(ctx, key, leaving)); err != nil {
+					errs = append(errs, fmt.Errorf("mount %s: %w", m.Target, err))
+				}
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// SweepCheckouts maintains the node's writable copies of repository files, and describes those with writes. The
+// result is incomplete after an error. It may be called from any goroutine.
+func (w *Worker) SweepCheckouts(ctx context.Context) (out []reconcile.WrittenFiles, err error) {
+	if !w.cfg.Log.Settled() || w.running.Load() == nil {
+		return nil, ErrUnavailable
+	}
+	view := w.cfg.Log.View()
+	all, err := w.checkouts.Sweep(reconcile.MaxWrittenFiles,
+		func(key workcopy.Key) workcopy.Tasks { return w.checkoutTasks(ctx, key, "") },
+		func(key workcopy.Key) (hasStack, hasMount bool) {
+			return view.Stacks.Ref(key.Stack) != nil, slices.ContainsFunc(mountsOfStack(view, key.Stack), func(m manifest.Mount) bool {
+				return m.Checkout && checkoutKey(key.Stack, m) == key
+			})
+		})
+	for _, s := range all {
+		files := reconcile.WrittenFiles{Stack: s.Stack, Source: s.Source, Path: s.Path, Replaced: s.Replaced}
+		mounts := mountsOfStack(view, s.Stack)
+		for _, name := range s.Written {
+			if name = path.Join(s.Source, name); !s.IsDir {
+				name = s.Source
+			}
+			files.Files = append(files.Files, reconcile.WrittenFileID(name))
+			for _, m := range mounts {
+				isRelative := m.Kind == manifest.MountContent || m.Kind == manifest.MountData
+				if isRelative && len(m.Source) > len(s.Source) && strings.HasPrefix(name+"/", m.Source+"/") {
+					files.Unshared = m.Source
+				}
+			}
+		}
+		slices.Sort(files.Files)
+		out = append(out, files)
+	}
+	return out, err
+}
+
+func mountsOfStack(view *state.View, stack string) (mounts []manifest.Mount) {
+	for _, svc := range view.Services.Below(stack + "/") {
+		spec, _ := view.Specs.Get(svc.Value.Target)
+		for i := range spec.Value.Service.Containers {
+			mounts = append(mounts, spec.Value.Service.Containers[i].Mounts...)
+		}
+	}
+	return mounts
+}

@@ -1,0 +1,163 @@
+package compat
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Releases up to 0.3.0 mounted repository files read-only, gave each restart a new container, and ignored the address
+// pool of a bridge. The other shims must compare such a stack as those releases rendered it, so [WithoutWrites] comes before
+// them and [RestoreWrites] after.
+
+const (
+	releasedReadOnlyRule = "content-read-only"
+	readOnlyKeptRule     = "mount-read-only"
+)
+
+func showsReadOnlyMounts(p manifest.Problem) bool {
+	return p.Rule == releasedReadOnlyRule || p.Rule == readOnlyKeptRule
+}
+
+func hasContainerFiles(s manifest.Service) bool { return s.ContainerFiles != "" }
+
+// WithoutWrites returns the bundle with the stacks that may predate writable mounts and kept files in their former
+// rendering, and the indexes of those stacks. The format is that of [AdaptBundle]. It does not modify b.
+func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest.Bundle, changed []int) {
+	out = b
+	for i := range b.Stacks {
+		next := &b.Stacks[i]
+		if !slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return hasContainerFiles(s) || hasCheckouts(&s) }) {
+			continue
+		}
+		if canStoreWrites(format) && !predatesWrites(v, next.Name) {
+			continue
+		}
+		if out == b {
+			out = new(*b)
+			out.Stacks = slices.Clone(b.Stacks)
+		}
+		out.Stacks[i].Services, changed = slices.Clone(next.Services), append(changed, i)
+		out.Stacks[i].Networks = slices.Clone(next.Networks)
+		for k := range next.Networks {
+			out.Stacks[i].Networks[k].Pool = nil
+		}
+		for k := range next.Services {
+			s := &out.Stacks[i].Services[k]
+			s.ContainerFiles = ""
+			editMounts(s, func(_ string, m *manifest.Mount) { m.ReadOnly, m.Checkout = m.ReadOnly || m.Checkout, false })
+		}
+	}
+	return out, changed
+}
+
+func canStoreWrites(format int) bool { return format == 0 || format >= state.CausesFormat }
+
+// predatesWrites reports whether a stack is deployed without the marks that every Compose service now has, or still has
+// a mount that is kept read-only.
+func predatesWrites(v *state.View, stack string) bool {
+	e := v.Stacks.Ref(stack)
+	if e == nil {
+		return false
+	}
+	release := v.Releases.Ref(e.Value.Wanted.Release)
+	if release == nil && e.Value.Applied != nil {
+		release = v.Releases.Ref(e.Value.Applied.Release)
+	}
+	if release == nil {
+		return false
+	}
+	for _, hash := range release.Value.Services {
+		if spec := v.Specs.Ref(hash); spec != nil && !hasContainerFiles(spec.Value.Service) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(e.Value.Wanted.Problems, showsReadOnlyMounts)
+}
+
+// RestoreWrites completes the stacks that [WithoutWrites] changed in rendered. A service gets writable mounts when it is
+// replaced anyway, and keeps its files once the stack changes. It does not modify b.
+func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, format int) *manifest.Bundle {
+	if len(changed) == 0 {
+		return b
+	}
+	out := *b
+	out.Stacks, out.Problems = slices.Clone(b.Stacks), slices.Clone(b.Problems)
+	for _, i := range changed {
+		next, full := &out.Stacks[i], &rendered.Stacks[i]
+		deployed := FindDeployed(v, next.Name)
+		isEdited := slices.ContainsFunc(deployed.Stack.Services, hasContainerFiles) ||
+			manifest.Hash(next) != manifest.Hash(&deployed.Stack) ||
+			slices.ContainsFunc(full.Services, func(s manifest.Service) bool { return full.Origins[s.Name+".containerFiles"].File != "" })
+		next.Services, next.Networks = slices.Clone(next.Services), slices.Clone(next.Networks)
+		for k := 0; canStoreWrites(format) && isEdited && k < len(next.Networks); k++ {
+			next.Networks[k].Pool = full.Networks[k].Pool
+		}
+		for k := range next.Services {
+			s := &next.Services[k]
+			want, was := full.Service(s.Name), deployed.Stack.Service(s.Name)
+			if want == nil {
+				continue
+			}
+			isReplaced := was == nil || hasCheckouts(was) || manifest.EffectOf(was, s) == manifest.Replace
+			if canStoreWrites(format) && isEdited {
+				s.ContainerFiles = want.ContainerFiles
+			}
+			editMounts(s, func(container string, m *manifest.Mount) {
+				switch marked := findCheckout(want, container, m); {
+				case marked == nil:
+				case canStoreWrites(format) && isReplaced:
+					m.ReadOnly, m.Checkout = marked.ReadOnly, true
+				case !marked.ReadOnly:
+					out.Problems = append(out.Problems, readOnlyNotice(next, container, m.Target, canStoreWrites(format)))
+				}
+			})
+		}
+	}
+	manifest.SortProblems(out.Problems)
+	out.Problems = slices.Compact(out.Problems)
+	return &out
+}
+
+func readOnlyNotice(stack *manifest.Stack, container, target string, canStore bool) manifest.Problem {
+	until := "a commit replaces the service's tasks"
+	if !canStore {
+		until = "all nodes are upgraded and " + until
+	}
+	pos := stack.Origin(container + ".mounts[" + target + "]")
+	return manifest.Problem{
+		Severity: manifest.Notice, Rule: readOnlyKeptRule, Stack: stack.Name, Service: container, File: pos.File,
+		Line: pos.Line, Message: target + " stays read-only until " + until + "; add :ro to keep it so",
+	}
+}
+
+func hasCheckouts(s *manifest.Service) bool {
+	return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout })
+	})
+}
+
+// findCheckout returns the mount of s that is the marked form of plain, or nil.
+func findCheckout(s *manifest.Service, container string, plain *manifest.Mount) *manifest.Mount {
+	if c := s.Container(container); c != nil {
+		for i, m := range c.Mounts {
+			if m.Checkout && m.Target == plain.Target && m.Digest == plain.Digest {
+				return &c.Mounts[i]
+			}
+		}
+	}
+	return nil
+}
+
+// editMounts calls edit for each mount of s, after giving s its own containers and mounts.
+func editMounts(s *manifest.Service, edit func(container string, m *manifest.Mount)) {
+	s.Containers = slices.Clone(s.Containers)
+	for i := range s.Containers {
+		c := &s.Containers[i]
+		c.Mounts = slices.Clone(c.Mounts)
+		for k := range c.Mounts {
+			edit(c.Name, &c.Mounts[k])
+		}
+	}
+}

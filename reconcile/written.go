@@ -1,0 +1,102 @@
+package reconcile
+
+import (
+	"fmt"
+	"iter"
+	"net/url"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps a service on the node where it has written to a mount of repository files. Unlike a volume, such a
+// mount is recorded only after a write, and gives way to volumes and placement constraints.
+
+// WrittenFiles says what programs on one node have written to a mounted repository path.
+type WrittenFiles struct {
+	Stack  string `json:"stack"`
+	Source string `json:"source"` // relative to the stack's directory
+	Path   string `json:"path"`   // on the node
+	// Files has the sorted [WrittenFileID] of up to MaxWrittenFiles files. It is empty if all were replaced.
+	Files []string `json:"files,omitempty"`
+	// Unshared is another mounted path of the stack that is inside Source and has writes that its tasks do not see.
+	Unshared string `json:"unshared,omitempty"`
+	// Replaced is the directory on the node with the written files that had to give way, or "".
+	Replaced string `json:"replaced,omitempty"`
+}
+
+// MaxWrittenFiles limits [WrittenFiles.Files].
+const MaxWrittenFiles = 200
+
+// Written holds the records of each node, by [WrittenName].
+const Written = state.Records[WrittenFiles]("written-files")
+
+func init() { state.Declare(Written) }
+
+// WrittenName names the record of a stack's mounted path.
+func WrittenName(stack, source string) string { return stack + "/" + url.PathEscape(source) }
+
+// WrittenFileID identifies a file by its path from the stack's directory. The name itself may be a secret, such as that
+// of a session file.
+func WrittenFileID(path string) string { return manifest.Hash(path)[:8] }
+
+// WrittenTo yields the records of a stack with their nodes, or those of all stacks if stack is "".
+func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
+	if stack != "" {
+		stack += "/"
+	}
+	return func(yield func(string, WrittenFiles) bool) {
+		for node := range v.Nodes.All() {
+			for _, e := range Written.OnNode(node).Below(v, stack) {
+				if !yield(node, e.Value) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// writtenSources returns the repository paths that a service may write to.
+func writtenSources(spec *manifest.Service) (sources []string) {
+	for i := range spec.Containers {
+		for _, m := range spec.Containers[i].Mounts {
+			if m.Checkout && !m.ReadOnly {
+				sources = append(sources, m.Source)
+			}
+		}
+	}
+	return sources
+}
+
+// writtenHome describes, as a volume without a record, the written files that keep a service on a node, or returns nil.
+// Several replicas stay free, because each node has its own files anyway.
+func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.Volume) {
+	sources := writtenSources(spec)
+	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
+		return nil
+	}
+	current := map[string]bool{}
+	for _, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
+		current[t.Value.Node] = true
+	}
+	for node, written := range WrittenTo(s.v, s.name) {
+		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && s.meetsConstraints(spec, node)
+		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
+			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: s.name, Node: node}
+		}
+	}
+	if home != nil && s.localData().HomeOfLinked(s.localData().LinkedServices(spec)) != "" {
+		return nil
+	}
+	return home
+}
+
+// writtenKind marks the results of writtenHome.
+const writtenKind manifest.MountKind = "written"
+
+// explainWrittenHome says why a service waits for a node, which is described by where.
+func explainWrittenHome(home *state.Volume, where string) string {
+	return fmt.Sprintf("the files that it wrote to %s are on %s. To start it elsewhere without them, "+
+		"add a placement constraint that excludes that node, or mount the path with :ro", home.Name, where)
+}

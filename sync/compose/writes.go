@@ -1,0 +1,70 @@
+package compose
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides what becomes of the files that a container writes outside volumes.
+
+// markCheckouts makes the repository mounts without :ro writable. Read-only mounts of the same path see the writes.
+func (c *converter) markCheckouts() {
+	var mounts []*manifest.Mount
+	isWritten := map[string]bool{} // by source
+	for i := range c.Out.Services {
+		for _, k := range c.Out.Services[i].StartOrder() {
+			for j := range k.Mounts {
+				m := &k.Mounts[j]
+				mayWrite, isCommitted := c.findCommitted(k, m)
+				switch {
+				case !isCommitted:
+				case !k.Reloads(*m):
+					m.ReadOnly, mounts = !mayWrite, append(mounts, m)
+					isWritten[m.Source] = isWritten[m.Source] || mayWrite
+				case mayWrite:
+					c.Add(manifest.Notice, "reload-read-only", c.Out.Origin(k.Name+".mounts["+m.Target+"]"), k.Name,
+						"%s is read-only, because x-gitops reload updates it; add :ro", m.Target)
+				}
+			}
+		}
+	}
+	for _, m := range mounts {
+		m.Checkout = isWritten[m.Source]
+	}
+}
+
+// findCommitted reports whether a mount is a repository path under volumes, and whether the file lets it be written.
+// A mount that volumes_from has copied counts as that of its owner.
+func (c *converter) findCommitted(k *manifest.Container, m *manifest.Mount) (mayWrite, ok bool) {
+	if m.Kind != manifest.MountContent || m.Seed {
+		return false, false
+	}
+	if mayWrite, ok = c.committed[[2]string{k.Name, m.Target}]; ok {
+		return mayWrite, true
+	}
+	for _, ref := range slices.Backward(k.VolumesFrom) {
+		if mayWrite, ok = c.committed[[2]string{ref.Container, m.Target}]; ok {
+			return mayWrite && !ref.ReadOnly, true
+		}
+	}
+	return false, false
+}
+
+// markContainerFiles follows Docker, where a restart keeps the container, unless the service is written for Swarm,
+// where it does not.
+func (c *converter) markContainerFiles(parts map[string]*part) {
+	for i := range c.Out.Services {
+		s := &c.Out.Services[i]
+		p := parts[s.Name]
+		keeps := p.compose.Deploy == nil || p.compose.Deploy.RestartPolicy == nil
+		if p.extension.KeepFiles != nil {
+			keeps = *p.extension.KeepFiles
+			c.recordOrigin(s.Name+".containerFiles", "services", s.Name, extension.Key, "keepFiles")
+		}
+		if s.ContainerFiles = manifest.DiscardFiles; keeps {
+			s.ContainerFiles = manifest.KeepFiles
+		}
+	}
+}
