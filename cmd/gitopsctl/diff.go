@@ -131,6 +131,9 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 // writeSides writes what runs as removed and Git as added, in the direction of a plan.
 func (c *cli) writeSides(d api.TaskDrift) {
 	for _, f := range d.Drift {
+		if container, limit, ok := strings.Cut(f.Path, ".resources"); ok && d.Compose && f.Kind == "limits" {
+			f.Path = "containers[" + container + "].resources" + limit // nodes report CONTAINER.resources.LIMIT
+		}
 		if d.Compose && d.Service != "" && (f.Kind == api.DriftField || strings.HasPrefix(f.Path, "containers[")) {
 			f.Have, f.Want = report.ComposeValue(f.Path, f.Have), report.ComposeValue(f.Path, f.Want)
 			f.Path = api.ComposeKey(d.Service, f.Path)
