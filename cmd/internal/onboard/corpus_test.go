@@ -52,28 +52,10 @@ func acceptedFiles(t *testing.T, corpus string) map[string][]string {
 // TestCorpusAfterInit measures how many third-party Compose files render and pass the default policy
 // with the gitops.yaml and exemptions of init and the values that it lists. It starts no container.
 func TestCorpusAfterInit(t *testing.T) {
-	corpus := os.Getenv("GITOPSD_CORPUS")
-	if corpus == "" {
-		t.Skip("set GITOPSD_CORPUS to a directory of third-party Compose files")
-	}
+	corpus := corpusDir(t)
 	byOutcome, total := map[string][]string{}, 0
 	for repo, files := range acceptedFiles(t, corpus) {
-		o := compose.Options{Root: filepath.Join(corpus, repo), Source: "source", Profiles: []string{"*"}}
-		entries, err := compose.Propose(t.Context(), o)
-		check(t, err)
-		outcomes := outcomesAfterInit(t, o)
-		for _, e := range entries { // a variant is measured as if the user had enabled it alone
-			if e.Disabled == "" {
-				continue
-			}
-			if file := path.Join(e.Path, e.Files[len(e.Files)-1]); slices.Contains(files, file) {
-				e.Disabled = ""
-				o.Settings = []byte(settingsText([]compose.ProposedStack{e}, "") + "discover: false\n")
-				outcomes[file] = outcomesAfterInit(t, o)[file]
-			}
-		}
-		for _, file := range files {
-			outcome := cmp.Or(outcomes[file], "in no stack")
+		for file, outcome := range outcomesOf(t, filepath.Join(corpus, repo), files, outcomeOf) {
 			byOutcome[outcome], total = append(byOutcome[outcome], repo+"/"+file), total+1
 		}
 	}
@@ -93,8 +75,42 @@ func TestCorpusAfterInit(t *testing.T) {
 	}
 }
 
+func corpusDir(t *testing.T) string {
+	corpus := os.Getenv("GITOPSD_CORPUS")
+	if corpus == "" {
+		t.Skip("set GITOPSD_CORPUS to a directory of third-party Compose files")
+	}
+	return corpus
+}
+
+// classifier returns the outcome of one stack.
+type classifier func(t *testing.T, stack string, b *manifest.Bundle) string
+
+// outcomesOf returns the outcome of each of a repository's files.
+func outcomesOf(t *testing.T, root string, files []string, classify classifier) map[string]string {
+	o := compose.Options{Root: root, Source: "source", Profiles: []string{"*"}}
+	entries, err := compose.Propose(t.Context(), o)
+	check(t, err)
+	outcomes := outcomesAfterInit(t, o, classify)
+	for _, e := range entries { // a variant is measured as if the user had enabled it alone
+		if e.Disabled == "" {
+			continue
+		}
+		if file := path.Join(e.Path, e.Files[len(e.Files)-1]); slices.Contains(files, file) {
+			e.Disabled = ""
+			o.Settings = []byte(settingsText([]compose.ProposedStack{e}, "") + "discover: false\n")
+			outcomes[file] = outcomesAfterInit(t, o, classify)[file]
+		}
+	}
+	listed := map[string]string{}
+	for _, file := range files {
+		listed[file] = cmp.Or(outcomes[file], "in no stack")
+	}
+	return listed
+}
+
 // outcomesAfterInit renders a repository as the daemon would, and returns the outcome by file.
-func outcomesAfterInit(t *testing.T, o compose.Options) map[string]string {
+func outcomesAfterInit(t *testing.T, o compose.Options, classify classifier) map[string]string {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	result, err := Inspect(t.Context(), o, now)
 	check(t, err)
@@ -121,7 +137,7 @@ func outcomesAfterInit(t *testing.T, o compose.Options) map[string]string {
 	}
 	outcomes := map[string]string{}
 	for _, found := range b.Found {
-		outcome := outcomeOf(t, found.Name, b.Problems)
+		outcome := classify(t, found.Name, b)
 		for _, file := range found.Files {
 			outcomes[file] = outcome
 		}
@@ -153,9 +169,9 @@ func listedValues(t *testing.T, o compose.Options) *manifest.Values {
 	return values
 }
 
-func outcomeOf(t *testing.T, stack string, problems []manifest.Problem) string {
+func outcomeOf(t *testing.T, stack string, b *manifest.Bundle) string {
 	outcome := needsNoEdit
-	for _, p := range problems {
+	for _, p := range b.Problems {
 		switch {
 		case p.Stack != stack:
 		case p.Severity != manifest.Error:
