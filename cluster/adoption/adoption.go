@@ -5,6 +5,8 @@ package adoption
 import (
 	"context"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -53,6 +56,9 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	node, _ := v.Nodes.Get(h.ID)
 	out := api.Layout{Node: h.ID, Boot: node.Value.Boot, DataRoot: node.Value.DataRoot}
 	describeData(v, q.Stack, &out)
+	if err := h.describeWrites(ctx, v, q.Stack, &out); err != nil {
+		return out, err
+	}
 	stored, _ := v.Stacks.Get(q.Stack)
 	if applied := stored.Value.Applied; applied == nil || applied.Release != stored.Value.Wanted.Release {
 		return out, nil
@@ -75,6 +81,29 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 		}
 	}
 	return out, nil
+}
+
+// describeWrites inspects this node's copies, because their records may be minutes old.
+func (h handlers) describeWrites(ctx context.Context, v *state.View, stack string, out *api.Layout) error {
+	if stack == "" {
+		return nil
+	}
+	for id, files := range reconcile.WrittenTo(v, stack) {
+		if node, _ := v.Nodes.Get(id); id != h.ID && len(files.Files) > 0 {
+			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path, Node: node.Value.Name})
+		}
+	}
+	out.WrittenDir = filepath.Join(workcopy.Dir(out.DataRoot), stack)
+	if _, err := os.Stat(out.WrittenDir); os.IsNotExist(err) {
+		return nil
+	}
+	all, err := h.Worker.SweepCheckouts(ctx)
+	for _, files := range all {
+		if files.Stack == stack && len(files.Files) > 0 {
+			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path})
+		}
+	}
+	return err
 }
 
 func envHashes(c *manifest.Container) map[string]string {
@@ -105,9 +134,15 @@ func (h handlers) mountsOf(
 			if err != nil {
 				return nil, err
 			}
-			out[m.Target] = api.MountLayout{Committed: path}
+			layout := api.MountLayout{Committed: path, ReadOnly: m.ReadOnly}
+			if m.Checkout {
+				layout.Checkout = m.Source
+			}
+			out[m.Target] = layout
 		default:
-			out[m.Target] = dataLayout(root, stack, m)
+			layout := dataLayout(root, stack, m)
+			layout.ReadOnly = m.ReadOnly && layout.Path != ""
+			out[m.Target] = layout
 		}
 	}
 	return out, nil

@@ -36,12 +36,30 @@ type Layout struct {
 	HostPaths []string `json:"hostPaths,omitempty"`
 	// Elsewhere names the stack's volumes that are on other nodes.
 	Elsewhere []string `json:"elsewhere,omitempty"`
+	// Written lists the mounted repository paths that the stack has written to. This node keeps them in WrittenDir.
+	Written    []WrittenMount `json:"written,omitempty"`
+	WrittenDir string         `json:"writtenDir,omitempty"`
 	// Current reports whether the stack has applied its newest revision. The rest is empty otherwise.
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`
 	Containers map[string]ContainerLayout `json:"containers,omitempty"` // by Compose service
 	// Networks has the stack's networks by name, each with the subnet that a new task would get.
 	Networks map[string]manifest.Network `json:"networks,omitempty"`
+}
+
+// WrittenMount is a node's copy of a mounted repository path.
+type WrittenMount struct {
+	Source string `json:"source"` // relative to the stack's directory
+	Path   string `json:"path"`
+	Node   string `json:"node,omitempty"` // its name, unless it is the node of the [Layout]
+}
+
+// Location returns the path, with the node if that is another one.
+func (w WrittenMount) Location() string {
+	if w.Node == "" {
+		return w.Path
+	}
+	return w.Path + " on node " + w.Node
 }
 
 // ContainerLayout describes one container of a [Layout].
@@ -66,10 +84,12 @@ type ProcessLayout struct {
 	Networks   []manifest.Attachment `json:"networks,omitempty"`
 }
 
-// MountLayout describes one mount. If all fields are empty, there is no data to move.
+// MountLayout describes one mount. Without Path, Volume, Committed and Secret, there is no data to move.
 type MountLayout struct {
 	Path      string        `json:"path,omitempty"`      // of the data on this node
 	Volume    *state.Volume `json:"volume,omitempty"`    // the record that pins tasks to the data
 	Committed string        `json:"committed,omitempty"` // path of the repository's version on this node
 	Secret    string        `json:"secret,omitempty"`    // name of a secret that has no value yet
+	Checkout  string        `json:"checkout,omitempty"`  // the [WrittenMount.Source] of a repository mount that can be written
+	ReadOnly  bool          `json:"readOnly,omitempty"`
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,7 +73,7 @@ func New(cfg Config) *Worker {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
-		checkouts: workcopy.Store{Dir: filepath.Join(cfg.DataRoot, "checkouts")},
+		checkouts: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
 		touched:   map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
 	}

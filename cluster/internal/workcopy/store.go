@@ -40,6 +40,9 @@ type Store struct {
 	locks sync.Map // *sync.Mutex by the directory of a Key
 }
 
+// Dir returns the directory of a node's [Store]. It has a subdirectory for each stack.
+func Dir(dataRoot string) string { return filepath.Join(dataRoot, "checkouts") }
+
 // Key names a mounted path.
 type Key struct {
 	Stack  string `json:"stack"`

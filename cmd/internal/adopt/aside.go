@@ -59,11 +59,13 @@ func removePartialCopies(copies []transfer) (err error) {
 	return err
 }
 
+func timestamp(t time.Time) string { return t.UTC().Format("20060102T150405.000") }
+
 func (a *Adoption) setAside(name, label, what string) error {
 	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	aside := asidePath(name, "."+label+"-"+time.Now().UTC().Format("20060102T150405.000"))
+	aside := asidePath(name, "."+label+"-"+timestamp(time.Now()))
 	if err := prepareAside(aside); err != nil {
 		return err
 	}

@@ -94,6 +94,7 @@ type config struct {
 
 type mount struct {
 	Type, Name, Source, Destination string
+	RW                              bool
 }
 
 type dockerVolume struct {

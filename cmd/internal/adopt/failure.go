@@ -116,7 +116,7 @@ func (a *Adoption) returnAfterFailure(ctx context.Context, j *journal) error {
 	return a.returnStarted(ctx, j, func([]transfer) error { return nil })
 }
 
-// returnStarted calls approve if there is data to copy back.
+// returnStarted calls approve if there may be data to copy back.
 func (a *Adoption) returnStarted(ctx context.Context, j *journal, approve func(back []transfer) error) error {
 	a.Timeout = max(a.Timeout, minUndoTimeout)
 	a.awaitFirstReports(ctx, j.Stacks)
@@ -124,7 +124,7 @@ func (a *Adoption) returnStarted(ctx context.Context, j *journal, approve func(b
 	if err != nil {
 		return err
 	}
-	if back := j.wayBack(idle); len(back) > 0 {
+	if back := j.wayBack(idle); len(idle) < len(j.Stacks) || len(back) > 0 {
 		if err := errors.Join(checkReplaceable(back), checkSpace(back)); err != nil {
 			return err
 		}
@@ -142,11 +142,10 @@ func (a *Adoption) returnStarted(ctx context.Context, j *journal, approve func(b
 		}
 		stillIdle = append(stillIdle, found...)
 	}
-	back := j.wayBack(stillIdle)
-	if len(back) < len(j.Copies) {
+	if len(stillIdle) > 0 {
 		a.Logf("%s ran only jobs; Docker continues with that data as it was before the cutover", strings.Join(stillIdle, ", "))
 	}
-	return a.returnData(ctx, j, unfinishedSuffix, back)
+	return a.returnData(ctx, j, unfinishedSuffix, stillIdle)
 }
 
 // checkReplaceable fails unless each copy can take the place of its destination.

@@ -46,6 +46,9 @@ type shape struct {
 	Images map[string]string `json:"images"` // by service
 	Paths  []string          `json:"paths"`
 	Copies []string          `json:"copies,omitempty"` // the destinations, also of anonymous volumes
+
+	Checkouts  map[string]string `json:"checkouts,omitempty"` // Docker's path of each writable repository mount
+	WrittenDir string            `json:"writtenDir,omitempty"`
 }
 
 func shapeOf(layout api.Layout) shape {

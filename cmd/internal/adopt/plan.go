@@ -34,11 +34,17 @@ type plan struct {
 	volumes     []state.Volume
 	images      map[string]string // reference to the ID that Docker runs
 	secrets     map[string]string // name to file
+	checkouts   map[string]string // the path in Docker of each writable repository mount
 	differences []string          // each needs --force
 }
 
 func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 	p := &plan{stack: stack, project: from, layout: layout, images: map[string]string{}, secrets: map[string]string{}}
+	p.checkouts = map[string]string{}
+	for _, w := range layout.Written {
+		p.differ("the stack has written to %s before, and would get those files instead of Docker's; move %s away",
+			w.Source, w.Location())
+	}
 	for _, c := range from.containers {
 		target, exists := layout.Containers[c.service()]
 		if !exists {
@@ -118,6 +124,13 @@ func (p *plan) addMount(c container, m mount, target api.ContainerLayout) error 
 		p.volumes = append(p.volumes, *to.Volume)
 	}
 	source := cmp.Or(p.project.volumes[m.Name].Mountpoint, m.Source)
+	if m.RW && to.ReadOnly {
+		p.differ("service %s can write to %s under Docker, but would get it read-only; add :ro if it only reads, "+
+			"or list the path under `seed` in gitops.yaml", c.service(), m.Destination)
+	}
+	if to.Checkout != "" {
+		p.checkouts[to.Checkout] = resolve(source)
+	}
 	switch {
 	case !isDeclared:
 		p.differ("service %s mounts %s at %s, but the commit does not", c.service(), source, m.Destination)

@@ -43,6 +43,9 @@ func TestPlan(t *testing.T) {
 			p.volumes = map[string]dockerVolume{"db": {Driver: "local", Mountpoint: "old"}}
 			p.containers[0].Mounts[0], m["/a"] = mount{Type: "volume", Name: "db", Destination: "/a"}, at("")
 		},
+		"would get it read-only": func(p *project, m targets) {
+			p.containers[0].Mounts[0].RW, m["/a"] = true, api.MountLayout{Path: "new", ReadOnly: true}
+		},
 		"web has no container": func(p *project, m targets) {
 			p.containers, m["/a"] = nil, api.MountLayout{Path: "new", Volume: &state.Volume{}}
 		},

@@ -83,6 +83,7 @@ func (a *Adoption) newJournal() (j *journal, err error) {
 	for _, m := range a.moves {
 		layouts, j.Copies = append(layouts, m.layout), append(j.Copies, m.plan.copies...)
 		s := shapeOf(m.layout)
+		s.Checkouts, s.WrittenDir = m.plan.checkouts, m.layout.WrittenDir
 		for _, t := range m.plan.copies {
 			s.Copies = append(s.Copies, t.To)
 		}

@@ -111,13 +111,13 @@ func (d docker) inspectLayer(ctx context.Context, c container) (Leftover, error)
 	if err := d.run(ctx, changeTimeout, &diff, "diff", c.ID); err != nil {
 		return Leftover{}, err
 	}
-	isComplete := true
+	isVisible := false
 	l := summarizeLayer(c, diff.String(), func(name string) (fs.FileInfo, error) {
 		info, err := os.Lstat(fmt.Sprintf("/proc/%d/root%s", c.State.Pid, name))
-		isComplete = isComplete && err == nil
+		isVisible = isVisible || err == nil
 		return info, err
 	})
-	if isComplete {
+	if isVisible || len(l.Directories) == 0 {
 		return l, nil
 	}
 	// The container does not run, or its root is not visible here. Only the size of the whole layer is known.

@@ -69,7 +69,7 @@ func (a *Adoption) goBack(ctx context.Context, j *journal, confirm func(string) 
 		return err
 	}
 	j.outcome = "returned"
-	return a.returnData(ctx, j, finishedSuffix, back)
+	return a.returnData(ctx, j, finishedSuffix, nil)
 }
 
 func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(string) error) error {
@@ -80,11 +80,18 @@ func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(strin
 }
 
 // returnData stops the stacks, copies their data back, and starts Docker's containers. suffix is the journal's.
-func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, back []transfer) error {
+// The data of the idle stacks is not returned.
+func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, idle []string) error {
 	if err := a.stopStacks(ctx, j.Stacks); err != nil {
 		return err
 	}
-	if err := a.copyBack(ctx, back); err != nil {
+	err := a.copyBack(ctx, j.wayBack(idle))
+	for _, stack := range j.Stacks {
+		if err == nil && !slices.Contains(idle, stack) {
+			err = a.returnWrittenFiles(ctx, j, stack)
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("%w\nNothing runs now. Repeat the undo, or run `gitopsctl start` for each of: %s",
 			err, strings.Join(j.Stacks, ", "))
 	}
@@ -228,6 +235,9 @@ func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	}
 	for _, t := range j.Copies {
 		errs = append(errs, a.setAside(t.To, cmp.Or(j.outcome, "failed"), "the stack's copy"))
+	}
+	for i := 0; mayRun && i < len(j.Stacks); i++ {
+		errs = append(errs, a.discardWrittenFiles(j, j.Stacks[i], cmp.Or(j.outcome, "failed")))
 	}
 	if !mayRun && a.hold(ctx, j.Stacks, notAdopted) != nil {
 		a.Logf("warning: the daemon did not respond, so `gitopsctl status` still shows a cutover")
