@@ -50,7 +50,7 @@ var composeKeys = map[string]string{
 	"partition": "x-gitops.stateful.partition", "autoscale": "x-gitops.autoscale", "sleep": "x-gitops.scaleToZero",
 	"schedule": "x-gitops.schedule", "backup": "x-gitops.backup", "standby": "x-gitops.standby",
 	"shareData": "x-gitops.shareData", "srv": "x-gitops.srv", "templates": "x-gitops.templates",
-	"dynamicPorts": "x-gitops.dynamicPorts",
+	"dynamicPorts": "x-gitops.dynamicPorts", "containerFiles": "x-gitops.keepFiles",
 }
 
 var (

@@ -49,6 +49,9 @@ func risks(p api.Preview) []risk {
 			if warning.ID == reconcile.ReasonDowntime && !hasPause(s) {
 				add(&down, "Downtime: "+warning.Message)
 			}
+			if warning.ID == "files.replaced" || warning.ID == "files.left-behind" { // the step names them
+				add(&empty, "Files that "+subject(s)+" wrote will not be in its new tasks")
+			}
 		}
 	}
 	mayReplaceData := len(deleted) > 0 || abandonsData(p) // otherwise it is only new, and empty as expected

@@ -36,9 +36,12 @@ func TestPlansOpenWithTheirWorstRisk(t *testing.T) {
 	unset.Problems = []manifest.Problem{{
 		Severity: manifest.Warn, Rule: "variable-unset", Stack: "shop", File: "shop/compose.yaml", Line: 7, Message: "A is unset; set it",
 	}}
+	rewritten := replacement
+	rewritten.Warnings = []state.Reason{{ID: "files.replaced"}}
 	for want, p := range map[string]api.Preview{
 		"Cannot start shop/db: image db:9":  planOf(unpulled),
 		"Deletes volume pages and its data": planOf(removal, reconcile.Step{Action: reconcile.ActRemove, Volume: "pages"}),
+		"Files that shop/db wrote":          planOf(rewritten),
 		"Removes stack wiki":                planOf(removal),
 		"Volume new starts empty":           renamed,
 		"Downtime: shop/db is down":         planOf(scaledToZero),
