@@ -50,7 +50,7 @@ func risks(p api.Preview) []risk {
 				add(&down, "Downtime: "+warning.Message)
 			}
 			if warning.ID == "files.replaced" || warning.ID == "files.left-behind" { // the step names them
-				add(&empty, "Files that "+subject(s)+" wrote will not be in its new tasks")
+				add(&empty, "Files that "+subject(s)+" wrote may be missing from its new tasks")
 			}
 		}
 	}
