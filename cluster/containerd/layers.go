@@ -13,6 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// keptLayer is the value of gcRootLabel on a layer that outlives its container.
+const keptLayer = "kept"
+
 // LayerSize implements [worker.LayerSizer].
 func (r *Runtime) LayerSize(ctx context.Context, id string) (manifest.Bytes, error) {
 	if r.o.Snapshotter == "native" { // its snapshots include a copy of the image
@@ -33,7 +36,7 @@ func (r *Runtime) LayerSize(ctx context.Context, id string) (manifest.Bytes, err
 func (r *Runtime) prepareLayer(ctx context.Context, spec *worker.ContainerSpec, img *imageFacts) ([]mount.Mount, error) {
 	sn, labels := r.client.SnapshotService(r.o.Snapshotter), map[string]string{managedLabel: "true"}
 	if spec.Layer != "" {
-		labels[gcRootLabel] = "kept"
+		labels[gcRootLabel] = keptLayer
 	}
 	rootfs, err := sn.Prepare(ctx, firstOf(spec.Layer, spec.ID), img.chain, snapshots.WithLabels(labels))
 	isKept := spec.Layer != "" && errdefs.IsAlreadyExists(err)
@@ -58,4 +61,23 @@ func (r *Runtime) RemoveLayer(ctx context.Context, layer string) error {
 		return wrap(err, "remove the writable layer %s", layer)
 	}
 	return nil
+}
+
+// removeKeptLayers must precede the removal of the images, so that containerd collects all their snapshots. It refuses to
+// remove a snapshot explicitly once it has collected one of its children.
+func (r *Runtime) removeKeptLayers(ctx context.Context) error {
+	var layers []string
+	err := r.client.SnapshotService(r.o.Snapshotter).Walk(ctx, func(_ context.Context, info snapshots.Info) error {
+		if info.Labels[gcRootLabel] == keptLayer {
+			layers = append(layers, info.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return wrap(err, "list snapshots")
+	}
+	for _, layer := range layers {
+		err = errors.Join(err, r.RemoveLayer(ctx, layer))
+	}
+	return err
 }

@@ -560,7 +560,7 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
+	if err := errors.Join(append(errs, r.removeKeptLayers(ctx))...); err != nil {
 		return err
 	}
 	list, err := r.client.ImageService().List(ctx)
