@@ -27,19 +27,19 @@ func trio(t *testing.T, w *wires, opts Options) []*running {
 		all = append(all, start(t, o))
 	}
 	for _, s := range all[1:] {
-		led(t, "server joins", all, func(lead *running) error {
+		onLeader(t, "server joins", all, func(lead *running) error {
 			return lead.PutServer(context.Background(), Server{ID: s.opts.ID, Address: s.opts.Address, Voter: true})
 		})
 	}
 	for _, s := range all { // raft gives no vote to a server that it does not know yet
 		wait.Until(t, patience, "all know each other", func() bool { known, err := s.Servers(); return err == nil && len(known) == len(all) })
 	}
-	lead := led(t, "one leads", all, func(*running) error { return nil })
+	lead := onLeader(t, "one leads", all, func(*running) error { return nil })
 	return append([]*running{lead}, slices.DeleteFunc(all, func(s *running) bool { return s == lead })...)
 }
 
-// led has whichever server leads do something, again until that goes well, and returns it.
-func led(t *testing.T, what string, among []*running, do func(lead *running) error) *running {
+// onLeader has whichever server leads do something, again until that goes well, and returns it.
+func onLeader(t *testing.T, what string, among []*running, do func(lead *running) error) *running {
 	t.Helper()
 	var lead *running
 	wait.Until(t, patience, what, func() bool {
@@ -52,7 +52,7 @@ func led(t *testing.T, what string, among []*running, do func(lead *running) err
 // put has whichever server leads take an entry, and returns it.
 func put(t *testing.T, n int, among []*running) *running {
 	t.Helper()
-	return led(t, "an entry is taken", among, func(lead *running) error {
+	return onLeader(t, "an entry is taken", among, func(lead *running) error {
 		_, err := lead.Propose(context.Background(), event(n))
 		return err
 	})
@@ -182,13 +182,13 @@ func TestServersChange(t *testing.T) {
 			{ID: member.ID, Address: member.Address, Voter: false},
 			{ID: member.ID, Address: "elsewhere", Voter: false},
 		} {
-			lead := led(t, "the member changes", all, func(lead *running) error { return lead.PutServer(context.Background(), want) })
+			lead := onLeader(t, "the member changes", all, func(lead *running) error { return lead.PutServer(context.Background(), want) })
 			list, err := lead.Servers()
 			if err != nil || len(list) != 3 || !slices.Contains(list, want) {
 				t.Errorf("servers %v, %v, want %v among them", list, err, want)
 			}
 		}
-		lead := led(t, "the member goes", all, func(lead *running) error { return lead.RemoveServer(context.Background(), member.ID) })
+		lead := onLeader(t, "the member goes", all, func(lead *running) error { return lead.RemoveServer(context.Background(), member.ID) })
 		if list, err := lead.Servers(); err != nil || len(list) != 2 {
 			t.Errorf("servers %v, %v", list, err)
 		}
@@ -256,7 +256,7 @@ func TestNoVoteWithAFullDisk(t *testing.T) {
 		if err := a.PutServer(t.Context(), member); err == nil || !strings.Contains(err.Error(), "is not replicating") {
 			t.Errorf("a vote for a server with a full disk: %v", err)
 		}
-		if _, refuses := a.Unreached()["b"]; !refuses {
+		if _, unreached := a.Unreached()["b"]; !unreached {
 			t.Error("nobody is told that b does not take the log")
 		}
 		a.put(1000)
@@ -299,7 +299,7 @@ func TestAnOldLeaderWithAFullDisk(t *testing.T) {
 
 		large := event(2)
 		large.Actor = strings.Repeat("x", 200<<10)
-		next := led(t, "the majority decides", all[1:], func(lead *running) error {
+		next := onLeader(t, "the majority decides", all[1:], func(lead *running) error {
 			_, err := lead.Propose(context.Background(), large)
 			return err
 		})
@@ -338,9 +338,9 @@ func TestLogTimeGoesOnWhileNothingIsWritten(t *testing.T) {
 		w.set(second.opts.Address, true)
 		for _, s := range all {
 			wait.Until(t, patience, "nobody leads", func() bool {
-				s.fsm.lull.mu.Lock()
-				defer s.fsm.lull.mu.Unlock()
-				return s.fsm.lull.since.IsZero()
+				s.fsm.idleClock.mu.Lock()
+				defer s.fsm.idleClock.mu.Unlock()
+				return s.fsm.idleClock.since.IsZero()
 			})
 		}
 		passed.Add(int64(100 * time.Hour))

@@ -130,7 +130,7 @@ func (s plainStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 }
 
 func TestSnapshotWithNothingNewIsNoWarning(t *testing.T) {
-	if !routine("failed to take snapshot", []any{"error", raft.ErrNothingNewToSnapshot}) {
+	if !isRoutine("failed to take snapshot", []any{"error", raft.ErrNothingNewToSnapshot}) {
 		t.Error("it is logged as a warning")
 	}
 }

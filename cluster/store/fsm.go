@@ -16,51 +16,51 @@ import (
 
 // fsm applies committed entries to the state and publishes views of it. Raft calls it from one goroutine at a time.
 type fsm struct {
-	state   *state.State
-	applied uint64                     // index of the last entry taken
-	format  int                        // of the log after that entry
-	view    atomic.Pointer[state.View] // what everyone else sees
-	halt    atomic.Pointer[error]
-	lull    lull
+	state     *state.State
+	applied   uint64                     // index of the last applied entry
+	format    int                        // log format after that entry
+	view      atomic.Pointer[state.View] // the last published view
+	halt      atomic.Pointer[error]
+	idleClock idleClock
 
 	since atomic.Uint64 // index that the newest snapshot ends at
 	bytes atomic.Int64  // of the commands applied after it
 	// raised is the index of the last entry that raised the log format.
 	raised atomic.Uint64
 
-	turn sync.Mutex // held while the state changes, and while a request is looked up in it
+	stateMu sync.Mutex // held while the state changes or a request is looked up in it
 
 	mu   sync.Mutex
-	wake chan struct{} // closed at the next change; nil = nobody waits
+	wake chan struct{} // closed at the next change; nil if there are no waiters
 }
 
 func newFSM(now func() time.Time) *fsm {
-	f := &fsm{state: state.New(), format: 1, lull: lull{now: now}}
+	f := &fsm{state: state.New(), format: 1, idleClock: idleClock{now: now}}
 	f.view.Store(f.state.View())
 	return f
 }
 
-// answer is what raft hands back to Propose for an entry.
-type answer struct {
+// applyResult is the FSM's response to an entry, which Raft returns to Propose.
+type applyResult struct {
 	res state.Result
 	err error
 }
 
-// take applies one entry. After one that is not understood it applies nothing more.
-func (f *fsm) take(entry *raft.Log) answer {
+// applyEntry applies one entry. After an entry that this version does not understand, the FSM halts.
+func (f *fsm) applyEntry(entry *raft.Log) applyResult {
 	if entry.Type != raft.LogCommand || entry.Index <= f.applied {
-		return answer{}
+		return applyResult{}
 	}
 	if err := f.halted(); err != nil {
-		return answer{err: err}
+		return applyResult{err: err}
 	}
-	f.turn.Lock()
+	f.stateMu.Lock()
 	res, err := f.state.Apply(entry.Index, entry.Term, entry.Data)
-	f.turn.Unlock()
+	f.stateMu.Unlock()
 	if err != nil {
 		err = fmt.Errorf("%w: %w", ErrHalted, err)
 		f.halt.Store(&err)
-		return answer{err: err}
+		return applyResult{err: err}
 	}
 	f.applied = entry.Index
 	if format := f.state.View().Format; format > f.format {
@@ -68,7 +68,7 @@ func (f *fsm) take(entry *raft.Log) answer {
 		f.raised.Store(entry.Index)
 	}
 	f.bytes.Add(int64(len(entry.Data)))
-	return answer{res: res}
+	return applyResult{res: res}
 }
 
 func (f *fsm) halted() error {
@@ -78,11 +78,11 @@ func (f *fsm) halted() error {
 	return nil
 }
 
-// publish makes what was applied visible, then wakes those who wait: whoever is woken sees it.
+// publish stores the new view before it wakes the waiters, so every waiter sees that view.
 func (f *fsm) publish() {
 	view := f.state.View()
 	if view.At.After(f.view.Load().At) {
-		f.lull.over(view.At)
+		f.idleClock.reset(view.At)
 	}
 	f.view.Store(view)
 	f.mu.Lock()
@@ -107,26 +107,27 @@ func (f *fsm) changed(after uint64) <-chan struct{} {
 	return f.wake
 }
 
-// Apply is called where raft applies entries one by one.
+// Apply implements raft.FSM.
 func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
 // ApplyBatch applies entries and publishes one view for all of them.
 func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
-	answers := make([]any, len(entries))
+	results := make([]any, len(entries))
 	for i, e := range entries {
-		answers[i] = f.take(e)
+		results[i] = f.applyEntry(e)
 	}
 	f.publish()
-	return answers
+	return results
 }
 
-// Snapshot freezes the state. It refuses after a halt: raft would note it as containing entries that were not applied.
+// Snapshot freezes the state. It fails after a halt, because Raft would record the snapshot as covering entries that
+// were not applied.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.halted(); err != nil {
 		return nil, err
 	}
 	f.bytes.Store(0)
-	return frozen{f.state.Freeze()}, nil
+	return fsmSnapshot{f.state.Freeze()}, nil
 }
 
 // Restore replaces the state by a snapshot.
@@ -154,19 +155,19 @@ func (f *fsm) Restore(file io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	f.turn.Lock()
+	f.stateMu.Lock()
 	f.state, f.applied, f.format = s, s.View().Index, s.View().Format
-	f.turn.Unlock()
+	f.stateMu.Unlock()
 	f.halt.Store(nil)
 	f.bytes.Store(0)
 	f.publish()
 	return nil
 }
 
-// frozen writes a snapshot while entries go on being applied.
-type frozen struct{ *state.Snapshot }
+// fsmSnapshot writes a snapshot while further entries are applied.
+type fsmSnapshot struct{ *state.Snapshot }
 
-func (s frozen) Persist(sink raft.SnapshotSink) error {
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	for line := range s.Lines() {
 		if _, err := sink.Write(append(line, '\n')); err != nil {
 			return errors.Join(err, sink.Cancel())
@@ -175,4 +176,4 @@ func (s frozen) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-func (frozen) Release() {}
+func (fsmSnapshot) Release() {}

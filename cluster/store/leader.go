@@ -12,49 +12,50 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// reign is this server's leadership for one term.
-type reign struct {
-	term  uint64
-	base  time.Time // log time at begun; both are guarded by Store.mu
-	begun time.Time // by this server's clock
-	over  chan struct{}
+// leadership is this server's leadership for one term.
+type leadership struct {
+	term    uint64
+	base    time.Time // log time at started; Store.mu guards both
+	started time.Time // by this server's clock
+	over    chan struct{}
 }
 
-// lull is how much log time has passed since the newest entry, as a server sees it by its own clock. A cluster with nothing to do writes nothing for weeks: a new leader that went on
-// from the last stamp would take a node that died in spring for one that died a moment ago.
-type lull struct {
+// idleClock measures, on the local clock, how much log time has passed since the newest entry. An idle cluster writes
+// nothing for weeks. A new leader that resumed from the last timestamp would treat a node that failed months ago as one
+// that has just failed.
+type idleClock struct {
 	now func() time.Time
 
 	mu     sync.Mutex
-	passed time.Duration // under leaders before
-	since  time.Time     // when the present leader was heard first, or the newest entry if that is later; zero = nobody leads, and time stands still
-	noted  time.Time     // log time as it was noted before this start, see [Store.keepTime]: an older entry does not end the lull before that
+	passed time.Duration // accumulated under earlier leaders
+	since  time.Time     // first contact with the leader, or the newest entry if later; zero stops the clock: no leader
+	saved  time.Time     // log time saved before this start by [Store.runSaveTimeLoop]; older entries do not rewind it
 }
 
-// over begins anew, with an entry that has a later stamp.
-func (l *lull) over(stamp time.Time) {
+// reset restarts the clock after an entry with a later timestamp.
+func (l *idleClock) reset(stamp time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.passed = max(0, l.noted.Sub(stamp))
+	l.passed = max(0, l.saved.Sub(stamp))
 	if !l.since.IsZero() {
 		l.since = l.now()
 	}
 }
 
-// led notes whether anybody leads now.
-func (l *lull) led(somebody bool) {
+// setHasLeader runs the clock while the cluster has a leader, and stops it otherwise.
+func (l *idleClock) setHasLeader(hasLeader bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case somebody && l.since.IsZero():
+	case hasLeader && l.since.IsZero():
 		l.since = l.now()
-	case !somebody && !l.since.IsZero():
+	case !hasLeader && !l.since.IsZero():
 		l.passed += max(0, l.now().Sub(l.since))
 		l.since = time.Time{}
 	}
 }
 
-func (l *lull) length() time.Duration {
+func (l *idleClock) length() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.since.IsZero() {
@@ -63,68 +64,71 @@ func (l *lull) length() time.Duration {
 	return l.passed + max(0, l.now().Sub(l.since))
 }
 
-// noteEvery is how often a server notes what log time is.
-const noteEvery = 30 * time.Second
+// saveTimeInterval is how often a server saves the log time.
+const saveTimeInterval = 30 * time.Second
 
-func (s *Store) noteFile() string { return filepath.Join(s.opts.Dir, "time") }
+func (s *Store) timeFile() string { return filepath.Join(s.opts.Dir, "time") }
 
-// keepTime notes on the disk what log time is, for a start after which no server knows how long the lull was: that of a machine alone, or of all at once. The file has nanoseconds
-// since 1970, in 8 bytes that are written over, so that a crash leaves the old ones or the new ones. Where it can't be written, log time goes on from an earlier moment.
-func (s *Store) keepTime(ctx context.Context) {
-	tick := time.NewTicker(noteEvery)
+// runSaveTimeLoop saves the log time to disk. After the only server restarts, or all servers at once, no other record
+// of the idle time exists. The file holds nanoseconds since 1970 in 8 bytes that are overwritten in place, so a crash
+// leaves the old value or the new one. If the write fails, log time resumes from an earlier point.
+func (s *Store) runSaveTimeLoop(ctx context.Context) {
+	tick := time.NewTicker(saveTimeInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
 		}
-		stamp := s.View().At // before the length of the lull, which an entry between the two ends
+		stamp := s.View().At // read before the idle time, which an entry between the two reads resets
 		if stamp.IsZero() {
 			continue
 		}
-		now := stamp.Add(s.fsm.lull.length())
-		if f, err := os.OpenFile(s.noteFile(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
+		now := stamp.Add(s.fsm.idleClock.length())
+		if f, err := os.OpenFile(s.timeFile(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
 			_, _ = f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano())), 0)
 			_ = f.Close()
 		}
 	}
 }
 
-// notedTime is what keepTime noted last; zero = nothing, or nothing that makes sense.
-func (s *Store) notedTime() time.Time {
-	if b, err := os.ReadFile(s.noteFile()); err == nil && len(b) == 8 {
+// savedTime returns the log time that runSaveTimeLoop saved last, or zero if the file is missing or invalid.
+func (s *Store) savedTime() time.Time {
+	if b, err := os.ReadFile(s.timeFile()); err == nil && len(b) == 8 {
 		return time.Unix(0, int64(binary.BigEndian.Uint64(b)))
 	}
 	return time.Time{}
 }
 
-// lead is the current reign, nil when this server does not lead, and a channel that is closed when that, or what Leader says, changes.
-func (s *Store) lead() (*reign, <-chan struct{}) {
+// currentLeadership returns this server's leadership, or nil if it is not the leader. The channel is closed when that
+// or the result of Leader changes.
+func (s *Store) currentLeadership() (*leadership, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.reign, s.changed
+	return s.leadership, s.changed
 }
 
-func (s *Store) setReign(r *reign) {
+func (s *Store) setLeadership(r *leadership) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.reign != nil {
-		close(s.reign.over)
+	if s.leadership != nil {
+		close(s.leadership.over)
 	}
-	s.reign = r
+	s.leadership = r
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// Leading says whether this server leads, and in which term. It leads only once its View has all that earlier terms committed.
+// Leading reports whether this server is the leader, and in which term. It reports true only after the View includes
+// everything that earlier terms committed.
 func (s *Store) Leading() (term uint64, ok bool) {
-	if lead, _ := s.lead(); lead != nil {
+	if lead, _ := s.currentLeadership(); lead != nil {
 		return lead.term, true
 	}
 	return 0, false
 }
 
-// Leader is the id and the address of the server that leads, as far as this one knows.
+// Leader returns the ID and address of the leader, as far as this server knows.
 func (s *Store) Leader() (id, address string, ok bool) {
 	r := s.raft.Load()
 	if r == nil {
@@ -134,9 +138,10 @@ func (s *Store) Leader() (id, address string, ok bool) {
 	return string(i), string(a), i != ""
 }
 
-// Now is log time: for the leader the present, for others the last stamp they have seen, which may be of long ago. It never goes back while a server leads, nor before a stamp.
+// Now returns the log time. On the leader that is the present. On other servers it is the last applied timestamp, which
+// may be old. It never decreases during a leadership, and is never earlier than an applied timestamp.
 func (s *Store) Now() time.Time {
-	lead, _ := s.lead()
+	lead, _ := s.currentLeadership()
 	seen := s.View().At
 	if lead == nil {
 		return seen
@@ -144,23 +149,24 @@ func (s *Store) Now() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clock := s.opts.Now()
-	now := lead.base.Add(clock.Sub(lead.begun)).UTC()
+	now := lead.base.Add(clock.Sub(lead.started)).UTC()
 	if now.Before(seen) { // a command carried a later time, as after a restore: continue from there
-		lead.base, lead.begun = seen, clock
+		lead.base, lead.started = seen, clock
 		return seen
 	}
 	return now
 }
 
-// Lead calls work each time this server begins to lead, with the term and a context that ends with it, and returns the error of work, or nil when ctx
-// has ended. There is never more than one call at a time: it waits for the work of one term to return before that of the next begins.
+// Lead calls work each time this server becomes the leader, with the term and a context that is canceled when the
+// leadership ends. It returns the error of work, or nil when ctx ends. Calls never overlap: the work of one term
+// returns before that of the next starts.
 func (s *Store) Lead(ctx context.Context, work func(ctx context.Context, term uint64) error) error {
-	var done *reign
+	var done *leadership
 	for {
-		lead, changed := s.lead()
+		lead, changed := s.currentLeadership()
 		if lead != nil && lead != done {
 			done = lead
-			if err := s.during(ctx, lead, work); err != nil {
+			if err := s.runAsLeader(ctx, lead, work); err != nil {
 				return err
 			}
 		}
@@ -172,7 +178,7 @@ func (s *Store) Lead(ctx context.Context, work func(ctx context.Context, term ui
 	}
 }
 
-func (s *Store) during(ctx context.Context, mine *reign, work func(context.Context, uint64) error) error {
+func (s *Store) runAsLeader(ctx context.Context, mine *leadership, work func(context.Context, uint64) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
@@ -189,16 +195,16 @@ func (s *Store) during(ctx context.Context, mine *reign, work func(context.Conte
 	return err
 }
 
-// watchLeadership begins and ends reigns as raft wins and loses elections.
+// watchLeadership starts and ends leaderships as Raft wins and loses elections.
 func (s *Store) watchLeadership(ctx context.Context, r *raft.Raft) {
-	others := make(chan raft.Observation, 1) // one that is dropped is like the one that waits: look again
+	others := make(chan raft.Observation, 1) // observations only trigger a check, so dropping one is harmless
 	observer := raft.NewObserver(others, false, func(o *raft.Observation) bool { _, ok := o.Data.(raft.LeaderObservation); return ok })
 	r.RegisterObserver(observer)
 	defer r.DeregisterObserver(observer)
-	defer s.setReign(nil)
+	defer s.setLeadership(nil)
 	for {
 		_, leader := r.LeaderWithID()
-		s.fsm.lull.led(leader != "")
+		s.fsm.idleClock.setHasLeader(leader != "")
 		select {
 		case <-ctx.Done():
 			return
@@ -208,38 +214,41 @@ func (s *Store) watchLeadership(ctx context.Context, r *raft.Raft) {
 			s.changed = make(chan struct{})
 			s.mu.Unlock()
 		case leads := <-r.LeaderCh():
-			// The channel holds the newest word only: a leader that lost and won again in between gets a new reign all the same.
-			s.setReign(nil)
+			// The channel holds only the latest value. A leader that lost and won again in between still gets a new
+			// leadership.
+			s.setLeadership(nil)
 			if leads {
-				s.begin(ctx, r)
+				s.establishLeadership(ctx, r)
 			}
 		}
 	}
 }
 
-// handOverAgain is the pause after no other server took the lead from one that can't read the log.
-const handOverAgain = time.Second
+// transferRetryDelay is the pause after a halted leader fails to transfer its leadership.
+const transferRetryDelay = time.Second
 
-// begin waits until all entries of earlier terms are applied here. Only then is the View what the reign's decisions may start from.
-func (s *Store) begin(ctx context.Context, r *raft.Raft) {
-	told := false
+// establishLeadership waits until all entries of earlier terms are applied locally. Only then may the leader base
+// decisions on the View.
+func (s *Store) establishLeadership(ctx context.Context, r *raft.Raft) {
+	warned := false
 	for ctx.Err() == nil && r.State() == raft.Leader {
 		term := r.CurrentTerm()
 		if err := <-s.call(func(r *raft.Raft) raft.Future { return r.Barrier(s.opts.Timing.Election) }); err != nil {
 			continue
 		}
 		if s.fsm.halted() != nil {
-			// Another server may understand the entry. Where there is none, this one goes on leading for raft, and nobody's commands are taken.
+			// Another server may understand the entry. If the transfer fails, this server remains the Raft leader but
+			// accepts no commands.
 			err := <-s.call(func(r *raft.Raft) raft.Future { return r.LeadershipTransfer() })
 			if err == nil {
 				return
 			}
-			if !told {
+			if !warned {
 				s.opts.Logger.Warn("leadership transfer failed; retrying", "error", err)
-				told = true
+				warned = true
 			}
 			select {
-			case <-time.After(handOverAgain):
+			case <-time.After(transferRetryDelay):
 			case <-ctx.Done():
 			}
 			continue
@@ -248,17 +257,17 @@ func (s *Store) begin(ctx context.Context, r *raft.Raft) {
 			continue
 		}
 		now := s.opts.Now()
-		base := s.View().At.Add(s.fsm.lull.length())
+		base := s.View().At.Add(s.fsm.idleClock.length())
 		if s.View().At.IsZero() {
-			base = now // a new log: log time begins with the clock of whoever leads first
+			base = now // a new log: log time starts at the first leader's clock
 		}
-		s.setReign(&reign{term: term, base: base.Round(0), begun: now, over: make(chan struct{})})
+		s.setLeadership(&leadership{term: term, base: base.Round(0), started: now, over: make(chan struct{})})
 		return
 	}
 }
 
-// Age is for how long this server has not heard from the leader, and so how old its View may be; 0 where it leads. One that never heard of a leader, as in a
-// minority, counts from its start.
+// Age returns the time since the last contact with the leader, which bounds how stale the View is. It is 0 on the
+// leader. A server that has had no contact, as in a minority partition, counts from its start.
 func (s *Store) Age() time.Duration {
 	if _, leads := s.Leading(); leads {
 		return 0
@@ -270,11 +279,12 @@ func (s *Store) Age() time.Duration {
 	return max(0, time.Since(r.LastContact()))
 }
 
-// Verify asks a majority whether this server leads still, and waits until its View holds all that was committed before. It writes nothing.
+// Verify confirms with a quorum that this server is still the leader, and waits until the View includes everything that
+// was committed before the call. It writes nothing.
 func (s *Store) Verify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ProposeTimeout)
 	defer cancel()
-	if _, err := s.awaitLead(ctx); err != nil {
+	if _, err := s.awaitLeadership(ctx); err != nil {
 		return err
 	}
 	select {
@@ -283,7 +293,7 @@ func (s *Store) Verify(ctx context.Context) error {
 			return fmt.Errorf("%w: %w", ErrNotLeader, err)
 		}
 	case <-ctx.Done():
-		return s.explain(ctx)
+		return s.timeoutError(ctx)
 	}
 	last, err := s.lastCommand(s.raft.Load().CommitIndex())
 	if err != nil {
@@ -292,14 +302,15 @@ func (s *Store) Verify(ctx context.Context) error {
 	for view := s.View(); view.Index < last; view = s.View() {
 		select {
 		case <-ctx.Done():
-			return s.explain(ctx)
+			return s.timeoutError(ctx)
 		case <-s.Changed(view.Index):
 		}
 	}
 	return nil
 }
 
-// lastCommand is the index of the last entry up to an index that holds a command: raft's own entries between them make no View.
+// lastCommand returns the index of the last command entry at or before index. Raft's internal entries do not advance
+// the View.
 func (s *Store) lastCommand(index uint64) (uint64, error) {
 	first, _ := s.logs.bounds()
 	for i := index; i >= first && i > s.View().Index; i-- {

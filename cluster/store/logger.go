@@ -15,28 +15,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLogger writes what raft says to a slog.Logger, one level lower: raft warns of each election, and a lone server holds one at each start.
+// raftLogger forwards Raft's log to a slog.Logger, one level lower. Raft warns of every election, and a single server
+// holds one at each start.
 type raftLogger struct {
 	to      *slog.Logger
-	said    *said
+	limiter *logLimiter
 	name    string
 	implied []any
 }
 
 func newRaftLogger(to *slog.Logger) hclog.Logger {
-	return &raftLogger{to: to.With("component", "raft"), said: &said{at: map[string]time.Time{}}}
+	return &raftLogger{to: to.With("component", "raft"), limiter: &logLimiter{at: map[string]time.Time{}}}
 }
 
-// said bounds what raft says of a server that does not answer, and of its elections where most don't: it tries many times a second, for as long as that lasts.
-type said struct {
+// logLimiter limits Raft's messages about an unreachable server and about elections without a quorum. Raft retries many
+// times a second for as long as either lasts.
+type logLimiter struct {
 	mu sync.Mutex
 	at map[string]time.Time
 }
 
-const sayAgain = time.Minute
+const repeatInterval = time.Minute
 
-// lately says whether the same was said of the same server less than sayAgain ago.
-func (s *said) lately(msg string, args []any) bool {
+// isRepeat reports whether the same message about the same server was logged within repeatInterval.
+func (s *logLimiter) isRepeat(msg string, args []any) bool {
 	if !strings.HasPrefix(msg, "failed to ") && msg != "Election timeout reached, restarting election" {
 		return false
 	}
@@ -49,7 +51,7 @@ func (s *said) lately(msg string, args []any) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if now.Sub(s.at[key]) < sayAgain {
+	if now.Sub(s.at[key]) < repeatInterval {
 		return true
 	}
 	s.at[key] = now
@@ -70,10 +72,10 @@ func (l *raftLogger) level(h hclog.Level) slog.Level {
 
 func (l *raftLogger) on(h hclog.Level) bool { return l.to.Enabled(context.Background(), l.level(h)) }
 
-// routine says whether a warning tells of what happens at each start or end: raft goes past entries that replay applied, a server that knows no leader yet holds an
-// election, and a snapshot that was due comes too late or has nothing new.
-func routine(msg string, args []any) bool {
-	says := func(key, value string) bool {
+// isRoutine reports whether a warning is expected at every start or shutdown: Raft skips entries that replay applied, a
+// server without a known leader holds an election, or a due snapshot comes too late or has nothing new.
+func isRoutine(msg string, args []any) bool {
+	hasArg := func(key, value string) bool {
 		at := slices.Index(args, any(key))
 		return at >= 0 && at+1 < len(args) && fmt.Sprint(args[at+1]) == value
 	}
@@ -81,19 +83,19 @@ func routine(msg string, args []any) bool {
 	case "skipping application of old log":
 		return true
 	case "heartbeat timeout reached, starting election":
-		return says("last-leader-id", "")
+		return hasArg("last-leader-id", "")
 	case "failed to take snapshot":
-		return says("error", raft.ErrRaftShutdown.Error()) || says("error", raft.ErrNothingNewToSnapshot.Error())
+		return hasArg("error", raft.ErrRaftShutdown.Error()) || hasArg("error", raft.ErrNothingNewToSnapshot.Error())
 	}
 	return false
 }
 
 func (l *raftLogger) Log(h hclog.Level, msg string, args ...any) {
 	level := l.level(h)
-	if routine(msg, args) {
+	if isRoutine(msg, args) {
 		level = slog.LevelDebug
 	}
-	if !l.to.Enabled(context.Background(), level) || l.said.lately(msg, args) {
+	if !l.to.Enabled(context.Background(), level) || l.limiter.isRepeat(msg, args) {
 		return
 	}
 	plain := make([]any, len(args))
@@ -127,7 +129,7 @@ func (l *raftLogger) ImpliedArgs() []any { return l.implied }
 func (l *raftLogger) Name() string       { return l.name }
 
 func (l *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{to: l.to.With(args...), said: l.said, name: l.name, implied: append(l.implied[:len(l.implied):len(l.implied)], args...)}
+	return &raftLogger{to: l.to.With(args...), limiter: l.limiter, name: l.name, implied: append(l.implied[:len(l.implied):len(l.implied)], args...)}
 }
 
 func (l *raftLogger) Named(name string) hclog.Logger {
@@ -138,7 +140,7 @@ func (l *raftLogger) Named(name string) hclog.Logger {
 }
 
 func (l *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{to: l.to, said: l.said, name: name, implied: l.implied}
+	return &raftLogger{to: l.to, limiter: l.limiter, name: name, implied: l.implied}
 }
 
 // SetLevel does nothing: the slog handler decides.

@@ -31,10 +31,11 @@ type logStore struct {
 	commit      uint64 // on disk
 	recent      [recentEntries]raft.Log
 
-	fault atomic.Pointer[error] // why the last batch could not be stored
+	fault atomic.Pointer[error] // the error of the last batch, if it failed
 }
 
-// The newest entries are kept in memory, at index modulo recentEntries, where they are not large: whoever leads reads them once for each other node.
+// The newest entries are cached at their index modulo recentEntries, unless they are large. The leader reads each entry
+// once per follower.
 const (
 	recentEntries = 64
 	recentBytes   = 16 << 10
@@ -50,21 +51,23 @@ var (
 // deleteBatch bounds the entries that one transaction removes, so that appending does not wait for long.
 const deleteBatch = 1024
 
-// mapped is how much of a file's address space is taken from the start, in bytes: each time that a small file outgrows what is, all that was read of it is copied.
-const mapped = 8 << 20
+// initialMmapSize is the initial size of a file's memory map, in bytes. Each time a small file outgrows its map, bbolt
+// copies everything that it has read.
+const initialMmapSize = 8 << 20
 
-// openBolt opens a file of our own, with its buckets. A second process on it is told of, not waited for.
+// openBolt opens a bbolt file and creates its buckets. If another process has the file open, it fails instead of
+// waiting.
 func openBolt(path string, buckets ...[]byte) (db *bbolt.DB, err error) {
 	err = guard(path, func() error {
-		// The list of free pages is kept in the file: without, bbolt makes it at start in a goroutine of its own, where a panic over a damaged page
-		// can't be caught.
-		db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second, FreelistType: bbolt.FreelistMapType, NoStatistics: true, InitialMmapSize: mapped})
+		// The freelist is stored in the file. Otherwise bbolt rebuilds it at startup in its own goroutine, where a
+		// panic on a corrupt page cannot be recovered.
+		db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second, FreelistType: bbolt.FreelistMapType, NoStatistics: true, InitialMmapSize: initialMmapSize})
 		switch {
 		case errors.Is(err, bolterrors.ErrTimeout):
 			return fmt.Errorf("%s is in use by another gitopsd; stop it first", path)
 		case errors.As(err, new(syscall.Errno)):
 			return err
-		case err != nil: // bbolt has no one error for content that it does not understand
+		case err != nil: // bbolt has no single error for invalid content
 			return damaged(fmt.Errorf("%s: %w", path, err))
 		}
 		return db.Update(func(tx *bbolt.Tx) error {
@@ -85,7 +88,8 @@ func openBolt(path string, buckets ...[]byte) (db *bbolt.DB, err error) {
 	return db, err
 }
 
-// guard runs what reads a file that may be damaged: bbolt maps files into memory and panics, or faults, where their pages make no sense.
+// guard calls read and turns a panic or memory fault into ErrDamaged. bbolt maps files into memory, and panics or
+// faults on corrupt pages.
 func guard(path string, read func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -180,7 +184,8 @@ func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 // StoreLog appends one entry.
 func (l *logStore) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs stores entries that follow each other, all or none, and returns when they are on disk. The log ends with them: what was there from the first of them on is gone.
+// StoreLogs stores consecutive entries atomically and returns when they are on disk. They become the end of the log:
+// existing entries from the first index on are discarded.
 func (l *logStore) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
@@ -230,19 +235,22 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 	l.last = end
 	for _, e := range entries {
 		kept := &l.recent[e.Index%recentEntries]
-		if *kept = (raft.Log{}); len(e.Data) <= recentBytes {
+		*kept = (raft.Log{})
+		if len(e.Data) <= recentBytes {
 			*kept = *e
 		}
 	}
 	return nil
 }
 
-// DeleteRange is how raft makes place for the entries of another leader, which it stores next: that replaces what is there. Nothing is removed before, as raft goes on by what
-// it remembers where storing fails (1.7.3): it would not find its entries, and never follow again.
+// DeleteRange does nothing. Raft calls it before it stores conflicting entries from a new leader, and StoreLogs
+// replaces the old entries anyway. Deleting them first is unsafe: if the write then fails, Raft 1.7.3 continues from
+// its cached last index, cannot find those entries, and never replicates again.
 func (l *logStore) DeleteRange(_, _ uint64) error { return nil }
 
-// forget removes the entries up to an index, oldest first, in several transactions: a crash in between leaves no hole.
-func (l *logStore) forget(upTo uint64) error {
+// deleteUpTo removes the entries up to an index in several transactions. It removes the oldest first, so a crash leaves
+// no gap.
+func (l *logStore) deleteUpTo(upTo uint64) error {
 	l.mu.Lock()
 	clear(l.recent[:])
 	l.mu.Unlock()
@@ -342,14 +350,15 @@ func decodeEntry(key, value []byte, e *raft.Log) error {
 	return nil
 }
 
-// voteStore keeps raft's term and vote. It has a file of its own, which reaches its full size when it is made: raft panics where it can't write its term,
-// and so a disk that the log has filled must not matter here.
+// voteStore holds Raft's term and vote. Raft panics if it cannot write its term, so the store has its own file, which
+// is grown to its final size on creation. A disk that the log has filled then does not affect it.
 type voteStore struct{ db *bbolt.DB }
 
 var voteBucket = []byte("vote")
 
-// settle is the number of writes after which a vote file has grown to the size it stays at: bbolt needs a few free pages to write the next version to.
-const settle = 8
+// preallocWrites is the number of writes after which a vote file stops growing. bbolt needs a few free pages for the
+// next version of the data.
+const preallocWrites = 8
 
 func openVotes(path string) (*voteStore, error) {
 	_, missing := os.Stat(path)
@@ -363,7 +372,7 @@ func openVotes(path string) (*voteStore, error) {
 	}
 	if errors.Is(missing, fs.ErrNotExist) {
 		check = func() error {
-			for n := range settle {
+			for n := range preallocWrites {
 				if err := v.SetUint64([]byte("Settle"), uint64(n)); err != nil {
 					return err
 				}

@@ -164,7 +164,7 @@ func TestLogStoreIsAMap(t *testing.T) {
 			"head": func(t *rapid.T) {
 				first, last := bounds()
 				to := rapid.Uint64Range(first, last).Draw(t, "to")
-				if err := l.forget(to); err != nil {
+				if err := l.deleteUpTo(to); err != nil {
 					t.Fatal(err)
 				}
 				for i := range model {
@@ -216,7 +216,7 @@ func TestLogStoreForgets(t *testing.T) {
 	if err := l.StoreLogs(batch); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.forget(deleteBatch + 5); err != nil {
+	if err := l.deleteUpTo(deleteBatch + 5); err != nil {
 		t.Fatal(err)
 	}
 	if first, last := l.bounds(); first != deleteBatch+6 || last != 3*deleteBatch+10 {

@@ -13,11 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Server is a member of the cluster as the log has it.
+// Server is a member of the Raft configuration.
 type Server struct {
 	ID      string
 	Address string
-	Voter   bool // it counts for a majority
+	Voter   bool // it counts toward the quorum
 }
 
 // Servers lists the members, in the order in which they were added.
@@ -41,8 +41,9 @@ func servers(c raft.Configuration) []Server {
 	return list
 }
 
-// PutServer adds a member, or changes the address or the vote of one. Only the leader can. A member gets a vote only when it takes the log: raft counts the vote from then on, and
-// one that does not, as with a full disk, could keep all others from deciding anything, for good.
+// PutServer adds a member, or changes its address or suffrage. Only the leader can call it. A nonvoter is promoted only
+// if it replicates the log. Raft counts a voter toward the quorum at once, so one that cannot replicate, as with a full
+// disk, could block all commits permanently.
 func (s *Store) PutServer(ctx context.Context, m Server) error {
 	if list, err := s.Servers(); m.Voter && err == nil && slices.ContainsFunc(list, func(old Server) bool { return old.ID == m.ID && !old.Voter }) {
 		if err := s.Takes(ctx, m.ID); err != nil {
@@ -53,7 +54,7 @@ func (s *Store) PutServer(ctx context.Context, m Server) error {
 		if m.Voter {
 			return r.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.Address), 0, timeout)
 		}
-		// AddNonvoter leaves the vote of a member that has one.
+		// AddNonvoter does not demote an existing voter.
 		list, err := s.Servers()
 		for _, old := range list {
 			if err == nil && old.ID == m.ID && old.Voter {
@@ -68,7 +69,7 @@ func (s *Store) PutServer(ctx context.Context, m Server) error {
 	return nil
 }
 
-// RemoveServer takes a member out of the cluster. Only the leader can.
+// RemoveServer removes a member from the Raft configuration. Only the leader can call it.
 func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	err := s.change(ctx, func(r *raft.Raft, timeout time.Duration) raft.IndexFuture {
 		return r.RemoveServer(raft.ServerID(id), 0, timeout)
@@ -82,7 +83,7 @@ func (s *Store) RemoveServer(ctx context.Context, id string) error {
 func (s *Store) change(ctx context.Context, do func(*raft.Raft, time.Duration) raft.IndexFuture) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ProposeTimeout)
 	defer cancel()
-	if _, err := s.awaitLead(ctx); err != nil {
+	if _, err := s.awaitLeadership(ctx); err != nil {
 		return err
 	}
 	select {
@@ -95,11 +96,12 @@ func (s *Store) change(ctx context.Context, do func(*raft.Raft, time.Duration) r
 		}
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", ErrUnknown, s.explain(ctx))
+		return fmt.Errorf("%w: %w", ErrUnknown, s.timeoutError(ctx))
 	}
 }
 
-// transport is how raft reaches other servers, and what closes it. A server without a network is alone: its transport reaches nobody.
+// transport returns the Raft transport and a function that closes it. Without a Network, the transport reaches no other
+// server.
 func (s *Store) transport(ctx context.Context) (raft.Transport, func() error) {
 	if s.opts.Network == nil {
 		_, solo := raft.NewInmemTransport(raft.ServerAddress(s.opts.Address))
@@ -114,9 +116,9 @@ func (s *Store) transport(ctx context.Context) (raft.Transport, func() error) {
 		MsgpackUseNewTimeFormat: true,
 		ServerAddressProvider:   byID{},
 	})
-	c := &calm{
+	c := &pacedTransport{
 		NetworkTransport: t, of: s, ending: ctx.Done(),
-		requests: make(chan raft.RPC), heard: map[raft.ServerID]chan struct{}{},
+		requests: make(chan raft.RPC), acked: map[raft.ServerID]chan struct{}{},
 	}
 	var relay sync.WaitGroup
 	closed := make(chan struct{})
@@ -128,106 +130,112 @@ func (s *Store) transport(ctx context.Context) (raft.Transport, func() error) {
 	}
 }
 
-// calm keeps raft from telling servers again and again what they know. Whoever leads looks each commitTick for what is new to each other server, and would send what
-// it finds even if it is nothing. And it says ten times in a heartbeat that it leads, to servers without a vote, too, who would not do anything if it did not.
+// pacedTransport reduces Raft's idle traffic. The leader sends AppendEntries to each follower every commitTick, even if
+// nothing is new. It also sends ten heartbeats per heartbeat timeout, even to nonvoters, which never start an election.
 //
-// It also keeps raft from waiting for longer and longer with the log for a server that is away, up to 10 s: that one would wait as long when it is back.
-type calm struct {
+// It also avoids Raft's replication backoff for an unreachable server. The backoff grows to 10 s, and the server would
+// wait that long for the log after it returns.
+type pacedTransport struct {
 	*raft.NetworkTransport
 	of       *Store
 	ending   <-chan struct{}
 	requests chan raft.RPC
 
 	mu    sync.Mutex
-	heard map[raft.ServerID]chan struct{} // closed when the server answers a heartbeat; there while somebody waits for that
+	acked map[raft.ServerID]chan struct{} // closed when the server acknowledges a heartbeat; set only for waiters
 }
 
-// standings are how other servers take the log, by id.
-type standings struct {
+// replicationTracker holds the replication progress of the other servers, by ID.
+type replicationTracker struct {
 	mu sync.Mutex
-	of map[raft.ServerID]standing
+	of map[raft.ServerID]replicationProgress
 }
 
-type standing struct {
-	term    uint64    // of the leader that sent the log last
-	has     uint64    // the newest entry that the server took in that term
-	refuses time.Time // the first time after a success that it did not; zero = it took what it was sent last
+type replicationProgress struct {
+	term         uint64    // the term of the last AppendEntries request
+	matchIndex   uint64    // the highest index that the server stored in that term
+	failingSince time.Time // the first failure since the last success; zero if the last request succeeded
 }
 
-// note keeps how it ended that a server was sent the log up to an entry.
-func (f *standings) note(id raft.ServerID, term, last uint64, took bool, now time.Time) {
+// record notes the result of an AppendEntries request that ends at index last.
+func (f *replicationTracker) record(id raft.ServerID, term, last uint64, stored bool, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.of[id]
 	if s.term != term {
-		s = standing{term: term}
+		s = replicationProgress{term: term}
 	}
 	switch {
-	case took:
-		s.has, s.refuses = max(s.has, last), time.Time{}
-	case s.refuses.IsZero():
-		s.refuses = now
+	case stored:
+		s.matchIndex, s.failingSince = max(s.matchIndex, last), time.Time{}
+	case s.failingSince.IsZero():
+		s.failingSince = now
 	}
 	f.of[id] = s
 }
 
-func (f *standings) get(id string) standing {
+func (f *replicationTracker) get(id string) replicationProgress {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.of[raft.ServerID(id)]
 }
 
-// Unreached is for how long the log has not reached other servers, by id, while this one leads. Those that take it are not listed.
+// Unreached returns how long replication to each server has been failing in this leader's term, by ID. Servers that
+// replicate are omitted.
 func (s *Store) Unreached() map[string]time.Duration {
 	term, _ := s.Leading()
-	s.standings.mu.Lock()
-	defer s.standings.mu.Unlock()
+	s.replicationTracker.mu.Lock()
+	defer s.replicationTracker.mu.Unlock()
 	out := map[string]time.Duration{}
-	for id, r := range s.standings.of {
-		if r.term == term && !r.refuses.IsZero() {
-			out[string(id)] = max(0, s.opts.Now().Sub(r.refuses))
+	for id, r := range s.replicationTracker.of {
+		if r.term == term && !r.failingSince.IsZero() {
+			out[string(id)] = max(0, s.opts.Now().Sub(r.failingSince))
 		}
 	}
 	return out
 }
 
-// Takes returns when another server has taken an entry that is newer than the call. Nothing else shows that it can: one whose disk is full notices it by the next entry, which may
-// come days later. Only the leader can ask. The error says that the server did not within Options.ProposeTimeout; [Store.Unreached] lists it then, until it takes one.
+// Takes waits until a server has stored an entry that is newer than the call. Nothing else proves that it can
+// replicate: a full disk shows only at the next entry, which may come days later. Only the leader can call it.
+//
+// It fails if the server stores no entry within Options.ProposeTimeout. [Store.Unreached] then lists the server until
+// it stores one.
 func (s *Store) Takes(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ProposeTimeout)
 	defer cancel()
-	lead, err := s.awaitLead(ctx)
+	lead, err := s.awaitLeadership(ctx)
 	if err != nil {
 		return err
 	}
 	last := s.raft.Load().LastIndex()
-	s.call(func(r *raft.Raft) raft.Future { return r.Barrier(s.opts.ProposeTimeout) }) // is an entry that says nothing
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
+	s.call(func(r *raft.Raft) raft.Future { return r.Barrier(s.opts.ProposeTimeout) }) // appends an empty entry
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
 	for {
-		if at := s.standings.get(id); at.term == lead.term && at.has > last {
+		if at := s.replicationTracker.get(id); at.term == lead.term && at.matchIndex > last {
 			return nil
 		}
 		select {
 		case <-lead.over:
 			return ErrNotLeader
 		case <-ctx.Done():
-			s.standings.note(raft.ServerID(id), lead.term, 0, false, s.opts.Now())
+			s.replicationTracker.record(raft.ServerID(id), lead.term, 0, false, s.opts.Now())
 			return fmt.Errorf("server %s is not replicating the Raft log; check its disk, clock and firewall", id)
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 }
 
 const (
-	// commitTick is how long another server may wait to hear that the newest entry is committed, where no other follows. A person waits for that who asks another node
-	// than the one that leads.
+	// commitTick bounds how long a follower waits to learn that the newest entry is committed, if no further entry
+	// follows. Clients of a follower see this delay.
 	commitTick = 40 * time.Millisecond
-	// tellAnyway is how long a connection is silent at most: so that one that a firewall forgot is not found to be dead by the next entry.
-	tellAnyway = 2 * time.Second
+	// keepaliveInterval bounds how long a connection is idle, so that a connection that a firewall has dropped is
+	// detected before the next entry needs it.
+	keepaliveInterval = 2 * time.Second
 )
 
-// byID has raft's transport dial servers by their ids: see [stream.Dial].
+// byID makes Raft's transport dial servers by ID. See [stream.Dial].
 type byID struct{}
 
 func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
@@ -235,15 +243,18 @@ func (byID) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // Consumer returns the requests of other servers, which have passed [incomingAppends.relay].
-func (c *calm) Consumer() <-chan raft.RPC { return c.requests }
+func (c *pacedTransport) Consumer() <-chan raft.RPC { return c.requests }
 
-// EncodePeer is of raft.Transport: how this server tells others its address.
-func (c *calm) EncodePeer(_ raft.ServerID, own raft.ServerAddress) []byte { return []byte(own) }
+// EncodePeer implements raft.Transport. It encodes the address that this server advertises.
+func (c *pacedTransport) EncodePeer(_ raft.ServerID, own raft.ServerAddress) []byte {
+	return []byte(own)
+}
 
-// AppendEntries is of raft.Transport. Raft has a goroutine for the heartbeats of each server, and one for the log.
-func (c *calm) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// AppendEntries implements raft.Transport. For each server, Raft calls it from one goroutine for heartbeats and from
+// another for replication.
+func (c *pacedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0
-	if heartbeat && !c.of.hasVote(id) {
+	if heartbeat && !c.of.isVoter(id) {
 		select {
 		case <-time.After(c.of.opts.Timing.Heartbeat):
 		case <-c.ending:
@@ -253,49 +264,49 @@ func (c *calm) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *r
 	switch {
 	case heartbeat && err == nil:
 		c.mu.Lock()
-		if heard := c.heard[id]; heard != nil {
-			close(heard)
-			delete(c.heard, id)
+		if acked := c.acked[id]; acked != nil {
+			close(acked)
+			delete(c.acked, id)
 		}
 		c.mu.Unlock()
 	case !heartbeat:
-		c.of.standings.note(id, req.Term, lastOf(req), err == nil && resp.Success, c.of.opts.Now())
+		c.of.replicationTracker.record(id, req.Term, lastOf(req), err == nil && resp.Success, c.of.opts.Now())
 		if err != nil {
-			c.await(id, req.Term)
+			c.awaitHeartbeat(id, req.Term)
 		}
 	}
 	return err
 }
 
-// lastOf is the entry up to which a server has the log when it took a request.
+// lastOf returns the last index of a server that has accepted req.
 func lastOf(req *raft.AppendEntriesRequest) uint64 {
 	return req.PrevLogEntry + uint64(len(req.Entries))
 }
 
-// await returns when a server answers heartbeats, or has not to be sent the log in this term any more.
-func (c *calm) await(id raft.ServerID, term uint64) {
+// awaitHeartbeat waits until a server acknowledges a heartbeat, or until replication to it in this term ends.
+func (c *pacedTransport) awaitHeartbeat(id raft.ServerID, term uint64) {
 	c.mu.Lock()
-	heard := c.heard[id]
-	if heard == nil {
-		heard = make(chan struct{})
-		c.heard[id] = heard
+	acked := c.acked[id]
+	if acked == nil {
+		acked = make(chan struct{})
+		c.acked[id] = acked
 	}
 	c.mu.Unlock()
-	look := time.NewTicker(time.Second)
-	defer look.Stop()
-	for c.of.feeds(id, term) {
+	poll := time.NewTicker(time.Second)
+	defer poll.Stop()
+	for c.of.isReplicatingTo(id, term) {
 		select {
-		case <-heard:
+		case <-acked:
 			return
 		case <-c.ending:
 			return
-		case <-look.C:
+		case <-poll.C:
 		}
 	}
 }
 
-// feeds says whether this server leads in a term, and another one is of the cluster.
-func (s *Store) feeds(id raft.ServerID, term uint64) bool {
+// isReplicatingTo reports whether this server is the leader in term and id is in the Raft configuration.
+func (s *Store) isReplicatingTo(id raft.ServerID, term uint64) bool {
 	r := s.raft.Load()
 	if r == nil || r.State() != raft.Leader || r.CurrentTerm() != term {
 		return false
@@ -304,8 +315,8 @@ func (s *Store) feeds(id raft.ServerID, term uint64) bool {
 	return f.Error() == nil && slices.ContainsFunc(f.Configuration().Servers, func(m raft.Server) bool { return m.ID == id })
 }
 
-// hasVote says whether a server counts for a majority, as the newest configuration here has it.
-func (s *Store) hasVote(id raft.ServerID) bool {
+// isVoter reports whether a server is a voter in the latest local configuration.
+func (s *Store) isVoter(id raft.ServerID) bool {
 	r := s.raft.Load()
 	if r == nil {
 		return true
@@ -314,19 +325,20 @@ func (s *Store) hasVote(id raft.ServerID) bool {
 	return f.Error() != nil || slices.ContainsFunc(f.Configuration().Servers, func(m raft.Server) bool { return m.ID == id && m.Suffrage == raft.Voter })
 }
 
-// pace gives this server more time to miss the leader while it has no vote: it hears of it less often, see calm.
-func (s *Store) pace(ctx context.Context, r *raft.Raft) {
+// runTimeoutLoop lengthens the heartbeat and election timeouts while this server is a nonvoter, because nonvoters
+// receive fewer heartbeats. See pacedTransport.
+func (s *Store) runTimeoutLoop(ctx context.Context, r *raft.Raft) {
 	for {
-		changed := s.fsm.changed(s.View().Index) // by an entry that changes the configuration, too
+		changed := s.fsm.changed(s.View().Index) // also closed by a configuration entry
 		timeouts := r.ReloadableConfig()
 		want := timeouts
 		want.HeartbeatTimeout, want.ElectionTimeout = s.conf.HeartbeatTimeout, s.conf.ElectionTimeout
-		votes := s.hasVote(s.conf.LocalID)
+		votes := s.isVoter(s.conf.LocalID)
 		if !votes {
 			want.HeartbeatTimeout, want.ElectionTimeout = 4*want.HeartbeatTimeout, 4*want.ElectionTimeout
 		}
 		if timeouts != want {
-			if votes { // it has just got the vote: the last word of the leader may be as old as it is for servers without one
+			if votes { // just promoted: the last heartbeat may be as old as a nonvoter's
 				select {
 				case <-ctx.Done():
 				case <-time.After(2 * s.conf.HeartbeatTimeout):
@@ -344,47 +356,48 @@ func (s *Store) pace(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// AppendEntriesPipeline is of raft.Transport.
-func (c *calm) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+// AppendEntriesPipeline implements raft.Transport.
+func (c *pacedTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := c.NetworkTransport.AppendEntriesPipeline(id, target)
 	if err != nil {
 		return nil, err
 	}
-	return newPipeline(p, func(req *raft.AppendEntriesRequest, took bool) {
-		c.of.standings.note(id, req.Term, lastOf(req), took, c.of.opts.Now())
+	return newPipeline(p, func(req *raft.AppendEntriesRequest, stored bool) {
+		c.of.replicationTracker.record(id, req.Term, lastOf(req), stored, c.of.opts.Now())
 	}), nil
 }
 
 type pipeline struct {
 	raft.AppendPipeline
-	last, commit uint64 // what was said last: the newest entry, and the newest committed one
+	last, commit uint64 // the last index and the commit index of the previous request
 	at           time.Time
 	answers      chan raft.AppendFuture
 	closed       <-chan struct{}
 	close        func()
-	note         func(req *raft.AppendEntriesRequest, took bool) // called with each answer
+	record       func(req *raft.AppendEntriesRequest, stored bool) // called for each response
 }
 
-func newPipeline(p raft.AppendPipeline, note func(*raft.AppendEntriesRequest, bool)) *pipeline {
+func newPipeline(p raft.AppendPipeline, record func(*raft.AppendEntriesRequest, bool)) *pipeline {
 	ctx, cancel := context.WithCancel(context.Background())
-	out := &pipeline{AppendPipeline: p, answers: make(chan raft.AppendFuture), closed: ctx.Done(), close: cancel, note: note}
+	out := &pipeline{AppendPipeline: p, answers: make(chan raft.AppendFuture), closed: ctx.Done(), close: cancel, record: record}
 	go out.relay()
 	return out
 }
 
-// relay hands the answers on. Raft reads none after the first refusal, as of a server with a full disk, while it may still be sending: that would then wait for ever for
-// a place among the calls under way (1.7.3), and the server would get no entry any more until another one leads.
+// relay passes responses to Raft, and discards those after the first rejection, as from a server with a full disk. Raft
+// 1.7.3 stops reading at that point but may still be sending. It would block forever on the full pipeline, and the
+// server would receive no entries until the leader changes.
 func (p *pipeline) relay() {
 	for refused := false; ; {
 		select {
-		case answer := <-p.AppendPipeline.Consumer():
+		case response := <-p.AppendPipeline.Consumer():
 			if refused {
 				continue
 			}
-			refused = !answer.Response().Success
-			p.note(answer.Request(), !refused)
+			refused = !response.Response().Success
+			p.record(response.Request(), !refused)
 			select {
-			case p.answers <- answer:
+			case p.answers <- response:
 			case <-p.closed:
 				return
 			}
@@ -394,26 +407,27 @@ func (p *pipeline) relay() {
 	}
 }
 
-// Consumer is of raft.AppendPipeline.
+// Consumer implements raft.AppendPipeline.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 
-// Close is of raft.AppendPipeline.
+// Close implements raft.AppendPipeline.
 func (p *pipeline) Close() error {
 	p.close()
 	return p.AppendPipeline.Close()
 }
 
-// AppendEntries is of raft.AppendPipeline, for one caller at a time. What is not sent has no answer, so that nobody takes the server for heard.
+// AppendEntries implements raft.AppendPipeline for one caller at a time. It skips requests that carry nothing new. A
+// skipped request has no response, so it does not count as contact with the server.
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if len(req.Entries) == 0 && req.PrevLogEntry == p.last && req.LeaderCommitIndex == p.commit && time.Since(p.at) < tellAnyway {
-		return nil, nil //nolint:nilnil // raft takes answers from the consumer alone
+	if len(req.Entries) == 0 && req.PrevLogEntry == p.last && req.LeaderCommitIndex == p.commit && time.Since(p.at) < keepaliveInterval {
+		return nil, nil //nolint:nilnil // Raft reads responses only from the consumer
 	}
 	p.last, p.commit, p.at = lastOf(req), req.LeaderCommitIndex, time.Now()
 	return p.AppendPipeline.AppendEntries(req, resp)
 }
 
-// stream makes a Network raft's, with the address under which the cluster knows this server. It closes the connections at the end: raft leaves those that
-// others opened to it, and their goroutines, as they are.
+// stream adapts a Network to raft.StreamLayer, with this server's address in the Raft configuration. It closes all
+// connections at shutdown, because Raft leaks inbound connections and their goroutines.
 type stream struct {
 	Network
 	of   *Store
@@ -434,7 +448,7 @@ func (s *stream) Accept() (net.Conn, error) {
 	return s.keep(c)
 }
 
-// Dial is given an id, see byID.
+// Dial takes a server ID in place of an address. See byID.
 func (s *stream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	members, err := s.of.Servers()
 	if err != nil {
@@ -477,12 +491,12 @@ func (s *stream) closeAll() error {
 type conn struct {
 	net.Conn
 	of *stream
-	by time.Time // when the call that is written now has to have its answer; zero = other limits hold
+	by time.Time // the deadline of the RPC being written; zero if other limits apply
 }
 
-// slowest is how many bytes a second a way has to bring at least. Raft gives a call as long as a heartbeat, whatever it carries: over a thin line a server that was away
-// for long would get the same first entries again and again.
-const slowest = 32 << 10
+// minBytesPerSecond is the lowest supported throughput of a link. Raft gives every RPC the same timeout, whatever its
+// size. On a slow link, a server that is far behind would be sent the same first batch forever.
+const minBytesPerSecond = 32 << 10
 
 func (c *conn) SetDeadline(t time.Time) error {
 	c.by = t
@@ -496,7 +510,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 
 func (c *conn) Write(b []byte) (int, error) {
 	if !c.by.IsZero() {
-		if err := c.SetDeadline(c.by.Add(time.Duration(len(b)) * time.Second / slowest)); err != nil {
+		if err := c.SetDeadline(c.by.Add(time.Duration(len(b)) * time.Second / minBytesPerSecond)); err != nil {
 			return 0, err
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Propose puts a command into the log and returns what became of it once it is applied here. Only the leader can: see the errors of this package for what
-// else may happen. It answers within Options.ProposeTimeout. A command without a time gets the log time of now.
+// Propose appends a command to the Raft log and returns its result after it is applied locally. Only the leader can
+// call it; see the errors of this package. It returns within Options.ProposeTimeout. A command without a time gets the
+// current log time.
 func (s *Store) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	res, err := s.propose(ctx, cmd)
 	if err != nil {
@@ -24,7 +25,7 @@ func (s *Store) propose(ctx context.Context, cmd state.Command) (state.Result, e
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ProposeTimeout)
 	defer cancel()
 	for {
-		lead, err := s.awaitLead(ctx)
+		lead, err := s.awaitLeadership(ctx)
 		if err != nil {
 			return state.Result{}, err
 		}
@@ -40,11 +41,11 @@ func (s *Store) propose(ctx context.Context, cmd state.Command) (state.Result, e
 		if !errors.Is(err, raft.ErrNotLeader) {
 			return res, err
 		}
-		// Raft knew first that the term is over.
+		// Raft has stepped down, but watchLeadership has not noticed yet.
 		select {
 		case <-lead.over:
 		case <-ctx.Done():
-			return state.Result{}, s.explain(ctx)
+			return state.Result{}, s.timeoutError(ctx)
 		}
 	}
 }
@@ -58,31 +59,31 @@ func (s *Store) apply(ctx context.Context, data []byte) (state.Result, error) {
 		return future
 	}):
 	case <-ctx.Done():
-		return state.Result{}, fmt.Errorf("%w: %w", ErrUnknown, s.explain(ctx))
+		return state.Result{}, fmt.Errorf("%w: %w", ErrUnknown, s.timeoutError(ctx))
 	}
 	switch {
 	case err == nil:
-		a := future.Response().(answer)
+		a := future.Response().(applyResult)
 		return a.res, a.err
 	case errors.Is(err, raft.ErrNotLeader):
 		return state.Result{}, err
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return state.Result{}, fmt.Errorf("%w: leadership is being transferred", ErrNotLeader)
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return state.Result{}, s.explain(ctx)
+		return state.Result{}, s.timeoutError(ctx)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, raft.ErrAbortedByRestore):
 		return state.Result{}, fmt.Errorf("%w: %w", ErrUnknown, err)
 	}
 	return state.Result{}, s.storageError(err)
 }
 
-// awaitLead waits until this server leads. It gives up at once when another one does.
-func (s *Store) awaitLead(ctx context.Context) (*reign, error) {
+// awaitLeadership waits until this server is the leader. It fails at once if another server is.
+func (s *Store) awaitLeadership(ctx context.Context) (*leadership, error) {
 	for {
 		if err := s.fsm.halted(); err != nil {
 			return nil, err
 		}
-		lead, changed := s.lead()
+		lead, changed := s.currentLeadership()
 		if lead != nil {
 			return lead, nil
 		}
@@ -92,12 +93,13 @@ func (s *Store) awaitLead(ctx context.Context) (*reign, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, s.explain(ctx)
+			return nil, s.timeoutError(ctx)
 		}
 	}
 }
 
-// call has raft do something, and gives its answer: at the latest when this server steps down. [Store.Run] waits for that before it ends raft, which would forget some.
+// call runs a Raft operation and delivers its result, at the latest when this server steps down. [Store.Run] waits for
+// pending calls before it shuts Raft down, because Raft would leave some futures unresolved.
 func (s *Store) call(do func(*raft.Raft) raft.Future) <-chan error {
 	done := make(chan error, 1)
 	s.mu.Lock()
@@ -110,7 +112,8 @@ func (s *Store) call(do func(*raft.Raft) raft.Future) <-chan error {
 	return done
 }
 
-// Fault is why the last write to the log failed, as an [ErrStorage]; nil where it did not. While there is one, this server leads only for moments.
+// Fault returns the error of the last write to the log as an [ErrStorage], or nil if it succeeded. While writes fail,
+// this server holds the leadership only briefly.
 func (s *Store) Fault() error {
 	if fault := s.logs.fault.Load(); fault != nil {
 		return s.storageError(*fault)
@@ -118,8 +121,8 @@ func (s *Store) Fault() error {
 	return nil
 }
 
-// explain says why there was no answer in time.
-func (s *Store) explain(ctx context.Context) error {
+// timeoutError returns the reason why an operation did not finish before ctx ended.
+func (s *Store) timeoutError(ctx context.Context) error {
 	if err := s.Fault(); err != nil {
 		return err
 	}

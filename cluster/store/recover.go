@@ -14,19 +14,21 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file makes logs of one server out of facts: of what a survivor has when the majority is lost, and of what a backup holds. No server runs meanwhile.
+// This file creates single-server Raft logs: from a surviving server's state after quorum loss, or from a backup. No
+// server runs meanwhile.
 //
-// Raft can't know what a majority decided that is not there. So the new log begins far beyond anything that the lost servers can have written, in entries and in terms
-// (see beyond). That is what protects it when they come back. Its term is above any of theirs: they follow as soon as they hear its leader, and their votes and entries are
-// refused. And none of their entries has an index or a term of its own, so that nothing of theirs is ever taken for a part of it (Raft's Log Matching, which the same
-// term in two places would break): they are given a whole snapshot, which replaces what they have.
+// Raft cannot know what the lost majority committed. The new log therefore starts at an index and term far above any
+// that the lost servers can have written (see startPosition). This protects it if they return. Its term is higher than
+// theirs, so they follow its leader at first contact, and their votes and entries are rejected. None of their entries
+// shares an index or term with it, which preserves Raft's Log Matching property. They receive a full snapshot, which
+// replaces their state.
 
 const (
 	// leap is the distance in entries and terms when the clock cannot be trusted. At 1,000 entries per
 	// second, a log takes 49 days to grow that much.
 	leap = 1 << 32
-	// perSecond is by how much a log that begins a second later begins further on: no log grows as fast. From 2020 on, indexes so stay below 2^53, which all readers of
-	// JSON can tell apart, for 272 years.
+	// perSecond is how much the start position grows per second, which is faster than any log grows. Counted from 2020,
+	// indexes stay below 2^53, the limit of exact integers in JSON, for 272 years.
 	perSecond = 1 << 20
 	// growthPerMilli bounds how many entries a real log gains per millisecond. It is far below
 	// perSecond, so the clock soon overtakes a position that is ahead of it.
@@ -37,12 +39,12 @@ const (
 
 var leapsFrom = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// beyond returns the index or term at which a log created now starts. known is the highest one on this
+// startPosition returns the index or term at which a log created now starts. known is the highest one on this
 // server, and written is the time of its newest entry.
 //
 // Nodes that followed one restore must follow a later one, so both lower bounds grow with now. Normally
 // the clock decides, which also orders restores of different backups.
-func beyond(known uint64, written, now time.Time) uint64 {
+func startPosition(known uint64, written, now time.Time) uint64 {
 	margin := uint64(perSecond)
 	if now.Before(leapsFrom) || now.Add(clockTolerance).Before(written) {
 		margin = leap
@@ -53,15 +55,16 @@ func beyond(known uint64, written, now time.Time) uint64 {
 	return max(byGrowth, byClock)
 }
 
-// Survivor is the log of one server of a cluster, opened while nobody runs it.
+// Survivor is the Raft log of one server, opened offline for recovery.
 type Survivor struct {
 	*Store
 	members   []Server
 	uncertain uint64
 }
 
-// OpenSurvivor opens a log that is there, and applies all of it: an entry that is not known to be committed may be, and one that was must not be lost. It writes nothing
-// but what Open mends. The caller closes it.
+// OpenSurvivor opens an existing log and applies all its entries. An entry that is not known to be committed may still
+// have been, and must not be lost. OpenSurvivor writes nothing except the repairs that Open makes. The caller must
+// close the result.
 func OpenSurvivor(opts Options) (*Survivor, error) {
 	s, err := openSurvivor(opts)
 	if err != nil {
@@ -74,7 +77,7 @@ func openSurvivor(opts Options) (*Survivor, error) {
 	if _, err := os.Stat(filepath.Join(opts.Dir, "log.db")); errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.New("log.db not found; check the data directory")
 	}
-	opts.Join, opts.Network = true, nil // nothing is begun here
+	opts.Join, opts.Network = true, nil // do not bootstrap
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
@@ -84,14 +87,14 @@ func openSurvivor(opts Options) (*Survivor, error) {
 		return nil, err
 	}
 	s := &Survivor{Store: st}
-	if err := s.takeAll(); err != nil {
+	if err := s.applyAll(); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Survivor) takeAll() error {
+func (s *Survivor) applyAll() error {
 	_, last := s.logs.bounds()
 	for i := max(s.fsm.since.Load(), s.logs.committed()) + 1; i <= last; i++ {
 		var entry raft.Log
@@ -101,7 +104,7 @@ func (s *Survivor) takeAll() error {
 		if entry.Type == raft.LogCommand {
 			s.uncertain++
 		}
-		s.fsm.take(&entry)
+		s.fsm.applyEntry(&entry)
 	}
 	s.fsm.publish()
 	if err := s.Halted(); err != nil {
@@ -117,14 +120,15 @@ func (s *Survivor) takeAll() error {
 	return nil
 }
 
-// Members are the servers as this one knew them last.
+// Members returns the last Raft configuration that this server knew.
 func (s *Survivor) Members() []Server { return s.members }
 
-// Uncertain is the number of entries here of which it is not known whether a majority had them. They are in the View.
+// Uncertain returns the number of entries that are not known to be committed. The View includes them.
 func (s *Survivor) Uncertain() uint64 { return s.uncertain }
 
-// Recover makes this server the only voter, and no other one a member, with the given items as the newest entry. What was there before is copied into aside first, which
-// must not be there. After an error the log is as it was, or recovered; a second Recover does the rest. Afterwards the log can only be closed.
+// Recover makes this server the only member and voter, and applies items as the newest entry. It first copies the
+// directory to aside, which must not exist. After an error the log is either unchanged or recovered, and a second
+// Recover completes the work. Afterward the Survivor can only be closed.
 func (s *Survivor) Recover(aside string, items []state.Item) error {
 	if err := s.recover(aside, items); err != nil {
 		return fmt.Errorf("recover the Raft log in %s: %w", s.opts.Dir, err)
@@ -159,32 +163,32 @@ func (s *Survivor) recover(aside string, items []state.Item) error {
 		return err
 	}
 	now := s.opts.Now()
-	index, term = beyond(index, s.View().At, now), beyond(term, s.View().At, now)
-	if got := s.fsm.take(&raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: data}); got.err != nil {
+	index, term = startPosition(index, s.View().At, now), startPosition(term, s.View().At, now)
+	if got := s.fsm.applyEntry(&raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: data}); got.err != nil {
 		return got.err
 	} else if len(got.res.Refused) > 0 {
 		return errors.New("the cluster state changed during recovery; try again")
 	}
 	s.fsm.publish()
-	if err := s.begin(self, index, term); err != nil {
+	if err := s.writeInitialSnapshot(self, index, term); err != nil {
 		return err
 	}
-	// Should the new snapshot be damaged one day, nothing of before may be taken for the newest.
+	// If the new snapshot is ever corrupt, replay must not fall back to one from before the recovery.
 	for _, meta := range list {
 		if err := os.RemoveAll(filepath.Join(s.opts.Dir, "snapshots", meta.ID)); err != nil {
 			return err
 		}
 	}
 	_, last := s.logs.bounds()
-	return s.logs.forget(last)
+	return s.logs.deleteUpTo(last)
 }
 
-// keyTerm is where raft keeps the term that it is in.
+// keyTerm is the key of Raft's current term in the stable store.
 var keyTerm = []byte("CurrentTerm")
 
-// begin writes the state as the snapshot that the log begins with, whose only member is a server. The term comes first: by itself it changes nothing, and without it raft
-// would be in an earlier term than what it has.
-func (s *Survivor) begin(only Server, index, term uint64) error {
+// writeInitialSnapshot writes the state as the first snapshot of a log with one member. It writes the term first: that
+// alone is harmless, whereas a snapshot alone would have a later term than Raft's current one.
+func (s *Survivor) writeInitialSnapshot(only Server, index, term uint64) error {
 	if err := s.votes.SetUint64(keyTerm, term); err != nil {
 		return err
 	}
@@ -201,8 +205,8 @@ func (s *Survivor) begin(only Server, index, term uint64) error {
 	return snap.Persist(sink)
 }
 
-// Begin makes the log of a cluster of one server, in a directory without one, out of facts that came from elsewhere, as from a backup; they are the caller's no more. It is
-// safe against servers of the cluster that the facts are of, as a recovered log is.
+// Begin creates a single-server log from external state, such as a backup, in a directory that has no log. It takes
+// ownership of facts. Like a recovered log, the new log is safe against returning servers of the original cluster.
 func Begin(opts Options, facts *state.State) error {
 	opts.Join, opts.Network = true, nil
 	opts, err := opts.withDefaults()
@@ -230,18 +234,18 @@ func begin(opts Options, facts *state.State) error {
 		return err
 	}
 	now := opts.Now()
-	index, term := beyond(v.Index, v.At, now), beyond(v.Term, v.At, now)
+	index, term := startPosition(v.Index, v.At, now), startPosition(v.Term, v.At, now)
 	if _, err := facts.Apply(index, term, data); err != nil {
 		return err
 	}
 	st.fsm.state = facts
 	s := Survivor{Store: st}
-	return s.begin(Server{ID: opts.ID, Address: opts.Address}, index, term)
+	return s.writeInitialSnapshot(Server{ID: opts.ID, Address: opts.Address}, index, term)
 }
 
 // copyAside copies a directory, and returns when the copy is on disk.
 func copyAside(from, to string) error {
-	if err := os.Mkdir(to, 0o700); err != nil { // nobody else reads what is in it, whatever the modes there
+	if err := os.Mkdir(to, 0o700); err != nil { // keeps the copy private, whatever the modes of its files
 		return err
 	}
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
@@ -254,7 +258,7 @@ func copyAside(from, to string) error {
 	return errors.Join(unix.Syncfs(int(d.Fd())), d.Close(), syncDir(filepath.Dir(to)))
 }
 
-// AsideName is the name of the copy that Recover makes, beside the log.
+// AsideName returns the path of the copy that Recover creates next to the log.
 func AsideName(dir string, now time.Time) string {
 	return fmt.Sprintf("%s.before-recover-%s", filepath.Clean(dir), now.UTC().Format("20060102T150405Z"))
 }

@@ -1,14 +1,18 @@
-// Package store keeps the facts of package state in a replicated log, and is the only user of hashicorp/raft.
+// Package store replicates the cluster state of package state through a Raft log. It is the only user of
+// hashicorp/raft.
 //
-// The flow: [Open] reads the newest snapshot and the committed entries after it, so that [Store.View] is right before anything runs. [Store.Run] takes
-// part in the cluster until its context ends. Whoever leads proposes commands with [Store.Propose]; each member applies each committed entry to its own
-// state.State and publishes the View; [Store.Changed] wakes those who wait for it. [Store.Lead] runs the leader's work for as long as a term lasts.
+// [Open] reads the newest snapshot and the committed entries after it, so [Store.View] is valid before anything runs.
+// [Store.Run] takes part in the cluster until its context ends. The leader proposes commands with [Store.Propose]. Each
+// member applies committed entries to its own state.State and publishes a View, and [Store.Changed] wakes the waiters.
+// [Store.Lead] runs the leader's work for the duration of a term.
 //
-// On disk, below Options.Dir: log.db holds the entries, vote.db the term and the vote, snapshots/ the last two snapshots as JSON lines. A snapshot is
-// taken every few thousand entries; entries older than the older snapshot are removed, so one damaged snapshot loses nothing.
+// In Options.Dir, log.db holds the entries, vote.db the term and vote, and snapshots/ the last two snapshots as JSON
+// lines. A snapshot is taken every few thousand entries. Only entries up to the older snapshot are removed, so one
+// corrupt snapshot loses nothing.
 //
-// Words: a server is a member by its id, which never changes; its address may. A term is one leader's reign. Log time is the last stamp in the log plus
-// the time that has passed since then on the monotonic clock of the server that leads. Time without a leader does not count, nor time in which that server was off or cut off.
+// A server is identified by its ID, which never changes; its address may. Log time is the last timestamp in the log
+// plus the time since then on the leader's monotonic clock. It excludes time without a leader, and time in which that
+// server was down or partitioned.
 package store
 
 import (
@@ -31,25 +35,29 @@ import (
 
 // Errors that callers branch on. All but ErrUnknown mean that the command is not in the log.
 var (
-	// ErrNotLeader says that another server leads: ask [Store.Leader] which, and propose there.
+	// ErrNotLeader means that another server is the leader. Propose to the one that [Store.Leader] returns.
 	ErrNotLeader = errors.New("this node is not the leader")
-	// ErrNoQuorum says that no leader was found in time: too few servers answer each other. Containers run on.
+	// ErrNoQuorum means that no leader was found in time, because too few servers reach each other. Containers keep
+	// running.
 	ErrNoQuorum = errors.New("no quorum: a majority of the servers did not respond")
-	// ErrHalted says that an entry of the log was not understood. This node applies nothing more until it is upgraded.
+	// ErrHalted means that this version does not understand a log entry. The node applies no further entries until it
+	// is upgraded.
 	ErrHalted = errors.New("this node stopped applying the Raft log")
-	// ErrUnknown says that the command may or may not be in the log. Propose it again with the same request id: it is applied once at most.
+	// ErrUnknown means that the command may or may not be in the log. Retry with the same request ID: the command is
+	// applied at most once.
 	ErrUnknown = errors.New("the outcome is unknown: retry with the same request ID")
-	// ErrStorage says that the log could not be written, as on a full disk. The error's text has the cause.
+	// ErrStorage means that the log could not be written, as on a full disk. The message includes the cause.
 	ErrStorage = errors.New("cannot write the Raft log")
-	// ErrDamaged says that what is on disk is not what was written there. The error's text has the way out.
+	// ErrDamaged means that the data on disk is corrupt. The message includes the remediation.
 	ErrDamaged = errors.New("the Raft data is corrupt")
 )
 
-// Timing is how fast servers notice that the leader is gone. Raft waits for between one and two times Heartbeat before it calls an election.
+// Timing sets how fast servers detect a failed leader. Raft waits one to two times Heartbeat before it starts an
+// election.
 type Timing struct {
-	Heartbeat time.Duration // a follower without word for this long calls an election
-	Election  time.Duration // a candidate without a majority for this long tries again
-	Lease     time.Duration // a leader without word from a majority for this long steps down
+	Heartbeat time.Duration // a follower starts an election after this long without contact
+	Election  time.Duration // a candidate retries after this long without a quorum
+	Lease     time.Duration // a leader steps down after this long without contact with a quorum
 }
 
 // LAN suits servers whose round trips take some milliseconds: a new leader within 3 s of the loss of the old one.
@@ -61,17 +69,18 @@ var WAN = Timing{Heartbeat: 2 * time.Second, Election: 2 * time.Second, Lease: 1
 // Network carries raft's messages between servers. Accept and Close are those of a listener; Close ends Accept.
 type Network interface {
 	net.Listener
-	// Dial reaches the server with an id, and no other one: a vote or an entry that another took in its name would count twice. The address is where the log has it; it may have moved.
+	// Dial connects to the server with the given ID, and must verify that ID: a vote or acknowledgment from another
+	// server would count twice. The address comes from the Raft configuration and may be outdated.
 	Dial(id, address string, timeout time.Duration) (net.Conn, error)
 }
 
-// Options say how a store is opened. Dir and ID must be given.
+// Options configure a store. Dir and ID are required.
 type Options struct {
-	Dir     string  // made when missing
-	ID      string  // of this server: for ever
+	Dir     string  // created if missing
+	ID      string  // this server's permanent ID
 	Address string  // where other servers reach it; empty = the Network's, or the id when there is no network
-	Network Network // nil = this server is alone
-	Join    bool    // a new directory waits to be added to a cluster instead of beginning one
+	Network Network // nil for a single server
+	Join    bool    // a new directory waits to be added to a cluster instead of bootstrapping one
 
 	Timing          Timing           // zero = LAN
 	ProposeTimeout  time.Duration    // 0 = 2 s
@@ -121,24 +130,27 @@ type Store struct {
 	snaps *raft.FileSnapshotStore
 	fsm   *fsm
 
-	raft      atomic.Pointer[raft.Raft] // nil until Run
-	opened    time.Time
-	standings standings
-	incoming  incomingAppends
+	raft               atomic.Pointer[raft.Raft] // nil until Run
+	opened             time.Time
+	replicationTracker replicationTracker
+	incoming           incomingAppends
 
-	mu      sync.Mutex
-	reign   *reign        // nil while this server does not lead
-	changed chan struct{} // closed and replaced when reign changes
-	ran     bool
-	ending  bool           // no more calls
-	calls   sync.WaitGroup // of raft, that were not answered yet
+	mu         sync.Mutex
+	leadership *leadership   // nil unless this server is the leader
+	changed    chan struct{} // closed and replaced when leadership changes
+	ran        bool
+	ending     bool           // set at shutdown to reject new calls
+	calls      sync.WaitGroup // pending Raft calls
 }
 
 const keepSnapshots = 2
 
-// Open reads the facts from the directory, beginning a cluster of one where it is new and Options.Join is not set. It starts nothing; the files stay
-// open until Run has ended, or Close where there is no Run. A damaged directory gives ErrDamaged, entries of a newer gitopsd do not: the View is then
-// that of the last entry understood, and Propose says ErrHalted.
+// Open reads the cluster state from the directory. In a new directory it bootstraps a single-server cluster, unless
+// Options.Join is set. It starts no goroutines. The files stay open until Run returns, or until Close if Run is never
+// called.
+//
+// A corrupt directory returns ErrDamaged. Entries from a newer gitopsd are not an error: the View stops at the last
+// supported entry, and Propose returns ErrHalted.
 func Open(opts Options) (*Store, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -155,7 +167,7 @@ func open(opts Options) (_ *Store, err error) {
 	if err := os.MkdirAll(opts.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	s := &Store{opts: opts, fsm: newFSM(opts.Now), changed: make(chan struct{}), opened: opts.Now(), standings: standings{of: map[raft.ServerID]standing{}}}
+	s := &Store{opts: opts, fsm: newFSM(opts.Now), changed: make(chan struct{}), opened: opts.Now(), replicationTracker: replicationTracker{of: map[raft.ServerID]replicationProgress{}}}
 	defer func() {
 		if err != nil {
 			s.closeFiles()
@@ -181,7 +193,7 @@ func open(opts Options) (_ *Store, err error) {
 	s.conf.CommitTimeout = commitTick
 	s.conf.ShutdownOnRemove = false
 	s.conf.NoLegacyTelemetry = true
-	// Replay, the time of snapshots and what is removed after them are ours: see replay and compact.
+	// The store restores, schedules snapshots and truncates the log itself. See replay and compact.
 	s.conf.NoSnapshotRestoreOnStart = true
 	s.conf.SnapshotThreshold = math.MaxUint64
 	s.conf.TrailingLogs = math.MaxUint64
@@ -216,7 +228,7 @@ func (s *Store) bootstrap() error {
 // replay brings the state to the last entry that is known to be committed. Raft applies nothing until a leader tells it
 // the commit index. The entries that it then applies again are skipped by their index.
 func (s *Store) replay() error {
-	s.fsm.lull.noted = s.notedTime()
+	s.fsm.idleClock.saved = s.savedTime()
 	base, err := s.restoreSnapshot()
 	if err != nil {
 		return err
@@ -230,14 +242,14 @@ func (s *Store) replay() error {
 		if err := s.logs.GetLog(i, &entry); err != nil {
 			return damaged(err)
 		}
-		s.fsm.take(&entry)
+		s.fsm.applyEntry(&entry)
 	}
 	s.fsm.publish()
 	return nil
 }
 
-// restoreSnapshot loads the newest snapshot that can be read and returns the index it ends at. One that is damaged is put aside where the log reaches
-// back to the one before.
+// restoreSnapshot loads the newest readable snapshot and returns its last index. It moves corrupt snapshots aside.
+// Startup can continue if the log reaches back to the previous snapshot.
 func (s *Store) restoreSnapshot() (uint64, error) {
 	list, err := s.snaps.List()
 	if err != nil {
@@ -269,7 +281,7 @@ func (s *Store) restoreSnapshot() (uint64, error) {
 	return 0, nil
 }
 
-// damageAdvice is the way out of damage, for the end of an error.
+// damageAdvice is the remediation that ends an ErrDamaged message.
 const damageAdvice = "stop gitopsd and restore a copy of the directory, or move it away " +
 	"to replicate it again from the other servers. " +
 	"Without other servers, also move identity.pem away, run `gitopsd teardown`, " +
@@ -286,7 +298,7 @@ func (s *Store) closeFiles() {
 	}
 }
 
-// Close lets go of the files of a store that was never run.
+// Close closes the files of a store that was never run.
 func (s *Store) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -296,7 +308,8 @@ func (s *Store) Close() {
 	}
 }
 
-// Run takes part in the cluster until ctx ends, and returns when all that it started has ended and the files are closed. It may be called once.
+// Run takes part in the cluster until ctx ends. It returns after its goroutines have exited and the files are closed.
+// It may be called once.
 func (s *Store) Run(ctx context.Context) error {
 	s.mu.Lock()
 	again := s.ran
@@ -315,8 +328,8 @@ func (s *Store) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	work.Go(func() { s.watchLeadership(ctx, r) })
 	work.Go(func() { s.compact(ctx, r) })
-	work.Go(func() { s.pace(ctx, r) })
-	work.Go(func() { s.keepTime(ctx) })
+	work.Go(func() { s.runTimeoutLoop(ctx, r) })
+	work.Go(func() { s.runSaveTimeLoop(ctx) })
 	<-ctx.Done()
 	s.mu.Lock()
 	s.ending = true
@@ -325,7 +338,7 @@ func (s *Store) Run(ctx context.Context) error {
 	go func() { s.calls.Wait(); close(answered) }()
 	select {
 	case <-answered:
-	case <-time.After(s.opts.ProposeTimeout): // a majority that hears this server and writes nothing, as with full disks, never answers
+	case <-time.After(s.opts.ProposeTimeout): // a quorum that acknowledges heartbeats but cannot write never commits
 	}
 	err = errors.Join(r.Shutdown().Error(), closeTransport())
 	<-answered
@@ -336,7 +349,8 @@ func (s *Store) Run(ctx context.Context) error {
 	return nil
 }
 
-// start starts raft. A lone voter has nobody to wait for and is elected at once: raft looks at its timer when the timeout becomes shorter.
+// start starts Raft. The only voter of a cluster is elected at once: shortening the heartbeat timeout makes Raft check
+// its timer immediately.
 func (s *Store) start(transport raft.Transport) (*raft.Raft, error) {
 	peek := *s.conf
 	members, err := raft.GetConfiguration(&peek, s.fsm, s.logs, s.votes, s.snaps, transport)
@@ -361,20 +375,20 @@ func (s *Store) start(transport raft.Transport) (*raft.Raft, error) {
 	return r, nil
 }
 
-// View is the facts as of the last entry applied here. It never blocks.
+// View returns the cluster state as of the last locally applied entry. It never blocks.
 func (s *Store) View() *state.View { return s.fsm.view.Load() }
 
-// Answer is what became of a request that was applied here, as long as that is remembered.
+// Answer returns the result of a locally applied request, if the state still retains it.
 func (s *Store) Answer(request string) (state.Result, bool) {
-	s.fsm.turn.Lock()
-	defer s.fsm.turn.Unlock()
+	s.fsm.stateMu.Lock()
+	defer s.fsm.stateMu.Unlock()
 	return s.fsm.state.Answer(request)
 }
 
 // Changed returns a channel that is closed as soon as the View's index is above after. Several changes close it once.
 func (s *Store) Changed(after uint64) <-chan struct{} { return s.fsm.changed(after) }
 
-// Halted is the reason why this node applies no further entries, or nil.
+// Halted returns the reason why this node stopped applying entries, or nil.
 func (s *Store) Halted() error { return s.fsm.halted() }
 
 // compact takes a snapshot when enough has been logged since the last one, and removes what no kept snapshot needs.
@@ -421,5 +435,5 @@ func (s *Store) snapshot(r *raft.Raft) error {
 	if len(list) < keepSnapshots {
 		return nil
 	}
-	return s.logs.forget(list[len(list)-1].Index)
+	return s.logs.deleteUpTo(list[len(list)-1].Index)
 }

@@ -75,9 +75,9 @@ func (r *running) put(n int) state.Result {
 func TestALoneServerLeadsAndKeepsItsFacts(t *testing.T) {
 	dir := t.TempDir()
 	s := start(t, Options{Dir: dir})
-	begun := time.Now()
+	started := time.Now()
 	wait.Until(t, patience, "it leads", func() bool { _, ok := s.Leading(); return ok })
-	t.Logf("elected after %s", time.Since(begun))
+	t.Logf("elected after %s", time.Since(started))
 	changed := s.Changed(s.View().Index)
 	for n := range 100 {
 		if res := s.put(n); len(res.Refused) != 0 || res.Stale || res.Again {
