@@ -15,22 +15,22 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls, most of it under its own lock.
+// delegate implements memberlist's callbacks. memberlist calls most of them with its own lock held.
 type delegate struct{ g *Gossip }
 
-// errStale refuses without a word: after a restart the others still spread the run before for a while.
+// errStale rejects a node without logging. After a restart, peers gossip the previous incarnation for a while.
 var errStale = errors.New("outdated incarnation of the node")
 
 var errFull = fmt.Errorf("the cluster has reached the limit of %d nodes", maxMembers)
 
-// NodeMeta is what is spread of this node.
+// NodeMeta returns the metadata that memberlist gossips for this node.
 func (d *delegate) NodeMeta(int) []byte {
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
-	return card{d.g.conf.Cluster, d.g.conf.Incarnation, d.g.meta}.encode()
+	return nodeMeta{d.g.conf.Cluster, d.g.conf.Incarnation, d.g.meta}.encode()
 }
 
-// NotifyMsg takes a message of another detector.
+// NotifyMsg receives a message from another node's failure detector.
 func (d *delegate) NotifyMsg(b []byte) {
 	g := d.g
 	m, err := decodeMessage(b)
@@ -42,8 +42,8 @@ func (d *delegate) NotifyMsg(b []byte) {
 	e, moved := g.entries[m.from], false
 	switch {
 	case e == nil:
-		g.meet(m)
-	case g.detector.newer(m):
+		g.queueUnknownSender(m)
+	case g.detector.isNewer(m):
 		moved = e.address != m.address.String()
 		e.address = m.address.String()
 	}
@@ -53,31 +53,33 @@ func (d *delegate) NotifyMsg(b []byte) {
 	g.send(out)
 }
 
-// meet has connect look who speaks: memberlist's word of a new node may miss one here or there. mu is held.
-func (g *Gossip) meet(m message) {
+// queueUnknownSender makes connect contact a sender that is not a known member, because memberlist's broadcast of a new
+// node can miss some nodes. mu must be held.
+func (g *Gossip) queueUnknownSender(m message) {
 	address := m.address.String()
-	if at, ok := g.strangers[address]; ok && time.Since(at) < retryMost || m.from == g.conf.ID {
+	if at, ok := g.unknownSenders[address]; ok && time.Since(at) < retryMax || m.from == g.conf.ID {
 		return
 	}
 	if g.forgotten[m.from] {
 		return
 	}
-	if len(g.strangers) >= maxStrangers {
-		clear(g.strangers)
+	if len(g.unknownSenders) >= maxUnknownSenders {
+		clear(g.unknownSenders)
 	}
-	g.strangers[address] = time.Now()
-	if len(g.unmet) < maxStrangers {
-		g.unmet = append(g.unmet, address)
-		g.poke()
+	g.unknownSenders[address] = time.Now()
+	if len(g.toContact) < maxUnknownSenders {
+		g.toContact = append(g.toContact, address)
+		g.wakeConnect()
 	}
 }
 
-// GetBroadcasts, LocalState and MergeRemoteState have nothing to add to what memberlist spreads.
+// GetBroadcasts, LocalState and MergeRemoteState add nothing to memberlist's own state.
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (d *delegate) LocalState(bool) []byte          { return nil }
 func (d *delegate) MergeRemoteState([]byte, bool)   {}
 
-// NotifyAlive refuses who does not belong here. Otherwise memberlist goes on to judge by address and its own counter.
+// NotifyAlive rejects nodes that do not belong to the cluster. memberlist then checks the others by address and by its
+// own incarnation number.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	g := d.g
 	g.mu.Lock()
@@ -87,60 +89,61 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	case errors.Is(err, errStale):
 		return err
 	case err != nil:
-		g.tell(n.Name, err.Error())
+		g.warnRejected(n.Name, err.Error())
 		return err
 	}
-	// memberlist keeps to the old address until it holds the run before for dead. The messages go to the new one at once.
+	// memberlist keeps the old address until it declares the previous incarnation dead. Detector messages use the new
+	// address at once.
 	if e := g.entries[n.Name]; e != nil && c.incarnation > e.incarnation {
-		g.take(n, c)
+		g.updateMember(n, c)
 	}
 	return nil
 }
 
-// admit says whether n may be a member. mu is held.
-func (g *Gossip) admit(n *memberlist.Node) (card, error) {
+// admit checks that n may be a member, and returns its metadata. mu must be held.
+func (g *Gossip) admit(n *memberlist.Node) (nodeMeta, error) {
 	if err := checkID(n.Name); err != nil {
-		return card{}, err
+		return nodeMeta{}, err
 	}
 	if at, ok := netip.AddrFromSlice(n.Addr); !ok || !reachable(netip.AddrPortFrom(at, n.Port)) {
-		return card{}, errors.New("the node advertises no reachable address; set --advertise on it")
+		return nodeMeta{}, errors.New("the node advertises no reachable address; set --advertise on it")
 	}
-	c, err := decodeCard(n.Meta)
+	c, err := decodeNodeMeta(n.Meta)
 	if err != nil {
-		return card{}, err
+		return nodeMeta{}, err
 	}
 	if c.cluster != g.conf.Cluster {
-		return card{}, g.foreign(c)
+		return nodeMeta{}, g.otherClusterError(c)
 	}
 	if n.Name == g.conf.ID {
 		if c.incarnation > g.conf.Incarnation {
-			return card{}, g.twin(n.Address(), c)
+			return nodeMeta{}, g.clonedNodeError(n.Address(), c)
 		}
 		return c, nil
 	}
 	if g.entries[n.Name] == nil && len(g.entries) >= maxMembers {
-		return card{}, errFull
+		return nodeMeta{}, errFull
 	}
 	if g.forgotten[n.Name] {
-		return card{}, errors.New("the node was removed from the cluster; join it again with a new token")
+		return nodeMeta{}, errors.New("the node was removed from the cluster; join it again with a new token")
 	}
 	if p := g.detector.peers[n.Name]; p != nil && (c.incarnation < p.incarnation || c.incarnation == p.incarnation && p.state == Left) {
-		return card{}, errStale
+		return nodeMeta{}, errStale
 	}
 	return c, nil
 }
 
-func (g *Gossip) foreign(c card) error {
+func (g *Gossip) otherClusterError(c nodeMeta) error {
 	return fmt.Errorf("the node belongs to cluster %s, not %s; join it with a new token", c.cluster, g.conf.Cluster)
 }
 
-func (g *Gossip) twin(address string, c card) error {
+func (g *Gossip) clonedNodeError(address string, c nodeMeta) error {
 	return fmt.Errorf("this node's ID %s was seen at %s with incarnation %d (local: %d): its data directory "+
 		"was cloned or is an old copy; join as a new node", g.conf.ID, address, c.incarnation, g.conf.Incarnation)
 }
 
-// take notes what memberlist says of another member. mu is held.
-func (g *Gossip) take(n *memberlist.Node, c card) {
+// updateMember records what memberlist reports about another member. mu must be held.
+func (g *Gossip) updateMember(n *memberlist.Node, c nodeMeta) {
 	e := g.entries[n.Name]
 	if e == nil {
 		e = &entry{}
@@ -151,55 +154,55 @@ func (g *Gossip) take(n *memberlist.Node, c card) {
 	g.publish(true)
 }
 
-// NotifyMerge refuses a whole cluster when this node meets it: at a join, on both sides.
+// NotifyMerge rejects a join with another cluster. memberlist calls it on both sides.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
-		c, err := decodeCard(n.Meta)
+		c, err := decodeNodeMeta(n.Meta)
 		switch {
-		case err != nil: // NotifyAlive refuses this one alone
+		case err != nil: // NotifyAlive rejects only this node
 		case c.cluster != d.g.conf.Cluster:
-			return fmt.Errorf("%s at %s: %w", clip(n.Name), n.Address(), d.g.foreign(c))
+			return fmt.Errorf("%s at %s: %w", clip(n.Name), n.Address(), d.g.otherClusterError(c))
 		case n.Name == d.g.conf.ID && c.incarnation > d.g.conf.Incarnation:
-			return d.g.twin(n.Address(), c)
+			return d.g.clonedNodeError(n.Address(), c)
 		}
 	}
 	return nil
 }
 
-// NotifyConflict hears of an id at two addresses.
+// NotifyConflict is called when one ID appears at two addresses.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	g := d.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if other.Name == g.conf.ID {
 		g.conflict = true
-		g.tell(other.Name, fmt.Sprintf("the cluster still lists this node at %s instead of %s; if no agent runs there, "+
+		g.warnRejected(other.Name, fmt.Sprintf("the cluster still lists this node at %s instead of %s; if no agent runs there, "+
 			"this resolves within seconds", other.Address(), existing.Address()))
 		return
 	}
-	g.tell(other.Name, fmt.Sprintf("duplicate node ID at %s and %s; join one of them as a new node",
+	g.warnRejected(other.Name, fmt.Sprintf("duplicate node ID at %s and %s; join one of them as a new node",
 		existing.Address(), other.Address()))
 }
 
-// NotifyJoin hears of a node that is alive and was not before.
+// NotifyJoin is called when a node becomes alive.
 func (d *delegate) NotifyJoin(n *memberlist.Node) { d.alive(n) }
 
-// NotifyUpdate hears of a node's new meta.
+// NotifyUpdate is called when a node's metadata changes.
 func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.alive(n) }
 
 func (d *delegate) alive(n *memberlist.Node) {
 	g := d.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	c, err := decodeCard(n.Meta)
+	c, err := decodeNodeMeta(n.Meta)
 	if err != nil || n.Name == g.conf.ID || g.forgotten[n.Name] {
 		return // NotifyAlive has admitted it, so there is no error; it may have been removed since
 	}
-	g.take(n, c)
+	g.updateMember(n, c)
 	g.entries[n.Name].dead = false
 }
 
-// NotifyLeave hears of a node that memberlist holds for dead, or for left: it does not say which.
+// NotifyLeave is called when memberlist declares a node dead or left. It does not report which.
 func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	g := d.g
 	g.mu.Lock()
@@ -208,30 +211,30 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 		e.dead = true
 		g.detector.vanished(g.now(), n.Name)
 		g.publish(false)
-		g.poke()
+		g.wakeConnect()
 	}
 }
 
-// poke makes connect look for what is to do. It never waits.
-func (g *Gossip) poke() {
+// wakeConnect makes connect check for work. It never blocks.
+func (g *Gossip) wakeConnect() {
 	select {
 	case g.wake <- struct{}{}:
 	default:
 	}
 }
 
-// connect joins the cluster, finds lost members again after a partition, and spreads a new meta.
+// connect joins the cluster, reconnects to lost members after a partition, and broadcasts changed metadata.
 func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
-	retry, last := retryFirst, ""
+	retry, last := retryMin, ""
 	settle, known := 0, 0
-	var settled time.Time // when the seed was asked last
+	var settled time.Time // time of the last push/pull with a seed
 	for {
-		do := g.todo()
+		do := g.pendingWork()
 		if do.meta {
-			// An error says that nobody has it yet: memberlist goes on to spread it.
+			// An error means only that no peer has the update yet. memberlist keeps broadcasting it.
 			_ = m.UpdateNode(time.Millisecond)
 		}
-		for _, address := range do.meet {
+		for _, address := range do.contact {
 			if _, err := m.Join([]string{address}); err != nil {
 				g.log.Debug("failed to contact a node", "address", address)
 			}
@@ -249,14 +252,14 @@ func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
 			last = problem
 		case settle > 0 && do.quiet > settleQuiet && time.Since(settled) > max(settleQuiet, do.quiet/2):
 			settled = time.Now()
-			if do.quiet > 2*settleQuiet { // the seed did not know
+			if do.quiet > 2*settleQuiet { // the seed does not know the expected node
 				do.seeds = []string{do.fresh}
 			}
 			_ = g.join(ctx, m, do.seeds)
 		case settle > 0 && time.Since(settled) >= settlePause:
 			settle--
 			settled = time.Now()
-			_ = g.join(ctx, m, do.seeds) // where no seed answers now, the others tell later
+			_ = g.join(ctx, m, do.seeds) // if no seed responds, gossip delivers the members later
 			if n := g.count(); n != known {
 				settle, known = settleRounds, n
 			}
@@ -267,13 +270,13 @@ func (g *Gossip) connect(ctx context.Context, m *memberlist.Memberlist) {
 			again = time.After(settleQuiet)
 		case settle > 0:
 			again = time.After(settlePause - time.Since(settled))
-		case do.join || len(do.meet) > 0:
+		case do.join || len(do.contact) > 0:
 			again = time.After(retry)
-			retry = min(2*retry, retryMost)
+			retry = min(2*retry, retryMax)
 		case do.fresh != "":
-			again = time.After(spread)
+			again = time.After(announceGrace)
 		default:
-			retry = retryFirst
+			retry = retryMin
 		}
 		select {
 		case <-ctx.Done():
@@ -290,21 +293,21 @@ func (g *Gossip) count() int {
 	return len(g.entries)
 }
 
-// chores are what connect has to do.
-type chores struct {
-	seeds []string      // all but this node's own address
-	join  bool          // through the seeds: this node is alone, or not accepted
-	meet  []string      // addresses of strangers, and of one lost member
-	meta  bool          // it is new
-	fresh string        // the address of somebody who is expected, and may be heard of without being looked for
-	quiet time.Duration // since the last such one was expected
+// connectWork is the pending work of connect.
+type connectWork struct {
+	seeds   []string      // all but this node's own address
+	join    bool          // join through the seeds: this node is alone or not accepted
+	contact []string      // addresses of unknown senders, and of one lost member
+	meta    bool          // the metadata has changed
+	fresh   string        // address of a recently expected node, which gossip may still announce
+	quiet   time.Duration // time since the last such node was expected
 }
 
-func (g *Gossip) todo() chores {
+func (g *Gossip) pendingWork() connectWork {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	do := chores{meet: g.unmet, meta: g.metaNew}
-	g.unmet, g.metaNew = nil, false
+	do := connectWork{contact: g.toContact, meta: g.metaNew}
+	g.toContact, g.metaNew = nil, false
 	alone := true
 	var dead, fresh []string
 	var last time.Duration
@@ -313,7 +316,7 @@ func (g *Gossip) todo() chores {
 		case !e.dead:
 			alone = false
 		case g.detector.peers[id].state == Left:
-		case e.expected > 0 && g.now() < e.expected+spread:
+		case e.expected > 0 && g.now() < e.expected+announceGrace:
 			fresh = append(fresh, e.address)
 			last = max(last, e.expected)
 		default:
@@ -332,12 +335,12 @@ func (g *Gossip) todo() chores {
 	g.conflict = false
 	if len(dead) > 0 {
 		g.turn++
-		do.meet = append(do.meet, dead[g.turn%len(dead)])
+		do.contact = append(do.contact, dead[g.turn%len(dead)])
 	}
 	return do
 }
 
-// join tries each seed until one has answered.
+// join tries the seeds in order until one responds.
 func (g *Gossip) join(ctx context.Context, m *memberlist.Memberlist, seeds []string) error {
 	var errs []error
 	for _, seed := range seeds {
@@ -348,7 +351,7 @@ func (g *Gossip) join(ctx context.Context, m *memberlist.Memberlist, seeds []str
 			}
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("join the cluster at %s: %w", clip(seed), inWords(err)))
+			errs = append(errs, fmt.Errorf("join the cluster at %s: %w", clip(seed), explainJoinError(err)))
 		}
 	}
 	return errors.Join(errs...)
@@ -377,8 +380,8 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 	return list, nil
 }
 
-// inWords says what memberlist's error of a join means where it is not clear from its text.
-func inWords(err error) error {
+// explainJoinError rewrites memberlist's join errors whose text does not reveal the cause.
+func explainJoinError(err error) error {
 	if strings.Contains(err.Error(), "could decrypt") {
 		return errors.New("the gossip keys differ: this node belongs to another cluster, or missed a key rotation " +
 			"and will receive the new keys through Raft")

@@ -11,9 +11,9 @@ type State uint8
 // The states of a member.
 const (
 	Here      State = iota // its heartbeats arrive
-	Suspected              // they are missing; others are being asked, or say that they hear it
-	Gone                   // they are missing for Timing.Gone, and nobody who was asked heard a newer one
-	Left                   // it said goodbye
+	Suspected              // its heartbeats are missing; peers are being queried, or still receive them
+	Gone                   // its heartbeats are missing for Timing.Gone, and no queried peer has a newer one
+	Left                   // it announced a graceful shutdown
 )
 
 func (s State) String() string {
@@ -23,11 +23,12 @@ func (s State) String() string {
 // Timing is how fast a server notices that a node is gone.
 type Timing struct {
 	Beat    time.Duration // between two heartbeats
-	Suspect time.Duration // without a heartbeat for this long a node is suspected and others are asked
-	Gone    time.Duration // and after this long without one, here or there, it is gone; above Suspect by 4 beats at least
+	Suspect time.Duration // after this long without a heartbeat, a node is suspected and peers are queried
+	Gone    time.Duration // after this long without a direct or relayed one, it is gone; at least Suspect plus 4 beats
 }
 
-// LAN tells of a node that died 3.0 to 3.4 s later. With a fifth of all packets lost, of 400,000 heartbeats one is followed by a suspicion.
+// LAN detects a failed node after 3.0 to 3.4 s. At 20% packet loss, one heartbeat in 400,000 is followed by a
+// suspicion.
 var LAN = Timing{Beat: 200 * time.Millisecond, Suspect: 1600 * time.Millisecond, Gone: 3 * time.Second}
 
 // TimingFor returns the timing that declares a node gone after timeout, which must be at least 2 s.
@@ -37,38 +38,40 @@ func TimingFor(timeout time.Duration) Timing {
 }
 
 const (
-	// askedPeers is how many others are asked at a time, each time others where there are more. As many as memberlist asks to probe.
-	askedPeers = 3
-	// minRounds is how often others were asked at least before a node is gone: a packet may be lost, three times three are not.
+	// indirectChecks is the number of peers queried per round, as for memberlist's indirect probes. Rounds rotate
+	// through the peers.
+	indirectChecks = 3
+	// minRounds is the minimum number of query rounds before a node is gone. One packet may be lost, but three rounds
+	// of three are unlikely to be.
 	minRounds = 3
-	// maxWaiting bounds the questions that wait for a probe's answer.
+	// maxWaiting bounds the queries that wait for the response to a probe.
 	maxWaiting = 64
 )
 
-// change says that a member came into a state, or is in it with another incarnation.
+// change records that a member has a new state or a new incarnation.
 type change struct {
 	id          string
 	incarnation uint64
 	state       State
 }
 
-// detector judges the other nodes by the messages that arrive from them. It is a function of what it is told and when: it has no clock, and what it
-// wants sent it returns. now is the time since some start.
+// detector is the heartbeat failure detector. It is deterministic: it has no clock, and it returns the messages to
+// send. The now arguments are durations since an arbitrary start.
 //
-// All silence is measured in attended time: where this process did not run for a while, as when it was stopped or the machine slept, messages were not
-// read either, so that while counts as one beat.
+// Silence is measured in running time. While this process is paused, as when it is stopped or the machine sleeps, it
+// reads no messages, so a pause counts as one beat.
 type detector struct {
 	self        string
 	incarnation uint64
 	timing      Timing
-	watch       bool // heartbeats come to this node: it is a server
+	watch       bool // this node is a server and receives heartbeats
 
 	seq     uint64
 	peers   map[string]*peer
 	order   []string // the ids of peers, sorted
 	last    time.Duration
 	lost    time.Duration
-	waiting []question
+	waiting []query
 	changes []change // since the last drain
 }
 
@@ -76,18 +79,18 @@ type peer struct {
 	incarnation uint64
 	server      bool
 	state       State
-	since       time.Duration // not of attended time
+	since       time.Duration // in elapsed time, not running time
 
-	direct, relayed uint64        // the highest sequence number that arrived, from itself and as told by others
-	heard, told     time.Duration // when these were heard, in attended time
-	vouched         uint64        // the highest sequence number of a voucher
+	direct, relayed     uint64        // the highest sequence numbers received directly and through peers
+	directAt, relayedAt time.Duration // when those were received, in running time
+	vouched             uint64        // the highest sequence number of a voucher
 
-	rounds int // of asking, since it was suspected
+	rounds int // query rounds since the node became suspected
 	nextAt time.Duration
 }
 
-// question is another node's: was about heard? It waits for the answer to a probe.
-type question struct {
+// query is another node's request for the last heartbeat of about. It waits for the response to a probe.
+type query struct {
 	asker, about string
 	until        time.Duration
 }
@@ -96,8 +99,8 @@ func newDetector(self string, incarnation uint64, timing Timing, watch bool) *de
 	return &detector{self: self, incarnation: incarnation, timing: timing, watch: watch, peers: map[string]*peer{}}
 }
 
-// attend turns now into attended time.
-func (d *detector) attend(now time.Duration) time.Duration {
+// runningTime converts now to running time.
+func (d *detector) runningTime(now time.Duration) time.Duration {
 	if gap := now - d.last; gap > 3*d.timing.Beat {
 		d.lost += gap - d.timing.Beat
 		d.last = now
@@ -105,7 +108,8 @@ func (d *detector) attend(now time.Duration) time.Duration {
 	return now - d.lost
 }
 
-// known says that id is a member with this incarnation. It begins as here: it has just been heard of.
+// known records that id is a member with this incarnation. A new incarnation starts as Here, because memberlist has
+// just reported it.
 func (d *detector) known(now time.Duration, id string, incarnation uint64, server bool) {
 	if id == d.self {
 		return
@@ -133,7 +137,7 @@ func (d *detector) add(id string) *peer {
 	return p
 }
 
-// expected says that id should be a member, of whose incarnation nothing was heard yet.
+// expected records that id should be a member, although nothing was received from this incarnation yet.
 func (d *detector) expected(now time.Duration, id string, incarnation uint64, server bool) {
 	p := d.peers[id]
 	if id == d.self || p != nil && incarnation <= p.incarnation {
@@ -146,7 +150,7 @@ func (d *detector) expected(now time.Duration, id string, incarnation uint64, se
 	d.restart(now, id, p, incarnation, Suspected)
 }
 
-// vanished says that memberlist holds id for dead. A node to which no heartbeats come goes by that.
+// vanished records that memberlist has declared id dead. Only nodes that receive no heartbeats act on it.
 func (d *detector) vanished(now time.Duration, id string) {
 	if p := d.peers[id]; p != nil && !d.watch && p.state != Left {
 		d.enter(now, id, p, Gone)
@@ -160,8 +164,8 @@ func (d *detector) forget(id string) {
 }
 
 func (d *detector) restart(now time.Duration, id string, p *peer, incarnation uint64, s State) {
-	at := d.attend(now)
-	*p = peer{incarnation: incarnation, server: p.server, state: s, since: now, heard: at, told: at}
+	at := d.runningTime(now)
+	*p = peer{incarnation: incarnation, server: p.server, state: s, since: now, directAt: at, relayedAt: at}
 	d.changes = append(d.changes, change{id, incarnation, s})
 }
 
@@ -180,28 +184,28 @@ func (d *detector) drain() []change {
 	return list
 }
 
-// newer says whether a message is newer than the last of its sender, who is a member. Another was sent twice by the network, or recorded and sent again by
-// somebody.
-func (d *detector) newer(m message) bool {
+// isNewer reports whether a message comes from a member and is newer than its last one. Other messages are network
+// duplicates or replays.
+func (d *detector) isNewer(m message) bool {
 	p := d.peers[m.from]
 	return p != nil && (m.incarnation > p.incarnation || m.incarnation == p.incarnation && m.seq > p.direct && p.state != Left)
 }
 
-// receive takes a message and returns what is to be sent for it. One that is not newer counts for nothing.
+// receive processes a message and returns the messages to send in response. It ignores a message that is not newer.
 func (d *detector) receive(now time.Duration, m message) []message {
-	if !d.newer(m) {
+	if !d.isNewer(m) {
 		return nil
 	}
 	p := d.peers[m.from]
-	at := d.attend(now)
+	at := d.runningTime(now)
 	if m.incarnation > p.incarnation {
 		s := Here
 		if !d.watch && p.state != Here {
-			s = Suspected // until memberlist has it: otherwise nobody would tell when it dies again
+			s = Suspected // until memberlist reports it alive; otherwise its next failure would go unnoticed
 		}
 		d.restart(now, m.from, p, m.incarnation, s)
 	}
-	p.direct, p.heard = m.seq, at
+	p.direct, p.directAt = m.seq, at
 	switch {
 	case m.kind == bye:
 		d.enter(now, m.from, p, Left)
@@ -214,11 +218,11 @@ func (d *detector) receive(now time.Duration, m message) []message {
 	case probe:
 		out = append(out, d.message(beat, m.from))
 	case ask:
-		out = d.answer(at, m.from, m.about)
+		out = d.answerQuery(at, m.from, m.about)
 	case relay:
-		d.takeRelay(now, at, m)
+		d.receiveRelay(now, at, m)
 	}
-	d.waiting = slices.DeleteFunc(d.waiting, func(q question) bool {
+	d.waiting = slices.DeleteFunc(d.waiting, func(q query) bool {
 		if q.about == m.from && q.until > at {
 			out = append(out, d.relay(q.asker, q.about, p, 0))
 		}
@@ -227,25 +231,25 @@ func (d *detector) receive(now time.Duration, m message) []message {
 	return out
 }
 
-// answer answers a question: with what was heard lately, or with what a probe brings.
-func (d *detector) answer(at time.Duration, asker, about string) []message {
+// answerQuery relays a recent heartbeat of about. If there is none, it probes that node and relays the response later.
+func (d *detector) answerQuery(at time.Duration, asker, about string) []message {
 	p := d.peers[about]
 	if p == nil || p.state == Left {
 		return nil
 	}
-	if age := at - p.heard; p.direct > 0 && age < 3*d.timing.Beat {
+	if age := at - p.directAt; p.direct > 0 && age < 3*d.timing.Beat {
 		return []message{d.relay(asker, about, p, age)}
 	}
-	asked := func(q question) bool { return q.asker == asker && q.about == about }
+	asked := func(q query) bool { return q.asker == asker && q.about == about }
 	d.waiting = slices.DeleteFunc(d.waiting, asked)
 	if len(d.waiting) < maxWaiting {
-		d.waiting = append(d.waiting, question{asker, about, at + d.timing.Suspect})
+		d.waiting = append(d.waiting, query{asker, about, at + d.timing.Suspect})
 	}
 	return []message{d.message(probe, about)}
 }
 
-// takeRelay takes what another node heard of about. It counts from when it was heard there.
-func (d *detector) takeRelay(now, at time.Duration, m message) {
+// receiveRelay processes a heartbeat that a peer has relayed. The heartbeat counts from when the peer received it.
+func (d *detector) receiveRelay(now, at time.Duration, m message) {
 	p := d.peers[m.about]
 	if !d.watch || p == nil || m.aboutIncarnation < p.incarnation || m.age > d.timing.Gone {
 		return
@@ -256,24 +260,24 @@ func (d *detector) takeRelay(now, at time.Duration, m message) {
 	if p.state == Left || m.aboutSeq <= max(p.direct, p.relayed) {
 		return
 	}
-	p.relayed, p.told = m.aboutSeq, max(p.told, at-m.age)
+	p.relayed, p.relayedAt = m.aboutSeq, max(p.relayedAt, at-m.age)
 	if p.state == Gone {
 		p.rounds, p.nextAt = 0, at
 		d.enter(now, m.about, p, Suspected)
 	}
 }
 
-// takeVoucher records that the machine of a crashed agent is still up. The node stays suspected
+// recordVoucher records that the machine of a crashed agent is still up. The node stays suspected
 // instead of becoming gone. A voucher never brings back a node that is gone or has left.
-func (d *detector) takeVoucher(now time.Duration, m message) {
+func (d *detector) recordVoucher(now time.Duration, m message) {
 	if p := d.peers[m.from]; p != nil && m.incarnation == p.incarnation && m.seq > p.vouched {
-		p.vouched, p.told = m.seq, d.attend(now)
+		p.vouched, p.relayedAt = m.seq, d.runningTime(now)
 	}
 }
 
-// tick is called each beat. It judges, and returns the heartbeats and questions to send.
+// tick is called once per beat. It updates the states of the members, and returns the heartbeats and queries to send.
 func (d *detector) tick(now time.Duration) []message {
-	at := d.attend(now)
+	at := d.runningTime(now)
 	d.last = now
 	var out []message
 	for _, id := range d.order {
@@ -286,14 +290,14 @@ func (d *detector) tick(now time.Duration) []message {
 	}
 	for _, id := range d.order {
 		p := d.peers[id]
-		if p.state == Left || at-p.heard < d.timing.Suspect {
+		if p.state == Left || at-p.directAt < d.timing.Suspect {
 			continue
 		}
 		if p.state == Here {
 			p.rounds, p.nextAt = 0, at
 			d.enter(now, id, p, Suspected)
 		}
-		if p.state == Suspected && p.rounds >= minRounds && at-max(p.heard, p.told) >= d.timing.Gone {
+		if p.state == Suspected && p.rounds >= minRounds && at-max(p.directAt, p.relayedAt) >= d.timing.Gone {
 			d.enter(now, id, p, Gone)
 		}
 		if at < p.nextAt {
@@ -304,7 +308,7 @@ func (d *detector) tick(now time.Duration) []message {
 			p.nextAt = at + d.timing.Gone
 		}
 		out = append(out, d.message(probe, id))
-		for _, other := range d.others(id, p.rounds) {
+		for _, other := range d.pickPeers(id, p.rounds) {
 			m := d.message(ask, other)
 			m.about = id
 			out = append(out, m)
@@ -314,9 +318,9 @@ func (d *detector) tick(now time.Duration) []message {
 	return out
 }
 
-// others picks whom to ask about id: servers that are here first, as they get heartbeats, then workers that are here, then who is suspected. Each round
-// begins with others.
-func (d *detector) others(id string, round int) []string {
+// pickPeers selects the peers to query about id. It prefers live servers, which receive heartbeats, then live workers,
+// then suspected nodes. Each round starts at different peers.
+func (d *detector) pickPeers(id string, round int) []string {
 	var groups [3][]string
 	for _, other := range d.order {
 		p := d.peers[other]
@@ -333,15 +337,15 @@ func (d *detector) others(id string, round int) []string {
 	var picked []string
 	for _, g := range groups {
 		for i := range g {
-			if len(picked) < askedPeers {
-				picked = append(picked, g[(round*askedPeers+i)%len(g)])
+			if len(picked) < indirectChecks {
+				picked = append(picked, g[(round*indirectChecks+i)%len(g)])
 			}
 		}
 	}
 	return picked
 }
 
-// goodbye tells all others that this node leaves.
+// goodbye returns a leave message for every peer.
 func (d *detector) goodbye() []message {
 	var out []message
 	for _, id := range d.order {

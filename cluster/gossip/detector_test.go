@@ -253,8 +253,8 @@ func TestOthersAreAskedInTurn(t *testing.T) {
 	}
 	asked := map[string]int{}
 	for round := range 7 {
-		picked := d.others("n1", round)
-		if len(picked) != askedPeers || slices.Contains(picked, "n1") {
+		picked := d.pickPeers("n1", round)
+		if len(picked) != indirectChecks || slices.Contains(picked, "n1") {
 			t.Errorf("round %d asks %v", round, picked)
 		}
 		for _, id := range picked {

@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Config says how a node gossips. ID, Incarnation, Cluster, Keys, Meta.Role and Bind or Transport must be given.
+// Config configures gossip. ID, Incarnation, Cluster, Keys, Meta.Role and either Bind or Transport are required.
 type Config struct {
-	ID          string // of this node: for ever. 1 to 64 letters, digits, dots, dashes and underscores
+	ID          string // this node's permanent ID: 1 to 64 letters, digits, dots, dashes and underscores
 	Incarnation uint64 // of this run of the process, above those of all runs before; at least 1
 	Cluster     string // the cluster's id: a node of another one is refused
 
@@ -49,7 +49,7 @@ func (c Config) withDefaults() (Config, error) {
 	if err := checkID(c.ID); err != nil {
 		return c, fmt.Errorf("node ID: %w", err)
 	}
-	if err := (card{c.Cluster, c.Incarnation, c.Meta}).check(); err != nil {
+	if err := (nodeMeta{c.Cluster, c.Incarnation, c.Meta}).check(); err != nil {
 		return c, err
 	}
 	if c.Bind == "" && c.Transport == nil {
@@ -80,40 +80,41 @@ func checkKey(k []byte) error {
 // Member is a node as this one sees it.
 type Member struct {
 	ID          string
-	Incarnation uint64 // a higher one than before: its process was started again
+	Incarnation uint64 // increases when the node's process restarts
 	Address     string // IP address and port of its gossip
 	Meta        Meta
 	State       State
-	Since       time.Time // since when it is in State, or in this incarnation, on this node's clock
-	Heard       bool      // in this incarnation, since this node's own start, by it or by others; always of this node
+	Since       time.Time // when it entered State or this incarnation, on the local clock
+	Heard       bool      // this incarnation was received, directly or relayed, since the local start; true for this node
 }
 
 // Gossip is one node's part in the gossip. Its methods may be called from any goroutine, before, during and after Run.
 type Gossip struct {
 	conf Config
 	ring *memberlist.Keyring
-	keys sync.Mutex // one change of the ring at a time
+	keys sync.Mutex // serializes changes of the keyring
 	log  *slog.Logger
 	ml   atomic.Pointer[memberlist.Memberlist] // nil until Run
-	wake chan struct{}                         // has one when connect has something new to do
+	wake chan struct{}                         // signals new work for connect
 
-	// Below is guarded by mu. memberlist calls in while it holds its own lock: so it is never called while mu is held.
-	mu        sync.Mutex
-	ran       bool
-	start     time.Time
-	address   netip.AddrPort // that others are told; none until Run
-	meta      Meta
-	metaNew   bool // meta is not told to the others yet
-	seeds     []string
-	conflict  bool                 // others have this node at another address still
-	turn      int                  // which of the lost members is looked for next
-	strangers map[string]time.Time // addresses of those who speak and are not known, and when each was noted
-	unmet     []string             // those of them to meet
-	detector  *detector
-	entries   map[string]*entry // of all other members
-	forgotten map[string]bool   // ids of nodes that were removed
-	told      map[string]time.Time
-	changed   chan struct{}
+	// mu guards the fields below. memberlist calls the delegate with its own lock held, so never call memberlist while
+	// holding mu.
+	mu             sync.Mutex
+	ran            bool
+	start          time.Time
+	address        netip.AddrPort // the advertised address; zero until Run
+	meta           Meta
+	metaNew        bool // meta has not been broadcast yet
+	seeds          []string
+	conflict       bool                 // peers still list this node at another address
+	turn           int                  // selects the next lost member to contact
+	unknownSenders map[string]time.Time // addresses of unknown senders, and when each was recorded
+	toContact      []string             // those that connect has yet to contact
+	detector       *detector
+	entries        map[string]*entry // of all other members
+	forgotten      map[string]bool   // ids of nodes that were removed
+	warned         map[string]time.Time
+	changed        chan struct{}
 }
 
 // entry is what memberlist knows of another member.
@@ -121,9 +122,9 @@ type entry struct {
 	address     string
 	incarnation uint64
 	meta        Meta
-	dead        bool          // memberlist holds it for dead, or for left
-	expected    time.Duration // when it was named by Expect
-	said        string        // what the log heard last of it
+	dead        bool          // memberlist has declared it dead or left
+	expected    time.Duration // when Expect added it
+	logged      string        // the state and incarnation that were logged last
 }
 
 // Open checks the configuration. It opens and starts nothing.
@@ -140,36 +141,37 @@ func Open(conf Config) (*Gossip, error) {
 		conf: conf, ring: ring, log: conf.Logger, wake: make(chan struct{}, 1),
 		meta: conf.Meta, seeds: conf.Seeds,
 		detector: newDetector(conf.ID, conf.Incarnation, conf.Timing, conf.Meta.Role == Server),
-		entries:  map[string]*entry{}, forgotten: map[string]bool{}, told: map[string]time.Time{},
-		strangers: map[string]time.Time{}, changed: make(chan struct{}),
+		entries:  map[string]*entry{}, forgotten: map[string]bool{}, warned: map[string]time.Time{},
+		unknownSenders: map[string]time.Time{}, changed: make(chan struct{}),
 	}, nil
 }
 
 const (
-	// leaveRounds of goodbyes are sent, each a leavePause after the last.
+	// leaveRounds is how many times the leave message is sent, leavePause apart.
 	leaveRounds = 3
 	leavePause  = 100 * time.Millisecond
 	// streamTimeout bounds the opening of a stream, and each read and write on one.
 	streamTimeout = 3 * time.Second
-	// retryFirst and retryMost pace the tries to join, and to find lost members again.
-	retryFirst = time.Second
-	retryMost  = 10 * time.Second
-	// settleRounds is how often a node that has joined asks its seed again who is there, each settlePause until so often nobody was new: where 100 nodes start
-	// at once, memberlist takes a quarter of a minute to pass on a hundred names in packets. It asks sooner, and the others themselves, when it knows from elsewhere whom
-	// it misses, and for a settleQuiet nobody new was named.
+	// retryMin and retryMax bound the backoff for joining and for reconnecting to lost members.
+	retryMin = time.Second
+	retryMax = 10 * time.Second
+	// After a join, a node syncs with its seed every settlePause until settleRounds rounds bring no new member. When
+	// 100 nodes start at once, memberlist needs about 15 s to gossip them all in packets. The node syncs sooner, and
+	// with the missing nodes themselves, if Expect has named them and has added none for settleQuiet.
 	settleRounds = 3
 	settlePause  = time.Second
 	settleQuiet  = 100 * time.Millisecond
-	// spread is how long a node that is expected may take to be heard of before it is looked for: where 100 join at once, each would look for each.
-	spread = 3 * time.Second
-	// maxMembers bounds what who has the key can make this node remember.
+	// announceGrace is how long a node waits for gossip to announce an expected node before it contacts that node.
+	// Otherwise 100 nodes that join at once would all contact each other.
+	announceGrace = 3 * time.Second
+	// maxMembers bounds the members that a holder of the gossip key can make this node store.
 	maxMembers = 4096
-	// maxStrangers bounds who is remembered of those who speak and are not known.
-	maxStrangers = 64
+	// maxUnknownSenders bounds the recorded senders that are not known members.
+	maxUnknownSenders = 64
 )
 
-// Run gossips until ctx ends, says goodbye, and returns when all that it started has ended: where there are other members, some 1.5 s after ctx. An error
-// means that the port could not be opened or closed. It may be called once.
+// Run gossips until ctx ends, announces the leave, and returns after its goroutines have exited. With other members,
+// that takes about 1.5 s. An error means that the port could not be opened or closed. Run may be called once.
 func (g *Gossip) Run(ctx context.Context) error {
 	g.mu.Lock()
 	again := g.ran
@@ -201,14 +203,14 @@ func (g *Gossip) run(ctx context.Context) error {
 	g.mu.Lock()
 	g.address = advertise
 	g.mu.Unlock()
-	carrier := carry(voucherFilter{transport, g}, advertise, g.ring, g.log)
-	m, err := memberlist.Create(g.memberlistConfig(carrier))
+	transportAdapter := newTransportAdapter(voucherFilter{transport, g}, advertise, g.ring, g.log)
+	m, err := memberlist.Create(g.memberlistConfig(transportAdapter))
 	if err != nil {
-		return errors.Join(err, carrier.Shutdown())
+		return errors.Join(err, transportAdapter.Shutdown())
 	}
 	g.ml.Store(m)
 	var work sync.WaitGroup
-	work.Go(func() { g.beat(ctx) })
+	work.Go(func() { g.runDetectorLoop(ctx) })
 	work.Go(func() { g.connect(ctx, m) })
 	<-ctx.Done()
 	g.leave(m)
@@ -221,10 +223,10 @@ func (g *Gossip) run(ctx context.Context) error {
 	return err
 }
 
-// listenAgain is the pause before a port that another program has is tried again. What runs on the node does not end for that.
-const listenAgain = 5 * time.Second
+// listenRetryDelay is the pause before retrying a port that is in use. The node's tasks keep running meanwhile.
+const listenRetryDelay = 5 * time.Second
 
-// listen opens the port, however long another program has it; nil without an error = ctx has ended.
+// listen opens the port, retrying for as long as it is in use. It returns nil, nil if ctx ends first.
 func (g *Gossip) listen(ctx context.Context) (Transport, error) {
 	for {
 		t, err := listen(g.conf.Bind)
@@ -235,19 +237,19 @@ func (g *Gossip) listen(ctx context.Context) (Transport, error) {
 		select {
 		case <-ctx.Done():
 			return nil, nil
-		case <-time.After(listenAgain):
+		case <-time.After(listenRetryDelay):
 		}
 	}
 }
 
 const (
 	probeInterval = time.Second
-	// syncInterval is how often a node compares all it knows with another, so how long one worker may miss that another is new. memberlist's 30 s is
-	// for clusters of thousands; with more than 32 nodes it waits longer by itself.
+	// syncInterval is the push/pull interval, which bounds how long a worker can miss a new node. memberlist's default
+	// of 30 s suits thousands of nodes, and it scales the interval itself above 32 nodes.
 	syncInterval = 10 * time.Second
 )
 
-func (g *Gossip) memberlistConfig(c *carrier) *memberlist.Config {
+func (g *Gossip) memberlistConfig(c *transportAdapter) *memberlist.Config {
 	conf := memberlist.DefaultLANConfig()
 	conf.Name = g.conf.ID
 	conf.Transport = c
@@ -258,7 +260,7 @@ func (g *Gossip) memberlistConfig(c *carrier) *memberlist.Config {
 	conf.PushPullInterval = syncInterval
 	// Small packets gain nothing and each would cost an LZW table.
 	conf.EnableCompression = false
-	// A node keeps its id when its address changes: a dead one's is taken over at once.
+	// A node keeps its ID when its address changes, so a dead node's name can be reclaimed at once.
 	conf.DeadNodeReclaimTime = time.Millisecond
 	d := &delegate{g}
 	conf.Delegate, conf.Events, conf.Alive, conf.Merge, conf.Conflict = d, d, d, d, d
@@ -266,7 +268,7 @@ func (g *Gossip) memberlistConfig(c *carrier) *memberlist.Config {
 	return conf
 }
 
-// advertise is the address that others are told.
+// advertise returns the address to advertise to other nodes.
 func (g *Gossip) advertise(t Transport) (netip.AddrPort, error) {
 	at := t.Addr()
 	if g.conf.Advertise != "" {
@@ -290,18 +292,18 @@ func (g *Gossip) now() time.Duration {
 	return time.Since(g.start)
 }
 
-// beat performs the detector.
-func (g *Gossip) beat(ctx context.Context) {
+// runDetectorLoop ticks the detector once per beat and sends its messages.
+func (g *Gossip) runDetectorLoop(ctx context.Context) {
 	ticker := time.NewTicker(g.conf.Timing.Beat)
 	defer ticker.Stop()
-	var standby armed
+	var vouchers voucherInputs
 	for {
 		g.mu.Lock()
 		out := g.detector.tick(g.now())
 		g.publish(false)
 		g.mu.Unlock()
 		g.send(out)
-		g.armStandby(&standby)
+		g.armVouchers(&vouchers)
 		select {
 		case <-ctx.Done():
 			return
@@ -310,7 +312,7 @@ func (g *Gossip) beat(ctx context.Context) {
 	}
 }
 
-// send sends each message in a packet of its own. A packet that is lost is what the detector expects, so errors are not looked at.
+// send sends each message in its own packet. It ignores errors, because the detector tolerates packet loss.
 func (g *Gossip) send(messages []message) {
 	m := g.ml.Load()
 	if m == nil || len(messages) == 0 {
@@ -333,7 +335,8 @@ func (g *Gossip) send(messages []message) {
 	}
 }
 
-// leave says goodbye. The packets tell the others that this end is meant; memberlist's own word only ends their probes.
+// leave announces a graceful shutdown. The bye messages mark this node as left; memberlist's own leave only stops the
+// probes.
 func (g *Gossip) leave(m *memberlist.Memberlist) {
 	for round := range leaveRounds {
 		g.mu.Lock()
@@ -347,23 +350,23 @@ func (g *Gossip) leave(m *memberlist.Memberlist) {
 			return
 		}
 		if round > 0 {
-			_ = m.Leave(leavePause) // an error means that it was not spread yet: the goodbyes were
+			_ = m.Leave(leavePause) // an error means that the broadcast is incomplete; the bye messages suffice
 			continue
 		}
 		<-time.After(leavePause)
 	}
 }
 
-// publish wakes those who wait for Changed where something did change. The log hears of a node that came, went or was started again; suspicions come and
-// go. mu is held.
+// publish wakes the waiters of Changed if anything changed. It logs nodes that join, go or restart, but not suspicions,
+// which are transient. mu must be held.
 func (g *Gossip) publish(changed bool) {
 	for _, c := range g.detector.drain() {
 		changed = true
 		e, is := g.entries[c.id], fmt.Sprint(c.state, c.incarnation)
-		if c.state == Suspected || e == nil || e.said == is {
+		if c.state == Suspected || e == nil || e.logged == is {
 			continue
 		}
-		e.said = is
+		e.logged = is
 		g.log.Info("node state changed", "state", c.state.String(), "node", c.id, "incarnation", c.incarnation)
 	}
 	if changed {
@@ -372,17 +375,17 @@ func (g *Gossip) publish(changed bool) {
 	}
 }
 
-// tell warns of the same thing once a minute. mu is held.
-func (g *Gossip) tell(node, problem string) {
+// warnRejected logs a rejected node, at most once a minute per node and problem. mu must be held.
+func (g *Gossip) warnRejected(node, problem string) {
 	const most, pause = 1000, time.Minute
 	key := node + " " + problem
-	if at, ok := g.told[key]; ok && time.Since(at) < pause {
+	if at, ok := g.warned[key]; ok && time.Since(at) < pause {
 		return
 	}
-	if len(g.told) >= most {
-		clear(g.told)
+	if len(g.warned) >= most {
+		clear(g.warned)
 	}
-	g.told[key] = time.Now()
+	g.warned[key] = time.Now()
 	g.log.Warn("rejected a node", "node", clip(node), "error", problem)
 }
 
@@ -405,15 +408,15 @@ func (g *Gossip) Members() []Member {
 	return list
 }
 
-// Changed returns a channel that is closed when Members has something new to tell. Take it before Members, then nothing is missed; several changes may close
-// it once.
+// Changed returns a channel that is closed when the result of Members changes. Call it before Members to miss no
+// change. Several changes may close it once.
 func (g *Gossip) Changed() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.changed
 }
 
-// SetMeta changes what this node says of itself, all but its role. The others know within a second or two.
+// SetMeta changes this node's metadata, except for its role. Peers receive it within a second or two.
 //
 // Deprecated: The metadata does not change while an agent runs. Set Config.Meta instead.
 func (g *Gossip) SetMeta(meta Meta) error {
@@ -428,12 +431,13 @@ func (g *Gossip) SetMeta(meta Meta) error {
 	if meta != g.meta {
 		g.meta, g.metaNew = meta, true
 		g.publish(true)
-		g.poke()
+		g.wakeConnect()
 	}
 	return nil
 }
 
-// Join adds seeds. They are tried in the background until one has answered, and again whenever this node has lost all others.
+// Join adds seeds. They are tried in the background until one responds, and again whenever this node has lost all
+// peers.
 func (g *Gossip) Join(seeds ...string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -442,12 +446,13 @@ func (g *Gossip) Join(seeds ...string) {
 			g.seeds = append(g.seeds, s)
 		}
 	}
-	g.poke()
+	g.wakeConnect()
 }
 
-// Expect names a node that should be a member, with what is known of it from elsewhere: its last incarnation, the address of its gossip and its role. One that
-// is a member already, in that incarnation or a later one, is left as it is; another is suspected until it is heard, on a server gone if it is not, and looked for at its
-// address. So a node that starts knows whom it misses, and needs no seed that answers. It may be called before Run.
+// Expect adds a node that should be a member, with its last known incarnation, gossip address and role. A member with
+// that incarnation or a later one is unchanged. Any other node is contacted at its address and is suspected until it
+// responds; a server marks it gone if it does not. A starting node therefore knows which members are missing, and needs
+// no live seed. Expect may be called before Run.
 func (g *Gossip) Expect(id string, incarnation uint64, address netip.AddrPort, role Role) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -476,11 +481,12 @@ func (g *Gossip) Expect(id string, incarnation uint64, address netip.AddrPort, r
 	g.entries[id] = &entry{address: address.String(), incarnation: incarnation, meta: Meta{Role: role}, dead: true, expected: g.now()}
 	g.detector.expected(g.now(), id, incarnation, role == Server)
 	g.publish(true)
-	g.poke()
+	g.wakeConnect()
 	return nil
 }
 
-// Forget drops a node that was removed from the cluster, also one that nobody heard of yet. It does not come back, whatever others say of it, before [Gossip.Expect] names it.
+// Forget drops a node that was removed from the cluster, even one that is not known yet. Gossip about it is ignored
+// until [Gossip.Expect] adds it again.
 func (g *Gossip) Forget(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -493,7 +499,8 @@ func (g *Gossip) Forget(id string) {
 	g.publish(true)
 }
 
-// AddKey makes this node read what is encrypted with key, of 32 bytes. To rotate: AddKey on all nodes, then UseKey on all, then RemoveKey of the old one.
+// AddKey adds a 32-byte key for decryption. To rotate keys, call AddKey on all nodes, then UseKey on all, then
+// RemoveKey for the old key.
 func (g *Gossip) AddKey(key []byte) error {
 	if err := checkKey(key); err != nil {
 		return fmt.Errorf("add a gossip key: %w", err)
@@ -506,7 +513,8 @@ func (g *Gossip) AddKey(key []byte) error {
 	return nil
 }
 
-// UseKey encrypts with key from now on. It must have been added, here and on all other nodes: those without it hear nothing of this node.
+// UseKey makes key the primary key, which encrypts. Add it on all nodes first: a node without it cannot decrypt this
+// node's messages.
 func (g *Gossip) UseKey(key []byte) error {
 	g.keys.Lock()
 	defer g.keys.Unlock()
@@ -516,11 +524,12 @@ func (g *Gossip) UseKey(key []byte) error {
 	return nil
 }
 
-// RemoveKey makes this node no longer read what is encrypted with key. The key in use can't be removed; one that is unknown is no error.
+// RemoveKey removes a key from the keyring. The primary key cannot be removed. An unknown key is not an error.
 func (g *Gossip) RemoveKey(key []byte) error {
 	g.keys.Lock()
 	defer g.keys.Unlock()
-	// memberlist closes the gap in the slice that its readers hold. So what stands behind the key is taken off the end and put back.
+	// memberlist removes a key by shifting the slice that its readers hold. To avoid that race, remove keys from the
+	// end and add the later ones back.
 	keys := g.ring.GetKeys()
 	at := slices.IndexFunc(keys, func(k []byte) bool { return slices.Equal(k, key) })
 	if at < 0 {

@@ -71,10 +71,10 @@ func TestWhoIsAdmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := &delegate{g}
-	node := func(name string, c card) *memberlist.Node {
+	node := func(name string, c nodeMeta) *memberlist.Node {
 		return &memberlist.Node{Name: name, Addr: net.IPv4(10, 0, 0, 2), Port: 7946, Meta: c.encode()}
 	}
-	good := card{"c1", 5, Meta{Role: Worker}}
+	good := nodeMeta{"c1", 5, Meta{Role: Worker}}
 	two := node("n2", good)
 	if err := d.NotifyAlive(two); err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestWhoIsAdmitted(t *testing.T) {
 	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{metaVersion}}, "truncated")
 	refused(&memberlist.Node{Name: "n3", Addr: two.Addr, Port: 1, Meta: []byte{9}}, "gossip version 9")
 	refused(node("n2", old), "outdated incarnation")
-	refused(node("n3", card{"c2", 1, Meta{Role: Worker}}), "belongs to cluster c2")
+	refused(node("n3", nodeMeta{"c2", 1, Meta{Role: Worker}}), "belongs to cluster c2")
 	refused(node("n1", good), "is an old copy; join")
 	refused(node("n4", good), "was removed from the cluster")
 	for i := len(g.entries); i < maxMembers; i++ {
@@ -119,7 +119,7 @@ func TestAMessageTellsTheAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := &delegate{g}
-	d.NotifyJoin(&memberlist.Node{Name: "n2", Addr: net.IPv4(10, 0, 0, 2), Port: 7946, Meta: card{"c1", 1, Meta{Role: Worker}}.encode()})
+	d.NotifyJoin(&memberlist.Node{Name: "n2", Addr: net.IPv4(10, 0, 0, 2), Port: 7946, Meta: nodeMeta{"c1", 1, Meta{Role: Worker}}.encode()})
 	for _, c := range []struct {
 		incarnation, seq uint64
 		from, want       string
@@ -269,7 +269,7 @@ func TestForgottenWhileItJoins(t *testing.T) {
 	d := &delegate{g}
 	at := netip.MustParseAddrPort("10.0.0.2:7946")
 	run := func(incarnation uint64) *memberlist.Node {
-		return &memberlist.Node{Name: "n2", Addr: net.IP(at.Addr().AsSlice()), Port: at.Port(), Meta: card{"c1", incarnation, Meta{Role: Worker}}.encode()}
+		return &memberlist.Node{Name: "n2", Addr: net.IP(at.Addr().AsSlice()), Port: at.Port(), Meta: nodeMeta{"c1", incarnation, Meta{Role: Worker}}.encode()}
 	}
 	if err := d.NotifyAlive(run(1)); err != nil {
 		t.Fatal(err)
@@ -280,8 +280,8 @@ func TestForgottenWhileItJoins(t *testing.T) {
 		t.Error("a later run of a removed node is admitted")
 	}
 	d.NotifyMsg(message{kind: beat, from: "n2", to: "n1", incarnation: 2, seq: 1, address: at}.encode())
-	if m := g.Members(); len(m) != 1 || len(g.unmet) > 0 {
-		t.Errorf("a removed node is back: %v, or looked for: %v", m, g.unmet)
+	if m := g.Members(); len(m) != 1 || len(g.toContact) > 0 {
+		t.Errorf("a removed node is back: %v, or looked for: %v", m, g.toContact)
 	}
 	if err := g.Expect("n2", 2, at, Worker); err != nil {
 		t.Fatal(err)

@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// memberlistLog writes memberlist's lines to a slog.Logger, one level lower: it calls an error what is one lost packet. What anybody on the network can
-// make it say is said a few times a minute, and the same thing once: a node that was removed and runs on speaks five times a second.
+// memberlistLog forwards memberlist's log to a slog.Logger, one level lower, because memberlist logs a lost packet as
+// an error. Any host on the network can trigger messages, so they are rate-limited and deduplicated per minute. A
+// removed node that keeps running sends five packets a second.
 type memberlistLog struct {
 	to *slog.Logger
 
 	mu      sync.Mutex
 	window  time.Time
 	written int
-	said    map[string]bool // in this window
+	logged  map[string]bool // messages logged in this window
 }
 
 func newMemberlistLogger(to *slog.Logger) *log.Logger {
@@ -33,8 +34,8 @@ var memberlistLevels = map[string]slog.Level{
 	"ERR": slog.LevelWarn, "ERROR": slog.LevelWarn, "WARN": slog.LevelInfo, "INFO": slog.LevelDebug, "DEBUG": slog.LevelDebug - 4,
 }
 
-// told begins what gossip says itself, in better words.
-var told = []string{"ignoring alive message", "Conflicting address"}
+// suppressedPrefixes match the memberlist messages that this package logs more clearly itself.
+var suppressedPrefixes = []string{"ignoring alive message", "Conflicting address"}
 
 // Write takes one line.
 func (l *memberlistLog) Write(line []byte) (int, error) {
@@ -47,27 +48,27 @@ func (l *memberlistLog) Write(line []byte) (int, error) {
 		}
 	}
 	text = strings.TrimPrefix(text, "memberlist: ")
-	for _, t := range told {
+	for _, t := range suppressedPrefixes {
 		if strings.HasPrefix(text, t) {
 			return len(line), nil
 		}
 	}
-	if l.to.Enabled(context.Background(), level) && (level < slog.LevelInfo || l.may(text)) {
+	if l.to.Enabled(context.Background(), level) && (level < slog.LevelInfo || l.allow(text)) {
 		l.to.Log(context.Background(), level, text) //nolint:sloglint // memberlist's own messages
 	}
 	return len(line), nil
 }
 
-func (l *memberlistLog) may(text string) bool {
+func (l *memberlistLog) allow(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now := time.Now(); now.Sub(l.window) >= logWindow {
-		l.window, l.written, l.said = now, 0, map[string]bool{}
+		l.window, l.written, l.logged = now, 0, map[string]bool{}
 	}
-	if l.said[text] || l.written >= logLines {
+	if l.logged[text] || l.written >= logLines {
 		return false
 	}
 	l.written++
-	l.said[text] = true
+	l.logged[text] = true
 	return true
 }

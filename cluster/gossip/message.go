@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// kind is what a message between two detectors says. Each is a heartbeat as well.
+// kind is the type of a detector message. Every message also counts as a heartbeat.
 type kind uint8
 
 const (
-	beat  kind = iota + 1 // I am here
-	probe                 // send me a heartbeat
-	ask                   // did you hear this node?
-	relay                 // I heard this node so long ago
-	bye                   // I leave
+	beat  kind = iota + 1 // a plain heartbeat
+	probe                 // requests a heartbeat
+	ask                   // requests the last heartbeat of another node
+	relay                 // reports the last heartbeat of another node, with its age
+	bye                   // announces a graceful shutdown
 	kinds
 )
 
@@ -24,18 +24,18 @@ func (k kind) String() string {
 	return [...]string{"none", "beat", "probe", "ask", "relay", "bye"}[min(k, kinds-1)]
 }
 
-// message is what detectors tell each other, in one packet each.
+// message is one packet between two failure detectors.
 type message struct {
 	to   string // not sent
 	kind kind
 	from string
-	// Where from is reached: memberlist takes a new address only when it holds the run at the old one for dead.
+	// The sender's address. memberlist accepts a new address only after it has declared the previous incarnation dead.
 	address netip.AddrPort
 	// The incarnation of from, and the number of this message among all of that incarnation.
 	incarnation, seq uint64
 
 	about                      string        // of ask and relay
-	aboutIncarnation, aboutSeq uint64        // of relay: the newest message of about that was heard
+	aboutIncarnation, aboutSeq uint64        // for relay: the newest message received from about
 	age                        time.Duration // of relay: how long ago, in milliseconds
 }
 
@@ -64,7 +64,7 @@ func (m message) encode() []byte {
 	return b
 }
 
-// reachable says whether packets can be sent to a.
+// reachable reports whether packets can be sent to a.
 func reachable(a netip.AddrPort) bool {
 	ip := a.Addr().Unmap()
 	return ip.IsValid() && !ip.IsUnspecified() && !ip.IsMulticast() && a.Port() != 0
@@ -114,7 +114,7 @@ func decodeMessage(b []byte) (message, error) {
 
 func appendShort(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
 
-// reader takes fields off the front of b. After the first that is missing, all are zero and err says so.
+// reader consumes fields from the front of b. After a truncated field, it returns zeros and sets err.
 type reader struct {
 	b   []byte
 	err error

@@ -16,13 +16,13 @@ const (
 	Worker Role = "worker"
 )
 
-// Meta is what a node says of itself to all others.
+// Meta is the metadata that a node gossips about itself.
 type Meta struct {
 	Role    Role
 	Version string // of its gitopsd, up to 32 bytes
 	Format  uint32 // the newest format of the state that it reads
-	API     string // host:port where its API answers, up to 128 bytes; empty = nowhere
-	Raft    string // host:port where its part of the log answers; the same
+	API     string // host:port of its API, up to 128 bytes; empty = none
+	Raft    string // host:port of its Raft transport, with the same limits
 }
 
 const (
@@ -34,7 +34,7 @@ const (
 	maxRole     = 16
 )
 
-// The fields of a card. A number is never used again for something else: who does not know it leaves it out.
+// The field numbers of nodeMeta. Never reuse a number: older versions skip the fields that they do not know.
 const (
 	fieldRole = iota + 1
 	fieldVersion
@@ -43,15 +43,15 @@ const (
 	fieldRaft
 )
 
-// card is what memberlist spreads of a node beside its name and address.
-type card struct {
+// nodeMeta is the metadata that memberlist gossips with a node's name and address.
+type nodeMeta struct {
 	cluster     string
 	incarnation uint64
 	meta        Meta
 }
 
 // encode writes the version, the cluster's id with its length before it, the incarnation, and then fields: a number, a length, so many bytes.
-func (c card) encode() []byte {
+func (c nodeMeta) encode() []byte {
 	b := appendShort([]byte{metaVersion}, c.cluster)
 	b = binary.BigEndian.AppendUint64(b, c.incarnation)
 	field := func(n byte, s string) {
@@ -67,22 +67,22 @@ func (c card) encode() []byte {
 	return b
 }
 
-// decodeCard reads a card of this version. It steps over fields that it does not know: a newer gitopsd may have more to say.
-func decodeCard(b []byte) (card, error) {
+// decodeNodeMeta decodes metadata of this version. It skips unknown fields, which a newer gitopsd may add.
+func decodeNodeMeta(b []byte) (nodeMeta, error) {
 	if len(b) > maxMeta {
-		return card{}, fmt.Errorf("node metadata has %d bytes; the limit is %d", len(b), maxMeta)
+		return nodeMeta{}, fmt.Errorf("node metadata has %d bytes; the limit is %d", len(b), maxMeta)
 	}
 	r := reader{b: b}
 	if v := r.byte(); r.err == nil && v != metaVersion {
-		return card{}, fmt.Errorf("unsupported gossip version %d (expected %d); run the same gitopsd on both", v, metaVersion)
+		return nodeMeta{}, fmt.Errorf("unsupported gossip version %d (expected %d); run the same gitopsd on both", v, metaVersion)
 	}
-	c := card{cluster: r.short(), incarnation: r.uint64()}
+	c := nodeMeta{cluster: r.short(), incarnation: r.uint64()}
 	var seen [256]bool
 	for r.err == nil && len(r.b) > 0 {
 		n := r.byte()
 		s := r.short()
 		if seen[n] {
-			return card{}, fmt.Errorf("duplicate metadata field %d", n)
+			return nodeMeta{}, fmt.Errorf("duplicate metadata field %d", n)
 		}
 		seen[n] = true
 		switch n {
@@ -92,7 +92,7 @@ func decodeCard(b []byte) (card, error) {
 			c.meta.Version = s
 		case fieldFormat:
 			if len(s) != 4 {
-				return card{}, fmt.Errorf("the format field has %d bytes, not 4", len(s))
+				return nodeMeta{}, fmt.Errorf("the format field has %d bytes, not 4", len(s))
 			}
 			c.meta.Format = binary.BigEndian.Uint32([]byte(s))
 		case fieldAPI:
@@ -102,12 +102,12 @@ func decodeCard(b []byte) (card, error) {
 		}
 	}
 	if r.err != nil {
-		return card{}, r.err
+		return nodeMeta{}, r.err
 	}
 	return c, c.check()
 }
 
-func (c card) check() error {
+func (c nodeMeta) check() error {
 	if err := checkID(c.cluster); err != nil {
 		return fmt.Errorf("cluster ID: %w", err)
 	}
@@ -118,24 +118,25 @@ func (c card) check() error {
 }
 
 func (m Meta) check() error {
-	if m.Role == "" || len(m.Role) > maxRole || !plain(string(m.Role)) {
+	if m.Role == "" || len(m.Role) > maxRole || !isPrintable(string(m.Role)) {
 		return fmt.Errorf("the role %q is neither %s nor %s", clip(string(m.Role)), Server, Worker)
 	}
-	if len(m.Version) > maxVersion || !plain(m.Version) {
+	if len(m.Version) > maxVersion || !isPrintable(m.Version) {
 		return fmt.Errorf("the version %q must be at most %d printable characters", clip(m.Version), maxVersion)
 	}
 	for _, address := range []string{m.API, m.Raft} {
 		if address == "" {
 			continue
 		}
-		if _, _, err := net.SplitHostPort(address); err != nil || len(address) > maxAddress || !plain(address) {
+		if _, _, err := net.SplitHostPort(address); err != nil || len(address) > maxAddress || !isPrintable(address) {
 			return fmt.Errorf("%q must be host:port with at most %d printable characters", clip(address), maxAddress)
 		}
 	}
 	return nil
 }
 
-// checkID says whether s can be the id of a node or a cluster: letters, digits, and inside of it dots, dashes and underscores.
+// checkID checks that s is a valid node or cluster ID: letters and digits, and after the first character also dots,
+// dashes and underscores.
 func checkID(s string) error {
 	ok := s != "" && len(s) <= maxID
 	for i := 0; i < len(s) && ok; i++ {
@@ -149,8 +150,8 @@ func checkID(s string) error {
 	return nil
 }
 
-// plain says whether s can be printed as it is.
-func plain(s string) bool {
+// isPrintable reports whether s contains only printable ASCII without spaces.
+func isPrintable(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] > '~' {
 			return false
@@ -159,5 +160,5 @@ func plain(s string) bool {
 	return true
 }
 
-// clip shortens what came from outside for an error.
+// clip truncates untrusted input for an error message.
 func clip(s string) string { return s[:min(len(s), maxID)] }

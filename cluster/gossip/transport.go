@@ -34,8 +34,8 @@ type Transport interface {
 const (
 	// maxPacket is above what memberlist sends in one, by far.
 	maxPacket = 4096
-	// maxStreams bounds the streams that others have open to this node, and maxStreamBytes what is read from each: memberlist reads up to 20 MiB before it
-	// knows whether the sender has the key. All that a node knows of maxMembers others takes less than this.
+	// maxStreams bounds the inbound streams, and maxStreamBytes the bytes read from each. memberlist would read up to
+	// 20 MiB before it authenticates the sender. The push/pull state of maxMembers nodes fits in the limit.
 	maxStreams     = 128
 	maxStreamBytes = 2 << 20
 )
@@ -61,7 +61,7 @@ func listen(bind string) (*sockets, error) {
 		bound := tcp.Addr().(*net.TCPAddr).AddrPort()
 		udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), bound.Port())))
 		if err == nil {
-			// Room for a second's packets of 100 nodes while this process is late. The kernel gives what its limit allows.
+			// Buffer one second of packets from 100 nodes in case this process stalls. The kernel may cap the size.
 			_ = udp.SetReadBuffer(1 << 20)
 			return &sockets{tcp: tcp, udp: udp}, nil
 		}
@@ -103,8 +103,8 @@ func (s *sockets) Accept() (net.Conn, error) { return s.tcp.Accept() }
 
 func (s *sockets) Close() error { return errors.Join(s.tcp.Close(), s.udp.Close()) }
 
-// carrier is a Transport as memberlist wants it. It knows the open streams, so that Shutdown ends whoever waits on one.
-type carrier struct {
+// transportAdapter adapts a Transport to memberlist. It tracks open streams, so that Shutdown can unblock their users.
+type transportAdapter struct {
 	Transport
 	advertise netip.AddrPort
 	inspector inspector
@@ -121,8 +121,8 @@ type carrier struct {
 	accepted int
 }
 
-func carry(t Transport, advertise netip.AddrPort, ring *memberlist.Keyring, log *slog.Logger) *carrier {
-	c := &carrier{
+func newTransportAdapter(t Transport, advertise netip.AddrPort, ring *memberlist.Keyring, log *slog.Logger) *transportAdapter {
+	c := &transportAdapter{
 		Transport: t, advertise: advertise, inspector: inspector{ring}, log: log,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), open: map[net.Conn]bool{},
 	}
@@ -132,11 +132,11 @@ func carry(t Transport, advertise netip.AddrPort, ring *memberlist.Keyring, log 
 	return c
 }
 
-func (c *carrier) receive() {
+func (c *transportAdapter) receive() {
 	for {
 		b, from, err := c.Receive()
 		if err != nil {
-			if !c.again("read a packet", err) {
+			if !c.shouldRetry("read a packet", err) {
 				return
 			}
 			continue
@@ -156,30 +156,31 @@ func (c *carrier) receive() {
 	}
 }
 
-func (c *carrier) accept() {
+func (c *transportAdapter) accept() {
 	for {
 		conn, err := c.Accept()
 		if err != nil {
-			if !c.again("accept a stream", err) {
+			if !c.shouldRetry("accept a stream", err) {
 				return
 			}
 			continue
 		}
-		s := c.keep(conn, true)
+		s := c.track(conn, true)
 		if s == nil {
 			continue
 		}
 		select {
 		case c.streams <- s:
 		case <-c.ctx.Done():
-			_ = s.Close() // nobody reads it any more
+			_ = s.Close() // memberlist no longer accepts streams
 			return
 		}
 	}
 }
 
-// again says whether to go on after an error, after a moment where it may be one that stays, as when files run out.
-func (c *carrier) again(what string, err error) bool {
+// shouldRetry reports whether to continue after a socket error. It pauses first, because errors such as running out of
+// file descriptors persist.
+func (c *transportAdapter) shouldRetry(what string, err error) bool {
 	if c.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
 	}
@@ -192,12 +193,12 @@ func (c *carrier) again(what string, err error) bool {
 	}
 }
 
-// keep notes an open stream; nil means that there are too many, or that the end has come.
-func (c *carrier) keep(conn net.Conn, accepted bool) net.Conn {
+// track registers an open stream. It closes the stream and returns nil at the stream limit or after Shutdown.
+func (c *transportAdapter) track(conn net.Conn, accepted bool) net.Conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil || accepted && c.accepted >= maxStreams {
-		_ = conn.Close() // the other side sees that it ends
+		_ = conn.Close() // the peer sees the connection close
 		return nil
 	}
 	s := &stream{Conn: conn, of: c, accepted: accepted}
@@ -208,11 +209,11 @@ func (c *carrier) keep(conn net.Conn, accepted bool) net.Conn {
 	return s
 }
 
-func (c *carrier) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (c *transportAdapter) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return c.advertise.Addr().AsSlice(), int(c.advertise.Port()), nil
 }
 
-func (c *carrier) WriteTo(b []byte, to string) (time.Time, error) {
+func (c *transportAdapter) WriteTo(b []byte, to string) (time.Time, error) {
 	if c.ctx.Err() != nil {
 		return time.Time{}, net.ErrClosed
 	}
@@ -220,32 +221,32 @@ func (c *carrier) WriteTo(b []byte, to string) (time.Time, error) {
 	return now, c.Send(b, to)
 }
 
-func (c *carrier) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+func (c *transportAdapter) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	return c.WriteTo(b, to.Addr)
 }
 
-func (c *carrier) PacketCh() <-chan *memberlist.Packet { return c.packets }
-func (c *carrier) StreamCh() <-chan net.Conn           { return c.streams }
+func (c *transportAdapter) PacketCh() <-chan *memberlist.Packet { return c.packets }
+func (c *transportAdapter) StreamCh() <-chan net.Conn           { return c.streams }
 
-func (c *carrier) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+func (c *transportAdapter) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	conn, err := c.Dial(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	if s := c.keep(conn, false); s != nil {
+	if s := c.track(conn, false); s != nil {
 		return s, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (c *carrier) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (c *transportAdapter) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return c.DialTimeout(to.Addr, timeout)
 }
 
 // Shutdown closes the port and all streams, and waits for the two loops.
-func (c *carrier) Shutdown() error {
+func (c *transportAdapter) Shutdown() error {
 	c.mu.Lock()
 	c.end()
 	open := make([]net.Conn, 0, len(c.open))
@@ -263,7 +264,7 @@ func (c *carrier) Shutdown() error {
 
 type stream struct {
 	net.Conn
-	of       *carrier
+	of       *transportAdapter
 	accepted bool
 	message  io.Reader // nil until it was received and checked
 }

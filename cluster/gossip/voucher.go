@@ -10,9 +10,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
 )
 
-// Standby vouches for this machine after the process has died. See package vouch.
+// Standby is the crash helper, which vouches for this machine after the agent has died. See package vouch. It is
+// unrelated to the standby copies of volumes.
 type Standby interface {
-	// Grace is how long the standby vouches.
+	// Grace is how long the helper vouches.
 	Grace() time.Duration
 	// Arm replaces the plan. It must not block or modify the plan.
 	Arm(vouch.Plan)
@@ -22,14 +23,14 @@ type Standby interface {
 // these bytes, and older versions drop a voucher as a packet that they cannot decrypt.
 var voucherPrefix = []byte{0xf7, 'v', 1}
 
-// armed records the inputs of the plan that the standby holds.
-type armed struct {
+// voucherInputs records the inputs of the plan that the crash helper holds.
+type voucherInputs struct {
 	key     []byte
 	servers []netip.AddrPort
 }
 
-// armStandby gives the standby a new plan if the servers or the primary key have changed.
-func (g *Gossip) armStandby(last *armed) {
+// armVouchers gives the crash helper a new plan if the servers or the primary key have changed.
+func (g *Gossip) armVouchers(last *voucherInputs) {
 	if g.conf.Standby == nil {
 		return
 	}
@@ -38,7 +39,7 @@ func (g *Gossip) armStandby(last *armed) {
 	if bytes.Equal(key, last.key) && slices.Equal(servers, last.servers) {
 		return
 	}
-	*last = armed{key, servers}
+	*last = voucherInputs{key, servers}
 	aead, err := newCipher(key)
 	if err != nil {
 		g.log.Error("failed to prepare vouchers; an agent crash will move this node's tasks", "error", err)
@@ -95,7 +96,7 @@ func (g *Gossip) receiveVoucher(packet []byte) bool {
 	if m, err := decodeMessage(text); err == nil {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.detector.takeVoucher(g.now(), m)
+		g.detector.recordVoucher(g.now(), m)
 	}
 	return true
 }

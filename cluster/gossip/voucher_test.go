@@ -14,10 +14,10 @@ import (
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
-type fakeStandby struct{ plan atomic.Pointer[vouch.Plan] }
+type fakeHelper struct{ plan atomic.Pointer[vouch.Plan] }
 
-func (*fakeStandby) Grace() time.Duration { return 20 * time.Second }
-func (s *fakeStandby) Arm(p vouch.Plan)   { s.plan.Store(&p) }
+func (*fakeHelper) Grace() time.Duration { return 20 * time.Second }
+func (s *fakeHelper) Arm(p vouch.Plan)   { s.plan.Store(&p) }
 
 func TestTimeUntilACrashedAgentIsGone(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -43,9 +43,9 @@ func TestTimeUntilACrashedAgentIsGone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, standby := newWeb(), new(fakeStandby)
+				w, crashHelper := newWeb(), new(fakeHelper)
 				serverConf, workerConf := w.config(1, Server), w.config(2, Worker)
-				serverConf.Timing, workerConf.Standby = c.timing, standby
+				serverConf.Timing, workerConf.Standby = c.timing, crashHelper
 				server, worker := start(t, serverConf), start(t, workerConf)
 				wait.Until(t, time.Minute, "both have joined", func() bool { return whole([]*node{server, worker}, 2) })
 				time.Sleep(time.Second)
@@ -58,7 +58,7 @@ func TestTimeUntilACrashedAgentIsGone(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				w.setBoth(addressOf(1), addressOf(2), true)
-				plan, helper := *standby.plan.Load(), w.end(addressOf(22))
+				plan, helper := *crashHelper.plan.Load(), w.end(addressOf(22))
 				plan.Packets = c.sent(plan.Packets)
 				go plan.Send(t.Context(), func(p []byte, to netip.AddrPort) { helper.Send(p, to.String()) })
 				took := timeUntil(t, time.Minute, "the worker is gone", func() bool { return server.sees("n2", Gone) })
@@ -74,7 +74,7 @@ func TestVoucherOfAnEarlierRunIsIgnored(t *testing.T) {
 	d := newDetector("n0", 1, LAN, true)
 	d.known(0, "n1", 2, false)
 	for now := LAN.Beat; now <= LAN.Gone; now += LAN.Beat {
-		d.takeVoucher(now, message{from: "n1", incarnation: 1, seq: uint64(now)})
+		d.recordVoucher(now, message{from: "n1", incarnation: 1, seq: uint64(now)})
 		d.tick(now)
 	}
 	if got := d.peers["n1"].state; got != Gone {

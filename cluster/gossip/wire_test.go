@@ -32,11 +32,11 @@ func drawMessage(t *rapid.T) message {
 	return m
 }
 
-func drawCard(t *rapid.T) card {
+func drawCard(t *rapid.T) nodeMeta {
 	address := func(label string) string {
 		return rapid.StringMatching(`|[a-z0-9.]{1,100}:[0-9]{1,5}`).Draw(t, label)
 	}
-	return card{drawID(t, "cluster"), rapid.Uint64Min(1).Draw(t, "incarnation"), Meta{
+	return nodeMeta{drawID(t, "cluster"), rapid.Uint64Min(1).Draw(t, "incarnation"), Meta{
 		Role: rapid.SampledFrom([]Role{Server, Worker, "witness"}).Draw(t, "role"), Version: rapid.StringMatching(`[!-~]{0,32}`).Draw(t, "version"),
 		Format: rapid.Uint32().Draw(t, "format"), API: address("api"), Raft: address("raft"),
 	}}
@@ -64,14 +64,14 @@ func TestCardsAreReadAsWritten(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := drawCard(t)
 		b := c.encode()
-		got, err := decodeCard(b)
+		got, err := decodeNodeMeta(b)
 		if err != nil || got != c || len(b) > maxMeta {
 			t.Fatalf("%d bytes, read as %+v, %v", len(b), got, err)
 		}
 		// A newer gitopsd says more.
 		n := rapid.ByteRange(fieldRaft+1, 255).Draw(t, "new field")
 		more := appendShort(append(bytes.Clone(b), n), rapid.StringN(0, 20, 60).Draw(t, "of it"))
-		if got, err := decodeCard(more); err != nil || got != c {
+		if got, err := decodeNodeMeta(more); err != nil || got != c {
 			t.Fatalf("with a new field read as %+v, %v", got, err)
 		}
 	})
@@ -106,8 +106,8 @@ func TestBadBytesAreRefusedInWords(t *testing.T) {
 			t.Errorf("message: got %v, want %s", err, want)
 		}
 	}
-	is := card{"c1", 1, Meta{Role: Server, API: "10.0.0.1:7443"}}
-	with := func(f func(*card)) []byte {
+	is := nodeMeta{"c1", 1, Meta{Role: Server, API: "10.0.0.1:7443"}}
+	with := func(f func(*nodeMeta)) []byte {
 		c := is
 		f(&c)
 		return c.encode()
@@ -118,15 +118,15 @@ func TestBadBytesAreRefusedInWords(t *testing.T) {
 		"truncated":                          is.encode()[:8],
 		"gossip version 3":                   other,
 		"duplicate metadata field 1":         appendShort(append(is.encode(), fieldRole), "worker"),
-		"neither server nor worker":          with(func(c *card) { c.meta.Role = "" }),
-		"the incarnation must be at least 1": with(func(c *card) { c.incarnation = 0 }),
-		`"c 1": must be 1 to 64`:             with(func(c *card) { c.cluster = "c 1" }),
-		`"nowhere" must be host:port`:        with(func(c *card) { c.meta.API = "nowhere" }),
-		"format field has 1 bytes":           appendShort(append(card{"c1", 1, Meta{Role: Server}}.encode()[:12+8], fieldFormat), "1"),
-		"at most 32 printable characters":    with(func(c *card) { c.meta.Version = "v\x1b[31m" }),
+		"neither server nor worker":          with(func(c *nodeMeta) { c.meta.Role = "" }),
+		"the incarnation must be at least 1": with(func(c *nodeMeta) { c.incarnation = 0 }),
+		`"c 1": must be 1 to 64`:             with(func(c *nodeMeta) { c.cluster = "c 1" }),
+		`"nowhere" must be host:port`:        with(func(c *nodeMeta) { c.meta.API = "nowhere" }),
+		"format field has 1 bytes":           appendShort(append(nodeMeta{"c1", 1, Meta{Role: Server}}.encode()[:12+8], fieldFormat), "1"),
+		"at most 32 printable characters":    with(func(c *nodeMeta) { c.meta.Version = "v\x1b[31m" }),
 		"has 513 bytes":                      make([]byte, 513),
 	} {
-		if _, err := decodeCard(b); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := decodeNodeMeta(b); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("card: got %v, want %s", err, want)
 		}
 	}
@@ -154,13 +154,13 @@ func FuzzMessage(f *testing.F) {
 }
 
 func FuzzCard(f *testing.F) {
-	f.Add(card{"c1", 1, Meta{Role: Server, Version: "v1", Format: 1, API: "10.0.0.1:7443", Raft: "10.0.0.1:7444"}}.encode())
+	f.Add(nodeMeta{"c1", 1, Meta{Role: Server, Version: "v1", Format: 1, API: "10.0.0.1:7443", Raft: "10.0.0.1:7444"}}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c, err := decodeCard(b)
+		c, err := decodeNodeMeta(b)
 		if err != nil {
 			return
 		}
-		if got, err := decodeCard(c.encode()); err != nil || got != c {
+		if got, err := decodeNodeMeta(c.encode()); err != nil || got != c {
 			t.Errorf("%+v is read again as %+v, %v", c, got, err)
 		}
 	})
