@@ -21,31 +21,33 @@ import (
 )
 
 const (
-	// Life is how long a node's certificate is good for after it was signed. A removed node is refused at once by Port.Revoke; the life bounds what its
-	// certificate is good for where that has not arrived. A day leaves the servers eight hours to come back before the first certificate ends.
+	// Life is the validity period of a node certificate. Port.Revoke rejects a removed node at once; Life bounds the
+	// use of its certificate on nodes that have not received the revocation. One day gives the servers eight hours to
+	// recover before the first certificate expires.
 	Life = 24 * time.Hour
-	// Backdate is how long before it was signed a certificate begins: nodes whose clocks are behind by less take it.
+	// Backdate is how far NotBefore precedes the signing time. Nodes whose clocks lag by less accept the certificate.
 	Backdate = time.Hour
-	// MaxSkew is how far the clock of a machine that joins may be off.
+	// MaxSkew is the maximum clock skew of a joining machine.
 	MaxSkew = 5 * time.Minute
-	// RenewGrace is how long after its end a certificate is still good for one thing, to be renewed. A machine may be switched off for as long as in Swarm,
-	// whose certificates last 90 days, before it must join anew.
+	// RenewGrace is how long an expired certificate is still accepted for renewal, and for nothing else. A machine that
+	// is offline for longer must join again. The limit matches Swarm, whose certificates last 90 days.
 	RenewGrace = 90 * 24 * time.Hour
 )
 
-// endless is the end of a root: none (RFC 5280, section 4.1.2.5). A root that ends unnoticed stops the cluster; roots go by rotation.
-var endless = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+// noExpiry is the NotAfter of a root (RFC 5280, section 4.1.2.5). A root that expired unnoticed would stop the cluster,
+// so roots are replaced only by rotation.
+var noExpiry = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
-// encoding is for what people read and type: lower case, without 0, 1, 8 and 9.
+// encoding is for text that users read and type: lowercase, without 0, 1, 8 and 9.
 var encoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 // Fingerprint is the SHA-256 of a certificate or a public key in DER form.
 type Fingerprint [sha256.Size]byte
 
-// String is the whole of it in 52 letters and digits.
+// String returns the full fingerprint as 52 letters and digits.
 func (f Fingerprint) String() string { return encoding.EncodeToString(f[:]) }
 
-// Short is the first 80 bits in four groups, for people to compare. Nothing is decided by it.
+// Short returns the first 80 bits in four groups, for display. It is never used for verification.
 func (f Fingerprint) Short() string {
 	s := f.String()
 	return strings.Join([]string{s[:4], s[4:8], s[8:12], s[12:16]}, "-")
@@ -67,7 +69,7 @@ func (f *Fingerprint) UnmarshalText(text []byte) error {
 // Role is what a node was declared to be when it joined.
 type Role string
 
-// The roles of nodes. A server may vote and can sign certificates.
+// The roles of nodes. A server can be a Raft voter and can sign certificates.
 const (
 	RoleServer Role = "server"
 	RoleWorker Role = "worker"
@@ -81,7 +83,7 @@ func ParseRole(s string) (Role, error) {
 	return "", fmt.Errorf("unknown role %q (valid roles: %s, %s)", s, RoleServer, RoleWorker)
 }
 
-// checkID refuses ids of clusters and nodes that could be read as more than an id, in a URI or on a terminal.
+// checkID rejects cluster and node IDs with characters that are special in a URI or on a terminal.
 func checkID(what, id string) error {
 	odd := func(c rune) bool { return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') }
 	if id == "" || len(id) > 64 || strings.ContainsFunc(id, odd) {
@@ -92,16 +94,17 @@ func checkID(what, id string) error {
 
 const scheme = "gitopsd"
 
-// Roots are the certificates that a cluster trusts: one, or two during a rotation. They are public. They never change: a rotation makes others.
+// Roots are the root certificates that a cluster trusts: one, or two during a rotation. They are public and immutable;
+// a rotation creates a new value.
 type Roots struct {
-	cluster string
-	certs   []*x509.Certificate // oldest first
-	bridge  *x509.Certificate   // the newer root's key, signed by the older one; nil when there is one root
-	pool    *x509.CertPool
+	cluster     string
+	certs       []*x509.Certificate // oldest first
+	crossSigned *x509.Certificate   // the newer root's key, cross-signed by the older root; nil with one root
+	pool        *x509.CertPool
 }
 
-func newRoots(certs []*x509.Certificate, bridge *x509.Certificate) *Roots {
-	r := &Roots{cluster: certs[0].URIs[0].Host, certs: certs, bridge: bridge, pool: x509.NewCertPool()}
+func newRoots(certs []*x509.Certificate, crossSigned *x509.Certificate) *Roots {
+	r := &Roots{cluster: certs[0].URIs[0].Host, certs: certs, crossSigned: crossSigned, pool: x509.NewCertPool()}
 	for _, c := range certs {
 		r.pool.AddCert(c)
 	}
@@ -140,7 +143,7 @@ func parseRoots(text []byte) (*Roots, error) {
 		return nil, fmt.Errorf("found %d certificates; expected one root, or two roots and a cross-signed certificate",
 			len(certs))
 	}
-	signers := []int{0, 1, 0} // the roots signed themselves, the older one the bridge
+	signers := []int{0, 1, 0} // the roots are self-signed, and the older one signed the cross-certificate
 	for i, c := range certs {
 		if cluster, err := rootCluster(c); err != nil || cluster != certs[0].URIs[0].Host {
 			return nil, cmp.Or(err, errors.New("the certificates belong to different clusters"))
@@ -152,14 +155,14 @@ func parseRoots(text []byte) (*Roots, error) {
 	if len(certs) == 1 {
 		return newRoots(certs, nil), nil
 	}
-	bridge := certs[2]
-	if !bytes.Equal(bridge.RawSubjectPublicKeyInfo, certs[1].RawSubjectPublicKeyInfo) {
+	crossSigned := certs[2]
+	if !bytes.Equal(crossSigned.RawSubjectPublicKeyInfo, certs[1].RawSubjectPublicKeyInfo) {
 		return nil, errors.New("the cross-signed certificate does not match the newer root's key")
 	}
-	return newRoots(certs[:2], bridge), nil
+	return newRoots(certs[:2], crossSigned), nil
 }
 
-// rootCluster is the id of the cluster whose root, or bridge, a certificate is.
+// rootCluster returns the cluster ID of a root or cross-signed certificate.
 func rootCluster(c *x509.Certificate) (string, error) {
 	if !c.IsCA || len(c.URIs) != 1 || c.URIs[0].Scheme != scheme || c.URIs[0].String() != scheme+"://"+c.URIs[0].Host {
 		return "", errors.New("a certificate is not a cluster root")
@@ -167,7 +170,7 @@ func rootCluster(c *x509.Certificate) (string, error) {
 	return c.URIs[0].Host, checkID("cluster", c.URIs[0].Host)
 }
 
-// PEM is the roots as text: oldest first, then the bridge.
+// PEM encodes the roots, oldest first, followed by the cross-signed certificate.
 func (r *Roots) PEM() []byte {
 	var b []byte
 	for _, c := range r.all() {
@@ -177,16 +180,16 @@ func (r *Roots) PEM() []byte {
 }
 
 func (r *Roots) all() []*x509.Certificate {
-	if r.bridge == nil {
+	if r.crossSigned == nil {
 		return r.certs
 	}
-	return append(slices.Clone(r.certs), r.bridge)
+	return append(slices.Clone(r.certs), r.crossSigned)
 }
 
-// Cluster is the id of the cluster that the roots are of.
+// Cluster returns the ID of the cluster that the roots belong to.
 func (r *Roots) Cluster() string { return r.cluster }
 
-// Fingerprints are those of the roots, oldest first. The last is that of the one that signs, which tokens pin.
+// Fingerprints returns the fingerprints of the roots, oldest first. The last is the signing root, which tokens pin.
 func (r *Roots) Fingerprints() []Fingerprint {
 	var list []Fingerprint
 	for _, c := range r.certs {
@@ -198,27 +201,28 @@ func (r *Roots) Fingerprints() []Fingerprint {
 // Newest is the fingerprint of the root that signs.
 func (r *Roots) Newest() Fingerprint { return sha256.Sum256(r.newest().Raw) }
 
-// Since is when the root that signs was made.
+// Since returns the creation time of the signing root.
 func (r *Roots) Since() time.Time { return r.newest().NotBefore.Add(Backdate) }
 
 func (r *Roots) newest() *x509.Certificate { return r.certs[len(r.certs)-1] }
 
-// Trust says whether a root is among these.
+// Trust reports whether f is the fingerprint of one of the roots.
 func (r *Roots) Trust(f Fingerprint) bool { return slices.Contains(r.Fingerprints(), f) }
 
-// OnlyNewest is what is left when the older root is trusted no more. Nodes whose certificates it signed are then strangers: see Retire.
+// OnlyNewest returns the roots without the older one. Certificates that it signed no longer verify; see Retire.
 func (r *Roots) OnlyNewest() *Roots { return newRoots([]*x509.Certificate{r.newest()}, nil) }
 
-// Held is the certificate that a node holds, as the log has it.
+// Held describes a node's current certificate, as recorded in the Raft log.
 type Held struct {
 	Node     string
-	Root     Fingerprint // that signed it; zero = not known, which counts as the older root
+	Root     Fingerprint // the issuing root; zero = unknown, which counts as the older root
 	NotAfter time.Time
 }
 
-// Retire gives the roots without the older one when no node needs it any more: each holds a certificate of the newest root, or one that ended so long ago
-// that it can't be renewed. The first Life after a rotation is waited for too: until then a server that has not heard of it may sign with the older root.
-// Otherwise the error says what is waited for. With one root there is nothing to retire and the roots come back as they are.
+// Retire returns the roots without the older one, once no node needs it. A node needs it until it holds a certificate
+// from the newest root, or its certificate is past RenewGrace. Retire also waits for one Life after the rotation,
+// because a server that has not applied the rotation may still sign with the older root. Until then, the error explains
+// what it is waiting for. A single root is returned unchanged.
 func (r *Roots) Retire(now time.Time, held []Held) (*Roots, error) {
 	if len(r.certs) == 1 {
 		return r, nil
@@ -250,35 +254,36 @@ func (r *Roots) Retire(now time.Time, held []Held) (*Roots, error) {
 		Fingerprint(old).Short(), count, len(held), stamp(until), strings.Join(some, ", "))
 }
 
-// Authority is a cluster's roots with the key of the newest, which signs. It never changes: a rotation makes another.
+// Authority is the cluster's certificate authority (CA): its roots and the signing key of the newest. It is immutable;
+// a rotation creates a new value.
 type Authority struct {
 	roots *Roots
 	key   *ecdsa.PrivateKey
 }
 
-// NewAuthority makes the authority of a new cluster.
+// NewAuthority creates the CA of a new cluster.
 func NewAuthority(cluster string, now time.Time) (*Authority, error) {
 	if err := checkID("cluster", cluster); err != nil {
 		return nil, fmt.Errorf("create the cluster CA: %w", err)
 	}
-	root, key, err := makeRoot(cluster, now)
+	root, key, err := createRoot(cluster, now)
 	if err != nil {
 		return nil, fmt.Errorf("create the CA of cluster %s: %w", cluster, err)
 	}
 	return &Authority{newRoots([]*x509.Certificate{root}, nil), key}, nil
 }
 
-func makeRoot(cluster string, now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
+func createRoot(cluster string, now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
 	}
-	// One bridge may stand between a root and a node's certificate.
+	// The path length allows one cross-signed certificate between a root and a leaf.
 	root := template(pkix.Name{Organization: []string{cluster}}, now, &url.URL{Scheme: scheme, Host: cluster})
-	// Names of roots differ: a certificate whose issuer has its own name counts as self-signed.
+	// Each root needs a distinct subject: a certificate whose issuer equals its subject counts as self-signed.
 	root.Subject.CommonName = fmt.Sprintf("gitopsd authority %x", root.SerialNumber.Bytes()[:4])
 	root.IsCA, root.MaxPathLen = true, 1
-	root.KeyUsage, root.NotAfter = x509.KeyUsageCertSign, endless
+	root.KeyUsage, root.NotAfter = x509.KeyUsageCertSign, noExpiry
 	cert, err := sign(root, root, &key.PublicKey, key)
 	return cert, key, err
 }
@@ -302,7 +307,7 @@ func sign(template, parent *x509.Certificate, public *ecdsa.PublicKey, key *ecds
 	return x509.ParseCertificate(der)
 }
 
-// OpenAuthority puts an authority together from its roots and the key of the newest one.
+// OpenAuthority assembles a CA from its roots and the private key of the newest root.
 func OpenAuthority(roots *Roots, key []byte) (*Authority, error) {
 	k, err := parseKey(key)
 	if err != nil {
@@ -318,7 +323,7 @@ func OpenAuthority(roots *Roots, key []byte) (*Authority, error) {
 // Roots are the public part.
 func (a *Authority) Roots() *Roots { return a.roots }
 
-// Key is the secret part (PKCS #8). The caller seals it to servers and clears it.
+// Key returns the private key in PKCS #8 form. The caller must encrypt it for the servers and clear it.
 func (a *Authority) Key() ([]byte, error) { return x509.MarshalPKCS8PrivateKey(a.key) }
 
 // String hides the key.
@@ -327,8 +332,8 @@ func (a *Authority) String() string { return "the authority of cluster " + a.roo
 // GoString hides the key.
 func (a *Authority) GoString() string { return a.String() }
 
-// Rotate makes the authority with a new root that signs, and in its roots the present one, which stays trusted until Roots.Retire lets it go. Roots and key
-// belong into the log together.
+// Rotate returns a CA with a new signing root. The current root stays trusted until Roots.Retire drops it. The caller
+// must write the roots and the key to the Raft log atomically.
 func (a *Authority) Rotate(now time.Time) (*Authority, error) {
 	next, err := a.rotate(now)
 	if err != nil {
@@ -345,21 +350,21 @@ func (a *Authority) rotate(now time.Time) (*Authority, error) {
 	if err := a.checkClock(now); err != nil {
 		return nil, err
 	}
-	root, key, err := makeRoot(a.roots.cluster, now)
+	root, key, err := createRoot(a.roots.cluster, now)
 	if err != nil {
 		return nil, err
 	}
-	bridge := template(root.Subject, now, root.URIs[0])
-	bridge.IsCA, bridge.MaxPathLen, bridge.MaxPathLenZero = true, 0, true
-	bridge.KeyUsage, bridge.NotAfter, bridge.SubjectKeyId = x509.KeyUsageCertSign, endless, root.SubjectKeyId
-	cross, err := sign(bridge, old, &key.PublicKey, a.key)
+	crossSigned := template(root.Subject, now, root.URIs[0])
+	crossSigned.IsCA, crossSigned.MaxPathLen, crossSigned.MaxPathLenZero = true, 0, true
+	crossSigned.KeyUsage, crossSigned.NotAfter, crossSigned.SubjectKeyId = x509.KeyUsageCertSign, noExpiry, root.SubjectKeyId
+	cross, err := sign(crossSigned, old, &key.PublicKey, a.key)
 	if err != nil {
 		return nil, err
 	}
 	return &Authority{newRoots([]*x509.Certificate{old, root}, cross), key}, nil
 }
 
-// checkClock refuses to sign what could not be verified: certificates that end before their root begins.
+// checkClock refuses to sign before the root's NotBefore, because the certificate might not verify.
 func (a *Authority) checkClock(now time.Time) error {
 	if made := a.roots.newest().NotBefore; now.Before(made) {
 		return Refuse(CodeClock, "this server's clock reads %s, but the cluster CA was created after %s; set the clock",
@@ -368,7 +373,8 @@ func (a *Authority) checkClock(now time.Time) error {
 	return nil
 }
 
-// Issue signs a certificate for the key of a request, in DER form. Of the request only the key counts: node and role are the caller's decision.
+// Issue signs a certificate signing request (CSR) and returns the certificate in DER form. Only the CSR's key is used;
+// the caller chooses the node and role.
 func (a *Authority) Issue(request []byte, node string, role Role, now time.Time) ([]byte, error) {
 	der, err := a.issue(request, node, role, now)
 	if err != nil {
@@ -403,7 +409,8 @@ func (a *Authority) issue(request []byte, node string, role Role, now time.Time)
 	return cert.Raw, nil
 }
 
-// Enroll makes an identity with a new key: that of the cluster's first node, and on each server its own next one.
+// Enroll creates an identity with a new key. The first node uses it to bootstrap, and servers use it to renew their own
+// certificates.
 func (a *Authority) Enroll(node string, role Role, now time.Time) (*Identity, error) {
 	key, err := NewKey()
 	if err != nil {

@@ -46,20 +46,20 @@ func TestRootsRefuseWhatIsNoBundle(t *testing.T) {
 	rotated := must[*Authority](t)(a.Rotate(noon))
 	otherRotated := must[*Authority](t)(other.Rotate(noon))
 	pem := func(certs ...*x509.Certificate) []byte { return (&Roots{certs: certs}).PEM() }
-	old, newest, bridge := rotated.roots.certs[0], rotated.roots.certs[1], rotated.roots.bridge
+	old, newest, crossSigned := rotated.roots.certs[0], rotated.roots.certs[1], rotated.roots.crossSigned
 	for what, text := range map[string][]byte{
 		"nothing":           nil,
 		"text":              []byte("hello"),
 		"a key":             must[[]byte](t)(must[*Key](t)(NewKey()).PEM()),
 		"a node":            pem(member(t, a, "n-1", RoleServer, noon).leaf),
 		"two roots":         pem(old, newest),
-		"two clusters":      pem(old, other.roots.certs[0], bridge),
-		"another's bridge":  pem(old, newest, otherRotated.roots.bridge),
-		"another rotation":  pem(old, newest, must[*Authority](t)(a.Rotate(noon)).roots.bridge),
-		"a bridge only":     pem(bridge),
+		"two clusters":      pem(old, other.roots.certs[0], crossSigned),
+		"another's bridge":  pem(old, newest, otherRotated.roots.crossSigned),
+		"another rotation":  pem(old, newest, must[*Authority](t)(a.Rotate(noon)).roots.crossSigned),
+		"a bridge only":     pem(crossSigned),
 		"no bridge":         pem(old, newest, newest),
-		"the wrong order":   pem(newest, old, bridge),
-		"one more":          pem(old, newest, bridge, old),
+		"the wrong order":   pem(newest, old, crossSigned),
+		"one more":          pem(old, newest, crossSigned, old),
 		"something behind":  append(a.Roots().PEM(), "x"...),
 		"a cut certificate": a.Roots().PEM()[:200],
 	} {
@@ -154,7 +154,7 @@ func TestABridgeIsTrustedByThoseWhoKnowOnlyTheOldRoot(t *testing.T) {
 	b := must[*Authority](t)(a.Rotate(noon))
 	before, after := member(t, a, "n-1", RoleServer, noon), member(t, b, "n-2", RoleServer, noon)
 
-	with := []*x509.Certificate{after.leaf, b.roots.bridge}
+	with := []*x509.Certificate{after.leaf, b.roots.crossSigned}
 	if p, err := a.Roots().verify(with, x509.ExtKeyUsageAny); err != nil || p.Root != a.Roots().Newest() {
 		t.Errorf("old root, new certificate: %+v, %v", p, err)
 	}
@@ -164,7 +164,7 @@ func TestABridgeIsTrustedByThoseWhoKnowOnlyTheOldRoot(t *testing.T) {
 	if p, err := b.Roots().verify([]*x509.Certificate{before.leaf}, x509.ExtKeyUsageAny); err != nil || p.Root != a.Roots().Newest() {
 		t.Errorf("both roots, old certificate: %+v, %v", p, err)
 	}
-	_, err := b.Roots().OnlyNewest().verify([]*x509.Certificate{before.leaf, b.roots.bridge, a.roots.certs[0]}, x509.ExtKeyUsageAny)
+	_, err := b.Roots().OnlyNewest().verify([]*x509.Certificate{before.leaf, b.roots.crossSigned, a.roots.certs[0]}, x509.ExtKeyUsageAny)
 	refused(t, err, CodeOtherCluster)
 	if _, err := b.Rotate(noon); err == nil {
 		t.Error("a second rotation began before the first was over")

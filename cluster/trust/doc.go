@@ -1,34 +1,46 @@
-// Package trust says who belongs to the cluster, and runs the one port on which its machines talk to each other.
+// Package trust implements the cluster's PKI and the single mutual TLS port on which nodes connect to each other.
 //
-// # The flow
+// # Joining
 //
-// The first node makes an [Authority] for its cluster. The authority's key goes into the log sealed to servers, its [Roots] go there as they are. So every
-// server can sign, with no leader and no quorum: a cluster that was switched off for a week signs its own way back.
+// The first node creates an [Authority], the cluster's certificate authority (CA). The Raft log stores the CA key
+// encrypted for the servers, and the [Roots] in plain text. Every server can therefore sign without a leader or quorum,
+// so a cluster that was off for a week can renew its own certificates.
 //
-// A person makes a [Token]; the log keeps its [Record]. On the new machine [Join] dials the port of any server. The server shows its certificate and its
-// roots; the token pins one of them by [Fingerprint], so nothing is trusted because it came first. Only then the machine sends the token's secret, a
-// request to sign its [Key], and what it knows of itself. The server's [Registrar] asks its [Backend] to use up the token and to choose the node's id and
-// role, signs, and answers. The machine makes its [Identity] of that. The key never leaves the machine.
+// An operator creates a join [Token], and the Raft log stores its [Record]. On the new machine, [Join] dials any
+// server. The server presents its certificate and roots. The token pins one root by [Fingerprint], so there is no trust
+// on first use. Only after that check does the machine send the token's secret, a certificate signing request for its
+// [Key], and its node attributes. The server's [Registrar] has its [Backend] consume the token and choose the node's ID
+// and role, then returns a signed certificate. The machine builds its [Identity] from it. The private key never leaves
+// the machine.
 //
-// A [Port] listens with that identity. A connection names in its TLS handshake (ALPN) the [Route] that it wants. All routes but anonymous ones take node
-// certificates of this cluster only, of the roles that the route lists. After the handshake the listener says in one frame whether the connection is
-// welcome, or why not: TLS itself has only a number for that. The dialling side waits for this word.
+// # Connections
 //
-// A [Renewer] gets a new certificate, for a new key, at two thirds of the life of the old one, over a route that also takes certificates that have ended
-// lately: the log says whether the node still belongs. Connections live on; no connection outlives the certificate that it was opened with.
+// A [Port] listens with that identity. A client selects a [Route] through ALPN. Unless a route is anonymous, it accepts
+// only this cluster's node certificates, with the roles that it lists. After the handshake, the listener sends one
+// frame that accepts the connection or explains the rejection, because a TLS alert carries only a number. The dialer
+// waits for this frame.
 //
-// Who is removed is refused and cut off at once by [Port.Revoke]: that, not the end of a certificate, is what takes a node out. The short life bounds what a
-// stolen certificate is good for where the removal has not arrived, as on the far side of a partition.
+// # Renewal and revocation
 //
-// # Rotation of the authority
+// A [Renewer] requests a certificate for a new key after two thirds of the old one's validity period. The renewal route
+// also accepts recently expired certificates, and the Raft log decides whether the node is still a member. Renewal
+// leaves connections open, but a connection is closed when the certificate that opened it expires.
 //
-// [Authority.Rotate] makes a new root that signs from then on, and a bridge: the new root's key, signed by the old root. Nodes send the bridge along, so a node
-// or a token that knows only the old root trusts what the new one signed. Both roots are trusted until [Roots.Retire] says that no node needs the old one.
+// [Port.Revoke] rejects and disconnects a removed node at once, without waiting for expiry. The short validity period
+// bounds the use of a stolen certificate on nodes that have not received the revocation, as across a partition.
 //
-// # Words
+// # CA rotation
 //
-// A root is a self-signed certificate that the cluster trusts; the newest signs. A peer is the node at the other end of a connection, by its certificate. A
-// refusal is a no with a [Code] for programs and a sentence for people. A frame is four bytes of length (big-endian) and a JSON value.
+// [Authority.Rotate] creates a new signing root and cross-signs its key with the old root. Nodes include the
+// cross-signed certificate in their chains, so a node or token that knows only the old root trusts certificates from
+// the new one. Both roots are trusted until [Roots.Retire] finds that no node needs the old one.
 //
-// A node's certificate holds one URI: gitopsd://CLUSTER/ROLE/NODE. It has no host names: nodes are known by id, and their addresses change.
+// # Terms
+//
+// A root is a self-signed certificate that the cluster trusts; the newest one signs. A peer is the node at the other
+// end of a connection, as identified by its certificate. A refusal is a rejection with a [Code] for programs and a
+// message for users. A frame is a four-byte big-endian length and a JSON value.
+//
+// A node certificate has one URI SAN, gitopsd://CLUSTER/ROLE/NODE. It has no host names, because nodes are identified
+// by ID and their addresses change.
 package trust

@@ -27,7 +27,7 @@ import (
 // Key is a node's private key for certificates (ECDSA, P-256). It never leaves the node.
 type Key struct{ private *ecdsa.PrivateKey }
 
-// NewKey makes a key that is on no disk.
+// NewKey generates a key in memory.
 func NewKey() (*Key, error) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -58,7 +58,7 @@ func parseKey(der []byte) (*ecdsa.PrivateKey, error) {
 	return k, nil
 }
 
-// PEM is the key as text, for a machine that keeps it while it joins: the same key may present a token again.
+// PEM encodes the key, so that a joining machine can save it. Only the same key may present a token again.
 func (k *Key) PEM() ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(k.private)
 	if err != nil {
@@ -67,7 +67,8 @@ func (k *Key) PEM() ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: typeKey, Bytes: der}), nil
 }
 
-// Request asks for a certificate (PKCS #10, DER). It proves that the node has the key and says nothing else.
+// Request returns a certificate signing request (PKCS #10, DER). It proves possession of the key and carries nothing
+// else.
 func (k *Key) Request() ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{Subject: pkix.Name{CommonName: "gitopsd"}}, k.private)
 	if err != nil {
@@ -82,10 +83,10 @@ func (k *Key) String() string { return "the key of a certificate" }
 // GoString hides the key.
 func (k *Key) GoString() string { return k.String() }
 
-// maxRequest is the longest request that is looked at, in bytes; ours have some 200.
+// maxRequest is the maximum size of a CSR in bytes. Those of gitopsd have about 200.
 const maxRequest = 4 << 10
 
-// requestKey is the key that a request proves to hold.
+// requestKey verifies the signature of a CSR and returns its public key.
 func requestKey(request []byte) (*ecdsa.PublicKey, error) {
 	if len(request) > maxRequest {
 		return nil, Refuse(CodeRequest, "certificate request of %d bytes exceeds the limit of %d", len(request),
@@ -105,7 +106,7 @@ func requestKey(request []byte) (*ecdsa.PublicKey, error) {
 	return public, nil
 }
 
-// RequestKey is the fingerprint of the key that a request proves to hold, or a refusal.
+// RequestKey verifies a CSR and returns the fingerprint of its public key, or a refusal.
 func RequestKey(request []byte) (Fingerprint, error) {
 	public, err := requestKey(request)
 	if err != nil {
@@ -115,28 +116,28 @@ func RequestKey(request []byte) (Fingerprint, error) {
 	return sha256.Sum256(der), err
 }
 
-// NodeID is the id of the node that joins with a key: derived, so that a request that is repeated gives the same node.
+// NodeID derives the ID of a joining node from its key, so that a retried request yields the same node.
 func NodeID(key Fingerprint) string { return "n-" + hex.EncodeToString(key[:6]) }
 
-// Peer is a node by its certificate.
+// Peer is a node, as identified by its certificate.
 type Peer struct {
 	Cluster   string
 	Node      string // id
 	Role      Role
 	Serial    string      // of the certificate, in hexadecimal: what Port.Revoke takes
-	Root      Fingerprint // that the certificate goes back to
+	Root      Fingerprint // the root that the certificate chains to
 	NotBefore time.Time
 	NotAfter  time.Time
 }
 
-// Held is what the log keeps of the node's certificate, for Roots.Retire.
+// Held returns what the Raft log records about the node's certificate, for Roots.Retire.
 func (p Peer) Held() Held { return Held{p.Node, p.Root, p.NotAfter} }
 
-// maxChain bounds the certificates that the other side may show: a node's, two roots and their bridge.
+// maxChain bounds the chain that a peer may present: a leaf, two roots and the cross-signed certificate.
 const maxChain = 4
 
-// verify says which node the first certificate of a chain names. It must go back to one of the roots and be of their cluster. Whether it is in force now is
-// for checkTime to say, in words.
+// verify returns the node that the leaf of a chain identifies. The leaf must chain to one of the roots and belong to
+// their cluster. The validity period is left to checkTime, which gives clearer errors.
 func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer, error) {
 	if len(chain) == 0 {
 		return Peer{}, Refuse(CodeNoCertificate, "a certificate of cluster %s is required, but none was presented",
@@ -157,7 +158,7 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 	}
 	opts := x509.VerifyOptions{
 		Roots: r.pool, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage},
-		CurrentTime: leaf.NotAfter, // within its time, and after the roots began
+		CurrentTime: leaf.NotAfter, // within the leaf's validity period, and after the roots' NotBefore
 	}
 	for _, c := range chain[1:] {
 		opts.Intermediates.AddCert(c)
@@ -168,7 +169,7 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 			"trusts (%s): it is from another cluster with that ID "+
 			"or from a retired root; join the node again with a token", p.Node, r.cluster, r.Newest().Short())
 	}
-	// The shortest goes back to the root that signed it, rather than to the one that it reaches over the bridge.
+	// The shortest chain ends at the issuing root. A longer one uses the cross-signed certificate.
 	shortest := slices.MinFunc(chains, func(a, b []*x509.Certificate) int { return len(a) - len(b) })
 	p.Root = sha256.Sum256(shortest[len(shortest)-1].Raw)
 	return p, nil
@@ -190,7 +191,8 @@ func peerOf(leaf *x509.Certificate) (Peer, error) {
 	return p, nil
 }
 
-// checkTime refuses a certificate that is not in force by the clock of this side. One that ended less than grace ago passes.
+// checkTime rejects a certificate that is not valid by the local clock. It accepts one that expired less than grace
+// ago.
 func (p Peer) checkTime(now time.Time, grace time.Duration) error {
 	if now.Before(p.NotBefore) {
 		return Refuse(CodeNotYetValid, "the certificate of node %s is not valid until %s, "+
@@ -206,7 +208,7 @@ func (p Peer) checkTime(now time.Time, grace time.Duration) error {
 	return nil
 }
 
-// Identity is a node's key, its certificate and the roots that it trusts. It never changes: renewal makes another.
+// Identity is a node's key, certificate and trusted roots. It is immutable; a renewal creates a new value.
 type Identity struct {
 	key   *Key
 	leaf  *x509.Certificate
@@ -214,7 +216,8 @@ type Identity struct {
 	peer  Peer
 }
 
-// NewIdentity puts an identity together. The certificate must be of the key, and signed by one of the roots; it may have ended.
+// NewIdentity assembles an identity. The certificate must match the key and chain to one of the roots. It may have
+// expired.
 func NewIdentity(key *Key, certificate []byte, roots *Roots) (*Identity, error) {
 	id, err := newIdentity(key, certificate, roots)
 	if err != nil {
@@ -232,8 +235,8 @@ func newIdentity(key *Key, certificate []byte, roots *Roots) (*Identity, error) 
 		return nil, errors.New("the certificate does not match this node's key")
 	}
 	chain := []*x509.Certificate{leaf}
-	if roots.bridge != nil {
-		chain = append(chain, roots.bridge)
+	if roots.crossSigned != nil {
+		chain = append(chain, roots.crossSigned)
 	}
 	peer, err := roots.verify(chain, x509.ExtKeyUsageAny)
 	if err != nil {
@@ -242,12 +245,13 @@ func newIdentity(key *Key, certificate []byte, roots *Roots) (*Identity, error) 
 	return &Identity{key, leaf, roots, peer}, nil
 }
 
-// WithRoots is the same node trusting other roots, as after a rotation. Its certificate must go back to one of them.
+// WithRoots returns the identity with other trusted roots, as after a rotation. Its certificate must chain to one of
+// them.
 func (i *Identity) WithRoots(roots *Roots) (*Identity, error) {
 	return NewIdentity(i.key, i.leaf.Raw, roots)
 }
 
-// Peer says what others read in the certificate.
+// Peer returns this node as its certificate identifies it.
 func (i *Identity) Peer() Peer { return i.peer }
 
 // Roots are those that the node trusts.
@@ -259,8 +263,9 @@ func (i *Identity) String() string { return "the identity of node " + i.peer.Nod
 // GoString hides the key.
 func (i *Identity) GoString() string { return i.String() }
 
-// RenewAfter is how long from now the certificate is to be renewed: at two thirds of its life, some earlier by the node's id, so that nodes that joined
-// together don't ask together. 0 means now: also for a clock that is before the certificate's beginning, and for a certificate of an older root.
+// RenewAfter returns the time until renewal is due. That is after two thirds of the validity period, less a jitter
+// derived from the node ID, so nodes that joined together renew at different times. It returns 0 if renewal is due now,
+// the certificate is not yet valid, or an older root issued it.
 func (i *Identity) RenewAfter(now time.Time) time.Duration {
 	if i.peer.Root != i.roots.Newest() {
 		return 0
@@ -279,8 +284,8 @@ func renewAfter(begin, end, now time.Time, node string) time.Duration {
 	return max(0, begin.Add(life/3*2-early).Sub(now))
 }
 
-// certificate is what the node shows in a handshake: its certificate, and the bridge for those who know only the older root. Whoever does not know the
-// roots, but pins one, needs them too.
+// certificate returns the chain for a handshake: the leaf, and the cross-signed certificate for peers that know only
+// the older root. withRoots adds the roots, for clients that have only a pinned fingerprint.
 func (i *Identity) certificate(withRoots bool) tls.Certificate {
 	c := tls.Certificate{Certificate: [][]byte{i.leaf.Raw}, PrivateKey: i.key.private, Leaf: i.leaf}
 	rest := i.roots.all()
@@ -293,7 +298,7 @@ func (i *Identity) certificate(withRoots bool) tls.Certificate {
 	return c
 }
 
-// ErrNoIdentity says that there is no identity on disk: this machine has not joined.
+// ErrNoIdentity means that there is no identity on disk, because this machine has not joined.
 var ErrNoIdentity = errors.New("this machine is not in a cluster; join it with a token from `gitopsctl token create`")
 
 // Save writes the identity to a file that only its owner reads. A crash leaves the old file or the new one.

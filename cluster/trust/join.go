@@ -18,30 +18,31 @@ import (
 	"unicode"
 )
 
-// exchange is the version of the words that Registrar, Join and Renew speak.
-const exchange = 1
+// protocolVersion is the version of the protocol of Registrar, Join and Renew.
+const protocolVersion = 1
 
 const (
-	// MaxFacts is the most that a machine may say of itself when it joins, in bytes.
-	MaxFacts = 16 << 10
-	maxAsk   = 32 << 10
-	// maxAnswer has room for what a Backend says to a machine that was admitted.
-	maxAnswer = 256 << 10
+	// MaxFacts is the maximum size of a joining machine's node attributes, in bytes.
+	MaxFacts       = 16 << 10
+	maxCertRequest = 32 << 10
+	// maxCertResponse leaves room for Admission.Welcome.
+	maxCertResponse = 256 << 10
 )
 
-// hello is the first word of the server on ProtoJoin. By its time a machine finds out that its clock is wrong before it judges any certificate by it.
+// hello is the server's first frame on ProtoJoin. Its time lets a machine detect a wrong clock before it checks a
+// certificate's validity period.
 type hello struct {
 	Exchange int       `json:"exchange"`
 	Version  string    `json:"version"`
 	Time     time.Time `json:"time"`
 }
 
-// ask is what a machine, or a node that renews, sends.
-type ask struct {
+// certRequest is the frame that a joining or renewing node sends.
+type certRequest struct {
 	Exchange int       `json:"exchange"`
 	Version  string    `json:"version,omitempty"`
 	Time     time.Time `json:"time"`
-	Request  []byte    `json:"request"` // for a certificate
+	Request  []byte    `json:"request"` // the CSR
 
 	// To join only.
 	Token string          `json:"token,omitempty"`
@@ -49,11 +50,11 @@ type ask struct {
 	Facts json.RawMessage `json:"facts,omitempty"`
 }
 
-// answer is the last word of the server.
-type answer struct {
+// certResponse is the server's last frame.
+type certResponse struct {
 	Refused     *Refusal        `json:"refused,omitempty"`
 	Certificate []byte          `json:"certificate,omitempty"`
-	Sealed      []byte          `json:"sealed,omitempty"` // the certificate, where Registrar.Seal hides it
+	Sealed      []byte          `json:"sealed,omitempty"` // the certificate, if Registrar.Seal encrypted it
 	Roots       string          `json:"roots,omitempty"`
 	Welcome     json.RawMessage `json:"welcome,omitempty"`
 }
@@ -70,7 +71,7 @@ func writeFrame(w io.Writer, limit int, v any) error {
 	return err
 }
 
-// readFrame takes unknown fields: the other side may be newer.
+// readFrame accepts unknown fields, because the peer may run a newer version.
 func readFrame(r io.Reader, limit int, v any) error {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -90,34 +91,37 @@ func readFrame(r io.Reader, limit int, v any) error {
 	return nil
 }
 
-// Candidate is a machine that wants to join. All but Key, Node and Address is what it says of itself.
+// Candidate is a machine that requests to join. All fields except Key, Node and Address are its own unverified claims.
 type Candidate struct {
 	Token   Token
-	Key     Fingerprint // that it proved to hold
+	Key     Fingerprint // the key of its verified CSR
 	Node    string      // the id that its key gives: NodeID(Key)
-	Name    string      // what people will call it
+	Name    string      // its display name
 	Version string      // of its gitopsd
-	Address string      // that it called from
+	Address string      // its remote address
 	Facts   json.RawMessage
 }
 
-// Admission is the word of the cluster on a candidate.
+// Admission is the result of admitting a candidate.
 type Admission struct {
 	Node    string
 	Role    Role
-	Welcome json.RawMessage // what the node needs to begin, as gossip keys and addresses; at most 128 KiB
+	Welcome json.RawMessage // what the node needs to start, such as gossip keys and addresses; at most 128 KiB
 }
 
-// Backend is what the cluster's log knows and decides. Its methods may be called at the same time, and end with their context. A Refusal that an error wraps
-// is told to the other side in its words; other errors are logged, and told as CodeUnavailable.
+// Backend gives a Registrar access to the cluster state. Its methods may be called concurrently, and return when their
+// context ends. A Refusal that an error wraps is sent to the client unchanged. Other errors are logged and sent as
+// CodeUnavailable.
 type Backend interface {
-	// Authority is the present one, from this server's replica.
+	// Authority returns the current CA from this server's replica.
 	Authority() (*Authority, error)
-	// Admit checks the token first, with Record.Check, so that nothing is told to strangers; then the name, the version and the facts. It logs the node and
-	// the used record in one entry, which fails when the record was changed meanwhile. For a token that the same key has used, it gives the same Admission
-	// again, but a refusal with CodeRevoked when that node was removed since. Otherwise a Candidate.Node that the log has already is refused.
+	// Admit checks the token first, with Record.Check, so that unauthenticated clients learn nothing. It then checks
+	// the name, version and node attributes. It writes the node and the used record in one Raft entry, which fails if
+	// the record has changed meanwhile. For a token that the same key has used, it returns the same Admission, or
+	// CodeRevoked if that node has since been removed. Otherwise it rejects a Candidate.Node that already exists.
 	Admit(ctx context.Context, c Candidate) (Admission, error)
-	// Member is the role of a node that wants to renew, or a refusal with CodeRevoked when it is not of the cluster any more. It needs no quorum.
+	// Member returns the role of a renewing node, or a refusal with CodeRevoked if the node was removed. It needs no
+	// quorum.
 	Member(ctx context.Context, p Peer) (Role, error)
 }
 
@@ -125,22 +129,23 @@ type Backend interface {
 type Registrar struct {
 	Port    *Port
 	Backend Backend
-	// Seal hides a renewed certificate from all but the node that it is for: who shows the certificate p may have stolen it, or made it with a stolen key of the
-	// authority. nil, and nothing that it gives = the certificate is told as it is, to a node that could not open it.
+	// Seal encrypts a renewed certificate for its node, because the client that presents p may have stolen that
+	// certificate or forged it with a stolen CA key. If Seal is nil or returns nil, the certificate is sent
+	// unencrypted, for a node that could not decrypt it.
 	Seal    func(p Peer, certificate []byte) ([]byte, error)
 	Version string           // of this gitopsd
 	Now     func() time.Time // wall clock; nil = time.Now
 	Logger  *slog.Logger     // nil = none
 }
 
-// How many machines a registrar talks to at once on each route, how many of them from one address, and how long with each.
+// Limits of a registrar: concurrent connections per route, those from one address, and the duration of each.
 const (
-	serving        = 256
-	servingAddress = 32
-	exchangeTime   = 20 * time.Second
+	maxConns           = 256
+	maxConnsPerAddress = 32
+	exchangeTime       = 20 * time.Second
 )
 
-// Run serves until ctx ends or the port does, and returns when all it started has ended. The routes are closed then.
+// Run serves until ctx ends or the port stops. It closes the routes, and returns after its goroutines have exited.
 func (r *Registrar) Run(ctx context.Context) error {
 	reg := *r
 	if reg.Now == nil {
@@ -150,39 +155,39 @@ func (r *Registrar) Run(ctx context.Context) error {
 		reg.Logger = slog.New(slog.DiscardHandler)
 	}
 	var work sync.WaitGroup
-	for proto, talk := range map[string]func(context.Context, net.Conn) error{ProtoJoin: reg.join, ProtoRenew: reg.renew} {
-		work.Go(func() { reg.serve(ctx, proto, talk) })
+	for proto, handle := range map[string]func(context.Context, net.Conn) error{ProtoJoin: reg.join, ProtoRenew: reg.renew} {
+		work.Go(func() { reg.serve(ctx, proto, handle) })
 	}
 	work.Wait()
 	return nil
 }
 
-func (r *Registrar) serve(ctx context.Context, proto string, talk func(context.Context, net.Conn) error) {
+func (r *Registrar) serve(ctx context.Context, proto string, handle func(context.Context, net.Conn) error) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	l := r.Port.Listener(proto)
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
-	log := &refusals{log: r.Logger}
-	room := NewCrowd(serving, servingAddress)
+	log := &refusalLog{log: r.Logger}
+	limiter := NewCrowd(maxConns, maxConnsPerAddress)
 	for {
 		c, err := l.Accept()
 		if err != nil {
 			return
 		}
-		if err := room.Enter(c); err != nil {
+		if err := limiter.Enter(c); err != nil {
 			_ = c.Close()
-			log.say(c.RemoteAddr().String(), proto, err)
+			log.record(c.RemoteAddr().String(), proto, err)
 			continue
 		}
 		work.Go(func() {
-			defer room.Leave(c)
+			defer limiter.Leave(c)
 			defer c.Close()
 			ctx, cancel := context.WithTimeout(ctx, exchangeTime)
 			defer cancel()
 			defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
-			if err := talk(ctx, c); err != nil {
-				log.say(c.RemoteAddr().String(), proto, err)
+			if err := handle(ctx, c); err != nil {
+				log.record(c.RemoteAddr().String(), proto, err)
 			}
 		})
 	}
@@ -190,10 +195,10 @@ func (r *Registrar) serve(ctx context.Context, proto string, talk func(context.C
 
 // join is the server's side of Join.
 func (r *Registrar) join(ctx context.Context, c net.Conn) error {
-	if err := writeFrame(c, maxGreeting, hello{exchange, r.Version, r.Now().UTC()}); err != nil {
+	if err := writeFrame(c, maxGreeting, hello{protocolVersion, r.Version, r.Now().UTC()}); err != nil {
 		return err
 	}
-	return r.answer(c, nil, func(q ask, key Fingerprint) (Admission, error) {
+	return r.respond(c, nil, func(q certRequest, key Fingerprint) (Admission, error) {
 		t, err := ParseToken(q.Token)
 		if err != nil {
 			return Admission{}, Refuse(CodeTokenUnknown, "%s", err)
@@ -224,15 +229,16 @@ func (r *Registrar) renew(ctx context.Context, c net.Conn) error {
 	if r.Seal != nil {
 		seal = func(certificate []byte) ([]byte, error) { return r.Seal(peer, certificate) }
 	}
-	return r.answer(c, seal, func(ask, Fingerprint) (Admission, error) {
+	return r.respond(c, seal, func(certRequest, Fingerprint) (Admission, error) {
 		role, err := r.Backend.Member(ctx, peer)
 		return Admission{Node: peer.Node, Role: role}, err
 	})
 }
 
-// answer reads what the other side asks for, lets the backend judge it, signs, and seals that where it can. The error is for the log.
-func (r *Registrar) answer(c net.Conn, seal func([]byte) ([]byte, error), judge func(ask, Fingerprint) (Admission, error)) error {
-	a, err := r.decide(c, judge)
+// respond reads a request, authorizes it, signs the certificate, and encrypts it if possible. The caller logs the
+// returned error.
+func (r *Registrar) respond(c net.Conn, seal func([]byte) ([]byte, error), authorize func(certRequest, Fingerprint) (Admission, error)) error {
+	a, err := r.decide(c, authorize)
 	if err == nil && seal != nil {
 		if a.Sealed, err = seal(a.Certificate); a.Sealed != nil {
 			a.Certificate = nil
@@ -244,59 +250,60 @@ func (r *Registrar) answer(c net.Conn, seal func([]byte) ([]byte, error), judge 
 			refused = Refuse(CodeUnavailable,
 				"the server failed to process the request; check its log and try again with the same token and key")
 		}
-		a = answer{Refused: refused}
+		a = certResponse{Refused: refused}
 	}
-	return errors.Join(err, writeFrame(c, maxAnswer, a))
+	return errors.Join(err, writeFrame(c, maxCertResponse, a))
 }
 
-func (r *Registrar) decide(c net.Conn, judge func(ask, Fingerprint) (Admission, error)) (answer, error) {
-	var q ask
-	if err := readFrame(c, maxAsk, &q); err != nil {
-		return answer{}, err
+func (r *Registrar) decide(c net.Conn, authorize func(certRequest, Fingerprint) (Admission, error)) (certResponse, error) {
+	var q certRequest
+	if err := readFrame(c, maxCertRequest, &q); err != nil {
+		return certResponse{}, err
 	}
-	if q.Exchange != exchange {
-		return answer{}, wrongExchange(q.Exchange, q.Version, r.Version)
+	if q.Exchange != protocolVersion {
+		return certResponse{}, protocolMismatch(q.Exchange, q.Version, r.Version)
 	}
 	now := r.Now()
-	if err := clocks(q.Time, now); err != nil {
-		return answer{}, err
+	if err := checkSkew(q.Time, now); err != nil {
+		return certResponse{}, err
 	}
 	key, err := RequestKey(q.Request)
 	if err != nil {
-		return answer{}, err
+		return certResponse{}, err
 	}
-	admission, err := judge(q, key)
+	admission, err := authorize(q, key)
 	if err != nil {
-		return answer{}, err
+		return certResponse{}, err
 	}
 	authority, err := r.Backend.Authority()
 	if err != nil {
-		return answer{}, err
+		return certResponse{}, err
 	}
 	cert, err := authority.Issue(q.Request, admission.Node, admission.Role, now)
-	return answer{Certificate: cert, Roots: string(authority.Roots().PEM()), Welcome: admission.Welcome}, err
+	return certResponse{Certificate: cert, Roots: string(authority.Roots().PEM()), Welcome: admission.Welcome}, err
 }
 
-func wrongExchange(n int, theirs, ours string) error {
+func protocolMismatch(n int, theirs, ours string) error {
 	return Refuse(CodeVersion, "the joining node runs gitopsd %.40q (join protocol %d), "+
 		"but the cluster runs %.40q (join protocol %d); install the same version on both",
-		theirs, n, ours, exchange)
+		theirs, n, ours, protocolVersion)
 }
 
 // Joining is what a machine needs to join a cluster.
 type Joining struct {
 	Address string // of the port of any server
 	Token   Token
-	Key     *Key   // kept on disk before: when the answer is lost, the same key may present the token again
-	Name    string // what people will call the node
+	Key     *Key   // saved beforehand: if the response is lost, the same key may present the token again
+	Name    string // the node's display name
 	Version string // of this gitopsd
 	Facts   json.RawMessage
 	Now     func() time.Time                                                     // wall clock; nil = time.Now
 	Dial    func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 }
 
-// Join makes the machine a node of the cluster that the token is of, and returns its identity, which is not saved yet, and the Backend's welcome. The error
-// wraps a Refusal of either side, where there is one. Nothing secret is sent before the server has proved that it is of that cluster.
+// Join joins the token's cluster. It returns the node's identity, which is not saved yet, and Admission.Welcome. The
+// error wraps the Refusal of either side, if any. No secret is sent before the server has proved that it belongs to
+// that cluster.
 func Join(ctx context.Context, j Joining) (*Identity, json.RawMessage, error) {
 	if j.Now == nil {
 		j.Now = time.Now
@@ -327,9 +334,9 @@ func (j *Joining) join(ctx context.Context) (*Identity, json.RawMessage, error) 
 	var server Peer
 	c := tls.Client(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{ProtoJoin},
-		InsecureSkipVerify: true, // that looks for host names; VerifyConnection looks for a server of the token's cluster
+		InsecureSkipVerify: true, // skips host name checks; VerifyConnection requires a server of the token's cluster
 		VerifyConnection: func(state tls.ConnectionState) (err error) {
-			server, err = pinned(state.PeerCertificates, j.Token.Root)
+			server, err = verifyPinned(state.PeerCertificates, j.Token.Root)
 			return err
 		},
 	})
@@ -340,24 +347,24 @@ func (j *Joining) join(ctx context.Context) (*Identity, json.RawMessage, error) 
 	if err := readFrame(c, maxGreeting, &h); err != nil {
 		return nil, nil, err
 	}
-	// A wrong clock explains why a certificate is not in force, so it comes first.
-	if err := clocks(j.Now(), h.Time); err != nil {
+	// Check the clocks first, because skew explains a certificate that is outside its validity period.
+	if err := checkSkew(j.Now(), h.Time); err != nil {
 		return nil, nil, err
 	}
 	if err := server.checkTime(j.Now(), 0); err != nil {
 		return nil, nil, err
 	}
-	if h.Exchange != exchange {
-		return nil, nil, wrongExchange(exchange, j.Version, h.Version)
+	if h.Exchange != protocolVersion {
+		return nil, nil, protocolMismatch(protocolVersion, j.Version, h.Version)
 	}
-	q := ask{Exchange: exchange, Version: j.Version, Time: j.Now().UTC(), Request: request, Token: j.Token.Word(), Name: j.Name, Facts: j.Facts}
-	id, a, err := obtain(c, q, j.Key, server.Cluster, nil)
+	q := certRequest{Exchange: protocolVersion, Version: j.Version, Time: j.Now().UTC(), Request: request, Token: j.Token.Word(), Name: j.Name, Facts: j.Facts}
+	id, a, err := requestCertificate(c, q, j.Key, server.Cluster, nil)
 	return id, a.Welcome, err
 }
 
-// pinned checks that a chain belongs to a server of the cluster one of whose roots has the fingerprint. The root comes with the chain: only its hash is known.
-// Whether the certificate is in force is not said.
-func pinned(chain []*x509.Certificate, pin Fingerprint) (Peer, error) {
+// verifyPinned checks that a chain belongs to a server and chains to the pinned root. The chain must include that root,
+// because only its hash is known. The validity period is not checked.
+func verifyPinned(chain []*x509.Certificate, pin Fingerprint) (Peer, error) {
 	for _, c := range chain {
 		if sha256.Sum256(c.Raw) != pin {
 			continue
@@ -376,17 +383,17 @@ func pinned(chain []*x509.Certificate, pin Fingerprint) (Peer, error) {
 			"If the CA was rotated, create a new token with `gitopsctl token create`", pin.Short())
 }
 
-// obtain asks for a certificate and makes an identity of the answer. open is as in Renew.
-func obtain(c net.Conn, q ask, key *Key, cluster string, open func([]byte) ([]byte, error)) (*Identity, answer, error) {
-	var a answer
-	if err := writeFrame(c, maxAsk, q); err != nil {
+// requestCertificate sends a request and builds an identity from the response. See Renew for open.
+func requestCertificate(c net.Conn, q certRequest, key *Key, cluster string, open func([]byte) ([]byte, error)) (*Identity, certResponse, error) {
+	var a certResponse
+	if err := writeFrame(c, maxCertRequest, q); err != nil {
 		return nil, a, err
 	}
-	if err := readFrame(c, maxAnswer, &a); err != nil {
+	if err := readFrame(c, maxCertResponse, &a); err != nil {
 		return nil, a, err
 	}
 	if a.Refused != nil {
-		return nil, a, a.Refused.heard()
+		return nil, a, a.Refused.sanitized()
 	}
 	roots, err := ParseRoots([]byte(a.Roots))
 	if err != nil {
@@ -405,8 +412,9 @@ func obtain(c net.Conn, q ask, key *Key, cluster string, open func([]byte) ([]by
 	return id, a, err
 }
 
-// Renew gets a new certificate, for a new key, from a server over the port, whose present identity may have ended less than RenewGrace ago. It gives the new
-// identity back; the caller makes the port use it. open opens what Registrar.Seal hid; nil = nothing is sealed to this node.
+// Renew requests a certificate for a new key from a server. The port's current certificate may have expired less than
+// RenewGrace ago. The caller must install the returned identity in the port. open decrypts what Registrar.Seal
+// encrypted; it is nil if nothing is encrypted for this node.
 func Renew(ctx context.Context, p *Port, address, version string, open func([]byte) ([]byte, error)) (*Identity, error) {
 	id, err := renew(ctx, p, address, version, open)
 	if err != nil {
@@ -432,35 +440,36 @@ func renew(ctx context.Context, p *Port, address, version string, open func([]by
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
-	// A worker has no business to say which roots are to be trusted.
+	// The response sets the trusted roots, so it must not come from a worker.
 	if peer, _ := PeerOf(c); peer.Role != RoleServer {
 		return nil, Refuse(CodeRole, "node %s at %s is a %s; only servers issue certificates", peer.Node, address,
 			peer.Role)
 	}
 	self := p.Identity().peer
-	id, _, err := obtain(c, ask{Exchange: exchange, Version: version, Time: p.opts.Now().UTC(), Request: request}, key, self.Cluster, open)
+	id, _, err := requestCertificate(c, certRequest{Exchange: protocolVersion, Version: version, Time: p.opts.Now().UTC(), Request: request}, key, self.Cluster, open)
 	if err == nil && id.peer.Node != self.Node {
 		err = fmt.Errorf("the certificate is for node %s", id.peer.Node)
 	}
 	return id, err
 }
 
-// Renewer keeps the identity of a port in force.
+// Renewer keeps the certificate of a port valid.
 type Renewer struct {
 	Port *Port
-	// Ask gets the next identity: Renew at some server, or on a server its own signature.
+	// Ask obtains the next identity. It calls Renew, or signs locally on a server.
 	Ask func(ctx context.Context) (*Identity, error)
-	// Save keeps it on disk. It is called before the port uses it, and again each minute while it fails.
+	// Save writes an identity to disk. It is called before the port uses the identity, and every minute while it fails.
 	Save   func(*Identity) error
 	Logger *slog.Logger // nil = none
 }
 
 const (
-	// lookEvery is how often a renewer looks at the clock, which may jump, as on a machine that has none while it is off. Nobody talks to a node whose certificate is not in
-	// force: so then it asks as often.
-	lookEvery = 2 * time.Second
-	// askAgain is the pause before it asks again for a certificate that is only due, and tells again that it got none.
-	askAgain = time.Minute
+	// renewCheckInterval is how often a renewer checks the clock, which may jump, as on a machine without a real-time
+	// clock. It is also the retry interval while the certificate is invalid, because all peers reject the node then.
+	renewCheckInterval = 2 * time.Second
+	// renewRetryDelay is the retry interval while the certificate is due but still valid. It also limits how often
+	// failures are logged.
+	renewRetryDelay = time.Minute
 )
 
 // Run renews until ctx ends.
@@ -469,14 +478,14 @@ func (r *Renewer) Run(ctx context.Context) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	var asked, told time.Time
-	kept := r.Port.Identity().peer.Serial // of the certificate that is on disk
+	tick := time.NewTicker(renewCheckInterval)
+	defer tick.Stop()
+	var lastAttempt, lastWarning time.Time
+	saved := r.Port.Identity().peer.Serial // the serial number of the certificate on disk
 	for {
 		id, now := r.Port.Identity(), r.Port.opts.Now()
 		due := id.RenewAfter(now) == 0
-		if (due || id.peer.Serial != kept) && (time.Since(asked) >= askAgain || id.peer.checkTime(now, 0) != nil) {
+		if (due || id.peer.Serial != saved) && (time.Since(lastAttempt) >= renewRetryDelay || id.peer.checkTime(now, 0) != nil) {
 			var err error
 			if due {
 				err = r.once(ctx)
@@ -484,21 +493,21 @@ func (r *Renewer) Run(ctx context.Context) error {
 				err = r.Save(id)
 			}
 			if err == nil {
-				kept = r.Port.Identity().peer.Serial
+				saved = r.Port.Identity().peer.Serial
 			}
-			asked = time.Now()
-			if err != nil && ctx.Err() == nil && time.Since(told) >= askAgain {
+			lastAttempt = time.Now()
+			if err != nil && ctx.Err() == nil && time.Since(lastWarning) >= renewRetryDelay {
 				log.Warn("failed to renew or save the node certificate; retrying", "ends", id.peer.NotAfter, "error",
 					err)
-				told = time.Now()
+				lastWarning = time.Now()
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
-		case <-r.Port.rooted:
-			asked = time.Time{}
+		case <-tick.C:
+		case <-r.Port.rootsChanged:
+			lastAttempt = time.Time{}
 		}
 	}
 }
@@ -508,5 +517,5 @@ func (r *Renewer) once(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.Port.renewed(id, r.Save)
+	return r.Port.installRenewed(id, r.Save)
 }

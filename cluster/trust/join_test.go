@@ -107,7 +107,7 @@ func TestJoinsThatAreRefused(t *testing.T) {
 		{"a long name", good, func(j *Joining) { j.Name = strings.Repeat("x", 65) }, CodeRequest, "got 65 and 2"},
 		{"a name for terminals", good, func(j *Joining) { j.Name = "a\x1b[2J" }, CodeRequest, "printable"},
 		{"a lot to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", MaxFacts) + `"`) }, CodeRequest, "limit of 16384"},
-		{"too much to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", maxAsk) + `"`) }, CodeRequest, "limit of 32768"},
+		{"too much to say", good, func(j *Joining) { j.Facts = json.RawMessage(`"` + strings.Repeat("x", maxCertRequest) + `"`) }, CodeRequest, "limit of 32768"},
 		{"a clock ahead", good, func(j *Joining) { j.Now = clockAt(noon.Add(3 * time.Hour)).Now }, CodeClock, "is 2h59m0s ahead of the cluster's"},
 		{"a clock behind by a year", good, func(j *Joining) { j.Now = clockAt(noon.AddDate(-1, 0, 0)).Now }, CodeClock, "behind the cluster's (node 2025-03-01"},
 	} {
@@ -195,7 +195,7 @@ func TestTheSecretGoesToServersOfTheClusterOnly(t *testing.T) {
 			}
 			defer raw.Close()
 			conn := tls.Server(raw, &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{ProtoJoin}})
-			if writeFrame(conn, maxGreeting, hello{exchange, "v1", noon}) != nil {
+			if writeFrame(conn, maxGreeting, hello{protocolVersion, "v1", noon}) != nil {
 				return
 			}
 			b := make([]byte, 1000)
@@ -233,12 +233,12 @@ func TestATokenFromBeforeARotationIsGood(t *testing.T) {
 }
 
 // rawJoin speaks on the join route as a hostile machine could.
-func rawJoin(t testing.TB, x *testCluster, send []byte) (answer, error) {
+func rawJoin(t testing.TB, x *testCluster, send []byte) (certResponse, error) {
 	t.Helper()
 	conn := must[*tls.Conn](t)(tls.Dial("tcp", x.addr, x.a.Roots().ClientConfig(ProtoJoin, x.clock.Now)))
 	defer conn.Close()
 	var h hello
-	if err := readFrame(conn, maxGreeting, &h); err != nil || h.Exchange != exchange || !h.Time.Equal(x.clock.Now()) {
+	if err := readFrame(conn, maxGreeting, &h); err != nil || h.Exchange != protocolVersion || !h.Time.Equal(x.clock.Now()) {
 		t.Fatalf("hello: %+v, %v", h, err)
 	}
 	if _, err := conn.Write(send); err != nil {
@@ -247,8 +247,8 @@ func rawJoin(t testing.TB, x *testCluster, send []byte) (answer, error) {
 	if err := conn.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	var a answer
-	err := readFrame(conn, maxAnswer, &a)
+	var a certResponse
+	err := readFrame(conn, maxCertResponse, &a)
 	return a, err
 }
 
@@ -263,8 +263,8 @@ func frame(v any) []byte {
 func TestHostileJoinRequests(t *testing.T) {
 	x := startCluster(t, "c-1")
 	request := must[[]byte](t)(must[*Key](t)(NewKey()).Request())
-	good := ask{Exchange: exchange, Version: "v1", Time: noon, Request: request, Token: x.ledger.token(t, RoleWorker, time.Hour).Word(), Name: "new"}
-	with := func(change func(*ask)) []byte {
+	good := certRequest{Exchange: protocolVersion, Version: "v1", Time: noon, Request: request, Token: x.ledger.token(t, RoleWorker, time.Hour).Word(), Name: "new"}
+	with := func(change func(*certRequest)) []byte {
 		q := good
 		change(&q)
 		return frame(q)
@@ -281,13 +281,13 @@ func TestHostileJoinRequests(t *testing.T) {
 		{"no JSON", append(binary.BigEndian.AppendUint32(nil, 3), "abc"...), CodeRequest, "malformed message"},
 		{"deep JSON", append(binary.BigEndian.AppendUint32(nil, 20000), strings.Repeat("[", 20000)...), CodeRequest, "malformed message"},
 		{"another type", frame([]int{1}), CodeRequest, "malformed message"},
-		{"an older version", with(func(q *ask) { q.Exchange = 0; q.Version = "v0" }), CodeVersion, `the joining node runs gitopsd "v0" (join protocol 0), but the cluster runs "v1"`},
-		{"a newer version", with(func(q *ask) { q.Exchange = 2 }), CodeVersion, "install the same version on both"},
-		{"another clock", with(func(q *ask) { q.Time = noon.Add(MaxSkew + time.Second) }), CodeClock, "5m1s ahead"},
-		{"no time", with(func(q *ask) { q.Time = time.Time{} }), CodeClock, "behind"},
-		{"no request", with(func(q *ask) { q.Request = nil }), CodeRequest, "damaged"},
-		{"no token", with(func(q *ask) { q.Token = "" }), CodeTokenUnknown, "is empty"},
-		{"a cut token", with(func(q *ask) { q.Token = q.Token[:50] }), CodeTokenUnknown, "truncated"},
+		{"an older version", with(func(q *certRequest) { q.Exchange = 0; q.Version = "v0" }), CodeVersion, `the joining node runs gitopsd "v0" (join protocol 0), but the cluster runs "v1"`},
+		{"a newer version", with(func(q *certRequest) { q.Exchange = 2 }), CodeVersion, "install the same version on both"},
+		{"another clock", with(func(q *certRequest) { q.Time = noon.Add(MaxSkew + time.Second) }), CodeClock, "5m1s ahead"},
+		{"no time", with(func(q *certRequest) { q.Time = time.Time{} }), CodeClock, "behind"},
+		{"no request", with(func(q *certRequest) { q.Request = nil }), CodeRequest, "damaged"},
+		{"no token", with(func(q *certRequest) { q.Token = "" }), CodeTokenUnknown, "is empty"},
+		{"a cut token", with(func(q *certRequest) { q.Token = q.Token[:50] }), CodeTokenUnknown, "truncated"},
 	} {
 		a, err := rawJoin(t, x, c.send)
 		if err != nil || a.Refused == nil || a.Refused.Code != c.code || !strings.Contains(a.Refused.Message, c.words) || a.Certificate != nil {
@@ -309,24 +309,24 @@ func TestWhatAServerAnswersIsChecked(t *testing.T) {
 	cert := must[[]byte](t)(a.Issue(request, "n-2", RoleWorker, noon))
 	foreign := must[[]byte](t)(other.Issue(request, "n-2", RoleWorker, noon))
 	for what, x := range map[string]struct {
-		a    answer
+		a    certResponse
 		want string
 	}{
-		"nothing":                      {answer{}, "roots"},
-		"no certificate":               {answer{Roots: string(a.Roots().PEM())}, "install certificate"},
-		"roots of another":             {answer{Roots: string(other.Roots().PEM()), Certificate: foreign}, "returned roots of cluster c-2"},
-		"a certificate of another":     {answer{Roots: string(a.Roots().PEM()), Certificate: foreign}, "to cluster c-2, not cluster c-1"},
-		"a certificate of another key": {answer{Roots: string(a.Roots().PEM()), Certificate: member(t, a, "n-3", RoleWorker, noon).leaf.Raw}, "does not match this node's key"},
-		"control characters":           {answer{Refused: &Refusal{"x", "no \x1b[2J\nway"}}, "no  [2J way"},
+		"nothing":                      {certResponse{}, "roots"},
+		"no certificate":               {certResponse{Roots: string(a.Roots().PEM())}, "install certificate"},
+		"roots of another":             {certResponse{Roots: string(other.Roots().PEM()), Certificate: foreign}, "returned roots of cluster c-2"},
+		"a certificate of another":     {certResponse{Roots: string(a.Roots().PEM()), Certificate: foreign}, "to cluster c-2, not cluster c-1"},
+		"a certificate of another key": {certResponse{Roots: string(a.Roots().PEM()), Certificate: member(t, a, "n-3", RoleWorker, noon).leaf.Raw}, "does not match this node's key"},
+		"control characters":           {certResponse{Refused: &Refusal{"x", "no \x1b[2J\nway"}}, "no  [2J way"},
 	} {
 		near, far := net.Pipe()
 		go func() {
-			var q ask
-			_ = readFrame(far, maxAsk, &q)
-			_ = writeFrame(far, maxAnswer, x.a)
+			var q certRequest
+			_ = readFrame(far, maxCertRequest, &q)
+			_ = writeFrame(far, maxCertResponse, x.a)
 			far.Close()
 		}()
-		_, _, err := obtain(near, ask{}, key, "c-1", nil)
+		_, _, err := requestCertificate(near, certRequest{}, key, "c-1", nil)
 		if err == nil || !strings.Contains(err.Error(), x.want) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -335,7 +335,7 @@ func TestWhatAServerAnswersIsChecked(t *testing.T) {
 	if _, err := newIdentity(key, cert, a.Roots()); err != nil {
 		t.Error(err)
 	}
-	if _, err := pinned([]*x509.Certificate{}, a.Roots().Newest()); CodeOf(err) != CodeOtherCluster {
+	if _, err := verifyPinned([]*x509.Certificate{}, a.Roots().Newest()); CodeOf(err) != CodeOtherCluster {
 		t.Error(err)
 	}
 }
@@ -434,7 +434,7 @@ func TestRenewerRenewsAndKeepsTheNodesOwnRoots(t *testing.T) {
 func TestSlowJoiners(t *testing.T) {
 	x := startCluster(t, "c-1")
 	var silent []net.Conn
-	for range servingAddress {
+	for range maxConnsPerAddress {
 		conn := must[*tls.Conn](t)(tls.Dial("tcp", x.addr, x.a.Roots().ClientConfig(ProtoJoin, x.clock.Now)))
 		defer conn.Close()
 		var h hello
@@ -458,19 +458,19 @@ func FuzzJoinRequest(f *testing.F) {
 	l := newLedger(a, c)
 	reg := &Registrar{Backend: l, Version: "v1", Now: c.Now}
 	request := must[[]byte](f)(must[*Key](f)(NewKey()).Request())
-	f.Add(frame(ask{Exchange: exchange, Time: noon, Request: request, Token: l.token(f, RoleWorker, time.Hour).Word(), Name: "new", Facts: json.RawMessage(`{}`)}))
-	f.Add(frame(ask{Exchange: exchange, Time: noon, Request: request[:50]}))
+	f.Add(frame(certRequest{Exchange: protocolVersion, Time: noon, Request: request, Token: l.token(f, RoleWorker, time.Hour).Word(), Name: "new", Facts: json.RawMessage(`{}`)}))
+	f.Add(frame(certRequest{Exchange: protocolVersion, Time: noon, Request: request[:50]}))
 	f.Add([]byte{0, 0, 0, 2, '{', '}'})
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		w := &wire{in: bytes.NewReader(b)}
 		err := reg.join(t.Context(), w)
 		var h hello
-		var got answer
+		var got certResponse
 		if e := readFrame(&w.out, maxGreeting, &h); e != nil {
 			t.Fatalf("no hello: %v", e)
 		}
-		if e := readFrame(&w.out, maxAnswer, &got); e != nil {
+		if e := readFrame(&w.out, maxCertResponse, &got); e != nil {
 			t.Fatalf("no answer: %v", e)
 		}
 		if (err == nil) == (got.Refused != nil) || (got.Refused == nil) != (got.Certificate != nil) {

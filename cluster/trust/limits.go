@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// Crowd bounds how many connections are in a stage that costs something and that strangers reach, and how many of them come from one address.
+// Crowd is a connection limiter for costly stages that unauthenticated clients can reach. It limits connections in
+// total and per address.
 type Crowd struct {
 	most, mostAddress int
 
 	mu sync.Mutex
-	in map[net.Conn]string // with the address that it is counted under
+	in map[net.Conn]string // the address that each connection counts against
 }
 
-// NewCrowd lets that many in at once, and as many of one address.
+// NewCrowd returns a limiter for most concurrent connections, of which mostAddress may come from one address.
 func NewCrowd(most, mostAddress int) *Crowd {
 	return &Crowd{most: most, mostAddress: mostAddress, in: map[net.Conn]string{}}
 }
 
-// Enter counts a connection until it leaves. The error says that there is no room for it; then it is not counted.
+// Enter counts a connection until Leave is called. At a limit, it returns an error and does not count the connection.
 func (w *Crowd) Enter(c net.Conn) error {
 	from := origin(c.RemoteAddr())
 	w.mu.Lock()
@@ -42,14 +43,15 @@ func (w *Crowd) Enter(c net.Conn) error {
 	return nil
 }
 
-// Leave makes room for another one. One that did not enter may leave, too.
+// Leave releases a connection's slot. It is safe to call for a connection that did not enter.
 func (w *Crowd) Leave(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.in, c)
 }
 
-// origin is what connections of strangers are counted under. Who has one IPv6 address has the other 2^64 of its network too.
+// origin returns the key of the per-address limit. IPv6 addresses count per /64, because one client controls the whole
+// prefix.
 func origin(a net.Addr) string {
 	ap, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -63,8 +65,9 @@ func origin(a net.Addr) string {
 	return ip.String()
 }
 
-// refusals logs what was refused, a bounded number of lines a minute: whoever reaches the port can make it refuse.
-type refusals struct {
+// refusalLog logs refused connections, with a limit of lines per minute, because any client of the port can cause a
+// refusal.
+type refusalLog struct {
 	log *slog.Logger
 
 	mu      sync.Mutex
@@ -75,7 +78,7 @@ type refusals struct {
 
 const maxLines = 20
 
-func (r *refusals) say(remote, proto string, err error) {
+func (r *refusalLog) record(remote, proto string, err error) {
 	r.mu.Lock()
 	now := time.Now()
 	skipped := 0

@@ -17,11 +17,11 @@ import (
 
 // Route is one of the protocols that a port serves.
 type Route struct {
-	Proto string // as it stands in the handshake (ALPN)
-	// From are the roles of the nodes that may open connections. None = anonymous: no certificate is asked for, and the listener says no word before the
-	// protocol begins, so that ordinary clients can use it. What such a route serves must check its callers itself.
+	Proto string // the ALPN protocol name
+	// From lists the roles that may connect. If it is empty, the route is anonymous: it requests no client certificate
+	// and sends no greeting, so ordinary clients can use it. The handler of such a route must authenticate its callers.
 	From []Role
-	// Ended says that certificates pass that ended at most RenewGrace ago.
+	// Ended also accepts certificates that expired at most RenewGrace ago.
 	Ended bool
 }
 
@@ -36,13 +36,13 @@ func JoinRoutes() []Route {
 	return []Route{{Proto: ProtoJoin}, {Proto: ProtoRenew, From: []Role{RoleServer, RoleWorker}, Ended: true}}
 }
 
-// Options say what a port is made of. Listener and Identity must be given.
+// Options configure a port. Listener and Identity are required.
 type Options struct {
-	Listener net.Listener // plain TCP, or what stands for it; Run closes it
+	Listener net.Listener // plain TCP or a substitute; Run closes it
 	Identity *Identity
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 
-	Handshake  time.Duration    // longest time for a connection to be made or taken; 0 = 10 s
+	Handshake  time.Duration    // timeout for dialing or accepting a connection; 0 = 10 s
 	Handshakes int              // connections that may be in their handshake at once; 0 = 512
 	PerAddress int              // of these, from one address (of IPv6: from one /64); 0 = 64
 	Now        func() time.Time // wall clock, for certificates; nil = time.Now
@@ -52,13 +52,13 @@ type Options struct {
 // Port is the one TCP port of a node: mutual TLS 1.3, one net.Listener for each route. All methods are safe for concurrent use.
 type Port struct {
 	opts   Options
-	log    *refusals
+	log    *refusalLog
 	routes map[string]*listener
 
-	rooted chan struct{} // told when the roots have changed, for one who waits for it
+	rootsChanged chan struct{} // signals the Renewer that the roots have changed
 
-	hands *Crowd     // connections in their handshake
-	swap  sync.Mutex // held while an identity is made of the present one and put in its place
+	handshakes *Crowd     // limits concurrent handshakes
+	swap       sync.Mutex // held while a new identity is derived from the current one and installed
 
 	mu         sync.Mutex
 	identity   *Identity
@@ -69,7 +69,7 @@ type Port struct {
 	ran, ended bool
 }
 
-// NewPort makes a port. Connections are taken while it runs, and opened until it ends.
+// NewPort creates a port. It accepts connections while Run runs, and can dial until Run ends.
 func NewPort(opts Options, routes ...Route) (*Port, error) {
 	if opts.Listener == nil || opts.Identity == nil {
 		return nil, errors.New("create cluster port: a listener and an identity are required")
@@ -87,8 +87,8 @@ func NewPort(opts Options, routes ...Route) (*Port, error) {
 	opts.Handshakes = cmp.Or(opts.Handshakes, 512)
 	opts.PerAddress = cmp.Or(opts.PerAddress, 64)
 	p := &Port{
-		opts: opts, log: &refusals{log: opts.Logger}, routes: map[string]*listener{},
-		hands: NewCrowd(opts.Handshakes, opts.PerAddress), conns: map[*conn]bool{}, rooted: make(chan struct{}, 1),
+		opts: opts, log: &refusalLog{log: opts.Logger}, routes: map[string]*listener{},
+		handshakes: NewCrowd(opts.Handshakes, opts.PerAddress), conns: map[*conn]bool{}, rootsChanged: make(chan struct{}, 1),
 	}
 	for _, r := range routes {
 		if p.routes[r.Proto] != nil || r.Proto == "" {
@@ -100,17 +100,18 @@ func NewPort(opts Options, routes ...Route) (*Port, error) {
 	return p, nil
 }
 
-// Use swaps the node's identity: connections that begin from now on are made with it. Open ones stay, but for those of peers whose root is trusted no more.
+// Use installs an identity for new connections. Open connections stay, unless their peer's root is no longer trusted.
 func (p *Port) Use(id *Identity) {
 	configs := map[string]*tls.Config{}
 	for proto, r := range p.routes {
 		anonymous := len(r.From) == 0
 		c := &tls.Config{
 			MinVersion: tls.VersionTLS13, NextProtos: []string{proto}, Certificates: []tls.Certificate{id.certificate(anonymous)},
-			SessionTicketsDisabled: true, // each connection is judged by a certificate of its own
+			SessionTicketsDisabled: true, // every connection must present its own certificate
 		}
 		if !anonymous {
-			// The handshake proves that the peer holds the key of its certificate. Whether we trust that is judged after it, where we can say why not.
+			// The handshake proves only that the peer holds its certificate's key. The chain is verified afterward,
+			// when the reason for a rejection can be sent.
 			c.ClientAuth = tls.RequireAnyClientCert
 		}
 		configs[proto] = c
@@ -118,10 +119,11 @@ func (p *Port) Use(id *Identity) {
 	p.mu.Lock()
 	p.identity, p.configs = id, configs
 	p.mu.Unlock()
-	p.cut(p.barred)
+	p.closeMatching(p.checkRevoked)
 }
 
-// UseRoots swaps the roots that the node trusts, as after each change of them in the log. The node's certificate must go back to one of them.
+// UseRoots replaces the trusted roots, as after they change in the Raft log. The node's certificate must chain to one
+// of them.
 func (p *Port) UseRoots(roots *Roots) error {
 	p.swap.Lock()
 	defer p.swap.Unlock()
@@ -131,16 +133,19 @@ func (p *Port) UseRoots(roots *Roots) error {
 	}
 	p.Use(id)
 	select {
-	case p.rooted <- struct{}{}:
-	default: // it is told already
+	case p.rootsChanged <- struct{}{}:
+	default: // a signal is already pending
 	}
 	return nil
 }
 
-// renewed takes a new identity, with the roots of the present one where they go together: those come from the node's own log, the new identity's from a
-// server that may be behind it. One that can't be saved, as on a full disk, is used and the error returned: the node would be cut off when the one before ends. But not where that is of
-// another root: after a start the node would show it again, and servers would take it for one that was made with a stolen key.
-func (p *Port) renewed(id *Identity, save func(*Identity) error) error {
+// installRenewed installs a renewed identity. It keeps the current roots if the certificate chains to them: they come
+// from the node's own Raft log, whereas the issuing server may lag behind.
+//
+// If saving fails, as on a full disk, the identity is still installed and the error is returned. Otherwise the node
+// would be disconnected when the old certificate expires. The exception is a change of root: after a restart the node
+// would present the old certificate again, and servers would treat it as forged with a stolen CA key.
+func (p *Port) installRenewed(id *Identity, save func(*Identity) error) error {
 	p.swap.Lock()
 	defer p.swap.Unlock()
 	if same, err := id.WithRoots(p.Identity().roots); err == nil {
@@ -160,7 +165,7 @@ func (p *Port) Identity() *Identity {
 	return p.identity
 }
 
-// Revoke replaces the set of nodes, and of serial numbers of certificates, that are refused, and closes the connections that these have open.
+// Revoke replaces the revoked node IDs and certificate serial numbers, and closes their open connections.
 func (p *Port) Revoke(nodes, serials []string) {
 	set := func(list []string) map[string]bool {
 		m := map[string]bool{}
@@ -172,14 +177,14 @@ func (p *Port) Revoke(nodes, serials []string) {
 	p.mu.Lock()
 	p.nodes, p.serials = set(nodes), set(serials)
 	p.mu.Unlock()
-	p.cut(p.barred)
+	p.closeMatching(p.checkRevoked)
 }
 
 // CloseNode closes the connections from and to a node. It may open others.
 //
 // Deprecated: Use [Port.Revoke], which also keeps the node from reconnecting.
 func (p *Port) CloseNode(node string) {
-	p.cut(func(c *conn) error {
+	p.closeMatching(func(c *conn) error {
 		if c.peer == nil || c.peer.Node != node {
 			return nil
 		}
@@ -187,13 +192,14 @@ func (p *Port) CloseNode(node string) {
 	})
 }
 
-// cut closes the connections that there is something against, without a word to their peers and without waiting for them.
-func (p *Port) cut(against func(*conn) error) {
+// closeMatching closes the connections for which check returns an error. It sends no TLS close_notify and does not wait
+// for the peers.
+func (p *Port) closeMatching(check func(*conn) error) {
 	why, count := map[string]error{}, map[string]int{}
 	p.mu.Lock()
 	for c := range p.conns {
-		if err := against(c); err != nil {
-			_ = c.raw.Close() // it is of no use any more, whatever close says
+		if err := check(c); err != nil {
+			_ = c.raw.Close() // the connection is discarded even if Close fails
 			delete(p.conns, c)
 			why[c.peer.Node] = err
 			count[c.peer.Node]++
@@ -205,7 +211,8 @@ func (p *Port) cut(against func(*conn) error) {
 	}
 }
 
-// Listener gives the connections of a route. Close ends the route, Accept after it and after Run says net.ErrClosed. It panics where the port has no such route.
+// Listener returns the listener of a route. Closing it stops the route. After that, or after Run ends, Accept returns
+// net.ErrClosed. Listener panics if the port has no such route.
 func (p *Port) Listener(proto string) net.Listener {
 	l := p.routes[proto]
 	if l == nil {
@@ -214,7 +221,7 @@ func (p *Port) Listener(proto string) net.Listener {
 	return l
 }
 
-// Network is a route as cluster/store wants it: its listener, and a Dial to the same route of other nodes.
+// Network returns a route as a store.Network: its listener, and a Dial to the same route on other nodes.
 func (p *Port) Network(proto string) *Network { return &Network{p.Listener(proto), p, proto} }
 
 // Network is a route in both directions.
@@ -231,7 +238,7 @@ func (n *Network) Dial(node, address string, timeout time.Duration) (net.Conn, e
 	return n.port.Dial(ctx, n.proto, address, node)
 }
 
-// listener is a route with the connections that nobody has taken yet.
+// listener is a route with its queue of connections that wait for Accept.
 type listener struct {
 	Route
 	addr  net.Addr
@@ -242,7 +249,7 @@ type listener struct {
 
 func (l *listener) Accept() (net.Conn, error) {
 	select {
-	case <-l.done: // first: select would choose by chance
+	case <-l.done: // checked first, because select chooses among ready cases at random
 		return nil, net.ErrClosed
 	default:
 	}
@@ -259,7 +266,7 @@ func (l *listener) Close() error {
 	for {
 		select {
 		case c := <-l.queue:
-			_ = c.Close() // nobody will ever read from it
+			_ = c.Close() // it will never be accepted
 		default:
 			return nil
 		}
@@ -277,13 +284,13 @@ func (l *listener) closed() bool {
 	}
 }
 
-// conn is a connection that the port watches over until it is closed.
+// conn is a connection that the port tracks until it is closed.
 type conn struct {
-	net.Conn          // the encrypted one
-	raw      net.Conn // the one below
+	net.Conn          // the TLS connection
+	raw      net.Conn // the underlying connection
 	port     *Port
 	peer     *Peer         // nil = anonymous
-	grace    time.Duration // for which the peer's certificate passes after its end
+	grace    time.Duration // how long the peer's certificate is accepted after it expires
 }
 
 func (c *conn) Close() error {
@@ -293,7 +300,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// PeerOf says which node is at the other end of a connection that a port gave. An anonymous connection, and one of another origin, has none.
+// PeerOf returns the peer of a connection from a Port. It returns false for anonymous connections and those from
+// elsewhere.
 func PeerOf(c net.Conn) (Peer, bool) {
 	if c, ok := c.(*conn); ok && c.peer != nil {
 		return *c.peer, true
@@ -301,22 +309,22 @@ func PeerOf(c net.Conn) (Peer, bool) {
 	return Peer{}, false
 }
 
-// track begins to watch over a connection, unless its peer was barred since it was judged, or the port has ended.
+// track registers a connection, unless its peer was revoked after verification or the port has stopped.
 func (p *Port) track(c *conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended {
 		return net.ErrClosed
 	}
-	if err := p.barred(c); err != nil {
+	if err := p.checkRevoked(c); err != nil {
 		return err
 	}
 	p.conns[c] = true
 	return nil
 }
 
-// barred says why a connection may not be open any more: its peer was removed, or is of a root that is not trusted now. p.mu is held.
-func (p *Port) barred(c *conn) error {
+// checkRevoked returns an error if a connection's peer was removed or its root is no longer trusted. p.mu must be held.
+func (p *Port) checkRevoked(c *conn) error {
 	switch {
 	case c.peer == nil:
 	case p.nodes[c.peer.Node] || p.serials[c.peer.Serial]:
@@ -330,7 +338,8 @@ func (p *Port) barred(c *conn) error {
 	return nil
 }
 
-// Run takes connections until ctx ends. It then closes all that the port has open, and returns when all it started has ended. It may be called once.
+// Run accepts connections until ctx ends. It then closes all connections, and returns after its goroutines have exited.
+// It may be called once.
 func (p *Port) Run(ctx context.Context) error {
 	p.mu.Lock()
 	again := p.ran
@@ -359,7 +368,7 @@ func (p *Port) Run(ctx context.Context) error {
 			cancel()
 			return fmt.Errorf("run cluster port %s: %w", p.opts.Listener.Addr(), err)
 		default: // as with too many open files
-			p.log.say(p.opts.Listener.Addr().String(), "", err)
+			p.log.record(p.opts.Listener.Addr().String(), "", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond):
@@ -384,11 +393,11 @@ func (p *Port) end() {
 	}
 }
 
-// sweepEvery is how late a connection may be closed whose certificate has ended.
+// sweepEvery bounds how long a connection stays open after its certificate expires.
 const sweepEvery = time.Minute
 
-// sweep closes connections whose peer's certificate has ended since. Renewal does not disturb a connection, so some are that old; who has a new certificate
-// opens another connection at once.
+// sweep closes connections whose peer certificate has expired. Renewal leaves connections open, so some get that old. A
+// peer with a renewed certificate reconnects at once.
 func (p *Port) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
@@ -397,14 +406,14 @@ func (p *Port) sweep(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			p.closeEnded()
+			p.closeExpired()
 		}
 	}
 }
 
-func (p *Port) closeEnded() {
+func (p *Port) closeExpired() {
 	now := p.opts.Now()
-	p.cut(func(c *conn) error {
+	p.closeMatching(func(c *conn) error {
 		if c.peer == nil || !now.After(c.peer.NotAfter.Add(c.grace)) {
 			return nil
 		}
@@ -414,28 +423,28 @@ func (p *Port) closeEnded() {
 
 // serve takes one connection through its handshake and hands it to its route.
 func (p *Port) serve(ctx context.Context, raw net.Conn) {
-	if err := p.hands.Enter(raw); err != nil {
+	if err := p.handshakes.Enter(raw); err != nil {
 		_ = raw.Close()
-		p.log.say(raw.RemoteAddr().String(), "", err)
+		p.log.record(raw.RemoteAddr().String(), "", err)
 		return
 	}
-	defer p.hands.Leave(raw)
+	defer p.handshakes.Leave(raw)
 	deadline := time.Now().Add(p.opts.Handshake)
 	_ = raw.SetDeadline(deadline) // an error means that it is closed, as the handshake will find
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	secure := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: p.configFor})
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
-		p.log.say(raw.RemoteAddr().String(), "", explain(err))
+		p.log.record(raw.RemoteAddr().String(), "", explain(err))
 		return
 	}
 	state := secure.ConnectionState()
 	l := p.routes[state.NegotiatedProtocol]
 	c := &conn{Conn: secure, raw: raw, port: p}
-	err := p.welcome(l, c, state.PeerCertificates)
+	err := p.admit(l, c, state.PeerCertificates)
 	if err != nil {
 		_ = c.Close()
-		p.log.say(raw.RemoteAddr().String(), l.Proto, err)
+		p.log.record(raw.RemoteAddr().String(), l.Proto, err)
 		return
 	}
 	_ = raw.SetDeadline(time.Time{})
@@ -444,18 +453,19 @@ func (p *Port) serve(ctx context.Context, raw net.Conn) {
 	select {
 	case l.queue <- c:
 		if l.closed() {
-			_ = l.Close() // it was closed while we sent: nobody else looks into the queue
+			_ = l.Close() // closed during the send, so nothing else drains the queue
 		}
 	case <-l.done:
 		_ = c.Close()
 	case <-late.C:
 		_ = c.Close()
-		p.log.say(raw.RemoteAddr().String(), l.Proto,
+		p.log.record(raw.RemoteAddr().String(), l.Proto,
 			Refuse(CodeBusy, "timed out waiting for the connection to be accepted"))
 	}
 }
 
-// configFor chooses the route by what the client offers. The protocols of no route end the handshake with TLS's own alert for that.
+// configFor selects the route by the client's ALPN protocols. If none matches, the handshake fails with the
+// no_application_protocol alert.
 func (p *Port) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -470,22 +480,22 @@ func (p *Port) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{ProtoJoin}}, nil
 }
 
-// greeting is the word of the listener after the handshake.
+// greeting is the listener's frame after the handshake. It accepts or refuses the connection.
 type greeting struct {
 	Refused *Refusal `json:"refused,omitempty"`
 }
 
 const maxGreeting = 4 << 10
 
-// welcome judges a connection and tells its peer.
-func (p *Port) welcome(l *listener, c *conn, chain []*x509.Certificate) error {
+// admit authorizes a connection and sends the greeting.
+func (p *Port) admit(l *listener, c *conn, chain []*x509.Certificate) error {
 	if len(l.From) == 0 {
 		if l.closed() {
 			return net.ErrClosed
 		}
 		return p.track(c)
 	}
-	err := p.judge(l, c, chain)
+	err := p.authorize(l, c, chain)
 	g := greeting{}
 	if err != nil {
 		var ok bool
@@ -496,7 +506,7 @@ func (p *Port) welcome(l *listener, c *conn, chain []*x509.Certificate) error {
 	return errors.Join(err, writeFrame(c, maxGreeting, g))
 }
 
-func (p *Port) judge(l *listener, c *conn, chain []*x509.Certificate) error {
+func (p *Port) authorize(l *listener, c *conn, chain []*x509.Certificate) error {
 	self := p.Identity()
 	peer, err := self.roots.verify(chain, x509.ExtKeyUsageClientAuth)
 	if err != nil {
@@ -518,8 +528,8 @@ func (p *Port) judge(l *listener, c *conn, chain []*x509.Certificate) error {
 	return p.track(c)
 }
 
-// Dial opens a connection to a route of the port at an address and waits until that says that it is welcome. node is the id of the node that must answer; ""
-// = any node of the cluster. The error wraps the Refusal of either side, where there is one.
+// Dial connects to a route at an address and waits until the listener accepts the connection. node is the ID that the
+// peer must have, or "" for any node of the cluster. The error wraps the Refusal of either side, if any.
 func (p *Port) Dial(ctx context.Context, proto, address, node string) (net.Conn, error) {
 	c, err := p.dial(ctx, proto, address, node)
 	if err != nil {
@@ -537,7 +547,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{proto},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },
-		InsecureSkipVerify:   true, // that looks for host names; VerifyConnection looks for a node of the cluster
+		InsecureSkipVerify:   true, // skips host name checks; VerifyConnection requires a node of the cluster
 		VerifyConnection: func(state tls.ConnectionState) error {
 			peer, err := self.roots.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
 			if err == nil {
@@ -557,7 +567,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 	}
 	c.raw, c.Conn = raw, tls.Client(raw, config)
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	err = c.greet(ctx)
+	err = c.handshake(ctx)
 	if !stop() {
 		err = fmt.Errorf("timed out: %w", ctx.Err())
 	}
@@ -571,8 +581,8 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (net.Conn,
 	return c, nil
 }
 
-// greet makes the handshake of the dialling side and waits for the word of the other.
-func (c *conn) greet(ctx context.Context) error {
+// handshake performs the client handshake and waits for the listener's greeting.
+func (c *conn) handshake(ctx context.Context) error {
 	if err := c.Conn.(*tls.Conn).HandshakeContext(ctx); err != nil {
 		return err
 	}
@@ -581,16 +591,17 @@ func (c *conn) greet(ctx context.Context) error {
 		return err
 	}
 	if g.Refused != nil {
-		return g.Refused.heard()
+		return g.Refused.sanitized()
 	}
 	return nil
 }
 
-// ClientConfig is for a client without a certificate of an anonymous route, as the CLI: it trusts any node of the cluster and nobody else.
+// ClientConfig returns the TLS configuration for a client of an anonymous route, such as the CLI. It presents no
+// certificate and trusts only nodes of the cluster.
 func (r *Roots) ClientConfig(proto string, now func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{proto},
-		InsecureSkipVerify: true, // that looks for host names; VerifyConnection looks for a node of the cluster
+		InsecureSkipVerify: true, // skips host name checks; VerifyConnection requires a node of the cluster
 		VerifyConnection: func(state tls.ConnectionState) error {
 			peer, err := r.verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth)
 			if err != nil {

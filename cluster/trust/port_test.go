@@ -221,7 +221,7 @@ func TestConnectionsLiveThroughRenewalButNotPastTheirCertificate(t *testing.T) {
 	fresh := must[net.Conn](t)(client.dial(t, protoAPI, server, "n-1"))
 	defer fresh.Close()
 	expectSay(t, fresh, "new", "n-2:new")
-	server.closeEnded()
+	server.closeExpired()
 	if _, err := say(old, "gone"); err == nil {
 		t.Error("a connection outlived its certificate")
 	}
@@ -498,15 +498,15 @@ func TestPortsThatMakeNoSense(t *testing.T) {
 
 func TestRefusalsDoNotFloodTheLog(t *testing.T) {
 	j := &journal{}
-	r := &refusals{log: j.logger()}
+	r := &refusalLog{log: j.logger()}
 	for range 10 * maxLines {
-		r.say("10.0.0.1:1", protoAPI, Refuse(CodeRevoked, "no"))
+		r.record("10.0.0.1:1", protoAPI, Refuse(CodeRevoked, "no"))
 	}
 	if n := strings.Count(j.String(), "refused connection"); n != maxLines {
 		t.Errorf("%d lines", n)
 	}
 	r.since = r.since.Add(-time.Hour)
-	r.say("10.0.0.1:1", protoAPI, Refuse(CodeRevoked, "no"))
+	r.record("10.0.0.1:1", protoAPI, Refuse(CodeRevoked, "no"))
 	if want := fmt.Sprintf("not_logged=%d", 9*maxLines); !strings.Contains(j.String(), want) {
 		t.Errorf("it does not say %s", want)
 	}

@@ -19,19 +19,19 @@ type Code string
 const (
 	CodeNoCertificate Code = "no-certificate" // the route is for nodes of the cluster
 	CodeNotNode       Code = "not-a-node"     // the certificate names no node
-	CodeOtherCluster  Code = "other-cluster"  // it is of another cluster, or of a root that is not trusted here
-	CodeExpired       Code = "expired"        // it has ended, by the clock of the one who refuses
-	CodeNotYetValid   Code = "not-yet-valid"  // it begins in the future of that clock
+	CodeOtherCluster  Code = "other-cluster"  // it belongs to another cluster or an untrusted root
+	CodeExpired       Code = "expired"        // it has expired by the verifier's clock
+	CodeNotYetValid   Code = "not-yet-valid"  // it is not yet valid by the verifier's clock
 	CodeRevoked       Code = "revoked"        // the node was removed from the cluster
 	CodeRole          Code = "role"           // the node's role may not use the route
 	CodeOtherNode     Code = "other-node"     // another node answers at the address
-	CodeNotAccepted   Code = "not-accepted"   // the other side refuses this node, and knows why
+	CodeNotAccepted   Code = "not-accepted"   // the peer rejects this node; its log has the reason
 	CodeNoRoute       Code = "no-route"       // nothing serves the route there
 	CodeBusy          Code = "busy"           // try again later
 
 	CodeClock        Code = "clock"         // the two clocks differ by more than MaxSkew
-	CodeVersion      Code = "version"       // the two sides speak different versions of the exchange, or of the log
-	CodeRequest      Code = "request"       // the request makes no sense
+	CodeVersion      Code = "version"       // the join protocols or log formats are incompatible
+	CodeRequest      Code = "request"       // the request is malformed
 	CodeTokenUnknown Code = "token-unknown" // no token of the cluster, or one that was removed
 	CodeTokenUsed    Code = "token-used"
 	CodeTokenExpired Code = "token-expired"
@@ -39,7 +39,7 @@ const (
 	CodeUnavailable  Code = "unavailable"
 )
 
-// Refusal is a no of either side, in words. Its text ends with the way out and holds no secret.
+// Refusal is a rejection by either side. Its message ends with the remediation and contains no secret.
 type Refusal struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
@@ -47,7 +47,7 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Message }
 
-// Refuse makes a refusal.
+// Refuse creates a Refusal.
 func Refuse(code Code, format string, args ...any) *Refusal {
 	return &Refusal{code, fmt.Sprintf(format, args...)}
 }
@@ -60,8 +60,8 @@ func CodeOf(err error) Code {
 	return ""
 }
 
-// heard makes a refusal of the other side fit to be printed: whoever sent it may be anybody.
-func (r *Refusal) heard() *Refusal {
+// sanitized returns a peer's refusal without unprintable characters, because the peer is untrusted.
+func (r *Refusal) sanitized() *Refusal {
 	clean := func(c rune) rune {
 		if unicode.IsPrint(c) {
 			return c
@@ -71,8 +71,8 @@ func (r *Refusal) heard() *Refusal {
 	return &Refusal{Code(strings.Map(clean, string(r.Code))), strings.Map(clean, r.Message)}
 }
 
-// clocks refuses a machine whose clock is more than MaxSkew away from the cluster's.
-func clocks(machine, cluster time.Time) error {
+// checkSkew rejects a machine whose clock differs from the cluster's by more than MaxSkew.
+func checkSkew(machine, cluster time.Time) error {
 	off := machine.Sub(cluster).Round(time.Second)
 	if off.Abs() <= MaxSkew {
 		return nil
@@ -91,7 +91,7 @@ func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC"
 const notServed = "the peer does not support the requested protocol; " +
 	"check that it is a gitopsd server of a compatible version"
 
-// alerts are the TLS alerts (RFC 8446, section 6.2) that the other side may end a handshake with, as sentences for the one who gets them.
+// alerts maps the TLS alerts (RFC 8446, section 6.2) that can end a handshake to messages for the receiving side.
 var alerts = map[tls.AlertError]*Refusal{
 	40: {CodeVersion, "TLS negotiation failed; check that the peer is a gitopsd of a compatible version"},
 	42: {CodeNotAccepted, "the client rejected this node's certificate: it expects another node at this address, " +
@@ -108,29 +108,29 @@ var alerts = map[tls.AlertError]*Refusal{
 	120: {CodeNoRoute, notServed},
 }
 
-// explain adds to an error of a connection the sentence that it stands for, where there is one.
+// explain wraps a connection error in the matching Refusal, if there is one.
 func explain(err error) error {
-	var said *Refusal
+	var refusal *Refusal
 	remote, isRemote := errors.AsType[*net.OpError](err)
 	_, isRecord := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case CodeOf(err) != "":
 		return err
 	case isRemote && remote.Op == "remote error":
-		// The error inside is of a type that crypto/tls keeps to itself; its text is that of the public type.
+		// crypto/tls uses an unexported type for the inner error, with the same text as tls.AlertError.
 		for alert, r := range alerts {
 			if remote.Err.Error() == alert.Error() {
-				said = r
+				refusal = r
 			}
 		}
 	case isRecord:
-		said = Refuse(CodeVersion, "the peer's data is not TLS; check that the address is a gitopsd cluster port")
+		refusal = Refuse(CodeVersion, "the peer's data is not TLS; check that the address is a gitopsd cluster port")
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
-		said = Refuse(CodeBusy, "the peer closed the connection before the handshake; "+
+		refusal = Refuse(CodeBusy, "the peer closed the connection before the handshake; "+
 			"it is stopping or has too many connections (check its log)")
 	}
-	if said == nil {
+	if refusal == nil {
 		return err
 	}
-	return fmt.Errorf("%w (%w)", said, err)
+	return fmt.Errorf("%w (%w)", refusal, err)
 }

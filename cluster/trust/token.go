@@ -27,7 +27,7 @@ const (
 	tokenLength  = 103 // all roles have six letters
 )
 
-// Word is the token as it is printed. Whoever reads it can join: it belongs into no log.
+// Word returns the token's text, including the secret. Anyone who reads it can join, so it must never be logged.
 func (t Token) Word() string {
 	body := strings.Join([]string{tokenName + tokenVersion, string(t.Role), t.Root.String(), encoding.EncodeToString(t.secret[:])}, "-")
 	return body + "-" + checksum(body)
@@ -44,15 +44,16 @@ func (t Token) String() string { return "join token " + t.ID() }
 // GoString hides the secret.
 func (t Token) GoString() string { return t.String() }
 
-// ID is what the token is called in lists: the beginning of its hash.
+// ID returns the token's name in listings, which is a prefix of its hash.
 func (t Token) ID() string { return t.hash()[:8] }
 
 func (t Token) hash() string { return Fingerprint(sha256.Sum256(t.secret[:])).String() }
 
-// errNewToken is the way out of a token that can't be read.
+// errNewToken is the remediation for a token that cannot be parsed.
 const errNewToken = "copy it again, or create a new one with `gitopsctl token create`"
 
-// ParseToken reads a token as it is printed; white space around it and capitals don't matter. Errors say what is wrong and never quote it.
+// ParseToken parses a token, ignoring case and surrounding white space. Errors describe the problem and never quote the
+// token.
 func ParseToken(word string) (Token, error) {
 	t, err := parseToken(strings.ToLower(strings.TrimSpace(word)))
 	if err != nil {
@@ -90,25 +91,26 @@ func parseToken(word string) (Token, error) {
 		return Token{}, typo
 	}
 	copy(t.secret[:], secret)
-	if _, err := ParseRole(parts[1]); err != nil || t.Word() != word { // its sum, or spare bits
+	if _, err := ParseRole(parts[1]); err != nil || t.Word() != word { // a wrong checksum, or nonzero padding bits
 		return Token{}, typo
 	}
 	return t, nil
 }
 
-// Record is what the log keeps of a token. Who reads it can't join by it: the hash is of 128 random bits.
+// Record is what the Raft log stores about a token. It cannot be used to join, because it holds only a hash of the
+// 128-bit secret.
 type Record struct {
 	Hash    string    `json:"hash"`
 	Role    Role      `json:"role"`
 	Expires time.Time `json:"expires"`
 	UsedBy  string    `json:"usedBy,omitempty"` // the node that joined with it
-	// UsedKey is the key that the node joined with: it may present the token again, even after its end, as it must when the answer was lost, or the machine's power before it was
-	// written down.
+	// UsedKey is the key that the node joined with. That key may present the token again, even after it expires. This
+	// is needed if the response was lost, or the machine lost power before saving it.
 	UsedKey Fingerprint `json:"usedKey,omitzero"`
 	UsedAt  time.Time   `json:"usedAt,omitzero"`
 }
 
-// NewToken makes a token that pins the newest root, and what the log keeps of it.
+// NewToken creates a token that pins the newest root, and its record for the Raft log.
 func NewToken(role Role, roots *Roots, expires time.Time) (Token, Record, error) {
 	if _, err := ParseRole(string(role)); err != nil {
 		return Token{}, Record{}, fmt.Errorf("create join token: %w", err)
@@ -121,8 +123,9 @@ func NewToken(role Role, roots *Roots, expires time.Time) (Token, Record, error)
 // ID is that of the token.
 func (r Record) ID() string { return r.Hash[:min(len(r.Hash), 8)] }
 
-// Check says whether a machine with a key may join by a token: nil, or a refusal. r is the record by the token's id, nil where the log has none; roots
-// are the cluster's. nil is also for the key that used the token: it joins as r.UsedBy again, if that node was not removed since.
+// Check returns nil if a machine with this key may join with the token, and a refusal otherwise. r is the record with
+// the token's ID, or nil if there is none. roots are the cluster's roots. Check also accepts the key that already used
+// the token: it joins as r.UsedBy again, unless that node has been removed.
 func (r *Record) Check(t Token, key Fingerprint, roots *Roots, now time.Time) error {
 	switch {
 	case !roots.Trust(t.Root):
@@ -142,7 +145,8 @@ func (r *Record) Check(t Token, key Fingerprint, roots *Roots, now time.Time) er
 	return nil
 }
 
-// Use is the record after a node joined with the token. The log takes it in place of exactly the record that was checked, so that of two machines one joins.
+// Use returns the record after a node has joined with the token. The Raft log replaces the checked record by
+// compare-and-swap, so only one of two racing machines joins.
 func (r Record) Use(node string, key Fingerprint, now time.Time) Record {
 	r.UsedBy, r.UsedKey, r.UsedAt = node, key, now
 	return r
