@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dockerRanges are what a Docker engine cuts its networks from unless told otherwise (its default address pools). Docker may come to this
-// machine later, so a block must not lie in them even when no route shows them.
+// dockerRanges are Docker's default address pools. Docker may be installed later, so a block must avoid them even if no
+// route shows them.
 var dockerRanges = []netip.Prefix{
 	netip.MustParsePrefix("172.17.0.0/16"), netip.MustParsePrefix("172.18.0.0/15"), netip.MustParsePrefix("172.20.0.0/14"),
 	netip.MustParsePrefix("172.24.0.0/13"), netip.MustParsePrefix("192.168.0.0/16"),
@@ -23,7 +23,8 @@ var dockerRanges = []netip.Prefix{
 // /32 routes, but drops the entire range on other interfaces.
 var sharedRange = netip.MustParsePrefix("100.64.0.0/10")
 
-// smallestBlock has room for one network, in bits: package reconcile gives none a smaller part.
+// smallestBlock is the prefix length of the smallest block. It holds one subnet of the smallest size that package
+// reconcile allocates.
 const smallestBlock = 26
 
 // PickBlock chooses the first block of the given size (prefix bits) in the pool, in the pool's order, that overlaps neither taken nor
@@ -51,7 +52,7 @@ func PickBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 			if i < 0 {
 				return cand, nil
 			}
-			// Go on behind the obstacle, on the next boundary of this size: a large one costs one step.
+			// Skip to the first aligned block after the overlap, so that a large overlap costs one step.
 			size := uint64(1) << (32 - bits)
 			end := max(uint64(number(lastAddr(taken[i]))), uint64(number(lastAddr(cand))))
 			at = (end/size + 1) * size
@@ -67,10 +68,10 @@ func PickBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 		bits, pool, slices.Compact(taken))
 }
 
-// HostPrefixes lists the networks this machine already reaches, by its addresses and routes: blocks must not overlap them. Networks
-// of ours (links named after Config.Name), the ways to peers and default routes are left out.
+// HostPrefixes lists the networks in this machine's addresses and routes, which blocks must not overlap. It omits
+// default routes, this instance's bridges and overlay, and the routes to peers.
 func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list the host's links: %w", err)
 	}
@@ -87,7 +88,7 @@ func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
 			out = append(out, p.Masked())
 		}
 	}
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
 		return nil, fmt.Errorf("list the host's addresses: %w", err)
 	}
@@ -97,7 +98,7 @@ func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
 			add(a.LinkIndex, ipNet(sharedRange))
 		}
 	}
-	routes, err := whole(func() ([]netlink.Route, error) {
+	routes, err := dumpAll(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
@@ -112,10 +113,11 @@ func (m *Manager) HostPrefixes() ([]netip.Prefix, error) {
 	return slices.Compact(out), nil
 }
 
-// OwnAddress is where other machines most likely reach this one: the address that it would use towards the internet by IPv4, or its first one of IPv4, or the same of IPv6.
-// Those of bridges that only containers and virtual machines are in, ours and Docker's, are no such address.
+// OwnAddress returns the address at which other machines most likely reach this one. It prefers the IPv4 source address
+// toward the internet, then the first IPv4 address, then the same for IPv6. The fallback skips bridges that have only
+// containers and virtual machines, such as those of gitopsd and Docker.
 func OwnAddress() (netip.Addr, error) {
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("list the host's links: %w", err)
 	}
@@ -131,12 +133,12 @@ func OwnAddress() (netip.Addr, error) {
 		if a := sourceTo(way.internet); a.IsGlobalUnicast() {
 			return a, nil
 		}
-		addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, way.family) })
+		addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, way.family) })
 		if err != nil {
 			return netip.Addr{}, fmt.Errorf("list the host's addresses: %w", err)
 		}
 		for _, a := range addrs {
-			if a.Flags&unix.IFA_F_DEPRECATED != 0 { // floating addresses are, and may leave at any time
+			if a.Flags&unix.IFA_F_DEPRECATED != 0 { // floating addresses are deprecated, and may move at any time
 				continue
 			}
 			if ip, ok := netip.AddrFromSlice(a.IP); ok && ip.Unmap().IsGlobalUnicast() && (!inner[a.LinkIndex] || wired[a.LinkIndex]) {
@@ -147,9 +149,10 @@ func OwnAddress() (netip.Addr, error) {
 	return netip.Addr{}, errors.New("this machine has no routable IP address")
 }
 
-// sourceTo is the address that this machine would use towards another; invalid where there is no way. Nothing is sent when a UDP socket is connected.
+// sourceTo returns the source address for traffic to ip, or the zero Addr if there is no route. Connecting a UDP socket
+// sends nothing.
 func sourceTo(ip string) netip.Addr {
-	c, err := (&net.Dialer{Control: lasting}).Dial("udp", net.JoinHostPort(ip, "9"))
+	c, err := (&net.Dialer{Control: preferPublicSource}).Dial("udp", net.JoinHostPort(ip, "9"))
 	if err != nil {
 		return netip.Addr{}
 	}
@@ -161,8 +164,8 @@ func sourceTo(ip string) netip.Addr {
 	return ap.Addr().Unmap()
 }
 
-// lasting has a socket of IPv6 use none of the addresses that change each day (RFC 5014).
-func lasting(family, _ string, c syscall.RawConn) error {
+// preferPublicSource makes an IPv6 socket avoid temporary addresses, which change daily (RFC 5014).
+func preferPublicSource(family, _ string, c syscall.RawConn) error {
 	const preferPublic = 2 // IPV6_PREFER_SRC_PUBLIC of linux/in6.h
 	if family != "udp6" {
 		return nil
@@ -174,7 +177,8 @@ func lasting(family, _ string, c syscall.RawConn) error {
 	return errors.Join(err, refused)
 }
 
-// hardwareAddr derives a link's address from its IP address, so that an address used again by another task fits what neighbours remember.
+// hardwareAddr derives a MAC address from an IP address, so that neighbors' ARP caches stay valid when another task
+// reuses the IP address.
 func hardwareAddr(a netip.Addr) net.HardwareAddr {
 	b := a.As4()
 	return net.HardwareAddr{0x02, 0x42, b[0], b[1], b[2], b[3]}
@@ -212,7 +216,7 @@ func ipNet(p netip.Prefix) *net.IPNet {
 
 // addrOf reads a bridge's address; invalid when it has none.
 func addrOf(l netlink.Link) (netip.Prefix, error) {
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
 	if err != nil {
 		return netip.Prefix{}, fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err)
 	}

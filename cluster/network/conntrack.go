@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Established counts the TCP connections that still lead to a task through published ports or the keeper's proxy: those that were set up and
-// that neither side has closed for good. Ports are the task's own; none = all. The caller that takes a task out of service asks until it is 0
-// or the task's grace is over.
+// Established counts the open TCP connections to a task through published ports or the keeper's proxy, according to
+// conntrack. ports are the task's own ports; none means all. To drain a task, poll until the count is 0 or its grace
+// period ends.
 func (m *Manager) Established(ctx context.Context, backend netip.Addr, ports ...uint16) (int, error) {
 	if err := ctx.Err(); err != nil {
 		return 0, fmt.Errorf("count connections to %s: %w", backend, err)
@@ -56,11 +56,11 @@ func (m *Manager) Flows(ctx context.Context, addrs ...netip.Addr) ([]Flow, error
 	return out, nil
 }
 
-// liveState tells that data may still come, from the kernel's enum tcp_conntrack: SYN_SENT 1, SYN_RECV 2, ESTABLISHED 3, FIN_WAIT 4,
-// CLOSE_WAIT 5; behind them are LAST_ACK, TIME_WAIT and CLOSE.
+// liveState reports whether a TCP connection may still carry data. The values are from the kernel's enum tcp_conntrack:
+// SYN_SENT 1, SYN_RECV 2, ESTABLISHED 3, FIN_WAIT 4 and CLOSE_WAIT 5. LAST_ACK, TIME_WAIT and CLOSE follow them.
 func liveState(state uint8) bool { return state >= 1 && state <= 5 }
 
-// flow is what we read of a connection: where its answers come from, which is the backend behind the port that the client saw.
+// flow is part of a conntrack entry. src and port are the source of the reply tuple, which is the backend after DNAT.
 type flow struct {
 	src    netip.Addr
 	port   uint16
@@ -69,8 +69,8 @@ type flow struct {
 	state  uint8 // of TCP
 }
 
-// Attributes of conntrack's netlink messages that the netlink library does not name, from nfnetlink_conntrack.h. A filter gives flags for
-// each tuple: which of its fields the entries are compared by.
+// Conntrack netlink attributes from nfnetlink_conntrack.h that the netlink library lacks. A filter has flags for each
+// tuple, which select the fields to compare.
 const (
 	ctaFilter           = 25
 	ctaFilterOrigFlags  = 1
@@ -78,7 +78,8 @@ const (
 	ctaFilterSrcAddress = 1
 )
 
-// flowsTo lists the connections answered from an address. Kernels from 5.8 filter; older ones send the whole table, so callers look at src.
+// flowsTo lists the conntrack entries whose reply source is src. Kernels before 5.8 ignore the filter and dump the
+// whole table, so callers must check flow.src.
 func flowsTo(src netip.Addr) ([]flow, error) {
 	req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_INET, Version: nl.NFNETLINK_V0})
@@ -132,7 +133,7 @@ func parseFlow(msg []byte) (flow, bool) {
 	return f, true
 }
 
-// attributes splits netlink attributes by type. What is malformed ends the list.
+// attributes splits netlink attributes by type. It stops at the first malformed one.
 func attributes(b []byte) map[uint16][]byte {
 	out := map[uint16][]byte{}
 	for len(b) >= 4 {
@@ -146,12 +147,12 @@ func attributes(b []byte) map[uint16][]byte {
 	return out
 }
 
-// forget deletes conntrack entries that would lead packets past a change of the published ports.
+// deleteStaleFlows deletes the conntrack entries that would bypass a change of the published ports.
 //
-// UDP has no end of a connection: a peer that goes on sending keeps its entry, and with it a backend that was removed. And an entry
-// made while a port was not published yet keeps its packets from being rewritten; of TCP only those that got nowhere are
-// deleted, so that connections to a program of the host live on.
-func (m *Manager) forget(before, after []Service) error {
+// A UDP client that keeps sending keeps its entry, and with it a removed backend. An entry created before a port was
+// published prevents DNAT of its packets. Established TCP entries are kept, so that connections to a program on the
+// host survive.
+func (m *Manager) deleteStaleFlows(before, after []Service) error {
 	f := &staleFlows{gone: map[target]bool{}, published: map[Port]bool{}}
 	for _, e := range entries(before) {
 		for _, b := range e.backends {
@@ -197,7 +198,7 @@ type staleFlows struct {
 	published map[Port]bool   // new ports, without Target
 }
 
-// MatchConntrackFlow tells which entries to delete.
+// MatchConntrackFlow reports whether to delete an entry.
 func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	src, ok1 := netip.AddrFromSlice(f.Reverse.SrcIP.To4())
 	dst, ok2 := netip.AddrFromSlice(f.Forward.DstIP.To4())
@@ -209,7 +210,7 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 		return true
 	}
 	if src != dst || f.Reverse.SrcPort != f.Forward.DstPort {
-		return false // rewritten by someone
+		return false // already translated by NAT
 	}
 	var name Protocol
 	switch proto {

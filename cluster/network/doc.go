@@ -1,36 +1,52 @@
-// Package network is the network of one node: bridges, the tasks' network namespaces and addresses, published ports, the way to the tasks on
-// other nodes, and what a neighbour's firewall must let through.
+// Package network manages the networking of one node: bridges, the tasks' network namespaces and addresses, published
+// ports, the overlay to other nodes, and accept rules in the host's other firewalls.
 //
-// The words: a network is a bridge on this node with a subnet and a gateway address, and has a part, another subnet, on each other node that it has tasks on; a
-// peer is another node, the overlay how packets get there; an endpoint is a task's network namespace, pinned
-// below RunDir so that it lives before and after the task's processes, with one veth pair for each network the task is on; a published
-// port is a port of the host that is spread over the healthy tasks of a service, the backends.
+// # Terms
 //
-// The flow: [New] makes a [Manager]; [Manager.Prepare] turns on forwarding, reads what an earlier run left and sets it right, and is
-// called again at each full pass because other programs rewrite firewalls. [Manager.EnsureNetwork] and [Manager.Attach] make things,
-// [Manager.SetPeers], [Manager.SetPublished] and [Manager.SetNames] say what is to be reachable, [Manager.Detach] and [Manager.RemoveNetwork] take away, and
-// [Manager.List] tells what is there, read from the kernel: links carry their owner in their alias, so a restarted agent adopts
-// them all without a file of its own. [Manager.Teardown] leaves the machine as it was before.
+// A network is a bridge on this node with a subnet and a gateway address. It has another subnet, called a part, on each
+// other node where it has tasks. A peer is another node, and the overlay carries packets to it. An endpoint is a task's
+// network namespace, with one veth pair per network. It is bind-mounted (pinned) below RunDir, so it exists before and
+// after the task's processes. A published port is a host port that is load-balanced over the backends, which are the
+// healthy tasks of a service.
 //
-// Everything is in the kernel or in files that the keeper serves (packages names and tunnel), so names, ports and the way to other nodes go on while the agent is down.
+// # Lifecycle
 //
-// Nodes are routed, not bridged: each has a route to the block of each other one, and keeps the addresses of who sends. What is allowed is one rule on both ends:
-// a packet passes between a bridge and another node when its addresses are of two parts of the bridge's network, and for no other reason. A network whose subnet somebody
-// chose has it on all nodes: there each task is a part of its own, and the bridge answers for those that are elsewhere. All else between
-// bridges and the overlay is dropped: networks are apart across nodes as they are on one, nodes reach no tasks of others, and nobody is sent on to the outside. A peer
-// can't speak for another one, but for the overlay [Routes], where whoever is on the segment is trusted.
+// [New] creates a [Manager]. [Manager.Prepare] enables IP forwarding, adopts what an earlier run left, and corrects
+// drift. It runs again at each full pass, because other programs rewrite firewalls. [Manager.EnsureNetwork] and
+// [Manager.Attach] create networks and endpoints, and [Manager.Detach] and [Manager.RemoveNetwork] remove them.
+// [Manager.SetPeers], [Manager.SetPublished] and [Manager.SetNames] declare what must be reachable. [Manager.List]
+// reads the current state from the kernel: each link records its owner in its alias, so a restarted agent needs no
+// state file to adopt it. [Manager.Teardown] restores the machine's original state.
 //
-// A node's block of addresses is chosen by [PickBlock], the subnets in it and the addresses of tasks by package reconcile; the caller records the choice.
+// All state is in the kernel, or in files that the keeper serves (packages names and tunnel). DNS, published ports and
+// the overlay therefore keep working while the agent is down.
 //
-// All rules live in one nftables table of our own. It is described as data, chains and sets with their contents (rules.go), compared
-// with what the table holds, and only the difference is sent, in one transaction (table.go). Two kinds of rules must lie elsewhere: a base chain
-// of another table that drops has the last word, so accept rules for our bridges are put into such chains
-// (neighbours.go), after the administrator's rules (forwarding.go).
+// # Routing and isolation
 //
-// [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one
-// exception to the isolation above: a node may reach the published ports of tasks on other nodes.
-// [Manager.ProbePeers] checks that the overlay works and follows the path MTU (probe.go).
-// [Manager.SetPolicy] filters connections (policy.go) and source addresses (guard.go).
+// Traffic between nodes is routed, not bridged. Each node has a route to every other node's address block, and source
+// addresses are preserved. Both ends apply the same rule: a packet passes between a bridge and another node only if
+// both its addresses belong to the bridge's network. A network with a user-defined subnet has that subnet on all nodes.
+// Its remote tasks get host routes, and the bridge answers for them by proxy ARP.
 //
-// [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). Published ports on the host's IPv6 addresses are served by the keeper's proxy.
+// All other traffic between bridges and the overlay is dropped. Networks are isolated across nodes as they are on one
+// node, a host cannot reach the tasks of other nodes, and overlay traffic is not forwarded to the outside. A peer
+// cannot spoof another peer's addresses, except with the overlay [Routes], which trusts the whole network segment.
+//
+// [PickBlock] chooses a node's address block. Package reconcile allocates the subnets and task addresses in it. The
+// caller records the choices.
+//
+// # Firewall
+//
+// The rules live in a dedicated nftables table. rules.go describes its chains and sets as data. table.go compares that
+// with the kernel's table and sends the difference in one transaction. A drop in another table's base chain overrides
+// an accept in this one, so such chains get accept rules for the bridges (neighbours.go), after the administrator's
+// rules (forwarding.go).
+//
+// [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one exception to the
+// isolation above: a node may reach the published ports of tasks on other nodes. [Manager.ProbePeers] checks that the
+// overlay works and follows the path MTU (probe.go). [Manager.SetPolicy] filters connections (policy.go) and source
+// addresses (guard.go).
+//
+// [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). The keeper's proxy serves published ports on the host's IPv6
+// addresses.
 package network

@@ -19,11 +19,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Endpoint is a task's network namespace as it should be.
+// Endpoint is the desired state of a task's network namespace.
 type Endpoint struct {
 	Task       string // as shop/web.3.7: letters, digits and ._-/
 	Interfaces []Interface
-	// Sysctls below net. are set in the namespace. Without a word about it, any user may bind any port there, as images expect.
+	// Sysctls are the net.* settings of the namespace. By default any user may bind any port there, as images expect.
 	Sysctls map[string]string
 	// OwnRouting is set if the task may change its routes, as a VPN client does.
 	OwnRouting bool
@@ -73,9 +73,11 @@ func (e Endpoint) check() error {
 	return nil
 }
 
-// Attach makes the task's network namespace, pinned at the path it returns, with the interfaces, their addresses, a default route through
-// the first network that is not internal, routes to the parts that the others have on other nodes, and lo up. Without interfaces there is only lo. What exists and matches is left alone, what
-// is missing or differs is set right in place, so a running task keeps its namespace.
+// Attach creates the task's network namespace and returns the path where it is pinned. It brings up lo, and adds the
+// interfaces with their addresses. The first network that is not internal gets the default route, and the others get
+// routes to their subnets on other nodes.
+//
+// Attach is idempotent and corrects drift in place, so a running task keeps its namespace.
 func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err error) {
 	if err := e.check(); err != nil {
 		return "", err
@@ -118,7 +120,7 @@ func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err erro
 		return "", fmt.Errorf("attach task %s: %w", e.Task, err)
 	}
 	for _, p := range plans {
-		if !slices.Equal(p.parts, now[p.Network]) { // SetPeers came in between, and did not see the new link
+		if !slices.Equal(p.parts, now[p.Network]) { // a concurrent SetPeers missed the new link
 			if err := m.routeEndpoint(vethOf{e.Task, p.Interface}, p.bridge.Gateway, now[p.Network]); err != nil {
 				return "", fmt.Errorf("attach task %s: add routes for network %s: %w", e.Task, p.Network, err)
 			}
@@ -127,7 +129,7 @@ func (m *Manager) Attach(ctx context.Context, e Endpoint) (path string, err erro
 	return m.pin(e.Task), nil
 }
 
-// wiring is an interface with all that is known of its network.
+// wiring is an interface with the resolved settings of its network.
 type wiring struct {
 	Interface
 	host, alias string
@@ -135,7 +137,7 @@ type wiring struct {
 	prefix      netip.Prefix
 	mac         net.HardwareAddr
 	gateway     bool           // the default route goes here
-	parts       []netip.Prefix // of the network, on other nodes
+	parts       []netip.Prefix // the network's subnets on other nodes
 	attached    []netip.Prefix // blocks of other nodes that are routed without a gateway
 }
 
@@ -189,15 +191,15 @@ func (m *Manager) hostLink(task, name string) string {
 	return m.cfg.Name + "-v" + shortHash(task+" "+name, 7)
 }
 
-// fixHostEnds deletes host links of the task that the plan does not have, of an interface it lost or one that changed, and puts the others
-// back on their bridges.
+// fixHostEnds deletes the task's host-side veths that were removed from the plan or have changed, and reattaches the
+// others to their bridges.
 func (m *Manager) fixHostEnds(task string, plans []wiring) error {
 	m.mu.Lock()
 	mine := slices.Clone(m.veths[task])
 	m.mu.Unlock()
 	for _, p := range plans {
 		if !slices.Contains(mine, p.host) {
-			mine = append(mine, p.host) // of an earlier run that we did not list
+			mine = append(mine, p.host) // an earlier run may have left it
 		}
 	}
 	for _, name := range mine {
@@ -222,7 +224,7 @@ func (m *Manager) fixHostEnds(task string, plans []wiring) error {
 	return nil
 }
 
-// joinBridge puts the host's end of a pair on a bridge and brings it up, unless it is so.
+// joinBridge attaches the host's end of a veth pair to a bridge and brings it up. It is idempotent.
 func joinBridge(l netlink.Link, index int) error {
 	if l.Attrs().MasterIndex != index {
 		if err := netlink.LinkSetMasterByIndex(l, index); err != nil {
@@ -251,7 +253,7 @@ func (m *Manager) wire(e Endpoint, plans []wiring, host, ns *os.File) error {
 			return fmt.Errorf("bring up lo: %w", err)
 		}
 	}
-	// Also where the namespace is there: an agent that was killed while it made it may have left it without them.
+	// Set them in an existing namespace too: an agent that was killed while creating it may not have set them.
 	if err := setSysctls(taskSysctls); err != nil {
 		return err
 	}
@@ -288,8 +290,8 @@ func (a LinkLocal) add() error {
 	return netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet6(netip.PrefixFrom(a.Address, 64)), Flags: unix.IFA_F_NODAD})
 }
 
-// taskSysctls are set in each new namespace before its interfaces come: images expect to bind port 80 and to ping as any user, and
-// interfaces get no IPv6 address. A kernel that lacks one is used without it.
+// taskSysctls are set in each namespace before its interfaces are added. Images expect any user to be able to bind port
+// 80 and to ping, and interfaces must get no IPv6 address. Settings that the kernel lacks are skipped.
 var taskSysctls = map[string]string{
 	"net.ipv4.ip_unprivileged_port_start": "0",
 	"net.ipv4.ping_group_range":           "0 2147483647",
@@ -319,7 +321,7 @@ func (m *Manager) wireOne(p wiring, host, ns *os.File) error {
 	} else if err != nil {
 		return fmt.Errorf("find the link: %w", err)
 	}
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("list addresses: %w", err)
 	}
@@ -347,7 +349,7 @@ func (m *Manager) wireOne(p wiring, host, ns *os.File) error {
 	return attachPeerBlocks(p, l)
 }
 
-// addVeth makes the pair, one end in this namespace, the other on the bridge in the host's.
+// addVeth creates a veth pair with one end in this namespace and the other on the bridge in the host's.
 func (m *Manager) addVeth(p wiring, host, ns *os.File) (netlink.Link, error) {
 	h, err := netlink.NewHandleAt(nsHandle(host), unix.NETLINK_ROUTE)
 	if err != nil {
@@ -369,7 +371,8 @@ func (m *Manager) addVeth(p wiring, host, ns *os.File) (netlink.Link, error) {
 	if err := h.LinkSetMasterByIndex(veth, p.bridge.index); err != nil {
 		return nil, fmt.Errorf("attach %s to bridge %s: %w", p.host, p.bridge.link, err)
 	}
-	// With bridge-nf-call-iptables (Docker turns it on) a packet to the task's own published port turns round on its bridge port.
+	// With bridge-nf-call-iptables, which Docker enables, a packet to the task's own published port leaves by the
+	// bridge port that it came in on.
 	if err := h.LinkSetHairpin(veth, true); err != nil {
 		return nil, fmt.Errorf("set hairpin mode of %s: %w", p.host, err)
 	}
@@ -390,8 +393,9 @@ func (m *Manager) mtuOf(h *netlink.Handle, bridge int) int {
 	return 1500
 }
 
-// Detach lets go of the task's namespace and deletes its links. The namespace is gone when the task's last process is. A task that is
-// not attached is no error. Deleting a link takes the kernel tens of milliseconds: it goes on behind the call, and [Manager.Sync] waits.
+// Detach unpins the task's namespace and deletes its links. The namespace disappears when the task's last process
+// exits. Detaching a task that is not attached is not an error. The kernel needs tens of milliseconds to delete a link,
+// so that happens in the background; [Manager.Sync] waits for it.
 func (m *Manager) Detach(ctx context.Context, task string) error {
 	if err := m.releaseMacvlans(task); err != nil {
 		return fmt.Errorf("detach task %s: %w", task, err)
@@ -408,8 +412,8 @@ func (m *Manager) Detach(ctx context.Context, task string) error {
 	return nil
 }
 
-// linkGrace is how long the kernel gets to delete a namespace's links itself, many namespaces at once, before we do it one by one: they
-// stay only when a process still holds the namespace.
+// linkGrace is how long to wait for the kernel to delete a namespace's links, which it does in batches, before deleting
+// them one by one. They remain only if a process still holds the namespace.
 const linkGrace = 500 * time.Millisecond
 
 func (m *Manager) deleteLinks(task string, links []string) {
@@ -431,7 +435,7 @@ func (m *Manager) deleteLinks(task string, links []string) {
 }
 
 func awaitOrDelete(links []string, grace time.Duration) error {
-	// One small question a link: package net would list all links of the machine for it, again and again.
+	// Use one ioctl per link. Package net would dump all of the machine's links for every check.
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("check links: %w", err)
@@ -473,7 +477,7 @@ type vethOf struct {
 	Interface
 }
 
-// parseVeth tells whether a link is the host's end of one of our endpoints, from its alias.
+// parseVeth parses a link's alias, and reports whether the link is the host's end of an endpoint.
 func (m *Manager) parseVeth(l netlink.Link) (vethOf, bool) {
 	rest, ok := strings.CutPrefix(l.Attrs().Alias, m.cfg.Name+" endpoint ")
 	f := strings.Fields(rest)
@@ -499,7 +503,7 @@ func (m *Manager) pin(task string) string {
 	return filepath.Join(m.pins(), strings.ReplaceAll(task, "/", "~"))
 }
 
-// pinned tells that a namespace is mounted at the task's pin.
+// pinned reports whether a namespace is mounted at the task's pin.
 func (m *Manager) pinned(task string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(m.pin(task), &st) == nil && st.Type == unix.NSFS_MAGIC
@@ -546,7 +550,7 @@ func inNamespace(path string, fresh bool, f func(host, ns *os.File) error) (err 
 		}
 		defer host.Close()
 		err = enter(path, fresh, host, f)
-		// A thread that cannot come back is not unlocked: it ends with this goroutine.
+		// A thread that cannot return to the host's namespace stays locked, so it exits with this goroutine.
 		if back := unix.Setns(int(host.Fd()), unix.CLONE_NEWNET); back == nil {
 			runtime.UnlockOSThread()
 		}

@@ -54,7 +54,7 @@ func (m *Manager) readDefaultForwarding() (mode Forwarding, isRecorded bool) {
 		return mode, true
 	}
 	_, noTable := new(nftables.Conn).ListTableOfFamily(m.cfg.Name, nftables.TableFamilyIPv4)
-	if noTable == nil || exists(m.keyFile()) || exists(m.earlierFile()) {
+	if noTable == nil || exists(m.keyFile()) || exists(m.savedSysctlsFile()) {
 		return ForwardingLegacy, false
 	}
 	return ForwardingStrict, false
@@ -90,7 +90,7 @@ func (m *Manager) forgetForwarding() error {
 // findUplinks returns the host's connections to other machines if gitopsd turned on IP forwarding, and otherwise
 // none. VPNs and the bridges of containers and virtual machines are left out, so those work whenever they start.
 func (m *Manager) findUplinks(links []netlink.Link) (uplinks []netlink.Link) {
-	record, _ := m.readEarlier() // Teardown reports an unreadable record
+	record, _ := m.readSavedSysctls() // Teardown reports an unreadable record
 	if _, isOurs := record.Sysctls[forwardKey]; !isOurs {
 		return nil
 	}

@@ -31,7 +31,7 @@ var (
 
 // applyGuard rewrites the bridge table in one transaction.
 func (m *Manager) applyGuard() error {
-	conn, err := nftables.New(nftables.WithSockOptions(roomForTransaction))
+	conn, err := nftables.New(nftables.WithSockOptions(growSocketBuffers))
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
 	}

@@ -33,7 +33,8 @@ func (m *Manager) InspectHost() HostSupport {
 		defer close(done)
 		runtime.LockOSThread() // never unlocked: no other goroutine may run in the namespace
 		ns, err := netns.New()
-		if support.Namespace = err; err == nil {
+		support.Namespace = err
+		if err == nil {
 			defer ns.Close()
 			support.Missing = m.missingModules(ns)
 		}
@@ -68,7 +69,7 @@ func (m *Manager) inspectFirewall(support *HostSupport) error {
 		support.LockedChains, support.LockedFix = chainTitles(locked), m.lockedFix(locked)
 	}
 	if mode == ForwardingLegacy && m.cfg.Forwarding == "" {
-		links, err := whole(netlink.LinkList)
+		links, err := dumpAll(netlink.LinkList)
 		if err != nil {
 			return fmt.Errorf("list the host's links: %w", err)
 		}

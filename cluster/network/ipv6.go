@@ -122,7 +122,8 @@ func (m *Manager) applyIPv6() (err error) {
 	// An upgraded node keeps its traffic as it is. Once tasks have IPv6, they keep it while the host's route is away.
 	s.outbound = s.outbound || len(s.Interfaces) > 0 && m.forwarding() != ForwardingLegacy && m.hasOutboundIPv6()
 	local := m.activeIPv6()
-	if s.remote = m.remoteIPv6(); len(local) == 0 && !m.hasIPv6Table() {
+	s.remote = m.remoteIPv6()
+	if len(local) == 0 && !m.hasIPv6Table() {
 		return nil
 	}
 	if err := m.enableIPv6Forwarding(func() error { return m.writeIPv6Table(local) }); err != nil {
@@ -158,7 +159,7 @@ func (m *Manager) refuseOverlaps() error {
 	if !slices.ContainsFunc(m.ipv6.Interfaces, func(i IPv6Interface) bool { return !i.Optional }) {
 		return nil
 	}
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V6) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V6) })
 	overlap := &IPv6Overlap{Networks: map[string]error{}}
 	for _, a := range addrs {
 		own := anyPrefixOf(a.IPNet)
@@ -212,10 +213,10 @@ func (m *Manager) routeIPv6(local []IPv6Interface) error {
 	hops := map[string]net.IP{} // by key
 	for i := 0; links[m.overlayLink()] && i < len(m.ipv6.remote); i++ {
 		r := m.ipv6.remote[i]
-		if m.cfg.Overlay == VXLAN && hops[r.key] == nil { // the address is nobody's; only this entry resolves it
-			hops[r.key] = append(gateway6.Addr().AsSlice()[:10], endOf(r.key)...)
+		if m.cfg.Overlay == VXLAN && hops[r.key] == nil { // no interface has this address; only this entry resolves it
+			hops[r.key] = append(gateway6.Addr().AsSlice()[:10], vtepMAC(r.key)...)
 			errs = append(errs, netlink.NeighSet(&netlink.Neigh{
-				LinkIndex: overlay.Attrs().Index, State: netlink.NUD_PERMANENT, IP: hops[r.key], HardwareAddr: endOf(r.key),
+				LinkIndex: overlay.Attrs().Index, State: netlink.NUD_PERMANENT, IP: hops[r.key], HardwareAddr: vtepMAC(r.key),
 			}))
 		}
 		want[netip.PrefixFrom(r.addr, 128)] = netlink.Route{LinkIndex: overlay.Attrs().Index, Gw: hops[r.key]}
@@ -225,7 +226,7 @@ func (m *Manager) routeIPv6(local []IPv6Interface) error {
 
 // setRoutes6 makes our IPv6 routes in the current network namespace match want.
 func (m *Manager) setRoutes6(want map[netip.Prefix]netlink.Route) error {
-	have, err := whole(func() ([]netlink.Route, error) {
+	have, err := dumpAll(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
 	})
 	errs := []error{err}
@@ -270,7 +271,8 @@ func (m *Manager) wireIPv6(task string) error {
 				return fmt.Errorf("add address %s to %s: %w", i.Address, i.Name, err)
 			}
 			route := netlink.Route{LinkIndex: l.Attrs().Index, Gw: gateway6.Addr().AsSlice()}
-			if routes[i.Address.Masked()] = route; i.Default {
+			routes[i.Address.Masked()] = route
+			if i.Default {
 				routes[netip.PrefixFrom(netip.IPv6Unspecified(), 0)] = route
 			}
 		}
@@ -282,7 +284,8 @@ func (m *Manager) wireIPv6(task string) error {
 	if m.ipv6.wired == nil {
 		m.ipv6.wired = map[string][]IPv6Interface{}
 	}
-	if m.ipv6.wired[task] = want; len(want) == 0 {
+	m.ipv6.wired[task] = want
+	if len(want) == 0 {
 		delete(m.ipv6.wired, task)
 	}
 	return nil
@@ -327,7 +330,7 @@ func disableUnusedIPv6(l netlink.Link) error {
 	if value, err := readSysctl(key); value == "1" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V6) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V6) })
 	if err != nil || slices.ContainsFunc(addrs, func(a netlink.Addr) bool { return anyPrefixOf(a.IPNet) == gateway6 }) {
 		return err
 	}

@@ -43,7 +43,7 @@ func (m *Manager) hasIPv6Table() bool {
 
 // writeIPv6Table rewrites the table in one transaction.
 func (m *Manager) writeIPv6Table(local []IPv6Interface) error {
-	conn, err := nftables.New(nftables.WithSockOptions(roomForTransaction))
+	conn, err := nftables.New(nftables.WithSockOptions(growSocketBuffers))
 	if err == nil {
 		err = rewriteTable(conn, m.table6(), m.ipv6Spec(local))
 	}
@@ -168,7 +168,7 @@ func (m *Manager) enableIPv6Forwarding(writeRules func() error) error {
 	if value != "0" {
 		return writeRules()
 	}
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 )
 
-// Neighbours tells about other firewalls on the host.
+// Neighbours describes the other firewalls on the host.
 type Neighbours struct {
 	Opened []string // chains in which our accept rules were changed now, as "ip filter FORWARD"
-	// Problems are sentences about what we cannot change, each with the way out.
+	// Problems describe what gitopsd cannot change, each with its remediation.
 	Problems []string
 	// Blocked is the one of Problems that names filtering chains which refused our rules; empty if there is none.
 	Blocked string
@@ -136,7 +136,8 @@ func (m *Manager) isInPlace(rules []*nftables.Rule, defaultStart int, isHostFirs
 	foreign, afterOurs := 0, false
 	for _, r := range rules {
 		if m.isOpening(r) {
-			if afterOurs = true; foreign > defaultStart {
+			afterOurs = true
+			if foreign > defaultStart {
 				return false
 			}
 			continue
@@ -149,7 +150,7 @@ func (m *Manager) isInPlace(rules []*nftables.Rule, defaultStart int, isHostFirs
 	return true
 }
 
-// closeForwarding takes our rules out of the chains of others.
+// closeForwarding removes our rules from foreign chains.
 func (m *Manager) closeForwarding() error {
 	conn, err := nftables.New(nftables.AsLasting())
 	if err != nil {
@@ -189,7 +190,8 @@ func (m *Manager) closeForwarding() error {
 	return nil
 }
 
-// foreignChains lists chains of others that may hold openings of ours: those on forward and input hooks, and Docker's.
+// foreignChains lists the chains of other programs that may hold our accept rules: those on the forward and input
+// hooks, and DOCKER-USER.
 func (m *Manager) foreignChains(conn *nftables.Conn) ([]*nftables.Chain, error) {
 	var out []*nftables.Chain
 	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyINet} {
@@ -234,12 +236,13 @@ func hasDropPolicy(c *nftables.Chain) bool {
 	return c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
 }
 
-// ofIptables tells that iptables reads this table: rules there must have the shape that it knows.
+// ofIptables reports whether iptables-nft manages the chain's table. Rules there must use expressions that it can
+// parse.
 func ofIptables(c *nftables.Chain) bool {
 	return c.Table.Family == nftables.TableFamilyIPv4 && c.Table.Name == "filter"
 }
 
-// openings are the rules a chain of others needs to let us through.
+// openings returns the accept rules that a foreign chain needs for task traffic.
 func (m *Manager) openings(c *nftables.Chain, all []*nftables.Chain, endsInDenial, hasRules bool) []ruleSpec {
 	ours := m.bridgePrefix()
 	tag := m.cfg.Name + ": "
@@ -311,7 +314,7 @@ func chainTitles(chains []*nftables.Chain) (titles []string) {
 	return titles
 }
 
-// legacyFilter tells that the old iptables, which nftables does not see, has a filter table.
+// legacyFilter reports whether iptables-legacy, which nftables cannot see, has a filter table.
 func legacyFilter() bool {
 	data, err := os.ReadFile("/proc/net/ip_tables_names")
 	return err == nil && slices.Contains(strings.Fields(string(data)), "filter")

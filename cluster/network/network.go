@@ -25,15 +25,16 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 )
 
-// Config says where the network of a node lives. Two agents on one kernel need different Names and directories.
+// Config configures a node's networking. Two agents on one kernel need different names and directories.
 type Config struct {
 	// Name begins the names of links and is the name of the nftables table: 1 to 6 lower-case letters and digits, a letter first.
 	Name string
 	// RunDir holds the pinned network namespaces and the names file. It should not outlive a boot (/run/gitopsd).
 	RunDir string
-	// StateDir keeps the sysctl values that were there before us, for Teardown.
+	// StateDir stores the original sysctl values, for Teardown.
 	StateDir string
-	// MTU of the links, in bytes. 0 = that of the ways to the outside and to the peers, at most 1500, less what the overlay adds.
+	// MTU of the links, in bytes. 0 uses the lowest MTU of the default route and the routes to peers, at most 1500,
+	// minus the overlay's overhead.
 	MTU     int
 	Overlay Overlay // "" = WireGuard
 	Port    uint16  // UDP port of the overlay, on all nodes the same; 0 = DefaultPort
@@ -67,29 +68,29 @@ type Network struct {
 	ID       string // without spaces, as shop_default
 	Subnet   netip.Prefix
 	Gateway  netip.Addr // in Subnet; on the bridge. The keeper's DNS answers there
-	Internal bool       // no way out, and no published ports
+	Internal bool       // no outbound traffic and no published ports
 }
 
-// Manager makes and unmakes what the node's network consists of. Its methods may be called at once from several goroutines, but
-// Attach and Detach not twice at a time for one task. It starts goroutines only to finish deletions, see [Manager.Sync].
+// Manager creates and removes the node's networking. Its methods are safe for concurrent use, but Attach and Detach
+// must not overlap for one task. It starts goroutines only to finish deletions; see [Manager.Sync].
 type Manager struct {
 	cfg Config
 	log *slog.Logger
 	// wiring bounds the namespaces that are being wired at once: each takes a thread, and the kernel does most of it one at a time.
 	wiring chan struct{}
 
-	mu       sync.Mutex
-	networks map[string]bridge   // by network ID
-	services []Service           // last accepted by SetPublished
-	known    bool                // services were told at least once since New
-	have     *contents           // what the nft table holds, nil = not known
-	names    Names               // last told by SetNames
-	named    bool                // names were told at least once since New
-	written  []byte              // what the names file holds
-	veths    map[string][]string // by task: names of host links, for a Detach without a dump
-	peers    []Peer              // last accepted by SetPeers
-	met      bool                // peers were told at least once since New
-	joined   bool                // all that follows from peers was done
+	mu           sync.Mutex
+	networks     map[string]bridge   // by network ID
+	services     []Service           // last accepted by SetPublished
+	servicesSet  bool                // SetPublished was called since New
+	have         *contents           // what the nft table holds, nil = not known
+	names        Names               // last passed to SetNames
+	namesSet     bool                // SetNames was called since New
+	written      []byte              // what the names file holds
+	veths        map[string][]string // by task: names of host links, for a Detach without a dump
+	peers        []Peer              // last accepted by SetPeers
+	peersSet     bool                // SetPeers was called since New
+	peersApplied bool                // the overlay, routes and rules match peers
 
 	balancing        Balancing   // last passed to SetBalancing
 	balancingSet     atomic.Bool // SetBalancing was called since New
@@ -122,7 +123,7 @@ type bridge struct {
 	index int
 }
 
-// New makes a Manager; nothing is touched yet. log tells of deletions in the background that failed; nil = discard.
+// New creates a Manager without changing the host. log receives failures of background deletions; nil discards them.
 func New(cfg Config, log *slog.Logger) (*Manager, error) {
 	cfg.Overlay, cfg.Port = cmp.Or(cfg.Overlay, WireGuard), cmp.Or(cfg.Port, DefaultPort)
 	if err := cfg.check(); err != nil {
@@ -134,9 +135,10 @@ func New(cfg Config, log *slog.Logger) (*Manager, error) {
 	return &Manager{cfg: cfg, log: log, wiring: make(chan struct{}, max(2, min(2*runtime.GOMAXPROCS(0), 8))), networks: map[string]bridge{}, veths: map[string][]string{}}, nil
 }
 
-// Prepare makes the directories, turns on IPv4 forwarding (the earlier value is kept for Teardown), takes over the networks that an
-// earlier run left, sets our nftables table and the overlay right where they differ, and lets our traffic through the neighbours' firewalls. What it
-// returns is what it changed or could not change at the neighbours. It is idempotent; call it at start and at each full pass.
+// Prepare creates the directories, enables IPv4 forwarding and saves its previous value for Teardown, and adopts the
+// networks of an earlier run. It corrects drift in the nftables table and the overlay, and adds accept rules to the
+// host's other firewalls. The result describes what it changed there or could not change. Prepare is idempotent; call
+// it at startup and at each full pass.
 func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	for _, dir := range []string{m.cfg.RunDir, m.pins()} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -151,7 +153,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.bridgeNetfilter, m.recheckRemote = hasBridgeNetfilter(), true
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return Neighbours{}, fmt.Errorf("list the host's links: %w", err)
 	}
@@ -168,7 +170,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 			}
 		})
 	}
-	if m.have, err = m.readTable(); err != nil { // others may have changed it
+	if m.have, err = m.readTable(); err != nil { // another program may have changed it
 		return Neighbours{}, err
 	}
 	wasRedirected := m.have.redirectsDNS()
@@ -183,28 +185,30 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 	if len(m.policy.Guarded) > 0 {
 		err = errors.Join(err, m.applyGuard())
 	}
-	if m.met {
-		way := m.join(false)
-		m.joined = m.joined && way == nil
-		err = errors.Join(err, way)
+	if m.peersSet {
+		overlayErr := m.applyOverlay(false)
+		m.peersApplied = m.peersApplied && overlayErr == nil
+		err = errors.Join(err, overlayErr)
 	}
 	return near, err
 }
 
-// dumps bounds how often a list is asked for anew.
-const dumps = 20
+// maxDumps bounds the attempts at a consistent netlink dump.
+const maxDumps = 20
 
-// whole asks the kernel for a list until nothing changed while it answered: a list that is not complete would have us take what is there for gone.
-func whole[T any](list func() ([]T, error)) ([]T, error) {
+// dumpAll repeats a netlink dump while concurrent changes interrupt it. An incomplete dump would make existing objects
+// look deleted.
+func dumpAll[T any](list func() ([]T, error)) ([]T, error) {
 	for n := 1; ; n++ {
 		all, err := list()
-		if n == dumps || !errors.Is(err, netlink.ErrDumpInterrupted) {
+		if n == maxDumps || !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return all, err
 		}
 	}
 }
 
-// adopt learns the networks and endpoints that exist; those we were told of since New keep what was told.
+// adopt records the networks and endpoints that exist in the kernel. Networks that are already known keep their
+// configuration.
 func (m *Manager) adopt(links []netlink.Link) error {
 	seen := map[string]bool{}
 	for _, l := range links {
@@ -219,7 +223,7 @@ func (m *Manager) adopt(links []netlink.Link) error {
 				return err
 			}
 			if !gw.IsValid() {
-				continue // half made; EnsureNetwork completes it
+				continue // partly created; EnsureNetwork completes it
 			}
 			if err := filterBridge(a.Index); err != nil { // older versions did not set it
 				return fmt.Errorf("adopt network %s: %w", id, err)
@@ -240,8 +244,8 @@ func (m *Manager) adopt(links []netlink.Link) error {
 	return nil
 }
 
-// EnsureNetwork makes the bridge of a network, or sets an existing one right. It refuses a subnet that overlaps an address of another
-// link of the host. A network that changes its subnet or Internal must be removed first.
+// EnsureNetwork creates a network's bridge, or corrects drift in an existing one. It rejects a subnet that overlaps an
+// address of another host link. To change the subnet or Internal, remove the network first.
 func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 	if err := n.check(); err != nil {
 		return err
@@ -257,20 +261,21 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 		if l, err := netlink.LinkByIndex(b.index); err == nil && l.Attrs().Name == b.link {
 			return m.setBridge(l, n)
 		}
-		delete(m.networks, n.ID) // someone deleted the link
+		delete(m.networks, n.ID) // the link was deleted externally
 	}
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("create network %s: list the host's links: %w", n.ID, err)
 	}
-	if err := m.clash(n, links); err != nil {
+	if err := m.checkOverlap(n, links); err != nil {
 		return err
 	}
 	name, exists := m.bridgeName(n, links)
 	if !exists {
 		br := &netlink.Bridge{LinkAttrs: netlink.NewLinkAttrs()}
 		br.Name, br.MTU = name, m.mtu()
-		// Without an own address a bridge takes that of a port and changes it as ports come and go, and neighbours lose the gateway.
+		// A bridge without its own MAC address takes that of a port. It would change as ports come and go, and
+		// invalidate the tasks' ARP entries for the gateway.
 		br.HardwareAddr = hardwareAddr(n.Gateway)
 		if err := netlink.LinkAdd(br); err != nil {
 			return fmt.Errorf("create network %s: add bridge %s: %w", n.ID, name, err)
@@ -283,7 +288,7 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 	if err := m.setBridge(l, n); err != nil {
 		return err
 	}
-	for _, port := range links { // after someone deleted the bridge
+	for _, port := range links { // reattach the ports if the bridge was deleted externally
 		if v, ok := m.parseVeth(port); ok && v.Network == n.ID {
 			if err := joinBridge(port, l.Attrs().Index); err != nil {
 				return fmt.Errorf("create network %s: %w", n.ID, err)
@@ -301,7 +306,7 @@ func (m *Manager) EnsureNetwork(ctx context.Context, n Network) error {
 // setBridge gives a bridge its alias, address and sysctls and brings it up.
 func (m *Manager) setBridge(l netlink.Link, n Network) error {
 	name := l.Attrs().Name
-	if alias := m.cfg.Name + " network " + n.ID; l.Attrs().Alias != alias { // the kernel takes none with a new link
+	if alias := m.cfg.Name + " network " + n.ID; l.Attrs().Alias != alias { // the kernel ignores an alias at link creation
 		if err := netlink.LinkSetAlias(l, alias); err != nil {
 			return fmt.Errorf("create network %s: set the alias of %s: %w", n.ID, name, err)
 		}
@@ -310,8 +315,8 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 	if err := disableUnusedIPv6(l); err != nil {
 		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
-	// 127.0.0.1:port is rewritten to a container's address; without this the kernel takes such packets for martians. The rules drop
-	// 127/8 that comes in from a bridge. It goes with the bridge.
+	// Traffic to 127.0.0.1:port is DNATed to a task, and without route_localnet the kernel drops it as martian. The
+	// rules drop packets to 127.0.0.0/8 that arrive from a bridge. The setting disappears with the bridge.
 	if err := writeSysctl("net.ipv4.conf."+name+".route_localnet", "1"); err != nil {
 		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
@@ -319,7 +324,7 @@ func (m *Manager) setBridge(l netlink.Link, n Network) error {
 		return fmt.Errorf("create network %s: %w", n.ID, err)
 	}
 	want := netip.PrefixFrom(n.Gateway, n.Subnet.Bits())
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("create network %s: list addresses of %s: %w", n.ID, name, err)
 	}
@@ -353,8 +358,8 @@ func (n Network) check() error {
 	return nil
 }
 
-// clash refuses a subnet that the host already uses on another link: routes would go astray.
-func (m *Manager) clash(n Network, links []netlink.Link) error {
+// checkOverlap rejects a subnet that the host already uses on another link, because the routes would conflict.
+func (m *Manager) checkOverlap(n Network, links []netlink.Link) error {
 	for _, b := range m.networks {
 		if b.ID != n.ID && b.Subnet.Overlaps(n.Subnet) {
 			return fmt.Errorf("network %s: subnet %s overlaps %s of network %s; give one of them another subnet", n.ID, n.Subnet, b.Subnet, b.ID)
@@ -366,7 +371,7 @@ func (m *Manager) clash(n Network, links []netlink.Link) error {
 			byIndex[l.Attrs().Index] = l.Attrs().Name
 		}
 	}
-	addrs, err := whole(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("create network %s: list the host's addresses: %w", n.ID, err)
 	}
@@ -380,11 +385,11 @@ func (m *Manager) clash(n Network, links []netlink.Link) error {
 	return nil
 }
 
-// RemoveNetwork takes a network's bridge and rules away. A network that is not there is no error; one with endpoints is.
+// RemoveNetwork removes a network's bridge and rules. A missing network is not an error, but one with endpoints is.
 func (m *Manager) RemoveNetwork(ctx context.Context, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("remove network %s: list the host's links: %w", id, err)
 	}
@@ -409,12 +414,12 @@ func (m *Manager) RemoveNetwork(ctx context.Context, id string) error {
 	return m.writeNames()
 }
 
-// State is what is there of ours, read from the kernel.
+// State is the current networking of this instance, as read from the kernel.
 type State struct {
 	Networks  []Network  // sorted by ID
 	Endpoints []Attached // sorted by task
-	Strangers []Stranger // ports on our bridges that we did not make
-	Peers     bool       // there are ways to other nodes
+	Strangers []Stranger // foreign ports on our bridges
+	Peers     bool       // an overlay link or routes to other nodes exist
 }
 
 // Attached is an endpoint that exists.
@@ -424,15 +429,15 @@ type Attached struct {
 	Interfaces []Interface
 }
 
-// Stranger is a link on one of our bridges that is not ours: drift.
+// Stranger is a foreign link on one of our bridges. It counts as drift.
 type Stranger struct {
 	Network string
 	Link    string
 }
 
-// List reads what is there: for adoption after a restart of the agent, and for drift.
+// List reads the current state, for adoption after an agent restart and for drift detection.
 func (m *Manager) List(ctx context.Context) (State, error) {
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return State{}, fmt.Errorf("list the host's links: %w", err)
 	}
@@ -487,7 +492,7 @@ func (m *Manager) List(ctx context.Context) (State, error) {
 	return st, nil
 }
 
-// Names is what the keeper's DNS answers, beside what the networks and published ports say.
+// Names is the DNS configuration for the keeper, in addition to what follows from the networks and published ports.
 type Names struct {
 	Domain    string                    // search domain, as svc.internal
 	Resolvers []string                  // the upstream servers, host or host:port; empty = those of the host's resolv.conf
@@ -501,18 +506,18 @@ type Names struct {
 // NamesFile is where the names file is; the keeper watches it.
 func (m *Manager) NamesFile() string { return filepath.Join(m.cfg.RunDir, "names.json") }
 
-// SetNames says what DNS answers from now on. The names file is written only when it changes.
+// SetNames replaces the DNS records. The names file is written only if it changes.
 func (m *Manager) SetNames(ctx context.Context, n Names) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.names, m.named = n, true
+	m.names, m.namesSet = n, true
 	return m.writeNames()
 }
 
-// writeNames puts networks, names and published ports into the names file. Until all of them were told since New, an existing file
-// stays as it is: the keeper must not forget names because the agent starts.
+// writeNames writes the networks, DNS records and published ports to the names file. It leaves an existing file alone
+// until both SetNames and SetPublished have been called, so the keeper keeps its records while the agent starts.
 func (m *Manager) writeNames() error {
-	if !m.named || !m.known {
+	if !m.namesSet || !m.servicesSet {
 		return nil
 	}
 	t := names.Table{Domain: m.names.Domain, Resolvers: m.names.Resolvers, Clients: m.dnsClients(), Redirected: true}
@@ -547,8 +552,8 @@ func (m *Manager) internal(link string) bool {
 	return strings.HasPrefix(link, m.internalPrefix())
 }
 
-// bridgeName finds the link name for a network: that of the bridge which has it already, or a free one. Names are derived, and a second
-// one is derived where two networks share the first. A bridge without alias is one that we were stopped at making.
+// bridgeName returns the name of the network's existing bridge, or else a free name. Names are hashes of the ID,
+// rehashed on a collision. A bridge without an alias is left from an interrupted creation, and is reused.
 func (m *Manager) bridgeName(n Network, links []netlink.Link) (name string, exists bool) {
 	taken := map[string]netlink.Link{}
 	for _, l := range links {
@@ -569,7 +574,7 @@ func (m *Manager) bridgeName(n Network, links []netlink.Link) (name string, exis
 	}
 }
 
-// bridgeOf tells whether a link is one of our bridges, and of which network.
+// bridgeOf reports whether a link is one of our bridges, and returns its network ID.
 func (m *Manager) bridgeOf(l netlink.Link) (id string, ok bool) {
 	if l.Type() != "bridge" || !strings.HasPrefix(l.Attrs().Name, m.bridgePrefix()) {
 		return "", false
@@ -577,7 +582,8 @@ func (m *Manager) bridgeOf(l netlink.Link) (id string, ok bool) {
 	return strings.CutPrefix(l.Attrs().Alias, m.cfg.Name+" network ")
 }
 
-// mtu is that of what tasks send with. It has room for what the overlay adds, also before there are other nodes: links keep the one they were made with.
+// mtu returns the MTU for tasks. It leaves room for the overlay's overhead even without peers, because links keep the
+// MTU that they were created with.
 func (m *Manager) mtu() int {
 	if m.cfg.MTU != 0 {
 		return m.cfg.MTU
@@ -593,7 +599,7 @@ func (m *Manager) mtu() int {
 			}
 		}
 	}
-	through(whole(func() ([]netlink.Route, error) {
+	through(dumpAll(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Dst: nil}, netlink.RT_FILTER_DST)
 	}))
 	for _, p := range m.peers {
@@ -602,7 +608,7 @@ func (m *Manager) mtu() int {
 	return max(minMTU, mtu-overhead[m.cfg.Overlay])
 }
 
-// Sync waits until the deletions that Detach left to the background are done, and returns what failed of them since the last call.
+// Sync waits for the background deletions of Detach, and returns their errors since the last call.
 func (m *Manager) Sync(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() { m.deleting.Wait(); close(done) }()
@@ -623,7 +629,7 @@ func shortHash(s string, n int) string {
 	return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:n]
 }
 
-// gone tells that what was to be deleted is not there any more.
+// gone reports whether err means that the object does not exist.
 func gone(err error) bool {
 	var notFound netlink.LinkNotFoundError
 	return errors.Is(err, os.ErrNotExist) || errors.As(err, &notFound) || isNoDevice(err)

@@ -122,7 +122,7 @@ func TestLabPaths(t *testing.T) {
 			mustAsk(t, host, "127.0.0.1:7022", "ssh")
 		}
 		serveOn(t, host, "late", "192.0.2.1:7000") // it was published before that came, and an agent that starts again leaves it so
-		m.have, m.known = nil, false
+		m.have, m.servicesSet = nil, false
 		publish(t, m, Service{Key: "shop/all", Ports: []Port{tcp(7000, 80)}, Backends: addrs("10.210.1.2")})
 		mustAsk(t, client, "192.0.2.1:7000", "shop/web.1")
 	})

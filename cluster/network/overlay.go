@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is the way between nodes. A node has a route to the block of each other one: through the overlay's link, or for [Routes] through the other
-// node's own address. What may pass there is decided in our nftables table (rules.go), by network.
+// This file connects nodes. A node has a route to every other node's block, through the overlay link or, with [Routes],
+// through that node's own address. The nftables table (rules.go) filters this traffic by network.
 
 // Overlay is how packets get from node to node.
 type Overlay string
@@ -29,7 +29,8 @@ type Overlay string
 const (
 	// WireGuard encrypts. Where the kernel lacks it, the keeper does it (package tunnel).
 	WireGuard Overlay = "wireguard"
-	// VXLAN wraps packets and does not encrypt them. Whoever can send to the nodes' port can forge: for trusted networks.
+	// VXLAN encapsulates packets without encryption. Any host that can reach the port can forge packets, so use it only
+	// on trusted networks.
 	VXLAN Overlay = "vxlan"
 	// Routes sends packets as they are, for nodes on one trusted network segment: each must reach the others without a router between.
 	Routes Overlay = "routes"
@@ -47,10 +48,11 @@ type Peer struct {
 	Node  string       // its id
 	Addr  netip.Addr   // that this node reaches it at
 	Block netip.Prefix // addresses of its tasks. Blocks of two nodes do not overlap
-	Key   string       // what PublicKey gives there; Routes needs none
+	Key   string       // the node's PublicKey; unused with Routes
 	// Subnets are the parts of Block that networks have there, by network ID.
 	Subnets map[string]netip.Prefix
-	// Hosts are the addresses of its tasks on the other networks, by network ID: those that have the same subnet on all nodes, because somebody chose it.
+	// Hosts are the addresses of its tasks on networks with a user-defined subnet, by network ID. Those have the same
+	// subnet on all nodes.
 	Hosts map[string][]netip.Addr
 	// MeshHosts are like Hosts, for networks that are not on this node. Only the routing mesh uses them.
 	MeshHosts []netip.Addr
@@ -58,7 +60,7 @@ type Peer struct {
 	IPv6 map[string][]netip.Addr
 }
 
-// ranges are all addresses of the peer's tasks. They are the peer's alone.
+// ranges returns all IPv4 addresses of the peer's tasks. No other peer has them.
 func (p Peer) ranges() []netip.Prefix {
 	out := []netip.Prefix{p.Block}
 	for _, id := range sortedKeys(p.Hosts) {
@@ -83,37 +85,38 @@ func (p Peer) allowed() []netip.Prefix {
 	return out
 }
 
-// SetPeers makes the other nodes, all of them, be as given: the tasks of a network that is here and there reach each other, and no others do. Without any the
-// overlay goes.
+// SetPeers replaces the set of other nodes. Tasks on the same network then reach each other across nodes, and no others
+// do. Without peers, the overlay is removed.
 //
-// It is idempotent, and costs nothing when nothing changed. Until it was called the first time, what an earlier run left stays. A peer that makes no sense is left
-// out; the error says so, after the rest was done. The same peers give the same error, so the caller may compare.
+// It is idempotent, and does nothing if nothing has changed. The configuration of an earlier run stays until the first
+// call. An invalid peer is skipped and reported in the error, after the others are applied. The same peers give the
+// same error, so the caller may compare errors.
 func (m *Manager) SetPeers(ctx context.Context, peers []Peer) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	accepted, refused := m.accept(peers)
-	if m.met && m.joined && reflect.DeepEqual(accepted, m.peers) {
+	if m.peersSet && m.peersApplied && reflect.DeepEqual(accepted, m.peers) {
 		return refused
 	}
 	before, earlier := m.parts(), m.peers
-	if !m.joined {
-		before, earlier = nil, nil // an earlier run, or one that failed, may have left others
+	if !m.peersApplied {
+		before, earlier = nil, nil // an earlier or failed run may have left other routes
 	}
-	m.peers, m.met = accepted, true
-	// First the rules: nothing may pass that they would refuse.
+	m.peers, m.peersSet = accepted, true
+	// Apply the rules first, so that the new routes carry nothing that they forbid.
 	err := m.apply()
 	if err == nil {
-		err = m.join(true)
+		err = m.applyOverlay(true)
 	}
-	err = errors.Join(err, m.answerFor(earlier), m.routeTasks(before))
+	err = errors.Join(err, m.proxyRemoteHosts(earlier), m.routeTasks(before))
 	if !reflect.DeepEqual(m.remoteIPv6(), m.ipv6.remote) {
 		err = errors.Join(err, m.applyIPv6())
 	}
-	m.joined = err == nil
+	m.peersApplied = err == nil
 	return errors.Join(refused, err)
 }
 
-// accept sorts peers by node, and refuses what would lead elsewhere than to the peer's own tasks.
+// accept sorts peers by node, and rejects those whose routes would lead anywhere but to their own tasks.
 func (m *Manager) accept(peers []Peer) (out []Peer, err error) {
 	var problems []error
 	sorted := slices.SortedFunc(slices.Values(peers), func(a, b Peer) int { return cmp.Compare(a.Node, b.Node) })
@@ -160,7 +163,7 @@ func (m *Manager) accept(peers []Peer) (out []Peer, err error) {
 	return out, errors.Join(problems...)
 }
 
-// acceptHosts leaves of the peers' single addresses those that lead to tasks of a network that is here, each to one peer.
+// acceptHosts keeps only the host routes that lead to tasks of a local network, each to a single peer.
 func (m *Manager) acceptHosts(peers []Peer) (problems []error) {
 	owner := map[netip.Addr]string{}
 	for i := range peers {
@@ -170,7 +173,7 @@ func (m *Manager) acceptHosts(peers []Peer) (problems []error) {
 		for _, id := range sortedKeys(given) {
 			b, here := m.networks[id]
 			if !here {
-				continue // nobody here is on it
+				continue // the network is not on this node
 			}
 			var led []netip.Addr
 			for _, a := range slices.SortedFunc(slices.Values(given[id]), netip.Addr.Compare) {
@@ -202,7 +205,7 @@ func (m *Manager) acceptHosts(peers []Peer) (problems []error) {
 	return problems
 }
 
-// hosts are the addresses on other nodes that a network leads to one by one.
+// hosts returns a network's addresses on other nodes that need host routes.
 func hosts(peers []Peer, network string) (out []netip.Addr) {
 	for _, p := range peers {
 		out = append(out, p.Hosts[network]...)
@@ -210,9 +213,10 @@ func hosts(peers []Peer, network string) (out []netip.Addr) {
 	return out
 }
 
-// answerFor has this node's bridges answer for tasks of their subnets that are on other nodes: those here look for them on their own link. Who talked to one of them
-// while it was here is told that it is not; the peers as they were before say which were not.
-func (m *Manager) answerFor(earlier []Peer) error {
+// proxyRemoteHosts enables proxy ARP on bridges whose subnet has tasks on other nodes, because local tasks treat those
+// as on-link. It announces the addresses that were not remote in earlier, because they may have moved away from this
+// node.
+func (m *Manager) proxyRemoteHosts(earlier []Peer) error {
 	var errs []error
 	for _, id := range sortedKeys(m.networks) {
 		now := hosts(m.peers, id)
@@ -230,8 +234,8 @@ func (m *Manager) answerFor(earlier []Peer) error {
 	return errors.Join(errs...)
 }
 
-// announce tells all who are on a bridge that it has these addresses now: else they would send to where the addresses were for up to a minute. It is the announcement
-// of RFC 5227, section 3.
+// announce sends gratuitous ARP for the addresses from the bridge (RFC 5227, section 3). Otherwise tasks would use the
+// old MAC addresses for up to a minute.
 func announce(b bridge, addrs []netip.Addr) error {
 	if len(addrs) == 0 {
 		return nil
@@ -242,12 +246,12 @@ func announce(b bridge, addrs []netip.Addr) error {
 		return fmt.Errorf("open a socket for ARP: %w", err)
 	}
 	defer unix.Close(fd)
-	everybody := unix.SockaddrLinklayer{Protocol: arp, Ifindex: b.index, Halen: 6, Addr: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}}
+	broadcast := unix.SockaddrLinklayer{Protocol: arp, Ifindex: b.index, Halen: 6, Addr: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}}
 	own := hardwareAddr(b.Gateway)
 	for _, a := range addrs {
 		// Ethernet, IPv4, their lengths, a request; sender and target.
 		packet := slices.Concat([]byte{0, 1, 8, 0, 6, 4, 0, 1}, own, a.AsSlice(), make([]byte, 6), a.AsSlice())
-		if err := unix.Sendto(fd, packet, 0, &everybody); err != nil {
+		if err := unix.Sendto(fd, packet, 0, &broadcast); err != nil {
 			return fmt.Errorf("announce %s on %s: %w", a, b.link, err)
 		}
 	}
@@ -279,14 +283,15 @@ func (m *Manager) parts() map[string][]netip.Prefix {
 
 func (m *Manager) overlayLink() string { return m.cfg.Name + "-overlay" }
 
-// join brings the overlay's link and routes to what the peers ask for. changed says that they are not those of the last time.
-func (m *Manager) join(changed bool) error {
+// applyOverlay reconciles the overlay link and routes with the peers. changed is true if the peers differ from the last
+// call.
+func (m *Manager) applyOverlay(changed bool) error {
 	if len(m.peers) == 0 || m.cfg.Overlay == Routes {
-		return errors.Join(m.routeBlocks(0, 0), m.unlink())
+		return errors.Join(m.routeBlocks(0, 0), m.removeOverlay())
 	}
 	l, fresh, err := m.ensureOverlay()
 	if err == nil && (changed || fresh) {
-		err = m.tellOverlay(l)
+		err = m.configurePeers(l)
 	}
 	if err != nil {
 		return err
@@ -294,9 +299,9 @@ func (m *Manager) join(changed bool) error {
 	return m.routeBlocks(l.Attrs().Index, l.Attrs().MTU)
 }
 
-// unlink removes the overlay's link, and the keeper's part of it.
-func (m *Manager) unlink() error {
-	// First the file, so that the keeper does not miss the link.
+// removeOverlay removes the overlay link and the keeper's tunnel file.
+func (m *Manager) removeOverlay() error {
+	// Remove the file first, so that the keeper does not report a missing link.
 	if err := os.Remove(m.TunnelFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove the tunnel configuration: %w", err)
 	}
@@ -310,16 +315,16 @@ func (m *Manager) unlink() error {
 	return nil
 }
 
-// ensureOverlay makes the overlay's link, or sets an existing one right. fresh says that it was made.
+// ensureOverlay creates the overlay link, or corrects drift in an existing one. fresh reports whether it was created.
 func (m *Manager) ensureOverlay() (l netlink.Link, fresh bool, err error) {
 	key, err := m.privateKey()
 	if err != nil {
 		return nil, false, err
 	}
-	name, mtu, own := m.overlayLink(), m.mtu(), endOf(key.PublicKey().String())
+	name, mtu, own := m.overlayLink(), m.mtu(), vtepMAC(key.PublicKey().String())
 	l, err = netlink.LinkByName(name)
-	if err == nil && !m.fits(l, own) {
-		if err := m.unlink(); err != nil {
+	if err == nil && !m.matchesOverlay(l, own) {
+		if err := m.removeOverlay(); err != nil {
 			return nil, false, fmt.Errorf("recreate the overlay: %w", err)
 		}
 		l, err = netlink.LinkByName(name)
@@ -360,8 +365,9 @@ func (m *Manager) ensureOverlay() (l netlink.Link, fresh bool, err error) {
 	return l, fresh, nil
 }
 
-// fits tells whether a link can be the overlay as it is configured. Userspace WireGuard stays until the machine restarts, when its kernel has learnt it meanwhile.
-func (m *Manager) fits(l netlink.Link, own net.HardwareAddr) bool {
+// matchesOverlay reports whether a link suits the configured overlay. Userspace WireGuard stays in use until a reboot,
+// even if the kernel has gained WireGuard meanwhile.
+func (m *Manager) matchesOverlay(l netlink.Link, own net.HardwareAddr) bool {
 	switch l := l.(type) {
 	case *netlink.Wireguard, *netlink.Tuntap:
 		return m.cfg.Overlay == WireGuard
@@ -371,7 +377,7 @@ func (m *Manager) fits(l netlink.Link, own net.HardwareAddr) bool {
 	return false
 }
 
-// vxlanID is that of all our links: the port tells apart who is meant.
+// vxlanID is the VNI of every instance. Instances differ by UDP port.
 const vxlanID = 1
 
 func (m *Manager) addOverlay(mtu int, own net.HardwareAddr) error {
@@ -382,7 +388,7 @@ func (m *Manager) addOverlay(mtu int, own net.HardwareAddr) error {
 		attrs.HardwareAddr = own
 		err = netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: vxlanID, Port: int(m.cfg.Port), Learning: false})
 	} else if err = netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: attrs}); errors.Is(err, unix.EOPNOTSUPP) {
-		// The link is ours, and stays while the keeper is not there; the keeper only opens it.
+		// The agent owns the TUN device, so it persists while the keeper is down. The keeper only opens it.
 		err = netlink.LinkAdd(&netlink.Tuntap{LinkAttrs: attrs, Mode: netlink.TUNTAP_MODE_TUN, Flags: netlink.TUNTAP_NO_PI | netlink.TUNTAP_VNET_HDR})
 		if err != nil {
 			err = fmt.Errorf("the kernel has neither WireGuard nor TUN (%w); load one of the modules, or use --overlay %s",
@@ -395,39 +401,41 @@ func (m *Manager) addOverlay(mtu int, own net.HardwareAddr) error {
 	return nil
 }
 
-// tellOverlay tells the overlay's link which peer is where.
-func (m *Manager) tellOverlay(l netlink.Link) error {
+// configurePeers configures the peers of the overlay link.
+func (m *Manager) configurePeers(l netlink.Link) error {
 	switch l.(type) {
 	case *netlink.Vxlan:
-		return m.tellVXLAN(l)
+		return m.configureVXLAN(l)
 	case *netlink.Tuntap:
-		return m.tellKeeper()
+		return m.writeTunnelFile()
 	}
-	return m.tellKernel()
+	return m.configureKernelWireGuard()
 }
 
-// endOf is the hardware address of a node's end of the VXLAN. Nodes need not tell each other: it follows from the key.
-func endOf(key string) net.HardwareAddr {
+// vtepMAC returns the MAC address of a node's VXLAN endpoint. It is derived from the public key, so nodes need not
+// exchange it.
+func vtepMAC(key string) net.HardwareAddr {
 	sum := sha256.Sum256([]byte(key))
 	return net.HardwareAddr{0x02, sum[0], sum[1], sum[2], sum[3], sum[4]}
 }
 
-// tellVXLAN sets which machine has which hardware address, and which peer's address has it. Nothing is learnt from packets.
-func (m *Manager) tellVXLAN(l netlink.Link) error {
+// configureVXLAN sets a static FDB entry and a static neighbor entry for each peer. MAC learning is off.
+func (m *Manager) configureVXLAN(l netlink.Link) error {
 	index := l.Attrs().Index
 	want := map[string]netlink.Neigh{}
 	key := func(n netlink.Neigh) string { return fmt.Sprint(n.Family, n.HardwareAddr, n.IP) }
 	for _, p := range m.peers {
-		// The route to a block leads to its first address, which is nobody's, and which only this table resolves.
+		// The next hop for a block is its first address. No interface has that address, and only this entry resolves
+		// it.
 		for _, n := range []netlink.Neigh{
-			{LinkIndex: index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT, IP: p.Addr.AsSlice(), HardwareAddr: endOf(p.Key)},
-			{LinkIndex: index, Family: unix.AF_INET, State: netlink.NUD_PERMANENT, IP: p.Block.Addr().AsSlice(), HardwareAddr: endOf(p.Key)},
+			{LinkIndex: index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT, IP: p.Addr.AsSlice(), HardwareAddr: vtepMAC(p.Key)},
+			{LinkIndex: index, Family: unix.AF_INET, State: netlink.NUD_PERMANENT, IP: p.Block.Addr().AsSlice(), HardwareAddr: vtepMAC(p.Key)},
 		} {
 			want[key(n)] = n
 		}
 	}
 	for _, family := range []int{unix.AF_BRIDGE, unix.AF_INET} {
-		have, err := whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(index, family) })
+		have, err := dumpAll(func() ([]netlink.Neigh, error) { return netlink.NeighList(index, family) })
 		if err != nil {
 			return fmt.Errorf("list the peers of %s: %w", l.Attrs().Name, err)
 		}
@@ -451,7 +459,8 @@ func (m *Manager) tellVXLAN(l netlink.Link) error {
 	return nil
 }
 
-// Routes of ours carry a protocol number that nobody else has, and a metric that follows from our name: two agents on one machine each know their own.
+// Our routes have a private protocol number, and a metric derived from the instance name. Two agents on one machine can
+// therefore tell their routes apart.
 const routeProtocol = 74
 
 func (m *Manager) metric() int {
@@ -459,7 +468,8 @@ func (m *Manager) metric() int {
 	return 1<<16 | int(sum[0])<<8 | int(sum[1])
 }
 
-// routeBlocks makes the routes to the peers' blocks, and to what tasks they have elsewhere, be right: through the link, or through the peers' own addresses when there is none.
+// routeBlocks reconciles the routes to the peers' blocks and host addresses. They use the overlay link, or the peers'
+// own addresses if there is none.
 func (m *Manager) routeBlocks(link, linkMTU int) error {
 	var want []netlink.Route
 	for _, p := range m.peers {
@@ -484,21 +494,22 @@ func (m *Manager) routeBlocks(link, linkMTU int) error {
 	return err
 }
 
-// routes lists ours in a network namespace, or those through one link of it.
+// routes lists our routes in a network namespace, or only those through one link.
 func (m *Manager) routes(h *netlink.Handle, link int) ([]netlink.Route, error) {
 	filter := &netlink.Route{Protocol: routeProtocol, Priority: m.metric(), LinkIndex: link}
 	mask := netlink.RT_FILTER_PROTOCOL | netlink.RT_FILTER_PRIORITY
 	if link != 0 {
 		mask |= netlink.RT_FILTER_OIF
 	}
-	out, err := whole(func() ([]netlink.Route, error) { return h.RouteListFiltered(netlink.FAMILY_V4, filter, mask) })
+	out, err := dumpAll(func() ([]netlink.Route, error) { return h.RouteListFiltered(netlink.FAMILY_V4, filter, mask) })
 	if err != nil {
 		return nil, fmt.Errorf("list the routes to other nodes: %w", err)
 	}
 	return out, nil
 }
 
-// setRoutes makes our routes in a network namespace, or those through one link of it, be the wanted ones. What is right already is not touched.
+// setRoutes reconciles our routes in a network namespace, or only those through one link. It leaves correct routes
+// untouched.
 func (m *Manager) setRoutes(h *netlink.Handle, link int, want []netlink.Route) error {
 	have, err := m.routes(h, link)
 	if err != nil {
@@ -519,7 +530,7 @@ func (m *Manager) setRoutes(h *netlink.Handle, link int, want []netlink.Route) e
 		}
 	}
 	for _, r := range have {
-		// One to the same addresses was replaced.
+		// A wanted route with the same destination has replaced it.
 		if slices.ContainsFunc(want, func(w netlink.Route) bool { return prefixOf(w.Dst) == prefixOf(r.Dst) }) {
 			continue
 		}
@@ -530,10 +541,11 @@ func (m *Manager) setRoutes(h *netlink.Handle, link int, want []netlink.Route) e
 	return errors.Join(errs...)
 }
 
-// routeTask gives a task the routes to a network's parts on other nodes, through its interface on that network. The interface with the default route needs none.
+// routeTask adds a task's routes to a network's subnets on other nodes, through its interface on that network. The
+// interface with the default route needs none.
 func (m *Manager) routeTask(h *netlink.Handle, l netlink.Link, gateway netip.Addr, parts []netip.Prefix) error {
 	index := l.Attrs().Index
-	all, err := whole(func() ([]netlink.Route, error) { return h.RouteList(l, netlink.FAMILY_V4) })
+	all, err := dumpAll(func() ([]netlink.Route, error) { return h.RouteList(l, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
@@ -553,14 +565,15 @@ func (m *Manager) routeTask(h *netlink.Handle, l netlink.Link, gateway netip.Add
 	return m.setRoutes(h, index, want)
 }
 
-// routeTasks brings the routes up to date in the tasks on networks whose parts are not as before. nil = all networks.
+// routeTasks updates the routes of tasks on networks whose remote subnets differ from before. A nil before means all
+// networks.
 func (m *Manager) routeTasks(before map[string][]netip.Prefix) error {
 	now := m.parts()
 	changed := func(id string) bool { return before == nil || !slices.Equal(before[id], now[id]) }
 	if !slices.ContainsFunc(sortedKeys(m.networks), changed) {
 		return nil
 	}
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}

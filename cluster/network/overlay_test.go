@@ -100,17 +100,17 @@ func TestPeersAreElements(t *testing.T) {
 			t.Errorf("%s: sent %q, want %q", what, got, want)
 		}
 	}
-	m.peers, m.met = []Peer{peer("n2", "192.0.2.2", "10.2.0.0/16", map[string]string{"shop": "10.2.1.0/24", "blog": "10.2.2.0/24"})}, true
+	m.peers, m.peersSet = []Peer{peer("n2", "192.0.2.2", "10.2.0.0/16", map[string]string{"shop": "10.2.1.0/24", "blog": "10.2.2.0/24"})}, true
 	expect("a peer", "+blocks", "+parts", "+meshpeers")
 	if n := len(m.have.sets[partSet]); n != 1 {
 		t.Errorf("%d parts, want that of the one network that is here", n)
 	}
-	m.peers, m.met = nil, false
+	m.peers, m.peersSet = nil, false
 	expect("an agent that starts")
 	shop := m.networks["shop"]
 	delete(m.networks, "shop")
 	expect("and its network went meanwhile", "-gateways", "-outward", "-within", "-networks", "-parts", "-chain across-gl3x-bx1", "-chain network-gl3x-bx1")
-	m.networks["shop"], m.met = shop, true
+	m.networks["shop"], m.peersSet = shop, true
 	m.peers = []Peer{peer("n2", "192.0.2.2", "10.2.0.0/16", map[string]string{"shop": "10.2.1.0/24"})}
 	m.sent()
 	m.peers = nil

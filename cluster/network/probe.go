@@ -63,7 +63,7 @@ func (m *Manager) ProbePeers(ctx context.Context) (unreachable []string, err err
 	}
 	m.paths = paths
 	if changed {
-		err = m.join(false)
+		err = m.applyOverlay(false)
 	}
 	return unreachable, err
 }

@@ -58,8 +58,8 @@ func (p Port) String() string {
 	return fmt.Sprintf("%s%d/%s", host, p.HostPort, p.Protocol)
 }
 
-// Service is what is reachable through published ports. New connections are spread over the backends in turn. Without a backend they are
-// refused at once.
+// Service is a set of published ports with their backends. New connections are balanced round-robin. Without a backend,
+// they are refused at once.
 type Service struct {
 	Key      string // as shop/web; for error messages
 	Ports    []Port
@@ -69,37 +69,37 @@ type Service struct {
 	Remote bool
 }
 
-// SetPublished makes the whole table of published ports be as given: in one transaction, sending only what changed, nothing at all when nothing
-// did. When it returns, no new connection reaches a backend that is not in it; established TCP connections go on,
-// and [Manager.Established] counts them. What UDP peers of a removed backend sent on is spread anew.
+// SetPublished replaces all published ports in one transaction, and sends only the difference. After it returns, no new
+// connection reaches a removed backend. Established TCP connections continue, and [Manager.Established] counts them.
+// UDP flows to a removed backend are balanced again.
 //
-// A port that two services claim goes to the one named first, and a port that makes no sense to nobody; the error says so, after the rest was
-// applied. The same services give the same error, so the caller may compare.
+// A port that two services claim goes to the first, and an invalid port is skipped. The error reports both, after the
+// rest is applied. The same services give the same error, so the caller may compare errors.
 func (m *Manager) SetPublished(ctx context.Context, services []Service) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	accepted, problems := admit(services)
 	m.dropUnroutable(accepted)
-	held, err := m.leaveHeld(ctx, accepted)
+	held, err := m.skipHeldPorts(ctx, accepted)
 	if err != nil {
 		return errors.Join(err, problems)
 	}
 	if len(held) > 0 {
 		problems = errors.Join(problems, &HeldError{held})
 	}
-	before, first := m.services, !m.known
-	m.services, m.known = accepted, true
+	before, first := m.services, !m.servicesSet
+	m.services, m.servicesSet = accepted, true
 	if err := m.apply(); err != nil {
-		m.services, m.known = before, !first
+		m.services, m.servicesSet = before, !first
 		return errors.Join(err, problems)
 	}
-	if err := m.forget(before, accepted); err != nil {
+	if err := m.deleteStaleFlows(before, accepted); err != nil {
 		return errors.Join(err, problems)
 	}
 	return errors.Join(m.writeNames(), problems)
 }
 
-// admit sorts out ports that cannot be had, and sorts and copies the rest.
+// admit returns a copy of the services with sorted backends, and without invalid or conflicting ports.
 func admit(services []Service) ([]Service, error) {
 	var out []Service
 	var problems []error
@@ -138,7 +138,8 @@ func admit(services []Service) ([]Service, error) {
 	return out, errors.Join(problems...)
 }
 
-// HeldError says which ports are not published, because programs of the host hold them. All others are.
+// HeldError lists the ports that were not published because programs on the host use them. All other ports were
+// published.
 type HeldError struct{ Ports []PortTaken }
 
 func (e *HeldError) Error() string {
@@ -150,9 +151,10 @@ func (e *HeldError) Error() string {
 	return strings.Join(out, "; ")
 }
 
-// leaveHeld takes the ports out of services that programs of the host hold: published, they would take the program's traffic, and with that of ssh the way to mend it. Ports that the
-// table has already stay, whoever came since: people are led by them. So it is also after a restart.
-func (m *Manager) leaveHeld(ctx context.Context, services []Service) ([]PortTaken, error) {
+// skipHeldPorts removes the ports that programs on the host use. Publishing such a port would divert the program's
+// traffic, and for SSH would lock the operator out. Ports that are already in the table stay, even after an agent
+// restart or if a program has bound them since, because clients rely on them.
+func (m *Manager) skipHeldPorts(ctx context.Context, services []Service) ([]PortTaken, error) {
 	if m.have == nil {
 		have, err := m.readTable()
 		if err != nil {
@@ -214,8 +216,8 @@ func entries(services []Service) []entry {
 	return out
 }
 
-// chain names the nftables chain of a port. All ports of a service and protocol share one, so that a range of ten thousand costs the kernel
-// elements of a map, and a change of the backends one rule.
+// chain returns the name of a port's nftables chain. All ports of a service and protocol share one chain. A range of
+// ten thousand ports therefore costs only map elements, and a change of backends rewrites one rule.
 func (e entry) chain() string {
 	kind := string(e.Protocol)
 	if e.HostIP.IsValid() {
@@ -245,18 +247,19 @@ func proxied(services []Service) []names.Port {
 	return out
 }
 
-// PortTaken is a port that a program of the host holds, so that publishing it would take its traffic.
+// PortTaken is a port that a program on the host uses. Publishing it would divert that program's traffic.
 type PortTaken struct {
 	Port
 	Reason string
 }
 
-// probing keeps two looks at the same port apart: each would take the other for a program that holds it.
+// probing serializes port probes. Two concurrent probes would mistake each other for a program that holds the port.
 var probing sync.Mutex
 
-// PortsTaken tells which ports are held by programs of the host, by trying to bind each for a moment. Ports that are published already are not
-// tried: only the caller's new ones should be given. gateways are those of our networks: port 53 there leads to the keeper's DNS, and what is published
-// leaves it alone, as it leaves the host's loopback addresses other than 127.0.0.1.
+// PortsTaken returns the ports that programs on the host use, which it detects by binding each briefly. Pass only ports
+// that are not published yet. gateways are the gateway addresses of the task networks. They are not probed, because
+// their port 53 belongs to the keeper's DNS and is never published. The same holds for loopback addresses other than
+// 127.0.0.1.
 func PortsTaken(ctx context.Context, ports []Port, gateways []netip.Addr) []PortTaken {
 	probing.Lock()
 	defer probing.Unlock()
@@ -282,7 +285,7 @@ func PortsTaken(ctx context.Context, ports []Port, gateways []netip.Addr) []Port
 	return out
 }
 
-// publishedAt lists the host's IPv4 addresses at which a port that is published on all of them is answered.
+// publishedAt lists the host's IPv4 addresses that serve a port published on all addresses.
 func publishedAt(gateways []netip.Addr) ([]netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
@@ -318,7 +321,7 @@ func tryBind(ctx context.Context, p Port, addr netip.Addr) error {
 	default:
 		return nil
 	}
-	if errors.Is(err, syscall.EADDRINUSE) && addr.Is4() && !waits(p) {
+	if errors.Is(err, syscall.EADDRINUSE) && addr.Is4() && !hasListener(p) {
 		return nil
 	}
 	if err != nil {
@@ -327,14 +330,14 @@ func tryBind(ctx context.Context, p Port, addr netip.Addr) error {
 	return held.Close()
 }
 
-// waits says whether a program waits at a port for others to speak first, at whatever address: the kernel gives outgoing connections ports, too, and those
-// are free for who comes from outside. Where the kernel does not tell, it is taken to be so.
-func waits(p Port) bool {
+// hasListener reports whether a program listens on a port, at any address. Outgoing connections also occupy ports, but
+// do not conflict with inbound traffic. If the socket table cannot be read, it assumes a listener.
+func hasListener(p Port) bool {
 	// As in proc_net(5): the second field is the socket's address and port, the third the other side's, the fourth its state, where 0A is LISTEN.
 	for _, table := range []string{string(p.Protocol), string(p.Protocol) + "6"} {
 		sockets, err := os.ReadFile("/proc/thread-self/net/" + table)
 		if err != nil {
-			return !errors.Is(err, fs.ErrNotExist) // a kernel without IPv6 has half of them
+			return !errors.Is(err, fs.ErrNotExist) // a kernel without IPv6 lacks tcp6 and udp6
 		}
 		for line := range strings.Lines(string(sockets)) {
 			f := strings.Fields(line)

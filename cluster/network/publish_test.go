@@ -93,7 +93,7 @@ func TestDifference(t *testing.T) {
 	n := Network{ID: "shop_default", Subnet: netip.MustParsePrefix("10.0.0.0/24"), Gateway: netip.MustParseAddr("10.0.0.1")}
 	m.networks[n.ID] = bridge{Network: n, link: "gl3x-bx1"}
 	expect("a network", "+chain network-gl3x-bx1", "+chain across-gl3x-bx1", "fill network-gl3x-bx1", "fill across-gl3x-bx1", "+gateways", "+outward", "+within", "+networks")
-	m.known = true
+	m.servicesSet = true
 	m.services = []Service{{Key: "a/b", Ports: []Port{tcp(80, 80), tcp(81, 81)}, Backends: addrs("10.0.0.2")}}
 	expect("two ports", "+chain port-tcp-a/b", "fill port-tcp-a/b", "+ports", "+targets")
 	m.services = []Service{{Key: "a/b", Ports: []Port{tcp(80, 80), tcp(81, 81)}, Backends: addrs("10.0.0.2", "10.0.0.3")}}
@@ -104,9 +104,9 @@ func TestDifference(t *testing.T) {
 	expect("another target", "+targets", "-targets")
 	m.services[0].Key = "c/d"
 	expect("the port goes to another service", "+chain port-tcp-c/d", "fill port-tcp-c/d", "+ports", "-ports", "-chain port-tcp-a/b")
-	m.services, m.known = nil, false
+	m.services, m.servicesSet = nil, false
 	expect("before ports are known")
-	m.known = true
+	m.servicesSet = true
 	expect("no ports", "-ports", "-targets", "-chain port-tcp-c/d")
 	delete(m.networks, "shop_default")
 	expect("no network", "-gateways", "-outward", "-within", "-networks", "-chain across-gl3x-bx1", "-chain network-gl3x-bx1")
@@ -196,7 +196,7 @@ func TestNamesFileWaitsForAll(t *testing.T) {
 	if data, _ := os.ReadFile(file); string(data) != "earlier" {
 		t.Fatalf("the file was replaced: %s", data)
 	}
-	m.services, m.known = []Service{{Key: "a/b", Backends: addrs("10.0.0.2"), Ports: []Port{
+	m.services, m.servicesSet = []Service{{Key: "a/b", Backends: addrs("10.0.0.2"), Ports: []Port{
 		tcp(80, 8080), {HostIP: netip.MustParseAddr("127.0.0.1"), HostPort: 81, Protocol: TCP, Target: 1}, {HostPort: 82, Protocol: SCTP, Target: 1},
 		{HostIP: netip.MustParseAddr("::1"), HostPort: 83, Protocol: UDP, Target: 1}}}}, true
 	if err := m.SetNames(t.Context(), Names{Domain: "svc.internal"}); err != nil {

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Requests are the HTTP requests that reached a task, since it was first asked for them.
+// Requests counts the HTTP requests to a task since the first call of [Manager.Requests].
 type Requests struct {
-	// Plain are those of HTTP/1 (RFC 9112), each counted.
+	// Plain counts HTTP/1 requests (RFC 9112).
 	Plain uint64
-	// Hidden are connections whose requests can't be seen: what is encrypted (TLS), and HTTP/2, which gRPC uses.
+	// Hidden counts connections whose requests are not visible: TLS, and HTTP/2, which gRPC uses.
 	Hidden uint64
 }
 
@@ -28,16 +28,17 @@ const (
 	beginSet     = "begins"
 )
 
-// begins are the first four bytes that tell what a client sends: the methods of RFC 9110 and RFC 5789, HTTP/2's preface (RFC 9113), and TLS' record of a handshake (RFC 8446), whose
-// third and fourth byte vary.
-var begins = map[string][]string{
+// payloadPrefixes are the first bytes that identify a client's protocol: the methods of RFC 9110 and RFC 5789, the
+// HTTP/2 preface (RFC 9113), and a TLS handshake record (RFC 8446), whose third and fourth bytes vary.
+var payloadPrefixes = map[string][]string{
 	plainChain:  {"GET ", "HEAD", "POST", "PUT ", "DELE", "OPTI", "PATC", "TRAC", "CONN"},
 	hiddenChain: {"PRI ", "\x16\x03"},
 }
 
-// Requests counts the HTTP requests that came to a task from outside its namespace. The kernel counts them, from the first call on: each packet whose data begins as a request
-// does. So a connection that is kept counts with every request, and a service whose requests nobody asks for costs nothing. What comes from the task itself, as a health check
-// by a command does, is left out; a probe by the agent is a request as any other.
+// Requests counts the HTTP requests that reached a task from outside its namespace. The first call adds nftables
+// counters, so a task that is never queried costs nothing. They count each packet whose payload starts like a request,
+// which includes every request of a keep-alive connection. Requests from the task itself, such as exec health checks,
+// are excluded. The agent's probes are included.
 func (m *Manager) Requests(ctx context.Context, task string) (Requests, error) {
 	var r Requests
 	if err := ctx.Err(); err != nil {
@@ -73,7 +74,8 @@ func (m *Manager) Requests(ctx context.Context, task string) (Requests, error) {
 	return r, nil
 }
 
-// addCounters begins to count. Where the data of a segment begins is in its header (RFC 9293: the data offset, in words), and there is a rule for each of these lengths.
+// addCounters adds the counting rules. The offset of a segment's payload is in its TCP header (data offset, RFC 9293),
+// so there is one rule per header length.
 func addCounters(conn *nftables.Conn, table *nftables.Table) error {
 	conn.AddTable(table)
 	set := &nftables.Set{Table: table, Name: beginSet, KeyType: nftables.TypeInteger, IsMap: true, DataType: nftables.TypeVerdict, Interval: true}
@@ -81,7 +83,7 @@ func addCounters(conn *nftables.Conn, table *nftables.Table) error {
 	for _, name := range []string{plainChain, hiddenChain} {
 		chain := conn.AddChain(&nftables.Chain{Table: table, Name: name})
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{&expr.Counter{}}})
-		for _, word := range begins[name] {
+		for _, word := range payloadPrefixes[name] {
 			first := make([]byte, 4)
 			copy(first, word)
 			behind := binary.BigEndian.Uint32(first) + 1<<(8*(4-len(word)))

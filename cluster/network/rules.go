@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// contents is what an nftables table holds, by what tells each thing apart. Rules are told apart by the text in their comment, which says what
-// they do, so a rule that others made or changed differs from ours.
+// contents is a summary of an nftables table for comparison. A rule is identified by its comment, which describes what
+// it does, so a foreign or replaced rule shows as a difference.
 type contents struct {
 	chains map[string][]string        // texts of the rules, in order
-	sets   map[string]map[string]bool // keys of the elements; of the end of an interval with "/" behind
+	sets   map[string]map[string]bool // the elements, by elementKey
 }
 
 // tableSpec is what our table should hold.
@@ -36,8 +36,8 @@ type chainSpec struct {
 type ruleSpec struct {
 	text  string
 	exprs []expr.Any
-	// spread is an anonymous map that exprs look up by number: the backends of a service.
-	spread []netip.Addr
+	// backends is an anonymous map from a counter value to a backend, which exprs look up.
+	backends []netip.Addr
 	// weight, if positive, is the size of an anonymous set that exprs look up instead.
 	weight int
 }
@@ -68,7 +68,8 @@ const (
 	senderSet     = "senders" // a peer's end of the VXLAN . addresses of its tasks
 )
 
-// isPort tells that a chain or set belongs to published ports, which are left alone until SetPublished told of them.
+// isPortChain reports whether a chain belongs to published ports. Such chains and sets are left alone until
+// SetPublished is called.
 func isPortChain(name string) bool {
 	return len(name) > len(portChain) && name[:len(portChain)+1] == portChain+"-"
 }
@@ -79,10 +80,10 @@ func isPeerSet(name string) bool {
 	return slices.Contains([]string{blockSet, partSet, senderSet, meshPeerSet}, name)
 }
 
-// spec describes our table.
+// spec returns the desired contents of our table.
 //
-// Priorities are 10 before those of iptables' nat chains, so that our ports win over a neighbour's and a port rule never sees a
-// packet twice.
+// Its NAT chains run 10 priority points before those of iptables, so our ports win over another program's and a port
+// rule never sees a packet twice.
 func (m *Manager) spec() tableSpec {
 	ours, internal := m.bridgePrefix(), m.internalPrefix()
 	hook := func(t nftables.ChainType, h *nftables.ChainHook, prio nftables.ChainPriority) *nftables.Chain {
@@ -98,7 +99,7 @@ func (m *Manager) spec() tableSpec {
 	spec := tableSpec{
 		chains: []chainSpec{
 			{name: "loopback-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookPrerouting, -300), rules: []ruleSpec{
-				// Bridges have route_localnet; nobody on them may use it to reach what listens on 127.0.0.1.
+				// Bridges have route_localnet set. Tasks must not use that to reach listeners on 127.0.0.1.
 				{text: "from a bridge to 127.0.0.0/8: drop", exprs: join(iif(ours), toPrefix("127.0.0.0/8"), drop())},
 			}},
 			{name: "overlay-guard", base: hook(nftables.ChainTypeFilter, nftables.ChainHookPrerouting, -300), rules: m.overlayGuard(overlay)},
@@ -108,7 +109,7 @@ func (m *Manager) spec() tableSpec {
 			{name: "local", base: hook(nftables.ChainTypeNAT, nftables.ChainHookOutput, -110), rules: []ruleSpec{toPublished}},
 			{name: publishChain, rules: append(dnsRedirectRules(), []ruleSpec{
 				{text: "address . protocol . port: chain of the service", exprs: toChain(hostPortSet, true)},
-				// The host's own services on other loopback addresses (127.0.0.53 is systemd's resolver) stay its own.
+				// Other loopback addresses belong to the host's services, such as systemd-resolved on 127.0.0.53.
 				{text: "127.0.0.0/8 but 127.0.0.1: not published", exprs: join(toPrefix("127.0.0.0/8"),
 					payload(netDst), []expr.Any{compare(expr.CmpOpNeq, []byte{127, 0, 0, 1}), verdict(expr.VerdictReturn, "")})},
 				{text: "protocol . port: chain of the service", exprs: toChain(portSet, false)},
@@ -123,11 +124,11 @@ func (m *Manager) spec() tableSpec {
 				{text: "from another node: chain of the network that has it", exprs: toPart(netSrc)},
 				{text: "from the overlay: drop", exprs: join(iif(overlay), drop())},
 				{text: "to the overlay: drop", exprs: join(oif(overlay), drop())},
-				// Not even around the overlay while it is not there.
+				// Without the overlay, this traffic must not leave by another route.
 				{text: "from a network to another node's tasks: drop", exprs: join(iif(ours), payload(netDst), inSet(blockSet), drop())},
 				{text: "from an internal network: drop", exprs: join(iif(internal), drop())},
 				{text: "to an internal network: drop", exprs: join(oif(internal), drop())},
-				// A task reaches another network's tasks, and the outside reaches any, only through what is published.
+				// Tasks on other networks, and external clients, reach a task only through published ports.
 				{text: "to a network, published: accept", exprs: join(oif(ours), ctBits(expr.CtKeySTATUS, ctDNAT), accept())},
 				{text: "to a network: drop", exprs: join(oif(ours), drop())},
 			}, uplinkRules()...)},
@@ -182,8 +183,8 @@ func (m *Manager) specNetworks(spec *tableSpec) {
 		b := m.networks[id]
 		name := ifname(b.link)
 		chain := networkChain + "-" + b.link
-		// Who comes back to its own network through a published port is masqueraded: the backend would answer it directly, and it would
-		// not know the answer.
+		// Masquerade hairpin traffic that returns to its own network through a published port. Otherwise the backend
+		// would reply directly, and the client would discard the reply.
 		spec.chains = append(spec.chains, chainSpec{name: chain, rules: []ruleSpec{{
 			text:  fmt.Sprintf("from %s, published: masquerade", b.Subnet),
 			exprs: join(fromPrefix(b.Subnet), ctBits(expr.CtKeySTATUS, ctDNAT), masquerade()),
@@ -191,7 +192,7 @@ func (m *Manager) specNetworks(spec *tableSpec) {
 		spec.add(networkSet, nftables.SetElement{Key: name, VerdictData: verdict(expr.VerdictGoto, chain)})
 		spec.add(pairSet, nftables.SetElement{Key: slices.Concat(name, name)})
 		spec.add(gatewaySet, nftables.SetElement{Key: b.Gateway.AsSlice()})
-		spec.chains = append(spec.chains, chainSpec{name: acrossChain + "-" + b.link, rules: m.across(b)})
+		spec.chains = append(spec.chains, chainSpec{name: acrossChain + "-" + b.link, rules: m.crossNodeRules(b)})
 		if !b.Internal {
 			spec.addInterval(subnetSet, b.Subnet, nil)
 		}
@@ -213,24 +214,24 @@ func (m *Manager) internalGuard() []ruleSpec {
 	}
 }
 
-// overlayGuard is what the overlay's link may bring in, whatever else is accepted.
+// overlayGuard filters what arrives on the overlay link, regardless of other accept rules.
 func (m *Manager) overlayGuard(overlay string) []ruleSpec {
-	// Peers have no business with this machine itself over the overlay, only with its tasks.
+	// Peers may reach this node's tasks over the overlay, but not the host.
 	out := []ruleSpec{{text: "from the overlay to the host: drop", exprs: join(iif(overlay), toLocalAddress(), drop())}}
 	out = append(out, ruleSpec{
 		text:  "from the overlay with a loopback source: drop",
 		exprs: join(iif(overlay), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), drop()),
 	})
-	if m.cfg.Overlay == VXLAN { // WireGuard does it itself
+	if m.cfg.Overlay == VXLAN { // WireGuard enforces this through AllowedIPs
 		out = append(out, ruleSpec{text: "from a peer with an address that is not of its block: drop", exprs: join(iif(overlay), []expr.Any{
 			payloadTo(linkSrc, 1), payloadTo(netSrc, secondWord+1), &expr.Lookup{SourceRegister: 1, SetName: senderSet, Invert: true}}, drop())})
 	}
 	return out
 }
 
-// across is what a network's tasks and those on other nodes may send each other. Who has an address of another network gets no way by it, and what other nodes
-// are sent must not go around the overlay.
-func (m *Manager) across(b bridge) []ruleSpec {
+// crossNodeRules accept traffic between a network's local tasks and its tasks on other nodes. A source address from
+// another network does not match, and outbound traffic must use the overlay.
+func (m *Manager) crossNodeRules(b bridge) []ruleSpec {
 	name, way, around := b.link+"\x00", "through the overlay", oif(m.overlayLink()+"\x00")
 	if m.cfg.Overlay == Routes {
 		way, around = "by its route", nil
@@ -241,12 +242,12 @@ func (m *Manager) across(b bridge) []ruleSpec {
 	}
 }
 
-// toPart walks the chain of the network that an address on another node belongs to.
+// toPart jumps to the chain of the network that a remote address belongs to.
 func toPart(address field) []expr.Any {
 	return join(payload(address), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: partSet}})
 }
 
-// reverseRoute matches packets that came in where an answer would leave: whoever else is linked to the host can't speak for a peer.
+// reverseRoute is a strict reverse-path check. It keeps hosts on other links from spoofing a peer's addresses.
 func reverseRoute() []expr.Any {
 	return []expr.Any{&expr.Fib{Register: 1, FlagSADDR: true, FlagIIF: true, ResultOIF: true}, compare(expr.CmpOpNeq, make([]byte, 4))}
 }
@@ -256,7 +257,7 @@ func (m *Manager) specPeers(spec *tableSpec) {
 		for _, r := range p.ranges() {
 			spec.addInterval(blockSet, r, nil)
 			if m.cfg.Overlay == VXLAN {
-				end := slices.Concat(endOf(p.Key), []byte{0, 0})
+				end := slices.Concat(vtepMAC(p.Key), []byte{0, 0})
 				spec.add(senderSet, nftables.SetElement{Key: slices.Concat(end, r.Addr().AsSlice()), KeyEnd: slices.Concat(end, lastAddr(r).AsSlice())})
 			}
 		}
@@ -325,8 +326,8 @@ func balanceRules(backends []netip.Addr, suffix string, translate []expr.Any) []
 	}
 	all := to(fmt.Sprintf("to %d backends in turn (%s)", len(backends), hex.EncodeToString(sum.Sum(nil)[:12])),
 		append(nextTurn(len(backends)),
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true})...) // the map of spread; table.go names it
-	all.spread = backends
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true})...) // the map of ruleSpec.backends; addRule names it
+	all.backends = backends
 	return []ruleSpec{all, first}
 }
 
@@ -339,8 +340,8 @@ func nextTurn(n int) []expr.Any {
 	}
 }
 
-// spreadMap is the anonymous map from a number to a backend.
-func spreadMap(table *nftables.Table, to []netip.Addr) (*nftables.Set, []nftables.SetElement) {
+// backendMap returns the anonymous map from a counter value to a backend.
+func backendMap(table *nftables.Table, to []netip.Addr) (*nftables.Set, []nftables.SetElement) {
 	set := &nftables.Set{
 		Table: table, Anonymous: true, Constant: true, IsMap: true,
 		KeyType: nftables.TypeInteger, DataType: nftables.TypeIPAddr,

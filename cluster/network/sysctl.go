@@ -19,12 +19,13 @@ import (
 
 const (
 	forwardKey = "net.ipv4.ip_forward"
-	// redirectsKey is set to 0 by the kernel when a link of WireGuard comes up, and stays so.
+	// redirectsKey is set to 0 by the kernel when a WireGuard link comes up, and is not reset.
 	redirectsKey = "net.ipv4.conf.all.send_redirects"
 )
 
-// earlier is what was set before us, on one boot of the machine: after another boot the kernel starts anew and the record means nothing.
-type earlier struct {
+// savedSysctls records the host's settings from before gitopsd changed them. It is valid for one boot only, because a
+// reboot resets sysctls.
+type savedSysctls struct {
 	Boot    string            `json:"boot"`
 	Sysctls map[string]string `json:"sysctls"`
 	// Links and ForwardRules describe the host when forwarding was turned on. What was there did not depend on it.
@@ -32,17 +33,18 @@ type earlier struct {
 	ForwardRules int      `json:"forwardRules,omitzero"`
 }
 
-func (m *Manager) earlierFile() string {
+func (m *Manager) savedSysctlsFile() string {
 	return filepath.Join(m.cfg.StateDir, "network-"+m.cfg.Name+".json")
 }
 
-// enableForwarding turns on IPv4 forwarding, and notes first what was set before us and will not be. What another one set that way already is not ours to set back.
+// enableForwarding turns on IPv4 forwarding. It first saves the sysctls that will change. Those that already have the
+// new value are not saved, so Teardown leaves them alone.
 func (m *Manager) enableForwarding() error {
 	value, err := readSysctl(forwardKey)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(m.earlierFile()); err == nil && value == "1" {
+	if _, err := os.Stat(m.savedSysctlsFile()); err == nil && value == "1" {
 		return nil
 	}
 	redirects, err := readSysctl(redirectsKey)
@@ -63,8 +65,8 @@ func (m *Manager) enableForwarding() error {
 	if err != nil {
 		return err
 	}
-	record := earlier{Boot: boot, Sysctls: before, ForwardRules: m.countForwardRules()}
-	links, err := whole(netlink.LinkList)
+	record := savedSysctls{Boot: boot, Sysctls: before, ForwardRules: m.countForwardRules()}
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}
@@ -76,42 +78,44 @@ func (m *Manager) enableForwarding() error {
 		err = os.MkdirAll(m.cfg.StateDir, 0o700)
 	}
 	if err == nil {
-		err = replaceFile(m.earlierFile(), data)
+		err = replaceFile(m.savedSysctlsFile(), data)
 	}
-	if err != nil { // as after a reboot with a full disk: what runs here needs its network more than a teardown needs the note
+	if err != nil { // as with a full disk after a reboot: the tasks' networking matters more than the record
 		m.log.Warn("failed to save the original sysctls; teardown will leave IP forwarding on until reboot",
 			"error", err)
 	}
 	return writeSysctl(forwardKey, "1")
 }
 
-// replaceFile writes a file that only root reads, in one step: a reader, also after a loss of power, meets the old or the new one, never half of one.
+// replaceFile atomically writes a file that only its owner can read. A reader sees the old or the new content, even
+// after a power loss.
 func replaceFile(path string, data []byte) error {
 	return renameio.WriteFile(path, data, 0o600, renameio.IgnoreUmask(), renameio.WithTempDir(filepath.Dir(path)))
 }
 
-// readEarlier returns what enableForwarding noted on this boot, or the zero value.
-func (m *Manager) readEarlier() (earlier, error) {
-	data, err := os.ReadFile(m.earlierFile())
+// readSavedSysctls returns what enableForwarding saved on this boot, or the zero value.
+func (m *Manager) readSavedSysctls() (savedSysctls, error) {
+	data, err := os.ReadFile(m.savedSysctlsFile())
 	if errors.Is(err, os.ErrNotExist) {
-		return earlier{}, nil
+		return savedSysctls{}, nil
 	}
 	if err != nil {
-		return earlier{}, fmt.Errorf("read saved sysctls: %w", err)
+		return savedSysctls{}, fmt.Errorf("read saved sysctls: %w", err)
 	}
-	var e earlier
+	var e savedSysctls
 	if err := json.Unmarshal(data, &e); err != nil {
-		return earlier{}, fmt.Errorf("read saved sysctls in %s: %w", m.earlierFile(), err)
+		return savedSysctls{}, fmt.Errorf("read saved sysctls in %s: %w", m.savedSysctlsFile(), err)
 	}
 	if boot, err := bootID(); err != nil || e.Boot != boot {
-		return earlier{}, err
+		return savedSysctls{}, err
 	}
 	return e, nil
 }
 
-// restoreSysctls sets back what enableForwarding noted on this boot. Forwarding stays on if others have come to use it.
+// restoreSysctls restores what enableForwarding saved on this boot. Forwarding stays on if other programs have started
+// to use it.
 func (m *Manager) restoreSysctls() error {
-	e, err := m.readEarlier()
+	e, err := m.readSavedSysctls()
 	if err != nil {
 		return err
 	}
@@ -131,15 +135,15 @@ func (m *Manager) restoreSysctls() error {
 			return err
 		}
 	}
-	if err := os.Remove(m.earlierFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(m.savedSysctlsFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove saved sysctls: %w", err)
 	}
 	return nil
 }
 
 // findForwardingUser names something that appeared after forwarding was turned on and may depend on it, or returns "".
-func (m *Manager) findForwardingUser(e earlier) (string, error) {
-	links, err := whole(netlink.LinkList)
+func (m *Manager) findForwardingUser(e savedSysctls) (string, error) {
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return "", fmt.Errorf("list the host's links: %w", err)
 	}
@@ -198,7 +202,8 @@ func writeSysctl(key, value string) error {
 		return fmt.Errorf("set sysctl %s: %w", key, err)
 	}
 	_, err = f.WriteString(value)
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err != nil {

@@ -22,8 +22,8 @@ func (m *Manager) table() *nftables.Table {
 	return &nftables.Table{Name: m.cfg.Name, Family: nftables.TableFamilyIPv4}
 }
 
-// apply brings our table to what it should hold, in one transaction. Without a difference to what it is known to hold nothing is sent. When the
-// transaction fails, what the table holds is read, others may have changed it, and the rest is tried once more.
+// apply reconciles our table in one transaction. It sends nothing if the cached contents already match. If the
+// transaction fails, another program may have changed the table, so apply rereads it and retries once.
 func (m *Manager) apply() error {
 	for try := 1; ; try++ {
 		if m.have == nil {
@@ -44,13 +44,13 @@ func (m *Manager) apply() error {
 	}
 }
 
-// send sends the difference and, when that went well, notes what the table holds now.
+// send sends the difference, and updates the cached contents on success.
 func (m *Manager) send(spec tableSpec) error {
 	d := m.differ(spec)
 	if d.empty() {
 		return nil
 	}
-	conn, err := nftables.New(nftables.WithSockOptions(roomForTransaction))
+	conn, err := nftables.New(nftables.WithSockOptions(growSocketBuffers))
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
 	}
@@ -69,9 +69,9 @@ func (m *Manager) send(spec tableSpec) error {
 		}
 		conn.AddChain(chain)
 	}
-	// Elements go before the chains they lead to, and come after.
+	// Delete elements before the chains that they refer to, and add them after those chains.
 	for _, e := range d.dropElements {
-		for part := range slices.Chunk(ends(e), elementsPerMessage) {
+		for part := range slices.Chunk(splitIntervals(e), elementsPerMessage) {
 			if err := conn.SetDeleteElements(named(table, e.spec), part); err != nil {
 				return fmt.Errorf("delete elements of %s: %w", e.spec.name, err)
 			}
@@ -87,7 +87,7 @@ func (m *Manager) send(spec tableSpec) error {
 		}
 	}
 	for _, e := range d.addElements {
-		for part := range slices.Chunk(ends(e), elementsPerMessage) {
+		for part := range slices.Chunk(splitIntervals(e), elementsPerMessage) {
 			if err := conn.SetAddElements(named(table, e.spec), part); err != nil {
 				return fmt.Errorf("add elements to %s: %w", e.spec.name, err)
 			}
@@ -108,25 +108,28 @@ func (m *Manager) send(spec tableSpec) error {
 	return nil
 }
 
-// roomForTransaction lets the socket hold a transaction of some ten thousand ports, which goes to the kernel in one piece, and its
-// answers. It is a limit and takes no memory. Without the right to raise it smaller ones still work.
-func roomForTransaction(conn *rawnetlink.Conn) error {
+// growSocketBuffers lets the netlink socket hold a transaction of tens of thousands of ports, which is sent in one
+// piece, and its acknowledgments. The size is only a limit and allocates no memory. Without the privilege to raise it,
+// smaller transactions still work.
+func growSocketBuffers(conn *rawnetlink.Conn) error {
 	const bytes = 64 << 20
 	return errors.Join(conn.SetWriteBuffer(bytes), conn.SetReadBuffer(bytes))
 }
 
-// elementsPerMessage keeps a list of elements below 64 KiB, what one netlink attribute can hold. It is even: the kernel wants both ends of an interval together.
+// elementsPerMessage keeps a list of elements below 64 KiB, the limit of a netlink attribute. It is even, because the
+// kernel needs both ends of an interval in one message.
 const elementsPerMessage = 200
 
-// ends gives elements as the kernel takes them. An interval is an element with KeyEnd, its last key, for us, and for concatenations for the kernel too; else it has two
-// there, its first key, and the one behind its last.
-func ends(e elementsOf) []nftables.SetElement {
+// splitIntervals converts elements to the kernel's form. This package stores an interval as one element with an
+// inclusive KeyEnd, as the kernel does for concatenations. Other interval sets need two elements: the first key, and
+// the key after the last.
+func splitIntervals(e elementsOf) []nftables.SetElement {
 	if !plainInterval(&e.spec.set) {
 		return e.elements
 	}
 	var out []nftables.SetElement
 	for _, el := range e.elements {
-		if len(el.KeyEnd) == 0 { // others took its end away
+		if len(el.KeyEnd) == 0 { // another program removed its end element
 			out = append(out, el)
 			continue
 		}
@@ -136,8 +139,9 @@ func ends(e elementsOf) []nftables.SetElement {
 	return out
 }
 
-// wholes is the opposite of ends. Intervals of one set do not overlap, so that in order each first key has the next end.
-func wholes(elems []nftables.SetElement) []nftables.SetElement {
+// mergeIntervals is the inverse of splitIntervals. The intervals of a set do not overlap, so sorted starts and ends
+// pair up.
+func mergeIntervals(elems []nftables.SetElement) []nftables.SetElement {
 	var first, behind []nftables.SetElement
 	for _, e := range elems {
 		if !e.IntervalEnd {
@@ -165,8 +169,8 @@ func named(table *nftables.Table, s setSpec) *nftables.Set {
 
 func addRule(conn *nftables.Conn, table *nftables.Table, chain *nftables.Chain, r ruleSpec) error {
 	exprs := slices.Clone(r.exprs)
-	if r.spread != nil || r.weight > 0 {
-		set, elems := spreadMap(table, r.spread)
+	if r.backends != nil || r.weight > 0 {
+		set, elems := backendMap(table, r.backends)
 		if r.weight > 0 {
 			set, elems = weightSet(table, r.weight)
 		}
@@ -203,8 +207,9 @@ func (d *difference) empty() bool {
 	return len(d.newSets)+len(d.newChains)+len(d.fill)+len(d.dropElements)+len(d.addElements)+len(d.dropChains)+len(d.dropSets) == 0
 }
 
-// differ compares what the table should hold with what it holds. Published ports are left as they are until SetPublished told of them, and ways to
-// other nodes until SetPeers did: an agent that starts must not cut what runs. Only what leads to a chain that goes has to go before it.
+// differ compares the desired table with the current one. It keeps published ports until SetPublished is called, and
+// peers until SetPeers is, so a starting agent interrupts no traffic. The exception is an element that refers to a
+// deleted chain, which must be deleted first.
 func (m *Manager) differ(spec tableSpec) *difference {
 	d := &difference{result: &contents{chains: map[string][]string{}, sets: map[string]map[string]bool{}}}
 	for _, c := range spec.chains {
@@ -249,7 +254,7 @@ func (m *Manager) differ(spec tableSpec) *difference {
 // isInheritedChain reports whether a chain keeps what an earlier run left, because its input is not set yet.
 func (m *Manager) isInheritedChain(name string) bool {
 	if isPortChain(name) {
-		return !m.known
+		return !m.servicesSet
 	}
 	return m.policy.isInherited(name) || (isBalancingChain(name) && !m.balancingSet.Load())
 }
@@ -258,9 +263,9 @@ func (m *Manager) isInheritedChain(name string) bool {
 func (m *Manager) isInheritedSet(name string) bool {
 	switch {
 	case isPortSet(name):
-		return !m.known
+		return !m.servicesSet
 	case isPeerSet(name):
-		return !m.met
+		return !m.peersSet
 	}
 	return m.policy.isInherited(name) || (isBalancingSet(name) && !m.balancingSet.Load())
 }
@@ -302,7 +307,7 @@ func (m *Manager) differSet(d *difference, s setSpec) {
 	d.result.sets[s.name] = want
 }
 
-// elementKey tells elements apart: by key, with the last one of an interval after "-", and by what a map has for it after "=".
+// elementKey identifies an element. It is the key, then "-" and the end of an interval, then "=" and a map's value.
 func elementKey(e nftables.SetElement) string {
 	key := hex.EncodeToString(e.Key)
 	if len(e.KeyEnd) > 0 {
@@ -317,7 +322,7 @@ func elementKey(e nftables.SetElement) string {
 	return key
 }
 
-// elementOf is what to delete: an element without its value.
+// elementOf converts an elementKey to an element without its value, for deletion.
 func elementOf(key string) nftables.SetElement {
 	key, _, _ = strings.Cut(key, "=")
 	key, last, _ := strings.Cut(key, "-")
@@ -373,10 +378,10 @@ func (m *Manager) readTable() (*contents, error) {
 		}
 		out.sets[s.Name] = map[string]bool{}
 		if plainInterval(s) {
-			elems = wholes(elems)
+			elems = mergeIntervals(elems)
 		}
 		for _, e := range elems {
-			// The library leaves the attributes of a verdict as they are. A port is too short to be some.
+			// The library does not decode a verdict's attributes. A port value is too short to parse as attributes.
 			if chain := attributes(e.Val)[unix.NFTA_VERDICT_CHAIN]; len(chain) > 0 {
 				e.VerdictData = verdict(expr.VerdictGoto, string(bytes.TrimRight(chain, "\x00")))
 			}

@@ -10,10 +10,10 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Teardown removes every trace: our rules, in our table and in the chains of others, pinned namespaces, links, routes, the files of the keeper, and
-// sets the sysctls as they were, except IP forwarding if others now use it.
-// Only the overlay's key stays: other nodes know this one by it. Tasks should have ended. It goes on after an error and
-// returns all of them.
+// Teardown removes our rules from our table and from foreign chains, and removes pinned namespaces, links, routes and
+// the keeper's files. It restores the sysctls, except IP forwarding if other programs now use it. The overlay key
+// stays, because other nodes identify this node by it. Stop all tasks first. Teardown continues after errors and
+// returns them all.
 func (m *Manager) Teardown(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -28,8 +28,8 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	for _, task := range pinned {
 		note(m.unpin(task))
 	}
-	m.peers, m.met, m.joined = nil, false, false
-	note(m.join(true))
+	m.peers, m.peersSet, m.peersApplied = nil, false, false
+	note(m.applyOverlay(true))
 	note(m.deleteAllLinks())
 	note(m.Sync(ctx))
 	note(m.closeForwarding())
@@ -46,16 +46,16 @@ func (m *Manager) Teardown(ctx context.Context) error {
 	if err := os.RemoveAll(m.pins()); err != nil {
 		note(fmt.Errorf("remove pinned network namespaces: %w", err))
 	}
-	m.networks, m.veths, m.services, m.known, m.have = map[string]bridge{}, map[string][]string{}, nil, false, nil
+	m.networks, m.veths, m.services, m.servicesSet, m.have = map[string]bridge{}, map[string][]string{}, nil, false, nil
 	m.balancing, m.balancingApplied, m.paths = Balancing{}, false, nil
 	m.balancingSet.Store(false)
-	m.names, m.named, m.written = Names{}, false, nil
+	m.names, m.namesSet, m.written = Names{}, false, nil
 	return errors.Join(errs...)
 }
 
 // deleteAllLinks deletes the host's ends of all endpoints, also of those that were being deleted, then the bridges.
 func (m *Manager) deleteAllLinks() error {
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}
@@ -63,7 +63,7 @@ func (m *Manager) deleteAllLinks() error {
 	var veths []string
 	for _, l := range links {
 		name, named := l.Attrs().Name, l.Attrs().Alias
-		ours := named == "" || strings.HasPrefix(named, m.cfg.Name+" ") // without alias: we were stopped at making it
+		ours := named == "" || strings.HasPrefix(named, m.cfg.Name+" ") // no alias: its creation was interrupted
 		if l.Type() == "veth" && ours && strings.HasPrefix(name, m.cfg.Name+"-v") {
 			veths = append(veths, name)
 		} else if l.Type() == "bridge" && ours && strings.HasPrefix(name, m.bridgePrefix()) {

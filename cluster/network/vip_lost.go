@@ -50,7 +50,7 @@ func (m *Manager) resetLostFlows() error {
 	for c := range flows.found {
 		clients[c.client.Addr()] = true
 	}
-	links, err := whole(netlink.LinkList)
+	links, err := dumpAll(netlink.LinkList)
 	if err != nil {
 		return fmt.Errorf("list the host's links: %w", err)
 	}
@@ -70,7 +70,7 @@ func (m *Manager) resetLostFlows() error {
 func abortSockets(connections map[connection]bool) error {
 	var errs []error
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // Java uses IPv6 sockets for IPv4
-		sockets, err := whole(func() ([]*netlink.Socket, error) { return netlink.SocketDiagTCP(family) })
+		sockets, err := dumpAll(func() ([]*netlink.Socket, error) { return netlink.SocketDiagTCP(family) })
 		errs = append(errs, err)
 		for _, s := range sockets {
 			client, _ := netip.AddrFromSlice(s.ID.Source.To4())

@@ -11,8 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watch calls changed once it listens, and whenever another program changed the firewall, until ctx ends: after a reload of it nothing of ours may be left, and one that starts may drop what it does
-// not know. [Manager.Prepare] sets that right. Elements of sets that come and go, as of those who ban addresses, are no change.
+// Watch calls changed once it has subscribed, and again whenever another program changes nftables, until ctx ends. A
+// firewall reload may flush our rules, and a starting firewall may drop task traffic; [Manager.Prepare] repairs both.
+// Changes of set elements, such as address bans, are ignored.
 func (m *Manager) Watch(ctx context.Context, changed func()) error {
 	conn, err := rawnetlink.Dial(unix.NETLINK_NETFILTER, &rawnetlink.Config{Groups: 1 << (unix.NFNLGRP_NFTABLES - 1)})
 	if err != nil {
@@ -29,7 +30,7 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, unix.ENOBUFS): // some were lost
+		case errors.Is(err, unix.ENOBUFS): // events were lost
 			changed()
 			continue
 		case err != nil:
@@ -38,8 +39,8 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		for _, msg := range messages {
 			switch msg.Header.Type & 0xff {
 			case unix.NFT_MSG_NEWSETELEM, unix.NFT_MSG_DELSETELEM:
-			case unix.NFT_MSG_NEWGEN: // the end of a transaction, with who made it
-				if rules && madeBy(msg.Data) != strings.TrimSpace(string(name)) {
+			case unix.NFT_MSG_NEWGEN: // ends a transaction and names its process
+				if rules && processNameOf(msg.Data) != strings.TrimSpace(string(name)) {
 					changed()
 				}
 				rules = false
@@ -50,8 +51,9 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 	}
 }
 
-// madeBy names the program that made the generation that the kernel tells of. Its number would be that of the machine, which a process in a container does not know.
-func madeBy(data []byte) string {
+// processNameOf returns the name of the process that committed a ruleset generation. The PID would be that of the
+// host's namespace, which a process in a container does not know.
+func processNameOf(data []byte) string {
 	const header, processName = 4, 3 // struct nfgenmsg, and NFTA_GEN_PROC_NAME
 	if len(data) < header {
 		return ""

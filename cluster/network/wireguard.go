@@ -17,11 +17,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
 )
 
-// This file has the keys, and the two that do WireGuard's work, the kernel or the keeper.
+// This file manages the overlay key and configures WireGuard, in the kernel or in the keeper.
 
 func (m *Manager) keyFile() string { return filepath.Join(m.cfg.StateDir, "overlay.key") }
 
-// TunnelFile tells the keeper what its part of the overlay is. It is there only while the keeper has one: where the kernel has no WireGuard.
+// TunnelFile returns the path of the keeper's userspace WireGuard configuration. The file exists only while it is
+// needed, on a kernel without WireGuard.
 func (m *Manager) TunnelFile() string { return filepath.Join(m.cfg.RunDir, "tunnel.json") }
 
 func parseKey(text string) (wgtypes.Key, error) {
@@ -31,8 +32,9 @@ func parseKey(text string) (wgtypes.Key, error) {
 	return wgtypes.ParseKey(text)
 }
 
-// PublicKey is what the other nodes have to know of this one, as their [Peer.Key]: its public key in base64. The private one is made at the first call and never
-// leaves StateDir. Each overlay has one, so that a cluster can change to another.
+// PublicKey returns this node's public key in base64, which other nodes need as [Peer.Key]. The first call generates
+// the private key, which never leaves StateDir. A node has a key with every overlay, so that a cluster can switch
+// overlays.
 func (m *Manager) PublicKey() (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -43,7 +45,7 @@ func (m *Manager) PublicKey() (string, error) {
 	return key.PublicKey().String(), nil
 }
 
-// privateKey reads this node's key, or makes it.
+// privateKey reads this node's key, or generates it.
 func (m *Manager) privateKey() (wgtypes.Key, error) {
 	data, err := os.ReadFile(m.keyFile())
 	if errors.Is(err, os.ErrNotExist) {
@@ -53,7 +55,7 @@ func (m *Manager) privateKey() (wgtypes.Key, error) {
 		return wgtypes.Key{}, fmt.Errorf("read the overlay key: %w", err)
 	}
 	key, err := wgtypes.ParseKey(strings.TrimSpace(string(data)))
-	if err != nil { // its text is in no error
+	if err != nil { // err is omitted, so that no error can reveal the key
 		return wgtypes.Key{}, fmt.Errorf("invalid overlay key in %s; remove the file and restart to generate a new one",
 			m.keyFile())
 	}
@@ -75,8 +77,9 @@ func (m *Manager) newKey() (wgtypes.Key, error) {
 	return key, nil
 }
 
-// RotateKey replaces this node's key and returns the new public one. Until another node is told of it, the two can't reach each other's tasks. To shut a removed node
-// out, [Manager.SetPeers] without it is enough: there is no key that all share.
+// RotateKey replaces this node's key and returns the new public key. Until a peer has the new key, the two cannot reach
+// each other's tasks. Excluding a removed node needs no rotation, because there is no shared key: call
+// [Manager.SetPeers] without it.
 func (m *Manager) RotateKey(ctx context.Context) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,8 +88,8 @@ func (m *Manager) RotateKey(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if len(m.peers) > 0 {
-		err = m.join(true)
-		m.joined = err == nil
+		err = m.applyOverlay(true)
+		m.peersApplied = err == nil
 	}
 	return key.PublicKey().String(), err
 }
@@ -96,8 +99,9 @@ func (m *Manager) endpoint(p Peer) netip.AddrPort { return netip.AddrPortFrom(p.
 
 func unmapped(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
 
-// tellKernel configures the kernel's WireGuard. Peers that are right already are not touched, so that what goes on between them goes on.
-func (m *Manager) tellKernel() error {
+// configureKernelWireGuard configures the kernel's WireGuard device. It leaves correct peers untouched, so their
+// sessions continue.
+func (m *Manager) configureKernelWireGuard() error {
 	fail := func(err error) error { return fmt.Errorf("configure WireGuard on %s: %w", m.overlayLink(), err) }
 	key, err := m.privateKey()
 	if err != nil {
@@ -125,7 +129,7 @@ func (m *Manager) tellKernel() error {
 	}
 	keepalive := tunnel.Keepalive
 	for _, p := range m.peers {
-		public, _ := parseKey(p.Key) // accepted
+		public, _ := parseKey(p.Key) // validated by accept
 		was, known := have[public]
 		delete(have, public)
 		if known && was.Endpoint != nil && unmapped(was.Endpoint.AddrPort()) == m.endpoint(p) &&
@@ -142,7 +146,7 @@ func (m *Manager) tellKernel() error {
 		})
 	}
 	for public := range have {
-		// First: what it may send from may be another's now.
+		// Remove first, because another peer may now have its AllowedIPs.
 		change.Peers = slices.Insert(change.Peers, 0, wgtypes.PeerConfig{PublicKey: public, Remove: true})
 	}
 	if change.PrivateKey == nil && change.ListenPort == nil && len(change.Peers) == 0 {
@@ -154,7 +158,7 @@ func (m *Manager) tellKernel() error {
 	return nil
 }
 
-// sameRanges compares what a peer may send from, in any order.
+// sameRanges compares two lists of AllowedIPs, ignoring their order.
 func sameRanges(have []net.IPNet, want []netip.Prefix) bool {
 	var all []netip.Prefix
 	for i := range have {
@@ -164,8 +168,8 @@ func sameRanges(have []net.IPNet, want []netip.Prefix) bool {
 	return slices.Equal(all, slices.SortedFunc(slices.Values(want), netip.Prefix.Compare))
 }
 
-// tellKeeper writes the file that the keeper follows.
-func (m *Manager) tellKeeper() error {
+// writeTunnelFile writes the keeper's userspace WireGuard configuration.
+func (m *Manager) writeTunnelFile() error {
 	key, err := m.privateKey()
 	if err != nil {
 		return err

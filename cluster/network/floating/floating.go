@@ -87,7 +87,8 @@ func (m *Machine) setClaim(addr netip.Addr, claim Claim) error {
 		return err
 	}
 	next := maps.Clone(m.claims)
-	if next[addr] = claim; claim == (Claim{}) {
+	next[addr] = claim
+	if claim == (Claim{}) {
 		delete(next, addr)
 	}
 	data, err := json.Marshal(next)

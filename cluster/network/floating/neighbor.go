@@ -30,7 +30,7 @@ const (
 
 var broadcastMAC = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// Announce tells the neighbors on a link that the address is at this machine.
+// Announce sends a gratuitous ARP or an unsolicited neighbor advertisement for the address.
 func Announce(addr netip.Addr, link Link) error {
 	s, err := openSocket(addr, link, false)
 	if err != nil {
@@ -163,7 +163,8 @@ func (s *socket) awaitClaim(addr netip.Addr, deadline time.Time) (sender net.Har
 			if errors.Is(err, unix.EAGAIN) {
 				return false
 			}
-			if receiveErr = err; err != nil {
+			receiveErr = err
+			if err != nil {
 				return true
 			}
 			// A machine with two interfaces on one network answers its own IPv4 probe on the other.

@@ -86,7 +86,8 @@ func (b *backend) retire() {
 }
 
 func (b *backend) release() {
-	if b.active.Add(-1); b.retired.Load() {
+	b.active.Add(-1)
+	if b.retired.Load() {
 		b.closeIdle()
 	}
 }

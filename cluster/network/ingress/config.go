@@ -139,7 +139,8 @@ func (c *config) route(spec *Route, old *config) *route {
 	r.counters = inherit(c.counters, old.counters, routeID{spec.Service, spec.URL(name)})
 	r.retry = *cmp.Or(spec.Retry, new(manifest.DefaultRetry()))
 	r.outlier = *cmp.Or(spec.Outlier, new(manifest.DefaultOutlier()))
-	if r.id = id; spec.Sleep != nil {
+	r.id = id
+	if spec.Sleep != nil {
 		r.activity = inherit(c.activity, old.activity, spec.Service)
 	}
 	r.rules = []*route{r}

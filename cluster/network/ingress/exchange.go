@@ -70,7 +70,8 @@ func (x *exchange) WriteHeader(status int) {
 	if status == http.StatusContinue { // the server sends its own when the body is first read
 		return
 	}
-	if header := x.Header(); status >= http.StatusOK {
+	header := x.Header()
+	if status >= http.StatusOK {
 		x.status = status
 		if x.route != nil && x.route.Filters != nil {
 			setHeaders(header, x.route.Filters.ResponseHeaders)
@@ -143,7 +144,8 @@ type requestBody struct {
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {
-	if b.started.Store(true); b.ended.Load() {
+	b.started.Store(true)
+	if b.ended.Load() {
 		return 0, io.EOF
 	}
 	isHTTP2 := b.x.in.ProtoMajor > 1
@@ -156,7 +158,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.x.in.Body.Read(p)
 	ended := errors.Is(err, io.EOF)
-	if b.ended.Store(ended); ended || isHTTP2 {
+	b.ended.Store(ended)
+	if ended || isHTTP2 {
 		b.setDeadline(time.Time{})
 	}
 	b.failed.Store(err != nil && !ended && !b.closed.Load())
@@ -166,7 +169,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 // Close leaves an unread body open for the next try. Otherwise it interrupts the read of an HTTP/2
 // stream, which the transport waits for when the task ends the stream first.
 func (b *requestBody) Close() error {
-	if b.closed.Store(true); b.x.in.ProtoMajor > 1 && b.started.Load() {
+	b.closed.Store(true)
+	if b.x.in.ProtoMajor > 1 && b.started.Load() {
 		return b.x.in.Body.Close()
 	}
 	return nil

@@ -36,7 +36,8 @@ var compressor = sync.OnceValue(func() func(http.Handler) http.HandlerFunc {
 // setHeaders sets the values, and removes the headers whose value is empty.
 func setHeaders(header http.Header, values map[string]string) {
 	for name, value := range values {
-		if replaceHeader(header, name, nil); value != "" {
+		replaceHeader(header, name, nil)
+		if value != "" {
 			header[name] = []string{value}
 		}
 	}

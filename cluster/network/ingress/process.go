@@ -99,7 +99,8 @@ func (p *process) answer(control *net.UnixListener) error {
 	}
 	response.Draining = p.proxy.draining.Load()
 	for socket, l := range p.listeners {
-		if response.Sockets = append(response.Sockets, socket); socket.Kind == Internal {
+		response.Sockets = append(response.Sockets, socket)
+		if socket.Kind == Internal {
 			response.InternalPort = l.Addr().(*net.TCPAddr).AddrPort().Port()
 		}
 	}

@@ -244,7 +244,8 @@ var (
 )
 
 func (x *exchange) fail(_ http.ResponseWriter, _ *http.Request, err error) {
-	switch x.err = err; {
+	x.err = err
+	switch {
 	case x.body.hasFailed():
 		x.reject(http.StatusBadRequest, "the request body is incomplete")
 	case errors.Is(x.in.Context().Err(), context.Canceled):

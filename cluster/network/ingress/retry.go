@@ -96,7 +96,8 @@ func (x *exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 func (x *exchange) bufferBody() (body []byte, canRepeat bool, err error) {
 	policy, size := x.route.retry, x.in.ContentLength
 	isAllowed := policy.Attempts > 0 && (policy.AllMethods || slices.Contains(idempotentMethods, x.in.Method))
-	if canRepeat = isAllowed && size >= 0 && size <= maxReplayBody; canRepeat && size > 0 {
+	canRepeat = isAllowed && size >= 0 && size <= maxReplayBody
+	if canRepeat && size > 0 {
 		body, err = io.ReadAll(x.body)
 	}
 	return body, canRepeat, err

@@ -57,7 +57,8 @@ func (s *Supervisor) Apply(ctx context.Context, table *Table, sockets []Socket) 
 		return state, err
 	}
 	serving := int(s.serving.Load())
-	if state.HadExited = serving != 0 && !slices.ContainsFunc(all, func(p *instance) bool { return p.number == serving }); state.HadExited {
+	state.HadExited = serving != 0 && !slices.ContainsFunc(all, func(p *instance) bool { return p.number == serving })
+	if state.HadExited {
 		s.serving.Store(0)
 	}
 	current := &instance{}
@@ -67,7 +68,8 @@ func (s *Supervisor) Apply(ctx context.Context, table *Table, sockets []Socket) 
 			return state, startErr
 		}
 		state.Unbound, err = s.configure(ctx, current, all, table, sockets)
-		if state.InternalPort = current.InternalPort; err != nil {
+		state.InternalPort = current.InternalPort
+		if err != nil {
 			return state, err
 		}
 	}
@@ -121,7 +123,8 @@ func (s *Supervisor) instances(ctx context.Context) (all []*instance, err error)
 func (s *Supervisor) ensureProcess(ctx context.Context, all []*instance) (current *instance, err error) {
 	next := &instance{number: 1}
 	for _, p := range all {
-		if next.number = p.number + 1; !p.Draining {
+		next.number = p.number + 1
+		if !p.Draining {
 			current = p
 		}
 	}
@@ -138,7 +141,8 @@ func (s *Supervisor) ensureProcess(ctx context.Context, all []*instance) (curren
 	if err = s.start(next.number); err == nil {
 		next.message, err = s.call(ctx, next.number, message{Op: opStatus})
 	}
-	if s.applied = nil; hasExited(err) {
+	s.applied = nil
+	if hasExited(err) {
 		err = errors.New("it exited; see " + s.logPath())
 	}
 	if err != nil {

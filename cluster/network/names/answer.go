@@ -9,11 +9,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// ttl of our answers, in seconds. A task that is taken from the names must be forgotten soon, and asking again costs a fraction of
-// a millisecond.
+// ttl is the TTL of local records, in seconds. Clients must soon stop using a removed task, and another query costs a
+// fraction of a millisecond.
 const ttl = 1
 
-// directory is a table made ready for queries. It never changes.
+// directory is a table indexed for queries. It is immutable.
 type directory struct {
 	table    Table
 	networks map[string]*zone
@@ -50,7 +50,7 @@ func newDirectory(t Table) *directory {
 				z.byAddr[r.VIP] = r
 			}
 			for _, a := range r.Addrs {
-				// A record of one address is a task's own: its name says more.
+				// Prefer the record with fewer addresses: a task's own name is more specific.
 				if old := z.byAddr[a]; old == nil || len(r.Addrs) < len(old.Addrs) {
 					z.byAddr[a] = r
 				}
@@ -76,7 +76,7 @@ func addRecord(index map[string][]*Record, names []string, r *Record) {
 
 func normal(name string) string { return strings.ToLower(strings.Trim(name, ".")) }
 
-// result is what becomes of a query: an answer of ours, or forward.
+// result is the outcome of a query: a local response, or the decision to forward it.
 type result struct {
 	rcode   int
 	answers []dns.RR
@@ -86,10 +86,11 @@ type result struct {
 	resolvers []string
 }
 
-// answer decides on a question that came in on a gateway's address. turn rotates the addresses of an answer.
+// answer resolves a question that arrived at a gateway address. turn rotates the addresses in the response.
 func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int) result {
 	z := d.gateways[gateway]
-	// The gateway itself is who asks from the host. All others have no business here: an open resolver serves attackers.
+	// Queries from the host have the gateway as their source. Refuse all other external sources, so that this is not an
+	// open resolver.
 	if z == nil || (source != gateway && !d.isOnNetwork(z, source)) {
 		return result{rcode: dns.RcodeRefused}
 	}
@@ -216,7 +217,7 @@ func (r *Record) addrsFor(self []netip.Addr, reachesVIP func(netip.Addr) bool) [
 
 func addressRecords(q dns.Question, addrs []netip.Addr, turn int) []dns.RR {
 	if len(addrs) == 0 || (q.Qtype != dns.TypeA && q.Qtype != dns.TypeAAAA && q.Qtype != dns.TypeANY) {
-		return nil // the name exists: no NXDOMAIN, or clients that ask for AAAA first would give up
+		return nil // NODATA, not NXDOMAIN: clients that query AAAA first would give up
 	}
 	out := make([]dns.RR, 0, len(addrs))
 	seen := map[netip.Addr]bool{}
@@ -248,7 +249,7 @@ func (d *directory) pointer(zones []*zone, addr netip.Addr, q dns.Question, up r
 	}
 	for _, n := range d.table.Networks {
 		if n.Subnet.Contains(addr) {
-			return result{rcode: dns.RcodeNameError} // ours: no business of a server outside
+			return result{rcode: dns.RcodeNameError} // a task subnet: never forward it upstream
 		}
 	}
 	return up
@@ -277,7 +278,7 @@ func header(name string, typ uint16) dns.RR_Header {
 	return dns.RR_Header{Name: name, Rrtype: typ, Class: dns.ClassINET, Ttl: ttl}
 }
 
-// reply makes the message for a result that is not forwarded.
+// reply builds the response for a result that is not forwarded.
 func (d *directory) reply(req *dns.Msg, r result) *dns.Msg {
 	m := new(dns.Msg)
 	m.SetRcode(req, r.rcode)

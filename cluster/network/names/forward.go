@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// ednsSize is what we take over UDP without fear of fragments (the DNS flag day's figure), in bytes.
+	// ednsSize is the EDNS UDP payload size that avoids fragmentation, from DNS Flag Day 2020.
 	ednsSize = 1232
-	// maxForwards bounds the queries under way to upstream servers; more are answered SERVFAIL, and clients ask again.
+	// maxForwards bounds the concurrent upstream queries. Further queries get SERVFAIL, and clients retry.
 	maxForwards = 256
-	// maxOfOne is how many of them one client may have: where its servers are silent it would keep all others from theirs.
-	maxOfOne = maxForwards / 4
+	// maxForwardsPerClient keeps a client with unresponsive resolvers from using all slots.
+	maxForwardsPerClient = maxForwards / 4
 	// upstreamTimeout is for one server, forwardTimeout for all: a client's own timeout is 5 s by default.
 	upstreamTimeout = 2 * time.Second
 	forwardTimeout  = 4500 * time.Millisecond
@@ -30,15 +30,15 @@ const (
 	negativeHold = 1500 * time.Millisecond
 )
 
-// forwarder asks upstream servers.
+// forwarder queries upstream servers.
 type forwarder struct {
 	resolvConf string
 	slots      chan struct{}
 
-	mu      sync.Mutex
-	asks    map[netip.Addr]int // queries under way, by client
-	servers []string
-	read    fileStamp
+	mu       sync.Mutex
+	inFlight map[netip.Addr]int // queries in flight, by client
+	servers  []string
+	read     fileStamp
 }
 
 type fileStamp struct {
@@ -47,19 +47,19 @@ type fileStamp struct {
 }
 
 func newForwarder(resolvConf string) *forwarder {
-	return &forwarder{resolvConf: resolvConf, slots: make(chan struct{}, maxForwards), asks: map[netip.Addr]int{}}
+	return &forwarder{resolvConf: resolvConf, slots: make(chan struct{}, maxForwards), inFlight: map[netip.Addr]int{}}
 }
 
-// enter takes a place for a query of a client, if there is one; leave gives it back.
+// enter takes a slot for a client's query, if one is free. leave releases it.
 func (f *forwarder) enter(client netip.Addr) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.asks[client] >= maxOfOne {
+	if f.inFlight[client] >= maxForwardsPerClient {
 		return false
 	}
 	select {
 	case f.slots <- struct{}{}:
-		f.asks[client]++
+		f.inFlight[client]++
 		return true
 	default:
 		return false
@@ -70,15 +70,15 @@ func (f *forwarder) leave(client netip.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	<-f.slots
-	if f.asks[client]--; f.asks[client] == 0 {
-		delete(f.asks, client)
+	if f.inFlight[client]--; f.inFlight[client] == 0 {
+		delete(f.inFlight, client)
 	}
 }
 
 var errBusy = errors.New("too many concurrent DNS queries")
 
-// forward queries the servers until one gives an answer. Answers that say no are answers. own are our gateways,
-// which are never asked: that would be a loop.
+// forward queries the servers until one responds. Negative responses count. It never queries an address for which own
+// is true, because forwarding to a gateway would loop.
 func (f *forwarder) forward(
 	ctx context.Context, client netip.Addr, req *dns.Msg, servers []string, own func(netip.Addr) bool,
 	exchange func(context.Context, *dns.Msg, string) (*dns.Msg, error),
@@ -180,23 +180,24 @@ func roundTrip(ctx context.Context, namespace, protocol string, query *dns.Msg, 
 	return m, err
 }
 
-// exchangeFrom asks one server over UDP, and over TCP when the answer did not fit. Many routers have no TCP: then what did fit is the answer, as it is for who asks them himself.
+// exchangeFrom queries one server over UDP, and over TCP if the response is truncated. Many routers do not serve TCP.
+// The truncated response is then used, as a direct client of that router would.
 func exchangeFrom(ctx context.Context, namespace string, req *dns.Msg, server string) (*dns.Msg, error) {
-	ask := new(dns.Msg)
-	ask.SetQuestion(req.Question[0].Name, req.Question[0].Qtype)
-	ask.Question[0].Qclass = req.Question[0].Qclass
-	ask.RecursionDesired, ask.CheckingDisabled = req.RecursionDesired, req.CheckingDisabled
+	upstreamQuery := new(dns.Msg)
+	upstreamQuery.SetQuestion(req.Question[0].Name, req.Question[0].Qtype)
+	upstreamQuery.Question[0].Qclass = req.Question[0].Qclass
+	upstreamQuery.RecursionDesired, upstreamQuery.CheckingDisabled = req.RecursionDesired, req.CheckingDisabled
 	opt := req.IsEdns0()
-	if opt != nil { // not by ourselves: some routers are silent to it, and who asks without it gets on with them
-		ask.SetEdns0(ednsSize, opt.Do())
+	if opt != nil { // use EDNS only if the client does: some routers ignore EDNS queries
+		upstreamQuery.SetEdns0(ednsSize, opt.Do())
 	}
-	m, err := roundTrip(ctx, namespace, "udp", ask, server)
-	if err == nil && m.Rcode == dns.RcodeFormatError { // a server that knows no EDNS
-		ask.Extra = nil
-		m, err = roundTrip(ctx, namespace, "udp", ask, server)
+	m, err := roundTrip(ctx, namespace, "udp", upstreamQuery, server)
+	if err == nil && m.Rcode == dns.RcodeFormatError { // the server does not support EDNS
+		upstreamQuery.Extra = nil
+		m, err = roundTrip(ctx, namespace, "udp", upstreamQuery, server)
 	}
 	if err == nil && m.Truncated {
-		whole, failed := roundTrip(ctx, namespace, "tcp", ask, server)
+		whole, failed := roundTrip(ctx, namespace, "tcp", upstreamQuery, server)
 		if failed == nil {
 			m = whole
 		} else if len(m.Answer) == 0 {
@@ -207,7 +208,7 @@ func exchangeFrom(ctx context.Context, namespace string, req *dns.Msg, server st
 		return nil, fmt.Errorf("query %s: %w", server, err)
 	}
 	m.Id, m.Question = req.Id, req.Question
-	// OPT is between neighbours only.
+	// The OPT record is hop-by-hop.
 	extra := m.Extra[:0]
 	for _, rr := range m.Extra {
 		if rr.Header().Rrtype != dns.TypeOPT {
@@ -221,7 +222,8 @@ func exchangeFrom(ctx context.Context, namespace string, req *dns.Msg, server st
 	return m, nil
 }
 
-// hostServers gives those of resolv.conf. It is read again when it changed: DHCP and VPN clients rewrite it.
+// hostServers returns the servers in resolv.conf. It rereads the file after a change, because DHCP and VPN clients
+// rewrite it.
 func (f *forwarder) hostServers() ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

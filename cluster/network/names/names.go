@@ -1,15 +1,16 @@
-// Package names answers the node's tasks: DNS for service names, and a proxy for published ports on the host's IPv6 addresses.
+// Package names serves DNS for the node's tasks, and proxies published ports on the host's IPv6 addresses.
 //
-// It runs in the keeper, apart from the agent, so that names and ports go on while the agent is down. The two share one file, the [Table]:
-// the agent replaces it whole ([Encode], [WriteFile]), the keeper ([Serve]) notices within milliseconds. A file that cannot be read is
-// reported and the last good table stays.
+// It runs in the keeper, a separate process, so both keep working while the agent is down. The two share one file, the
+// [Table]. The agent replaces it atomically ([Encode], [WriteFile]), and the keeper ([Serve]) reloads it within
+// milliseconds. An unreadable file is logged, and the last valid table stays in force.
 //
-// A query comes in on a network's gateway address, whose port 53 is redirected to [ListenPort]. What it is answered follows from who asks: the names of the networks its task is
-// on, own stack first where two stacks of a shared network use one name. Names we know are answered here, and all below our search domain;
-// other names go to the task's own resolvers, from its network namespace, or else to the host's. A task that has only internal networks gets
-// neither.
+// A query arrives at a network's gateway address, whose port 53 is redirected to [ListenPort]. The response depends on
+// the client: it sees the names on its task's networks, and its own stack wins if two stacks on a shared network use
+// one name. Known names, and all names below the search domain, are answered locally. Other queries go to the task's
+// own resolvers, from its network namespace, or else to the host's. Queries of a task with only internal networks are
+// not forwarded.
 //
-// The package stays small: the keeper is to take a few MB.
+// The package must stay small, because the keeper should use only a few MB.
 package names
 
 import (
@@ -21,7 +22,7 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// format of the file; a keeper that meets another one keeps what it has.
+// format is the version of the file. A keeper that reads another version keeps its current table.
 const format = 1
 
 // ListenPort is the UDP and TCP port on which the keeper answers DNS queries at each gateway.
@@ -74,8 +75,8 @@ type Record struct {
 	Ports []ServicePort `json:"ports,omitempty"`
 }
 
-// Client says more of a task than the network its query comes from: needed for a task on several networks, or with own resolvers, and to
-// know its stack.
+// Client describes a task beyond the network that its query arrives on: its stack, its other networks and its own
+// resolvers.
 type Client struct {
 	Addrs     []netip.Addr `json:"addrs"` // all of the task's addresses
 	Stack     string       `json:"stack"`
@@ -156,7 +157,7 @@ func Decode(data []byte) (Table, error) {
 	return t, nil
 }
 
-// WriteFile replaces the file in one step: a reader meets the old or the new table, never half of one.
+// WriteFile replaces the file atomically, so a reader sees the old or the new table.
 func WriteFile(path string, data []byte) error {
 	if err := renameio.WriteFile(path, data, 0o600, renameio.WithTempDir(filepath.Dir(path))); err != nil {
 		return fmt.Errorf("write the DNS table: %w", err)

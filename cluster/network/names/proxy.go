@@ -31,7 +31,7 @@ type proxyKey struct {
 	protocol string
 }
 
-// proxy is one published port on IPv6: tasks have IPv4 addresses only, so its connections end here and go on from here.
+// proxy serves one published port on IPv6. It terminates connections and opens new ones to the tasks' IPv4 addresses.
 type proxy struct {
 	listener io.Closer
 	backends atomic.Pointer[[]netip.AddrPort]
@@ -50,8 +50,8 @@ func (p *proxy) pick() []netip.AddrPort {
 	return slices.Concat(all[i:], all[:i])
 }
 
-// reconcileProxies makes the proxies fit the table. A port without backends is not listened on: it is refused, as on IPv4. Connections of a
-// port or backend that went away go on.
+// reconcileProxies reconciles the proxies with the table. A port without backends has no listener, so connections are
+// refused, as on IPv4. Open connections to a removed port or backend continue.
 func (s *server) reconcileProxies(ctx context.Context, d *directory, tried map[string]struct{}) {
 	want := map[proxyKey][]netip.AddrPort{}
 	for _, p := range d.table.Ports {
@@ -104,7 +104,7 @@ func (s *server) open(ctx context.Context, p *proxy, protocol, at string) error 
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if err != nil { // out of files: those that end make room
+			if err != nil { // out of file descriptors until other connections close
 				s.log.Warn("failed to accept a connection on a published port", "address", at, "error", err)
 				select {
 				case <-time.After(100 * time.Millisecond):
@@ -140,7 +140,7 @@ func (p *proxy) connect(ctx context.Context, client *net.TCPConn) {
 		}
 	}
 	if backend == nil {
-		_ = client.SetLinger(0) // reset: not an answer without content
+		_ = client.SetLinger(0) // reset, so that the client does not see an empty response
 		return
 	}
 	defer backend.Close()
@@ -151,7 +151,8 @@ func (p *proxy) connect(ctx context.Context, client *net.TCPConn) {
 	both.Wait()
 }
 
-// copyHalf copies one direction and passes its end on. A failure ends both: the other side would wait for ever.
+// copyHalf copies one direction and propagates the half-close. An error closes both directions, because the other side
+// would wait forever.
 func copyHalf(to, from *net.TCPConn) {
 	if _, err := io.Copy(to, from); err != nil {
 		to.Close()
@@ -161,10 +162,11 @@ func copyHalf(to, from *net.TCPConn) {
 	_ = to.CloseWrite()
 }
 
-// client is who sends to a UDP port, and where: on a host with several addresses an answer from another one than was asked is nobody's.
+// client identifies a UDP client by its source and the local address that it sent to. On a multihomed host, a client
+// discards a reply from another address.
 type client struct {
 	from netip.AddrPort
-	at   string // the address that was asked, as the kernel has it in a control message
+	at   string // the local address, as an IPV6_PKTINFO control message
 }
 
 // peer is the connection to a backend for one client.
@@ -174,7 +176,7 @@ type peer struct {
 	used    atomic.Int64 // when a datagram passed last, in nanoseconds
 }
 
-// datagrams are buffers. Who waits for a datagram has none: a thousand clients would take 64 MB.
+// datagrams pools buffers. A waiting reader holds none, because a thousand clients would otherwise need 64 MB.
 var datagrams = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
 // pass waits for a datagram of the backend, and hands it to send.
@@ -192,7 +194,8 @@ func (c *peer) pass(send func([]byte) error) error {
 		if errors.Is(err, syscall.EAGAIN) {
 			return false
 		}
-		if failed = err; err == nil {
+		failed = err
+		if err == nil {
 			failed = send(b[:n])
 		}
 		return true
@@ -203,7 +206,7 @@ func (c *peer) pass(send func([]byte) error) error {
 
 // relay serves a UDP port: a client keeps its backend while it sends, unless the backend is gone.
 func (p *proxy) relay(conn *net.UDPConn) {
-	if raw, err := conn.SyscallConn(); err == nil { // without it the kernel chooses the address that answers
+	if raw, err := conn.SyscallConn(); err == nil { // without PKTINFO, the kernel chooses the reply's source address
 		_ = raw.Control(func(fd uintptr) {
 			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVPKTINFO, 1)
 		})
@@ -230,7 +233,7 @@ func (p *proxy) relay(conn *net.UDPConn) {
 		if len(order) == 0 {
 			return nil
 		}
-		if c == nil && len(peers) >= maxPeers { // the one that was silent for the longest time goes: each query for a name comes from a port of its own
+		if c == nil && len(peers) >= maxPeers { // evict the least recently used: every DNS query has a new source port
 			var old client
 			for k, other := range peers {
 				if c == nil || other.used.Load() < c.used.Load() {
@@ -271,14 +274,14 @@ func (p *proxy) relay(conn *net.UDPConn) {
 	forward := func() {
 		b := datagrams.Get().(*[64 << 10]byte)
 		defer datagrams.Put(b)
-		n, told, _, from, err := conn.ReadMsgUDPAddrPort(b[:], control)
+		n, controlLen, _, from, err := conn.ReadMsgUDPAddrPort(b[:], control)
 		if err != nil {
 			return
 		}
-		if link := syscall.CmsgLen(net.IPv6len); told > link { // after the address: the way back may be another one
-			clear(control[link:told])
+		if link := syscall.CmsgLen(net.IPv6len); controlLen > link { // clear the interface index: the reply may take another route
+			clear(control[link:controlLen])
 		}
-		if c := find(client{from, string(control[:told])}); c != nil {
+		if c := find(client{from, string(control[:controlLen])}); c != nil {
 			now := time.Now()
 			c.used.Store(now.UnixNano())
 			_ = c.SetReadDeadline(now.Add(peerIdle))

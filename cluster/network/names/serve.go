@@ -27,7 +27,7 @@ type Config struct {
 	Log        *slog.Logger // nil = discard
 }
 
-// server holds what runs. Only Serve's goroutine changes it; handlers read current.
+// server holds the running listeners. Only Serve's goroutine changes it; handlers read current.
 type server struct {
 	cfg     Config
 	log     *slog.Logger
@@ -39,11 +39,11 @@ type server struct {
 	listeners map[netip.AddrPort]*gatewayServer
 	proxies   map[proxyKey]*proxy
 	proxied   chan struct{}       // a slot for each connection of the proxy
-	failed    map[string]struct{} // what could not be bound, by its log text, so that it is told once
+	failed    map[string]struct{} // bind failures by log text, so that each is logged once
 }
 
-// Serve answers names and proxies ports until ctx ends, as the names file says at each moment. It returns when all it started ended, with
-// an error only when it cannot watch the file. What cannot be bound, because another program has the address, is logged and tried again.
+// Serve serves DNS and proxies ports according to the names file, until ctx ends. It returns after its goroutines have
+// exited, and fails only if it cannot watch the file. Addresses that are in use are logged and retried.
 func Serve(ctx context.Context, cfg Config) error {
 	if cfg.ResolvConf == "" {
 		cfg.ResolvConf = "/etc/resolv.conf"
@@ -96,7 +96,7 @@ func Serve(ctx context.Context, cfg Config) error {
 	}
 }
 
-// load takes over the names file. What cannot be read changes nothing.
+// load reads the names file. If that fails, the current table stays.
 func (s *server) load() {
 	data, err := os.ReadFile(s.cfg.Path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -152,7 +152,7 @@ func (s *server) listenAddresses(d *directory) map[netip.AddrPort]bool {
 func (s *server) bindFailed(tried map[string]struct{}, what, at string, err error) {
 	key := what + " " + at + " " + err.Error()
 	tried[key] = struct{}{}
-	if _, told := s.failed[key]; !told {
+	if _, logged := s.failed[key]; !logged {
 		s.log.Error("failed to listen; retrying", "what", what, "address", at, "error", err)
 	}
 }
@@ -174,7 +174,7 @@ type gatewayServer struct {
 	servers []*dns.Server
 }
 
-// close ends listening at once and what is under way soon; the server's running tells when.
+// close stops listening at once, and requests in flight soon after. server.running tracks when they have ended.
 func (g *gatewayServer) close() {
 	done, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -215,7 +215,8 @@ func (s *server) listen(ctx context.Context, addr netip.AddrPort) (*gatewayServe
 	return &gatewayServer{packets, stream, servers}, nil
 }
 
-// freebind lets us listen on an address before its bridge has it, and go on when the bridge is made anew.
+// freebind allows listening on an address before its bridge has it, and keeps the socket valid when the bridge is
+// recreated.
 func freebind(_, _ string, c syscall.RawConn) error {
 	var serr error
 	if err := c.Control(func(fd uintptr) { serr = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1) }); err != nil {
@@ -227,7 +228,7 @@ func freebind(_, _ string, c syscall.RawConn) error {
 func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseWriter, req *dns.Msg) {
 	d := s.current.Load()
 	if req.Response {
-		return // two servers that answer each other's answers never end
+		return // responding to a response could loop between two servers
 	}
 	if req.Opcode != dns.OpcodeQuery || len(req.Question) != 1 {
 		m := new(dns.Msg)
@@ -257,7 +258,7 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 	s.write(w, req, restore(m))
 }
 
-// write sends the answer, cut to what the client takes.
+// write sends a response, truncated to the client's size limit.
 func (s *server) write(w dns.ResponseWriter, req, m *dns.Msg) {
 	size := dns.MaxMsgSize
 	if _, udp := w.RemoteAddr().(*net.UDPAddr); udp {

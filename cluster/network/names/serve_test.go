@@ -320,8 +320,8 @@ func TestOneClientLeavesRoomForOthers(t *testing.T) {
 	for range took {
 		f.leave(loud)
 	}
-	if f.leave(other); len(f.asks) != 0 || len(f.slots) != 0 || !f.enter(loud) {
-		t.Errorf("%d clients and %d places are held when all have their answers", len(f.asks), len(f.slots))
+	if f.leave(other); len(f.inFlight) != 0 || len(f.slots) != 0 || !f.enter(loud) {
+		t.Errorf("%d clients and %d places are held when all have their answers", len(f.inFlight), len(f.slots))
 	}
 }
 

@@ -17,7 +17,8 @@ const (
 // running and empty the pool. Two periodic collections drop only the buffers unused between them.
 func releaseBuffers() {
 	var stats runtime.MemStats
-	if runtime.ReadMemStats(&stats); stats.HeapSys-stats.HeapReleased > idleHeap {
+	runtime.ReadMemStats(&stats)
+	if stats.HeapSys-stats.HeapReleased > idleHeap {
 		debug.FreeOSMemory()
 	}
 }

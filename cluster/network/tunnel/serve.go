@@ -18,29 +18,31 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// retry is how long after it something that failed is tried again: a port that another program holds, a link that is not there yet.
+// retry is the delay before retrying a failure, such as a port in use or a link that does not exist yet.
 const retry = time.Second
 
-// Of two nodes the one with the lower key greets at once. The other one does so after about greetAfter, as does each with a peer that did not answer, some times.
-// Two that greet each other in the same moment may be left without a session, and the protocol tries again only after 5 s
-// (https://www.wireguard.com/papers/wireguard.pdf, 6.4): too long for a machine that has just joined.
+// Of two nodes, the one with the lower key initiates the WireGuard handshake at once. The other does so after about
+// handshakeDelay. Both retry unresponsive peers at that interval, up to maxHandshakes times. Two simultaneous
+// initiations can leave no session, and WireGuard retries only after 5 s
+// (https://www.wireguard.com/papers/wireguard.pdf, 6.4). That is too slow for a machine that has just joined.
 const (
-	greetAfter = time.Second
-	greetings  = 10
+	handshakeDelay = time.Second
+	maxHandshakes  = 10
 )
 
 // server is what Serve's goroutine owns.
 type server struct {
-	path    string
-	log     *slog.Logger
-	device  *device.Device // nil = none is open
-	current *Table         // what the device does; nil = not known
-	told    string         // the last complaint, so that it is told once
-	greeted int            // how often since the table changed
+	path       string
+	log        *slog.Logger
+	device     *device.Device // nil = none is open
+	current    *Table         // the applied table; nil = unknown
+	lastError  string         // the last logged error, so that it is logged once
+	handshakes int            // handshake rounds since the table changed
 }
 
-// Serve carries what the table asks for until ctx ends or the table's file goes. It returns when all it started ended, with an error only when it cannot
-// watch the file. What cannot be done is logged and tried again. log may be nil.
+// Serve runs the tunnel that the table describes, until ctx ends or the file is removed. It returns after its
+// goroutines have exited, and fails only if it cannot watch the file. Other errors are logged and retried. log may be
+// nil.
 func Serve(ctx context.Context, path string, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -58,8 +60,8 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 	defer s.close()
 	retrying := time.NewTimer(0)
 	defer retrying.Stop()
-	greet := time.NewTimer(greetAfter)
-	defer greet.Stop()
+	handshake := time.NewTimer(handshakeDelay)
+	defer handshake.Stop()
 	release := time.NewTicker(releaseInterval)
 	defer release.Stop()
 	for {
@@ -73,44 +75,44 @@ func Serve(ctx context.Context, path string, log *slog.Logger) error {
 		case err := <-watch.Errors: // events were lost
 			log.Warn("failed to watch the tunnel configuration; reloading it", "error", err)
 		case <-s.closed():
-			s.close() // the link went; it may come again
+			s.close() // the link was deleted, and may be recreated
 		case <-release.C:
 			releaseBuffers()
 			continue
 		case <-retrying.C:
-		case <-greet.C:
-			if s.greet() {
-				greet.Reset(greetAfter/2 + rand.N(greetAfter)) // so that the two do not meet again
+		case <-handshake.C:
+			if s.retryHandshakes() {
+				handshake.Reset(handshakeDelay/2 + rand.N(handshakeDelay)) // jitter avoids another simultaneous initiation
 			}
 		}
 		before := s.current
-		err := s.follow()
+		err := s.reconcile()
 		if s.current != before {
-			s.greeted = 0
-			greet.Reset(greetAfter/2 + rand.N(greetAfter))
+			s.handshakes = 0
+			handshake.Reset(handshakeDelay/2 + rand.N(handshakeDelay))
 		}
 		switch {
-		case errors.Is(err, os.ErrNotExist) && s.over():
+		case errors.Is(err, os.ErrNotExist) && s.isRemoved():
 			return nil
 		case err != nil:
-			if err.Error() != s.told {
+			if err.Error() != s.lastError {
 				log.Error("failed to configure the tunnel; retrying", "error", err)
 			}
-			s.told = err.Error()
+			s.lastError = err.Error()
 			retrying.Reset(retry)
 		default:
-			s.told = ""
+			s.lastError = ""
 		}
 	}
 }
 
-// over tells that the table is not there any more.
-func (s *server) over() bool {
+// isRemoved reports whether the table's file is gone.
+func (s *server) isRemoved() bool {
 	_, err := os.Lstat(s.path)
 	return errors.Is(err, os.ErrNotExist)
 }
 
-// closed is told when the device gave up. Without one it is never told.
+// closed returns a channel that is closed when the device stops, or nil if there is no device.
 func (s *server) closed() <-chan struct{} {
 	if s.device == nil {
 		return nil
@@ -125,8 +127,8 @@ func (s *server) close() {
 	s.device, s.current = nil, nil
 }
 
-// follow makes the device do as the table says.
-func (s *server) follow() error {
+// reconcile applies the table's file to the device.
+func (s *server) reconcile() error {
 	t, err := readTable(s.path)
 	if err != nil {
 		return err
@@ -150,7 +152,7 @@ func (s *server) follow() error {
 	if err != nil {
 		return err
 	}
-	s.current = nil // what was done of it is not known when it fails
+	s.current = nil // the device's state is unknown after a failure
 	if err := s.device.IpcSet(text); err != nil {
 		return fmt.Errorf("configure the tunnel %s on port %d: %w", t.Link, t.Port, err)
 	}
@@ -161,26 +163,27 @@ func (s *server) follow() error {
 	return nil
 }
 
-// greet begins anew with the peers that never answered, and with those that this node was to wait for. It tells whether to look again.
-func (s *server) greet() bool {
-	if s.device == nil || s.current == nil || s.greeted == greetings {
+// retryHandshakes initiates handshakes with peers that have never completed one, and with those that this node was
+// waiting for. It reports whether another round is needed.
+func (s *server) retryHandshakes() bool {
+	if s.device == nil || s.current == nil || s.handshakes == maxHandshakes {
 		return false
 	}
-	s.greeted++
+	s.handshakes++
 	state, err := s.device.IpcGet()
 	if err != nil {
 		return true
 	}
-	text, silent := again(*s.current, state)
+	text, silent := handshakeCommands(*s.current, state)
 	if err := s.device.IpcSet(text); err != nil {
-		s.current = nil // what was done of it is not known
+		s.current = nil // the device's state is unknown
 		return false
 	}
 	return silent
 }
 
 func (s *server) open(t Table) error {
-	if _, err := net.InterfaceByName(t.Link); err != nil { // else the open would make one, which nobody owns
+	if _, err := net.InterfaceByName(t.Link); err != nil { // otherwise CreateTUN would create a device without an owner
 		return fmt.Errorf("open the tunnel's link %s: %w", t.Link, err)
 	}
 	link, err := tun.CreateTUN(t.Link, t.MTU)

@@ -1,10 +1,11 @@
-// Package tunnel is WireGuard outside of the kernel, for machines whose kernel lacks it.
+// Package tunnel runs userspace WireGuard, for kernels without the module.
 //
-// It runs in the keeper, apart from the agent, so that tasks on other nodes stay reachable while the agent is down, and so that the memory that it takes
-// has a limit of its own. The two share one file, the [Table]: the agent replaces it whole, the keeper ([Serve]) notices within milliseconds and changes only what
-// differs. A file that cannot be read is reported, and all stays as it was; when the file goes, the keeper's work is over.
+// It runs in the keeper, a separate process, so tasks on other nodes stay reachable while the agent is down, and its
+// memory has its own limit. The two share one file, the [Table]. The agent replaces it atomically, and the keeper
+// ([Serve]) applies the difference within milliseconds. An unreadable file is logged and changes nothing. When the file
+// is removed, Serve returns.
 //
-// The link is a TUN device that the agent makes and owns, with its routes. The keeper only carries what goes through it.
+// The agent creates and owns the TUN device and its routes. The keeper only carries the packets.
 package tunnel
 
 import (
@@ -20,11 +21,12 @@ import (
 	"time"
 )
 
-// format of the file; a keeper that meets another one keeps what it has.
+// format is the version of the file. A keeper that reads another version keeps its current table.
 const format = 1
 
-// Keepalive is how often WireGuard sends to a peer that it has nothing to send to. It does so at once when it begins, too: a peer that a machine or a keeper came back
-// to would send into the old session for 15 s, as the protocol has it (https://www.wireguard.com/papers/wireguard.pdf, 6.5), and a NAT between them would forget.
+// Keepalive is WireGuard's persistent keepalive interval. It keeps NAT mappings open. Setting it also triggers an
+// immediate handshake, without which a peer would use the old session for 15 s after a machine or keeper restarts
+// (https://www.wireguard.com/papers/wireguard.pdf, 6.5).
 const Keepalive = 25 * time.Second
 
 // Table is all that the keeper has to know. It holds no secret: the private key is in a file of its own.
@@ -34,7 +36,7 @@ type Table struct {
 	MTU     int    `json:"mtu"`
 	Port    uint16 `json:"port"`    // UDP, on all addresses
 	KeyFile string `json:"keyFile"` // the private key, in base64
-	Key     string `json:"key"`     // its public one: another one says that the file changed
+	Key     string `json:"key"`     // the public key; a change means that KeyFile has changed
 	Peers   []Peer `json:"peers,omitempty"`
 }
 
@@ -42,7 +44,7 @@ type Table struct {
 type Peer struct {
 	Key      string         `json:"key"` // public, in base64
 	Endpoint netip.AddrPort `json:"endpoint"`
-	Allowed  netip.Prefix   `json:"allowed"`        // where packets may come from, and which go there
+	Allowed  netip.Prefix   `json:"allowed"`        // WireGuard's AllowedIPs
 	More     []netip.Prefix `json:"more,omitempty"` // as Allowed
 }
 
@@ -80,8 +82,8 @@ func Decode(data []byte) (Table, error) {
 	return t, nil
 }
 
-// change is what to tell the device so that it does as the table says after it did as the earlier one said. The earlier one is nil for a device that knows
-// nothing. The language is that of https://www.wireguard.com/xplatform.
+// change returns the commands that take the device from the earlier table to t. earlier is nil for an unconfigured
+// device. The format is that of https://www.wireguard.com/xplatform.
 func change(earlier *Table, t Table, private string) (string, error) {
 	var b strings.Builder
 	was := map[string]Peer{}
@@ -104,7 +106,7 @@ func change(earlier *Table, t Table, private string) (string, error) {
 		}
 		for _, p := range earlier.Peers {
 			was[p.Key] = p
-			if !now[p.Key] { // first: what it may send from may be another's now
+			if !now[p.Key] { // remove first, because another peer may now have its AllowedIPs
 				key, _ := hexKey(p.Key) // of a decoded table
 				fmt.Fprintf(&b, "public_key=%s\nremove=true\n", key)
 			}
@@ -120,15 +122,15 @@ func change(earlier *Table, t Table, private string) (string, error) {
 		}
 		first := Keepalive
 		if t.Key > p.Key {
-			first = 0 // it greets: see greetAfter
+			first = 0 // the peer initiates; see handshakeDelay
 		}
-		tell(&b, key, p, first)
+		writePeer(&b, key, p, first)
 	}
 	return b.String(), nil
 }
 
-// tell names a peer with all that is known of it. Who has the keepalive greets at once.
-func tell(b *strings.Builder, key string, p Peer, keepalive time.Duration) {
+// writePeer writes the full configuration of a peer. A nonzero keepalive triggers an immediate handshake.
+func writePeer(b *strings.Builder, key string, p Peer, keepalive time.Duration) {
 	fmt.Fprintf(b, "public_key=%s\nendpoint=%s\npersistent_keepalive_interval=%d\nreplace_allowed_ips=true\nallowed_ip=%s\n",
 		key, p.Endpoint, int(keepalive.Seconds()), p.Allowed)
 	for _, r := range p.More {
@@ -136,10 +138,10 @@ func tell(b *strings.Builder, key string, p Peer, keepalive time.Duration) {
 	}
 }
 
-// again is what to tell a device that does as the table says so that it begins anew with each peer that it never had a session with, and greets all from now on.
-// state is what it says of itself. silent is whether there are peers of the first kind.
-func again(t Table, state string) (text string, silent bool) {
-	type known struct{ met, greeted bool }
+// handshakeCommands returns the commands that recreate each peer that has never completed a handshake, and enable the
+// keepalive for all others. state is the device's IpcGet output. silent reports whether any peer is recreated.
+func handshakeCommands(t Table, state string) (text string, silent bool) {
+	type known struct{ hasSession, hasKeepalive bool }
 	of, key := map[string]known{}, ""
 	for line := range strings.Lines(state) {
 		k := of[key]
@@ -147,9 +149,9 @@ func again(t Table, state string) (text string, silent bool) {
 		case "public_key":
 			key, k = value, known{}
 		case "last_handshake_time_sec", "last_handshake_time_nsec":
-			k.met = k.met || value != "0"
+			k.hasSession = k.hasSession || value != "0"
 		case "persistent_keepalive_interval":
-			k.greeted = value != "0"
+			k.hasKeepalive = value != "0"
 		}
 		of[key] = k
 	}
@@ -159,18 +161,18 @@ func again(t Table, state string) (text string, silent bool) {
 		k, ok := of[key]
 		switch {
 		case err != nil || !ok: // not of this table
-		case !k.met:
+		case !k.hasSession:
 			silent = true
 			fmt.Fprintf(&b, "public_key=%s\nremove=true\n", key)
-			tell(&b, key, p, Keepalive)
-		case !k.greeted:
+			writePeer(&b, key, p, Keepalive)
+		case !k.hasKeepalive:
 			fmt.Fprintf(&b, "public_key=%s\npersistent_keepalive_interval=%d\n", key, int(Keepalive.Seconds()))
 		}
 	}
 	return b.String(), silent
 }
 
-// hexKey turns a key from base64, as people and files have it, into hexadecimal, as the device wants it.
+// hexKey converts a key from base64, as in files, to hexadecimal, as the device expects.
 func hexKey(text string) (string, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err != nil || len(key) != 32 {

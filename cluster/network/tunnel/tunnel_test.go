@@ -30,10 +30,10 @@ func hexOf(t interface{ Fatal(...any) }, text string) string {
 	return k
 }
 
-// told is what a device knows after it was told something: lines of settings, by peer; "" is the device itself.
-type told map[string]map[string]string
+// fakeDevice is what a device knows after it was told something: lines of settings, by peer; "" is the device itself.
+type fakeDevice map[string]map[string]string
 
-func (d told) tell(t *rapid.T, text string) {
+func (d fakeDevice) apply(t *rapid.T, text string) {
 	at := ""
 	if d[at] == nil {
 		d[at] = map[string]string{}
@@ -73,7 +73,7 @@ func (d told) tell(t *rapid.T, text string) {
 // A device that was told of one change after the other knows the same as one that is told of the last table only, and what did not change is not mentioned.
 func TestChangesLeadToTheTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		device := told{}
+		device := fakeDevice{}
 		var earlier *Table
 		for range rapid.IntRange(1, 6).Draw(t, "tables") {
 			tb := Table{Link: "x", MTU: 1420, KeyFile: "/k", Port: uint16(rapid.IntRange(1, 2).Draw(t, "port")), Key: key(byte(rapid.IntRange(0, 1).Draw(t, "own")))}
@@ -94,22 +94,22 @@ func TestChangesLeadToTheTable(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			device.tell(t, text)
+			device.apply(t, text)
 			whole, err := change(nil, tb, tb.Key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			fresh := told{}
-			fresh.tell(t, whole)
-			for _, d := range []told{device, fresh} {
+			fresh := fakeDevice{}
+			fresh.apply(t, whole)
+			for _, d := range []fakeDevice{device, fresh} {
 				var state strings.Builder
 				for _, p := range tb.Peers {
 					key := hexOf(t, p.Key)
 					fmt.Fprintf(&state, "public_key=%s\npersistent_keepalive_interval=%s\nlast_handshake_time_sec=%d\nlast_handshake_time_nsec=0\n",
 						key, d[key]["persistent_keepalive_interval"], rapid.IntRange(0, 1).Draw(t, "met"))
 				}
-				text, _ := again(tb, state.String())
-				d.tell(t, text)
+				text, _ := handshakeCommands(tb, state.String())
+				d.apply(t, text)
 			}
 			if !reflect.DeepEqual(device, fresh) {
 				t.Fatalf("after changes: %v\nafter the table alone: %v", device, fresh)
@@ -162,11 +162,11 @@ func TestGreetingsInTheDevicesWords(t *testing.T) {
 	if got != want || err != nil {
 		t.Errorf("at first: got %q, %v; want %q", got, err, want)
 	}
-	got, silent := again(tb, state.String())
+	got, silent := handshakeCommands(tb, state.String())
 	if want = gone(0) + one(0, 25) + gone(1) + one(1, 25) + fmt.Sprintf("public_key=%s\npersistent_keepalive_interval=25\n", hexOf(t, key(3))); got != want || !silent {
 		t.Errorf("then: got %q, silent %t; want %q", got, silent, want)
 	}
-	if _, silent := again(tb, strings.ReplaceAll(state.String(), "time_sec=0", "time_sec=1")); silent {
+	if _, silent := handshakeCommands(tb, strings.ReplaceAll(state.String(), "time_sec=0", "time_sec=1")); silent {
 		t.Error("all were met, and one is silent")
 	}
 }
