@@ -215,10 +215,10 @@ func (s *serviceRun) evacuate(
 			return isBlueGreenActive(*svc, target) && slices.Contains(svc.Aside, t.Spec)
 		}
 		batchFull := s.dry == nil && target.Update.Parallelism > 0 && busy >= target.Update.Parallelism
-		standbyDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
+		isIdleDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
 		switch drains := s.isDraining(last.Node); {
 		// a rollout paused after the switch leaves its old task behind
-		case !displaced && !isRollingOut(svc.Step) && standbyDrained:
+		case !displaced && !isRollingOut(svc.Step) && isIdleDrained:
 			item = append(item, s.stopDisplaced(tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
 		case !displaced: // a drain waits for the replacement only until its deadline
@@ -265,7 +265,7 @@ func (s *serviceRun) evacuate(
 	return item
 }
 
-// isBlueGreenActive reports whether slots may hold both a serving and a standby task.
+// isBlueGreenActive reports whether slots may hold both a serving and an idle task.
 func isBlueGreenActive(svc state.Service, target *manifest.Service) bool {
 	return target.BlueGreen != nil && rollout.Canary(svc, target)
 }

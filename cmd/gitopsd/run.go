@@ -41,7 +41,7 @@ type daemon struct {
 	ingressUI ingressUI
 	reviews   *sources.Reviews
 	server    *api.Server // set after the features are created
-	standby   *supervisor.Standby
+	vouchers  *supervisor.Standby
 	metrics   net.Listener // nil without --metrics
 	// metricsToken is empty without --metrics-token-file.
 	metricsToken string
@@ -98,8 +98,8 @@ func (d *daemon) workerConfig() worker.Config {
 
 // wire connects the opened parts. It starts nothing.
 func (d *daemon) wire() (*cluster.Node, *api.Server) {
-	d.standby = supervisor.NewStandby(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
-	d.config.Member.Standby = d.standby
+	d.vouchers = supervisor.NewStandby(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
+	d.config.Member.Standby = d.vouchers
 	d.config.Member.GossipTiming = gossip.TimingFor(d.opts.failureTimeout)
 	d.reviews = sources.NewReviews(d.sources, d.config.Store.View)
 	d.config.Sources, d.config.Images = d.reviews, d.runtime
@@ -128,7 +128,7 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Server) error {
 	d.log.Info("starting gitopsd", "version", d.config.Version, "node", d.config.ID,
 		"name", d.config.Record.Name, "data", d.opts.dataDir, "block", d.config.Record.Block)
-	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.standby.Run, d.serveUI}
+	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.vouchers.Run, d.serveUI}
 	for _, keeper := range d.opts.lastingKeepers(d.nets, d.log) {
 		parts = append(parts, keeper.Run)
 	}

@@ -15,7 +15,7 @@ import (
 // splits the traffic.
 //
 // A blue-green rollout starts all new tasks beside the old ones, switches traffic at once, and
-// stops the old tasks later. [state.Service.Aside] lists the specs on standby.
+// stops the old tasks later. [state.Service.Aside] lists the idle specs, which receive no traffic.
 
 // Steps returns the canary steps, or the equivalent steps of a blue-green rollout, whose last step
 // begins with the traffic switch.
@@ -221,14 +221,14 @@ func (m *machine) isGreenReady() bool {
 	return all
 }
 
-// updateStandby sets which specs of a blue-green rollout receive no traffic.
-func (m *machine) updateStandby() {
+// updateIdleSpecs sets which specs of a blue-green rollout receive no traffic.
+func (m *machine) updateIdleSpecs() {
 	svc := &m.out.Service
 	if m.in.Target.BlueGreen == nil || svc.Bad != "" || svc.Step == state.StepDone {
 		return // the current list holds until the rollout ends
 	}
 	last := len(Steps(&m.in.Target)) - 1
-	if m.blueGreen && svc.Stage > last { // the old tasks stay on standby until they stop
+	if m.blueGreen && svc.Stage > last { // the old tasks stay idle until they stop
 		return
 	}
 	was := svc.Aside
@@ -248,7 +248,7 @@ func (m *machine) updateStandby() {
 			}
 			if svc.Stage < last && !slices.Contains(was, t.Spec) {
 				serve = true
-				// a superseded standby version stays on standby
+				// a superseded idle version stays idle
 			} else if at, there := slices.BinarySearch(aside, t.Spec); !there {
 				aside = slices.Insert(aside, at, t.Spec)
 			}
@@ -263,8 +263,8 @@ func (m *machine) updateStandby() {
 // traffic.
 func (m *machine) isBeforeSwitch() bool {
 	svc := &m.in.Service
-	targetOnStandby := slices.Contains(svc.Aside, svc.Target) && !slices.Contains(svc.Aside, svc.Stable)
-	return m.blueGreen && !m.in.InPlace && svc.Stage < len(Steps(&m.in.Target))-1 && targetOnStandby
+	isTargetIdle := slices.Contains(svc.Aside, svc.Target) && !slices.Contains(svc.Aside, svc.Stable)
+	return m.blueGreen && !m.in.InPlace && svc.Stage < len(Steps(&m.in.Target))-1 && isTargetIdle
 }
 
 // isAfterSwitch reports whether the new version receives the traffic while the old tasks are kept.

@@ -182,7 +182,7 @@ func (m *machine) settleSlot(slot Slot, cur *Task, old []*Task) bool {
 		fallthrough
 	case cur.Report.Ready():
 		m.applyDelay(cur)
-		if m.isAfterSwitch() { // standby tasks must not block a drain
+		if m.isAfterSwitch() { // idle tasks must not block a drain
 			m.stop(slot, slices.DeleteFunc(slices.Clone(old), func(t *Task) bool {
 				return !t.Displaced
 			}), state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})

@@ -200,7 +200,7 @@ func Next(in Input) Output {
 	}
 	m.planMoves()
 	m.updateStep()
-	m.updateStandby()
+	m.updateIdleSpecs()
 	return m.out
 }
 

@@ -32,7 +32,7 @@ type lease struct {
 	Taken    time.Time `json:"taken,omitzero"` // when the holder confirmed
 	// Previous still has the address during a planned handover.
 	Previous string `json:"previous,omitempty"`
-	// Standby probes the address, and is next in line. Lost failed as a holder, and is last in line.
+	// Standby is the successor: it probes the address, and is next in line. Lost failed as a holder, and is last.
 	Standby string `json:"standby,omitempty"`
 	Lost    string `json:"lost,omitempty"`
 	// WasHeld is set once a node has found the address unused and taken it.
