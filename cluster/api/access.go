@@ -11,15 +11,15 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// TokenInfo is a join token. What lets a machine join by it is not in the log.
+// TokenInfo describes a join token. The Raft log does not hold its secret.
 type TokenInfo struct {
 	ID         string     `json:"id"`
 	Role       state.Role `json:"role"`
-	Made       time.Time  `json:"made"` // wall time, as all here
+	Made       time.Time  `json:"made"` // wall time, like the other times
 	By         string     `json:"by"`
 	Expires    time.Time  `json:"expires"`
 	UsedBy     string     `json:"usedBy,omitempty"`     // id of the node that joined with it
-	UsedByName string     `json:"usedByName,omitempty"` // what people call that
+	UsedByName string     `json:"usedByName,omitempty"` // the name of that node
 	UsedAt     time.Time  `json:"usedAt,omitzero"`
 	Restricted bool       `json:"restricted,omitempty"`
 }
@@ -38,12 +38,13 @@ func tokensOf(v *state.View) []TokenInfo {
 	return out
 }
 
-// AccessSpec says who is let in from other machines. The one who asks makes the secret, so that it is on no wire, in no log and in no answer: see AccessToken.
+// AccessSpec defines an access token for remote clients. The client generates the secret, so it is not part of this
+// request, the Raft log or the response. See AccessToken.
 type AccessSpec struct {
 	Name   string            `json:"name"`
 	Role   Role              `json:"role"`
-	Stacks []string          `json:"stacks,omitempty"` // that it is for; empty = all
-	TTL    manifest.Duration `json:"ttl,omitempty"`    // 0 = for ever
+	Stacks []string          `json:"stacks,omitempty"` // the stacks that it covers; empty = all
+	TTL    manifest.Duration `json:"ttl,omitempty"`    // 0 = no expiry
 	Hash   string            `json:"hash"`             // AccessToken.Hash
 	// Sources adds all present and future stacks of these sources and of their previews.
 	Sources []string `json:"sources,omitempty"`
@@ -54,10 +55,10 @@ const (
 	minAccessTTL    = manifest.Duration(time.Minute)
 )
 
-// accessName keeps names apart from flags and the actors that nodes and the leader are.
+// accessName keeps token names distinct from flags and from the actor names of nodes.
 var accessName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._@-]{0,62}$`)
 
-// Check says what can't be granted.
+// Check validates the spec.
 func (a AccessSpec) Check() error {
 	switch {
 	case !accessName.MatchString(a.Name), a.Name == actorLeader:
@@ -94,21 +95,21 @@ const (
 	hashLetters = "abcdefghijklmnopqrstuvwxyz234567"
 )
 
-// accessID is what access is called in the log: the beginning of its hash.
+// accessID returns an access token's key in the cluster state, which is a prefix of its hash.
 func accessID(hash string) string { return hash[:8] }
 
-// AccessInfo is who may use the API from other machines.
+// AccessInfo describes an access token.
 type AccessInfo struct {
 	ID      string    `json:"id"`
 	Name    string    `json:"name"`
 	Role    Role      `json:"role"`
 	Stacks  []string  `json:"stacks,omitempty"` // names, or source:NAME; empty = all
-	Made    time.Time `json:"made"`             // wall time, as all here
+	Made    time.Time `json:"made"`             // wall time, like the other times
 	By      string    `json:"by"`
 	Expires time.Time `json:"expires,omitzero"` // zero = never
 }
 
-// accessOf lists who has access, by name.
+// accessOf lists the access tokens by name.
 func accessOf(v *state.View) []AccessInfo {
 	out := []AccessInfo{}
 	for id, e := range v.Access.All() {
@@ -119,7 +120,8 @@ func accessOf(v *state.View) []AccessInfo {
 	return out
 }
 
-// ChangeAccess is what an operation of kind OpAccessCreate or OpAccessRemove does to the log at a wall time, and what is said of that; or why it may not be done.
+// ChangeAccess returns the state change and the event message for an OpAccessCreate or OpAccessRemove at wall time now,
+// or an error if the operation is not allowed.
 func ChangeAccess(v *state.View, op Operation, now time.Time) (state.Item, string, error) {
 	if op.Kind == OpAccessCreate {
 		return grant(v, op, now)
@@ -142,7 +144,7 @@ func grant(v *state.View, op Operation, now time.Time) (state.Item, string, erro
 	id := accessID(spec.Hash)
 	e, _ := v.Access.Get(id)
 	for _, a := range accessOf(v) {
-		if (a.Name == spec.Name || a.ID == id) && (e.Value.Name != spec.Name || e.Value.Hash != spec.Hash) { // asked again, it is the same
+		if (a.Name == spec.Name || a.ID == id) && (e.Value.Name != spec.Name || e.Value.Hash != spec.Hash) { // a retry of the same request is not a conflict
 			return nil, "", Conflictf("access token %s (%s) already exists: choose another name, "+
 				"or run `gitopsctl access rm %s`", a.Name, a.ID, a.ID)
 		}

@@ -11,24 +11,25 @@ import (
 
 // This file holds both sides of `gitopsctl backup`.
 
-// Backups makes backups of the cluster. A Backend that can is one, too. All methods are safe for concurrent use.
+// Backups creates backups of the cluster state. A Backend may implement it. All methods are safe for concurrent use.
 type Backups interface {
-	// Backup puts into the history who asks, and freezes what there is then. Errors are of type *Error where the caller can act on them.
+	// Backup records the request in the audit trail and freezes the current state. Errors that the caller can act on
+	// are of type *Error.
 	Backup(ctx context.Context, req BackupRequest) (Backup, error)
 }
 
 // BackupRequest asks for a backup.
 type BackupRequest struct {
-	ID    string `json:"id"`              // of the request: one that is sent again is told of once
-	To    string `json:"to"`              // public key of age that it is encrypted to
+	ID    string `json:"id"`              // the request ID; a retry is recorded only once
+	To    string `json:"to"`              // the age recipient to encrypt to
 	Actor string `json:"actor,omitempty"` // as in Operation
-	From  string `json:"-"`               // where who asks is; the server fills it in
+	From  string `json:"-"`               // the caller's origin, set by the server
 }
 
-// Backup is one that can be written.
+// Backup is a frozen state that is ready to be written.
 type Backup struct {
 	Missing int // files of kept revisions that no node has
-	// Write writes it, encrypted. What was written before an error is no backup, and can be told from one.
+	// Write writes the encrypted backup. Partial output after an error is detectably incomplete.
 	Write func(w io.Writer) error
 }
 
@@ -37,7 +38,7 @@ const headerMissing = "Gitopsd-Missing"
 func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	caller := CallerOf(r.Context())
 	if caller.Node != "" {
-		return mayNot("node %s may not request a backup: run the command on a server, or use an admin token", caller.Node) // it holds what is sealed to servers
+		return forbidden("node %s may not request a backup: run the command on a server, or use an admin token", caller.Node) // a backup includes the servers' secrets
 	}
 	var req BackupRequest
 	if err := s.read(w, r, maxBody, &req); err != nil {
@@ -52,7 +53,7 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	case req.To == "":
 		return Invalidf("a backup needs an age public key to encrypt to")
 	}
-	req.Actor, req.From = caller.signs(req.Actor, "")
+	req.Actor, req.From = caller.attribution(req.Actor, "")
 	req.From = cmp.Or(nodeName(s.cfg.Backend.View(), req.From), req.From)
 	b, err := backups.Backup(r.Context(), req)
 	if err != nil {
@@ -60,25 +61,26 @@ func (s *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set(headerMissing, strconv.Itoa(b.Missing))
-	out := &patient{w: w, each: s.writeTimeout}
+	out := &deadlineWriter{w: w, each: s.writeTimeout}
 	if err := b.Write(out); err != nil {
 		if out.n == 0 {
 			return err
 		}
 		s.cfg.Log.Warn("failed to send backup", "actor", req.Actor, "error", err)
-		panic(http.ErrAbortHandler) // the other side must not take what it has for the whole
+		panic(http.ErrAbortHandler) // the client must not mistake a partial backup for a whole one
 	}
 	return nil
 }
 
-// patient gives a client some time for each part that it takes, however long the whole lasts.
-type patient struct {
+// deadlineWriter renews the write deadline after each write, so that a transfer may take any time while it makes
+// progress.
+type deadlineWriter struct {
 	w    http.ResponseWriter
 	each time.Duration
 	n    int64
 }
 
-func (p *patient) Write(b []byte) (int, error) {
+func (p *deadlineWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	p.n += int64(n)
 	if err == nil {
@@ -87,8 +89,8 @@ func (p *patient) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Backup begins a backup of the cluster: what is read to its end without an error is whole. missing is the number of files of kept revisions that no node has. The caller
-// closes it.
+// Backup starts a backup of the cluster. The file is complete if it is read to its end without an error. missing counts
+// the files of retained revisions that no node has. The caller must close the file.
 func (c *Client) Backup(ctx context.Context, req BackupRequest) (file io.ReadCloser, missing int, err error) {
 	resp, err := c.do(ctx, "POST", "/v1/backup", nil, req, nil)
 	if err != nil {

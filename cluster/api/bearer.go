@@ -16,11 +16,12 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// AccessToken lets a person or a program use the API from other machines. It is printed as one word and kept nowhere:
+// AccessToken authenticates a user or program on another machine. The cluster stores only its hash:
 //
 //	gitopsa1-ROOT-SECRET-CHECK
 //
-// ROOT is the fingerprint of the root that the client will trust and is its own affair, SECRET 128 random bits, CHECK a sum against typing errors.
+// ROOT is the fingerprint of the root certificate that the client pins; the server does not use it. SECRET is 128
+// random bits, and CHECK is a checksum against typing errors.
 type AccessToken struct {
 	Root   trust.Fingerprint
 	secret [16]byte
@@ -31,30 +32,30 @@ const (
 	tokenLength = len(tokenBegin) + 1 + hashLength + 1 + 26 + 1 + 7
 )
 
-// encoding is that of package trust: for what people read and type.
+// encoding matches that of package trust. It is for text that users read and type.
 var encoding = base32.NewEncoding(hashLetters).WithPadding(base32.NoPadding)
 
-// NewAccessToken makes a token that pins a root of the cluster. AccessSpec.Hash is its Hash.
+// NewAccessToken creates a token that pins a root of the cluster. Pass its Hash as AccessSpec.Hash.
 func NewAccessToken(root trust.Fingerprint) AccessToken {
 	t := AccessToken{Root: root}
 	_, _ = rand.Read(t.secret[:]) // never fails
 	return t
 }
 
-// Word is the token as it is printed. Who reads it is let in.
+// Word returns the token's text, including the secret. Anyone who reads it gains access.
 func (t AccessToken) Word() string {
 	body := strings.Join([]string{tokenBegin, t.Root.String(), encoding.EncodeToString(t.secret[:])}, "-")
 	sum := sha256.Sum256([]byte(body))
 	return body + "-" + encoding.EncodeToString(sum[:4])
 }
 
-// Hash is what the log keeps of the token. Who reads it is not let in: it is of 128 random bits.
+// Hash returns what the Raft log stores about the token. It grants no access, because it is a hash of 128 random bits.
 func (t AccessToken) Hash() string {
 	sum := sha256.Sum256(t.secret[:])
 	return encoding.EncodeToString(sum[:])
 }
 
-// ID is what the token is called in lists.
+// ID returns the token's name in listings.
 func (t AccessToken) ID() string { return accessID(t.Hash()) }
 
 // String hides the secret.
@@ -80,7 +81,7 @@ func ParseAccessToken(word string) (AccessToken, error) {
 			copy(t.secret[:], secret)
 		}
 	}
-	if subtle.ConstantTimeCompare([]byte(t.Word()), []byte(word)) == 0 { // its sum, or spare bits
+	if subtle.ConstantTimeCompare([]byte(t.Word()), []byte(word)) == 0 { // a wrong checksum, or nonzero padding bits
 		return AccessToken{}, errors.New("the access token has a checksum mismatch: " + again)
 	}
 	return t, nil
@@ -89,7 +90,7 @@ func ParseAccessToken(word string) (AccessToken, error) {
 // bearer is the scheme of the Authorization header (RFC 6750).
 const bearer = "Bearer"
 
-// identify finds out who a caller without a role is, by the access token that the request shows.
+// identify authenticates a caller without a role by the request's access token.
 func (s *Server) identify(r *http.Request) (Caller, error) {
 	scheme, word, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, bearer) {
@@ -113,7 +114,7 @@ func (s *Server) Authenticate(token string) (Caller, error) {
 	if subtle.ConstantTimeCompare([]byte(e.Value.Hash), []byte(t.Hash())) == 0 {
 		return Caller{}, unknownAccess(t.ID())
 	}
-	if err := s.holds(v, t.ID()); err != nil {
+	if err := s.checkToken(v, t.ID()); err != nil {
 		return Caller{}, err
 	}
 	stacks := grantedStacks(v, e.Value.Stacks)
@@ -126,8 +127,8 @@ func unknownAccess(id string) *Error {
 			"an admin creates one with `gitopsctl access create`", id))
 }
 
-// holds says why an access token is not good any more; nil if it is.
-func (s *Server) holds(v *state.View, id string) error {
+// checkToken returns an error if an access token was revoked or has expired.
+func (s *Server) checkToken(v *state.View, id string) error {
 	e, ok := v.Access.Get(id)
 	switch {
 	case !ok:
@@ -141,16 +142,16 @@ func (s *Server) holds(v *state.View, id string) error {
 	return nil
 }
 
-// lookAgain is how late the end of an access token may cut off a feed or session.
-const lookAgain = time.Second
+// tokenCheckInterval bounds how long a stream or session outlives the expiry of its access token.
+const tokenCheckInterval = time.Second
 
-// whileHeld runs until ctx ends or the access token is not good any more, and says why not.
-func (s *Server) whileHeld(ctx context.Context, id string) error {
-	tick := time.NewTicker(lookAgain)
+// watchToken blocks until ctx ends or the access token becomes invalid. In the latter case it returns the reason.
+func (s *Server) watchToken(ctx context.Context, id string) error {
+	tick := time.NewTicker(tokenCheckInterval)
 	defer tick.Stop()
 	for {
 		v := s.cfg.Backend.View()
-		if err := s.holds(v, id); err != nil {
+		if err := s.checkToken(v, id); err != nil {
 			return err
 		}
 		select {

@@ -16,26 +16,26 @@ import (
 // Role is what a caller may do. Each role may do what those before it may.
 type Role string
 
-// The roles of callers. The zero value is a stranger's, who must show an access token.
+// The roles of callers. The zero value is that of an unauthenticated client, which must present an access token.
 const (
-	RoleViewer   Role = "viewer"   // look
-	RoleOperator Role = "operator" // steer stacks, and run commands in their tasks
-	RoleAdmin    Role = "admin"    // everything that a person may: sources, secrets, nodes, tokens
-	roleNode     Role = "node"     // what nodes ask of each other
+	RoleViewer   Role = "viewer"   // read only
+	RoleOperator Role = "operator" // operate stacks, and run commands in their tasks
+	RoleAdmin    Role = "admin"    // all user operations: sources, secrets, nodes, tokens
+	roleNode     Role = "node"     // requests between nodes
 )
 
 var roles = []Role{"", RoleViewer, RoleOperator, RoleAdmin, roleNode}
 
-// may says whether the role is at least another one.
+// may reports whether the role is at least least.
 func (r Role) may(least Role) bool { return slices.Index(roles, r) >= slices.Index(roles, least) }
 
-// Caller is who asks for something.
+// Caller is the client of a request.
 type Caller struct {
-	Name   string   // of a person or program, for the history
-	From   string   // where it asks from: a node's id, or an address
-	Role   Role     // of a stranger: none
-	Node   string   // id of the node that asks, for itself or for a caller of its own; empty for all others
-	Stacks []string // that it is for; empty = all
+	Name   string   // of the user or program, for the audit trail
+	From   string   // its origin: a node ID or an address
+	Role   Role     // empty if unauthenticated
+	Node   string   // ID of the calling node, which may be forwarding; empty for other callers
+	Stacks []string // the stacks that it is limited to; empty = all
 
 	access  string // id of its access token
 	session bool   // signed in to the web UI
@@ -43,7 +43,7 @@ type Caller struct {
 
 type callerKey struct{}
 
-// CallerOf is who asks: of the context that a Backend, a Live, a Planner or Peers get from a server.
+// CallerOf returns the caller from a context that the server passed to a Backend, Live, Planner or Peers.
 func CallerOf(ctx context.Context) Caller {
 	c, _ := ctx.Value(callerKey{}).(Caller)
 	return c
@@ -53,8 +53,8 @@ func withCaller(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// Remote is the caller at the other end of a connection over the network: the node that its certificate names, if it is of a [trust.Port]; else a stranger. It is
-// for [Server.Serve].
+// Remote returns the caller of a network connection, for [Server.Serve]. On a connection from a [trust.Port], that is
+// the node in the peer's certificate. Any other caller is unauthenticated.
 func Remote(c net.Conn) Caller {
 	if p, ok := trust.PeerOf(c); ok {
 		return Caller{Node: p.Node, Name: "node/" + p.Node, From: p.Node, Role: roleNode}
@@ -70,18 +70,18 @@ func Remote(c net.Conn) Caller {
 func (c Caller) authorize(action string, least Role, scoped bool) error {
 	switch {
 	case least == roleNode && c.Node == "":
-		return mayNot("%s is reserved for cluster nodes", action)
+		return forbidden("%s is reserved for cluster nodes", action)
 	case !c.Role.may(least):
-		return mayNot("%s needs the role %s: %s has the role %s", action, least, c.Name, c.Role)
+		return forbidden("%s needs the role %s: %s has the role %s", action, least, c.Name, c.Role)
 	case !scoped && len(c.Stacks) > 0:
-		return mayNot("%s needs cluster-wide access: %s is limited to %s", action, c.Name, c.stacks())
+		return forbidden("%s needs cluster-wide access: %s is limited to %s", action, c.Name, c.stacks())
 	}
 	return nil
 }
 
-// signs is who an operation is by, and where from, for the history. Root on the socket may name the person behind it, a node tells what its own caller was; what
-// others say of themselves does not count.
-func (c Caller) signs(actor, from string) (by, at string) {
+// attribution returns the actor and origin of an operation, for the audit trail. Root on the socket may name the actor,
+// and a node may name the actor and origin that it forwards for. The claims of other callers are ignored.
+func (c Caller) attribution(actor, from string) (by, at string) {
 	if c.access != "" || c.session {
 		actor = ""
 	}
@@ -91,20 +91,21 @@ func (c Caller) signs(actor, from string) (by, at string) {
 	return cmp.Or(clip(actor, 100), c.Name), cmp.Or(clip(from, 100), c.From)
 }
 
-// sees says whether a stack is within the caller's scope.
+// sees reports whether a stack is within the caller's scope.
 func (c Caller) sees(stack string) bool {
 	return len(c.Stacks) == 0 || slices.Contains(c.Stacks, stack)
 }
 
-// reach says why a caller may not ask about a stack; nil if it may. It is asked before whether there is such a stack, so that nobody learns that of other people's.
+// reach returns an error unless the stack is within the caller's scope. Call it before checking that the stack exists,
+// so that callers cannot discover other stacks.
 func (c Caller) reach(stack string) error {
 	switch {
 	case c.sees(stack):
 		return nil
 	case stack == "":
-		return mayNot("specify a stack: %s is limited to %s", c.Name, c.stacks())
+		return forbidden("specify a stack: %s is limited to %s", c.Name, c.stacks())
 	}
-	return mayNot("no access to stack %q: %s is limited to %s", clip(stack, 100), c.Name, c.stacks())
+	return forbidden("no access to stack %q: %s is limited to %s", clip(stack, 100), c.Name, c.stacks())
 }
 
 func (c Caller) stacks() string {
@@ -123,28 +124,29 @@ func (c Caller) stacks() string {
 	return "stacks " + strings.Join(c.Stacks, ", ")
 }
 
-// stackOf is the stack that a task, a service or what else is called STACK/… is of.
+// stackOf returns the stack of a name of the form STACK/…, such as a task ID or service key.
 func stackOf(id string) string {
 	stack, _, _ := strings.Cut(id, "/")
 	return stack
 }
 
-// within keeps the names of stacks, and of what is called STACK/…, that the caller may know.
+// within keeps only the stack names and STACK/… names that are in the caller's scope.
 func (c Caller) within(names []string) []string {
 	return slices.DeleteFunc(names, func(n string) bool { return !c.sees(stackOf(n)) })
 }
 
-// notFound names what else there is of a kind, as far as the caller may know it.
+// notFound returns a NotFound error that suggests only names within the caller's scope.
 func (c Caller) notFound(kind, name string, all []string) *Error {
 	known := c.within(all)
-	if len(known) == 0 && len(c.Stacks) > 0 { // that there is nothing else may not be true
+	if len(known) == 0 && len(c.Stacks) > 0 { // others may exist outside the scope
 		return newError(NotFound, fmt.Sprintf("there is no %s %q within the scope of this access token",
 			kind, clip(name, 100)))
 	}
 	return NotFoundf(kind, name, known)
 }
 
-// noStack says why there is none, where that is known: it was removed, or a revision that may bring it waits for a person.
+// noStack returns the error for a missing stack, with the cause if known: it was removed, or a revision that may add it
+// awaits approval.
 func (c Caller) noStack(v *state.View, name string) *Error {
 	e := c.notFound("stack", name, names(v.Stacks))
 	var removed state.Reason
@@ -166,7 +168,7 @@ func (c Caller) noStack(v *state.View, name string) *Error {
 	return e
 }
 
-// noSource names no source to a caller that is for some stacks.
+// noSource returns the error for a missing source. It names no source to a caller that is limited to some stacks.
 func (c Caller) noSource(v *state.View, name string) *Error {
 	if len(c.Stacks) > 0 {
 		return newError(NotFound, "sources need cluster-wide access: this access token is limited to stacks")
@@ -178,7 +180,7 @@ func (c Caller) noTask(v *state.View, id string) *Error {
 	return c.notFound("task", id, names(v.Tasks))
 }
 
-// noService says where to look when Git asks for the service, and its turn has not come.
+// noService returns the error for a missing service, with a hint if the applied revision has it but it has not started.
 func (c Caller) noService(v *state.View, key string) *Error {
 	e := c.notFound("service", key, names(v.Services))
 	stack, service, _ := strings.Cut(key, "/")

@@ -25,15 +25,15 @@ import (
 
 // Client talks to a daemon. It is safe for concurrent use. Its errors are of type *Error where the daemon refused.
 type Client struct {
-	where string
-	http  *http.Client
-	token string      // of access; empty where the connection says who asks
-	met   atomic.Bool // the daemon answered once
-	exact atomic.Bool // every read asks the leader
-	age   atomic.Int64
+	where        string
+	http         *http.Client
+	token        string      // the access token; empty if the connection identifies the caller
+	hasResponded atomic.Bool // the daemon has responded at least once
+	isConsistent atomic.Bool // every read is confirmed by the leader
+	age          atomic.Int64
 }
 
-// NewClient makes a client of the daemon on a unix socket. It connects when it is first asked something.
+// NewClient returns a client of the daemon on a Unix socket. It connects at the first request.
 func NewClient(socket string) *Client {
 	return NewClientTo(socket, func(ctx context.Context) (net.Conn, error) {
 		var d net.Dialer
@@ -50,8 +50,8 @@ func NewClient(socket string) *Client {
 	})
 }
 
-// NewClientTo makes a client of a daemon that dial connects to, for as many connections as it needs; where is what errors call it. The text of dial's errors is
-// shown to people; those of type *Error are given as they are.
+// NewClientTo returns a client that opens its connections with dial. where names the daemon in errors. The messages of
+// dial's errors are shown to users, and errors of type *Error are returned unchanged.
 func NewClientTo(where string, dial func(ctx context.Context) (net.Conn, error)) *Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -68,38 +68,40 @@ func NewClientTo(where string, dial func(ctx context.Context) (net.Conn, error))
 	return &Client{where: where, http: &http.Client{Transport: t}}
 }
 
-// dialError says that nothing was sent.
+// dialError means that no request was sent.
 type dialError struct{ error }
 
 func (e *dialError) Unwrap() error { return e.error }
 
-// Close gives idle connections back.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// AskLeader has all later reads wait until they know all that was decided before, which the leader must confirm.
-func (c *Client) AskLeader() { c.exact.Store(true) }
+// AskLeader makes all later reads consistent: they include everything that was committed before, as confirmed by the
+// leader.
+func (c *Client) AskLeader() { c.isConsistent.Store(true) }
 
-// Age is how old the last answer was: for how long the node that gave it had not heard that it knows all. 0 where that is not told.
+// Age returns the staleness of the last response: the time since its node's last contact with the leader. It is 0 if
+// the node did not report it.
 func (c *Client) Age() time.Duration { return time.Duration(c.age.Load()) * time.Millisecond }
 
-// NewRequestID makes an id for an operation.
+// NewRequestID generates an ID for an operation.
 func NewRequestID() string {
 	var b [12]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }
 
-// Version asks the daemon what it is.
+// Version returns the daemon's version and identity.
 func (c *Client) Version(ctx context.Context) (Version, error) {
 	return ask[Version](ctx, c, "GET", "/v1/version", nil, nil)
 }
 
-// Status tells of a stack, or with an empty name of all.
+// Status returns the status of a stack, or of all stacks if the name is empty.
 func (c *Client) Status(ctx context.Context, stack string) (Status, error) {
 	return ask[Status](ctx, c, "GET", "/v1/status", params("stack", stack), nil)
 }
 
-// History tells what became of a stack's revisions, newest first.
+// History returns the outcomes of a stack's revisions, newest first.
 func (c *Client) History(ctx context.Context, stack string) (StackHistory, error) {
 	return ask[StackHistory](ctx, c, "GET", "/v1/history", params("stack", stack), nil)
 }
@@ -129,12 +131,12 @@ func (c *Client) Secrets(ctx context.Context) ([]SecretInfo, error) {
 	return ask[[]SecretInfo](ctx, c, "GET", "/v1/secrets", nil, nil)
 }
 
-// Usage tells what the containers of a stack (or of all) used of late.
+// Usage returns the recent resource usage of the containers of a stack, or of all stacks.
 func (c *Client) Usage(ctx context.Context, stack string) ([]ContainerUse, error) {
 	return ask[[]ContainerUse](ctx, c, "GET", "/v1/usage", params("stack", stack), nil)
 }
 
-// Drift compares what runs of a stack (or of all) with what should.
+// Drift compares the running tasks of a stack, or of all stacks, with their desired state.
 func (c *Client) Drift(ctx context.Context, stack string) ([]TaskDrift, error) {
 	return ask[[]TaskDrift](ctx, c, "GET", "/v1/drift", params("stack", stack), nil)
 }
@@ -144,12 +146,12 @@ func (c *Client) Inspect(ctx context.Context, task string) (json.RawMessage, err
 	return ask[json.RawMessage](ctx, c, "GET", "/v1/inspect", params("task", task), nil)
 }
 
-// Tokens lists the join tokens that there are, used ones too.
+// Tokens lists the join tokens, including used ones.
 func (c *Client) Tokens(ctx context.Context) ([]TokenInfo, error) {
 	return ask[[]TokenInfo](ctx, c, "GET", "/v1/tokens", nil, nil)
 }
 
-// Access lists who may use the API from other machines, by name.
+// Access lists the access tokens by name.
 func (c *Client) Access(ctx context.Context) ([]AccessInfo, error) {
 	return ask[[]AccessInfo](ctx, c, "GET", "/v1/access", nil, nil)
 }
@@ -164,7 +166,7 @@ func (c *Client) PlanRevision(ctx context.Context, source, ref string) (Preview,
 	return ask[Preview](ctx, c, "POST", "/v1/plan/revision", nil, wireRef{Source: source, Ref: ref})
 }
 
-// TestSource tries a source; with a name only, the one of that name.
+// TestSource checks a source. A spec with only a name selects an existing source.
 func (c *Client) TestSource(ctx context.Context, s SourceSpec) (SourceReport, error) {
 	return ask[SourceReport](ctx, c, "POST", "/v1/sources/test", nil, s)
 }
@@ -188,7 +190,7 @@ func (q EventQuery) params() url.Values {
 	return v
 }
 
-// WatchEvents calls each for every event, first those that there are, until ctx ends or each fails.
+// WatchEvents calls each for the stored events and then for new ones, until ctx ends or each fails.
 func (c *Client) WatchEvents(ctx context.Context, q EventQuery, each func(EventInfo) error) error {
 	q.Watch = true
 	// Older daemons read only the header, and expect an event key in it.
@@ -198,12 +200,13 @@ func (c *Client) WatchEvents(ctx context.Context, q EventQuery, each func(EventI
 	})
 }
 
-// WatchChanges calls each at once and whenever the facts moved, until ctx ends or each fails.
+// WatchChanges calls each at once and after every change of the cluster state, until ctx ends or each fails.
 func (c *Client) WatchChanges(ctx context.Context, each func(Change) error) error {
 	return c.follow(ctx, "/v1/changes", nil, "", func(_ string, data []byte) error { return with(data, each) })
 }
 
-// WatchProgress follows a stack, or all stacks of a source, from the index of a sync's Result to an end, and returns the end of each stack.
+// WatchProgress follows a stack, or all stacks of a source, from the index in a sync's Result until they finish. It
+// returns the final progress of each stack.
 func (c *Client) WatchProgress(ctx context.Context, source, stack string, after uint64, each func(Progress) error) ([]Progress, error) {
 	var ends []Progress
 	finished := false
@@ -253,8 +256,8 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, each func(LogLine) error)
 	}
 }
 
-// ClientStreams are a session's ends on the client. Stdin may be nil; it is read until its end or that of the session, and one more read
-// may be under way when Exec returns.
+// ClientStreams are the client's streams of a session. Stdin may be nil. It is read until it or the session ends, and
+// one read may still be in progress when Exec returns.
 type ClientStreams struct {
 	Stdin  io.Reader
 	Stdout io.Writer
@@ -282,7 +285,7 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ClientStreams) (in
 	var mu sync.Mutex
 	out := frameWriter{kind: FrameStdin, mu: &mu, w: conn}
 	if s.Stdin != nil {
-		// It may sit in a read of the terminal when the session ends; nothing it reads then goes anywhere.
+		// This goroutine may be blocked reading the terminal when the session ends. That input is discarded.
 		go func() {
 			if _, err := io.Copy(out, s.Stdin); err == nil {
 				_ = out.send(Frame{Kind: FrameStdin})
@@ -306,7 +309,7 @@ func (c *Client) Exec(ctx context.Context, req ExecRequest, s ClientStreams) (in
 	return receive(ctx, conn, s)
 }
 
-// receive copies a session's output until it says how the command ended.
+// receive copies a session's output until the exit or error frame.
 func receive(ctx context.Context, conn io.Reader, s ClientStreams) (int, error) {
 	in := bufio.NewReader(conn)
 	for {
@@ -379,7 +382,7 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 		}
 		in = bytes.NewReader(b)
 	}
-	if c.exact.Load() {
+	if c.isConsistent.Load() {
 		q = maps.Clone(q)
 		if q == nil {
 			q = url.Values{}
@@ -401,7 +404,7 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	c.met.Store(true)
+	c.hasResponded.Store(true)
 	age, _ := strconv.ParseInt(resp.Header.Get(headerAge), 10, 64) // absent: 0
 	c.age.Store(age)
 	if resp.StatusCode < http.StatusBadRequest {
@@ -415,13 +418,14 @@ func (c *Client) do(ctx context.Context, method, path string, q url.Values, body
 	return nil, e
 }
 
-// ErrUnreachable is wrapped by errors that tell that no daemon answers.
+// ErrUnreachable is wrapped by errors that mean that no daemon responds.
 var ErrUnreachable = errors.New("cannot connect to gitopsd")
 
-// ErrGone is wrapped by errors that tell that a daemon which answered ended before it had said all, or does not answer any more. It may be back in a moment.
+// ErrGone is wrapped by errors that mean that a daemon stopped in the middle of a response, or after it had responded
+// earlier. It may be restarting.
 var ErrGone = errors.New("the daemon stopped or restarted")
 
-// broken makes an error of an answer that can't be read to its end: either it broke off, or it is not what this client knows.
+// broken returns the error for a response that cannot be read to its end: it is either malformed or truncated.
 func broken(err error) error {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
@@ -439,22 +443,23 @@ func (c *Client) unreachable(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
-	if said, ok := errors.AsType[*Error](err); ok { // dial's own word
-		return said
+	if apiErr, ok := errors.AsType[*Error](err); ok { // returned by dial
+		return apiErr
 	}
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err
 	}
-	if c.met.Load() {
+	if c.hasResponded.Load() {
 		return fmt.Errorf("%w: %w on %s: %w", ErrGone, ErrUnreachable, c.where, err)
 	}
 	return fmt.Errorf("%w on %s: %w", ErrUnreachable, c.where, err)
 }
 
-// maxEvent bounds one event of a feed, in bytes.
+// maxEvent bounds one server-sent event, in bytes.
 const maxEvent = 4 << 20
 
-// follow reads server-sent events, those after an id where one is given, until ctx ends, each fails or the daemon closes the feed.
+// follow reads server-sent events, after the given ID if any, until ctx ends, each fails or the daemon closes the
+// stream.
 func (c *Client) follow(ctx context.Context, path string, q url.Values, after string, each func(event string, data []byte) error) error {
 	header := http.Header{"Accept": {"text/event-stream"}}
 	if after != "" {

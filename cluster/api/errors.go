@@ -8,24 +8,24 @@ import (
 	"strings"
 )
 
-// Kind is what a caller can do about an error. Its number is the HTTP status.
+// Kind classifies an error by what the caller can do about it. Its value is the HTTP status.
 type Kind int
 
 // The kinds of errors.
 const (
 	Invalid   Kind = http.StatusBadRequest            // the request can never work as it is
-	Stranger  Kind = http.StatusUnauthorized          // the caller shows no access token that is good
-	Denied    Kind = http.StatusForbidden             // policy, a state that a person must change first, or the caller may not
-	NotFound  Kind = http.StatusNotFound              // Names lists what there is
-	Conflict  Kind = http.StatusConflict              // it changed meanwhile: look and try again
+	Stranger  Kind = http.StatusUnauthorized          // the caller has no valid access token
+	Denied    Kind = http.StatusForbidden             // by policy, by the caller's role, or by a state that a user must change first
+	NotFound  Kind = http.StatusNotFound              // Names lists the existing names
+	Conflict  Kind = http.StatusConflict              // a concurrent change: check the state and retry
 	TooLarge  Kind = http.StatusRequestEntityTooLarge // of a request
-	NotLeader Kind = http.StatusMisdirectedRequest    // nothing was done: the node that was asked does not lead, another one does
+	NotLeader Kind = http.StatusMisdirectedRequest    // nothing was done: another node is the leader
 	Internal  Kind = http.StatusInternalServerError   // everything else
-	NoQuorum  Kind = http.StatusServiceUnavailable    // nothing can be written now: try again with the same id
-	Unknown   Kind = http.StatusGatewayTimeout        // it may have been done, or not: try again with the same id
+	NoQuorum  Kind = http.StatusServiceUnavailable    // writes are impossible now: retry with the same ID
+	Unknown   Kind = http.StatusGatewayTimeout        // the outcome is unknown: retry with the same ID
 )
 
-// Reasons of errors that no other reason tells more of.
+// The reasons of errors that have no more specific one.
 const (
 	ReasonInvalid  = "api.invalid"
 	ReasonDenied   = "api.denied"
@@ -39,12 +39,12 @@ const (
 var kindReasons = map[Kind]string{Invalid: ReasonInvalid, Stranger: ReasonDenied, Denied: ReasonDenied, NotFound: ReasonNotFound, Conflict: ReasonConflict,
 	TooLarge: ReasonTooLarge, NotLeader: ReasonNoQuorum, Internal: ReasonInternal, NoQuorum: ReasonNoQuorum, Unknown: ReasonNoQuorum}
 
-// Error is a refusal that both sides of a connection understand.
+// Error is an API error, as sent from server to client.
 type Error struct {
 	Kind    Kind     `json:"-"`
-	Message string   `json:"error"`           // a sentence with the way out; never a secret
+	Message string   `json:"error"`           // the problem and its remediation; never a secret
 	Reason  string   `json:"reason"`          // what `gitopsctl explain` takes
-	Names   []string `json:"names,omitempty"` // NotFound: names that there are, sorted
+	Names   []string `json:"names,omitempty"` // for NotFound: the existing names, sorted
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -62,12 +62,12 @@ func newError(kind Kind, message string) *Error {
 	return &Error{Kind: kind, Message: message, Reason: kindReasons[kind]}
 }
 
-// Invalidf makes an error of kind Invalid.
+// Invalidf returns an error of kind Invalid.
 func Invalidf(format string, args ...any) *Error {
 	return newError(Invalid, fmt.Sprintf(format, args...))
 }
 
-// Deniedf makes an error of kind Denied with the reason why, an id that explain knows.
+// Deniedf returns an error of kind Denied. reason is an ID that `gitopsctl explain` knows.
 func Deniedf(reason, format string, args ...any) *Error {
 	e := newError(Denied, fmt.Sprintf(format, args...))
 	if reason != "" {
@@ -76,33 +76,33 @@ func Deniedf(reason, format string, args ...any) *Error {
 	return e
 }
 
-// Conflictf makes an error of kind Conflict.
+// Conflictf returns an error of kind Conflict.
 func Conflictf(format string, args ...any) *Error {
 	return newError(Conflict, fmt.Sprintf(format, args...))
 }
 
-// NoQuorumf makes an error of kind NoQuorum.
+// NoQuorumf returns an error of kind NoQuorum.
 func NoQuorumf(format string, args ...any) *Error {
 	return newError(NoQuorum, fmt.Sprintf(format, args...))
 }
 
-// NotLeaderf makes an error of kind NotLeader.
+// NotLeaderf returns an error of kind NotLeader.
 func NotLeaderf(format string, args ...any) *Error {
 	return newError(NotLeader, fmt.Sprintf(format, args...))
 }
 
-// Unknownf makes an error of kind Unknown.
+// Unknownf returns an error of kind Unknown.
 func Unknownf(format string, args ...any) *Error {
 	return newError(Unknown, fmt.Sprintf(format, args...))
 }
 
-// mayNot is the error of kind Denied for a caller who is known, and not let in here.
-func mayNot(format string, args ...any) *Error { return Deniedf("", format, args...) }
+// forbidden returns an error of kind Denied for a caller that is authenticated but not authorized.
+func forbidden(format string, args ...any) *Error { return Deniedf("", format, args...) }
 
 const maxNames = 200
 
-// NotFoundf makes an error of kind NotFound: there is no kind (stack, source, task …) of that name. It offers the nearest of the names that
-// there are.
+// NotFoundf returns an error of kind NotFound for an object of some kind, such as a stack, source or task. It suggests
+// the closest known names.
 func NotFoundf(kind, name string, known []string) *Error {
 	e := newError(NotFound, fmt.Sprintf("there is no %s %q", kind, clip(name, 100)))
 	known = slices.Sorted(slices.Values(known))
@@ -125,7 +125,7 @@ func clip(s string, n int) string {
 	return s
 }
 
-// Nearest lists up to three of the names that are so near to what was typed that it may have been meant, the nearest first.
+// Nearest returns up to three names that typed may be a misspelling of, closest first.
 func Nearest(typed string, names []string) []string {
 	type near struct {
 		name string
@@ -155,7 +155,7 @@ func Nearest(typed string, names []string) []string {
 	return out
 }
 
-// distance counts the letters to insert, drop, change or swap with their neighbour to get from a to b.
+// distance returns the edit distance from a to b, counting insertions, deletions, substitutions and adjacent swaps.
 func distance(a, b string) int {
 	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range last {

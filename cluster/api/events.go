@@ -12,26 +12,26 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// EventQuery says which events.
+// EventQuery selects events.
 type EventQuery struct {
 	Stack string    // empty = all
-	Actor string    // empty = whoever did it
-	Audit bool      // only what people and programs asked for; not what nodes and the leader did by themselves
-	Since time.Time // zero = since ever
-	Tail  int       // the last so many of those that there are; -1 = all
-	Watch bool      // and those that come
+	Actor string    // empty = any actor
+	Audit bool      // only requests of users and programs, not the actions of nodes and the leader
+	Since time.Time // zero = no limit
+	Tail  int       // only this many of the newest stored events; -1 = all
+	Watch bool      // also stream new events
 	After string    // resume after this EventInfo.Cursor, Raft index or EventInfo.Key; empty = from the start
 }
 
-// fits says whether an event is asked for.
-func (q EventQuery) fits(e state.Event) bool {
-	return (q.Stack == "" || e.Stack == q.Stack) && (q.Actor == "" || e.Actor == q.Actor) && (!q.Audit || byPerson(e.Actor)) && !e.Time.Before(q.Since)
+// matches reports whether the query selects an event.
+func (q EventQuery) matches(e state.Event) bool {
+	return (q.Stack == "" || e.Stack == q.Stack) && (q.Actor == "" || e.Actor == q.Actor) && (!q.Audit || isUserActor(e.Actor)) && !e.Time.Before(q.Since)
 }
 
-// actorLeader is the cluster itself, in the history. Nodes are there as node/ID, no person has such a name.
+// actorLeader is the actor of the cluster's own events. Nodes appear as node/ID. No user can have either name.
 const actorLeader = "leader"
 
-func byPerson(actor string) bool {
+func isUserActor(actor string) bool {
 	return actor != "" && actor != actorLeader && !strings.HasPrefix(actor, "node/")
 }
 
@@ -110,7 +110,7 @@ func (c eventCursor) mayHaveGap(v *state.View, auditOnly bool) bool {
 func eventsAfter(v *state.View, c Caller, after eventCursor, q EventQuery) []EventInfo {
 	out := []EventInfo{}
 	for key, e := range v.Events.All() {
-		if after.precedes(e.Version, key) && c.sees(e.Value.Stack) && q.fits(e.Value) {
+		if after.precedes(e.Version, key) && c.sees(e.Value.Stack) && q.matches(e.Value) {
 			out = append(out, EventInfo{Key: key, Index: e.Version, Event: e.Value})
 		}
 	}

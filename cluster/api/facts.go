@@ -12,8 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// calendar tells when something was by the clocks of the machines. The log's own time stands still while nobody leads: after a night that the machine was off it is hours late. Each event
-// has both times, so they say by how much. It has the places where that changed, in order.
+// calendar converts log time to wall time. Log time stops while there is no leader, so it lags by hours after a machine
+// was off overnight. Each event has both times, which gives the lag. The calendar lists the points at which the lag
+// changed, in order.
 type calendar []period
 
 // period is a span of log time that is behind the clocks by the same amount.
@@ -23,7 +24,7 @@ type period struct {
 	late  time.Duration
 }
 
-// lateness is the least change that counts: the clocks of several machines agree no better.
+// lateness is the smallest change of the lag that counts. The clocks of different machines differ by about that much.
 const lateness = 2 * time.Second
 
 func calendarOf(v *state.View) calendar {
@@ -74,7 +75,7 @@ func (c calendar) convert(t time.Time, startOf func(period) time.Time) time.Time
 	return t.Add(c[i].late)
 }
 
-// WallTime is a log time by the clocks of the machines.
+// WallTime converts a log time to wall time.
 func WallTime(v *state.View, at time.Time) time.Time { return calendarOf(v).wall(at) }
 
 func (c calendar) outcome(o state.Outcome) state.Outcome {
@@ -82,7 +83,7 @@ func (c calendar) outcome(o state.Outcome) state.Outcome {
 	return o
 }
 
-// stack is the status of a stack with all its times by the clocks.
+// stack converts all times in a stack's status to wall time.
 func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
 	for i := range s.Services {
@@ -94,8 +95,8 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	return s
 }
 
-// statusOf tells of one stack and its source, or with an empty name of all that the caller is for. What is true of a source is about all its stacks, so a caller that
-// is for some is not told.
+// statusOf returns the status of one stack and its source, or of all stacks in the caller's scope if the name is empty.
+// A source's status concerns all its stacks, so it is omitted for callers that are limited to some.
 func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	clocks := calendarOf(v)
 	st := Status{Index: v.Index, At: clocks.wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []reconcile.StackStatus{}}
@@ -128,7 +129,7 @@ func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	return st, nil
 }
 
-// whole gives a stack without services an empty list of them: a program should not have to think of null.
+// whole replaces a nil list of services with an empty one, so that clients never get null.
 func whole(s reconcile.StackStatus) reconcile.StackStatus {
 	if s.Services == nil {
 		s.Services = []reconcile.ServiceStatus{}
@@ -207,7 +208,7 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 	return h, nil
 }
 
-// outcomesOf lists what became of the revisions that a stack was told to be, newest first.
+// outcomesOf lists the outcomes of a stack's applied revisions, newest first.
 func outcomesOf(s state.Stack) []state.Outcome {
 	out := []state.Outcome{}
 	if s.Applied != nil {
@@ -235,14 +236,14 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 	return out
 }
 
-// nodeName is what people call a node.
+// nodeName returns a node's display name.
 func nodeName(v *state.View, id string) string {
 	n, _ := v.Nodes.Get(id)
 	return n.Value.Name
 }
 
-// secretsOf lists the secrets that people or revisions brought. What the cluster keeps for itself, as its own key and the credentials of sources, has a / in its
-// name and no stack.
+// secretsOf lists the secrets that users or revisions have set. It omits the cluster's internal secrets, such as its
+// own key and the credentials of sources.
 func secretsOf(v *state.View) []SecretInfo {
 	out, clocks := []SecretInfo{}, calendarOf(v)
 	for k, e := range v.Secrets.All() {
@@ -275,5 +276,5 @@ func (c calendar) setAt(e state.Entry[state.Secret]) time.Time {
 	return c.wall(e.Value.SetAt)
 }
 
-// ownSecret says that a secret is the cluster's own, and none of a person's.
+// ownSecret reports whether a secret is internal to the cluster.
 func ownSecret(name string) bool { return strings.HasPrefix(name, ".") }

@@ -24,7 +24,7 @@ func TestProgressPastACanaryOfBefore(t *testing.T) {
 			state.Set("shop", state.Stack{Name: "shop", Source: "home", Applied: &state.Applied{Release: "r2"}, Wanted: state.Wanted{Release: "r2", Decision: state.DecisionAccepted}}),
 			state.Set("shop/web", state.Service{Target: c.target, Stable: "before", Step: state.StepUpdating, Stage: 1}))
 		j := journey{source: "home"}
-		if all, _ := j.look(f.View()); len(all) != 1 || all[0].End != c.want {
+		if all, _ := j.poll(f.View()); len(all) != 1 || all[0].End != c.want {
 			t.Errorf("the canary of %s waits: %+v", c.target, all)
 		}
 	}
@@ -39,7 +39,7 @@ func TestJourneyOfAStackThatFollowsAMomentLater(t *testing.T) {
 	}
 	f.apply(t, state.Set("r1", state.Release{}), state.Set("r2", state.Release{}), state.Set("home", state.Source{Name: "home"}), state.Set("shop", stack))
 	j := journey{source: "home"}
-	end := func() Ending { all, _ := j.look(f.View()); return all[0].End }
+	end := func() Ending { all, _ := j.poll(f.View()); return all[0].End }
 	if got := end(); got != "" {
 		t.Errorf("before it follows: %s", got)
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// feed is an answer that grows: one JSON value at a time, each flushed.
+// feed is a streaming response of JSON values, each of which is flushed.
 type feed struct {
 	w   http.ResponseWriter
 	rc  *http.ResponseController
 	sse bool // server-sent events; else JSON lines
 
-	patience time.Duration // with a client that does not read; 0 = no end
+	writeTimeout time.Duration // for each write; 0 = none
 }
 
 func (s *Server) newFeed(w http.ResponseWriter, sse bool) (*feed, error) {
-	f := &feed{w: w, rc: http.NewResponseController(w), sse: sse, patience: s.writeTimeout}
+	f := &feed{w: w, rc: http.NewResponseController(w), sse: sse, writeTimeout: s.writeTimeout}
 	kind := "application/x-ndjson"
 	if sse {
 		kind = "text/event-stream"
@@ -37,14 +37,14 @@ func (s *Server) newFeed(w http.ResponseWriter, sse bool) (*feed, error) {
 	return f, f.rc.Flush()
 }
 
-// send writes one value. JSON has no line ends of its own, so a value is one line in both forms.
+// send writes one value. Encoded JSON has no newlines, so a value is one line in both formats.
 func (f *feed) send(event, id string, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	if f.patience > 0 {
-		if err := f.rc.SetWriteDeadline(time.Now().Add(f.patience)); err != nil {
+	if f.writeTimeout > 0 {
+		if err := f.rc.SetWriteDeadline(time.Now().Add(f.writeTimeout)); err != nil {
 			return err
 		}
 	}
@@ -62,7 +62,7 @@ func (f *feed) send(event, id string, v any) error {
 	return f.rc.Flush()
 }
 
-// fail ends a feed with an error: the status has been sent, so it is one more value.
+// fail ends a stream with an error. The HTTP status has been sent, so the error is sent as a value.
 func (f *feed) fail(err error) error {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -74,7 +74,7 @@ func (f *feed) fail(err error) error {
 	return errors.Join(err, f.send("", "", logRecord{Error: e, Kind: e.Kind}))
 }
 
-// end ends a feed whose context has ended, with the reason where there is one to tell.
+// end finishes a stream whose context has ended. It sends the context's cause if that is an *Error.
 func (f *feed) end(ctx context.Context) error {
 	if e, ok := errors.AsType[*Error](context.Cause(ctx)); ok {
 		return f.fail(e)
@@ -92,15 +92,15 @@ func (s *Server) next(ctx context.Context, index uint64) *state.View {
 	}
 }
 
-// Change says that the facts moved.
+// Change announces a change of the cluster state.
 type Change struct {
 	Index uint64 `json:"index"`
 }
 
-// paceOfChanges bounds how often a watcher is told of changes: what it does with them costs more than a change.
-const paceOfChanges = 100 * time.Millisecond
+// minChangeInterval limits how often a watcher is notified, because its reaction costs more than the change.
+const minChangeInterval = 100 * time.Millisecond
 
-// changes tells a watcher that it should ask again.
+// changes streams a notification for each change, after which a watcher should query again.
 func (s *Server) changes(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := s.untilClosing(r)
 	defer cancel()
@@ -114,7 +114,7 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) error {
 		if err := f.send("change", "", Change{Index: v.Index}); err != nil {
 			return err
 		}
-		pace := time.NewTimer(paceOfChanges)
+		pace := time.NewTimer(minChangeInterval)
 		select {
 		case <-pace.C:
 		case <-ctx.Done():
@@ -151,7 +151,7 @@ func (s *Server) nextOrQuorumChange(ctx context.Context, v *state.View, before q
 	}
 }
 
-// progress follows a stack, or all of a source, to a revision, until each came to an end.
+// progress streams the progress of a stack, or of all stacks of a source, toward a revision until each has finished.
 func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 	after, err := strconv.ParseUint(r.FormValue("after"), 10, 64)
 	if err != nil {
@@ -177,7 +177,7 @@ func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 			j.source = e.Value.Source
 		case j.source == "" || after == 0:
 			return c.noStack(v, j.stack)
-		default: // it was there at that index, and may be removed since
+		default: // it existed at that index, and may have been removed since
 			j.targets = map[string]string{j.stack: ""}
 		}
 	}
@@ -190,15 +190,15 @@ func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	told := map[string]Progress{}
+	sent := map[string]Progress{}
 	for {
-		all, done := j.look(v)
+		all, done := j.poll(v)
 		for _, p := range all {
-			if told[p.Stack] != p {
+			if sent[p.Stack] != p {
 				if err := f.send("progress", "", p); err != nil {
 					return err
 				}
-				told[p.Stack] = p
+				sent[p.Stack] = p
 			}
 		}
 		if done {
@@ -210,11 +210,11 @@ func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// logRecord is one line of the logs feed: a line of a task, or the error that ends it.
+// logRecord is one line of the log stream: a task's log line, or the error that ends the stream.
 type logRecord struct {
 	*LogLine
 	Error *Error `json:"error,omitempty"`
-	Kind  Kind   `json:"kind,omitempty"` // of the error: the status of the answer was sent before it
+	Kind  Kind   `json:"kind,omitempty"` // of the error, because the HTTP status was already sent
 }
 
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
@@ -230,7 +230,7 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	if err := c.reach(stack); err != nil {
 		return err
 	}
-	if q.Task != "" && !state.IsTaskID(q.Task) { // the log of a task outlives it, so there need be none of that id
+	if q.Task != "" && !state.IsTaskID(q.Task) { // a task's log outlives it, so the task need not exist
 		return c.noTask(v, q.Task)
 	}
 	if q.Task == "" {
@@ -247,16 +247,16 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// Who reads page by page takes the time that they like. That a client is gone, its connection tells.
-	f.patience = 0
+	// A client behind a pager may read arbitrarily slowly. A closed connection shows when it is gone.
+	f.writeTimeout = 0
 	if err := f.rc.SetWriteDeadline(time.Time{}); err != nil {
 		return err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = f.rc.SetWriteDeadline(time.Now().Add(s.writeTimeout)) })
 	defer stop()
 	err = s.cfg.Live.Logs(ctx, q, func(l LogLine) error { return f.send("", "", logRecord{LogLine: &l}) })
-	f.patience = s.writeTimeout
-	if q.Task != "" && KindOf(err) == NotFound { // in the words for this caller
+	f.writeTimeout = s.writeTimeout
+	if q.Task != "" && KindOf(err) == NotFound { // use the message for this caller's scope
 		err = c.noTask(v, q.Task)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -265,7 +265,7 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	return f.end(ctx)
 }
 
-// execProtocol is what the connection of a session speaks after HTTP.
+// execProtocol is the protocol that a session's connection is upgraded to.
 const execProtocol = "gitopsd-exec"
 
 // exec runs a command. After the checks the connection leaves HTTP and carries frames.
@@ -291,10 +291,10 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := s.untilClosing(r)
 	defer cancel()
 	op := Operation{Kind: OpExec, ID: NewRequestID(), Stack: t.Value.Stack, Service: t.Value.Service, Task: req.Task} // without the command, which may hold secrets
-	op.Actor, op.From = c.signs(r.URL.Query().Get("actor"), "")
+	op.Actor, op.From = c.attribution(r.URL.Query().Get("actor"), "")
 	s.cfg.Log.Info("exec session started", "task", req.Task, "actor", op.Actor, "from", op.From)
-	if c.Node == "" { // another node has told of it
-		s.tellSession(ctx, v, op)
+	if c.Node == "" { // otherwise the forwarding node has recorded it
+		s.auditSession(ctx, v, op)
 	}
 	return upgradeToSession(ctx, cancel, w, r, req, s.cfg.Live)
 }
@@ -317,16 +317,17 @@ func upgradeToSession(
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Second)) })() // a client that was stopped reads nothing
+	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Second)) })() // a suspended client does not read
 	return session(ctx, cancel, conn, buf.Reader, req, live)
 }
 
-// sessionTold is how long a session waits until the history has it.
-const sessionTold = time.Second
+// auditTimeout bounds how long a session waits for its audit event to commit.
+const auditTimeout = time.Second
 
-// tellSession has the history say who goes into a task. One may be needed most when nothing can be written: then only this daemon's own log has it.
-func (s *Server) tellSession(ctx context.Context, v *state.View, op Operation) {
-	ctx, cancel := context.WithTimeout(ctx, sessionTold)
+// auditSession records a session in the audit trail. A session may be needed most when the cluster cannot commit, so a
+// failure is only logged.
+func (s *Server) auditSession(ctx context.Context, v *state.View, op Operation) {
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	op.From = cmp.Or(nodeName(v, op.From), op.From)
 	if _, err := s.cfg.Backend.Operate(ctx, op); err != nil {
@@ -335,11 +336,13 @@ func (s *Server) tellSession(ctx context.Context, v *state.View, op Operation) {
 	}
 }
 
-// pulse is how often a session writes to its client, if only to learn that it is gone: while the command takes no input, nothing is read from the connection that would tell.
-const pulse = time.Second
+// sessionKeepalive is how often a session writes to its client to detect a disconnect. While the command consumes no
+// input, the connection is not read, so a read would not detect it.
+const sessionKeepalive = time.Second
 
-// session carries frames between a connection and a command until the command ends or the client is gone. Then the command is killed before its input ends: it would take that
-// for all that there is, and may commit half an import.
+// session carries frames between a connection and a command, until the command exits or the client disconnects. After a
+// disconnect, the command is killed before its input is closed. Otherwise it would treat partial input as complete, and
+// might commit half an import.
 func session(ctx context.Context, cancel func(), conn io.WriteCloser, in io.Reader, req ExecRequest, live Live) error {
 	var mu sync.Mutex
 	stdinR, stdinW := io.Pipe()
@@ -360,7 +363,7 @@ func session(ctx context.Context, cancel func(), conn io.WriteCloser, in io.Read
 	}
 	reading.Go(func() {
 		defer cancel()
-		beat := time.NewTicker(pulse)
+		beat := time.NewTicker(sessionKeepalive)
 		defer beat.Stop()
 		for {
 			select {
@@ -383,8 +386,8 @@ func session(ctx context.Context, cancel func(), conn io.WriteCloser, in io.Read
 	} else {
 		err = last.send(exitFrame(code))
 	}
-	_ = conn.Close()   // the reader below ends by it
-	_ = stdinR.Close() // and does not wait for a command that is gone
+	_ = conn.Close()   // ends the reader
+	_ = stdinR.Close() // unblocks the reader's write to a command that has exited
 	reading.Wait()
 	if ctx.Err() != nil {
 		return nil
@@ -392,7 +395,8 @@ func session(ctx context.Context, cancel func(), conn io.WriteCloser, in io.Read
 	return err
 }
 
-// readInput takes the client's frames until the connection ends. Only an empty frame ends the input. A size that nobody has taken yet is replaced by the newer one.
+// readInput reads the client's frames until the connection ends. Only an empty frame closes standard input. A pending
+// terminal size is replaced by a newer one.
 func readInput(in io.Reader, stdin *io.PipeWriter, resize chan Size) {
 	for {
 		f, err := ReadFrame(in)

@@ -12,7 +12,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// metrics tells of the facts in Prometheus' form. What it says is read from the View at each scrape, so it is always what status says.
+// metrics exports the cluster state to Prometheus. It reads the View at each scrape, so it always agrees with the
+// status.
 type metrics struct {
 	http.Handler
 	backend  Backend
@@ -30,17 +31,17 @@ var (
 	descStacks = desc("stacks", "Stacks by sync status and health.", "sync", "health")
 	descStack  = desc("stack_status", "Status of a stack, as in `gitopsctl status`. Always 1.",
 		"stack", "source", "sync", "health", "outcome", "reason")
-	descReady    = desc("stack_ready", "1 if the stack is Synced and Healthy, else 0.", "stack")
-	descOutcomes = desc("stack_outcomes", "Outcomes in the retained history of a stack, by kind.", "stack", "outcome")
-	descTasks    = desc("tasks", "Tasks by reported phase and health.", "stack", "service", "phase", "health")
-	descDesired  = desc("service_tasks_desired", "Desired tasks of a service.", "stack", "service")
-	descDoing    = desc("service_tasks_ready", "Ready tasks of a service.", "stack", "service")
-	descFailures = desc("service_task_failures",
+	descReady      = desc("stack_ready", "1 if the stack is Synced and Healthy, else 0.", "stack")
+	descOutcomes   = desc("stack_outcomes", "Outcomes in the retained history of a stack, by kind.", "stack", "outcome")
+	descTasks      = desc("tasks", "Tasks by reported phase and health.", "stack", "service", "phase", "health")
+	descDesired    = desc("service_tasks_desired", "Desired tasks of a service.", "stack", "service")
+	descTasksReady = desc("service_tasks_ready", "Ready tasks of a service.", "stack", "service")
+	descFailures   = desc("service_task_failures",
 		"Failed exits and health checks of the current tasks since their creation.",
 		"stack", "service")
 	descDrifted = desc("service_tasks_drifted", "Tasks with uncorrected drift.", "stack", "service")
 	descSource  = desc("source_status", "State of a source. Always 1.", "source", "state", "reason")
-	descFacts   = desc("objects", "Objects in the cluster state, by kind.", "kind")
+	descObjects = desc("objects", "Objects in the cluster state, by kind.", "kind")
 
 	descConcern = desc("concern", "Concerns, as in `gitopsctl status`, counted by subject and reason ID.",
 		"kind", "subject", "stack", "reason", "severity")
@@ -85,7 +86,7 @@ func newMetrics(c Config) *metrics {
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descIndex, descTerm, descStacks, descStack, descReady, descOutcomes, descTasks, descDesired,
-		descDoing, descFailures, descDrifted, descSource, descFacts, descMissing, descQuorum, descLeader, descAge,
+		descTasksReady, descFailures, descDrifted, descSource, descObjects, descMissing, descQuorum, descLeader, descAge,
 		descVoters, descReachable, descCondition, descNode, descOverlay, descConcern} {
 		ch <- d
 	}
@@ -123,7 +124,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	for kind, n := range map[string]int{"stacks": v.Stacks.Len(), "services": v.Services.Len(), "tasks": v.Tasks.Len(), "sources": v.Sources.Len(),
 		"volumes": v.Volumes.Len(), "secrets": v.Secrets.Len(), "nodes": v.Nodes.Len(), "networks": v.Networks.Len(), "events": v.Events.Len()} {
-		gauge(descFacts, n, kind)
+		gauge(descObjects, n, kind)
 	}
 }
 
@@ -192,7 +193,7 @@ func collectStack(v *state.View, st reconcile.StackStatus, gauge func(*prometheu
 	}
 	for _, svc := range st.Services {
 		gauge(descDesired, svc.Desired, st.Name, svc.Name)
-		gauge(descDoing, svc.Ready, st.Name, svc.Name)
+		gauge(descTasksReady, svc.Ready, st.Name, svc.Name)
 		tasks := map[[2]string]int{}
 		failures, drifted := 0, 0
 		for _, t := range svc.Tasks {

@@ -25,7 +25,7 @@ func (s *Server) ServeMonitoring(ctx context.Context, l net.Listener, m Monitori
 			continue
 		}
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			w = &recorder{ResponseWriter: w, patience: s.writeTimeout}
+			w = &recorder{ResponseWriter: w, writeTimeout: s.writeTimeout}
 			if !m.isAuthorized(r) {
 				w.Header().Set("WWW-Authenticate", "Bearer")
 				w.Header().Set("Connection", "close")

@@ -13,17 +13,17 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// NodeInfo is a node with what it is asked to run.
+// NodeInfo is a node with its assigned tasks.
 type NodeInfo struct {
 	ID string `json:"id"`
 	state.Node
-	Tasks []string `json:"tasks"` // ids, those that leave too
-	// What its tasks reserve of its CPU and Memory. Limits count for nothing here: they are the kernel's.
+	Tasks []string `json:"tasks"` // IDs, including those of stopping tasks
+	// The CPU and memory that its tasks reserve. Limits are not counted; the kernel enforces them.
 	ReservedCPU    manifest.CPU   `json:"reservedCPU"`
 	ReservedMemory manifest.Bytes `json:"reservedMemory"`
-	// Vote is what the node is in the log at this moment: VoteLeads, VoteYes, or nothing. Its role is what it may be.
+	// Vote is the node's current Raft role: VoteLeads, VoteYes or empty. Node.Role is only what it is eligible for.
 	Vote string `json:"vote,omitempty"`
-	// Silent says that the node that answers does not hear this one, and knows of no leader: see [Fresh].
+	// Silent means that the answering node cannot reach this one and has no leader. See [Fresh].
 	Silent bool `json:"silent,omitempty"`
 	// FinishedTasks counts the Tasks that have exited for good, such as completed job runs.
 	FinishedTasks int `json:"finishedTasks,omitempty"`
@@ -31,7 +31,7 @@ type NodeInfo struct {
 	OverlayFaults []state.Reason `json:"overlayFaults,omitempty"`
 }
 
-// What a node is in the log.
+// The Raft roles of a node.
 const (
 	VoteLeads = "leads"
 	VoteYes   = "votes"
@@ -58,20 +58,20 @@ func nodesWithVotes(v *state.View, backend Backend) []NodeInfo {
 	return all
 }
 
-// State is what people allow the scheduler to do with the node, in a word: active, pause or drain.
+// State returns the node's availability for scheduling: active, pause or drain.
 func (n NodeInfo) State() string { return cmp.Or(string(n.Availability), "active") }
 
-// What is known of whether a node is there.
+// The liveness states of a node.
 const (
-	NodeJoining = "joining" // let in, and not heard yet: its agent did not start, or servers don't reach its port
+	NodeJoining = "joining" // admitted, but no heartbeat yet: its agent has not started, or servers cannot reach its port
 	NodeAlive   = "alive"
-	NodeStuck   = "stuck"  // heard, but it can't do what the log says, or does not get it: `gitopsctl node show` has why
-	NodeGone    = "gone"   // not heard; what it ran is replaced
-	NodeSilent  = "silent" // not heard by the node that answers, while nobody leads: nothing is decided of it before a majority of the servers is there
-	NodeHeld    = "held"   // not heard, as many others since a moment; nothing of it is replaced before a person confirms that it is gone
+	NodeStuck   = "stuck"  // alive, but it cannot replicate or apply the Raft log; see `gitopsctl node show`
+	NodeGone    = "gone"   // unreachable; its tasks are replaced
+	NodeSilent  = "silent" // unreachable from the answering node; nothing is decided until there is a quorum
+	NodeHeld    = "held"   // lost together with many others; its tasks are replaced only after an operator confirms
 )
 
-// Presence is whether the node is there, in a word.
+// Presence returns the node's liveness state.
 func (n NodeInfo) Presence() string {
 	switch {
 	case n.Joining():
@@ -139,7 +139,7 @@ func nodeOf(v *state.View, all []NodeInfo, ref string) (NodeInfo, error) {
 	return all[slices.IndexFunc(all, func(n NodeInfo) bool { return n.ID == id })], nil
 }
 
-// FindNode finds the node that a person means, by its id or its name. Names are people's, so two nodes may have the same.
+// FindNode resolves a node ID or name. Users choose the names, so a name may be ambiguous.
 func FindNode(v *state.View, ref string) (id string, err error) {
 	if _, ok := v.Nodes.Get(ref); ok {
 		return ref, nil
@@ -163,7 +163,8 @@ func FindNode(v *state.View, ref string) (id string, err error) {
 	return "", e
 }
 
-// FindGone finds the node that a person means who says that it is gone. A machine that was set up anew may have the name that it had before: then it is the one that is not heard.
+// FindGone is like FindNode, for confirming that a node is gone. A reinstalled machine may have its old name, so an
+// ambiguous name resolves to the only node of that name that is gone.
 func FindGone(v *state.View, ref string) (id string, err error) {
 	if id, err = FindNode(v, ref); err == nil {
 		return id, nil
@@ -188,7 +189,7 @@ const (
 	maxLabel  = 256 // bytes of a value
 )
 
-// checkLabels says what is wrong with the labels of an operation.
+// checkLabels validates the labels of an operation.
 func checkLabels(op Operation) error {
 	if len(op.Labels)+len(op.Unlabel) == 0 {
 		return Invalidf("%s needs labels to set or remove", op.Kind)
@@ -201,7 +202,7 @@ func checkLabels(op Operation) error {
 	return CheckLabels(op.Labels)
 }
 
-// CheckLabels says what is wrong with labels of a node, by name.
+// CheckLabels validates a node's labels, in order of their names.
 func CheckLabels(labels map[string]string) error {
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
 		switch {
@@ -218,7 +219,7 @@ func CheckLabels(labels map[string]string) error {
 // maxDrainMessage keeps the event of a drain well within one Raft entry, in bytes.
 const maxDrainMessage = 32 << 10
 
-// ChangeNode is what an operation makes of a node, with a sentence for the history; or why it may not be done.
+// ChangeNode returns the node after an operation and the event message, or an error if the operation is not allowed.
 func ChangeNode(v *state.View, op Operation) (id string, next state.Node, message string, err error) {
 	if id, err = FindNode(v, op.Node); err != nil {
 		return "", next, "", err

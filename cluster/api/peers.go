@@ -15,9 +15,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file holds both sides of what nodes ask of each other and nobody else may.
+// This file holds the server and client sides of the routes that only nodes may call.
 
-// propose puts the command of another node into the log.
+// propose appends another node's command to the Raft log.
 func (s *Server) propose(w http.ResponseWriter, r *http.Request) error {
 	var entry json.RawMessage
 	if err := s.read(w, r, state.MaxEntry, &entry); err != nil {
@@ -34,7 +34,8 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) error {
 	return reply(w, res)
 }
 
-// blobPart is how much of a file is sent at a time, in bytes: a node that does not take that in the time for it is given up.
+// blobPart is the chunk size of a transfer, in bytes. A node that does not accept a chunk within the write timeout is
+// disconnected.
 const blobPart = 64 << 10
 
 // blob sends a file of the repository.
@@ -50,7 +51,7 @@ func (s *Server) blob(w http.ResponseWriter, r *http.Request) error {
 	return s.send(w, file, digest)
 }
 
-// image says which image a reference is on this node.
+// image returns the digest of an image reference on this node.
 func (s *Server) image(w http.ResponseWriter, r *http.Request) error {
 	ref := r.FormValue("ref")
 	digest, err := s.cfg.Peers.Image(r.Context(), ref, r.FormValue("platform"))
@@ -63,7 +64,7 @@ func (s *Server) image(w http.ResponseWriter, r *http.Request) error {
 	return reply(w, digest)
 }
 
-// content sends a piece of an image.
+// content sends an image blob.
 func (s *Server) content(w http.ResponseWriter, r *http.Request) error {
 	digest := r.FormValue("digest")
 	piece, size, err := s.cfg.Peers.Content(r.Context(), digest)
@@ -97,18 +98,18 @@ func (s *Server) send(w http.ResponseWriter, file io.ReadCloser, digest string) 
 			return nil
 		case err != nil:
 			s.cfg.Log.Warn("failed to read file during transfer", "digest", digest, "error", err)
-			panic(http.ErrAbortHandler) // the other side must not take what it has for the whole
+			panic(http.ErrAbortHandler) // the client must not mistake a partial file for a whole one
 		}
 	}
 }
 
-// keep has this node get files of the repository.
+// keep makes this node fetch files of the repository.
 func (s *Server) keep(ctx context.Context, digests *[]string) (any, error) {
 	return struct{}{}, s.cfg.Peers.Keep(ctx, *digests)
 }
 
-// Propose hands a command to the node at the other end, for the log. Errors are of the kinds that Peers gives. One of kind Unknown is also given where the answer was
-// lost; where nothing was sent, the error wraps ErrUnreachable and has no kind.
+// Propose sends a command to the other node for the Raft log. Errors have the kinds that Peers returns. A lost response
+// also gives the kind Unknown. If nothing was sent, the error wraps ErrUnreachable and has no kind.
 func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	b, err := state.Encode(cmd)
 	if err != nil {
@@ -123,8 +124,8 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	return res, err
 }
 
-// Blob opens a file of the repository that the node at the other end has, by its digest; an error of kind NotFound where it does not. The caller closes it, and checks
-// that what it read has the digest.
+// Blob opens a repository file on the other node by digest. It returns an error of kind NotFound if the node lacks it.
+// The caller must close the file and verify its digest.
 func (c *Client) Blob(ctx context.Context, digest string) (io.ReadCloser, error) {
 	resp, err := c.do(ctx, "GET", "/v1/node/blob", url.Values{"digest": {digest}}, nil, nil)
 	if err != nil {
@@ -133,33 +134,34 @@ func (c *Client) Blob(ctx context.Context, digest string) (io.ReadCloser, error)
 	return resp.Body, nil
 }
 
-// lease says which exclusive tasks of another node may run on.
+// lease returns which of the calling node's exclusive tasks may keep running.
 func (s *Server) lease(ctx context.Context, tasks *[]string) (any, error) {
 	return s.cfg.Peers.Lease(ctx, CallerOf(ctx).Node, *tasks)
 }
 
-// Lease asks the node at the other end, which is to lead, which of this node's exclusive tasks may run on. Errors are of the kinds that Peers gives.
+// Lease asks the other node, which must be the leader, which of this node's exclusive tasks may keep running. Errors
+// have the kinds that Peers returns.
 func (c *Client) Lease(ctx context.Context, tasks []string) ([]string, error) {
 	return ask[[]string](ctx, c, "POST", "/v1/node/lease", nil, tasks)
 }
 
-// measure asks a task of this node.
+// measure reads a metric from a local task.
 func (s *Server) measure(ctx context.Context, req *MeasureRequest) (any, error) {
 	return s.cfg.Peers.Measure(ctx, *req)
 }
 
-// Measure has the node at the other end ask one of its tasks. See [Peers].
+// Measure reads a metric from a task on the other node. See [Peers].
 func (c *Client) Measure(ctx context.Context, req MeasureRequest) (Measurement, error) {
 	return ask[Measurement](ctx, c, "POST", "/v1/node/measure", nil, req)
 }
 
-// Image is the digest of an image that the node at the other end has, by a reference; an error of kind NotFound where it does not.
+// Image returns the digest of an image reference on the other node, or an error of kind NotFound.
 func (c *Client) Image(ctx context.Context, ref, platform string) (string, error) {
 	return ask[string](ctx, c, "GET", "/v1/node/image", url.Values{"ref": {ref}, "platform": {platform}}, nil)
 }
 
-// Content opens a piece of an image that the node at the other end has, by its digest; an error of kind NotFound where it does not. size is in bytes. The caller closes
-// it, and checks that what it read has the digest.
+// Content opens an image blob on the other node by digest. It returns an error of kind NotFound if the node lacks it.
+// size is in bytes. The caller must close the blob and verify its digest.
 func (c *Client) Content(ctx context.Context, digest string) (piece io.ReadCloser, size int64, err error) {
 	resp, err := c.do(ctx, "GET", "/v1/node/content", url.Values{"digest": {digest}}, nil, nil)
 	if err != nil {
@@ -171,7 +173,8 @@ func (c *Client) Content(ctx context.Context, digest string) (piece io.ReadClose
 // keepPart is how many files are asked for in one request.
 const keepPart = 1000
 
-// Keep returns when the node at the other end has the files on its disk, and those inside of the directories among them. It gets what it lacks from the servers.
+// Keep returns when the other node has the files on disk, including the contents of directories. That node fetches what
+// it lacks from the servers.
 func (c *Client) Keep(ctx context.Context, digests []string) error {
 	for part := range slices.Chunk(digests, keepPart) {
 		if _, err := ask[struct{}](ctx, c, "POST", "/v1/node/keep", nil, part); err != nil {

@@ -359,11 +359,11 @@ func TestStrangersAreBounded(t *testing.T) {
 		b, _ := io.ReadAll(ask(from, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n"))
 		return len(b) > 0
 	}
-	for i := range maxStrangers {
-		if i == maxStrangersFrom && (answered(1) || !answered(2)) {
+	for i := range maxAnonymousConns {
+		if i == maxAnonymousConnsPerAddress && (answered(1) || !answered(2)) {
 			t.Error("one address takes what others need, or more than it may")
 		}
-		ask(byte(1+i/maxStrangersFrom), "GET /v1/status HTTP/1.1\r\nHost: x\r\n") // and no end
+		ask(byte(1+i/maxAnonymousConnsPerAddress), "GET /v1/status HTTP/1.1\r\nHost: x\r\n") // and no end
 	}
 	if answered(100) {
 		t.Error("one more is answered")

@@ -9,20 +9,20 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Ending is what a stack's way to a revision came to.
+// Ending is the final result of a stack's progress toward a revision.
 type Ending string
 
-// The endings. The first five are those of state.OutcomeKind. An empty one means that it goes on.
+// The endings. The first five are those of state.OutcomeKind. An empty one means that the stack is still in progress.
 const (
 	EndDeployed   Ending = Ending(state.Deployed)
 	EndRolledBack Ending = Ending(state.RolledBack)
 	EndSuperseded Ending = Ending(state.Superseded)
 	EndAborted    Ending = Ending(state.Aborted)
 	EndStalled    Ending = Ending(state.Stalled)
-	EndBlocked    Ending = "Blocked"   // the revision, or the stack in it, may not run: policy, signature, budget, approval; or a canary waits for a person
+	EndBlocked    Ending = "Blocked"   // by policy, signature, budget or approval; or a canary awaits an operator
 	EndFailed     Ending = "Failed"    // it does not render
 	EndSuspended  Ending = "Suspended" // suspended by an operator or by its settings
-	EndPinned     Ending = "Pinned"    // the stack was rolled back by a person
+	EndPinned     Ending = "Pinned"    // an operator rolled the stack back
 	EndRemoved    Ending = "Removed"   // the revision no longer names it, and nothing of it is left
 )
 
@@ -31,7 +31,7 @@ type Progress struct {
 	Stack    string            `json:"stack"`
 	Revision manifest.Revision `json:"revision"`
 	End      Ending            `json:"end,omitempty"`
-	To       manifest.Revision `json:"to,omitzero"` // RolledBack: to which
+	To       manifest.Revision `json:"to,omitzero"` // for EndRolledBack: the revision that it returned to
 	Reason   state.Reason      `json:"reason,omitzero"`
 	Services int               `json:"services"`
 	// The numbers of desired, updated and ready tasks. During a rollout they refer to its revision.
@@ -40,18 +40,18 @@ type Progress struct {
 	Ready   int `json:"ready"`
 }
 
-// journey follows the stacks of a source to one revision. What a stack was told to be when the journey began is what it waits for: a newer
-// revision that comes meanwhile supersedes it.
+// journey tracks the stacks of a source toward one revision. It waits for the release that each stack had as its target
+// at the start. A newer revision supersedes that release.
 type journey struct {
 	source   string
 	stack    string // empty = all of the source
 	revision manifest.Revision
-	caller   Caller            // who sees only stacks that it is for
-	targets  map[string]string // stack -> release that it was told to be, "" = none
+	caller   Caller            // limits the stacks to its scope
+	targets  map[string]string // stack -> awaited release; "" = none
 }
 
-// look tells where each stack is; done says that all came to an end.
-func (j *journey) look(v *state.View) (all []Progress, done bool) {
+// poll returns the progress of each stack, and whether all have finished.
+func (j *journey) poll(v *state.View) (all []Progress, done bool) {
 	if j.targets == nil {
 		j.targets = map[string]string{}
 		for name, e := range v.Stacks.All() {
@@ -65,7 +65,7 @@ func (j *journey) look(v *state.View) (all []Progress, done bool) {
 			s := &e.Value
 			isHeld := s.Pinned != nil || s.Suspended != nil || (s.Waits != nil && !reconcile.IsBuilding(s))
 			if s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing {
-				j.targets[name] = s.Wanted.Release // what has sync windows follows a moment after it was accepted
+				j.targets[name] = s.Wanted.Release // a stack with sync windows applies it shortly after acceptance
 			}
 		}
 	}
@@ -97,7 +97,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 	st, _ := reconcile.StatusOf(v, name)
 	p.Services = len(st.Services)
 	for _, svc := range st.Services {
-		if svc.Reason.ID == reconcile.ReasonPruned { // what goes is none of the revision's
+		if svc.Reason.ID == reconcile.ReasonPruned { // a pruned service is not part of the revision
 			continue
 		}
 		p.Desired, p.Updated, p.Ready = p.Desired+svc.Desired, p.Updated+svc.Updated, p.Ready+svc.Ready
@@ -131,16 +131,16 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 	case !atTarget: // it follows in a moment
 	case s.Outcome.Kind == "":
 		p.Desired, p.Updated = 0, 0
-		if p.Reason.ID == reconcile.ReasonPruned { // that is a service which goes, and not the stack
+		if p.Reason.ID == reconcile.ReasonPruned { // a service is being pruned, not the stack
 			p.Reason = state.Reason{}
 		}
 		for _, svc := range st.Services {
-			desired, updated, begun := asked(v, s, svc)
+			desired, updated, begun := releaseTaskCounts(v, s, svc)
 			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
 				p.End, p.Reason = EndSuspended, svc.Reason // the rollout cannot finish before a start
 			}
-			if begun && (svc.Reason.ID == rollout.ReasonPromote || svc.Reason.ID == rollout.ReasonHalted) { // else it is an older revision's rollout that waits, and this one ends it
+			if begun && (svc.Reason.ID == rollout.ReasonPromote || svc.Reason.ID == rollout.ReasonHalted) { // otherwise an older revision's rollout is waiting, and this one ends it
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}
 		}
@@ -177,9 +177,9 @@ func isRotating(svc reconcile.ServiceStatus) bool {
 	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == reconcile.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
 }
 
-// asked counts the tasks of a service that the applied release asks for, and those that are of it. A service's own counts are about its target, which is another one
-// until the rollout begins, and after it failed.
-func asked(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, updated int, begun bool) {
+// releaseTaskCounts returns how many tasks of a service the applied release wants, and how many run it. The service's
+// own counts refer to its target spec, which differs before the rollout starts and after it fails.
+func releaseTaskCounts(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, updated int, begun bool) {
 	rel, _ := v.Releases.Get(s.Applied.Release)
 	want := rel.Value.Services[svc.Name]
 	if now, ok := v.Services.Get(state.ServiceKey(s.Name, svc.Name)); ok && now.Value.Target == want {

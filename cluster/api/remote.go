@@ -15,18 +15,18 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/trust"
 )
 
-// Proto is the route of a node's port on which it serves callers who show an access token (TLS 1.3, ALPN).
+// Proto is the ALPN protocol on a node's TLS 1.3 port for callers with an access token.
 const Proto = "gitopsd-api/1"
 
 // RemoteOptions say how to reach a cluster over the network.
 type RemoteOptions struct {
-	Addresses []string         // of the ports of nodes, host:port; the first that answers is asked
-	Token     AccessToken      // it pins the root that the nodes' certificates must go back to
-	Roots     *trust.Roots     // in the place of that root; nil = none
+	Addresses []string         // host:port of nodes; the first that accepts a connection is used
+	Token     AccessToken      // pins the root that the nodes' certificates must chain to
+	Roots     *trust.Roots     // replaces the pinned root; may be nil
 	Now       func() time.Time // wall clock; nil = time.Now
 }
 
-// NewRemoteClient makes a client of a cluster over the network.
+// NewRemoteClient returns a client that connects to a cluster over the network.
 func NewRemoteClient(o RemoteOptions) *Client {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -54,11 +54,12 @@ func NewRemoteClient(o RemoteOptions) *Client {
 // dialTimeout is how long one address is tried.
 const dialTimeout = 5 * time.Second
 
-// pinned trusts the nodes of the cluster one of whose roots has a fingerprint. The root comes with the chain, and nothing else in the chain is trusted for being there.
+// pinned returns a TLS configuration that trusts only nodes whose certificates chain to the root with this fingerprint.
+// The server sends that root in its chain. No other certificate in the chain is trusted for being there.
 func pinned(pin trust.Fingerprint, now func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{Proto},
-		InsecureSkipVerify: true, // that looks for host names; VerifyConnection looks for a node of the cluster
+		InsecureSkipVerify: true, // skips host name checks; VerifyConnection requires a node of the cluster
 		VerifyConnection: func(state tls.ConnectionState) error {
 			for _, c := range state.PeerCertificates {
 				if sha256.Sum256(c.Raw) == pin {

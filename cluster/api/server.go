@@ -28,28 +28,28 @@ const (
 	maxBody       = 1 << 20  // bytes
 	maxBundle     = 64 << 20 // bytes of a rendered directory: about 1,000 stacks of 5 services take 8 MiB
 	readTimeout   = 30 * time.Second
-	writeTimeout  = 30 * time.Second // for an answer, or one piece of a feed: a client that does not read is given up
+	writeTimeout  = 30 * time.Second // for a response or one stream value; a client that does not read is disconnected
 	shutdownGrace = 3 * time.Second
 )
 
 // Config says what a server serves, and where.
 type Config struct {
-	Socket  string // path of the unix socket; its directory is made
+	Socket  string // path of the Unix socket; its directory is created
 	Version string
 	Node    string
-	Backend Backend // that is Fresh, too, where its View may be behind
+	Backend Backend // also implements Fresh if its View can be stale
 	Live    Live
 	Planner Planner
-	Peers   Peers // nil = nothing is done for other nodes
-	// Rendered counts the stacks that were rendered since the daemon started; nil = that is not told.
+	Peers   Peers // nil disables the routes for other nodes
+	// Rendered counts the stacks that were rendered since the daemon started. nil omits the metric.
 	Rendered func() int
-	Now      func() time.Time // wall clock, for the ends of access tokens; nil = time.Now
+	Now      func() time.Time // wall clock, for the expiry of access tokens; nil = time.Now
 	Log      *slog.Logger     // nil = nothing is logged
 	// Routes are served in addition to the built-in routes.
 	Routes []Route
 }
 
-// Server answers on a unix socket of mode 0600, and on what listeners it is given.
+// Server serves the API on a Unix socket of mode 0600, and on further listeners.
 type Server struct {
 	cfg     Config
 	mux     *http.ServeMux
@@ -60,8 +60,8 @@ type Server struct {
 	writeTimeout time.Duration
 }
 
-// NewServer makes a server. It listens only in Run and Serve. It panics if one of Config.Routes
-// is invalid or conflicts with another route.
+// NewServer creates a server. It listens only in Run and Serve. It panics if one of Config.Routes is invalid or
+// conflicts with another route.
 func NewServer(c Config) *Server {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -82,11 +82,11 @@ func (s *Server) unknown(_ http.ResponseWriter, r *http.Request) error {
 		s.cfg.Version, r.Method, clip(r.URL.Path, 100)))
 }
 
-// Metrics answers with the metrics in Prometheus' form: for a daemon that serves them on an address of its own, too.
+// Metrics returns the Prometheus handler, for a daemon that also serves it on a separate address.
 func (s *Server) Metrics() http.Handler { return s.metrics }
 
-// Run listens on the socket and answers until ctx ends; then it closes feeds and sessions, and returns when all have ended. It refuses a socket that
-// another daemon answers on, and takes over one that nobody does.
+// Run serves on the socket until ctx ends. It then closes streams and sessions, and returns when all have ended. It
+// fails if another daemon uses the socket, and replaces a stale one.
 func (s *Server) Run(ctx context.Context) error {
 	l, unlock, err := listen(ctx, s.cfg.Socket)
 	if err != nil {
@@ -96,15 +96,16 @@ func (s *Server) Run(ctx context.Context) error {
 	return s.Serve(ctx, l, s.local)
 }
 
-// Bounds of the connections of a listener whose callers show a token with each request: whoever reaches it can open some, and files are needed for more. One address can't
-// open all, so that others are answered meanwhile.
+// Connection limits for listeners whose callers send a token with each request. Any client can open such connections,
+// and each uses a file descriptor. The limit per address keeps one client from locking out the others.
 const (
-	maxStrangers     = 512
-	maxStrangersFrom = 128
+	maxAnonymousConns           = 512
+	maxAnonymousConnsPerAddress = 128
 )
 
-// Serve answers on one more listener until ctx ends, and closes it; then it closes feeds and sessions, and returns when all have ended. who says who is at the other
-// end of a connection, as [Remote] does; a caller without a role must show an access token with each request.
+// Serve serves on a further listener until ctx ends. It then closes the listener, streams and sessions, and returns
+// when all have ended. who identifies the caller of a connection, as [Remote] does. A caller without a role must send
+// an access token with each request.
 func (s *Server) Serve(ctx context.Context, l net.Listener, who func(net.Conn) Caller) error {
 	return s.serve(ctx, l, who, s.mux)
 }
@@ -116,7 +117,7 @@ func (s *Server) ServeMetrics(ctx context.Context, l net.Listener) error {
 }
 
 func (s *Server) serve(ctx context.Context, l net.Listener, who func(net.Conn) Caller, mux *http.ServeMux) error {
-	// Feeds and sessions, which have no end of their own, end with ctx. Other requests get a moment to be answered.
+	// Streams and sessions are unbounded, so they end with ctx. Other requests get a grace period.
 	closing, stop := context.WithCancel(ctx)
 	defer stop()
 	now := &serving{closing: closing}
@@ -130,31 +131,31 @@ func (s *Server) serve(ctx context.Context, l net.Listener, who func(net.Conn) C
 		ErrorLog:          slog.NewLogLogger(s.cfg.Log.Handler(), slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return base },
 	}
-	strangers := trust.NewCrowd(maxStrangers, maxStrangersFrom)
+	anonymous := trust.NewCrowd(maxAnonymousConns, maxAnonymousConnsPerAddress)
 	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		caller := who(c)
-		if caller.Role == "" && strangers.Enter(c) != nil {
+		if caller.Role == "" && anonymous.Enter(c) != nil {
 			_ = c.Close()
 		}
 		return withCaller(ctx, caller)
 	}
 	srv.ConnState = func(c net.Conn, state http.ConnState) {
 		if (state == http.StateClosed || state == http.StateHijacked) && who(c).Role == "" {
-			strangers.Leave(c)
+			anonymous.Leave(c)
 		}
 	}
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
 	var err error
 	select {
-	case err = <-served: // the listener broke, or is closed by others that end with ctx
+	case err = <-served: // the listener failed, or its owner closed it when ctx ended
 	case <-ctx.Done():
 	}
 	stop()
 	grace, done := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer done()
 	if srv.Shutdown(grace) != nil {
-		_ = srv.Close() // who has not ended by now is cut off
+		_ = srv.Close() // disconnects the remaining requests
 	}
 	if err == nil {
 		err = <-served
@@ -172,7 +173,7 @@ func (s *Server) serve(ctx context.Context, l net.Listener, who func(net.Conn) C
 
 // serving is what the requests of one listener share.
 type serving struct {
-	closing  context.Context // ends when the server is told to
+	closing  context.Context // ends when shutdown starts
 	sessions sync.WaitGroup  // exec sessions: their connections are no longer the HTTP server's
 }
 
@@ -183,15 +184,15 @@ func servingOf(r *http.Request) *serving {
 	return now
 }
 
-// untilClosing is the context of a feed or session: it ends with the request, as soon as the server is told to end, and when the caller's access does; that is then its
-// cause, an *Error.
+// untilClosing returns the context of a stream or session. It ends with the request, when shutdown starts, or when the
+// caller's access token becomes invalid. In the last case, its cause is an *Error.
 func (s *Server) untilClosing(r *http.Request) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	stop := context.AfterFunc(servingOf(r).closing, func() { cancel(nil) })
 	var watch sync.WaitGroup
 	if id := CallerOf(ctx).access; id != "" {
 		watch.Go(func() {
-			if err := s.whileHeld(ctx, id); err != nil {
+			if err := s.watchToken(ctx, id); err != nil {
 				cancel(err)
 			}
 		})
@@ -203,10 +204,10 @@ func (s *Server) untilClosing(r *http.Request) (context.Context, func()) {
 	}
 }
 
-// handle puts a route in place: who may not use it is refused before anything of the request's body is read.
+// handle registers a route. Unauthorized callers are rejected before the request body is read.
 func (s *Server) handle(rt route) {
 	s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
-		rec := &recorder{ResponseWriter: w, code: http.StatusOK, patience: s.writeTimeout}
+		rec := &recorder{ResponseWriter: w, code: http.StatusOK, writeTimeout: s.writeTimeout}
 		if err := s.answer(rt, rec, r); err != nil {
 			s.fail(rec, r, err)
 		}
@@ -219,7 +220,7 @@ func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) error 
 	if caller.Role == "" {
 		var err error
 		if caller, err = s.identify(r); err != nil {
-			w.Header().Set("Connection", "close") // strangers hold none
+			w.Header().Set("Connection", "close") // unauthenticated clients may not keep connections
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			return err
 		}
@@ -233,20 +234,22 @@ func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) error 
 			return err
 		}
 	}
-	if err := s.tellAge(w, r); err != nil {
+	if err := s.setAgeHeaders(w, r); err != nil {
 		return err
 	}
 	return rt.handle(w, r)
 }
 
-// Headers that tell how old an answer is: the index of the view that it is of, or of an earlier one, and the Age of the Backend in milliseconds.
+// Headers that describe the staleness of a response: a lower bound of its view's index, and the Backend's Age in
+// milliseconds.
 const (
 	headerIndex = "Gitopsd-Index"
 	headerAge   = "Gitopsd-Age"
 )
 
-// tellAge says how old the answer will be. With consistent=1 it waits until that is no older than the request.
-func (s *Server) tellAge(w http.ResponseWriter, r *http.Request) error {
+// setAgeHeaders sets the staleness headers. With consistent=1, it first waits until the view is at least as new as the
+// request.
+func (s *Server) setAgeHeaders(w http.ResponseWriter, r *http.Request) error {
 	if fresh, ok := s.cfg.Backend.(Fresh); ok {
 		if r.URL.Query().Get("consistent") != "" {
 			if err := fresh.Consistent(r.Context()); err != nil {
@@ -259,7 +262,7 @@ func (s *Server) tellAge(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// get answers with what h returns.
+// get responds with the result of h.
 func get(h func(*http.Request) (any, error)) func(http.ResponseWriter, *http.Request) error {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		v, err := h(r)
@@ -270,7 +273,7 @@ func get(h func(*http.Request) (any, error)) func(http.ResponseWriter, *http.Req
 	}
 }
 
-// post answers with what h makes of the body.
+// post decodes the body and responds with the result of h.
 func post[T any](s *Server, limit int64, h func(context.Context, *T) (any, error)) func(http.ResponseWriter, *http.Request) error {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		var req T
@@ -285,8 +288,8 @@ func post[T any](s *Server, limit int64, h func(context.Context, *T) (any, error
 	}
 }
 
-// read reads a request's body in the time that there is for it. Afterwards the connection has no deadline any more: one that passes while the
-// request is worked on would end the request.
+// read decodes a request body within the read timeout. It then clears the deadline, which would otherwise cancel a
+// request that is still being processed.
 func (s *Server) read(w http.ResponseWriter, r *http.Request, limit int64, into any) error {
 	rc := http.NewResponseController(w)
 	if err := rc.SetReadDeadline(time.Now().Add(s.readTimeout)); err != nil {
@@ -303,7 +306,7 @@ func reply(w http.ResponseWriter, v any) error {
 	return json.NewEncoder(w).Encode(v)
 }
 
-// fail answers with an error, unless an answer has begun.
+// fail responds with an error, unless the response has started.
 func (s *Server) fail(w *recorder, r *http.Request, err error) {
 	var e *Error
 	var tooLarge *http.MaxBytesError
@@ -322,21 +325,22 @@ func (s *Server) fail(w *recorder, r *http.Request, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(int(e.Kind))
-	_ = json.NewEncoder(w).Encode(e) // the client is gone: there is nobody to tell
+	_ = json.NewEncoder(w).Encode(e) // it fails only if the client is gone
 }
 
-// recorder remembers the status, and whether an answer began. From then on the client has some time to take it; what takes longer, as a feed, gives it more.
+// recorder records the status, and whether the response has started. The write deadline starts at that point; streams
+// extend it.
 type recorder struct {
 	http.ResponseWriter
-	code     int
-	began    bool
-	patience time.Duration
+	code         int
+	began        bool
+	writeTimeout time.Duration
 }
 
 func (r *recorder) begin(code int) {
 	if !r.began {
 		r.code, r.began = code, true
-		_ = http.NewResponseController(r.ResponseWriter).SetWriteDeadline(time.Now().Add(r.patience)) // an error means that the client is gone, as writing will find
+		_ = http.NewResponseController(r.ResponseWriter).SetWriteDeadline(time.Now().Add(r.writeTimeout)) // a write reports a closed connection
 	}
 }
 
@@ -353,7 +357,7 @@ func (r *recorder) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController reach the connection.
 func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
-// decode reads a request's body strictly: a field that this daemon does not know is refused, not passed over.
+// decode reads a request body strictly: an unknown field is an error.
 func decode(body io.ReadCloser, limit int64, into any) error {
 	d := json.NewDecoder(http.MaxBytesReader(nil, body, limit))
 	d.DisallowUnknownFields()
@@ -403,7 +407,7 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 	mayPrecedeTarget := op.Kind == Stop.Kind || op.Kind == Start.Kind // their handlers check it
 	if op.Stack != "" && !mayPrecedeTarget {
 		e, ok := v.Stacks.Get(op.Stack)
-		if !ok && op.Kind != OpSync { // a fetch may bring it
+		if !ok && op.Kind != OpSync { // the sync may add it
 			return nil, c.noStack(v, op.Stack)
 		}
 		if host := converge.FindHost(v, op.Stack, op.Service); host != nil {
@@ -434,10 +438,10 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 			return nil, NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(names(v.Secrets), ownSecret))
 		}
 	}
-	op.Actor, op.From = c.signs(op.Actor, op.From)
+	op.Actor, op.From = c.attribution(op.Actor, op.From)
 	op.From = cmp.Or(nodeName(v, op.From), op.From)
 	res, err := s.cfg.Backend.Operate(ctx, *op)
-	if op.Kind == OpSync && op.Stack != "" && KindOf(err) == NotFound && len(c.Stacks) > 0 { // it names all that there are
+	if op.Kind == OpSync && op.Stack != "" && KindOf(err) == NotFound && len(c.Stacks) > 0 { // the backend's error lists all stacks
 		err = c.noStack(s.cfg.Backend.View(), op.Stack)
 	}
 	return res, err
@@ -467,7 +471,8 @@ func (s *Server) planRevision(ctx context.Context, req *wireRef) (any, error) {
 	return finish(CallerOf(ctx).withNewStacks(s.cfg.Backend.View(), p), p), err
 }
 
-// oneSource is the source of that name, or the only one where none is named, of those that have a stack that the caller is for.
+// oneSource resolves a source name, or selects the only source if the name is empty. It considers only sources within
+// the caller's scope.
 func (s *Server) oneSource(c Caller, name string) (string, error) {
 	v := s.cfg.Backend.View()
 	known := map[string]bool{}
@@ -500,10 +505,10 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 	}
 }
 
-// finish makes a preview fit to be sent: what is masked, or of stacks that the caller is not for, stays here.
+// finish prepares a preview for sending. It masks secrets and removes the stacks outside the caller's scope.
 func finish(c Caller, p Preview) Preview {
 	p.Steps = slices.DeleteFunc(p.Steps, func(st reconcile.Step) bool { return !c.sees(st.Stack) })
-	// What is wrong with the revision as a whole is of no stack, and stops all of them.
+	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.
 	hidden := func(pr manifest.Problem) bool { return pr.Stack != "" && !c.sees(pr.Stack) }
 	p.Problems = slices.DeleteFunc(p.Problems, hidden)
 	p.Findings = slices.DeleteFunc(p.Findings, hidden)
@@ -520,8 +525,9 @@ func finish(c Caller, p Preview) Preview {
 
 func (s *Server) testSource(ctx context.Context, spec *SourceSpec) (any, error) {
 	if spec.URL == "" {
-		// The test of a source that is there: the Planner knows its credentials.
-		if v := s.cfg.Backend.View(); spec.Name == "" {
+		// This tests an existing source, whose credentials the Planner has.
+		v := s.cfg.Backend.View()
+		if spec.Name == "" {
 			return nil, Invalidf("source test needs a name or a URL")
 		} else if _, ok := v.Sources.Get(spec.Name); !ok {
 			return nil, noSource(v, spec.Name)

@@ -28,13 +28,14 @@ func (s *Server) ServeFrontend(ctx context.Context, l net.Listener, frontend htt
 func (s *Server) HandlerFor(c Caller) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c.access != "" {
-			if err := s.holds(s.cfg.Backend.View(), c.access); err != nil {
-				s.fail(&recorder{ResponseWriter: w, patience: s.writeTimeout}, r, err)
+			if err := s.checkToken(s.cfg.Backend.View(), c.access); err != nil {
+				s.fail(&recorder{ResponseWriter: w, writeTimeout: s.writeTimeout}, r, err)
 				return
 			}
 		}
 		user := Caller{Name: c.Name, Role: c.Role, Stacks: c.Stacks, access: c.access, session: true}
-		if v := s.cfg.Backend.View(); c.access != "" { // the stacks of a source change during a session
+		v := s.cfg.Backend.View()
+		if c.access != "" { // the stacks of a source change during a session
 			e, ok := v.Access.Get(c.access)
 			if ok {
 				user.Stacks = grantedStacks(v, e.Value.Stacks)

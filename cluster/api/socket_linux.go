@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// local is the caller on the server's own socket, as the kernel tells it. Only root may open that.
+// local identifies the caller on the server's Unix socket by its peer credentials. Only root may open the socket.
 func (s *Server) local(c net.Conn) Caller {
 	caller := Caller{Name: "unknown", From: s.cfg.Node, Role: RoleAdmin}
 	conn, ok := c.(*net.UnixConn)
@@ -39,7 +39,7 @@ func (s *Server) local(c net.Conn) Caller {
 	return caller
 }
 
-// listen opens the socket. A lock beside it tells a daemon that lives from a socket that a killed one left.
+// listen opens the socket. A lock file next to it distinguishes a running daemon from the stale socket of a killed one.
 func listen(ctx context.Context, path string) (net.Listener, func(), error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, nil, err
@@ -71,7 +71,7 @@ func listen(ctx context.Context, path string) (net.Listener, func(), error) {
 			return nil, nil, fmt.Errorf("remove the stale socket: %w", err)
 		}
 	}
-	// The mode is set before the socket has a name, so that there is no moment in which others could open it.
+	// Set the mode before bind, so that other users can never open the socket.
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var set error
 		if err := c.Control(func(fd uintptr) { set = unix.Fchmod(int(fd), 0o600) }); err != nil {

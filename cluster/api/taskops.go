@@ -91,12 +91,12 @@ func (r Reader) AuditAccess(ctx context.Context, access TaskAccess, what string)
 	v := r.backend.View()
 	t, _ := v.Tasks.Get(access.Task)
 	op := Operation{Kind: RecordAccess.Kind, Stack: t.Value.Stack, Service: t.Value.Service, Task: access.Task}
-	op.Actor, op.From = r.caller.signs(access.Actor, "")
+	op.Actor, op.From = r.caller.attribution(access.Actor, "")
 	r.server.cfg.Log.Info("task session started", "task", op.Task, "what", what, "actor", op.Actor, "from", op.From)
 	if r.caller.Node == "" { // otherwise the forwarding node has recorded it
 		op.Reason = clip(what, maxReason/2)
 		op.ID = manifest.Hash([]any{auditSalt, op, time.Now().Truncate(auditWindow)})
-		r.server.tellSession(ctx, v, op)
+		r.server.auditSession(ctx, v, op)
 	}
 }
 

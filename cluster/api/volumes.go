@@ -23,7 +23,8 @@ var AcceptVolume = newAction("volume.accept", RoleAdmin, clusterScope, func(op O
 // ReasonLastCopy refuses an operation that needs [Operation.DropCopy]. The error's only name is the value for it.
 const ReasonLastCopy = "volume.last-copy"
 
-// FindVolume finds the volume that a person means among those of [Client.Volumes]: by its key, its name, STACK/NAME, or STACK/KEY as the Compose file calls it.
+// FindVolume resolves a reference among the volumes of [Client.Volumes]. It accepts the key, the name, STACK/NAME, or
+// STACK/KEY with the key from the Compose file.
 func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	var found []VolumeInfo
 	var known []string
@@ -51,7 +52,7 @@ func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	return VolumeInfo{}, e
 }
 
-// volumePath is where the worker of its node keeps a volume; empty where that can't be told, as on a node that is gone.
+// volumePath returns the path of a volume on its node, or "" if that is unknown, as for a removed node.
 func volumePath(v *state.View, vol state.Volume) string {
 	node, here := v.Nodes.Get(vol.Node)
 	if vol.Kind != manifest.MountBind && (!here || node.Value.DataRoot == "") {
@@ -70,7 +71,7 @@ func volumePath(v *state.View, vol state.Volume) string {
 	return volume.Dir(node.Value.DataRoot, rel.Stack.DataRoot, vol)
 }
 
-// CheckVolume says why an operation on a volume may not be done now, with the way out; nil when it may.
+// CheckVolume returns an error with a remediation if an operation on a volume is not allowed now.
 func CheckVolume(v *state.View, op Operation) error {
 	e, ok := v.Volumes.Get(op.Volume)
 	if !ok {

@@ -1,8 +1,9 @@
-// Package explain holds a paragraph for each id that gitopsd gives as a reason, and for each rule that a problem of a file names: what it
-// means and what a person can do. Rules of policy are not here, they tell of themselves ([github.com/gitopsd/gitopsd/policy.Rule]).
+// Package explain documents every reason ID, and every rule that a problem in a file can name: what it means and what
+// the user can do. Policy rules are not here, because they describe themselves
+// ([github.com/gitopsd/gitopsd/policy.Rule]).
 //
-// The texts are in the Markdown files: a heading `## id: title`, then the text. A test reads the whole program for ids and fails on one without a
-// text, and on a text without an id.
+// The texts are in the Markdown files, each under a heading `## id: title`. A test scans the whole program for IDs. It
+// fails on an ID without a text, and on a text without an ID.
 package explain
 
 import (
@@ -15,11 +16,11 @@ import (
 //go:embed *.md
 var pages embed.FS
 
-// Entry is what there is to say of an id.
+// Entry is the explanation of an ID.
 type Entry struct {
 	ID    string `json:"id"`
-	Title string `json:"title"` // a short sentence, without the names of a case
-	Text  string `json:"text"`  // paragraphs: what it means, and the way out
+	Title string `json:"title"` // a short sentence that names no specific object
+	Text  string `json:"text"`  // paragraphs: the meaning and the remediation
 }
 
 var entries = sync.OnceValue(func() []Entry {
