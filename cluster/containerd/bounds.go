@@ -18,10 +18,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Images come from strangers. containerd checks each digest, and applies layers inside of their snapshot: a name with `..` or a slash in front, or a link that leads out,
-// stays in it, and device nodes are on a file system that allows none. What it does not bound is what is read into memory.
+// Images are untrusted. containerd verifies each digest and confines layers to their snapshot: paths with `..` or a
+// leading slash, and symbolic links, cannot escape it, and the file system does not allow device nodes. It does not
+// bound what is read into memory.
 
-// maxDocument is the most that a manifest, index or configuration may have, in bytes: what the distribution specification has registries take.
+// maxDocument is the size limit of a manifest, index or configuration. It is the size that the OCI distribution
+// specification requires registries to accept.
 const maxDocument = 4 << 20
 
 // documents is a content store that refuses to read a large blob into memory. Layers can be streamed.
@@ -77,11 +79,11 @@ func checkDocument(digest string, size int64) error {
 		digest, units.BytesSize(float64(size)), units.BytesSize(maxDocument))
 }
 
-// bounds refuses the documents of a pull that are too large before they are fetched. Those who wait for one may be the first to fail, with another
-// error, so it keeps its own.
-type bounds struct{ refused atomic.Pointer[error] }
+// documentLimiter rejects a pull's oversized documents before they are fetched. It records its error, because a
+// goroutine that waits for the document may fail first with a different one.
+type documentLimiter struct{ refused atomic.Pointer[error] }
 
-func (b *bounds) wrap(next images.Handler) images.Handler {
+func (b *documentLimiter) wrap(next images.Handler) images.Handler {
 	return images.HandlerFunc(func(ctx context.Context, desc ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		if isDocument(desc.MediaType) {
 			if err := checkDocument(desc.Digest.String(), desc.Size); err != nil {
@@ -93,26 +95,27 @@ func (b *bounds) wrap(next images.Handler) images.Handler {
 	})
 }
 
-// Of the disk that holds the images this much stays free while one is unpacked, in bytes: a layer may expand without end, and a full disk harms the whole machine.
+// maxReserve is the most disk space, in bytes, that must stay free while an image is unpacked. A layer can expand
+// without limit, and a full disk harms the whole machine.
 const maxReserve = 256 << 20
 
-// roomCheck is the pause between looks at the disk. A fast disk takes some hundred MiB in it.
-const roomCheck = 100 * time.Millisecond
+// diskCheckInterval is the pause between checks of free space. A fast disk writes a few hundred MiB in that time.
+const diskCheckInterval = 100 * time.Millisecond
 
-// findRoom learns where containerd keeps unpacked images, and how much of the disk there is to stay free: a hundredth, or maxReserve.
-func (r *Runtime) findRoom(ctx context.Context) {
+// initDiskReserve finds the snapshotter's root directory, and reserves 1% of its disk, at most maxReserve.
+func (r *Runtime) initDiskReserve(ctx context.Context) {
 	got, err := r.client.IntrospectionService().Plugins(ctx, "type==io.containerd.snapshotter.v1,id=="+r.o.Snapshotter)
 	if err != nil || len(got.Plugins) == 0 {
 		return
 	}
 	r.root = got.Plugins[0].Exports["root"]
-	if size, _, err := room(r.root); err == nil {
+	if size, _, err := diskSpace(r.root); err == nil {
 		r.reserve = min(size/100, maxReserve)
 	}
 }
 
-// room is how large the disk with a directory is, and what is left of it, in bytes.
-func room(dir string) (size, left uint64, err error) {
+// diskSpace returns the total and available bytes of the file system that holds dir.
+func diskSpace(dir string) (size, left uint64, err error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil {
 		return 0, 0, err
@@ -120,16 +123,16 @@ func room(dir string) (size, left uint64, err error) {
 	return fs.Blocks * uint64(fs.Bsize), fs.Bavail * uint64(fs.Bsize), nil
 }
 
-// withRoom does what fills the disk, and ends it when the disk is about to be full.
-func (r *Runtime) withRoom(ctx context.Context, tried string, do func(context.Context) error) error {
+// withDiskReserve calls do, and cancels it when the free space falls below the reserve.
+func (r *Runtime) withDiskReserve(ctx context.Context, tried string, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ended := make(chan error, 1)
 	go func() { ended <- do(ctx) }()
-	tick := time.NewTicker(roomCheck)
+	tick := time.NewTicker(diskCheckInterval)
 	defer tick.Stop()
 	for {
-		if _, left, err := room(r.root); err == nil && left < r.reserve {
+		if _, left, err := diskSpace(r.root); err == nil && left < r.reserve {
 			cancel(&fullError{fmt.Sprintf("%s: stopped because the disk of %s has only %s left; "+
 				"free some space or use a smaller image",
 				tried, r.root, units.BytesSize(float64(left)))})
@@ -146,7 +149,7 @@ func (r *Runtime) withRoom(ctx context.Context, tried string, do func(context.Co
 	}
 }
 
-// diskFull is an error that says so; nil where err says nothing of it. containerd tells it in words only.
+// diskFull returns a fullError if err reports ENOSPC, and nil otherwise. containerd reports it only in the message.
 func diskFull(err error, tried string) error {
 	if !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		return nil

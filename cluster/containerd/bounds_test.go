@@ -260,7 +260,7 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 		"import": func() error { _, err := n.Import(n.ctx, bomb); return err },
 		"pull":   func() error { _, err := n.Ensure(n.ctx, ref, d, ""); return err },
 	} {
-		_, left, err := room(n.root)
+		_, left, err := diskSpace(n.root)
 		n.must(err)
 		n.reserve = left - some
 		if err := bring(); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(fmt.Sprint(err), "stopped because the disk") {

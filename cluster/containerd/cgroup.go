@@ -23,7 +23,7 @@ import (
 
 const cgroupRoot = "/sys/fs/cgroup"
 
-// unified says whether the machine has only the second version of cgroups. With both, the controllers are on the first.
+// unified reports whether the machine has only cgroup v2. In hybrid mode, the controllers are on v1.
 func unified() bool {
 	var st unix.Statfs_t
 	return unix.Statfs(cgroupRoot, &st) == nil && st.Type == unix.CGROUP2_SUPER_MAGIC
@@ -39,8 +39,8 @@ func hasMemoryController() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// swapLimits says whether the kernel can limit swap: it may be built or booted without.
-func swapLimits() bool {
+// hasSwapLimits reports whether the kernel can limit swap. It may be built or booted without swap accounting.
+func hasSwapLimits() bool {
 	if unified() {
 		// The root has no limits; any group below it that has the memory controller shows it.
 		found, err := filepath.Glob(filepath.Join(cgroupRoot, "*", "memory.swap.max"))
@@ -50,7 +50,7 @@ func swapLimits() bool {
 	return err == nil
 }
 
-// cgroup is a container's control group, read directly: that is a hundred times cheaper than asking containerd.
+// cgroup reads a container's cgroup files directly, which is a hundred times cheaper than querying containerd.
 type cgroup struct {
 	path    string // as in the container's spec: absolute below the root of each hierarchy
 	unified bool
@@ -75,8 +75,8 @@ func (g cgroup) read(controller, file string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// readWhole reads a file of the kernel with half of the system calls of [os.ReadFile], which asks for its size and has the poller watch it: reading what
-// containers use is most of what a node at rest does.
+// readWhole reads a kernel file with half the system calls of [os.ReadFile], which also calls fstat and registers the
+// file with the poller. Reading container usage is most of an idle node's work.
 func readWhole(p string) ([]byte, error) {
 	fd, err := unix.Open(p, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -100,7 +100,7 @@ func readWhole(p string) ([]byte, error) {
 	}
 }
 
-// number reads a file of one number; 0 for "max", -1 and what is not there.
+// number reads a file that holds one number. It returns 0 for "max", -1 or a missing file.
 func (g cgroup) number(controller, file string) int64 { return number(g.read(controller, file)) }
 
 func number(s string) int64 {
@@ -126,14 +126,15 @@ func (g cgroup) field(controller, file, name string) int64 {
 func (g cgroup) limits() manifest.Resources {
 	if g.unified {
 		quota, period, _ := strings.Cut(g.read("", "cpu.max"), " ")
-		return manifest.Resources{Memory: manifest.Bytes(bound(g.read("", "memory.max"))), Pids: bound(g.read("", "pids.max")), CPU: cpus(bound(quota), number(period))}
+		return manifest.Resources{Memory: manifest.Bytes(parseLimit(g.read("", "memory.max"))), Pids: parseLimit(g.read("", "pids.max")), CPU: cpus(parseLimit(quota), number(period))}
 	}
-	return manifest.Resources{Memory: manifest.Bytes(bound(g.read("memory", "memory.limit_in_bytes"))), Pids: bound(g.read("pids", "pids.max")),
-		CPU: cpus(bound(g.read("cpu", "cpu.cfs_quota_us")), g.number("cpu", "cpu.cfs_period_us"))}
+	return manifest.Resources{Memory: manifest.Bytes(parseLimit(g.read("memory", "memory.limit_in_bytes"))), Pids: parseLimit(g.read("pids", "pids.max")),
+		CPU: cpus(parseLimit(g.read("cpu", "cpu.cfs_quota_us")), g.number("cpu", "cpu.cfs_period_us"))}
 }
 
-// bound reads a limit: 0 for what is not there, -1 for none, which is "max", -1, or for memory the largest number of whole pages.
-func bound(s string) int64 {
+// parseLimit parses a limit. It returns 0 if the value is missing, and -1 for unlimited. The kernel writes that as
+// "max", -1, or for memory the largest multiple of the page size.
+func parseLimit(s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	switch {
 	case s == "max", err == nil && (n < 0 || n >= 1<<62):
@@ -160,7 +161,8 @@ func (g cgroup) oomKills() int64 {
 	return g.field("memory", "memory.oom_control", "oom_kill")
 }
 
-// processes are those of the group and of all below it: there an engine or an init system in the container puts them, its first one too.
+// processes returns the PIDs in the group and its descendants. A container engine or init system in the container moves
+// processes to child groups, including PID 1.
 func (g cgroup) processes() []int {
 	var out []int
 	for _, f := range strings.Fields(g.read("pids", "cgroup.procs")) {
@@ -184,7 +186,7 @@ func (g cgroup) processes() []int {
 	return out
 }
 
-// first is the process of the group with the lowest number, which is the one that runc began with; 0 = there is none.
+// first returns the lowest PID in the group, which is the process that runc started, or 0 if the group is empty.
 func (g cgroup) first() int {
 	if all := g.processes(); len(all) > 0 {
 		return slices.Min(all)
@@ -192,7 +194,7 @@ func (g cgroup) first() int {
 	return 0
 }
 
-// frozen says whether the processes of the group are stopped as a whole.
+// frozen reports whether the cgroup freezer has paused the group.
 func (g cgroup) frozen() bool {
 	if g.unified {
 		return g.read("", "cgroup.freeze") == "1"
@@ -223,7 +225,7 @@ func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
 	var s worker.Stats
 	var used, cache int64
 	if g.unified {
-		// The cache first: read after the whole, it could have grown beyond it.
+		// Read the cache first. If it were read after the total, it could have grown larger than the total.
 		cache, used = g.field("", "memory.stat", "inactive_file"), g.number("", "memory.current")
 		s.CPUTotal = time.Duration(g.field("", "cpu.stat", "usage_usec")) * time.Microsecond
 	} else {
@@ -238,8 +240,8 @@ func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
 	return s, nil
 }
 
-// removeCgroups removes a group and all below it, in each hierarchy, and those above it that runc made on the way and that are empty now.
-// A group that still has processes after a while is left, with an error.
+// removeCgroups removes a group and its descendants in every hierarchy, and the empty ancestors that runc created. It
+// returns an error for a group that still has processes after emptyTimeout.
 func removeCgroups(ctx context.Context, parent string) error {
 	if path.Clean(parent) == "/" {
 		return nil
@@ -285,12 +287,13 @@ func removeCgroups(ctx context.Context, parent string) error {
 	return nil
 }
 
-// emptyTime is how long a group may take to become empty: the kernel takes processes out of theirs some time after they were waited for.
-const emptyTime = 10 * time.Second
+// emptyTimeout is how long a group may take to become empty. The kernel removes processes from their cgroup some time
+// after they are reaped.
+const emptyTimeout = 10 * time.Second
 
 // removeGroup removes one directory of a hierarchy, when it is empty.
 func removeGroup(ctx context.Context, dir string) error {
-	ctx, cancel := context.WithTimeout(ctx, emptyTime)
+	ctx, cancel := context.WithTimeout(ctx, emptyTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

@@ -131,7 +131,8 @@ func (t *diskTable) set(device, key, text string) {
 		major, minor, _ := strings.Cut(device, ":")
 		i, *t = len(*t), append(*t, worker.DiskCounters{Device: device, Major: number(major), Minor: number(minor)})
 	}
-	switch d := &(*t)[i]; key {
+	d := &(*t)[i]
+	switch key {
 	case "rbytes", "Read service_bytes":
 		d.ReadBytes = value
 	case "wbytes", "Write service_bytes":

@@ -16,10 +16,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// copyMark is in a volume while it is filled. A volume that has it was left half full by a crash and is filled again.
+// copyMark is a marker file that exists in a volume during copy-up. A volume that still has it after a crash is copied
+// again.
 const copyMark = ".gitopsd-copy-up"
 
-// needsCopy says whether a volume is empty, or was left half full.
+// needsCopy reports whether a volume is empty, or its copy-up was interrupted.
 func needsCopy(volume string) (bool, error) {
 	f, err := os.Open(volume)
 	if err != nil {
@@ -67,12 +68,12 @@ func copyUp(image, target, volume string) error {
 }
 
 func fill(src, dst *os.Root) error {
-	mark, half, err := begin(dst)
+	mark, interrupted, err := lockMark(dst)
 	if err != nil {
 		return err
 	}
 	defer mark.Close()
-	if half { // what a crash left of the copy; all else is of a container that runs
+	if interrupted { // remove the partial copy; other entries belong to a running container
 		copied, err := readDir(src, ".")
 		if err != nil {
 			return err
@@ -98,24 +99,25 @@ func fill(src, dst *os.Root) error {
 	return dst.Chtimes(".", time.Time{}, info.ModTime())
 }
 
-// begin puts the mark into a volume, and locks it until it is closed: the volume may be a share that another machine fills as well. Half = the mark was there, and
-// nobody held it.
-func begin(volume *os.Root) (mark *os.File, half bool, err error) {
+// lockMark creates the marker file and holds a lock on it until it is closed, because another machine may be
+// initializing the same network share. interrupted is true if the marker existed and was not locked.
+func lockMark(volume *os.Root) (mark *os.File, interrupted bool, err error) {
 	mark, err = volume.OpenFile(copyMark, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
-	if half = errors.Is(err, fs.ErrExist); half {
+	interrupted = errors.Is(err, fs.ErrExist)
+	if interrupted {
 		mark, err = volume.OpenFile(copyMark, os.O_RDWR, 0)
 	}
-	if err != nil && !(half && errors.Is(err, fs.ErrNotExist)) {
+	if err != nil && !(interrupted && errors.Is(err, fs.ErrNotExist)) {
 		return nil, false, err
 	}
 	if err == nil && !errors.Is(unix.Flock(int(mark.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) { // some file systems have no locks
 		held, _ := mark.Stat()
 		there, _ := volume.Lstat(copyMark)
-		if os.SameFile(held, there) { // else the other one is done, and has taken it away
-			return mark, half, nil
+		if os.SameFile(held, there) { // otherwise the other node has finished and removed it
+			return mark, interrupted, nil
 		}
 	}
-	mark.Close() // nil does no harm
+	mark.Close() // safe on a nil file
 	return nil, false, withKind(worker.ErrUnavailable, "another node is initializing the volume")
 }
 
@@ -132,8 +134,8 @@ type fileID struct{ dev, ino uint64 }
 
 type copier struct {
 	src, dst *os.Root
-	links    map[fileID]string // files with several names: where the first copy is
-	made     []string          // at the top
+	links    map[fileID]string // the first copy of each hard-linked file
+	made     []string          // the top-level entries that were created
 }
 
 // undo removes what was copied, and the mark.
@@ -154,7 +156,7 @@ func (c *copier) dir(name string) error {
 	for _, e := range entries {
 		if name == "." {
 			if _, err := c.dst.Lstat(e.Name()); err == nil {
-				continue // a container that runs was quicker: what it wrote stays
+				continue // a running container has created it first; keep its version
 			}
 			c.made = append(c.made, e.Name())
 		}
@@ -163,7 +165,7 @@ func (c *copier) dir(name string) error {
 		}
 	}
 	if name == "." {
-		if was, err := c.dst.Stat("."); err != nil || prepared(was) {
+		if was, err := c.dst.Stat("."); err != nil || isCustomized(was) {
 			return err
 		}
 	}
@@ -174,8 +176,9 @@ func (c *copier) dir(name string) error {
 	return c.attributes(name, info)
 }
 
-// prepared says whether somebody gave a volume an owner or a mode of its own: that stays. A new one is root's, who alone may write.
-func prepared(volume fs.FileInfo) bool {
+// isCustomized reports whether a volume has a custom owner or mode, which copy-up must keep. A new volume is owned and
+// writable only by root.
+func isCustomized(volume fs.FileInfo) bool {
 	st := volume.Sys().(*syscall.Stat_t)
 	return st.Uid != 0 || st.Gid != 0 || volume.Mode().Perm()&^0o755 != 0
 }
@@ -236,13 +239,14 @@ func (c *copier) file(name string) (err error) {
 	if err == nil {
 		copyXattrs(in, out)
 	}
-	if closed := out.Close(); err == nil {
+	closed := out.Close()
+	if err == nil {
 		err = closed
 	}
 	return err
 }
 
-// node makes a device node or a named pipe.
+// node creates a device node or a named pipe.
 func (c *copier) node(name string, st *syscall.Stat_t) error {
 	dir, err := c.dst.Open(path.Dir(name))
 	if err != nil {
@@ -274,7 +278,7 @@ func copyXattrs(in, out *os.File) {
 	value := make([]byte, 64<<10)
 	for name := range strings.SplitSeq(strings.TrimSuffix(string(buf[:n]), "\x00"), "\x00") {
 		if strings.HasPrefix(name, "trusted.overlay.") {
-			continue // the storage driver's own notes
+			continue // internal to overlayfs
 		}
 		if n, err := unix.Fgetxattr(int(in.Fd()), name, value); err == nil {
 			_ = unix.Fsetxattr(int(out.Fd()), name, value[:n], 0)

@@ -75,9 +75,10 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 	return err
 }
 
-// create says whether the container has a record, also when it could not be made, and tells joined when it is in its shim.
+// create reports whether the container has a record, even after an error. It calls joined once the container is in its
+// shim.
 func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *imageFacts, oci *specs.Spec, joined func(made bool)) (recorded bool, err error) {
-	leave, err := r.place(ctx)
+	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return false, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
@@ -99,7 +100,7 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	for k, v := range spec.Labels {
 		labels[k] = encodeLabel(v)
 	}
-	// The record comes first: it refuses a second container of this id, and containerd keeps the snapshot for its sake.
+	// Create the record first. It rejects a duplicate ID, and keeps the snapshot from garbage collection.
 	_, err = r.client.ContainerService().Create(ctx, containers.Container{
 		ID: spec.ID, Labels: labels, Image: img.record, Spec: encoded, Snapshotter: r.o.Snapshotter,
 		SnapshotKey: firstOf(spec.Layer, spec.ID), Runtime: runtime,
@@ -115,7 +116,7 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	var seen map[string]fileID
-	if runtime.Name == runtimeName { // others run a container where the host can't look
+	if runtime.Name == runtimeName { // other runtimes hide the container's mounts from the host
 		if seen, err = sources(spec.Mounts); err != nil {
 			return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 		}
@@ -125,9 +126,9 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	defer output.Release()
-	whole, done := wholly(ctx)
+	taskCtx, done := uninterruptible(ctx)
 	defer done()
-	made, err := r.client.TaskService().Create(whole, &tasks.CreateTaskRequest{
+	made, err := r.client.TaskService().Create(taskCtx, &tasks.CreateTaskRequest{
 		ContainerID: spec.ID, Rootfs: mount.ToProto(rootfs), Terminal: spec.Spec.TTY, Stdout: output.Stdout, Stderr: output.Stderr,
 	})
 	joined(err == nil)
@@ -151,7 +152,8 @@ func shorten(s string, n int) string {
 	return s
 }
 
-// output is where the container writes, for the keeper to read. A terminal needs a reader also where nothing is kept.
+// output returns the container's output pipes, which the keeper reads. A terminal needs a reader even if logging is
+// off.
 func (r *Runtime) output(ctx context.Context, spec *worker.ContainerSpec) (*tasklog.Output, error) {
 	dir, l := spec.LogDir, spec.Spec.Logging
 	if l.Off {
@@ -170,7 +172,7 @@ func (r *Runtime) output(ctx context.Context, spec *worker.ContainerSpec) (*task
 // Start implements [worker.Runtime].
 func (r *Runtime) Start(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
-	leave, err := r.place(ctx)
+	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return fmt.Errorf("start container %s: %w", id, err)
 	}
@@ -178,11 +180,11 @@ func (r *Runtime) Start(ctx context.Context, id string) error {
 	if err := r.mark(started, id); err != nil {
 		return fmt.Errorf("start container %s: %w", id, err)
 	}
-	whole, done := wholly(ctx)
+	taskCtx, done := uninterruptible(ctx)
 	defer done()
-	if _, err := r.client.TaskService().Start(whole, &tasks.StartRequest{ContainerID: id}); err != nil {
-		// It may run although nobody could tell, and then its start_period is counted from here.
-		if now, seen := r.client.TaskService().Get(whole, &tasks.GetRequest{ContainerID: id}); seen == nil && now.Process.Status != tasktypes.Status_RUNNING {
+	if _, err := r.client.TaskService().Start(taskCtx, &tasks.StartRequest{ContainerID: id}); err != nil {
+		// The container may be running despite the error. It then keeps the marker, from which its start_period counts.
+		if now, seen := r.client.TaskService().Get(taskCtx, &tasks.GetRequest{ContainerID: id}); seen == nil && now.Process.Status != tasktypes.Status_RUNNING {
 			_ = r.unmark(id)
 		}
 		program := "of " + id
@@ -197,8 +199,9 @@ func (r *Runtime) Start(ctx context.Context, id string) error {
 	return nil
 }
 
-// Stop implements [worker.Runtime]. An empty signal is SIGTERM. It is sent once: a call that goes on with another one's work, as after a restart of the agent, waits
-// for the rest of the grace. Many programs take a second signal for an order to drop what they are finishing.
+// Stop implements [worker.Runtime]. An empty signal means SIGTERM. The signal is sent only once, because many programs
+// abort their graceful shutdown at a second one. A repeated call, as after an agent restart, waits for the rest of the
+// grace period.
 func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Duration) error {
 	ctx = r.in(ctx)
 	number, err := signal.ParseSignal(firstOf(sig, "SIGTERM"))
@@ -220,7 +223,7 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 		return nil
 	}
 	if now.Process.Status == tasktypes.Status_CREATED {
-		number = syscall.SIGKILL // nothing of the image's runs yet, and what is there would not hear
+		number = syscall.SIGKILL // the image's program has not started, so nothing would handle the signal
 	}
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -233,18 +236,18 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 		if !all && r.signal(ctx, id, int(now.Process.Pid), s) {
 			return nil
 		}
-		leave, err := r.place(ctx)
+		leave, err := r.acquireRuncSlot(ctx)
 		if err != nil {
 			return err
 		}
 		defer leave()
 		_, err = ts.Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: uint32(s), All: all})
 		if errdefs.IsNotFound(native(err)) {
-			return nil // it was quicker
+			return nil // it has already exited
 		}
 		return err
 	}
-	if told := r.marked(stopping, id); told.IsZero() || number == syscall.SIGKILL {
+	if signaled := r.marked(stopping, id); signaled.IsZero() || number == syscall.SIGKILL {
 		if err := kill(number, false); err != nil {
 			return wrap(err, "stop container %s", id)
 		}
@@ -252,7 +255,7 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 			return fmt.Errorf("stop container %s: %w", id, err)
 		}
 	} else {
-		grace -= max(0, time.Since(told))
+		grace -= max(0, time.Since(signaled))
 	}
 	if now.Process.Status == tasktypes.Status_PAUSED {
 		// A frozen process sees no signal.
@@ -291,8 +294,8 @@ func (r *Runtime) Signal(ctx context.Context, id, sig string) error {
 	return wrap(err, "signal container %s", id)
 }
 
-// signal sends a signal to the first process of a container, and says whether it could. To have runc do it means to start a program, which costs more than all else about
-// a stop.
+// signal signals a container's init process directly, and reports whether it succeeded. Running runc for that would
+// cost more than the rest of a stop.
 func (r *Runtime) signal(ctx context.Context, id string, pid int, s syscall.Signal) bool {
 	rec, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
@@ -303,7 +306,8 @@ func (r *Runtime) signal(ctx context.Context, id string, pid int, s syscall.Sign
 		return false
 	}
 	defer unix.Close(process)
-	// The number may be a stranger's by now. What is held here stays the same process, so it is enough that it is the container's.
+	// The PID may have been reused. A pidfd always refers to one process, so checking the cgroup after opening it is
+	// enough.
 	return slices.Contains(openCgroup(rec.Labels[cgroupLabel], r.host.unified).processes(), pid) && unix.PidfdSendSignal(process, s, nil, 0) == nil
 }
 
@@ -311,7 +315,7 @@ func (r *Runtime) signal(ctx context.Context, id string, pid int, s syscall.Sign
 func (r *Runtime) Remove(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
 	r.shims.leave(id)
-	leave, err := r.place(ctx)
+	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return fmt.Errorf("remove container %s: %w", id, err)
 	}
@@ -327,7 +331,7 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 	if err := r.unmark(id); err != nil {
 		return fmt.Errorf("remove container %s: %w", id, err)
 	}
-	// The record goes last: as long as it is there, List tells of what is left.
+	// Delete the record last, so that List reports a partly removed container.
 	if err := r.client.ContainerService().Delete(ctx, id); err != nil && !errdefs.IsNotFound(err) {
 		return wrap(err, "remove container %s", id)
 	}
@@ -354,13 +358,13 @@ func (r *Runtime) removeTask(ctx context.Context, id string) error {
 			return err
 		}
 	}
-	whole, done := wholly(ctx)
+	taskCtx, done := uninterruptible(ctx)
 	defer done()
-	_, err = ts.Delete(whole, &tasks.DeleteTaskRequest{ContainerID: id})
+	_, err = ts.Delete(taskCtx, &tasks.DeleteTaskRequest{ContainerID: id})
 	if err == nil || errdefs.IsNotFound(native(err)) {
 		return nil
 	}
-	// Of the last two that leave a shim at once, one may get no answer: the shim is gone with the other.
+	// When a shim's last two containers are deleted concurrently, the shim may exit before it responds to one of them.
 	if _, gone := ts.Get(ctx, &tasks.GetRequest{ContainerID: id}); errdefs.IsNotFound(native(gone)) {
 		return nil
 	}
@@ -383,7 +387,8 @@ func (r *Runtime) kill(ctx context.Context, id string, status tasktypes.Status) 
 	}
 	var resumed error
 	if status == tasktypes.Status_PAUSED || status == tasktypes.Status_PAUSING {
-		// Some kernels do not let a frozen process see even a kill; with others it is gone by now and cannot be resumed.
+		// Some kernels do not deliver SIGKILL to a frozen process. On others the process is already gone, and Resume
+		// fails.
 		_, resumed = ts.Resume(ctx, &tasks.ResumeTaskRequest{ContainerID: id})
 	}
 	if err := <-gone; err != nil && !errdefs.IsNotFound(native(err)) {
@@ -392,7 +397,7 @@ func (r *Runtime) kill(ctx context.Context, id string, status tasktypes.Status) 
 	return nil
 }
 
-// Update implements [worker.Inspector]. Limits that r leaves out are taken away.
+// Update implements [worker.Inspector]. It removes the limits that are not set in limits.
 func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resources) error {
 	if err := r.host.checkLimits(&limits); err != nil {
 		return err
@@ -402,7 +407,7 @@ func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resourc
 		return fmt.Errorf("encode limits: %w", err)
 	}
 	ctx = r.in(ctx)
-	leave, err := r.place(ctx)
+	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return fmt.Errorf("set limits of container %s: %w", id, err)
 	}
@@ -416,7 +421,7 @@ func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resourc
 // Resume implements [worker.Inspector]. Resuming what is not paused is no error.
 func (r *Runtime) Resume(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
-	leave, err := r.place(ctx)
+	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return fmt.Errorf("resume container %s: %w", id, err)
 	}

@@ -30,23 +30,23 @@ func (r *Runtime) Describe(ctx context.Context, ref, platform string) (worker.Im
 	}
 	ctx = r.in(ctx)
 	tried := lookUp + reference.FamiliarString(n)
-	far, desc, err := r.far(ctx, n)
+	remote, desc, err := r.resolveRemote(ctx, n)
 	if err != nil {
 		return worker.Image{}, err
 	}
-	img, _, err := readConfig(ctx, far, desc, match)
+	img, _, err := readConfig(ctx, remote, desc, match)
 	switch {
 	case errdefs.IsFailedPrecondition(err):
 		return worker.Image{}, wrongContent(tried, n)
 	case errdefs.IsNotFound(err):
-		if no := noPlatform(ctx, far, desc, n, platform, match); no != nil {
+		if no := noPlatform(ctx, remote, desc, n, platform, match); no != nil {
 			return worker.Image{}, no
 		}
 	}
 	if err != nil {
 		return worker.Image{}, r.registryError(ctx, err, tried, n)
 	}
-	if err := img.isFor(n, platform, match); err != nil {
+	if err := img.checkPlatform(n, platform, match); err != nil {
 		return worker.Image{}, err
 	}
 	return worker.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts()}, nil
@@ -54,8 +54,8 @@ func (r *Runtime) Describe(ctx context.Context, ref, platform string) (worker.Im
 
 const lookUp = "look up image "
 
-// far finds an image in its registry, and a way to read its documents there.
-func (r *Runtime) far(ctx context.Context, n reference.Named) (remoteDocuments, ocispec.Descriptor, error) {
+// resolveRemote resolves an image in its registry, and returns a reader for its manifests and configuration.
+func (r *Runtime) resolveRemote(ctx context.Context, n reference.Named) (remoteDocuments, ocispec.Descriptor, error) {
 	resolver := r.resolver(ctx)
 	name, desc, err := resolver.Resolve(ctx, n.String())
 	if err != nil {
@@ -68,28 +68,29 @@ func (r *Runtime) far(ctx context.Context, n reference.Named) (remoteDocuments, 
 	return remoteDocuments{fetcher}, desc, nil
 }
 
-// maxPlatforms is the most that the names of an image's platforms may have together, in bytes: they go into the log, and no image needs a tenth of it.
+// maxPlatforms bounds the total length of an image's platform names, in bytes, because they are stored in the Raft log.
+// Real images need less than a tenth of it.
 const maxPlatforms = 4 << 10
 
-// Platforms implements [worker.Images]. What an image has for a smaller processor, machines of the larger one run, too.
+// Platforms implements [worker.Images]. It includes the 64-bit platforms that can run the image's 32-bit variants.
 func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 	n, err := named(ref)
 	if err != nil {
 		return nil, err
 	}
 	ctx = r.in(ctx)
-	far, desc, err := r.far(ctx, n)
+	remote, desc, err := r.resolveRemote(ctx, n)
 	if err != nil {
 		return nil, err
 	}
-	has, err := images.Platforms(ctx, far, desc) // without attestations
+	has, err := images.Platforms(ctx, remote, desc) // without attestations
 	if err != nil {
 		return nil, r.registryError(ctx, err, lookUp+reference.FamiliarString(n), n)
 	}
 	var out []string
 	for _, p := range has {
 		if p.OS == "" || p.Architecture == "" {
-			return nil, nil // made by hand: who knows what it is
+			return nil, nil // a hand-built image with an unknown platform
 		}
 		out = append(out, p.OS+"/"+p.Architecture)
 		for _, larger := range []string{"linux/amd64", "linux/arm64"} {
@@ -106,7 +107,7 @@ func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 	return out, nil
 }
 
-// remoteDocuments reads manifests, indexes and configurations from a registry into memory, none that is too large.
+// remoteDocuments reads manifests, indexes and configurations from a registry into memory, up to maxDocument each.
 type remoteDocuments struct{ from remotes.Fetcher }
 
 func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
@@ -116,7 +117,7 @@ func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 	if err := desc.Digest.Validate(); err != nil {
 		return nil, fmt.Errorf("digest %q: %w", desc.Digest, err)
 	}
-	desc.URLs = nil // the image's registry is asked, nobody else
+	desc.URLs = nil // contact only the image's registry
 	body, err := d.from.Fetch(ctx, desc)
 	if err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// kindError is a sentence of ours with one of worker's kinds.
+// kindError is a message with one of package worker's error kinds.
 type kindError struct {
 	text string
 	kind error
@@ -30,7 +30,7 @@ func withKind(kind error, format string, args ...any) error {
 	return &kindError{text: fmt.Sprintf(format, args...), kind: kind}
 }
 
-// wrap says what was tried and translates containerd's kinds of errors into the worker's.
+// wrap prefixes an error with the operation, and translates containerd's error kinds to the worker's.
 func wrap(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -54,7 +54,7 @@ func wrap(err error, format string, args ...any) error {
 	return fmt.Errorf("%s: %s", tried, plain(err))
 }
 
-// native gives an error its kind back that it lost on its way through gRPC. Errors that have their kind are left as they are.
+// native converts a gRPC status to the matching errdefs error. It returns other errors unchanged.
 func native(err error) error {
 	if _, remote := status.FromError(err); remote {
 		return errgrpc.ToNative(err)
@@ -67,7 +67,7 @@ func isKind(err error) bool {
 	return errors.As(err, &k)
 }
 
-// plain takes the noise of the layers off an error's text.
+// plain returns an error's message without the gRPC prefixes.
 func plain(err error) string {
 	text := err.Error()
 	if i := strings.LastIndex(text, "rpc error: code = "); i >= 0 {
@@ -81,7 +81,8 @@ func plain(err error) string {
 // commandHint is the fix for a missing main program. It does not apply to exec or health checks.
 const commandHint = ": check `command:` and `entrypoint:`"
 
-// startError explains why a container's program did not start. runc has no codes for it, only words.
+// startError explains why a container's program did not start. It matches runc's messages, because runc has no error
+// codes.
 func startError(err error, program, notFoundHint string) error {
 	text := plain(native(err))
 	low := strings.ToLower(text)

@@ -34,8 +34,8 @@ func resourcesAny(encoded []byte) *anypb.Any {
 	return &anypb.Any{TypeUrl: url, Value: encoded}
 }
 
-// Exec implements [worker.Inspector]. It returns when the command has ended and its output is written, and kills it when ctx ends or
-// the timeout is over. A Stdin that blocks is read until it returns, even after that.
+// Exec implements [worker.Inspector]. It returns after the command has exited and its output is written. It kills the
+// command when ctx ends or the timeout expires. A blocked read of Stdin may continue after that.
 func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (int, error) {
 	ctx = r.in(ctx)
 	if len(req.Command) == 0 {
@@ -60,7 +60,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (
 	return x.run(ctx, task, process, filepath.Join(r.o.StateDir, "fifo"))
 }
 
-// execProcess takes the container's own process and changes what the request says.
+// execProcess returns the container's process spec with the request's overrides.
 func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task client.Task, req worker.ExecRequest) (*specs.Process, error) {
 	rec, err := ctr.Info(ctx, client.WithoutRefreshedMetadata)
 	if err != nil {
@@ -113,18 +113,18 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	if ctx.Err() != nil {
 		return 0, x.failed(ctx, ctx.Err())
 	}
-	// Cleaning up must not end with the command's time.
+	// Cleanup must outlive the command's timeout.
 	after, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stdin := &endingReader{r: x.req.Stdin, end: make(chan struct{})}
-	// Nor is a start given up halfway: the shim would go on with it, and nobody would end what it started.
-	whole, done := cleanup(ctx)
+	// Do not cancel a start either: the shim would complete it, and nothing would stop the process.
+	startCtx, done := cleanup(ctx)
 	defer done()
-	p, err := x.begun(whole, task)
-	begun := p != nil
-	if err == nil && !begun {
+	p, err := x.findStarted(startCtx, task)
+	wasStarted := p != nil
+	if err == nil && !wasStarted {
 		id := firstOf(x.req.Once, x.id, "x"+randomID())
-		p, err = task.Exec(whole, id, spec, cio.NewCreator(append(x.streams(stdin), cio.WithFIFODir(fifos))...))
+		p, err = task.Exec(startCtx, id, spec, cio.NewCreator(append(x.streams(stdin), cio.WithFIFODir(fifos))...))
 	}
 	if err != nil {
 		return 0, x.failed(ctx, err)
@@ -145,8 +145,8 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	if err != nil {
 		return 0, wrap(err, "%s", x.tried)
 	}
-	if !begun {
-		if err := p.Start(whole); err != nil {
+	if !wasStarted {
+		if err := p.Start(startCtx); err != nil {
 			return 0, x.failed(ctx, err)
 		}
 	}
@@ -157,14 +157,15 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	stop := make(chan struct{})
 	defer resizing.Wait()
 	defer close(stop)
-	resizing.Go(func() { x.attend(after, p, stdin.end, stop) })
+	resizing.Go(func() { x.forwardControl(after, p, stdin.end, stop) })
 	select {
 	case status := <-waiting:
 		drain(ctx, p)
 		return x.exit(status)
 	case <-ctx.Done():
 	}
-	if left = x.req.Once != "" && errors.Is(ctx.Err(), context.Canceled); left {
+	left = x.req.Once != "" && errors.Is(ctx.Err(), context.Canceled)
+	if left {
 		return 0, fmt.Errorf("%s: %w", x.tried, ctx.Err())
 	}
 	if err := p.Kill(after, syscall.SIGKILL); err != nil && !errdefs.IsNotFound(err) {
@@ -180,8 +181,8 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	}
 }
 
-// begun finds the command that the request names where it was begun before; nil = it was not.
-func (x *execution) begun(ctx context.Context, task client.Task) (client.Process, error) {
+// findStarted returns the process of an earlier request with the same Once ID, or nil.
+func (x *execution) findStarted(ctx context.Context, task client.Task) (client.Process, error) {
 	if x.req.Once == "" {
 		return nil, nil
 	}
@@ -195,19 +196,20 @@ func (x *execution) begun(ctx context.Context, task client.Task) (client.Process
 	case err != nil:
 		p.IO().Cancel()
 		return nil, err
-	case status.Status == client.Created: // whoever made it ended before it was started
+	case status.Status == client.Created: // its creator exited before starting it
 		_, err := p.Delete(ctx)
 		return nil, err
-	case status.Status == client.Stopped: // nobody writes any more, and that would be waited for
+	case status.Status == client.Stopped: // it has no writer left, so reading its output would block
 		p.IO().Cancel()
 	}
 	return p, nil
 }
 
-// drainTime bounds the wait for output after a command's end. Only a child of the command that lives on and keeps its output open needs it.
+// drainTime bounds the wait for output after a command exits. It matters only if a child process survives and keeps the
+// output open.
 const drainTime = 5 * time.Second
 
-// drain waits until the output of a command that has ended is read: cleaning up closes it, read or not.
+// drain waits until an exited command's output has been read. Cleanup would discard unread output.
 func drain(ctx context.Context, p client.Process) {
 	done := make(chan struct{})
 	go func() {
@@ -252,7 +254,7 @@ func (x *execution) streams(stdin io.Reader) []cio.Opt {
 		errs = io.Discard
 	}
 	if same(out, errs) {
-		both := &oneAtATime{w: out}
+		both := &lockedWriter{w: out}
 		out, errs = both, both
 	}
 	if x.req.Stdin == nil {
@@ -265,26 +267,26 @@ func (x *execution) streams(stdin io.Reader) []cio.Opt {
 	return opts
 }
 
-// same says whether both streams go to one writer. Writers of types that cannot be compared are two.
+// same reports whether two writers are equal. Writers of incomparable types count as different.
 func same(a, b io.Writer) bool {
 	defer func() { _ = recover() }()
 	return a == b
 }
 
-// oneAtATime lets two streams share a writer, line by line as they come, as os/exec does.
-type oneAtATime struct {
+// lockedWriter serializes the writes of two streams to one writer, as os/exec does.
+type lockedWriter struct {
 	mu sync.Mutex
 	w  io.Writer
 }
 
-func (o *oneAtATime) Write(b []byte) (int, error) {
+func (o *lockedWriter) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.w.Write(b)
 }
 
-// attend passes on the terminal's size and the end of standard input until stop closes.
-func (x *execution) attend(ctx context.Context, p client.Process, stdinEnd <-chan struct{}, stop <-chan struct{}) {
+// forwardControl forwards terminal resizes and the end of standard input until stop is closed.
+func (x *execution) forwardControl(ctx context.Context, p client.Process, stdinEnd <-chan struct{}, stop <-chan struct{}) {
 	resize := x.req.Resize
 	for {
 		select {
@@ -293,7 +295,7 @@ func (x *execution) attend(ctx context.Context, p client.Process, stdinEnd <-cha
 				resize = nil
 				continue
 			}
-			_ = p.Resize(ctx, uint32(size[0]), uint32(size[1])) // a size is no reason to end a session
+			_ = p.Resize(ctx, uint32(size[0]), uint32(size[1])) // a failed resize must not end the session
 		case <-stdinEnd:
 			_ = p.CloseIO(ctx, client.WithStdinCloser) // the command may have ended by now
 			stdinEnd = nil
@@ -303,7 +305,7 @@ func (x *execution) attend(ctx context.Context, p client.Process, stdinEnd <-cha
 	}
 }
 
-// endingReader tells when its reader is at the end.
+// endingReader closes end when its reader ends.
 type endingReader struct {
 	r    io.Reader
 	end  chan struct{}
@@ -315,7 +317,7 @@ func (e *endingReader) Read(b []byte) (int, error) {
 	if err != nil {
 		e.once.Do(func() { close(e.end) })
 		if !errors.Is(err, io.EOF) {
-			err = io.EOF // the caller's stream broke: that is the end of the input, not of the command
+			err = io.EOF // a broken input stream ends the input, not the command
 		}
 	}
 	return n, err

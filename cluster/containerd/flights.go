@@ -7,7 +7,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// flights lets several callers share one long work of the same key. The work goes on as long as one of them waits for it.
+// flights deduplicates concurrent calls with the same key, like singleflight. The work continues while any caller waits
+// for it.
 type flights struct {
 	mu     sync.Mutex
 	active map[string]*flight
@@ -21,7 +22,8 @@ type flight struct {
 	err     error
 }
 
-// do runs work, or joins the one that runs already under this key. When ctx ends it returns ctx's error; the last to leave ends the work.
+// do runs work, or joins the call in flight for key. It returns ctx's error when ctx ends. The last caller to leave
+// cancels the work.
 func (f *flights) do(ctx context.Context, key string, work func(context.Context) error) error {
 	f.mu.Lock()
 	fl := f.active[key]
@@ -55,7 +57,7 @@ func (f *flights) do(ctx context.Context, key string, work func(context.Context)
 	defer f.mu.Unlock()
 	fl.waiting--
 	if fl.waiting == 0 {
-		// Nobody may join a work that is being given up.
+		// New callers must not join canceled work.
 		if f.active[key] == fl {
 			delete(f.active, key)
 		}

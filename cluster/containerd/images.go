@@ -28,12 +28,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// An image has a record in containerd for each name it was asked for, tag or not, and one for its repository and digest; the second is
-// what containers are made from, so that a moved tag changes nothing that runs.
+// An image has a containerd record for each name that it was requested by, and one for its repository and digest.
+// Containers are created from the latter, so a moved tag does not affect them.
 
 type imageKey struct{ digest, platform string }
 
-// imageFacts is what creating a container needs to know of an image. It never changes for a digest and a platform, so it is remembered.
+// imageFacts is the image metadata needed to create a container. It is immutable for a digest and platform, so it is
+// cached.
 type imageFacts struct {
 	key    imageKey
 	record string // name in containerd: repository@digest
@@ -80,8 +81,8 @@ func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 		return d.Digest().String(), nil
 	}
 	select {
-	case r.asks <- struct{}{}:
-		defer func() { <-r.asks }()
+	case r.lookups <- struct{}{}:
+		defer func() { <-r.lookups }()
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -101,7 +102,7 @@ func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (worke
 type origin struct {
 	resolver remotes.Resolver
 	report   func(done, total int64) // receives the progress in bytes
-	// failed makes an error of what did not come.
+	// failed describes a download error.
 	failed func(ctx context.Context, err error, tried string, n reference.Named) error
 }
 
@@ -117,7 +118,7 @@ func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from o
 	ctx = r.in(ctx)
 	img, err := r.facts(ctx, ref, dgst, platform)
 	if err == nil {
-		if err = r.record(ctx, n, d); errors.Is(err, worker.ErrNotFound) { // somebody removed it since
+		if err = r.record(ctx, n, d); errors.Is(err, worker.ErrNotFound) { // it was removed externally
 			r.forget(img)
 		}
 	}
@@ -135,20 +136,20 @@ func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from o
 	return worker.Image{Ref: ref, Digest: dgst, Config: img.config}, nil
 }
 
-// pull brings the image and unpacks it.
+// pull downloads and unpacks an image.
 func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, platform string, from origin) error {
 	match, err := matcher(platform)
 	if err != nil {
 		return err
 	}
-	// What a pull that fails has brought must live until it is looked at.
+	// The lease keeps a failed pull's content until the failure is diagnosed.
 	ctx, done, err := r.client.WithLease(ctx)
 	if err != nil {
 		return wrap(err, "pull image %s", reference.FamiliarString(n))
 	}
 	defer r.release(ctx, done)
 	start := time.Now()
-	var bound bounds
+	var bound documentLimiter
 	for attempt := 1; ; attempt++ {
 		meter := &meteredResolver{Resolver: from.resolver, report: from.report}
 		err = r.download(ctx, n, d, client.WithPlatformMatcher(match), client.WithResolver(meter),
@@ -157,7 +158,8 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		if err == nil || stalled == nil {
 			break
 		}
-		if err = stalled; attempt == pullAttempts {
+		err = stalled
+		if attempt == pullAttempts {
 			break
 		}
 		r.o.Logger.Warn("image download stalled; resuming", "image", reference.FamiliarString(n), "error", err)
@@ -201,13 +203,13 @@ func (r *Runtime) download(ctx context.Context, n reference.Named, d digest.Dige
 	}
 	opts = append(opts, client.WithPullUnpack, client.WithPullSnapshotter(r.o.Snapshotter),
 		client.WithPullLabel(managedLabel, "true"))
-	return r.withRoom(ctx, "pull image "+reference.FamiliarString(n), func(ctx context.Context) error {
+	return r.withDiskReserve(ctx, "pull image "+reference.FamiliarString(n), func(ctx context.Context) error {
 		_, err := r.client.Pull(ctx, pinned(n, d), opts...)
 		return err
 	})
 }
 
-// abandon removes the downloads that err names: with their wrong bytes kept, every later pull would fail as this one did.
+// abandon aborts the ingests that err names. Their corrupt bytes would fail every later pull.
 func (r *Runtime) abandon(ctx context.Context, err error) {
 	ctx, cancel := cleanup(ctx)
 	defer cancel()
@@ -222,7 +224,7 @@ func (r *Runtime) abandon(ctx context.Context, err error) {
 	}
 }
 
-// noPlatform explains why an image can't be had where the cause is that it has no such platform; else nil.
+// noPlatform returns an error if the image's index lacks the platform, and nil otherwise.
 func noPlatform(ctx context.Context, from content.Provider, desc ocispec.Descriptor, n reference.Named, platform string, match platforms.MatchComparer) error {
 	if !images.IsIndexType(desc.MediaType) {
 		return nil
@@ -240,7 +242,7 @@ func noPlatform(ctx context.Context, from content.Provider, desc ocispec.Descrip
 		if m.Platform == nil || match.Match(*m.Platform) {
 			return nil
 		}
-		if m.Platform.OS != "unknown" { // attestations call themselves so
+		if m.Platform.OS != "unknown" { // attestation manifests use this OS
 			have = append(have, platforms.Format(*m.Platform))
 		}
 	}
@@ -262,7 +264,7 @@ func (r *Runtime) descriptor(ctx context.Context, d digest.Digest) (ocispec.Desc
 	return desc, err
 }
 
-// mediaType is that of a manifest or an index, as it says or else looks.
+// mediaType returns the declared media type of a manifest or index, or else infers it.
 func mediaType(raw []byte) (string, error) {
 	var head struct {
 		MediaType string          `json:"mediaType"`
@@ -312,7 +314,7 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 	}
 	defer r.release(ctx, done)
 	var loaded []images.Image
-	err = r.withRoom(ctx, "import images", func(ctx context.Context) error {
+	err = r.withDiskReserve(ctx, "import images", func(ctx context.Context) error {
 		archive, err := compression.DecompressStream(from)
 		if err != nil {
 			return err
@@ -323,9 +325,9 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 		return err
 	})
 	if err != nil {
-		var room *fullError
-		if errors.As(err, &room) {
-			return nil, room
+		var fullErr *fullError
+		if errors.As(err, &fullErr) {
+			return nil, fullErr
 		}
 		if full := diskFull(err, "import images"); full != nil {
 			return nil, full
@@ -343,7 +345,7 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 			return refs, err
 		}
 		tried := fmt.Sprintf("unpack image %s", reference.FamiliarString(n))
-		if err := r.withRoom(ctx, tried, func(ctx context.Context) error { return wrap(r.unpack(ctx, rec), "%s", tried) }); err != nil {
+		if err := r.withDiskReserve(ctx, tried, func(ctx context.Context) error { return wrap(r.unpack(ctx, rec), "%s", tried) }); err != nil {
 			return refs, err
 		}
 		if err := r.record(ctx, n, rec.Target.Digest); err != nil {
@@ -367,7 +369,8 @@ func (r *Runtime) release(ctx context.Context, done func(context.Context) error)
 	}
 }
 
-// unpack makes the snapshots of an image's layers, for this node's platform where the image has it, else for what it has.
+// unpack creates the snapshots of an image's layers. It uses this node's platform if the image has it, and otherwise
+// the image's first.
 func (r *Runtime) unpack(ctx context.Context, rec images.Image) error {
 	match := platforms.Default()
 	has, err := images.Platforms(ctx, r.client.ContentStore(), rec.Target)
@@ -377,7 +380,7 @@ func (r *Runtime) unpack(ctx context.Context, rec images.Image) error {
 	return client.NewImageWithPlatform(r.client, rec, match).Unpack(ctx, r.o.Snapshotter)
 }
 
-// longName is the name of an image whose archive has only its tag or short name; "" where there is nothing to make a name of.
+// longName normalizes an image name from an archive. It returns "" for a bare tag or an invalid name.
 func longName(name string) string {
 	if !strings.ContainsAny(name, "/:") {
 		return "" // a bare tag, as `v1`
@@ -389,7 +392,7 @@ func longName(name string) string {
 	return n.String()
 }
 
-// record names the content: by its repository and digest, and by the tag it was asked for.
+// record creates the image records for the content: one by repository and digest, and one by the requested tag.
 func (r *Runtime) record(ctx context.Context, n reference.Named, d digest.Digest) error {
 	names := []string{pinned(n, d)}
 	if tagged, ok := n.(reference.Tagged); ok {
@@ -423,7 +426,8 @@ func (r *Runtime) record(ctx context.Context, n reference.Named, d digest.Digest
 	return nil
 }
 
-// facts tells of an image whose content and snapshot are on this node; ErrNotFound where something is missing.
+// facts returns the metadata of an image whose content and snapshot are on this node, or ErrNotFound if either is
+// missing.
 func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*imageFacts, error) {
 	n, err := named(ref)
 	if err != nil {
@@ -463,7 +467,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 		}
 		return nil, missing(err)
 	}
-	if err := img.isFor(n, platform, match); err != nil {
+	if err := img.checkPlatform(n, platform, match); err != nil {
 		return nil, err
 	}
 	if _, err := r.client.SnapshotService(r.o.Snapshotter).Stat(ctx, chain); err != nil {
@@ -479,7 +483,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 	return f, nil
 }
 
-// forget drops what is remembered of an image whose snapshot has gone.
+// forget drops the cached metadata of an image whose snapshot is gone.
 func (r *Runtime) forget(img *imageFacts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -547,8 +551,8 @@ func readConfig(ctx context.Context, from content.Provider, desc ocispec.Descrip
 	return &f, identity.ChainID(f.RootFS.DiffIDs).String(), nil
 }
 
-// isFor says that the image is for another platform; nil where it is for this one.
-func (f *imageFile) isFor(n reference.Named, platform string, match platforms.MatchComparer) error {
+// checkPlatform returns an error if the image is for another platform.
+func (f *imageFile) checkPlatform(n reference.Named, platform string, match platforms.MatchComparer) error {
 	if match.Match(f.Platform) {
 		return nil
 	}
@@ -591,7 +595,7 @@ func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([
 	if err != nil {
 		return nil, wrap(err, "list images")
 	}
-	for _, i := range list { // one name that is to stay keeps all names of the content
+	for _, i := range list { // one retained name keeps all names of the same content
 		if i.Labels[importedLabel] != "" || !i.UpdatedAt.Before(before) {
 			used[i.Target.Digest.String()] = true
 		}
@@ -604,7 +608,7 @@ func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([
 	return gone, r.removeImages(ctx, list)
 }
 
-// removeImages removes the records of images, then what only they held: the last removal waits for that.
+// removeImages removes image records. The last deletion waits until containerd has garbage-collected their content.
 func (r *Runtime) removeImages(ctx context.Context, list []images.Image) error {
 	slices.SortFunc(list, func(a, b images.Image) int { return cmp.Compare(a.Name, b.Name) })
 	for i, rec := range list {

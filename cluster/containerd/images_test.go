@@ -388,7 +388,7 @@ func TestLoginsOfTheCluster(t *testing.T) {
 	if _, _, err := c.get("broken.example"); err == nil || !strings.Contains(err.Error(), "broken.example") {
 		t.Errorf("a login that can't be read: %v", err)
 	}
-	if got := c.hidden("said " + password); strings.Contains(got, password) {
+	if got := c.redact("said " + password); strings.Contains(got, password) {
 		t.Errorf("told: %s", got)
 	}
 }

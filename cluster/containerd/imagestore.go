@@ -21,7 +21,7 @@ var _ worker.ImageStore = (*Runtime)(nil)
 // ImageDir implements [worker.ImageStore].
 func (r *Runtime) ImageDir() string { return r.root }
 
-// containerDigests returns the images that containers were made from.
+// containerDigests returns the digests of the images that containers use.
 func (r *Runtime) containerDigests(ctx context.Context) (map[string]bool, error) {
 	records, err := r.client.ContainerService().List(ctx)
 	used := map[string]bool{}
@@ -145,7 +145,8 @@ func (r *Runtime) WritableSize(ctx context.Context) (total int64, err error) {
 			return nil
 		}
 		usage, err := snapshotter.Usage(ctx, info.Name)
-		if total += usage.Size; errdefs.IsNotFound(err) {
+		total += usage.Size
+		if errdefs.IsNotFound(err) {
 			return nil
 		}
 		return err

@@ -32,13 +32,14 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
-// credentials looks logins up in files of docker's form. Helpers that such a file names are run: the file is the administrator's.
+// credentials looks up registry logins in files of Docker's config.json format. It runs the credential helpers that
+// they name, because the files belong to the administrator.
 type credentials struct {
 	files []string
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	secrets []string                                               // what was handed out, to be kept out of errors
+	secrets []string                                               // the passwords returned so far, to redact from errors
 	logins  func(registry string) ([]byte, error)                  // see UseLogins; nil = there are none
 	scoped  func(registry string, user team.Scope) ([]byte, error) // see UseScopedLogins
 }
@@ -54,7 +55,8 @@ type configFile struct {
 	CredsStore  string            `json:"credsStore"`
 }
 
-// get returns the user and password for a registry; an empty user and a password is an identity token. Both empty: nobody is logged in.
+// get returns the user and password for a registry. A password without a user is an identity token. Both are empty if
+// there is no login.
 func (c *credentials) get(host string) (string, string, error) {
 	for _, file := range c.files {
 		raw, err := os.ReadFile(file)
@@ -99,8 +101,8 @@ func (c *credentials) get(host string) (string, string, error) {
 	return "", "", nil
 }
 
-// UseLogins says where the logins come from that all nodes have, by the registry's name: in the form of Docker's config.json, nil where there is none. The node's own
-// files come first.
+// UseLogins sets the source of cluster-wide logins. It returns a registry's login in the format of Docker's
+// config.json, or nil. The node's own files take precedence.
 func (r *Runtime) UseLogins(logins func(registry string) ([]byte, error)) {
 	r.creds.mu.Lock()
 	defer r.creds.mu.Unlock()
@@ -137,7 +139,7 @@ func (s *registrySession) credentials(host string) (user, password string, err e
 	return user, password, err
 }
 
-// hide has a password kept out of errors from now on.
+// hide records a password for redaction from errors.
 func (c *credentials) hide(password string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,8 +148,8 @@ func (c *credentials) hide(password string) {
 	}
 }
 
-// hidden takes every password that was handed out, in all its written forms, out of a text.
-func (c *credentials) hidden(text string) string {
+// redact replaces every recorded password in text.
+func (c *credentials) redact(text string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.secrets {
@@ -168,7 +170,7 @@ func registryKeys(host string) []string {
 func lookupLogin(raw []byte, host string) (user, password string, err error) {
 	var f configFile
 	if err := json.Unmarshal(raw, &f); err != nil {
-		return "", "", errors.New("not a valid Docker config.json") // the parser's words could quote a secret
+		return "", "", errors.New("not a valid Docker config.json") // the parser's message could quote a secret
 	}
 	for _, key := range registryKeys(host) {
 		if helper := f.CredHelpers[key]; helper != "" {
@@ -248,13 +250,13 @@ func askHelper(name, host string) (string, string, error) {
 	return login.Username, login.Secret, nil
 }
 
-// wrongContent says that a registry can't be believed.
+// wrongContent returns the error for registry content that fails digest verification.
 func wrongContent(tried string, n reference.Named) error {
 	return withKind(worker.ErrUnavailable, "%s: registry %s sent content that does not match its digest",
 		tried, reference.Domain(n))
 }
 
-// registryError says in words, and with a kind, why a registry did not give what was asked for.
+// registryError translates a registry failure to a clear message with an error kind.
 func (r *Runtime) registryError(ctx context.Context, err error, tried string, n reference.Named) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", tried, ctx.Err())
@@ -315,7 +317,7 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 		return unavailable("registry %s is unreachable: the connection timed out or was closed", host)
 	}
 	// Registries redirect to URLs whose query is a temporary credential.
-	return fmt.Errorf("%s: %s", tried, urlQuery.ReplaceAllString(r.creds.hidden(plain(err)), "$1"))
+	return fmt.Errorf("%s: %s", tried, urlQuery.ReplaceAllString(r.creds.redact(plain(err)), "$1"))
 }
 
 var urlQuery = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]*`)

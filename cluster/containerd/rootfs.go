@@ -22,14 +22,15 @@ import (
 
 const mountPrefix = "mount-"
 
-// withMounted mounts a root file system for the time of fn, below the state directory.
+// withMounted mounts a root file system below the state directory while fn runs.
 func (r *Runtime) withMounted(mounts []mount.Mount, fn func(root string) error) (err error) {
 	dir, err := os.MkdirTemp(r.o.StateDir, mountPrefix)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if undo := unmount(dir); err == nil {
+		undo := unmount(dir)
+		if err == nil {
 			err = undo
 		}
 	}()
@@ -39,10 +40,10 @@ func (r *Runtime) withMounted(mounts []mount.Mount, fn func(root string) error) 
 	return fn(dir)
 }
 
-// unmount takes the mount and its directory away.
+// unmount removes the mount and its directory.
 func unmount(dir string) error {
 	if err := mount.UnmountAll(dir, unix.UMOUNT_NOFOLLOW); err != nil {
-		// Somebody looks into it: out of sight now, gone when they leave.
+		// The mount is busy, so unmount it lazily.
 		if err := mount.UnmountAll(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 			return fmt.Errorf("unmount %s: %w", dir, err)
 		}
@@ -53,9 +54,10 @@ func unmount(dir string) error {
 	return nil
 }
 
-// mountVolumes mounts the file systems that the container's volumes are, below the state directory, and makes its mounts binds of them. So it is the
-// host that reaches a file server, whatever networks the container has. What a container binds stays mounted for it, so all can be unmounted when
-// it is made; nothing is left to be counted or cleaned up, but after a crash, by the next Open.
+// mountVolumes mounts the file systems of the container's volumes below the state directory, and turns its mounts into
+// binds of those. The host therefore connects to any file server, whatever the container's networks. The container's
+// bind mounts keep the file systems mounted, so done can unmount them after creation, and no reference counting is
+// needed. After a crash, the next Open cleans up.
 func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) (done func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, taskTime)
 	defer cancel()
@@ -87,7 +89,7 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) 
 		select {
 		case err = <-mounted:
 			dirs = append(dirs, dir)
-		case <-ctx.Done(): // a file server that does not answer holds the call, which nothing ends
+		case <-ctx.Done(): // an unresponsive file server blocks mount(2), which cannot be canceled
 			go func() {
 				if err := errors.Join(<-mounted, unmount(dir)); err != nil {
 					r.o.Logger.Debug("canceled mount failed", "container", spec.ID, "err", mountError(err, m.From.Type))
@@ -106,7 +108,7 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) 
 	return done, nil
 }
 
-// sources tells what is at the sources of the mounts that must be what policy knows, by target.
+// sources returns the device and inode of each mount source that policy has checked, by target.
 func sources(mounts []worker.HostMount) (map[string]fileID, error) {
 	out := map[string]fileID{}
 	for _, m := range mounts {
@@ -126,8 +128,8 @@ func sources(mounts []worker.HostMount) (map[string]fileID, error) {
 	return out, nil
 }
 
-// hasSources checks that a container, of which nothing runs yet, has these at its targets. runc follows the links that it finds when it mounts, and who can write to a
-// directory can put one there between our look and that.
+// hasSources checks that a created, unstarted container has those files at its mount targets. runc follows symbolic
+// links when it mounts, so anyone who can write to a directory could swap in a link after the policy check.
 func hasSources(pid int, seen map[string]fileID) error {
 	if len(seen) == 0 {
 		return nil
@@ -160,7 +162,8 @@ func idOf(fd int) (fileID, error) {
 	return fileID{st.Dev, st.Ino}, err
 }
 
-// inside makes a directory of a volume that is mounted at root, and returns its path, without a link in it. Links in the volume lead nowhere else.
+// inside creates a directory in the volume mounted at root, and returns its path with links resolved. Links cannot
+// escape the volume.
 func inside(root, dir string) (string, error) {
 	root, err := filepath.EvalSymlinks(root)
 	if err != nil {
@@ -173,7 +176,8 @@ func inside(root, dir string) (string, error) {
 	return at, os.MkdirAll(at, 0o755)
 }
 
-// mountError is what the kernel said. The library's error holds the options too, and with them a password.
+// mountError returns only the kernel's errno. The library's error includes the mount options, which may contain a
+// password.
 func mountError(err error, kind string) error {
 	var errno syscall.Errno
 	switch {
@@ -187,7 +191,7 @@ func mountError(err error, kind string) error {
 	return errno
 }
 
-// withImage mounts an image's files, read-only, for the time of fn.
+// withImage mounts an image read-only while fn runs.
 func (r *Runtime) withImage(ctx context.Context, chain string, fn func(root string) error) (err error) {
 	sn := r.client.SnapshotService(r.o.Snapshotter)
 	key := viewPrefix + randomID()
@@ -205,8 +209,8 @@ func (r *Runtime) withImage(ctx context.Context, chain string, fn func(root stri
 	return r.withMounted(mounts, fn)
 }
 
-// prepareFiles does what must be done with the container's files before runc sees them: volumes are filled from the image, and a directory
-// below a tmpfs gets the mode that the tmpfs asks for, because runc before 1.2 gives the tmpfs the directory's mode.
+// prepareFiles changes the container's files before runc starts. It initializes volumes from the image. It also sets
+// the mode of each tmpfs mount point, because runc before 1.2 gives a tmpfs the mode of its mount point.
 func (r *Runtime) prepareFiles(spec *worker.ContainerSpec, rootfs []mount.Mount) error {
 	var work []func(root string) error
 	for _, m := range spec.Mounts {
@@ -242,8 +246,9 @@ func (r *Runtime) prepareFiles(spec *worker.ContainerSpec, rootfs []mount.Mount)
 	})
 }
 
-// inVolume calls fn with a path of the volume. That of a directory of the host stays the same directory, whatever a container puts in its place. If root may not do there what fn
-// tries, the directory stays as it is: it may be of a file server, or of a file system without owners, and many programs don't mind.
+// inVolume calls fn with a path to the volume. For a host directory, the path is that of an open descriptor, so a
+// container cannot swap the directory. Permission errors there are only logged: the directory may be on a file server
+// or a file system without owners, and many programs work regardless.
 func (r *Runtime) inVolume(m worker.HostMount, fn func(volume string) error) error {
 	at := m.Source
 	if m.Real {
@@ -265,14 +270,15 @@ func (r *Runtime) inVolume(m worker.HostMount, fn func(volume string) error) err
 	return nil
 }
 
-// fillOnce fills a volume for the first of the containers that are made with it at once. Each of them would take the other's half for what a crash left.
+// fillOnce serializes copy-up for containers that are created concurrently with one volume. Otherwise each would
+// mistake the other's partial copy for the remains of a crash.
 func (r *Runtime) fillOnce(image, target, volume string) error {
 	info, err := os.Stat(volume)
 	if err != nil {
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	one, _ := r.filling.LoadOrStore(fileID{st.Dev, st.Ino}, new(sync.Mutex)) // a path may be one of several
+	one, _ := r.filling.LoadOrStore(fileID{st.Dev, st.Ino}, new(sync.Mutex)) // keyed by inode, because a directory can have several paths
 	one.(*sync.Mutex).Lock()
 	defer one.(*sync.Mutex).Unlock()
 	if empty, err := needsCopy(volume); err != nil || !empty {
@@ -281,7 +287,7 @@ func (r *Runtime) fillOnce(image, target, volume string) error {
 	return copyUp(image, target, volume)
 }
 
-// setMode changes the mode of a directory of a container that does not run yet. A directory that is not there stays so.
+// setMode changes the mode of a directory in a container that has not started. It ignores a missing directory.
 func setMode(root, dir string, mode uint32) error {
 	p, err := securejoin.SecureJoin(root, dir)
 	if err != nil {

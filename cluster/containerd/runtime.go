@@ -38,19 +38,21 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// Options say which containerd to use and how. Zero fields mean the defaults.
+// Options select and configure a containerd. Zero fields mean the defaults.
 type Options struct {
 	Address string // containerd's socket, an absolute path; default /run/containerd/containerd.sock
-	// Namespace of containerd that holds all that we make; default "gitopsd". It must be unique among the agents of a machine, even if they
-	// use different containerds: runc keeps its state below the namespace's name.
+	// Namespace is the containerd namespace for all objects; default "gitopsd". It must be unique among the agents of a
+	// machine, even with different containerds, because runc stores its state under that name.
 	Namespace string
-	// CgroupParent is the cgroup below which containers live that name none themselves; default "/" and the namespace. RemoveAll removes it.
+	// CgroupParent is the parent cgroup of containers that specify none; default "/" plus the namespace. RemoveAll
+	// removes it.
 	CgroupParent  string
 	Snapshotter   string // default overlayfs
 	RuntimeBinary string // runc's path or name; default: what containerd finds
 	StateDir      string // for what is gone after a reboot; default /run/gitopsd and the namespace
 	KeeperPath    string // absolute path of the static gitops-keeper binary; default: beside the running program
-	// Guest = another process is the agent of this namespace: what looks left over here may be its work under way.
+	// Guest means that another process is the agent of this namespace. Apparent leftovers may be its work in progress,
+	// and are not removed.
 	Guest bool
 	// CredentialFiles are files in the form of docker's config.json, first match wins. They are read at each use.
 	CredentialFiles []string
@@ -98,20 +100,20 @@ func (o Options) withDefaults() (Options, error) {
 // Runtime is a connection to containerd. It implements [worker.Runtime], [worker.Images] and [worker.Inspector], and it is safe for
 // concurrent use.
 type Runtime struct {
-	o       Options
-	client  *client.Client
-	host    host
-	creds   *credentials
-	pulls   chan struct{}
-	asks    chan struct{} // of registries what a tag means
-	places  chan struct{} // see place
-	flights flights
-	shims   shims
-	root    string   // where containerd keeps unpacked images; "" = not known
-	reserve uint64   // of the disk there, in bytes
-	filling sync.Map // a mutex for each volume that is filled from an image
-	execs   execOrigins
-	groups  sync.Map // the [cgroup] of each container that Stats was asked of: asking containerd for it each time costs more than all else at rest
+	o         Options
+	client    *client.Client
+	host      host
+	creds     *credentials
+	pulls     chan struct{}
+	lookups   chan struct{} // limits concurrent tag lookups
+	runcSlots chan struct{} // see acquireRuncSlot
+	flights   flights
+	shims     shims
+	root      string   // where containerd keeps unpacked images; "" = not known
+	reserve   uint64   // of the disk there, in bytes
+	filling   sync.Map // a mutex for each volume that is filled from an image
+	execs     execOrigins
+	groups    sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU
 
 	transfers transfers
 
@@ -131,14 +133,14 @@ var (
 	_ worker.Inspector    = (*Runtime)(nil)
 )
 
-// asksAtOnce is how many questions to registries are under way at once.
-const asksAtOnce = 16
+// maxLookups bounds the concurrent tag lookups in registries.
+const maxLookups = 16
 
-// cleanupTime bounds what is done after a failure or at the end of a call whose context is over.
+// cleanupTime bounds the cleanup after a failure or a canceled call.
 const cleanupTime = 20 * time.Second
 
-// Open connects to containerd and makes our namespace in it. It fails where containerd does not answer; later, the connection comes back by
-// itself after a restart of containerd. Nothing runs in the background.
+// Open connects to containerd and creates the namespace. It fails if containerd does not respond. Later, the client
+// reconnects by itself when containerd restarts. Open starts no background work.
 func Open(ctx context.Context, o Options) (*Runtime, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -151,8 +153,8 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", o.Address, err)
 	}
 	store.Store = proxy.NewContentStore(c.Conn())
-	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), asks: make(chan struct{}, asksAtOnce),
-		places: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
+	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), lookups: make(chan struct{}, maxLookups),
+		runcSlots: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
 		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
 	r.closed, r.markClosed = context.WithCancel(context.WithoutCancel(ctx))
 	if err := r.open(ctx); err != nil {
@@ -184,8 +186,8 @@ func (r *Runtime) open(ctx context.Context) error {
 	if err := tasklog.Sweep(OutputDir(r.o.StateDir)); err != nil {
 		return fmt.Errorf("clean up the state directory: %w", err)
 	}
-	r.findRoom(ctx)
-	r.host = host{unified: unified(), swap: swapLimits(), openFiles: openFiles(), keeper: r.o.KeeperPath, kernel: kernel(), apparmor: r.loadAppArmor(ctx),
+	r.initDiskReserve(ctx)
+	r.host = host{unified: unified(), swap: hasSwapLimits(), openFiles: openFiles(), keeper: r.o.KeeperPath, kernel: kernel(), apparmor: r.loadAppArmor(ctx),
 		readOnlyBelow: readOnlyBelow(), noMemory: !hasMemoryController(), userNS: userns.RunningInUserNS(), selinux: selinux.GetEnabled()}
 	if !r.o.Guest {
 		if err := r.sweep(ctx); err != nil {
@@ -196,19 +198,19 @@ func (r *Runtime) open(ctx context.Context) error {
 	return nil
 }
 
-// place waits for a place among the calls that have runc run, and returns how to leave it. Each of them costs tens of milliseconds of a core: more at
-// once than a few for each core only take the caches and locks of the kernel from one another. Nobody holds a place who waits for anything else, as
-// for the end of a process that was asked to stop.
-func (r *Runtime) place(ctx context.Context) (leave func(), err error) {
+// acquireRuncSlot waits for a slot for a call that runs runc, and returns the function that releases it. Each call
+// costs tens of milliseconds of CPU, and more than a few per core only contend for caches and kernel locks. Do not hold
+// a slot while waiting for anything else, such as the exit of a signaled process.
+func (r *Runtime) acquireRuncSlot(ctx context.Context) (leave func(), err error) {
 	select {
-	case r.places <- struct{}{}:
-		return func() { <-r.places }, nil
+	case r.runcSlots <- struct{}{}:
+		return func() { <-r.runcSlots }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// Close ends the connection. Containers run on.
+// Close closes the connection. Containers keep running.
 func (r *Runtime) Close() error {
 	r.markClosed()
 	return r.client.Close()
@@ -217,19 +219,19 @@ func (r *Runtime) Close() error {
 // Labels and names that mark what is ours in containerd.
 const (
 	managedLabel  = "gitopsd/managed"
-	importedLabel = "gitopsd/imported" // an image that a person brought: it stays until a person takes it away
+	importedLabel = "gitopsd/imported" // an image that a user imported; it stays until a user removes it
 	internalLabel = "gitopsd.runtime/" // labels with this prefix are this package's own and are not shown
 	imageLabel    = internalLabel + "image"
 	digestLabel   = internalLabel + "digest"
 	cgroupLabel   = internalLabel + "cgroup"
 	commandLabel  = internalLabel + "command"
 	limitsLabel   = internalLabel + "limits"
-	gcRootLabel   = "containerd.io/gc.root" // containerd collects nothing that has it
+	gcRootLabel   = "containerd.io/gc.root" // exempts an object from containerd's garbage collection
 	viewPrefix    = "gitopsd-view-"
 	runtimeName   = "io.containerd.runc.v2"
 )
 
-// in is ctx for calls in our namespace. The client's library logs by itself what it also returns as errors: it is made silent.
+// in returns ctx with our namespace. It also silences the client library, which logs the errors that it returns.
 func (r *Runtime) in(ctx context.Context) context.Context {
 	return log.WithLogger(namespaces.WithNamespace(ctx, r.o.Namespace), silent)
 }
@@ -238,22 +240,22 @@ var silent = logrus.NewEntry(&logrus.Logger{
 	Out: io.Discard, Formatter: &logrus.TextFormatter{}, Hooks: logrus.LevelHooks{}, Level: logrus.PanicLevel,
 })
 
-// taskTime bounds the calls that make and remove a container's process. A machine that has just started, with all its tasks to start at once and
-// a slow disk, takes long for one of them.
+// taskTime bounds the calls that create and delete a container's process. They can be slow after a boot, when all tasks
+// start at once on a slow disk.
 const taskTime = 3 * time.Minute
 
-// wholly is a context for a call that must come to its end: containerd goes on with what it began when its caller leaves, and what is half made or half
-// removed then stays, with a shim that nobody knows of any more.
-func wholly(ctx context.Context) (context.Context, context.CancelFunc) {
+// uninterruptible returns a context for a call that must complete. containerd continues a call after its client cancels
+// it, which would leave a partly created or removed container and an orphaned shim.
+func uninterruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), taskTime)
 }
 
-// cleanup is a context for what must be done although ctx may be over.
+// cleanup returns a context for work that must run even if ctx has ended.
 func cleanup(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 }
 
-// sweep removes what an agent that was killed in the middle of its work left behind: views of images.
+// sweep removes the image views and temporary mounts that a killed agent left behind.
 func (r *Runtime) sweep(ctx context.Context) error {
 	sn := r.client.SnapshotService(r.o.Snapshotter)
 	var stale []string
@@ -301,7 +303,7 @@ func (r *Runtime) List(ctx context.Context) ([]worker.Container, error) {
 	out := make([]worker.Container, 0, len(records))
 	for _, rec := range records {
 		t := byID[rec.ID]
-		if t == nil { // containerd 2 leaves out of its list whose shim does not answer
+		if t == nil { // containerd 2 omits tasks whose shim does not respond
 			if t, err = r.process(ctx, rec.ID); err != nil {
 				return nil, err
 			}
@@ -311,8 +313,8 @@ func (r *Runtime) List(ctx context.Context) ([]worker.Container, error) {
 	return out, nil
 }
 
-// process is containerd's word of a container's process; nil = there is none. Where the shim does not answer, containerd 1 says that the status is
-// unknown, and containerd 2 that its time for the question is over; both are told as the first.
+// process returns containerd's status of a container's process, or nil if there is none. If the shim does not respond,
+// containerd 1 reports an unknown status and containerd 2 a deadline error. Both are returned as unknown.
 func (r *Runtime) process(ctx context.Context, id string) (*tasktypes.Process, error) {
 	t, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
 	switch err = native(err); {
@@ -356,7 +358,7 @@ func (r *Runtime) container(ctx context.Context, rec containers.Container, t *ta
 	case tasktypes.Status_RUNNING:
 		c.Phase = worker.Running
 	case tasktypes.Status_UNKNOWN:
-		r.unanswered(ctx, &c, rec)
+		r.inferPhase(ctx, &c, rec)
 	default:
 		c.Phase, c.PID = worker.Exited, 0
 		c.ExitCode = int(t.ExitStatus)
@@ -371,12 +373,12 @@ func (r *Runtime) container(ctx context.Context, rec containers.Container, t *ta
 	return c
 }
 
-// shimTime is how long a shim that did not answer containerd is asked for the end of its container.
+// shimTime bounds the wait for an exit status from a shim that did not respond to containerd.
 const shimTime = 10 * time.Second
 
-// unanswered tells of a container whose shim did not answer containerd in time. On a busy machine that says nothing of the container: its processes do.
-// How a container ended only the shim knows.
-func (r *Runtime) unanswered(ctx context.Context, c *worker.Container, rec containers.Container) {
+// inferPhase determines the state of a container whose shim did not respond in time. On a busy machine that does not
+// mean that the container failed, so the cgroup decides. Only the shim knows the exit status.
+func (r *Runtime) inferPhase(ctx context.Context, c *worker.Container, rec containers.Container) {
 	group := openCgroup(rec.Labels[cgroupLabel], r.host.unified)
 	c.PID = group.first()
 	switch {
@@ -408,7 +410,7 @@ func userLabels(labels map[string]string) map[string]string {
 	return out
 }
 
-// encodeLabel keeps a value that containerd would drop: an empty one.
+// encodeLabel escapes an empty value, which containerd would drop.
 func encodeLabel(v string) string {
 	if v == "" || v[0] == '=' {
 		return "=" + v
@@ -416,7 +418,7 @@ func encodeLabel(v string) string {
 	return v
 }
 
-// The times of a container's start and of the signal that it should end are kept beside containerd, which has no place for them.
+// containerd does not record when a container was started or sent its stop signal, so marker files do.
 const (
 	started  = "started"
 	stopping = "stopping"
@@ -424,7 +426,8 @@ const (
 
 func (r *Runtime) markFile(kind, id string) string { return filepath.Join(r.o.StateDir, kind, id) }
 
-// marked is when a container was marked; zero = it was not. Where the machine's clock was set since, it is when that was by the clock as it is now.
+// marked returns when a container was marked, or zero. If the wall clock has been stepped since, the result is adjusted
+// to the new clock.
 func (r *Runtime) marked(kind, id string) time.Time {
 	file := r.markFile(kind, id)
 	info, err := os.Stat(file)
@@ -436,7 +439,7 @@ func (r *Runtime) marked(kind, id string) time.Time {
 	if err != nil {
 		return at
 	}
-	began, err := time.ParseDuration(string(noted)) // an agent before this one may have noted nothing
+	began, err := time.ParseDuration(string(noted)) // older versions left the file empty
 	if ago := lease.Now() - began; err == nil && ago >= 0 {
 		if now := time.Now().Round(0); now.Sub(at.Add(ago)).Abs() > time.Second {
 			return now.Add(-ago)
@@ -445,7 +448,8 @@ func (r *Runtime) marked(kind, id string) time.Time {
 	return at
 }
 
-// mark notes that something happened to a container now: by the machine's clock, which may be set, and by the one that nobody can set.
+// mark records the time of a container event: the wall clock as the file's mtime, and the monotonic clock as its
+// content.
 func (r *Runtime) mark(kind, id string) error {
 	file := r.markFile(kind, id)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
@@ -454,12 +458,12 @@ func (r *Runtime) mark(kind, id string) error {
 	if err := os.WriteFile(file, []byte(lease.Now().String()), 0o600); err != nil {
 		return err
 	}
-	// The file system's own clock is up to 10 ms behind: a task would have started before the one that it waited for had ended.
+	// File timestamps lag by up to 10 ms, so a task could appear to start before its dependency exited.
 	now := time.Now()
 	return os.Chtimes(file, now, now)
 }
 
-// unmark forgets when a container was started and told to end.
+// unmark removes a container's start and stop markers.
 func (r *Runtime) unmark(id string) error {
 	for _, kind := range []string{started, stopping} {
 		if err := os.Remove(r.markFile(kind, id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -477,7 +481,8 @@ func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
 	envelopes, errs := r.client.EventService().Subscribe(ctx,
 		`namespace==`+r.o.Namespace+`,topic~="^/tasks/(exit|oom|paused|resumed|delete)$"`,
 		`namespace==`+r.o.Namespace+`,topic=="`+ready+`"`)
-	// The subscription holds when an event of our own comes back. It is sent again, because those before the subscription are lost.
+	// The subscription is active once our own event comes back. The event is repeated, because those sent before the
+	// subscription are lost.
 	hello := time.NewTicker(50 * time.Millisecond)
 	defer hello.Stop()
 	listening := false
@@ -523,7 +528,7 @@ func event(payload typeurl.Any) (worker.Event, bool) {
 	}
 	switch e := v.(type) {
 	case *eventsapi.TaskExit:
-		// The exit of a command that ran in the container has an id of its own.
+		// An exec process exits with its own ID.
 		return worker.Event{ID: e.ContainerID, Kind: worker.EventExit}, e.ID == e.ContainerID
 	case *eventsapi.TaskOOM:
 		return worker.Event{ID: e.ContainerID, Kind: worker.EventOOM}, true
@@ -537,8 +542,8 @@ func event(payload typeurl.Any) (worker.Event, bool) {
 	return worker.Event{}, false
 }
 
-// RemoveAll removes everything that was ever made in our namespace: containers, snapshots, images, leases and content, then the namespace
-// itself, our cgroups and the state directory. For the end of a test and for the uninstallation of an agent. Log files are the caller's.
+// RemoveAll removes all containers, snapshots, images, leases and content in the namespace, then the namespace, the
+// cgroups and the state directory. It is for tests and for uninstalling an agent. The caller must remove the log files.
 func (r *Runtime) RemoveAll(ctx context.Context) error {
 	ctx = r.in(ctx)
 	records, err := r.client.ContainerService().List(ctx)
@@ -581,7 +586,7 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.endShims(ctx); err != nil {
+	if err := r.killShims(ctx); err != nil {
 		return err
 	}
 	if err := r.unloadAppArmor(); err != nil {
@@ -599,9 +604,9 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 	return nil
 }
 
-// endShims ends the shims of the namespace and waits until they are gone. Most are about to go; one that nobody knows of any more would wait for ever:
-// a containerd that died while it removed a container forgets it. The containers themselves are gone by now.
-func (r *Runtime) endShims(ctx context.Context) error {
+// killShims kills the namespace's shims and waits for them to exit. Their containers are already gone, and most shims
+// are exiting anyway. An orphaned shim would run forever: containerd forgets it if it dies while removing a container.
+func (r *Runtime) killShims(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTime)
 	defer cancel()
 	for pid := range shimsOf(r.o.Namespace) {
@@ -621,7 +626,7 @@ func (r *Runtime) endShims(ctx context.Context) error {
 	return nil
 }
 
-// shimsOf are the shims of a namespace, whatever containerd started them: each with its command line.
+// shimsOf returns the command lines of a namespace's shims by PID, whichever containerd started them.
 func shimsOf(namespace string) map[int][]string {
 	out := map[int][]string{}
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is good
@@ -637,7 +642,8 @@ func shimsOf(namespace string) map[int][]string {
 	return out
 }
 
-// HomeOf is the address of the containerd that the running containers of a namespace belong to; empty = none runs. They run on while it is down, and no other one knows of them.
+// HomeOf returns the address of the containerd that owns a namespace's running containers, or "" if none is running.
+// The containers keep running while that containerd is down, and no other containerd knows of them.
 func HomeOf(namespace string) string {
 	for _, args := range shimsOf(namespace) {
 		if i := slices.Index(args, "-address"); i > 0 && i+1 < len(args) {
@@ -658,7 +664,7 @@ func (r *Runtime) removeLeftovers(ctx context.Context) error {
 			return wrap(err, "remove lease %s", l.ID)
 		}
 	}
-	// A snapshot can go when those that build on it are gone: remove leaves until none is left.
+	// A snapshot can be removed only after its children, so remove leaves until none is left.
 	sn := r.client.SnapshotService(r.o.Snapshotter)
 	for {
 		parents, names := map[string]bool{}, []string{}

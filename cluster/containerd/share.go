@@ -19,11 +19,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// This file holds how images go from node to node without a registry.
+// This file transfers images between nodes without a registry.
 
-// Content opens a piece of an image that is on this node, as a manifest or a layer, by its digest. size is in bytes. fs.ErrNotExist where it is not here. The caller
-// closes it.
-func (r *Runtime) Content(ctx context.Context, dgst string) (piece io.ReadCloser, size int64, err error) {
+// Content opens a local image blob, such as a manifest or layer, by digest. size is in bytes. It returns fs.ErrNotExist
+// if the blob is not on this node. The caller must close the blob.
+func (r *Runtime) Content(ctx context.Context, dgst string) (blob io.ReadCloser, size int64, err error) {
 	d, err := digest.Parse(dgst)
 	if err != nil {
 		return nil, 0, permanent("digest %q: %v", dgst, err)
@@ -67,25 +67,25 @@ func (r *Runtime) openBlobFile(ctx context.Context, d digest.Digest, size int64)
 	return file
 }
 
-// Take is Ensure with the image's pieces from where open finds them, and not from a registry. They are checked against their digests.
+// Take is like Ensure, but reads the image's blobs through open instead of from a registry. It verifies their digests.
 func (r *Runtime) Take(ctx context.Context, ref, dgst, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error) {
 	return r.ensure(ctx, ref, dgst, platform, origin{
-		resolver: elsewhere{open},
+		resolver: peerResolver{open},
 		failed: func(_ context.Context, err error, tried string, _ reference.Named) error {
 			return withKind(worker.ErrUnavailable, "%s from another node: %s", tried, plain(err))
 		},
 	})
 }
 
-// elsewhere is a registry made of other nodes. References have digests.
-type elsewhere struct {
+// peerResolver fetches images from other nodes. References must include a digest.
+type peerResolver struct {
 	open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)
 }
 
 // maxManifest bounds a manifest or an index, in bytes, as registries do.
 const maxManifest = 4 << 20
 
-func (e elsewhere) Resolve(ctx context.Context, ref string) (string, ocispec.Descriptor, error) {
+func (e peerResolver) Resolve(ctx context.Context, ref string) (string, ocispec.Descriptor, error) {
 	n, err := named(ref)
 	if err != nil {
 		return "", ocispec.Descriptor{}, err
@@ -94,12 +94,12 @@ func (e elsewhere) Resolve(ctx context.Context, ref string) (string, ocispec.Des
 	if !ok {
 		return "", ocispec.Descriptor{}, errors.New("the reference has no digest")
 	}
-	piece, size, err := e.open(ctx, by.Digest().String())
+	blob, size, err := e.open(ctx, by.Digest().String())
 	if err != nil {
 		return "", ocispec.Descriptor{}, err
 	}
-	defer piece.Close()
-	raw, err := io.ReadAll(io.LimitReader(piece, maxManifest))
+	defer blob.Close()
+	raw, err := io.ReadAll(io.LimitReader(blob, maxManifest))
 	if err != nil {
 		return "", ocispec.Descriptor{}, err
 	}
@@ -112,19 +112,19 @@ func (e elsewhere) Resolve(ctx context.Context, ref string) (string, ocispec.Des
 	return ref, desc, err
 }
 
-func (e elsewhere) Fetcher(context.Context, string) (remotes.Fetcher, error) {
+func (e peerResolver) Fetcher(context.Context, string) (remotes.Fetcher, error) {
 	return remotes.FetcherFunc(func(ctx context.Context, desc ocispec.Descriptor) (io.ReadCloser, error) {
-		piece, _, err := e.open(ctx, desc.Digest.String())
+		blob, _, err := e.open(ctx, desc.Digest.String())
 		if err != nil {
 			return nil, err
 		}
-		return struct { // no more than it should be, and one byte that tells that it is
+		return struct { // one extra byte reveals an oversized blob
 			io.Reader
 			io.Closer
-		}{io.LimitReader(piece, desc.Size+1), piece}, nil
+		}{io.LimitReader(blob, desc.Size+1), blob}, nil
 	}), nil
 }
 
-func (e elsewhere) Pusher(context.Context, string) (remotes.Pusher, error) {
+func (e peerResolver) Pusher(context.Context, string) (remotes.Pusher, error) {
 	return nil, errors.New("images are not pushed to nodes")
 }

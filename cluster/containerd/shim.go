@@ -14,42 +14,46 @@ import (
 const shimGroupAnnotation = "io.containerd.runc.v2.group"
 
 const (
-	// shimMembers is the most containers that one shim holds: what they have in common if it ever dies.
+	// shimMembers is the most containers per shim. All of them are affected if it dies.
 	shimMembers = 8
-	// shimOpen is how long others may join a shim. Containers that begin later get a new one, which is of the containerd and the shim program of their own day.
+	// shimOpen is how long a shim accepts new containers. Later containers get a new shim, so they use the containerd
+	// and shim binary that are current then.
 	shimOpen = 10 * time.Second
 )
 
-// shims decides which containers share a shim. To start one is a seventh of the work of starting a container, and each takes some megabytes.
+// shims decides which containers share a shim. Starting a shim is a seventh of the cost of starting a container, and
+// each uses several megabytes.
 //
-// A shim is begun by its first container. Two that began the same one at once would take its socket from each other, so the others wait until the first is made. And
-// a shim ends when it holds no container any more: one that is asked in just that moment to hold another would fail it. So nobody joins a shim once a container has
-// begun to leave it, and nobody leaves while another joins.
+// The first container starts the shim. Two that started it concurrently would race for its socket, so the others wait
+// until the first is created. A shim exits when its last container is removed, and a create that arrives at that moment
+// fails. Therefore no container joins a shim after one has started to leave it, and none leaves while another is
+// joining.
 type shims struct {
 	mu   sync.Mutex
-	open map[string][]*shim // those that a stack's next containers may join, the oldest first
+	open map[string][]*shim // the shims that a stack's next containers may join, oldest first
 	of   map[string]*shim   // by container
 }
 
 type shim struct {
-	name     string // no other one has it
+	name     string // unique
 	stack    string
 	began    time.Time
-	services map[string]bool // that it has a container of
+	services map[string]bool // the services that have a container in it
 	joining  sync.WaitGroup
-	first    chan struct{} // closed when the first container is made, or could not be
-	failed   bool          // it could not be: there is no such shim; read it after first
+	first    chan struct{} // closed when the creation of the first container has finished
+	failed   bool          // that creation failed, so the shim does not exist; read after first
 }
 
-// join returns the name of the shim that a container is to be made in, and whom to tell whether it was made: the first word counts. Without a name the container has its
-// own. Who joins may wait for the container that begins the shim, and must not hold what that one needs.
-func (s *shims) join(ctx context.Context, c *worker.ContainerSpec, now time.Time) (name string, joined func(made bool), err error) {
-	if c.Stack == "" || firstOf(c.Spec.Runtime, runtimeName) != runtimeName { // in the shim of another runtime it would run by that
+// join returns the name of the shim for a new container, or "" if it gets its own. The caller must report through
+// joined whether the container was created; only the first call counts. join may wait for the shim's first container,
+// so the caller must not hold anything that its creation needs.
+func (s *shims) join(ctx context.Context, c *worker.ContainerSpec, now time.Time) (name string, joined func(created bool), err error) {
+	if c.Stack == "" || firstOf(c.Spec.Runtime, runtimeName) != runtimeName { // a shared shim would run it with the wrong runtime
 		return "", func(bool) {}, nil
 	}
 	for {
-		to, begins := s.enter(c, now)
-		if !begins {
+		to, isFirst := s.enter(c, now)
+		if !isFirst {
 			select {
 			case <-to.first:
 			case <-ctx.Done():
@@ -62,17 +66,18 @@ func (s *shims) join(ctx context.Context, c *worker.ContainerSpec, now time.Time
 			}
 		}
 		var once sync.Once
-		return to.name, func(made bool) { once.Do(func() { s.joined(c.ID, to, begins, made) }) }, nil
+		return to.name, func(created bool) { once.Do(func() { s.joined(c.ID, to, isFirst, created) }) }, nil
 	}
 }
 
-// enter gives a container its place in a shim, and says whether it is the one that begins it.
-func (s *shims) enter(c *worker.ContainerSpec, now time.Time) (to *shim, begins bool) {
+// enter reserves a container's place in a shim, and reports whether it is the first.
+func (s *shims) enter(c *worker.ContainerSpec, now time.Time) (to *shim, isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	open := slices.DeleteFunc(s.open[c.Stack], func(have *shim) bool { return len(have.services) == shimMembers || now.Sub(have.began) > shimOpen })
 	i := slices.IndexFunc(open, func(have *shim) bool { return !have.services[c.Service] })
-	if begins = i < 0; begins {
+	isFirst = i < 0
+	if isFirst {
 		i = len(open)
 		open = append(open, &shim{
 			name: c.ID + "-" + strconv.FormatInt(now.UnixNano(), 36), stack: c.Stack, began: now,
@@ -82,26 +87,27 @@ func (s *shims) enter(c *worker.ContainerSpec, now time.Time) (to *shim, begins 
 	s.open[c.Stack] = open
 	open[i].services[c.Service] = true
 	open[i].joining.Add(1)
-	return open[i], begins
+	return open[i], isFirst
 }
 
-// joined notes whether a container was made in a shim.
-func (s *shims) joined(id string, to *shim, begins, made bool) {
+// joined records whether a container was created in a shim.
+func (s *shims) joined(id string, to *shim, isFirst, created bool) {
 	s.mu.Lock()
-	if made {
+	if created {
 		s.of[id] = to
-	} else if begins {
+	} else if isFirst {
 		to.failed = true
 		s.close(to)
 	}
 	s.mu.Unlock()
-	if begins {
+	if isFirst {
 		close(to.first)
 	}
 	to.joining.Done()
 }
 
-// leave returns when a container may leave its shim. Who leaves waits for those who join, and must not hold what they need.
+// leave blocks until a container may leave its shim. It waits for joining containers, so the caller must not hold
+// anything that they need.
 func (s *shims) leave(id string) {
 	s.mu.Lock()
 	from := s.of[id]
@@ -115,7 +121,7 @@ func (s *shims) leave(id string) {
 	from.joining.Wait()
 }
 
-// close lets nobody else join a shim. The caller holds mu.
+// close stops further containers from joining a shim. The caller holds mu.
 func (s *shims) close(to *shim) {
 	s.open[to.stack] = slices.DeleteFunc(s.open[to.stack], func(open *shim) bool { return open == to })
 	if len(s.open[to.stack]) == 0 {

@@ -24,13 +24,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// defaultCaps are the capabilities that a container of Docker has when nothing is said.
+// defaultCaps are Docker's default capabilities.
 var defaultCaps = []string{
 	"CHOWN", "DAC_OVERRIDE", "FSETID", "FOWNER", "MKNOD", "NET_RAW", "SETGID", "SETUID", "SETFCAP", "SETPCAP", "NET_BIND_SERVICE",
 	"SYS_CHROOT", "KILL", "AUDIT_WRITE",
 }
 
-// Paths below /proc and /sys that tell of, or change, the host: hidden and read-only as in Docker.
+// Paths below /proc and /sys that expose or change the host. They are masked or read-only, as in Docker.
 var (
 	maskedPaths = []string{
 		"/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list",
@@ -58,14 +58,14 @@ type host struct {
 	apparmor  string // name of the loaded default profile; "" = no AppArmor
 	keeper    string // host path of the keeper
 	kernel    string // its release
-	// readOnlyBelow: a mount can be made read-only together with what is mounted below it.
+	// readOnlyBelow is true if the kernel supports recursive read-only mounts.
 	readOnlyBelow bool
 	noMemory      bool // the kernel runs without the memory controller, as on a Raspberry Pi by default
 	userNS        bool // the node is in a user namespace, as an unprivileged LXC guest is
 	selinux       bool // enforcing or permissive
 }
 
-// readOnlyBelow asks the kernel for mount_setattr, which it has since 5.12, to change nothing.
+// readOnlyBelow probes for mount_setattr (Linux 5.12) with a call that changes nothing.
 func readOnlyBelow() bool {
 	return unix.MountSetattr(-1, "/", unix.AT_RECURSIVE, &unix.MountAttr{}) == nil
 }
@@ -79,7 +79,8 @@ func kernel() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// openFiles is maxOpenFiles, or less where this process could not raise its own limit so far: then neither could runc.
+// openFiles returns maxOpenFiles, or this process's hard limit if that is lower, because runc could not exceed it
+// either.
 func openFiles() uint64 {
 	var r unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &r); err != nil {
@@ -88,7 +89,7 @@ func openFiles() uint64 {
 	return min(maxOpenFiles, r.Max)
 }
 
-// process is how the image and the spec together say to start: Docker's rules.
+// process is the result of merging the image's and the spec's process settings by Docker's rules.
 type process struct {
 	args []string
 	env  []string
@@ -108,7 +109,7 @@ func mergeProcess(c *worker.ContainerSpec, img *worker.ImageConfig) (process, er
 	if c.Spec.Command != nil && len(*c.Spec.Command) > 0 {
 		command = *c.Spec.Command
 	}
-	if len(entrypoint) == 1 && entrypoint[0] == "" { // as Docker has it, a way to say that there is none
+	if len(entrypoint) == 1 && entrypoint[0] == "" { // Docker's way to clear the entrypoint
 		entrypoint = nil
 	}
 	p.args = slices.Concat(entrypoint, command)
@@ -163,7 +164,7 @@ func mergeEnv(c *worker.ContainerSpec, img *worker.ImageConfig) []string {
 	return env
 }
 
-// buildSpec translates a container into what runc reads. It looks at the host only for the device nodes that the container asks for.
+// buildSpec translates a container to an OCI runtime spec. It inspects the host only for the requested device nodes.
 func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFiles, h host) (*specs.Spec, error) {
 	p, err := mergeProcess(c, img)
 	if err != nil {
@@ -204,7 +205,8 @@ func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFile
 		// A process of another user would lose these at exec; Docker does not give them either.
 		s.Process.Capabilities.Permitted, s.Process.Capabilities.Effective = caps, caps
 	}
-	// Also where it is 0: without a word a container has that of containerd, which service managers protect from the OOM killer.
+	// Set it even if it is 0. Otherwise the container inherits containerd's score, which service managers lower to
+	// protect it from the OOM killer.
 	s.Process.OOMScoreAdj = &c.Spec.Resources.OOMScoreAdj
 	if s.Process.Rlimits, err = rlimits(c.Spec.Ulimits, h); err != nil {
 		return nil, err
@@ -214,7 +216,8 @@ func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFile
 		return nil, err
 	}
 	s.Linux.Resources = resources(&c.Spec.Resources, h)
-	if s.Process.User.Umask = c.Spec.Umask; c.Spec.UTS == "host" {
+	s.Process.User.Umask = c.Spec.Umask
+	if c.Spec.UTS == "host" {
 		s.Hostname = ""
 	}
 	if s.Linux.Resources.BlockIO, err = blockIO(c.Spec.BlockIO); err != nil {
@@ -240,14 +243,15 @@ func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFile
 		}
 	case !c.Spec.Privileged && !sec.seccompOff:
 		profile := seccomp.DefaultProfile(s)
-		// Docker's profile names the x32 ABI too, which distributions' kernels switch off: a third of what runc compiles at each start, for nothing.
+		// Docker's profile includes the x32 ABI, which distribution kernels disable. It would be a third of the filter
+		// that runc compiles at each start.
 		profile.Architectures = slices.DeleteFunc(profile.Architectures, func(a specs.Arch) bool { return a == specs.ArchX32 })
 		s.Linux.Seccomp = profile
 	}
 	return s, nil
 }
 
-// ownProfile reads a seccomp profile of the repository and picks what holds for the container here.
+// ownProfile reads a seccomp profile from the repository, and selects the rules for this container and host.
 func ownProfile(file string, caps []string, h host) (*specs.LinuxSeccomp, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -283,7 +287,7 @@ func initArgs(c *worker.ContainerSpec, args []string) []string {
 	return append([]string{"--"}, args...)
 }
 
-// security is what security_opt and its relatives say.
+// security holds the parsed security_opt and related settings.
 type security struct {
 	noNewPrivileges bool
 	seccompOff      bool
@@ -331,7 +335,7 @@ func parseSecurity(c *manifest.Container, h host) (security, error) {
 			}
 			sec.systemPathsOpen = true
 		case "label":
-			// Labels are SELinux's. Without it they say nothing; Docker takes them all the same.
+			// SELinux labels have no effect without SELinux. Docker accepts them anyway.
 		default:
 			return sec, permanent("security_opt %q is unknown; check its spelling", opt)
 		}
@@ -403,7 +407,8 @@ func without(list, drop []string) []string {
 }
 
 func rlimits(list []manifest.Ulimit, h host) ([]specs.POSIXRlimit, error) {
-	// As many open files as a service on the host may have; without a line runc would pass on the limit of whoever started containerd.
+	// Default to the open-file limit of a host service. Without this entry, runc would pass on the limit that
+	// containerd inherited.
 	out := []specs.POSIXRlimit{{Type: "RLIMIT_NOFILE", Soft: h.openFiles, Hard: h.openFiles}}
 	value := func(v int64) uint64 {
 		if v < 0 {
@@ -507,7 +512,7 @@ func memory(r *manifest.Resources, h host) *specs.LinuxMemory {
 		}
 	}
 	if soft := int64(r.ReserveMemory); soft > 0 {
-		m.Reservation = &soft // what the kernel leaves the container when memory is short
+		m.Reservation = &soft // a soft limit, which protects this much under memory pressure
 	}
 	if !h.unified {
 		if r.Swappiness != nil && *r.Swappiness >= 0 {
@@ -521,7 +526,7 @@ func memory(r *manifest.Resources, h host) *specs.LinuxMemory {
 	return m
 }
 
-// unlimited fills in what resources leaves out, so that an update also takes limits away.
+// unlimited fills in the limits that resources omits, so that an update also removes limits.
 func unlimited(r *specs.LinuxResources, h host) *specs.LinuxResources {
 	none, shares := int64(-1), uint64(1024)
 	if r.Memory != nil && r.Memory.Limit == nil {
@@ -532,7 +537,7 @@ func unlimited(r *specs.LinuxResources, h host) *specs.LinuxResources {
 	}
 	if r.Memory != nil && r.Memory.Reservation == nil {
 		r.Memory.Reservation = &none
-		if h.unified { // there, none would protect all that it uses, and runc leaves what is zero as it was: this is less than a page
+		if h.unified { // on v2, -1 protects all memory and runc ignores 0; 1 is less than a page
 			r.Memory.Reservation = new(int64)
 			*r.Memory.Reservation = 1
 		}
@@ -541,7 +546,7 @@ func unlimited(r *specs.LinuxResources, h host) *specs.LinuxResources {
 		period := uint64(cpuPeriod)
 		r.CPU.Quota, r.CPU.Period = &none, &period
 	}
-	if r.CPU.Shares == nil && !h.unified { // there, runc makes less than the kernel's own weight of 1024 shares
+	if r.CPU.Shares == nil && !h.unified { // on v2, runc maps 1024 shares to less than the kernel's default weight
 		r.CPU.Shares = &shares
 	}
 	if r.Pids == nil {
@@ -585,8 +590,8 @@ func devices(s *specs.Spec, c *manifest.Container) error {
 	return nil
 }
 
-// deviceNode is the device that a name such as /dev/serial/by-id/… links to: the library takes no links. Policy judged the name, so only the machine's own links, below /dev, are
-// followed.
+// deviceNode resolves a link such as /dev/serial/by-id/…, because the library does not follow links. Policy has checked
+// only the name, so only the machine's own links within /dev are followed.
 func deviceNode(name string) string {
 	node, err := filepath.EvalSymlinks(name)
 	if err != nil || !strings.HasPrefix(path.Clean(name), "/dev/") || !strings.HasPrefix(node, "/dev/") {

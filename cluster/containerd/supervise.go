@@ -20,11 +20,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
-// Supervisor keeps a containerd of our own running, for machines that have none. It has its own root, state and socket below one directory.
+// Supervisor runs a private containerd on machines that have none. It has its own root, state and socket below one
+// directory.
 //
-// The containerd lives on when this process ends, and so do its containers: it is in a session of its own, and the next Supervisor for the
-// same directory takes it over by its pid file and socket. A service manager must not kill the agent's whole cgroup for that
-// (systemd: KillMode=process).
+// The containerd runs in its own session, so it and its containers outlive this process. The next Supervisor for the
+// same directory adopts it through its PID file and socket. The service manager must therefore not kill the agent's
+// whole cgroup (systemd: KillMode=process).
 type Supervisor struct {
 	// Dir is an absolute directory for images, snapshots and records.
 	Dir string
@@ -50,15 +51,15 @@ func (s *Supervisor) LogFile() string { return filepath.Join(s.Dir, "containerd.
 const (
 	restartMin = 500 * time.Millisecond
 	restartMax = 30 * time.Second
-	// steadyAfter is how long a containerd must have run for its end to count as the first.
+	// steadyAfter is how long containerd must run before the restart backoff is reset.
 	steadyAfter = time.Minute
 	pollEvery   = 50 * time.Millisecond
 	maxOwnLog   = 10 << 20
 	maxSocket   = 107 // bytes of a socket's path, the kernel's bound
 )
 
-// Run takes over the containerd that runs, or starts one, and starts it again, with growing pauses, each time it ends. It returns nil when
-// ctx ends; the containerd stays. It fails at once where no containerd can ever be started.
+// Run adopts the running containerd or starts one, and restarts it with backoff whenever it exits. It returns nil when
+// ctx ends, and leaves containerd running. It fails at once if containerd can never be started.
 func (s *Supervisor) Run(ctx context.Context) error {
 	logger := s.Logger
 	if logger == nil {
@@ -97,7 +98,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	}
 }
 
-// Ready waits until the containerd answers.
+// Ready waits until containerd accepts connections.
 func (s *Supervisor) Ready(ctx context.Context) error {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
@@ -114,7 +115,7 @@ func (s *Supervisor) Ready(ctx context.Context) error {
 	}
 }
 
-// Stop ends the containerd, for good where no Run is going on. Containers that still run stay, without anyone to look after them.
+// Stop stops containerd. A running Run restarts it. Containers keep running, unsupervised.
 func (s *Supervisor) Stop(ctx context.Context) error {
 	pid, err := s.running()
 	if pid == 0 || err != nil {
@@ -143,7 +144,7 @@ func (s *Supervisor) Stop(ctx context.Context) error {
 	return nil
 }
 
-// prepare writes the configuration. Version 2 of its form is read by all versions from 1.6 on.
+// prepare writes the configuration in version 2 of the format, which containerd 1.6 and later read.
 func (s *Supervisor) prepare() error {
 	if !filepath.IsAbs(s.Dir) || !filepath.IsAbs(s.runDir()) {
 		return fmt.Errorf("start containerd: directory %s must be absolute", s.Dir)
@@ -168,18 +169,19 @@ func (s *Supervisor) prepare() error {
 		"root = " + q(filepath.Join(s.Dir, "root")),
 		"state = " + q(filepath.Join(s.runDir(), "state")),
 		"oom_score = -999",
-		// Nothing of Kubernetes, no storage that needs its own set-up, and no directory outside of ours.
+		// Disable Kubernetes plugins, snapshotters that need their own setup, and plugins that use other directories.
 		`disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime",`,
 		`  "io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt", "io.containerd.internal.v1.tracing", "io.containerd.tracing.processor.v1.otlp",`,
 		"  " + strings.Join(unused, ", ") + "]",
 		"[grpc]", "  address = " + q(s.Address()),
 		"[debug]", `  level = "warn"`,
-		// On a busy machine a shim may take longer to answer than the 5 s that containerd gives it: it would be taken for dead, or left half removed.
+		// On a busy machine a shim may exceed containerd's default timeout of 5 s. It would then be treated as dead, or
+		// left partly removed.
 		"[timeouts]", `  "io.containerd.timeout.shim.load" = "60s"`, `  "io.containerd.timeout.shim.cleanup" = "60s"`,
 		"",
 	}, "\n")
 	if was, err := os.ReadFile(s.configFile()); err == nil && string(was) == config {
-		return nil // on a full disk there may be no room for it once it is cut
+		return nil // on a full disk, a rewrite could truncate the file and then fail
 	}
 	if err := os.WriteFile(s.configFile(), []byte(config), 0o600); err != nil {
 		return fmt.Errorf("write containerd's configuration: %w", err)
@@ -189,7 +191,7 @@ func (s *Supervisor) prepare() error {
 
 func (s *Supervisor) configFile() string { return filepath.Join(s.Dir, "containerd.toml") }
 
-// running returns the pid of the containerd of this directory, 0 where there is none. A pid that belongs to another program by now is none.
+// running returns the PID of this directory's containerd, or 0 if it is not running or the PID has been reused.
 func (s *Supervisor) running() (int, error) {
 	raw, err := os.ReadFile(s.pidFile())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -237,7 +239,8 @@ func (s *Supervisor) start() (<-chan struct{}, error) {
 	cmd := exec.Command(firstOf(s.Binary, "containerd"), "--config", s.configFile())
 	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	// Shims and runc inherit it. They live for milliseconds and have many threads: a heap of the C library for each took a twentieth of the time in which containers start.
+	// Shims and runc inherit this. Their processes are short-lived and have many threads, and one malloc arena per
+	// thread cost 5% of container start time.
 	cmd.Env = append(os.Environ(), "MALLOC_ARENA_MAX=1")
 	if err := cmd.Start(); err != nil {
 		return nil, err
@@ -249,13 +252,13 @@ func (s *Supervisor) start() (<-chan struct{}, error) {
 	}
 	ended := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // how it ended is in its log
+		_ = cmd.Wait() // its log has the cause
 		close(ended)
 	}()
 	return ended, nil
 }
 
-// watchProcess returns a channel that closes when a process ends that need not be our child.
+// watchProcess returns a channel that is closed when a process exits. The process need not be a child.
 func watchProcess(pid int) (<-chan struct{}, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {

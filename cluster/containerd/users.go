@@ -23,7 +23,7 @@ type userFiles struct {
 	etc           fs.FileInfo // the image's /etc directory; nil if it has none
 }
 
-// maxUserFile bounds what is read of a list that somebody else made.
+// maxUserFile bounds the bytes read from an untrusted passwd or group file.
 const maxUserFile = 1 << 20
 
 // imageUsers reads both lists of an image that is mounted at root. Links are followed as a container would, absolute ones too; nothing
@@ -42,7 +42,8 @@ func imageUsers(root string) (*userFiles, error) {
 	return users, err
 }
 
-// runningUsers reads both lists of a running container, which may change its files under our eyes: a link that leads out is not followed.
+// runningUsers reads both lists of a running container. The container can change its files concurrently, so links that
+// escape its root are not followed.
 func runningUsers(pid int) (*userFiles, error) {
 	root, err := os.OpenRoot(filepath.Join("/proc", strconv.Itoa(pid), "root"))
 	if err != nil {
@@ -52,7 +53,7 @@ func runningUsers(pid int) (*userFiles, error) {
 	return readUserFiles(func(name string) (*os.File, error) { return root.OpenFile(name, userFileFlags, 0) })
 }
 
-// userFileFlags keep a named pipe at the place of a list from hanging us.
+// userFileFlags keep a named pipe in place of a list from blocking the open.
 const userFileFlags = os.O_RDONLY | syscall.O_NONBLOCK
 
 // readUserFiles reads what open finds. A list that is not there, or is no file, is empty.
@@ -76,8 +77,8 @@ func readUserFiles(open func(name string) (*os.File, error)) (*userFiles, error)
 	return &userFiles{passwd: passwd, group: group}, err
 }
 
-// lookup turns USER and group_add into numbers: by name or number, with or without a group, as Docker does. Groups that the user is in
-// come along where no group is named.
+// lookup resolves USER and group_add to numeric IDs, as Docker does: by name or number, with or without a group.
+// Without an explicit group, the user's supplementary groups are included.
 func (u *userFiles) lookup(name string, groups []string) (specs.User, error) {
 	found, err := user.GetExecUser(name, &user.ExecUser{}, bytes.NewReader(u.passwd), bytes.NewReader(u.group))
 	if err != nil {
