@@ -1,8 +1,13 @@
 package reconcile_test
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/cockroachdb/datadriven"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,5 +58,38 @@ func TestDeployedMountsStayReadOnlyUntilTheirTasksAreReplaced(t *testing.T) {
 			t.Errorf("%s: a second adaptation changed the bundle", image)
 		}
 		w.accept(next)
+	}
+}
+
+func TestWrittenFilesKeepASingleReplicaOnItsNode(t *testing.T) {
+	for _, c := range []struct {
+		words          string
+		hasWritten     bool
+		wantsToWaitFor string
+	}{
+		{"checkout=conf", true, "the files that it wrote to conf are on n1"},
+		{"checkout=conf", false, ""},
+		{"checkout=conf replicas=2", true, ""},
+		{"content=conf", true, ""},
+	} {
+		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+		run := func(line, input string) string {
+			cmd, args, _ := datadriven.ParseLine(line)
+			return w.run(t, &datadriven.TestData{Cmd: cmd, CmdArgs: args, Input: input})
+		}
+		for _, line := range []string{"node n1 block=10.1.0.0/20", "node n2 block=10.2.0.0/20", "node n3 block=10.3.0.0/20", "source fleet yes"} {
+			run(line, "")
+		}
+		run("commit c1", "shop\n  web web:1 "+c.words)
+		run("settle", "")
+		if c.hasWritten {
+			files := reconcile.WrittenFiles{Stack: "shop", Source: "conf", Files: []string{reconcile.WrittenFileID("conf/a")}}
+			w.put(reconcile.Written.OnNode("n1").Set(reconcile.WrittenName("shop", "conf"), files))
+		}
+		run("seen n1=gone", "")
+		run("settle", "")
+		if status := run("status", ""); !strings.Contains(status, cmp.Or(c.wantsToWaitFor, "Synced, Healthy")) {
+			t.Errorf("%s, written: %t:\n%s", c.words, c.hasWritten, status)
+		}
 	}
 }

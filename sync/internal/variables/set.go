@@ -3,6 +3,7 @@
 package variables
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -95,9 +96,9 @@ func (v *Set) Problems(stack string, unsetLevel manifest.Severity) []manifest.Pr
 		out = append(out, manifest.Problem{
 			Severity: manifest.Error, Rule: "variable-required", Stack: stack, File: first.File, Line: first.Line,
 			Message: fmt.Sprintf("%s not set: %s; set %s in the stack's .env, under vars: in gitops.yaml, "+
-				"or with `gitopsctl var set`",
+				"or with `gitopsctl var set --stack %s NAME`",
 				diag.Plural(len(list), "required variable", "required variables"), strings.Join(list, ", "),
-				diag.Plural(len(list), "it", "them")),
+				diag.Plural(len(list), "it", "them"), cmp.Or(stack, "STACK")),
 		})
 	}
 	unset := map[string]Reference{}
@@ -112,9 +113,9 @@ func (v *Set) Problems(stack string, unsetLevel manifest.Severity) []manifest.Pr
 		out = append(out, manifest.Problem{
 			Severity: unsetLevel, Rule: "variable-unset", Stack: stack, File: first.File, Line: first.Line,
 			Message: fmt.Sprintf("unset variables default to an empty string: %s; set %s in the stack's .env, "+
-				"under vars: in gitops.yaml or with `gitopsctl var set`, add a default with ${NAME:-value}, "+
+				"under vars: in gitops.yaml or with `gitopsctl var set --stack %s NAME`, add a default with ${NAME:-value}, "+
 				"or use $$ for a literal $",
-				strings.Join(names, ", "), diag.Plural(len(names), "it", "them")),
+				strings.Join(names, ", "), diag.Plural(len(names), "it", "them"), cmp.Or(stack, "STACK")),
 		})
 	}
 	return out
