@@ -3,7 +3,6 @@ package reconcile
 import (
 	"fmt"
 	"iter"
-	"net/url"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -35,7 +34,7 @@ const Written = state.Records[WrittenFiles]("written-files")
 func init() { state.Declare(Written) }
 
 // WrittenName names the record of a stack's mounted path.
-func WrittenName(stack, source string) string { return stack + "/" + url.PathEscape(source) }
+func WrittenName(stack, source string) string { return stack + "/" + manifest.Hash(source)[:16] }
 
 // WrittenFileID identifies a file by its path from the stack's directory. The name itself may be a secret, such as that
 // of a session file.

@@ -68,8 +68,8 @@ func predatesWrites(v *state.View, stack string) bool {
 	if release == nil {
 		return false
 	}
-	for _, hash := range release.Value.Services {
-		if spec := v.Specs.Ref(hash); spec != nil && !hasContainerFiles(spec.Value.Service) {
+	for _, name := range release.Value.Names() {
+		if spec := v.Specs.Ref(release.Value.Services[name]); spec != nil && !hasContainerFiles(spec.Value.Service) {
 			return true
 		}
 	}
