@@ -8,6 +8,8 @@ export interface Concern {
   tone: Tone;
   title?: string;
   reason?: Reason;
+  /** Further lines by their label. */
+  details?: Record<string, string | undefined>;
   link?: { label: string; href: string };
   operation?: Operation;
   /** The failed task whose last log lines are shown. */
@@ -28,20 +30,12 @@ const deploymentWording: Record<string, [string, string, string]> = {
   "rollout.halted": ["is waiting for promotion", "Review rollout", "rollout"],
 };
 
-function describeNode({ node, reason }: Reported): Partial<Concern> {
-  const isLost = reason === "node.gone" || reason === "node.held";
-  return {
-    title: isLost ? `Node ${node} is unreachable` : undefined,
-    link: { label: "See nodes", href: href("nodes") },
-  };
-}
-
 function describeSource({ source, reason }: Reported, { sources }: Overview): Partial<Concern> {
   const { trouble, waiting, seen } = sources.find(({ name }) => name === source) ?? {};
-  if (trouble?.id === reason) return { title: `Source ${source} is failing`, operation: { kind: "sync", source } };
+  if (trouble?.id === reason) return { operation: { kind: "sync", source } };
   if (!waiting?.some(({ id }) => id === reason)) return {};
   const operation = reason === "source.unsigned" ? undefined : { kind: "approve", source, revision: seen?.commit };
-  return { title: `Source ${source} is waiting`, operation };
+  return { operation };
 }
 
 function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
@@ -51,16 +45,14 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
   const investigate = isOnStackPage ? logs : tab("Investigate", "");
   const output = isOnStackPage && task ? { stack, task } : undefined;
   if (severity === "info") return {};
-  if (reason.startsWith("backup."))
-    return { title: "Backup problem", link: { label: "See backups", href: href("volumes") } };
+  if (reason.startsWith("backup.")) return { link: { label: "See backups", href: href("volumes") } };
   if (reason === "secret.missing")
     return { title: `${subject} needs a secret`, link: { label: "See secrets", href: href("secrets") } };
   switch (kind) {
     case "service":
-      return { title: `${subject} is ${severity === "critical" ? "down" : "degraded"}`, link: investigate, output };
+      return { link: investigate, output };
     case "rollback":
       return {
-        title: `${stack} was rolled back`,
         link: investigate,
         output,
         operation: isOnStackPage ? { kind: "retry", stack } : undefined,
@@ -68,12 +60,8 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
     case "drift":
       return { title: `${stack} has drifted`, link: tab("See drift", "changes") };
     case "deployment": {
-      const [headline, label, name] = deploymentWording[reason] ?? [
-        "has a blocked change",
-        "Review changes",
-        "changes",
-      ];
-      return { title: `${stack} ${headline}`, link: tab(label, name) };
+      const [headline, label, name] = deploymentWording[reason] ?? [undefined, "Review changes", "changes"];
+      return { title: headline && `${stack} ${headline}`, link: tab(label, name) };
     }
     default:
       return { link: stack && !isOnStackPage ? investigate : undefined };
@@ -81,14 +69,38 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
 }
 
 export function display(concern: Reported, overview: Overview, isOnStackPage = false): Concern {
-  const { kind, reason, message, action } = concern;
-  const common = {
+  const { kind, reason, message, title, cause, affects, hint, next } = concern;
+  const own: Partial<Concern> =
+    kind === "node"
+      ? { link: { label: "See nodes", href: href("nodes") } }
+      : kind === "source"
+        ? describeSource(concern, overview)
+        : describeStack(concern, isOnStackPage);
+  return {
+    ...own,
     tone: toneOfConcern(concern),
-    reason: { id: reason, message: action ? `${message}; ${action}` : message },
+    title: own.title ?? title,
+    reason: { id: reason, message: cause ?? message },
+    details: { Affects: affects?.join(", "), Hint: hint, Next: next },
   };
-  if (kind === "node") return { ...common, ...describeNode(concern) };
-  if (kind === "source") return { ...common, ...describeSource(concern, overview) };
-  return { ...common, ...describeStack(concern, isOnStackPage) };
+}
+
+const severities = Object.keys(toneBySeverity);
+
+function bySeverity(a: Reported, b: Reported) {
+  return severities.indexOf(a.severity) - severities.indexOf(b.severity);
+}
+
+/** Folds each concern into the one that it follows from, which takes the worse severity. */
+export function causesOf(all: Reported[]): Reported[] {
+  const causes = all.filter(({ causedBy }) => !causedBy).map((cause) => ({ ...cause }));
+  for (const effect of all.filter(({ causedBy }) => causedBy)) {
+    const candidates = causes.filter(({ subject }) => subject === effect.causedBy);
+    const cause = candidates.find(({ affects }) => affects) ?? candidates[0];
+    if (!cause) causes.push(effect);
+    else if (bySeverity(effect, cause) < 0) cause.severity = effect.severity;
+  }
+  return causes.sort(bySeverity);
 }
 
 /** Reports whether a concern is a warning or worse. The banner shows a lost quorum. */
@@ -98,5 +110,7 @@ export function needsAttention({ severity, reason }: Reported) {
 
 /** Lists what needs attention in the whole cluster, most urgent first. */
 export function concernsOf({ overview }: { overview: Overview }): Concern[] {
-  return overview.concerns.filter(needsAttention).map((concern) => display(concern, overview));
+  return causesOf(overview.concerns)
+    .filter(needsAttention)
+    .map((concern) => display(concern, overview));
 }

@@ -10,6 +10,13 @@ export interface Concern {
   source?: string;
   node?: string;
   task?: string;
+  title?: string;
+  cause?: string;
+  hint?: string;
+  next?: string;
+  /** The subject of the concern that this one only follows from. */
+  causedBy?: string;
+  affects?: string[];
 }
 
 declare module "./types" {

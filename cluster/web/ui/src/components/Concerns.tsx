@@ -50,7 +50,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, link, operation, output }, i) => (
+      {shown.map(({ tone, title, reason, details = {}, link, operation, output }, i) => (
         <div class="concern" key={`${i} ${title ?? reason?.id}`}>
           <span class={`emblem ${tone}`}>
             <Icon name={tone} />
@@ -60,6 +60,14 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
             <p class="muted">
               <Message text={reason?.message} />
             </p>
+            {Object.entries(details).map(
+              ([label, text]) =>
+                text && (
+                  <p class="muted">
+                    <strong>{label}:</strong> <Message text={text} />
+                  </p>
+                ),
+            )}
             {output && <LastLines {...output} />}
           </div>
           {link && (

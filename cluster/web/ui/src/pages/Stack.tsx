@@ -2,7 +2,7 @@ import type { FunctionComponent } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
 import type { Overview, Stack } from "../api/types";
-import { type Concern, display } from "../attention";
+import { type Concern, causesOf, display } from "../attention";
 import { useCluster } from "../cluster";
 import { Action, ServiceActions } from "../components/Action";
 import { Concerns } from "../components/Concerns";
@@ -50,7 +50,7 @@ function withFailedOutput(concern: Concern, stack: Stack): Concern {
 function stackConcerns(stack: Stack, overview: Overview): Concern[] {
   const remarks = stack.ready ? (stack.reasons ?? []) : [];
   return [
-    ...stack.concerns
+    ...causesOf(stack.concerns)
       .filter(({ reason }) => reason !== "cluster.no-leader")
       .map((c) => {
         const shown = display(c, overview, true);
