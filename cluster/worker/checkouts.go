@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -27,6 +28,7 @@ func (j *job) acquireCheckout(ctx context.Context, c *manifest.Container, img Im
 	_, isPreview := state.ParentSource(j.source)
 	request := workcopy.Request{
 		Key: checkoutKey(j.task.Stack, m), Task: j.task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
+		Team: team.Of(j.source),
 		IsPeer: func(task string) bool {
 			t, _ := j.view.Tasks.Get(task)
 			return t.Value.Service == j.task.Service

@@ -169,7 +169,8 @@ func (w *Worker) findUnneededLayers(dir, leaving string) (layers []unneededLayer
 func (w *Worker) sweepLayers(ctx context.Context, group *sync.WaitGroup, view *state.View) {
 	containers := map[string]int{} // by the directory of a slot
 	for _, c := range w.containers {
-		if t := view.Tasks.Ref(c.Task); t != nil {
+		t, _ := view.Tasks.Get(c.Task)
+		if spec := view.Specs.Ref(t.Value.Spec); spec != nil && spec.Value.Service.ContainerFiles == manifest.KeepFiles {
 			containers[w.layerDir(&t.Value)]++
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -65,7 +66,7 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 	}
 	node, _ := view.Nodes.Get(cfg.Node)
 	s := &Sandbox{job: job{
-		Worker: &Worker{cfg: cfg, log: w.log},
+		Worker: &Worker{cfg: cfg, log: w.log, checkouts: workcopy.Store{Dir: workcopy.Dir(dataRoot)}},
 		action: converge.Action{Task: task.ID, Attempt: 1},
 		view:   view,
 		task:   converge.Assignment{Task: task, Spec: isolate(spec.Value.Service)},
@@ -120,7 +121,7 @@ func isolate(spec manifest.Service) manifest.Service {
 	}
 	spec.Containers = []manifest.Container{c}
 	spec.NetworkMode, spec.Networks, spec.Ports = "none", nil, nil
-	spec.PID, spec.IPC, spec.Exclusive = "", "", false
+	spec.PID, spec.IPC, spec.Exclusive, spec.ContainerFiles = "", "", false, manifest.DiscardFiles
 	return spec
 }
 

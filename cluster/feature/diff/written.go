@@ -18,9 +18,9 @@ import (
 
 // Reasons about files that programs wrote to a mount from the repository.
 const (
-	reasonLeftBehind = "files.left-behind"
-	reasonReplaced   = "files.replaced"
-	reasonUnshared   = "files.unshared"
+	ReasonLeftBehind = "files.left-behind"
+	ReasonReplaced   = "files.replaced"
+	ReasonUnshared   = "files.unshared"
 )
 
 const (
@@ -84,20 +84,20 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		}
 		name := v.NodeName(node)
 		if files.Replaced != "" {
-			add(reasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
+			add(ReasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
 				"a newer version replaced files that were written to %s on %s", files.Source, name)
 		}
 		if len(files.Files) == 0 {
 			continue
 		}
 		if files.Unshared != "" {
-			add(reasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
+			add(ReasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
 				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)
 		}
 		here, away := usersOf(v, node, files)
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):
-			add(reasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+", then delete its parent directory",
+			add(ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+", then delete its parent directory",
 				"the files that were written to %s on %s are no longer mounted", files.Source, name)
 		case len(away) > 0:
 			service := away[0]
@@ -105,7 +105,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 			if slices.Contains(here, service) { // replicas are expected to differ
 				severity = api.SeverityInfo
 			}
-			add(reasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
+			add(ReasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
 				"%s runs on another node without the files that were written to %s on %s", service, files.Source, name)
 		}
 	}

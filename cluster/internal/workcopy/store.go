@@ -10,6 +10,7 @@ package workcopy
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -75,6 +76,7 @@ type Tasks struct {
 type Request struct {
 	Key
 	Task    string
+	Team    string // the files that another team's stack of this name has left are set aside
 	Version Version
 	Owner   Owner // root for a container that only reads
 	// IsPeer reports whether a task belongs to the same service. The files keep their owner while others use them.
@@ -88,6 +90,7 @@ type index struct {
 	Key
 	Digest      string           `json:"digest"`
 	Owner       Owner            `json:"owner"`
+	Team        string           `json:"team"`
 	IsTemporary bool             `json:"temporary,omitempty"`
 	Tasks       map[string]bool  `json:"tasks"` // its users; true once they have started
 	Files       map[string]entry `json:"files"`
@@ -151,6 +154,9 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if copies, err = withoutOtherTeams(copies, r.Team, tasks); err != nil {
+		return "", err
+	}
 	c, err := choose(copies, r)
 	if c == nil && err == nil {
 		c, err = s.create(r, copies)
@@ -166,8 +172,30 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 			return "", err
 		}
 	}
-	c.Tasks[r.Task] = c.Tasks[r.Task] // a restarted task has started before
+	c.Team, c.Tasks[r.Task] = r.Team, c.Tasks[r.Task] // a restarted task has started before
 	return c.mountPath(), c.save()
+}
+
+// withoutOtherTeams removes the unused copies of other teams. One with writes is set aside. A copy in use belongs to a
+// stack that was handed over.
+func withoutOtherTeams(copies []*workCopy, team string, tasks Tasks) (own []*workCopy, err error) {
+	for _, c := range copies {
+		if c.Team == team || slices.ContainsFunc(slices.Collect(maps.Keys(c.Tasks)), tasks.IsLive) {
+			own = append(own, c)
+			continue
+		}
+		written, err := c.written(1)
+		if err == nil && len(written) == 0 {
+			err = c.remove()
+		} else if err == nil {
+			aside := filepath.Join(filepath.Dir(c.dir), replacedDir)
+			err = errors.Join(os.MkdirAll(aside, 0o700), os.Rename(c.dir, filepath.Join(aside, "stack-"+rand.Text()[:8])))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return own, nil
 }
 
 // choose returns the task's earlier copy, or else the newest with writes, or else one of the wanted version, or nil.
@@ -191,7 +219,7 @@ func choose(copies []*workCopy, r Request) (same *workCopy, err error) {
 // create makes a copy. It gets its number only when it is complete.
 func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 	c := &workCopy{dir: filepath.Join(s.dirOf(r.Key), "new"), number: 1}
-	c.index = index{Key: r.Key, Owner: r.Owner, IsTemporary: r.IsTemporary, Tasks: map[string]bool{}}
+	c.index = index{Key: r.Key, Owner: r.Owner, Team: r.Team, IsTemporary: r.IsTemporary, Tasks: map[string]bool{}}
 	if len(earlier) > 0 {
 		c.number += earlier[len(earlier)-1].number
 	}

@@ -59,10 +59,11 @@ type node struct {
 	store *Store
 	key   Key
 	live  map[string]Version
+	team  string
 }
 
 func newNode(t *testing.T) *node {
-	return &node{t, &Store{Dir: t.TempDir()}, Key{"shop", "config", true}, map[string]Version{}}
+	return &node{t, &Store{Dir: t.TempDir()}, Key{"shop", "config", true}, map[string]Version{}, "red"}
 }
 
 func (n *node) version(all files) Version {
@@ -90,7 +91,8 @@ func (n *node) create(task string, v Version) string {
 	n.t.Helper()
 	n.live[task] = v
 	path, err := n.store.Acquire(Request{
-		Key: n.key, Task: task, Version: v, Owner: Owner{os.Getuid(), os.Getgid()}, IsPeer: func(string) bool { return true },
+		Key: n.key, Task: task, Team: n.team,
+		Version: v, Owner: Owner{os.Getuid(), os.Getgid()}, IsPeer: func(string) bool { return true },
 	}, n.tasks(n.key))
 	check(n.t, err)
 	return path
@@ -169,6 +171,18 @@ func TestACommitWinsAndARollbackBringsTheWriteBack(t *testing.T) {
 		if all := n.sweep(false); len(all) != 1 || all[0].Replaced != "" || len(all[0].Written) != 6 {
 			t.Errorf("after the stack's removal: %+v", all)
 		}
+	}
+}
+
+func TestAnotherTeamGetsNoFilesOfARemovedStack(t *testing.T) {
+	n := newNode(t)
+	v := n.version(files{"a": "git"})
+	write(t, n.run("1", v), files{"token": "private"})
+	n.remove("1")
+	n.team = "blue"
+	n.want(n.run("2", v), files{"a": "git"})
+	if !slices.Contains(n.replaced(), "private") {
+		t.Errorf("set aside: %q", n.replaced())
 	}
 }
 
