@@ -41,6 +41,6 @@ func WithoutPath(err error) error {
 type linkError struct{ path, target string }
 
 func (e linkError) Error() string {
-	return fmt.Sprintf("%s is a symbolic link to %.200q, which is missing from the commit or contains the link; "+
+	return fmt.Sprintf("%s is a symbolic link to %.200q, which is not in the commit or contains the link; "+
 		"name the target directly", e.path, e.target)
 }
