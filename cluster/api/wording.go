@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 )
 
 // This file lays out messages for people. It is the only one that reads their wording, and it decides nothing but
@@ -67,6 +68,9 @@ func (c Concern) Described() Concern {
 		cause, advice := SplitAdvice(ShortCommits(c.Message))
 		c.Cause = strings.TrimSuffix(cause, " ["+c.Reason+"]")
 		c.Cause = strings.TrimPrefix(strings.TrimPrefix(c.Cause, c.Title+": "), c.Subject+": ")
+		if c.Reason == rollout.ReasonAway && advice != "" { // the other ways give up data
+			advice = "bring the node back if you can; otherwise, " + advice
+		}
 		c.Next = joinAdvice(advice, c.Action, c.Next)
 	}
 	return c
