@@ -26,7 +26,11 @@ func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err 
 				}
 			}
 			if diffs[key] != "" {
-				d.Drift = append(d.Drift, state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: diffs[key]})
+				drift := state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: diffs[key]}
+				if f.Mount.Checkout {
+					drift.Want = api.WantWritten
+				}
+				d.Drift = append(d.Drift, drift)
 			}
 		}
 		if len(d.Drift) > 0 {

@@ -50,7 +50,11 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 			add("%s will restart on its standby copy on %s and lose no writes; if that fails, it stays stopped.", t.Key(),
 				v.NodeName(switchTarget(v, t)))
 		case d.hasData(t, spec):
-			add("%s has a local volume and %s.", t.Key(), fate)
+			what := "has a local volume"
+			if home := d.homeOfTask(t, spec); home.Kind == writtenKind {
+				what = "has written to " + home.Name + " on this node"
+			}
+			add("%s %s and %s.", t.Key(), what, fate)
 			if hint := d.relocationHint(t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}

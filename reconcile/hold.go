@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -70,6 +71,11 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
 			*item = append(*item, deleteTask(s.v, id, e.Version)...)
 		case !stopping && at >= 0:
+			if target.ContainerFiles == manifest.KeepFiles && !target.Job() && !target.IsGlobal() {
+				stoppedOn := map[int]string{}
+				maps.Copy(stoppedOn, svc.StoppedOn)
+				stoppedOn[t.Slot], svc.StoppedOn = t.Node, stoppedOn
+			}
 			t.Desired, t.StopWhy = state.DesiredStop, holds[at].Reason
 			*item = append(*item, state.Put(id, e.Version, t))
 			s.addStep(taskStep(ActStop, CausePerson, &t, t.StopWhy))
@@ -94,7 +100,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 	}
 	svc.Hold = state.HoldResuming
 	if len(returned) >= Desired(s.v, s.name, s.index().entry(svc.Target)) {
-		svc.Hold = ""
+		svc.Hold, svc.StoppedOn = "", nil
 	}
 }
 

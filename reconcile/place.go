@@ -190,23 +190,29 @@ func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) st
 }
 
 // placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
-// That keeps node-local ports and cached images in use.
+// That keeps node-local ports and cached images in use. A slot without a task prefers the node with its files.
 func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
 	bound := ask.Node != "" || ask.Home != ""
 	portsCollide := ask.Spec.NetworkMode == "host" && len(ask.Beside) > 0
-	if bound || portsCollide || ask.Spec.Job() {
+	if bound || portsCollide {
 		return s.board().Place(ask)
 	}
-	same, oldest := ask, 0
+	same, oldest, hasTask := ask, 0, false
 	for id, e := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
 		t, r := &e.Value, s.v.Reports.Ref(id)
-		failing := r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow))
-		if t.Desired == state.DesiredStop || failing {
+		if t.Desired == state.DesiredStop || ask.Spec.Job() {
+			continue
+		}
+		hasTask = true
+		if r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow)) {
 			continue
 		}
 		if same.Node == "" || t.Gen < oldest {
 			same.Node, oldest = t.Node, t.Gen
 		}
+	}
+	if !hasTask {
+		same.Node = s.nodeWithFiles(ask.Spec, slot)
 	}
 	if same.Node != "" {
 		if place := s.board().Place(same); place.Node != "" {

@@ -219,12 +219,16 @@ func (d *decision) rankOf(stack, service string) (rank int, named bool) {
 
 // hasData reports whether a task's slot has local data.
 func (d *decision) hasData(t state.Task, spec *manifest.Service) bool {
+	return d.homeOfTask(t, spec) != nil
+}
+
+func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
 	stack := stackRun{decision: d, name: t.Stack}
 	s := stack.newServiceRun(t.Service)
 	if e, ok := d.v.Stacks.Get(t.Stack); ok && e.Value.Applied != nil {
 		s.declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
 	}
-	return s.homeVolume(spec, t.Slot) != nil
+	return s.homeVolume(spec, t.Slot)
 }
 
 // evict stops the victims of a preemption.

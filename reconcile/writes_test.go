@@ -72,14 +72,7 @@ func TestWrittenFilesKeepASingleReplicaOnItsNode(t *testing.T) {
 		{"checkout=conf replicas=2", true, ""},
 		{"content=conf", true, ""},
 	} {
-		w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
-		run := func(line, input string) string {
-			cmd, args, _ := datadriven.ParseLine(line)
-			return w.run(t, &datadriven.TestData{Cmd: cmd, CmdArgs: args, Input: input})
-		}
-		for _, line := range []string{"node n1 block=10.1.0.0/20", "node n2 block=10.2.0.0/20", "node n3 block=10.3.0.0/20", "source fleet yes"} {
-			run(line, "")
-		}
+		w, run := threeNodes(t)
 		run("commit c1", "shop\n  web web:1 "+c.words)
 		run("settle", "")
 		if c.hasWritten {
@@ -90,6 +83,49 @@ func TestWrittenFilesKeepASingleReplicaOnItsNode(t *testing.T) {
 		run("settle", "")
 		if status := run("status", ""); !strings.Contains(status, cmp.Or(c.wantsToWaitFor, "Synced, Healthy")) {
 			t.Errorf("%s, written: %t:\n%s", c.words, c.hasWritten, status)
+		}
+	}
+}
+
+// threeNodes returns a world, and a function that runs a command of the scenario files in it.
+func threeNodes(t *testing.T) (w *world, run func(line, input string) string) {
+	w = &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+	run = func(line, input string) string {
+		cmd, args, _ := datadriven.ParseLine(line)
+		return w.run(t, &datadriven.TestData{Cmd: cmd, CmdArgs: args, Input: input})
+	}
+	for _, line := range []string{"node n1 block=10.1.0.0/20", "node n2 block=10.2.0.0/20", "node n3 block=10.3.0.0/20", "source fleet yes"} {
+		run(line, "")
+	}
+	return w, run
+}
+
+func TestTasksGoWhereTheirFilesAre(t *testing.T) {
+	w, run := threeNodes(t)
+	wantOneNode := func(when string) {
+		run("settle", "")
+		if tasks := run("tasks", ""); strings.Count(tasks, " on n1 ") != 3 {
+			t.Errorf("%s:\n%s", when, tasks)
+		}
+	}
+	run("commit c1", "shop\n  build done:1 job checkout=site\n  php php:1 checkout=site\n  web web:1 checkout=site")
+	wantOneNode("services that share a path")
+
+	run("commit c2", "shop\n  build b:1 keep-files\n  php php:1 keep-files\n  web web:1 keep-files")
+	run("settle", "")
+	before := map[string]string{}
+	for _, e := range w.view().Tasks.All() {
+		before[e.Value.Service] = e.Value.Node
+	}
+	for _, verb := range []string{"stop", "start"} {
+		for _, service := range []string{"build", "php", "web"} {
+			run(verb+" shop/"+service, "")
+		}
+		run("settle", "")
+	}
+	for id, e := range w.view().Tasks.All() {
+		if e.Value.Node != before[e.Value.Service] {
+			t.Errorf("%s started on %s, but its files are on %s", id, e.Value.Node, before[e.Value.Service])
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -56,11 +57,11 @@ func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
 	}
 }
 
-// writtenSources returns the repository paths that a service may write to.
-func writtenSources(spec *manifest.Service) (sources []string) {
+// checkoutSources returns the writable repository paths that a service mounts, or only those that it may write to.
+func checkoutSources(spec *manifest.Service, onlyWritten bool) (sources []string) {
 	for i := range spec.Containers {
-		for _, m := range spec.Containers[i].Mounts {
-			if m.Checkout && !m.ReadOnly {
+		for k := range spec.Containers[i].Mounts {
+			if m := &spec.Containers[i].Mounts[k]; m.Checkout && (!onlyWritten || !m.ReadOnly) {
 				sources = append(sources, m.Source)
 			}
 		}
@@ -68,10 +69,50 @@ func writtenSources(spec *manifest.Service) (sources []string) {
 	return sources
 }
 
+func (s *stackRun) noteCheckouts(spec *manifest.Service, node string) {
+	for _, source := range checkoutSources(spec, false) {
+		if s.checkoutNodes == nil {
+			s.checkoutNodes = map[string]string{}
+		}
+		s.checkoutNodes[source] = cmp.Or(s.checkoutNodes[source], node)
+	}
+}
+
+// nodeWithFiles returns the node where a stopped slot has left its container's files. Otherwise a single replica gets
+// the node where the stack uses one of its writable repository paths, so that it sees what others write. The result may
+// be "".
+func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
+	if svc := s.v.Services.Ref(s.key); svc != nil && svc.Value.StoppedOn[slot] != "" {
+		return svc.Value.StoppedOn[slot]
+	}
+	sources := checkoutSources(spec, false)
+	if len(sources) == 0 || spec.Replicas > 1 || spec.Autoscale != nil {
+		return ""
+	}
+	for node, written := range WrittenTo(s.v, s.name) {
+		if len(written.Files) > 0 && slices.Contains(sources, written.Source) {
+			return node
+		}
+	}
+	isShared := func(source string) bool { return slices.Contains(sources, source) }
+	for _, e := range s.v.Tasks.Below(s.name + "/") {
+		other, ok := s.spec(e.Value.Spec)
+		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(checkoutSources(other, false), isShared) {
+			return e.Value.Node
+		}
+	}
+	for _, source := range sources {
+		if node := s.checkoutNodes[source]; node != "" {
+			return node
+		}
+	}
+	return ""
+}
+
 // writtenHome describes, as a volume without a record, the written files that keep a service on a node, or returns nil.
 // Several replicas stay free, because each node has its own files anyway.
 func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.Volume) {
-	sources := writtenSources(spec)
+	sources := checkoutSources(spec, true)
 	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
 		return nil
 	}

@@ -15,6 +15,8 @@ const (
 	DriftField = "field"
 	// DriftFile is a mount of repository files. Have is a unified diff from what runs to Git.
 	DriftFile = "file"
+	// WantWritten is the Want of a DriftFile in a writable mount, whose changes stay.
+	WantWritten = "written"
 )
 
 // Difference is a service or stack that does not run what Git asks for. Its Task is STACK/SERVICE or STACK.

@@ -55,7 +55,7 @@ func (j *job) claimLayer(ctx context.Context, spec *ContainerSpec) (string, erro
 	defer j.layerLock.Unlock()
 	dir := j.layerDir(&j.task.Task)
 	mine := layerRecord{j.task.Task, spec.ID, spec.Spec.Name, manifest.Hash([]any{spec.Digest, spec.Spec.Env}), j.task.Spec}
-	// The name differs from that of a removed stack's layer, whose task had the same ID.
+	// A joined service's container keeps its ID when its environment changes.
 	layer, newest := spec.ID+"-"+manifest.Hash(mine)[:8], 0
 	for name, rec := range readLayers(dir) {
 		if rec.Container != mine.Container || rec.Inputs != mine.Inputs || rec.Task.Gen <= newest {
@@ -79,7 +79,7 @@ func (j *job) claimLayer(ctx context.Context, spec *ContainerSpec) (string, erro
 
 // canTakeOver reports whether the task may use a layer of its slot that has the right image and environment.
 func (j *job) canTakeOver(ctx context.Context, rec *layerRecord) (bool, error) {
-	if rec.Task.ID == j.task.ID && rec.Task.Made.Equal(j.task.Made) {
+	if rec.Task.ID == j.task.ID {
 		return true, nil
 	}
 	view := j.cfg.Log.View()

@@ -117,6 +117,8 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 		what = "will be corrected"
 	case d.Service == "":
 		what = "not corrected: not managed by gitopsd"
+	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile && d.Drift[0].Want == api.WantWritten:
+		what = "written on the node; kept until a commit changes the same file"
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile:
 		what = "edited on the node; `gitopsctl restart " + cleanLine(d.Stack+"/"+d.Service) + "` restores the files"
 	}

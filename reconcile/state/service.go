@@ -56,6 +56,8 @@ type Service struct {
 	Removing bool           `json:"removing,omitempty"`
 	// Hold is set from the start of a [Hold] until the service is back. Format 5.
 	Hold HoldPhase `json:"hold,omitempty"`
+	// StoppedOn maps the slots that a hold has stopped to the nodes that have their containers' files.
+	StoppedOn map[int]string `json:"stoppedOn,omitempty" since:"7"`
 	// Watches requests a new decision whenever tasks of other services change.
 	Watches bool `json:"watches,omitempty"`
 	// generation of the newest task; that of the first is above Retired.Gen
@@ -98,7 +100,7 @@ func (s *Service) Equal(o *Service) bool {
 		equalPointees(s.Halted, o.Halted) && s.Reason == o.Reason &&
 		s.Restart == o.Restart && s.Fresh == o.Fresh && maps.Equal(s.After, o.After) &&
 		s.Removing == o.Removing && s.Watches == o.Watches &&
-		s.Gen == o.Gen && s.Hold == o.Hold &&
+		s.Gen == o.Gen && s.Hold == o.Hold && maps.Equal(s.StoppedOn, o.StoppedOn) &&
 		maps.Equal(s.Ports, o.Ports) && equalPointees(s.Ticks, o.Ticks) && equalPointees(s.Asked, o.Asked) &&
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&

@@ -51,6 +51,7 @@ func (w writer) service(s *Service) writer {
 		valueIfSet("restart", s.Restart != 0, s.Restart).valueIfSet("fresh", s.Fresh != 0, s.Fresh).
 		valueIfSet("after", len(s.After) > 0, s.After)
 	w = w.valueIfSet("removing", s.Removing, true).textIfSet("hold", string(s.Hold)).
+		valueIfSet("stoppedOn", len(s.StoppedOn) > 0, s.StoppedOn).
 		valueIfSet("watches", s.Watches, true).numberIfSet("gen", s.Gen).
 		valueIfSet("ports", len(s.Ports) > 0, s.Ports)
 	w = w.valueIfSet("ticks", s.Ticks != nil, s.Ticks).valueIfSet("asked", s.Asked != nil, s.Asked).

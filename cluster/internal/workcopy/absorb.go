@@ -88,14 +88,17 @@ func (c *workCopy) hasFileAbove(root *os.Root, name string) bool {
 
 func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) error {
 	was, isCommitted := old.Files[name]
+	hasJournals := len(old.journalsOf(from, name)) > 0
 	switch {
-	case isCommitted && was.matches(from, name):
+	case (entry{}).matches(from, name): // a journal that was set aside with its database
 		return nil
-	case c.hasFileAbove(to, name) || !c.isUntouched(to, name, was):
-		if isBlank(from, name) || haveSameContent(from, to, name) {
+	case isCommitted && was.matches(from, name) && !hasJournals:
+		return nil
+	case c.hasFileAbove(to, name) || !c.isUntouched(to, name, was) || len(c.journalsOf(to, name)) > 0:
+		if !hasJournals && (isBlank(from, name) || haveSameContent(from, to, name)) {
 			return nil
 		}
-		return old.setAside(from, name)
+		return old.moveAside(from, name)
 	}
 	in, err := openRegular(from, name, os.O_RDONLY)
 	if err == nil {

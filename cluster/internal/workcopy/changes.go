@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -82,6 +83,17 @@ func isBlank(root *os.Root, name string) bool {
 	return err != nil || info.IsDir() || info.Size() == 0
 }
 
+// journalsOf returns the uncommitted journals of a SQLite database. They are part of that file: beside another version,
+// they corrupt it.
+func (c *workCopy) journalsOf(root *os.Root, name string) (journals []string) {
+	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
+		if _, isCommitted := c.Files[name+suffix]; !isCommitted && !(entry{}).matches(root, name+suffix) {
+			journals = append(journals, name+suffix)
+		}
+	}
+	return journals
+}
+
 // written returns up to limit paths that were changed, removed or added.
 func (c *workCopy) written(limit int) (paths []string, err error) {
 	root, err := c.openFiles()
@@ -102,6 +114,9 @@ func (c *workCopy) written(limit int) (paths []string, err error) {
 			return nil
 		case err == nil && !isCommitted && !d.IsDir() && !isBlank(root, name):
 			paths = append(paths, name)
+			if database := strings.TrimSuffix(name, "-wal"); len(paths) < limit && !slices.Contains(paths, database) {
+				paths = append(paths, database)
+			}
 		}
 		return err
 	})

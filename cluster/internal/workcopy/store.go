@@ -157,7 +157,7 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 	if copies, err = withoutOtherTeams(copies, r.Team, tasks); err != nil {
 		return "", err
 	}
-	c, err := choose(copies, r)
+	c, err := choose(copies, r, tasks)
 	if c == nil && err == nil {
 		c, err = s.create(r, copies)
 	}
@@ -198,10 +198,16 @@ func withoutOtherTeams(copies []*workCopy, team string, tasks Tasks) (own []*wor
 	return own, nil
 }
 
-// choose returns the task's earlier copy, or else the newest with writes, or else one of the wanted version, or nil.
-func choose(copies []*workCopy, r Request) (same *workCopy, err error) {
+// choose returns the task's earlier copy, or else one of its version that other tasks use, the newest with writes, any of
+// its version, or nil.
+func choose(copies []*workCopy, r Request, tasks Tasks) (same *workCopy, err error) {
 	for _, c := range copies {
 		if _, isUser := c.Tasks[r.Task]; isUser {
+			return c, nil
+		}
+	}
+	for _, c := range slices.Backward(copies) {
+		if c.Digest == r.Version.Digest && slices.ContainsFunc(slices.Collect(maps.Keys(c.Tasks)), tasks.IsLive) {
 			return c, nil
 		}
 	}

@@ -47,7 +47,7 @@ func (c *workCopy) update(v Version) error {
 			next[name] = want
 		}
 		if v.IsRollback {
-			if err := c.restore(root, name, v.Digest); err != nil {
+			if err := c.restore(root, name, v); err != nil {
 				return fmt.Errorf("restore %s: %w", path.Join(c.Source, name), err)
 			}
 		}
@@ -120,8 +120,9 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 	case err != nil:
 	case isRemoval && (info.IsDir() || slices.Contains(v.MountPoints, name)):
 		return nil
-	case info.IsDir() || !was.matches(root, name) && !want.matches(root, name) && !isBlank(root, name):
-		if err := c.setAside(root, name); err != nil {
+	case info.IsDir() || len(c.journalsOf(root, name)) > 0 ||
+		!was.matches(root, name) && !want.matches(root, name) && !isBlank(root, name):
+		if err := c.setAside(root, name, slices.Contains(v.MountPoints, name)); err != nil {
 			return err
 		}
 	}
@@ -224,7 +225,10 @@ func (c *workCopy) reserveAside(name string) (*os.Root, error) {
 		for !(entry{}).matches(aside, at+".~"+strconv.Itoa(number)) {
 			number++
 		}
-		err = errors.Join(err, aside.Rename(at, at+".~"+strconv.Itoa(number)))
+		earlier := at + ".~" + strconv.Itoa(number)
+		for _, file := range append(c.journalsOf(aside, at), at) {
+			err = errors.Join(err, aside.Rename(file, earlier+strings.TrimPrefix(file, at)))
+		}
 	}
 	if err = errors.Join(err, aside.MkdirAll(path.Dir(name), 0o700)); err != nil {
 		return nil, errors.Join(err, aside.Close())
@@ -232,13 +236,17 @@ func (c *workCopy) reserveAside(name string) (*os.Root, error) {
 	return aside, nil
 }
 
-// setAside saves what a program wrote at a path. A regular file stays there, to be overwritten.
-func (c *workCopy) setAside(root *os.Root, name string) error {
+// setAside saves what a program wrote at a path. It is moved, so that a program that has it open keeps a consistent
+// file. A mounted file is copied instead, and stays to be overwritten.
+func (c *workCopy) setAside(root *os.Root, name string, isMounted bool) error {
+	if info, err := root.Lstat(name); err == nil && info.IsDir() && !hasEntries(root, name) {
+		return root.RemoveAll(name)
+	}
+	if c.IsDir && !isMounted {
+		return c.moveAside(root, name)
+	}
 	in, err := openRegular(root, name, os.O_RDONLY)
 	if err != nil {
-		if info, err := root.Lstat(name); err == nil && info.IsDir() && !hasEntries(root, name) {
-			return root.RemoveAll(name)
-		}
 		return c.moveAside(root, name)
 	}
 	defer in.Close()
@@ -271,12 +279,21 @@ func (c *workCopy) moveAside(root *os.Root, name string) error {
 		return err
 	}
 	defer aside.Close()
-	return move(root, aside, name)
+	return c.moveWithJournals(root, aside, name)
+}
+
+func (c *workCopy) moveWithJournals(from, to *os.Root, name string) error {
+	for _, file := range append(c.journalsOf(from, name), name) {
+		if err := move(from, to, file); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // restore brings back the file that was set aside when the copy left a version, if there is one.
-func (c *workCopy) restore(root *os.Root, name, digest string) error {
-	aside, err := c.openAside(digest, false)
+func (c *workCopy) restore(root *os.Root, name string, v Version) error {
+	aside, err := c.openAside(v.Digest, false)
 	if err != nil {
 		return nil //nolint:nilerr // nothing was set aside
 	}
@@ -286,7 +303,13 @@ func (c *workCopy) restore(root *os.Root, name, digest string) error {
 		return nil //nolint:nilerr // nor this file
 	}
 	defer in.Close()
-	if err := errors.Join(c.makeParents(root, name), overwrite(root, name, in)); err != nil {
+	if err := c.makeParents(root, name); err != nil {
+		return err
+	}
+	if c.IsDir && !slices.Contains(v.MountPoints, name) {
+		return c.moveWithJournals(aside, root, name)
+	}
+	if err := overwrite(root, name, in); err != nil {
 		return err
 	}
 	return aside.Remove(name)

@@ -174,6 +174,42 @@ func TestACommitWinsAndARollbackBringsTheWriteBack(t *testing.T) {
 	}
 }
 
+func TestADatabaseStaysTogetherWithItsJournals(t *testing.T) {
+	for _, isLate := range []bool{false, true} {
+		for _, written := range []files{{"db": "checkpointed", "db-wal": "rows", "db-shm": ""}, {"db": "git", "db-wal": "rows"}} {
+			n := newNode(t)
+			first, second := n.version(files{"db": "git"}), n.version(files{"db": "commit"})
+			old := n.run("1", first)
+			if isLate {
+				n.create("2", second)
+			}
+			write(t, old, written)
+			next := n.create("2", second)
+			n.remove("1")
+			n.start("2")
+			n.want(next, files{"db": "commit"})
+			write(t, next, files{"db-wal": "of the new version"})
+			n.remove("2")
+			first.IsRollback = true
+			n.want(n.run("3", first), written)
+		}
+	}
+}
+
+func TestReplicasShareACopyAgainAfterAnAbortedCanary(t *testing.T) {
+	n := newNode(t)
+	stable := n.version(files{"a": "one"})
+	dir := n.run("1", stable)
+	write(t, n.run("2", n.version(files{"a": "two"})), files{"canary": "written"})
+	write(t, dir, files{"stable": "written"})
+	next := n.create("3", stable)
+	n.remove("2")
+	n.start("3")
+	for _, path := range []string{dir, next} {
+		n.want(path, files{"a": "one", "canary": "written", "stable": "written"})
+	}
+}
+
 func TestAnotherTeamGetsNoFilesOfARemovedStack(t *testing.T) {
 	n := newNode(t)
 	v := n.version(files{"a": "git"})
