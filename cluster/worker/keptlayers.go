@@ -69,12 +69,24 @@ func (j *job) claimLayer(ctx context.Context, spec *ContainerSpec) (string, erro
 			layer, newest = name, rec.Task.Gen
 		}
 	}
-	// The record is not synced, which would slow each start; neither are the files of the layer.
-	tmp := filepath.Join(j.layerRoot(), ".new")
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(tmp, manifest.Canonical(mine), 0o600)); err != nil {
-		return "", err
+	return layer, j.writeLayerRecord(filepath.Join(dir, layer), manifest.Canonical(mine))
+}
+
+// writeLayerRecord does not sync the record, which would slow each start; neither are the files of the layer.
+func (w *Worker) writeLayerRecord(file string, record []byte) error {
+	tmp := filepath.Join(w.layerRoot(), ".new")
+	err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(tmp, record, 0o600))
+	if err == nil {
+		return os.Rename(tmp, file)
 	}
-	return layer, os.Rename(tmp, filepath.Join(dir, layer))
+	// A restart must work on a full disk, where only the blocks of the old record can be written.
+	if old, openErr := os.OpenFile(file, os.O_WRONLY, 0); openErr == nil {
+		if _, err = old.Write(record); err == nil {
+			err = old.Truncate(int64(len(record)))
+		}
+		err = errors.Join(err, old.Close())
+	}
+	return err
 }
 
 // canTakeOver reports whether the task may use a layer of its slot that has the right image and environment.
