@@ -176,7 +176,11 @@ func Causes(all []Concern) []Concern {
 	}
 	for i := range out {
 		if c := &out[i]; c.Kind == ConcernNode && len(c.Affects) > 0 {
-			c.Next = joinAdvice(c.Next, "`gitopsctl status STACK` has more options")
+			stack, _, _ := strings.Cut(c.Affects[0], "/")
+			if slices.ContainsFunc(c.Affects, func(s string) bool { return !strings.HasPrefix(s+"/", stack+"/") }) {
+				stack = "STACK"
+			}
+			c.Next = joinAdvice(c.Next, "`gitopsctl status "+stack+"` has more options")
 		}
 	}
 	sortConcerns(out)
