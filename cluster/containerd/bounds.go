@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Images are untrusted. containerd verifies each digest and confines layers to their snapshot: paths with `..` or a
+// Images are untrusted. containerd's code verifies each digest and confines layers to their snapshot: paths with `..` or a
 // leading slash, and symbolic links, cannot escape it, and the file system does not allow device nodes. It does not
 // bound what is read into memory.
 

@@ -31,6 +31,7 @@ type hostile struct {
 	padding int    // bytes of space in front of the manifest
 	config  int    // and of the configuration
 	zeros   int64  // the layer is one file of so many zeros instead, in bytes, whole MiB
+	isPlain bool   // the layer is not compressed, although its media type says so
 	blobs   map[digest.Digest][]byte
 }
 
@@ -71,6 +72,9 @@ func (h *hostile) manifest(t *testing.T) map[string]any {
 		end := make([]byte, 1024) // two blocks of zeros end a tar
 		member(&zipped, end)
 		sum.Write(end)
+	}
+	if h.isPlain {
+		zipped = layer
 	}
 	config := h.put(document(h.config, map[string]any{"os": "linux", "architecture": runtime.GOARCH,
 		"rootfs": map[string]any{"type": "layers", "diff_ids": []digest.Digest{digest.NewDigest(digest.SHA256, sum)}}}), "application/vnd.oci.image.config.v1+json")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"strings"
 
 	"github.com/containerd/containerd/v2/core/mount"
 )
@@ -24,12 +23,8 @@ func (r *Runtime) addDockerFiles(ctx context.Context, img *imageFacts, rootfs []
 		return writeDockerFiles(dir, users.etc)
 	}
 	// Unmounting an overlay syncs the whole disk, so write to its upper directory instead of mounting it.
-	if len(rootfs) == 1 && rootfs[0].Type == "overlay" {
-		for _, option := range rootfs[0].Options {
-			if upper, ok := strings.CutPrefix(option, "upperdir="); ok {
-				return write(upper)
-			}
-		}
+	if upper := overlayOption(rootfs, "upperdir"); upper != "" {
+		return write(upper)
 	}
 	return r.withMounted(rootfs, write)
 }

@@ -95,13 +95,15 @@ func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 
 // Ensure implements [worker.Images]. Several callers of one image share one pull.
 func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (worker.Image, error) {
-	return r.ensure(ctx, ref, dgst, platform, origin{resolver: r.resolver(ctx), failed: r.registryError})
+	return r.ensure(ctx, ref, dgst, platform, origin{resolver: r.resolver(ctx), hasAllLayers: true, failed: r.registryError})
 }
 
 // origin is where an image comes from.
 type origin struct {
 	resolver remotes.Resolver
 	report   func(done, total int64) // receives the progress in bytes
+	// hasAllLayers is false for a node, which lacks the blob of a layer that it had unpacked from another one.
+	hasAllLayers bool
 	// failed describes a download error.
 	failed func(ctx context.Context, err error, tried string, n reference.Named) error
 }
@@ -150,10 +152,14 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 	defer r.release(ctx, done)
 	start := time.Now()
 	var bound documentLimiter
+	unpackOpts := []client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&r.layerLocks)}
+	if from.hasAllLayers { // download the upper layers while another pull unpacks a shared base
+		unpackOpts = append(unpackOpts, client.WithUnpackFetchAllContent())
+	}
 	for attempt := 1; ; attempt++ {
 		meter := &meteredResolver{Resolver: from.resolver, report: from.report}
 		err = r.download(ctx, n, d, client.WithPlatformMatcher(match), client.WithResolver(meter),
-			client.WithImageHandlerWrapper(bound.wrap))
+			client.WithImageHandlerWrapper(bound.wrap), client.WithUnpackOpts(unpackOpts))
 		stalled := meter.stall()
 		if err == nil || stalled == nil {
 			break

@@ -100,20 +100,21 @@ func (o Options) withDefaults() (Options, error) {
 // Runtime is a connection to containerd. It implements [worker.Runtime], [worker.Images] and [worker.Inspector], and it is safe for
 // concurrent use.
 type Runtime struct {
-	o         Options
-	client    *client.Client
-	host      host
-	creds     *credentials
-	pulls     chan struct{}
-	lookups   chan struct{} // limits concurrent tag lookups
-	runcSlots chan struct{} // see acquireRuncSlot
-	flights   flights
-	shims     shims
-	root      string   // where containerd keeps unpacked images; "" = not known
-	reserve   uint64   // of the disk there, in bytes
-	filling   sync.Map // a mutex for each volume that is filled from an image
-	execs     execOrigins
-	groups    sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU
+	o          Options
+	client     *client.Client
+	host       host
+	creds      *credentials
+	pulls      chan struct{}
+	layerLocks keyedLocks
+	lookups    chan struct{} // limits concurrent tag lookups
+	runcSlots  chan struct{} // see acquireRuncSlot
+	flights    flights
+	shims      shims
+	root       string   // where containerd keeps unpacked images; "" = not known
+	reserve    uint64   // of the disk there, in bytes
+	filling    sync.Map // a mutex for each volume that is filled from an image
+	execs      execOrigins
+	groups     sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU
 
 	transfers transfers
 
@@ -146,9 +147,9 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 	if err != nil {
 		return nil, err
 	}
-	store := &documents{}
+	store, layers := &documents{}, &unpacker{}
 	c, err := client.New(o.Address, client.WithDefaultNamespace(o.Namespace), client.WithTimeout(3*time.Second),
-		client.WithServices(client.WithContentStore(store)))
+		client.WithServices(client.WithContentStore(store), client.WithDiffService(layers)))
 	if err != nil {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", o.Address, err)
 	}
@@ -156,6 +157,7 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), lookups: make(chan struct{}, maxLookups),
 		runcSlots: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
 		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
+	layers.connect(r)
 	r.closed, r.markClosed = context.WithCancel(context.WithoutCancel(ctx))
 	if err := r.open(ctx); err != nil {
 		r.Close()
