@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,10 +31,7 @@ import (
 const maxAnswer = 1 << 20
 
 // client follows no redirect and keeps no connection: each measurement is a new request, as one of a user is.
-var client = &http.Client{
-	Transport:     &http.Transport{DisableKeepAlives: true, Proxy: nil},
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
+var client = outbound.NewClient(outbound.Options{Direct: true})
 
 // Ask measures a task over the network, at its address. Any error is the task's: it gave no good answer.
 func Ask(ctx context.Context, m *manifest.Metric, address string) (float64, error) {

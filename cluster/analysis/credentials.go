@@ -1,11 +1,11 @@
 package analysis
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net/http"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 )
 
 // Credentials authenticate a Prometheus server and its client. Both fields are optional.
@@ -21,13 +21,10 @@ func (c Credentials) do(req *http.Request) (*http.Response, error) {
 	if c.CA == "" {
 		return client.Do(req)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(c.CA)) {
+	if !outbound.HasCertificate(c.CA) {
 		return nil, errors.New("caSecret contains no PEM certificate")
 	}
-	trusting := *client
-	trusting.Transport = &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}
-	return trusting.Do(req)
+	return outbound.NewClient(outbound.Options{Direct: true, TLS: outbound.Trusting(c.CA)}).Do(req)
 }
 
 // mask hides the token in a server's message.

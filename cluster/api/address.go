@@ -1,13 +1,13 @@
 package api
 
 import (
-	"crypto/x509"
 	"net/netip"
 	"net/url"
 	"regexp"
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -238,7 +238,7 @@ func validateHook(op Operation, s HookSpec) error {
 		return Invalidf("the hook's URL must start with https:// or http:// and name a host")
 	case len(s.Secret) < minHookKey:
 		return Invalidf("a webhook needs a signing key of at least %d bytes; pass it with --secret-file", minHookKey)
-	case s.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.CA)):
+	case s.CA != "" && !outbound.HasCertificate(s.CA):
 		return Invalidf("the CA file contains no PEM certificate")
 	}
 	return nil

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"crypto/x509"
 	"net"
 	"net/netip"
 	"net/url"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -160,7 +160,7 @@ func validateIngress(_ Operation, update IngressUpdate) error {
 		return Invalidf("the ACME directory must be an https:// URL without credentials")
 	case strings.Contains(s.ACMERoots, "PRIVATE KEY"):
 		return Invalidf("the ACME roots contain a private key; pass only certificates")
-	case s.ACMERoots != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.ACMERoots)):
+	case s.ACMERoots != "" && !outbound.HasCertificate(s.ACMERoots):
 		return Invalidf("the ACME roots contain no PEM certificate")
 	}
 	return cmp.Or(validateDNSProvider(s), validateIngressHosts(s))

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"crypto/x509"
 	"fmt"
 	"net/mail"
 	"net/url"
@@ -11,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -150,7 +150,7 @@ func (s NotifySpec) credentialsProblem() string {
 		return "smtp+plain would send the password unencrypted; use smtp or smtps"
 	case strings.ContainsFunc(string(s.Secret), unicode.IsControl):
 		return "the secret must be one line of text"
-	case s.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.CA)):
+	case s.CA != "" && !outbound.HasCertificate(s.CA):
 		return "the CA file contains no PEM certificate"
 	}
 	return ""

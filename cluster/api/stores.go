@@ -1,7 +1,6 @@
 package api
 
 import (
-	"crypto/x509"
 	"net"
 	"net/netip"
 	"net/url"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -136,7 +136,7 @@ func validateStore(_ Operation, s StoreSpec) error {
 		return Invalidf("Vault needs a token; add --token-file")
 	case len(s.Token) > 8192 || !headerValue.MatchString(string(s.Token)):
 		return Invalidf("the token must be one line of at most 8192 ASCII characters")
-	case s.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(s.CA)):
+	case s.CA != "" && !outbound.HasCertificate(s.CA):
 		return Invalidf("--ca-file has no PEM certificate")
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 )
 
@@ -75,13 +76,11 @@ func newTransport(root, token, ca string) (*transport, error) {
 			return nil, errors.New("the CA file contains no PEM certificate")
 		}
 	}
-	return &transport{root: root, token: token, cache: map[string]response{}, client: &http.Client{
-		Timeout:       requestTimeout,
-		CheckRedirect: checkRedirect,
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, IdleConnTimeout: time.Minute,
-		},
-	}}, nil
+	client := outbound.NewClient(outbound.Options{
+		TLS: config, Timeout: requestTimeout, KeepAlive: true, IdleTimeout: time.Minute,
+	})
+	client.CheckRedirect = checkRedirect
+	return &transport{root: root, token: token, cache: map[string]response{}, client: client}, nil
 }
 
 // checkRedirect follows a renamed repository, but never to another origin or by turning a write into a read.

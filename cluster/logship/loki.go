@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -54,11 +55,7 @@ func connectLoki(src source) (session, error) {
 	labels := map[string]string{"host": src.Host}
 	maps.Copy(labels, src.labels())
 	labels["compose_project"], labels["compose_service"] = src.Stack, src.Container
-	client := &http.Client{
-		Timeout:       callTimeout,
-		Transport:     &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	client := outbound.NewClient(outbound.Options{TLS: config, Timeout: callTimeout, KeepAlive: true})
 	return &lokiSession{client, address, src.Sink.Tenant, labels}, nil
 }
 

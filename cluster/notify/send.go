@@ -6,7 +6,6 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -66,12 +66,7 @@ func PostSigned(ctx context.Context, to api.NotifyCredentials, body []byte) erro
 }
 
 func newTLSConfig(ca string) *tls.Config {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca != "" {
-		config.RootCAs = x509.NewCertPool()
-		config.RootCAs.AppendCertsFromPEM([]byte(ca))
-	}
-	return config
+	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: outbound.Roots(ca)}
 }
 
 func newHeader() http.Header {
@@ -92,12 +87,7 @@ func post(ctx context.Context, address string, config *tls.Config, header http.H
 		return withoutURL(err)
 	}
 	req.Header = header
-	client := http.Client{
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true},
-		// A redirect would turn the POST into a GET, which would look like a delivery.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	resp, err := client.Do(req)
+	resp, err := outbound.NewClient(outbound.Options{TLS: config}).Do(req)
 	if err != nil {
 		return withoutURL(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -193,13 +194,10 @@ func probeTCP(ctx context.Context, at string) error {
 }
 
 // probeClient follows no redirects and keeps no connections, so each probe is one new request.
-var probeClient = &http.Client{
-	Transport: &http.Transport{
-		DisableKeepAlives: true, Proxy: nil,
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as in Kubernetes; a probe sends no secret
-	},
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
+var probeClient = outbound.NewClient(outbound.Options{
+	Direct: true,
+	TLS:    &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as in Kubernetes; a probe sends no secret
+})
 
 func probeHTTP(ctx context.Context, url string, headers map[string]string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -3,8 +3,6 @@ package stores
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +19,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/internal/program"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -111,11 +110,7 @@ func (p provider) call(ctx context.Context, path string, body any) ([]byte, erro
 	if p.Namespace != "" {
 		req.Header.Set("X-Vault-Namespace", p.Namespace)
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	if p.CA != "" {
-		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(p.CA))
-	}
+	transport := outbound.NewTransport(outbound.Options{TLS: outbound.Trusting(p.CA)})
 	resp, err := transport.RoundTrip(req) // follows no redirect, which would pass the token on
 	if err != nil {
 		return nil, describeNetworkError(err)

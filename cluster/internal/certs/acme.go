@@ -2,7 +2,6 @@ package certs
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
@@ -18,6 +17,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 )
 
@@ -92,10 +92,10 @@ func NewAccountKey() (string, error) {
 func (o *Order) Obtain(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
-	transport := &retryAfterTransport{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}
+	transport := &retryAfterTransport{Transport: outbound.NewTransport(outbound.Options{KeepAlive: true})}
 	defer transport.CloseIdleConnections()
-	if roots := x509.NewCertPool(); roots.AppendCertsFromPEM([]byte(o.Settings.ACMERoots)) {
-		transport.TLSClientConfig = &tls.Config{RootCAs: roots}
+	if outbound.HasCertificate(o.Settings.ACMERoots) {
+		transport.TLSClientConfig = outbound.Trusting(o.Settings.ACMERoots)
 	}
 	failure := &OrderError{Causes: map[string]string{}}
 	for _, challenge := range o.Challenges {
