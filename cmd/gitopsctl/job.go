@@ -311,33 +311,6 @@ func (c *cli) jobRun(ctx context.Context, o jobRunOptions) error {
 	return exit(exitDifferent)
 }
 
-// errEnough ends a feed whose reader has what it waited for.
-var errEnough = errors.New("enough")
-
-// until looks at a stack whenever the facts moved, from those of a log index on, until done says that it is enough.
-func (c *cli) until(ctx context.Context, stack string, from uint64, done func(api.Status) (bool, error)) error {
-	err := c.patient(ctx, func() error {
-		return c.daemon().WatchChanges(ctx, func(now api.Change) error {
-			if now.Index < from { // this node has yet to hear of it
-				return nil
-			}
-			st, err := c.daemon().Status(ctx, stack)
-			if err != nil {
-				return err
-			}
-			enough, err := done(st)
-			if err == nil && enough {
-				err = errEnough
-			}
-			return err
-		})
-	})
-	if errors.Is(err, errEnough) {
-		return nil
-	}
-	return err
-}
-
 // awaitRun waits until the tasks are over that a request made.
 func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskStatus, error) {
 	var runs []reconcile.TaskStatus

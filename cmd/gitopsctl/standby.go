@@ -237,10 +237,11 @@ func describeUndone(s api.Standby) string {
 // runFailover does what describeFailover has stated, and returns the result.
 func (c *cli) runFailover(ctx context.Context, s api.Standby) (string, error) {
 	ref := api.StandbyRef{ID: s.ID, Taken: s.Taken, UndoRestore: s.BeforeRestore, Switch: s.Switch}
-	if _, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref)); err != nil {
+	res, err := c.write(ctx, api.FailOver.With(api.Operation{}, ref))
+	if err != nil {
 		return "", err
 	}
-	s, err := c.awaitFailover(ctx, s)
+	s, err = c.awaitFailover(ctx, s, res.Index)
 	if err != nil {
 		return "", err
 	}
@@ -268,29 +269,32 @@ func (c *cli) switchOverFrom(ctx context.Context, node string) error {
 }
 
 // awaitFailover waits until the copy is in place. It does not claim that the service is healthy on it.
-func (c *cli) awaitFailover(ctx context.Context, s api.Standby) (api.Standby, error) {
+func (c *cli) awaitFailover(ctx context.Context, s api.Standby, from uint64) (api.Standby, error) {
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
-	for {
+	var failure error
+	err := c.waitFor(ctx, from, func() (bool, error) {
 		all, err := c.standbys(ctx, s.Stack)
 		at := slices.IndexFunc(all, func(o api.Standby) bool { return o.ID == s.ID })
 		switch {
 		case err != nil:
-			return s, fmt.Errorf("the failover continues; see `gitopsctl status %s`: %w", s.Stack, err)
+			return false, err
 		case at < 0 && !slices.ContainsFunc(all, func(o api.Standby) bool {
 			return standbyName(o) == standbyName(s) && o.From == s.To
 		}):
-			return s, fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
+			failure = fmt.Errorf("the standby of %s is gone; see `gitopsctl events`", standbyName(s))
 		case at < 0: // the record of a switchover ends at once
-			return s, nil
 		case all[at].State == api.StandbyFailedOver:
-			return all[at], nil
+			s = all[at]
 		case all[at].State != api.StandbyFailingOver && all[at].Failure != "":
-			return s, fmt.Errorf("%s did not fail over: %s", standbyName(s), all[at].Failure)
+			failure = fmt.Errorf("%s did not fail over: %s", standbyName(s), all[at].Failure)
+		default:
+			return false, nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(daemonPause):
-		}
+		return true, nil
+	})
+	if err != nil {
+		return s, fmt.Errorf("the failover continues; see `gitopsctl status %s`: %w", s.Stack, err)
 	}
+	return s, failure
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -146,25 +145,15 @@ func (c *cli) volumeNames(ctx context.Context) (out []string) {
 func (c *cli) untilRemoved(ctx context.Context, vol api.VolumeInfo) error {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	done := errors.New("it is removed")
-	err := c.daemon().WatchChanges(ctx, func(api.Change) error {
+	err := c.waitFor(ctx, 0, func() (bool, error) {
 		all, err := c.daemon().Volumes(ctx)
-		if err != nil {
-			return err
-		}
 		at := slices.IndexFunc(all, func(v api.VolumeInfo) bool { return v.Key == vol.Key })
-		switch {
-		case at < 0:
-			return done
-		case all[at].Stuck != nil:
-			return api.Conflictf("%s", all[at].Stuck.Message)
+		if at >= 0 && all[at].Stuck != nil {
+			return false, api.Conflictf("%s", all[at].Stuck.Message)
 		}
-		return nil
+		return at < 0, err
 	})
-	switch {
-	case errors.Is(err, done):
-		return nil
-	case ctx.Err() != nil:
+	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("node %s has not confirmed the removal yet: see `gitopsctl events`",
 			cmp.Or(vol.NodeName, vol.Node))
 	}

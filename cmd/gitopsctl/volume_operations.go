@@ -131,8 +131,6 @@ func (c *cli) runVolumeOperation(ctx context.Context, request api.Operation) err
 	return err
 }
 
-var errVolumeOperationsDone = errors.New("all operations are finished")
-
 // awaitVolumeOperation shows progress on standard error. It returns the errors of the operations too.
 func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (all []api.VolumeOperation, err error) {
 	ctx, cancel := c.limit(ctx, 0)
@@ -143,9 +141,9 @@ func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (
 		return nil, err
 	}
 	id, shown := api.VolumeOperationID(request.ID), map[string]string{}
-	poll := func(change api.Change) (err error) {
-		if all, err = c.volumeOperations(ctx, request.Stack, id); err != nil || change.Index < res.Index {
-			return err
+	err = c.waitFor(ctx, res.Index, func() (_ bool, err error) {
+		if all, err = c.volumeOperations(ctx, request.Stack, id); err != nil {
+			return false, err
 		}
 		for _, op := range all {
 			line := describeVolumeProgress(op)
@@ -157,15 +155,11 @@ func (c *cli) awaitVolumeOperation(ctx context.Context, request api.Operation) (
 				c.note("%s: %s", op.Summary, line)
 			}
 		}
-		if slices.ContainsFunc(all, func(op api.VolumeOperation) bool { return !op.Finished }) {
-			return nil
-		}
-		return errVolumeOperationsDone
-	}
-	err = c.patient(ctx, func() error { return c.daemon().WatchChanges(ctx, poll) })
-	if !errors.Is(err, errVolumeOperationsDone) {
+		return !slices.ContainsFunc(all, func(op api.VolumeOperation) bool { return !op.Finished }), nil
+	})
+	if err != nil {
 		c.note("operation %s continues; see `gitopsctl volume operations`", id)
-		return nil, cmp.Or(err, api.ErrGone)
+		return nil, err
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("the result of operation %s is no longer stored: see `gitopsctl events`", id)

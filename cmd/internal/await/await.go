@@ -14,6 +14,15 @@ import (
 
 const pollInterval = 200 * time.Millisecond
 
+// Sleep waits until d has passed or ctx has ended. It reports whether ctx is still active.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
+
 // Condition returns what is still pending, or "" when the wait is over. An error ends the wait. The
 // status of a stack that does not exist is zero.
 type Condition func(reconcile.StackStatus) (pending string, err error)
