@@ -24,12 +24,7 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl history shop",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			h, err := c.daemon().History(ctx, args[0])
 			if err != nil {
 				return err
@@ -74,7 +69,7 @@ Exit codes: 0 success, 2 error.`,
 				c.writeLastWords(words)
 			}
 			return nil
-		},
+		}, "wide", "name"),
 	}
 }
 

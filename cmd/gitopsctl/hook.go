@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -70,18 +71,13 @@ func (c *cli) hookShowCmd() *cobra.Command {
 		Long:    "Show the hook and its latest message. The URL and the key are never shown.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl hook show -o json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			info, err := api.HookShow.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
 			}
 			return c.print(c.hookTable(info), info)
-		},
+		}),
 	}
 }
 

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -42,12 +44,7 @@ func (c *cli) identityShowCmd() *cobra.Command {
 		Long:    "Show the issuer. The JSON output is a JSON Web Key Set.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl identity show -o json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			info, err := api.IdentityShow.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
@@ -59,7 +56,7 @@ func (c *cli) identityShowCmd() *cobra.Command {
 				t.add("key", text("key"), text(key.ID))
 			}
 			return c.print(t, info)
-		},
+		}),
 	}
 }
 

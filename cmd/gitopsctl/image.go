@@ -32,18 +32,13 @@ func (c *cli) imageListCmd() *cobra.Command {
 			nodeExitCodes,
 		Example: "  gitopsctl image ls --node n1",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			nodes, err := api.ListImages.Call(ctx, c.daemon(), q)
 			if err != nil {
 				return err
 			}
 			return c.printImages(nodes)
-		},
+		}, "wide", "name"),
 	}
 	cmd.Flags().StringVar(&q.Node, "node", "", "only this `NODE`")
 	return cmd
@@ -154,18 +149,13 @@ RECLAIMABLE is what image prune --history frees. A size with ">" could not be me
 in 15 seconds. Host paths and a source's own dataRoot are not counted.` + nodeExitCodes,
 		Example: "  gitopsctl disk",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only("wide"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			nodes, err := api.GetDiskUsage.Call(ctx, c.daemon(), q)
 			if err != nil {
 				return err
 			}
 			return c.printDisks(nodes)
-		},
+		}, "wide"),
 	}
 	cmd.Flags().StringVar(&q.Node, "node", "", "only this `NODE`")
 	return cmd

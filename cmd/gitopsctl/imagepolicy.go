@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -22,12 +23,7 @@ turns scanning on.
 Exit codes: 0 all passed, 1 an image is vulnerable, pending or could not be scanned, 2 error.`,
 		Example: "  gitopsctl image scans\n  gitopsctl image scans shop --findings",
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only("wide"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			scans, err := api.ListImageScans.Call(ctx, c.daemon(), api.StackQuery{Stack: strings.Join(args, "")})
 			if err == nil {
 				err = c.print(c.scanTable(scans, details), list(scans))
@@ -36,7 +32,7 @@ Exit codes: 0 all passed, 1 an image is vulnerable, pending or could not be scan
 				return exit(exitDifferent)
 			}
 			return err
-		},
+		}, "wide"),
 	}
 	cmd.Flags().BoolVar(&details, "findings", false, "list each vulnerability")
 	return cmd
@@ -82,12 +78,7 @@ Health checks, hooks and exec sessions are left out. Review the list before you 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl policy learned shop",
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			learned, err := api.ListLearnedPrograms.Call(ctx, c.daemon(), api.StackQuery{Stack: strings.Join(args, "")})
 			if err != nil {
 				return err
@@ -107,6 +98,6 @@ Exit codes: 0 success, 2 error.`,
 				}
 			}
 			return nil
-		},
+		}),
 	}
 }

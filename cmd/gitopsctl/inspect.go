@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 
 	"github.com/spf13/cobra"
@@ -20,12 +21,7 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl inspect shop/web.1",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			task, err := c.findTask(ctx, args[0])
 			if err != nil {
 				return err
@@ -41,6 +37,6 @@ Exit codes: 0 success, 2 error.`,
 				Task    any             `json:"task"`
 				Runtime json.RawMessage `json:"runtime"`
 			}{task, bytes.TrimSpace(record)})
-		},
+		}),
 	}
 }

@@ -35,6 +35,19 @@ func (c *cli) only(forms ...string) error {
 		c.output, strings.Join(append(forms, "json", "yaml"), ", "))
 }
 
+// reading returns the RunE of a command that only reads. It accepts the output forms as only does, and applies the
+// time limit of reads.
+func (c *cli) reading(run func(context.Context, []string) error, forms ...string) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := c.only(forms...); err != nil {
+			return err
+		}
+		ctx, cancel := c.limit(cmd.Context(), readLimit)
+		defer cancel()
+		return run(ctx, args)
+	}
+}
+
 // printData writes a value as JSON or YAML.
 func (c *cli) printData(v any) error {
 	if c.output == "yaml" {
@@ -138,12 +151,7 @@ func listCmd[T any](c *cli, short, long string, head table, ask func(*api.Client
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: short, Long: long + "\n\nExit codes: 0 success, 2 error.",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			all, err := ask(c.daemon(), ctx)
 			if err != nil {
 				return err
@@ -153,6 +161,6 @@ func listCmd[T any](c *cli, short, long string, head table, ask func(*api.Client
 				add(&t, one)
 			}
 			return c.print(&t, list(all))
-		},
+		}, "wide", "name"),
 	}
 }

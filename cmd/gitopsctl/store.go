@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"strings"
 	"time"
 
@@ -63,12 +64,7 @@ func (c *cli) storeListCmd() *cobra.Command {
 		Long:    "List the stores and the paths that stacks read. Values are never shown.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl store ls -o json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			all, err := api.ListStores.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
@@ -89,7 +85,7 @@ func (c *cli) storeListCmd() *cobra.Command {
 				}
 			}
 			return c.print(t, all)
-		},
+		}),
 	}
 }
 

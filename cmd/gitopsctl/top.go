@@ -35,12 +35,7 @@ Exit codes: 0 success, 2 error or a node did not respond.`,
 		Example:           "  gitopsctl top\n  gitopsctl top shop/db --processes",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(serviceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only("wide"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			q, tasks, err := c.selectRunningTasks(ctx, strings.Join(args, ""))
 			switch {
 			case err != nil:
@@ -49,7 +44,7 @@ Exit codes: 0 success, 2 error or a node did not respond.`,
 				return c.topProcesses(ctx, q.Container, tasks)
 			}
 			return c.topUsage(ctx, q.Stack, q.Container, tasks)
-		},
+		}, "wide"),
 	}
 	cmd.Flags().BoolVarP(&processes, "processes", "p", false, "list processes, like docker compose top")
 	return cmd

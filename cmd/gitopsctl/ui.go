@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"html"
@@ -25,12 +26,7 @@ available. The link works once, within two minutes. The node must run with --ui.
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ui\n  gitopsctl ui --no-browser",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			link, err := api.CreateUILink.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
@@ -45,7 +41,7 @@ Exit codes: 0 success, 2 error.`,
 				}
 			}
 			return nil
-		},
+		}),
 	}
 	cmd.Flags().BoolVar(&printOnly, "no-browser", false, "only print the link")
 	return cmd

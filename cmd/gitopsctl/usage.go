@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,12 +27,7 @@ reserved and used. A value that could not be measured is "unknown", and so are i
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl usage\n  gitopsctl usage --source shop -o json",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			report, err := api.GetSourceUsage.Call(ctx, c.daemon(), struct{}{})
 			if err != nil {
 				return err
@@ -43,7 +39,7 @@ Exit codes: 0 success, 2 error.`,
 				}
 			}
 			return c.printUsage(report)
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&source, "source", "", "only this `source`")
 	return cmd
