@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -122,10 +123,8 @@ func (l *leader) runLeaseWatch(ctx context.Context, c control.Leader) error {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, leaseRetryInterval) {
 			return nil
-		case <-time.After(leaseRetryInterval):
 		}
 		if !isNeeded {
 			select {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -104,10 +105,8 @@ func (n *Node) operateWithRetry(ctx context.Context, op api.Operation) (api.Resu
 		if !retryable || api.CallerOf(ctx).Node != "" || left <= 0 { // a forwarding node retries by itself
 			return res, err
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, leaderCheckInterval) {
 			return res, err
-		case <-time.After(leaderCheckInterval):
 		}
 		left -= min(time.Since(began), forwardTimeout) // do not count time in which this machine was suspended
 	}

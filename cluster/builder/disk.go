@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -24,10 +25,8 @@ func watchDisk(ctx context.Context, dir string, least manifest.Bytes) error {
 			return fmt.Errorf("less than %s is free in %s (free some space, then run `gitopsctl build retry`)",
 				least, dir)
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, diskCheckInterval) {
 			return nil
-		case <-time.After(diskCheckInterval):
 		}
 	}
 }

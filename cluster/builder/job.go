@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -280,10 +281,7 @@ func (j *job) awaitBlobs(ctx context.Context, digests []string) error {
 
 func pollUntil(ctx context.Context, done func() bool) error {
 	for ctx.Err() == nil && !done() {
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
-		}
+		ctxtime.Sleep(ctx, pollInterval)
 	}
 	return ctx.Err()
 }

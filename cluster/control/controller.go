@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Controller is a named background loop. Create one with [OnNode] or [OnLeader].
@@ -92,10 +94,7 @@ func (s Supervisor) Retry(ctx context.Context, name string, run func() error) er
 			delay = minBackoff
 		}
 		s.Logger.Error("controller failed; restarting", "controller", name, "delay", delay.String(), "err", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(delay):
-		}
+		ctxtime.Sleep(ctx, delay)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -112,7 +113,7 @@ func (s *server) awaitProxies(ctx context.Context, id string) error {
 		})
 	}
 	if hasTraefik {
-		pause(ctx, applyDelay)
+		ctxtime.Sleep(ctx, applyDelay)
 	}
 	if ctx.Err() != nil {
 		return api.Unknownf("a proxy may still route to task %s", id)

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -101,7 +102,7 @@ func withOptionalDeadline(ctx context.Context, deadline time.Time) (context.Cont
 
 // next waits for a newer snapshot. It returns nil when ctx ends or the calling task is removed.
 func (c *client) next(ctx context.Context, before *snapshot) *snapshot {
-	pause(ctx, eventInterval)
+	ctxtime.Sleep(ctx, eventInterval)
 	select {
 	case <-ctx.Done():
 		return nil

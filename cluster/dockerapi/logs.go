@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -71,7 +72,7 @@ func (r *request) followLogs(c *instance, query api.LogQuery, until time.Time) e
 		defer cancel()
 		for s := r.snapshot; s != nil && r.client.authorizeLogs(s.view) == nil; s = r.client.next(ctx, s) {
 			if now, err := find(s.containers, "container", c.id); err != nil || !now.isRunning() {
-				pause(ctx, lastLinesDelay)
+				ctxtime.Sleep(ctx, lastLinesDelay)
 				return
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/dockerapi/fdstore"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -240,16 +241,6 @@ func (s *server) lostSockets(v *state.View) (notices []api.Notice) {
 
 // poll calls isDone until it reports true or ctx ends.
 func poll(ctx context.Context, isDone func() bool) {
-	for !isDone() && pause(ctx, pollInterval) {
-	}
-}
-
-// pause waits for d and reports whether ctx is still active.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
+	for !isDone() && ctxtime.Sleep(ctx, pollInterval) {
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 const (
@@ -26,7 +27,7 @@ func (r *request) streamStats() error {
 	if err != nil {
 		return err
 	}
-	for wait := firstStatsInterval; pause(r.Context(), wait); wait = statsInterval {
+	for wait := firstStatsInterval; ctxtime.Sleep(r.Context(), wait); wait = statsInterval {
 		current, err := r.sample(c)
 		if err != nil {
 			return err

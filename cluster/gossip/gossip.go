@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Config configures gossip. ID, Incarnation, Cluster, Keys, Meta.Role and either Bind or Transport are required.
@@ -234,10 +236,8 @@ func (g *Gossip) listen(ctx context.Context) (Transport, error) {
 			return t, err
 		}
 		g.log.Error("the gossip port is in use; free it or change --bind", "err", err)
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, listenRetryDelay) {
 			return nil, nil
-		case <-time.After(listenRetryDelay):
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Transport carries packets and streams between nodes. Gossip encrypts what it sends through it.
@@ -185,12 +187,7 @@ func (c *transportAdapter) shouldRetry(what string, err error) bool {
 		return false
 	}
 	c.log.Warn("gossip socket failed; retrying", "step", what, "error", err)
-	select {
-	case <-c.ctx.Done():
-		return false
-	case <-time.After(time.Second):
-		return true
-	}
+	return ctxtime.Sleep(c.ctx, time.Second)
 }
 
 // track registers an open stream. It closes the stream and returns nil at the stream limit or after Shutdown.

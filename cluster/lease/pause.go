@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // This file pauses containers for a bounded time. A pause is in the table before it begins, so that the keeper ends it
@@ -114,10 +116,8 @@ func freezeAll(ctx context.Context, freezers []freezer) error {
 		if !waiting {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(time.Millisecond):
 		}
 	}
 }

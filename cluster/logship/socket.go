@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 )
 
@@ -79,10 +80,8 @@ func (s *socketSession) pace(ctx context.Context, sent int) error {
 		return nil
 	}
 	s.burst = 0
-	select {
-	case <-ctx.Done():
+	if !ctxtime.Sleep(ctx, udpPause) {
 		return ctx.Err()
-	case <-time.After(udpPause):
 	}
 	return s.conn.SetWriteDeadline(time.Now().Add(callTimeout))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -97,7 +98,7 @@ func (s *stream) run(ctx context.Context) {
 	s.delivered, _ = tasklog.LoadCursor(s.dir)
 	s.saveState()
 	var goneFor time.Duration // the keeper may still be writing the last lines
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); ctxtime.Sleep(ctx, pause); {
 		batch, err := tasklog.ReadFrom(s.dir, s.delivered, batchBytes)
 		if err == nil && len(batch.Entries) > 0 {
 			err = s.runSession(ctx, batch)
@@ -152,7 +153,7 @@ func (s *stream) runSession(ctx context.Context, batch tasklog.Batch) error {
 			active = time.Now()
 		}
 		if !batch.More {
-			sleep(ctx, pollInterval)
+			ctxtime.Sleep(ctx, pollInterval)
 		}
 		isDue := time.Since(active) >= sessionIdle || time.Since(started) >= sessionAge
 		if isDue || sent.bytes >= maxUnconfirmed || ctx.Err() != nil {
@@ -236,13 +237,4 @@ func (s *stream) removeState() {
 	if err := errors.Join(tasklog.RemoveCursor(s.dir), os.RemoveAll(filepath.Join(s.dir, sourceFile))); err != nil {
 		s.log.Warn("failed to remove the log shipping position", "err", err)
 	}
-}
-
-// sleep reports whether the time passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -109,10 +110,8 @@ func (r *reviewer) baseKey(v *state.View) string {
 func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (isWoken bool) {
 	due, polledKey := time.After(r.interval), r.baseKey(polled)
 	for seen := polled.Index; ; {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, settleTime) {
 			return false
-		case <-time.After(settleTime):
 		}
 		select {
 		case <-ctx.Done():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -54,11 +55,9 @@ func (r *router) awaitNodes(ctx context.Context, index uint64) []string {
 			control.Await(ctx, r.State, newest) // this replica may lack what the nodes have reported
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, confirmInterval) {
 			slices.Sort(pending)
 			return pending
-		case <-time.After(confirmInterval):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -221,13 +222,13 @@ func (is *issuer) store(ctx context.Context, result orderResult) error {
 			maps.Copy(causes, status.Causes)
 		}
 		for challenge, cause := range order.Causes {
-			causes[challenge] = strings.ToValidUTF8(cause[:min(len(cause), maxMessage/len(order.Causes))], "")
+			causes[challenge] = clip.Bytes(cause, maxMessage/len(order.Causes))
 		}
 		status.Causes, failure = causes, &certs.OrderError{Causes: causes}
 		delay = max(delay, min(order.RetryAfter, maxRetryAfter))
 	}
 	status.Failures++
-	status.Error, status.Attempt, status.Due = clip(failure.Error()), req.attempt, is.Now().Wall.Add(delay)
+	status.Error, status.Attempt, status.Due = clip.Bytes(failure.Error(), maxMessage), req.attempt, is.Now().Wall.Add(delay)
 	return commit(ctx, is.leader, certificates.Set(req.host, status))
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -91,10 +92,10 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 	}
 	status := proxyStatus{Unbound: map[string]string{}}
 	if err = cmp.Or(err, n.secretsErr, n.uiErr); err != nil {
-		status.Error = clip(err.Error())
+		status.Error = clip.Bytes(err.Error(), maxMessage)
 	}
 	for socket, err := range result.Unbound {
-		status.Unbound[socket.Addr] = clip(err.Error())
+		status.Unbound[socket.Addr] = clip.Bytes(err.Error(), maxMessage)
 	}
 	return status
 }

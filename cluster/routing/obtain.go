@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -132,10 +134,8 @@ func (is *issuer) Publish(ctx context.Context, host, keyAuthorization string) er
 		if isKnown {
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, publishPoll) {
 			return ctx.Err()
-		case <-time.After(publishPoll):
 		}
 	}
 	return nil
@@ -170,7 +170,7 @@ func (is *issuer) userListChanges(v *state.View, all []routes.Route) (items []st
 		}
 		status, item := usersStatus{Ref: source.Value.Ref}, deleteSecret(v, usersPrefix+name)
 		if sealed, err := is.sealUsers(v, name); err != nil {
-			status.Error = clip(err.Error())
+			status.Error = clip.Bytes(err.Error(), maxMessage)
 		} else {
 			item = state.Item{state.Set(sealed.Name, sealed)}
 		}

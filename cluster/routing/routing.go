@@ -7,7 +7,6 @@ package routing
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -121,8 +120,3 @@ func deleteSecret(v *state.View, name string) state.Item {
 }
 
 const maxMessage = 600
-
-// clip limits the size of a message in the Raft log or in a status.
-func clip(message string) string {
-	return strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
-}

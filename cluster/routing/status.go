@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -158,7 +159,7 @@ func (d *describer) checkPorts(
 		if !ok {
 			continue
 		}
-		text := fmt.Sprintf("port %d of %s %s", portOf(t), t.ID, clip(fault.Cause))
+		text := fmt.Sprintf("port %d of %s %s", portOf(t), t.ID, clip.Bytes(fault.Cause, maxMessage))
 		if fault.IsLasting {
 			lasting = append(lasting, text)
 		} else {
@@ -180,12 +181,12 @@ func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
 	for _, node := range state.Keys(d.proxies) {
 		status := d.proxies[node]
 		if status.Error != "" {
-			d.addProblem(info, api.SeverityError, ReasonProxy, "the proxy on node %s failed: %s", node, clip(status.Error))
+			d.addProblem(info, api.SeverityError, ReasonProxy, "the proxy on node %s failed: %s", node, clip.Bytes(status.Error, maxMessage))
 		}
 		for _, port := range d.settings.Ports(r.Route) {
 			if cause := status.Unbound[publicAddr(port)]; cause != "" {
 				d.addProblem(info, api.SeverityError, routes.ReasonPort,
-					"node %s cannot open port %d (%s); stop the program that uses it", node, port, clip(cause))
+					"node %s cannot open port %d (%s); stop the program that uses it", node, port, clip.Bytes(cause, maxMessage))
 			}
 		}
 	}

@@ -31,6 +31,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/crypto/chacha20poly1305"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -114,11 +115,10 @@ func makeKey(path string) (*Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
+	if err := durable.Sync(filepath.Dir(path)); err != nil {
 		return nil, err
 	}
-	return k, errors.Join(d.Sync(), d.Close())
+	return k, nil
 }
 
 // Public is the half of the key that others seal to: state.Node.SealKey.

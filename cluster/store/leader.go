@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // leadership is this server's leadership for one term.
@@ -247,10 +249,7 @@ func (s *Store) establishLeadership(ctx context.Context, r *raft.Raft) {
 				s.opts.Logger.Warn("leadership transfer failed; retrying", "error", err)
 				warned = true
 			}
-			select {
-			case <-time.After(transferRetryDelay):
-			case <-ctx.Done():
-			}
+			ctxtime.Sleep(ctx, transferRetryDelay)
 			continue
 		}
 		if r.State() != raft.Leader || r.CurrentTerm() != term {

@@ -17,6 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 )
 
 // logStore keeps raft's entries in one bbolt file: keys are indexes, so that appending fills pages in order. Each value has a checksum.
@@ -80,7 +82,7 @@ func openBolt(path string, buckets ...[]byte) (db *bbolt.DB, err error) {
 		})
 	})
 	if err == nil {
-		err = syncDir(filepath.Dir(path))
+		err = durable.Sync(filepath.Dir(path))
 	}
 	if err != nil && db != nil {
 		err = errors.Join(err, guard(path, db.Close))
@@ -98,14 +100,6 @@ func guard(path string, read func() error) (err error) {
 		}
 	}()
 	return read()
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // openLog opens the log and reads all of it once, so that damage is found before anything relies on it.

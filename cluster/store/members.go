@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Server is a member of the Raft configuration.
@@ -339,10 +341,7 @@ func (s *Store) runTimeoutLoop(ctx context.Context, r *raft.Raft) {
 		}
 		if timeouts != want {
 			if votes { // just promoted: the last heartbeat may be as old as a nonvoter's
-				select {
-				case <-ctx.Done():
-				case <-time.After(2 * s.conf.HeartbeatTimeout):
-				}
+				ctxtime.Sleep(ctx, 2*s.conf.HeartbeatTimeout)
 			}
 			if err := r.ReloadConfig(want); err != nil {
 				s.opts.Logger.Error("failed to change the Raft heartbeat timeout", "error", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -255,7 +256,7 @@ func copyAside(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(unix.Syncfs(int(d.Fd())), d.Close(), syncDir(filepath.Dir(to)))
+	return errors.Join(unix.Syncfs(int(d.Fd())), d.Close(), durable.Sync(filepath.Dir(to)))
 }
 
 // AsideName returns the path of the copy that Recover creates next to the log.

@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"github.com/google/renameio/v2/maybe"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 )
 
 // Key is a node's private key for certificates (ECDSA, P-256). It never leaves the node.
@@ -324,11 +326,7 @@ func (i *Identity) save(path string) error {
 	if err := maybe.WriteFile(path, data, 0o600); err != nil {
 		return err
 	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return durable.Sync(filepath.Dir(path))
 }
 
 // LoadIdentity reads what Save wrote; ErrNoIdentity where there is no file.

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Route is one of the protocols that a port serves.
@@ -369,10 +371,7 @@ func (p *Port) Run(ctx context.Context) error {
 			return fmt.Errorf("run cluster port %s: %w", p.opts.Listener.Addr(), err)
 		default: // as with too many open files
 			p.log.record(p.opts.Listener.Addr().String(), "", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			ctxtime.Sleep(ctx, 100*time.Millisecond)
 		}
 	}
 }

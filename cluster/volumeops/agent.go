@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -76,14 +77,7 @@ func (j *job) Run(ctx context.Context) {
 		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
 	}
 	if j.report(ctx, r) && !r.Done {
-		pause(ctx, revertRetry)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		ctxtime.Sleep(ctx, revertRetry)
 	}
 }
 
@@ -91,7 +85,7 @@ func pause(ctx context.Context, d time.Duration) {
 func (j *job) report(ctx context.Context, r workflow.Report) bool {
 	r.Phase, r.Attempt = j.op.Phase, j.attempt
 	reports := workflow.Reports.OnNode(j.ID)
-	for ; ctx.Err() == nil; pause(ctx, reportRetry) {
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, reportRetry) {
 		v := j.View()
 		last, begun := j.op.ReportOf(v, j.ID)
 		if last.Done || !j.IsCurrent(v) {

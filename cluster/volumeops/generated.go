@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -33,7 +34,7 @@ func (j *job) hasMemory() bool {
 func (j *job) requestValues(ctx context.Context, step api.GeneratedStep) (res api.GeneratedStepResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
-	for step.Operation = j.op.ID; ; pause(ctx, reportRetry) { // the leader may change
+	for step.Operation = j.op.ID; ; ctxtime.Sleep(ctx, reportRetry) { // the leader may change
 		if leader, _ := j.Fresh.Voters(); leader == j.ID {
 			res, err = j.stepValues(ctx, j.ID, step)
 		} else if client, dialErr := j.Peers.Client(leader); dialErr != nil {

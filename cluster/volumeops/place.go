@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -97,14 +98,6 @@ func (p *place) withLive(f func(live string) error) error {
 	return f(fmt.Sprintf("/proc/self/fd/%d/%s", parent.Fd(), filepath.Base(p.path)))
 }
 
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
-
 // rename durably moves a file that may be missing. It never replaces one.
 func rename(from, to string) error {
 	if !exists(from) {
@@ -116,7 +109,7 @@ func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(filepath.Dir(to)), syncDir(filepath.Dir(from)))
+	return errors.Join(durable.Sync(filepath.Dir(to)), durable.Sync(filepath.Dir(from)))
 }
 
 // swap makes the staged data live and keeps the replaced data.
@@ -124,7 +117,7 @@ func (p *place) swap() error {
 	if !exists(p.file(stagedName)) {
 		return errors.New("the staged copy is missing")
 	}
-	if err := errors.Join(os.Mkdir(p.file(markerName), 0o700), syncDir(p.work)); err != nil {
+	if err := errors.Join(os.Mkdir(p.file(markerName), 0o700), durable.Sync(p.work)); err != nil {
 		return err
 	}
 	return p.withLive(func(live string) error {
@@ -157,7 +150,7 @@ func (p *place) removeMarker() error {
 	if !exists(p.file(markerName)) {
 		return nil
 	}
-	return errors.Join(os.Remove(p.file(markerName)), syncDir(p.work))
+	return errors.Join(os.Remove(p.file(markerName)), durable.Sync(p.work))
 }
 
 // dropStaged deletes the temporary data, unless revert may need it to recognize its state.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -15,7 +16,7 @@ const presenceInterval = 30 * time.Second
 
 // runPresenceLoop reports a repository that is unmounted or emptied, without waiting for the next backup.
 func (s *service) runPresenceLoop(ctx context.Context, st control.State) error {
-	for pause(ctx, presenceInterval); ctx.Err() == nil; pause(ctx, presenceInterval) {
+	for ctxtime.Sleep(ctx, presenceInterval); ctx.Err() == nil; ctxtime.Sleep(ctx, presenceInterval) {
 		found := make(chan []state.Item, 1)
 		// A mount that hangs must not keep the agent from exiting.
 		go func() { found <- workflow.SurveyDirectories(st.View(), s.ID, restic.LacksSnapshot) }()

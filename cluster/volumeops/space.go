@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // This file keeps dumps, restores and moves from filling the disk under running services.
@@ -52,7 +54,7 @@ func withReserve(ctx context.Context, dir string, f func(context.Context) error)
 	var group sync.WaitGroup
 	group.Go(func() {
 		defer cancel()
-		for ; ctx.Err() == nil; pause(ctx, spacePoll) {
+		for ; ctx.Err() == nil; ctxtime.Sleep(ctx, spacePoll) {
 			if full = checkSpace(dir, 0); full != nil {
 				return
 			}

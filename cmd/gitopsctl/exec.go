@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 )
 
 // exitExec says that a command could not be run, as apart from one that failed.
@@ -112,10 +113,8 @@ const signalTime = 50 * time.Millisecond
 func (w wholeInput) Read(p []byte) (int, error) {
 	n, err := w.in.Read(p)
 	if errors.Is(err, io.EOF) {
-		select {
-		case <-w.ctx.Done():
+		if !await.Sleep(w.ctx, signalTime) {
 			err = w.ctx.Err()
-		case <-time.After(signalTime):
 		}
 	}
 	return n, err

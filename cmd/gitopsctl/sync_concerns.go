@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -100,10 +100,8 @@ func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bo
 		if isDown && outages >= outageChecks || !isDown && !isPending {
 			return concerns, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !await.Sleep(ctx, progressInterval) {
 			return nil, ctx.Err()
-		case <-time.After(progressInterval):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -97,10 +98,7 @@ func (c *cli) topUsage(ctx context.Context, stack, container string, tasks []rec
 	if err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(topInterval):
-	}
+	await.Sleep(ctx, topInterval)
 	second, err := api.GetStats.Call(ctx, c.daemon(), api.StatsQuery{Stack: stack})
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -50,7 +49,7 @@ func (c *cli) waitFor(ctx context.Context, from uint64, isDone func() (bool, err
 	if errors.Is(err, errEnough) {
 		return nil
 	}
-	return cmp.Or(err, api.ErrGone)
+	return err
 }
 
 // until is waitFor for a condition on the status of a stack, or of all stacks if it is empty.

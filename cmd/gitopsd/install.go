@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/cmd/internal/preflight"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
 )
@@ -187,10 +188,8 @@ func waitForAgent(ctx context.Context, svc service.Service, client *api.Client) 
 		if !svc.IsRunning(ctx) && ctx.Err() == nil {
 			return errors.New("the service exited during startup")
 		}
-		select {
-		case <-ctx.Done():
+		if !await.Sleep(ctx, startPollInterval) {
 			return fmt.Errorf("the service is not ready: %w", ctx.Err())
-		case <-time.After(startPollInterval):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 )
 
 const (
@@ -60,10 +61,8 @@ func awaitSource(ctx context.Context, client *api.Client, name string) (api.Sour
 				return source, nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !await.Sleep(ctx, startPollInterval) {
 			return api.SourceStatus{}, ctx.Err()
-		case <-time.After(startPollInterval):
 		}
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/network/floating"
 	"github.com/gitopsd/gitopsd/cluster/routing"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -271,5 +271,5 @@ func messageOf(err error) string {
 		return ""
 	}
 	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), maxMessage)], "")
+	return clip.Bytes(text, maxMessage)
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -36,10 +37,8 @@ func FoundVolumes(node, dataRoot string) control.Controller {
 			case changes := <-items:
 				_ = control.ProposeAll(ctx, s, "node/"+node, changes) // the next survey repeats them
 			}
-			select {
-			case <-ctx.Done():
+			if !ctxtime.Sleep(ctx, foundInterval) {
 				return nil
-			case <-time.After(foundInterval):
 			}
 		}
 	})

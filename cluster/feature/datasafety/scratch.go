@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,10 +24,8 @@ func init() { state.Declare(writtenScratch) }
 func watchScratch(node string, written func() map[string]string) control.Controller {
 	return control.OnNode("image-volumes", func(ctx context.Context, s control.State) error {
 		for records := writtenScratch.OnNode(node); ; {
-			select {
-			case <-ctx.Done():
+			if !ctxtime.Sleep(ctx, tickInterval) {
 				return nil
-			case <-time.After(tickInterval):
 			}
 			paths, view := written(), s.View()
 			stored, _ := records.Get(view, recordName)

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -35,10 +36,8 @@ type recorder struct{ feature.Host }
 
 func (r recorder) run(ctx context.Context, _ control.State) error {
 	for pause := sweepInterval; ; {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 		began := time.Now()
 		all, err := r.Worker.SweepCheckouts(ctx)

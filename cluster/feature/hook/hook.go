@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/address"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/notify"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -220,7 +220,7 @@ func (d *sender) step(ctx context.Context, v *state.View, hook state.Entry[defin
 		} else if err != nil {
 			d.backoff = min(max(2*d.backoff, minRetry), maxRetry)
 			d.retryAt = time.Now().Add(d.backoff)
-			next.Error = strings.ToValidUTF8(err.Error()[:min(len(err.Error()), maxError)], "")
+			next.Error = clip.Bytes(err.Error(), maxError)
 			if next.Error == last.Value.Error {
 				return nil
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -206,15 +207,15 @@ func notices(v *state.View) (all []api.Notice) {
 		if e, ok := failures.OnNode(id).Get(v, singleton); ok {
 			all = append(all, api.Notice{
 				Node: node.Value.Name, Severity: api.SeverityError,
-				Reason: state.Reason{ID: ReasonFailed, Message: "node " + node.Value.Name + " " + clip(e.Value)},
+				Reason: state.Reason{ID: ReasonFailed, Message: "node " + node.Value.Name + " " + firstLine(e.Value)},
 			})
 		}
 	}
 	return all
 }
 
-// clip bounds a text that may come from a restricted worker.
-func clip(text string) string {
+// firstLine bounds a text that may come from a restricted worker.
+func firstLine(text string) string {
 	text, _, _ = strings.Cut(text, "\n")
-	return strings.ToValidUTF8(text[:min(len(text), 400)], "")
+	return clip.Bytes(text, 400)
 }

@@ -153,7 +153,7 @@ func (s service) report(ctx context.Context, failure error) {
 	change := records.Delete(singleton, old.Version)
 	if failure != nil {
 		s.Logger.Warn("identity tokens are failing", "err", failure)
-		change = records.Set(singleton, clip(failure.Error()))
+		change = records.Set(singleton, firstLine(failure.Error()))
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/processwatch/internal/execs"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -59,7 +60,7 @@ func (a *agent) run(ctx context.Context) error {
 			}
 			a.status.Error = err.Error()
 			for until := time.Now().Add(reopenDelay); time.Now().Before(until) && len(a.rules) > 0; a.readRules() {
-				if a.store(ctx); !sleep(ctx, storeInterval) {
+				if a.store(ctx); !ctxtime.Sleep(ctx, storeInterval) {
 					return nil
 				}
 			}
@@ -67,7 +68,7 @@ func (a *agent) run(ctx context.Context) error {
 		}
 		if a.status = (status{}); len(a.changes()) > 0 {
 			a.store(ctx)
-			sleep(ctx, storeInterval)
+			ctxtime.Sleep(ctx, storeInterval)
 			continue
 		}
 		select {
@@ -76,15 +77,6 @@ func (a *agent) run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 func (a *agent) readRules() {
@@ -109,7 +101,7 @@ func (a *agent) watch(ctx context.Context) error {
 	defer w.Close()
 	a.Logger.Info("watching the programs of tasks")
 	a.status.Error = ""
-	for counted := uint64(0); len(a.rules) > 0 && sleep(ctx, batchDelay); {
+	for counted := uint64(0); len(a.rules) > 0 && ctxtime.Sleep(ctx, batchDelay); {
 		events, err := w.Read(readTimeout)
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -93,10 +94,8 @@ func New(host feature.Host, cfg Config) feature.Feature {
 func (c *checker) run(ctx context.Context, _ control.State) error {
 	c.failingSince = map[string]time.Time{}
 	for wait := retryInterval; ; {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 		faults := c.runChecks(ctx)
 		if ctx.Err() != nil {

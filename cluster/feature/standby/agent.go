@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -83,7 +84,7 @@ func (j *job) Run(ctx context.Context) {
 		j.keepCopy(ctx)
 		return
 	}
-	for ; ctx.Err() == nil; sleep(ctx, phaseRetry) {
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, phaseRetry) {
 		err := j.perform(ctx, &r)
 		r.Done, r.Error = err == nil, j.describe(err)
 		if !j.report(ctx, r) || r.Done {
@@ -109,7 +110,7 @@ func (j *job) describe(err error) string {
 func (j *job) report(ctx context.Context, r plan.Report) bool {
 	r.Phase, r.Since = j.sb.Phase, j.sb.Since
 	reports := plan.Reports.OnNode(j.ID)
-	for ; ctx.Err() == nil; sleep(ctx, reportRetry) {
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, reportRetry) {
 		v := j.View()
 		if !j.IsCurrent(v) || j.sb.Progress(v).Done {
 			return false

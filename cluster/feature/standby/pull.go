@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/reconcile"
 )
@@ -86,7 +87,7 @@ func (j *job) keepCopy(ctx context.Context) {
 			retry = minRetry
 		}
 		// The service runs for at least as long as it was paused, even if passes take longer than the interval.
-		sleep(ctx, max(stamp.Pause, time.Second/2))
+		ctxtime.Sleep(ctx, max(stamp.Pause, time.Second/2))
 		for ctx.Err() == nil { // a commit may shorten the interval
 			v := j.View()
 			e, _ := plan.Standbys.Get(v, j.sb.ID)

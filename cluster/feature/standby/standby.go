@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -78,7 +79,7 @@ func runLeader(ctx context.Context, l control.Leader) error {
 				return err
 			}
 			isActive = hasStandbys(v) // one more step collects the last reports
-			sleep(ctx, stepSpacing)
+			ctxtime.Sleep(ctx, stepSpacing)
 		}
 		select {
 		case <-ctx.Done():
@@ -161,11 +162,4 @@ func (s *service) directories(sb *plan.Standby) (all []volumeops.Directory, err 
 		all = append(all, d)
 	}
 	return all, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

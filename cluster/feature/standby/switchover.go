@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/volumeops"
 )
 
@@ -63,6 +64,6 @@ func (j *job) reportAdopted(ctx context.Context) {
 		return // the first pass reports it
 	}
 	if stamp, err := c.Recover(); err == nil && !stamp.Taken.IsZero() && j.report(ctx, plan.Report{Copy: stamp}) {
-		sleep(ctx, min(startTime, j.sb.Policy.Interval.Std()))
+		ctxtime.Sleep(ctx, min(startTime, j.sb.Policy.Interval.Std()))
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -91,10 +92,8 @@ func (k *keeper) run(ctx context.Context) {
 		if err := k.step(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
 			k.Logger.Warn("failed to update secret store", "store", k.store, "err", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, checkInterval) {
 			return
-		case <-time.After(checkInterval):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -62,10 +63,8 @@ func (s *service) awaitPass(ctx context.Context, store string, version uint64) e
 		if stored, ok := s.passes.Load(store); ok && stored.(pass).version >= version {
 			return stored.(pass).err
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, passPoll) {
 			return ctx.Err()
-		case <-time.After(passPoll):
 		}
 	}
 }

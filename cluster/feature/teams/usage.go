@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -29,10 +30,8 @@ func (n *node) serveLoads(ctx context.Context, _ api.Reader, _ struct{}) ([]api.
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case <-ctx.Done():
+	if !ctxtime.Sleep(ctx, cpuWindow) {
 		return nil, ctx.Err()
-	case <-time.After(cpuWindow):
 	}
 	second, err := n.Worker.Samples(ctx, all)
 	return taskLoads(first, second), err

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // machine holds the kernel's counters. CPU times are summed over all cores since boot.
@@ -42,10 +43,8 @@ func readMachine() (machine, error) {
 
 func measureMachine(ctx context.Context, dataDir string) (api.NodeUsage, error) {
 	before, beforeErr := readMachine()
-	select {
-	case <-ctx.Done():
+	if !ctxtime.Sleep(ctx, cpuWindow) {
 		return api.NodeUsage{}, ctx.Err()
-	case <-time.After(cpuWindow):
 	}
 	after, afterErr := readMachine()
 	var disk unix.Statfs_t

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -40,10 +41,8 @@ func New(host feature.Host, dataDir string) feature.Feature {
 func (n *node) run(ctx context.Context, _ control.State) error {
 	for {
 		n.history.record(time.Now(), n.read(ctx))
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) {
 			return nil
-		case <-time.After(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))):
 		}
 	}
 }

@@ -20,6 +20,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // Plan says what to send after the agent has died.
@@ -36,10 +38,8 @@ func (p Plan) Send(ctx context.Context, send func(packet []byte, to netip.AddrPo
 		for _, server := range p.Servers {
 			send(packet, server)
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, p.Interval) {
 			return
-		case <-time.After(p.Interval):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 	"github.com/miekg/dns"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 )
 
@@ -118,10 +119,8 @@ func (s *dnsSolver) CleanUp(ctx context.Context, _ acme.Challenge) error {
 // because this node may see other DNS answers than the CA does.
 func (s *dnsSolver) Wait(ctx context.Context, _ acme.Challenge) error {
 	for deadline := time.Now().Add(propagationTimeout); !s.isVisible(ctx) && time.Now().Before(deadline); {
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, propagationPoll) {
 			return ctx.Err()
-		case <-time.After(propagationPoll):
 		}
 	}
 	return nil

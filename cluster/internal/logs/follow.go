@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 )
 
@@ -107,10 +108,8 @@ func (rd *Reader) followPeer(ctx context.Context, id string, q api.LogQuery, lin
 		default:
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, PollInterval) {
 			return ctx.Err()
-		case <-time.After(PollInterval):
 		}
 	}
 }

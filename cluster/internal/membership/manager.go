@@ -25,6 +25,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
@@ -193,10 +194,8 @@ func (m *Manager) listen(ctx context.Context) (net.Listener, error) {
 		m.mu.Lock()
 		m.listenErr = err
 		m.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, listenRetryInterval) {
 			return nil, ctx.Err()
-		case <-time.After(listenRetryInterval):
 		}
 	}
 }

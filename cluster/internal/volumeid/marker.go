@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -82,15 +83,7 @@ func writeMarker(file string, m marker) error {
 	if err := os.Rename(f.Name(), file); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(durable.Sync(dir), durable.Sync(filepath.Dir(dir)))
 }
 
 // Stamp marks the data at a volume's path, and returns its ID. That is empty if there is no data. An existing marker

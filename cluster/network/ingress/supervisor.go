@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // ProgramName is the file name of the proxy.
@@ -340,10 +342,8 @@ func (s *Supervisor) Stop(ctx context.Context) error {
 		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
 		}
-		select {
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, 10*time.Millisecond) {
 			return fmt.Errorf("stop %s: %w", ProgramName, ctx.Err())
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return nil

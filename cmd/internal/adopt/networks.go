@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -286,10 +287,8 @@ func awaitFreeAddress(ctx context.Context, n network) error {
 		}) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !await.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("the subnet of network %s is still in use; stop the other stacks on that network", n.Name)
-		case <-time.After(pollInterval):
 		}
 	}
 }

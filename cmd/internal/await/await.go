@@ -1,4 +1,4 @@
-// Package await waits for a stack to reach a state, across restarts of the daemon.
+// Package await waits for a stack to reach a state, across restarts of the daemon. It also has the commands' sleep.
 package await
 
 import (
@@ -39,10 +39,8 @@ func Stack(ctx context.Context, c *api.Client, stack string, check Condition) er
 		} else if !isTransient {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !Sleep(ctx, pollInterval) {
 			return fmt.Errorf("stopped waiting for stack %s: %s", stack, pending)
-		case <-time.After(pollInterval):
 		}
 	}
 }

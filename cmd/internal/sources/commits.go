@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 )
@@ -69,10 +70,8 @@ func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit 
 		} else if len(found) > 0 || err != nil {
 			return git.Summary{}, err
 		}
-		select {
-		case <-ctx.Done():
+		if !await.Sleep(ctx, fetchPoll) {
 			return git.Summary{}, ctx.Err()
-		case <-time.After(fetchPoll):
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops"
 )
@@ -127,7 +128,7 @@ func (c Copy) Adopt(trees []string, stamp plan.Copy) error {
 
 // giveUp removes the stamps first, so that the rest of a journal is never applied.
 func (c Copy) giveUp() error {
-	if err := errors.Join(os.RemoveAll(c.file(stampName)), syncFile(c.Dir)); err != nil {
+	if err := errors.Join(os.RemoveAll(c.file(stampName)), durable.Sync(c.Dir)); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(c.file(journalName, stampName)); err != nil {
@@ -153,7 +154,7 @@ func (c Copy) applyJournal() error {
 		if err := errors.Join(c.apply(i, f), f.Close()); err != nil {
 			return err
 		}
-		if err := errors.Join(os.Remove(name), syncFile(c.file(journalName))); err != nil {
+		if err := errors.Join(os.Remove(name), durable.Sync(c.file(journalName))); err != nil {
 			return err
 		}
 	}
@@ -222,7 +223,7 @@ func (c Copy) Receive(stream io.Reader, name string, asked time.Time) error {
 	if err := writeFile(c.file(incomingName, stampName), bytes.NewReader(stamp)); err != nil {
 		return err
 	}
-	if err := syncFile(c.file(incomingName)); err != nil {
+	if err := durable.Sync(c.file(incomingName)); err != nil {
 		return err
 	}
 	return rename(c.file(incomingName), c.file(journalName))
@@ -266,13 +267,5 @@ func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return syncFile(filepath.Dir(to))
-}
-
-func syncFile(name string) error {
-	f, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return durable.Sync(filepath.Dir(to))
 }

@@ -1,0 +1,9 @@
+// Package clip bounds the texts that are stored in the Raft log.
+package clip
+
+import "strings"
+
+// Bytes returns the valid UTF-8 among the first limit bytes of a text, which survives JSON encoding unchanged.
+func Bytes(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
