@@ -81,7 +81,7 @@ func (r *cronRun) loadRuns() {
 		r.item = append(r.item, r.recordDigests(&t, learnt)...)
 		stops := t.Desired == state.DesiredStop
 		removed := stops && t.Report.Phase == state.PhaseGone
-		orphaned := r.node(t.Node) == nil && (stops || !hasEnded(t.Report))
+		orphaned := r.node(t.Node) == nil && (stops || !t.Report.HasFinished())
 		if removed || orphaned {
 			r.item = append(r.item, deleteTask(r.v, id, t.Version)...)
 			continue
@@ -96,7 +96,7 @@ func (r *cronRun) loadRuns() {
 		case t.Desired == state.DesiredStop:
 		case spec == nil || spec.Schedule == nil:
 			r.stop(t, state.Reason{ID: rollout.ReasonUpdate, Message: "the service now runs on a schedule"})
-		case hasEnded(t.Report):
+		case t.Report.HasFinished():
 			r.recordEnd(t)
 		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && r.gateOf(t).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
@@ -321,7 +321,7 @@ func (r *cronRun) startRun(tick time.Time) {
 
 // mayBeRunning reports whether the task has not been seen to end.
 func (r *cronRun) mayBeRunning(t *rollout.Task) bool {
-	return !hasEnded(t.Report) && t.Report.Phase != state.PhaseGone
+	return !t.Report.HasEnded()
 }
 
 // isLost reports whether a task is on a lost node that is not held.

@@ -32,7 +32,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 	}
 	for id, task := range v.Tasks.All() {
 		t := task.Value
-		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || hasEnded(r.Value) {
+		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || r.Value.HasFinished() {
 			continue
 		}
 		spec, ok := d.spec(t.Spec)

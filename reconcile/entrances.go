@@ -166,7 +166,7 @@ func (s *serviceRun) checkUpdateDowntime(svc *state.Service, target *manifest.Se
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			isLeaving := t.Desired == state.DesiredStop && !hasEnded(t.Report) && t.Report.Phase != state.PhaseGone
+			isLeaving := t.Desired == state.DesiredStop && !t.Report.HasEnded()
 			if t.Desired == state.DesiredRun && t.Report.Ready() || isLeaving && s.downSince.IsZero() {
 				return
 			}

@@ -80,7 +80,7 @@ func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []s
 		t := e.Value
 		r, _ := s.v.Reports.Get(t.ID)
 		if n := s.node(t.Node); n != nil &&
-			(n.Availability.Keeps() || n.Availability == schedule.Gone || hasEnded(r.Value)) {
+			(n.Availability.Keeps() || n.Availability == schedule.Gone || r.Value.HasFinished()) {
 			eligible[t.Node] = eligible[t.Node] || t.Desired != state.DesiredStop
 		}
 		if was, ok := newest[t.Slot]; !ok || was.Gen < t.Gen {
@@ -162,11 +162,6 @@ func causeOf(why state.Reason) Cause {
 		return CauseHeal
 	}
 	return CauseRevision
-}
-
-// hasEnded reports whether a task completed or failed for good.
-func hasEnded(r state.Report) bool {
-	return r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed
 }
 
 // isRollingOut reports whether a rollout is in progress at this step.

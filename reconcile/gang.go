@@ -44,7 +44,7 @@ func (s *stackRun) gangSlots(gang string) (out []gangSlot) {
 				t := &s.v.Tasks.Ref(id).Value
 				was, known := s.spec(e.Value.Spec)
 				report, _ := s.v.Reports.Get(id)
-				isLost := s.isNodeAbsent(t.Node) && !hasEnded(report.Value)
+				isLost := s.isNodeAbsent(t.Node) && !report.Value.HasFinished()
 				if known && t.Desired != state.DesiredStop && t.Restart >= svc.Value.Restart && !isLost &&
 					manifest.EffectOf(was, spec) != manifest.Replace && (at.task == nil || t.Gen > at.task.Gen) {
 					at.task = t

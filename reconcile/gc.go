@@ -78,7 +78,7 @@ func Collect(v *state.View) Plan {
 	deleteUnused(&p, v.Tasks, func(key string) bool {
 		t, _ := v.Tasks.Get(key)
 		r, _ := v.Reports.Get(key)
-		return !has(v.Nodes, t.Value.Node) && !hasEnded(r.Value)
+		return !has(v.Nodes, t.Value.Node) && !r.Value.HasFinished()
 	})
 	deleteUnused(&p, v.Volumes, func(key string) bool { // a removed node never finishes a deletion
 		e, _ := v.Volumes.Get(key)

@@ -44,7 +44,7 @@ func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
 // isFinishedRun reports whether a task has a result that a hold must keep.
 func isFinishedRun(v *state.View, t state.Task, r state.Report) bool {
 	spec := v.Specs.Ref(t.Spec)
-	if spec == nil || !hasEnded(r) {
+	if spec == nil || !r.HasFinished() {
 		return false
 	}
 	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()

@@ -141,7 +141,7 @@ func (s *serviceRun) endJobs(
 				slices.ContainsFunc(planned, func(c state.Change) bool { return c.Key == t.ID }) {
 				continue
 			}
-			isOver, next := hasEnded(t.Report), t.Task
+			isOver, next := t.Report.HasFinished(), t.Task
 			switch why := cmp.Or(s.cancelReason(svc, t.Task), s.checkJobDeadline(t.Task, target)); {
 			case isOver && t.Ended.IsZero():
 				next.Ended = s.now.Log
@@ -185,7 +185,7 @@ func latestRunsOf(v *state.View, key string, target *manifest.Service) latestRun
 
 // isEarlier reports whether a task is only retained as the history of an earlier run.
 func (l latestRuns) isEarlier(t state.Task, r state.Report) bool {
-	return t.Gen < l[t.Slot] && t.Desired != state.DesiredStop && hasEnded(r) && !t.Ended.IsZero()
+	return t.Gen < l[t.Slot] && t.Desired != state.DesiredStop && r.HasFinished() && !t.Ended.IsZero()
 }
 
 // trimRunHistory removes a one-time job's oldest tasks beyond the history limit.
@@ -214,7 +214,7 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 	for _, slot := range slots {
 		for _, t := range slot.Tasks {
 			stillPresent := t.Report.Phase != state.PhaseGone && !s.isNodeAbsent(t.Node)
-			if goesOn := t.Current && t.Desired != state.DesiredStop; !hasEnded(t.Report) && (goesOn || stillPresent) {
+			if goesOn := t.Current && t.Desired != state.DesiredStop; !t.Report.HasFinished() && (goesOn || stillPresent) {
 				n++
 			}
 		}
@@ -232,7 +232,7 @@ func (s *stackRun) jobProgress(job string, svc state.Service) (goesOn bool, fail
 		switch {
 		case t.Value.Desired == state.DesiredStop || t.Value.Spec != svc.Target || t.Value.Restart < svc.Restart:
 		case local && s.isNodeAbsent(t.Value.Node):
-		case !hasEnded(r.Value):
+		case !r.Value.HasFinished():
 			return true, nil
 		case r.Value.Phase == state.PhaseFailed:
 			failed = &r.Value.Reason
@@ -287,7 +287,7 @@ func runOneJob(
 	}
 	for id, t := range v.TasksOf(state.ServiceKey(stack, service)) {
 		r, _ := v.Reports.Get(id)
-		goesOn := !hasEnded(r.Value) && r.Value.Phase != state.PhaseGone && t.Value.Desired != state.DesiredStop
+		goesOn := !r.Value.HasEnded() && t.Value.Desired != state.DesiredStop
 		forbidden := target.Schedule == nil || target.Schedule.Concurrency == manifest.ConcurrencyForbid
 		if n, _ := v.Nodes.Get(t.Value.Node); goesOn && n.Value.Gone == nil && forbidden {
 			return nil, "", fmt.Errorf("%s is still running: wait for it to finish before running %s again", id, key)

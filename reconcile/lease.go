@@ -102,7 +102,7 @@ func checkLeasesExpired(v *state.View, id string, now Now) error {
 	e, _ := v.Nodes.Get(id)
 	for task, t := range v.Tasks.All() {
 		r, _ := v.Reports.Get(task)
-		notRunning := t.Value.Desired == state.DesiredReady || hasEnded(r.Value) || r.Value.Phase == state.PhaseGone
+		notRunning := t.Value.Desired == state.DesiredReady || r.Value.HasEnded()
 		if t.Value.Node != id || notRunning || !d.isExclusive(t.Value.Spec) {
 			continue
 		}

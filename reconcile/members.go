@@ -215,7 +215,7 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 	var data []string
 	for task, t := range v.Tasks.All() {
 		if r, _ := v.Reports.Get(task); t.Value.Node == id && t.Value.Desired != state.DesiredStop &&
-			!hasEnded(r.Value) {
+			!r.Value.HasFinished() {
 			runs++
 		}
 	}

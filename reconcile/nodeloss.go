@@ -316,7 +316,7 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 
 // withUnknownPhase marks the report of a task on a lost node as unknown, unless the task had ended.
 func withUnknownPhase(r state.Report, why state.Reason) state.Report {
-	if hasEnded(r) || r.Phase == state.PhaseGone {
+	if r.HasEnded() {
 		return r
 	}
 	r.Phase, r.Health, r.Reason = state.PhaseUnknown, state.HealthUnknown, why

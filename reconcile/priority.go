@@ -147,7 +147,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 	for id, e := range d.v.Tasks.All() {
 		spec, known := d.spec(e.Value.Spec)
 		r, _ := d.v.Reports.Get(id)
-		finished := hasEnded(r.Value) && e.Value.Desired != state.DesiredStop
+		finished := r.Value.HasFinished() && e.Value.Desired != state.DesiredStop
 		if !known || d.isNodeAbsent(e.Value.Node) || finished {
 			continue
 		}

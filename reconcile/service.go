@@ -239,7 +239,7 @@ func (s *serviceRun) updateInPlace(
 			_, fields = manifest.Compare(old, target)
 			becomesJob = !old.Job() && target.Job()
 		}
-		if becomesJob && !hasEnded(t.Report) { // the job's deadline starts now
+		if becomesJob && !t.Report.HasFinished() { // the job's deadline starts now
 			t.Made = s.now.Log
 		}
 		s.simulateUpdate(t.Task, target)

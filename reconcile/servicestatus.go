@@ -374,7 +374,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 // LastRun returns the newest finished run, or nil. The runs must be in order of creation.
 func LastRun(runs []TaskStatus) *TaskStatus {
 	for i := range slices.Backward(runs) {
-		if t := &runs[i]; hasEnded(t.Report) && t.Desired != state.DesiredStop {
+		if t := &runs[i]; t.Report.HasFinished() && t.Desired != state.DesiredStop {
 			return t
 		}
 	}

@@ -46,7 +46,7 @@ func (s *serviceRun) gatherSlots(
 		leaseLost := isCutOff(s.v, t.Node) && s.isExclusive(t.Spec)
 		absent := isAbsent(node) || isTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
 		switch {
-		case !absent || hasEnded(t.Report) && t.Desired != state.DesiredStop:
+		case !absent || t.Report.HasFinished() && t.Desired != state.DesiredStop:
 			absent = false
 		case node == nil:
 			s.loss.orphaned = append(s.loss.orphaned, t)
@@ -100,7 +100,7 @@ func (s *serviceRun) gatherSlots(
 // markDisplaced records that a task must leave its node.
 func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *manifest.Service, node *schedule.Node) {
 	why := cmp.Or(s.displacementReason(target, node), s.brokenAffinity(target, node))
-	if why != "" && t.Desired != state.DesiredStop && !hasEnded(t.Report) &&
+	if why != "" && t.Desired != state.DesiredStop && !t.Report.HasFinished() &&
 		!endpoints.IsIsolated(s.v, s.key) { // a task that loads a dump finishes first
 		if s.displaced == nil {
 			s.displaced = map[string]string{}

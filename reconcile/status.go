@@ -129,7 +129,7 @@ type TaskStatus struct {
 }
 
 // Over reports whether the task ended and is not started again.
-func (t TaskStatus) Over() bool { return hasEnded(t.Report) }
+func (t TaskStatus) Over() bool { return t.Report.HasFinished() }
 
 // OwesStopReport reports whether the task's node has yet to confirm the stop of a joined service.
 func (t TaskStatus) OwesStopReport(joined string) bool {

@@ -28,7 +28,7 @@ func (w *Worker) reportCredentials(assigned []converge.Assignment) {
 		a := &assigned[i]
 		report := w.lastReports[a.ID]
 		report.Credentials = a.Last.Credentials
-		if have := w.memoryOf(a.ID).credentials; have > state.CredentialsOf(&a.Task, &a.Last) && !hasEnded(a.Last) {
+		if have := w.memoryOf(a.ID).credentials; have > state.CredentialsOf(&a.Task, &a.Last) && !a.Last.HasEnded() {
 			report.Credentials = have
 		}
 		w.lastReports[a.ID] = report

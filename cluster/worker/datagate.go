@@ -44,10 +44,6 @@ func volumePaths(img Image) []string {
 	return slices.Compact(paths)
 }
 
-func hasEnded(r state.Report) bool {
-	return r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed || r.Phase == state.PhaseGone
-}
-
 // gateOnData keeps a task from starting while another task holds its exclusive data. The node enforces
 // this because the leader learns an image's volumes only after the pull.
 func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
@@ -67,7 +63,7 @@ func (w *Worker) gateOnData(view *state.View, assigned []converge.Assignment) {
 			Spec:    &a.Spec,
 			Volumes: w.imageVolumes(a),
 			Active:  live[a.ID] || mayBeStarting,
-			Ended:   hasEnded(a.Last),
+			Ended:   a.Last.HasEnded(),
 		}
 	}
 	gates := reconcile.DataGates(view, tasks)
@@ -86,7 +82,7 @@ func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assign
 		a := &assigned[i]
 		report := w.lastReports[a.ID]
 		report.Volumes = a.Last.Volumes
-		if !hasEnded(a.Last) {
+		if !a.Last.HasEnded() {
 			report.Volumes = w.imageVolumes(a)
 		}
 		w.lastReports[a.ID] = report

@@ -101,7 +101,7 @@ func (w *Worker) reportAppliedSpecs(view *state.View, assigned []converge.Assign
 		}
 		report.Spec = a.Task.Spec
 		isBusy := w.memory[a.ID] != nil && w.memory[a.ID].Busy
-		if isBusy || hasEnded(a.Last) && hasEnded(report) {
+		if isBusy || a.Last.HasEnded() && report.HasEnded() {
 			report.Spec = a.Last.Spec
 		}
 		w.lastReports[a.ID] = report

@@ -238,7 +238,7 @@ func (p *taskPlanner) hasRunEnded(attempt int) bool {
 // isFinalReport reports whether the last report has the task complete or failed in this attempt.
 func (p *taskPlanner) isFinalReport(attempt int) bool {
 	last := &p.a.Last
-	return last.Attempt == attempt && (last.Phase == state.PhaseComplete || last.Phase == state.PhaseFailed)
+	return last.Attempt == attempt && last.HasFinished()
 }
 
 // keepTerminalPhase copies a complete or failed phase to rep and reports whether there was one.

@@ -107,7 +107,7 @@ func (m *machine) monitorEnd() (until time.Time) {
 			t := &slot.Tasks[i]
 			end := m.startOf(t, t.Done).Add(m.policy.Monitor.Std())
 			if m.in.Target.Job() {
-				if hasEnded(&t.Report) {
+				if t.Report.HasEnded() {
 					continue
 				}
 				end = m.deadlineOf(t)

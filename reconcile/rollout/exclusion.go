@@ -51,7 +51,7 @@ func (m *machine) applyExclusion() {
 	}
 	for _, slot := range m.in.Slots {
 		for i := range slot.Tasks {
-			if t := &slot.Tasks[i]; t.Outdated && slot.Held == nil && !hasEnded(&t.Report) {
+			if t := &slot.Tasks[i]; t.Outdated && slot.Held == nil && !t.Report.HasEnded() {
 				m.dataHolder = t
 			}
 		}

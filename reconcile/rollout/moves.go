@@ -131,16 +131,11 @@ func Full(tasks []Task) bool {
 		most++
 	}
 	for i := range tasks {
-		if !hasEnded(&tasks[i].Report) {
+		if !tasks[i].Report.HasEnded() {
 			there++
 		}
 	}
 	return there > most
-}
-
-// hasEnded reports whether a task will never run again.
-func hasEnded(r *state.Report) bool {
-	return r.Phase == state.PhaseGone || r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed
 }
 
 // scaleDown stops the tasks of a surplus slot once the disruption budget allows it.
@@ -335,7 +330,7 @@ func (m *machine) failAfter(t *Task, end time.Time, format string, args ...any) 
 
 func (m *machine) stop(slot Slot, tasks []*Task, why state.Reason) {
 	for _, t := range tasks {
-		if m.in.Target.Job() && hasEnded(&t.Report) && t.Report.Phase != state.PhaseGone {
+		if m.in.Target.Job() && t.Report.HasFinished() {
 			continue // a finished run is retained with its log
 		}
 		m.addMove(Move{Verb: Stop, Slot: slot.Number, Task: t.ID, Why: why})
@@ -401,7 +396,7 @@ func (m *machine) awaitStoppingTasks(slot Slot) {
 	var who []string
 	var end time.Time // zero until a node reports that it is stopping one
 	for _, t := range slot.Tasks {
-		if t.Desired != state.DesiredStop || hasEnded(&t.Report) {
+		if t.Desired != state.DesiredStop || t.Report.HasEnded() {
 			continue
 		}
 		who = append(who, t.ID)

@@ -46,7 +46,7 @@ func NewClaims(v *state.View, successor Successor) *Claims {
 			kept.Add(stack.Source, next)
 		}
 		for _, hash := range specsInUse(v, stack) {
-			c.add(claim{stack: name, source: stack.Source}, specOf(v, hash), kept)
+			c.add(claim{stack: name, source: stack.Source}, v.ServiceSpec(hash), kept)
 		}
 	}
 	return c

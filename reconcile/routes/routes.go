@@ -33,18 +33,11 @@ func (x *Index) Services(v *state.View) []string {
 	x.seen = v.Index
 	for _, key := range changed {
 		delete(x.routed, key)
-		if e := v.Services.Ref(key); e != nil && len(specOf(v, e.Value.Target).Routes) > 0 {
+		if e := v.Services.Ref(key); e != nil && len(v.ServiceSpec(e.Value.Target).Routes) > 0 {
 			x.routed[key] = true
 		}
 	}
 	return state.Keys(x.routed)
-}
-
-func specOf(v *state.View, hash string) *manifest.Service {
-	if e := v.Specs.Ref(hash); e != nil {
-		return &e.Value.Service
-	}
-	return &manifest.Service{}
 }
 
 // Route is a route of a deployed service. It points into the view and must not be modified.

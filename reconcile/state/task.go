@@ -151,6 +151,12 @@ func (r Report) Ready() bool {
 	return r.Phase == PhaseRunning && r.Health == HealthHealthy || r.Phase == PhaseComplete
 }
 
+// HasFinished reports whether the task completed or failed for good.
+func (r Report) HasFinished() bool { return r.Phase == PhaseComplete || r.Phase == PhaseFailed }
+
+// HasEnded reports whether the task will never run again: it has finished, or its node has removed it.
+func (r Report) HasEnded() bool { return r.HasFinished() || r.Phase == PhaseGone }
+
 // Drift is one difference between a running task and its spec.
 type Drift struct {
 	Kind string    `json:"kind"` // missing, extra, stopped, paused, limits, image, stranger

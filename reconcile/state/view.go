@@ -411,6 +411,14 @@ func (v *View) Rendered(release string) (manifest.Stack, bool) {
 	return out, true
 }
 
+// ServiceSpec returns the spec with a hash, or an empty one if there is none. The caller must not modify it.
+func (v *View) ServiceSpec(hash string) *manifest.Service {
+	if e := v.Specs.Ref(hash); e != nil {
+		return &e.Value.Service
+	}
+	return &manifest.Service{}
+}
+
 // NodeName returns the name of a current or removed node, or its ID if it has none.
 func (v *View) NodeName(id string) string {
 	e, _ := v.Nodes.Get(id)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -137,7 +138,7 @@ type clients struct {
 
 func parseClients(texts []string) (out clients, invalid string) {
 	for _, text := range texts {
-		if prefix, ok := settings.ParseClients(text); ok {
+		if prefix, ok := extension.ParseClients(text); ok {
 			out.networks = append(out.networks, prefix)
 		} else if text == settings.AllClients {
 			out.isAll = true

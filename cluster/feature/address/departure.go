@@ -154,7 +154,7 @@ func stopDueTasks(v *state.View, node string, left time.Duration) (items []state
 		service := &spec.Value.Service
 		r, _ := v.Reports.Get(id)
 		isOver := t.Desired == state.DesiredStop || t.End.ID != "" ||
-			r.Value.Phase == state.PhaseComplete || r.Value.Phase == state.PhaseFailed
+			r.Value.HasFinished()
 		if isOver || left > stopTime(service) {
 			continue
 		}

@@ -119,8 +119,8 @@ func idleNodes(v *state.View) (ids []string) {
 		}
 		spec := v.Specs.Ref(e.Value.Spec)
 		r, _ := v.Reports.Get(id)
-		hasEnded := r.Value.Phase == state.PhaseComplete || r.Value.Phase == state.PhaseFailed
-		isBusy[e.Value.Node] = !hasEnded && (spec == nil || !spec.Value.Service.IsGlobal())
+		hasFinished := r.Value.HasFinished()
+		isBusy[e.Value.Node] = !hasFinished && (spec == nil || !spec.Value.Service.IsGlobal())
 	}
 	for id, e := range v.Nodes.All() {
 		n := &e.Value

@@ -128,7 +128,7 @@ func (s service) show(context.Context, api.Reader, struct{}) (api.IdentityInfo, 
 func requesters(v *state.View, t state.Task) (out []*manifest.Container) {
 	spec := v.Specs.Ref(t.Spec)
 	r, _ := v.Reports.Get(t.ID)
-	if p := r.Value.Phase; spec == nil || p == state.PhaseGone || p == state.PhaseComplete || p == state.PhaseFailed {
+	if spec == nil || r.Value.HasEnded() {
 		return nil
 	}
 	for i := range spec.Value.Service.Containers {

@@ -62,9 +62,7 @@ func userPrefix(v *state.View, stack string) string {
 }
 
 // hasStopped relies on the task's node alone. A task that was told to stop may still be draining, or be unreachable.
-func hasStopped(r state.Report) bool {
-	return r.Phase == state.PhaseGone || r.Phase == state.PhaseComplete || r.Phase == state.PhaseFailed
-}
+func hasStopped(r state.Report) bool { return r.HasEnded() }
 
 // usesPath reports whether one of the specs has a marker of a [state.LeasedPath].
 func usesPath(v *state.View, specs map[string]bool, path string) bool {

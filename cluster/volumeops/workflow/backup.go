@@ -86,7 +86,7 @@ func PartsOf(v *state.View, name string) (parts []Part) {
 		return nil
 	}
 	for _, service := range rel.Names() {
-		if spec := specOf(v, rel.Services[service]); spec.Backup != nil {
+		if spec := v.ServiceSpec(rel.Services[service]); spec.Backup != nil {
 			parts = append(parts, serviceParts(v, stack, rel, spec)...)
 		}
 	}
@@ -252,7 +252,7 @@ func (p *planner) startScheduled(name string) {
 	stack, rel := applied(p.v, name)
 	wall := p.now.Wall.UTC()
 	for _, service := range rel.Names() {
-		spec, key := specOf(p.v, rel.Services[service]), state.ServiceKey(name, service)
+		spec, key := p.v.ServiceSpec(rel.Services[service]), state.ServiceKey(name, service)
 		if spec.Backup == nil {
 			continue
 		}
@@ -317,7 +317,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	}
 	op.Gate, op.Images = &gate, map[string]string{}
 	for key, e := range p.v.Services.Below(name + "/") {
-		op.Images[key[len(name)+1:]] = imagesOf(specOf(p.v, e.Value.Target))
+		op.Images[key[len(name)+1:]] = imagesOf(p.v.ServiceSpec(e.Value.Target))
 	}
 	p.items = append(p.items, state.Item{Create(op, p.now)})
 }
@@ -457,6 +457,6 @@ func (p *planner) collectRecords() {
 	collect(AbsentSnapshots.Key(""), func(name, _ string) bool { return p.v.Records.Ref(Repositories.Key(name)) != nil })
 	collect(histories.Key(""), func(stack, service string) bool {
 		_, rel := applied(p.v, stack)
-		return specOf(p.v, rel.Services[service]).Backup != nil
+		return p.v.ServiceSpec(rel.Services[service]).Backup != nil
 	})
 }

@@ -37,7 +37,7 @@ func (p *planner) collectStagedValues() {
 func (p *planner) isUpdatedByRestore(stack string) bool {
 	_, rel := applied(p.v, stack)
 	for key, e := range p.v.Services.Below(stack + "/") {
-		if next := rel.Services[key[len(stack)+1:]]; imagesOf(specOf(p.v, next)) != imagesOf(specOf(p.v, e.Value.Target)) {
+		if next := rel.Services[key[len(stack)+1:]]; imagesOf(p.v.ServiceSpec(next)) != imagesOf(p.v.ServiceSpec(e.Value.Target)) {
 			return false
 		}
 	}

@@ -100,7 +100,7 @@ func loadingServices(v *state.View, op *Operation) map[string]bool {
 	add = func(service string) {
 		if key := state.ServiceKey(op.Stack, service); !needed[key] {
 			needed[key] = true
-			for _, dep := range specOf(v, rel.Services[service]).DependsOn {
+			for _, dep := range v.ServiceSpec(rel.Services[service]).DependsOn {
 				add(dep.Service)
 			}
 		}
@@ -117,7 +117,7 @@ func loadingServices(v *state.View, op *Operation) map[string]bool {
 func exposedLoad(v *state.View, op *Operation) string {
 	_, rel := applied(v, op.Stack)
 	for _, part := range op.Parts {
-		spec := specOf(v, rel.Services[part.Service])
+		spec := v.ServiceSpec(rel.Services[part.Service])
 		isOnLAN := slices.ContainsFunc(spec.Networks, func(at manifest.Attachment) bool {
 			n, _ := v.Networks.Get(at.Network)
 			return n.Value.Macvlan != nil
@@ -178,7 +178,7 @@ func runningUsers(v *state.View, op *Operation) []state.Task {
 func wouldInterruptJob(v *state.View, op *Operation) bool {
 	return slices.ContainsFunc(runningTasks(v, op), func(t state.Task) bool {
 		r, _ := v.Reports.Get(t.ID)
-		return r.Value.Running() && specOf(v, t.Spec).Job()
+		return r.Value.Running() && v.ServiceSpec(t.Spec).Job()
 	})
 }
 
@@ -249,7 +249,7 @@ func (op *Operation) specs(v *state.View) map[string]*manifest.Service {
 	for _, vol := range op.volumes() {
 		for _, key := range usersOf(v, vol) {
 			svc, _ := v.Services.Get(key)
-			specs[key] = specOf(v, svc.Value.Target)
+			specs[key] = v.ServiceSpec(svc.Value.Target)
 		}
 	}
 	return specs

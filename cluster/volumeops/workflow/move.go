@@ -174,7 +174,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 		_, tasks := reconcile.VolumeUsers(v, Key(vol))
 		for _, id := range tasks {
 			// A new restart policy would start a completed task again, on the old node.
-			if e, _ := v.Tasks.Get(id); !seen[id] && !specOf(v, e.Value.Spec).Job() {
+			if e, _ := v.Tasks.Get(id); !seen[id] && !v.ServiceSpec(e.Value.Spec).Job() {
 				e.Value.Desired = state.DesiredStop
 				e.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "its volume moved to " + nodeName(v, op.To)}
 				item, seen[id] = append(item, state.Put(id, e.Version, e.Value)), true

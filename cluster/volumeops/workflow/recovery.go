@@ -92,7 +92,7 @@ func isExcluded(v *state.View, vol state.Volume) bool {
 	return !slices.ContainsFunc(usersOf(v, vol), func(key string) bool {
 		stack, service, _ := strings.Cut(key, "/")
 		_, rel := applied(v, stack)
-		spec := specOf(v, rel.Services[service])
+		spec := v.ServiceSpec(rel.Services[service])
 		return spec.Backup == nil || reconcile.IsInBackupPolicy(stack, spec, vol)
 	})
 }

@@ -51,7 +51,7 @@ func (p *planner) startRehearsals(name string) {
 	stack, rel := applied(p.v, name)
 	wall := p.now.Wall.UTC()
 	for _, service := range rel.Names() {
-		spec, key := specOf(p.v, rel.Services[service]), state.ServiceKey(name, service)
+		spec, key := p.v.ServiceSpec(rel.Services[service]), state.ServiceKey(name, service)
 		e, known := histories.Get(p.v, key)
 		if spec.Backup == nil || !known || p.changes(histories.Key(key)) {
 			continue // a change of the history causes another step

@@ -93,7 +93,7 @@ func findPoint(v *state.View, stack string, target state.Outcome) Operation {
 			continue
 		}
 		for service, hash := range rel.Value.Services {
-			spec := specOf(v, hash)
+			spec := v.ServiceSpec(hash)
 			if images, ran := point.Images[service]; ran && !spec.Job() && images != imagesOf(spec) {
 				return Operation{}
 			}

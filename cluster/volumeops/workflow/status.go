@@ -75,7 +75,7 @@ func Metrics(v *state.View, emit api.Emit) {
 		}
 		_, rel := applied(v, stack)
 		for replica, r := range results {
-			if policy := specOf(v, rel.Services[service]).Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
+			if policy := v.ServiceSpec(rel.Services[service]).Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
 				r = api.BackupResult{Error: r.Error}
 			}
 			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
@@ -95,7 +95,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
 		_, rel := applied(v, stack)
-		policy := specOf(v, rel.Services[service]).Backup
+		policy := v.ServiceSpec(rel.Services[service]).Backup
 		if policy == nil {
 			continue
 		}

@@ -303,7 +303,7 @@ func (p *planner) admit(op *Operation) string {
 		}
 		cannotDump := part.Policy.Consistency == manifest.ConsistencyDump && part.ReadyTask(p.v, op.Stack) == nil
 		_, rel := applied(p.v, op.Stack)
-		key, spec := state.ServiceKey(op.Stack, part.Service), specOf(p.v, rel.Services[part.Service])
+		key, spec := state.ServiceKey(op.Stack, part.Service), p.v.ServiceSpec(rel.Services[part.Service])
 		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
 		if op.Rehearse && op.Trigger == Scheduled { // a backup may have finished since it was queued
 			part.Snapshot.ID = cmp.Or(lastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)

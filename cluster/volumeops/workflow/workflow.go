@@ -343,14 +343,6 @@ func applied(v *state.View, name string) (*state.Stack, *state.Release) {
 	return &state.Stack{}, &state.Release{}
 }
 
-// specOf returns a spec by hash, or an empty one.
-func specOf(v *state.View, hash string) *manifest.Service {
-	if e := v.Specs.Ref(hash); e != nil {
-		return &e.Value.Service
-	}
-	return &manifest.Service{}
-}
-
 func isGlobal(spec *manifest.Service) bool {
 	return spec.Mode == manifest.Global || spec.Mode == manifest.GlobalJob
 }

@@ -111,7 +111,7 @@ func (w *world) runTasks() {
 		if !IsReachable(w.view(), e.Value.Node) {
 			continue
 		}
-		spec := specOf(w.view(), e.Value.Spec)
+		spec := w.view().ServiceSpec(e.Value.Spec)
 		r := state.Report{Node: e.Value.Node, Phase: state.PhaseRunning, Health: state.HealthHealthy, Attempt: 1}
 		if r.Images = e.Value.Images; len(r.Images) == 0 {
 			r.Images = map[string]string{spec.Name: "sha256:" + spec.Main().Image}
@@ -359,7 +359,7 @@ func TestPruningWaitsForALastSnapshot(t *testing.T) {
 func TestHoldsCoverVolumesFrom(t *testing.T) {
 	w := newWorld(t, manifest.Backup{}, "shop\n  db db:1 anonymous=/data\n  web web:1 replicas=2")
 	_, rel := applied(w.view(), "shop")
-	web := specOf(w.view(), rel.Services["web"])
+	web := w.view().ServiceSpec(rel.Services["web"])
 	web.Containers[0].VolumesFrom = []manifest.ContainerRef{{Service: "db", Container: "db"}}
 	op := Operation{Kind: Restore, Stack: "shop", Parts: PartsOf(w.view(), "shop")}
 	if got := len(runningUsers(w.view(), &op)); got != 3 {

@@ -192,6 +192,15 @@ func (r *routeReader) readRedirect() {
 	}
 }
 
+// ParseClients reads an address or a CIDR.
+func ParseClients(text string) (netip.Prefix, bool) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(addr, addr.BitLen()), true
+	}
+	prefix, err := netip.ParsePrefix(text)
+	return prefix.Masked(), err == nil
+}
+
 func (r *routeReader) readAccess() {
 	in, out := r.in, &r.out
 	if in.BasicAuth != "" {
@@ -201,14 +210,11 @@ func (r *routeReader) readAccess() {
 		r.refuse("allowFrom", "allowFrom is empty; list addresses, or remove it to admit all clients")
 	}
 	for _, text := range in.AllowFrom {
-		prefix, _ := netip.ParsePrefix(text)
-		if addr, err := netip.ParseAddr(text); err == nil {
-			prefix = netip.PrefixFrom(addr, addr.BitLen())
-		}
-		if !prefix.IsValid() {
+		prefix, ok := ParseClients(text)
+		if !ok {
 			r.refuse("allowFrom", "allowFrom has %q; use an address or a CIDR such as 192.0.2.0/24", text)
 		}
-		out.AllowFrom = append(out.AllowFrom, prefix.Masked().String())
+		out.AllowFrom = append(out.AllowFrom, prefix.String())
 	}
 	if limit := in.RateLimit; limit != nil {
 		if limit.Requests == 0 {

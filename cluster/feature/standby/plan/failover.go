@@ -181,8 +181,8 @@ func (p *planner) decide(s *Standby) state.Item {
 		t, _ := p.v.Tasks.Get(id)
 		r, _ := p.v.Reports.Get(id)
 		spec, _ := p.v.Specs.Get(t.Value.Spec)
-		hasEnded := r.Value.Phase == state.PhaseComplete || r.Value.Phase == state.PhaseFailed
-		if hasEnded && spec.Value.Service.Job() { // its result stays, so that it does not run again
+		hasFinished := r.Value.HasFinished()
+		if hasFinished && spec.Value.Service.Job() { // its result stays, so that it does not run again
 			continue
 		}
 		t.Value.Desired = state.DesiredStop
