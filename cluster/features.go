@@ -7,7 +7,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/feature/diff"
+	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
+	"github.com/gitopsd/gitopsd/cluster/feature/teams"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/logship"
+	"github.com/gitopsd/gitopsd/cluster/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -16,6 +21,18 @@ func (n *Node) Host() feature.Host {
 	return feature.Host{
 		State: nodeState{n}, ID: n.cfg.ID, Backend: n, Fresh: n, Live: n, Planner: n,
 		Peers: n.peers, Secrets: n.secrets, Blobs: n.cfg.Blobs, Worker: n.worker, Meter: n.meter, Logger: n.log,
+	}
+}
+
+// BuiltinFeatures returns the features that need only a [feature.Host], for [Node.Add]. List a new feature here, so
+// that its package can be internal.
+func (n *Node) BuiltinFeatures() []feature.Feature {
+	host := n.Host()
+	return []feature.Feature{
+		logship.New(host),
+		netpolicy.New(host),
+		diff.New(host),
+		teams.New(host, diskspace.VolumeSizes(host)),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/volumeops"
 	"github.com/gitopsd/gitopsd/cmd/internal/preflight"
 )
 
@@ -122,4 +123,14 @@ func checkFailure(results []preflight.Result) error {
 func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
+}
+
+// checkRestic only warns, because everything but volume backups works without restic.
+func checkRestic(ctx context.Context) preflight.Result {
+	version, fix, err := volumeops.CheckRestic(ctx)
+	if err != nil {
+		message := err.Error() + ", so volumes cannot be backed up"
+		return preflight.Result{Check: "backup", Status: preflight.Warn, Message: message, Fix: fix}
+	}
+	return preflight.Result{Check: "backup", Status: preflight.OK, Message: "restic " + version}
 }

@@ -1,47 +1,107 @@
 package main
 
 import (
+	"context"
+	"path/filepath"
+	"slices"
+
 	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/adoption"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/builder"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/dockerapi"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/feature/address"
+	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
+	"github.com/gitopsd/gitopsd/cluster/feature/hook"
+	taskidentity "github.com/gitopsd/gitopsd/cluster/feature/identity"
+	"github.com/gitopsd/gitopsd/cluster/feature/imagepolicy"
+	"github.com/gitopsd/gitopsd/cluster/feature/processwatch"
+	"github.com/gitopsd/gitopsd/cluster/feature/selfcheck"
+	"github.com/gitopsd/gitopsd/cluster/feature/standby"
+	"github.com/gitopsd/gitopsd/cluster/feature/stores"
+	"github.com/gitopsd/gitopsd/cluster/feature/usage"
+	"github.com/gitopsd/gitopsd/cluster/monitor"
+	"github.com/gitopsd/gitopsd/cluster/network/floating"
+	"github.com/gitopsd/gitopsd/cluster/notify"
+	"github.com/gitopsd/gitopsd/cluster/pullrequest"
+	"github.com/gitopsd/gitopsd/cluster/routing"
+	"github.com/gitopsd/gitopsd/cluster/taskops"
+	"github.com/gitopsd/gitopsd/cluster/values"
+	"github.com/gitopsd/gitopsd/cluster/volumeops"
+	"github.com/gitopsd/gitopsd/cluster/writeback"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// features returns the optional parts of the agent. Each is idle until it is used.
+const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
+
+// features returns the optional parts of the agent. Each is idle until it is used. A feature that needs no flag and no
+// adapter belongs in [cluster.Node.BuiltinFeatures], where its package can be internal.
 func (d *daemon) features(node *cluster.Node) []feature.Feature {
-	constructors := []func(*cluster.Node) feature.Feature{
-		// Each feature is wired in a file of its own.
-		d.dockerAPI,
-		d.notifyFeature,
-		d.uiFeature,
-		d.pullRequests,
-		d.writeBack,
-		d.ingressFeature,
-		d.addressFeature,
-		d.hookFeature,
-		d.taskOperations,
-		d.adoption,
-		d.monitorFeature,
-		d.selfCheckFeature,
-		d.diskSpaceFeature,
-		d.usageFeature,
-		d.valuesFeature,
-		d.storesFeature,
-		identityFeature,
-		d.volumeFeature,
-		d.standbyFeature,
-		d.imagePolicyFeature,
-		d.processWatchFeature,
-		dataSafetyFeature,
-		d.volumeIdentityFeature,
-		logShippingFeature,
-		networkPolicyFeature,
-		diffFeature,
-		teamsFeature,
-		d.buildFeature,
-		d.foundVolumesFeature,
+	o, host, dirs, sockets := d.opts, node.Host(), d.workerConfig(), d.opts.socketKeeper(d.log)
+	inData := func(name string) string { return filepath.Join(o.dataDir, name) }
+	describeCommit := func(ctx context.Context, source state.Source, id string) (api.CommitInfo, string) {
+		return d.sources.DescribeCommit(ctx, host, source, id)
 	}
-	features := make([]feature.Feature, len(constructors))
-	for i, create := range constructors {
-		features[i] = create(node)
+	metricsAddress := ""
+	if d.metrics != nil {
+		metricsAddress = d.metrics.Addr().String()
 	}
-	return features
+	build := o.buildPaths()
+	build.Images, build.Network = d.runtime, d.nets
+
+	return slices.Concat([]feature.Feature{
+		dockerapi.New(host, dockerapi.Config{
+			HostSocket: filepath.Join(o.runDir, "docker.sock"),
+			Dir:        sockets.Input,
+			Keeper:     sockets,
+			Version:    d.config.Version,
+		}),
+		notify.NewWithDetails(host, o.cluster, notify.Details{Commit: describeCommit, UI: d.publicUI}),
+		{Routes: append(api.DashboardRoutes(o.cluster), d.sources.CommitsRoute(host), d.sources.OriginRoute(host),
+			d.sources.FilesRoute(host), api.CreateUILink.Handle(d.createUILink))},
+		pullrequest.New(host, d.reviews, o.cluster),
+		writeback.New(d.reviews, d.runtime),
+		routing.NewWithUI(host, o.ingressSupervisor(), letsEncrypt, &d.ingressUI),
+		address.New(host, address.Config{
+			Machine:        o.floatingAddresses(),
+			CrashGrace:     o.failureTimeout + o.restartGrace,
+			FailureTimeout: o.failureTimeout,
+			HookState:      hook.State,
+		}),
+		hook.New(host, hook.Command{Path: o.hookCommand, Log: inData("hook.log")}),
+		taskops.New(host),
+		adoption.New(host, d.runtime),
+		monitor.New(host, metricsAddress),
+		selfcheck.New(host, selfcheck.Config{
+			Dirs: []string{o.dataDir, inData("log"), inData("logs"), dirs.DataRoot}, LogFault: d.config.Store.Fault,
+		}),
+		diskspace.New(host, diskspace.Config{
+			Store: d.runtime, History: o.imageHistory, DataDir: o.dataDir, DataRoot: dirs.DataRoot, LogDir: dirs.LogDir,
+		}),
+		usage.New(host, o.dataDir),
+		values.NewForCluster(host, o.cluster),
+		stores.New(host, stores.Command{Path: o.storeCommand, Log: inData("store.log")}),
+		taskidentity.New(host),
+		volumeops.New(host, volumeops.Config{DataRoot: dirs.DataRoot, CacheDir: inData("restic-cache"), Cluster: node}),
+		standby.New(host, dirs.DataRoot),
+		imagepolicy.New(host, imagepolicy.Config{Runtime: d.runtime, Dir: inData("image-policy"), RunDir: o.runDir}),
+		processwatch.New(host, processwatch.Config{CgroupParent: dirs.CgroupParent, ExecOrigin: d.runtime.ExecOrigin}),
+		datasafety.New(host),
+		datasafety.NewIdentities(host, dirs.DataRoot),
+	}, node.BuiltinFeatures(), []feature.Feature{
+		builder.New(host, build),
+		{Controllers: []control.Controller{datasafety.FoundVolumes(host.ID, dirs.DataRoot)}},
+	})
 }
+
+func (o *options) floatingAddresses() *floating.Machine { return floating.New(o.instance, o.runDir) }
+
+func (o *options) buildPaths() builder.Config {
+	return builder.Config{Dir: filepath.Join(o.dataDir, "build"), RunDir: o.runDir, CgroupParent: "/" + o.namespace()}
+}
+
+// removeBuildLeftovers removes what remains of a build during which the agent was killed.
+func (o *options) removeBuildLeftovers() { builder.Cleanup(o.buildPaths()) }

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 
@@ -45,4 +46,16 @@ func (o *options) stopKeepers(ctx context.Context, nets *network.Manager, log *s
 		errs = append(errs, k.Stop(ctx))
 	}
 	return errors.Join(errs...)
+}
+
+func (o *options) socketKeeper(log *slog.Logger) *supervisor.Keeper {
+	return o.newKeeper("sockets", filepath.Join(o.runDir, "docker"), "sockets", log)
+}
+
+func (o *options) ingressSupervisor() *ingress.Supervisor {
+	return &ingress.Supervisor{
+		Program: filepath.Join(filepath.Dir(o.keeper), ingress.ProgramName),
+		RunDir:  filepath.Join(o.runDir, "ingress"),
+		LogDir:  filepath.Join(o.dataDir, "ingress"),
+	}
 }

@@ -9,29 +9,13 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/logship"
 	"github.com/gitopsd/gitopsd/cluster/monitor"
-	"github.com/gitopsd/gitopsd/cluster/netpolicy"
 )
 
 const maxMetricsToken = 4096
 
 var validMetricsToken = regexp.MustCompile(`^[[:graph:]]+$`)
-
-func (d *daemon) monitorFeature(node *cluster.Node) feature.Feature {
-	listener := ""
-	if d.metrics != nil {
-		listener = d.metrics.Addr().String()
-	}
-	return monitor.New(node.Host(), listener)
-}
-
-func logShippingFeature(node *cluster.Node) feature.Feature { return logship.New(node.Host()) }
-
-func networkPolicyFeature(node *cluster.Node) feature.Feature { return netpolicy.New(node.Host()) }
 
 func (d *daemon) loadMetricsToken(context.Context) error {
 	path := d.opts.metricsTokenFile

@@ -103,6 +103,8 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 	d.config.Member.GossipTiming = gossip.TimingFor(d.opts.failureTimeout)
 	d.reviews = sources.NewReviews(d.sources, d.config.Store.View)
 	d.config.Sources, d.config.Images = d.reviews, d.runtime
+	d.webhook.SetReviews(d.reviews)
+	d.ingressUI.daemon = d
 	node := cluster.New(d.config, d.workerConfig())
 	server := api.NewServer(api.Config{
 		Socket:   d.opts.socket,

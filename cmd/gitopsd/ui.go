@@ -15,9 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/web"
 )
 
@@ -202,13 +200,6 @@ func (d *daemon) serveUI(ctx context.Context) error {
 		return nil
 	}
 	return d.server.ServeFrontend(ctx, d.ui.listener, d.ui)
-}
-
-func (d *daemon) uiFeature(node *cluster.Node) feature.Feature {
-	host := node.Host()
-	routes := append(api.DashboardRoutes(d.opts.cluster), d.sources.CommitsRoute(host), d.sources.OriginRoute(host),
-		d.sources.FilesRoute(host), api.CreateUILink.Handle(d.createUILink))
-	return feature.Feature{Routes: routes}
 }
 
 // publicUI returns the origin under which other machines reach this node's UI, or "".
