@@ -33,7 +33,7 @@ type Config struct {
 	Meta  Meta
 
 	Timing  Timing       // zero = LAN
-	Standby Standby      // nil = an agent crash counts as a machine failure
+	Standby Standby      // the crash helper; nil = an agent crash counts as a machine failure
 	Logger  *slog.Logger // nil = none
 }
 

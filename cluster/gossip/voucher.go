@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
 )
 
-// Standby is the crash helper, which vouches for this machine after the agent has died. See package vouch. It is
-// unrelated to the standby copies of volumes.
+// Standby is the crash helper, which vouches for this machine after the agent has died. See package vouch. The
+// name is a released one, and unrelated to the standby copies of volumes.
 type Standby interface {
 	// Grace is how long the helper vouches.
 	Grace() time.Duration

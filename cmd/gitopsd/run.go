@@ -41,7 +41,7 @@ type daemon struct {
 	ingressUI ingressUI
 	reviews   *sources.Reviews
 	server    *api.Server // set after the features are created
-	vouchers  *supervisor.Standby
+	vouchers  *supervisor.CrashHelper
 	metrics   net.Listener // nil without --metrics
 	// metricsToken is empty without --metrics-token-file.
 	metricsToken string
@@ -98,7 +98,7 @@ func (d *daemon) workerConfig() worker.Config {
 
 // wire connects the opened parts. It starts nothing.
 func (d *daemon) wire() (*cluster.Node, *api.Server) {
-	d.vouchers = supervisor.NewStandby(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
+	d.vouchers = supervisor.NewCrashHelper(d.opts.vouchKeeper(d.log), d.opts.restartGrace)
 	d.config.Member.Standby = d.vouchers
 	d.config.Member.GossipTiming = gossip.TimingFor(d.opts.failureTimeout)
 	d.reviews = sources.NewReviews(d.sources, d.config.Store.View)

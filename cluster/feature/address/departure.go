@@ -43,7 +43,7 @@ func (s *service) hasOuterClients(v *state.View) bool {
 // isHandingOver reports whether a node has an address that another node takes, or has yet to take.
 func isHandingOver(v *state.View, id string) bool {
 	for _, e := range leases.All(v) {
-		if l := e.Value; l.Previous == id || l.Holder == id && l.WasHeld && IsReady(v, l.Standby) {
+		if l := e.Value; l.Previous == id || l.Holder == id && l.WasHeld && IsReady(v, l.Successor) {
 			return true
 		}
 	}

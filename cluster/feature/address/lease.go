@@ -32,9 +32,10 @@ type lease struct {
 	Taken    time.Time `json:"taken,omitzero"` // when the holder confirmed
 	// Previous still has the address during a planned handover.
 	Previous string `json:"previous,omitempty"`
-	// Standby is the successor: it probes the address, and is next in line. Lost failed as a holder, and is last.
-	Standby string `json:"standby,omitempty"`
-	Lost    string `json:"lost,omitempty"`
+	// Successor probes the address, and is next in line. Its stored name is a released one, and unrelated to the
+	// standby copies of volumes. Lost failed as a holder, and is last.
+	Successor string `json:"standby,omitempty"`
+	Lost      string `json:"lost,omitempty"`
 	// WasHeld is set once a node has found the address unused and taken it.
 	WasHeld bool `json:"wasHeld,omitzero"`
 }
@@ -105,7 +106,7 @@ func (l lease) assign(to string, isPlanned bool, now time.Time, index uint64) le
 	if l.Previous == to {
 		l.Previous = ""
 	}
-	l.Holder, l.Standby, l.Epoch, l.Assigned, l.Taken = to, "", index+1, now, time.Time{}
+	l.Holder, l.Successor, l.Epoch, l.Assigned, l.Taken = to, "", index+1, now, time.Time{}
 	return l
 }
 
@@ -135,7 +136,7 @@ func (l lease) advance(nodes map[string]candidate, now time.Time, index uint64) 
 	if !l.Taken.IsZero() && now.Sub(l.Taken) >= l.handoverTime() {
 		l.Previous = ""
 	}
-	isSilent := l.Standby != "" && nodes[l.Standby].Silent == l.Epoch
+	isSilent := l.Successor != "" && nodes[l.Successor].Silent == l.Epoch
 	isLate := l.Taken.IsZero() && holder.Conflict == "" && now.Sub(l.Assigned) >= takeTimeout
 	switch {
 	case next == "":
@@ -144,7 +145,7 @@ func (l lease) advance(nodes map[string]candidate, now time.Time, index uint64) 
 	case nodes[next].rank > holder.rank && l.Previous == "" && (next != l.Lost || now.Sub(l.Assigned) >= takeTimeout):
 		l = l.assign(next, true, now, index)
 	}
-	l.Standby = l.successor(nodes)
+	l.Successor = l.successor(nodes)
 	return l
 }
 

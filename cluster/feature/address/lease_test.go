@@ -7,7 +7,7 @@ import (
 
 func TestAdvance(t *testing.T) {
 	now := time.Unix(1000, 0)
-	held := lease{Holder: "b", Epoch: 7, Assigned: now.Add(-time.Hour), Taken: now.Add(-time.Hour), Standby: "c", WasHeld: true}
+	held := lease{Holder: "b", Epoch: 7, Assigned: now.Add(-time.Hour), Taken: now.Add(-time.Hour), Successor: "c", WasHeld: true}
 	untaken := lease{Holder: "b", Epoch: 7, Assigned: now.Add(-takeTimeout), Previous: "a"}
 	moving := lease{Holder: "b", Epoch: 7, Assigned: now, Taken: now, Previous: "a"}
 	up, draining := candidate{rank: ready}, candidate{rank: usable}
@@ -31,7 +31,7 @@ func TestAdvance(t *testing.T) {
 		"one handover at a time":     {moving, draining, draining, up, "b", "a"},
 	} {
 		got := c.lease.advance(map[string]candidate{"a": c.a, "b": c.b, "c": c.c}, now, 20)
-		if got.Holder != c.holder || got.Previous != c.previous || got.Standby == got.Holder {
+		if got.Holder != c.holder || got.Previous != c.previous || got.Successor == got.Holder {
 			t.Errorf("%s: got %+v; want holder %q after %q", name, got, c.holder, c.previous)
 		}
 		if isMoved := got.Holder != c.lease.Holder; isMoved != (got.Epoch != c.lease.Epoch) || isMoved && !got.Taken.IsZero() {

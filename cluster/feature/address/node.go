@@ -218,7 +218,7 @@ func (s *slot) step(ctx context.Context, v *state.View) {
 	case exists && l.Holder == s.ID:
 		err = s.hold(v, l)
 	default:
-		if err = s.release("another node has the lease, or the address was removed"); l.Standby == s.ID {
+		if err = s.release("another node has the lease, or the address was removed"); l.Successor == s.ID {
 			s.watchHolder(ctx, l)
 		}
 	}

@@ -13,7 +13,7 @@ const (
 	ReasonMoved       = "address.moved"
 	ReasonUnheld      = "address.unheld"
 	ReasonConflict    = "address.conflict"
-	ReasonNoStandby   = "address.no-standby"
+	ReasonNoStandby   = "address.no-standby" // no node could succeed the holder; unrelated to standby copies
 	ReasonHealthPort  = "address.health-port"
 	ReasonDNSFailed   = "dns-record.failed"
 	ReasonDNSConflict = "dns-record.conflict"

@@ -52,7 +52,8 @@ type Member struct {
 
 	// GossipTiming sets how fast a failed node is detected. The zero value means gossip.LAN.
 	GossipTiming gossip.Timing
-	// Standby is the crash helper, which vouches for this machine after an agent crash. It may be nil.
+	// Standby is the crash helper, which vouches for this machine after an agent crash. It may be nil. The name
+	// is released as a field of cluster.Member, and unrelated to the standby copies of volumes.
 	Standby gossip.Standby
 
 	// Listen, Dial and Transport replace the host's network if set.

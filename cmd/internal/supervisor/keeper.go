@@ -1,7 +1,7 @@
 // Package supervisor starts, adopts and stops the gitops-keeper processes of an agent.
 //
 // A [Keeper] runs in its own session and outlives the agent; the next agent adopts it through its PID
-// file. A [Standby] is tied to one run of the agent and acts when that run crashes.
+// file. A [CrashHelper] is tied to one run of the agent and acts when that run crashes.
 package supervisor
 
 import (
