@@ -65,6 +65,9 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	for _, c := range b.target.Containers[1:] {
 		st.Joined = append(st.Joined, c.Name)
 	}
+	for _, d := range b.target.DependsOn {
+		st.DependsOn = append(st.DependsOn, d.Service)
+	}
 	st.Containers = podContainers(v, &stack, b.target)
 	for _, p := range b.target.Ports {
 		if p.Published == 0 {

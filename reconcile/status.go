@@ -103,6 +103,8 @@ type ServiceStatus struct {
 	Asleep bool `json:"asleep,omitempty"`
 	// Joined names the services that run in its tasks through network_mode, including init containers.
 	Joined []string `json:"joined,omitempty"`
+	// DependsOn names the services of its stack that it needs.
+	DependsOn []string `json:"dependsOn,omitempty"`
 	// Containers has the containers of a Kubernetes workload, by their names in its pod.
 	Containers map[string]string `json:"containers,omitempty"`
 	// Down says why clients cannot reach the service, or one of its ports.

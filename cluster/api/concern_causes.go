@@ -26,6 +26,13 @@ var waitingReasons = []string{
 // IsWaiting reports whether a concern is about tasks that wait for a node or are starting, and have not failed.
 func (c Concern) IsWaiting() bool { return c.Stack != "" && slices.Contains(waitingReasons, c.Reason) }
 
+// MayLackDependency reports whether a concern is about tasks that fail as programs do without their database.
+func (c Concern) MayLackDependency() bool {
+	return c.Kind == ConcernService && slices.Contains([]string{
+		converge.ReasonExit, converge.ReasonCrashLoop, converge.ReasonUnhealthy, converge.ReasonUnready, converge.ReasonStarting,
+	}, c.Reason)
+}
+
 // takesTasksDown reports whether a concern is about a node that runs nothing, as far as the cluster knows.
 func (c Concern) takesTasksDown() bool {
 	return c.Kind == ConcernNode &&
@@ -99,8 +106,14 @@ func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Co
 			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
 		})
 	}
-	if !c.isDependent {
-		return ""
+	if !c.isDependent { // a running service fails when one that it needs is down
+		i := slices.IndexFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
+			return state.ServiceKey(s.Name, svc.Name) == c.Subject
+		})
+		return find(s.Name, func(o *Concern) bool {
+			isNeeded := i >= 0 && slices.Contains(s.Services[i].DependsOn, strings.TrimPrefix(o.Subject, s.Name+"/"))
+			return isNeeded && o.Severity == SeverityCritical && c.MayLackDependency()
+		})
 	}
 	isOwnFault := func(o *Concern) bool { return !o.isDependent && o.Severity.AtLeast(SeverityError) }
 	if c.awaitsStack {

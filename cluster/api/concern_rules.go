@@ -204,6 +204,9 @@ func stackTitle(s reconcile.StackStatus, kind ConcernKind, severity Severity) st
 	return s.Name + " is not deployed"
 }
 
+// ReasonRestoreFailed is the notice that the latest restore of a stack has failed.
+const ReasonRestoreFailed = "volume.restore-failed"
+
 // RuleVariableUnset is the problem of a variable without a value.
 const RuleVariableUnset = "variable-unset"
 

@@ -165,6 +165,10 @@ func TestCausesFoldOnlyWhatFollows(t *testing.T) {
 	awaits := func(code state.CauseCode, task string) state.Reason {
 		return state.Reason{ID: "depends_on.failed", Cause: state.Cause{Code: code, Task: task}}
 	}
+	needs := func(dependency string, svc reconcile.ServiceStatus) reconcile.ServiceStatus {
+		svc.DependsOn = []string{dependency}
+		return svc
+	}
 	e := api.Evidence{
 		Nodes: []api.NodeInfo{{Node: state.Node{Name: "beta", Gone: &state.Gone{}}}},
 		Stacks: []reconcile.StackStatus{
@@ -174,6 +178,11 @@ func TestCausesFoldOnlyWhatFollows(t *testing.T) {
 			}},
 			{Name: "b", DependsOn: []string{"c"}, Services: []reconcile.ServiceStatus{down("web", awaits(state.CauseOtherStack, ""), "alpha")}},
 			{Name: "c", Services: []reconcile.ServiceStatus{down("db", onLostNode, "beta")}},
+			// These were running when the database failed.
+			{Name: "d", Services: []reconcile.ServiceStatus{
+				needs("api", down("admin", state.Reason{ID: "task.unhealthy"}, "alpha")), needs("db", down("api", exited, "alpha")),
+				down("db", exited, "alpha"), needs("db", down("mail", state.Reason{ID: "image.missing"}, "alpha")),
+			}},
 		},
 	}
 	var got []string
@@ -182,6 +191,7 @@ func TestCausesFoldOnlyWhatFollows(t *testing.T) {
 	}
 	want := []string{
 		"critical node beta is unreachable[a/files b/web c/db]", "critical a/cache is down[]", "critical a/db is down[a/web]",
+		"critical d/db is down[d/admin d/api]", "critical d/mail is down[]",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

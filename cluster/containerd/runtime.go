@@ -62,7 +62,7 @@ type Options struct {
 	PlainHTTP []string
 	// Registries holds certificates, mirrors and deadlines.
 	Registries RegistryOptions
-	// Pulls is how many images are pulled at once; default 3.
+	// Pulls is how many images are pulled at once; default 6.
 	Pulls  int
 	Logger *slog.Logger // default: nothing is logged
 }
@@ -74,7 +74,7 @@ func (o Options) withDefaults() (Options, error) {
 	o.Snapshotter = firstOf(o.Snapshotter, "overlayfs")
 	o.StateDir = firstOf(o.StateDir, filepath.Join("/run/gitopsd", o.Namespace))
 	if o.Pulls <= 0 {
-		o.Pulls = 3
+		o.Pulls = 6
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

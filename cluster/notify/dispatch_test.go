@@ -352,3 +352,64 @@ func TestOverlayFaultOfADyingNodeIsNotSent(t *testing.T) {
 		t.Error("the fault is resolved while its node is down")
 	}
 }
+
+func TestOutageAfterARecoveryIsSentAtOnce(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		c.apply(nodeLost)
+		c.apply(nodeBack)
+		c.expect(6*time.Minute, "node-lost n1 x1", "recovered n1 x1")
+		c.apply(nodeLost)
+		c.expect(0, "node-lost n1 x1")
+	})
+}
+
+func TestDeploymentThatEndsTwiceIsSentOnce(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		end := func(started time.Time) {
+			outcome := state.Outcome{Kind: state.Deployed, Started: started, Ended: time.Now()}
+			c.apply(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{}, Outcome: outcome}))
+		}
+		started := time.Now()
+		end(started)
+		end(started)
+		c.expect(0, "deployed shop x1")
+		end(time.Now())
+		c.expect(0, "deployed shop x1")
+	})
+}
+
+func TestDependentsGetTimeToRecover(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	service := func(name string, isUp bool, needs ...string) reconcile.ServiceStatus {
+		svc := reconcile.ServiceStatus{Name: name, Desired: 1, Ready: 1, Health: reconcile.Healthy, DependsOn: needs}
+		report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, StartedUnix: began.Unix()}
+		if !isUp {
+			svc.Ready, svc.Health, svc.Reason = 0, reconcile.Degraded, state.Reason{ID: "task.exited"}
+			report = state.Report{Reason: svc.Reason}
+		}
+		svc.Tasks = []reconcile.TaskStatus{{Report: report}}
+		return svc
+	}
+	var current topic
+	for _, step := range []struct {
+		after   time.Duration
+		db, web bool
+		want    string
+	}{
+		{0, false, true, "shop/db is down"}, {0, false, false, ""}, {time.Minute, true, false, ""},
+		{returnGrace, true, false, "shop/web is down"}, {returnGrace, true, true, "shop/web is back after 0s"},
+		{0, true, false, "shop/web is down"}, // no outage precedes it
+	} {
+		o := observe(state.New().View(), api.Evidence{Now: began.Add(step.after), Stacks: []reconcile.StackStatus{
+			{Name: "shop", Services: []reconcile.ServiceStatus{service("db", step.db), service("web", step.web, "db")}},
+		}})
+		current = current.advance(destination{}, "health/shop", o, reconcile.Now{Wall: began})
+		var titles []string
+		for _, n := range current.Pending {
+			titles = append(titles, n.Title)
+		}
+		if current.Pending = nil; strings.Join(titles, ", ") != step.want {
+			t.Errorf("%+v: queued %q", step, titles)
+		}
+	}
+}

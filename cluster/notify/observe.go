@@ -24,6 +24,8 @@ type signal struct {
 	occurrences []occurrence // oldest first
 	// unsettled keeps a reported problem open although it does not hold right now.
 	unsettled bool
+	// isAftermath marks the problem of a service whose dependency has only just returned. It does not replace an open one.
+	isAftermath bool
 	// inherited marks a problem that follows from one outside the stack, for destinations limited to stacks.
 	inherited bool
 	// remark is the text of a recovery that happens now.
@@ -42,6 +44,7 @@ type occurrence struct {
 	notification
 	at       time.Time // log time
 	sequence uint64    // increases within a subject
+	identity string    // if set, the occurrence is not reported twice in a row
 }
 
 func observe(v *state.View, e api.Evidence) observation {
@@ -81,6 +84,12 @@ func observe(v *state.View, e api.Evidence) observation {
 	for _, c := range api.Causes(all) {
 		o.addConcern(v, c)
 	}
+	for _, status := range e.Stacks {
+		if s := o["health/"+status.Name]; s.problem != nil {
+			s.isAftermath = isAftermath(status, all, e.Now)
+			o["health/"+status.Name] = s
+		}
+	}
 	for _, c := range all {
 		if c.CausedBy != "" && c.Severity != api.SeverityInfo {
 			o.addEffect(v, c)
@@ -100,6 +109,28 @@ func hasNodeJustReturned(v *state.View, now time.Time) bool {
 		}
 	}
 	return false
+}
+
+// isAftermath reports whether all failing services of a stack need one that has just returned.
+func isAftermath(stack reconcile.StackStatus, all []api.Concern, now time.Time) bool {
+	var returned, recovering []string
+	for _, svc := range stack.Services {
+		isNew := func(t reconcile.TaskStatus) bool {
+			return t.Report.Ready() && now.Sub(time.Unix(t.Report.StartedUnix, 0)) < returnGrace
+		}
+		if slices.ContainsFunc(svc.Tasks, isNew) {
+			returned = append(returned, svc.Name)
+		}
+	}
+	for _, svc := range stack.Services {
+		if slices.ContainsFunc(svc.DependsOn, func(name string) bool { return slices.Contains(returned, name) }) {
+			recovering = append(recovering, state.ServiceKey(stack.Name, svc.Name))
+		}
+	}
+	return !slices.ContainsFunc(all, func(c api.Concern) bool {
+		isRecovering := c.MayLackDependency() && slices.Contains(recovering, c.Subject)
+		return c.Stack == stack.Name && c.Kind == api.ConcernService && c.CausedBy == "" && !isRecovering
+	})
 }
 
 // keepOpen prevents the recovery of a stack whose problem is reported elsewhere, or not yet.
@@ -173,7 +204,11 @@ func outcomes(v *state.View, s state.Stack) (list []occurrence) {
 		}
 		if previous = o; n.Kind != "" && !o.Ended.IsZero() {
 			n.Commit = o.Revision.Commit
-			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano())})
+			identity := "" // a deployment that stalls later and recovers ends a second time
+			if n.Kind == kindDeployed && !o.Started.IsZero() {
+				identity = fmt.Sprint(o.Started.UnixNano())
+			}
+			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano()), identity})
 		}
 	}
 	return list
@@ -257,6 +292,8 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		switch {
 		case strings.HasPrefix(c.Reason, "backup."):
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
+		case c.Reason == api.ReasonRestoreFailed: // it also ends by time
+			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
 		case strings.HasPrefix(c.Reason, "image"): // each new version is news; other messages vary with time
 			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
 		}
@@ -294,7 +331,7 @@ func (o observation) addEvents(v *state.View) {
 			continue
 		}
 		subject := n.Kind + "/" + event.Stack
-		o[subject] = signal{occurrences: append(o[subject].occurrences, occurrence{n, e.At, e.Version})}
+		o[subject] = signal{occurrences: append(o[subject].occurrences, occurrence{notification: n, at: e.At, sequence: e.Version})}
 	}
 }
 

@@ -83,6 +83,7 @@ func (d destination) accepts(n notification) bool {
 type topic struct {
 	Open       *problem       `json:"open,omitempty"`
 	Sequence   uint64         `json:"sequence,omitempty"` // of the last queued occurrence
+	Last       string         `json:"last,omitempty"`     // its identity
 	Pending    []notification `json:"pending,omitempty"`
 	QuietUntil time.Time      `json:"quietUntil,omitzero"` // log time; changes are grouped until then
 }
@@ -103,17 +104,20 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 		if t.Open != nil && now.Log.Before(t.QuietUntil) { // the grouped message would be out of date
 			t.Pending = nil
 		}
-		t.Open, t.Sequence = nil, 0
+		t.Open, t.Sequence, t.Last = nil, 0, ""
 		return t
 	}
 	reported := t.Sequence
 	for _, e := range s.occurrences {
 		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
 			t.Sequence = max(t.Sequence, e.sequence)
-			t.enqueue(subject, e.notification, now)
+			if e.identity == "" || e.identity != t.Last {
+				t.enqueue(subject, e.notification, now)
+			}
+			t.Last = e.identity
 		}
 	}
-	if !s.unsettled {
+	if !s.unsettled && !(s.isAftermath && t.Open != nil) {
 		t.trackProblem(d, subject, s, now)
 	}
 	return t
@@ -170,7 +174,7 @@ func (t *topic) acknowledge(d destination, batch []notification, now reconcile.N
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
 			t.Pending, changed = slices.Delete(t.Pending, i, i+1), true
-			if !sent.isOutcome() {
+			if !sent.isOutcome() && sent.Kind != kindRecovered { // "is back" must not be the last word in a new outage
 				t.QuietUntil = now.Log.Add(time.Duration(cmp.Or(d.GroupWindow, defaultGroupWindow)))
 			}
 		}

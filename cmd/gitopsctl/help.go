@@ -67,6 +67,9 @@ var dockerVerbs = map[string]string{
 	"stats":   "run `gitopsctl top`",
 	"login":   "run `gitopsctl registry login`",
 	"logout":  "run `gitopsctl registry logout`",
+	"compose": deployAdvice,
+	"system":  "`gitopsctl disk` shows what uses the space; unused images are removed automatically",
+	"restore": "run `gitopsctl volume restore STACK`",
 	"wait":    "run `gitopsctl sync STACK --wait`",
 }
 

@@ -54,6 +54,9 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
 			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
+			if rep.Ended.ID == ReasonUnhealthy { // an earlier attempt may have passed it for a long time
+				rep.Reason.Message = "has not passed its health check since it was restarted: " + cause
+			}
 			rep.Reason.Cause.Code = state.CauseNeverPassed
 		}
 	}

@@ -346,3 +346,19 @@ func TestLastSuccessIsThatOfTheCurrentData(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedRestoreStaysVisible(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive}, shop)
+	restore := func(fails Phase, notice string) {
+		t.Helper()
+		w.fails = fails
+		w.start(Operation{Kind: Restore, Trigger: Manual})
+		w.run(10 * time.Minute)
+		w.expectNotice(notice)
+	}
+	restore(Preparing, api.ReasonRestoreFailed)
+	restore("", "")
+	restore(Preparing, api.ReasonRestoreFailed)
+	w.run(failedRestoreTime)
+	w.expectNotice("")
+}

@@ -123,7 +123,28 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return slices.Concat(notices, strandedNotices(v), retiredNotices(v))
+	return slices.Concat(notices, strandedNotices(v), retiredNotices(v), failedRestores(v, now))
+}
+
+// failedRestoreTime is how long a failed restore stays a notice, unless another one follows.
+const failedRestoreTime = time.Hour
+
+// failedRestores tells those who did not wait for a restore that the healthy stack does not have the snapshot's data.
+func failedRestores(v *state.View, now reconcile.Now) (notices []api.Notice) {
+	seen := map[string]bool{}
+	for _, e := range slices.Backward(All(v)) {
+		op := &e.Value
+		if op.Kind != Restore || seen[op.Stack] {
+			continue
+		}
+		seen[op.Stack] = true
+		isRecent := now.Log.Sub(op.Since) < failedRestoreTime && v.Stacks.Ref(op.Stack) != nil
+		if op.Phase == Done && op.Error != "" && op.Rollback == nil && isRecent {
+			why := state.Reason{ID: api.ReasonRestoreFailed, Message: "the " + op.Summary(v) + " failed: " + op.Error}
+			notices = append(notices, api.Notice{Stack: op.Stack, Reason: why, Action: "fix the cause, then restore again"})
+		}
+	}
+	return notices
 }
 
 // doubts describes what is wrong with backups that succeeded.

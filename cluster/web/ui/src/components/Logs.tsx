@@ -1,6 +1,7 @@
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { styledSpans } from "../ansi";
 import { type LogLine, type LogSource, useLog } from "../api/logs";
+import type { Task } from "../api/types";
 import { count, formatDateTime } from "../format";
 import { useParameter } from "../router";
 import { taskName } from "../status";
@@ -37,8 +38,14 @@ function download(lines: LogLine[], name: string) {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
-/** With services, the user can select one of them. */
-export function Logs({ source: whole, services = [] }: { source: LogSource; services?: string[] }) {
+interface LogsProps {
+  source: LogSource;
+  /** The user can select one of these. */
+  services?: string[];
+  tasks: Task[];
+}
+
+export function Logs({ source: whole, services = [], tasks }: LogsProps) {
   const [service, setService] = useParameter("service");
   const [chosenWrap, setWrap] = useParameter("wrap");
   const wrapsByDefault = useStore(isPhone);
@@ -52,6 +59,13 @@ export function Logs({ source: whole, services = [] }: { source: LogSource; serv
   const lines = useMemo(
     () => (pattern ? log.lines.filter(({ text }) => pattern.test(text)) : log.lines),
     [log, pattern],
+  );
+  const unreachable = new Set(
+    tasks
+      .filter(
+        ({ service, report }) => report.reason?.id === "task.node-gone" && service === (source.service ?? service),
+      )
+      .map(({ nodeName }) => nodeName),
   );
   const tools = (
     <>
@@ -98,6 +112,9 @@ export function Logs({ source: whole, services = [] }: { source: LogSource; serv
   return (
     <Card title="Logs" tools={tools}>
       {log.error && <p class="banner warn">{log.error}</p>}
+      {[...unreachable].map((node) => (
+        <p class="banner warn">The output of the tasks on {node} is missing, because that node is unreachable.</p>
+      ))}
       {lines.length > 0 ? (
         <Viewport
           key={wrap ? `wrapped ${search}` : ""}

@@ -33,7 +33,16 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["policy", Findings],
   ["history", History],
   ["tasks", ({ stack }) => <Tasks title="Tasks" tasks={stack.services.flatMap(({ tasks = [] }) => tasks)} />],
-  ["logs", ({ stack }) => <Logs source={{ stack: stack.name }} services={stack.services.map(({ name }) => name)} />],
+  [
+    "logs",
+    ({ stack }) => (
+      <Logs
+        source={{ stack: stack.name }}
+        services={stack.services.map(({ name }) => name)}
+        tasks={stack.services.flatMap(({ tasks = [] }) => tasks)}
+      />
+    ),
+  ],
   ["volumes", ({ stack }) => <Volumes stack={stack.name} />],
   ["events", ({ stack }) => <Events stack={stack.name} />],
 ]);

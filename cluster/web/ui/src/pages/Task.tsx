@@ -83,7 +83,10 @@ export function TaskPage({ stack, name }: { stack: string; name: string }) {
           </PageHeader>
           {task && <Details task={task} />}
           {canExec && <Terminal task={id} containers={[task.service, ...joined]} />}
-          <Logs source={{ stack, task: id, previous: !!previous, follow: !!task && !previous }} />
+          <Logs
+            source={{ stack, task: id, previous: !!previous, follow: !!task && !previous }}
+            tasks={task ? [task] : []}
+          />
         </>
       )}
     </Loaded>
