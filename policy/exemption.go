@@ -162,7 +162,8 @@ func (e *Engine) Grants() map[string]Grant {
 	}
 	for _, x := range e.opts.Source.Exemptions {
 		g := grants[x.Stack]
-		if g.FollowsOwner = g.FollowsOwner || x.Source == ""; x.isAboutMounts() {
+		g.FollowsOwner = g.FollowsOwner || x.Source == ""
+		if x.isAboutMounts() {
 			x.Reason, x.File, x.Line = "", "", 0
 			g.Mounts = append(slices.Clip(g.Mounts), x)
 		}

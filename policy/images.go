@@ -147,7 +147,8 @@ func (d *document) signatureRule(fsys fs.FS, item *yaml.Node) (r SignatureRule) 
 	d.fields(item, yamlFields{
 		"images": func(n *yaml.Node) {
 			for _, image := range filled(n) {
-				if r.Images = append(r.Images, d.text(image)); !repositoryPattern.MatchString(image.Value) {
+				r.Images = append(r.Images, d.text(image))
+				if !repositoryPattern.MatchString(image.Value) {
 					d.fail(image, "invalid image %q; use a full name without a tag, such as docker.io/library/nginx, "+
 						"or a prefix such as ghcr.io/acme/*", image.Value)
 				}
@@ -221,7 +222,8 @@ func (d *document) scanRule(item *yaml.Node) *ScanRule {
 		"offline": func(n *yaml.Node) { s.Offline = d.oneOf(n, "true", "false") == "true" },
 		"interval": func(n *yaml.Node) {
 			interval, err := time.ParseDuration(d.text(n))
-			if s.Interval = manifest.Duration(interval); err != nil || interval < time.Minute {
+			s.Interval = manifest.Duration(interval)
+			if err != nil || interval < time.Minute {
 				d.fail(n, "invalid interval %q; use at least 1m, such as 24h", n.Value)
 			}
 		},

@@ -154,7 +154,8 @@ func (s *stackRun) lastChange() (at time.Time, starting *manifest.Service, isRun
 			if r == nil || t.Value.Desired != state.DesiredRun || !r.Value.Ready() || s.isNodeAbsent(t.Value.Node) {
 				continue
 			}
-			if isServing = true; r.Value.MemoryKills == 0 { // each kill changes the report
+			isServing = true
+			if r.Value.MemoryKills == 0 { // each kill changes the report
 				advance(r.At)
 			}
 			if isOpening(svc.Baseline, r.Value.Sockets) && !t.Value.Made.Before(s.next.Outcome.Started) {

@@ -153,7 +153,8 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 				digest = r.Value.Images[c.Name]
 			}
 		}
-		if origin.Images[c.Name] = c.Image; digest != "" && !strings.Contains(c.Image, "@") {
+		origin.Images[c.Name] = c.Image
+		if digest != "" && !strings.Contains(c.Image, "@") {
 			origin.Images[c.Name] += "@" + digest
 		}
 	}

@@ -105,7 +105,8 @@ func (d *decision) credentialsForTask(spec *manifest.Service) uint64 {
 func (b *statusBuilder) addRotation() {
 	st := &b.st
 	if why := b.svc.Unrotated; why.ID != "" {
-		if st.Health = worse(st.Health, Degraded); st.Step != state.StepPaused {
+		st.Health = worse(st.Health, Degraded)
+		if st.Step != state.StepPaused {
 			st.Reason = why
 		}
 		return

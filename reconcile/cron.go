@@ -190,7 +190,8 @@ func missedRunReason(tick time.Time, sched *manifest.Schedule, because state.Rea
 func (r *cronRun) dueTick() time.Time {
 	sched, cal, wall := r.target.Schedule, r.now.Calendar, r.now.Wall.UTC().Round(0)
 	if sched.Suspend || cal == nil {
-		if r.svc.Ticks = suspendedTicks(r.svc.Ticks); r.svc.Reason.ID == ReasonMissed {
+		r.svc.Ticks = suspendedTicks(r.svc.Ticks)
+		if r.svc.Reason.ID == ReasonMissed {
 			r.clearSkipReason()
 		}
 		return time.Time{}

@@ -29,7 +29,8 @@ func (s *stackRun) noteCreated(t *state.Task, spec *manifest.Service) {
 		if e.Value.Desired == state.DesiredStop {
 			continue
 		}
-		if p.From = ""; e.Value.Node != t.Node {
+		p.From = ""
+		if e.Value.Node != t.Node {
 			p.From = s.v.NodeName(e.Value.Node)
 		}
 		s.simulateStop(e.Value)

@@ -398,7 +398,8 @@ func (ix *Index) countSubnet(network, node, subnet string, by int) {
 	} else if there {
 		have = slices.Delete(have, at, at+1)
 	}
-	if ix.subnets[node] = have; len(have) == 0 {
+	ix.subnets[node] = have
+	if len(have) == 0 {
 		delete(ix.subnets, node)
 	}
 }

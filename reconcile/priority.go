@@ -169,8 +169,9 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 			if rv.Serves {
 				missing[rv.Service]--
 			}
-			if rv.violatedPolicy = fmt.Sprintf("allows %d unavailable at a time",
-				spec.Update.Parallelism); spec.Update.StartFirst {
+			rv.violatedPolicy = fmt.Sprintf("allows %d unavailable at a time",
+				spec.Update.Parallelism)
+			if spec.Update.StartFirst {
 				rv.violatedPolicy = "is start-first"
 			}
 		}

@@ -89,7 +89,8 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	b.addAutoscale()
 	satisfied := *st
 	satisfied.Ready += b.oneShots
-	if st.Asleep = svc.IsAsleep(); b.target.Sleep != nil {
+	st.Asleep = svc.IsAsleep()
+	if b.target.Sleep != nil {
 		satisfied.Autoscale = &ScaleStatus{} // waking is no outage
 	}
 	st.Health = serviceHealth(svc, satisfied)

@@ -89,7 +89,8 @@ func (h handlers) describeWrites(ctx context.Context, v *state.View, stack strin
 		return nil
 	}
 	for id, files := range reconcile.WrittenTo(v, stack) {
-		if node, _ := v.Nodes.Get(id); id != h.ID && len(files.Files) > 0 {
+		node, _ := v.Nodes.Get(id)
+		if id != h.ID && len(files.Files) > 0 {
 			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path, Node: node.Value.Name})
 		}
 	}

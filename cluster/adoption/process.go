@@ -20,7 +20,8 @@ func processLayout(s *manifest.Service, c *manifest.Container) *api.ProcessLayou
 		User: c.User, WorkingDir: c.WorkingDir, Ports: s.Ports, Networks: s.Networks,
 	}
 	for name, value := range c.Env {
-		if out.Env[name] = pattern(value); strings.Contains(value, "{{") {
+		out.Env[name] = pattern(value)
+		if strings.Contains(value, "{{") {
 			out.Env[name] = ""
 		}
 	}
@@ -49,7 +50,8 @@ func patterns(args *[]string) *[]string {
 func networkLayouts(v *state.View, stack *manifest.Stack) map[string]manifest.Network {
 	out := map[string]manifest.Network{}
 	for _, n := range stack.Networks {
-		if e, _ := v.Networks.Get(n.Name); len(nodesUsing(v, n.Name, stack.Name)) > 0 {
+		e, _ := v.Networks.Get(n.Name)
+		if len(nodesUsing(v, n.Name, stack.Name)) > 0 {
 			n.External, n.Subnet, n.Gateway, n.Macvlan = false, e.Value.Subnet, e.Value.Gateway, e.Value.Macvlan
 			n.Subnet6 = cmp.Or(n.Subnet6, subnet6Of(v, e.Value.Stack, n.Name))
 		}

@@ -144,7 +144,8 @@ func Concerns(e Evidence) []Concern {
 	}
 	for _, n := range e.Network {
 		c := newConcern(ConcernCluster, "cluster", SeverityWarning, n.Reason)
-		if c.named = n.Stacks; c.Reason == reconcile.ReasonBalancingDisabled {
+		c.named = n.Stacks
+		if c.Reason == reconcile.ReasonBalancingDisabled {
 			c.Severity = SeverityInfo
 		}
 		all = append(all, c)

@@ -118,7 +118,8 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	}
 	var ofSource []state.Reason
 	if i := slices.IndexFunc(sources, func(o SourceStatus) bool { return o.Name == s.Source }); i >= 0 {
-		if ofSource = slices.Clip(sources[i].Waiting); sources[i].Trouble != nil {
+		ofSource = slices.Clip(sources[i].Waiting)
+		if sources[i].Trouble != nil {
 			ofSource = append(ofSource, *sources[i].Trouble)
 		}
 	}

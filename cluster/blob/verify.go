@@ -58,7 +58,8 @@ func (s *Store) differingEntries(dir string, list []manifest.ListingEntry) []man
 	var added, changed []manifest.ListingEntry
 	listed := map[string]bool{}
 	for _, e := range list {
-		if listed[e.Path] = true; !s.isIntact(filepath.Join(dir, e.Path), e) {
+		listed[e.Path] = true
+		if !s.isIntact(filepath.Join(dir, e.Path), e) {
 			changed = append(changed, e)
 		}
 	}

@@ -99,7 +99,8 @@ func (b *builder) run(ctx context.Context, _ control.State) error {
 			if err != nil && !errors.Is(err, control.ErrConflict) {
 				return err
 			}
-			if recheck = nil; waiting {
+			recheck = nil
+			if waiting {
 				recheck = time.After(installCheckInterval)
 			}
 		}
@@ -204,7 +205,8 @@ func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name str
 		b.Logger.Info("canceled a build", "stack", build.Stack, "service", build.Container)
 		return nil
 	}
-	if e.Value.Starts = 0; failure != nil {
+	e.Value.Starts = 0
+	if failure != nil {
 		e.Value.Phase, e.Value.Error = reconcile.BuildFailed, summarize(j.mask(failure.Error()))
 		b.Logger.Warn("build failed", "stack", build.Stack, "service", build.Container, "err", e.Value.Error)
 	} else {

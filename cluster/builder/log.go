@@ -62,7 +62,8 @@ func (l *buildLog) Write(p []byte) (int, error) {
 }
 
 func (l *buildLog) flush() {
-	if l.last = "[long line omitted]"; len(l.partial) <= maxLine { // cutting it could split a secret
+	l.last = "[long line omitted]"
+	if len(l.partial) <= maxLine { // cutting it could split a secret
 		l.last = l.mask(strings.TrimSuffix(string(l.partial), "\n"))
 	}
 	l.partial = l.partial[:0]

@@ -111,7 +111,8 @@ func (m *mirror) serveContent(w http.ResponseWriter, r *http.Request, digest str
 		if err := cmp.Or(err, json.Unmarshal(data, &index)); err != nil {
 			return err
 		}
-		if mediaType = ocispec.MediaTypeImageManifest; index.Manifests != nil {
+		mediaType = ocispec.MediaTypeImageManifest
+		if index.Manifests != nil {
 			mediaType = ocispec.MediaTypeImageIndex
 		}
 		body, mediaType = bytes.NewReader(data), cmp.Or(index.MediaType, mediaType)

@@ -53,7 +53,8 @@ func (c *client) call(ctx context.Context, target *instance, call api.DockerCall
 		return err
 	}
 	op := api.CallDocker.With(api.Operation{Stack: t.Stack, Service: t.Service, Task: t.ID, Actor: "task/" + c.task}, call)
-	if op.ID = api.NewRequestID(); call.Verb == verbExec || call.Verb == verbKill {
+	op.ID = api.NewRequestID()
+	if call.Verb == verbExec || call.Verb == verbKill {
 		op.ID = manifest.Hash([]any{auditSalt, t.ID, call, time.Now().Truncate(auditWindow)})
 	}
 	ctx, cancel := context.WithTimeout(ctx, ioTimeout)

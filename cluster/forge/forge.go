@@ -135,7 +135,8 @@ type Source = admission.Source
 
 // OpenSource unseals the credentials of a source.
 func OpenSource(vault *secrets.Vault, s state.Source) (src Source, err error) {
-	if src.Source = s; s.Auth != "" {
+	src.Source = s
+	if s.Auth != "" {
 		err = vault.OpenJSON(s.Auth, &src.Credentials)
 	}
 	return src, err
@@ -203,7 +204,8 @@ func Locate(src Source) (root, repository string, err error) {
 		prefix, rest, _ := strings.Cut(repository, "/")
 		root, repository = root+"/"+prefix, rest
 	}
-	if root += apiPath; u.Host == "github.com" || strings.HasSuffix(u.Host, ".ghe.com") {
+	root += apiPath
+	if u.Host == "github.com" || strings.HasSuffix(u.Host, ".ghe.com") {
 		root = "https://api." + u.Host
 	}
 	root = strings.TrimSuffix(cmp.Or(spec.API, root), "/")
@@ -214,7 +216,8 @@ func Locate(src Source) (root, repository string, err error) {
 		return "", "", errors.New("the forge's API needs an https URL; set --forge-api, or --plain-http if you " +
 			"trust the network")
 	}
-	if prefix := strings.Trim(strings.TrimSuffix(u.Path, apiPath), "/"); spec.Kind == "gitlab" {
+	prefix := strings.Trim(strings.TrimSuffix(u.Path, apiPath), "/")
+	if spec.Kind == "gitlab" {
 		repository = strings.TrimPrefix(repository, prefix+"/")
 	}
 	return root, repository, nil

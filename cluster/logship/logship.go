@@ -72,7 +72,8 @@ func (s *shipper) run(ctx context.Context, _ control.State) error {
 		case <-s.Changed(seen):
 		case <-status:
 			s.forgetFinished()
-			if status = nil; !s.reportFailures(ctx) {
+			status = nil
+			if !s.reportFailures(ctx) {
 				status = time.After(statusInterval)
 			}
 		}

@@ -126,7 +126,8 @@ func (s *stream) run(ctx context.Context) {
 			return
 		default:
 			s.failure.Store(nil)
-			if pause = pollInterval; s.isGone() {
+			pause = pollInterval
+			if s.isGone() {
 				goneFor += pause
 			}
 		}

@@ -98,7 +98,8 @@ func publishedPaths(v *state.View, from, to end, port manifest.PortRange) (paths
 		}
 		for _, node := range nodes {
 			p := directPath(from, to, port.First, "through port %d that %s publishes", published.Published, to.name)
-			switch p.isPublished = true; {
+			p.isPublished = true
+			switch {
 			case node != to.task.Node && !to.isOnMesh(published):
 				p.message, p.isBlocked = fmt.Sprintf("port %d of %s answers only on the nodes that run it",
 					published.Published, to.name), true

@@ -57,7 +57,8 @@ func behindNodePort(v *state.View, services []endpoints.Service, servers []end, 
 			if i < 0 {
 				continue
 			}
-			if e.entry = (&nodePort{node, e.ports[i]}); e.task.Node == node {
+			e.entry = (&nodePort{node, e.ports[i]})
+			if e.task.Node == node {
 				local = append(local, e)
 			} else {
 				remote = append(remote, e)

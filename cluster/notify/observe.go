@@ -152,7 +152,8 @@ func (o observation) addEffect(v *state.View, c api.Concern) {
 	if stack == c.Stack {
 		return
 	}
-	if _, p := problemOf(v, c); o[effectPrefix+c.Stack].problem == nil {
+	_, p := problemOf(v, c)
+	if o[effectPrefix+c.Stack].problem == nil {
 		p.Fingerprint = c.CausedBy
 		o[effectPrefix+c.Stack] = signal{problem: &p, inherited: true}
 	}
@@ -202,7 +203,8 @@ func outcomes(v *state.View, s state.Stack) (list []occurrence) {
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
 			n.Message, deployed = summarizeDeployment(v, deployed, o), o
 		}
-		if previous = o; n.Kind != "" && !o.Ended.IsZero() {
+		previous = o
+		if n.Kind != "" && !o.Ended.IsZero() {
 			n.Commit = o.Revision.Commit
 			identity := "" // a deployment that stalls later and recovers ends a second time
 			if n.Kind == kindDeployed && !o.Started.IsZero() {

@@ -101,7 +101,8 @@ func submitMail(session *smtp.Client, msg *mail.Msg) error {
 // heloName returns the URL's helo parameter or else a qualified name, which some servers require.
 func heloName(u *url.URL, msg *mail.Msg) string {
 	name, _ := os.Hostname() // the sender's domain is used without it
-	if from := msg.GetFrom()[0].Address; !strings.Contains(name, ".") {
+	from := msg.GetFrom()[0].Address
+	if !strings.Contains(name, ".") {
 		name = from[strings.LastIndex(from, "@")+1:]
 	}
 	return cmp.Or(u.Query().Get("helo"), name)

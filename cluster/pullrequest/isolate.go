@@ -84,7 +84,8 @@ func (p Preview) Isolate(b *manifest.Bundle, spec api.PreviewSpec) (*manifest.Bu
 			return nil, err
 		}
 		out.Problems = append(out.Problems, p.secretNotices(s.original, b.Problems)...)
-		if out.Problems = append(out.Problems, s.problems...); len(s.problems) == 0 {
+		out.Problems = append(out.Problems, s.problems...)
+		if len(s.problems) == 0 {
 			out.Stacks = append(out.Stacks, s.stack)
 		}
 	}
@@ -161,7 +162,8 @@ func (s *isolation) run(domain string) error {
 	}
 	for _, secret := range from.Secrets {
 		value, isSupplied := from.SecretValues[secret.Name]
-		if secret.Name = s.secretName(secret.Name); isSupplied {
+		secret.Name = s.secretName(secret.Name)
+		if isSupplied {
 			s.stack.SecretValues[secret.Name] = value
 		}
 		s.stack.Secrets = append(s.stack.Secrets, secret)
@@ -251,11 +253,13 @@ func (s *isolation) isolateNetworking(svc *manifest.Service) {
 	}
 	var ports manifest.Ports
 	for _, port := range svc.Ports {
-		if port.Published = 0; len(ports) <= maxPorts && !slices.Contains(ports, port) {
+		port.Published = 0
+		if len(ports) <= maxPorts && !slices.Contains(ports, port) {
 			ports = append(ports, port)
 		}
 	}
-	if svc.Ports = ports; len(ports) > maxPorts {
+	svc.Ports = ports
+	if len(ports) > maxPorts {
 		s.refuse(svc.Name+".ports", fmt.Sprintf("more than %d published ports", maxPorts))
 	}
 	for i := range svc.Routes {
@@ -311,7 +315,8 @@ func (s *isolation) isolateContainer(c *manifest.Container) {
 	}
 	for i := range c.Mounts {
 		m := &c.Mounts[i]
-		if m.Shared = false; m.Kind == manifest.MountVolume {
+		m.Shared = false
+		if m.Kind == manifest.MountVolume {
 			m.Source = s.volumeName(m.Source)
 		} else if !isPrivateMount(m) {
 			s.refuse(c.Name+".mounts["+m.Target+"]", "the path "+m.Source)

@@ -174,7 +174,8 @@ func (r *reviewer) reviewMerged(ctx context.Context, v *state.View, p *pull) err
 // mergeResults returns at least one result.
 func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (results []result, err error) {
 	e, _ := v.Sources.Get(r.source)
-	if src := e.Value; p.Accepted == "" {
+	src := e.Value
+	if p.Accepted == "" {
 		if isSeen, err := r.containsMerge(ctx, p, src.Seen.Commit); !isSeen {
 			return []result{resultOf(api.Progress{})}, err
 		}
@@ -262,7 +263,8 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 			continue
 		}
 		out := resultOf(api.Progress{Stack: stack, End: api.Ending(o.Kind), Reason: o.Reason})
-		if out.isFinal = true; o.Kind != state.Deployed || err != nil {
+		out.isFinal = true
+		if o.Kind != state.Deployed || err != nil {
 			return out, err
 		}
 		out.why = keptServices(v, o.Release, stack)

@@ -142,7 +142,8 @@ func (r *reviewer) recordError(ctx context.Context, cause error) {
 	if !ok || e.Value.Error == message || ctx.Err() != nil {
 		return
 	}
-	if e.Value.Error = message; cause != nil {
+	e.Value.Error = message
+	if cause != nil {
 		r.host.Logger.Warn("failed to review pull requests", "source", r.source, "err", cause)
 	}
 	_ = r.propose(ctx, statuses.Put(r.source, e.Version, e.Value)) // the next poll tries again

@@ -245,7 +245,8 @@ func (is *issuer) seal(req *request, bundle string) (state.Item, error) {
 	now, third := is.Now().Wall, status.NotAfter.Sub(status.NotBefore)/3
 	switch status.Due = status.NotAfter.Add(-third); {
 	case req.mode == manifest.TLSCustom:
-		if status.Due = status.NotAfter; now.Before(status.NotBefore) || !now.Before(status.NotAfter) {
+		status.Due = status.NotAfter
+		if now.Before(status.NotBefore) || !now.Before(status.NotAfter) {
 			return nil, fmt.Errorf("it is valid only from %s to %s; replace it",
 				status.NotBefore.Format(time.RFC3339), status.NotAfter.Format(time.RFC3339))
 		}

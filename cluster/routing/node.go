@@ -127,7 +127,8 @@ func (n *nodeLoop) redirect(ctx context.Context, port uint16, destinations []net
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkInterval)
 	defer cancel()
-	if n.redirected = next; n.Worker.SetProxy(ctx, *next) != nil {
+	n.redirected = next
+	if n.Worker.SetProxy(ctx, *next) != nil {
 		n.redirected = nil // the next check tries again
 	}
 }

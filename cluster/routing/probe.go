@@ -81,7 +81,8 @@ func (r *router) runProbes(ctx context.Context, _ control.State) error {
 		if isStored {
 			r.probed.Store(ports)
 		}
-		if wake = nil; !isStored || len(p.ports) > 0 {
+		wake = nil
+		if !isStored || len(p.ports) > 0 {
 			wake = time.After(checkInterval)
 		}
 	}
@@ -102,7 +103,8 @@ func (p *prober) follow(ports []taskPort) {
 	old := p.ports
 	p.ports = make(map[taskPort]*portState, len(ports))
 	for _, port := range ports {
-		if p.ports[port] = old[port]; old[port] == nil {
+		p.ports[port] = old[port]
+		if old[port] == nil {
 			p.ports[port] = &portState{}
 		}
 	}

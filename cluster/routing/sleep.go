@@ -195,7 +195,8 @@ func (s *sleeper) check(ctx context.Context, v *state.View) error {
 		if len(errs) > 0 || helpers[key] {
 			idle = 0
 		}
-		if s.due[key] = now.Add(max(wanted-idle, minIdleCheck)); idle < wanted {
+		s.due[key] = now.Add(max(wanted-idle, minIdleCheck))
+		if idle < wanted {
 			continue
 		}
 		if err := propose(ctx, s.leader, func(v *state.View) reconcile.Plan { return reconcile.Sleep(v, key) }); err != nil {

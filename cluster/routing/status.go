@@ -82,7 +82,8 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 			TLS:      modeOf(route.Route, &d.settings),
 		}
 		info.Exact, info.PathRegex, info.Access = route.Exact, route.PathRegex, route.Access
-		if info.Asleep = route.Service.IsAsleep(); len(stable) > 0 && route.ImagePort {
+		info.Asleep = route.Service.IsAsleep()
+		if len(stable) > 0 && route.ImagePort {
 			info.Port = route.On(stable[0]).Port
 		}
 		d.checkRoute(&info, route)
@@ -104,7 +105,8 @@ func (d *describer) addProblem(info *api.RouteInfo, severity api.Severity, id, f
 	}
 	message := routes.Locate(d.origins[info.Stack][info.URL], "route "+info.URL+": "+fmt.Sprintf(format, args...))
 	why := state.Reason{ID: id, Message: message}
-	if info.Problems = append(info.Problems, why); severity != "" {
+	info.Problems = append(info.Problems, why)
+	if severity != "" {
 		d.notices = append(d.notices, api.Notice{Stack: info.Stack, Service: info.Service, Reason: why, Severity: severity})
 	}
 }
@@ -206,7 +208,8 @@ func (d *describer) checkCertificate(info *api.RouteInfo) {
 	if !c.NotAfter.After(d.now) && (!c.NotAfter.IsZero() || !wildcard.Value.NotAfter.After(d.now)) {
 		severity = api.SeverityCritical // every handshake fails
 	}
-	if info.Expires = c.NotAfter; c.Error != "" {
+	info.Expires = c.NotAfter
+	if c.Error != "" {
 		d.addProblem(info, severity, ReasonCertificate, "failed to obtain the certificate: %s", c.Error)
 	} else if c.NotAfter.IsZero() {
 		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "the certificate is not issued yet")

@@ -56,7 +56,8 @@ func (n *nodeLoop) refreshUI(ctx context.Context, l *layout) {
 		origin.Host += publicAddr(l.settings.HTTPSPort)
 	}
 	isWanted := host != "" && l.isPublic && n.frontend != nil
-	if n.uiErr = nil; n.ui != nil && (!isWanted || n.ui.origin != origin) {
+	n.uiErr = nil
+	if n.ui != nil && (!isWanted || n.ui.origin != origin) {
 		n.ui.close()
 		n.ui = nil
 	}

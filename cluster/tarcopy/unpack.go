@@ -114,7 +114,8 @@ func (u *unpacker) extract(target string, h *tar.Header, content io.Reader) erro
 	if u.memory += len(h.Name) + len(target) + overhead; u.memory > maxDirectoryBytes {
 		return errors.New("too many directories; copy them in parts")
 	}
-	if u.dirs[h.Name] = target; exists {
+	u.dirs[h.Name] = target
+	if exists {
 		return nil
 	}
 	u.created = append(u.created, attrs)

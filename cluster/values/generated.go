@@ -106,7 +106,8 @@ func (s store) generatedKeys(v *state.View, source, stack string) ([]generatedKe
 				keys = append(keys, generatedKey{GeneratedValue: api.GeneratedValue{Stack: stack, Secret: secret, Key: key}, isNew: true})
 			}
 			k := &keys[found[0]]
-			if k.State = api.GeneratedPending; edit.Set != "" {
+			k.State = api.GeneratedPending
+			if edit.Set != "" {
 				k.value, k.edits = edit.Value, append(k.edits, e)
 			}
 		}
@@ -249,7 +250,8 @@ func (s store) resetGenerated(ctx context.Context, r feature.Request, in api.Gen
 		if k.State == api.GeneratedKept {
 			return api.Result{}, api.Conflictf("release %s is no longer in Git; reset its values after it has returned", k.Release)
 		}
-		if changes, in.Secret = append(changes, dropEdits(k)...), k.Secret; !k.isNew {
+		changes, in.Secret = append(changes, dropEdits(k)...), k.Secret
+		if !k.isNew {
 			edit.Reset = append(edit.Reset, manifest.GeneratedName(k.Secret, k.Key))
 		}
 	}

@@ -156,7 +156,8 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 	set, listing := manifest.VariableSet{VariableScope: e.scope}, manifest.VariableSet{VariableScope: e.scope}
 	for _, name := range slices.Sorted(maps.Keys(e.variables)) {
 		v := e.variables[name]
-		if set.Variables = append(set.Variables, v); !v.Plain {
+		set.Variables = append(set.Variables, v)
+		if !v.Plain {
 			v.Value = ""
 		}
 		listing.Variables = append(listing.Variables, v)
@@ -181,7 +182,8 @@ func (e *edit) describe(names []string) string {
 	if e.scope.File != "" {
 		text += " in " + e.scope.File
 	}
-	if text += " for "; e.scope.Preview {
+	text += " for "
+	if e.scope.Preview {
 		text += "previews of "
 	}
 	_, exists := e.view.Sources.Get(e.scope.Source)
@@ -189,7 +191,8 @@ func (e *edit) describe(names []string) string {
 		stack, _ := e.view.Stacks.Get(e.scope.Stack)
 		text, exists = text+"stack "+e.scope.Stack+" of ", stack.Value.Source == e.scope.Source
 	}
-	if text += "source " + e.scope.Source; !exists {
+	text += "source " + e.scope.Source
+	if !exists {
 		text += " (not deployed)"
 	}
 	return text

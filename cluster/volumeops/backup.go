@@ -229,7 +229,8 @@ func (j *job) exec(ctx context.Context, part workflow.Part, purpose string, req 
 // runCommand runs a command of the backup policy in a container with the given spec.
 func (j *job) runCommand(ctx context.Context, container, hash, purpose string, req worker.ExecRequest) error {
 	var stderr tail
-	if req.Stderr = &stderr; req.Stdout == nil {
+	req.Stderr = &stderr
+	if req.Stdout == nil {
 		req.Stdout = io.Discard
 	}
 	code, err := j.Worker.Exec(ctx, container, req)
@@ -299,7 +300,8 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	if len(expired) > 0 {
 		remaining := slices.DeleteFunc(all, func(s api.Snapshot) bool { return slices.Contains(expired, s.ID) })
 		values, err := j.expiredValues(ctx, repo, latest, remaining)
-		if expired = append(expired, values...); err != nil {
+		expired = append(expired, values...)
+		if err != nil {
 			return err
 		}
 	}

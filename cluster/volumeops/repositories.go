@@ -106,7 +106,8 @@ func (s *service) prepareRepository(
 	if len(absent) == 0 || v.Format < state.CausesFormat { // an older leader would reject the result
 		return out, nil
 	}
-	if out.Absent = &absent; out.Created {
+	out.Absent = &absent
+	if out.Created {
 		return out, nil
 	}
 	found, err := repo.AllSnapshots(ctx)

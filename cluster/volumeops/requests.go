@@ -55,7 +55,8 @@ func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.Sn
 		return api.Result{}, err
 	}
 	op := workflow.Operation{Kind: workflow.Restore, Trigger: workflow.Manual, Stack: r.Stack, Parts: parts}
-	if op.Foreign = r.Kind == api.ImportVolumes.Kind; r.Kind == api.VerifyVolumes.Kind {
+	op.Foreign = r.Kind == api.ImportVolumes.Kind
+	if r.Kind == api.VerifyVolumes.Kind {
 		op.Kind = workflow.Verify
 	}
 	return s.start(ctx, r, op)

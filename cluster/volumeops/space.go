@@ -94,7 +94,8 @@ type spool struct {
 }
 
 func (s *spool) Write(p []byte) (int, error) {
-	if s.size += int64(len(p)); s.err != nil {
+	s.size += int64(len(p))
+	if s.err != nil {
 		return len(p), nil
 	}
 	began := time.Now()

@@ -35,7 +35,8 @@ func surveyPath(ctx context.Context, at string) (s survey) {
 		}
 		if info, err := entry.Info(); err == nil {
 			if st := info.Sys().(*syscall.Stat_t); !linked[st.Ino] {
-				if s.bytes += st.Blocks * 512; st.Nlink > 1 {
+				s.bytes += st.Blocks * 512
+				if st.Nlink > 1 {
 					linked[st.Ino] = true
 				}
 			}

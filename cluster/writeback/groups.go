@@ -161,7 +161,8 @@ func (c *controller) updateGroup(ctx context.Context, j *job, g group) {
 func (c *controller) submitGroup(ctx context.Context, j *job, g group, change Change) error {
 	mode := g.rules[0].Mode
 	if _, err := c.repos.Forge(g.src.Name); err != nil && mode == manifest.UpdatePullRequest && g.rules[0].Automerge != 0 {
-		if mode = manifest.UpdateCommit; !g.isAutomatic {
+		mode = manifest.UpdateCommit
+		if !g.isAutomatic {
 			return nil
 		}
 	}

@@ -97,7 +97,8 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 		if known.Digest != digest {
 			known = candidate{digest, now}
 		}
-		if waiting[tag] = known; now.Sub(known.Seen) >= rule.MinAge.Std() {
+		waiting[tag] = known
+		if now.Sub(known.Seen) >= rule.MinAge.Std() {
 			selected = image
 			break
 		}

@@ -24,7 +24,8 @@ var unsafeInBranch = regexp.MustCompile(`[^\w-]+`)
 // submit commits a change or opens a pull request for it, unless the rule has done so before.
 func (c *controller) submit(ctx context.Context, j *job, src state.Source, change Change, mode string) (err error) {
 	id := manifest.Hash([]any{src.Accepted.Ref, src.Path, change.Stack, change.File, change.Images})[:12]
-	if j.Obsolete = (time.Time{}); slices.Contains(j.Proposed, id) {
+	j.Obsolete = time.Time{}
+	if slices.Contains(j.Proposed, id) {
 		return nil
 	}
 	if src.Tag != "" {

@@ -238,7 +238,8 @@ func (c *controller) propose(ctx context.Context, change state.Change) error {
 
 // finish records the result of an attempt.
 func (j *job) finish(stack string, err error) {
-	if j.Stack, j.Error, j.isDirty = stack, "", true; err != nil {
+	j.Stack, j.Error, j.isDirty = stack, "", true
+	if err != nil {
 		j.Error = fmt.Sprintf("%.1000s", err)
 	}
 }

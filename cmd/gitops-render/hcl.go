@@ -104,7 +104,8 @@ func (e evaluator) variable(
 	}
 	if text, ok := e.Variables[name]; ok {
 		isStructured := !kind.IsPrimitiveType() && kind != cty.DynamicPseudoType || isSet && !value.IsNull() && !value.Type().IsPrimitiveType()
-		if value, isSet = cty.StringVal(text), true; isSealed(text) && (isStructured || kind == cty.Number || kind == cty.Bool) {
+		value, isSet = cty.StringVal(text), true
+		if isSealed(text) && (isStructured || kind == cty.Number || kind == cty.Bool) {
 			panic(fault{at, fmt.Sprintf("the variable %s is not a string, so it cannot be sealed; store it with --plain", name)})
 		} else if isStructured {
 			expr, diags := hclsyntax.ParseExpression([]byte(text), at.Filename, at.Start)

@@ -68,7 +68,8 @@ func (f *callerFiles) ReadFile(name string) ([]byte, error) {
 
 func (f *callerFiles) CleanedAbs(name string) (filesys.ConfirmedDir, string, error) {
 	info, err := f.stat(name)
-	if name = filepath.Clean(name); info.IsDir {
+	name = filepath.Clean(name)
+	if info.IsDir {
 		return filesys.ConfirmedDir(name), "", nil
 	}
 	return filesys.ConfirmedDir(filepath.Dir(name)), filepath.Base(name), err

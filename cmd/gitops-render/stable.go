@@ -288,7 +288,8 @@ func (s *stableValues) remember(outputs map[string]string) bool {
 			if set, isSet := s.state.Set[id+"/"+key]; isSet {
 				value = string(set)
 			}
-			if value, _ = s.reveal(value); strings.HasPrefix(id, secretPrefix) {
+			value, _ = s.reveal(value)
+			if strings.HasPrefix(id, secretPrefix) {
 				value = base64.StdEncoding.EncodeToString([]byte(value))
 			}
 			data[key] = value

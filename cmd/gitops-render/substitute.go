@@ -49,7 +49,8 @@ func (s *substitution) derive(name, recipe, value string, isKnown bool) string {
 	}
 	sum := sha256.Sum256([]byte(recipe))
 	token := "gitopssealed" + hex.EncodeToString(sum[:8])
-	if s.derived[token] = (derivedValue{Name: name}); isKnown {
+	s.derived[token] = derivedValue{Name: name}
+	if isKnown {
 		s.derived[token], s.real[token] = derivedValue{name, value}, value
 	}
 	return token

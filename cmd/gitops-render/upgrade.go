@@ -34,7 +34,8 @@ func (s *stableValues) renderInstall(req *helmRequest) map[string]string {
 		return nil
 	}
 	install, values := *req, s
-	if install.IsUpgrade = false; req.State != nil {
+	install.IsUpgrade = false
+	if req.State != nil {
 		install.State = s.state
 		values = newStableValues(&install) // a copy
 	}

@@ -144,7 +144,8 @@ func (c *cli) planAllContexts(ctx context.Context, o planOptions) error {
 		p, err := one.preview(ctx, o)
 		one.daemon().Close()
 		cancel()
-		if results[i].Context = one.context; err != nil {
+		results[i].Context = one.context
+		if err != nil {
 			results[i].Error, code = errorText(err), exitError
 			continue
 		}
@@ -223,7 +224,8 @@ func (c *cli) clusterFlag(ctx context.Context) string {
 	if info.Cluster == "" {
 		return ""
 	}
-	if name := cleanLine(info.Cluster); !regexp.MustCompile(`^[\w.-]+$`).MatchString(info.Cluster) {
+	name := cleanLine(info.Cluster)
+	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(info.Cluster) {
 		return " --cluster '" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 	}
 	return " --cluster " + info.Cluster

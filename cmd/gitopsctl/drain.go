@@ -60,7 +60,8 @@ Exit codes: 0 success, 2 error; with --wait also 4 the node is unreachable, 5 ti
 					return err
 				}
 			}
-			if op.Node = args[0]; wait {
+			op.Node = args[0]
+			if wait {
 				return c.drainAndWait(cmd.Context(), op, before.Tasks)
 			}
 			return c.operate(cmd.Context(), op)

@@ -122,7 +122,8 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 	for _, n := range nodes {
 		count, size, errs = count+len(n.Images), size+n.Size, append(errs, nodeError(n.Node, n.Error))
 	}
-	if err = errors.Join(errs...); count > 0 || c.structured() {
+	err = errors.Join(errs...)
+	if count > 0 || c.structured() {
 		err = c.printImages(nodes)
 	}
 	verb := "removed"

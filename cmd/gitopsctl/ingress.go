@@ -114,7 +114,8 @@ func (c *cli) ingressShowCmd() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: c.withIngress(func(_ context.Context, info api.IngressInfo) error {
 			shown, t := info.Settings, &table{columns: []string{"SETTING", "VALUE"}}
-			if shown.ACMEDirectory = cmp.Or(shown.ACMEDirectory, "Let's Encrypt"); shown.ACMERoots != "" {
+			shown.ACMEDirectory = cmp.Or(shown.ACMEDirectory, "Let's Encrypt")
+			if shown.ACMERoots != "" {
 				shown.ACMERoots = "custom"
 			}
 			ingressFlags(&shown).VisitAll(func(f *pflag.Flag) { t.add(f.Name, text(f.Name), text(settingText(f))) })

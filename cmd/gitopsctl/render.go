@@ -80,7 +80,8 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 			return opts, nil, fmt.Errorf("--max-file-size: %w", err)
 		}
 	}
-	if rel = filepath.ToSlash(rel); isDir {
+	rel = filepath.ToSlash(rel)
+	if isDir {
 		opts.Path = rel
 	} else {
 		opts.Files = []string{rel}
@@ -113,7 +114,8 @@ func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.path, err)
 	}
-	if b.Problems = append(b.Problems, notices...); o.values == nil { // a daemon knows the ports of its ingress
+	b.Problems = append(b.Problems, notices...)
+	if o.values == nil { // a daemon knows the ports of its ingress
 		b.Problems = append(b.Problems, ingressPortWarnings(b.Stacks)...)
 	}
 	return b, nil
@@ -127,7 +129,8 @@ func ingressPortWarnings(stacks []manifest.Stack) (out []manifest.Problem) {
 			s := &stacks[i].Services[k]
 			hasRoute = hasRoute || slices.ContainsFunc(s.Routes, func(r manifest.Route) bool { return !r.Internal })
 			for _, p := range s.Ports {
-				if pos := stacks[i].Origin(s.Name + ".ports"); p.Proto() == "tcp" && (p.Published == 80 || p.Published == 443) {
+				pos := stacks[i].Origin(s.Name + ".ports")
+				if p.Proto() == "tcp" && (p.Published == 80 || p.Published == 443) {
 					out = append(out, manifest.Problem{
 						Severity: manifest.Warn, Rule: routes.ReasonPort, Stack: stacks[i].Name, File: pos.File, Line: pos.Line,
 						Message: fmt.Sprintf("%s publishes port %d, which routes need unless the ingress was moved; "+

@@ -153,7 +153,8 @@ func findStandby(all []api.Standby, target string) (api.Standby, error) {
 	var names []string
 	for _, s := range all {
 		if s.State != api.StandbyFailedOver && (standbyName(s) == target || state.ServiceKey(s.Stack, s.Service) == target) {
-			if found, names = append(found, s), append(names, standbyName(s)); s.FromLost || s.FromMissing {
+			found, names = append(found, s), append(names, standbyName(s))
+			if s.FromLost || s.FromMissing {
 				lost = append(lost, s)
 			}
 		}
@@ -194,7 +195,8 @@ func (c *cli) failOver(ctx context.Context, target string, yes, switchover bool)
 		return fmt.Errorf("%s is already failing over to %s; see `gitopsctl status %s`", standbyName(s), s.To, s.Stack)
 	}
 	s.Switch = switchover
-	if cost := describeFailover(s); yes {
+	cost := describeFailover(s)
+	if yes {
 		c.note("%s", cost)
 	} else if err := c.ask(ctx, cost, "--yes"); err != nil {
 		return err

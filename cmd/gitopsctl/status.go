@@ -88,7 +88,8 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 	stack, _, _ := strings.Cut(target, "/")
 	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
 	warnings := concernsFrom(st.Concerns, api.SeverityWarning)
-	if c.reportedStale = st.NoQuorum; !c.structured() || st.NoQuorum {
+	c.reportedStale = st.NoQuorum
+	if !c.structured() || st.NoQuorum {
 		shown := warnings
 		if stack != "" {
 			shown = api.WithoutAwaitedNodes(warnings)

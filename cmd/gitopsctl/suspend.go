@@ -40,7 +40,8 @@ func (c *cli) stackOperation(op *api.Operation, use, short, long, example string
 			if err := c.only(); err != nil {
 				return err
 			}
-			if op.Stack = strings.Join(args, ""); services {
+			op.Stack = strings.Join(args, "")
+			if services {
 				op.Stack, op.Service, _ = strings.Cut(op.Stack, "/")
 			}
 			if len(args) > 0 && op.Stack == "" { // an unset shell variable must not select all stacks

@@ -88,7 +88,8 @@ func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bo
 			if concern.Reason != api.ReasonRoutePending {
 				continue
 			}
-			if isPending = true; !announced[concern.Subject] {
+			isPending = true
+			if !announced[concern.Subject] {
 				announced[concern.Subject] = true
 				c.noteWrapped(concern.Stack + ": waiting: " + concern.Message)
 			}

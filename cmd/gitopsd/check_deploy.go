@@ -106,7 +106,8 @@ func (o *options) deployTestStack(ctx context.Context) (result preflight.Result,
 	result = preflight.Verify(ctx, client, o.keeper, port)
 	hasFailedEarly := errors.Is(ctx.Err(), context.Canceled)
 	cancel()
-	if err := <-ended; hasFailedEarly {
+	err = <-ended
+	if hasFailedEarly {
 		return result, err
 	}
 	return result, nil

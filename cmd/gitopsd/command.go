@@ -121,7 +121,8 @@ func completionCmd() *cobra.Command {
 		ValidArgs: []string{"bash", "zsh", "fish"},
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch root, out := cmd.Root(), cmd.OutOrStdout(); args[0] {
+			root, out := cmd.Root(), cmd.OutOrStdout()
+			switch args[0] {
 			case "zsh":
 				return root.GenZshCompletion(out)
 			case "fish":

@@ -180,7 +180,8 @@ func (o *options) initial() ([]cluster.Source, error) {
 	s.PlainHTTP = isPlain && slices.Contains(o.plainHTTP, u.Host)
 	src := cluster.SourceOf(s)
 	if err := errors.Join(s.Check(), sources.Validate(src)); err != nil {
-		if src.PlainHTTP = true; isPlain && s.Check() == nil && sources.Validate(src) == nil { // here the flag has a value
+		src.PlainHTTP = true
+		if isPlain && s.Check() == nil && sources.Validate(src) == nil { // here the flag has a value
 			return nil, fmt.Errorf("--source: %s has no TLS, so others on the network could read the token and change "+
 				"commits; use https, or --plain-http %[1]s if you trust the network", u.Host)
 		}

@@ -55,7 +55,8 @@ func (o *options) record(v *state.View, nets *network.Manager, id string, n stat
 	if was, ok := v.Nodes.Get(id); ok {
 		n.Block, n.Role = was.Value.Block, was.Value.Role
 		host := cmp.Or(n.Hostname, n.Name)
-		if n.Name, n.Hostname = was.Value.Name, host; host == n.Name {
+		n.Name, n.Hostname = was.Value.Name, host
+		if host == n.Name {
 			n.Hostname = ""
 		}
 		return cl.Value, n, nil

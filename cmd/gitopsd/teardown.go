@@ -166,7 +166,8 @@ func revive(ctx context.Context, home string, sup *containerd.Supervisor) error 
 	g, ctx := errgroup.WithContext(ctx)
 	err := supervise(ctx, g, sup)
 	cancel() // it runs on, and is not started again when it is stopped
-	if ended := g.Wait(); err == nil {
+	ended := g.Wait()
+	if err == nil {
 		err = ended
 	}
 	if err != nil {

@@ -43,7 +43,8 @@ func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 	}
 	hold, message := min(max(crashLoopFactor*p.mem.Lasted, minCrashLoop), StreakEnds), ""
 	if last := p.a.Last; last.Attempt == rep.Attempt && last.Reason.ID == ReasonCrashLoop {
-		if message = last.Reason.Message; p.mem.Lasted == 0 && len(p.mem.Ends) == 0 { // the agent has restarted
+		message = last.Reason.Message
+		if p.mem.Lasted == 0 && len(p.mem.Ends) == 0 { // the agent has restarted
 			hold = StreakEnds
 		}
 	}

@@ -35,7 +35,8 @@ func Entrances(spec *manifest.Service, r *state.Report) (out []Entrance) {
 			continue
 		}
 		e := Entrance{Port: fmt.Sprintf("%d/%s", p.Target, p.Proto())}
-		if e.Name = fmt.Sprintf("published port %d/%s", p.Published, p.Proto()); p.Published == 0 {
+		e.Name = fmt.Sprintf("published port %d/%s", p.Published, p.Proto())
+		if p.Published == 0 {
 			e.Name = "the published port of " + e.Port
 		}
 		e.InRange = slices.ContainsFunc(ports, func(o manifest.Port) bool {

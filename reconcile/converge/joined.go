@@ -72,7 +72,8 @@ func RestartsAlone(spec *manifest.Service, name string) bool {
 // separateJoined moves the joined services that are down from cur to apart. A missing one gets an entry without an ID.
 func (p *taskPlanner) separateJoined() {
 	spec := &p.a.Spec
-	if p.apart = nil; len(spec.Containers) < 2 {
+	p.apart = nil
+	if len(spec.Containers) < 2 {
 		return
 	}
 	var main Container

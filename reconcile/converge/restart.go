@@ -81,7 +81,8 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	if main := p.container(p.a.Spec.Main().Name); main != nil && main.isLive() && p.stopRemaining() {
 		return rep
 	}
-	if wait := backoff(p.a.ID, streak-1, p.a.Spec.Restart.Delay.Std()); streak > 1 && !p.isInFuture(c.Exited) {
+	wait := backoff(p.a.ID, streak-1, p.a.Spec.Restart.Delay.Std())
+	if streak > 1 && !p.isInFuture(c.Exited) {
 		if at := c.Exited.Add(wait); p.in.Now.Before(at) {
 			rep.Reason.Message += fmt.Sprintf("; restart %d is delayed by %s", streak, wait.Round(time.Second/10))
 			p.wake(at)

@@ -15,7 +15,8 @@ const NeverPassed = sentence.NeverPassed
 
 // checkError returns the last error of a check, which is named as in [Memory.NeverPassed].
 func (m *Memory) checkError(name string) (why string, neverPassed bool) {
-	if why = m.Why; name != "" {
+	why = m.Why
+	if name != "" {
 		why = m.BesideWhy[name]
 	}
 	why, neverPassed = sentence.CutNeverPassed(why)

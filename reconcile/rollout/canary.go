@@ -383,7 +383,8 @@ func Pause(svc *state.Service, why state.Reason) bool {
 // not ready.
 func Promote(svc *state.Service, target *manifest.Service, full bool, now time.Time) bool {
 	halted := svc.Halted != nil
-	if svc.Halted = nil; halted && !full {
+	svc.Halted = nil
+	if halted && !full {
 		return true
 	}
 	steps := Steps(target)

@@ -91,7 +91,8 @@ func (c *Claims) add(owner claim, s *manifest.Service, kept *Claims) {
 		}
 	}
 	for i := range s.Routes {
-		if owner.route = &s.Routes[i]; kept != nil {
+		owner.route = &s.Routes[i]
+		if kept != nil {
 			owner.route = kept.held(owner.stack, owner.route)
 		}
 		if r := owner.route; r != nil && !r.Internal {

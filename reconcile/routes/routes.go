@@ -175,7 +175,8 @@ func TaskAddr(v *state.View, t endpoints.Task, from string) (addr netip.Addr) {
 		if n == nil || n.Value.Macvlan != nil || !t.Addr(at.Network).IsValid() {
 			continue
 		}
-		if addr = t.Addr(at.Network); !n.Value.Internal { // replies follow the default route
+		addr = t.Addr(at.Network)
+		if !n.Value.Internal { // replies follow the default route
 			break
 		}
 	}

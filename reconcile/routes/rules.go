@@ -47,7 +47,8 @@ func (r Route) Rules() (rules []Rule, undefined []string) {
 	for _, name := range r.Access {
 		stack, _ := r.view.Stacks.Get(r.Stack)
 		found := r.rules.find(r.view, stack.Value.Source, name)
-		if rules = append(rules, found...); len(found) == 0 {
+		rules = append(rules, found...)
+		if len(found) == 0 {
 			undefined = append(undefined, name)
 		}
 	}

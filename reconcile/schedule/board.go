@@ -371,7 +371,8 @@ func (b *Board) count(id, service string, by int32) {
 		shares[at] = shares[len(shares)-1]
 		shares = shares[:len(shares)-1]
 	}
-	if b.services[service] = shares; len(shares) == 0 {
+	b.services[service] = shares
+	if len(shares) == 0 {
 		delete(b.services, service)
 	}
 	b.changes++

@@ -63,7 +63,8 @@ func (e *Editor) updateVariable(stack string, d *definition, old *yaml.Node, ver
 		}
 		written = before + "${" + name + operator + next + "}"
 	}
-	if written += after; hasDigest {
+	written += after
+	if hasDigest {
 		written += "@" + digest
 	}
 	return e.write(d, written, "image")

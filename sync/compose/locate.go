@@ -78,7 +78,8 @@ func (u *unit) descend(parts []string) (manifest.Pos, int) {
 func (u *unit) element(list *yaml.Node, part string, rest []string) *yaml.Node {
 	if part == "[]" {
 		for _, e := range list.Content {
-			if e = yamlfile.Deref(e); len(rest) == 0 {
+			e = yamlfile.Deref(e)
+			if len(rest) == 0 {
 				return e
 			}
 			if k, _ := yamlfile.Entry(e, rest[0]); k != nil {

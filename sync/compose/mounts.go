@@ -30,7 +30,8 @@ func (c *converter) volumes() {
 		c.Decode(in.Extensions, &x, "", "volumes", key)
 		pos, _ := c.Locate("volumes", key)
 		v := manifest.Volume{Name: in.Name, Key: key, External: bool(in.External), Options: in.DriverOpts, Labels: in.Labels}
-		switch driver, _ := c.Locate("volumes", key, "driver"); {
+		driver, _ := c.Locate("volumes", key, "driver")
+		switch {
 		case in.Driver == "" || in.Driver == "local":
 			c.driverOptions(key, v.Options)
 		case !slices.Contains(c.settings.File.VolumePlugins, in.Driver):

@@ -113,7 +113,8 @@ func (c *converter) attachmentKeys(p *part, key string, cfg *types.ServiceNetwor
 		subnet, _ := netip.ParsePrefix(n.Subnet6)
 		return n.Name == a.Network && (n.External || subnet.Contains(addr) && addr != subnet.Addr())
 	})
-	switch a.IPv6 = addr.String(); {
+	a.IPv6 = addr.String()
+	switch {
 	case !isPrivate6(addr) || !fits:
 		c.Refuse(s.Name, at+"ipv6_address", "%q is not in the network's IPv6 subnet; set enable_ipv6: true and "+
 			"a subnet in fd00::/8 under ipam.config", cfg.Ipv6Address)

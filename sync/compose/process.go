@@ -34,7 +34,8 @@ func (c *converter) hostNamespaces(in types.ServiceConfig, k *manifest.Container
 
 // processKeys reads umask, blkio_config and the SELinux options of mounts.
 func (c *converter) processKeys(in types.ServiceConfig, k *manifest.Container) {
-	if k.Umask = in.Umask; in.Umask != nil && *in.Umask > maxUmask {
+	k.Umask = in.Umask
+	if in.Umask != nil && *in.Umask > maxUmask {
 		c.Refuse(in.Name, "umask", "%#o is out of range; use an octal mask such as 0o027", *in.Umask)
 	}
 	if in.BlkioConfig != nil {

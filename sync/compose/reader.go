@@ -109,7 +109,8 @@ func (c *stackReader) withOverrides(p render.Plan) []string {
 // nameFromText names the stack without parsing its files, so that a broken stack keeps its name.
 func (c *stackReader) nameFromText() {
 	p, r := c.plan, c.result
-	if r.Found.Name, r.NamePos = p.Name, c.in.Settings.Pos(); p.Name != "" {
+	r.Found.Name, r.NamePos = p.Name, c.in.Settings.Pos()
+	if p.Name != "" {
 		return
 	}
 	r.NamePos = manifest.Pos{File: p.Dir}

@@ -82,7 +82,8 @@ func (s *scanner) checkSealed(u *unit) bool {
 			s.Errorf(stackvalues.RuleSOPS, u.pos(n), stackvalues.CiphertextMessage)
 		}
 		for _, placeholder := range s.Sealed.Find(u.text(n)) {
-			switch field := strings.ReplaceAll(strings.Join(keys, "."), ".[]", ""); {
+			field := strings.ReplaceAll(strings.Join(keys, "."), ".[]", "")
+			switch {
 			case !isSealable(keys):
 				s.RefuseSealed(placeholder, field, u.pos(n))
 			case isVariableName(keys, u.text(n), placeholder):

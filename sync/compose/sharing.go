@@ -142,7 +142,8 @@ func (s *sharing) shareVolumes(p *part, value string) {
 	}
 	slices.SortStableFunc(k.Mounts, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 	for _, ref := range append([]manifest.ContainerRef{s.ref(other)}, from.VolumesFrom...) {
-		if ref.ReadOnly = ref.ReadOnly || readOnly; !slices.Contains(k.VolumesFrom, ref) {
+		ref.ReadOnly = ref.ReadOnly || readOnly
+		if !slices.Contains(k.VolumesFrom, ref) {
 			k.VolumesFrom = append(k.VolumesFrom, ref)
 		}
 	}

@@ -63,7 +63,8 @@ func (c *converter) markContainerFiles(parts map[string]*part) {
 			keeps = *p.extension.KeepFiles
 			c.recordOrigin(s.Name+".containerFiles", "services", s.Name, extension.Key, "keepFiles")
 		}
-		if s.ContainerFiles = manifest.DiscardFiles; keeps {
+		s.ContainerFiles = manifest.DiscardFiles
+		if keeps {
 			s.ContainerFiles = manifest.KeepFiles
 		}
 	}

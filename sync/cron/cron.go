@@ -90,7 +90,8 @@ func read(line, zone string) (schedule, error) {
 			spec.Dom |= starBit
 		}
 	}
-	if s.of = of; within > 0 {
+	s.of = of
+	if within > 0 {
 		s.of = monthEnd{of, within}
 	}
 	s.clocks = len(fields) == 5 && !strings.HasPrefix(fields[1], "*") || len(fields) == 1 && line != "@hourly"

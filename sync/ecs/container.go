@@ -77,7 +77,8 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 	t.readNetwork(n)
 	for _, point := range n.All("mountPoints") {
 		m, ok := t.volumes[point.Get("sourceVolume").Str()]
-		if m.Target, m.ReadOnly = path.Join("/", point.Get("containerPath").Str()), point.Get("readOnly").Bool(false); !ok {
+		m.Target, m.ReadOnly = path.Join("/", point.Get("containerPath").Str()), point.Get("readOnly").Bool(false)
+		if !ok {
 			point.Get("sourceVolume").Refuse("names no volume of the task")
 		}
 		t.stack.Track(k.Name+".mounts["+m.Target+"]", point)
@@ -125,7 +126,8 @@ func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 			value, ok = keys[key]
 			ok = ok || keys == nil // a plan does not read the store
 		}
-		if k.Env[name] = value; !ok {
+		k.Env[name] = value
+		if !ok {
 			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, or list the path %q "+
 				"under secretStores in gitops.yaml, and give it the key %q", name, t.stack.Out.Name, name, secret, key)
 		}
@@ -171,7 +173,8 @@ func (t *task) readNetwork(n *fields.Node) {
 	for _, p := range n.All("portMappings") {
 		target, published, protocol := p.Get("containerPort").Port(), p.Get("hostPort").Port(), p.Get("protocol").OneOf("tcp", "udp")
 		name := strconv.Itoa(int(target)) + "/" + protocol
-		if t.Expose = append(t.Expose, name); target == 0 || slices.Contains(others, name) {
+		t.Expose = append(t.Expose, name)
+		if target == 0 || slices.Contains(others, name) {
 			p.Refuse("needs a containerPort that no other container has, because they share one network namespace")
 		}
 		dynamic := manifest.DynamicPort{Name: strconv.Itoa(int(target)), Target: target}

@@ -35,7 +35,8 @@ func (Reader) Detect(dir render.Dir) (files []string, _ *manifest.Problem) {
 	var named []string
 	for _, e := range dir.Entries {
 		if file := path.Join(dir.Path, e.Name()); !e.IsDir() && path.Ext(file) == ".json" {
-			if files = append(files, file); strings.Contains(strings.ToLower(e.Name()), "task") {
+			files = append(files, file)
+			if strings.Contains(strings.ToLower(e.Name()), "task") {
 				named = append(named, file)
 			}
 		}
@@ -180,7 +181,8 @@ func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 		t.volumes[v.Get("name").Str()] = t.readVolume(v)
 	}
 	for i, c := range definitions {
-		if t.containers[c.Get("name").Str()] = family; i > 0 {
+		t.containers[c.Get("name").Str()] = family
+		if i > 0 {
 			t.containers[c.Get("name").Str()] += "-" + c.Get("name").Str()
 		}
 	}

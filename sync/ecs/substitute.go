@@ -33,7 +33,8 @@ func fillPlaceholders(in *render.Input, file string, data []byte) []byte {
 	}
 	fill := func(reference string, isInString bool) string {
 		name := variables.PipelineReference.FindStringSubmatch(reference)[1]
-		if _, isSet := vars[name]; wish == nil {
+		_, isSet := vars[name]
+		if wish == nil {
 			if isSet && !strings.HasPrefix(reference, "$$") {
 				report(manifest.Warn, "variable-unused", name, "the text ${%s} is not replaced by the variable of stack %s; "+
 					"in gitops.yaml, set substitute: true for the stack to replace it, or false to keep it")

@@ -68,7 +68,8 @@ const (
 // and executable bits, so what was rendered from one holds for the other. It costs one binary search.
 // Asking about a submodule or an LFS pointer requests it; see [Checkout.FetchRequested].
 func (c *Checkout) Hash(p string) (string, bool) {
-	if p = strings.TrimPrefix(path.Clean("/"+p), "/"); c.list == nil {
+	p = strings.TrimPrefix(path.Clean("/"+p), "/")
+	if c.list == nil {
 		return "", false
 	}
 	e, ok := c.list.find(p)

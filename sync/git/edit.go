@@ -156,7 +156,8 @@ func (e *treeEditor) apply(tree plumbing.Hash, files map[string]leaf) (plumbing.
 				return tree, err
 			}
 		}
-		if after[name] = file; dir == emptyTree {
+		after[name] = file
+		if dir == emptyTree {
 			continue
 		}
 		if file.exists() {

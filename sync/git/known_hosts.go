@@ -142,7 +142,8 @@ func (k *knownHosts) isAuthority(key knownhosts.KnownKey) bool {
 // several keys might otherwise present one that is not listed.
 func (k *knownHosts) configure(config *ssh.ClientConfig, addr string) {
 	listed := addr
-	if host, _, _ := net.SplitHostPort(addr); len(k.entries(addr)) == 0 {
+	host, _, _ := net.SplitHostPort(addr)
+	if len(k.entries(addr)) == 0 {
 		// An authority listed without a port, such as for *.example.com, covers all ports.
 		if plain := net.JoinHostPort(host, "22"); slices.ContainsFunc(k.entries(plain), k.isAuthority) {
 			listed = plain

@@ -53,7 +53,8 @@ func (c *Checkout) fetchLFS(ctx context.Context, dir string, files []string) {
 			c.recordFailure(name, kind, err)
 			continue
 		}
-		if room -= p.Size; c.checkOutLFS(name, p) == nil {
+		room -= p.Size
+		if c.checkOutLFS(name, p) == nil {
 			continue
 		}
 		if names[p] = append(names[p], name); len(names[p]) == 1 {
@@ -120,7 +121,8 @@ func (c *Checkout) downloadLFS(
 			err = p.writeVerified(filepath.Join(c.lfsCache(), p.OID), body, 0o400)
 			body.Close()
 		}
-		if failures[p] = err; errors.Is(err, Unreachable) {
+		failures[p] = err
+		if errors.Is(err, Unreachable) {
 			return err
 		}
 	}

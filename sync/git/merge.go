@@ -263,7 +263,8 @@ func (e *treeEditor) mergeFile(origin, ours, theirs leaf) (merged leaf, ok bool)
 	if !origin.isRegular() || !ours.isRegular() || !theirs.isRegular() {
 		return merged, false
 	}
-	if merged = ours; ours.mode == origin.mode {
+	merged = ours
+	if ours.mode == origin.mode {
 		merged.mode = theirs.mode
 	}
 	switch origin.id {

@@ -55,7 +55,8 @@ func diffLines(before, after string) (hunks []hunk) {
 		if len(hunks) == 0 || hunks[len(hunks)-1].end != at {
 			hunks = append(hunks, hunk{start: at, end: at})
 		}
-		if h := &hunks[len(hunks)-1]; d.Type == diffmatchpatch.DiffDelete {
+		h := &hunks[len(hunks)-1]
+		if d.Type == diffmatchpatch.DiffDelete {
 			at += n
 			h.end = at
 		} else {

@@ -145,7 +145,8 @@ func (a allowedSigner) refuses(when time.Time) string {
 		for _, n := range a.namespaces {
 			pattern, isNegated := strings.CutPrefix(n, "!")
 			if ok, err := path.Match(pattern, sshNamespace); err == nil && ok {
-				if found = !isNegated; isNegated {
+				found = !isNegated
+				if isNegated {
 					break // a negation overrides all other patterns
 				}
 			}
@@ -154,7 +155,8 @@ func (a allowedSigner) refuses(when time.Time) string {
 			return "is not allowed for the namespace git"
 		}
 	}
-	switch day := "2006-01-02"; {
+	day := "2006-01-02"
+	switch {
 	case (!a.after.IsZero() || !a.before.IsZero()) && when.IsZero():
 		return "has a validity period, and the commit has no readable date"
 	case !a.after.IsZero() && when.Before(a.after):

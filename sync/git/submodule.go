@@ -87,7 +87,8 @@ func (o origin) submodule(url string) (origin, error) {
 	if isOtherProtocol && strings.EqualFold(loc.host, o.loc.host) {
 		repository := strings.TrimPrefix(loc.path, "/")
 		loc = o.loc
-		if loc.path = repository; !loc.scp {
+		loc.path = repository
+		if !loc.scp {
 			loc.path = "/" + repository
 		}
 	}

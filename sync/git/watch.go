@@ -300,7 +300,8 @@ func (g *group) look(ctx context.Context, triggered bool) {
 			continue // it was changed or removed while others were told: the next look is about to come
 		}
 		ev := Event{Spec: spec}
-		if ev.Err = err; err == nil {
+		ev.Err = err
+		if err == nil {
 			ev.Tip, ev.Err = a.tip(spec)
 		}
 		last := g.told[spec.Name]

@@ -140,7 +140,8 @@ func readResources(n node) (r manifest.Resources) {
 	const nanoCPU = 1e9
 	read := func(list node) (cpu manifest.CPU, memory manifest.Bytes) {
 		for _, name := range list.keys() {
-			switch v := list.key(name); name {
+			v := list.key(name)
+			switch name {
 			case "cpu":
 				cpu = manifest.CPU(v.quantity(nanoCPU))
 			case "memory":
@@ -173,7 +174,8 @@ func readResources(n node) (r manifest.Resources) {
 // readSecurity converts a container's security context, with the defaults of its pod.
 func readSecurity(w *workload, k *manifest.Container, own node) {
 	inherit := func(path string) node {
-		if fallback := w.pod.get("securityContext").get(path); !own.get(path).exists() {
+		fallback := w.pod.get("securityContext").get(path)
+		if !own.get(path).exists() {
 			return fallback
 		}
 		return own.get(path)

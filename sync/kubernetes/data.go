@@ -152,7 +152,8 @@ func (c *converter) readExternalSecret(o *object) {
 		from.get("sourceRef").whole()
 		file := remote(from.get("extract"))
 		stored, rename := c.in.StoredEnvFile(file), readRewrites(from.get("rewrite"))
-		if prefixes[file] = rename(""); stored == nil {
+		prefixes[file] = rename("")
+		if stored == nil {
 			c.reportUnstored(from.get("extract"), "names the key "+file, file, "")
 		}
 		for name, value := range stored {
@@ -183,7 +184,8 @@ func readRewrites(list node) func(string) string {
 	var steps []func(string) string
 	for _, item := range list.items() {
 		pattern, err := regexp.Compile(item.get("regexp.source").str())
-		if target := item.get("regexp.target").str(); err == nil {
+		target := item.get("regexp.target").str()
+		if err == nil {
 			steps = append(steps, func(name string) string { return pattern.ReplaceAllString(name, target) })
 		} else {
 			item.get("regexp.source").refuse("is not a regular expression: %v", err)

@@ -61,7 +61,8 @@ func (c *converter) readEnvironment(w *workload, k *manifest.Container, n node) 
 		}
 		return &out
 	}
-	if k.Entrypoint, k.Command = words("command"), words("args"); len(env) > 0 {
+	k.Entrypoint, k.Command = words("command"), words("args")
+	if len(env) > 0 {
 		k.Env = env
 	}
 }

@@ -28,7 +28,8 @@ func (l *loader) expandRelease(ctx context.Context, o *object, objects []*object
 	l.findChart(ctx, r, spec, objects)
 	for _, name := range spec.get("chart.spec.valuesFiles").strings() {
 		data, ok := r.files[strings.TrimPrefix(path.Clean(name), r.dir+"/")]
-		if r.values = append(r.values, string(data)); !ok && r.files != nil {
+		r.values = append(r.values, string(data))
+		if !ok && r.files != nil {
 			spec.get("chart.spec.valuesFiles").refuse("names %s, which the chart lacks", name)
 		}
 	}
@@ -49,7 +50,8 @@ func (l *loader) expandRelease(ctx context.Context, o *object, objects []*object
 		for _, rendered := range out {
 			text = slices.Concat(text, []byte("\n---\n"), manifest.Canonical(rendered.plain()))
 		}
-		if b.files[topDir+"/rendered.yaml"] = text; len(out) > 0 {
+		b.files[topDir+"/rendered.yaml"] = text
+		if len(out) > 0 {
 			out = b.run(ctx, top)
 			l.adopt(r, out)
 		}
@@ -92,7 +94,8 @@ func (l *loader) findChart(ctx context.Context, r *release, spec node, objects [
 	switch {
 	case kind == "OCIRepository":
 		remote.Version = cmp.Or(from.get("ref.semver").str(), from.get("ref.tag").str(), "latest")
-		if remote.Version, remote.Digest, _ = strings.Cut(remote.Version, "@"); from.get("ref.digest").exists() {
+		remote.Version, remote.Digest, _ = strings.Cut(remote.Version, "@")
+		if from.get("ref.digest").exists() {
 			remote.Digest = from.get("ref.digest").str()
 		}
 	case strings.HasPrefix(remote.URL, "oci://"):

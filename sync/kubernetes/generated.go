@@ -74,7 +74,8 @@ func (l *loader) addState(req *renderer.HelmRequest, r *release) {
 		}
 	}
 	for _, e := range l.edits {
-		if req.Reset = append(req.Reset, e.Reset...); e.Into == r.key() && e.Restore != nil {
+		req.Reset = append(req.Reset, e.Reset...)
+		if e.Into == r.key() && e.Restore != nil {
 			req.Inherit = append(req.Inherit, *e.Restore)
 		}
 	}
@@ -143,12 +144,14 @@ func (c *converter) storeMemory() {
 	for key, r := range c.rendered {
 		was := c.before.Releases[key]
 		r.Lineage, r.Generation = cmp.Or(was.Lineage, c.name+"/"+key), was.Generation
-		if r.Install = was.Install; !c.upgrades[key] {
+		r.Install = was.Install
+		if !c.upgrades[key] {
 			r.Install = secrets
 		}
 		if at := slices.IndexFunc(c.successions, func(s manifest.Succession) bool { return s.Release == key }); at >= 0 {
 			s, pos := c.successions[at], c.entryPos()
-			if r.Lineage, r.Generation = cmp.Or(s.Lineage, r.Lineage), s.Generation; s.Problem.Rule != "" {
+			r.Lineage, r.Generation = cmp.Or(s.Lineage, r.Lineage), s.Generation
+			if s.Problem.Rule != "" {
 				s.Problem.File, s.Problem.Line = pos.File, pos.Line
 				c.report.Problems = append(c.report.Problems, s.Problem)
 			}
@@ -197,7 +200,8 @@ func (l *loader) encodeMemory() []byte {
 		data = manifest.Canonical(l.after)
 	}
 	const advice = "; split the stack, or supply them as Secrets"
-	if limit := manifest.Bytes(manifest.MaxSecret); len(data) > manifest.MaxSecret {
+	limit := manifest.Bytes(manifest.MaxSecret)
+	if len(data) > manifest.MaxSecret {
 		l.report.Errorf("limit", l.entryPos(), "the values that the stack's charts generate or look up exceed %s"+advice, limit)
 	} else {
 		l.report.Add(manifest.Warn, "limit", l.entryPos(), "", "the values that the stack's charts generate are near the "+

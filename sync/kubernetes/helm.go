@@ -222,7 +222,8 @@ func (l *loader) renderChart(ctx context.Context, r *release) map[string]string 
 	for _, text := range r.values {
 		req.Values = append(req.Values, l.tokenize(text, req.Sealed))
 	}
-	if req.Flux = r.flux; r.flux != nil {
+	req.Flux = r.flux
+	if r.flux != nil {
 		r.flux.Inline = l.tokenize(r.flux.Inline, req.Sealed)
 		for i := range r.flux.From {
 			r.flux.From[i].Text = l.tokenize(r.flux.From[i].Text, req.Sealed)

@@ -105,7 +105,8 @@ func completeRedirect(redirect map[string]any, r route) map[string]any {
 }
 
 func readMatch(r route, match node) {
-	switch path := match.get("path.value").str(); match.get("path.type").oneOf("PathPrefix", "Exact", "RegularExpression") {
+	path := match.get("path.value").str()
+	switch match.get("path.type").oneOf("PathPrefix", "Exact", "RegularExpression") {
 	case "RegularExpression":
 		r["pathRegex"] = "^(?:" + path + ")$"
 	case "Exact":

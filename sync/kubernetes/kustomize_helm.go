@@ -76,7 +76,8 @@ func (b *build) readChartItem(ctx context.Context, item node, dir string) *relea
 		home = path.Join(home, chart+"-"+version)
 	}
 	local, isInRepository := strings.CutPrefix(path.Join(home, chart), repositoryDir+"/")
-	switch remote := (render.Remote{Kind: render.RemoteChart, URL: repo, Name: chart, Version: cmp.Or(version, "*")}); {
+	remote := render.Remote{Kind: render.RemoteChart, URL: repo, Name: chart, Version: cmp.Or(version, "*")}
+	switch {
 	case isInRepository && (repo == "" || !b.in.Tree.IsAbsent(local)):
 		r.dir, r.files = local, b.readChart(ctx, local, r.pos, 0)
 	case repo == "":

@@ -59,7 +59,8 @@ func downloadKey(r render.Remote) string {
 // fetch downloads remote input, and pins it to the digest that it had first. It returns nil after an error.
 func (l *loader) fetch(ctx context.Context, r render.Remote, by manifest.Pos) map[string][]byte {
 	key := downloadKey(r)
-	if pinned := l.recall().Digests[key]; r.Digest == "" {
+	pinned := l.recall().Digests[key]
+	if r.Digest == "" {
 		r.Digest = pinned
 	}
 	if len(l.after.Digests) >= maxDownloads {

@@ -12,7 +12,8 @@ func (c *converter) readNetworkPolicy(o *object) {
 	spec := o.top().get("spec")
 	types := spec.get("policyTypes").strings()
 	if len(types) == 0 {
-		if types = []string{"Ingress"}; len(spec.get("egress").items()) > 0 {
+		types = []string{"Ingress"}
+		if len(spec.get("egress").items()) > 0 {
 			types = append(types, "Egress")
 		}
 	}
@@ -31,7 +32,8 @@ func (c *converter) readNetworkPolicy(o *object) {
 			for _, rule := range spec.get(d.key).items() {
 				rules = append(rules, c.readPolicyRule(w, rule, d.peers)...)
 			}
-			if allow[d.key] = append([]any{}, rules...); w.NetworkMode == "" { // as in Kubernetes
+			allow[d.key] = append([]any{}, rules...)
+			if w.NetworkMode == "" { // as in Kubernetes
 				w.set("allow", allow, spec)
 			}
 		}

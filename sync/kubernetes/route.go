@@ -54,7 +54,8 @@ func (c *converter) addRoute(r route, entrances []entrance, at, name node, port 
 	allowed := c.admit(entrances, strings.ToLower(host))
 	if listed, ok := r["allowFrom"].([]string); ok {
 		own, invalid := parseClients(listed)
-		if allowed = allowed.intersect(own); invalid != "" || len(listed) == 0 {
+		allowed = allowed.intersect(own)
+		if invalid != "" || len(listed) == 0 {
 			at.obj.top().refuse("has the source range %.80q; use an address or a network such as 10.0.0.0/8", invalid)
 		}
 	}

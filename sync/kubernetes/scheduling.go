@@ -129,7 +129,8 @@ func (c *converter) readAutoscaler(o *object) {
 			metrics = append(metrics, map[string]any{name: strconv.FormatInt(amount.quantity(1), 10)})
 		}
 	}
-	if percent := spec.get("targetCPUUtilizationPercentage").count(80); metrics == nil {
+	percent := spec.get("targetCPUUtilizationPercentage").count(80)
+	if metrics == nil {
 		metrics = []any{map[string]any{"cpu": strconv.Itoa(percent) + "%"}}
 	}
 	x["metrics"] = metrics

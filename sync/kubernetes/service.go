@@ -32,7 +32,8 @@ func (c *converter) readService(o *object) {
 	if address := spec.get("clusterIP"); address.str() != "" && !front.Headless {
 		address.notice("has no effect; use the Service's name")
 	}
-	switch pod := labels[podNameLabel]; {
+	pod := labels[podNameLabel]
+	switch {
 	case kind == "ExternalName":
 		c.aliases[s.name] = strings.TrimSuffix(spec.get("externalName").str(), ".")
 	case len(labels) == 0:
@@ -82,7 +83,8 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 				n.refuse("leads to port %d of %s, but in another Service to port %d; use different port numbers",
 					p.Target, w.obj, other)
 			}
-			switch published := (manifest.Port{Published: nodePort, Target: p.Target, Protocol: p.Protocol, Mode: mode}); {
+			published := manifest.Port{Published: nodePort, Target: p.Target, Protocol: p.Protocol, Mode: mode}
+			switch {
 			case kind != "NodePort" && kind != "LoadBalancer":
 			case isPublished || front.Slot > 0:
 				n.refuse("can be published only for all pods of one workload; change the selector, or use an Ingress")

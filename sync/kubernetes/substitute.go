@@ -129,7 +129,8 @@ func (l *loader) fillPlaceholders(objects []*object) {
 // template would take both texts as true.
 func substituteValues(n *yaml.Node, replace func(string) string) {
 	if text := replace(n.Value); n.Kind == yaml.ScalarNode && text != n.Value {
-		if n.Value, n.Tag = text, "!!str"; text == "true" || text == "false" {
+		n.Value, n.Tag = text, "!!str"
+		if text == "true" || text == "false" {
 			n.Tag, n.Style = "!!bool", 0
 		}
 	}

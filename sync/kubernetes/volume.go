@@ -77,7 +77,8 @@ func (c *converter) addFiles(w *workload, n, defaultMode node, files map[string]
 	kind, source := "ConfigMap", n.get("configMap")
 	name := source.get("name")
 	if secret := n.get("secret"); secret.exists() {
-		if kind, source, name = "Secret", secret, secret.get("secretName"); !name.exists() {
+		kind, source, name = "Secret", secret, secret.get("secretName")
+		if !name.exists() {
 			name = secret.get("name")
 		}
 	}
@@ -167,7 +168,8 @@ func (c *converter) mountVolume(w *workload, k *manifest.Container, n node) {
 	subpath = strings.TrimSuffix(path.Clean(subpath), "/")
 	propagation := n.get("mountPropagation").oneOf("None", "HostToContainer", "Bidirectional")
 	c.out.Origins[k.Name+".mounts["+target+"]"] = n.pos()
-	switch m := v.mount; {
+	m := v.mount
+	switch {
 	case !ok:
 		n.get("name").refuse("is %q, which is not among the pod's volumes", n.get("name").str())
 	case !fs.ValidPath(subpath) || manifest.HasFields(subpath):

@@ -23,7 +23,8 @@ func (c *converter) orderWaves() {
 		}
 		wave := w.obj.annotation(waveAnnotation)
 		n, err := strconv.Atoi(cmp.Or(wave.str(), "0"))
-		if waves[w] = n; err != nil {
+		waves[w] = n
+		if err != nil {
 			wave.add(manifest.Warn, RuleIgnored, "is not a whole number, so it counts as 0")
 		}
 	}

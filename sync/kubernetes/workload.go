@@ -263,7 +263,8 @@ func (c *converter) readPodNetwork(w *workload) {
 		}
 		return
 	}
-	if w.Networks = []manifest.Attachment{{Network: c.network}}; !usesCluster {
+	w.Networks = []manifest.Attachment{{Network: c.network}}
+	if !usesCluster {
 		return
 	}
 	w.DNS.Domain, w.DNS.Servers = clusterDomain, nil // further servers would only be fallbacks

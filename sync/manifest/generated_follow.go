@@ -84,7 +84,8 @@ func (s *GeneratedStore) follow(r releaseHolder, rendered map[string]GeneratedRe
 	for _, c := range found {
 		next.Generation = max(next.Generation, c.Generation+1)
 	}
-	switch renames, missing := matchSecrets(best.Secrets, r.Secrets); {
+	renames, missing := matchSecrets(best.Secrets, r.Secrets)
+	switch {
 	case best.Chart != r.Chart:
 		next.Problem = s.lost(r, best.data, fmt.Sprintf("it was that of %s, with the chart %s", best, best.Chart))
 	case best.isLive:
@@ -115,7 +116,8 @@ func (s *GeneratedStore) predecessors(r, own releaseHolder, rendered map[string]
 			if !c.HasValues || stack == r.stack && key == r.key {
 				continue
 			}
-			if c.data = intersect(c.Data, r.Data); c.Chart == r.Chart {
+			c.data = intersect(c.Data, r.Data)
+			if c.Chart == r.Chart {
 				c.names = intersect(c.releaseHolder.names(), r.names())
 			}
 			now, isRendered := rendered[key]

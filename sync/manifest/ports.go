@@ -86,7 +86,8 @@ func (p *Ports) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &list); err != nil {
 		return err
 	}
-	if *p = nil; list != nil {
+	*p = nil
+	if list != nil {
 		*p = make(Ports, 0, len(list))
 	}
 	long := false

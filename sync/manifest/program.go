@@ -57,7 +57,8 @@ func (t FileTemplate) MapSealable(f func(string) string) FileTemplate {
 		return out
 	}
 	stored := t.Stored
-	if t.Text, t.Variables = f(t.Text), mapValues(t.Variables); stored != nil {
+	t.Text, t.Variables = f(t.Text), mapValues(t.Variables)
+	if stored != nil {
 		t.Stored = make(map[string]map[string]string, len(stored))
 	}
 	for _, path := range sortedKeys(stored) {

@@ -118,7 +118,8 @@ func (r *seccompReader) read() error {
 			return fmt.Errorf("%s: %w", key, explainJSONError(err))
 		}
 	}
-	switch r.offset = 0; {
+	r.offset = 0
+	switch {
 	case r.out.defaultAction == "":
 		return errors.New("defaultAction is missing; set the action for system calls that match no rule")
 	case len(r.out.architectures) > 0 && len(r.out.archMap) > 0:

@@ -127,7 +127,8 @@ func (v *validator) checkNodeLoss(s *Service) {
 			"an exclusive task is killed before it is replaced, so it cannot be kept; remove disconnect")
 	}
 	for i, u := range []UpdatePolicy{s.Update, s.Rollback} {
-		if what := [...]string{"update", "rollback"}[i]; u.StartFirst {
+		what := [...]string{"update", "rollback"}[i]
+		if u.StartFirst {
 			v.report("exclusive", s.Name, s.Name+"."+what, "%s_config has order: start-first, "+
 				"but an exclusive service cannot run two tasks at once; use stop-first", what)
 		}
@@ -152,7 +153,8 @@ func (v *validator) checkStateful(s *Service) {
 			"stateful requires mode replicated, not %s; remove stateful or mode", s.Mode)
 	}
 	for i, u := range []UpdatePolicy{s.Update, s.Rollback} {
-		if what := [...]string{"update", "rollback"}[i]; s.Stateful && u.StartFirst {
+		what := [...]string{"update", "rollback"}[i]
+		if s.Stateful && u.StartFirst {
 			v.report("stateful", s.Name, s.Name+"."+what,
 				"%s_config has order: start-first, but stateful tasks cannot share a name and volume; use stop-first",
 				what)

@@ -52,11 +52,13 @@ func (t *task) readArtifact(n *fields.Node) {
 	if file, dir, hasDir := strings.Cut(u.Path, "//"); hasDir {
 		u.Path, u.RawPath, a.Directory = file, "", path.Clean("./"+dir)
 	}
-	if a.IsGit = isGit; isGit {
+	a.IsGit = isGit
+	if isGit {
 		option("depth") // only one commit is read
 		a.Ref = option("ref")
 	}
-	if a.URL = u.String(); t.stack.Errors > before {
+	a.URL = u.String()
+	if t.stack.Errors > before {
 		return
 	}
 	mounts := t.stack.Resources.MountArtifact(a, n.Pos())

@@ -75,7 +75,8 @@ func (t *task) readFiles() {
 	}
 	for _, n := range t.at.All("volume_mount") {
 		m, ok := t.volumes[n.Get("volume").Str()]
-		if m.ReadOnly = n.Get("read_only").Bool(false) || m.ReadOnly; !ok {
+		m.ReadOnly = n.Get("read_only").Bool(false) || m.ReadOnly
+		if !ok {
 			n.Get("volume").Refuse("names no volume of the group")
 		}
 		t.mount(m, t.constant(n.Get("destination")), n)
@@ -97,10 +98,12 @@ func (t *task) readTemplate(n *fields.Node) {
 		UID:        n.Get("uid").Str(), GID: n.Get("gid").Str(),
 	}
 	mode, err := strconv.ParseUint(cmp.Or(n.Get("perms").Str(), "644"), 8, 9)
-	if file.Mode = uint32(mode); err != nil {
+	file.Mode = uint32(mode)
+	if err != nil {
 		n.Get("perms").Refuse("must be an octal mode such as 644")
 	}
-	switch signal := n.Get("change_signal"); n.Get("change_mode").OneOf("restart", "noop", "signal") {
+	signal := n.Get("change_signal")
+	switch n.Get("change_mode").OneOf("restart", "noop", "signal") {
 	case "noop":
 		file.OnChange = manifest.ChangeNothing
 	case "signal":
@@ -110,7 +113,8 @@ func (t *task) readTemplate(n *fields.Node) {
 	}
 	if source := n.Get("source"); source.Exists() {
 		data, ok := t.stack.ReadArtifact(&t.k, t.inTask(source, ""))
-		if file.Text = string(data); !ok || n.Get("data").Exists() {
+		file.Text = string(data)
+		if !ok || n.Get("data").Exists() {
 			source.Refuse("must name a file of one of the task's artifacts, without data; or commit the template, and write " +
 				"data = file(\"NAME\")")
 			return
@@ -152,7 +156,8 @@ func (t *task) readDockerMounts(config *fields.Node) {
 
 // bind mounts a path of the host, or a relative one of the task's directory with its templates and artifacts.
 func (t *task) bind(source, target string, isReadOnly bool, from *fields.Node) {
-	if target = path.Join("/", target); path.IsAbs(source) {
+	target = path.Join("/", target)
+	if path.IsAbs(source) {
 		t.mount(manifest.Mount{Kind: manifest.MountBind, Source: path.Clean(source), ReadOnly: isReadOnly}, target, from)
 		return
 	}

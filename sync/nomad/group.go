@@ -75,14 +75,17 @@ func (g *group) inherit(block, key string) *fields.Node {
 func (g *group) readMode() {
 	kind := g.job.Get("type").OneOf("service", "batch", "system", "sysbatch")
 	g.Mode = map[string]manifest.Mode{"batch": manifest.ReplicatedJob, "system": manifest.Global, "sysbatch": manifest.GlobalJob}[kind]
-	if count := g.node.Get("count").Number(1, maxCount); !g.IsGlobal() {
+	count := g.node.Get("count").Number(1, maxCount)
+	if !g.IsGlobal() {
 		g.Replicas = count
 	}
 	g.Keys["priority"] = g.job.Get("priority").Number(defaultPriority, manifest.MaxPriority) - defaultPriority
 	restart := g.node.Get("restart")
 	attempts := restart.Get("attempts").Number(3, maxCount)
-	if g.Restart.Delay = restart.Get("delay").Duration(0); g.Job() {
-		if g.Restart.Condition, g.Restart.MaxAttempts = manifest.RestartOnFailure, attempts; attempts == 0 {
+	g.Restart.Delay = restart.Get("delay").Duration(0)
+	if g.Job() {
+		g.Restart.Condition, g.Restart.MaxAttempts = manifest.RestartOnFailure, attempts
+		if attempts == 0 {
 			g.Restart = manifest.RestartPolicy{Condition: manifest.RestartNever}
 		}
 	}
@@ -260,7 +263,8 @@ func (g *group) readTasks() (ok bool) {
 	var first []manifest.Dependency
 	for i, n := range nodes {
 		t := &task{group: g, at: n}
-		if t.k.Name = g.Name; i > 0 {
+		t.k.Name = g.Name
+		if i > 0 {
 			t.k.Name += "-" + notInName.ReplaceAllString(n.Label(), "-")
 		}
 		n.Get("leader").Bool(false)
@@ -273,7 +277,8 @@ func (g *group) readTasks() (ok bool) {
 		case i > 0 && g.Job() && !isSidecar && !hasLeader:
 			n.Refuse("would be stopped when the group's first task completes; give it its own group, or set a leader")
 		case hook(n) == "poststart":
-			if t.k.DependsOn = []manifest.Dependency{{Service: g.Name, Condition: manifest.Started}}; !isSidecar {
+			t.k.DependsOn = []manifest.Dependency{{Service: g.Name, Condition: manifest.Started}}
+			if !isSidecar {
 				t.k.Restart = &manifest.RestartPolicy{Condition: manifest.RestartOnFailure}
 			}
 		}

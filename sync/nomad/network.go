@@ -153,7 +153,8 @@ func (t *task) readService(n *fields.Node) {
 func (t *task) readTags(n *fields.Node, name string, p *port) {
 	block, hasFabio := manifest.TaggedPort{Service: t.Name, Name: name, Port: cmp.Or(p, &port{}).to, Pos: n.Get("tags").Pos()}, false
 	for _, tag := range n.Sealables("tags") {
-		if hasFabio = hasFabio || strings.HasPrefix(tag, "urlprefix-"); strings.HasPrefix(tag, "traefik.") {
+		hasFabio = hasFabio || strings.HasPrefix(tag, "urlprefix-")
+		if strings.HasPrefix(tag, "traefik.") {
 			block.Tags = append(block.Tags, reference.ReplaceAllStringFunc(tag, func(written string) string {
 				if _, value, ok := t.lookUp(written); ok && t.stack.Charge(diag.Weight{Bytes: len(value)}, block.Pos) {
 					return value
@@ -190,7 +191,8 @@ func (t *task) readCheck(n, service *fields.Node, p *port) {
 		Retries: max(1, n.Get("failures_before_critical").Number(1, maxCount)),
 	}}
 	if p = cmp.Or(t.portOf(n.Get("port")), p); p != nil {
-		if probe.Port = p.to; p.to == 0 {
+		probe.Port = p.to
+		if p.to == 0 {
 			probe.PortName = p.label
 		}
 	}

@@ -77,13 +77,15 @@ func (r *resources) fetchArtifact(a extension.Artifact, pos manifest.Pos) (got D
 		return got, err
 	}
 	key := manifest.Hash([]any{remote.Kind, remote.URL, remote.Name, remote.Version})[:16]
-	if remote.Digest = cmp.Or(r.pins.after[key], r.pins.before[key]); len(r.pins.after) == maxPins && r.pins.after[key] == "" {
+	remote.Digest = cmp.Or(r.pins.after[key], r.pins.before[key])
+	if len(r.pins.after) == maxPins && r.pins.after[key] == "" {
 		return got, fmt.Errorf("the stack has more than %d artifacts without a SHA-256 checksum; add theirs", maxPins)
 	}
 	if got, err = r.Fetch(r.ctx, remote); err != nil {
 		return got, err
 	}
-	if r.pins.after[key] = got.Digest; a.Checksum == "" && a.Ref != got.Digest {
+	r.pins.after[key] = got.Digest
+	if a.Checksum == "" && a.Ref != got.Digest {
 		fix := "change its URL or set its checksum"
 		if a.IsGit {
 			fix = "change its ref"
@@ -169,7 +171,8 @@ func (r *resources) mountDownload(a extension.Artifact, got Download) (mounts []
 			listings[top] = append(listings[top], e)
 			continue
 		}
-		if u, _ := url.Parse(a.URL); a.InDirectory { // it was parsed before
+		u, _ := url.Parse(a.URL) // it was parsed before
+		if a.InDirectory {
 			top = cmp.Or(top, a.FileName, path.Base(u.Path))
 		}
 		m := manifest.Mount{Kind: manifest.MountContent, Target: path.Join(a.Target, top), ReadOnly: true, Digest: e.Digest}

@@ -153,7 +153,8 @@ func (w *walker) readDirectory(dir string) (*directory, error) {
 		}
 		w.tree.ResetReadLimit() // the limit is for the files of one stack
 	}
-	if d.hasNames = needsNames; needsNames && len(d.files) > 0 {
+	d.hasNames = needsNames
+	if needsNames && len(d.files) > 0 {
 		w.readNames(d)
 	}
 	return d, nil

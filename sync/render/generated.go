@@ -78,7 +78,8 @@ func (in *Input) GeneratedSecret(name string, by manifest.Pos) map[string]string
 	}
 	out := map[string]string{}
 	for key, value := range found[stacks[0]] {
-		if out[key] = string(value); in.loader.opts.Values.Generated == nil && len(value) > 0 {
+		out[key] = string(value)
+		if in.loader.opts.Values.Generated == nil && len(value) > 0 {
 			out[key] = manifest.Placeholder("generated:"+name, key) // a client has generated another value
 		}
 	}

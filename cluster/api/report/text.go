@@ -176,7 +176,8 @@ func numbered(slots []int) string {
 		if i > 0 {
 			text += ", "
 		}
-		if text += strconv.Itoa(slots[i]); end > i {
+		text += strconv.Itoa(slots[i])
+		if end > i {
 			text += "-" + strconv.Itoa(slots[end])
 		}
 		i = end + 1
@@ -240,7 +241,8 @@ func indented(text, margin string) string {
 // fieldsOf returns the changed fields of a step, masked, and named as in the stack's files.
 func fieldsOf(p api.Preview, s reconcile.Step) (out []manifest.Change) {
 	for _, f := range s.Fields {
-		if f = f.Mask(); s.Service != "" && slices.Contains(p.Compose, s.Stack) {
+		f = f.Mask()
+		if s.Service != "" && slices.Contains(p.Compose, s.Stack) {
 			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
 			f.Path = api.ComposeKey(s.Service, f.Path)
 		}

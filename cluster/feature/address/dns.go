@@ -145,7 +145,8 @@ func (s *service) runDNS(ctx context.Context, leader control.Leader) error {
 			return 0, nil
 		}
 		isChanged := control.TablesChanged(v, seen, "nodes", "services", "records")
-		if seen = v.Index; isChanged || time.Now().After(due) {
+		seen = v.Index
+		if isChanged || time.Now().After(due) {
 			goal := p.goalOf(v, settings)
 			if key := manifest.Canonical(goal); !slices.Equal(key, done) || time.Now().After(due) {
 				delay, err := p.publishAll(ctx, goal)

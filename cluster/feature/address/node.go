@@ -89,7 +89,8 @@ func (s *service) runNode(ctx context.Context, _ control.State) error {
 			steppedAt = time.Now()
 			n.step(ctx)
 		}
-		if seen = v.Index; len(n.slots) == 0 {
+		seen = v.Index
+		if len(n.slots) == 0 {
 			return 0, nil
 		}
 		return max(tick-time.Since(steppedAt), time.Millisecond), nil
@@ -218,7 +219,8 @@ func (s *slot) step(ctx context.Context, v *state.View) {
 	case exists && l.Holder == s.ID:
 		err = s.hold(v, l)
 	default:
-		if err = s.release("another node has the lease, or the address was removed"); l.Successor == s.ID {
+		err = s.release("another node has the lease, or the address was removed")
+		if l.Successor == s.ID {
 			s.watchHolder(ctx, l)
 		}
 	}
@@ -230,7 +232,8 @@ func (s *slot) step(ctx context.Context, v *state.View) {
 	} else if time.Since(s.failedAt) > failureRetry {
 		s.failure = nil
 	}
-	if s.report.Error, s.report.Own = messageOf(cmp.Or(linkErr, s.failure)), ""; s.link.Own.IsValid() {
+	s.report.Error, s.report.Own = messageOf(cmp.Or(linkErr, s.failure)), ""
+	if s.link.Own.IsValid() {
 		s.report.Own = s.link.Own.String()
 	}
 }
@@ -249,7 +252,8 @@ func (s *slot) probe(interval time.Duration) (other string, isProbed bool) {
 		s.Logger.Debug("failed to probe a floating address", "address", s.addr, "err", err)
 		return "", false
 	}
-	if s.misses++; mac != nil {
+	s.misses++
+	if mac != nil {
 		s.misses = 0
 	}
 	return mac.String(), true
@@ -412,7 +416,8 @@ func (s *slot) watchHolder(ctx context.Context, l lease) {
 	if _, isProbed := s.probe(tick); !isProbed {
 		return
 	}
-	if s.report.Silent = 0; s.misses < silentProbes {
+	s.report.Silent = 0
+	if s.misses < silentProbes {
 		return
 	}
 	// Some switches do not pass ARP between machines, so the agent must be silent too.

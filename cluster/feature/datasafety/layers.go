@@ -86,13 +86,15 @@ func (w *layerWatch) findLarge(ctx context.Context, now time.Time) (tasks []stri
 			limited, cancel := context.WithTimeout(ctx, measureTimeout)
 			size, err := w.worker.LayerSize(limited, container)
 			cancel()
-			if m.at = now; err == nil {
+			m.at = now
+			if err == nil {
 				m.size = size
 			} else {
 				w.log.Debug("failed to measure a writable layer", "task", task, "err", err)
 			}
 		}
-		if measured[container] = m; m.size >= largeLayer {
+		measured[container] = m
+		if m.size >= largeLayer {
 			tasks = append(tasks, task)
 		}
 	}

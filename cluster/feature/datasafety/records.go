@@ -33,7 +33,8 @@ func runRecorder(ctx context.Context, l control.Leader) error {
 		}
 		v := l.View()
 		isDue := len(r.unrecorded) > 0 || control.TablesChanged(v, seen, "volumes", "nodes", "reports")
-		if seen = v.Index; !isDue || len(r.step(v)) == 0 {
+		seen = v.Index
+		if !isDue || len(r.step(v)) == 0 {
 			continue
 		}
 		again := recorder{r.unrecorded}

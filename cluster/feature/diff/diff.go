@@ -71,7 +71,8 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 		isRunning = false // there is no release to compare with
 	case len(src.Value.Waiting) > 0 || wanted == nil && !stack.Removing && !stack.Wanted.Removal():
 		p := c.planOf(ctx, src.Value)
-		if out = c.fromPlan(p.Steps, name); p.err != nil {
+		out = c.fromPlan(p.Steps, name)
+		if p.err != nil {
 			why.Message += "; cannot compare with Git: " + p.err.Error()
 		}
 		isRunning = isRunning && p.err == nil && !slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool {
@@ -169,7 +170,8 @@ func (c *comparison) planOf(ctx context.Context, src state.Source) plan {
 func (c *comparison) fromPlan(steps []reconcile.Step, stack string) (out []api.Difference) {
 	for _, s := range steps {
 		svc, _ := c.v.Services.Get(state.ServiceKey(stack, s.Service))
-		switch running := svc.Value.Revision; {
+		running := svc.Value.Revision
+		switch {
 		case s.Stack != stack || s.Volume != "":
 		case len(s.Fields) > 0:
 			out = append(out, difference(stack, s.Service, running, asDrift(s.Fields)))

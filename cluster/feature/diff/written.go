@@ -58,7 +58,8 @@ func (r recorder) changes(all []reconcile.WrittenFiles, isComplete bool) (items 
 	v, records, found := r.View(), reconcile.Written.OnNode(r.ID), map[string]bool{}
 	for _, files := range all {
 		name := reconcile.WrittenName(files.Stack, files.Source)
-		if found[name] = true; !records.Has(v, name, files) {
+		found[name] = true
+		if !records.Has(v, name, files) {
 			items = append(items, state.Item{records.Set(name, files)})
 		}
 	}

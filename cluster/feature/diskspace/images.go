@@ -132,7 +132,8 @@ func (n *node) remove(ctx context.Context, all []image, goes func(image) bool, w
 		if err != nil {
 			return removed, err
 		}
-		if removed[img.Digest] = isGone; isGone {
+		removed[img.Digest] = isGone
+		if isGone {
 			n.Logger.Info("removed an image", "image", img.Names[0], "status", img.Status, "why", why)
 		}
 	}

@@ -61,7 +61,8 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 			refusal := a.checkSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
 			last = verdict{refusal, time.Now()}
 		}
-		if a.verdicts[image] = last; last.refusal == nil {
+		a.verdicts[image] = last
+		if last.refusal == nil {
 			continue
 		}
 		if !last.refusal.IsVerdict { // the cause varies between attempts, and each new message would be notified
@@ -86,7 +87,8 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 func unsignedNotices(v *state.View) (notices []api.Notice) {
 	found := map[string]state.Reason{}
 	for id, node := range v.Nodes.All() {
-		if e, _ := unsigned.OnNode(id).Get(v, ""); node.Value.Gone == nil {
+		e, _ := unsigned.OnNode(id).Get(v, "")
+		if node.Value.Gone == nil {
 			maps.Copy(found, e.Value)
 		}
 	}

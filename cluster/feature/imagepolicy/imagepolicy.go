@@ -111,7 +111,8 @@ func (g *gate) repeat(
 		}
 		var tick <-chan time.Time
 		changed := g.Changed(v.Index)
-		if seen = v.Index; isOn {
+		seen = v.Index
+		if isOn {
 			tick, changed = time.After(stepInterval), nil
 		}
 		select {

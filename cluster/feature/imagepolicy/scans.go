@@ -47,7 +47,8 @@ func (g *gate) scan(ctx context.Context, rule *policy.ScanRule, t target, retry 
 		return result{Error: ctx.Err().Error()}
 	}
 	now := g.Now().Wall.UTC()
-	if r.Settings, r.Tried = settingsOf(rule), now; err != nil {
+	r.Settings, r.Tried = settingsOf(rule), now
+	if err != nil {
 		r.Error = clip(err.Error(), maxCause)
 	} else {
 		r.Error, r.Scanned = "", now

@@ -66,7 +66,8 @@ func (a *agent) run(ctx context.Context) error {
 			}
 			continue
 		}
-		if a.status = (status{}); len(a.changes()) > 0 {
+		a.status = status{}
+		if len(a.changes()) > 0 {
 			a.store(ctx)
 			ctxtime.Sleep(ctx, storeInterval)
 			continue

@@ -179,7 +179,8 @@ func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin 
 		limited, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		err := a.Worker.Signal(limited, c.ID, "SIGKILL")
 		cancel()
-		if outcome, c.isKilled = "; the container was killed", err == nil; err != nil {
+		outcome, c.isKilled = "; the container was killed", err == nil
+		if err != nil {
 			outcome = "; the container could not be killed: " + err.Error()
 		}
 	}

@@ -104,7 +104,8 @@ func (c *checker) run(ctx context.Context, _ control.State) error {
 		c.mu.Lock()
 		c.faults = faults
 		c.mu.Unlock()
-		if wait = interval; !c.store(ctx, faults) || len(c.failingSince) > 0 {
+		wait = interval
+		if !c.store(ctx, faults) || len(c.failingSince) > 0 {
 			wait = retryInterval
 		}
 	}

@@ -155,7 +155,8 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 		return err
 	}
 	if j.sb.Phase == plan.Retiring {
-		if r.OldData = nil; !control.Until(ctx, j.State, j.sb.CanRetire) {
+		r.OldData = nil
+		if !control.Until(ctx, j.State, j.sb.CanRetire) {
 			return ctx.Err()
 		}
 	}

@@ -66,7 +66,8 @@ func (j *job) keepCopy(ctx context.Context) {
 	for retry := minRetry; ctx.Err() == nil; {
 		began := time.Now()
 		stamp, err := p.update(ctx)
-		if p.failures++; err == nil || p.isOriginalBusy() {
+		p.failures++
+		if err == nil || p.isOriginalBusy() {
 			p.failures = 0
 		}
 		r := plan.Report{Copy: stamp, Error: j.describe(err), Failures: p.failures}
@@ -205,11 +206,13 @@ func (p *puller) prefetch(ctx context.Context) (failed error) {
 		if r, _ := v.Reports.Get(id); !r.Value.Running() {
 			continue
 		}
-		if p.prefetched[id] = last[id]; time.Since(last[id]) < prefetchInterval {
+		p.prefetched[id] = last[id]
+		if time.Since(last[id]) < prefetchInterval {
 			continue
 		}
 		err := p.Worker.Prefetch(ctx, v, id)
-		if failed = cmp.Or(failed, err); err == nil {
+		failed = cmp.Or(failed, err)
+		if err == nil {
 			p.prefetched[id] = time.Now()
 		}
 	}

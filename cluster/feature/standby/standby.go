@@ -74,7 +74,8 @@ func runLeader(ctx context.Context, l control.Leader) error {
 			}
 		}
 		isActive = isActive || len(stacks) > 0 || hasStandbys(v)
-		if seen = v.Index; isActive {
+		seen = v.Index
+		if isActive {
 			if err := step(ctx, l, seen, stacks, timer); err != nil {
 				return err
 			}

@@ -116,7 +116,8 @@ func (k *keeper) step(ctx context.Context) (err error) {
 	for key, e := range leases.All(k.leader.View()) {
 		if e.Value.Store == k.store && k.due[key].IsZero() {
 			hasFailed, err := k.tendLease(ctx, k.leader, p, key)
-			if errs = append(errs, err); hasFailed {
+			errs = append(errs, err)
+			if hasFailed {
 				k.due[key] = k.backOff(key, retryInterval, retryLimit(d.Value, e.Value.TTL.Std()))
 			} else {
 				delete(k.failures, key)

@@ -40,7 +40,8 @@ func (s *service) Supply(
 			}
 			e, _ = references.Get(leader.View(), key)
 		}
-		if tried[key] = true; e.Value.Changed.IsZero() {
+		tried[key] = true
+		if e.Value.Changed.IsZero() {
 			unread = append(unread, manifest.Problem{
 				Line: read.Pos.Line, Message: fmt.Sprintf("cannot read %s: %s", read.Origin(), e.Value.Error),
 			})

@@ -126,7 +126,8 @@ func (u *upgrade) markSecrets(v *state.View) (marked map[string][]byte, outdated
 		for _, retired := range u.retired {
 			values[key] = retired.Conceal(values[key])
 		}
-		if outdated[key] = !bytes.Equal(values[key], withCurrent); !bytes.Equal(values[key], data) {
+		outdated[key] = !bytes.Equal(values[key], withCurrent)
+		if !bytes.Equal(values[key], data) {
 			marked[key] = values[key]
 		}
 	}

@@ -165,7 +165,8 @@ func exceededLimits(v *state.View) (out []api.Notice) {
 		if !known || seen[key] || !t.Ended.IsZero() || t.Desired == state.DesiredStop {
 			continue
 		}
-		if seen[key] = true; !teams.Value.Of(source).AllowsNode(n.Name, n.Facts) {
+		seen[key] = true
+		if !teams.Value.Of(source).AllowsNode(n.Name, n.Facts) {
 			out = append(out, api.Notice{
 				Stack: t.Stack, Service: t.Service,
 				Reason: state.Reason{ID: ReasonMisplaced, Message: fmt.Sprintf(

@@ -168,7 +168,8 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 				continue
 			}
 			known, _ := v.Specs.Get(manifest.Hash(svc))
-			if in.platforms[key] = known.Value.Platforms; same && len(known.Value.Platforms) == 0 {
+			in.platforms[key] = known.Value.Platforms
+			if same && len(known.Value.Platforms) == 0 {
 				in.platforms[key] = before.platforms[key]
 			}
 			if len(in.platforms[key]) > 0 {

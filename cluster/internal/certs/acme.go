@@ -169,7 +169,8 @@ func (o *Order) register(ctx context.Context, client *acmez.Client) (account acm
 	if err != nil {
 		return account, err
 	}
-	if account.TermsOfServiceAgreed = true; o.Settings.ACMEEmail != "" {
+	account.TermsOfServiceAgreed = true
+	if o.Settings.ACMEEmail != "" {
 		account.Contact = []string{"mailto:" + o.Settings.ACMEEmail}
 	}
 	registering.Lock()

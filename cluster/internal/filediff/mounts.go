@@ -61,7 +61,8 @@ func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 	changed := differingPaths(before, after)
 	var out strings.Builder
 	for _, p := range changed[:min(len(changed), MaxFiles)] {
-		if file := path.Join(name, p); before[p].Digest == after[p].Digest {
+		file := path.Join(name, p)
+		if before[p].Digest == after[p].Digest {
 			out.WriteString(Note(file, "mode or link target changed"))
 		} else {
 			out.WriteString(open.diffFile(file, before[p].Digest, after[p].Digest))

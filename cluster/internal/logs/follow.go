@@ -76,7 +76,8 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 		case <-poll.C:
 		}
 	}
-	if err := g.Wait(); ctx.Err() == nil {
+	err := g.Wait()
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

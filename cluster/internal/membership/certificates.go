@@ -116,7 +116,8 @@ func (m *Manager) renewCertificate(ctx context.Context) (*trust.Identity, error)
 		case <-silent:
 			continue
 		case a := <-answers:
-			switch open--; {
+			open--
+			switch {
 			case a.err != nil:
 				errs = append(errs, a.err)
 			case a.id.Peer().Root == port.Identity().Roots().Newest():

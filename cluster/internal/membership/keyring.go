@@ -43,7 +43,8 @@ func (r Keyring) startRotation() Keyring {
 
 // nextStep advances a rotation. It returns false if none is in progress.
 func (r Keyring) nextStep() (Keyring, bool) {
-	switch last := len(r.Keys) - 1; r.Turn {
+	last := len(r.Keys) - 1
+	switch r.Turn {
 	case 1:
 		return Keyring{Keys: [][]byte{r.Keys[last], r.Keys[0]}, Turn: 2}, true
 	case 2:

@@ -160,7 +160,8 @@ func (l *Leader) checkQuorumWithout(ctx context.Context, v *state.View, id strin
 			refuse = append(refuse, e.Value.Name)
 		}
 	}
-	switch e, _ := v.Nodes.Get(id); {
+	e, _ := v.Nodes.Get(id)
+	switch {
 	case able > others/2:
 		return nil
 	case others == 0:

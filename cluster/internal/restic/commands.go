@@ -123,7 +123,8 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 	}
 	var summary message
 	err := r.run(ctx, stdin, follow(progress, &summary), args...)
-	if s.ID, s.Bytes = summary.Snapshot, summary.Size; err == nil && !api.IsSnapshotID(s.ID) {
+	s.ID, s.Bytes = summary.Snapshot, summary.Size
+	if err == nil && !api.IsSnapshotID(s.ID) {
 		return fmt.Errorf("repository %s: restic reported no snapshot", r.Name)
 	}
 	return err

@@ -335,7 +335,8 @@ func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, isMounted func(Key) (h
 		errs = append(errs, err)
 		for _, dir := range dirs {
 			status, err := s.sweep(filepath.Join(s.Dir, stack.Name(), dir.Name()), limit, tasksOf, isMounted)
-			if errs = append(errs, err); len(status.Written) > 0 || status.Replaced != "" {
+			errs = append(errs, err)
+			if len(status.Written) > 0 || status.Replaced != "" {
 				all = append(all, status)
 			}
 		}

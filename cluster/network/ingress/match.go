@@ -79,7 +79,8 @@ func (s *site) guards(path string, header http.Header, match *route) bool {
 
 // resembles reports whether the route matches a path if case and a final slash are ignored.
 func (r *route) resembles(path string) bool {
-	switch bare := strings.TrimSuffix(path, "/"); {
+	bare := strings.TrimSuffix(path, "/")
+	switch {
 	case r.Exact:
 		return strings.EqualFold(bare, strings.TrimSuffix(r.Path, "/"))
 	case r.pattern != nil:

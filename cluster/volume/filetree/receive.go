@@ -106,7 +106,8 @@ func (p *receiving) receiveEntry(e entry) error {
 	case e.LinkTo != "":
 		return os.Link(filepath.Join(p.root, e.LinkTo), at)
 	case kind == unix.S_IFDIR:
-		if p.dirs = append(p.dirs, e); reusable {
+		p.dirs = append(p.dirs, e)
+		if reusable {
 			return nil
 		}
 		return os.Mkdir(at, 0o700)

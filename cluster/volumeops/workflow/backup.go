@@ -50,7 +50,8 @@ func (p *planner) updateResults(op *Operation, update func(*history, *api.Backup
 		results := map[string]api.BackupResult{}
 		maps.Copy(results, e.Value.Results)
 		for _, part := range op.Parts {
-			if result := results[part.Replica]; key == state.ServiceKey(op.Stack, part.Service) {
+			result := results[part.Replica]
+			if key == state.ServiceKey(op.Stack, part.Service) {
 				if update(&e.Value, &result, part); result != results[part.Replica] {
 					results[part.Replica] = result
 				}
@@ -383,7 +384,8 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 			continue
 		}
 		result, s := h.Results[part.Replica], part.Snapshot
-		if result.Error = op.Error; op.Error == "" && s.ID != "" {
+		result.Error = op.Error
+		if op.Error == "" && s.ID != "" {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes
 			h.recordDump(part)

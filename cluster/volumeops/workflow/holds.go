@@ -70,7 +70,8 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 		add(op.Stack, state.HoldTarget{Service: service})
 	}
 	own := holds[op.Stack]
-	if own.SkipHooks = op.Rollback != nil; op.Phase != Loading {
+	own.SkipHooks = op.Rollback != nil
+	if op.Phase != Loading {
 		own.Volumes = locked
 	}
 	own.Isolates = op.loadsDump() && op.Phase != Stopping && !op.releasesClients(v)

@@ -40,7 +40,8 @@ func groupOf(v *state.View, first state.Volume) []state.Volume {
 	var rest []state.Volume
 	users := map[string][]string{}
 	for key, e := range v.Volumes.Below(first.Node + "/") {
-		if users[key] = usersOf(v, e.Value); key != Key(first) {
+		users[key] = usersOf(v, e.Value)
+		if key != Key(first) {
 			rest = append(rest, e.Value)
 		}
 	}

@@ -45,7 +45,8 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 				continue
 			}
 			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return Contains(r, vol) })
-			if group = append(group, vol); !isRestored && !isExcluded(v, vol) {
+			group = append(group, vol)
+			if !isRestored && !isExcluded(v, vol) {
 				empty = append(empty, vol.Name)
 			}
 		}

@@ -108,7 +108,8 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 			r.LastVerified = p.now.Wall.UTC()
 		}
 		dump := h.Dumps[part.Replica]
-		if dump.Confirmed = 0; r.VerifiedByCommand && dump.Command != "" {
+		dump.Confirmed = 0
+		if r.VerifiedByCommand && dump.Command != "" {
 			r.Suspect, dump.Confirmed = "", r.Bytes // the dump is small, but has the data
 		}
 		h.setDump(part.Replica, dump)

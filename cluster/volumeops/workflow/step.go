@@ -98,7 +98,8 @@ func (p *planner) advance(e state.Entry[Operation], position int) {
 }
 
 func (op *Operation) fail(cause string) {
-	if op.Error = cause; op.Phase == Loading && op.Rollback != nil {
+	op.Error = cause
+	if op.Phase == Loading && op.Rollback != nil {
 		op.Error += "; the stack stays pinned to " + op.Rollback.Revision.String() + ", with the newer data"
 	}
 	if op.Phase == Loading && slices.ContainsFunc(op.Parts, func(p Part) bool { return p.InPlace }) {

@@ -85,7 +85,8 @@ func (p *plan) compareEnv(c container, want map[string]string, ofImage []string)
 	for _, entry := range c.Config.Env {
 		name, value, isSet := strings.Cut(entry, "=")
 		pattern, isWanted := want[name]
-		switch has[name] = isSet; {
+		has[name] = isSet
+		switch {
 		case !isSet:
 		case isWanted && !p.matches(pattern, value):
 			p.differ("service %s would get another value of %s; %s", c.service(), name, fix)

@@ -172,7 +172,8 @@ func (d docker) snapshot(ctx context.Context) (*host, error) {
 		if c.Config.Labels["gitops/task"] != "" { // the endpoint is gitopsd's own Docker API
 			return &host{}, nil
 		}
-		if h.containers = append(h.containers, c); c.label("project") != "" {
+		h.containers = append(h.containers, c)
+		if c.label("project") != "" {
 			h.images[c.Image] = config{}
 		}
 	}

@@ -30,7 +30,8 @@ func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
 	for _, m := range a.moves {
 		a.Logf("waiting for stack %s to be accepted and built", m.stack)
 		status, err := a.awaitAccepted(ctx, m)
-		if problems[m] = status.Problems; err != nil {
+		problems[m] = status.Problems
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -89,7 +90,8 @@ func (a *Adoption) newJournal() (j *journal, err error) {
 		}
 		j.Shapes[m.stack] = s
 		for _, c := range m.project.containers {
-			if j.Restart[c.ID] = c.restartPolicy(); c.State.Running {
+			j.Restart[c.ID] = c.restartPolicy()
+			if c.State.Running {
 				j.Containers = append(j.Containers, c.ID)
 			}
 		}
@@ -145,7 +147,8 @@ func (a *Adoption) submit(ctx context.Context) error {
 func (a *Adoption) sync(ctx context.Context, source, approve string) error {
 	op := api.Operation{Kind: api.OpSync, Source: source}
 	err := a.operate(ctx, op)
-	if op.Force = true; err != nil && approve == "" && a.operate(ctx, op) == nil {
+	op.Force = true
+	if err != nil && approve == "" && a.operate(ctx, op) == nil {
 		a.Logf("warning: using the accepted revision: %v", err)
 		return nil
 	}
@@ -167,7 +170,8 @@ func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (status reconcile
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	err = await.Stack(ctx, a.Client, m.stack, func(s reconcile.StackStatus) (string, error) {
-		if status = s; s.Name == "" || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed {
+		status = s
+		if s.Name == "" || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed {
 			return "", fmt.Errorf("stack %s cannot be deployed: %s", m.stack, explain(s))
 		}
 		if err := a.loadLayout(ctx, m); err != nil || m.layout.Current {

@@ -135,7 +135,8 @@ func (f *File) Use(name string) error {
 	if !slices.Contains(f.Names(), name) {
 		return api.NotFoundf("context", name, f.Names())
 	}
-	if f.Current = name; name == Local {
+	f.Current = name
+	if name == Local {
 		f.Current = ""
 	}
 	return nil

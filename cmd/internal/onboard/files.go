@@ -165,7 +165,8 @@ type valueList struct {
 }
 
 func (l *valueList) add(stack, command, comment string) {
-	if l.count++; l.stack != stack {
+	l.count++
+	if l.stack != stack {
 		l.stack = stack
 		fmt.Fprintf(&l.text, "\n# %s\n", oneLine(stack))
 	}

@@ -74,7 +74,8 @@ func Evaluate(facts Facts) []Result {
 	} {
 		r.check = c.name
 		before := len(r.results)
-		if summary := c.run(); len(r.results) == before {
+		summary := c.run()
+		if len(r.results) == before {
 			r.add(OK, summary, "")
 		}
 	}

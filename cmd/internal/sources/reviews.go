@@ -73,7 +73,8 @@ func (r *Reviews) open(source, purpose string) (_ *Sources, _ cluster.Source, er
 		return nil, src.Source, errors.New("source " + source + " has not been fetched yet; try again")
 	}
 	key, config := [2]string{source, purpose}, r.config
-	if config.Dir = filepath.Join(r.storesDir(), source, purpose); purpose == previewCluster {
+	config.Dir = filepath.Join(r.storesDir(), source, purpose)
+	if purpose == previewCluster {
 		config.Cluster, config.hostCluster = previewCluster, new(config.Cluster)
 	}
 	if r.stores[key] == nil {

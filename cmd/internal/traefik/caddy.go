@@ -202,7 +202,8 @@ func (r *router) readCaddyUpstream(site caddySite, key string) {
 			r.refuseAsGuard("its %s has a path of its own; write the route by hand", key)
 		}
 		const beforeReverseProxy = 1 << 16 // in Caddy's order of directives
-		if pattern = site.directives[block].raw; r.failure == "" {
+		pattern = site.directives[block].raw
+		if r.failure == "" {
 			r.priority = beforeReverseProxy
 		}
 		if directiveName(block) == "handle_path" {
@@ -217,7 +218,8 @@ func (r *router) readCaddyUpstream(site caddySite, key string) {
 		return
 	}
 	r.priority += len(prefix)
-	if r.matches[0].path = literal(prefix, r.pos); !isPrefix {
+	r.matches[0].path = literal(prefix, r.pos)
+	if !isPrefix {
 		r.matches[0].kind = exactPath
 	}
 	r.route.Port = number(cmp.Or(parts[3], map[bool]string{true: "443", false: "80"}[parts[2] == "https"]))

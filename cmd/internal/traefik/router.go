@@ -70,7 +70,8 @@ func objectsOf(all settings, owner *service) (objects []*object) {
 		o := &object{name: name, owner: owner, settings: settings{}}
 		for key, value := range all {
 			if rest, ok := strings.CutPrefix(key, name+"."); ok {
-				if o.settings[rest] = value; o.pos.File == "" || value.pos.Line < o.pos.Line {
+				o.settings[rest] = value
+				if o.pos.File == "" || value.pos.Line < o.pos.Line {
 					o.pos = value.pos
 				}
 			}
@@ -89,7 +90,8 @@ func (c *converter) collectObjects() {
 			continue
 		}
 		r := &router{object: object{name: s.name, pos: cmp.Or(labels.get("frontend.rule").pos, labels.get("enable").pos)}}
-		if r.failure = "it has no rule, and Traefik's defaultRule is not converted"; labels.has("frontend") {
+		r.failure = "it has no rule, and Traefik's defaultRule is not converted"
+		if labels.has("frontend") {
 			r.failure = "it has labels of Traefik 1; write the route by hand"
 		}
 		if labels.has("frontend") || !labels.has("http.middlewares") {
@@ -231,7 +233,8 @@ func (r *router) addRule(rule *accessRule, isGuard bool) {
 	if slices.ContainsFunc(r.rules, func(other *accessRule) bool { return other.name == rule.name }) {
 		return
 	}
-	if r.rules = append(r.rules, rule); isGuard {
+	r.rules = append(r.rules, rule)
+	if isGuard {
 		r.guards = append(r.guards, rule.name)
 	}
 }

@@ -88,7 +88,8 @@ func (s *service) addInheritedSiteSettings() {
 		return
 	}
 	rendered := s.rendered()
-	if s.isIncomplete = rendered == nil || len(s.stack.MissingFiles) > 0; rendered == nil {
+	s.isIncomplete = rendered == nil || len(s.stack.MissingFiles) > 0
+	if rendered == nil {
 		return
 	}
 	add := func(into settings, from map[string]string) {

@@ -55,7 +55,8 @@ func (c *converter) write() error {
 			if err := c.writeRule(rule, r.target.stack, awaited); err != nil {
 				return err
 			}
-			if r.route.Access = append(r.route.Access, rule.name); awaited[rule.name] != "" {
+			r.route.Access = append(r.route.Access, rule.name)
+			if awaited[rule.name] != "" {
 				r.awaited = append(r.awaited, awaited[rule.name])
 			}
 		}

@@ -96,7 +96,8 @@ func Mounts(stack *manifest.Stack, spec *manifest.Service, imageVolumes map[stri
 // MountOf identifies the data behind a mount. It returns false for a mount without writable data.
 func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, bool) {
 	out := Mount{Container: container, Target: m.Target, Remote: m.Shared}
-	if m.Shared = false; m.ReadOnly || !m.Local() {
+	m.Shared = false
+	if m.ReadOnly || !m.Local() {
 		return out, false
 	}
 	out.ID = Key(m.Kind, VolumeName(stack.Name, container, 0, m))

@@ -78,7 +78,8 @@ func (t *Tree) readContent(rel string) (Content, error) {
 		out.OnlyPlaceholders = out.OnlyPlaceholders && slices.Contains(placeholderFiles, path.Base(e.Path))
 		out.HasSubdirs = out.HasSubdirs || strings.Contains(e.Path, "/")
 	}
-	if out.FormerDigest = out.Digest; resolved == "." {
+	out.FormerDigest = out.Digest
+	if resolved == "." {
 		for i := range w.entries {
 			w.entries[i].Path = strings.TrimPrefix(w.entries[i].Path, ".")
 		}

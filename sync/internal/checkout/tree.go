@@ -244,7 +244,8 @@ func (t *Tree) Read(rel string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", rel, WithoutPath(err))
 	}
-	if t.bytesRead += int64(len(data)); int64(len(data)) > t.Limits.FileSize {
+	t.bytesRead += int64(len(data))
+	if int64(len(data)) > t.Limits.FileSize {
 		return nil, LimitError{fmt.Sprintf("%s exceeds the limit of %s for a parsed file; split it, "+
 			"or mount long values as files", rel, manifest.Bytes(t.Limits.FileSize))}
 	}

@@ -106,7 +106,8 @@ func (c *Converter) impliedRelations() (out []relation) {
 					continue
 				}
 				first := cmp.Or(firstUser[m.Source], s)
-				if firstUser[m.Source] = first; first != s {
+				firstUser[m.Source] = first
+				if first != s {
 					pos, _ := c.Locate("services", s.Containers[k].Name, "volumes", m.Target)
 					text := fmt.Sprintf("%s shares volume %s with %s", s.Name, m.Source, first.Name)
 					out = append(out, relation{s, first, pos, text}, relation{first, s, pos, text})

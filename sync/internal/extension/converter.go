@@ -76,7 +76,8 @@ func NewConverter(report *diag.Reporter, doc Document, out *manifest.Stack) *Con
 
 // SetDefaults validates the stack-wide settings, and keeps them for the services.
 func (c *Converter) SetDefaults(d Defaults) {
-	if c.defaults = d; d.Rollout != nil {
+	c.defaults = d
+	if d.Rollout != nil {
 		holder := &manifest.Service{}
 		c.applyRollout(holder, d.Rollout)
 		c.defaultRollout = holder

@@ -32,7 +32,8 @@ func (c *Converter) Decode(extensions map[string]any, into any, service string, 
 		}
 	}
 	for _, f := range faults {
-		if key := strings.TrimPrefix(f.Path, Key+"."); f.Rule == "settings-key" {
+		key := strings.TrimPrefix(f.Path, Key+".")
+		if f.Rule == "settings-key" {
 			if home := properPlace(key); home != "" {
 				f.Message = f.Path + " is not allowed here; move it to " + Key + " " + home
 			}

@@ -167,7 +167,8 @@ func (r *routeReader) readTLS() {
 		r.refuse("challenge", "a wildcard certificate needs the dns-01 challenge; remove challenge")
 	case in.Certificate != "":
 		out.Mode, out.Certificate = manifest.TLSCustom, r.secret("certificate", in.Certificate)
-		if out.Key = out.Certificate; in.Key != "" {
+		out.Key = out.Certificate
+		if in.Key != "" {
 			out.Key = r.secret("key", in.Key)
 		}
 	case in.Key != "":

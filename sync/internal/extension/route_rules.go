@@ -86,7 +86,8 @@ func (r *routeReader) readRuleNames() {
 
 func (r *routeReader) readPathCondition() {
 	in, out := r.in, &r.out
-	if out.Exact, out.PathRegex = in.Exact, in.PathRegex; in.Exact {
+	out.Exact, out.PathRegex = in.Exact, in.PathRegex
+	if in.Exact {
 		out.Path = cmp.Or(in.Path, "/")
 	}
 	_, err := regexp.Compile(in.PathRegex[:min(len(in.PathRegex), maxRoutePath)])
@@ -111,7 +112,8 @@ func (r *routeReader) headersToSet(key string, in map[string]yamlfile.Scalar) ma
 	out := map[string]string{}
 	for _, given := range slices.Sorted(maps.Keys(in)) {
 		name, value := r.header(key, given), string(in[given])
-		switch out[name] = value; {
+		out[name] = value
+		switch {
 		case slices.Contains(framingHeaders, name):
 			r.refuse(key, "%s cannot set %s, which the proxy manages; remove it", key, name)
 		case len(value) > maxHeaderValue || strings.ContainsFunc(value, unicode.IsControl):

@@ -46,7 +46,8 @@ type Node struct {
 func (f *File) Adopt(root *Node) *Node {
 	root.file = f
 	for _, child := range root.Children {
-		if child.owner = root.Key; root.IsList {
+		child.owner = root.Key
+		if root.IsList {
 			child.owner = root.owner
 		}
 		f.Adopt(child)

@@ -15,7 +15,8 @@ import (
 func (s Scope) Apply(c *extension.Converter, own *extension.Stack) {
 	out, e := c.Out, &s.Entry
 	ownPos, _ := c.Locate(extension.Key)
-	if out.Origins["dependsOn"] = ownPos; s.Line > 0 {
+	out.Origins["dependsOn"] = ownPos
+	if s.Line > 0 {
 		out.Origins["dependsOn"] = s.Pos()
 	}
 	out.DependsOn, out.IgnoreDrift = union(e.DependsOn, own.DependsOn), union(e.Ignore, own.Ignore)

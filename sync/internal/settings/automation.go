@@ -62,7 +62,8 @@ func (e imageUpdateEntry) parse() (rule manifest.ImageUpdate, err error) {
 	interval := "15m"
 	switch {
 	case e.All:
-		if interval, err = "6h", e.parseAll(&rule); err != nil {
+		interval, err = "6h", e.parseAll(&rule)
+		if err != nil {
 			return rule, err
 		}
 	case e.Stack == "" || e.Service == "":
@@ -109,7 +110,8 @@ func (s *File) checkAutomation() (faults []*diag.Fault) {
 		case len(seen) == maxAutomationRules:
 			err = fmt.Errorf("more than %d rules; split the source", maxAutomationRules)
 		}
-		if seen[id] = true; err != nil {
+		seen[id] = true
+		if err != nil {
 			faults = append(faults, diag.Faultf(s.Line(id[0], index), "settings", "%s[%d]: %v", id[0], index, err))
 		}
 	}

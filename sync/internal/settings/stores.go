@@ -76,7 +76,8 @@ func (s Scope) validateStores() (out []*diag.Fault) {
 			fmt.Sprintf(format, args...)))
 	}
 	for i, e := range s.Entry.SecretStores {
-		switch key, index = "secretStores", i; {
+		key, index = "secretStores", i
+		switch {
 		case i == maxStoreEntries:
 			fail("more than the limit of %d entries; store several keys under one path", maxStoreEntries)
 		case !IsStackName(e.Store):
@@ -91,7 +92,8 @@ func (s Scope) validateStores() (out []*diag.Fault) {
 		}
 	}
 	for i, e := range s.Entry.GeneratedSecrets {
-		if key, index = "generatedSecrets", i; i == maxStoreEntries {
+		key, index = "generatedSecrets", i
+		if i == maxStoreEntries {
 			fail("more than the limit of %d entries; split the stack", maxStoreEntries)
 		}
 		for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
@@ -103,7 +105,8 @@ func (s Scope) validateStores() (out []*diag.Fault) {
 	seen := map[[2]string]bool{}
 	for i, e := range s.Entry.IdentityTokens {
 		t := e.Token()
-		switch key, index = "identityTokens", i; {
+		key, index = "identityTokens", i
+		switch {
 		case i == maxStoreEntries:
 			fail("more than the limit of %d entries; split the stack", maxStoreEntries)
 		case e.Service == "" || e.Audience == "" || len(e.Audience) > maxAudience:

@@ -61,7 +61,8 @@ func (e imageUpdateEntry) covers(stack string, c *manifest.Container) bool {
 func (s *File) coverAllImages(b *manifest.Bundle) {
 	general, hasRule := map[string]imageUpdateEntry{}, map[[2]string]bool{}
 	for _, e := range s.ImageUpdates {
-		if hasRule[[2]string{e.Stack, e.Service}] = true; e.All {
+		hasRule[[2]string{e.Stack, e.Service}] = true
+		if e.All {
 			general[e.Stack] = e
 		}
 	}

@@ -107,7 +107,8 @@ func iniValue(first string, following []string) (string, int) {
 	lines := []string{first}
 	if strings.HasPrefix(first, tripleQuote) && strings.Count(first, tripleQuote) == 1 {
 		for _, line := range following {
-			if lines = append(lines, line); strings.Contains(line, tripleQuote) {
+			lines = append(lines, line)
+			if strings.Contains(line, tripleQuote) {
 				break
 			}
 		}

@@ -199,7 +199,8 @@ func (r *jsonReader) node() *yaml.Node {
 	case string:
 		n.Tag, n.Style = "!!str", yaml.DoubleQuotedStyle
 	case json.Delim:
-		if n.Kind = yaml.SequenceNode; token == '{' {
+		n.Kind = yaml.SequenceNode
+		if token == '{' {
 			n.Kind = yaml.MappingNode
 		}
 		for r.More() {

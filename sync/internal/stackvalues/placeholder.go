@@ -44,7 +44,8 @@ func (v *Placeholders) add(origin, name, value string) string {
 		v.names, v.values = map[string]string{}, manifest.SealedValues{}
 	}
 	placeholder := manifest.Placeholder(origin, name)
-	if v.names[placeholder] = name; value != "" {
+	v.names[placeholder] = name
+	if value != "" {
 		v.values[placeholder] = value
 	}
 	return placeholder

@@ -87,7 +87,8 @@ const minMasked = 4
 // Mask hides the secrets that a problem quotes from its own line.
 func (t *Taint) Mask(p *manifest.Problem) {
 	for _, secret := range t.byLine[manifest.Pos{File: p.File, Line: p.Line}] {
-		if quoted := strconv.Quote(secret); len(secret) >= minMasked {
+		quoted := strconv.Quote(secret)
+		if len(secret) >= minMasked {
 			p.Message = strings.NewReplacer(secret, "***", quoted[1:len(quoted)-1], "***").Replace(p.Message)
 		}
 	}

@@ -67,7 +67,8 @@ func Explain(err error, data []byte) *diag.Fault {
 	}
 	for _, p := range syntaxHints {
 		if strings.Contains(text, p.parser) {
-			if text = p.hint; p.atStart {
+			text = p.hint
+			if p.atStart {
 				line = first
 			}
 			break

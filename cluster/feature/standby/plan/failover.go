@@ -38,7 +38,8 @@ func RequestFailover(
 	s.Failover = Failover{Actor: cmp.Or(actor, "an operator"), Taken: ref.Taken, UndoRestore: ref.UndoRestore}
 	s.Failover.FromLost = reconcile.IsNodeLost(v, s.From())
 	phase, why := Preparing, cmp.Or(checkFailover(v, &s), checkRestore(v, &s))
-	if s.Failover.Switch = ref.Switch; ref.Switch {
+	s.Failover.Switch = ref.Switch
+	if ref.Switch {
 		phase, why = CatchingUp, checkSwitch(v, &s)
 	}
 	if why == "" {
@@ -132,10 +133,12 @@ func (p *planner) haveStopped(s *Standby) (all bool, by time.Time) {
 	all, isKnown := true, true
 	for _, id := range s.Volumes.Tasks(p.v) {
 		stopped, at := reconcile.HasStopped(p.v, p.v.Tasks.Ref(id).Value, p.now)
-		if all = all && stopped; !at.IsZero() {
+		all = all && stopped
+		if !at.IsZero() {
 			p.hasPassed(at)
 		}
-		if isKnown = isKnown && (stopped || !at.IsZero()); at.After(by) {
+		isKnown = isKnown && (stopped || !at.IsZero())
+		if at.After(by) {
 			by = at
 		}
 	}

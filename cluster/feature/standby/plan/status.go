@@ -182,7 +182,8 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 	case st.BeforeRestore:
 		return noticef(ReasonStale, "", "%s needs a new standby pass%s", name, cause)
 	case st.FromLost || st.FromMissing:
-		if cause = ""; s.Policy.Automatic && st.FromMissing {
+		cause = ""
+		if s.Policy.Automatic && st.FromMissing {
 			cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
 		} else if s.Policy.Automatic {
 			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")

@@ -179,7 +179,8 @@ func syncCovers(v *state.View, s *Standby) (item state.Item) {
 		if s.defersDrain(v) {
 			cover.SwitchTo = s.To
 		}
-		if e, _ := reconcile.StandbyCovers.Get(v, name); !reconcile.StandbyCovers.Has(v, name, cover) {
+		e, _ := reconcile.StandbyCovers.Get(v, name)
+		if !reconcile.StandbyCovers.Has(v, name, cover) {
 			item = append(item, reconcile.StandbyCovers.Put(name, e.Version, cover))
 		}
 	}

@@ -48,7 +48,8 @@ type Event struct {
 // Arguments returns the command line. An argument that was cut is replaced, because half a secret cannot be masked.
 func (e Event) Arguments() []string {
 	args := strings.Split(e.arguments, "\x00")
-	if args = args[:len(args)-1]; e.isTruncated {
+	args = args[:len(args)-1]
+	if e.isTruncated {
 		args = append(args, "…")
 	}
 	return args
@@ -156,7 +157,8 @@ func (w *Watcher) Read(timeout time.Duration) (events []Event, err error) {
 		} else if err != nil {
 			return events, err
 		}
-		if events = append(events, w.decode(w.record.RawSample)); w.reader.AvailableBytes() == 0 {
+		events = append(events, w.decode(w.record.RawSample))
+		if w.reader.AvailableBytes() == 0 {
 			break
 		}
 	}
