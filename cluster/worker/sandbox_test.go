@@ -27,7 +27,7 @@ func TestIsolateRemovesAccessToTheNodeAndOtherTasks(t *testing.T) {
 		}, {Name: "sidecar"}},
 	}
 	before := manifest.Hash(live)
-	want := manifest.Service{Name: "db", NetworkMode: "none", Containers: []manifest.Container{{
+	want := manifest.Service{Name: "db", NetworkMode: "none", ContainerFiles: manifest.DiscardFiles, Containers: []manifest.Container{{
 		Name: "db", Mounts: []manifest.Mount{data, config, {Kind: manifest.MountAnonymous, Target: "/wal"}},
 	}}}
 	if diff := cmp.Diff(string(manifest.Canonical(want)), string(manifest.Canonical(isolate(live)))); diff != "" {
