@@ -159,6 +159,9 @@ func (w *Worker) ensureCheck(
 	if !has {
 		return
 	}
+	// The check outlives this pass. It must not retain the pass's other assignments, or its view of the state.
+	a = new(*a)
+	a.MayMigrate = nil
 	first := converge.NewStartupCheck(spec, withMonotonicClock(c.Started), from, a.Spec.Update.Deadline.Std())
 	var probers []func(context.Context) error
 	for i := range a.Spec.Containers {

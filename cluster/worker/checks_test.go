@@ -6,11 +6,13 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -45,6 +47,31 @@ func TestChecksOfContainers(t *testing.T) {
 	w.reconcileChecks(t.Context(), &group, []converge.Assignment{a})
 	if len(m.checks) != 2 {
 		t.Errorf("%d checks go on when no other container runs, want those of the main container", len(m.checks))
+	}
+}
+
+// Checks start in different passes. If each retained its pass, memory would grow with the square of the tasks.
+func TestCheckDoesNotRetainItsPass(t *testing.T) {
+	w := New(Config{})
+	w.containers = []converge.Container{{Task: "shop/app.1.1", Name: "app", Attempt: 1, Phase: converge.Running}}
+	health := &manifest.Health{Test: []string{"CMD", "true"}, Interval: manifest.Duration(time.Hour)}
+	view := new([64]byte)
+	assigned := []converge.Assignment{{
+		Task:       state.Task{ID: "shop/app.1.1", Desired: state.DesiredRun},
+		Spec:       manifest.Service{Name: "app", Containers: []manifest.Container{{Name: "app", Health: health}}},
+		MayMigrate: func() bool { return view[0] == 0 },
+	}}
+	w.cfg.Inspector = &answering{}
+	weakPass, weakView := weak.Make(&assigned[0]), weak.Make(view)
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	w.reconcileChecks(t.Context(), &group, assigned)
+	if got := w.memoryOf("shop/app.1.1").Health; got != state.HealthStarting {
+		t.Fatalf("the task is %q, so no check runs", got)
+	}
+	runtime.GC()
+	if weakPass.Value() != nil || weakView.Value() != nil {
+		t.Error("the running check retains the assignments or the view of its pass")
 	}
 }
 
