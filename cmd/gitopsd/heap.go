@@ -29,6 +29,7 @@ type heap struct {
 
 // keepHeap begins to set it, for the life of the process.
 func keepHeap(work time.Duration) {
+	runtime.MemProfileRate = 0 // nothing reads the profile, and its records are never freed
 	debug.SetGCPercent(restPercent)
 	h := &heap{work: work}
 	h.rest = time.AfterFunc(work, h.atRest)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"testing"
@@ -14,6 +15,9 @@ func TestHeap(t *testing.T) {
 	was := debug.SetGCPercent(restPercent)
 	t.Cleanup(func() { debug.SetGCPercent(was) })
 	keepHeap(100 * time.Millisecond)
+	if runtime.MemProfileRate != 0 {
+		t.Error("allocations are sampled for a profile that nothing reads")
+	}
 	percent := func() uint64 {
 		s := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 		metrics.Read(s)
