@@ -62,11 +62,10 @@ type checkHelper struct {
 	failures int
 	idle     *time.Timer // ends the helper when checks stop
 
-	process  *specs.Process // the container's own
-	requests io.WriteCloser
-	replies  io.Reader
-	stop     context.CancelFunc // nil while no helper runs
-	stopped  chan struct{}
+	process *specs.Process // the container's own
+	pipes   *helperPipes
+	stop    context.CancelFunc // nil while no helper runs
+	stopped chan struct{}
 }
 
 // checkWithHelper runs a repeated command. With errNoHelper, it has no result and should be run through runc.
@@ -147,20 +146,23 @@ func (r *Runtime) startHelper(ctx context.Context, id string, h *checkHelper) er
 	own := *spec.Process
 	own.Args, own.Terminal = []string{checkHelperPath, "checks", "1"}, false
 	own.Env = []string{"GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1"}
-	stdin, requests := io.Pipe()
-	replies, stdout := io.Pipe()
+	pipes, err := openHelperPipes(filepath.Join(r.o.StateDir, "fifo"))
+	if err != nil {
+		return err
+	}
 	lasting, stop := context.WithCancel(context.WithoutCancel(ctx))
 	stopped := make(chan struct{})
-	context.AfterFunc(lasting, func() { _, _ = stdin.Close(), replies.Close() })
+	context.AfterFunc(lasting, pipes.interrupt)
 	go func() {
 		defer close(stopped)
+		defer pipes.close() //nolint:errcheck // a leftover directory is harmless
 		defer stop()
 		defer context.AfterFunc(r.closed, stop)()
-		x := &execution{id: checkHelperID, req: worker.ExecRequest{Command: own.Args, Stdin: stdin, Stdout: stdout}}
+		x := &execution{id: checkHelperID, req: worker.ExecRequest{Command: own.Args}, attach: pipes.attach}
 		x.started = r.execs.recorder(id, worker.OriginHealthCheck)
-		_, _ = x.run(lasting, task, &own, filepath.Join(r.o.StateDir, "fifo")) // runc reports the cause to the fallback
+		_, _ = x.run(lasting, task, &own, "") // runc reports the cause to the fallback
 	}()
-	h.process, h.requests, h.replies = spec.Process, requests, replies
+	h.process, h.pipes = spec.Process, pipes
 	h.stop, h.stopped, h.idle = stop, stopped, time.AfterFunc(maxHelperInterval, stop)
 	return nil
 }
@@ -205,11 +207,11 @@ func (h *checkHelper) ask(ctx context.Context, req worker.ExecRequest) (result, 
 	if len(request) > maxHelperRequest || strings.Count(request, "\x00") != len(fields)-1 {
 		return "", "", errNoHelper
 	}
-	if _, err := fmt.Fprintf(h.requests, "%08d%s", len(request), request); err != nil {
+	if _, err := fmt.Fprintf(h.pipes.requests, "%08d%s", len(request), request); err != nil {
 		return "", "", err
 	}
 	header := make([]byte, 8)
-	if _, err := io.ReadFull(h.replies, header); err != nil {
+	if _, err := io.ReadFull(h.pipes.replies, header); err != nil {
 		return "", "", err
 	}
 	length, err := strconv.ParseUint(string(header), 10, 32)
@@ -217,7 +219,7 @@ func (h *checkHelper) ask(ctx context.Context, req worker.ExecRequest) (result, 
 		return "", "", errNoHelper
 	}
 	reply := make([]byte, length)
-	_, err = io.ReadFull(h.replies, reply)
+	_, err = io.ReadFull(h.pipes.replies, reply)
 	result, output, _ = strings.Cut(string(reply), "\x00")
 	return result, output, err
 }

@@ -100,6 +100,8 @@ type execution struct {
 	id    string // in containerd; random if empty
 	req   worker.ExecRequest
 	tried string
+	// attach, if set, replaces the streams of the request.
+	attach cio.Creator
 	// started, if set, is called with the process ID, and its result when the command is over.
 	started func(pid int) (ended func())
 }
@@ -124,7 +126,11 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	wasStarted := p != nil
 	if err == nil && !wasStarted {
 		id := firstOf(x.req.Once, x.id, "x"+randomID())
-		p, err = task.Exec(startCtx, id, spec, cio.NewCreator(append(x.streams(stdin), cio.WithFIFODir(fifos))...))
+		attach := x.attach
+		if attach == nil {
+			attach = cio.NewCreator(append(x.streams(stdin), cio.WithFIFODir(fifos))...)
+		}
+		p, err = task.Exec(startCtx, id, spec, attach)
 	}
 	if err != nil {
 		return 0, x.failed(ctx, err)
@@ -157,7 +163,9 @@ func (x *execution) run(ctx context.Context, task client.Task, spec *specs.Proce
 	stop := make(chan struct{})
 	defer resizing.Wait()
 	defer close(stop)
-	resizing.Go(func() { x.forwardControl(after, p, stdin.end, stop) })
+	if x.req.Stdin != nil || x.req.Resize != nil {
+		resizing.Go(func() { x.forwardControl(after, p, stdin.end, stop) })
+	}
 	select {
 	case status := <-waiting:
 		drain(ctx, p)
