@@ -5,6 +5,8 @@ export PATH := $(if $(shell .ci/check-tools 2>&1),/usr/local/go/bin:)$(PATH)
 GO        ?= go
 VERSION   ?= $(shell .ci/version)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
+# With this entry point, idle health check helpers need almost no memory: see cmd/gitops-keeper/sidecar/checks.go.
+ENTRY      = $(if $(filter amd64 arm64,$(shell $(GO) env GOARCH)),-E=keeperEntry)
 TESTFLAGS ?=
 # Only the command line selects a group: some shells export a GROUP of their own.
 GROUP     :=
@@ -46,7 +48,8 @@ build: core ## build gitopsd, gitopsctl and their helper programs into ./bin
 
 # Without Helm and Kustomize, which take minutes to compile.
 core: check
-	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
+	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' \
+		-ldflags './cmd/gitops-keeper=$(LDFLAGS) $(ENTRY)' -o bin/ ./cmd/...
 
 deps: check ## install containerd, runc and nftables where they are missing
 	@.ci/deps

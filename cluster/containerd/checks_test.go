@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -117,6 +119,38 @@ func TestCheckHelperSurvivesFaults(t *testing.T) {
 	if _, _, err := n.check("c", time.Second, patience, "/app", "true"); !errors.Is(err, worker.ErrNotFound) {
 		t.Errorf("a check of a stopped container gave %v", err)
 	}
+}
+
+// An idle helper has not started the Go runtime, the agent copies no streams for it, and its FIFOs end with it.
+func TestIdleCheckHelperHoldsLittle(t *testing.T) {
+	n := newNode(t)
+	s := n.spec("c", "sleep", "600")
+	s.Spec.Health = &manifest.Health{}
+	n.start(s)
+	if code, _, err := n.check("c", time.Second, patience, "/app", "true"); code != 0 || err != nil {
+		t.Fatalf("the check gave %d, %v", code, err)
+	}
+	n.until("a helper that sleeps with one thread", func() bool {
+		return slices.ContainsFunc(n.processesOf("c", checkHelperPath), func(pid int) bool {
+			status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+			return strings.Contains(string(status), "State:\tS") && strings.Contains(string(status), "Threads:\t1\n")
+		})
+	})
+	n.until("no goroutine that copies a stream", func() bool {
+		var stacks strings.Builder
+		n.must(pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		return !strings.Contains(stacks.String(), "cio.copyIO")
+	})
+	fifos := func() int {
+		found, err := filepath.Glob(filepath.Join(n.o.StateDir, "fifo", "*", checkHelperID+"-*"))
+		n.must(err)
+		return len(found)
+	}
+	if got := fifos(); got != 2 {
+		t.Errorf("the helper has %d FIFOs, want 2", got)
+	}
+	n.must(n.Stop(n.ctx, "c", "SIGKILL", patience))
+	n.until("the FIFOs to be removed", func() bool { return fifos() == 0 })
 }
 
 func TestSmallContainersGetNoCheckHelper(t *testing.T) {

@@ -75,7 +75,8 @@ func startLab() {
 	}
 	lab.dir = dir
 	lab.keeper = filepath.Join(dir, "gitops-keeper")
-	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", lab.keeper, "github.com/gitopsd/gitopsd/cmd/gitops-keeper")
+	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w -E=keeperEntry", "-o", lab.keeper,
+		"github.com/gitopsd/gitopsd/cmd/gitops-keeper")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		lab.err = fmt.Errorf("build the keeper: %w: %s", err, out)
