@@ -59,7 +59,7 @@ func maskSecretData(lines, out []string) {
 	forBlocks(lines, dataKey, func(i int, isKey bool) {
 		if !isKey {
 			out[i] = lines[i][:indentOf(lines[i])] + Stars
-		} else if at := dataKey.FindStringIndex(out[i]); at != nil && strings.TrimSpace(out[i][at[1]:]) != "" {
+		} else if at := dataKey.FindStringIndex(out[i]); len(at) == 2 && strings.TrimSpace(out[i][at[1]:]) != "" {
 			out[i] = out[i][:at[1]] + " " + Stars
 		}
 	})

@@ -172,7 +172,10 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 			return "", err
 		}
 	}
-	c.Team, c.Tasks[r.Task] = r.Team, c.Tasks[r.Task] // a restarted task has started before
+	c.Team = r.Team
+	if _, isKnown := c.Tasks[r.Task]; !isKnown { // a restarted task has started before
+		c.Tasks[r.Task] = false
+	}
 	return c.mountPath(), c.save()
 }
 

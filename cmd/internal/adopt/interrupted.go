@@ -40,13 +40,14 @@ func (a *Adoption) markFinished(j *journal) error {
 // undoInterrupted copies the data of started stacks back. If Docker has run since, or the journal does not tell,
 // Docker keeps its own data, and the user is asked first.
 func (a *Adoption) undoInterrupted(ctx context.Context, j *journal, confirm func(string) error) error {
-	writers, restarted, err := j.Stacks, "", error(nil)
+	writers, err := j.Stacks, error(nil)
 	switch {
 	case j.Returned:
 		writers = nil
 	case j.Started.IsZero():
 		writers, err = a.filterStacks(ctx, j.Stacks, isDeployed)
 	default:
+		var restarted string
 		if restarted, err = a.findRestarted(ctx, j); err == nil && restarted == "" {
 			return a.returnStarted(ctx, j, func(back []transfer) error {
 				if err := a.checkWayBack(ctx, j, back); err != nil {
