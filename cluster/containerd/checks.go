@@ -155,7 +155,7 @@ func (r *Runtime) startHelper(ctx context.Context, id string, h *checkHelper) er
 	context.AfterFunc(lasting, pipes.interrupt)
 	go func() {
 		defer close(stopped)
-		defer pipes.close() //nolint:errcheck // a leftover directory is harmless
+		defer pipes.close()
 		defer stop()
 		defer context.AfterFunc(r.closed, stop)()
 		x := &execution{id: checkHelperID, req: worker.ExecRequest{Command: own.Args}, attach: pipes.attach}
