@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/errdefs"
@@ -144,8 +145,10 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 	if err != nil {
 		return err
 	}
-	// The lease keeps a failed pull's content until the failure is diagnosed.
-	ctx, done, err := r.client.WithLease(ctx)
+	// The lease keeps a failed pull's content until the failure is diagnosed, and lets a pull resume after a crash.
+	subject := d.String() + " " + platformName(platform)
+	ctx, done, err := r.client.WithLease(ctx, leases.WithRandomID(), leases.WithExpiration(24*time.Hour),
+		leases.WithLabel(pullLabel, subject))
 	if err != nil {
 		return wrap(err, "pull image %s", reference.FamiliarString(n))
 	}
@@ -193,7 +196,21 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		return from.failed(ctx, err, "pull image "+reference.FamiliarString(n), n)
 	}
 	r.o.Logger.Info("pulled image", "image", reference.FamiliarString(n), "digest", d.String(), "took", time.Since(start))
+	r.releaseCrashedPulls(ctx, subject)
 	return nil
+}
+
+// releaseCrashedPulls frees what earlier pulls of an image left when the agent was killed, such as partly unpacked layers.
+func (r *Runtime) releaseCrashedPulls(ctx context.Context, subject string) {
+	own, _ := leases.FromContext(ctx)
+	held, _ := r.client.LeasesService().List(ctx) // after an error, they expire instead
+	for _, l := range held {
+		if l.Labels[pullLabel] == subject && l.ID != own {
+			r.release(ctx, func(ctx context.Context) error {
+				return r.client.LeasesService().Delete(ctx, l, leases.SynchronousDelete)
+			})
+		}
+	}
 }
 
 // pullAttempts is how many times one pull starts or resumes a download that stalls.

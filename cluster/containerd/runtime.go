@@ -228,6 +228,7 @@ const (
 	cgroupLabel   = internalLabel + "cgroup"
 	commandLabel  = internalLabel + "command"
 	limitsLabel   = internalLabel + "limits"
+	pullLabel     = internalLabel + "pull"  // on a lease: the digest and platform that are being pulled
 	gcRootLabel   = "containerd.io/gc.root" // exempts an object from containerd's garbage collection
 	viewPrefix    = "gitopsd-view-"
 	runtimeName   = "io.containerd.runc.v2"

@@ -17,7 +17,9 @@ import (
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/diff"
+	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/errdefs"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sys/unix"
@@ -151,5 +153,39 @@ func TestSharedLayerIsUnpackedOnce(t *testing.T) {
 	})
 	if count := daemon.layers.Load(); count != 1 {
 		t.Errorf("the layer was unpacked %d times", count)
+	}
+}
+
+func TestPullRemovesLeftoversOfACrashedOne(t *testing.T) {
+	n := newNode(t)
+	ctx, held, snapshots := n.in(n.ctx), n.client.LeasesService(), n.client.SnapshotService(n.o.Snapshotter)
+	const partial = "extract-partial"
+	n.watchDaemon().before = func() { // leave what this pull would leave if the agent were killed now
+		running, err := held.List(ctx)
+		if err != nil || len(running) != 1 {
+			t.Errorf("leases during the pull: %v, %v", running, err)
+			return
+		}
+		crashed, err := held.Create(ctx, leases.WithID("crashed"), leases.WithLabels(running[0].Labels))
+		if err == nil {
+			_, err = snapshots.Prepare(leases.WithLease(ctx, crashed.ID), partial, "")
+		}
+		if err == nil {
+			_, err = held.Create(ctx, leases.WithID("other"))
+		}
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	h := hostile{layer: layerOf(t, tar.Header{Name: "file", Typeflag: tar.TypeReg}), isPlain: true}
+	ref, d := h.registry(t)
+	if _, err := n.Ensure(n.ctx, ref, d, ""); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := held.List(ctx); err != nil || len(left) != 1 || left[0].ID != "other" {
+		t.Errorf("leases after the pull: %v, %v", left, err)
+	}
+	if _, err := snapshots.Stat(ctx, partial); !errdefs.IsNotFound(err) {
+		t.Errorf("the partly unpacked layer remains: %v", err)
 	}
 }

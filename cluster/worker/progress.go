@@ -53,9 +53,10 @@ func (p *progress) reason() state.Reason {
 	defer p.mu.Unlock()
 	r := p.call
 	switch {
+	case max(p.done, p.total) < mib/10: // only metadata, as while another pull fetches a shared layer
 	case p.total > 0:
 		r.Message += fmt.Sprintf(": %.1f of %.1f MiB", float64(p.done)/mib, float64(p.total)/mib)
-	case p.done > 0:
+	default:
 		r.Message += fmt.Sprintf(": %.1f MiB", float64(p.done)/mib)
 	}
 	return r
