@@ -53,7 +53,7 @@ func (p *progress) reason() state.Reason {
 	defer p.mu.Unlock()
 	r := p.call
 	switch {
-	case max(p.done, p.total) < mib/10: // only metadata, as while another pull fetches a shared layer
+	case max(p.done, p.total) < mib/20: // rounds to 0.0, as while another pull fetches a shared layer
 	case p.total > 0:
 		r.Message += fmt.Sprintf(": %.1f of %.1f MiB", float64(p.done)/mib, float64(p.total)/mib)
 	default:
