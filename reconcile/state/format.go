@@ -12,7 +12,8 @@ package state
 //	5  virtual IPs, image volumes, data safety, restricted workers, feature records
 //	6  restore rehearsals, dumps of host paths, restores after the loss of a node
 //	7  cause codes, evidence that clients get answers
-const Format = 7
+//	8  written repository mounts as volumes, deployments without a commit
+const Format = 8
 
 // The features that log format 7 added.
 const (
