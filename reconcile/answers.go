@@ -41,9 +41,7 @@ type answers struct {
 	isBlamed  bool         // a route worked until this revision
 }
 
-func isUnanswered(why state.Reason) bool {
-	return why.ID == ReasonRouteErrors || why.ID == ReasonPortClosed
-}
+func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
 
 // checkRoutes adds the errors that the proxies have seen to s.answers, and sets the stack's Down.
 func (s *stackRun) checkRoutes() {

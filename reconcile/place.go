@@ -93,14 +93,10 @@ func (d *decision) freePort() uint16 {
 }
 
 // isUnschedulable reports whether a reason explains why a task cannot be created.
-func isUnschedulable(why state.Reason) bool {
-	return why.ID == ReasonNoPlace || why.ID == ReasonNoAddress || why.ID == ReasonDataInUse || AwaitsData(why)
-}
+func isUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced) }
 
 // AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
-func AwaitsData(why state.Reason) bool {
-	return why.ID == ReasonVolumesApart || why.ID == ReasonVolumeSplit || why.ID == ReasonVolumeNotFound
-}
+func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
 
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
 func isPausedForPlacement(svc *state.Service) bool {

@@ -163,7 +163,7 @@ func Concerns(e Evidence) []Concern {
 		if _, advice := SplitAdvice(c.Message); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
 			if c.IsCrash() {
-				c.Action = "see `gitopsctl logs " + c.Subject + "`"
+				c.Action = state.TraitsOf(c.Reason).Next(c.Subject)
 			}
 		}
 		*c = c.Described()

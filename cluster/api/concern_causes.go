@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -16,28 +15,18 @@ import (
 // reasonNoTasks is the notice of a route whose service has no ready task.
 const reasonNoTasks = "route.no-tasks"
 
-// waitingReasons say that a service lacks tasks, without blaming the service.
-var waitingReasons = []string{
-	reconcile.ReasonNodeGone, reconcile.ReasonRuntime, reconcile.ReasonNoPlace, rollout.ReasonAway, rollout.ReasonLease,
-	rollout.ReasonMissing, converge.ReasonLease, converge.ReasonLost, converge.ReasonStarting, converge.ReasonDependency,
-	"image.pulling", "task.preparing", ReasonStackMissing, reasonNoTasks,
-}
+func (c Concern) is(class state.ReasonClass) bool { return state.TraitsOf(c.Reason).Is(class) }
 
 // IsWaiting reports whether a concern is about tasks that wait for a node or are starting, and have not failed.
-func (c Concern) IsWaiting() bool { return c.Stack != "" && slices.Contains(waitingReasons, c.Reason) }
+func (c Concern) IsWaiting() bool { return c.Stack != "" && c.is(state.ClassWaiting) }
 
 // MayLackDependency reports whether a concern is about tasks that fail as programs do without their database.
 func (c Concern) MayLackDependency() bool {
-	return c.Kind == ConcernService && slices.Contains([]string{
-		converge.ReasonExit, converge.ReasonCrashLoop, converge.ReasonUnhealthy, converge.ReasonUnready, converge.ReasonStarting,
-	}, c.Reason)
+	return c.Kind == ConcernService && c.is(state.ClassSymptom)
 }
 
 // takesTasksDown reports whether a concern is about a node that runs nothing, as far as the cluster knows.
-func (c Concern) takesTasksDown() bool {
-	return c.Kind == ConcernNode &&
-		(c.Reason == reconcile.ReasonGone || c.Reason == reconcile.ReasonHeld || c.Reason == reconcile.ReasonRuntime)
-}
+func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(state.ClassNodeDown) }
 
 // canCause reports whether other concerns can follow from this one.
 func (c Concern) canCause() bool {

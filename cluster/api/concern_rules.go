@@ -55,9 +55,7 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 	add := func(severity Severity, why state.Reason) {
 		c := newConcern(ConcernSource, "source "+s.Name, severity, why)
 		c.Source, c.Message = s.Name, c.Subject+": "+why.Message
-		if why.ID == reasonFetch {
-			c.Action = "run `gitopsctl source test " + s.Name + "`"
-		}
+		c.Action = state.TraitsOf(why.ID).Next(s.Name)
 		out = append(out, c)
 	}
 	if s.Trouble != nil {
@@ -76,12 +74,6 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 	}
 	return out
 }
-
-// Reasons of packages that this one may not import.
-const (
-	reasonFetch        = "source.fetch"
-	reasonImageMissing = "image.missing"
-)
 
 func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Concern) {
 	var stated []state.Reason // the reasons of services that have a concern
@@ -130,7 +122,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		c.awaitsStack = converge.OfStack(why)
 		c.isDependent = c.awaitsStack
 		if why.ID == rollout.ReasonPolicy {
-			c.Action = "run `gitopsctl explain RULE` for the fix or an exemption"
+			c.Action = state.TraitsOf(why.ID).Next(s.Name)
 		}
 		if kind == ConcernRollback || why == s.Outcome.Reason {
 			c.Since = s.Outcome.Ended
@@ -267,7 +259,7 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 		}
 		c.isDependent = svc.NotStarted || converge.Gated(why) && why.ID == c.Reason && why.ID != converge.ReasonSuperseded
 		c.awaitsStack, c.blamedTask = c.isDependent && converge.OfStack(why), why.Task(stack.Name)
-	case svc.Reason.ID == rollout.ReasonPromote, svc.Reason.ID == rollout.ReasonHalted:
+	case svc.Reason.Is(state.ClassStep):
 		c.Kind = ConcernDeployment
 	case svc.Drifted > 0:
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+stack.Name+"`"
@@ -301,9 +293,7 @@ func outageState(svc reconcile.ServiceStatus, isUnknown, isDown bool) string {
 
 // IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
 func (c Concern) IsCrash() bool {
-	crashes := []string{converge.ReasonExit, converge.ReasonOOM, converge.ReasonUnhealthy, converge.ReasonCrashLoop,
-		converge.ReasonMemoryKills}
-	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && slices.Contains(crashes, c.Reason)
+	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && c.is(state.ClassCrash)
 }
 
 // IsOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
@@ -359,7 +349,7 @@ func describeOutage(c *Concern, svc reconcile.ServiceStatus, task *reconcile.Tas
 func isBetterExplained(svc reconcile.ServiceStatus, r state.Report) bool {
 	why := svc.Reason
 	isAboutTask := strings.HasPrefix(why.ID, "rollout.") || why.ID == r.Reason.ID || why.ID == r.Ended.ID
-	awaitsUser := svc.NeedsDecision || why.ID == rollout.ReasonPromote || why.ID == rollout.ReasonHalted
+	awaitsUser := svc.NeedsDecision || why.Is(state.ClassStep)
 	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && !awaitsUser
 }
 
@@ -388,10 +378,5 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	case why.ID == converge.ReasonStarting:
 		c.Message = key + " " + why.Message
 	}
-	switch c.Reason {
-	case converge.ReasonOOM:
-		c.Action = "raise its memory limit, or find the leak"
-	case reasonImageMissing:
-		c.Action = "check the name and tag"
-	}
+	c.Action = cmp.Or(state.TraitsOf(c.Reason).Next(key), c.Action)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -50,21 +49,9 @@ func finalResult(stack, label, why string) result {
 	return result{stack: stack, check: forge.Success, label: label, why: why, isFinal: true}
 }
 
-// safeReasons have messages that are derived from the repository and the policy alone.
-var safeReasons = []string{
-	reconcile.ReasonPolicy, reconcile.ReasonRender, reconcile.ReasonApproval, reconcile.ReasonWindow,
-	reconcile.ReasonFirst, reconcile.ReasonBudget, reconcile.ReasonChanges, reconcile.ReasonRevision,
-}
-
-var approvalReasons = []string{
-	reconcile.ReasonApproval, reconcile.ReasonFirst, reconcile.ReasonRewind, reconcile.ReasonBudget,
-	reconcile.ReasonChanges, reconcile.ReasonRenamed, reconcile.ReasonGeneratedLost,
-	reconcile.ReasonDataHidden, rollout.ReasonPromote,
-}
-
 // publicReason describes a reason without its free text, which may quote the output of a container.
 func publicReason(why state.Reason) string {
-	if slices.Contains(safeReasons, why.ID) {
+	if why.Is(state.ClassPublic) {
 		return api.ShortCommits(why.Message)
 	}
 	entry, ok := explain.Of(why.ID)
@@ -91,10 +78,10 @@ func resultOf(p api.Progress) result {
 		out.check, out.label = forge.Failure, "Rolled back"
 	case api.EndSuspended, api.EndPinned:
 	default:
-		switch {
-		case slices.Contains(approvalReasons, p.Reason.ID):
+		switch traits := state.TraitsOf(p.Reason.ID); {
+		case traits.EndedBy == state.ByApproval:
 			out.label = "Awaiting approval"
-		case p.Reason.ID == reconcile.ReasonWindow, p.Reason.ID == rollout.ReasonHalted:
+		case p.End == api.EndBlocked && traits.Fault == state.NoFault:
 			out.label = "Waiting"
 		default:
 			out.check = forge.Failure

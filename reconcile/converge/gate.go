@@ -18,10 +18,7 @@ const (
 type reportFunc = func(state.Task) state.Report
 
 // Gated reports whether a reason was produced by [Gate].
-func Gated(why state.Reason) bool {
-	return why.ID == ReasonDependency || why.ID == ReasonDependedOn || why.ID == ReasonStackOrder ||
-		why.ID == ReasonSuperseded
-}
+func Gated(why state.Reason) bool { return why.Is(state.ClassGate) }
 
 // OfStack reports whether a reason produced by [Gate] is about another stack.
 func OfStack(why state.Reason) bool {

@@ -9,11 +9,8 @@ import (
 
 // This file resumes a rollout that paused because a node refused to create a task.
 
-// refusals are the reasons for which a node retries a task that it has not started, until someone removes the cause.
-var refusals = []string{"image.unsigned", "image.vulnerable", "volume.missing", "volume.link", "volume.private"}
-
 // IsRefusal reports whether a pause with this reason ends once the refused tasks run.
-func IsRefusal(why state.Reason) bool { return slices.Contains(refusals, why.ID) }
+func IsRefusal(why state.Reason) bool { return why.Is(state.ClassRefusal) }
 
 // resumeAfterRefusal returns the service, resumed if each task that was refused has become ready in its first attempt.
 // Those tasks are then monitored from now on.

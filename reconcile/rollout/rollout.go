@@ -152,7 +152,7 @@ const (
 )
 
 // Awaits reports whether a reason means waiting for a lost node or for a lease to expire.
-func Awaits(why state.Reason) bool { return why.ID == ReasonAway || why.ID == ReasonLease }
+func Awaits(why state.Reason) bool { return why.Is(state.ClassNode) }
 
 // Next returns the next moves of a rollout.
 func Next(in Input) Output {
@@ -205,10 +205,7 @@ func Next(in Input) Output {
 }
 
 // isExternalCause reports whether a reason can only be resolved outside this rollout.
-func isExternalCause(why state.Reason) bool {
-	return why.ID == converge.ReasonDependedOn || why.ID == ReasonPolicy || why.ID == ReasonDisruption ||
-		why.ID == ReasonLeaving || why.ID == ReasonSuperseded || Awaits(why)
-}
+func isExternalCause(why state.Reason) bool { return why.Is(state.ClassResumes) }
 
 // Spare returns how many more slots the disruption budget lets stop serving, or a large number
 // without a budget. Tasks of the specs in aside do not count as serving.
