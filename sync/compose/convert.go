@@ -76,7 +76,6 @@ func (c *converter) convertStack() bool {
 		}
 	}
 	c.Finish(awaited, c.former)
-	c.applyDefaultOrder() // after Finish, so that it does not run the hooks again
 	if len(c.Out.Services) == 0 {
 		c.Add(manifest.Notice, "stack-empty", c.Out.Origins[""], "",
 			"the stack has no enabled services%s", c.describeDisabledProfiles())
@@ -91,7 +90,8 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markCheckouts() // after Finish, like the next two, so that an upgrade does not run the hooks again
+	c.markCheckouts() // after Finish, like the next three, so that an upgrade does not run the hooks again
+	c.applyDefaultOrder()
 	c.markContainerFiles(parts)
 	c.bridgePools()
 	c.CheckRouteSecrets()

@@ -175,11 +175,15 @@ func (c *converter) applyDefaultOrder() {
 	}
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
+		d := cmp.Or(c.project.Services[s.Name].Deploy, &types.DeployConfig{})
+		hasOrder := d.UpdateConfig != nil && d.UpdateConfig.Order != ""
 		if !c.Out.CanStartFirst(s) {
+			if !hasOrder {
+				c.explainStopFirst(s)
+			}
 			continue
 		}
-		d := cmp.Or(c.project.Services[s.Name].Deploy, &types.DeployConfig{})
-		if d.UpdateConfig == nil || d.UpdateConfig.Order == "" {
+		if !hasOrder {
 			s.Update.StartFirst = true
 		}
 		if d.RollbackConfig == nil || d.RollbackConfig.Order == "" {

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -18,6 +19,8 @@ func TestDefaultOrder(t *testing.T) {
 		`volumes: [nfs:/data]`:                                                     neither,
 		`volumes: [/srv/db:/data]`:                                                 neither,
 		`volumes: [./db:/data]`:                                                    neither,
+		`volumes: [./conf:/conf]`:                                                  neither,
+		`volumes: [./conf:/conf], x-gitops: {shareData: true}`:                     both,
 		`volumes: [/data]`:                                                         neither,
 		`devices: [/dev/ttyUSB0]`:                                                  neither,
 		`network_mode: host`:                                                       neither,
@@ -42,6 +45,9 @@ services: {web: {image: "web:1", ` + keys + "}}",
 			t.Errorf("%s: %s", keys, problemText(b.Problems))
 		} else if s := b.Stacks[0].Services[0]; fmt.Sprint(s.Update.StartFirst, s.Rollback.StartFirst) != want {
 			t.Errorf("%s: got %t %t, want %s", keys, s.Update.StartFirst, s.Rollback.StartFirst, want)
+		}
+		if hasHint := strings.Contains(problemText(b.Problems), "add :ro"); hasHint != (keys == `volumes: [./conf:/conf]`) {
+			t.Errorf("%s: problems: %s", keys, problemText(b.Problems))
 		}
 	}
 }

@@ -35,6 +35,27 @@ func (c *converter) markCheckouts() {
 	}
 }
 
+// explainStopFirst reports the writable repository mounts of a service, if only they keep it from starting first.
+func (c *converter) explainStopFirst(s *manifest.Service) {
+	isWritable := func(m manifest.Mount) bool { return m.Checkout && !m.ReadOnly }
+	without := *s
+	without.Containers = slices.Clone(s.Containers)
+	for i := range without.Containers {
+		without.Containers[i].Mounts = slices.DeleteFunc(slices.Clone(s.Containers[i].Mounts), isWritable)
+	}
+	if !c.Out.CanStartFirst(&without) {
+		return
+	}
+	for _, k := range s.StartOrder() {
+		for _, m := range k.Mounts {
+			if isWritable(m) {
+				c.Add(manifest.Notice, "mount-stop-first", c.Out.Origin(k.Name+".mounts["+m.Target+"]"), k.Name,
+					"updates stop the old task first, because %s is writable; add :ro to let the tasks overlap", m.Target)
+			}
+		}
+	}
+}
+
 // findCommitted reports whether a mount is a repository path under volumes, and whether the file lets it be written.
 // A mount that volumes_from has copied counts as that of its owner.
 func (c *converter) findCommitted(k *manifest.Container, m *manifest.Mount) (mayWrite, ok bool) {

@@ -15,7 +15,9 @@ func (s *Stack) CanStartFirst(service *Service) bool {
 		return false
 	}
 	// Obstacles allows shared storage, which a database cannot open twice either.
-	isWritable := func(m Mount) bool { return (m.Shared || m.Kind == MountVolume) && !m.ReadOnly && !service.ShareData }
+	isWritable := func(m Mount) bool {
+		return (m.Shared || m.Kind == MountVolume || m.Checkout) && !m.ReadOnly && !service.ShareData
+	}
 	for i := range service.Containers {
 		c := &service.Containers[i]
 		reserves := c.Resources.ReserveMemory > 0 || c.Resources.ReserveCPU > 0 || len(c.Resources.Generic) > 0
