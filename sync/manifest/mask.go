@@ -83,6 +83,10 @@ var (
 	// A user without a password in an HTTP URL is usually an access token.
 	urlToken    = regexp.MustCompile(`(?i)(https?://)[^/:@?#\s"]+@`)
 	dsnPassword = regexp.MustCompile(`(\w:)[^\s"]+(@(?:tcp|unix)\()`)
+	// The path of a chat service's webhook is its credential.
+	webhookPath = regexp.MustCompile(
+		`(hooks\.slack\.com/\w+/|discord(?:app)?\.com/api/(?:v\d+/)?webhooks/|api\.telegram\.org/bot)[\w/:-]+`)
+	bearerToken = regexp.MustCompile(`(Bearer )[\w.~+/=-]{8,}`)
 	assignment  = regexp.MustCompile(`[\w-]+=`)
 	// assignedValue is a quoted or plain word. The text may be JSON, where double quotes are escaped.
 	assignedValue = regexp.MustCompile(`^(?:'[^'"]*'|\\"[^"]*\\"|[^\s"\\]+)`)
@@ -97,6 +101,10 @@ func MaskText(text string) string {
 		text = urlToken.ReplaceAllString(text, "${1}***@")
 		text = dsnPassword.ReplaceAllString(text, "${1}***${2}")
 	}
+	if strings.Contains(text, "https://") {
+		text = webhookPath.ReplaceAllString(text, "${1}***")
+	}
+	text = bearerToken.ReplaceAllString(text, "${1}***")
 	if strings.Contains(text, "=") {
 		text = maskAssignments(text)
 	}

@@ -3,7 +3,6 @@ package filemask
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,6 +20,13 @@ var (
 	setting = regexp.MustCompile(`([\w.-]+)(["'\]]*\s*[:=>,]+\s*|["']?\s+|["']?$)`)
 	// passwordHash matches the crypt format, as in $2y$10$... and $apr1$....
 	passwordHash = regexp.MustCompile(`\$+(2[abxy]?|apr1|[156y]|argon2\w*|pbkdf2[\w-]*)\$\S+`)
+	sqlPassword  = regexp.MustCompile(`(?i)(\bidentified (with \w+ )?by )['"].*`)
+	// nameField and valueField match a variable that takes two lines, as in Kubernetes and ECS.
+	nameField  = regexp.MustCompile(`(?i)^[\s{-]*"?name"?\s*[:=]\s*["']?([\w.-]+)["']?,?\s*(#.*)?$`)
+	valueField = regexp.MustCompile(`(?i)^([\s{-]*)"?value"?\s*[:=]\s*`)
+	// flagItem matches a list item that is a flag without its value, and valueItem the start of one that is no flag.
+	flagItem  = regexp.MustCompile(`^\s*- ["']?(--?[\w.-]+)["']?\s*$`)
+	valueItem = regexp.MustCompile(`^\s*- ["']?[^-"']`)
 )
 
 // IsSecretFile reports whether a file's name says that all of it is secret.
@@ -38,38 +44,66 @@ func Text(name, text string) string {
 // like a secret's. It also hides the lines that are indented below such a name.
 func Lines(lines []string) []string {
 	out := make([]string, len(lines))
-	inKey, secretIndent := false, -1
+	inKey := false
+	secretIndent := -1
+	startsList := false // YAML allows the items of a list at the indentation of its key
 	for i, text := range lines {
 		text = strings.TrimRight(text, "\r\n")
-		indent := len(text) - len(strings.TrimLeft(text, " \t"))
+		indent := indentOf(text)
 		inKey = inKey || strings.Contains(text, "-----BEGIN") && strings.Contains(text, "PRIVATE KEY")
+		isItem := startsList && indent == secretIndent && strings.HasPrefix(text[indent:], "- ")
 		switch {
 		case indent == len(text):
 			out[i] = text
-		case inKey || secretIndent >= 0 && indent > secretIndent:
+		case inKey || isItem || secretIndent >= 0 && indent > secretIndent:
 			out[i] = text[:indent] + Stars
 			inKey = inKey && !strings.Contains(text, "-----END")
+		case isSecretValue(lines, i):
+			field := valueField.FindStringSubmatch(text)
+			out[i] = field[0] + Stars
+			secretIndent = len(field[1])
+			startsList = false
+		case i > 0 && valueItem.MatchString(text) && matchesSecretName(flagItem, lines[i-1]):
+			out[i] = text[:indent] + "- " + Stars
 		default:
 			var namesSecret bool
-			if out[i], namesSecret = maskLine(text); namesSecret {
+			out[i], namesSecret = maskLine(text)
+			secretIndent = -1
+			isReference := i+1 < len(lines) && nameField.MatchString(text) && strings.TrimSpace(lines[i+1]) == "valueFrom:"
+			if namesSecret && !isReference {
 				secretIndent = indent
-			} else {
-				secretIndent = -1
+				startsList = strings.HasSuffix(text, ":") && text[indent] != '-'
 			}
 		}
 	}
 	return out
 }
 
+// matchesSecretName reports whether the first group of a pattern finds a name like a secret's in a line.
+func matchesSecretName(pattern *regexp.Regexp, line string) bool {
+	m := pattern.FindStringSubmatch(strings.TrimRight(line, "\r\n"))
+	return m != nil && isSecretName(m[1])
+}
+
+// isSecretValue reports whether a line has the value for a secret's name in an adjacent line of the same object.
+func isSecretValue(lines []string, i int) bool {
+	if !valueField.MatchString(lines[i]) {
+		return false
+	}
+	continuesObject := func(i int) bool {
+		text := strings.TrimSpace(lines[i])
+		return !strings.HasPrefix(text, "-") && !strings.HasPrefix(text, "{")
+	}
+	return i > 0 && continuesObject(i) && matchesSecretName(nameField, lines[i-1]) ||
+		i+1 < len(lines) && continuesObject(i+1) && matchesSecretName(nameField, lines[i+1])
+}
+
 func maskLine(text string) (masked string, namesSecret bool) {
 	text = passwordHash.ReplaceAllLiteralString(manifest.MaskText(text), Stars)
+	text = sqlPassword.ReplaceAllString(text, "${1}"+Stars)
 	for _, m := range setting.FindAllStringSubmatchIndex(text, -1) {
-		name := strings.ToLower(text[m[2]:m[3]])
-		// In nginx, proxy_pass and its relatives name a server.
-		module, isPass := strings.CutSuffix(name, "_pass")
-		isUpstream := isPass && strings.HasSuffix(text, ";") &&
-			slices.Contains([]string{"proxy", "fastcgi", "uwsgi", "scgi", "grpc", "memcached"}, module)
-		if isUpstream || !manifest.Sensitive("env."+name) {
+		name := text[m[2]:m[3]]
+		if !isSecretName(name) || isHarmless(text[:m[2]], name, text[m[3]:m[1]], text[m[1]:]) {
 			continue
 		}
 		if m[1] == len(text) {
