@@ -185,7 +185,11 @@ func mountedData(svc *manifest.Service) (names []string) {
 
 func (r Reader) previewRelease(v *state.View, stack state.Stack, to state.Applied) (Preview, error) {
 	steps, err := reconcile.Back(v, stack.Name, to, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
-	return finish(r.caller, Preview{Source: stack.Source, Revision: to.Revision, Steps: steps}), err
+	preview := Preview{Source: stack.Source, Revision: to.Revision, Steps: steps}
+	if RunsCompose(v, stack.Name) {
+		preview.Compose = []string{stack.Name}
+	}
+	return finish(r.caller, preview), err
 }
 
 // RollbackQuery selects the target of a rollback.

@@ -73,6 +73,7 @@ export interface Stack extends StackState {
   details: Record<string, ServiceDetail>;
   problems?: Problem[];
   notices?: Reason[];
+  down?: Reason & { cause?: { service?: string } };
   suspended?: boolean;
   pinned?: boolean;
   wantedCommit?: string;
@@ -96,6 +97,7 @@ export interface Service {
   revision: Revision;
   reason?: Reason;
   canary?: Reason;
+  down?: Reason;
   tasks?: Task[];
   schedule?: { cron: string; timeZone?: string };
   next?: string;
@@ -160,10 +162,13 @@ export interface PlanStep {
 export interface Preview {
   revision?: Revision;
   steps: PlanStep[];
+  compose?: string[];
   data?: { stack: string; name: string; message: string }[];
 }
 
 export interface TaskDrift {
+  service?: string;
+  compose?: boolean;
   task: string;
   nodeName?: string;
   drift: { kind: string; path?: string; want?: string; have?: string }[];

@@ -20,7 +20,9 @@ interface Box {
   row: number;
 }
 
-function entryBoxes(service: Service, routes: Route[]): Box[] {
+function entryBoxes(service: Service, routes: Route[], { down }: Stack): Box[] {
+  const outage = service.down?.id === "port.unused" ? undefined : service.down;
+  const failure = down?.cause?.service === service.name ? down : undefined;
   const base = { kind: "route", row: 0 } as const;
   return [
     ...routes
@@ -30,9 +32,10 @@ function entryBoxes(service: Service, routes: Route[]): Box[] {
           ...base,
           title: route.url.replace(/^\w+:\/\/|\/$/g, ""),
           detail:
+            failure?.message ??
             route.problems?.[0]?.message ??
             (route.tls === "off" ? "HTTP" : "HTTPS") + (route.weight ? ` · ${route.weight}% to canary` : ""),
-          tone: route.problems?.length ? "warn" : "busy",
+          tone: failure ? "bad" : route.problems?.length ? "warn" : "busy",
           link: isWebURL(route.url) ? route.url : undefined,
         }),
       ),
@@ -41,7 +44,7 @@ function entryBoxes(service: Service, routes: Route[]): Box[] {
         ...base,
         title: `Port ${published ?? "not assigned"}`,
         detail: `to ${target}/${protocol}`,
-        tone: "neutral",
+        tone: outage ? "bad" : "neutral",
       }),
     ),
   ];
@@ -80,7 +83,7 @@ function layOut(stack: Stack, routes: Route[]) {
   };
   let rows = 0;
   for (const service of stack.services) {
-    const entries = entryBoxes(service, routes);
+    const entries = entryBoxes(service, routes, stack);
     const detail = service.schedule
       ? `Schedule ${service.schedule.cron}`
       : `${service.ready} of ${service.desired} ready`;

@@ -1,6 +1,7 @@
 import { post } from "../api/client";
+import { composeKey } from "../api/compose";
 import { useLoader } from "../api/query";
-import type { Change, Preview } from "../api/types";
+import type { Change, PlanStep, Preview } from "../api/types";
 import { usePaging } from "./layout";
 import { Badge, Message } from "./text";
 
@@ -45,6 +46,12 @@ export function useRevisionPlan(source: string | undefined, ref = "") {
   );
 }
 
+/** Returns the changed fields of a step, named as in the stack's files. */
+function fieldsOf({ compose }: Preview, { stack = "", service, fields }: PlanStep) {
+  if (!service || !compose?.includes(stack)) return fields;
+  return fields?.map((field) => ({ ...field, path: composeKey(service, field.path) }));
+}
+
 export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
   const isShown = (item: { stack?: string }) => !stack || !item.stack || item.stack === stack;
   const [steps, more] = usePaging(preview.steps.filter(isShown), 100);
@@ -73,7 +80,7 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
           {step.warnings?.map((warning) => (
             <p class="banner warn">{warning.message}</p>
           ))}
-          <Diff changes={step.fields} />
+          <Diff changes={fieldsOf(preview, step)} />
         </div>
       ))}
       {more}

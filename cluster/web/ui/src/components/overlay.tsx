@@ -33,7 +33,11 @@ export function Dialog({
   children: ComponentChildren;
 }) {
   const element = useRef<HTMLDialogElement>(null);
-  useLayoutEffect(() => element.current?.showModal(), []);
+  useLayoutEffect(() => {
+    element.current?.showModal();
+    // The browser focuses the scrollable text. Prefer a field, or else the harmless button.
+    element.current?.querySelector<HTMLElement>("form :is(input, select, textarea):enabled, footer button")?.focus();
+  }, []);
   return (
     <dialog ref={element} aria-label={title} onClose={closeDialog}>
       <h2>{title}</h2>

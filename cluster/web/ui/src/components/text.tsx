@@ -36,7 +36,8 @@ export function CommitID({ revision }: { revision?: Revision }) {
 
 /** Shows a message as text, with its `commands` in a fixed-width font. */
 export function Message({ text = "" }: { text?: string }) {
-  return <>{text.split(/`([^`]+)`/).map((part, i) => (i % 2 ? <code>{part}</code> : part))}</>;
+  const short = text.replace(/(?:[^\s@(]+@|\b)sha(?:1|256):([0-9a-f]{8})\b/g, "$1"); // like api.ShortCommits
+  return <>{short.split(/`([^`]+)`/).map((part, i) => (i % 2 ? <code>{part}</code> : part))}</>;
 }
 
 export function StackLink({ name }: { name: string }) {

@@ -1,4 +1,5 @@
 import { get } from "../api/client";
+import { composeKey } from "../api/compose";
 import { useLoader, useQuery } from "../api/query";
 import type { Difference, Stack, TaskDrift } from "../api/types";
 import { useCluster } from "../cluster";
@@ -36,11 +37,12 @@ function PendingPlan({ stack }: { stack: Stack }) {
   );
 }
 
-function Sides({ drift }: { drift: TaskDrift["drift"] }) {
+function Sides({ drift, service, compose }: Omit<TaskDrift, "task">) {
+  const keyOf = (path = "") => (compose && service ? composeKey(service, path) : path);
   const changes = drift.map(({ kind, path, want, have }) =>
     kind === "file"
       ? { path: "mounted files (- running, + Git)", diff: have }
-      : { path: kind === "field" ? (path ?? "") : `${kind} ${path ?? ""}`, old: have || "none", new: want || "none" },
+      : { path: kind === "field" ? keyOf(path) : `${kind} ${path ?? ""}`, old: have || "none", new: want || "none" },
   );
   return <Diff changes={changes} labels={["running: ", "Git: "]} />;
 }
@@ -61,7 +63,7 @@ function Differences({ stack }: { stack: Stack }) {
       <Loaded query={query}>
         {(services) => (
           <div class="padded column">
-            {services.map(({ task, running, git, reason, drift }) => (
+            {services.map(({ task, running, git, reason, drift, service, compose }) => (
               <div class="column tight">
                 <p>
                   <strong>{task}</strong>{" "}
@@ -69,7 +71,11 @@ function Differences({ stack }: { stack: Stack }) {
                     running <CommitID revision={running} />, Git <CommitID revision={git} />
                   </span>
                 </p>
-                {drift.length > 0 ? <Sides drift={drift} /> : <Message text={reason?.message} />}
+                {drift.length > 0 ? (
+                  <Sides drift={drift} service={service} compose={compose} />
+                ) : (
+                  <Message text={reason?.message} />
+                )}
               </div>
             ))}
           </div>
