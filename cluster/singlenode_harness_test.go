@@ -431,3 +431,8 @@ func (r *rig) tasks(stack string) string {
 	}
 	return strings.Join(out, " ")
 }
+
+func (s shelf) Resolve(ctx context.Context, ref, _ string) (string, error) {
+	_, err := s.Platforms(ctx, ref)
+	return "sha256:" + ref, err
+}

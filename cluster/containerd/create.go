@@ -133,6 +133,9 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	})
 	joined(err == nil)
 	if err != nil {
+		if why := mountMismatchError(err); why != nil {
+			return true, why
+		}
 		program := oci.Process.Args[0]
 		if why := startError(err, program, commandHint); why != nil {
 			return true, why

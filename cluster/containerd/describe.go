@@ -65,7 +65,7 @@ func (r *Runtime) resolveRemote(ctx context.Context, n reference.Named) (remoteD
 	if err != nil {
 		return remoteDocuments{}, desc, r.registryError(ctx, err, lookUp+reference.FamiliarString(n), n)
 	}
-	return remoteDocuments{fetcher}, desc, nil
+	return remoteDocuments{fetcher, n, &r.transfers.manifests}, desc, nil
 }
 
 // maxPlatforms bounds the total length of an image's platform names, in bytes, because they are stored in the Raft log.
@@ -108,7 +108,11 @@ func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 }
 
 // remoteDocuments reads manifests, indexes and configurations from a registry into memory, up to maxDocument each.
-type remoteDocuments struct{ from remotes.Fetcher }
+type remoteDocuments struct {
+	from  remotes.Fetcher
+	image reference.Named
+	cache *manifestCache
+}
 
 func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
 	if err := checkDocument(desc.Digest.String(), desc.Size); err != nil {
@@ -116,6 +120,10 @@ func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 	}
 	if err := desc.Digest.Validate(); err != nil {
 		return nil, fmt.Errorf("digest %q: %w", desc.Digest, err)
+	}
+	key := pinned(d.image, desc.Digest)
+	if raw := d.cache.get(key); raw != nil {
+		return document{bytes.NewReader(raw)}, nil
 	}
 	desc.URLs = nil // contact only the image's registry
 	body, err := d.from.Fetch(ctx, desc)
@@ -129,6 +137,9 @@ func (d remoteDocuments) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 	}
 	if desc.Digest.Algorithm().FromBytes(raw) != desc.Digest {
 		return nil, fmt.Errorf("content of %s: %w", desc.Digest, errdefs.ErrFailedPrecondition)
+	}
+	if images.IsManifestType(desc.MediaType) || images.IsIndexType(desc.MediaType) {
+		d.cache.put(key, raw)
 	}
 	return document{bytes.NewReader(raw)}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -99,6 +100,18 @@ func startError(err error, program, notFoundHint string) error {
 		return permanent("%q is built for a different architecture, or is a script without a #! line (%s)", program, lastPart(text))
 	}
 	return nil
+}
+
+var mountMismatch = regexp.MustCompile(`to rootfs at "([^"]+)".*not a directory`)
+
+// mountMismatchError explains runc's refusal to mount a directory on a file, or the reverse. It returns nil for other errors.
+func mountMismatchError(err error) error {
+	m := mountMismatch.FindStringSubmatch(err.Error())
+	if m == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot mount %s: one side is a file and the other a directory, as when the source is missing; "+
+		"commit the file, or correct the path", m[1])
 }
 
 // lastPart is the end of a long chain of wrapped errors, where the cause is.

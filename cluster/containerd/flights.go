@@ -66,6 +66,13 @@ func (f *flights) do(ctx context.Context, key string, work func(context.Context)
 	return ctx.Err()
 }
 
+// isIdle reports whether no work runs under key.
+func (f *flights) isIdle(key string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.active[key] == nil
+}
+
 // report passes the progress of the work under key to the callers that still wait for it.
 func (f *flights) report(key string, done, total int64) {
 	f.mu.Lock()

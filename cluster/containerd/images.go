@@ -10,12 +10,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/errdefs"
@@ -140,19 +140,24 @@ func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from o
 }
 
 // pull downloads and unpacks an image.
-func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, platform string, from origin) error {
+func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, platform string, from origin) (err error) {
 	match, err := matcher(platform)
 	if err != nil {
 		return err
 	}
-	// The lease keeps a failed pull's content until the failure is diagnosed, and lets a pull resume after a crash.
 	subject := d.String() + " " + platformName(platform)
-	ctx, done, err := r.client.WithLease(ctx, leases.WithRandomID(), leases.WithExpiration(24*time.Hour),
-		leases.WithLabel(pullLabel, subject))
+	ctx, err = r.withPullLease(ctx, subject)
 	if err != nil {
 		return wrap(err, "pull image %s", reference.FamiliarString(n))
 	}
-	defer r.release(ctx, done)
+	defer func() {
+		switch {
+		case errors.Is(err, syscall.ENOSPC):
+			r.releasePulls(ctx, func(other string) bool { return other == subject || r.flights.isIdle(other) })
+		case err == nil, errors.Is(err, worker.ErrPermanent):
+			r.releasePulls(ctx, func(other string) bool { return other == subject })
+		}
+	}()
 	start := time.Now()
 	var bound documentLimiter
 	unpackOpts := []client.UnpackOpt{client.WithUnpackDuplicationSuppressor(&r.layerLocks)}
@@ -196,21 +201,7 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		return from.failed(ctx, err, "pull image "+reference.FamiliarString(n), n)
 	}
 	r.o.Logger.Info("pulled image", "image", reference.FamiliarString(n), "digest", d.String(), "took", time.Since(start))
-	r.releaseCrashedPulls(ctx, subject)
 	return nil
-}
-
-// releaseCrashedPulls frees what earlier pulls of an image left when the agent was killed, such as partly unpacked layers.
-func (r *Runtime) releaseCrashedPulls(ctx context.Context, subject string) {
-	own, _ := leases.FromContext(ctx)
-	held, _ := r.client.LeasesService().List(ctx) // after an error, they expire instead
-	for _, l := range held {
-		if l.Labels[pullLabel] == subject && l.ID != own {
-			r.release(ctx, func(ctx context.Context) error {
-				return r.client.LeasesService().Delete(ctx, l, leases.SynchronousDelete)
-			})
-		}
-	}
 }
 
 // pullAttempts is how many times one pull starts or resumes a download that stalls.

@@ -49,7 +49,8 @@ var sharedTransport = &http.Transport{
 
 // transfers is the state that all image downloads of a runtime share.
 type transfers struct {
-	holds sync.Map // host -> *holdError
+	holds     sync.Map // host -> *holdError
+	manifests manifestCache
 }
 
 // holdError reports that a server asked to receive no requests for a while.

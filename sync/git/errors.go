@@ -82,6 +82,9 @@ func (e *Error) Is(target error) bool {
 	return ok && r == e.Reason
 }
 
+// IsTransient reports whether the server could not be reached or did not answer in time, which may end by itself.
+func (e *Error) IsTransient() bool { return e.Reason == Unreachable || e.Reason == TimedOut }
+
 // Unwrap gives the context's error and nothing else: the text of an error from below may hold a credential.
 func (e *Error) Unwrap() error { return e.ctx }
 

@@ -84,6 +84,8 @@ type Pipeline struct {
 	grantsOf     *policy.Engine         // the policy that grants is from
 	grants       map[string]policy.Grant
 	teamsIndex   uint64 // index up to which retryTeamBlocks has seen changes
+
+	outages outages
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a

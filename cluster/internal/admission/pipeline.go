@@ -74,6 +74,8 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 			break
 		}
 	}
+	source, _ := p.View().Sources.Get(t.Source)
+	isTolerated := p.outages.tolerate(&source.Value, t.Err)
 	if t.Err == nil && t.Revision != reported {
 		// Have the reported commit delivered again in case the branch returns to it.
 		return control.ErrConflict
@@ -84,6 +86,9 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 	if t.Err != nil {
 		p.admitRotatedValues(ctx, t.Source)
 		p.cfg.Logger.Warn("failed to sync source", "source", t.Source, "err", t.Err)
+		if isTolerated {
+			return t.Err
+		}
 		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, t.Err) }))
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -87,8 +88,12 @@ func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.R
 		// Leave time for the peers if the registry hangs.
 		registryCtx, cancel := context.WithTimeout(ctx, lookupTimeout/2)
 		defer cancel()
-		// Unlike Describe, this does not depend on the leader's platform.
-		if _, err = rv.cfg.Images.Platforms(registryCtx, image.ref); err == nil {
+		if strings.Contains(image.ref, "@") { // Resolve would return the digest unchecked
+			_, err = rv.cfg.Images.Platforms(registryCtx, image.ref)
+		} else { // a HEAD request, which counts against no pull limit
+			_, err = rv.cfg.Images.Resolve(registryCtx, image.ref, image.platform)
+		}
+		if err == nil {
 			return nil
 		}
 	}

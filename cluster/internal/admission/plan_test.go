@@ -31,6 +31,14 @@ func (f *fakeImages) Platforms(ctx context.Context, ref string) ([]string, error
 	return nil, worker.ErrImageMissing
 }
 
+// Resolve is like Platforms, but accepts any digest, as the runtime does.
+func (f *fakeImages) Resolve(ctx context.Context, ref, _ string) (digest string, err error) {
+	if !strings.Contains(ref, "@") {
+		_, err = f.Platforms(ctx, ref)
+	}
+	return "sha256:1", err
+}
+
 // fakePeers has the image peer:1.
 type fakePeers struct{ worker.Peers }
 
@@ -52,6 +60,7 @@ func TestImageWarnings(t *testing.T) {
 		{manifest.Container{Image: "peer:1", PullPolicy: manifest.PullNever}, ""},
 		{manifest.Container{Image: "built:1", Builds: []manifest.Build{{}}}, ""},
 		{manifest.Container{Image: "typo:1"}, api.ReasonImageMissing},
+		{manifest.Container{Image: "pushed:1@sha256:2"}, api.ReasonImageMissing},
 		{manifest.Container{Image: "private:1"}, api.ReasonImageMissing},
 		{manifest.Container{Image: "here:1", PullPolicy: manifest.PullAlways}, api.ReasonImageMissing},
 		{manifest.Container{Image: "pushed:1", PullPolicy: manifest.PullNever}, api.ReasonImageMissing},
