@@ -185,11 +185,7 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 		if next == nil || next.PruneOff {
 			continue
 		}
-		for _, svc := range rel.Value.Names() {
-			if next.Service(svc) == nil {
-				lost++
-			}
-		}
+		lost += countRemovedServices(a.v, &rel.Value, next)
 	}
 	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
 	limit := func(lost, of int) string {
@@ -211,6 +207,27 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}
 	return state.Reason{}, false
+}
+
+// countRemovedServices counts the services of a release that a stack no longer has. One that makes way for a new
+// service with the same image was only renamed.
+func countRemovedServices(v *state.View, rel *state.Release, next *manifest.Stack) (removed int) {
+	added := map[string]int{} // by image
+	for i := range next.Services {
+		if svc := &next.Services[i]; rel.Services[svc.Name] == "" {
+			added[svc.Main().Image]++
+		}
+	}
+	for _, name := range rel.Names() {
+		switch old := v.Specs.Ref(rel.Services[name]); {
+		case next.Service(name) != nil:
+		case old != nil && added[old.Value.Service.Main().Image] > 0:
+			added[old.Value.Service.Main().Image]--
+		default:
+			removed++
+		}
+	}
+	return removed
 }
 
 // dropsServices reports whether the revision removes a service from a stack that it keeps.

@@ -144,7 +144,11 @@ func (r *cronRun) cancel(t *rollout.Task, why state.Reason) {
 
 // enforceDeadlines cancels a run that took too long or did not start in time.
 func (r *cronRun) enforceDeadlines(t *rollout.Task, spec *manifest.Service) {
-	if why := r.checkJobDeadline(t.Task, spec); why.ID != "" {
+	limited := spec
+	if spec.JobLimit.Deadline == 0 { // a commit that adds a deadline also ends the run that hangs
+		limited = r.target
+	}
+	if why := r.checkJobDeadline(t.Task, limited); why.ID != "" {
 		r.cancel(t, why)
 	} else if why := r.checkStartingDeadline(t, spec.Schedule); why.ID != "" {
 		r.cancel(t, why)
@@ -289,6 +293,7 @@ func (r *cronRun) startRun(tick time.Time) {
 	}
 	slot, busy := r.freeSlot()
 	if busy && sched.Concurrency == manifest.ConcurrencyForbid {
+		r.reportBlockedSchedule(tick)
 		return
 	}
 	made := r.createTask(r.svc, r.target, rollout.Move{Verb: rollout.Make, Slot: slot, Ready: busy &&
@@ -318,6 +323,35 @@ func (r *cronRun) startRun(tick time.Time) {
 		return
 	}
 	r.markTicksHandled(r.svc.Ticks.Of, tick)
+}
+
+// A run that is still active may delay the next one until this many ticks are due, or for this long.
+const (
+	maxBlockedTicks = 3
+	maxBlockedTime  = time.Hour
+)
+
+// reportBlockedSchedule sets the service's reason once an active run has held up the schedule for too long.
+func (r *cronRun) reportBlockedSchedule(tick time.Time) {
+	if tick.IsZero() || r.svc.Reason.ID == ReasonMissed {
+		return
+	}
+	first := r.svc.Ticks.Next
+	limit := first
+	for i := 1; i < maxBlockedTicks && !limit.IsZero(); i++ {
+		limit = r.now.Calendar.Next(r.target.Schedule.Cron, r.target.Schedule.TimeZone, limit)
+	}
+	if latest := first.Add(maxBlockedTime); limit.IsZero() || limit.After(latest) {
+		limit = latest
+	}
+	if r.now.Wall.Before(limit) {
+		r.wakeAtWallTime(limit)
+		return
+	}
+	run := r.activeRun()
+	r.svc.Reason = ofTask(run, reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
+		"running; set x-gitops.job.deadline to end runs that hang", first.Format(timeLayout), run))
+	r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }
 
 // mayBeRunning reports whether the task has not been seen to end.

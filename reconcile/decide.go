@@ -92,6 +92,7 @@ type decision struct {
 	taskBuffer  []rollout.Task            // reused for the slots of each service
 	vips        address.VIPAllocator
 	unlisted    []unlistedWriter // built on first use
+	departing   []departure      // built on first use
 	dry         *dryRun          // nil unless this is a dry run
 }
 

@@ -102,7 +102,7 @@ func requireEntrances(t *rollout.Task, svc *state.Service, target *manifest.Serv
 		case t.Report.Spec != svc.Target: // its node has not looked for the new port yet
 		case isRemapped && t.Made.Before(svc.Started) && !reloads(target):
 			t.FailAt = t.Since.Add(remapGrace)
-		case isRemapped, isMoved, slices.Contains(sockets.Loopback, e.Port):
+		case isRemapped, isMoved, hasWrongAddress(sockets, e.Port):
 			t.FailAt = t.Since.Add(misplacedGrace)
 		}
 		if !t.FailAt.IsZero() {
@@ -134,10 +134,17 @@ func unusedPorts(all []converge.Entrance, sockets *state.Sockets) []string {
 	})
 }
 
+// hasWrongAddress reports whether a task listens on a port, but not where clients arrive.
+func hasWrongAddress(sockets *state.Sockets, port string) bool {
+	return slices.Contains(sockets.Loopback, port) || slices.Contains(sockets.IPv6Only, port)
+}
+
 func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
 	trim := strings.NewReplacer("/tcp", "").Replace
 	instead, fix := "listens on no port", "correct the port, or make the program listen there"
 	switch {
+	case slices.Contains(sockets.IPv6Only, e.Port):
+		instead, fix = "listens there only for IPv6", "make the program listen on 0.0.0.0 too"
 	case slices.Contains(sockets.Loopback, e.Port):
 		instead, fix = "listens there only on localhost", "make the program listen on 0.0.0.0"
 	case len(sockets.Open) > 0:
@@ -155,6 +162,7 @@ func (s *serviceRun) trackDowntime(svc *state.Service, target *manifest.Service,
 	case s.v.Format < state.AnswersFormat || s.dry != nil || target.Job() || svc.IsAsleep():
 	case svc.Step == state.StepDone:
 		s.checkEntrances(svc, target)
+		s.checkPublished(svc)
 	case svc.Stable != "" && svc.Replicas(target) > 0:
 		s.checkUpdateDowntime(svc, target, slots)
 	}
@@ -236,7 +244,7 @@ func (s *serviceRun) checkEntrances(svc *state.Service, target *manifest.Service
 	}
 	e := closed[max(0, slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }))]
 	hasServed := svc.Baseline != nil && svc.Baseline.Entrances[e.Name] != ""
-	isElsewhere := len(unusedPorts(all, sockets)) > 0 || slices.Contains(sockets.Loopback, e.Port)
+	isElsewhere := len(unusedPorts(all, sockets)) > 0 || hasWrongAddress(sockets, e.Port)
 	grace := startTime(target)
 	if isElsewhere {
 		grace = max(firstUseGrace, grace-normalStartTime)

@@ -48,6 +48,9 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 			}
 			s.Warnings = append(s.Warnings, why)
 		}
+		if spec != nil {
+			s.Warnings = append(s.Warnings, a.jointDowntime(s, spec, plan.Steps)...)
+		}
 		if spec != nil && s.Action == ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
 		}

@@ -226,18 +226,15 @@ func (s *stackRun) handedOverTo(name, spec string, next *manifest.Service) bool 
 	}
 	e := s.v.Services.Ref(state.ServiceKey(s.name, name))
 	was, known := s.spec(spec)
-	if e == nil || !wasHandedOver(&e.Value) || !known {
+	if e == nil || !known {
 		return false
+	}
+	if !wasHandedOver(&e.Value) {
+		return startsBeside(next, was) && sharedPort(next, was) != 0
 	}
 	_, sharesData := data.SharedMount(data.Mounts(s.stackOf(name, spec), was, nil),
 		data.Mounts(&s.release.Stack, next, nil), true)
-	return sharesData ||
-		slices.ContainsFunc(next.Ports, func(p manifest.Port) bool {
-			return p.Published != 0 &&
-				slices.ContainsFunc(was.Ports, func(o manifest.Port) bool {
-					return schedule.PortKey(o) == schedule.PortKey(p)
-				})
-		}) ||
+	return sharesData || sharedPort(next, was) != 0 ||
 		slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
 			return at.IPv4 != "" &&
 				slices.ContainsFunc(was.Networks, func(o manifest.Attachment) bool {
@@ -270,12 +267,13 @@ func (s *serviceRun) blockingTasks(t state.Task, svc *state.Service, target *man
 }
 
 // recheckRequest builds a request that tests whether an assigned task still fits on its node.
-func (s *stackRun) recheckRequest(t state.Task, spec *manifest.Service) schedule.Ask {
+func (s *serviceRun) recheckRequest(t state.Task, spec *manifest.Service) schedule.Ask {
 	return schedule.Ask{
 		Service: t.Key(),
 		Spec:    spec,
 		Node:    t.Node,
 		Stays:   true,
+		Donors:  s.portDonors(spec),
 		Instead: []schedule.Held{{Node: t.Node, Spec: spec}},
 	}
 }

@@ -275,7 +275,7 @@ func (d *decision) markEvicted(gone evictionCandidate) {
 
 // awaitsEviction reports whether a prepared task must wait for its victims to stop. The wait ends
 // at the progress deadline.
-func (s *stackRun) awaitsEviction(t rollout.Task, target *manifest.Service) bool {
+func (s *serviceRun) awaitsEviction(t rollout.Task, target *manifest.Service) bool {
 	end := t.Made.Add(target.Update.Deadline.Std())
 	if !target.Placement.Preempt || !s.now.Log.Before(end) {
 		return false

@@ -125,6 +125,9 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
+	if s.dry == nil && s.servesForSuccessor() {
+		return
+	}
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
 	left := false
 	needed := s.dependenciesInUse()

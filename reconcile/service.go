@@ -35,6 +35,9 @@ type serviceRun struct {
 	rotation  map[string]rollout.RotationRules // by spec, built on first use
 	unrotated state.Reason                     // as stored
 
+	donors     map[*manifest.Service][]string // the latest result of portDonors
+	imageWaits []state.Change                 // see trackImageWait
+
 	recordedVolumes []string // keys of the volume records in the service's item
 }
 
@@ -109,7 +112,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		return false
 	case held && svc.Target != want: // keep healing the current spec
 	case !known:
-		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired}
+		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired, Baseline: s.inheritedBaseline(want)}
 		beginRollout(svc, s.now.Log)
 	case returning:
 		*svc = state.Service{
@@ -209,6 +212,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		item = s.changeTasks(svc, target, slots, out.Moves, item)
 		hasChanges := len(item) > 0
 		item = s.rotateCredentials(svc, target, withSuccessors, out.Moves, item)
+		item = s.storeImageWaits(item)
 		if out.Ended && s.dry == nil {
 			s.requestStackRollback(svc, target)
 		}

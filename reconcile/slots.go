@@ -70,6 +70,8 @@ func (s *serviceRun) gatherSlots(
 		}
 		if t.Current && !absent {
 			requireEntrances(&t, &svc, target)
+			requirePublished(&t, &svc)
+			s.trackImageWait(&t, &svc)
 			requireRunning(&t, &svc, target)
 		}
 		i, ok := at[t.Slot]
@@ -130,7 +132,8 @@ func (s *serviceRun) compareWithTarget(t *rollout.Task, target *manifest.Service
 	}
 	t.Outdated = effect == manifest.Replace
 	t.Current = t.Current && !t.Outdated
-	if t.Current && !slices.Equal(was.Ports, target.Ports) && !s.board().Publish(t.Node, s.key, target) {
+	if t.Current && !slices.Equal(was.Ports, target.Ports) &&
+		!s.board().TakePorts(t.Node, s.key, target, s.portDonors(target)) {
 		t.Current, s.portConflict = false, true
 	}
 }

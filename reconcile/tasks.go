@@ -150,6 +150,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Spec:      target,
 		Platforms: s.index().platforms(svc.Target),
 		Claimed:   s.claimedNodes(target),
+		Donors:    s.portDonors(target),
 	}
 	if why := s.restrictToData(&ask, m.Slot); why.ID != "" {
 		s.recordUnplaced(svc, m.Slot, why)

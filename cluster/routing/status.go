@@ -112,7 +112,7 @@ func (d *describer) addProblem(info *api.RouteInfo, severity api.Severity, id, f
 }
 
 func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
-	if r.ShadowedBy != "" {
+	if r.HasConflict() {
 		d.addProblem(info, api.SeverityWarning, routes.ReasonConflict,
 			"%s has the same route and receives its requests", r.ShadowedBy)
 	}

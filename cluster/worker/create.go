@@ -29,9 +29,7 @@ func (j *job) create(ctx context.Context) (out actionResult) {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.ports, gateways); len(taken) > 0 {
-		out.err = &reasonError{ReasonPortTaken, true, fmt.Errorf(
-			"port %s is in use by another program on this node (%s); stop that program or publish a different port",
-			taken[0].Port, taken[0].Reason)}
+		out.err = &reasonError{ReasonPortTaken, true, portTakenError(taken[0])}
 		return out
 	}
 	ns, err := j.attachNetworks(ctx)

@@ -62,6 +62,12 @@ func (p *progress) reason() state.Reason {
 	return r
 }
 
+func (p *progress) received() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.done
+}
+
 // progressInterval is how long an action runs before its progress is reported, and the time between
 // updates. Each update is an entry in the Raft log.
 const progressInterval = 2 * time.Second
@@ -73,6 +79,7 @@ type preparation struct {
 	cancel   context.CancelFunc
 	cause    state.Reason // the task's reason when the action began, such as the error being retried
 	shown    state.Reason
+	received int64 // bytes at the last update
 	updateAt time.Time
 }
 
@@ -86,6 +93,11 @@ func newPreparation(ctx context.Context, cause state.Reason) (context.Context, *
 func (p *preparation) reason(now time.Time) state.Reason {
 	if !now.Before(p.updateAt) {
 		p.shown, p.updateAt = p.progress.reason(), now.Add(progressInterval)
+		received := p.progress.received()
+		if p.cause.ID == ReasonRegistry && p.received > 0 && received > p.received { // the registry is back
+			p.cause = state.Reason{}
+		}
+		p.received = received
 	}
 	if p.cause.ID == "" || p.shown.ID == "" {
 		return cmp.Or(p.cause, p.shown)

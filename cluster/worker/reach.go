@@ -21,7 +21,8 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	services := endpoints.Services(view,
 		endpoints.Observer{Node: w.cfg.Node, Reports: w.lastReports, Avoid: w.reach.avoid})
 	records, vips := w.discovery(view, services, peers)
-	published, exposed := w.publications(view, services)
+	ports := endpoints.Publish(view, services, w.cfg.Node)
+	published, exposed := publications(view, ports)
 	routed, routedRemote := w.routedServices(view)
 	exposed = append(exposed, routed...)
 	w.redirectToProxy(services, vips)
@@ -39,6 +40,7 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	})
 	w.acknowledgeProxy()
 	w.applyPublished(ctx, append(published, w.dynamicPublications(assigned)...))
+	w.reportUnpublished(ports, assigned)
 	w.applyNames(ctx, network.Names{
 		Domain: w.cfg.Domain, Records: records, Clients: dnsClients(assigned), LANs: w.localLANs(view),
 		Tasks: dnsNamespaces(assigned),

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -12,8 +13,7 @@ import (
 )
 
 // publications returns the ports that this node opens, and the local tasks that the mesh may reach.
-func (w *Worker) publications(view *state.View, services []endpoints.Service) (published, exposed []network.Service) {
-	all := endpoints.Publish(view, services, w.cfg.Node)
+func publications(view *state.View, all []endpoints.Publication) (published, exposed []network.Service) {
 	onMesh := map[string]bool{}
 	for _, p := range all {
 		onMesh[p.Service] = onMesh[p.Service] || p.Mesh
@@ -24,13 +24,52 @@ func (w *Worker) publications(view *state.View, services []endpoints.Service) (p
 		case p.Mesh && len(p.Local) == 0:
 			s.Remote = true
 		case p.Mesh && view.Nodes.Len() > 1:
-			exposed = append(exposed, network.Service{Key: s.Key, Ports: s.Ports, Backends: p.Local})
+			exposed = append(exposed, network.Service{Key: s.Key, Ports: hostPorts(p.LocalPorts), Backends: p.Local})
 		case !p.Mesh && onMesh[p.Service]:
 			s.Key += "/host" // these ports have their own backends
 		}
 		published = append(published, s)
 	}
 	return published, exposed
+}
+
+// reportUnpublished adds to the reports of running tasks which of their host ports leads somewhere else.
+func (w *Worker) reportUnpublished(all []endpoints.Publication, assigned []converge.Assignment) {
+	problems := map[string]string{} // by service
+	for _, pub := range all {
+		for service, p := range pub.Displaced {
+			problems[service] = fmt.Sprintf("port %d/%s leads to %s; publish a different port", p.Published, p.Proto(), pub.Service)
+		}
+		for _, held := range w.takenPorts {
+			isHeld := func(p network.Port) bool {
+				if p.HostIP == netip.IPv4Unspecified() {
+					p.HostIP = netip.Addr{}
+				}
+				return p == held.Port
+			}
+			if slices.ContainsFunc(hostPorts(pub.Ports), isHeld) {
+				problems[pub.Service] = portTakenError(held).Error()
+				break
+			}
+		}
+	}
+	for i := range assigned {
+		a := &assigned[i]
+		report, ok := w.lastReports[a.ID]
+		if !ok {
+			continue
+		}
+		report.Unpublished = state.Reason{}
+		if problem := problems[a.Key()]; problem != "" && report.Running() {
+			report.Unpublished = state.Reason{ID: ReasonPortTaken, Message: problem}
+		}
+		w.lastReports[a.ID] = report
+	}
+}
+
+func portTakenError(p network.PortTaken) error {
+	return fmt.Errorf("port %s is in use by another program on this node (%s); stop that program or publish a different port",
+		p.Port, p.Reason)
 }
 
 func hostPorts(ports []manifest.Port) []network.Port {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -92,7 +93,11 @@ func (w *Worker) watchSockets(
 ) *socketWatch {
 	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
 	counts, read := countSockets(dir), time.Now()
-	last := readSockets(dir, needed, onlyNeeded)
+	ipv6Only := func(protocol string) map[uint16]bool {
+		ports, _ := network.IPv6OnlyPorts(pid, network.Protocol(protocol)) // without an answer, a listener counts as open
+		return ports
+	}
+	last := readSockets(dir, needed, onlyNeeded, ipv6Only)
 	ctx, stop := context.WithCancel(ctx)
 	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
 	group.Go(func() {
@@ -108,7 +113,7 @@ func (w *Worker) watchSockets(
 			}
 			counts, read = current, time.Now()
 			// A process that has exited has no tables, which is no evidence about its sockets.
-			if now := readSockets(dir, needed, onlyNeeded); now != nil && !reflect.DeepEqual(now, last) {
+			if now := readSockets(dir, needed, onlyNeeded, ipv6Only); now != nil && !reflect.DeepEqual(now, last) {
 				last, changed = now, time.Now()
 				w.post(ctx, func() { watch.sockets = now })
 			}
@@ -130,7 +135,7 @@ func socketPollDelay(unchanged time.Duration, needed []string, last *state.Socke
 }
 
 // readSockets returns the sockets in a /proc/PID/net directory, or nil if it cannot be read.
-func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
+func readSockets(dir string, needed []string, onlyNeeded bool, ipv6Only func(protocol string) map[uint16]bool) *state.Sockets {
 	protocols := []string{"tcp"}
 	if slices.ContainsFunc(needed, func(port string) bool { return strings.HasSuffix(port, "/udp") }) {
 		protocols = append(protocols, "udp")
@@ -142,13 +147,16 @@ func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
 		}
 		return listeners(filepath.Join(dir, table))
 	}
-	var open, loopback, otherOpen, otherLoopback []string
+	var open, loopback, otherOpen, otherLoopback, ipv6 []string
 	for _, protocol := range protocols {
+		refusesIPv4 := sync.OnceValue(func() map[uint16]bool { return ipv6Only(protocol) })
 		for _, at := range slices.Concat(read(protocol), read(protocol+"6")) {
 			port := fmt.Sprintf("%d/%s", at.Port(), protocol)
 			switch isNeeded := slices.Contains(needed, port); {
 			case isNeeded && at.Addr().IsLoopback():
 				loopback = append(loopback, port)
+			case isNeeded && at.Addr().Is6() && !slices.Contains(open, port) && refusesIPv4()[at.Port()]:
+				ipv6 = append(ipv6, port)
 			case isNeeded:
 				open = append(open, port)
 			case onlyNeeded || protocol != "tcp" || at.Port() >= firstEphemeral:
@@ -163,8 +171,12 @@ func readSockets(dir string, needed []string, onlyNeeded bool) *state.Sockets {
 		return nil
 	}
 	open, loopback = withSome(open, otherOpen), withSome(loopback, otherLoopback)
-	loopback = slices.DeleteFunc(loopback, func(port string) bool { return slices.Contains(open, port) })
-	return &state.Sockets{Open: open, Loopback: sortedSet(loopback)}
+	isOpen := func(port string) bool { return slices.Contains(open, port) }
+	return &state.Sockets{
+		Open:     open,
+		Loopback: sortedSet(slices.DeleteFunc(loopback, isOpen)),
+		IPv6Only: sortedSet(slices.DeleteFunc(ipv6, isOpen)),
+	}
 }
 
 // countSockets returns the number of sockets in each table of a /proc/PID/net directory, if it is known. That is

@@ -9,7 +9,8 @@ import (
 
 func TestReadSockets(t *testing.T) {
 	dir := t.TempDir()
-	if got := readSockets(dir, nil, false); got != nil {
+	ipv6Only := func(string) map[uint16]bool { return map[uint16]bool{80: true, 82: true} }
+	if got := readSockets(dir, nil, false, ipv6Only); got != nil {
 		t.Errorf("a process without tables has the sockets %v", got)
 	}
 	for name, rows := range map[string]string{
@@ -29,18 +30,19 @@ func TestReadSockets(t *testing.T) {
 		onlyNeeded bool
 		want       string
 	}{
-		{nil, false, "&{[80/tcp 82/tcp 9090/tcp] [81/tcp]}"},
-		{[]string{"53/udp", "54/udp", "83/tcp"}, false, "&{[53/udp 80/tcp 82/tcp 9090/tcp] [81/tcp]}"},
-		{[]string{"36864/tcp", "80/tcp"}, true, "&{[80/tcp] [36864/tcp]}"},
+		{nil, false, "&{[80/tcp 82/tcp 9090/tcp] [81/tcp] []}"},
+		{[]string{"53/udp", "54/udp", "83/tcp"}, false, "&{[53/udp 80/tcp 82/tcp 9090/tcp] [81/tcp] []}"},
+		{[]string{"80/tcp", "82/tcp"}, true, "&{[80/tcp] [82/tcp] [82/tcp]}"},
+		{[]string{"36864/tcp", "80/tcp"}, true, "&{[80/tcp] [36864/tcp] []}"},
 	} {
-		if got := fmt.Sprint(readSockets(dir, c.needed, c.onlyNeeded)); got != c.want {
+		if got := fmt.Sprint(readSockets(dir, c.needed, c.onlyNeeded, ipv6Only)); got != c.want {
 			t.Errorf("%v: got %s, want %s", c.needed, got, c.want)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, "sockstat6"), []byte("TCP6: inuse 0\nUDP6: inuse 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(readSockets(dir, nil, false)); got != "&{[80/tcp 9090/tcp] [81/tcp 82/tcp]}" {
+	if got := fmt.Sprint(readSockets(dir, nil, false, ipv6Only)); got != "&{[80/tcp 9090/tcp] [81/tcp 82/tcp] []}" {
 		t.Errorf("got %s, although the IPv6 table is counted as empty", got)
 	}
 }

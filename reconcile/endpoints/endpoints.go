@@ -44,7 +44,12 @@ type Task struct {
 	avoided    bool
 	failsCheck bool // it runs, has no readiness check, and its health check has failed
 	isClosed   bool // it listens on none of its published ports
+
+	listensNowhere bool
 }
+
+// ListensNowhere reports whether the task is known to have no open port yet.
+func (t Task) ListensNowhere() bool { return t.listensNowhere }
 
 // Addr returns the task's address on a network, or the zero Addr if it has none.
 func (t Task) Addr(network string) netip.Addr {
@@ -101,11 +106,18 @@ func Find(v *state.View, o Observer, key string) Service {
 		if report, logged, isCandidate := o.reportOf(v, s.Service, t); isCandidate {
 			task.fitness = rate(s.Service, t, &report, logged.Ready())
 			task.failsCheck, task.isClosed = failsCheck(spec, &report), isClosed(spec, &report)
+			task.listensNowhere = report.Sockets != nil && len(report.Sockets.Open) == 0
 		}
 		if s.IsIsolated {
 			task.Manifest = isolate(spec)
 		}
 		s.Tasks = append(s.Tasks, task)
+	}
+	for i, t := range s.Tasks {
+		isServedByOlder := func(o Task) bool { return o.Slot == t.Slot && o.Gen < t.Gen && o.fitness == ready && !o.listensNowhere }
+		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && slices.ContainsFunc(s.Tasks, isServedByOlder) {
+			s.Tasks[i].fitness = starting
+		}
 	}
 	return s
 }

@@ -22,11 +22,25 @@ type Publication struct {
 	Backends []netip.Addr
 	// Local are the service's tasks on this node, ready or not.
 	Local []netip.Addr
+	// LocalPorts are Ports with each target that a task on this node has for them.
+	LocalPorts []manifest.Port
+	// Displaced maps each other service that wants one of the ports to that port, unless this one is being removed.
+	Displaced map[string]manifest.Port
 
+	standing standing
 	priority int
 }
 
-// Priorities of publications that claim the same port, as during the rename of a service.
+// standing orders the services that claim the same port, as during a rename.
+type standing int
+
+const (
+	newcomer    standing = iota // none of its tasks listens behind the port yet
+	predecessor                 // it serves, but was removed from Git
+	owner
+)
+
+// Priorities of publications with the same standing.
 const (
 	remoteIdle = iota
 	localIdle
@@ -64,23 +78,50 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 		tasks := Filter(s.Tasks, isBackend)
 		isHere := func(t Task) bool { return t.Node == node }
 		here := Filter(tasks, isHere)
-		pub := Publication{Service: s.Key, Backends: backendAddrs(v, answering(here)), Local: backendAddrs(v, here)}
-		if len(here) > 0 {
-			pub.Ports, pub.priority = nodeLocal, localIdle
-			if len(pub.Backends) > 0 {
-				pub.priority = localServing
-			}
-			out = append(out, pub)
+		local := answering(here)
+		if len(here) > 0 && len(nodeLocal) > 0 {
+			out = append(out, s.publication(v, nodeLocal, local, here))
 		}
-		pub.Ports, pub.Mesh = mesh, true
+		if len(tasks) == 0 || len(mesh) == 0 {
+			continue
+		}
+		pub := s.publication(v, mesh, local, here)
 		if best := answering(tasks); len(best) > 0 && !slices.ContainsFunc(best, isHere) {
-			pub.Backends, pub.priority = backendAddrs(v, best), remoteServing
+			pub = s.publication(v, mesh, best, here)
+			pub.priority = remoteServing
 		}
-		if len(tasks) > 0 {
-			out = append(out, pub)
-		}
+		pub.Mesh = true
+		out = append(out, pub)
 	}
 	return dropDuplicatePorts(out)
+}
+
+// publication leads ports to the serving tasks. here has the service's tasks on this node.
+func (s Service) publication(v *state.View, ports []manifest.Port, serving, here []Task) Publication {
+	group := largestGroup(s.groupByTargets(serving, ports))
+	pub := Publication{Service: s.Key, Ports: group.ports, Backends: backendAddrs(v, group.tasks), Local: backendAddrs(v, here)}
+	for _, g := range s.groupByTargets(here, ports) {
+		pub.LocalPorts = append(pub.LocalPorts, g.ports...)
+	}
+	switch {
+	case len(pub.Backends) > 0:
+		pub.priority = localServing
+	case len(here) > 0:
+		pub.priority = localIdle
+	}
+	// A task gets the host ports of a new spec only once the scheduler has found them free.
+	isEstablished := func(t Task) bool {
+		isSame := func(a, b manifest.Port) bool { return hostSide(a) == hostSide(b) }
+		return t.fitness == ready && !t.isClosed && slices.EqualFunc(t.Manifest.Ports, s.Manifest.Ports, isSame)
+	}
+	switch {
+	case !slices.ContainsFunc(serving, isEstablished):
+	case s.isLeaving(v):
+		pub.standing = predecessor
+	default:
+		pub.standing = owner
+	}
+	return pub
 }
 
 // answering returns the tasks behind a published port: the ready ones that listen, or else all ready ones. If there
@@ -96,26 +137,34 @@ func answering(tasks []Task) []Task {
 	return Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided })
 }
 
-// dropDuplicatePorts leaves each port to the publication with the highest priority.
+// dropDuplicatePorts leaves each port to the publication with the highest standing and priority. One that loses all its
+// ports stays if other nodes may still forward them to its local tasks.
 func dropDuplicatePorts(all []Publication) []Publication {
-	taken := map[manifest.Port]bool{}
-	for priority := localServing; priority >= remoteIdle; priority-- {
-		for i, pub := range all {
-			if pub.priority != priority {
-				continue
-			}
-			all[i].Ports = slices.DeleteFunc(pub.Ports, func(p manifest.Port) bool {
-				key := manifest.Port{HostIP: p.HostIP, Published: p.Published, Protocol: p.Proto()}
-				if key.HostIP == "0.0.0.0" {
-					key.HostIP = ""
-				}
-				duplicate := taken[key]
-				taken[key] = true
-				return duplicate
-			})
-		}
+	ranked := make([]*Publication, len(all))
+	for i := range all {
+		ranked[i] = &all[i]
 	}
-	return slices.DeleteFunc(all, func(p Publication) bool { return len(p.Ports) == 0 })
+	slices.SortStableFunc(ranked, func(a, b *Publication) int {
+		return cmp.Or(cmp.Compare(b.standing, a.standing), cmp.Compare(b.priority, a.priority))
+	})
+	winners := map[manifest.Port]*Publication{}
+	for _, pub := range ranked {
+		pub.Ports = slices.DeleteFunc(pub.Ports, func(p manifest.Port) bool {
+			winner, isTaken := winners[hostSide(p)]
+			if !isTaken {
+				winners[hostSide(p)] = pub
+			} else if winner.standing == owner && winner.Service != pub.Service {
+				if winner.Displaced == nil {
+					winner.Displaced = map[string]manifest.Port{}
+				}
+				winner.Displaced[pub.Service] = p
+			}
+			return isTaken
+		})
+	}
+	return slices.DeleteFunc(all, func(p Publication) bool {
+		return len(p.Ports) == 0 && !(p.Mesh && p.priority == localServing)
+	})
 }
 
 // isBackend reports whether published ports may lead to a task once it is ready.

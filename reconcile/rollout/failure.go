@@ -174,7 +174,7 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
-	if t.Desired == state.DesiredRun && !t.Report.Ready() && m.isOverdue(t) {
+	if t.Desired == state.DesiredRun && !t.Report.Ready() && !m.awaitsImage(t) && m.isOverdue(t) {
 		why := t.blame(ReasonDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
 		if r := t.Report.Reason.Message; r != "" {
 			why.Message += ": " + r

@@ -199,13 +199,15 @@ func (m *machine) settleSlot(slot Slot, cur *Task, old []*Task) bool {
 
 // isOverdue reports whether a task's progress deadline has passed, and otherwise schedules a
 // wakeup.
-func (m *machine) isOverdue(t *Task) bool {
-	end := m.deadlineOf(t)
+func (m *machine) isOverdue(t *Task) bool { return !m.isBefore(m.deadlineOf(t)) }
+
+// isBefore reports whether a time is still to come, and schedules a wakeup if so.
+func (m *machine) isBefore(end time.Time) bool {
 	if m.in.Now.Before(end) {
 		m.wakeAt(end)
-		return false
+		return true
 	}
-	return true
+	return false
 }
 
 // recordCause names an unready task as the service's reason, unless there already is one.
@@ -240,6 +242,7 @@ func (m *machine) applyDelay(t *Task) {
 // continueReplacement advances a slot whose new task exists.
 func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 	switch {
+	case cur.Desired == state.DesiredReady && m.awaitsImage(cur):
 	case cur.Desired == state.DesiredReady:
 		if cur.Report.Phase != state.PhaseCreated {
 			m.failAfter(cur, m.deadlineOf(cur), "could not be prepared within %s (progressDeadline): %s",
@@ -273,6 +276,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		if m.takeDisruption(slot, cur) {
 			m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 		}
+	case cur.Report.Ready() && m.awaitsListener(cur, old):
 	case cur.Report.Ready() && len(old) > 0:
 		m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 	default:
@@ -281,6 +285,16 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 			Message: "never became ready; replaced by " + cur.ID,
 		})
 	}
+}
+
+// listenerWait ends the wait for a new version that is meant to have no port.
+const listenerWait = 45 * time.Second
+
+// awaitsListener reports whether an old task keeps serving, for at most listenerWait, because it listens on a
+// port and the new one does not. Without a health check, even a task that exits at once is ready for a moment.
+func (m *machine) awaitsListener(cur *Task, old []*Task) bool {
+	listens := func(t *Task) bool { return isServing(t) && t.Report.Sockets != nil && len(t.Report.Sockets.Open) > 0 }
+	return !listens(cur) && slices.ContainsFunc(old, listens) && m.isBefore(cur.Since.Add(listenerWait))
 }
 
 // takeDisruption reports whether a slot may stop serving, and charges the disruption budget if so. Its

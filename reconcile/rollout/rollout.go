@@ -261,6 +261,9 @@ func resumeIfUnblocked(in Input) state.Service {
 			return !slot.Extra && !slot.Away && cur == nil && Full(slot.Tasks)
 		})
 	}
+	if svc.Reason.ID == reasonRegistry {
+		waits = slices.ContainsFunc(in.Slots, awaitsRegistry) && mayAwaitImages(&in)
+	}
 	if Awaits(svc.Reason) { // any other cause is derived again
 		waits = hasUnreachedSlot(in.Slots)
 	}
@@ -319,7 +322,7 @@ func gateReason(slots []Slot, kind func(state.Reason) bool) state.Reason {
 	for _, slot := range slots {
 		if t := findTask(slot.Tasks, func(t *Task) bool {
 			return t.Current && t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting &&
-				kind(t.Report.Reason)
+				kind(t.Report.Reason) && t.Report.Reason.ID != reasonRegistry
 		}); t != nil {
 			return t.Report.Reason
 		}

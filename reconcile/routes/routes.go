@@ -55,6 +55,21 @@ type Route struct {
 // Address returns the URL of the route.
 func (r Route) Address() string { return r.URL(r.Service.Manifest.Name) }
 
+// HasConflict reports whether the route is shadowed, other than by a rename that is in progress.
+func (r Route) HasConflict() bool {
+	return r.ShadowedBy != "" && !isBeingRemoved(r.view, r.ShadowedBy) && !isBeingRemoved(r.view, r.Service.Key)
+}
+
+func isBeingRemoved(v *state.View, key string) bool {
+	name, service, _ := strings.Cut(key, "/")
+	stack := v.Stacks.Ref(name)
+	if stack == nil || stack.Value.Applied == nil {
+		return false
+	}
+	release, _ := v.Releases.Get(stack.Value.Applied.Release)
+	return stack.Value.Removing || !release.Value.Stack.PruneOff && release.Value.Services[service] == ""
+}
+
 // List returns the routes of the services. Two services can have the same route while it moves
 // between them, or after a manual rollback. All but one are then shadowed.
 func List(v *state.View, o endpoints.Observer, keys []string) []Route {
@@ -85,7 +100,7 @@ func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 
 // rank orders services that have the same route. The lowest serves it.
 func rank(v *state.View, s *endpoints.Service) int {
-	const current, leaving, unready, pinned = 0, 1, 2, 3
+	const current, leaving, opening, unready, pinned = 0, 1, 2, 3, 4
 	name, _, _ := strings.Cut(s.Key, "/")
 	stack := v.Stacks.Ref(name)
 	base := 0 // a rollback can also move a route between the services of the pinned stack
@@ -95,6 +110,8 @@ func rank(v *state.View, s *endpoints.Service) int {
 	switch {
 	case len(endpoints.Ready(s.Tasks)) == 0:
 		return base + unready
+	case !slices.ContainsFunc(endpoints.Ready(s.Tasks), func(t endpoints.Task) bool { return !t.ListensNowhere() }):
+		return base + opening
 	case stack == nil || stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil:
 		return base + leaving
 	}

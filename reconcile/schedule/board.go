@@ -260,12 +260,33 @@ func (b *Board) Leave(node, service string, spec *manifest.Service) {
 // Publish reserves the host ports of a spec for a service that already runs on the node. It reports
 // whether all were free; otherwise it reserves none.
 func (b *Board) Publish(node, service string, spec *manifest.Service) bool {
+	return b.TakePorts(node, service, spec, nil)
+}
+
+// PortHolders returns the other services that have a host port of the spec on any node, sorted.
+func (b *Board) PortHolders(service string, spec *manifest.Service) (holders []string) {
+	for _, p := range spec.Ports {
+		key := portOf(p)
+		for i := range b.nodes {
+			for _, h := range b.nodes[i].ports[key] {
+				if h.service != service && !slices.Contains(holders, h.service) {
+					holders = append(holders, h.service)
+				}
+			}
+		}
+	}
+	slices.Sort(holders)
+	return holders
+}
+
+// TakePorts is [Board.Publish] for a service with [Ask.Donors].
+func (b *Board) TakePorts(node, service string, spec *manifest.Service, donors []string) bool {
 	i, ok := b.at[node]
 	if !ok {
 		return true
 	}
-	d := demandOf(&Ask{Service: service, Spec: spec})
-	if _, taken := b.nodes[i].portConflict(service, d.ports); taken != "" {
+	d := demandOf(&Ask{Service: service, Spec: spec, Donors: donors})
+	if _, taken := b.nodes[i].portConflict(&d); taken != "" {
 		return false
 	}
 	b.publish(i, service, spec, 1)

@@ -27,6 +27,7 @@ type demand struct {
 	memory   manifest.Bytes
 	generic  []amount
 	ports    []manifest.Port // published ports, normalized by portOf
+	donors   []string        // from the request
 
 	near, apart []neighbor // by affinity and anti-affinity; only a query sets them
 }
@@ -58,7 +59,7 @@ func reservations(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Byt
 }
 
 func demandOf(a *Ask) demand {
-	d := demand{service: a.Service, spec: a.Spec, platforms: a.Platforms}
+	d := demand{service: a.Service, spec: a.Spec, platforms: a.Platforms, donors: a.Donors}
 	d.stack, _, _ = strings.Cut(a.Service, "/")
 	d.constraints, d.parseErr = manifest.ParseConstraints(a.Spec.Placement.Constraints)
 	for _, text := range a.Spec.Placement.Spread {
@@ -119,9 +120,9 @@ var filters = [...]filter{
 		func(d *demand, n *node) bool { return d.home != n.ID },
 		func(d *demand, _ *node) string { return "its local data is on " + d.homeName }},
 	{"host port in use", func(d *demand) bool { return len(d.ports) > 0 },
-		func(d *demand, n *node) bool { _, by := n.portConflict(d.service, d.ports); return by != "" },
+		func(d *demand, n *node) bool { _, by := n.portConflict(d); return by != "" },
 		func(d *demand, n *node) string {
-			p, by := n.portConflict(d.service, d.ports)
+			p, by := n.portConflict(d)
 			return fmt.Sprintf("port %s is published by %s", PortKey(p), by)
 		}},
 	{"max_replicas_per_node reached", func(d *demand) bool { return d.spec.Placement.MaxPerNode > 0 },
@@ -186,10 +187,10 @@ func (n *node) name() string { return cmp.Or(n.Name, n.Hostname, n.ID) }
 
 // portConflict returns the first of the ports that another service publishes on the node, and that
 // service. by is empty if all are free.
-func (n *node) portConflict(service string, ports []manifest.Port) (p manifest.Port, by string) {
-	for _, p := range ports {
+func (n *node) portConflict(d *demand) (p manifest.Port, by string) {
+	for _, p := range d.ports {
 		for _, h := range n.ports[p] {
-			if h.service != service {
+			if h.service != d.service && !slices.Contains(d.donors, h.service) {
 				return p, h.service
 			}
 		}

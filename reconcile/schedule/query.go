@@ -94,7 +94,8 @@ func (b *Board) openQuery(a *Ask) *query {
 
 // isFor reports whether the query can answer a request. Neighbors may have moved since it was opened.
 func (q *query) isFor(a *Ask) bool {
-	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec && slices.Equal(q.platforms, a.Platforms)
+	return len(q.near)+len(q.apart) == 0 && q.service == a.Service && q.spec == a.Spec &&
+		slices.Equal(q.platforms, a.Platforms) && slices.Equal(q.donors, a.Donors)
 }
 
 // bind sets the fields that differ between tasks of the service.

@@ -82,6 +82,8 @@ type Ask struct {
 	Beside []Held
 	// Claimed lists, for services that this one avoids, the nodes that they need even while they have no task there.
 	Claimed map[string][]string
+	// Donors lists the services whose host ports count as free.
+	Donors []string
 }
 
 // Held is an existing task on a node.

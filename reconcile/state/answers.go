@@ -14,6 +14,8 @@ type Sockets struct {
 	Open []string `json:"open,omitempty"`
 	// Loopback has those that only the task itself can reach.
 	Loopback []string `json:"loopback,omitempty"`
+	// IPv6Only has those that refuse IPv4, over which published ports and routes reach a task.
+	IPv6Only []string `json:"ipv6Only,omitempty" since:"8"`
 }
 
 // Baseline is what worked in a service before its latest update. The update must not break it.

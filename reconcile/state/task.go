@@ -46,6 +46,8 @@ type Task struct {
 
 	// Credentials is a log index whose leased credentials the task has at least, or 0 if it uses none.
 	Credentials uint64 `json:"credentials,omitempty" since:"7"`
+	// AwaitsImage is set while a rollout waits for the task's image. Made is reset when that ends.
+	AwaitsImage bool `json:"awaitsImage,omitempty" since:"8"`
 }
 
 // TaskID derives the id of a task.
@@ -136,6 +138,8 @@ type Report struct {
 	Stopped []string `json:"stopped,omitempty" since:"7"`
 	// Sockets is nil unless the task runs and its node follows them.
 	Sockets *Sockets `json:"sockets,omitempty" since:"7"`
+	// Unpublished says why a host port of a running task does not lead to its service.
+	Unpublished Reason `json:"unpublished,omitzero" since:"8"`
 	// MemoryKills counts the processes that were killed for lack of memory while the attempt kept running. It returns
 	// to zero some minutes after the last one.
 	MemoryKills int `json:"memoryKills,omitempty" since:"7"`

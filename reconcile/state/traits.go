@@ -137,7 +137,7 @@ var reasonTraits = map[string]Traits{
 	// Images.
 	"image.pulling":    {NoFault, ByItself, ClassWaiting, ""},
 	"image.missing":    {FaultUnknown, ByCommit, 0, "check the name and tag"},
-	"image.registry":   {FaultOutside, ByItself, 0, ""},
+	"image.registry":   {FaultOutside, ByItself, ClassResumes, ""},
 	"image.unsigned":   {FaultChange, ByOperator, ClassRefusal, ""},
 	"image.vulnerable": {FaultChange, ByOperator, ClassRefusal, ""},
 

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -25,7 +26,7 @@ func risks(p api.Preview) []risk {
 		add(&failing, text)
 	}
 	for _, problem := range p.Problems {
-		if lacksValue(p, problem) {
+		if lacksValue(p, problem) || lacksFile(p, problem) {
 			what, next := api.SplitAdvice(problem.Message)
 			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
 		}
@@ -46,7 +47,7 @@ func risks(p api.Preview) []risk {
 			add(&down, "Stops "+subject(s))
 		}
 		for _, warning := range s.Warnings {
-			if warning.ID == reconcile.ReasonDowntime && !hasPause(s) {
+			if warning.ID == reconcile.ReasonDowntime && !isPause(s, warning) {
 				add(&down, "Downtime: "+warning.Message)
 			}
 			if warning.ID == "files.replaced" || warning.ID == "files.left-behind" { // the step names them
@@ -86,12 +87,19 @@ func lacksValue(p api.Preview, problem manifest.Problem) bool {
 		slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return s.Stack == problem.Stack && s.Changes() })
 }
 
+// lacksFile reports whether a problem is a mounted file that is not in Git, and for which the plan creates a directory.
+func lacksFile(p api.Preview, problem manifest.Problem) bool {
+	return problem.Rule == "data-like-file" && slices.ContainsFunc(p.Data, func(d api.DataNote) bool {
+		return d.Stack == problem.Stack && d.StartsEmpty() && strings.Contains(problem.Message, path.Base(d.Name))
+	})
+}
+
 // otherProblems returns the problems of a plan that are not among its risks.
 func otherProblems(p api.Preview) []manifest.Problem {
 	if len(risks(p)) > maxRisks { // not all are shown
 		return p.Problems
 	}
-	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool { return lacksValue(p, q) })
+	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool { return lacksValue(p, q) || lacksFile(p, q) })
 }
 
 const pauseNote = "down until its new tasks are ready"
@@ -99,8 +107,12 @@ const pauseNote = "down until its new tasks are ready"
 // hasPause reports whether a step takes a service down only while it replaces its tasks. That is usual for a single
 // replica, and so no risk.
 func hasPause(s reconcile.Step) bool {
-	return s.Action == reconcile.ActReplace &&
-		slices.ContainsFunc(s.Warnings, func(w state.Reason) bool { return w.ID == reconcile.ReasonDowntime })
+	return slices.ContainsFunc(s.Warnings, func(w state.Reason) bool { return isPause(s, w) })
+}
+
+// isPause reports whether a warning of the step is about such a pause, and involves no other service.
+func isPause(s reconcile.Step, w state.Reason) bool {
+	return s.Action == reconcile.ActReplace && w.ID == reconcile.ReasonDowntime && w.Cause.Service == ""
 }
 
 // missingImages lists the services that cannot start for lack of an image.

@@ -1,0 +1,150 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file predicts the downtime that two steps of a plan cause together.
+
+// jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
+// service is updated too. Its cause names that other service.
+func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Step) []state.Reason {
+	v := a.v
+	next := stack.Service(step.Service)
+	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
+		return nil
+	}
+	for i := range steps {
+		var why state.Reason
+		switch other := &steps[i]; {
+		case other.Service == "" || other.Volume != "":
+		case other.Action == ActRemove:
+			why = takeoverDowntime(v, stack, next, other, a.rendered(other.Stack) == nil)
+		case other.Stack == step.Stack && other.Service != step.Service && step.Action == ActReplace:
+			why = couplingDowntime(v, stack, &step, other)
+		}
+		if why.ID != "" {
+			why.Cause.Service = steps[i].Service
+			return []state.Reason{why}
+		}
+	}
+	return nil
+}
+
+// servingTask returns a ready task of a service with its report, or nil.
+func servingTask(v *state.View, stack, service string) (*state.Task, *state.Report) {
+	for id, e := range v.TasksOf(state.ServiceKey(stack, service)) {
+		if r := v.Reports.Ref(id); r != nil && e.Value.Desired == state.DesiredRun && r.Value.Running() && r.Value.Ready() {
+			return &e.Value, &r.Value
+		}
+	}
+	return nil, nil
+}
+
+// takeoverDowntime returns a warning if a removed service stops before next is ready to replace it. withStack is
+// set if its whole stack is removed.
+func takeoverDowntime(
+	v *state.View, stack *manifest.Stack, next *manifest.Service, removal *Step, withStack bool,
+) state.Reason {
+	task, _ := servingTask(v, removal.Stack, removal.Service)
+	if task == nil || v.ServiceSpec(task.Spec).Job() {
+		return state.Reason{}
+	}
+	old := v.ServiceSpec(task.Spec)
+	key := state.ServiceKey(stack.Name, next.Name)
+	_, sharesData := data.SharedMount(data.Mounts(stack, next, nil), data.Mounts(data.StackOfTask(v, task), old, nil), true)
+	sharesAddress := slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
+		return at.IPv4 != "" && task.Addrs[at.Network] == at.IPv4
+	})
+	isNew := !has(v.Services, key)
+	var taken string
+	switch {
+	case sharesData && isNew && !next.ShareData:
+		taken = "its data"
+	case sharesAddress:
+		taken = "its address"
+	case removal.Stack == stack.Name && (sharedPort(next, old) == 0 || startsBeside(next, old)):
+		return state.Reason{} // it is pruned after the rollout
+	case withStack && outlivesRollout(v, removal, stack):
+		return state.Reason{}
+	case sharedPort(next, old) != 0:
+		taken = "its port"
+	case sharesEntrance(next, old):
+		taken = "its route"
+	case isNew && next.Name == old.Name && next.Main().Image == old.Main().Image:
+		taken = "its work"
+	default:
+		return state.Reason{}
+	}
+	return reasonf(ReasonDowntime, "%s stops before %s is ready to take over %s", task.Key(), key, taken)
+}
+
+// outlivesRollout predicts servesForSuccessor for the stack of a removed service.
+func outlivesRollout(v *state.View, removal *Step, next *manifest.Stack) bool {
+	var specs []*manifest.Service
+	for i := range next.Services {
+		specs = append(specs, &next.Services[i])
+	}
+	known, _ := v.Stacks.Get(next.Name)
+	startsNow := known.Value.Stable == nil && !next.Gated() && !next.Suspended
+	return startsNow && stackStartsBeside(v, specs, &v.Stacks.Ref(removal.Stack).Value)
+}
+
+// couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
+func couplingDowntime(v *state.View, stack *manifest.Stack, step, other *Step) state.Reason {
+	task, report := servingTask(v, step.Stack, step.Service)
+	peerTask, _ := servingTask(v, other.Stack, other.Service)
+	nextPeer := stack.Service(other.Service)
+	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {
+		return state.Reason{}
+	}
+	next := stack.Service(step.Service)
+	oldPeer := v.ServiceSpec(peerTask.Spec)
+	if !sharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !sharesNetwork(next, nextPeer) {
+		return state.Reason{}
+	}
+	if !sharesNetwork(next, oldPeer) {
+		return reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
+			task.Key(), peerTask.Key())
+	}
+	if report.Sockets == nil {
+		return state.Reason{}
+	}
+	for _, open := range report.Sockets.Open {
+		port, _, _ := strings.Cut(open, "/")
+		if dropsNumber(step, port) && (dropsNumber(other, port) || changesFiles(other)) ||
+			changesFiles(step) && dropsNumber(other, port) {
+			return reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
+				task.Key(), port, peerTask.Key())
+		}
+	}
+	return state.Reason{}
+}
+
+func sharesNetwork(a, b *manifest.Service) bool {
+	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool {
+		return slices.ContainsFunc(b.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
+	})
+}
+
+// dropsNumber reports whether a step removes a number from a container's settings, such as its command.
+func dropsNumber(step *Step, number string) bool {
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '.' }
+	contains := func(text string) bool { return slices.Contains(strings.FieldsFunc(text, isSeparator), number) }
+	return slices.ContainsFunc(step.Fields, func(c manifest.Change) bool {
+		c = c.Mask() // the warning must reveal nothing about a secret
+		isSetting := c.Effect == manifest.Replace && !strings.HasSuffix(c.Path, ".image")
+		return isSetting && contains(c.Old) && !contains(c.New)
+	})
+}
+
+// changesFiles reports whether a step changes the content of a mounted file.
+func changesFiles(step *Step) bool {
+	return slices.ContainsFunc(step.Fields, func(c manifest.Change) bool { return strings.HasSuffix(c.Path, ".digest") })
+}

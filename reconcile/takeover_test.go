@@ -1,0 +1,227 @@
+package reconcile_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// otherStacks keeps a rename within the prune budget.
+const otherStacks = "\nx\n x x:1\ny\n y y:1\nz\n z z:1"
+
+func (w *world) endpoints() []endpoints.Service {
+	o := endpoints.Observer{Node: "n1", Reports: map[string]state.Report{}}
+	for id, e := range w.view().Reports.All() {
+		o.Reports[id] = e.Value
+	}
+	return endpoints.Services(w.view(), o)
+}
+
+// answerAt returns the service that answers every connection to a host port, or "".
+func (w *world) answerAt(port uint16) string {
+	for _, pub := range endpoints.Publish(w.view(), w.endpoints(), "n1") {
+		for _, p := range pub.Ports {
+			listening := 0
+			for id, e := range w.view().TasksOf(pub.Service) {
+				r, _ := w.view().Reports.Get(id)
+				addr := endpoints.Task{Task: &e.Value}.Addr(w.view().ServiceSpec(e.Value.Spec).Networks[0].Network)
+				isOpen := r.Value.Sockets != nil && slices.Contains(r.Value.Sockets.Open, fmt.Sprint(p.Target, "/tcp"))
+				if isOpen && slices.Contains(pub.Backends, addr) {
+					listening++
+				}
+			}
+			if p.Published == port && listening > 0 && listening == len(pub.Backends) {
+				return pub.Service
+			}
+		}
+	}
+	return ""
+}
+
+func (w *world) outcomeOf(stack string) state.Outcome {
+	return w.view().Stacks.Ref(stack).Value.Outcome
+}
+
+// A client of port 8080 is served after every step, unless the plan announces downtime. New tasks listen after 20 seconds.
+func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
+	const first = " order=start-first"
+	const web = "shop\n web on-80:1 port=8080:80"
+	for name, c := range map[string]struct {
+		before, after, serves string
+		isDown                bool
+	}{
+		"container port":           {web, "shop\n web on-90:1 port=8080:90" + first, "shop/web", false},
+		"container port, replicas": {web + " replicas=3", "shop\n web on-90:1 port=8080:90 replicas=3", "shop/web", false},
+		"swap": {
+			web + "\n api on-90:1 port=8081:90", "shop\n web on-80:1 port=8081:80\n api on-90:1 port=8080:90", "shop/api", false,
+		},
+		"swap with new images": {
+			web + "\n api on-90:1 port=8081:90",
+			"shop\n web on-80:2 port=8081:80" + first + "\n api on-90:2 port=8080:90" + first, "shop/api", false,
+		},
+		"three stacks rotate": {
+			web + "\na\n a on-80:1 port=8081:80\nb\n b on-80:1 port=8082:80",
+			"shop\n web on-80:1 port=8081:80\na\n a on-80:1 port=8082:80\nb\n b on-80:1 port=8080:80", "b/b", false,
+		},
+		"service name":             {web, "shop\n site on-80:1 port=8080:80" + first, "shop/site", false},
+		"service name, stop-first": {web, "shop\n site on-80:1 port=8080:80", "shop/site", true},
+		"service name, data":       {web + " volume=v", "shop\n site on-80:1 port=8080:80 volume=v" + first, "shop/site", true},
+		"stack name":               {web, "mall\n web on-80:1 port=8080:80" + first, "mall/web", false},
+		"stack name, stop-first":   {web, "mall\n web on-80:1 port=8080:80", "mall/web", true},
+		"stack name, data":         {web + " bind=/srv", "mall\n web on-80:1 port=8080:80 bind=/srv" + first, "mall/web", true},
+		"other stack":              {web + "\n a a:1", "shop\n a a:1\nmall\n web on-80:1 port=8080:80" + first, "mall/web", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newPlanWorld(t)
+			w.deployRevision("apps", c.before+otherStacks)
+			plan := w.forecast(c.after + otherStacks)
+			if strings.Contains(plan, reconcile.ReasonDowntime) != c.isDown || strings.Contains(plan, "refuse") {
+				t.Errorf("the plan is\n%s", plan)
+			}
+			w.accept(w.readRevision("apps", c.after+otherStacks))
+			began, wasDown := w.now, false
+			for range 120 {
+				w.now = w.now.Add(time.Second)
+				w.propose(w.decide())
+				wasDown = wasDown || w.answerAt(8080) == ""
+				w.sockets = map[string]string{}
+				for id, e := range w.view().Tasks.All() {
+					if e.Value.Made.After(began) && w.now.Sub(e.Value.Made) < 20*time.Second {
+						w.sockets[id] = "on"
+					}
+				}
+				w.nodes()
+				wasDown = wasDown || w.answerAt(8080) == ""
+			}
+			if got := w.answerAt(8080); got != c.serves || wasDown != c.isDown {
+				t.Errorf("%q answers; it was down: %t", got, wasDown)
+			}
+			for _, st := range reconcile.Statuses(w.view()) {
+				if !st.Ready || st.Removing {
+					t.Errorf("%s is not deployed: %v", st.Name, st.Reasons)
+				}
+			}
+		})
+	}
+}
+
+func TestFailedRenameLeavesTheOldTask(t *testing.T) {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80")
+	w.deployRevision("apps", "shop\n site on-80:1 port=8080:81 order=start-first")
+	isRolledBack := reconcile.WentBack(w.view().Stacks.Ref("shop").Value)
+	if got := w.answerAt(8080); got != "shop/web" || w.view().Tasks.Ref("shop/web.1.1") == nil || !isRolledBack {
+		t.Errorf("%q answers, with the outcome %+v", got, w.outcomeOf("shop"))
+	}
+}
+
+func TestRenamedStackMakesRoom(t *testing.T) {
+	const web = "\n web on-80:1 port=8080:80 order=start-first reserve=6GiB"
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop"+web+otherStacks)
+	w.accept(w.readRevision("apps", "mall"+web+otherStacks))
+	w.settleFor(time.Minute, false)
+	if got := w.answerAt(8080); got != "mall/web" {
+		t.Errorf("%q answers", got)
+	}
+}
+
+func TestForecastWarnsOfCoupledChanges(t *testing.T) {
+	const stack = "shop\n app on-8000:1 order=start-first %s\n proxy on-80:1 order=start-first %s"
+	for _, c := range [][3]string{
+		{"env.PORT=9000", "env.TO=app:9000", "leave port 8000"},
+		{"env.PORT=8000 net=back", "env.TO=app:8000 net=back", "changes networks"},
+		{"env.PORT=8000 env.A=1", "env.TO=app:8000 env.A=1", ""},
+	} {
+		w := newPlanWorld(t)
+		w.deployRevision("apps", fmt.Sprintf(stack, "env.PORT=8000", "env.TO=app:8000"))
+		got := w.forecast(fmt.Sprintf(stack, c[0], c[1]))
+		if !strings.Contains(got, c[2]) || strings.Contains(got, reconcile.ReasonDowntime) != (c[2] != "") {
+			t.Errorf("%v: %s", c, got)
+		}
+	}
+}
+
+func TestOldTaskServesUntilTheNewOneListens(t *testing.T) {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop\n app on-80:1")
+	w.accept(w.readRevision("apps", "shop\n app on:2 order=start-first"))
+	for _, want := range []string{"shop/app.1.1", "shop/app.1.2"} { // the wait has a limit
+		w.settleFor(30*time.Second, false)
+		if got := endpoints.Resolve(w.endpoints()[0].Tasks); len(got) != 1 || got[0].ID != want {
+			t.Errorf("%d tasks get traffic, want only %s", len(got), want)
+		}
+	}
+}
+
+// reportFor has a node repeat a report every minute while the leader decides.
+func (w *world) reportFor(span time.Duration, task string, r state.Report) {
+	r.Node = "n1"
+	for end := w.now.Add(span); w.now.Before(end); w.now = w.now.Add(time.Minute) {
+		r.Reason.Message = w.now.String()
+		w.put(state.Set(task, r))
+		for range 3 {
+			w.propose(w.decide())
+		}
+	}
+}
+
+func TestUpdateWaitsForItsImage(t *testing.T) {
+	for _, words := range []string{"", "order=start-first", "blue-green=1s,1s"} {
+		for id, want := range map[string]state.OutcomeKind{"image.pulling": "", "image.registry": state.Stalled} {
+			w := newPlanWorld(t)
+			w.deployRevision("apps", "shop rollback=stack\n web on-80:1 port=8080:80")
+			w.accept(w.readRevision("apps", "shop rollback=stack\n web on-80:2 port=8080:80 "+words))
+			w.propose(w.decide())
+			w.reportFor(90*time.Minute, "shop/web.1.2", state.Report{Phase: state.PhasePulling, Reason: state.Reason{ID: id}})
+			if o := w.outcomeOf("shop"); o.Kind != want || w.answerAt(8080) == "" {
+				t.Errorf("%s, %s: while it waits: %+v", words, id, o)
+			}
+			w.reportFor(4*time.Minute, "shop/web.1.2", state.Report{Phase: state.PhasePulling}) // it has its whole deadline
+			w.settle(false)
+			if o := w.outcomeOf("shop"); o.Kind != state.Deployed {
+				t.Errorf("%s, %s: afterwards: %+v", words, id, o)
+			}
+		}
+	}
+}
+
+func TestUnpublishedPortFailsAnUpdate(t *testing.T) {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80")
+	w.accept(w.readRevision("apps", "shop\n web on-80:1 port=22:80"))
+	w.settleFor(time.Second, false)
+	report := w.view().Reports.Ref("shop/web.1.1").Value
+	report.Unpublished = state.Reason{ID: "port.taken", Message: "in use"}
+	w.put(state.Set("shop/web.1.1", report))
+	w.now = w.now.Add(time.Minute)
+	w.settle(false)
+	if o := w.outcomeOf("shop"); o.Kind != state.RolledBack || o.Reason.ID != "port.taken" || w.answerAt(8080) == "" {
+		t.Errorf("the outcome is %+v", o)
+	}
+}
+
+func TestHungRunDegradesItsSchedule(t *testing.T) {
+	for cron, quiet := range map[string]time.Duration{"*_*_*_*_*": 3 * time.Minute, "0_1_*_*_*": 26*time.Hour - time.Minute} {
+		w := newPlanWorld(t)
+		expect := func(after time.Duration, isMissed bool) {
+			t.Helper()
+			w.settleFor(after, false)
+			st, _ := reconcile.StatusOf(w.view(), "shop")
+			if svc := st.Services[0]; (svc.Reason.ID == reconcile.ReasonMissed && st.Health == reconcile.Degraded) != isMissed {
+				t.Errorf("%s: it is %s: %v", cron, st.Health, svc.Reason)
+			}
+		}
+		w.accept(w.readRevision("apps", "shop\n dump hangs:1 schedule="+cron))
+		expect(quiet, false)
+		expect(2*time.Minute, true)
+		w.accept(w.readRevision("apps", "shop\n dump hangs:1 job-deadline=1m schedule="+cron)) // as advised
+		expect(time.Second, false)
+	}
+}
