@@ -10,6 +10,8 @@ ENTRY      = $(if $(filter amd64 arm64,$(shell $(GO) env GOARCH)),-E=keeperEntry
 TESTFLAGS ?=
 # Only the command line selects a group: some shells export a GROUP of their own.
 GROUP     :=
+# Directories of packages that `make test` leaves out, because the caller has tested them.
+EXCEPT    :=
 FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
 DATA_SEEDS ?= 1 2 3
@@ -32,7 +34,7 @@ as-tree    = $(patsubst %,./%/...,$(1))
 
 .DEFAULT_GOAL := help
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
-.PHONY: race race-all lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -62,8 +64,9 @@ unit: check ## run the quick tests; needs no root and installs nothing
 test: check ## run the package tests, a short simulation and, as root, the core of the lab
 	@.ci/deps --optional
 	@export GO=$(GO); failed=0; \
-	.ci/test -timeout 9m $(TESTFLAGS) $$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$') || failed=1; \
-	.ci/test -short $(TESTFLAGS) ./$(sim) || failed=1; \
+	.ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(EXCEPT))) || failed=1; \
+	$(if $(filter $(sim),$(EXCEPT)),,.ci/test -short $(TESTFLAGS) ./$(sim) || failed=1;) \
 	.ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
 	exit $$failed
 
@@ -95,17 +98,20 @@ vuln: check ## check both modules for known vulnerabilities; needs the online da
 	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
 	exit $$failed
 
-soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, soak-data, then each fuzz target for FUZZTIME
+soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, soak-data, histories, then each fuzz target for FUZZTIME
 	SIM_DATA=2000 SIM_CONCERNS=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
-	$(MAKE) soak-data
+	$(MAKE) soak-data histories
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \
 		$(GO) test -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) "./$${file%/*}" || exit; \
 	done
 
 soak-data: ## run PostgreSQL on three nodes through 30 operations and faults for each of DATA_SEEDS; needs root
 	DATA_SEEDS='$(DATA_SEEDS)' $(MAKE) acceptance GROUP=soak TESTFLAGS='-parallel 3 $(TESTFLAGS)'
+
+histories: ## try new seeds of generated commit histories on real nodes for HISTORY_TIME; needs root
+	$(MAKE) acceptance GROUP=histories HISTORY_TIME=$(or $(HISTORY_TIME),30m) TESTFLAGS='-run Generated -timeout 0 -v $(TESTFLAGS)'
 
 dist: check ## build release archives and packages into ./dist
 	@VERSION=$(VERSION) .ci/dist

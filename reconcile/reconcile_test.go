@@ -58,6 +58,7 @@ import (
 // unheard… is in a registry that does not answer, stays… does not stop until a report says that it is gone.
 func TestReconcile(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		t.Parallel()
 		// During an upgrade, the log has no cause codes. The released sentences must give the same results.
 		for _, format := range []int{state.CausesFormat - 1, state.Format} {
 			if format < state.Format && strings.HasSuffix(path, "many-tasks") { // it is slow, and about sizes only
