@@ -54,6 +54,7 @@ var handlers = map[api.OperationKind]handler{
 	api.OpNetworkDisable: inLoop((*leader).setBalancing),
 
 	api.OpSecretSet:      (*Node).setSecret,
+	api.OpSecretRevert:   (*Node).revertSecret,
 	api.OpSecretRemove:   inLoop((*leader).removeSecret),
 	api.OpRegistryLogin:  inLoop((*leader).registryLogin),
 	api.OpRegistryLogout: inLoop((*leader).registryLogout),

@@ -100,5 +100,9 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		items[0] = append(items[0], state.Put(op.Stack, st.Version, next))
 		rev = next.Applied.Revision
 	}
-	return l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
+	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
+	if err == nil && op.Kind == api.OpRetry && st.Value.Outcome.Trigger.IsValue() { // a commit may have waited for this
+		err = l.admission.Reaccept(ctx, st.Value.Source)
+	}
+	return res, err
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -30,6 +32,9 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 		return api.Result{}, err
 	}
 	message := "secret " + name + " is set" + forScope(scope)
+	if op.Kind == api.OpSecretRevert {
+		message = "secret " + name + " has its previous value again"
+	}
 	event := n.auditEvent(op, manifest.Revision{}, message)
 	write := secrets.Write{
 		Name:    name,
@@ -53,12 +58,52 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 	return api.Result{Index: n.View().Index, Message: message}, err
 }
 
+// revertSecret sets a secret to the last other value that was deployed.
+func (n *Node) revertSecret(ctx context.Context, op api.Operation) (api.Result, error) {
+	name := op.Secret.Name
+	former, found := lastDeployedValue(n.View(), name)
+	if !found {
+		return api.Result{}, api.Conflictf("no earlier deployed value of secret %s is stored; run `gitopsctl secret set %[1]s`", name)
+	}
+	value, err := n.secrets.Open(former)
+	if err != nil {
+		return api.Result{}, err
+	}
+	defer clear(value)
+	op.Secret = &api.SecretValue{Name: name, Value: value}
+	return n.setSecret(ctx, op)
+}
+
+// lastDeployedValue returns the former value of a secret from the newest successful deployment that had one.
+func lastDeployedValue(v *state.View, name string) (value state.Secret, found bool) {
+	current, _ := v.Secrets.Get(name)
+	var newest time.Time
+	for _, stack := range v.Stacks.All() {
+		for _, o := range reconcile.Deployments(stack.Value) {
+			release, _ := v.Releases.Get(o.Release)
+			used := release.Value.Stack.Secrets
+			i := slices.IndexFunc(used, func(s manifest.Secret) bool { return s.Name == name && s.Ref != current.Value.Ref })
+			if i < 0 || o.Kind != state.Deployed || o.Started.Before(newest) {
+				continue
+			}
+			former, isStored := v.Secrets.Get(state.FormerSecret(name, used[i].Ref))
+			newest = o.Started
+			value = former.Value
+			found = isStored
+		}
+	}
+	return value, found
+}
+
 // dropFormerValues deletes the old values that pinned or suspended stacks still refer to. Their
 // tasks get the new value at the next start, so the old one can be revoked.
 func (l *leader) dropFormerValues(ctx context.Context, op api.Operation, ref string) error {
 	v := l.View()
 	var item state.Item
 	for _, st := range v.Stacks.All() {
+		if reconcile.WentBack(st.Value) { // it needs the value that works
+			continue
+		}
 		for _, s := range admission.AppliedSpec(v, st.Value).Secrets {
 			key := state.FormerSecret(s.Name, s.Ref)
 			isOutdated := s.Name == op.Secret.Name && s.Ref != ref

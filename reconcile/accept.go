@@ -339,15 +339,19 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	default:
 		release = releaseOf(spec)
 		next.Wanted.Release = manifest.Hash(release)
+		next.Wanted.Trigger = a.triggerOf(&old, spec, next.Wanted.Release)
 		a.recordPlatforms(release, spec)
 		review.applyTo(&next.Wanted)
-		why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec), a.checkPluginOptions(spec))
+		why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec), a.checkPluginOptions(spec),
+			a.checkFailedValue(&old, spec, next.Wanted))
 		if why != nil && !review.Deny {
 			next.Wanted.Decision, next.Wanted.Reasons = state.DecisionBlocked, []state.Reason{*why}
 		}
 		a.claimRoutes(spec, &next.Wanted)
 	}
-	if WentBack(old) && next.Wanted.Release != old.Wanted.Release {
+	endsRevert := hasChangedSinceRevert(&next) ||
+		WentBack(old) && !hasRevertEntry(&old) && next.Wanted.Release != old.Wanted.Release
+	if endsRevert {
 		next.Pinned = nil
 	}
 	// PlanBuilds takes these reasons as proof that the wanted release is approved.
@@ -357,6 +361,10 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	held := a.freezeReason(next, spec)
 	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds()) && !a.in.approved
 	gated := held == nil && needsGate && !isUpToDate(old, next.Wanted)
+	if endsRevert && isReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
+		next.Pinned = old.Pinned
+		gated = held == nil
+	}
 	byGit := held != nil && held.ID == ReasonSuspended && old.Suspended == nil
 	if byGit && next.Wanted.Decision == state.DecisionAccepted {
 		next.Wanted.Reasons = []state.Reason{*held} // status reads the suspension from here
@@ -394,7 +402,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 			item = append(a.storeRelease(release, spec), Move(a.v, &next, release, a.now())...)
 			Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
 		}
-		step.Action, step.Reason = ActAccept, reasonf(ReasonRevision, "deploying %s", rev)
+		step.Action, step.Reason = ActAccept, reasonf(ReasonRevision, "deploying %s", cmp.Or(next.Wanted.Trigger.String(), rev.String()))
 	}
 	item = append(item, state.Put(f.Name, entry.Version, next))
 	a.plan.Items = append(a.plan.Items, item)

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +24,7 @@ const (
 	errorGrace   = 15 * time.Second // errors may last this long after the stack's tasks last changed
 	errorSilence = 10 * time.Second // without further errors for this long, the clients have left
 	changeWatch  = 5 * time.Second  // like the monitor period of an update
+	finalWatch   = 3 * time.Second  // after the last old task has gone, which may have answered until then
 	reportDelay  = time.Second      // between an error and its record, during a deployment
 )
 
@@ -38,7 +38,8 @@ type answers struct {
 	isPruning bool
 	isPending bool         // it is too early to say that the revision works
 	failure   state.Reason // it does not
-	isBlamed  bool         // a route worked until this revision
+	hasBroken bool         // a route that worked before this deployment has errors
+	isBlamed  bool         // they justify a rollback
 }
 
 func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
@@ -53,46 +54,97 @@ func (s *stackRun) checkRoutes() {
 	if o.Kind == "" && s.answers.isPruning && s.v.Format >= state.AnswersFormat {
 		s.next.Pruned = s.now.Log
 	}
-	if o.Kind == "" && !s.hasPassed(s.next.Pruned.Add(changeWatch)) {
+	if o.Kind == "" && (!s.hasPassed(s.next.Pruned.Add(changeWatch)) || s.hasJustUpdated()) {
 		s.answers.isPending = true
 	}
 	e, found := s.newestRouteFault()
 	if !found {
 		return
 	}
+	fault := e.Value
 	settled, starting, isRunning := s.lastChange()
-	fault, grace := e.Value, errorGrace
-	if starting != nil {
-		grace = startTime(starting)
-	}
-	isLasting := !e.At.Before(settled.Add(grace)) && fault.Lasted >= errorSilence && fault.Failed >= minFailedRequests
-	isOwn := s.beganInDeployment(fault)
+	s.answers.hasBroken = fault.HasAnswered && (s.beganInDeployment(fault) || isUnrestored(&s.next))
+	isLasting := fault.Lasted >= errorSilence && fault.Failed >= minFailedRequests
 	switch {
 	case was.ID != "" && (isRunning || o.Reason.ID == ReasonRouteErrors):
 	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
 		// Whether they end shows only a few seconds after all services run again.
 		isHeld := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Hold != "" })
-		if o.Kind == "" && isOwn && fault.HasAnswered && (isHeld || isRunning && !s.hasPassed(settled.Add(changeWatch))) {
+		if o.Kind == "" && s.answers.hasBroken && (isHeld || isRunning && !s.hasPassed(settled.Add(changeWatch))) {
 			s.answers.isPending = true
 		}
 		return
-	case !isLasting:
+	case !isLasting || e.At.Before(settled.Add(s.graceFor(fault, starting))):
 		s.answers.isPending = s.answers.isPending || o.Kind == "" && !s.hasPassed(e.At.Add(errorSilence))
 		return
 	}
 	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
-	why.Cause = state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
+	why.Cause = causeOfFault(fault)
 	if was.ID != "" && was.Cause.Service == fault.Service {
 		why = was // new counts are no news
 	}
 	s.next.Down = why
-	isLate := o.Kind == state.Deployed && isOwn && !fault.IsProven && e.At.Before(o.Ended.Add(AnswerWatch))
-	if isLate {
-		o.Kind = "" // it was Deployed for lack of requests
-	}
 	s.answers.failure = cmp.Or(s.answers.failure, why)
-	isReverting := o.Kind == state.RolledBack && o.Reason.ID == ReasonRouteErrors // it waits for the failure hook
-	s.answers.isBlamed = isReverting || o.Kind == "" && !isLate && isOwn && fault.HasAnswered && starting == nil
+	wasDeployed := o.Kind == state.Deployed
+	if s.endedWithoutRequests(e) {
+		transition(o, result{}, s.now.Log)
+	}
+	s.answers.isBlamed = o.Kind == "" && !wasDeployed && s.answers.hasBroken && starting == nil
+}
+
+// hasJustUpdated reports whether an update has ended too recently for the proxies to report what the new tasks answer.
+func (s *stackRun) hasJustUpdated() bool {
+	return s.next.Stable != nil && slices.ContainsFunc(s.names, func(name string) bool {
+		e := s.v.Services.Ref(state.ServiceKey(s.name, name))
+		if e == nil || e.Value.Started.Before(s.next.Outcome.Started) || s.isFailureHook(name) {
+			return false
+		}
+		return e.Value.Step != state.StepDone || !s.hasPassed(e.At.Add(finalWatch))
+	})
+}
+
+// graceFor returns how long after the last change of the stack's tasks a route may fail.
+func (s *stackRun) graceFor(fault state.RouteFault, starting *manifest.Service) time.Duration {
+	grace := errorGrace
+	if starting != nil {
+		grace = startTime(starting)
+	}
+	if !fault.IsUnavailable || fault.IsProven {
+		return grace
+	}
+	for _, t := range s.v.Tasks.Below(s.name + "/") {
+		spec := s.index().spec(t.Value.Spec)
+		if spec != nil && !spec.Job() && !t.Value.Made.Before(s.next.Outcome.Started) {
+			grace = max(grace, warmUpTime(spec))
+		}
+	}
+	return grace
+}
+
+// warmUpTime returns how long a new task may answer 503.
+func warmUpTime(spec *manifest.Service) time.Duration {
+	longest := normalStartTime
+	for _, c := range spec.Containers {
+		if c.Health != nil {
+			longest = max(longest, c.Health.StartPeriod.Std())
+		}
+		for _, p := range []*manifest.Probe{c.Probe, c.Readiness, c.Startup} {
+			if p != nil {
+				longest = max(longest, p.Timing.StartPeriod.Std())
+			}
+		}
+	}
+	return longest
+}
+
+// endedWithoutRequests reports whether the deployment got its result only because no client had used the route yet.
+func (s *stackRun) endedWithoutRequests(e state.Entry[state.RouteFault]) bool {
+	o := s.next.Outcome
+	if e.Value.IsProven || !s.beganInDeployment(e.Value) || !e.At.Before(o.Ended.Add(AnswerWatch)) {
+		return false
+	}
+	isPartial := o.Kind == state.RolledBack && s.answers.hasBroken && len(stillNew(s.v, &s.next)) > 0
+	return o.Kind == state.Deployed || isPartial
 }
 
 // beganInDeployment reports whether errors began in the applied revision, or in an unfinished one that it replaced.
@@ -108,19 +160,13 @@ func (s *stackRun) beganInDeployment(fault state.RouteFault) bool {
 	return fault.Deployment.Equal(s.next.Outcome.Started)
 }
 
-// newestRouteFault returns the fault with the latest errors since the applied revision began to roll out. Restricted
-// workers could forge one.
+// newestRouteFault returns the fault with the latest errors since the applied revision began to roll out.
 func (s *stackRun) newestRouteFault() (newest state.Entry[state.RouteFault], found bool) {
-	for id, node := range s.v.Nodes.All() {
-		if node.Value.Gone != nil || node.Value.Restricted {
-			continue
-		}
-		for _, e := range state.RouteFaults.OnNode(id).Below(s.v, s.name+"/") {
-			spec := s.index().spec(s.release.Services[e.Value.Service])
-			isChecked := spec != nil && !spec.IgnoresAnswers && !isScaledToZero(s.plannedService(e.Value.Service), spec)
-			if isChecked && !e.At.Before(s.next.Outcome.Started) && e.At.After(newest.At) {
-				newest, found = e, true
-			}
+	for _, e := range trustedFaults(s.v, state.RouteFaults, s.name) {
+		spec := s.index().spec(s.release.Services[e.Value.Service])
+		isChecked := spec != nil && !spec.IgnoresAnswers && !isScaledToZero(s.plannedService(e.Value.Service), spec)
+		if isChecked && !e.At.Before(s.next.Outcome.Started) && e.At.After(newest.At) {
+			newest, found = e, true
 		}
 	}
 	return newest, found
@@ -184,8 +230,16 @@ func isOpening(before *state.Baseline, now *state.Sockets) bool {
 // revertHandover.
 func (s *stackRun) revertUnanswered() bool {
 	stable := s.revertTarget()
-	if !s.answers.isBlamed || stable == nil || s.next.Pinned != nil || s.revertObstacle(stable) != "" {
+	switch {
+	case stable == nil || s.next.Pinned != nil:
 		return false
+	case isUnfinishedRollback(s.next.Outcome): // it has waited for the failure hook
+		return s.revert(stable, s.next.Outcome.Reason)
+	case !s.answers.isBlamed || s.revertObstacle(stable) != "":
+		return false
+	}
+	if first := s.collectResults().rolledBack; first != nil { // its failure is the cause, and the rest follows it
+		return len(stillNew(s.v, &s.next)) > 0 && s.revert(stable, first.Reason)
 	}
 	return s.revert(stable, s.answers.failure)
 }
@@ -205,8 +259,6 @@ func (s *stackRun) revertObstacle(stable *state.Release) string {
 		case spec == nil || old == nil || spec.Job() || svc.Target == oldHash:
 		case isScaledToZero(svc, spec) && !isScaledToZero(svc, old):
 			return name + " was scaled to zero"
-		case svc.Bad != "":
-			return name + " was already rolled back"
 		case spec.Update.FailureAction == "":
 			for _, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
 				if ranNewImageOnData(s.v, t.Value, oldHash, old) {
@@ -224,18 +276,23 @@ func (s *stackRun) revertObstacle(stable *state.Release) string {
 }
 
 // explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
-func (s *stackRun) explainUnanswered() state.Reason {
+func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	why, stable := s.answers.failure, s.revertTarget()
 	if why.ID != ReasonRouteErrors {
 		return why
 	}
+	kept := stillNew(s.v, &s.next)
+	if isUnrestored(&s.next) || rolledBack != nil && len(kept) == 0 {
+		return why.Restate("%s, even after the rollback, so the cause may be outside the stack; %s, and run "+
+			"`gitopsctl retry %s` once it answers", why.Message, state.TraitsOf(why.ID).Next(s.name), s.name)
+	}
+	if rolledBack != nil {
+		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
+	}
 	if s.answers.isBlamed && stable != nil && s.revertObstacle(stable) != "" {
 		why.Message += "; not rolled back, because " + s.revertObstacle(stable)
 	}
-	why.Message += "; see `gitopsctl logs " + s.name + "`, and push a fix"
-	if len(s.next.History) > 0 {
-		why.Message += " or run `gitopsctl rollback " + s.name + "`"
-	}
+	why.Message += "; " + adviseOnErrors(&s.next)
 	return why
 }
 

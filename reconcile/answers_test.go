@@ -19,7 +19,7 @@ import (
 //
 //	errors STACK/SERVICE for=D [never] [proven]   its route fails every request for that long, or until a rollback.
 //	                                              It has answered before, unless never; proven: since the deployment.
-//	                                              With same, they continue those of an earlier revision
+//	                                              With same, they continue those of an earlier revision; unavailable: 503
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
 //	kills TASK N                                  processes of the task were killed for memory
@@ -40,7 +40,7 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		outcome := func() state.Outcome { return w.view().Stacks.Ref(stack).Value.Outcome }
 		fault := state.RouteFault{
 			Service: service, URL: "http://" + service + ".test", Deployment: outcome().Started,
-			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"),
+			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"), IsUnavailable: d.HasArg("unavailable"),
 		}
 		started := fault.Deployment
 		if e, _ := faults.Get(w.view(), arg(0)); d.HasArg("same") {

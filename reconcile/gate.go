@@ -22,8 +22,12 @@ func (s *stackRun) passGate() bool {
 	if w.Removal() { // a removal uses the applied settings
 		rel = s.index().applied(*st)
 	}
+	hasAwaitedReturn := hasChangedSinceRevert(st) && !isReturning(st)
+	if hasAwaitedReturn {
+		st.Pinned = nil
+	}
 	isPending := rel != nil && !isUpToDate(*st, w)
-	gated := isPending && (rel.Stack.Gated() || hasBuilds(s.v, w.Release))
+	gated := isPending && (hasAwaitedReturn || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
 	if !gated || frozen {
 		st.Waits = nil
@@ -52,7 +56,7 @@ func (s *stackRun) passGate() bool {
 			Cause:    CauseRevision,
 			Source:   st.Source,
 			Revision: w.Revision,
-			Reason:   reasonf(ReasonRevision, "deploying %s", w.Revision),
+			Reason:   reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()),
 		})
 		return true
 	}

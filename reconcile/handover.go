@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -185,38 +184,6 @@ func (s *stackRun) revertHandover() bool {
 		return s.revert(stable, *stackRollbackReason(name, svc.Reason))
 	}
 	return false
-}
-
-// revertTarget returns the stable release, if the stack may return to it.
-func (s *stackRun) revertTarget() *state.Release {
-	to := s.next.Stable
-	if s.dry != nil || to == nil || to.Release == s.next.Applied.Release || s.next.Banned != nil {
-		return nil
-	}
-	return s.index().release(to.Release)
-}
-
-// revert applies the stable release again, until the next change in Git. It always returns true.
-func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
-	to, back := s.next.Stable, Move(s.v, &s.next, *stable, s.now.Log)
-	if slices.ContainsFunc(back, func(c state.Change) bool {
-		return !s.v.Services.Ref(c.Key).Value.Equal(s.plannedService(strings.TrimPrefix(c.Key, s.name+"/")))
-	}) {
-		return true // this plan already writes these services
-	}
-	if s.next.Outcome.Kind != state.RolledBack {
-		why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
-		s.recordOutcome(state.RolledBack, why, to.Revision)
-	}
-	if h := s.release.Stack.Hooks; h != nil && h.OnFailure != "" && s.policyDenial().ID == "" &&
-		s.rolloutResult(h.OnFailure) == turnWaits {
-		return true // the failed release's hook runs first
-	}
-	pinned := state.Reason{ID: ReasonRolledBack, Message: describeRollback(s.next.Outcome), Cause: s.next.Outcome.Reason.Cause}
-	s.relocations = back
-	Follow(&s.next, *to, s.now.Log)
-	s.next.Pinned = &pinned
-	return true
 }
 
 // handedOverTo reports whether a removed service gave its data, port or address to next.

@@ -210,10 +210,10 @@ func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items
 
 func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay bool) ([]state.Item, string) {
 	var items []state.Item
-	var changed []string
+	var changed, restarted []string
 	for key, e := range v.Services.Below(stack + "/") {
 		var item state.Item
-		restart := false
+		var tags []string
 		for _, ref := range refs {
 			if state.ServiceKey(stack, ref.Service) != key {
 				continue
@@ -221,7 +221,7 @@ func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay 
 			changes, moved := pinImage(v, stack, ref, delay)
 			item = append(item, changes...)
 			if moved {
-				restart = !delay
+				tags = append(tags, ref.Image)
 				old := cmp.Or(pinOf(v, stack, e.Value.Target, ref.Container), "unresolved")
 				changed = append(changed, fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest))
 			}
@@ -229,11 +229,15 @@ func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay 
 		if len(item) == 0 {
 			continue
 		}
-		if restart && !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
+		if len(tags) > 0 && !delay && !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
+			restarted = append(restarted, tags...)
 			e.Value.Restart++
 			beginRollout(&e.Value, now)
 		}
 		items = append(items, append(item, state.Put(key, e.Version, e.Value)))
+	}
+	if len(items) > 0 {
+		items[0] = append(items[0], recordMovedTags(v, stack, restarted, now)...)
 	}
 	if delay && len(changed) > 0 {
 		changed = append(changed, snapshotAwaited.Message)

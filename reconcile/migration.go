@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -228,29 +227,6 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			key)
 	case svc.Stable != svc.Target && mustNotDowngrade(v, key, svc, &target.Value.Service):
 		why.Message += notRolledBack("abort " + key)
-	}
-	return why
-}
-
-// explainSecretRollback names the secrets whose new values caused a rollback within one revision.
-func (s *stackRun) explainSecretRollback(svc *state.Service) state.Reason {
-	why, bad, stable := svc.Reason, s.index().spec(svc.Bad), s.index().spec(svc.Target)
-	newCommit := s.next.Stable == nil || s.next.Stable.Revision != svc.BadRevision
-	if bad == nil || stable == nil || newCommit {
-		return why
-	}
-	var names []string
-	for i := range bad.Containers {
-		old := stable.Container(bad.Containers[i].Name)
-		for _, use := range bad.Containers[i].Secrets {
-			if old != nil && !slices.Contains(old.Secrets, use) && !slices.Contains(names, use.Secret) {
-				names = append(names, use.Secret)
-			}
-		}
-	}
-	if len(names) > 0 {
-		why.Message = fmt.Sprintf("the new value of secret %s failed; the previous value is in use: %s",
-			strings.Join(names, ", "), why.Message)
 	}
 	return why
 }

@@ -3,12 +3,10 @@ package reconcile
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file derives the outcome of a stack's applied revision from its services.
@@ -115,61 +113,109 @@ func (s *stackRun) updateOutcome() {
 	if s.next.Back != nil && s.entry.Value.Back == nil { // a rollback of the stack starts now
 		return
 	}
-	o, r := &s.next.Outcome, s.collectResults()
-	kind, why, to := state.Deployed, state.Reason{
-		ID:      ReasonDone,
-		Message: "every service is healthy",
-	}, manifest.Revision{}
-	isOpen := o.Kind == "" || o.Kind == state.Stalled // a later outage changes the health, not the result
+	o := &s.next.Outcome
+	services := s.collectResults()
+	if services.pending {
+		if s.hasResumed() {
+			transition(o, result{}, s.now.Log)
+		}
+		return
+	}
+	r := s.resultOf(services)
 	switch {
-	case r.pending:
-		if resumable := o.Reason.ID == ReasonPolicy || AwaitsData(o.Reason) && !s.stillAwaitsData() ||
-			o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && !s.hasPausedService(); resumable && o.Kind == state.Stalled {
-			o.Kind, o.Reason, o.Ended = "", state.Reason{}, time.Time{}
-		}
-		return
-	case r.stalled != nil:
-		kind, why.ID, why.Cause = state.Stalled, cmp.Or(r.stalled.Reason.ID, rollout.ReasonPaused), r.stalled.Reason.Cause
-		why.Message = cmp.Or(r.stalled.Reason.Message, "a rollout is paused and has not recovered")
-		finished := o.Kind == state.Deployed || o.Kind == state.RolledBack
-		if outage := r.stalled.Step == state.StepDone || rollout.Awaits(why); outage && finished {
-			return // an outage changes health, not the result of a finished rollout
-		}
-	case r.denied:
-		kind, why = state.Stalled, s.policyDenial()
-	case r.rolledBack != nil:
-		kind, why, to = state.RolledBack, s.explainSecretRollback(r.rolledBack), r.rolledBack.Revision
-		if s.next.Stable != nil {
-			why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, s.next.Stable.Release)
-		}
-	case isOpen && s.answers.failure.ID != "":
-		kind, why = state.Stalled, s.explainUnanswered()
-	case isOpen && s.answers.isPending:
-		return
-	}
-	if o.Kind == kind {
-		rollbackFailed := r.stalled != nil && r.stalled.Bad != ""
-		isOutdated := o.Reason.ID == rollout.ReasonAway || rollout.IsRefusal(o.Reason) && why.ID != o.Reason.ID
-		if (isOutdated || AwaitsData(why) || rollbackFailed) && why.Message != "" {
-			o.Reason = why
-		}
-		return
-	}
-	s.recordOutcome(kind, why, to)
-	if kind == state.Deployed {
-		s.next.Stable, o.Reason = s.next.Applied, state.Reason{}
+	case r.kind == "":
+	case r.kind != o.Kind || isUnfinishedRollback(*o):
+		s.finish(r)
+	case isReasonOutdated(o.Reason, r.why, services) && r.why.Message != "":
+		transition(o, r, s.now.Log)
 	}
 }
 
-// recordOutcome stores the outcome of the applied revision and emits its event.
-func (s *stackRun) recordOutcome(kind state.OutcomeKind, why state.Reason, to manifest.Revision) {
-	o := &s.next.Outcome
-	o.Kind, o.Reason, o.To, o.Ended = kind, why, to, s.now.Log
+// hasResumed reports whether a stalled deployment continues, given that one of its rollouts does.
+func (s *stackRun) hasResumed() bool {
+	switch why := s.next.Outcome.Reason; {
+	case s.next.Outcome.Kind != state.Stalled:
+		return false
+	case AwaitsData(why):
+		return !s.stillAwaitsData()
+	case isRetriedByNode(why):
+		return !s.hasPausedService()
+	default:
+		return why.ID == ReasonPolicy || why.ID == rollout.ReasonAway
+	}
+}
+
+func isRetriedByNode(why state.Reason) bool {
+	return rollout.IsRefusal(why) || state.TraitsOf(why.ID).Fault == state.FaultOutside
+}
+
+// isReasonOutdated reports whether an outcome that keeps its kind should get the current reason.
+func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
+	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
+	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID
+	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || AwaitsData(current)
+}
+
+// resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
+func (s *stackRun) resultOf(r serviceResults) result {
+	kind := s.next.Outcome.Kind
+	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
+	// A rollback cannot be expected to repair what did not work before.
+	needsAnswers := isOpen && (r.rolledBack == nil || s.answers.hasBroken)
+	switch {
+	case r.stalled != nil:
+		why := r.stalled.Reason
+		why.ID = cmp.Or(why.ID, rollout.ReasonPaused)
+		why.Message = cmp.Or(why.Message, "a rollout is paused and has not recovered")
+		if isOutage := r.stalled.Step == state.StepDone || rollout.Awaits(why); isOutage && !isOpen {
+			return result{}
+		}
+		return result{kind: state.Stalled, why: why}
+	case r.denied:
+		return result{kind: state.Stalled, why: s.policyDenial()}
+	case needsAnswers && s.answers.failure.ID != "":
+		return result{kind: state.Stalled, why: s.explainUnanswered(r.rolledBack)}
+	case needsAnswers && s.answers.isPending:
+		return result{}
+	case r.rolledBack != nil:
+		return s.rollbackResult(r.rolledBack)
+	}
+	return result{kind: state.Deployed}
+}
+
+func (s *stackRun) rollbackResult(svc *state.Service) result {
+	r := result{kind: state.RolledBack, why: svc.Reason, to: svc.Revision}
+	stable := s.next.Stable
+	if stable == nil {
+		return r
+	}
+	r.why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, stable.Release)
+	release, _ := s.v.Releases.Get(stable.Release)
+	if slices.ContainsFunc(s.names, func(name string) bool { return release.Value.Services[name] == svc.Target }) {
+		r.to = stable.Revision // the service's own revision is that of its last change
+	}
+	return r
+}
+
+// finish stores the result of the applied revision and emits its event.
+func (s *stackRun) finish(r result) {
+	transition(&s.next.Outcome, r, s.now.Log)
+	ended := s.next.Outcome
+	if r.kind == state.Deployed {
+		s.next.Stable = s.next.Applied
+		if endRollback(&s.next, state.RolledBack, s.now.Log) {
+			ended = s.next.History[0]
+		}
+	}
+	why := ended.Reason
+	if ended.Kind == state.Deployed {
+		why = state.Reason{ID: ReasonDone, Message: "every service is healthy"}
+	}
 	s.addStep(Step{
 		Action:   ActFinish,
 		Cause:    CauseRevision,
-		Revision: o.Revision,
-		Reason:   passOn(cmp.Or(why.ID, ReasonRolledBack), string(kind)+": ", why),
+		Revision: ended.Revision,
+		Reason:   passOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
 }
 
@@ -182,30 +228,4 @@ func stalledByOutage(s *state.Stack) bool {
 // isStableStalled reports whether the stack is stalled on the release that was last Deployed.
 func isStableStalled(s *state.Stack) bool {
 	return s.Outcome.Kind == state.Stalled && s.Applied != nil && s.Stable != nil && *s.Applied == *s.Stable
-}
-
-// Follow makes a release the stack's applied one. The previous outcome moves to the history: as
-// Superseded if unfinished, and as Deployed if it only stalled afterwards.
-func Follow(s *state.Stack, to state.Applied, now time.Time) {
-	if s.Applied != nil && s.Applied.Revision != to.Revision { // a new secret value adds no history entry
-		last := s.Outcome
-		back := slices.ContainsFunc(s.History, func(o state.Outcome) bool { return o.Revision == last.Revision })
-		switch {
-		case isUnanswered(last.Reason): // it never served
-		case stalledByOutage(s), isStableStalled(s) && !back: // for example, a manual job run failed
-			last.Kind, last.Reason = state.Deployed, state.Reason{}
-		case last.Kind == "":
-			last.Kind, last.Ended = state.Superseded, now
-			last.Reason = reasonf(ReasonRevision, "superseded by %s before it was ready", to.Revision)
-		}
-		s.History = append([]state.Outcome{last}, s.History...)
-		if oldest := state.KeepHistory; len(s.History) > oldest {
-			if s.History[oldest].Release == to.Release { // completedBefore needs this entry
-				oldest--
-			}
-			s.History = slices.Delete(s.History, oldest, oldest+1)
-		}
-	}
-	s.Applied, s.Back, s.Banned, s.Down = &to, nil, nil, state.Reason{}
-	s.Outcome = state.Outcome{Revision: to.Revision, Release: to.Release, Started: now}
 }

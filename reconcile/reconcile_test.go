@@ -67,6 +67,9 @@ func TestReconcile(t *testing.T) {
 			if format < state.AnswersFormat && strings.Contains(path, "answers/") {
 				continue
 			}
+			if format < state.TriggersFormat && strings.Contains(path, "triggers/") {
+				continue
+			}
 			if format < state.CredentialsFormat && strings.Contains(path, "credentials/") {
 				continue
 			}

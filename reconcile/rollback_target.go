@@ -15,6 +15,9 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		if !strings.HasPrefix(o.Revision.Commit, commit) || !has(v.Releases, o.Release) {
 			continue
 		}
+		if commit == "" && stack.Outcome.Trigger.Kind == state.TriggerImage && o.Release == stack.Outcome.Release {
+			continue // a release has no digests, so this would change nothing
+		}
 		if o.Kind == state.Deployed {
 			return o, true
 		}

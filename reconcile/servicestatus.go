@@ -185,7 +185,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 		b.stopped = t.Report.Reason
 	}
 	switch {
-	case exited && wasServer(t, b.target):
+	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
 		b.addProblem(t, reasonf(ReasonStopped, "exited with code 0 and is not restarted; run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
 	case !ready:
@@ -209,6 +209,11 @@ func wasServer(t *TaskStatus, spec *manifest.Service) bool {
 	checked := probed || (c.Health != nil && !c.Health.Disabled)
 	outlivedMonitor := !t.Done.IsZero() && t.Since.After(t.Done.Add(spec.Update.Monitor.Std()))
 	return len(spec.Ports) > 0 || checked || (outlivedMonitor && spec.Restart.Condition != manifest.RestartNever)
+}
+
+// replacesWorker reports whether the previous version ran until its update, and nothing says that the new one may exit.
+func replacesWorker(svc *state.Service, spec *manifest.Service) bool {
+	return svc.Baseline != nil && spec.Restart.Condition != manifest.RestartNever && !spec.IgnoresAnswers
 }
 
 // addProblem records why a task is not ready.

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -66,6 +65,10 @@ type StackStatus struct {
 	DependsOn []string `json:"dependsOn,omitempty"`
 	// Down says which route answers almost only with errors, although all services run.
 	Down state.Reason `json:"down,omitzero"`
+	// DownSince is when those errors began.
+	DownSince time.Time `json:"downSince,omitzero"`
+	// StillNew names the services that keep the new version after others were rolled back.
+	StillNew []string `json:"stillNew,omitempty"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -146,18 +149,18 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	s := e.Value
 	src, _ := v.Sources.Get(s.Source)
+	latest, _ := latestDeployment(&s)
 	st := StackStatus{
 		Name:     name,
 		Source:   s.Source,
 		Revision: src.Value.Accepted,
-		Outcome:  s.Outcome,
+		Outcome:  latest,
 		Problems: s.Wanted.Problems,
 		Removing: s.Removing,
 		Down:     s.Down,
 	}
-	lastRolledBack := len(s.History) > 0 && s.History[0].Kind == state.RolledBack
-	if WentBack(s) && s.Outcome.Kind == state.Deployed && lastRolledBack {
-		st.Outcome = s.History[0] // show the rollback, not the redeployed stable release
+	if latest.Kind == state.RolledBack {
+		st.StillNew = stillNew(v, &s)
 	}
 	var rel state.Release
 	if s.Applied != nil {
@@ -176,13 +179,18 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		st.Services = append(st.Services, one)
 	}
 	st.Suspended = s.Suspended != nil || suspendedInGit(s.Wanted)
+	if st.Down.ID != "" {
+		st.DownSince = failingSince(v, name)
+	} else if stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
+		st.Down = regressionOf(v, &s, &rel)
+	}
 	st.Health = stackHealth(s, st)
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || IsBuilding(&s))
-	st.Undecided = st.Sync == OutOfSync && mayFollow && !isUpToDate(s, s.Wanted)
+	st.Undecided = st.Sync == OutOfSync && mayFollow && !isUpToDate(s, s.Wanted) || hasChangedSinceRevert(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
 			reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
@@ -263,14 +271,14 @@ func stackHealth(s state.Stack, st StackStatus) Health {
 		return Progressing
 	case s.Applied == nil:
 		return Missing
-	case s.Down.ID != "":
+	case st.Down.ID != "":
 		return Degraded
 	}
 	h := Healthy
 	for _, svc := range st.Services {
 		h = worse(h, svc.Health)
 	}
-	if h == Healthy && s.Outcome.Kind == "" {
+	if h == Healthy && st.Outcome.Kind == "" {
 		return Progressing
 	}
 	if h == Healthy && st.Suspended {
@@ -298,6 +306,9 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return Failed, []state.Reason{*src.Trouble}
 	case s.Wanted.Decision == state.DecisionBlocked:
 		return Blocked, s.Wanted.Reasons
+	case isUnrestored(&s), isUnfinishedRollback(s.Outcome):
+		latest, _ := latestDeployment(&s)
+		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
 		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
 	case s.Waits != nil && s.Waits.ID == ReasonApproval, isBuildBlocked(&s):
@@ -315,23 +326,15 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	case s.Outcome.Kind == state.Deployed:
 		return Synced, why
 	case s.Outcome.Kind == "":
-		return OutOfSync, append(why, reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Revision))
+		return OutOfSync, append(why, reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
 		return OutOfSync, append(why, state.Reason{
 			ID:      cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack),
-			Message: describeRollback(s.Outcome),
+			Message: describeRollback(s.Name, s.Outcome),
 			Cause:   s.Outcome.Reason.Cause,
 		})
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
-}
-
-// describeRollback describes a RolledBack outcome.
-func describeRollback(o state.Outcome) string {
-	if o.Revision == o.To { // only a secret changed
-		return o.Reason.Message
-	}
-	return fmt.Sprintf("%s was rolled back to %s: %s; push a fix to try again", o.Revision, o.To, o.Reason.Message)
 }
 
 // ReasonProgress is given while a rollout is in progress.

@@ -170,21 +170,9 @@ func Concerns(e Evidence) []Concern {
 	}
 	sortConcerns(all)
 	traceCauses(all, e.Stacks)
+	hintAtOtherStacks(all, e.Stacks)
 	attributeCauses(all)
 	return all
-}
-
-// degradeStacks corrects the health of the stacks that have a critical concern, such as one that only a feature knows.
-func degradeStacks(stacks []reconcile.StackStatus, concerns []Concern) {
-	isDown := map[string]bool{}
-	for _, c := range concerns {
-		isDown[c.Stack] = isDown[c.Stack] || c.Severity == SeverityCritical
-	}
-	for i := range stacks {
-		if s := &stacks[i]; s.Health == reconcile.Healthy && isDown[s.Name] {
-			s.Health, s.Ready = reconcile.Degraded, false
-		}
-	}
 }
 
 func sortConcerns(all []Concern) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -187,4 +188,32 @@ func Causes(all []Concern) []Concern {
 	}
 	sortConcerns(out)
 	return out
+}
+
+// sideEffectWindow is how soon after another stack's deployment errors must begin to be related to it.
+const sideEffectWindow = time.Minute
+
+// hintAtOtherStacks points from a failing route to the deployment during which its errors began. Stacks of other
+// sources may belong to other teams, so they are not named.
+func hintAtOtherStacks(all []Concern, stacks []reconcile.StackStatus) {
+	const samplingDelay = 10 * time.Second // the start of the errors is known only roughly
+	for i := range all {
+		c := &all[i]
+		if c.Reason != reconcile.ReasonRouteErrors || c.Kind != ConcernService {
+			continue
+		}
+		var newest time.Time
+		for k := range stacks {
+			other, o := &stacks[k], stacks[k].Outcome
+			isDuring := o.Started.Before(c.Since.Add(samplingDelay)) && (o.Kind == "" || c.Since.Before(o.Ended.Add(sideEffectWindow)))
+			if other.Source != c.Source || !isDuring || o.Started.Before(newest) {
+				continue
+			}
+			newest = o.Started
+			c.Hint = ""
+			if other.Name != c.Stack {
+				c.Hint = "the errors began when stack " + other.Name + " got " + ShortCommits(o.Change())
+			}
+		}
+	}
 }

@@ -85,8 +85,13 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	if why := s.Down; why.ID != "" && !s.Removing {
 		key := state.ServiceKey(s.Name, why.Cause.Service)
 		c := newConcern(ConcernService, key, SeverityCritical, why)
-		c.Stack, c.Message, c.Action = s.Name, key+": "+why.Message, "see `gitopsctl logs "+s.Name+"`"
+		c.Stack, c.Message, c.Action = s.Name, key+": "+why.Message, state.TraitsOf(why.ID).Next(s.Name)
 		c.Title = key + " answers with errors"
+		c.Since = s.DownSince
+		if why.ID == reconcile.ReasonErrorsRose { // some requests succeed, and the message has the next step
+			c.Severity = SeverityError
+			c.Action = ""
+		}
 		if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
 			c.Message, c.Action = key+": "+s.Outcome.Reason.Message, ""
 		}
@@ -124,6 +129,9 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		if why.ID == rollout.ReasonPolicy {
 			c.Action = state.TraitsOf(why.ID).Next(s.Name)
 		}
+		if kind == ConcernRollback {
+			c.Hint = describeStillNew(s.Name, state.ListSome(s.StillNew))
+		}
 		if kind == ConcernRollback || why == s.Outcome.Reason {
 			c.Since = s.Outcome.Ended
 		}
@@ -139,6 +147,8 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		switch {
 		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || slices.Contains(ofSource, why)):
 			add(ConcernDeployment, SeverityError, why)
+		case why.ID == reconcile.ReasonRollingBack:
+			add(ConcernRollback, SeverityError, why)
 		case s.Outcome.Kind == state.Stalled && why == s.Outcome.Reason:
 			// A failing service has the current cause, but only the outcome may say how to continue.
 			hasID := func(r state.Reason) bool { return r.ID == why.ID }
@@ -151,7 +161,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome,
 			why.ID == reconcile.ReasonRolledBack: // the whole stack has gone back
 			if !slices.ContainsFunc(out, func(c Concern) bool { return c.Kind == ConcernRollback }) {
-				add(ConcernRollback, SeverityWarning, why)
+				add(ConcernRollback, rollbackSeverity(s.Outcome), why)
 			}
 		case !slices.ContainsFunc(stated, isStated):
 			add(ConcernDeployment, SeverityInfo, why)
@@ -171,6 +181,14 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	return out
 }
 
+// rollbackSeverity ranks a finished rollback. No commit corrects a stored value, so that needs an operator.
+func rollbackSeverity(o state.Outcome) Severity {
+	if o.Trigger.IsValue() {
+		return SeverityError
+	}
+	return SeverityWarning
+}
+
 // indexOfOutage finds the error of a service, or else the first one of any. It returns -1 if there is none.
 func indexOfOutage(all []Concern, service string) int {
 	isDown := func(c Concern) bool { return c.Severity.AtLeast(SeverityError) }
@@ -183,6 +201,8 @@ func indexOfOutage(all []Concern, service string) int {
 // stackTitle is the headline of a concern about a whole stack, or "" if its reason says more.
 func stackTitle(s reconcile.StackStatus, kind ConcernKind, severity Severity) string {
 	switch {
+	case kind == ConcernRollback && s.Outcome.Kind == "":
+		return s.Name + " is being rolled back"
 	case kind == ConcernRollback:
 		return s.Name + " was rolled back"
 	case severity == SeverityInfo:

@@ -118,7 +118,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 		Now: r.now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,
 		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
 	}), r.caller, st.Stacks, isOneStack)
-	degradeStacks(st.Stacks, st.Concerns)
+	st.Verdicts = verdictsOf(v, st.Stacks, st.Concerns)
 	for _, c := range st.Concerns {
 		isNotice := c.Kind == ConcernFeature || c.named != nil
 		switch {

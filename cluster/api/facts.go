@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -86,6 +85,7 @@ func (c calendar) outcome(o state.Outcome) state.Outcome {
 // stack converts all times in a stack's status to wall time.
 func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
+	s.DownSince = c.wall(s.DownSince)
 	for i := range s.Services {
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]
@@ -189,16 +189,10 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 	if s.Stable != nil {
 		h.Stable = s.Stable.Revision
 	}
-	src, _ := v.Sources.Get(s.Source)
-	now := journey{source: s.Source, revision: src.Value.Seen, targets: map[string]string{}}
-	if s.Applied != nil {
-		now.targets[stack] = s.Applied.Release
-	}
-	p := now.progress(v, src.Value, stack)
-	switch canary := p.Reason.ID == rollout.ReasonPromote || p.Reason.ID == rollout.ReasonHalted; {
-	case p.End == EndFailed, p.End == EndSuspended, p.End == EndPinned, p.End == EndBlocked && !canary:
+	switch p := ProgressOf(v, stack); {
+	case p.IsHeld():
 		h.Held = &p
-	case s.Applied != nil && s.Outcome.Kind == "":
+	case s.Applied != nil && h.Outcomes[0].Kind == "":
 		h.Outcomes[0].Reason = p.Reason
 	}
 	clocks := calendarOf(v)
@@ -210,6 +204,9 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 
 // outcomesOf lists the outcomes of a stack's applied revisions, newest first.
 func outcomesOf(s state.Stack) []state.Outcome {
+	if all := reconcile.Deployments(s); len(all) > 0 && all[0].Kind != state.RolledBack {
+		return slices.Clone(all) // a rollback has its own entry only once it has ended
+	}
 	out := []state.Outcome{}
 	if s.Applied != nil {
 		out = append(out, s.Outcome)

@@ -78,13 +78,8 @@ var ListPullRequests = newEndpoint[StackQuery, []PullRequest](
 
 // ProgressOf returns how far a stack is with the newest revision of its source.
 func ProgressOf(v *state.View, stack string) Progress {
-	e, _ := v.Stacks.Get(stack)
-	src, _ := v.Sources.Get(e.Value.Source)
-	j := journey{revision: src.Value.Seen, targets: map[string]string{}}
-	if e.Value.Applied != nil {
-		j.targets[stack] = e.Value.Applied.Release
-	}
-	return j.progress(v, src.Value, stack)
+	status, _ := reconcile.StatusOf(v, stack)
+	return currentProgress(v, stack, status)
 }
 
 // MaskSecrets hides secret values in a plan that comes from a [Planner] directly, as the server does.

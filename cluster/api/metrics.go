@@ -103,8 +103,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.collectCluster(v, gauge)
 	stacks := map[[2]string]int{}
 	evidence := GatherEvidence(v, m.backend)
-	concerns := Concerns(evidence)
-	degradeStacks(evidence.Stacks, concerns)
+	concerns, _ := Assess(v, evidence)
 	m.collectConcerns(concerns, v, gauge)
 	for _, st := range evidence.Stacks {
 		stacks[[2]string{string(st.Sync), string(st.Health)}]++

@@ -45,6 +45,7 @@ var operations = []operation{
 	{OpSourceRemove, RoleAdmin, clusterScope, validators{requireSource}},
 	{OpSecretSet, RoleAdmin, clusterScope, validators{requireSecret}},
 	{OpSecretRemove, RoleAdmin, clusterScope, validators{requireSecret}},
+	{OpSecretRevert, RoleAdmin, clusterScope, validators{requireSecret}},
 	{OpRegistryLogin, RoleAdmin, clusterScope, validators{requireRegistry, validateLogin}},
 	{OpRegistryLogout, RoleAdmin, clusterScope, validators{requireRegistry}},
 	{OpVolumeForget, RoleAdmin, clusterScope, validators{requireVolume}},

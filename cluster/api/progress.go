@@ -38,7 +38,66 @@ type Progress struct {
 	Desired int `json:"desired"`
 	Updated int `json:"updated"`
 	Ready   int `json:"ready"`
+	// Change names what was deployed, unless that is a commit.
+	Change string `json:"change,omitempty"`
+	// After a rollback, StillNew lists the services that keep the new version, and Next is the next step.
+	StillNew string `json:"stillNew,omitempty"`
+	Next     string `json:"next,omitempty"`
 }
+
+// endWith copies the result of a deployment.
+func (p *Progress) endWith(o state.Outcome) {
+	p.End = Ending(o.Kind)
+	p.Change = o.Trigger.String()
+	if o.Reason.ID != "" {
+		p.Reason = o.Reason
+	}
+	if o.Kind == state.RolledBack {
+		p.To = o.To
+		p.Next = reconcile.NextStep(p.Stack, o)
+	}
+}
+
+// Explained returns the cause of an ending and the next step, as a concern without a title.
+func (p Progress) Explained() Concern {
+	c := Concern{Subject: p.Stack, Reason: p.Reason.ID, Message: p.Reason.Message, Hint: describeStillNew(p.Stack, p.StillNew)}
+	c = c.Described()
+	c.Title = ""
+	if c.Next == "" || p.Change != "" {
+		c.Next = joinAdvice(c.Next, p.Next)
+	}
+	return c
+}
+
+func describeStillNew(stack, services string) string {
+	if services == "" {
+		return ""
+	}
+	return "still on the new version: " + services + "; `gitopsctl rollback " + stack + "` returns the whole stack"
+}
+
+// currentProgress returns how far a stack is with the newest revision of its source.
+func currentProgress(v *state.View, stack string, status reconcile.StackStatus) Progress {
+	e, _ := v.Stacks.Get(stack)
+	src, _ := v.Sources.Get(e.Value.Source)
+	j := journey{revision: src.Value.Seen, targets: map[string]string{stack: awaitedRelease(&e.Value)}}
+	return j.progress(v, src.Value, stack, status)
+}
+
+// awaitedRelease returns the release whose result is that of the stack's newest change, or "".
+func awaitedRelease(s *state.Stack) string {
+	isHeld := isPinned(s) || s.Suspended != nil || s.Waits != nil && !reconcile.IsBuilding(s)
+	switch {
+	case s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing:
+		return s.Wanted.Release // a stack with sync windows applies it shortly after acceptance
+	case s.Applied != nil:
+		return s.Applied.Release
+	}
+	return ""
+}
+
+// isPinned reports whether a user has rolled the stack back.
+func isPinned(s *state.Stack) bool { return s.Pinned != nil && !reconcile.WentBack(*s) }
 
 // journey tracks the stacks of a source toward one revision. It waits for the release that each stack had as its target
 // at the start. A newer revision supersedes that release.
@@ -58,15 +117,7 @@ func (j *journey) poll(v *state.View) (all []Progress, done bool) {
 			if e.Value.Source != j.source || j.stack != "" && name != j.stack || !j.caller.sees(name) {
 				continue
 			}
-			j.targets[name] = ""
-			if e.Value.Applied != nil {
-				j.targets[name] = e.Value.Applied.Release
-			}
-			s := &e.Value
-			isHeld := s.Pinned != nil || s.Suspended != nil || (s.Waits != nil && !reconcile.IsBuilding(s))
-			if s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing {
-				j.targets[name] = s.Wanted.Release // a stack with sync windows applies it shortly after acceptance
-			}
+			j.targets[name] = awaitedRelease(&e.Value)
 		}
 	}
 	src, _ := v.Sources.Get(j.source)
@@ -79,14 +130,15 @@ func (j *journey) poll(v *state.View) (all []Progress, done bool) {
 			}
 		}
 	}) {
-		p := j.progress(v, src.Value, name)
+		status, _ := reconcile.StatusOf(v, name)
+		p := j.progress(v, src.Value, name, status)
 		done = done && p.End != ""
 		all = append(all, p)
 	}
 	return all, done
 }
 
-func (j *journey) progress(v *state.View, src state.Source, name string) Progress {
+func (j *journey) progress(v *state.View, src state.Source, name string, st reconcile.StackStatus) Progress {
 	p := Progress{Stack: name, Revision: j.revision}
 	e, ok := v.Stacks.Get(name)
 	if !ok {
@@ -94,7 +146,6 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 		return p
 	}
 	s := e.Value
-	st, _ := reconcile.StatusOf(v, name)
 	p.Services = len(st.Services)
 	for _, svc := range st.Services {
 		if svc.Reason.ID == reconcile.ReasonPruned { // a pruned service is not part of the revision
@@ -117,8 +168,13 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 		p.End = EndFailed
 	case s.Wanted.Decision == state.DecisionBlocked:
 		p.End = EndBlocked
-	case s.Applied != nil && s.Applied.Release != j.targets[name] && (s.Pinned != nil || s.Wanted.Release != j.targets[name]):
+	case s.Applied != nil && s.Applied.Release != j.targets[name] && (isPinned(&s) || s.Wanted.Release != j.targets[name]):
 		j.superseded(s, name, &p)
+	case reconcile.WentBack(s) && st.Undecided: // it follows once the stable release is back
+	case reconcile.WentBack(s) && st.Outcome.Kind == state.Deployed: // releases up to 0.4.0 kept no outcome of a value
+		p.End, p.Reason = EndRolledBack, *s.Pinned
+	case reconcile.WentBack(s):
+		p.endWith(st.Outcome)
 	case !atTarget && s.Pinned != nil:
 		p.End, p.Reason = EndPinned, *s.Pinned
 	case !atTarget && s.Suspended != nil:
@@ -140,17 +196,15 @@ func (j *journey) progress(v *state.View, src state.Source, name string) Progres
 			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
 				p.End, p.Reason = EndSuspended, svc.Reason // the rollout cannot finish before a start
 			}
-			if begun && (svc.Reason.ID == rollout.ReasonPromote || svc.Reason.ID == rollout.ReasonHalted) { // otherwise an older revision's rollout is waiting, and this one ends it
+			if begun && svc.Reason.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}
 		}
 	case s.Outcome.Kind == state.Deployed && (isRestarting(v, name) || slices.ContainsFunc(st.Services, isRotating)):
 		// The outcome is that of the tasks that are being replaced.
 	default:
-		p.End, p.To = Ending(s.Outcome.Kind), s.Outcome.To
-		if s.Outcome.Reason.ID != "" {
-			p.Reason = s.Outcome.Reason
-		}
+		p.endWith(st.Outcome)
+		p.StillNew = state.ListSome(st.StillNew)
 	}
 	return p
 }
@@ -191,13 +245,14 @@ func releaseTaskCounts(v *state.View, s state.Stack, svc reconcile.ServiceStatus
 
 // superseded finds the outcome of the awaited release after a newer one has replaced it.
 func (j *journey) superseded(s state.Stack, name string, p *Progress) {
-	for _, o := range s.History {
+	for _, o := range reconcile.Deployments(s) {
 		if o.Release == j.targets[name] {
-			p.End, p.To, p.Reason = Ending(o.Kind), o.To, o.Reason
+			p.Reason = state.Reason{}
+			p.endWith(o)
 			return
 		}
 	}
 	p.End = EndSuperseded
 	p.Reason = state.Reason{ID: reconcile.ReasonRevision,
-		Message: s.Applied.Revision.String() + " arrived before the rollout finished"}
+		Message: s.Outcome.Change() + " arrived before the rollout finished"}
 }

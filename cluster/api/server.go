@@ -433,7 +433,7 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 			return nil, NotFoundf("join token", op.Token, names(v.Tokens))
 		}
 	}
-	if op.Kind == OpSecretRemove {
+	if op.Kind == OpSecretRemove || op.Kind == OpSecretRevert {
 		if _, ok := v.Secrets.Get(op.Secret.Name); !ok {
 			return nil, NotFoundf("secret", op.Secret.Name, slices.DeleteFunc(names(v.Secrets), ownSecret))
 		}

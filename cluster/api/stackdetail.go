@@ -97,7 +97,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 	d := StackDetail{
 		StackStatus:  st.Stacks[0],
 		Details:      map[string]ServiceDetail{},
-		Pinned:       stack.Pinned != nil,
+		Pinned:       isPinned(&stack),
 		WantedCommit: stack.Wanted.Revision.Commit,
 		Concerns:     st.Concerns,
 		CanResume:    stack.Suspended != nil,

@@ -40,6 +40,7 @@ const (
 	OpSourceRemove    OperationKind = "source.remove"     // Source: its stacks are pruned
 	OpSecretSet       OperationKind = "secret.set"        // Secret
 	OpSecretRemove    OperationKind = "secret.remove"     // Secret.Name
+	OpSecretRevert    OperationKind = "secret.revert"     // Secret.Name
 	OpRegistryLogin   OperationKind = "registry.login"    // Secret, by the registry's name: the password of User on all nodes
 	OpRegistryLogout  OperationKind = "registry.logout"   // Secret.Name
 	OpVolumeForget    OperationKind = "volume.forget"     // Volume, Force: its data stay, and bind no slot to their node any more
@@ -455,6 +456,8 @@ type Status struct {
 	Stacks  []reconcile.StackStatus `json:"stacks"`
 	// Concerns lists everything that is not as it should be, most serious first. Older daemons omit it.
 	Concerns []Concern `json:"concerns"`
+	// Verdicts has the verdict on each stack. Read it with [Status.VerdictOf].
+	Verdicts []Verdict `json:"verdicts,omitempty"`
 	// NoQuorum reports that the answering node has no leader, so the rest of the status is stale.
 	NoQuorum bool `json:"noQuorum"`
 	// Missing lists the services (STACK/SERVICE) without any task, and stacks never deployed.

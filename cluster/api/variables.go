@@ -16,6 +16,8 @@ var (
 	SetVariables = newAction("var.set", RoleAdmin, clusterScope, validateVariables)
 	// RemoveVariables removes variables from a scope.
 	RemoveVariables = newAction("var.remove", RoleAdmin, clusterScope, validateVariableRemoval)
+	// RevertVariables gives the named variables the values that they had before they were last set.
+	RevertVariables = newAction("var.revert", RoleAdmin, clusterScope, validateVariableRevert)
 	// ListValues lists stored variables and SOPS recipients. It returns no sealed value.
 	ListValues = newEndpoint[ValuesQuery, ValuesInfo]("GET /v1/values", RoleViewer, stackScope,
 		"List stored variables and SOPS recipients")
@@ -104,6 +106,13 @@ func validateVariables(_ Operation, set manifest.VariableSet) error {
 
 func validateVariableRemoval(op Operation, r VariableRemoval) error {
 	if err := op.require(r.All != (len(r.Names) > 0), "either variable names or --all"); err != nil {
+		return err
+	}
+	return validateVariableScope(r.VariableScope)
+}
+
+func validateVariableRevert(op Operation, r VariableRemoval) error {
+	if err := op.require(!r.All && len(r.Names) > 0, "variable names"); err != nil {
 		return err
 	}
 	return validateVariableScope(r.VariableScope)

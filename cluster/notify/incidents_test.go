@@ -19,14 +19,22 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 // replay shows the frames of an incident to a dispatcher, and returns what a destination receives.
-func replay(t *testing.T, frames []sim.Frame, stacks ...string) (received []notification) {
+func replay(t *testing.T, frames []sim.Frame, stacks ...string) []notification {
+	return replayWithNotices(t, frames, nil, stacks...)
+}
+
+func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, stacks ...string) (received []notification) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(frames[0].Time))
 		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{})}
 		frame := frames[0]
 		d := dispatcher{State: c}
 		d.observe = func(*state.View) (o observation) {
-			c.locked(func() { o = observe(frame.View, api.EvidenceIn(frame.View, time.Now())) })
+			c.locked(func() {
+				evidence := api.EvidenceIn(frame.View, time.Now())
+				evidence.Notices = notices
+				o = observe(frame.View, evidence)
+			})
 			return o
 		}
 		d.send = func(_ context.Context, _ destination, batch []notification) error {

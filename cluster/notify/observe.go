@@ -49,15 +49,16 @@ type occurrence struct {
 
 func observe(v *state.View, e api.Evidence) observation {
 	o := observation{}
-	for _, status := range e.Stacks {
+	concerns, verdicts := api.Assess(v, e)
+	for i, status := range e.Stacks {
 		if api.IsPreviewSource(status.Source) { // its pull request shows the outcome
 			continue
 		}
 		stack, _ := v.Stacks.Get(status.Name)
-		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value)}
+		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value, verdicts[i])}
 		// A stack whose fix is still rolling out has not recovered yet.
 		health := signal{unsettled: status.Health == reconcile.Progressing}
-		if status.Outcome.Kind == state.RolledBack {
+		if verdicts[i].End == api.EndRolledBack && verdicts[i].StillNew == "" {
 			health.remark = "It runs the previous version."
 		}
 		o["health/"+status.Name], o[effectPrefix+status.Name] = health, health
@@ -71,7 +72,7 @@ func observe(v *state.View, e api.Evidence) observation {
 	for _, node := range e.Nodes {
 		o["node/"+node.ID] = signal{}
 	}
-	all := slices.DeleteFunc(api.Concerns(e), func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
+	all := slices.DeleteFunc(concerns, func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
 	if hasNodeJustReturned(v, e.Now) { // its tasks are starting, which is part of its recovery
 		all = slices.DeleteFunc(all, func(c api.Concern) bool {
 			isStarting := c.IsWaiting() && !strings.HasPrefix(c.CausedBy, "node ")
@@ -103,6 +104,11 @@ func observe(v *state.View, e api.Evidence) observation {
 const returnGrace = 2 * time.Minute
 
 func hasNodeJustReturned(v *state.View, now time.Time) bool {
+	for _, e := range v.Nodes.All() { // the only node of a cluster reboots without being missed
+		if booted := e.Value.Booted; !booted.IsZero() && now.Sub(api.WallTime(v, booted)) < returnGrace {
+			return true
+		}
+	}
 	for _, e := range v.Events.All() {
 		if e.Value.Reason.ID == reconcile.ReasonReturned && e.Value.Stack == "" && now.Sub(e.Value.Time) < returnGrace {
 			return true
@@ -187,25 +193,36 @@ func describe(kind string, severity api.NotifySeverity, stack, title string, why
 	}
 }
 
-func outcomes(v *state.View, s state.Stack) (list []occurrence) {
-	var previous, deployed state.Outcome
-	for _, o := range slices.Backward(append([]state.Outcome{s.Outcome}, s.History...)) {
+func outcomes(v *state.View, s state.Stack, verdict api.Verdict) (list []occurrence) {
+	var previous, deployed api.Deployment
+	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
-		failed := func(o state.Outcome) bool { return o.Kind == state.RolledBack || o.Kind == state.Aborted }
-		completesRollback := failed(previous) && previous.To == o.Revision && o.Release == deployed.Release
+		p := o.Progress
+		change := cmp.Or(p.Change, report.Commit(o.Revision))
+		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
+			o.Release == deployed.Release && p.Change == ""
 		switch {
-		case failed(o):
-			title := fmt.Sprintf("%s: rolled back %s", s.Name, report.Commit(o.Revision))
-			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
-			n.Message = detailsOf(api.Concern{Message: o.Reason.Message}.Described())
-		case o.Kind == state.Deployed && !completesRollback:
-			title := fmt.Sprintf("%s: deployed %s", s.Name, report.Commit(o.Revision))
-			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
-			n.Message, deployed = summarizeDeployment(v, deployed, o), o
+		case p.End == api.EndRolledBack || p.End == api.EndAborted:
+			if i == 0 {
+				p.StillNew = verdict.StillNew
+			}
+			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, s.Name+": rolled back "+change, o.Reason)
+			n.Message = detailsOf(p.Explained())
+		case p.End == api.EndDeployed && !completesRollback:
+			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, s.Name+": deployed "+change, o.Reason)
+			n.Message = summarizeDeployment(v, deployed, o)
+			if i == 0 && verdict.Failure != nil {
+				n.Severity = api.NotifySeverityWarning
+				n.Title += ", but it does not work"
+				n.Message = verdict.Failure.Title
+			}
+			deployed = o
 		}
 		previous = o
 		if n.Kind != "" && !o.Ended.IsZero() {
-			n.Commit = o.Revision.Commit
+			if p.Change == "" { // otherwise the commit and its author have no part in it
+				n.Commit = o.Revision.Commit
+			}
 			identity := "" // a deployment that stalls later and recovers ends a second time
 			if n.Kind == kindDeployed && !o.Started.IsZero() {
 				identity = fmt.Sprint(o.Started.UnixNano())
@@ -216,7 +233,7 @@ func outcomes(v *state.View, s state.Stack) (list []occurrence) {
 	return list
 }
 
-func summarizeDeployment(v *state.View, before, after state.Outcome) string {
+func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 	from, _ := v.Releases.Get(before.Release)
 	to, _ := v.Releases.Get(after.Release)
 	changed := slices.DeleteFunc(to.Value.Names(), func(name string) bool {
@@ -270,7 +287,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		subject, p.Kind = "blocked/"+c.Stack, kindBlocked
 		p.Commit, p.Fingerprint = stack.Value.Wanted.Revision.Commit, c.Reason+stack.Value.Wanted.Release
 		p.Recovery = c.Stack + " is no longer blocked"
-		if c.Reason != reconcile.ReasonRender && stack.Value.Outcome.Kind != state.Stalled {
+		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
 		}
 	case c.Kind == api.ConcernSource:
@@ -303,6 +320,11 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	return subject, p
 }
 
+func isStalled(s state.Stack) bool {
+	all := api.DeploymentsOf(s)
+	return len(all) > 0 && all[0].Progress.End == api.EndStalled
+}
+
 // addEvents adds what leaves no other trace: corrected drift, removed stacks and deleted volumes.
 func (o observation) addEvents(v *state.View) {
 	isPreview := map[string]bool{}
@@ -321,6 +343,9 @@ func (o observation) addEvents(v *state.View) {
 		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
 		case event.Kind == converge.EventDrift:
 			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, titleOf(event.Task, event.Reason), event.Reason)
+			// Grouping can delay the message until after the repair.
+			n.Message = fmt.Sprintf("Found at %s UTC: %s\n`gitopsctl diff %s` shows whether it has been corrected since.",
+				event.Time.UTC().Format(time.TimeOnly), n.Message, event.Stack)
 		case event.Kind == api.EventSecurity && event.Stack != "":
 			title := titleOf(state.ServiceKey(event.Stack, event.Service), event.Reason)
 			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)

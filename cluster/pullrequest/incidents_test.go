@@ -32,7 +32,7 @@ func TestCommentsOfIncidents(t *testing.T) {
 			report.Markdown(&plan, publicPlan(api.Preview{}, incident.Plan, incident.Stacks))
 			var results []result
 			for _, stack := range incident.Stacks {
-				results = append(results, unlessDown(incident.Peak.View, currentResult(incident.Peak.View, stack)))
+				results = append(results, currentResult(incident.Peak.View, api.VerdictIn(incident.Peak.View, nil, stack)))
 			}
 			outcome := formatOutcome(incident.Plan.Source, incident.Plan.Revision.Commit, results)
 			if n := strings.Count(plan.String(), "⚠️ **"); n != incident.Causes {

@@ -76,6 +76,9 @@ func resultOf(p api.Progress) result {
 		out.check, out.why, out.isFinal = forge.Success, "", true
 	case api.EndRolledBack:
 		out.check, out.label = forge.Failure, "Rolled back"
+		if p.StillNew != "" {
+			out.label = "Partly rolled back"
+		}
 	case api.EndSuspended, api.EndPinned:
 	default:
 		switch traits := state.TraitsOf(p.Reason.ID); {
@@ -91,19 +94,21 @@ func resultOf(p api.Progress) result {
 }
 
 // currentResult returns the outcome of the newest revision in a stack.
-func currentResult(v *state.View, stack string) result {
-	progress := api.ProgressOf(v, stack)
-	out := resultOf(progress)
+func currentResult(v *state.View, verdict api.Verdict) result {
+	out := resultOf(verdict.Progress)
 	if out.check != forge.Failure {
-		return out
+		return unlessDown(verdict, out)
 	}
-	for key, e := range v.Services.Below(stack + "/") {
+	for key, e := range v.Services.Below(verdict.Stack + "/") {
 		switch svc := e.Value; {
-		case out.label == "Rolled back" && svc.BadReason.ID != "" && !svc.Along:
+		case verdict.End == api.EndRolledBack && svc.BadReason.ID != "" && !svc.Along:
 			out.why = key + ": " + publicReason(svc.BadReason)
-		case out.label == string(api.EndStalled) && svc.Step == state.StepPaused && svc.Reason.ID == progress.Reason.ID:
-			out.why = key + ": " + publicReason(progress.Reason)
+		case verdict.End == api.EndStalled && svc.Step == state.StepPaused && svc.Reason.ID == verdict.Reason.ID:
+			out.why = key + ": " + publicReason(verdict.Reason)
 		}
+	}
+	if verdict.StillNew != "" {
+		out.why += ". Still on the new version: " + verdict.StillNew
 	}
 	return out
 }
@@ -237,51 +242,52 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 	if exists && e.Value.Source != r.source {
 		return ownedResult(stack), nil
 	}
-	finished := e.Value.History
-	if e.Value.Outcome.Kind == state.Deployed { // any other outcome can still change
-		finished = append([]state.Outcome{e.Value.Outcome}, finished...)
-	}
-	for _, o := range slices.Backward(finished) {
-		if o.Kind == state.Superseded {
+	verdict := api.VerdictIn(v, r.host.Backend, stack)
+	all := api.DeploymentsOf(e.Value)
+	for i, o := range slices.Backward(all) {
+		isDeployed := o.Progress.End == api.EndDeployed
+		isRetried := slices.ContainsFunc(all[:i], func(later api.Deployment) bool { return later.Release == o.Release })
+		// A failure can still change while it is the newest result, or the stack is about to try the release again.
+		isOpen := i == 0 || isRetried || o.Release == e.Value.Wanted.Release
+		if o.Progress.End == api.EndSuperseded || !isDeployed && isOpen {
 			continue
 		}
 		found, err := r.containsMerge(ctx, p, o.Revision.Commit)
 		if !found && err == nil {
 			continue
 		}
-		out := resultOf(api.Progress{Stack: stack, End: api.Ending(o.Kind), Reason: o.Reason})
+		out := resultOf(o.Progress)
 		out.isFinal = true
-		if o.Kind != state.Deployed || err != nil {
+		if !isDeployed || err != nil {
 			return out, err
 		}
 		out.why = keptServices(v, o.Release, stack)
-		isWatched := o == e.Value.Outcome && r.leader.Now().Log.Before(o.Ended.Add(reconcile.AnswerWatch))
+		isWatched := i == 0 && r.leader.Now().Log.Before(o.Ended.Add(reconcile.AnswerWatch))
 		if isWatched { // its first requests may still fail
-			out = unlessDown(v, out)
+			out = unlessDown(verdict, out)
 			out.isFinal = false
 		}
 		return r.unlessSuperseded(ctx, v, p, o.Revision.Commit, out)
 	}
-	out := currentResult(v, stack)
+	out := currentResult(v, verdict)
 	switch {
 	case e.Value.Unlisted && !e.Value.Removing && e.Value.Wanted.Release != "":
 		out = finalResult(stack, labelKept, "It is no longer in Git, but keeps running because pruning is off.")
-	case out.label == string(api.EndDeployed):
+	case verdict.End == api.EndDeployed:
 		out = finalResult(stack, "Already running", "The stack ran this version before the merge.")
 	case !out.isFinal:
-		return unlessDown(v, out), nil
+		return out, nil
 	}
 	src, _ := v.Sources.Get(r.source)
 	return r.unlessSuperseded(ctx, v, p, src.Value.Accepted.Commit, out)
 }
 
 // unlessDown turns a result into a failure while clients cannot reach its stack.
-func unlessDown(v *state.View, out result) result {
-	status, _ := reconcile.StatusOf(v, out.stack)
-	for _, c := range api.Causes(api.Concerns(api.Evidence{Stacks: []reconcile.StackStatus{status}})) {
-		if c.IsOutage() && out.check != forge.Failure {
-			out.check, out.label, out.why = forge.Failure, labelDown, c.Subject+": "+publicReason(c.AsReason())
-		}
+func unlessDown(verdict api.Verdict, out result) result {
+	if c := verdict.Failure; c != nil {
+		out.check = forge.Failure
+		out.label = labelDown
+		out.why = c.Subject + ": " + publicReason(c.AsReason())
 	}
 	return out
 }

@@ -67,7 +67,7 @@ func (r *reviewer) updatePreview(ctx context.Context, p *pull) (string, error) {
 		return "", nil
 	}
 	err := r.deployPreview(ctx, p)
-	return p.describePreview(r.leader.View()), err
+	return p.describePreview(r.leader.View(), r.host.Backend), err
 }
 
 func (r *reviewer) countPreviews() (n int) {
@@ -103,7 +103,7 @@ func (r *reviewer) deployPreview(ctx context.Context, p *pull) error {
 }
 
 // describePreview records the preview's stacks and links, and formats them with their outcomes.
-func (p *pull) describePreview(v *state.View) string {
+func (p *pull) describePreview(v *state.View, backend api.Backend) string {
 	var results []result
 	var addresses, missing strings.Builder
 	p.PreviewStacks, p.PreviewURLs = nil, nil
@@ -115,7 +115,7 @@ func (p *pull) describePreview(v *state.View) string {
 			results = append(results, ownedResult(name))
 		} else if exists {
 			spec := admission.AppliedSpec(v, e.Value)
-			results = append(results, currentResult(v, name))
+			results = append(results, currentResult(v, api.VerdictIn(v, backend, name)))
 			p.PreviewStacks, p.PreviewURLs = append(p.PreviewStacks, name), append(p.PreviewURLs, spec.URLs()...)
 			writePorts(&addresses, v, name)
 			p.writeMissingValues(&missing, v, original, e.Value.Wanted, spec.Secrets)

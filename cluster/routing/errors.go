@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -32,7 +33,7 @@ const (
 type routeWatch struct {
 	counted ingress.RouteStats // at the start of the current sample
 	since   time.Time          // wall time of that start
-	// startedDeployed is set if the stack was Deployed at that start.
+	// startedDeployed is set if the stack was Deployed or RolledBack at that start.
 	startedDeployed bool
 
 	hasAnswered bool
@@ -41,6 +42,8 @@ type routeWatch struct {
 	fault               *state.RouteFault // nil while it answers
 	failingSince, wrote time.Time         // wall times
 	failed              time.Time         // wall time of the last failing sample
+
+	rise regressionWatch
 }
 
 // observe evaluates the requests since the last sample, if there are enough. It reports whether they failed.
@@ -65,8 +68,13 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	if requests > 0 && requests < enough && now.Sub(w.since) < sampleLifetime {
 		return false
 	}
-	isDeployed := w.startedDeployed && o.Kind == state.Deployed
-	w.counted, w.since, w.startedDeployed = stats, now, o.Kind == state.Deployed
+	hasEnded := o.Kind == state.Deployed || o.Kind == state.RolledBack
+	isDeployed := w.startedDeployed && hasEnded
+	unavailable := stats.Unavailable - w.counted.Unavailable
+	began := w.since
+	w.counted = stats
+	w.since = now
+	w.startedDeployed = hasEnded
 	switch {
 	case requests < enough:
 		return false
@@ -78,11 +86,12 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 		return false
 	case w.fault == nil:
 		_, service, _ := strings.Cut(stats.Service, "/")
-		w.failingSince, w.fault = now, &state.RouteFault{
+		w.failingSince, w.fault = began, &state.RouteFault{
 			Service: service, URL: stats.URL, Deployment: o.Started, HasAnswered: w.hasAnswered, IsProven: w.proven.Equal(o.Started),
 		}
 	}
 	w.failed, w.fault.Lasted = now, now.Sub(w.failingSince)
+	w.fault.IsUnavailable = 2*unavailable > failed
 	w.fault.Requests, w.fault.Failed = w.fault.Requests+requests, w.fault.Failed+min(failed, requests)
 	return true
 }
@@ -96,18 +105,31 @@ type errorCounter struct {
 
 func (r *router) runErrorCounter(ctx context.Context, _ control.State) error {
 	c := errorCounter{router: r, watches: map[string]*routeWatch{}}
-	for {
+	for ctx.Err() == nil {
 		v := r.View()
-		interval, changed := c.count(ctx, v), r.Changed(v.Index)
-		var due <-chan time.Time
-		if interval > 0 {
-			due, changed = time.After(interval), nil
-		}
+		c.wait(ctx, v, c.count(ctx, v))
+	}
+	return nil
+}
+
+// wait returns after the interval, or without one at the next change. A deployment ends an idle interval, because it
+// could finish within it.
+func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Duration) {
+	if interval == 0 {
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-due:
+		case <-c.Changed(v.Index):
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, interval)
+	defer cancel()
+	for ctxtime.Sleep(ctx, busyCountInterval) {
+		for name, w := range c.watches {
+			stack, _, _ := strings.Cut(name, "/")
+			if e := c.View().Stacks.Ref(stack); e != nil && !e.Value.Outcome.Started.Equal(w.rise.deployment) {
+				return
+			}
 		}
 	}
 }
@@ -140,8 +162,11 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		if w == nil {
 			stored, _ := records.Get(v, name)
 			w = newRouteWatch(route, stored, now)
+			risen, _ := state.RouteRegressions.OnNode(c.ID).Get(v, name)
+			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
 		c.watches[name] = w
+		w.rise.observe(route, o, now)
 		hasFailed := w.observe(route, o, now)
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {
 			w.fault = nil
@@ -163,6 +188,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			changes = append(changes, records.Delete(name, e.Version))
 		}
 	}
+	changes = append(changes, c.regressionChanges(v)...)
 	if len(changes) > 0 {
 		if err := commit(ctx, c.State, changes...); err != nil {
 			c.Logger.Debug("failed to report the errors of routes", "err", err)

@@ -47,6 +47,7 @@ func NewForCluster(host feature.Host, cluster string) feature.Feature {
 		Operations: []feature.Operation{
 			feature.On(api.SetVariables, s.set),
 			feature.On(api.RemoveVariables, s.remove),
+			feature.On(api.RevertVariables, s.revert),
 			feature.On(api.CreateSOPSKey, s.createKey),
 			feature.On(api.ImportSOPSKeys, s.importKeys),
 			feature.On(api.RemoveSOPSKey, s.removeKey),
@@ -66,6 +67,7 @@ type edit struct {
 	scope     manifest.VariableScope
 	version   uint64 // of the secret; 0 if the scope is new
 	variables map[string]manifest.Variable
+	before    map[string]manifest.Variable // as stored
 }
 
 func (s store) open(scope manifest.VariableScope) (*edit, error) {
@@ -87,6 +89,7 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 	for _, variable := range set.Variables {
 		e.variables[variable.Name] = variable
 	}
+	e.before = maps.Clone(e.variables)
 	return e, nil
 }
 
@@ -149,7 +152,7 @@ func (s store) remove(ctx context.Context, r feature.Request, removal api.Variab
 	if listing, ok := listings.Get(e.view, name); ok {
 		changes = append(changes, listings.Delete(name, listing.Version))
 	}
-	return r.Commit(ctx, message, changes...)
+	return s.commit(ctx, r, e, message, changes...)
 }
 
 func (s store) save(ctx context.Context, r feature.Request, e *edit, message string) (api.Result, error) {
@@ -170,7 +173,7 @@ func (s store) save(ctx context.Context, r feature.Request, e *edit, message str
 	if err != nil {
 		return api.Result{}, err
 	}
-	return r.Commit(ctx, message, state.Put(sealed.Name, e.version, sealed), listings.Set(sealed.Name, listing))
+	return s.commit(ctx, r, e, message, state.Put(sealed.Name, e.version, sealed), listings.Set(sealed.Name, listing))
 }
 
 // describe names variables and their scope. It points out an unknown owner, which may be a typo.

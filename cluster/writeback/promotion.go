@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -15,7 +16,7 @@ import (
 
 func (c *controller) promote(ctx context.Context, j *job, src state.Source, rule manifest.Promotion) {
 	v, now := c.View(), c.Now().Log
-	images, healthy := healthyImages(v, src.Name, rule.From)
+	images, healthy := healthyImages(v, c.backend, src.Name, rule.From)
 	if healthy != j.Healthy {
 		j.Healthy, j.HealthySince, j.due = healthy, now, now
 		j.finish(rule.From, nil)
@@ -46,14 +47,14 @@ func (c *controller) promote(ctx context.Context, j *job, src state.Source, rule
 
 // healthyImages returns the images of a ready stack with their digests, by service, and a hash that
 // changes with them or the release.
-func healthyImages(v *state.View, source, name string) (images map[string]string, hash string) {
-	status, _ := reconcile.StatusOf(v, name)
-	if !status.Ready || status.Source != source || status.Outcome.Kind != state.Deployed {
+func healthyImages(v *state.View, backend api.Backend, source, name string) (images map[string]string, hash string) {
+	stack, _ := v.Stacks.Get(name)
+	if stack.Value.Source != source || !api.VerdictIn(v, backend, name).IsSettled {
 		return nil, ""
 	}
-	images = releaseImages(v, name, status.Outcome.Release)
+	images = releaseImages(v, name, stack.Value.Applied.Release)
 	maps.DeleteFunc(images, func(_, image string) bool { return !strings.Contains(image, "@") })
-	return images, manifest.Hash([]any{status.Outcome.Release, images})
+	return images, manifest.Hash([]any{stack.Value.Applied.Release, images})
 }
 
 // runsImages reports whether a promotion would only write down the digests that its target runs already.

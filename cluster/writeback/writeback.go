@@ -96,9 +96,14 @@ func init() { state.Declare(updates, promotions) }
 // New returns the feature. Promotions have their own controller, so that a slow registry does not
 // interrupt their health checks.
 func New(repos Repositories, registry Registry) feature.Feature {
+	return NewForHost(feature.Host{}, repos, registry)
+}
+
+// NewForHost is like [New]. Its promotions also wait for problems that only other features of the host know.
+func NewForHost(host feature.Host, repos Repositories, registry Registry) feature.Feature {
 	loop := func(records state.Records[record]) control.Controller {
 		return control.OnLeader(string(records), func(ctx context.Context, leader control.Leader) error {
-			c := &controller{State: leader, repos: repos, registry: registry, records: records}
+			c := &controller{State: leader, backend: host.Backend, repos: repos, registry: registry, records: records}
 			return c.run(ctx)
 		})
 	}
@@ -126,6 +131,7 @@ func notices(v *state.View) (out []api.Notice) {
 // controller runs the rules of one kind.
 type controller struct {
 	control.State
+	backend  api.Backend // may be nil
 	repos    Repositories
 	registry Registry
 	records  state.Records[record]

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -18,7 +19,8 @@ func (c *cli) historyCmd() *cobra.Command {
 		Short: "Show the revision history of a stack",
 		Long: `Show the outcome of each revision of a stack, newest first. You can pass any of them to
 rollback. If the newest revision of the source is not being deployed, it comes first, with the
-reason. Recent failures include the log tail of the failed task while its node still has it.
+reason. A new secret, variable or image has a row of its own. The newest failure includes the log
+tail of the failed task while its node still has it; -o json also has those of earlier ones.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl history shop",
@@ -40,7 +42,7 @@ Exit codes: 0 success, 2 error.`,
 				}
 				kind := word(string(o.Kind))
 				if o.Kind == "" {
-					kind.text = "rolling out"
+					kind.text = activity(o)
 				}
 				t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),
 					text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
@@ -62,11 +64,12 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			if h.Pinned != nil && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
+			if h.Pinned != nil && h.Pinned.ID != reconcile.ReasonRolledBack && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
 				fmt.Fprintf(c.out, "\nPinned: %s\n", reason(*h.Pinned))
 			}
-			if !c.structured() {
-				c.writeLastWords(words)
+			if newest := slices.IndexFunc(h.Outcomes, failed); newest >= 0 && !c.structured() {
+				task := h.Outcomes[newest].Reason.Task(h.Stack) // an older log would seem to explain this failure
+				c.writeLastWords(slices.DeleteFunc(words, func(w lastWords) bool { return w.Task != task }))
 			}
 			return nil
 		}, "wide", "name"),
@@ -93,7 +96,10 @@ func (c *cli) addSubjects(ctx context.Context, t *table, stack string) {
 
 func outcomeReason(o state.Outcome) string {
 	if o.Reason.ID == "" && o.Reason.Message == "" {
-		return ""
+		return o.Trigger.String()
+	}
+	if o.Trigger.Kind != "" && o.Kind != "" {
+		return o.Trigger.String() + ": " + reason(o.Reason)
 	}
 	return reason(o.Reason)
 }

@@ -28,8 +28,12 @@ func (frameBackend) Logs(context.Context, api.LogQuery, func(api.LogLine) error)
 
 // serveFrame starts a daemon with the state of a frame, and returns its socket.
 func serveFrame(t *testing.T, frame sim.Frame) string {
-	socket, backend := filepath.Join(t.TempDir(), "s"), frameBackend{view: frame.View}
-	server := api.NewServer(api.Config{Socket: socket, Backend: backend, Live: backend, Now: func() time.Time { return frame.Time }})
+	return serveBackend(t, frameBackend{view: frame.View}, frame.Time)
+}
+
+func serveBackend(t *testing.T, backend api.Backend, now time.Time) string {
+	socket := filepath.Join(t.TempDir(), "s")
+	server := api.NewServer(api.Config{Socket: socket, Backend: backend, Live: frameBackend{}, Now: func() time.Time { return now }})
 	ended := make(chan error)
 	go func() { ended <- server.Run(t.Context()) }()
 	t.Cleanup(func() { <-ended })

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ is waiting for. With --watch, which needs a stack, fetch its source and print ea
 the rollouts finish.
 
 Exit codes: 0 deployed (or in progress, without --watch), 2 error, 3 rolled back, 4 action
-required or the newest revision is not being deployed, 5 timeout.`,
+required, a service or route is down, or the newest revision is not being deployed, 5 timeout.`,
 		Example: "  gitopsctl rollout status\n" +
 			"  gitopsctl rollout status shop --watch",
 		Args:              cobra.MaximumNArgs(1),
@@ -79,46 +80,49 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 		return err
 	}
 	services := []reconcile.ServiceStatus{}
-	for _, s := range st.Stacks {
-		of, err := rolloutOf(s, service)
+	t := &table{columns: []string{"SERVICE", "ROLLOUT", "UPDATED", "READY", "REVISION", "REASON"}}
+	code := exitOK
+	for _, one := range st.Stacks {
+		selected, err := rolloutOf(one, service)
 		if err != nil {
 			return err
 		}
-		services = append(services, of...)
-	}
-	t := &table{columns: []string{"SERVICE", "ROLLOUT", "UPDATED", "READY", "REVISION", "REASON"}}
-	code := exitOK
-	for _, s := range services {
-		of := func(n int) cell { return text(fmt.Sprintf("%d/%d", n, s.Desired)) }
-		why := ""
-		if r := rolloutReason(s); r.ID != "" {
-			why = reason(r)
+		services = append(services, selected...)
+		for _, s := range selected {
+			of := func(n int) cell { return text(fmt.Sprintf("%d/%d", n, s.Desired)) }
+			row := rolloutRowOf(st.VerdictOf(one.Name), one, s)
+			why := ""
+			if row.why.ID != "" {
+				why = reason(row.why)
+			}
+			code = max(code, row.code)
+			name := state.ServiceKey(s.Stack, s.Name)
+			t.add(name, text(name), word(row.state), of(s.Updated), of(s.Ready), text(revision(s.Revision)), text(why))
 		}
-		step, end := rolloutState(s)
-		code = max(code, end)
-		name := state.ServiceKey(s.Stack, s.Name)
-		t.add(name, text(name), word(step), of(s.Updated), of(s.Ready), text(revision(s.Revision)), text(why))
 	}
 	if err := c.print(t, services); err != nil {
 		return err
 	}
 	for _, s := range st.Stacks {
-		code = max(code, c.tellUnfollowed(s))
+		code = max(code, c.noteVerdict(st.VerdictOf(s.Name), service))
 	}
 	return exit(code)
 }
 
-// tellUnfollowed says why a stack does not begin with what Git asks for, where that is so, and gives the exit code for it: its rollouts are about something older.
-func (c *cli) tellUnfollowed(s reconcile.StackStatus) int {
-	if len(s.Reasons) == 0 {
+// noteVerdict prints what the rollouts of a stack do not show, and returns the exit code for it. If a service is
+// named, the failures of others do not count.
+func (c *cli) noteVerdict(v api.Verdict, service string) int {
+	if v.IsHeld() || v.Reason.ID == reconcile.ReasonPinned {
+		c.note("%s is not deploying %s: %s", v.Stack, revision(v.Revision), reason(v.Reason))
+		return exitStuck
+	}
+	if v.End != api.EndDeployed || v.Works() {
 		return exitOK
 	}
-	why := s.Reasons[0]
-	waits := s.Sync == reconcile.OutOfSync && slices.Contains([]string{reconcile.ReasonWindow, reconcile.ReasonPinned, reconcile.ReasonRolledBack, reconcile.ReasonSuspended}, why.ID)
-	if !waits && s.Sync != reconcile.Blocked && s.Sync != reconcile.Failed {
+	if _, failing, _ := strings.Cut(v.Failure.Subject, "/"); service != "" && failing != "" && failing != service {
 		return exitOK
 	}
-	c.note("%s is not deploying %s: %s", s.Name, revision(s.Revision), reason(why))
+	c.noteConcerns(*v.Failure)
 	return exitStuck
 }
 
@@ -146,26 +150,27 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 	defer cancel()
 	told := map[string]string{}
 	code, why := exitOK, state.Reason{}
-	var last reconcile.StackStatus
+	var verdict api.Verdict
 	err := c.until(limited, stack, c.look(limited, stack), func(st api.Status) (bool, error) {
-		if last = st.Stacks[0]; last.Undecided { // its rollouts are still about something older
+		verdict = st.VerdictOf(stack)
+		if st.Stacks[0].Undecided { // its rollouts are still about something older
 			return false, nil
 		}
 		services, err := rolloutOf(st.Stacks[0], service)
 		if err != nil {
 			return false, err
 		}
-		all := true
+		all := verdict.End != ""
 		code = exitOK
 		for _, s := range services {
-			state, end := rolloutState(s)
-			if end > code {
-				code, why = end, s.Reason
+			row := rolloutRowOf(verdict, st.Stacks[0], s)
+			if row.code > code {
+				code, why = row.code, row.why
 			}
-			all = all && !underWay(s)
-			line := fmt.Sprintf("%s: %d of %s updated, %d ready", state, s.Updated, plural(s.Desired, "task"), s.Ready)
-			if r := rolloutReason(s); r.ID != "" {
-				line = state + ": " + reason(r)
+			all = all && row.hasEnded
+			line := fmt.Sprintf("%s: %d of %s updated, %d ready", row.state, s.Updated, plural(s.Desired, "task"), s.Ready)
+			if row.why.ID != "" {
+				line = row.state + ": " + reason(row.why)
 			}
 			if told[s.Name] != line {
 				told[s.Name] = line
@@ -174,6 +179,11 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 		}
 		return all, c.flush()
 	})
+	if err == nil && verdict.End == api.EndDeployed {
+		var st api.Status
+		st, err = c.confirmedStatus(limited, []string{stack})
+		verdict.Failure = st.VerdictOf(stack).Failure
+	}
 	switch {
 	case limited.Err() != nil && ctx.Err() == nil:
 		return exitCode{exitTimeout, errors.New("timed out; the rollout continues")}
@@ -182,27 +192,29 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 	case code != exitOK:
 		c.tellLastWords(ctx, stack, why)
 	}
-	return exit(max(code, c.tellUnfollowed(last)))
+	return exit(max(code, c.noteVerdict(verdict, service)))
 }
 
-// underWay says whether the rollout of a service goes on, or will.
-func underWay(s reconcile.ServiceStatus) bool {
-	return s.Step != state.StepDone && s.Step != state.StepPaused
+// rolloutRow is the verdict on one service, ready for printing.
+type rolloutRow struct {
+	state    string
+	why      state.Reason
+	code     int
+	hasEnded bool
 }
 
-// rolloutState is where the rollout of a service is, in a word, and the exit code that says so.
-func rolloutState(s reconcile.ServiceStatus) (string, int) {
+func rolloutRowOf(v api.Verdict, stack reconcile.StackStatus, s reconcile.ServiceStatus) rolloutRow {
+	end, why := v.OfService(stack, s)
+	row := rolloutRow{state: string(end), why: cmp.Or(why, rolloutReason(s)), hasEnded: end != ""}
 	switch {
-	case s.Step == state.StepPaused:
-		return string(state.Stalled), exitStuck
-	case s.Step == state.StepRollback:
-		return "rolling back", exitOK
-	case s.Step != state.StepDone:
-		return string(s.Step), exitOK
-	case s.Bad.Commit != "":
-		return string(state.RolledBack), exitRolledBack
+	case row.hasEnded:
+		row.code = endCode(end)
+	case s.Step == state.StepRollback || v.Reason.ID == reconcile.ReasonRollingBack:
+		row.state = "rolling back"
+	default:
+		row.state = string(cmp.Or(s.Step, state.StepMonitoring))
 	}
-	return string(state.Deployed), exitOK
+	return row
 }
 
 // rolloutReason is what there is to say of a rollout beside its numbers. A canary's step has them in it.

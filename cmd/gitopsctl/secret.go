@@ -19,7 +19,7 @@ func (c *cli) secretCmd() *cobra.Command {
 	return parent("secret", "Manage external secrets and generated values",
 		`Manage the secrets that Compose files declare as external. Values are stored encrypted and can
 be read only by the tasks that mount them. "secret generated" manages what Helm charts generate.`,
-		c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd(), c.generatedCmd())
+		c.secretSetCmd(), c.secretListCmd(), c.secretRemoveCmd(), c.secretRevertCmd(), c.generatedCmd())
 }
 
 func (c *cli) secretSetCmd() *cobra.Command {
@@ -121,6 +121,24 @@ Exit codes: 0 success, 2 error.`,
 				return err
 			}
 			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretRemove, Secret: &api.SecretValue{Name: args[0]}})
+		},
+	}
+}
+
+func (c *cli) secretRevertCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "revert NAME", Short: "Return a secret to its previous value",
+		Long: `Give a secret the last other value that a stack was deployed with. Use it after a new value was
+rolled back. The value is kept for as long as that deployment is in the stack's history.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl secret revert db_password",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretRevert, Secret: &api.SecretValue{Name: args[0]}})
 		},
 	}
 }

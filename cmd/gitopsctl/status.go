@@ -182,9 +182,20 @@ func (c *cli) noteConcerns(concerns ...api.Concern) {
 // failed says whether an outcome is one that a task may tell more of.
 func failed(o state.Outcome) bool { return o.Kind == state.RolledBack || o.Kind == state.Stalled }
 
+// activity describes an outcome that has not ended.
+func activity(o state.Outcome) string {
+	if o.To.Commit != "" {
+		return "rolling back"
+	}
+	return "rolling out"
+}
+
 // runs names the revision of an outcome that runs now.
 func runs(o state.Outcome) string {
-	if o.Kind == state.RolledBack && o.To.Commit != "" {
+	if o.To.Commit != "" && o.Trigger.Kind != "" { // no commit has failed
+		return revision(o.To)
+	}
+	if o.To.Commit != "" {
 		return revision(o.To) + " (not " + revision(o.Revision) + ")"
 	}
 	return revision(o.Revision)
@@ -226,7 +237,7 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 	field("Health", health)
 	out := word(string(s.Outcome.Kind))
 	if s.Outcome.Kind == "" && s.Outcome.Revision.Commit != "" {
-		out.text = "rolling out"
+		out.text = activity(s.Outcome)
 	}
 	field("Outcome", out)
 	field("Revision", text(runs(s.Outcome)))

@@ -215,7 +215,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 	for _, p := range ends {
 		code = max(code, endCode(p.End))
 		outcome := word(string(p.End))
-		if p.To.Commit != "" {
+		if p.To.Commit != "" && p.Change == "" {
 			outcome.text += " to " + revision(p.To)
 		}
 		t.add(p.Stack, text(p.Stack), text(revision(p.Revision)), outcome, text(fmt.Sprintf("%d/%d", p.Ready, p.Desired)))

@@ -27,34 +27,34 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	if len(deployed) == 0 {
 		return nil, nil
 	}
-	concerns, err := c.confirmedConcerns(ctx, func(concern api.Concern) bool { return deployed[concern.Stack] != nil })
+	st, err := c.confirmedStatus(ctx, state.Keys(deployed))
+	if err != nil {
+		return nil, err
+	}
 	down = map[string]api.Concern{}
-	var others []api.Concern
-	warnings := concernsFrom(concerns, api.SeverityWarning)
-	isEffect := func(c api.Concern) bool { return c.CausedBy != "" }
-	for _, effects := range []bool{false, true} { // a cause explains more
-		for _, concern := range warnings {
-			_, isKnown := down[concern.Stack]
-			isUndone := concern.Reason == reconcile.ReasonJobUndone // a part of the deployment may be missing
-			switch {
-			case isEffect(concern) != effects:
-			case (concern.IsOutage() || isUndone) && !isKnown:
-				down[concern.Stack], deployed[concern.Stack].Reason = concern, concern.AsReason()
-			case !effects || !isKnown:
-				others = append(others, concern)
-			}
+	for stack, p := range deployed {
+		if failure := st.VerdictOf(stack).Failure; failure != nil {
+			down[stack] = *failure
+			p.Reason = failure.AsReason()
 		}
 	}
-	c.noteConcerns(others...)
-	return down, err
+	c.noteConcerns(slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
+		failure, isDown := down[concern.Stack]
+		return deployed[concern.Stack] == nil || isDown && (concern.CausedBy != "" || concern.AsReason() == failure.AsReason())
+	})...)
+	return down, nil
 }
 
-// confirmedConcerns is like settledConcerns, but also waits until the nodes have applied and probed the routes. They
+func hasFailure(st api.Status, stacks []string) bool {
+	return slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).Failure != nil })
+}
+
+// confirmedStatus is like settledStatus, but also waits until the nodes have applied and probed the routes. They
 // are asked second, so that their confirmation includes new certificates.
-func (c *cli) confirmedConcerns(ctx context.Context, selected func(api.Concern) bool) ([]api.Concern, error) {
-	concerns, err := c.settledConcerns(ctx, selected)
-	if err != nil || slices.ContainsFunc(concerns, api.Concern.IsOutage) {
-		return concerns, err
+func (c *cli) confirmedStatus(ctx context.Context, stacks []string) (api.Status, error) {
+	st, err := c.settledStatus(ctx, stacks)
+	if err != nil || hasFailure(st, stacks) {
+		return st, err
 	}
 	var routes api.RouteConfirmation
 	err = c.patient(ctx, func() (err error) {
@@ -62,47 +62,45 @@ func (c *cli) confirmedConcerns(ctx context.Context, selected func(api.Concern) 
 		return err
 	})
 	if err != nil && api.KindOf(err) != api.NotFound { // older daemons lack the endpoint
-		return concerns, err
+		return st, err
 	}
 	if !routes.HasRoutes {
-		return concerns, nil
+		return st, nil
 	}
 	if len(routes.Unconfirmed) > 0 {
 		c.noteWrapped("WARNING: these nodes have not confirmed that they serve the routes: " +
 			strings.Join(routes.Unconfirmed, ", ") + "; see `gitopsctl status`")
 	}
-	return c.settledConcerns(ctx, selected)
+	return c.settledStatus(ctx, stacks)
 }
 
-// settledConcerns returns the selected concerns once none of them is likely to change soon.
-func (c *cli) settledConcerns(ctx context.Context, selected func(api.Concern) bool) ([]api.Concern, error) {
+// settledStatus returns the status once no verdict on the stacks is likely to change soon.
+func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, error) {
 	announced := map[string]bool{}
 	for outages := 0; ; {
 		var st api.Status
 		if err := c.patient(ctx, func() (err error) { st, err = c.statusOf(ctx, ""); return err }); err != nil {
-			return nil, err
+			return st, err
 		}
-		concerns := slices.DeleteFunc(st.Concerns, func(concern api.Concern) bool { return !selected(concern) })
-		isPending := false
-		for _, concern := range concerns {
-			if concern.Reason != api.ReasonRoutePending {
+		isPending := slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).IsConfirming })
+		for _, concern := range st.Concerns {
+			if concern.Reason != api.ReasonRoutePending || !slices.Contains(stacks, concern.Stack) {
 				continue
 			}
-			isPending = true
 			if !announced[concern.Subject] {
 				announced[concern.Subject] = true
 				c.noteWrapped(concern.Stack + ": waiting: " + concern.Message)
 			}
 		}
-		isDown := slices.ContainsFunc(concerns, api.Concern.IsOutage)
+		isDown := hasFailure(st, stacks)
 		if isDown {
 			outages++
 		}
 		if isDown && outages >= outageChecks || !isDown && !isPending {
-			return concerns, nil
+			return st, nil
 		}
 		if !await.Sleep(ctx, progressInterval) {
-			return nil, ctx.Err()
+			return st, ctx.Err()
 		}
 	}
 }
@@ -119,14 +117,17 @@ var endings = map[api.Ending]struct {
 	api.EndFailed:     {api.SeverityError, "cannot be deployed"},
 	api.EndSuspended:  {api.SeverityWarning, "is suspended"},
 	api.EndPinned:     {api.SeverityWarning, "is pinned"},
-	api.EndSuperseded: {api.SeverityWarning, "has moved on to a newer commit"},
+	api.EndSuperseded: {api.SeverityWarning, "has moved on to a newer change"},
 }
 
 // endConcerns explains the rollouts that did not end well. Stacks that end for the same reason share a concern.
 func endConcerns(ends []api.Progress, down map[string]api.Concern) (out []api.Concern) {
 	for _, p := range ends {
 		ending, isBad := endings[p.End]
-		if p.Reason.ID == "rollout.promote" || p.Reason.ID == "rollout.halted" {
+		if p.Reason.ID == reconcile.ReasonPinned { // it may match Git now, but it will not follow the next commit
+			ending, isBad = endings[api.EndPinned]
+		}
+		if p.Reason.Is(state.ClassStep) {
 			ending.severity, ending.state = api.SeverityWarning, "is waiting for promotion"
 		}
 		why := state.Reason{ID: p.Reason.ID, Message: p.Reason.Message}
@@ -138,10 +139,12 @@ func endConcerns(ends []api.Progress, down map[string]api.Concern) (out []api.Co
 		case same >= 0 && p.Stack != "":
 			out[same].Affects = append(out[same].Affects, p.Stack)
 		default:
-			concern = api.Concern{
-				Subject: p.Stack, Severity: ending.severity, Reason: p.Reason.ID, Message: p.Reason.Message,
-				Title: cmp.Or(p.Stack, "commit "+revision(p.Revision)) + " " + ending.state,
-			}.Described()
+			concern = p.Explained()
+			concern.Severity = ending.severity
+			concern.Title = cmp.Or(p.Stack, "commit "+revision(p.Revision)) + " " + ending.state
+			if p.Change != "" && (p.End == api.EndRolledBack || p.End == api.EndStalled) {
+				concern.Title = p.Stack + ": " + p.Change + " " + ending.state
+			}
 			if p.End == api.EndRolledBack {
 				concern.Next = cmp.Or(concern.Next, "push a fix to try again")
 			} else if concern.Severity == api.SeverityError && concern.Reason != "" {

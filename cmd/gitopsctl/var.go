@@ -22,7 +22,7 @@ func (c *cli) varCmd() *cobra.Command {
 	return parent("var", "Manage variables that are kept outside Git",
 		`Store variables for ${NAME} and for env files that Git ignores, per stack or source. Values are
 sealed like secrets. A change replaces only the tasks that use it.`,
-		c.varSetCmd(), c.varImportCmd(), c.varListCmd(), c.varRemoveCmd())
+		c.varSetCmd(), c.varImportCmd(), c.varListCmd(), c.varRemoveCmd(), c.varRevertCmd())
 }
 
 // withScope adds the flags that select the variables to change.
@@ -160,6 +160,24 @@ Exit codes: 0 success, 2 error.`,
 	}
 	cmd.Flags().BoolVar(&removal.All, "all", false, "remove all variables of the stack, source or env file")
 	return c.withScope(cmd, &removal.VariableScope)
+}
+
+func (c *cli) varRevertCmd() *cobra.Command {
+	var selected api.VariableRemoval
+	cmd := &cobra.Command{
+		Use: "revert NAME...", Short: "Return variables to their previous values",
+		Long: `Give variables the values that they had before they were last set, skipping values that failed to
+deploy. With --stack, this also finds the variables of its source and its env files.
+
+Exit codes: 0 success, 2 error.`,
+		Example: "  gitopsctl var revert --stack shop DB_PASSWORD",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			selected.Names = args
+			return c.operate(cmd.Context(), api.RevertVariables.With(api.Operation{}, selected))
+		},
+	}
+	return c.withScope(cmd, &selected.VariableScope)
 }
 
 // variableRow is one line of var ls.

@@ -63,7 +63,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		{Routes: append(api.DashboardRoutes(o.cluster), d.sources.CommitsRoute(host), d.sources.OriginRoute(host),
 			d.sources.FilesRoute(host), api.CreateUILink.Handle(d.createUILink))},
 		pullrequest.New(host, d.reviews, o.cluster),
-		writeback.New(d.reviews, d.runtime),
+		writeback.NewForHost(host, d.reviews, d.runtime),
 		routing.NewWithUI(host, o.ingressSupervisor(), letsEncrypt, &d.ingressUI),
 		address.New(host, address.Config{
 			Machine:        o.floatingAddresses(),

@@ -32,6 +32,9 @@ func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report 
 	if stored, _ := v.Reports.Get(t.ID); HasBegun(stored.Value) || HasBegun(report(t)) {
 		return state.Reason{}
 	}
+	if v.Stacks.Ref(t.Stack).Value.Applied.Revision == t.Revision && v.Services.Ref(t.Key()).Value.Bad == "" {
+		return reasonf(ReasonSuperseded, "will be replaced, because a secret or variable has changed")
+	}
 	return reasonf(ReasonSuperseded, "will not start, because %s no longer applies", t.Revision)
 }
 

@@ -34,7 +34,13 @@ func (b *Baseline) Equal(o *Baseline) bool {
 // and a slash. The entry's time is that of the latest errors.
 const RouteFaults Records[RouteFault] = "route-errors"
 
-func init() { Declare(RouteFaults) }
+// RouteRegressions are like [RouteFaults], for routes that had no errors before a deployment and mostly errors after it.
+const RouteRegressions Records[RouteFault] = "route-regressions"
+
+func init() {
+	Declare(RouteFaults)
+	Declare(RouteRegressions)
+}
 
 // RouteFault describes a route that has answered almost only with errors since it last worked.
 type RouteFault struct {
@@ -49,4 +55,6 @@ type RouteFault struct {
 	// deployment had finished.
 	HasAnswered bool `json:"hasAnswered,omitempty"`
 	IsProven    bool `json:"isProven,omitempty"`
+	// IsUnavailable is set if the latest errors had status 503, which programs also send while they start.
+	IsUnavailable bool `json:"isUnavailable,omitempty"`
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -56,6 +57,7 @@ type Wanted struct {
 	Reasons  []Reason           `json:"reasons,omitempty"`
 	Problems []manifest.Problem `json:"problems,omitempty"` // notices, warnings and errors, bounded
 	Verdict  Verdict            `json:"verdict,omitzero"`
+	Trigger  Trigger            `json:"trigger,omitzero" since:"8"`
 }
 
 // Removal reports whether the stack's removal is accepted and waiting to be applied.
@@ -143,7 +145,11 @@ type Outcome struct {
 	To       manifest.Revision `json:"to,omitzero"` // target of a rollback
 	Started  time.Time         `json:"started"`     // log time
 	Ended    time.Time         `json:"ended,omitzero"`
+	Trigger  Trigger           `json:"trigger,omitzero" since:"8"`
 }
+
+// Change names what was deployed: the revision, or else the value or image.
+func (o Outcome) Change() string { return cmp.Or(o.Trigger.String(), o.Revision.String()) }
 
 // Release is a rendered stack, by its hash: the stack without its services, and the hash of each
 // service's Spec.

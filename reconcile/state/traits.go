@@ -87,6 +87,7 @@ var reasonTraits = map[string]Traits{
 	"stack.suspended":       {NoFault, ByOperator, 0, ""},
 	"stack.pinned":          {NoFault, ByOperator, 0, ""},
 	"stack.missing":         {FaultUnknown, ByOperator, ClassWaiting, ""},
+	"value.failed":          {FaultChange, ByOperator, ClassPublic, ""},
 	"build.running":         {NoFault, ByItself, 0, ""},
 	"build.failed":          {FaultChange, ByCommit, 0, ""},
 	"build.unavailable":     {FaultCluster, ByOperator, 0, ""},
@@ -105,6 +106,7 @@ var reasonTraits = map[string]Traits{
 	"rollout.failed":           {FaultChange, ByCommit, 0, ""},
 	"rollout.paused":           {FaultChange, ByCommit, 0, ""},
 	"rollout.rolledback":       {FaultChange, ByCommit, 0, ""},
+	"rollout.rolling-back":     {FaultChange, ByItself, 0, ""},
 	"depends_on":               {NoFault, ByItself, 0, ""},
 	"depends_on.waiting":       {NoFault, ByItself, ClassGate | ClassWaiting, ""},
 	"depends_on.failed":        {FaultChange, ByCommit, ClassGate | ClassResumes, ""},
@@ -157,10 +159,11 @@ var reasonTraits = map[string]Traits{
 	"job.deadline":    {FaultChange, ByCommit, 0, ""},
 
 	// Ports and routes.
-	"port.closed":    {FaultChange, ByCommit, ClassNoAnswer, ""},
-	"port.taken":     {FaultCluster, ByOperator, ClassNoAnswer, ""},
-	"route.no-tasks": {NoFault, ByItself, ClassWaiting, ""},
-	"route.errors":   {FaultUnknown, ByCommit, ClassNoAnswer, "see `gitopsctl logs STACK`"},
+	"port.closed":       {FaultChange, ByCommit, ClassNoAnswer, ""},
+	"port.taken":        {FaultCluster, ByOperator, ClassNoAnswer, ""},
+	"route.no-tasks":    {NoFault, ByItself, ClassWaiting, ""},
+	"route.errors":      {FaultUnknown, ByCommit, ClassNoAnswer, "see `gitopsctl logs STACK`"},
+	"route.errors-rose": {FaultUnknown, ByCommit, ClassFails, "see `gitopsctl logs STACK`"},
 }
 
 // TraitsOf returns the traits of a reason ID. They are zero for one that no rule depends on.

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"net/http"
 	"sync/atomic"
 	"time"
 )
@@ -10,9 +11,13 @@ type routeCounters struct {
 	microseconds       atomic.Int64
 	retries, ejections atomic.Uint64
 	unanswered         atomic.Uint64
+	unavailable        atomic.Uint64
 }
 
 func (c *routeCounters) observe(status int, elapsed time.Duration) {
+	if status == http.StatusServiceUnavailable {
+		c.unavailable.Add(1)
+	}
 	c.responses[min(status/100, len(c.responses))-1].Add(1)
 	c.microseconds.Add(elapsed.Microseconds())
 }
@@ -51,6 +56,7 @@ func (p *Proxy) Stats() Stats {
 	}
 	for id, c := range config.counters {
 		r := RouteStats{Service: id.service, URL: id.name, Retries: c.retries.Load(), Ejections: c.ejections.Load()}
+		r.Unavailable = c.unavailable.Load()
 		r.Unanswered = c.unanswered.Load()
 		r.Seconds = float64(c.microseconds.Load()) / 1e6
 		for class := range c.responses {

@@ -132,6 +132,7 @@ type Stats struct {
 type RouteStats struct {
 	Service, URL       string
 	Responses          [5]uint64 // 1xx to 5xx
+	Unavailable        uint64    // those with status 503
 	Seconds            float64
 	Retries, Ejections uint64
 	// Unanswered counts the responses other than 5xx that broke off, or whose clients gave up waiting for the task.

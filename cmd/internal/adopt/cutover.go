@@ -139,11 +139,15 @@ func (a *Adoption) start(ctx context.Context) error {
 
 func (a *Adoption) awaitDeployed(ctx context.Context, stack string) error {
 	progressed := time.Now()
-	return await.Stack(ctx, a.Client, stack, func(s reconcile.StackStatus) (string, error) {
+	return await.Verdict(ctx, a.Client, stack, func(s reconcile.StackStatus, verdict api.Verdict) (string, error) {
+		isDone, warning := startResult(verdict)
+		if warning != "" {
+			a.Logf("warning: %s", warning)
+		}
 		switch {
-		case s.Outcome.Kind == state.Deployed:
+		case isDone:
 			return "", nil
-		case s.Outcome.Kind == "" && !slices.ContainsFunc(s.Services, hasCrashLoop):
+		case verdict.Applied == "" && !slices.ContainsFunc(s.Services, hasCrashLoop):
 			progressed = time.Now()
 			return explain(s), nil
 		case time.Since(progressed) < recoveryTime && !slices.ContainsFunc(s.Services, hasFailedTask):
@@ -155,6 +159,20 @@ func (a *Adoption) awaitDeployed(ctx context.Context, stack string) error {
 		}
 		return "", fmt.Errorf("stack %s failed to start: %s; see `gitopsctl logs %[1]s`", stack, why)
 	})
+}
+
+// startResult reports whether a stack has taken over. One that is deployed but does not work stays, with a warning: it
+// has taken writes, and its routes may have to wait until Docker's proxy is gone.
+func startResult(v api.Verdict) (isDone bool, warning string) {
+	switch {
+	case v.Applied != api.EndDeployed:
+		return false, ""
+	case v.Failure != nil:
+		return true, fmt.Sprintf("stack %s is deployed, but does not work: %s", v.Stack, v.Failure.Sentence())
+	case v.IsHeld():
+		return true, fmt.Sprintf("stack %s does not run its newest commit: %s", v.Stack, v.Reason.Message)
+	}
+	return true, ""
 }
 
 // hasCrashLoop also covers jobs, whose retries do not stall a stack.

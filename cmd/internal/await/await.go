@@ -29,11 +29,17 @@ type Condition func(reconcile.StackStatus) (pending string, err error)
 
 // Stack polls a stack until the condition is met. If ctx ends first, the error names what was pending.
 func Stack(ctx context.Context, c *api.Client, stack string, check Condition) error {
+	return Verdict(ctx, c, stack, func(s reconcile.StackStatus, _ api.Verdict) (string, error) { return check(s) })
+}
+
+// Verdict is like [Stack], for a condition that also depends on the stack's verdict.
+func Verdict(ctx context.Context, c *api.Client, stack string, check func(reconcile.StackStatus, api.Verdict) (string, error)) error {
 	for pending := "the daemon has not responded"; ; {
 		status, err := c.Status(ctx, stack)
 		isTransient := errors.Is(err, api.ErrGone) || ctx.Err() != nil
 		if err == nil || api.KindOf(err) == api.NotFound {
-			if pending, err = check(append(status.Stacks, reconcile.StackStatus{})[0]); pending == "" || err != nil {
+			pending, err = check(append(status.Stacks, reconcile.StackStatus{})[0], status.VerdictOf(stack))
+			if pending == "" || err != nil {
 				return err
 			}
 		} else if !isTransient {

@@ -1,0 +1,160 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file answers whether a stack's deployment has worked. Commands, pull requests, notifications and promotions
+// only format the answer.
+
+// Verdict is the result of a stack's newest change, together with what its clients get now.
+type Verdict struct {
+	Progress
+	// Applied is the ending of the last change that began to roll out. End differs while a newer one is held.
+	Applied Ending `json:"applied,omitempty"`
+	// Failure is the concern that keeps the stack from working, whatever its deployment's ending is.
+	Failure *Concern `json:"failure,omitempty"`
+	// IsConfirming is set while a route waits for its port or certificate.
+	IsConfirming bool `json:"confirming,omitempty"`
+	// IsSettled is set if the stack works, matches Git, and all its tasks are healthy.
+	IsSettled bool `json:"settled,omitempty"`
+}
+
+// Works reports whether the newest change is deployed and nothing keeps the stack from serving.
+func (v Verdict) Works() bool { return v.End == EndDeployed && v.Failure == nil }
+
+// decide returns the verdict on a stack, and lowers its health if the concerns know more, as those of features do.
+func decide(p Progress, stack *reconcile.StackStatus, concerns []Concern) Verdict {
+	v := Verdict{Progress: p, Applied: Ending(stack.Outcome.Kind)}
+	for _, c := range concerns {
+		if c.Stack != stack.Name {
+			continue
+		}
+		isBetterCause := v.Failure == nil || v.Failure.CausedBy != "" && c.CausedBy == ""
+		if (c.IsOutage() || c.is(state.ClassFails)) && isBetterCause {
+			v.Failure = &c
+		}
+		v.IsConfirming = v.IsConfirming || c.Reason == ReasonRoutePending
+	}
+	if v.Failure != nil && stack.Health == reconcile.Healthy {
+		stack.Health = reconcile.Degraded
+		stack.Ready = false
+	}
+	v.IsSettled = v.Works() && stack.Ready
+	return v
+}
+
+// verdictsOf returns one verdict for each stack, in the same order.
+func verdictsOf(v *state.View, stacks []reconcile.StackStatus, concerns []Concern) []Verdict {
+	byStack := map[string][]Concern{}
+	for _, c := range concerns {
+		byStack[c.Stack] = append(byStack[c.Stack], c)
+	}
+	all := make([]Verdict, len(stacks))
+	for i := range stacks {
+		all[i] = decide(currentProgress(v, stacks[i].Name, stacks[i]), &stacks[i], byStack[stacks[i].Name])
+	}
+	return all
+}
+
+// Assess returns the concerns in the evidence of a view, and the verdict on each of its stacks. It updates their health.
+func Assess(v *state.View, e Evidence) ([]Concern, []Verdict) {
+	concerns := Concerns(e)
+	return concerns, verdictsOf(v, e.Stacks, concerns)
+}
+
+// VerdictIn returns the verdict on one stack. The backend supplies the notices of features, and may be nil.
+func VerdictIn(v *state.View, backend Backend, stack string) Verdict {
+	status, _ := reconcile.StatusOf(v, stack)
+	status.Name = stack
+	_, verdicts := Assess(v, Evidence{Stacks: []reconcile.StackStatus{status}, Notices: noticesOf(v, backend)})
+	return verdicts[0]
+}
+
+// VerdictOf returns the verdict on a stack of the status. Daemons up to 0.4.0 send none, so it is derived for them.
+func (st Status) VerdictOf(stack string) Verdict {
+	if i := slices.IndexFunc(st.Verdicts, func(v Verdict) bool { return v.Stack == stack }); i >= 0 {
+		return st.Verdicts[i]
+	}
+	i := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == stack })
+	if i < 0 {
+		return Verdict{Progress: Progress{Stack: stack, End: EndRemoved}}
+	}
+	if st.Concerns == nil {
+		st.Concerns = OlderConcerns(st, "")
+	}
+	return decide(olderProgress(st.Stacks[i]), &st.Stacks[i], st.Concerns)
+}
+
+func olderProgress(s reconcile.StackStatus) Progress {
+	p := Progress{Stack: s.Name, Revision: s.Revision}
+	if len(s.Reasons) > 0 {
+		p.Reason = s.Reasons[0]
+	}
+	isBehind := s.Sync == reconcile.OutOfSync
+	switch {
+	case s.Sync == reconcile.Failed:
+		p.End = EndFailed
+	case s.Sync == reconcile.Blocked, p.Reason.ID == reconcile.ReasonWindow:
+		p.End = EndBlocked
+	case isBehind && p.Reason.ID == reconcile.ReasonPinned:
+		p.End = EndPinned
+	case isBehind && p.Reason.ID == reconcile.ReasonSuspended:
+		p.End = EndSuspended
+	case !s.Undecided:
+		p.endWith(s.Outcome)
+	}
+	return p
+}
+
+// OfService returns the ending of one service's part in the deployment, and why, if the service does not say so itself.
+// It is empty while the service rolls out, and while the stack has yet to show that it answers.
+func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
+	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone }
+	hasOwnFailure := func(s reconcile.ServiceStatus) bool { return s.Step == state.StepPaused || s.Bad.Commit != "" }
+	switch {
+	case svc.Step == state.StepPaused:
+		return EndStalled, state.Reason{}
+	case isRollingOut(svc):
+		return "", state.Reason{}
+	case v.End == "" && (stack.Outcome.To.Commit != "" || !slices.ContainsFunc(stack.Services, isRollingOut)):
+		return "", v.Reason
+	case v.End == EndStalled && v.Reason.Is(state.ClassNoAnswer):
+		return EndStalled, v.Reason
+	case svc.Bad.Commit != "":
+		return EndRolledBack, state.Reason{}
+	case (v.End == EndStalled || v.End == EndRolledBack) && !slices.ContainsFunc(stack.Services, hasOwnFailure):
+		return v.End, v.Reason
+	}
+	return EndDeployed, state.Reason{}
+}
+
+// IsHeld reports whether the stack does not follow its source.
+func (p Progress) IsHeld() bool {
+	switch p.End {
+	case EndFailed, EndSuspended, EndPinned:
+		return true
+	case EndBlocked:
+		return !p.Reason.Is(state.ClassStep)
+	}
+	return false
+}
+
+// Deployment is an entry of a stack's history, as its consumers report it.
+type Deployment struct {
+	state.Outcome
+	Progress Progress
+}
+
+// DeploymentsOf returns the deployments of a stack, newest first.
+func DeploymentsOf(s state.Stack) (all []Deployment) {
+	for _, o := range reconcile.Deployments(s) {
+		p := Progress{Stack: s.Name, Revision: o.Revision}
+		p.endWith(o)
+		all = append(all, Deployment{o, p})
+	}
+	return all
+}

@@ -1,0 +1,114 @@
+package routing
+
+import (
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network/ingress"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file compares a route's first answers after a deployment with its last ones before it.
+
+const (
+	comparedRequests  = 20        // the size of a sample
+	minRisenErrors    = 5         // in the first sample after a deployment
+	regressionHorizon = time.Hour // later errors are not attributed to the deployment
+)
+
+// sample counts requests. It leaves out those with status 503, which a start or a stop explains.
+type sample struct{ requests, failed uint64 }
+
+func sampleOf(stats ingress.RouteStats) (s sample) {
+	for _, count := range stats.Responses {
+		s.requests += count
+	}
+	unavailable := min(stats.Unavailable, stats.Responses[4]) // the counters are not read at one instant
+	return sample{requests: s.requests - unavailable, failed: stats.Responses[4] - unavailable}
+}
+
+func (s sample) isClean() bool { return s.requests > 0 && comparedRequests*s.failed <= s.requests }
+
+func (s sample) isMostlyErrors() bool { return 2*s.failed > s.requests }
+
+// regressionWatch follows one route on one node.
+type regressionWatch struct {
+	start      sample    // the counters at the start of the current sample
+	current    sample    // since then
+	deployment time.Time // Outcome.Started of the current sample
+	isFinished bool      // that deployment had ended when the sample began
+	wasClean   bool      // the last sample before any regression had no errors
+	until      time.Time // wall time until which the current sample is the first after its deployment
+
+	regression *state.RouteFault
+}
+
+// observe adds the requests since the last call.
+func (w *regressionWatch) observe(stats ingress.RouteStats, o state.Outcome, now time.Time) {
+	total := sampleOf(stats)
+	hasRestarted := total.requests < w.start.requests || total.failed < w.start.failed
+	switch {
+	case !w.deployment.Equal(o.Started) || !w.isFinished:
+		if w.regression == nil && w.current.requests > 0 {
+			w.wasClean = w.current.isClean() || w.wasClean && w.current.failed < minRisenErrors
+		}
+		*w = regressionWatch{
+			start: total, deployment: o.Started, isFinished: o.Kind != "", wasClean: w.wasClean, until: now.Add(regressionHorizon),
+		}
+		return
+	case hasRestarted:
+		w.start = total
+	}
+	w.current = sample{requests: total.requests - w.start.requests, failed: total.failed - w.start.failed}
+	hasRisen := w.wasClean && now.Before(w.until) && w.current.failed >= minRisenErrors && w.current.isMostlyErrors()
+	switch {
+	case hasRisen:
+		_, service, _ := strings.Cut(stats.Service, "/")
+		w.regression = &state.RouteFault{
+			Service: service, URL: stats.URL, Deployment: o.Started, Failed: w.current.failed, Requests: w.current.requests,
+		}
+	case w.current.requests < comparedRequests:
+		return
+	case w.regression == nil || 4*w.current.failed < w.current.requests:
+		w.regression = nil
+		w.wasClean = w.current.isClean()
+	}
+	w.start = total
+	w.current = sample{}
+	w.until = time.Time{}
+}
+
+// newRegressionWatch starts to follow a route. The proxy's counters and the record outlive the agent.
+func newRegressionWatch(stats ingress.RouteStats, o state.Outcome, stored state.RouteFault) regressionWatch {
+	total := sampleOf(stats)
+	w := regressionWatch{start: total, deployment: o.Started, isFinished: o.Kind != "", wasClean: total.isClean()}
+	if stored.Service != "" && stored.Deployment.Equal(o.Started) {
+		w.regression = &stored
+		w.wasClean = true
+	}
+	return w
+}
+
+// regressionChanges returns the changes that bring the node's records up to date.
+func (c *errorCounter) regressionChanges(v *state.View) (changes []state.Change) {
+	records := state.RouteRegressions.OnNode(c.ID)
+	reported := map[string]bool{}
+	for _, name := range state.Keys(c.watches) {
+		w := c.watches[name]
+		stored, isStored := records.Get(v, name)
+		// A route that fails completely is about to be reported as such.
+		if w.rise.regression == nil || w.fault != nil && !isStored || len(reported) == maxRouteFaults {
+			continue
+		}
+		reported[name] = true
+		if !stored.Value.Deployment.Equal(w.rise.regression.Deployment) {
+			changes = append(changes, records.Set(name, *w.rise.regression))
+		}
+	}
+	for name, e := range records.All(v) {
+		if !reported[name] {
+			changes = append(changes, records.Delete(name, e.Version))
+		}
+	}
+	return changes
+}

@@ -1,0 +1,69 @@
+package reconcile
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file adds what the proxies have seen to a stack's status. Nothing here changes an outcome.
+
+// ReasonErrorsRose is given for a route that had no errors before a deployment, and mostly errors after it.
+const ReasonErrorsRose = "route.errors-rose"
+
+// trustedFaults returns the faults of a stack's routes. Restricted workers could forge one.
+func trustedFaults(v *state.View, records state.Records[state.RouteFault], stack string) (all []state.Entry[state.RouteFault]) {
+	for id, node := range v.Nodes.All() {
+		if node.Value.Gone != nil || node.Value.Restricted {
+			continue
+		}
+		for _, e := range records.OnNode(id).Below(v, stack+"/") {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// regressionOf returns a reason if the errors of a route rose with the stack's current deployment.
+func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
+	if s.Outcome.Kind == "" || v.Records.Len() == 0 {
+		return state.Reason{}
+	}
+	for _, e := range trustedFaults(v, state.RouteRegressions, s.Name) {
+		fault := e.Value
+		spec := v.Specs.Ref(rel.Services[fault.Service])
+		if spec == nil || spec.Value.Service.IgnoresAnswers || !fault.Deployment.Equal(s.Outcome.Started) {
+			continue
+		}
+		last, _ := latestDeployment(s)
+		why := reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it; %s",
+			fault.URL, last.Change(), fault.Failed, fault.Requests, adviseOnErrors(s))
+		why.Cause = causeOfFault(fault)
+		return why
+	}
+	return state.Reason{}
+}
+
+func causeOfFault(fault state.RouteFault) state.Cause {
+	return state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
+}
+
+// adviseOnErrors returns the next step for a deployment that keeps running although a route fails.
+func adviseOnErrors(s *state.Stack) string {
+	advice := state.TraitsOf(ReasonRouteErrors).Next(s.Name) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
+	if len(s.History) > 0 && s.Outcome.Trigger.Kind == "" && !WentBack(*s) {
+		advice += " or run `gitopsctl rollback " + s.Name + "`"
+	}
+	return advice
+}
+
+// failingSince returns the log time of the first errors of a stack's failing routes.
+func failingSince(v *state.View, stack string) (first time.Time) {
+	for _, e := range trustedFaults(v, state.RouteFaults, stack) {
+		if at := e.At.Add(-e.Value.Lasted); first.IsZero() || at.Before(first) {
+			first = at
+		}
+	}
+	return first
+}

@@ -1,0 +1,116 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file returns a whole stack to its stable release, and describes what a rollback has left.
+
+// ReasonRollingBack is given until the stable release serves again.
+const ReasonRollingBack = "rollout.rolling-back"
+
+// revertTarget returns the stable release, if the stack may return to it.
+func (s *stackRun) revertTarget() *state.Release {
+	to := s.next.Stable
+	if s.dry != nil || to == nil || to.Release == s.next.Applied.Release || s.next.Banned != nil {
+		return nil
+	}
+	return s.index().release(to.Release)
+}
+
+// revert applies the stable release again, until the next change. It always returns true.
+func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
+	to, back := s.next.Stable, Move(s.v, &s.next, *stable, s.now.Log)
+	if slices.ContainsFunc(back, func(c state.Change) bool {
+		return !s.v.Services.Ref(c.Key).Value.Equal(s.plannedService(strings.TrimPrefix(c.Key, s.name+"/")))
+	}) {
+		return true // this plan already writes these services
+	}
+	o := &s.next.Outcome
+	if !isUnfinishedRollback(*o) {
+		why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
+		transition(o, result{kind: state.RolledBack, why: why, to: to.Revision, isUnfinished: true}, s.now.Log)
+		s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Revision: to.Revision, Reason: why})
+	}
+	if h := s.release.Stack.Hooks; h != nil && h.OnFailure != "" && s.policyDenial().ID == "" &&
+		s.rolloutResult(h.OnFailure) == turnWaits {
+		return true // the failed release's hook runs first
+	}
+	pinned := state.Reason{ID: ReasonRolledBack, Message: describeRollback(s.name, *o), Cause: o.Reason.Cause}
+	s.relocations = back
+	beginDeployment(&s.next, *to, state.Trigger{}, s.now.Log)
+	s.next.Pinned = &pinned
+	return true
+}
+
+// isUnrestored reports whether the stack was reverted, and its stable release has not served since.
+func isUnrestored(s *state.Stack) bool {
+	return WentBack(*s) && len(s.History) > 0 && isUnfinishedRollback(s.History[0])
+}
+
+// isReturning reports whether the stack is on its way back to the stable release. A new change waits for that.
+func isReturning(s *state.Stack) bool { return isUnrestored(s) && s.Outcome.Kind == "" }
+
+// hasChangedSinceRevert reports whether a reverted stack has accepted a release other than the one that failed.
+func hasChangedSinceRevert(s *state.Stack) bool {
+	isAccepted := s.Wanted.Decision == state.DecisionAccepted
+	return WentBack(*s) && isAccepted && hasRevertEntry(s) && s.Wanted.Release != s.History[0].Release
+}
+
+// hasRevertEntry reports whether the history starts with the deployment that was reverted. Releases up to 0.4.0 wrote
+// no entry if only a value had changed.
+func hasRevertEntry(s *state.Stack) bool {
+	if len(s.History) == 0 || s.History[0].Kind != state.RolledBack {
+		return false
+	}
+	return s.History[0].Ended.IsZero() || s.Pinned != nil && s.Pinned.Cause == s.History[0].Reason.Cause
+}
+
+// stillNew returns the services that run a spec of the applied release which the stable one lacks. Jobs are left out.
+func stillNew(v *state.View, s *state.Stack) (names []string) {
+	if s.Stable == nil {
+		return nil
+	}
+	applied, _ := v.Releases.Get(s.Applied.Release)
+	stable, _ := v.Releases.Get(s.Stable.Release)
+	for _, name := range applied.Value.Names() {
+		hash := applied.Value.Services[name]
+		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
+		spec, _ := v.Specs.Get(hash)
+		if svc.Value.Target == hash && hash != stable.Value.Services[name] && !spec.Value.Service.Job() {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// describeRollback describes a RolledBack outcome.
+func describeRollback(stack string, o state.Outcome) string {
+	if o.Trigger.Kind != "" {
+		return fmt.Sprintf("%s was rolled back: %s; %s", o.Trigger, o.Reason.Message, NextStep(stack, o))
+	}
+	return fmt.Sprintf("%s was rolled back to %s: %s; %s", o.Revision, o.To, o.Reason.Message, NextStep(stack, o))
+}
+
+// NextStep returns the advice for a deployment that was rolled back. It depends on what changed, and on what is to
+// blame for the failure.
+func NextStep(stack string, o state.Outcome) string {
+	retry := "run `gitopsctl retry " + stack + "`"
+	traits := state.TraitsOf(o.Reason.ID)
+	switch {
+	case o.Trigger.IsValue():
+		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
+	case o.Reason.ID == ReasonRouteErrors:
+		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry +
+			"; if the errors are intended, set `x-gitops: {rollout: {checkAnswers: false}}`"
+	case traits.Fault == state.FaultUnknown:
+		return "push a fix, or " + retry + " if the commit is right"
+	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
+		return "push a fix, or remove the cause and " + retry
+	}
+	return "push a fix to try again"
+}

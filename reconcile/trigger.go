@@ -1,0 +1,198 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file names the change behind a deployment that no commit caused, and keeps a failed value from running again.
+
+// ReasonValueFailed is given for a commit that waits, because it would deploy a value that was rolled back.
+const ReasonValueFailed = "value.failed"
+
+// editBatch is how far apart edits of variables may be to count as one change.
+const editBatch = 10 * time.Second
+
+func newTrigger(kind state.TriggerKind, names []string) state.Trigger {
+	if len(names) == 0 {
+		return state.Trigger{}
+	}
+	return state.Trigger{Kind: kind, Names: strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")}
+}
+
+// triggerOf returns what, other than a commit, has given the stack this release.
+func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release string) state.Trigger {
+	last, _ := latestDeployment(old)
+	switch {
+	case release == old.Wanted.Release:
+		return old.Wanted.Trigger
+	case a.v.Format < state.TriggersFormat:
+		return state.Trigger{}
+	case release == last.Release && last.Trigger.IsValue():
+		return last.Trigger
+	case a.src.Accepted != a.in.Bundle.Revision || hasUndeployedCommit(old, last):
+		return state.Trigger{}
+	}
+	before, _ := a.v.Rendered(last.Release)
+	var secrets, services []string
+	for _, use := range changedSecrets(&before, spec) {
+		if strings.HasPrefix(use.secret, manifest.SealedPrefix) {
+			services = append(services, use.service)
+		} else {
+			secrets = append(secrets, use.secret)
+		}
+	}
+	trigger := newTrigger(state.TriggerValues, services)
+	variables := latestEdits(variableEdits(a.v, old), last.Started)
+	switch {
+	case slices.ContainsFunc(secrets, a.isSetByUser):
+		trigger = newTrigger(state.TriggerSecret, secrets)
+	case len(variables) > 0:
+		trigger = newTrigger(state.TriggerVariable, variables)
+	case len(secrets) > 0:
+		trigger = newTrigger(state.TriggerValues, append(services, secrets...))
+	}
+	if last.Kind != state.Deployed && last.Trigger.Kind == trigger.Kind && trigger.Kind != "" { // both are on trial
+		return newTrigger(trigger.Kind, append(trigger.List(), last.Trigger.List()...))
+	}
+	return trigger
+}
+
+func (a *acceptance) isSetByUser(secret string) bool {
+	e, _ := a.v.Secrets.Get(secret)
+	return e.Value.Stack == ""
+}
+
+// hasUndeployedCommit reports whether the stack's next deployment includes a change in Git.
+func hasUndeployedCommit(s *state.Stack, last state.Outcome) bool {
+	if s.Wanted.Trigger.Kind != "" {
+		return false
+	}
+	return s.Wanted.Release != last.Release || last.Kind != state.Deployed && last.Trigger.Kind == ""
+}
+
+// secretUse is one value of a secret in one service.
+type secretUse struct{ service, secret, ref string }
+
+func secretUses(stack *manifest.Stack) (all []secretUse) {
+	for i := range stack.Services {
+		svc := &stack.Services[i]
+		for k := range svc.Containers {
+			for _, use := range svc.Containers[k].Secrets {
+				all = append(all, secretUse{svc.Name, use.Secret, use.Ref})
+			}
+		}
+	}
+	for _, secret := range stack.Secrets {
+		if secret.External { // a route may be its only user
+			all = append(all, secretUse{"", secret.Name, secret.Ref})
+		}
+	}
+	return all
+}
+
+// changedSecrets returns the values of after that before lacks.
+func changedSecrets(before, after *manifest.Stack) []secretUse {
+	known := map[[2]string]bool{}
+	for _, use := range secretUses(before) {
+		known[[2]string{use.secret, use.ref}] = true
+	}
+	return slices.DeleteFunc(secretUses(after), func(use secretUse) bool { return known[[2]string{use.secret, use.ref}] })
+}
+
+// variableEdits returns when the variables that apply to a stack last changed.
+func variableEdits(v *state.View, s *state.Stack) map[string]time.Time {
+	all := map[string]time.Time{}
+	for _, stack := range []string{"", s.Name} {
+		e, _ := state.VariableEdits.Get(v, s.Source+"/"+stack)
+		for _, name := range state.Keys(e.Value.At) {
+			if at := e.Value.At[name]; at.After(all[name]) {
+				all[name] = at
+			}
+		}
+	}
+	return all
+}
+
+// latestEdits returns the variables of the newest change after a time.
+func latestEdits(edits map[string]time.Time, after time.Time) []string {
+	names := state.Keys(edits)
+	for _, name := range names {
+		if start := edits[name].Add(-editBatch); start.After(after) {
+			after = start
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !edits[name].After(after) })
+}
+
+// checkFailedValue returns a reason if a commit would deploy a value that was rolled back.
+func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, next state.Wanted) *state.Reason {
+	last, _ := latestDeployment(old)
+	isAccepted := old.Wanted.Decision == state.DecisionAccepted && old.Wanted.Release == next.Release
+	if !last.Trigger.IsValue() || next.Trigger.Kind != "" || isAccepted || old.Stable == nil {
+		return nil
+	}
+	if !hasBegunRollback(a.v, old, last) || a.isValueReplaced(old, last, spec) {
+		return nil
+	}
+	return new(reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again; %s",
+		last.Trigger, NextStep(old.Name, last)))
+}
+
+// hasBegunRollback reports whether the stack or one of its services has given up its latest deployment.
+func hasBegunRollback(v *state.View, s *state.Stack, last state.Outcome) bool {
+	release, _ := v.Releases.Get(last.Release)
+	for _, name := range release.Value.Names() {
+		if e, _ := v.Services.Get(state.ServiceKey(s.Name, name)); e.Value.Bad == release.Value.Services[name] {
+			return true
+		}
+	}
+	return last.To.Commit != ""
+}
+
+// isValueReplaced reports whether a value of a failed deployment has changed since, or is no longer used.
+func (a *acceptance) isValueReplaced(s *state.Stack, failed state.Outcome, spec *manifest.Stack) bool {
+	if failed.Trigger.Kind == state.TriggerVariable {
+		edits := variableEdits(a.v, s)
+		return slices.ContainsFunc(failed.Trigger.List(), func(name string) bool { return edits[name].After(failed.Started) })
+	}
+	stable, _ := a.v.Rendered(s.Stable.Release)
+	bad, _ := a.v.Rendered(failed.Release)
+	dropped := changedSecrets(spec, &bad)
+	return slices.ContainsFunc(changedSecrets(&stable, &bad), func(use secretUse) bool { return slices.Contains(dropped, use) })
+}
+
+// correctionOf returns the advice that corrects a change.
+func correctionOf(stack string, t state.Trigger) string {
+	switch t.Kind {
+	case state.TriggerSecret:
+		name := t.Names
+		if len(t.List()) > 1 {
+			name = "NAME"
+		}
+		return "set another value, or run `gitopsctl secret revert " + name + "`"
+	case state.TriggerVariable:
+		return "set another value, or run `gitopsctl var revert --stack " + stack + " " + strings.Join(t.List(), " ") + "`"
+	case state.TriggerValues:
+		return "correct the value where it is stored"
+	case state.TriggerImage:
+		return "push a working image and run `gitopsctl refresh " + stack + "`, or commit another tag"
+	}
+	return "push a fix"
+}
+
+// recordMovedTags starts a deployment for tags that lead to new images. During another deployment they are part of it.
+func recordMovedTags(v *state.View, stack string, images []string, now time.Time) state.Item {
+	e, _ := v.Stacks.Get(stack)
+	s := e.Value
+	isSettled := s.Outcome.Kind == state.Deployed || s.Outcome.Trigger.Kind == state.TriggerImage
+	if len(images) == 0 || !isSettled || s.Pinned != nil || v.Format < state.TriggersFormat {
+		return nil
+	}
+	beginDeployment(&s, *s.Applied, newTrigger(state.TriggerImage, images), now)
+	return state.Item{state.Put(stack, e.Version, s)}
+}
