@@ -24,6 +24,7 @@ var (
 	// nameField and valueField match a variable that takes two lines, as in Kubernetes and ECS.
 	nameField  = regexp.MustCompile(`(?i)^[\s{-]*"?name"?\s*[:=]\s*["']?([\w.-]+)["']?,?\s*(#.*)?$`)
 	valueField = regexp.MustCompile(`(?i)^([\s{-]*)"?value"?\s*[:=]\s*`)
+	bareKey    = regexp.MustCompile(`^\s*["']?\w[\w.-]*["']?:\s*$`)
 	// flagItem matches a list item that is a flag without its value, and valueItem the start of one that is no flag.
 	flagItem  = regexp.MustCompile(`^\s*- ["']?(--?[\w.-]+)["']?\s*$`)
 	valueItem = regexp.MustCompile(`^\s*- ["']?[^-"']`)
@@ -72,7 +73,7 @@ func Lines(lines []string) []string {
 			isReference := i+1 < len(lines) && nameField.MatchString(text) && strings.TrimSpace(lines[i+1]) == "valueFrom:"
 			if namesSecret && !isReference {
 				secretIndent = indent
-				startsList = strings.HasSuffix(text, ":") && text[indent] != '-'
+				startsList = bareKey.MatchString(text)
 			}
 		}
 	}

@@ -18,6 +18,8 @@ func TestSettingsStayVisible(t *testing.T) {
 		"forward_auth authelia:9091 {\n  uri /api/verify\n}",
 		"authentik:\n  image: goauthentik/server:2025",
 		"secretName: site-tls\ntopologyKey: zone\nauth_enabled: false\npassword: \"\"",
+		"# secrets:\n- TZ=UTC",
+		"{{ if hasKey .Values 1 }}",
 		"bearerTokenFile: /var/run/token",
 		"- name: DB_PASSWORD\n  valueFrom:\n    secretKeyRef:\n      name: db\n- name: MODE\n  value: fast",
 	} {

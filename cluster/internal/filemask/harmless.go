@@ -42,12 +42,13 @@ func snakeCase(name string) string {
 
 // isHarmless reports whether the context of a name like a secret's shows that no secret follows it.
 func isHarmless(before, name, separator, value string) bool {
+	isCode := !manifest.Sensitive("env."+name) && !strings.ContainsAny(separator, ":=>") // as hasKey in a template
 	name = snakeCase(name)
 	isHost := strings.HasSuffix(before, "://") || strings.HasSuffix(before, "server ") || strings.HasSuffix(before, "proxy ")
 	switch {
 	case upstreamName.MatchString(name):
 		return upstream.MatchString(separator + value)
-	case isHost && portNumber.MatchString(separator+value):
+	case isCode, isHost && portNumber.MatchString(separator+value):
 		return true
 	case strings.HasSuffix(before, "/") && strings.TrimSpace(separator) == "": // as in location /auth {
 		return value == "" || value[0] == '{'
