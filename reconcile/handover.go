@@ -161,6 +161,9 @@ func (s *stackRun) revertHandover() bool {
 	if stable == nil {
 		return false
 	}
+	if why := s.failedPortDonor(stable); why != nil && s.next.Pinned == nil && s.revertObstacle(stable) == "" {
+		return s.revert(stable, *why)
+	}
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		target, known := s.spec(svc.Target)

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -114,6 +115,24 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 		}
 	}
 	return slices.Contains(waiting, s.key)
+}
+
+// failedPortDonor returns the failure of a service that was rolled back to a host port which the release gives to
+// another service, or nil. Only a rollback of the whole stack returns that port.
+func (s *stackRun) failedPortDonor(stable *state.Release) *state.Reason {
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		if svc.Bad == "" {
+			continue
+		}
+		conflicts := func(hash string) bool { return sharedPort(s.v.ServiceSpec(svc.Target), s.v.ServiceSpec(hash)) != 0 }
+		for _, other := range s.names {
+			if other != name && conflicts(s.plannedService(other).Target) && !conflicts(stable.Services[other]) {
+				return stackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
+			}
+		}
+	}
+	return nil
 }
 
 // wantedSpec returns the spec that a service is to be updated to. It is nil if that spec failed, or binds its ports on

@@ -121,6 +121,28 @@ func TestFailedRenameLeavesTheOldTask(t *testing.T) {
 	}
 }
 
+func TestFailedSwapRestoresBothPorts(t *testing.T) {
+	for _, web := range []string{"crash:1 port=8081:80", "crash:1 port=8081:80 order=start-first"} {
+		w := newPlanWorld(t)
+		w.deployRevision("apps", "shop\n web on-80:1 port=8080:80\n api on-90:1 port=8081:90")
+		w.accept(w.readRevision("apps", "shop\n api on-90:1 port=8080:90\n web "+web))
+		w.settleFor(time.Minute, false)
+		if got := w.answerAt(8080) + " " + w.answerAt(8081); got != "shop/web shop/api" {
+			t.Errorf("%s: %q answer, with the outcome %+v", web, got, w.outcomeOf("shop"))
+		}
+	}
+}
+
+// A host port that never worked in a service gives no baseline to roll back to.
+func TestSwapToAClosedPortStalls(t *testing.T) {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop\n web on-80:1 port=8080:80\n api on-90:1 port=8081:90")
+	w.deployRevision("apps", "shop\n web on-80:1 port=8081:81\n api on-90:1 port=8080:90")
+	if o := w.outcomeOf("shop"); o.Kind != state.Stalled || o.Reason.ID != reconcile.ReasonPortClosed {
+		t.Errorf("the outcome is %+v", o)
+	}
+}
+
 func TestRenamedStackMakesRoom(t *testing.T) {
 	const web = "\n web on-80:1 port=8080:80 order=start-first reserve=6GiB"
 	w := newPlanWorld(t)
