@@ -52,7 +52,7 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 func takeoverDowntime(
 	v *state.View, stack *manifest.Stack, next *manifest.Service, removal *Step, withStack bool,
 ) state.Reason {
-	task, _ := servingTask(v, removal.Stack, removal.Service)
+	task, report := servingTask(v, removal.Stack, removal.Service)
 	if task == nil || v.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
 	}
@@ -69,9 +69,14 @@ func takeoverDowntime(
 		taken = "its data"
 	case sharesAddress:
 		taken = "its address"
-	case removal.Stack == stack.Name && (sharedPort(next, old) == 0 || startsBeside(next, old)):
-		return state.Reason{} // it is pruned after the rollout
-	case withStack && outlivesRollout(v, removal, stack):
+	case removal.Stack == stack.Name && (sharedPort(next, old) == 0 || startsBeside(next, old)),
+		withStack && outlivesRollout(v, removal, stack): // it is removed after the rollout
+		isRenamed := isNew && next.Main().Image == old.Main().Image && (!withStack || next.Name == old.Name)
+		isBackend := report.Sockets != nil && len(report.Sockets.Open) > 0 && len(next.Ports)+len(next.Routes) == 0
+		if isRenamed && isBackend && !isAwaitedByCallers(stack, next) {
+			return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready; "+
+				"give it a health check, and its callers depends_on with service_healthy", key, task.Key())
+		}
 		return state.Reason{}
 	case sharedPort(next, old) != 0:
 		taken = "its port"
@@ -83,6 +88,18 @@ func takeoverDowntime(
 		return state.Reason{}
 	}
 	return reasonf(ReasonDowntime, "%s stops before %s is ready to take over %s", task.Key(), key, taken)
+}
+
+// isAwaitedByCallers reports whether a service of the stack waits for the backend to be healthy.
+func isAwaitedByCallers(stack *manifest.Stack, backend *manifest.Service) bool {
+	for i := range stack.Services {
+		for _, d := range stack.Services[i].DependsOn {
+			if d.Service == backend.Name && d.Condition == manifest.Healthy {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // outlivesRollout predicts servesForSuccessor for the stack of a removed service.

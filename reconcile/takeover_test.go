@@ -170,6 +170,17 @@ func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 	}
 }
 
+func TestForecastWarnsOfARenamedBackend(t *testing.T) {
+	const stack = "%s\n %s on-8000:1 order=start-first check\n proxy on-80:1 port=80:80 order=start-first %s" + otherStacks
+	for _, c := range [][3]string{{"shop", "api", ""}, {"mall", "app", ""}, {"shop", "api", "after=api:healthy"}} {
+		w := newPlanWorld(t)
+		w.deployRevision("apps", fmt.Sprintf(stack, "shop", "app", ""))
+		if got := w.forecast(fmt.Sprintf(stack, c[0], c[1], c[2])); strings.Contains(got, reconcile.ReasonDowntime) != (c[2] == "") {
+			t.Errorf("%v: %s", c, got)
+		}
+	}
+}
+
 func TestOldTaskServesUntilTheNewOneListens(t *testing.T) {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n app on-80:1")
