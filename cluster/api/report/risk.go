@@ -90,7 +90,7 @@ func lacksValue(p api.Preview, problem manifest.Problem) bool {
 // lacksFile reports whether a problem is a mounted file that is not in Git, and for which the plan creates a directory.
 func lacksFile(p api.Preview, problem manifest.Problem) bool {
 	return problem.Rule == "data-like-file" && slices.ContainsFunc(p.Data, func(d api.DataNote) bool {
-		return d.Stack == problem.Stack && d.StartsEmpty() && strings.Contains(problem.Message, path.Base(d.Name))
+		return d.Stack == problem.Stack && d.StartsEmpty() && d.Kind == string(manifest.MountData) && path.Ext(d.Name) != ""
 	})
 }
 

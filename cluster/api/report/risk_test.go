@@ -100,3 +100,14 @@ func TestOnlyEmptyPlanChangesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestFileThatIsNotInGitIsARiskOnce(t *testing.T) {
+	p := api.Preview{Problems: []manifest.Problem{{Severity: manifest.Notice, Rule: "data-like-file", Stack: "shop", Message: "a.conf"}}}
+	if got := Headline(p); strings.Contains(got, "Warning") {
+		t.Errorf("a mount that is deployed already: %s", got)
+	}
+	p.Data = []api.DataNote{{Stack: "shop", Name: "shop/a.conf", Kind: string(manifest.MountData), Message: reconcile.NoteStartsEmpty}}
+	if got := Headline(p); !strings.Contains(got, "a.conf") {
+		t.Errorf("a new mount: %s", got)
+	}
+}
