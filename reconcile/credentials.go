@@ -105,7 +105,7 @@ func (d *decision) credentialsForTask(spec *manifest.Service) uint64 {
 func (b *statusBuilder) addRotation() {
 	st := &b.st
 	if why := b.svc.Unrotated; why.ID != "" {
-		st.Health = worse(st.Health, Degraded)
+		st.worsen(Degraded)
 		if st.Step != state.StepPaused {
 			st.Reason = why
 		}
@@ -122,7 +122,8 @@ func (b *statusBuilder) addRotation() {
 		spec := b.v.Specs.Ref(t.Spec)
 		if spec != nil && !spec.Value.Service.Job() &&
 			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
-			st.Health, st.Reason = Progressing, reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
+			st.worsen(Progressing)
+			st.Reason = reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
 		}
 	}
 }

@@ -139,7 +139,8 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 // a snapshot are Progressing.
 func addHoldStatus(v *state.View, st *ServiceStatus) {
 	if st.Step != state.StepRollback && hasPendingImage(v, st.Stack, st.Name) {
-		st.Health, st.Step = worse(st.Health, Progressing), state.StepUpdating
+		st.worsen(Progressing)
+		st.Step = state.StepUpdating
 	}
 	if holds := HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
 		st.Health, st.Reason = Suspended, holds[0].Reason
@@ -151,7 +152,7 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 	e, _ := v.Services.Get(state.ServiceKey(st.Stack, st.Name))
 	svc := e.Value
 	if svc.Hold != "" && rollout.Awaits(svc.Reason) && st.Ready < st.Desired { // its tasks were stopped on a lost node
-		st.Health = worse(st.Health, Degraded)
+		st.worsen(Degraded)
 	}
 	if st.Health != Degraded && st.Health != Missing {
 		return

@@ -90,7 +90,8 @@ func ExpireLeases(v *state.View, stacks []StackStatus, self string, leaderless t
 					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, reasonf(converge.ReasonLease,
 						"%s has killed it, because its lease ended without a leader; it waits for one", t.NodeName)
 				}
-				svc.Health, svc.Reason = worse(svc.Health, Degraded), t.Report.Reason
+				svc.worsen(Degraded)
+				svc.Reason = t.Report.Reason
 				stacks[i].Health, stacks[i].Ready = worse(stacks[i].Health, Degraded), false
 			}
 		}

@@ -48,6 +48,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	*st = ServiceStatus{
 		Name:     name,
 		Stack:    stack.Name,
+		Health:   Healthy,
 		Step:     svc.Step,
 		Revision: svc.Revision,
 		Bad:      svc.BadRevision,
@@ -57,7 +58,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	}
 	spec := v.Specs.Ref(svc.Target)
 	if spec == nil {
-		st.Health = Progressing
+		st.worsen(Progressing)
 		return *st
 	}
 	b.target = &spec.Value.Service
@@ -93,16 +94,18 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	if b.target.Sleep != nil {
 		satisfied.Autoscale = &ScaleStatus{} // waking is no outage
 	}
-	st.Health = serviceHealth(svc, satisfied)
+	st.worsen(serviceHealth(svc, satisfied))
 	if b.crashLoop.ID != "" && st.Health == Healthy {
-		st.Health = Degraded
+		st.worsen(Degraded)
 	}
 	b.addRotation()
 	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != ReasonPortUnused {
-		st.Health, st.Reason = worse(st.Health, Degraded), cmp.Or(st.Reason, st.Down)
+		st.worsen(Degraded)
+		st.Reason = cmp.Or(st.Reason, st.Down)
 	}
 	if b.stopped.ID != "" && st.Health == Healthy {
-		st.Health, st.Reason = Suspended, cmp.Or(st.Reason, b.stopped)
+		st.worsen(Suspended)
+		st.Reason = cmp.Or(st.Reason, b.stopped)
 	}
 	if st.Reason.ID == "" {
 		st.Reason = b.notice(&spec.Value, awaited)
@@ -344,7 +347,7 @@ func partitionNotice(st ServiceStatus, svc state.Service, target *manifest.Servi
 // scheduleStatus fills in the status of a scheduled service. It is healthy unless a run is being
 // retried or cannot start, or the last one failed or was missed.
 func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedule) {
-	st.Schedule, st.Desired, st.Ready, st.Updated, st.Completed, st.Drifted, st.Health = sched, 0, 0, 0, 0, 0, Healthy
+	st.Schedule, st.Desired, st.Ready, st.Updated, st.Completed, st.Drifted = sched, 0, 0, 0, 0, 0
 	if svc.Ticks != nil {
 		st.Next = svc.Ticks.Next
 	}
@@ -358,21 +361,24 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	})
 	switch {
 	case svc.Removing:
-		st.Health = Progressing
+		st.worsen(Progressing)
 	case isUnschedulable(svc.Reason), svc.Reason.ID == ReasonMissed:
-		st.Health = Degraded
+		st.worsen(Degraded)
 	case again >= 0:
 		t := &st.Tasks[again]
-		st.Health, st.Reason = Degraded, reasonf(ReasonJobFailed,
+		st.worsen(Degraded)
+		st.Reason = reasonf(ReasonJobFailed,
 			"run failed and will be retried: %s; see `gitopsctl job logs %s %d`",
 			t.Report.Reason.Message, t.Key(), t.Gen)
 	case waits >= 0:
 		t := &st.Tasks[waits]
-		st.Health, st.Reason = Degraded, reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: %s",
+		st.worsen(Degraded)
+		st.Reason = reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: %s",
 			t.ID, t.Report.Reason.Message)
 		st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	case last != nil && hasRunFailed(last.Task, last.Report):
-		st.Health, st.Reason = Degraded, runFailureReason(last.Report)
+		st.worsen(Degraded)
+		st.Reason = runFailureReason(last.Report)
 		if st.Reason.ID == ReasonJobFailed {
 			st.Reason.Message = fmt.Sprintf("%s; see `gitopsctl job logs %s %d`",
 				st.Reason.Message, last.Key(), last.Gen)

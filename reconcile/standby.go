@@ -63,6 +63,7 @@ func addUndoneStatus(v *state.View, st *ServiceStatus) {
 	}
 	key := state.ServiceKey(st.Stack, st.Name)
 	if e, ok := UndoneJobs.Get(v, key); ok && e.Value.IsLatestRun(v, key) && st.Health == Healthy {
-		st.Health, st.Reason = Degraded, e.Value.Reason
+		st.worsen(Degraded)
+		st.Reason = e.Value.Reason
 	}
 }

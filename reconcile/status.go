@@ -43,6 +43,10 @@ func worse(a, b Health) Health {
 	return a
 }
 
+// worsen adds a finding. A service's health is the worst of its findings; only a deliberate stop and an unneeded
+// failure hook override it.
+func (s *ServiceStatus) worsen(h Health) { s.Health = worse(s.Health, h) }
+
 // StackStatus is the current status of a stack.
 type StackStatus struct {
 	Name     string            `json:"name"`
