@@ -153,6 +153,7 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if err := n.awaitRestore(ctx, op.Kind); err != nil {
 		return api.Result{}, err
 	}
+	n.refreshWritesFor(ctx, op)
 	return handle(n, ctx, op)
 }
 

@@ -112,6 +112,10 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	if len(e.Value.Waiting) == 0 {
 		if st, _ := v.Stacks.Get(cmp.Or(op.Stack, op.Source)); st.Value.Waits != nil {
 			return l.approveStack(ctx, op, st)
+		} else if item := reconcile.ApproveImageData(v, &st.Value); len(item) > 0 &&
+			strings.HasPrefix(st.Value.Applied.Revision.Commit, op.Revision) {
+			op.Stack = st.Value.Name
+			return l.commit(ctx, op, "approved the start of "+op.Stack+" without the data of its old image", item)
 		}
 	}
 	switch {

@@ -166,6 +166,7 @@ type acceptance struct {
 	owners  map[string]volumeOwner     // by volume name, built on first use
 	claims  *routes.Claims             // built on first use
 	located *data.Locator              // see dataQueries
+	removed []data.User                // built on first use
 	origins []state.Item               // see storeRouteOrigins
 }
 

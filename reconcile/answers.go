@@ -248,7 +248,7 @@ func (s *stackRun) revertUnanswered() bool {
 func (s *stackRun) revertObstacle(stable *state.Release) string {
 	for _, name := range stable.Names() {
 		old := s.index().spec(stable.Services[name])
-		if old != nil && s.release.Services[name] == "" && !old.Job() && len(data.Mounts(&stable.Stack, old, nil)) > 0 {
+		if old != nil && s.release.Services[name] == "" && !old.Job() && len(data.Stored(s.v, &stable.Stack, old, nil)) > 0 {
 			return "the removed service " + name + " had data"
 		}
 	}

@@ -58,6 +58,14 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 		r.Message += "; if this is intended, run `" + approve + "`"
 		why = append(why, r)
 	}
+	if r, shares := a.checkSecondWriters(); shares {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
+	if r, isMissing := a.checkMissingSources(); isMissing {
+		r.Message += "; if this is intended, run `" + approve + "`"
+		why = append(why, r)
+	}
 	if r, loses := a.checkGeneratedValues(); loses {
 		r.Message += "; to continue, run `" + approve + "`"
 		why = append(why, r)
@@ -123,7 +131,8 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 			for _, vol := range a.v.Volumes.All() {
 				follows := vol.Value.Kind == manifest.MountVolume && next != nil &&
 					slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Value.Name })
-				if vol.Value.Stack == name && vol.Value.Kind != manifest.MountBind && !follows {
+				if vol.Value.Stack == name && vol.Value.Kind != manifest.MountBind && !follows &&
+					!vol.Value.Unwritten && (a.prunesVolumes(old.Value) || !a.hasDataAs(f.Name, vol.Value)) {
 					stay := "stays under the old name"
 					if a.prunesVolumes(old.Value) {
 						stay = "would be deleted with the old stack"
@@ -137,6 +146,13 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 		}
 	}
 	return state.Reason{}, false
+}
+
+// hasDataAs reports whether a volume also exists under another stack's name, as when a rename is reverted.
+func (a *acceptance) hasDataAs(stack string, vol state.Volume) bool {
+	rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack)
+	other := a.v.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, stack+rest))
+	return isDerived && other != nil && other.Value.Removing == nil && !other.Value.Unwritten
 }
 
 // looksLike reports whether a new stack has the same services and volumes as an old one. A stack

@@ -95,13 +95,14 @@ func runsNewCode(old, next *manifest.Service) bool {
 
 // IsBackedUp reports whether the backup policy of a service covers a volume.
 func IsBackedUp(stack *manifest.Stack, spec *manifest.Service, vol state.Volume) bool {
-	return vol.Stack == stack.Name && IsPortable(stack, vol) && IsInBackupPolicy(stack.Name, spec, vol)
+	return vol.Stack == stack.Name && stack.KindOfVolume(vol.Kind, vol.Name).Has(manifest.GuardBackup) &&
+		IsInBackupPolicy(stack.Name, spec, vol)
 }
 
 // IsInBackupPolicy reports whether a service has a backup policy, and mounts a volume at a path that
 // the policy does not exclude.
 func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bool {
-	if spec.Backup == nil {
+	if spec.Backup == nil || isOutsideDump(spec, vol) {
 		return false
 	}
 	for i := range spec.Containers {
@@ -111,7 +112,7 @@ func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bo
 			return !slices.Contains(spec.Backup.Exclude, "/"+target)
 		}
 		for _, m := range c.Mounts {
-			isMounted := m.Kind == vol.Kind && VolumeName(stack, c.Name, vol.Slot, m) == vol.Name
+			isMounted := m.VolumeKind() == vol.Kind && VolumeName(stack, c.Name, vol.Slot, m) == vol.Name
 			if isMounted && !slices.Contains(spec.Backup.Exclude, m.Target) {
 				return true
 			}
@@ -122,10 +123,7 @@ func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bo
 
 // IsPortable reports whether a volume's location is managed by gitopsd, unlike a host path or device.
 func IsPortable(stack *manifest.Stack, vol state.Volume) bool {
-	return vol.Kind != manifest.MountBind && !slices.ContainsFunc(stack.Volumes, func(v manifest.Volume) bool {
-		hasDevice := v.HasDevice() || v.Bind()
-		return vol.Kind == manifest.MountVolume && v.Name == vol.Name && hasDevice
-	})
+	return stack.KindOfVolume(vol.Kind, vol.Name).Has(manifest.GuardMove)
 }
 
 // BackupOriginOf describes the code that last ran on a service's data. spec must have a policy.

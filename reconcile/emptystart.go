@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -19,12 +20,15 @@ func (a *acceptance) checkEmptyStarts(gone []string) (state.Reason, bool) {
 		return state.Reason{}, false
 	}
 	var found []string
+	_, isRenamed := a.checkRename(gone)
 	for i := range a.in.Bundle.Stacks {
 		next := &a.in.Bundle.Stacks[i]
 		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny || a.checkStackOwner(next.Name).ID != "" {
 			continue
 		}
-		starts := a.emptyStarts(next)
+		starts := slices.DeleteFunc(a.emptyStarts(next), func(start data.EmptyStart) bool {
+			return isRenamed && len(gone) == 1 && start.From == gone[0] // that has a reason of its own
+		})
 		if len(starts) == 0 || a.wasAccepted(next) {
 			continue
 		}
@@ -47,20 +51,16 @@ func (a *acceptance) wasAccepted(next *manifest.Stack) bool {
 // emptyStarts compares the mounts of a stack's next version with the data of its applied one.
 func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 	locator := a.locator()
-	var applied state.Release
-	stack, _ := a.v.Stacks.Get(next.Name)
-	if stack.Value.Applied != nil {
-		rel, _ := a.v.Releases.Get(stack.Value.Applied.Release)
-		applied = rel.Value
-	}
 	for i := range next.Services {
-		spec := &next.Services[i]
-		old, user := a.predecessorOf(spec, next, &applied), data.User{Stack: next.Name, Declarations: next, Spec: spec}
-		if old != nil && a.v.Volumes.Len()+len(applied.Stack.Volumes) > 0 {
-			was := data.User{Stack: next.Name, Declarations: &applied.Stack, Spec: old}
-			out = append(out, locator.NewlyAbandoned(&stack.Value, was, user)...)
+		user := data.User{Stack: next.Name, Declarations: next, Spec: &next.Services[i]}
+		old := a.predecessorOf(user.Spec, next)
+		if old.Spec != nil && a.v.Volumes.Len()+len(old.Declarations.Volumes) > 0 {
+			out = append(out, locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
 		}
-		out = append(out, locator.Pruned(old, user)...)
+		if old.Stack != next.Name {
+			old.Spec = nil
+		}
+		out = append(out, locator.Pruned(old.Spec, user)...)
 	}
 	return out
 }
@@ -73,19 +73,58 @@ func (a *acceptance) locator() *data.Locator {
 	return a.located
 }
 
-// predecessorOf returns the applied spec of a service, or nil. A new service succeeds a removed one that has the same
-// image, whatever its tag.
-func (a *acceptance) predecessorOf(spec *manifest.Service, next *manifest.Stack, applied *state.Release) *manifest.Service {
-	if old := a.v.Specs.Ref(applied.Services[spec.Name]); old != nil {
-		return &old.Value.Service
+// predecessorOf returns the applied version of a service. Its Spec is nil if there is none. A new service succeeds a
+// removed one of the source that has the same image, whatever its tag; preferably one of its stack, or of its name.
+func (a *acceptance) predecessorOf(spec *manifest.Service, next *manifest.Stack) (found data.User) {
+	if applied := a.appliedRelease(next.Name); applied != nil {
+		if old := a.v.Specs.Ref(applied.Services[spec.Name]); old != nil {
+			return data.User{Stack: next.Name, Declarations: &applied.Stack, Spec: &old.Value.Service}
+		}
 	}
-	for _, name := range applied.Names() {
-		old := a.v.Specs.Ref(applied.Services[name])
-		if old != nil && next.Service(name) == nil && repositoryOf(&old.Value.Service) == repositoryOf(spec) {
-			return &old.Value.Service
+	for _, old := range a.removedServices() {
+		switch {
+		case repositoryOf(old.Spec) != repositoryOf(spec):
+		case old.Stack == next.Name:
+			return old
+		case found.Spec == nil || old.Spec.Name == spec.Name:
+			found = old
+		}
+	}
+	return found
+}
+
+func (a *acceptance) appliedRelease(stack string) *state.Release {
+	if e := a.v.Stacks.Ref(stack); e != nil && e.Value.Applied != nil {
+		if rel := a.v.Releases.Ref(e.Value.Applied.Release); rel != nil {
+			return &rel.Value
 		}
 	}
 	return nil
+}
+
+// removedServices lists the applied services of the source that the revision lacks.
+func (a *acceptance) removedServices() []data.User {
+	if a.removed != nil {
+		return a.removed
+	}
+	a.removed = []data.User{}
+	for name, e := range a.v.Stacks.All() {
+		applied := a.appliedRelease(name)
+		if applied == nil || e.Value.Source != a.in.Source || a.in.Unchanged[name] {
+			continue
+		}
+		next := a.rendered(name)
+		isFound := slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
+		if next == nil && (isFound || e.Value.Unlisted || e.Value.Removing) { // it is broken, or left Git earlier
+			continue
+		}
+		for _, service := range applied.Names() {
+			if old := a.v.Specs.Ref(applied.Services[service]); old != nil && (next == nil || next.Service(service) == nil) {
+				a.removed = append(a.removed, data.User{Stack: name, Declarations: &applied.Stack, Spec: &old.Value.Service})
+			}
+		}
+	}
+	return a.removed
 }
 
 func repositoryOf(spec *manifest.Service) string {

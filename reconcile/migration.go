@@ -46,8 +46,8 @@ func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifes
 	if spec == nil || r == nil || !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
 		return false
 	}
-	for _, m := range data.Mounts(data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
-		if !m.Remote && hasNewImage(v, t, spec.Value.Service.Container(m.Container), oldHash, old) {
+	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
+		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), oldHash, old) {
 			return true
 		}
 	}
@@ -119,7 +119,7 @@ func mayUse(client, server *manifest.Service) bool {
 // writesData reports whether a task can write to persistent data, including a VOLUME of its image.
 func writesData(v *state.View, t state.Task, spec *manifest.Service) bool {
 	r, _ := v.Reports.Get(t.ID)
-	return len(data.Mounts(data.StackOfTask(v, &t), spec, r.Value.Volumes)) > 0
+	return len(data.Stored(v, data.StackOfTask(v, &t), spec, r.Value.Volumes)) > 0
 }
 
 // MayMigrate reports whether a task that has never been ready may be migrating data. Its node must not stop it for

@@ -204,6 +204,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	failedBefore := len(svc.Failed)
 	out := s.stepRollout(svc, target, slots, migrated)
 	*svc = out.Service
+	out.Moves = s.holdForImageData(svc, out.Moves)
 	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports)
 	s.plan.wakeAt(s.name, out.Wake)
 	if out.Rollback {

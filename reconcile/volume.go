@@ -98,7 +98,7 @@ func (s *stackRun) isPreviewData(vol state.Volume) bool {
 	isData := vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
 	isRemovable := vol.Own && strings.HasPrefix(path.Clean(vol.Name), s.name+"/")
 	_, isPreview := state.ParentSource(s.entry.Value.Source)
-	return isData && isRemovable && isPreview
+	return isPreview && (isData && isRemovable || vol.Kind.IsCheckout())
 }
 
 // hasPendingSibling reports whether another stack of the source has not applied its wanted release.

@@ -61,23 +61,23 @@ func TestDeployedMountsStayReadOnlyUntilTheirTasksAreReplaced(t *testing.T) {
 	}
 }
 
-func TestWrittenFilesKeepASingleReplicaOnItsNode(t *testing.T) {
+func TestWrittenFilesKeepAReplicaOnItsNode(t *testing.T) {
 	for _, c := range []struct {
 		words          string
 		hasWritten     bool
 		wantsToWaitFor string
 	}{
-		{"checkout=conf", true, "the files that it wrote to conf are on n1"},
+		{"checkout=conf", true, "its data (checkout shop/conf) is on n1"},
 		{"checkout=conf", false, ""},
-		{"checkout=conf replicas=2", true, ""},
+		{"checkout=conf replicas=2", true, "its data (checkout shop/conf) is on n1"},
+		{"checkout=conf replicas=2", false, ""},
 		{"content=conf", true, ""},
 	} {
 		w, run := threeNodes(t)
 		run("commit c1", "shop\n  web web:1 "+c.words)
 		run("settle", "")
 		if c.hasWritten {
-			files := reconcile.WrittenFiles{Stack: "shop", Source: "conf", Files: []string{reconcile.WrittenFileID("conf/a")}}
-			w.put(reconcile.Written.OnNode("n1").Set(reconcile.WrittenName("shop", "conf"), files))
+			w.writeTo("n1", "conf")
 		}
 		run("seen n1=gone", "")
 		run("settle", "")

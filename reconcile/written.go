@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file keeps a service on the node where it has written to a mount of repository files. Unlike a volume, such a
-// mount is recorded only after a write, and gives way to volumes and placement constraints.
+// This file has the details that nodes report about written repository files, for plans and notices. What protects them
+// is their volume; see checkouts.go.
 
 // WrittenFiles says what programs on one node have written to a mounted repository path.
 type WrittenFiles struct {
@@ -20,6 +20,8 @@ type WrittenFiles struct {
 	Path   string `json:"path"`   // on the node
 	// Files has the sorted [WrittenFileID] of up to MaxWrittenFiles files. It is empty if all were replaced.
 	Files []string `json:"files,omitempty"`
+	// Edited has the first few committed files that were changed or removed.
+	Edited []string `json:"edited,omitempty"`
 	// Unshared is another mounted path of the stack that is inside Source and has writes that its tasks do not see.
 	Unshared string `json:"unshared,omitempty"`
 	// Replaced is the directory on the node with the written files that had to give way, or "".
@@ -89,11 +91,6 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 	if len(sources) == 0 || spec.Replicas > 1 || spec.Autoscale != nil {
 		return ""
 	}
-	for node, written := range WrittenTo(s.v, s.name) {
-		if len(written.Files) > 0 && slices.Contains(sources, written.Source) {
-			return node
-		}
-	}
 	isShared := func(source string) bool { return slices.Contains(sources, source) }
 	for _, e := range s.v.Tasks.Below(s.name + "/") {
 		other, ok := s.spec(e.Value.Spec)
@@ -109,9 +106,12 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 	return ""
 }
 
-// writtenHome describes, as a volume without a record, the written files that keep a service on a node, or returns nil.
-// Several replicas stay free, because each node has its own files anyway.
+// writtenHome keeps a single replica with its written files during an upgrade from 0.4.0, until the log format allows
+// their volume to be recorded.
 func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.Volume) {
+	if s.v.Format >= state.CheckoutVolumeFormat {
+		return nil
+	}
 	sources := checkoutSources(spec, true)
 	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
 		return nil

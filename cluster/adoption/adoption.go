@@ -130,6 +130,8 @@ func (h handlers) mountsOf(
 	for _, m := range c.Mounts {
 		switch {
 		case m.Kind == manifest.MountAnonymous:
+		case m.Checkout && m.Digest == "":
+			out[m.Target] = api.MountLayout{Checkout: m.Source, ReadOnly: m.ReadOnly}
 		case m.Kind == manifest.MountContent && !m.Seed:
 			path, err := h.Worker.ContentPath(ctx, m)
 			if err != nil {
@@ -219,6 +221,11 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 		return nil, api.NotFoundf("node", op.Node, control.Keys(v.Nodes))
 	}
 	changes := reconcile.ResetRollouts(v, op.Stack, s.Now().Log)
+	for _, e := range v.Volumes.Below(op.Node + "/") {
+		if e.Value.Kind.IsCheckout() && e.Value.Stack == op.Stack { // an undo has moved its files away
+			changes = append(changes, volumeid.Clear(v, e.Value)...)
+		}
+	}
 	for _, vol := range volumes {
 		for id, node := range v.Nodes.All() {
 			hasCopy := id != op.Node && v.Volumes.Ref(state.VolumeKey(id, vol.Kind, vol.Name)) != nil

@@ -291,6 +291,22 @@ func SnapshotVolumeName(vol state.Volume) string {
 	return "named:" + vol.Name
 }
 
+// NameOf returns the key of a volume's data in Volumes, or "" if the snapshot lacks it. A data directory or seed may have
+// been a written repository mount.
+func (s Snapshot) NameOf(vol state.Volume) string {
+	kinds := []manifest.MountKind{vol.Kind}
+	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
+		kinds = append(kinds, manifest.VolumeCheckout, manifest.VolumeCheckoutFile)
+	}
+	for _, kind := range kinds {
+		vol.Kind = kind
+		if name := SnapshotVolumeName(vol); s.Volumes[name] != "" {
+			return name
+		}
+	}
+	return ""
+}
+
 // VolumeOperation is the status of a backup, verification, restore or move.
 type VolumeOperation struct {
 	ID        string    `json:"id"`

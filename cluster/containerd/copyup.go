@@ -212,9 +212,7 @@ func (c *copier) entry(name string) error {
 		}
 		return c.dst.Lchown(name, int(st.Uid), int(st.Gid))
 	case 0:
-		if err := c.file(name); err != nil {
-			return err
-		}
+		return c.file(name, info)
 	case fs.ModeSocket:
 		return nil // a socket without its process is of no use
 	default:
@@ -225,7 +223,7 @@ func (c *copier) entry(name string) error {
 	return c.attributes(name, info)
 }
 
-func (c *copier) file(name string) (err error) {
+func (c *copier) file(name string, info fs.FileInfo) (err error) {
 	in, err := c.src.Open(name)
 	if err != nil {
 		return err
@@ -237,7 +235,10 @@ func (c *copier) file(name string) (err error) {
 	}
 	_, err = io.Copy(out, in)
 	if err == nil {
-		copyXattrs(in, out)
+		err = c.attributes(name, info)
+	}
+	if err == nil {
+		copyXattrs(in, out) // last, because a change of owner clears file capabilities
 	}
 	closed := out.Close()
 	if err == nil {

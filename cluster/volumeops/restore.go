@@ -9,17 +9,20 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -66,7 +69,7 @@ func (j *job) verify(ctx context.Context, part workflow.Part) error {
 func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.Repository, api.Snapshot, error) {
 	repo, s, err := j.openSnapshot(ctx, part)
 	missing := slices.IndexFunc(part.Volumes, func(vol state.Volume) bool {
-		return s.Volumes[api.SnapshotVolumeName(vol)] == ""
+		return s.NameOf(vol) == ""
 	})
 	switch isDump := s.Consistency == manifest.ConsistencyDump; {
 	case err != nil:
@@ -129,7 +132,7 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 func (j *job) stageFiles(
 	ctx context.Context, repo *restic.Repository, s api.Snapshot, vol state.Volume, scratch, to string,
 ) error {
-	name, disk := api.SnapshotVolumeName(vol), filepath.Dir(scratch)
+	name, disk := s.NameOf(vol), filepath.Dir(scratch)
 	path := s.Volumes[name]
 	if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
 		return fmt.Errorf("snapshot %.8s does not contain it", s.ID)
@@ -146,6 +149,12 @@ func (j *job) stageFiles(
 	restored := filepath.Join(scratch, filepath.Base(path))
 	if info, err := os.Lstat(restored); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
 		return fmt.Errorf("snapshot %.8s has no file or directory at %s", s.ID, path)
+	}
+	if kind, _, _ := strings.Cut(name, ":"); manifest.MountKind(kind).IsCheckout() {
+		stack, _ := j.View().Stacks.Get(vol.Stack)
+		if restored, err = workcopy.Claim(restored, vol, team.Of(stack.Value.Source)); err != nil {
+			return err
+		}
 	}
 	return os.Rename(restored, to)
 }

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -22,17 +23,36 @@ func checkoutKey(stack string, m manifest.Mount) workcopy.Key {
 	return workcopy.Key{Stack: stack, Source: m.Source, IsDir: m.Dir}
 }
 
-// acquireCheckout returns the path of the copy that a new container mounts.
-func (j *job) acquireCheckout(ctx context.Context, c *manifest.Container, img Image, m manifest.Mount) (string, error) {
+// acquireCheckout returns the path of the copy that a new container mounts. all are the container's mounts.
+func (j *job) acquireCheckout(
+	ctx context.Context, c *manifest.Container, img Image, m manifest.Mount, all []HostMount,
+) (string, error) {
 	beginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
 	_, isPreview := state.ParentSource(j.source)
+	isWriter := func(service string) bool {
+		svc, _ := j.view.Services.Get(state.ServiceKey(j.task.Stack, service))
+		stack, _ := j.view.Stacks.Get(j.task.Stack)
+		hash := svc.Value.Target
+		if stack.Value.Applied != nil && svc.Value.Bad == "" { // its update or removal may still be due
+			release, _ := j.view.Releases.Get(stack.Value.Applied.Release)
+			hash = release.Value.Services[service]
+		}
+		return slices.ContainsFunc(j.view.ServiceSpec(hash).Containers, func(c manifest.Container) bool {
+			return slices.ContainsFunc(c.Mounts, func(o manifest.Mount) bool { return o.Checkout && !o.ReadOnly && o.Source == m.Source })
+		})
+	}
 	request := workcopy.Request{
 		Key: checkoutKey(j.task.Stack, m), Task: j.task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
-		Team: team.Of(j.source),
+		Team: team.Of(j.source), Service: j.task.Service, IsWriter: isWriter,
 		IsPeer: func(task string) bool {
 			t, _ := j.view.Tasks.Get(task)
-			return t.Value.Service == j.task.Service
+			return t.Value.Service == j.task.Service || !isWriter(t.Value.Service)
 		},
+	}
+	for _, other := range all {
+		if rel, isNested := strings.CutPrefix(other.Target, m.Target+"/"); isNested {
+			request.Version.MountPoints = append(request.Version.MountPoints, rel)
+		}
 	}
 	if users, ok := j.cfg.Runtime.(UserResolver); ok && !m.ReadOnly {
 		var err error
@@ -47,7 +67,7 @@ func (w *Worker) versionOf(ctx context.Context, c *manifest.Container, m manifes
 	v := workcopy.Version{Digest: m.Digest, Fetch: func() (string, error) {
 		return w.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 	}}
-	if !m.Dir { // a mounted file may differ only in its mode
+	if !m.Dir && m.Digest != "" { // a mounted file may differ only in its mode
 		v.Digest += fmt.Sprintf("-%o", m.Mode)
 	}
 	add := func(target string) {
@@ -116,14 +136,83 @@ func (j *job) settleCheckouts(ctx context.Context, isStarting bool) error {
 				if err := j.checkouts.Settle(key, starting, j.checkoutTasks(ctx, key, leaving)); err != nil {
 					errs = append(errs, fmt.Errorf("mount %s: %w", m.Target, err))
 				}
+				j.recordFirstWrite(ctx, key)
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// SweepCheckouts maintains the node's writable copies of repository files, and describes those with writes. The
-// result is incomplete after an error. It may be called from any goroutine.
+// recordTimeout limits how long the record of a checkout delays a task.
+const recordTimeout = 2 * time.Second
+
+// recordFirstWrite records a checkout before the leader learns that its task has stopped or starts again. Failures are
+// left to the next sweep.
+func (j *job) recordFirstWrite(ctx context.Context, key workcopy.Key) {
+	if !j.cfg.Log.Settled() || j.running.Load() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	view := j.cfg.Log.View()
+	if status, err := j.checkouts.Inspect(key); err == nil && status.Path != "" {
+		_ = j.recordCheckout(ctx, view, status)
+	}
+}
+
+// recordCheckout updates the volume record of a checkout. The view must be older than the status.
+func (w *Worker) recordCheckout(ctx context.Context, view *state.View, s workcopy.Status) error {
+	vol := s.Volume(w.cfg.Node)
+	vol.Unwritten = len(s.Written) == 0
+	item := reconcile.RecordCheckout(view, vol, s.WasRecorded)
+	if len(item) > 0 {
+		if err := w.cfg.Log.Report(ctx, []state.Item{item}, nil); err != nil {
+			return err
+		}
+	}
+	if !s.WasRecorded && (len(item) > 0 || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil) {
+		return w.checkouts.MarkRecorded(s.Key)
+	}
+	return nil
+}
+
+func (w *Worker) useOfCheckout(key workcopy.Key) workcopy.Use {
+	view, vol := w.cfg.Log.View(), key.Volume(w.cfg.Node)
+	isMounted := slices.ContainsFunc(mountsOfStack(view, key.Stack), func(m manifest.Mount) bool {
+		return m.Checkout && checkoutKey(key.Stack, m) == key
+	})
+	return workcopy.Use{
+		HasStack: view.Stacks.Ref(key.Stack) != nil,
+		IsNeeded: isMounted || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil,
+		IsLocked: reconcile.FindConflict(view, reconcile.VolumeRemove, "", vol) != nil,
+	}
+}
+
+// ResetCheckout undoes the edits to the committed files of a volume, and returns their number. A checkout without other
+// writes is no longer data afterward. It may be called from any goroutine.
+func (w *Worker) ResetCheckout(ctx context.Context, volume string) (int, error) {
+	e, _ := w.cfg.Log.View().Volumes.Get(volume)
+	if !e.Value.Kind.IsCheckout() || e.Value.Node != w.cfg.Node {
+		return 0, errors.New("the node has no such checkout")
+	}
+	key := workcopy.KeyOf(e.Value)
+	count, err := w.checkouts.Reset(key, w.checkoutTasks(ctx, key, ""))
+	if err != nil {
+		return count, err
+	}
+	status, err := w.checkouts.Inspect(key)
+	if err != nil || status.Path == "" || len(status.Written) > 0 {
+		return count, err
+	}
+	e.Value.Unwritten = true
+	return count, w.cfg.Log.Report(ctx, []state.Item{{state.Put(volume, e.Version, e.Value)}}, nil)
+}
+
+// maxEdited limits [reconcile.WrittenFiles.Edited].
+const maxEdited = 3
+
+// SweepCheckouts maintains the node's writable copies of repository files and their volume records, and describes those
+// with writes. The result is incomplete after an error. It may be called from any goroutine.
 func (w *Worker) SweepCheckouts(ctx context.Context) (out []reconcile.WrittenFiles, err error) {
 	if !w.cfg.Log.Settled() || w.running.Load() == nil {
 		return nil, ErrUnavailable
@@ -131,13 +220,14 @@ func (w *Worker) SweepCheckouts(ctx context.Context) (out []reconcile.WrittenFil
 	view := w.cfg.Log.View()
 	all, err := w.checkouts.Sweep(reconcile.MaxWrittenFiles,
 		func(key workcopy.Key) workcopy.Tasks { return w.checkoutTasks(ctx, key, "") },
-		func(key workcopy.Key) (hasStack, hasMount bool) {
-			return view.Stacks.Ref(key.Stack) != nil, slices.ContainsFunc(mountsOfStack(view, key.Stack), func(m manifest.Mount) bool {
-				return m.Checkout && checkoutKey(key.Stack, m) == key
-			})
-		})
+		w.useOfCheckout)
 	for _, s := range all {
+		err = errors.Join(err, w.recordCheckout(ctx, view, s))
+		if len(s.Written) == 0 && s.Replaced == "" {
+			continue
+		}
 		files := reconcile.WrittenFiles{Stack: s.Stack, Source: s.Source, Path: s.Path, Replaced: s.Replaced}
+		files.Edited = s.Edited[:min(len(s.Edited), maxEdited)]
 		mounts := mountsOfStack(view, s.Stack)
 		for _, name := range s.Written {
 			if name = path.Join(s.Source, name); !s.IsDir {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -123,6 +124,27 @@ func (j *job) ensureSeeded(ctx context.Context, c *manifest.Container, img Image
 		}
 	}
 	return seed(src, dst, uid, gid)
+}
+
+// claimEmptyDir gives a data directory to the container's user, if it is empty and belongs to root.
+func (j *job) claimEmptyDir(ctx context.Context, c *manifest.Container, img Image, path string) error {
+	dir, err := OpenReal(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	var stat syscall.Stat_t
+	_, listErr := dir.Readdirnames(1)
+	isUnclaimed := errors.Is(listErr, io.EOF) && syscall.Fstat(int(dir.Fd()), &stat) == nil && stat.Uid+stat.Gid == 0
+	users, ok := j.cfg.Runtime.(UserResolver)
+	if !ok || !isUnclaimed {
+		return nil
+	}
+	uid, gid, err := users.ResolveUser(ctx, c, img.Digest)
+	if err == nil {
+		_ = dir.Chown(uid, gid) // a file server may not let root change owners
+	}
+	return err
 }
 
 // seeding serializes seeds, so that tasks that share a new data path fill it once.

@@ -52,7 +52,7 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 			continue
 		}
 		for _, m := range c.Mounts {
-			if m.Kind != manifest.MountContent || m.Seed {
+			if m.Kind != manifest.MountContent || m.Seed || m.Digest == "" {
 				continue
 			}
 			path := w.PrivateCopy(task.ID, c, m)

@@ -33,12 +33,13 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 			}
 		}
 	}
+	first := len(out)
 	taken := map[string]bool{}
 	for _, m := range c.Mounts {
 		taken[m.Target] = true
 		h, err := j.resolveMount(ctx, c, m)
-		if err == nil && m.Checkout {
-			h.Source, err = j.acquireCheckout(ctx, c, img, m)
+		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly {
+			err = j.claimEmptyDir(ctx, c, img, h.Source)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
@@ -90,6 +91,13 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 			return nil, fmt.Errorf("secret %s: %w", s.Secret, err)
 		}
 		out = append(out, h)
+	}
+	for i, m := range c.Mounts { // last, because a checkout must know the mount points inside it
+		if m.Checkout {
+			if out[first+i].Source, err = j.acquireCheckout(ctx, c, img, m, out); err != nil {
+				return nil, fmt.Errorf("mount %s: %w", m.Target, err)
+			}
+		}
 	}
 	slices.SortStableFunc(out, func(a, b HostMount) int { return strings.Compare(a.Target, b.Target) })
 	return out, j.createMountPoints(c, cmp.Or(c.WorkingDir, img.Config.WorkingDir), out)

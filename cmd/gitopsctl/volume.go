@@ -18,14 +18,14 @@ local data stays on its node until the data is moved. The data is kept when its 
 unless gitops.yaml sets prune: {volumes: true}.`,
 		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.volumeChooseCmd(), c.repositoryCmd(),
 		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
-		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd())
+		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd(), c.volumeResetCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [STACK]", Aliases: []string{"list"}, Short: "List volumes",
 		Long: `List the local data of all stacks or one. The kind per-task marks the volumes of a stateful
-service.
+service, and checkout a repository mount that is written or backed up.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume ls shop -o wide",

@@ -48,6 +48,8 @@ type Task struct {
 	Credentials uint64 `json:"credentials,omitempty" since:"7"`
 	// AwaitsImage is set while a rollout waits for the task's image. Made is reset when that ends.
 	AwaitsImage bool `json:"awaitsImage,omitempty" since:"8"`
+	// MayStartEmpty records the approval of an image that does not find the data of the previous one.
+	MayStartEmpty bool `json:"mayStartEmpty,omitempty" since:"8"`
 }
 
 // TaskID derives the id of a task.

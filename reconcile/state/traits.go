@@ -71,6 +71,9 @@ var reasonTraits = map[string]Traits{
 	"stack.approval":        {NoFault, ByApproval, ClassPublic, ""},
 	"data.generated-values": {NoFault, ByApproval, 0, ""},
 	"data.hidden":           {NoFault, ByApproval, 0, ""},
+	"data.image-moved":      {NoFault, ByApproval, ClassData, ""},
+	"data.second-writer":    {NoFault, ByApproval, 0, ""},
+	"data.source-missing":   {NoFault, ByApproval, 0, ""},
 	"data.starts-empty":     {NoFault, ByApproval, 0, ""},
 
 	// Stacks.

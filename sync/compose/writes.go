@@ -2,6 +2,7 @@ package compose
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -32,6 +33,35 @@ func (c *converter) markCheckouts() {
 	}
 	for _, m := range mounts {
 		m.Checkout = isWritten[m.Source]
+	}
+	c.explainSharedCheckouts()
+}
+
+// explainSharedCheckouts reports where the writers of a repository path do not share it as they would a checkout.
+func (c *converter) explainSharedCheckouts() {
+	owners := map[string]*manifest.Container{} // by source
+	for i := range c.Out.Services {
+		for _, k := range c.Out.Services[i].StartOrder() {
+			for _, m := range k.Mounts {
+				if !m.Checkout || m.ReadOnly {
+					continue
+				}
+				pos := c.Out.Origin(k.Name + ".mounts[" + m.Target + "]")
+				if kept(m.Source) != m.Source {
+					c.Add(manifest.Notice, "data-outside", pos, k.Name, "%s is outside the stack's directory, and other "+
+						"stacks do not see what is written to it; add :ro, or use an external volume", m.Source)
+				}
+				user, _, _ := strings.Cut(k.User, ":")
+				switch owner := owners[m.Source]; {
+				case user == "" || user == "0" || user == "root":
+				case owner == nil:
+					owners[m.Source] = k
+				case !strings.HasPrefix(owner.User+":", user+":"):
+					c.Add(manifest.Notice, "mount-owner", pos, k.Name, "%s and %s mount %s as different users, and only "+
+						"one can write; add :ro to the one that reads", owner.Name, k.Name, m.Source)
+				}
+			}
+		}
 	}
 }
 

@@ -14,10 +14,8 @@ func (s *Stack) CanStartFirst(service *Service) bool {
 	if len(s.Obstacles(&plain)) > 0 || isSingle || hasHostPort || hasMAC || isLimited {
 		return false
 	}
-	// Obstacles allows shared storage, which a database cannot open twice either.
-	isWritable := func(m Mount) bool {
-		return (m.Shared || m.Kind == MountVolume || m.Checkout) && !m.ReadOnly && !service.ShareData
-	}
+	// Obstacles allows shared storage and checkouts, which a database cannot open twice either.
+	isWritable := func(m Mount) bool { return s.KindOfMount(m).Has(GuardOverlap) && !m.ReadOnly && !service.ShareData }
 	for i := range service.Containers {
 		c := &service.Containers[i]
 		reserves := c.Resources.ReserveMemory > 0 || c.Resources.ReserveCPU > 0 || len(c.Resources.Generic) > 0

@@ -89,7 +89,7 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 	switch {
 	case isKnown && id.ID == "": // unreadable
 		return nil
-	case !reconcile.IsPortable(stack, vol), isNested(v, vol), isKnown && id.Root != root:
+	case !reconcile.IsPortable(stack, vol), vol.Unwritten, isNested(v, vol), isKnown && id.Root != root:
 		return volumeid.Clear(v, vol)
 	case isKnown:
 		id.Problem = w.disk.Verify(vol, id)

@@ -1,6 +1,5 @@
 // Package diff compares Git with what runs. It covers versions that were rolled back, are being rolled out or are
-// held. Changes that were made on a node are drift, which each node reports. The package also records what programs
-// write to mounted repository files.
+// held. Changes that were made on a node are drift, which each node reports.
 package diff
 
 import (
@@ -9,13 +8,19 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reasons about files that programs wrote to a mount from the repository.
+const (
+	ReasonLeftBehind = "files.left-behind"
+	ReasonReplaced   = "files.replaced"
+	ReasonUnshared   = "files.unshared"
 )
 
 // planTimeout bounds fetching and rendering a held revision.
@@ -32,11 +37,7 @@ func New(host feature.Host) feature.Feature {
 		}
 		return out, err
 	}
-	return feature.Feature{
-		Routes:      []api.Route{api.ListDifferences.Handle(list)},
-		Controllers: []control.Controller{control.OnNode("written-files", recorder{host}.run)},
-		Notices:     writtenNotices,
-	}
+	return feature.Feature{Routes: []api.Route{api.ListDifferences.Handle(list)}}
 }
 
 // comparison serves one request.

@@ -43,7 +43,8 @@ func (n *node) serveVolumeSizes(ctx context.Context, r api.Reader, q api.StackQu
 	byNode := map[string][]api.VolumeInfo{}
 	for _, v := range volumes {
 		// A host path may be a whole file system, and is not the stack's own data.
-		if v.Kind != manifest.MountBind && filepath.IsAbs(v.Path) && (q.Stack == "" || v.Stack == q.Stack) {
+		isMeasured := new(manifest.Stack).KindOfVolume(v.Kind, v.Name).Has(manifest.GuardSize)
+		if isMeasured && filepath.IsAbs(v.Path) && (q.Stack == "" || v.Stack == q.Stack) {
 			byNode[v.Node] = append(byNode[v.Node], v)
 		}
 	}

@@ -47,6 +47,8 @@ type Config struct {
 	Initial    []Source // sources that the first leader adds
 	Now        func() time.Time
 	Logger     *slog.Logger
+	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
+	AskNodes func(ctx context.Context, source string)
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

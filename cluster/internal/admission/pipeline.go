@@ -118,6 +118,9 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
 		}
+		if rev != s.Accepted {
+			p.askNodes(ctx, s.Name)
+		}
 		stale := false
 		err = p.Do(ctx, func() error {
 			now, ok := p.View().Sources.Get(s.Name)

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -9,6 +10,12 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+func (rv *Reviewer) askNodes(ctx context.Context, source string) {
+	if rv.cfg.AskNodes != nil {
+		rv.cfg.AskNodes(ctx, source)
+	}
+}
 
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
 func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundle, open filediff.Opener) {
@@ -28,12 +35,26 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 			if was == nil || was.ReadOnly || len(files.Files) == 0 {
 				continue
 			}
-			why := explainLoss(files, v.NodeName(node), *was, findCheckout(next, files.Source), open)
-			if why.ID != "" && !slices.Contains(s.Warnings, why) {
-				s.Warnings = append(s.Warnings, why)
+			loss := explainLoss(files, v.NodeName(node), *was, findCheckout(next, files.Source), open)
+			for _, why := range []state.Reason{loss, explainOverlap(next, files.Source)} {
+				if why.ID != "" && !slices.Contains(s.Warnings, why) {
+					s.Warnings = append(s.Warnings, why)
+				}
 			}
 		}
 	}
+}
+
+// explainOverlap warns if a service asks for old and new tasks side by side on written files.
+func explainOverlap(next *manifest.Service, source string) state.Reason {
+	if findCheckout(next, source) == nil {
+		return state.Reason{}
+	}
+	if hasSteps := len(next.Canary) > 0 || next.BlueGreen != nil; !hasSteps && (!next.Update.StartFirst || next.ShareData) {
+		return state.Reason{}
+	}
+	return state.Reason{ID: "start-first-data", Message: source + " has written files, so old and new tasks that overlap " +
+		"both write to it, and both see the new commit's files; use order: stop-first without a rollout, or add :ro"}
 }
 
 // findCheckout returns a service's mount of the writable copy of a path, preferably one that writes, or nil.
@@ -52,6 +73,9 @@ func explainLoss(files reconcile.WrittenFiles, node string, was manifest.Mount, 
 	if next == nil || next.Dir != was.Dir {
 		return state.Reason{ID: "files.left-behind", Message: fmt.Sprintf(
 			"the files that were written to %s on %s will no longer be mounted; they stay on that node", files.Source, node)}
+	}
+	if next.Digest == "" { // everything that was written stays
+		return state.Reason{}
 	}
 	changed, err := open.ChangedFiles(was, *next)
 	verb := "replaces"

@@ -81,6 +81,7 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 }
 
 func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, error) {
+	rv.askNodes(ctx, loaded.Bundle.Source)
 	ctx = worker.Unreviewed(ctx)
 	rv.failRefused(loaded)
 	in, err := rv.review(ctx, loaded, nil)

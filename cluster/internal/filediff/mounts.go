@@ -50,6 +50,9 @@ func Annotate(changes []manifest.Change, next *manifest.Service, open Opener) {
 
 func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 	name := cmp.Or(m.Source, m.Target)
+	if m.Kind != manifest.MountContent {
+		return Note(name, "not in the commit")
+	}
 	if !m.Dir {
 		return open.diffFile(name, oldDigest, m.Digest)
 	}

@@ -107,7 +107,15 @@ func isOwnVolume(v *state.View, node string, c state.Change) bool {
 	if old := v.Volumes.Ref(c.Key); old != nil {
 		return old.Value.Stack == vol.Stack && old.Value.Service == vol.Service && old.Value.Slot == vol.Slot
 	}
-	// The leader records declared volumes. A node only discovers those that an image declares.
+	if vol.Kind.IsCheckout() {
+		for _, task := range v.Tasks.Below(vol.Stack + "/") {
+			if task.Value.Node == node && reconcile.MountsVolume(task.Value, v.ServiceSpec(task.Value.Spec), vol) {
+				return true
+			}
+		}
+		return false
+	}
+	// The leader records declared volumes. Otherwise a node only discovers those that an image declares.
 	for _, task := range v.TasksIn(state.SlotKey(state.ServiceKey(vol.Stack, vol.Service), vol.Slot)) {
 		spec, _ := v.Specs.Get(task.Value.Spec)
 		isInSlot := slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {

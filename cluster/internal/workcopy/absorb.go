@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // absorb moves the writes of an unused copy to c, and deletes that copy. Where both differ from the unused copy's
@@ -30,11 +32,14 @@ func (c *workCopy) absorb(old *workCopy) error {
 			err = errors.Join(err, to.Remove(name))
 		}
 	}
-	if err != nil {
+	if err = errors.Join(err, c.takeMountPoints(old, from)); err != nil {
 		return err
 	}
 	err = fs.WalkDir(from.FS(), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || name == "." {
+		if err == nil {
+			err = c.takeAttributes(old, from, to, name)
+		}
+		if _, isCommitted := old.Files[name]; err != nil || name == "." || !isCommitted && manifest.IsCachePath(name) {
 			return err
 		}
 		if d.IsDir() {
@@ -46,6 +51,17 @@ func (c *workCopy) absorb(old *workCopy) error {
 		return err
 	}
 	return old.remove()
+}
+
+// takeMountPoints keeps the empty files that the runtime created in an old copy from counting as writes in c.
+func (c *workCopy) takeMountPoints(old *workCopy, from *os.Root) error {
+	err := walk(from, ".", func(name string, d fs.DirEntry) error {
+		if d.Type().IsRegular() && !old.isData(name, d) {
+			c.addMountPoint(name)
+		}
+		return nil
+	})
+	return errors.Join(err, c.save())
 }
 
 // isUntouched reports whether neither a commit nor a program has changed a path since it was as in another version.

@@ -8,10 +8,13 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file finds what programs have changed in a copy.
@@ -106,19 +109,78 @@ func (c *workCopy) written(limit int) (paths []string, err error) {
 			paths = append(paths, name)
 		}
 	}
-	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
-		switch _, isCommitted := c.Files[name]; {
-		case len(paths) >= limit:
+	err = walk(root, ".", func(name string, d fs.DirEntry) error {
+		if len(paths) >= limit {
 			return fs.SkipAll
-		case errors.Is(err, fs.ErrNotExist): // the program removed it meanwhile
+		}
+		if _, isCommitted := c.Files[name]; isCommitted || !c.isData(name, d) {
 			return nil
-		case err == nil && !isCommitted && !d.IsDir() && !isBlank(root, name):
-			paths = append(paths, name)
-			if database := strings.TrimSuffix(name, "-wal"); len(paths) < limit && !slices.Contains(paths, database) {
-				paths = append(paths, database)
+		}
+		paths = append(paths, name)
+		if database := strings.TrimSuffix(name, "-wal"); len(paths) < limit && !slices.Contains(paths, database) {
+			paths = append(paths, database)
+		}
+		return nil
+	})
+	if errors.Is(err, fs.SkipAll) {
+		err = nil
+	}
+	return paths, err
+}
+
+// isData reports whether an uncommitted entry is a program's file or link. An empty file counts, as a lock or a flag.
+func (c *workCopy) isData(name string, d fs.DirEntry) bool {
+	info, err := d.Info()
+	return err == nil && !d.IsDir() && (info.Size() > 0 || d.Type().IsRegular() && !c.mayBeMountPoint(name))
+}
+
+func (c *workCopy) mayBeMountPoint(name string) bool {
+	return c.MountPoints == nil || c.MountPoints[name]
+}
+
+func (c *workCopy) addMountPoint(name string) {
+	if c.MountPoints != nil {
+		c.MountPoints[name] = true
+	}
+}
+
+// editedAmong returns those of the written paths that Git has.
+func (c *workCopy) editedAmong(written []string) []string {
+	return slices.DeleteFunc(slices.Clone(written), func(name string) bool {
+		_, isCommitted := c.Files[name]
+		return !isCommitted || c.Digest == ""
+	})
+}
+
+// walkBatch is how many entries of a directory are read at once.
+const walkBatch = 50
+
+// walk visits what is below a directory, except caches. Unlike [fs.WalkDir], it reads no further than it visits, so the
+// size of a directory does not matter to a search for its first files.
+func walk(root *os.Root, dir string, visit func(name string, d fs.DirEntry) error) error {
+	f, err := root.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err == nil {
+		defer f.Close()
+	}
+	for err == nil {
+		var entries []fs.DirEntry
+		entries, err = f.ReadDir(walkBatch)
+		for _, d := range entries {
+			name := path.Join(dir, d.Name())
+			if manifest.IsCachePath(name) {
+				continue
+			}
+			err := visit(name, d)
+			if err == nil && d.IsDir() {
+				err = walk(root, name, visit)
+			}
+			if err != nil {
+				return err
 			}
 		}
-		return err
-	})
-	return paths, err
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the program may have removed it meanwhile
+		return nil
+	}
+	return err
 }

@@ -16,7 +16,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -26,6 +25,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -42,7 +42,7 @@ type Store struct {
 }
 
 // Dir returns the directory of a node's [Store]. It has a subdirectory for each stack.
-func Dir(dataRoot string) string { return filepath.Join(dataRoot, "checkouts") }
+func Dir(dataRoot string) string { return volume.Base(dataRoot, "", Key{}.Volume("")) }
 
 // Key names a mounted path.
 type Key struct {
@@ -53,7 +53,7 @@ type Key struct {
 
 // Version is the content of a mounted path in one commit.
 type Version struct {
-	Digest string
+	Digest string                          // empty if Git has no files at the path
 	Fetch  func() (path string, err error) // returns the unchanged file or directory
 	// IsRollback brings back the written files that were set aside when this version was left.
 	IsRollback bool
@@ -79,7 +79,10 @@ type Request struct {
 	Team    string // the files that another team's stack of this name has left are set aside
 	Version Version
 	Owner   Owner // root for a container that only reads
-	// IsPeer reports whether a task belongs to the same service. The files keep their owner while others use them.
+	Service string
+	// IsWriter reports whether a service mounts the path writable.
+	IsWriter func(service string) bool
+	// IsPeer reports whether a task belongs to the same service, or to one that only reads.
 	IsPeer func(task string) bool
 	// IsTemporary has the copy deleted with its stack, whatever was written.
 	IsTemporary bool
@@ -94,6 +97,10 @@ type index struct {
 	IsTemporary bool             `json:"temporary,omitempty"`
 	Tasks       map[string]bool  `json:"tasks"` // its users; true once they have started
 	Files       map[string]entry `json:"files"`
+	// OwnerService is the service whose user is the Owner.
+	OwnerService string `json:"ownerService,omitempty"`
+	// MountPoints are the paths that the runtime may have created. It is nil in a copy of release 0.4.0.
+	MountPoints map[string]bool `json:"mountPoints"`
 }
 
 type workCopy struct {
@@ -115,8 +122,7 @@ func (c *workCopy) save() error {
 }
 
 func (s *Store) dirOf(k Key) string {
-	name := url.PathEscape(path.Base(path.Join("/repository", k.Source)))
-	return filepath.Join(s.Dir, k.Stack, name[:min(len(name), 64)]+"-"+manifest.Hash(k)[:8])
+	return filepath.Join(s.Dir, volume.CheckoutPath(k.Volume("")))
 }
 
 // open locks the directory of a key and returns its copies, oldest first. The caller must unlock it, even after an
@@ -164,13 +170,18 @@ func (s *Store) Acquire(r Request, tasks Tasks) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	isShared := slices.ContainsFunc(slices.Collect(maps.Keys(c.Tasks)), func(task string) bool {
-		return tasks.IsLive(task) && !r.IsPeer(task)
-	})
-	if r.Owner.UID != 0 && r.Owner != c.Owner && (c.Owner.UID == 0 || !isShared) {
-		if err := c.changeOwner(r.Owner); err != nil {
-			return "", err
-		}
+	isOwner, err := c.shouldHandOver(r, tasks)
+	if err == nil && isOwner && r.Owner != c.Owner {
+		err = c.changeOwner(r.Owner)
+	}
+	if err != nil {
+		return "", err
+	}
+	if isOwner {
+		c.OwnerService = r.Service
+	}
+	for _, name := range r.Version.MountPoints {
+		c.addMountPoint(name)
 	}
 	c.Team = r.Team
 	if _, isKnown := c.Tasks[r.Task]; !isKnown { // a restarted task has started before
@@ -230,13 +241,20 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 	c := &workCopy{dir: filepath.Join(s.dirOf(r.Key), "new"), number: 1}
 	c.index = index{Key: r.Key, Owner: r.Owner, Team: r.Team, IsTemporary: r.IsTemporary, Tasks: map[string]bool{}}
 	if len(earlier) > 0 {
-		c.number += earlier[len(earlier)-1].number
+		last := earlier[len(earlier)-1]
+		c.number += last.number
+		c.Owner = last.Owner
+		c.OwnerService = last.OwnerService
 	}
+	c.MountPoints = map[string]bool{}
 	files := filepath.Join(c.dir, filesDir)
 	err := errors.Join(os.RemoveAll(c.dir), os.MkdirAll(files, 0o700), os.Chmod(files, 0o755), //nolint:gosec // as in a checkout
-		os.Chown(files, r.Owner.UID, r.Owner.GID))
+		os.Chown(files, c.Owner.UID, c.Owner.GID))
 	if err == nil {
 		err = c.update(r.Version)
+	}
+	if err == nil {
+		err = c.inheritFromEarlier(earlier)
 	}
 	final := filepath.Join(s.dirOf(r.Key), strconv.Itoa(c.number))
 	if err == nil {
@@ -246,7 +264,7 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 		return nil, errors.Join(err, os.RemoveAll(c.dir))
 	}
 	c.dir = final
-	return c, nil
+	return c, os.RemoveAll(c.adoptedTree())
 }
 
 // Settle gives each copy the version of its newest started task, and moves the writes of unused copies to the current
@@ -322,11 +340,21 @@ type Status struct {
 	Path     string   // of the newest copy
 	Written  []string // committed files first; for a mounted file, its name
 	Replaced string   // the directory of the files that were set aside, or "" if there are none
+	Edited   []string // the committed files among Written
+	// WasRecorded is set if the directory has been a volume, on this node or another.
+	WasRecorded bool
 }
 
-// Sweep settles all copies, and deletes those that hold nothing worth keeping. It returns the paths that have writes,
-// with up to limit of their files. isMounted reports whether the stack still exists and whether it mounts the path.
-func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, isMounted func(Key) (hasStack, hasMount bool)) ([]Status, error) {
+// Use says what the cluster does with a mounted path.
+type Use struct {
+	HasStack bool
+	IsNeeded bool // the stack mounts it, or it is a volume
+	IsLocked bool // an operation may be copying or replacing it
+}
+
+// Sweep settles all copies, and deletes those that hold nothing worth keeping. It describes the other paths, with up to
+// limit of their written files.
+func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, useOf func(Key) Use) ([]Status, error) {
 	var all []Status
 	stacks, err := os.ReadDir(s.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -334,12 +362,15 @@ func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, isMounted func(Key) (h
 	}
 	errs := []error{err}
 	for _, stack := range stacks {
+		if !volume.ValidName(stack.Name()) {
+			continue
+		}
 		dirs, err := os.ReadDir(filepath.Join(s.Dir, stack.Name()))
 		errs = append(errs, err)
 		for _, dir := range dirs {
-			status, err := s.sweep(filepath.Join(s.Dir, stack.Name(), dir.Name()), limit, tasksOf, isMounted)
+			status, err := s.sweep(filepath.Join(s.Dir, stack.Name(), dir.Name()), limit, tasksOf, useOf)
 			errs = append(errs, err)
-			if len(status.Written) > 0 || status.Replaced != "" {
+			if status.Path != "" {
 				all = append(all, status)
 			}
 		}
@@ -347,27 +378,41 @@ func (s *Store) Sweep(limit int, tasksOf func(Key) Tasks, isMounted func(Key) (h
 	return all, errors.Join(errs...)
 }
 
-func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, isMounted func(Key) (bool, bool)) (Status, error) {
+func (s *Store) sweep(dir string, limit int, tasksOf func(Key) Tasks, useOf func(Key) Use) (Status, error) {
 	copies, unlock, err := s.open(dir)
 	defer unlock()
 	if err != nil || len(copies) == 0 {
 		return Status{}, err
 	}
-	status := Status{Key: copies[0].Key}
-	copies, err = settle(copies, "", tasksOf(status.Key))
+	use := useOf(copies[0].Key)
+	if use.IsLocked {
+		return describe(copies, limit)
+	}
+	copies, settleErr := settle(copies, "", tasksOf(copies[0].Key))
+	status, err := describe(copies, limit)
+	last := copies[len(copies)-1]
+	isKept := (len(status.Written) > 0 || status.Replaced != "") && (use.HasStack || !last.IsTemporary)
+	if err = errors.Join(settleErr, err); err != nil || use.IsNeeded || len(last.Tasks) > 0 || isKept {
+		return status, err
+	}
+	return Status{}, errors.Join(copies[0].remove(), os.RemoveAll(dir))
+}
+
+func describe(copies []*workCopy, limit int) (status Status, err error) {
+	dir := filepath.Dir(copies[0].dir)
 	for _, c := range copies {
 		written, listErr := c.written(limit - len(status.Written))
-		status.Path, status.Written, err = c.mountPath(), append(status.Written, written...), errors.Join(err, listErr)
+		err = errors.Join(err, listErr)
+		status.Key = c.Key
+		status.Path = c.mountPath()
+		status.Written = append(status.Written, written...)
+		status.Edited = append(status.Edited, c.editedAmong(written)...)
 	}
 	if hasFiles(filepath.Join(dir, replacedDir)) {
 		status.Replaced = filepath.Join(dir, replacedDir)
 	}
-	hasStack, hasMount := isMounted(status.Key)
-	isKept := len(status.Written) > 0 || status.Replaced != ""
-	if last := copies[len(copies)-1]; err != nil || hasMount || len(last.Tasks) > 0 || isKept && (hasStack || !last.IsTemporary) {
-		return status, err
-	}
-	return Status{}, errors.Join(copies[0].remove(), os.RemoveAll(dir))
+	status.WasRecorded = hasFiles(filepath.Join(dir, recordedFile))
+	return status, err
 }
 
 // remove deletes a copy. It loses its number first, so that an interrupted deletion is not taken for a program's.

@@ -25,7 +25,9 @@ func (c *workCopy) update(v Version) error {
 	if err != nil {
 		return err
 	}
-	defer src.Close()
+	if src.Root != nil {
+		defer src.Close()
+	}
 	root, err := c.openFiles()
 	if err != nil {
 		return err
@@ -35,7 +37,9 @@ func (c *workCopy) update(v Version) error {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Files)), func(name string) bool { return next[name].Sum+next[name].Link != "" })
 	for _, name := range append(names, slices.Sorted(maps.Keys(next))...) {
 		was, want := c.Files[name], next[name]
-		if was.content == want.content {
+		// When the whole path leaves Git, it becomes data, and so does a file that was committed and then written.
+		staysAsData := v.Digest == "" && (!was.matches(root, name) || len(c.journalsOf(root, name)) > 0)
+		if was.content == want.content || staysAsData {
 			next[name] = was
 			continue
 		}
@@ -53,7 +57,23 @@ func (c *workCopy) update(v Version) error {
 		}
 	}
 	c.Digest, c.Files = v.Digest, next
+	for _, name := range names {
+		c.removeEmptyParents(root, name, v)
+	}
 	return c.save()
+}
+
+// removeEmptyParents removes the directories that a removed file has left empty, as Git does. Mount points stay.
+func (c *workCopy) removeEmptyParents(root *os.Root, name string, v Version) {
+	for dir := path.Dir(name); dir != "." && !c.MountPoints[dir] && !slices.Contains(v.MountPoints, dir); dir = path.Dir(dir) {
+		if info, err := root.Lstat(dir); err != nil || !info.IsDir() || c.hasFileAbove(root, dir) {
+			return
+		}
+		hasOnlyCaches := walk(root, dir, func(string, fs.DirEntry) error { return fs.ErrExist }) == nil
+		if !hasOnlyCaches || c.hasCommittedBelow(dir) || root.RemoveAll(dir) != nil {
+			return
+		}
+	}
 }
 
 // source is the unchanged content of a version.
@@ -70,6 +90,9 @@ func (s source) open(name string) (*os.File, error) {
 }
 
 func (c *workCopy) readVersion(v Version) (src source, files map[string]entry, err error) {
+	if v.Digest == "" {
+		return src, map[string]entry{}, nil
+	}
 	dir, err := v.Fetch()
 	top := "."
 	if !c.IsDir {
@@ -107,7 +130,7 @@ func (c *workCopy) readVersion(v Version) (src source, files map[string]entry, e
 	return src, files, nil
 }
 
-// replace gives a path its new content, or removes it. Directories stay, because they may be mount points.
+// replace gives a path its new content, or removes it.
 func (c *workCopy) replace(root *os.Root, name string, was, want entry, src source, v Version) error {
 	isRemoval := want.content == content{}
 	if !isRemoval {
@@ -140,8 +163,12 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		return err
 	}
 	defer in.Close()
-	if err := overwrite(root, name, in); err != nil || was.Exec == want.Exec && !want.Exec {
+	if err := overwrite(root, name, in); err != nil {
 		return err
+	}
+	if info != nil && info.Mode().IsRegular() && was.Exec == want.Exec { // it may be a new file by now
+		owner := ownerOf(info)
+		return errors.Join(root.Lchown(name, owner.UID, owner.GID), root.Chmod(name, info.Mode().Perm()))
 	}
 	if want.Exec {
 		return root.Chmod(name, 0o755)

@@ -112,9 +112,9 @@ func (n *node) run(task string, v Version) string {
 func (n *node) remove(task string) { n.t.Helper(); delete(n.live, task); n.start("") }
 
 func (n *node) sweep(isMounted bool) []Status {
-	all, err := n.store.Sweep(10, n.tasks, func(Key) (bool, bool) { return isMounted, isMounted })
+	all, err := n.store.Sweep(10, n.tasks, func(Key) Use { return Use{HasStack: isMounted, IsNeeded: isMounted} })
 	check(n.t, err)
-	return all
+	return slices.DeleteFunc(all, func(s Status) bool { return len(s.Written) == 0 && s.Replaced == "" })
 }
 
 func (n *node) want(dir string, want files) {
@@ -130,7 +130,9 @@ func (n *node) replaced() []string {
 
 func TestTasksThatOnlyReadKeepTheirVersion(t *testing.T) {
 	n := newNode(t)
-	old := n.run("1", n.version(files{"a": "one"}))
+	first := n.version(files{"a": "one"})
+	first.MountPoints = []string{"mount-point"}
+	old := n.run("1", first)
 	write(t, old, files{"mount-point": ""})
 	next := n.run("2", n.version(files{"a": "two"}))
 	n.want(old, files{"a": "one", "mount-point": ""})

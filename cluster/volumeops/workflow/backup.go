@@ -110,6 +110,10 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 		at := slices.IndexFunc(parts, func(p Part) bool {
 			return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot)
 		})
+		isDump := spec.Backup.Consistency == manifest.ConsistencyDump
+		if at >= 0 && isDump && vol.Kind.IsCheckout() && parts[at].Slot > 0 { // the dump is of the image's volume
+			continue
+		}
 		if at < 0 {
 			part := Part{BackupOrigin: origin, Node: vol.Node, Slot: vol.Slot}
 			if isGlobal(spec) {
@@ -165,6 +169,25 @@ func (p *Part) separate(v *state.View, stack string) {
 	if p.Policy.Consistency == manifest.ConsistencyDump && p.ReadyTask(v, stack) == nil {
 		p.Policy.Consistency = manifest.ConsistencyStopped
 	}
+}
+
+// describeOmissions names the data of a service that its backups neither have nor exclude, or returns "".
+func describeOmissions(v *state.View, name string, part Part) string {
+	stack, rel := applied(v, name)
+	spec := v.ServiceSpec(rel.Services[part.Service])
+	if spec.Backup == nil || part.Replica == ClusterState {
+		return ""
+	}
+	var saved []state.Volume
+	for _, p := range serviceParts(v, stack, rel, spec) {
+		saved = append(saved, p.Volumes...)
+	}
+	paths := reconcile.OmittedFromBackup(v, &rel.Stack, spec, saved)
+	if len(paths) == 0 {
+		return ""
+	}
+	return "left out of the backup of " + part.Service + ": " + state.ListSome(paths) +
+		"; back that up separately, and list it under backup.exclude"
 }
 
 // relocate updates the parts whose volumes have moved.

@@ -46,7 +46,7 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 			}
 			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return Contains(r, vol) })
 			group = append(group, vol)
-			if !isRestored && !isExcluded(v, vol) {
+			if !isRestored && !vol.Unwritten && !isExcluded(v, vol) {
 				empty = append(empty, vol.Name)
 			}
 		}
@@ -94,7 +94,12 @@ func isExcluded(v *state.View, vol state.Volume) bool {
 		stack, service, _ := strings.Cut(key, "/")
 		_, rel := applied(v, stack)
 		spec := v.ServiceSpec(rel.Services[service])
-		return spec.Backup == nil || reconcile.IsInBackupPolicy(stack, spec, vol)
+		if spec.Backup == nil {
+			return true
+		}
+		byPath := *spec // what a dump leaves out is not excluded
+		byPath.Backup = &manifest.Backup{Exclude: spec.Backup.Exclude}
+		return reconcile.IsInBackupPolicy(stack, &byPath, vol)
 	})
 }
 

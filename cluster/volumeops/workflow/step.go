@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -359,6 +360,9 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	for _, part := range op.Parts {
 		if op.Error == "" {
 			op.Warning = cmp.Or(op.Warning, part.Snapshot.Suspect)
+		}
+		if op.Error == "" && op.Kind == Backup {
+			op.Warning = strings.Trim(op.Warning+"; "+describeOmissions(p.v, op.Stack, part), "; ")
 		}
 	}
 	switch {

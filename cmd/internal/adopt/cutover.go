@@ -3,6 +3,7 @@ package adopt
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,7 +100,7 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 		}
 	}
 	for _, m := range a.moves {
-		if err := m.plan.markOwnVolumes(); err != nil {
+		if err := errors.Join(m.plan.markOwnVolumes(), m.plan.saveAttributes()); err != nil {
 			return err
 		}
 	}

@@ -255,7 +255,7 @@ func (p *plan) compareWithCommit(source, committed string) error {
 		if err != nil {
 			return err
 		}
-		isSeparate := name != source && (entry.Name() == ".git" || entry.Name() == asideDir || p.project.mounts(name))
+		isSeparate := p.isSeparate(source, name)
 		if isSeparate && entry.IsDir() {
 			return fs.SkipDir
 		}

@@ -13,6 +13,7 @@ import (
 // EmptyStart is a path in a container that would lose its data.
 type EmptyStart struct {
 	Stack, Service string
+	From           string // the stack that had the service
 	Target         string
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
@@ -25,6 +26,13 @@ func (e EmptyStart) Describe(deleted []string) string {
 		fate = e.Data.Name + " was deleted by pruning"
 	} else if slices.Contains(deleted, CopyKey(e.Data)) {
 		fate = "pruning deletes " + e.Data.Name
+	}
+	switch {
+	case e.From == "" || e.From == e.Stack:
+	case e.Data.Kind == manifest.MountVolume:
+		fate += "; to keep it, declare the volume with `name: " + e.Data.Name + "`"
+	default:
+		fate += "; to keep it, leave the service in stack " + e.From
 	}
 	return fmt.Sprintf("%s at %s (%s)", state.ServiceKey(e.Stack, e.Service), e.Target, fate)
 }
@@ -68,7 +76,7 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 				paths = []string{m.Target}
 			}
 			for _, target := range paths {
-				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: m.data})
+				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data})
 			}
 		}
 	}
@@ -101,10 +109,12 @@ type writtenMount struct {
 
 // writtenMounts lists the data that a container can have written, including the volumes of its image.
 func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []writtenMount) {
-	for container, m := range LocalMounts(user.Declarations, user.Spec) {
-		key := Key(m.Kind, VolumeName(user.Stack, container, 1, m))
-		if nodes := l.copiesOf(key); container == c.Name && !m.ReadOnly && len(nodes) > 0 {
-			out = append(out, writtenMount{m, *CopyOn(l.v, nodes[0], key)})
+	for _, m := range c.Mounts {
+		if m.ReadOnly || m.Shared && !m.Checkout || !user.Declarations.KindOfMount(m).Has(manifest.GuardApproval) {
+			continue
+		}
+		if vol := l.writtenCopy(Key(m.VolumeKind(), VolumeName(user.Stack, c.Name, 1, m))); vol != nil {
+			out = append(out, writtenMount{m, *vol})
 		}
 	}
 	if svc := l.v.Services.Ref(user.key()); svc != nil && svc.Value.Stable != "" { // no node records these
@@ -136,16 +146,20 @@ func (l *Locator) emptiedPaths(
 ) (paths []string) {
 	directory := resolve(old, was.Name, m, m.Target)
 	isSame := func(o manifest.Mount) bool { return resolve(next, now.Name, o, o.Target) == directory }
-	// Repository content in place of data has a check of its own, with the reason data.hidden.
-	isContent := func(o manifest.Mount) bool { return o.Kind == manifest.MountContent && !o.Seed }
+	// Repository content in place of other data has a check of its own, with the reason data.hidden.
+	isContent := func(o manifest.Mount) bool {
+		return o.Kind == manifest.MountContent && !o.Seed && !m.Checkout && old.Stack == next.Stack
+	}
 	hasData := func(o manifest.Mount) bool {
 		if o.Kind == manifest.MountAnonymous {
 			name := VolumeName(next.Stack, now.Name, 1, o)
 			return name != VolumeName(old.Stack, was.Name, 1, m) && len(l.copiesOf(Key(o.Kind, name))) > 0
 		}
-		isRelocated := o.Kind == m.Kind && o.Source == m.Source || IsPathKind(o.Kind) && IsPathKind(m.Kind) &&
+		key := MountKey(next.Stack, o)
+		hasNewRoot := IsPathKind(o.VolumeKind()) && IsPathKind(m.VolumeKind()) &&
 			old.Declarations.DataRoot != next.Declarations.DataRoot
-		return !isRelocated && len(l.copiesOf(Key(o.Kind, VolumeName(next.Stack, "", 0, o)))) > 0
+		isPersistent := o.Kind != manifest.MountContent || o.Seed || o.Checkout
+		return isPersistent && key != MountKey(old.Stack, m) && !hasNewRoot && l.writtenCopy(key) != nil
 	}
 	replacement := MountAt(now, m.Target)
 	if replacement == nil && isDeclared {

@@ -12,14 +12,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// LocalMounts yields the mounts that tie a slot to a node, with their containers.
+// LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [Checkouts].
 func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
 			for _, m := range c.Mounts {
-				isRemote := func(v manifest.Volume) bool { return v.Name == m.Source && !v.Local() }
-				if !m.Local() || m.Kind == manifest.MountVolume && slices.ContainsFunc(stack.Volumes, isRemote) {
+				if m.Checkout || !stack.KindOfMount(m).Has(manifest.GuardNode) {
 					continue
 				}
 				if !yield(c.Name, m) {
@@ -60,7 +59,12 @@ type Mount struct {
 	anonymous bool   // each slot has its own
 	declared  bool   // the image declares target as VOLUME
 	Remote    bool   // every node sees the same data
+	Kind      manifest.DataKind
+	checkout  string // the home key of a checkout
 }
+
+// IsPerSlot reports whether each replica has its own data.
+func (m Mount) IsPerSlot() bool { return m.anonymous }
 
 func (m Mount) isExclusive() bool { return m.anonymous || m.declared }
 
@@ -95,10 +99,15 @@ func Mounts(stack *manifest.Stack, spec *manifest.Service, imageVolumes map[stri
 
 // MountOf identifies the data behind a mount. It returns false for a mount without writable data.
 func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, bool) {
-	out := Mount{Container: container, Target: m.Target, Remote: m.Shared}
-	m.Shared = false
-	if m.ReadOnly || !m.Local() {
+	out := Mount{Container: container, Target: m.Target, Kind: stack.KindOfMount(m)}
+	if m.ReadOnly || out.Kind == "" {
 		return out, false
+	}
+	out.Remote = !out.Kind.Has(manifest.GuardNode)
+	if m.Checkout {
+		out.checkout = MountKey(stack.Name, m)
+		out.ID = strings.ReplaceAll(out.checkout, "/", ":") // nested paths have separate copies
+		return out, true
 	}
 	out.ID = Key(m.Kind, VolumeName(stack.Name, container, 0, m))
 	switch m.Kind {
@@ -111,7 +120,6 @@ func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, 
 	case manifest.MountVolume:
 		if i := slices.IndexFunc(stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source }); i >= 0 {
 			out.ID = cmp.Or(volumeDevice(stack.Volumes[i]), out.ID)
-			out.Remote = out.Remote || !stack.Volumes[i].Local()
 		}
 		out.ID = path.Join(out.ID, m.Subpath)
 	}

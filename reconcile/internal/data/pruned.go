@@ -25,7 +25,7 @@ func (l *Locator) Pruned(old *manifest.Service, next User) (out []EmptyStart) {
 			isNewUse := old == nil || old.Name != next.Spec.Name || !UsesVolume(next.Stack, old, vol)
 			if isNewUse && !l.IsIntact(HomeKey(vol)) {
 				target = cmp.Or(target, strings.TrimPrefix(Key(vol.Kind, vol.Name), strings.TrimSuffix(prefix, "/")))
-				out = append(out, EmptyStart{next.Stack, next.Spec.Name, target, vol, true})
+				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: vol, Pruned: true})
 			}
 			return
 		}

@@ -37,7 +37,7 @@ func ServicesUsing(v *state.View, vol state.Volume) (services []string) {
 
 // StackServicesUsing lists the services of one stack that use a copy of a volume.
 func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []string {
-	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind)
+	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind) || vol.Kind.IsCheckout()
 	if st.Removing || isPrivate && !strings.HasPrefix(vol.Name, st.Name+"/") {
 		return nil
 	}
@@ -90,7 +90,7 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 					return true
 				}
 			default:
-				if m.Kind == vol.Kind && name == vol.Name {
+				if m.VolumeKind() == vol.Kind && name == vol.Name {
 					return true
 				}
 			}

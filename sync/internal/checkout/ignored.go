@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // isIgnored reports whether Git ignores a path of the work tree, and records it if it exists.
@@ -65,7 +67,7 @@ func matchesIgnorePattern(pattern string, parts []string) bool {
 // HasIgnoredFiles reports whether a directory of a work tree holds something that Git ignores.
 func (t *Tree) HasIgnoredFiles(dir string) bool {
 	for name := range t.ignored {
-		if IsWithin(name, dir) {
+		if IsWithin(name, dir) && !manifest.IsCachePath(name) {
 			return true
 		}
 	}

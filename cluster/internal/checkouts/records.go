@@ -1,15 +1,17 @@
-package diff
+package checkouts
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/feature/diff"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -17,12 +19,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Reasons about files that programs wrote to a mount from the repository.
-const (
-	ReasonLeftBehind = "files.left-behind"
-	ReasonReplaced   = "files.replaced"
-	ReasonUnshared   = "files.unshared"
-)
+// ReasonEdited is given for a committed file that was changed in a writable mount.
+const ReasonEdited = "files.edited"
 
 const (
 	sweepInterval = 5 * time.Second
@@ -39,18 +37,22 @@ func (r recorder) run(ctx context.Context, _ control.State) error {
 		if !ctxtime.Sleep(ctx, pause) {
 			return nil
 		}
-		began := time.Now()
-		all, err := r.Worker.SweepCheckouts(ctx)
-		pause = min(max(sweepInterval, sweepPause*time.Since(began)), maxSweepPause)
+		took, err := r.record(ctx)
+		pause = min(max(sweepInterval, sweepPause*took), maxSweepPause)
 		if err != nil && !errors.Is(err, worker.ErrUnavailable) && ctx.Err() == nil {
 			r.Logger.Warn("failed to check written repository files; retrying", "err", err)
 		}
-		if items := r.changes(all, err == nil); len(items) > 0 {
-			if err := control.ProposeAll(ctx, r, "node/"+r.ID, items); err != nil {
-				return err
-			}
-		}
 	}
+}
+
+// record sweeps the node's checkouts and proposes the result. It returns the duration of the sweep.
+func (r recorder) record(ctx context.Context) (took time.Duration, err error) {
+	began, index := time.Now(), r.View().Index
+	all, err := r.Worker.SweepCheckouts(ctx)
+	if !control.TablesChanged(r.View(), index, "volumes") { // otherwise it may have waited for the log
+		took = time.Since(began)
+	}
+	return took, errors.Join(err, control.ProposeAll(ctx, r, "node/"+r.ID, r.changes(all, err == nil)))
 }
 
 // changes returns what makes the records equal to all. If that list is incomplete, no record is deleted.
@@ -84,20 +86,27 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		}
 		name := v.NodeName(node)
 		if files.Replaced != "" {
-			add(ReasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
+			add(diff.ReasonReplaced, api.SeverityInfo, "", "take what you need from "+files.Replaced+" on "+name+", then delete it",
 				"a newer version replaced files that were written to %s on %s", files.Source, name)
 		}
-		if len(files.Files) == 0 {
+		volume := volumeOf(v, node, files)
+		if len(files.Files) == 0 || volume == "" {
 			continue
 		}
 		if files.Unshared != "" {
-			add(ReasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
+			add(diff.ReasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
 				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)
 		}
 		here, away := usersOf(v, node, files)
+		if len(files.Edited) > 0 && len(here) > 0 {
+			add(ReasonEdited, api.SeverityInfo, here[0], "see `gitopsctl diff "+files.Stack+"`; to return to the commit, run "+
+				"`gitopsctl volume reset "+volume+"`", "committed files of %s were edited on %s, including %s",
+				files.Source, name, strings.Join(files.Edited, ", "))
+		}
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):
-			add(ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+", then delete its parent directory",
+			add(diff.ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+
+				", then run `gitopsctl volume rm "+volume+"`",
 				"the files that were written to %s on %s are no longer mounted", files.Source, name)
 		case len(away) > 0:
 			service := away[0]
@@ -105,11 +114,29 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 			if slices.Contains(here, service) { // replicas are expected to differ
 				severity = api.SeverityInfo
 			}
-			add(ReasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
+			add(diff.ReasonLeftBehind, severity, service, "run the service on "+name+", or copy the files from "+files.Path+" to a volume",
 				"%s runs on another node without the files that were written to %s on %s", service, files.Source, name)
 		}
 	}
 	return out
+}
+
+// volumeOf returns how commands refer to the volume of written files, or "" if it has been moved or forgotten.
+func volumeOf(v *state.View, node string, files reconcile.WrittenFiles) (ref string) {
+	name, namesakes := files.Stack+"/"+files.Source, 0
+	for key, e := range v.Volumes.All() {
+		if e.Value.Name != name {
+			continue
+		}
+		namesakes++
+		if e.Value.Node == node && e.Value.Kind.IsCheckout() {
+			ref = key
+		}
+	}
+	if ref != "" && namesakes == 1 || v.Format < state.CheckoutVolumeFormat {
+		return name
+	}
+	return ref
 }
 
 // usersOf returns the services whose running tasks mount a path on a node, and on other nodes.

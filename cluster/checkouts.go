@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/checkouts"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// refreshWritesFor asks the nodes for their latest writes before an operation that could leave them behind.
+func (n *Node) refreshWritesFor(ctx context.Context, op api.Operation) {
+	v := n.View()
+	switch op.Kind {
+	case api.OpNodeDrain, api.OpNodeLabel, api.OpNodeRemove:
+		node, _ := api.FindNode(v, op.Node) // the operation reports an unknown node
+		n.refreshWrites(ctx, func(t *state.Task) bool { return t.Node == node })
+	case api.MoveVolume.Kind:
+		vol, _ := v.Volumes.Get(op.Volume)
+		n.refreshWrites(ctx, func(t *state.Task) bool { return t.Node == vol.Value.Node })
+	}
+}
+
+// refreshWritesOf does the same before a revision of a source is planned or accepted.
+func (n *Node) refreshWritesOf(ctx context.Context, source string) {
+	v := n.View()
+	n.refreshWrites(ctx, func(t *state.Task) bool {
+		stack := v.Stacks.Ref(t.Stack)
+		return stack != nil && stack.Value.Source == source
+	})
+}
+
+// refreshWrites does not fail, because a broken node must not prevent its own drain, or the commit that repairs it.
+func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool) {
+	if err := checkouts.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
+		n.log.Warn("using the last report of written repository mounts", "err", err)
+	}
+}

@@ -1,0 +1,29 @@
+package volume
+
+import (
+	"net/url"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const checkoutsDir = "checkouts"
+
+// AdoptedDir, in the directory of a checkout, is a tree whose owners, modes and directories the first copy takes over.
+const AdoptedDir = "adopted"
+
+// CheckoutPath returns the directory of a checkout, relative to its [Base]. It holds the files together with the list
+// of those that are committed, so that a later commit can update them after a restore or move.
+func CheckoutPath(vol state.Volume) string {
+	key := struct {
+		Stack  string `json:"stack"`
+		Source string `json:"source"`
+		IsDir  bool   `json:"dir"`
+	}{IsDir: vol.Kind == manifest.VolumeCheckout}
+	key.Stack, key.Source, _ = strings.Cut(vol.Name, "/")
+	name := url.PathEscape(path.Base(path.Join("/repository", key.Source)))
+	return filepath.Join(key.Stack, name[:min(len(name), 64)]+"-"+manifest.Hash(key)[:8])
+}

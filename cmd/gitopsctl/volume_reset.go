@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+)
+
+func (c *cli) volumeResetCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "reset VOLUME",
+		Short: "Undo the edits to committed files in a writable repository mount",
+		Long: `Give the committed files of a volume of the kind checkout their content from Git again. The edited
+versions are kept on the node, and files that Git does not have stay. No task restarts.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume reset shop/html",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: c.completeFirst(c.volumeNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.scanCheckouts(cmd.Context())
+			vol, err := c.findVolume(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return c.operate(cmd.Context(), api.ResetVolume.With(api.Operation{Volume: vol.Key}, struct{}{}))
+		},
+	}
+}
+
+// scanCheckouts makes the next list of volumes include the repository mounts that were written a moment ago.
+func (c *cli) scanCheckouts(ctx context.Context) {
+	ctx, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	// Older daemons lack the route, and the command's own request reports other refusals.
+	if _, err := api.ScanCheckouts.Call(ctx, c.daemon(), api.StackQuery{}); api.KindOf(err) == api.Conflict {
+		c.note("WARNING: recent writes may be left out: %v", err)
+	}
+}

@@ -1,0 +1,163 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides when a node's writable copy of a repository path is a volume, and keeps it mounted afterward.
+
+// RecordCheckout returns the changes that make the volume table match what a node has found in a checkout. A checkout
+// that wasRecorded before has been moved away or forgotten, unless a task keeps running on it.
+func RecordCheckout(v *state.View, found state.Volume, wasRecorded bool) state.Item {
+	if v.Format < state.CheckoutVolumeFormat {
+		return nil
+	}
+	key := data.CopyKey(found)
+	isMounted := slices.ContainsFunc(data.TasksUsing(v, found), func(t state.Task) bool {
+		r, _ := v.Reports.Get(t.ID)
+		return t.Desired == state.DesiredRun && !r.Value.HasFinished() && staysOnItsNode(v, &t)
+	})
+	e, isKnown := v.Volumes.Get(key)
+	if !isKnown {
+		isDue := isMounted || !wasRecorded && has(v.Stacks, found.Stack)
+		if found.Unwritten {
+			isDue = isMounted && isProtectedEarly(v, found) && len(data.RecordedCopies(v, data.HomeKey(found))) == 0
+		}
+		if !isDue {
+			return nil
+		}
+		return state.Item{state.Put(key, 0, found)}
+	}
+	next := e.Value
+	next.Unwritten = next.Unwritten && found.Unwritten
+	next.Orphan = next.Orphan && !isMounted
+	switch {
+	case next.Removing != nil:
+	case next.Unwritten && !isProtectedEarly(v, next) && FindConflict(v, VolumeForget, "", next) == nil:
+		return state.Item{state.Delete[state.Volume](key, e.Version)}
+	case next != e.Value:
+		return state.Item{state.Put(key, e.Version, next)}
+	}
+	return nil
+}
+
+// isProtectedEarly reports whether a checkout is a volume before its first write. Backups and standby copies then
+// include that write, and a new cluster has a volume to restore. It must not keep a service from scaling or failing over.
+func isProtectedEarly(v *state.View, vol state.Volume) bool {
+	isBackedUp, hasStandby, allExclusive := false, false, true
+	for _, e := range v.Services.Below(vol.Stack + "/") {
+		spec := v.ServiceSpec(e.Value.Target)
+		if !data.UsesVolume(vol.Stack, spec, vol) {
+			continue
+		}
+		if spec.IsGlobal() || data.MaxReplicas(spec) > 1 {
+			return false
+		}
+		isBackedUp = isBackedUp || IsInBackupPolicy(vol.Stack, spec, vol)
+		hasStandby = hasStandby || spec.Exclusive && hasStandbys(v, vol.Stack)
+		allExclusive = allExclusive && spec.Exclusive
+	}
+	if hasStandby {
+		return allExclusive
+	}
+	return isBackedUp
+}
+
+func hasStandbys(v *state.View, stack string) bool {
+	return data.StackOfTask(v, &state.Task{Stack: stack}).HasStandby
+}
+
+// isOutsideDump reports whether a volume is a checkout, and the service's backup is a dump of other data. A restore
+// empties what a dump stands for, so a mounted configuration must stay out of it.
+func isOutsideDump(spec *manifest.Service, vol state.Volume) bool {
+	if !vol.Kind.IsCheckout() || spec.Backup.Consistency != manifest.ConsistencyDump {
+		return false
+	}
+	return vol.Kind == manifest.VolumeCheckoutFile || slices.ContainsFunc(spec.Main().Mounts, func(m manifest.Mount) bool {
+		return m.Local() && !m.ReadOnly && !slices.Contains(spec.Backup.Exclude, m.Target)
+	})
+}
+
+// OmittedFromBackup lists the container paths with data that a service's policy neither excludes nor has among the saved
+// volumes.
+func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Service, saved []state.Volume) (paths []string) {
+	for _, stored := range data.Stored(v, stack, spec, nil) {
+		m := *data.MountAt(spec.Container(stored.Container), stored.Target)
+		isSaved := slices.ContainsFunc(saved, func(vol state.Volume) bool {
+			return vol.Kind == m.VolumeKind() && vol.Name == VolumeName(stack.Name, stored.Container, vol.Slot, m)
+		})
+		if !isSaved && spec.Backup != nil && !slices.Contains(spec.Backup.Exclude, m.Target) {
+			paths = append(paths, m.Target)
+		}
+	}
+	return paths
+}
+
+// keepCheckouts returns the bundle with each written checkout still mounted where its path has become a data directory
+// or a seed. It does not modify b.
+func keepCheckouts(v *state.View, b *manifest.Bundle) *manifest.Bundle {
+	for _, e := range v.Volumes.All() {
+		vol := e.Value
+		if !vol.Kind.IsCheckout() || vol.Unwritten || vol.Removing != nil {
+			continue
+		}
+		at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == vol.Stack })
+		for i := 0; at >= 0 && i < len(b.Stacks[at].Services); i++ {
+			if kept, isChanged := keepCheckout(v, b.Stacks[at].Services[i], vol); isChanged {
+				b = new(*b)
+				b.Stacks = slices.Clone(b.Stacks)
+				b.Stacks[at].Services = slices.Clone(b.Stacks[at].Services)
+				b.Stacks[at].Services[i] = kept
+			}
+		}
+	}
+	return b
+}
+
+func keepCheckout(v *state.View, spec manifest.Service, vol state.Volume) (_ manifest.Service, isChanged bool) {
+	source := strings.TrimPrefix(vol.Name, vol.Stack+"/")
+	asData := strings.ReplaceAll(source, "../", "up/") // data stays below its stack's directory
+	for i := range spec.Containers {
+		for k, m := range spec.Containers[i].Mounts {
+			if !data.IsPathKind(m.Kind) || !m.Local() || m.Source != asData || hasDataDirectory(v, vol.Stack, asData) {
+				continue
+			}
+			kept := manifest.Mount{
+				Kind: manifest.MountContent, Checkout: true, Source: source, Dir: vol.Kind == manifest.VolumeCheckout,
+				Target: m.Target, ReadOnly: m.ReadOnly, Relabel: m.Relabel,
+			}
+			if m.Seed || !kept.Dir { // these no longer follow Git; a directory without a digest has no committed files
+				frozen := deployedCheckout(v, vol, m)
+				kept.Digest = frozen.Digest
+				kept.Mode = frozen.Mode
+			}
+			spec.Containers = slices.Clone(spec.Containers)
+			spec.Containers[i].Mounts = slices.Clone(spec.Containers[i].Mounts)
+			spec.Containers[i].Mounts[k] = kept
+			isChanged = true
+		}
+	}
+	return spec, isChanged
+}
+
+func hasDataDirectory(v *state.View, stack, source string) bool {
+	return data.WrittenCopy(v, data.Key(manifest.MountData, stack+"/"+source)) != nil ||
+		data.WrittenCopy(v, data.Key(manifest.MountContent, stack+"/"+source)) != nil
+}
+
+// deployedCheckout returns a mount of the checkout that a service has, or else the fallback.
+func deployedCheckout(v *state.View, vol state.Volume, fallback manifest.Mount) manifest.Mount {
+	for _, e := range v.Services.Below(vol.Stack + "/") {
+		for _, m := range data.Checkouts(v.ServiceSpec(e.Value.Target)) {
+			if data.MountKey(vol.Stack, m) == data.HomeKey(vol) {
+				return m
+			}
+		}
+	}
+	return fallback
+}

@@ -1,0 +1,94 @@
+package data
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// A checkout is a node's writable copy of a repository path. It differs from other volumes in one way: its record is
+// created by the first write, not with the first task.
+
+// Checkouts yields the mounts of checkouts, with their containers.
+func Checkouts(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
+	return func(yield func(string, manifest.Mount) bool) {
+		for i := range spec.Containers {
+			c := &spec.Containers[i]
+			for k := range c.Mounts {
+				if c.Mounts[k].Checkout && !yield(c.Name, c.Mounts[k]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// MountKey returns the home key of a mount that all slots share.
+func MountKey(stack string, m manifest.Mount) string {
+	return Key(m.VolumeKind(), VolumeName(stack, "", 0, m))
+}
+
+// WrittenCopy returns a copy of the data with a home key that may have writes, or nil.
+func WrittenCopy(v *state.View, key string) *state.Volume {
+	for _, node := range RecordedCopies(v, key) {
+		if vol := CopyOn(v, node, key); !vol.Unwritten {
+			return vol
+		}
+	}
+	return nil
+}
+
+// writtenCopy is [WrittenCopy] with an index.
+func (l *Locator) writtenCopy(key string) *state.Volume {
+	for _, node := range l.copiesOf(key) {
+		if vol := l.plannedCopy(node, key); !vol.Unwritten {
+			return vol
+		}
+	}
+	return nil
+}
+
+// Stored is [Mounts] without the checkouts to which nothing was written.
+func Stored(v *state.View, stack *manifest.Stack, spec *manifest.Service, imageVolumes map[string][]string) []Mount {
+	return slices.DeleteFunc(Mounts(stack, spec, imageVolumes), func(m Mount) bool {
+		return m.Kind == manifest.DataCheckout && WrittenCopy(v, m.checkout) == nil
+	})
+}
+
+// MaxReplicas returns how many tasks a replicated service has, or can be scaled to.
+func MaxReplicas(spec *manifest.Service) int {
+	if spec.Autoscale == nil {
+		return spec.Replicas
+	}
+	_, most := spec.Autoscale.Bounds()
+	return most
+}
+
+// checkoutKeys returns the home keys of the checkouts that tie a slot to a node.
+func (s Service) checkoutKeys(spec *manifest.Service, slot int) (keys []string) {
+	for _, m := range Checkouts(spec) {
+		key := MountKey(s.stack, m)
+		nodes := s.copiesOf(key)
+		isProtected := (spec.Backup != nil || spec.Standby != nil) && MaxReplicas(spec) <= 1
+		if len(nodes) == 0 || !isProtected && s.writtenCopy(key) == nil {
+			continue
+		}
+		mustSpread := slot > 1 && spec.Placement.MaxPerNode > 0 && s.lastCopy(key, slot) == ""
+		if !mustSpread && !s.runsOnOwnFiles(slot, key, nodes) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// runsOnOwnFiles reports whether a slot was placed before the first write, and on another node than those that have it.
+func (s Service) runsOnOwnFiles(slot int, key string, nodes []string) bool {
+	t := currentTask(s.v, state.SlotKey(s.key, slot))
+	if t == nil || t.Desired == state.DesiredStop || slices.Contains(nodes, t.Node) {
+		return false
+	}
+	spec, known := s.cluster.Spec(t.Spec)
+	return known && !spec.Job() && UsesVolume(s.stack, spec, *s.plannedCopy(nodes[0], key))
+}

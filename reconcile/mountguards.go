@@ -1,0 +1,94 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file holds a revision that gives data a second writer, or a read-only mount no files.
+
+// Reasons why a change to the mounts of a deployed service needs approval.
+const (
+	ReasonSecondWriter  = "data.second-writer"
+	ReasonSourceMissing = "data.source-missing"
+)
+
+// findInUpdates collects the container paths that find returns for the deployed services of the revision.
+func (a *acceptance) findInUpdates(find func(old, next data.User) []string) (found []string) {
+	if _, isPreview := state.ParentSource(a.in.Source); isPreview {
+		return nil
+	}
+	for i := range a.in.Bundle.Stacks {
+		next := &a.in.Bundle.Stacks[i]
+		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny || a.checkStackOwner(next.Name).ID != "" {
+			continue
+		}
+		for k := range next.Services {
+			spec := &next.Services[k]
+			old := a.predecessorOf(spec, next)
+			if old.Spec == nil {
+				continue
+			}
+			for _, target := range find(old, data.User{Stack: next.Name, Declarations: next, Spec: spec}) {
+				if !a.wasAccepted(next) {
+					found = append(found, target+" in "+state.ServiceKey(next.Name, spec.Name))
+				}
+			}
+		}
+	}
+	return found
+}
+
+// checkSecondWriters reports whether the revision adds replicas on the data of a single one.
+func (a *acceptance) checkSecondWriters() (state.Reason, bool) {
+	found := a.findInUpdates(func(old, next data.User) (paths []string) {
+		wasSingle := !old.Spec.IsGlobal() && data.MaxReplicas(old.Spec) == 1
+		isScaled := !next.Spec.IsGlobal() && data.MaxReplicas(next.Spec) > 1
+		if !wasSingle || !isScaled || next.Spec.ShareData || next.Spec.Job() {
+			return nil
+		}
+		had := data.Stored(a.v, old.Declarations, old.Spec, nil)
+		for _, m := range data.Mounts(next.Declarations, next.Spec, nil) {
+			if m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() && slices.ContainsFunc(had, m.Overlaps) {
+				paths = append(paths, m.Target)
+			}
+		}
+		return paths
+	})
+	return reasonf(ReasonSecondWriter, "several replicas would write to the data at %s, which corrupts a database: "+
+		"set `x-gitops: {shareData: true}` if the program supports that", state.ListSome(found)), len(found) > 0
+}
+
+// checkMissingSources reports whether a read-only mount of repository files would become an empty directory.
+func (a *acceptance) checkMissingSources() (state.Reason, bool) {
+	found := a.findInUpdates(func(old, next data.User) (paths []string) {
+		for container, m := range data.LocalMounts(next.Declarations, next.Spec) {
+			c := old.Spec.Container(container)
+			if container == next.Spec.Main().Name {
+				c = old.Spec.Main()
+			}
+			if m.Kind != manifest.MountData || !m.ReadOnly || c == nil {
+				continue
+			}
+			was := data.MountAt(c, m.Target)
+			if was != nil && was.Kind == manifest.MountContent && !was.Seed && !hasWriter(next.Declarations, m) {
+				paths = append(paths, m.Source+" for "+m.Target)
+			}
+		}
+		return paths
+	})
+	return reasonf(ReasonSourceMissing, "a read-only mount would be empty, because the commit has no files at %s: "+
+		"correct the mount's path, or restore the files", state.ListSome(found)), len(found) > 0
+}
+
+// hasWriter reports whether a service of the stack can fill a read-only mount.
+func hasWriter(stack *manifest.Stack, m manifest.Mount) bool {
+	m.ReadOnly = false
+	read, _ := data.MountOf(stack, "", m)
+	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool {
+		return slices.ContainsFunc(data.Mounts(stack, &s, nil), read.Overlaps)
+	})
+}

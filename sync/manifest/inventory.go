@@ -1,0 +1,139 @@
+package manifest
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file is the inventory of data: the places where a program can keep bytes, and the guards that each one gets.
+
+// DataKind is a row of the inventory. It is empty for a mount that keeps nothing.
+type DataKind string
+
+// The kinds of data.
+const (
+	DataVolume    DataKind = "Volume"
+	DataDirectory DataKind = "Relative path"
+	DataCheckout  DataKind = "Written repository mount"
+	DataHostPath  DataKind = "Host path or device"
+	DataShared    DataKind = "Shared storage"
+)
+
+// Guard is a column of the inventory.
+type Guard string
+
+// The guards of data.
+const (
+	GuardOverlap   Guard = "Updates stop first by default"
+	GuardApproval  Guard = "An empty start or a second replica needs approval"
+	GuardMigration Guard = "A new image that crashes is not rolled back"
+	GuardNode      Guard = "In `volume ls`; holds a drain and `node rm`"
+	GuardBackup    Guard = "Backup and restore"
+	GuardMove      Guard = "Move, standby copy and loss detection"
+	GuardSize      Guard = "Counts toward a team's storage"
+)
+
+const guarded = "Yes"
+
+// inventory says, for each guard that a kind lacks, what happens instead.
+var inventory = map[DataKind]map[Guard]string{
+	DataVolume:    allGuards,
+	DataDirectory: allGuards,
+	DataCheckout:  allGuards,
+	DataHostPath: {
+		GuardOverlap:   guarded,
+		GuardApproval:  guarded,
+		GuardMigration: guarded,
+		GuardNode:      guarded,
+		GuardBackup:    "As a dump; otherwise named as left out",
+		GuardMove:      "Refused; a loss is not detected",
+		GuardSize:      "Only as a volume's device",
+	},
+	DataShared: {
+		GuardOverlap:   guarded,
+		GuardApproval:  guarded,
+		GuardMigration: "Rolled back, with a warning",
+		GuardNode:      "Not needed",
+		GuardBackup:    "Named as left out",
+		GuardMove:      "Not needed",
+		GuardSize:      "No",
+	},
+}
+
+var allGuards = map[Guard]string{
+	GuardOverlap: guarded, GuardApproval: guarded, GuardMigration: guarded, GuardNode: guarded,
+	GuardBackup: guarded, GuardMove: guarded, GuardSize: guarded,
+}
+
+// Has reports whether data of this kind gets a guard.
+func (k DataKind) Has(g Guard) bool { return inventory[k][g] == guarded }
+
+// The kinds in the volume records of [Mount.Checkout] mounts. No mount has them. Format 8.
+const (
+	VolumeCheckout     MountKind = "checkout"
+	VolumeCheckoutFile MountKind = "checkout-file"
+)
+
+// IsCheckout reports whether a volume is a node's writable copy of a repository path.
+func (k MountKind) IsCheckout() bool { return k == VolumeCheckout || k == VolumeCheckoutFile }
+
+// VolumeKind returns the kind in the record of the mount's data.
+func (m Mount) VolumeKind() MountKind {
+	switch {
+	case m.Checkout && m.Dir:
+		return VolumeCheckout
+	case m.Checkout:
+		return VolumeCheckoutFile
+	}
+	return m.Kind
+}
+
+// KindOfMount classifies the data behind a mount.
+func (s *Stack) KindOfMount(m Mount) DataKind {
+	isShared := m.Shared
+	m.Shared = false
+	switch {
+	case m.Checkout:
+		return DataCheckout
+	case !m.Local():
+		return ""
+	case isShared:
+		return DataShared
+	}
+	return s.KindOfVolume(m.Kind, m.Source)
+}
+
+// KindOfVolume classifies the data with a record.
+func (s *Stack) KindOfVolume(kind MountKind, name string) DataKind {
+	switch {
+	case kind.IsCheckout():
+		return DataCheckout
+	case kind == MountData || kind == MountContent:
+		return DataDirectory
+	case kind == MountBind:
+		return DataHostPath
+	}
+	for _, v := range s.Volumes {
+		switch {
+		case kind != MountVolume || v.Name != name:
+		case !v.Local():
+			return DataShared
+		case v.HasDevice() || v.Bind():
+			return DataHostPath
+		}
+	}
+	return DataVolume
+}
+
+// cacheDirs are what languages and their tools write beside the code, and create again when it is missing.
+var cacheDirs = []string{
+	"/__pycache__/", "/.pytest_cache/", "/.mypy_cache/", "/.ruff_cache/", "/node_modules/.cache/", "/node_modules/.vite/",
+	"/.next/cache/", "/.parcel-cache/", "/.sass-cache/", "/.jekyll-cache/", "/tmp/cache/bootsnap/",
+}
+
+// IsCachePath reports whether a relative path is in a well-known cache, which is not data.
+func IsCachePath(name string) bool {
+	enclosed := "/" + name + "/"
+	return strings.HasSuffix(name, ".pyc") ||
+		slices.ContainsFunc(cacheDirs, func(dir string) bool { return strings.Contains(enclosed, dir) })
+}
