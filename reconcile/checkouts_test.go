@@ -20,7 +20,7 @@ func (w *world) writeTo(node, source string) {
 }
 
 func TestCommitsThatPutDataAtRiskWait(t *testing.T) {
-	const others = "\n  a a:1\n  b b:1\nblog\n  c c:1\nwiki\n  d d:1"
+	const others = "\n  a a:1\n  b b:1\nblog\n  c c:1\nwiki\n  d d:1\n  e e:1\n  f f:1"
 	for _, c := range []struct {
 		before    string
 		isWritten bool
