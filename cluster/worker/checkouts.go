@@ -110,11 +110,12 @@ func (w *Worker) checkoutTasks(ctx context.Context, key workcopy.Key, leaving st
 		}
 		spec, _ := view.Specs.Get(last.Spec)
 		svc, _ := view.Services.Get(last.Key())
+		stack, _ := view.Stacks.Get(last.Stack)
 		for _, c := range spec.Value.Service.StartOrder() {
 			for _, m := range c.Mounts {
 				if m.Checkout && checkoutKey(last.Stack, m) == key {
 					v, found = w.versionOf(ctx, c, m), true
-					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec
+					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec || stack.Value.Pinned != nil
 				}
 			}
 		}

@@ -34,7 +34,8 @@ func (w writer) task(t *Task) writer {
 	w = w.key("made").time(t.Made).timeIfSet("done", t.Done).key("why").reason(t.Why).reasonIfSet("stopWhy", t.StopWhy)
 	w = w.timeIfSet("tick", t.Tick).textIfSet("request", t.Request).reasonIfSet("end", t.End).
 		timeIfSet("ended", t.Ended).valueIfSet("credentials", t.Credentials != 0, t.Credentials)
-	w = w.valueIfSet("awaitsImage", t.AwaitsImage, true)
+	w = w.valueIfSet("awaitsImage", t.AwaitsImage, true).
+		valueIfSet("mayStartEmpty", t.MayStartEmpty, true)
 	return append(w, '}')
 }
 
