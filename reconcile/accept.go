@@ -166,8 +166,9 @@ type acceptance struct {
 	owners  map[string]volumeOwner     // by volume name, built on first use
 	claims  *routes.Claims             // built on first use
 	located *data.Locator              // see dataQueries
-	removed []data.User                // built on first use
-	origins []state.Item               // see storeRouteOrigins
+
+	predecessors map[string][]data.User // of new services, by key; see predecessorsOf
+	origins      []state.Item           // see storeRouteOrigins
 }
 
 func (a *acceptance) run() {

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,14 +52,16 @@ func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 	locator := a.locator()
 	for i := range next.Services {
 		user := data.User{Stack: next.Name, Declarations: next, Spec: &next.Services[i]}
-		old := a.predecessorOf(user.Spec, next)
-		if old.Spec != nil && a.v.Volumes.Len()+len(old.Declarations.Volumes) > 0 {
-			out = append(out, locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
+		var inStack *manifest.Service
+		for _, old := range a.predecessorsOf(user.Spec, next) {
+			if a.v.Volumes.Len()+len(old.Declarations.Volumes) > 0 {
+				out = append(out, locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
+			}
+			if old.Stack == next.Name {
+				inStack = old.Spec
+			}
 		}
-		if old.Stack != next.Name {
-			old.Spec = nil
-		}
-		out = append(out, locator.Pruned(old.Spec, user)...)
+		out = append(out, locator.Pruned(inStack, user)...)
 	}
 	return out
 }
@@ -71,66 +72,4 @@ func (a *acceptance) locator() *data.Locator {
 		a.located = (&decision{v: a.v}).locator()
 	}
 	return a.located
-}
-
-// predecessorOf returns the applied version of a service. Its Spec is nil if there is none. A new service succeeds a
-// removed one of the source that has the same image, whatever its tag; preferably one of its stack, or of its name.
-func (a *acceptance) predecessorOf(spec *manifest.Service, next *manifest.Stack) (found data.User) {
-	if applied := a.appliedRelease(next.Name); applied != nil {
-		if old := a.v.Specs.Ref(applied.Services[spec.Name]); old != nil {
-			return data.User{Stack: next.Name, Declarations: &applied.Stack, Spec: &old.Value.Service}
-		}
-	}
-	for _, old := range a.removedServices() {
-		switch {
-		case repositoryOf(old.Spec) != repositoryOf(spec):
-		case old.Stack == next.Name:
-			return old
-		case found.Spec == nil || old.Spec.Name == spec.Name:
-			found = old
-		}
-	}
-	return found
-}
-
-func (a *acceptance) appliedRelease(stack string) *state.Release {
-	if e := a.v.Stacks.Ref(stack); e != nil && e.Value.Applied != nil {
-		if rel := a.v.Releases.Ref(e.Value.Applied.Release); rel != nil {
-			return &rel.Value
-		}
-	}
-	return nil
-}
-
-// removedServices lists the applied services of the source that the revision lacks.
-func (a *acceptance) removedServices() []data.User {
-	if a.removed != nil {
-		return a.removed
-	}
-	a.removed = []data.User{}
-	for name, e := range a.v.Stacks.All() {
-		applied := a.appliedRelease(name)
-		if applied == nil || e.Value.Source != a.in.Source || a.in.Unchanged[name] {
-			continue
-		}
-		next := a.rendered(name)
-		isFound := slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
-		if next == nil && (isFound || e.Value.Unlisted || e.Value.Removing) { // it is broken, or left Git earlier
-			continue
-		}
-		for _, service := range applied.Names() {
-			if old := a.v.Specs.Ref(applied.Services[service]); old != nil && (next == nil || next.Service(service) == nil) {
-				a.removed = append(a.removed, data.User{Stack: name, Declarations: &applied.Stack, Spec: &old.Value.Service})
-			}
-		}
-	}
-	return a.removed
-}
-
-func repositoryOf(spec *manifest.Service) string {
-	image, _, _ := strings.Cut(spec.Main().Image, "@")
-	if colon := strings.LastIndexByte(image, ':'); colon > strings.LastIndexByte(image, '/') {
-		return image[:colon]
-	}
-	return image
 }

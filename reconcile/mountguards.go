@@ -28,13 +28,11 @@ func (a *acceptance) findInUpdates(find func(old, next data.User) []string) (fou
 		}
 		for k := range next.Services {
 			spec := &next.Services[k]
-			old := a.predecessorOf(spec, next)
-			if old.Spec == nil {
-				continue
-			}
-			for _, target := range find(old, data.User{Stack: next.Name, Declarations: next, Spec: spec}) {
-				if !a.wasAccepted(next) {
-					found = append(found, target+" in "+state.ServiceKey(next.Name, spec.Name))
+			for _, old := range a.predecessorsOf(spec, next) {
+				for _, target := range find(old, data.User{Stack: next.Name, Declarations: next, Spec: spec}) {
+					if !a.wasAccepted(next) {
+						found = append(found, target+" in "+state.ServiceKey(next.Name, spec.Name))
+					}
 				}
 			}
 		}
