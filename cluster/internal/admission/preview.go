@@ -117,7 +117,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	}
 	plan.Steps = append(plan.Steps, keptSteps(v, b, plan.Steps)...)
 	hideRefs(plan.Steps)
-	rv.addFileDiffs(v, plan.Steps, in.loaded)
+	rv.addFileDiffs(v, plan.Steps, in.loaded, b)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
 	for i := range b.Stacks {
@@ -188,7 +188,8 @@ func withSource(v *state.View, name string) (*state.View, error) {
 }
 
 // addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
-func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded) {
+// planned is the loaded bundle as it would be deployed.
+func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded, planned *manifest.Bundle) {
 	open := func(digest string) (io.ReadCloser, error) {
 		switch ref, isNew := loaded.Bundle.Blobs[digest]; {
 		case ref.Data != nil:
@@ -198,7 +199,7 @@ func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *
 		}
 		return rv.cfg.Blobs.Open(digest)
 	}
-	addWrittenWarnings(v, steps, loaded.Bundle, open)
+	addWrittenWarnings(v, steps, planned, open)
 	for _, s := range steps {
 		if len(s.Fields) == 0 {
 			continue

@@ -88,7 +88,11 @@ func (r recorder) ask(ctx context.Context, node string, req api.CheckoutRequest)
 	return res, err
 }
 
-func (r recorder) serve(ctx context.Context, req api.CheckoutRequest) (res api.Result, err error) {
+func (r recorder) serve(request context.Context, req api.CheckoutRequest) (res api.Result, err error) {
+	// The records are this node's own proposals. In the context of another node's request, they would not be forwarded.
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	defer context.AfterFunc(request, cancel)()
 	if req.Reset != "" {
 		count, err := r.Worker.ResetCheckout(ctx, req.Reset)
 		if err != nil {

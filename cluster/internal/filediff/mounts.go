@@ -50,7 +50,7 @@ func Annotate(changes []manifest.Change, next *manifest.Service, open Opener) {
 
 func (open Opener) diffMount(m manifest.Mount, oldDigest string) string {
 	name := cmp.Or(m.Source, m.Target)
-	if m.Kind != manifest.MountContent {
+	if m.Digest == "" {
 		return Note(name, "not in the commit")
 	}
 	if !m.Dir {
