@@ -124,3 +124,19 @@ func TestARestoredCopyFollowsTheCommitOfItsNewStack(t *testing.T) {
 	check(t, err)
 	to.want(plain, files{"a": "new", "db": "rows"})
 }
+
+// The commit replaces all that was written, so the copy has no other write.
+func TestUndoingACommitBringsBackWhatItCovered(t *testing.T) {
+	for _, c := range []struct{ written, committed string }{{"db", "db"}, {"db/rows", "db"}, {"db", "db/junk"}} {
+		for _, isRollback := range []bool{true, false} {
+			n := newNode(t)
+			first := n.version(files{"note": "git"})
+			write(t, n.run("1", first), files{c.written: "rows"})
+			n.remove("1")
+			n.run("2", n.version(files{"note": "git", c.committed: "junk"}))
+			n.remove("2")
+			first.IsRollback = isRollback
+			n.want(n.run("3", first), files{"note": "git", c.written: "rows"})
+		}
+	}
+}

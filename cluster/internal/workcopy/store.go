@@ -233,6 +233,10 @@ func choose(copies []*workCopy, r Request, tasks Tasks) (same *workCopy, err err
 			same = c
 		}
 	}
+	// Only an update brings back the writes that were set aside, so a new copy would start without them.
+	if last := len(copies) - 1; same == nil && last >= 0 && hasFiles(copies[last].asideDir(r.Version.Digest)) {
+		return copies[last], nil
+	}
 	return same, nil
 }
 

@@ -59,8 +59,29 @@ func (c *workCopy) update(v Version) error {
 	c.Digest, c.Files = v.Digest, next
 	for _, name := range names {
 		c.removeEmptyParents(root, name, v)
+		if err := c.uncover(root, name); err != nil {
+			return fmt.Errorf("restore %s: %w", path.Join(c.Source, name), err)
+		}
 	}
 	return c.save()
+}
+
+// uncover brings back the written file or directory that a removed file, or one of its parents, had displaced.
+func (c *workCopy) uncover(root *os.Root, removed string) error {
+	aside, err := c.openAside(c.Digest, false)
+	if err != nil {
+		return nil //nolint:nilerr // nothing was set aside
+	}
+	defer aside.Close()
+	for name := removed; name != "."; name = path.Dir(name) {
+		info, err := aside.Lstat(name)
+		wasDisplaced := err == nil && (name == removed || !info.IsDir())
+		isVacant := (entry{}).matches(root, name) && !c.hasFileAbove(root, name)
+		if wasDisplaced && isVacant {
+			return errors.Join(c.makeParents(root, name), c.moveWithJournals(aside, root, name))
+		}
+	}
+	return nil
 }
 
 // removeEmptyParents removes the directories that a removed file has left empty, as Git does. Mount points stay.
@@ -223,10 +244,14 @@ func (c *workCopy) makeParents(root *os.Root, name string) error {
 	return errors.Join(root.Mkdir(dir, 0o700), root.Chmod(dir, 0o755), inheritOwner(root, dir))
 }
 
-// openAside opens the directory for the files that were written while the copy had a version.
-func (c *workCopy) openAside(digest string, create bool) (*os.Root, error) {
+// asideDir returns the directory for the files that were written while the copy had a version.
+func (c *workCopy) asideDir(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
-	dir := filepath.Join(filepath.Dir(c.dir), replacedDir, hex[:min(len(hex), 12)])
+	return filepath.Join(filepath.Dir(c.dir), replacedDir, hex[:min(len(hex), 12)])
+}
+
+func (c *workCopy) openAside(digest string, create bool) (*os.Root, error) {
+	dir := c.asideDir(digest)
 	if create {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
