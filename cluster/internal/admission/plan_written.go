@@ -25,8 +25,10 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 			continue
 		}
 		var next *manifest.Service
+		var siblings []manifest.Service
 		if at := slices.IndexFunc(b.Stacks, func(st manifest.Stack) bool { return st.Name == s.Stack }); at >= 0 {
 			next = b.Stacks[at].Service(s.Service)
+			siblings = b.Stacks[at].Services
 		}
 		svc, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
 		running, _ := v.Specs.Get(svc.Value.Target)
@@ -35,7 +37,11 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 			if was == nil || was.ReadOnly || len(files.Files) == 0 {
 				continue
 			}
-			loss := explainLoss(files, v.NodeName(node), *was, findCheckout(next, files.Source), open)
+			mount := findCheckout(next, files.Source)
+			for k := 0; mount == nil && k < len(siblings); k++ { // as after a rename
+				mount = findCheckout(&siblings[k], files.Source)
+			}
+			loss := explainLoss(files, v.NodeName(node), *was, mount, open)
 			for _, why := range []state.Reason{loss, explainOverlap(next, files.Source)} {
 				if why.ID != "" && !slices.Contains(s.Warnings, why) {
 					s.Warnings = append(s.Warnings, why)

@@ -83,7 +83,7 @@ func differingPaths(before, after map[string]manifest.ListingEntry) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(p string) bool { return before[p] == after[p] })
 }
 
-// ChangedFiles returns the files that differ between two versions of a mount, by their paths from the stack's directory.
+// ChangedFiles returns the files that a mount's next version adds or changes, by their paths from the stack's directory.
 func (open Opener) ChangedFiles(was, next manifest.Mount) ([]string, error) {
 	if was.Digest == next.Digest {
 		return nil, nil
@@ -93,7 +93,10 @@ func (open Opener) ChangedFiles(was, next manifest.Mount) ([]string, error) {
 	}
 	before, beforeErr := open.entries(was.Digest)
 	after, afterErr := open.entries(next.Digest)
-	changed := differingPaths(before, after)
+	changed := slices.DeleteFunc(differingPaths(before, after), func(name string) bool {
+		_, remains := after[name]
+		return afterErr == nil && !remains
+	})
 	for i := range changed {
 		changed[i] = path.Join(next.Source, changed[i])
 	}

@@ -105,11 +105,14 @@ func (c *workCopy) hasFileAbove(root *os.Root, name string) bool {
 func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) error {
 	was, isCommitted := old.Files[name]
 	hasJournals := len(old.journalsOf(from, name)) > 0
+	isVacant := c.isUntouched(to, name, entry{}) && !c.hasFileAbove(to, name) && len(c.journalsOf(to, name)) == 0
 	switch {
 	case (entry{}).matches(from, name): // a journal that was set aside with its database
 		return nil
 	case isCommitted && was.matches(from, name) && !hasJournals:
 		return nil
+	case isVacant: // it was never committed, or no longer is
+		return errors.Join(c.makeParents(to, name), move(from, to, name))
 	case c.hasFileAbove(to, name) || !c.isUntouched(to, name, was) || len(c.journalsOf(to, name)) > 0:
 		if !hasJournals && (isBlank(from, name) || haveSameContent(from, to, name)) {
 			return nil
@@ -120,7 +123,7 @@ func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) err
 	if err == nil {
 		defer in.Close()
 	}
-	if err != nil || !isCommitted {
+	if err != nil {
 		return errors.Join(c.makeParents(to, name), move(from, to, name))
 	}
 	// A committed file stays in the old copy, where its absence would mean that the program removed it.

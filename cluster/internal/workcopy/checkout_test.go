@@ -140,3 +140,22 @@ func TestUndoingACommitBringsBackWhatItCovered(t *testing.T) {
 		}
 	}
 }
+
+func TestAWrittenFileStaysWhenGitStopsTrackingIt(t *testing.T) {
+	for _, isLate := range []bool{false, true} { // late: at shutdown, after the successor was created
+		for _, written := range []files{{"db": "rows"}, {"db": "git", "db-wal": "rows"}} {
+			n := newNode(t)
+			old := n.run("1", n.version(files{"note": "git", "db": "git", "unwritten": "git"}))
+			second := n.version(files{"note": "git"})
+			if isLate {
+				n.create("2", second)
+			}
+			write(t, old, written)
+			next := n.create("2", second)
+			n.remove("1")
+			n.start("2")
+			written["note"] = "git"
+			n.want(next, written)
+		}
+	}
+}

@@ -37,10 +37,14 @@ func (c *workCopy) update(v Version) error {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Files)), func(name string) bool { return next[name].Sum+next[name].Link != "" })
 	for _, name := range append(names, slices.Sorted(maps.Keys(next))...) {
 		was, want := c.Files[name], next[name]
-		// When the whole path leaves Git, it becomes data, and so does a file that was committed and then written.
-		staysAsData := v.Digest == "" && (!was.matches(root, name) || len(c.journalsOf(root, name)) > 0)
-		if was.content == want.content || staysAsData {
+		if was.content == want.content {
 			next[name] = was
+			continue
+		}
+		if want.content == (content{}) && c.staysAsData(root, name, v) {
+			if v.Digest == "" { // a revert of the whole path then keeps the file too
+				next[name] = was
+			}
 			continue
 		}
 		if err := c.replace(root, name, was, want, src, v); err != nil {
@@ -64,6 +68,14 @@ func (c *workCopy) update(v Version) error {
 		}
 	}
 	return c.save()
+}
+
+// staysAsData reports whether a file that a version no longer tracks has become the program's: it was written, and the
+// version does not undo the commit that added it.
+func (c *workCopy) staysAsData(root *os.Root, name string, v Version) bool {
+	isWritten := !c.Files[name].matches(root, name) || len(c.journalsOf(root, name)) > 0
+	isUndone := v.IsRollback || hasFiles(filepath.Join(c.asideDir(v.Digest), name))
+	return isWritten && (v.Digest == "" || !isUndone)
 }
 
 // uncover brings back the written file or directory that a removed file, or one of its parents, had displaced.
