@@ -12,7 +12,7 @@ import (
 
 const checkoutsDir = "checkouts"
 
-// AdoptedDir, in the directory of a checkout, is a tree whose owners, modes and directories the first copy takes over.
+// AdoptedDir is a tree in a checkout's directory whose owners, modes and directories the first copy takes over.
 const AdoptedDir = "adopted"
 
 // CheckoutPath returns the directory of a checkout, relative to its [Base]. It holds the files together with the list

@@ -83,7 +83,7 @@ func Lines(lines []string) []string {
 // matchesSecretName reports whether the first group of a pattern finds a name like a secret's in a line.
 func matchesSecretName(pattern *regexp.Regexp, line string) bool {
 	m := pattern.FindStringSubmatch(strings.TrimRight(line, "\r\n"))
-	return m != nil && isSecretName(m[1])
+	return len(m) > 1 && isSecretName(m[1])
 }
 
 // isSecretValue reports whether a line has the value for a secret's name in an adjacent line of the same object.
