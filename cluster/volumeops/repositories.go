@@ -41,6 +41,7 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 	} else if e.Version > 0 {
 		changes = append(changes, workflow.AbsentSnapshots.Delete(in.Name, e.Version))
 	}
+	changes = append(changes, forgetSurveys(s.View(), in.Repository)...)
 	in.AbsentSnapshots = nil
 	sealed, err := s.Secrets.SealJSON(secretPrefix+in.Name, in)
 	if err != nil {
@@ -48,6 +49,20 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 	}
 	return r.Commit(ctx, "saved repository "+in.Name+"; keep its password outside the cluster",
 		append(changes, workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)
+}
+
+// forgetSurveys deletes what the nodes have found at a repository's earlier location.
+func forgetSurveys(v *state.View, next api.Repository) (changes state.Item) {
+	if old, _ := workflow.Repositories.Get(v, next.Name); old.Value.URL == next.URL {
+		return nil
+	}
+	for node := range v.Nodes.All() {
+		records := workflow.AbsentSnapshots.OnNode(node)
+		if e, found := records.Get(v, next.Name); found {
+			changes = append(changes, records.Delete(next.Name, e.Version))
+		}
+	}
+	return changes
 }
 
 func (s *service) removeRepository(ctx context.Context, r feature.Request, in api.RepositoryName) (api.Result, error) {
