@@ -103,11 +103,7 @@ func (j *job) canTakeOver(ctx context.Context, rec *layerRecord) (bool, error) {
 		manifest.EffectOf(&rec.Spec, &j.task.Spec) == manifest.Replace {
 		return false, nil
 	}
-	_, err := j.cfg.Runtime.Get(ctx, rec.ID)
-	if err == nil && j.task.Spec.Update.StartFirst { // it starts beside a task that is still stopping
-		return false, nil
-	}
-	if !errors.Is(err, ErrNotFound) {
+	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); !errors.Is(err, ErrNotFound) {
 		return false, errors.Join(fmt.Errorf("its files are still used by container %s", rec.ID), err)
 	}
 	return true, nil

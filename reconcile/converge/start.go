@@ -99,7 +99,8 @@ func (p *taskPlanner) awaitsFiles() bool {
 			continue
 		}
 		runsBeside := old.Desired == state.DesiredRun && p.a.Desired == state.DesiredRun
-		holdsFiles := old.Desired == state.DesiredRun ||
+		mayBeCreating := p.in.Memory[old.ID].Busy
+		holdsFiles := old.Desired == state.DesiredRun || mayBeCreating ||
 			slices.ContainsFunc(p.in.Containers, func(c Container) bool { return c.Task == old.ID })
 		if holdsFiles && !runsBeside && manifest.EffectOf(&old.Spec, &p.a.Spec) != manifest.Replace {
 			return true
