@@ -50,6 +50,9 @@ func findMovedImageData(v *state.View, stack *state.Stack, key string, svc *stat
 	if isPreview || v.Format < state.CheckoutVolumeFormat || svc.Step == state.StepRollback {
 		return rollout.Task{}, ""
 	}
+	if v.ServiceSpec(svc.Target).Job() { // no old task keeps serving from that data
+		return rollout.Task{}, ""
+	}
 	tasks := tasksOf(v, key)
 	for _, next := range tasks {
 		if next.Spec != svc.Target || next.Desired != state.DesiredReady || next.Report.Phase != state.PhaseCreated {
@@ -84,7 +87,9 @@ func returnsToImage(v *state.View, stack *state.Stack, old, next *rollout.Task) 
 func compareImageVolumes(v *state.View, old, next *rollout.Task) string {
 	for _, name := range state.Keys(old.Report.Volumes) {
 		was, now := v.ServiceSpec(old.Spec).Container(name), v.ServiceSpec(next.Spec).Container(name)
-		if was == nil || now == nil {
+		// A task that reuses a pinned image reports its volumes only once its container exists.
+		isSameImage := old.Report.Images[name] != "" && old.Report.Images[name] == next.Report.Images[name]
+		if was == nil || now == nil || isSameImage {
 			continue
 		}
 		before, after := old.Report.Volumes[name], next.Report.Volumes[name]
