@@ -33,11 +33,13 @@ func resolve(u User, container string, m manifest.Mount, target string) string {
 	return path.Join(data.ID, strings.TrimPrefix(path.Clean(target), path.Clean(m.Target)))
 }
 
-// remoteMounts lists the writable volumes of a container that are on a file server or come from a plugin.
+// remoteMounts lists the writable volumes of a container that are on a file server or shared path, or come from a plugin.
 func remoteMounts(u User, c *manifest.Container) []manifest.Mount {
 	return slices.DeleteFunc(slices.Clone(c.Mounts), func(m manifest.Mount) bool {
 		isRemote := func(v manifest.Volume) bool {
-			return v.Name == m.Source && !v.Local() && (v.IsPlugin() || volumeDevice(v) != "")
+			isOnServer := !v.Local() && (v.IsPlugin() || volumeDevice(v) != "")
+			isSharedPath := m.Shared && volumeDevice(v) != ""
+			return v.Name == m.Source && (isOnServer || isSharedPath)
 		}
 		return m.Kind != manifest.MountVolume || m.ReadOnly || !slices.ContainsFunc(u.Declarations.Volumes, isRemote)
 	})
