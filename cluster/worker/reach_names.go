@@ -111,6 +111,9 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 	for _, spec := range specsOf(s) {
 		service.Names = append(service.Names, aliasesOf(spec, vip.Network)...)
 	}
+	if s.HasMoved(vip.Network) {
+		service.Names = []string{name + "." + stack}
+	}
 	return []names.Record{service, {
 		Stack:     stack,
 		Names:     []string{"tasks." + name + "." + stack, "tasks." + name},

@@ -65,6 +65,8 @@ type Service struct {
 	Tasks    []Task            // sorted by ID
 	// IsIsolated is set while only its own stack may reach the service, because data is being loaded.
 	IsIsolated bool
+
+	successor *manifest.Service
 }
 
 // Services returns all services as the observer sees them, sorted by key.
@@ -81,6 +83,9 @@ func Services(v *state.View, o Observer) []Service {
 		if s := Find(v, o, key); s.Manifest != nil {
 			out = append(out, s)
 		}
+	}
+	for i := range out {
+		out[i].successor = successorOf(v, out[i], out)
 	}
 	return out
 }
