@@ -68,8 +68,7 @@ func (s Step) Changes() bool {
 // NeedsApproval reports whether the step waits for `gitopsctl approve`, and not for a resume, a sync window or
 // another stack.
 func (s Step) NeedsApproval() bool {
-	others := []string{ReasonSuspended, ReasonPinned, ReasonRolledBack, ReasonWindow, ReasonPruneWaiting}
-	return s.Action == ActWait && !slices.Contains(others, s.Reason.ID)
+	return s.Action == ActWait && state.TraitsOf(s.Reason.ID).EndedBy == state.ByApproval
 }
 
 // describePorts lists the ports that a new service publishes.

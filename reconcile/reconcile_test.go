@@ -144,6 +144,13 @@ func (w *world) apply(c state.Command) {
 
 // propose puts a plan into the log.
 func (w *world) propose(p reconcile.Plan) {
+	for _, s := range p.Steps {
+		isDelay := slices.Contains([]reconcile.Action{reconcile.ActWait, reconcile.ActBlock, reconcile.ActFail}, s.Action)
+		isFailure := s.Action == reconcile.ActFinish && s.Service == "" && s.Reason.ID != reconcile.ReasonDone
+		if (isDelay || isFailure) && state.TraitsOf(s.Reason.ID).EndedBy == "" {
+			w.t.Errorf("reason %q delays or fails a deployment; declare it in reconcile/state/traits.go", s.Reason.ID)
+		}
+	}
 	w.t.Helper()
 	for _, c := range p.Commands(1, w.view().Index, w.time()) {
 		w.apply(c)

@@ -34,10 +34,14 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
-	case a.src.Accepted != a.in.Bundle.Revision || hasUndeployedCommit(old, last):
+	case hasUndeployedCommit(old, last):
 		return state.Trigger{}
 	}
 	before, _ := a.v.Rendered(last.Release)
+	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
+	if isNewCommit && !differsOnlyInValues(&before, spec) {
+		return state.Trigger{}
+	}
 	var secrets, services []string
 	for _, use := range changedSecrets(&before, spec) {
 		if strings.HasPrefix(use.secret, manifest.SealedPrefix) {
@@ -47,12 +51,14 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		}
 	}
 	trigger := newTrigger(state.TriggerValues, services)
-	variables := latestEdits(variableEdits(a.v, old), last.Started)
+	variables := latestEdits(variableEdits(a.v, old), a.unrenderedSince(last, isNewCommit))
 	switch {
 	case slices.ContainsFunc(secrets, a.isSetByUser):
 		trigger = newTrigger(state.TriggerSecret, secrets)
 	case len(variables) > 0:
 		trigger = newTrigger(state.TriggerVariable, variables)
+	case isNewCommit: // it has changed an encrypted file
+		return state.Trigger{}
 	case len(secrets) > 0:
 		trigger = newTrigger(state.TriggerValues, append(services, secrets...))
 	}
@@ -60,6 +66,33 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return newTrigger(trigger.Kind, append(trigger.List(), last.Trigger.List()...))
 	}
 	return trigger
+}
+
+// unrenderedSince returns the time after which an edit of a variable may have caused the stack's new release. An edit
+// is rendered promptly, so it arrives together with a much later commit only if the source was held.
+func (a *acceptance) unrenderedSince(last state.Outcome, isNewCommit bool) time.Time {
+	wasHeld := len(a.src.Waiting) > 0 || a.src.Trouble != nil
+	if recent := a.now().Add(-editBatch); isNewCommit && !wasHeld && recent.After(last.Started) {
+		return recent
+	}
+	return last.Started
+}
+
+// differsOnlyInValues reports whether two renderings have the same services, apart from the values of their secrets.
+func differsOnlyInValues(before, after *manifest.Stack) bool {
+	isSetting := func(c manifest.Change) bool {
+		return !strings.Contains(c.Path, ".secrets[") || !strings.HasSuffix(c.Path, ".ref")
+	}
+	for i := range after.Services {
+		old := before.Service(after.Services[i].Name)
+		if old == nil {
+			return false
+		}
+		if _, changes := manifest.Compare(old, &after.Services[i]); slices.ContainsFunc(changes, isSetting) {
+			return false
+		}
+	}
+	return len(before.Services) == len(after.Services)
 }
 
 func (a *acceptance) isSetByUser(secret string) bool {

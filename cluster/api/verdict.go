@@ -118,6 +118,8 @@ func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceSta
 	switch {
 	case svc.Step == state.StepPaused:
 		return EndStalled, state.Reason{}
+	case v.End == EndStalled && v.Reason.Is(state.ClassData) && v.Reason.Cause.Service == svc.Name:
+		return EndStalled, v.Reason
 	case isRollingOut(svc):
 		return "", state.Reason{}
 	case v.End == "" && (stack.Outcome.To.Commit != "" || !slices.ContainsFunc(stack.Services, isRollingOut)):
