@@ -329,6 +329,9 @@ func (e *Engine) fingerprint() string {
 	if !s.Teams.IsZero() { // an unused setting leaves the hash as it was
 		parts["teams"] = s.Teams
 	}
+	if s.HostPaths != nil {
+		parts["hostPaths"] = s.HostPaths
+	}
 	return manifest.Hash(parts)
 }
 
@@ -526,6 +529,10 @@ func (e *Engine) config() configFacts {
 	for _, dir := range e.opts.Private {
 		facts.Private = append(facts.Private, realPath(dir)+"/")
 	}
+	facts.HostPaths = slices.Clone(e.opts.Source.HostPaths)
+	for i, dir := range facts.HostPaths {
+		facts.HostPaths[i] = strings.TrimSuffix(realPath(dir), "/") + "/"
+	}
 	return facts
 }
 
@@ -567,6 +574,9 @@ func (e *Engine) finding(o map[string]any) Finding {
 		f.WayOut = cmp.Or(str(d["way_out"]), f.WayOut)
 		f.HostPath = str(d["host"])
 		f.Tightened, _ = d["tightened"].(bool)
+		if isNotice, _ := d["notice"].(bool); isNotice && f.Severity == manifest.Warn {
+			f.Severity = manifest.Notice
+		}
 	}
 	f.Message, f.WayOut = clean(cmp.Or(f.Message, r.Title+".")), clean(f.WayOut)
 	if f.Path == "" {

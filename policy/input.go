@@ -41,6 +41,7 @@ type imageFact struct {
 
 type configFacts struct {
 	Registries          []string `json:"registries"`
+	HostPaths           []string `json:"hostPaths,omitzero"` // each with a slash at its end
 	DefaultCapabilities []string `json:"defaultCapabilities"`
 	Private             []string `json:"private"` // the agent's own directories, each with a slash at its end
 }

@@ -55,6 +55,7 @@ type fixture struct {
 	Images     map[string]string `yaml:"images"`
 	Troubles   map[string]string `yaml:"troubles"` // of images
 	Registries []string          `yaml:"registries"`
+	HostPaths  []string          `yaml:"hostPaths"`
 	Want       []string          `yaml:"want"` // bad fixtures: each finding as `path: message`
 }
 
@@ -113,8 +114,8 @@ func TestRules(t *testing.T) {
 				for _, file := range files {
 					t.Run(kind+"/"+filepath.Base(file), func(t *testing.T) {
 						e, f := plain, readFixture(t, file)
-						if len(f.Registries) > 0 {
-							e = newEngine(t, Options{Source: Source{Registries: f.Registries}})
+						if len(f.Registries) > 0 || f.HostPaths != nil {
+							e = newEngine(t, Options{Source: Source{Registries: f.Registries, HostPaths: f.HostPaths}})
 						}
 						checkFixture(t, e, f, r, kind, file)
 					})
@@ -198,4 +199,15 @@ func TestRulesSeeEachPort(t *testing.T) {
 	if text := v.String(); strings.Contains(text, `"count"`) || strings.Count(text, `"published"`) != len(ports) || !strings.Contains(text, `"published": 4567`) {
 		t.Errorf("%d ports, beginning with %.300s", strings.Count(text, `"published"`), text)
 	}
+}
+
+func TestHostPathsWithoutListGiveNotice(t *testing.T) {
+	f := readFixture(t, "testdata/rules/restricted/host-paths/bad/empty-list.yaml")
+	v := review(t, newEngine(t, Options{}), Input{Stack: f.stack(t), Sets: []string{"restricted"}})
+	for _, x := range v.Findings {
+		if x.Rule == "restricted/host-paths" && x.Severity == manifest.Notice {
+			return
+		}
+	}
+	t.Errorf("no notice in %+v", v.Findings)
 }

@@ -39,6 +39,7 @@ type Source struct {
 	Scope                       // for all stacks
 	Stacks     map[string]Scope // by stack, before the one for all
 	Registries []string         // trusted ones, with or without a path: ghcr.io/acme
+	HostPaths  []string         // the directories that restricted/host-paths allows; nil = no list
 	Exemptions []Exemption
 	Modules    []Module      // sorted by name
 	Teams      team.Settings // sources and prices
@@ -233,6 +234,16 @@ func (s *Source) readSettings(file string, data []byte) error {
 					d.fail(item, "invalid registry %q; use an image prefix such as ghcr.io or ghcr.io/acme", item.Value)
 				}
 				s.Registries = append(s.Registries, r)
+			}
+		},
+		"hostPaths": func(n *yaml.Node) {
+			s.HostPaths = []string{}
+			for _, item := range d.list(n) {
+				dir := d.text(item)
+				if !strings.HasPrefix(dir, "/") || strings.Contains(dir, "*") {
+					d.fail(item, "invalid host path %q; use an absolute directory such as /srv/media", item.Value)
+				}
+				s.HostPaths = append(s.HostPaths, dir)
 			}
 		},
 		"sources": func(n *yaml.Node) { s.Teams.Sources = d.sources(n) },

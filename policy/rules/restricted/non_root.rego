@@ -42,6 +42,7 @@ deny contains data.lib.finding(c, "user", sprintf("%s runs as root: the image's 
 deny contains data.lib.finding(c, "user", message) if {
 	some c in data.lib.containers
 	not c.container.user
+	not c.container.nonRoot # the node refuses to start it as root
 	not input.images[c.container.image]
 	message := sprintf("%s may run as root: the service sets no user and the image's user is not known yet.", [c.container.name])
 }
@@ -49,6 +50,7 @@ deny contains data.lib.finding(c, "user", message) if {
 deny contains object.union(data.lib.finding(c, "user", message), {"way_out": way_out}) if {
 	some c in data.lib.containers
 	not c.container.user
+	not c.container.nonRoot
 	trouble := input.images[c.container.image].trouble
 	message := sprintf("%s may run as root: the service sets no user and the image's user is not known: %s.", [c.container.name, trouble])
 	way_out := "Set `user:`, or run `gitopsctl sync` to query the registry again. It is also retried every minute."

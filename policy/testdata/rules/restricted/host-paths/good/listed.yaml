@@ -1,0 +1,2 @@
+hostPaths: [/srv/media/]
+container: {mounts: [{kind: bind, source: /srv/media/films, target: /m}]}

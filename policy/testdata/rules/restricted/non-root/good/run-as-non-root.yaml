@@ -1,0 +1,1 @@
+container: {nonRoot: true}
