@@ -92,7 +92,7 @@ func (c *cli) printRouters(result *traefik.Result) error {
 	for _, step := range result.Steps {
 		c.note("to do: %s", step)
 	}
-	if counts[traefik.Closed]+counts[traefik.Skipped] > 0 {
+	if counts[traefik.Closed]+counts[traefik.Different]+counts[traefik.Skipped] > 0 {
 		return exit(exitDifferent)
 	}
 	return nil

@@ -23,6 +23,8 @@ var (
 	inertCaddyGlobal = regexp.MustCompile(`^(email|acme_ca|acme_dns|log|debug|admin)(\.|$)`)
 )
 
+const caddyDNSChallenge = "Caddy used the DNS challenge; run `gitopsctl ingress set --dns-provider NAME --acme-challenge dns-01`"
+
 // caddySite is one site block. Its directives are keyed by the rest of their labels.
 type caddySite struct {
 	owner      *service
@@ -91,6 +93,12 @@ func (r *router) sharesHostWith(other *router) bool {
 
 func (p *siteProxy) readGlobalOptions(site caddySite) {
 	for _, key := range slices.Sorted(maps.Keys(site.directives)) {
+		switch directiveName(key) {
+		case "acme_dns":
+			p.acmeDifferences = append(p.acmeDifferences, caddyDNSChallenge)
+		case "acme_ca":
+			p.acmeDifferences = append(p.acmeDifferences, "Caddy used another CA; run `gitopsctl ingress set --acme-directory URL`")
+		}
 		if !inertCaddyGlobal.MatchString(directiveName(key)) {
 			p.unread = cmp.Or(p.unread, "service "+site.owner.name+" sets Caddy's global option "+key)
 		}
@@ -118,6 +126,9 @@ func (c *converter) readCaddySite(p *siteProxy, site caddySite) {
 			r.readCaddyAddress(address)
 			c.readCaddyDirectives(r, site)
 			r.readCaddyUpstream(site, key)
+			if r.tls == manifest.TLSAuto {
+				r.differences = p.acmeDifferences
+			}
 			c.finishSite(p, r)
 		}
 	}
@@ -166,7 +177,7 @@ func (c *converter) readCaddyDirectives(r *router, site caddySite) {
 			r.tls = cmp.Or(r.tls, manifest.TLSInternal)
 		case name == "tls" && rest == "" && strings.Contains(value.value, "@"): // the ACME account
 		case name == "tls" && (rest == "dns" || rest == "resolvers"):
-			c.addStep("Caddy used the DNS challenge; run `gitopsctl ingress set --dns-provider NAME --acme-challenge dns-01`")
+			c.addStep(caddyDNSChallenge)
 		case isAuth && rest == "" && (value.raw == "" || value.raw == "*" || value.raw == "/*"):
 			if len(site.directives.below(key)) == 0 {
 				r.refuseAsGuard("its %s has no users", name)

@@ -25,7 +25,7 @@ var (
 	inertLabel       = regexp.MustCompile(`\.(keepalive|http[23]\.enable|non-get-redirect|trust-default-cert)$`)
 
 	// internalNetworks are those of NETWORK_ACCESS=internal.
-	internalNetworks = []string{"127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"}
+	internalNetworks = []string{"127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"}
 )
 
 func (c *converter) readNginxSites() {
@@ -73,6 +73,8 @@ func (c *converter) readNginxSite(p *siteProxy, r *router, host text) {
 		r.failure = "its VIRTUAL_PORT is in an ignored file; write the route by hand"
 	} else if port.value != "" {
 		r.route.Port = number(port.raw)
+	} else {
+		r.chooseNginxPort()
 	}
 	switch protocol := env["VIRTUAL_PROTO"].raw; protocol {
 	case "", "http":
@@ -82,6 +84,50 @@ func (c *converter) readNginxSite(p *siteProxy, r *router, host text) {
 		r.failure = "routes do not support VIRTUAL_PROTO=" + protocol
 	}
 	c.addNginxRules(p, r, m.host)
+	r.compareWithNginx(p, m.host)
+}
+
+// chooseNginxPort follows nginx-proxy, which takes a container's only port, and otherwise 80. The image's ports count
+// too, and are unknown here.
+func (r *router) chooseNginxPort() {
+	ports := map[string]bool{}
+	for _, item := range slices.Concat(r.owner.items("ports", "target"), r.owner.items("expose")) {
+		ports[strings.TrimSuffix(item[strings.LastIndex(item, ":")+1:], "/tcp")] = true
+	}
+	switch {
+	case len(ports) > 1:
+		r.route.Port = "80"
+	case len(ports) == 1 && !ports["80"]:
+		r.differences = append(r.differences, "the route uses the service's only port, but nginx-proxy used 80 if the "+
+			"image exposes another; check the route's port")
+	}
+}
+
+// compareWithNginx adds nginx-proxy's HSTS header, and lists what a route does differently.
+func (r *router) compareWithNginx(p *siteProxy, host text) {
+	setting := func(name string) string { return cmp.Or(r.owner.env[name], p.settings[name]).raw }
+	differ := func(text string) { r.differences = append(r.differences, text) }
+	switch hsts := setting("HSTS"); {
+	case r.tls == manifest.TLSOff:
+	case setting("HTTPS_METHOD") == "noredirect":
+		differ("the route redirects HTTP to HTTPS; behind another proxy, run `gitopsctl ingress set --trusted-proxies CIDR`")
+	case r.tls == manifest.TLSInternal:
+		differ("the route has a certificate of the cluster's CA and no HSTS header; set its certificate and responseHeaders")
+	case hsts == "":
+		headers := map[string]string{"Strict-Transport-Security": "max-age=31536000"}
+		r.addRule(&accessRule{name: "hsts", body: map[string]any{"responseHeaders": headers}}, false)
+	case hsts != "off":
+		differ("the route has no HSTS header; set Strict-Transport-Security under its responseHeaders")
+	}
+	if setting("HTTPS_METHOD") == "nohttp" {
+		differ("the route answers HTTP with a redirect")
+	}
+	if trust := p.settings["TRUST_DOWNSTREAM_PROXY"].raw; trust != "" && trust != "false" {
+		differ("the route replaces the X-Forwarded headers; run `gitopsctl ingress set --trusted-proxies CIDR` to keep them")
+	}
+	if p.settings["DEFAULT_HOST"].value == host.value {
+		differ("it gets no requests for unknown hosts, as DEFAULT_HOST did; add a route for each")
+	}
 }
 
 // nginxTLS never turns a site that may have had a certificate into a plain one.

@@ -63,6 +63,8 @@ type router struct {
 	twin    *router // the HTTPS router that takes over from this plain one
 	failure string
 	awaited []string
+
+	differences []string // from what the proxy did, each with its remedy
 }
 
 func objectsOf(all settings, owner *service) (objects []*object) {

@@ -27,6 +27,8 @@ type siteProxy struct {
 	lookFor  string   // the restrictions that it can hold
 	mounts   []string // targets
 	settings settings // its environment
+
+	acmeDifferences []string
 }
 
 // findProxy finds a proxy by its image. isInert matches the mount targets and variables that restrict nothing.

@@ -62,12 +62,17 @@ func TestNginxProxySites(t *testing.T) {
 	for name, c := range map[string]siteCase{
 		"hosts": {
 			a:    "VIRTUAL_HOST=a.${DOMAIN}, b.test; VIRTUAL_PORT=81; LETSENCRYPT_HOST=a.${DOMAIN}",
-			want: "converted converted | a a.test:81 | a b.test:81 off",
+			want: "converted converted | a a.test:81 hsts | a b.test:81 off",
 		},
 		"path": {
 			a: host, b: host + "; VIRTUAL_PATH=/api/; VIRTUAL_DEST=/",
 			want: "converted converted | a a.test:81 off | b a.test/api:81 off strip",
 		},
+		"second port":         {a: "VIRTUAL_HOST=a.test + ports: ['2222:22']", want: "different | a a.test:22 off"},
+		"two ports":           {a: "VIRTUAL_HOST=a.test + expose: [22, 23]", want: "converted | a a.test:80 off"},
+		"no redirect":         {a: host + "; HTTPS_METHOD=noredirect; ACME_HOST=a.test", want: "different | a a.test:81"},
+		"default host":        {a: host, proxy: "environment: [DEFAULT_HOST=a.test]", want: "different | a a.test:81 off"},
+		"behind a proxy":      {a: host, proxy: "environment: [TRUST_DOWNSTREAM_PROXY=true]", want: "different | a a.test:81 off"},
 		"internal":            {a: host + "; NETWORK_ACCESS=internal", want: "converted | a a.test:81 off internal-networks"},
 		"internal, inherited": {a: host + " + env_file: internal.env", want: "converted | a a.test:81 off internal-networks"},
 		"internal replica":    {a: host, b: host + "; NETWORK_ACCESS=internal", want: "skipped converted | b a.test:81 off internal-networks"},
@@ -120,6 +125,7 @@ func TestCaddySites(t *testing.T) {
 		"client certificate": {a: site + "; caddy.tls.client_auth.mode=require", want: "skipped"},
 		"empty handle":       {a: site + "; caddy.handle=/admin/*", want: "skipped"},
 		"wildcard":           {a: site, b: "caddy=*.test; caddy.respond=404", want: "converted skipped | a a.test:81"},
+		"global ACME":        {a: site, b: "caddy.acme_dns=cloudflare", want: "different | a a.test:81"},
 		"global option":      {a: site, b: "caddy.default_bind=10.0.0.1", want: "closed | a a.test:81 caddy-docker-proxy-review"},
 		"Caddyfile": {
 			a: site, proxy: "environment: [CADDY_DOCKER_CADDYFILE_PATH=/data/Caddyfile]",

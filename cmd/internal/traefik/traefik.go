@@ -22,8 +22,9 @@ import (
 // Values of Router.Outcome.
 const (
 	Converted = "converted"
-	Closed    = "closed"   // converted, but it admits nobody until a step of Result.Steps is done
-	Obsolete  = "obsolete" // Traefik's own dashboard
+	Closed    = "closed"    // converted, but it admits nobody until a step of Result.Steps is done
+	Different = "different" // it has a route, which does not behave quite as the proxy did
+	Obsolete  = "obsolete"  // Traefik's own dashboard
 	Skipped   = "skipped"
 )
 
@@ -136,6 +137,10 @@ func (c *converter) describe(r *router) Router {
 		return out
 	case len(served.awaited) > 0:
 		out.Outcome, out.Reason = Closed, "it awaits "+strings.Join(served.awaited, " and ")
+		out.Reason = strings.Join(append([]string{out.Reason}, served.differences...), "; also, ")
+	case len(served.differences) > 0:
+		out.Outcome = Different
+		out.Reason = strings.Join(served.differences, "; also, ")
 	}
 	for _, m := range r.matches {
 		scheme := "https://"
