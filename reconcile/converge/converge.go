@@ -74,10 +74,10 @@ type Container struct {
 
 // Ends reports whether the container's exit ends its attempt. An exit of the main container always
 // does, and so does any failure. A sidecar's clean exit does only if the service must run permanently.
-// This does not apply to a sidecar that [RestartsAlone].
+// This does not apply to a sidecar that [RestartsAlone] or is optional.
 func (c Container) Ends(spec *manifest.Service) bool {
 	switch {
-	case c.Phase != Exited:
+	case c.Phase != Exited, isOptional(spec, c.Name) && !c.Fenced:
 		return false
 	case c.ExitCode != 0 || c.OOM || c.Name == spec.Main().Name:
 		return true

@@ -60,6 +60,11 @@ func findSpec(spec *manifest.Service, name string) *manifest.Container {
 	return nil
 }
 
+func isOptional(spec *manifest.Service, name string) bool {
+	own := findSpec(spec, name)
+	return own != nil && own.Optional
+}
+
 // RestartsAlone reports whether a container can be recreated while the rest of its task runs.
 func RestartsAlone(spec *manifest.Service, name string) bool {
 	own := findSpec(spec, name)
@@ -135,6 +140,10 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 				failures = append(failures, own.Name+" cannot start: "+t.Reason.Message)
 			}
 			p.renew(rep, c, 1)
+		case own.Optional:
+			if c.Phase == Exited {
+				p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart))
+			}
 		case c.Phase == Exited:
 			if problem := p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart)); problem != "" {
 				failures = append(failures, problem)
@@ -180,7 +189,8 @@ func (p *taskPlanner) awaitedCheck(attempt int) string {
 		return ""
 	}
 	for _, c := range p.cur {
-		if p.mem.Beside[c.Name] == state.HealthStarting && !p.failsCheck(c.Name) && RestartsAlone(&p.a.Spec, c.Name) {
+		isUndecided := p.mem.Beside[c.Name] == state.HealthStarting && !p.failsCheck(c.Name)
+		if isUndecided && RestartsAlone(&p.a.Spec, c.Name) && !isOptional(&p.a.Spec, c.Name) {
 			return c.Name
 		}
 	}
@@ -193,7 +203,7 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	if c.OOM {
 		problem = c.Name + " ran out of memory"
 	}
-	if isFailure {
+	if isFailure && !isOptional(&p.a.Spec, c.Name) {
 		rep.Failures = max(rep.Failures, c.Failures+1)
 	}
 	renewals, ran := c.Renewals+1, c.Exited.Sub(c.Started)

@@ -187,6 +187,7 @@ func (p *taskPlanner) blockedBy(c *manifest.Container, begin []string) state.Rea
 	for _, d := range c.DependsOn {
 		o := p.container(d.Service)
 		switch {
+		case o == nil && d.Condition == manifest.Healthy && isOptional(&p.a.Spec, d.Service): // it exited first
 		case o == nil:
 			continue
 		case d.Condition == manifest.Started && (o.Phase != Created || slices.Contains(begin, o.ID)):

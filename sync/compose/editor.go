@@ -155,11 +155,13 @@ func (e *Editor) locate(stack, service string, keys ...string) (*definition, err
 		return nil, fmt.Errorf("%s/%s: %w", stack, service, ErrNoService)
 	}
 	var last *definition
+	isDefined := false
 	for _, file := range slices.Backward(filesOfStack(st)) {
 		d, err := e.open(file, service)
 		if err != nil { // not a Compose file, or without the service
 			continue
 		}
+		isDefined = true
 		setsKey := d.lookup(keys...) != nil
 		isShared := slices.ContainsFunc(e.Bundle.Stacks, func(other manifest.Stack) bool {
 			return other.Name != stack && slices.Contains(filesOfStack(&other), file)
@@ -170,6 +172,10 @@ func (e *Editor) locate(stack, service string, keys ...string) (*definition, err
 		if setsKey {
 			break
 		}
+	}
+	if !isDefined {
+		return nil, fmt.Errorf("%s/%s is not defined in a Compose file, and only those can be edited; "+
+			"change its %s in %s", stack, service, keys[len(keys)-1], st.Origin(service).File)
 	}
 	if last == nil {
 		return nil, fmt.Errorf("%s/%s is defined in a file that another stack uses too; "+

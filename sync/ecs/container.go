@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +23,11 @@ func megabytes(n *fields.Node) manifest.Bytes { return manifest.Bytes(n.Number(0
 func (t *task) readContainer(n *fields.Node) manifest.Container {
 	k := manifest.Container{Name: t.containers[n.Get("name").Str()], Env: map[string]string{}, ScratchVolumes: true}
 	get := func(key string) *fields.Node { return t.stack.Track(k.Name+"."+key, n.Get(key)) }
-	if image := get("image"); strings.Contains(image.Str(), "${") {
+	image := get("image")
+	if override := t.stack.ImageOverride(k.Name); override != "" {
+		image.Ignore()
+		k.Image = override
+	} else if strings.Contains(image.Str(), "${") {
 		image.Refuse("is %.200q, with a placeholder; in gitops.yaml, set substitute: true for the stack, and the variable under vars:",
 			image.Text)
 	} else {
@@ -39,7 +42,8 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 	if words := n.Sealables("command"); words != nil {
 		k.Command = &words
 	}
-	if restarts := n.Get("restartPolicy").Get("enabled").Bool(false); !n.Get("essential").Bool(true) && !restarts {
+	k.Optional = !isEssential(n)
+	if restarts := n.Get("restartPolicy").Get("enabled").Bool(false); k.Optional && !restarts {
 		k.Restart = &manifest.RestartPolicy{Condition: manifest.RestartNever}
 	}
 	k.Resources = manifest.Resources{Memory: megabytes(n.Get("memory")), ReserveCPU: cores(n.Get("cpu").Number(0, maxNumber))}
@@ -59,6 +63,9 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 		if slices.Contains(t.logRouters, d.Get("containerName").Str()) {
 			d.Ignore()
 			continue
+		}
+		if d.Get("condition").Str() == "SUCCESS" {
+			t.mustSucceed = append(t.mustSucceed, t.containers[d.Get("containerName").Str()])
 		}
 		conditions := map[string]manifest.Condition{"START": manifest.Started, "HEALTHY": manifest.Healthy}
 		k.DependsOn = append(k.DependsOn, manifest.Dependency{
@@ -94,12 +101,6 @@ func (t *task) containerNamed(n *fields.Node) string {
 	return t.containers[n.Str()]
 }
 
-// secretARN matches the name and the JSON key in an ARN of Secrets Manager, or the name of a parameter.
-var secretARN = regexp.MustCompile(`^(?:arn:[^:]*:secretsmanager:[^:]*:[^:]*:secret:|arn:[^:]*:ssm:[^:]*:[^:]*:parameter)?/?([^:]+):?([^:]*)`)
-
-// randomSuffix ends the name in a complete ARN.
-var randomSuffix = regexp.MustCompile(`-[A-Za-z0-9]{6}$`)
-
 func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 	for _, file := range slices.Backward(n.All("environmentFiles")) { // the first one wins
 		file.Get("type").OneOf("s3")
@@ -114,23 +115,7 @@ func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 		k.Env[v.Get("name").Str()] = t.stack.Track(k.Name+".env["+v.Get("name").Str()+"]", v).Get("value").Sealable()
 	}
 	for _, v := range n.All("secrets") {
-		name, from := v.Get("name").Str(), v.Get("valueFrom")
-		value, ok := t.stack.Resources.Variable(name)
-		m := append(secretARN.FindStringSubmatch(from.Str()), "", "", "")
-		secret, key := m[1], cmp.Or(m[2], "value")
-		if !t.stack.Resources.HasKeys(secret) && strings.Contains(from.Text, ":secretsmanager:") {
-			secret = randomSuffix.ReplaceAllString(secret, "")
-		}
-		if !ok && t.stack.Resources.HasKeys(secret) {
-			keys := t.stack.Resources.StoredKeys(secret, from.Pos())
-			value, ok = keys[key]
-			ok = ok || keys == nil // a plan does not read the store
-		}
-		k.Env[name] = value
-		if !ok {
-			from.Refuse("is in AWS, so the variable %s is not set; run `gitopsctl var set --stack %s %s`, or list the path %q "+
-				"under secretStores in gitops.yaml, and give it the key %q", name, t.stack.Out.Name, name, secret, key)
-		}
+		k.Env[v.Get("name").Str()] = t.readSecret(v.Get("name").Str(), v.Get("valueFrom"))
 	}
 }
 

@@ -52,6 +52,7 @@ func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 	b := in.NewBuilder()
 	stack := b.Out.Name // the cache keeps the function below
 	deployed := in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == stack })
+	var definitions []*fields.Node
 	for _, name := range in.Plan.Files {
 		data, err := in.Tree.Read(name)
 		if err != nil {
@@ -71,8 +72,16 @@ func (r Reader) Read(_ context.Context, in *render.Input, out *render.Result) {
 			root.Key = "task"
 		}
 		file := &fields.File{Name: name, Format: "ecs", Report: in.Report, Asked: r.asked, RefuseSealed: in.Values.RefuseSealed}
-		readTask(b, file.Adopt(root), deployed.ExternalVolumes)
-		root.ReportUnread(passive)
+		definitions = append(definitions, file.Adopt(root))
+	}
+	ambiguous := findAmbiguousSecrets(definitions)
+	for _, definition := range definitions {
+		t := &task{
+			in: in, stack: b, deployedVolumes: deployed.ExternalVolumes, ambiguousSecrets: ambiguous,
+			volumes: map[string]manifest.Mount{}, containers: map[string]string{},
+		}
+		t.read(definition)
+		definition.ReportUnread(passive)
 	}
 	out.Stack = b.Build()
 }
@@ -97,6 +106,7 @@ func parse(name string, data []byte) (*fields.Node, *diag.Fault) {
 // task is a service that is being built.
 type task struct {
 	*render.Draft
+	in    *render.Input
 	stack *render.Builder
 	mode  string
 	// deployedVolumes lists the external volumes that the stack has had.
@@ -104,6 +114,9 @@ type task struct {
 	logRouters      []string // the containers that are left out
 	volumes         map[string]manifest.Mount
 	containers      map[string]string // their names here, by those in the file
+	mustSucceed     []string          // the containers that another awaits with SUCCESS
+
+	ambiguousSecrets map[string]bool
 }
 
 const (
@@ -156,7 +169,8 @@ func withoutLogRouters(all []*fields.Node) (kept []*fields.Node, names []string)
 	return kept, names
 }
 
-func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
+func (t *task) read(n *fields.Node) {
+	b := t.stack
 	family, definitions := n.Get("family").Str(), n.All("containerDefinitions")
 	definitions, routers := withoutLogRouters(definitions)
 	main := slices.IndexFunc(definitions, isEssential)
@@ -166,9 +180,15 @@ func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 		return
 	}
 	definitions[0], definitions[main] = definitions[main], definitions[0]
-	t := &task{Draft: b.AddService(family, n), stack: b, volumes: map[string]manifest.Mount{}, containers: map[string]string{}}
-	t.deployedVolumes, t.logRouters = deployedVolumes, routers
-	t.Update.StartFirst = true
+	t.Draft = b.AddService(family, n)
+	t.logRouters = routers
+	t.chooseMode()
+	if name := definitions[0].Get("name").Str(); name != family || len(definitions) > 1 {
+		if b.Out.MainContainers == nil {
+			b.Out.MainContainers = map[string]string{}
+		}
+		b.Out.MainContainers[family] = name
+	}
 	if t.mode = b.Track(family+".networkMode", n.Get("networkMode")).OneOf("bridge", "awsvpc", "host", "none"); t.mode == "host" || t.mode == "none" {
 		t.NetworkMode = t.mode
 	}
@@ -193,9 +213,26 @@ func readTask(b *render.Builder, n *fields.Node, deployedVolumes []string) {
 	for i := range t.Containers {
 		for _, d := range t.Containers[i].DependsOn {
 			if on := t.Container(d.Service); on != nil && d.Condition == manifest.Completed {
-				on.InitContainer, on.Restart = true, nil
+				on.InitContainer = true
+				on.Restart = nil
+				on.Optional = on.Optional && !slices.Contains(t.mustSucceed, on.Name)
 			}
 		}
+	}
+}
+
+// chooseMode makes a job of a definition for which gitops.yaml has job or schedule. As with RunTask, a run is not retried.
+func (t *task) chooseMode() {
+	keys := t.in.Plan.Entry.Services[t.Name]
+	_, isOneTime := keys["job"]
+	_, isScheduled := keys["schedule"]
+	if !isOneTime && !isScheduled {
+		t.Update.StartFirst = true
+		return
+	}
+	t.Restart.Condition = manifest.RestartNever
+	if !isScheduled {
+		t.Mode = manifest.ReplicatedJob
 	}
 }
 

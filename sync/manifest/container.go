@@ -62,6 +62,8 @@ type Container struct {
 	// InitContainer makes the container run to a successful exit before each start of the task's other containers,
 	// except those that it depends on (x-gitops: init).
 	InitContainer bool `json:"initContainer,omitzero"`
+	// Optional means that the task works without the container, so that its exit or failed check is no failure.
+	Optional bool `json:"optional,omitzero" since:"8"`
 	// DependsOn lists, sorted, the containers of the same task that it waits for. One that must complete is an init
 	// container.
 	DependsOn  []Dependency `json:"dependsOn,omitempty"`

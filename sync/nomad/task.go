@@ -120,7 +120,12 @@ func (t *task) readExec(config, driver *fields.Node) {
 func (t *task) readDocker(config *fields.Node) {
 	k := &t.k
 	get := func(key, part string) *fields.Node { return t.stack.Track(k.Name+"."+part, config.Get(key)) }
-	k.Image = t.stack.Image(strings.TrimPrefix(t.constant(get("image", "image")), "docker://"), config.Get("image"))
+	image := get("image", "image")
+	if k.Image = t.stack.ImageOverride(k.Name); k.Image != "" {
+		image.Ignore()
+	} else {
+		k.Image = t.stack.Image(strings.TrimPrefix(t.constant(image), "docker://"), image)
+	}
 	for _, word := range config.All("entrypoint") {
 		k.Entrypoint = new(append(*cmp.Or(k.Entrypoint, new([]string)), t.expand(word)))
 	}

@@ -68,11 +68,15 @@ func (b *Builder) Track(part string, from *fields.Node) *fields.Node {
 func (b *Builder) Image(text string, from *fields.Node) string {
 	named, err := reference.ParseNormalizedNamed(text)
 	if err != nil {
-		from.Refuse("is %.200q, which is not an image reference: %v", text, err)
+		from.Refuse("is %.200q, which is not an image reference: %v; correct it, or set image under services: in gitops.yaml",
+			text, err)
 		return ""
 	}
 	return reference.TagNameOnly(named).String()
 }
+
+// ImageOverride returns the image that gitops.yaml sets for a container, or "".
+func (b *Builder) ImageOverride(container string) string { return b.in.Plan.Entry.ImageOf(container) }
 
 // Capabilities returns capabilities as a container lists them.
 func Capabilities(names []string) (out []string) {
@@ -124,6 +128,7 @@ func (b *Builder) Build() *manifest.Stack {
 	b.Finish(nil, nil)
 	b.in.Seal(b.Out, b.in.rendering.Blobs)
 	b.CheckRouteSecrets()
+	b.CheckScrapeLabels()
 	b.in.resources.storePins(b.Out)
 	return b.Out
 }
@@ -140,6 +145,7 @@ func (in *Input) Seal(out *manifest.Stack, blobs map[string]manifest.BlobRef) {
 
 // ApplyKeys applies x-gitops keys to a service of a translated format.
 func ApplyKeys(c *Converter, s *manifest.Service, keys map[string]any) {
+	delete(keys, settings.ImageKey) // the reader has applied it
 	c.DecodeService(s.Name, map[string]any{extension.Key: keys})
 	c.ApplyFiles(s.Main())
 	c.ApplyJob(s)

@@ -151,6 +151,7 @@ func (s *File) AddAutomation(b *manifest.Bundle) (warnings []manifest.Problem) {
 		b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
 	}
 	s.coverAllImages(b)
+	warnings = append(warnings, s.warnAboutWatchtowerRule()...)
 	for i, e := range s.Promotions {
 		for _, name := range []string{e.From, e.To} {
 			if name != "" && !slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == name }) {

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"bytes"
 	"path"
 	"reflect"
 	"slices"
@@ -39,6 +40,8 @@ func Parse(path string, data []byte, formats []string) (*File, []*diag.Fault) {
 	if faults = slices.Concat(faults, s.validate(formats[0]), s.checkAutomation()); len(faults) > 0 {
 		return empty, faults
 	}
+	s.readHelmValues()
+	s.replacesWatchtower = bytes.Contains(data, []byte(watchtowerComment))
 	return s, nil
 }
 

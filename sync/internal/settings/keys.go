@@ -46,6 +46,8 @@ type File struct {
 
 	Path string `yaml:"-"` // in the repository
 	root *yaml.Node
+
+	replacesWatchtower bool
 }
 
 // Stack is one stack of gitops.yaml.
@@ -92,7 +94,7 @@ type Stack struct {
 	Namespace   string                    `yaml:"namespace" doc:"Namespace of Kubernetes objects that have none. Default: the only one that they name, or the stack's name."`
 	Host        string                    `yaml:"host" doc:"Host name for Ingress rules and HTTPRoutes that have none."`
 	Network     string                    `yaml:"network" doc:"Network of a stack that is not a Compose file. Default: one for all such stacks of the source."`
-	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup. Nomad and ECS services also take replicas."`
+	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup. They also take image, and Nomad and ECS services replicas."`
 	Skip        []string                  `yaml:"skip" doc:"Kubernetes objects to leave out, as KIND or KIND/NAME."`
 
 	AllowFrom  map[string][]string `yaml:"allowFrom" doc:"As at the top level, for this stack."`

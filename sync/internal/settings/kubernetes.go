@@ -1,7 +1,13 @@
 package settings
 
 import (
+	"maps"
 	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/distribution/reference"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 )
@@ -21,6 +27,11 @@ var (
 
 // validateKubernetes checks the keys of an entry that only some formats have.
 func (e *Stack) validateKubernetes(defaultFormat string, fail func(format string, args ...any)) {
+	for _, name := range slices.Sorted(maps.Keys(e.Services)) {
+		if image, isSet := e.Services[name][ImageKey]; isSet && e.ImageOf(name) == "" {
+			fail("services.%s.image is %.200v; use an image reference such as registry.example.org/app:1", name, image)
+		}
+	}
 	isDefault := e.Format == "" || e.Format == defaultFormat
 	switch {
 	case e.Format != "helm" && (e.Chart != nil || e.Release != "" || len(e.Values)+len(e.ValuesFiles) > 0):
@@ -57,4 +68,40 @@ func (e *Stack) IdleKeys() (keys []string) {
 		}
 	}
 	return keys
+}
+
+// ImageKey is the key under services: that replaces the image of a service's main container.
+const ImageKey = "image"
+
+// ImageOf returns the normalized image that the entry sets for a service, or "".
+func (e *Stack) ImageOf(service string) string {
+	text, _ := e.Services[service][ImageKey].(string)
+	named, err := reference.ParseNormalizedNamed(text)
+	if err != nil {
+		return ""
+	}
+	return reference.TagNameOnly(named).String()
+}
+
+// readHelmValues reads the values of each entry as Helm reads a values file: a date stays text, and the booleans are
+// those of YAML 1.1, such as no and off.
+func (s *File) readHelmValues() {
+	for i, entry := range yamlfile.Items(yamlfile.Child(s.root, "stacks")) {
+		if values := yamlfile.Child(entry, "values"); values != nil && i < len(s.Stacks) {
+			tagOlderBooleans(values)
+			s.Stacks[i].Values, _ = yamlfile.ToValue(values, func(n *yaml.Node) string { return n.Value }).(map[string]any)
+		}
+	}
+}
+
+func tagOlderBooleans(n *yaml.Node) {
+	n = yamlfile.Deref(n)
+	var value bool
+	if isPlain := n.Kind == yaml.ScalarNode && n.Style == 0; isPlain && n.ShortTag() == "!!str" && n.Decode(&value) == nil {
+		n.Tag = "!!bool"
+		n.Value = strconv.FormatBool(value)
+	}
+	for _, child := range n.Content {
+		tagOlderBooleans(child)
+	}
 }

@@ -49,12 +49,32 @@ func (e imageUpdateEntry) covers(stack string, c *manifest.Container) bool {
 	isPulled := !c.IsBuilt() && c.PullPolicy != "never"
 	name, _, _ := strings.Cut(c.Image, "@")
 	hasTag := strings.Contains(path.Base(name), ":")
-	return isPulled && hasTag && c.Labels["com.centurylinklabs.watchtower.enable"] != "false" &&
+	isExempt := c.Labels["com.centurylinklabs.watchtower.enable"] == "false" ||
+		c.Labels["com.centurylinklabs.watchtower.no-pull"] == "true"
+	return isPulled && hasTag && !isExempt &&
 		!slices.ContainsFunc(e.Exclude, func(pattern string) bool {
 			isStack, _ := path.Match(pattern, stack)
 			isService, _ := path.Match(pattern, stack+"/"+c.Name)
 			return isStack || isService
 		})
+}
+
+// watchtowerComment starts the comment that `gitopsctl init` writes above its rule.
+const watchtowerComment = "# This replaces Watchtower"
+
+// warnAboutWatchtowerRule reports the rule that init wrote in release 0.4.0, which updates more than Watchtower did.
+func (s *File) warnAboutWatchtowerRule() []manifest.Problem {
+	i := slices.IndexFunc(s.ImageUpdates, func(e imageUpdateEntry) bool {
+		return e.All && e.Stack == "" && slices.Equal(e.Automerge, []string{"digest", "patch"})
+	})
+	if i < 0 || !s.replacesWatchtower {
+		return nil
+	}
+	return []manifest.Problem{{
+		Severity: manifest.Warn, Rule: "settings", File: s.Path, Line: s.Line("imageUpdates", i),
+		Message: "this rule moves a pinned tag such as 1.2.3 to 1.2.4 without review, which Watchtower never did; " +
+			"set automerge: [digest], or delete the comment about Watchtower to keep the rule",
+	}}
 }
 
 // coverAllImages adds rules for the services that have none of their own. A stack's rule wins over the source's.

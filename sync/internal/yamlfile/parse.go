@@ -37,7 +37,7 @@ func parse(data []byte, isSingle bool) (roots []*yaml.Node, f *diag.Fault) {
 	if f := checkText(data); f != nil {
 		return nil, f
 	}
-	dec := yaml.NewDecoder(bytes.NewReader(data))
+	dec := yaml.NewDecoder(bytes.NewReader(adaptJSON(data)))
 	var docs []*yaml.Node
 	for {
 		doc := new(yaml.Node)
