@@ -96,7 +96,8 @@ func (c *converter) readContainer(w *workload, n node, name string) manifest.Con
 	} {
 		c.out.Origins[name+"."+field] = n.get(path).pos()
 	}
-	if named, err := imageref.ParseNormalizedNamed(strings.TrimSpace(n.get("image").str())); err == nil {
+	image := cmp.Or(c.entry.ImageOf(name), strings.TrimSpace(n.get("image").str()))
+	if named, err := imageref.ParseNormalizedNamed(image); err == nil {
 		k.Image = imageref.TagNameOnly(named).String()
 	} else if m := variables.PipelineReference.FindStringSubmatch(n.get("image").str()); m != nil {
 		n.get("image").refuse("has the placeholder %s; set substitute: true and vars: {%s: VALUE} for the stack in gitops.yaml",

@@ -86,6 +86,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 		}
 	}
 	c.refuseRoles()
+	c.readNeighbors(objects)
 	c.orderWaves()
 	c.orderHooks()
 	for _, w := range c.workloads {
@@ -214,6 +215,7 @@ func (c *converter) finish() {
 		c.out.Services = append(c.out.Services, w.Service)
 	}
 	c.stack.Finish(nil, nil)
+	c.stack.CheckScrapeLabels()
 	c.markHooks()
 	c.markSyncHooks()
 	c.in.Seal(c.out, c.blobs)

@@ -123,11 +123,31 @@ func serviceEntrance(o *object) entrance {
 		case name == sourceRangesAnnotation || strings.Contains(name, "hostname"):
 		case balancerAnnotation.MatchString(name) && mayLimit:
 			e.at, e.isPublic = n, false
+		case addressAnnotation.MatchString(name) && hasPrivateAddress(n.str()):
+			e.at = n
+			e.isPublic = false
 		case addressAnnotation.MatchString(name):
 			n.notice("%s", findPassive(passiveFields, "Service.spec.loadBalancerIP").reason)
 		}
 	}
+	if pinned := o.top().get("spec.loadBalancerIP"); hasPrivateAddress(pinned.str()) {
+		e.at = pinned
+		e.isPublic = false
+	} else if pinned.str() != "" {
+		pinned.notice("%s", findPassive(passiveFields, "Service.spec.loadBalancerIP").reason)
+	}
 	return e
+}
+
+// sharedAddresses is the range of carrier-grade NAT, which Tailscale uses.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// hasPrivateAddress reports whether a list of addresses has one that is private, or sealed and so unknown.
+func hasPrivateAddress(list string) bool {
+	return len(manifest.Placeholders(list)) > 0 || slices.ContainsFunc(strings.Split(list, ","), func(text string) bool {
+		addr, err := netip.ParseAddr(strings.TrimSpace(text))
+		return err == nil && (addr.IsPrivate() || addr.IsLoopback() || sharedAddresses.Contains(addr))
+	})
 }
 
 // clients is a set of addresses.

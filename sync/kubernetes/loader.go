@@ -105,6 +105,8 @@ func (l *loader) readFiles(ctx context.Context, isOverlay bool) (out []*object) 
 func (l *loader) parse(data []byte, from origin) (out []*object) {
 	roots, fault := yamlfile.ParseAll(data)
 	switch {
+	case fault != nil && falcoRule.Match(data):
+		l.report.Errorf(RuleKind, from.pos, "the file %s, and move the file out of the stack", falcoAdvice)
 	case fault != nil && from.isExact:
 		l.report.Errorf(fault.Rule, manifest.Pos{File: from.pos.File, Line: fault.Line}, "%s", fault.Message)
 	case fault != nil:

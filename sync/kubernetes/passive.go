@@ -93,7 +93,7 @@ var passiveFields = []passive{
 	{"StatefulSet.spec.persistentVolumeClaimRetentionPolicy", noticed,
 		"has no effect; volumes are kept unless gitops.yaml has pruneVolumes"},
 	{"Claim.dataSource Claim.dataSourceRef", refused,
-		"would fill the volume from a snapshot; remove it, and restore the data with `gitopsctl volume restore`"},
+		"would fill the volume from elsewhere; to start empty, list the kind that it names under skip: in gitops.yaml"},
 	{"PodSpec.runtimeClassName", refused, "selects a runtime by a name that only Kubernetes knows; remove it"},
 	{"PodSpec.resourceClaims Container.resources.claims Container.volumeDevices", refused,
 		"needs Kubernetes' device allocation; mount the device as a hostPath in a privileged container"},
@@ -102,7 +102,11 @@ var passiveFields = []passive{
 // passiveKinds are the kinds that are not converted. All others are refused as custom resources.
 var passiveKinds = []passive{
 	{"Namespace ServiceAccount Role ClusterRole RoleBinding ClusterRoleBinding IngressClass StorageClass PriorityClass " +
-		"PodSecurityPolicy ReferenceGrant", needless, "describes Kubernetes itself. A role that a pod's account has is refused"},
+		"ReferenceGrant", needless, "describes Kubernetes itself. A role that a pod's account has is refused"},
+	{"PodSecurityPolicy", noticed, "has no effect; enforce the restricted rules in the policy source instead"},
+	{"DestinationRule", refused, "needs Istio; write it as a route's limits, outlier and sticky under services: in gitops.yaml"},
+	{"AuthorizationPolicy PeerAuthentication RequestAuthentication ServiceEntry Sidecar", refused, "needs Istio, and may " +
+		"restrict access; write it as allow, or as a route's forwardAuth, under services: in gitops.yaml"},
 	{"ServiceMonitor PodMonitor PodMonitoring Probe ScrapeConfig PrometheusRule AlertmanagerConfig GrafanaDashboard " +
 		"GrafanaFolder GrafanaDatasource VMServiceScrape VMPodScrape VMRule VerticalPodAutoscaler", noticed,
 		"has no effect; see the monitoring guide"},
@@ -136,6 +140,15 @@ func reportKind(o *object) {
 	top, skip := o.top().get("kind"), "; remove it, or list "+o.kind+" under skip: in gitops.yaml"
 	top.segments = nil
 	switch p := findPassive(passiveKinds, o.kind); {
+	case p == nil && isBackupKind(o.group, o.kind):
+		top.add(manifest.Error, RuleKind, "belongs to a backup operator, which does not run here; set backup under services: "+
+			"in gitops.yaml to keep having backups, and list %s under skip:", o.kind)
+		top.offerSkip(o.kind)
+	case p == nil && strings.HasSuffix(o.group, "kubefed.io"):
+		top.add(manifest.Error, RuleKind, "needs KubeFed; commit its template as an ordinary object, and write its placement "+
+			"and overrides as only and clusters: in gitops.yaml")
+	case p == nil && strings.Contains(o.group, "falco"):
+		top.add(manifest.Error, RuleKind, "%s, and list %s under skip: in gitops.yaml", falcoAdvice, o.kind)
 	case p == nil && guardKind.MatchString(o.kind):
 		top.add(manifest.Error, RuleKind, "may restrict access, and is not supported; set the same limits under services: in "+
 			"gitops.yaml, with allow or a route's allowFrom, basicAuth or forwardAuth, and only then list %s under skip:", o.kind)

@@ -35,6 +35,20 @@ stacks: [{name: shop, path: chart, format: helm}]
 `+template)))
 }
 
+func TestInlineValuesAreReadLikeValuesFiles(t *testing.T) {
+	const values = `{a: no, b: Off, c: "no", d: 2030-04-05, e: 0640, f: 2.50, g: [on, null], h: 12345678}`
+	var got []string
+	for _, entry := range []string{"values: " + values, "valuesFiles: [own.yaml]"} {
+		o := chart(t, "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: a, "+
+			"args: [{{ toJson .Values | quote }}]}]}}\n-- own.yaml --\n"+values)
+		o.Settings = []byte("stacks: [{name: shop, path: chart, format: helm, " + entry + "}]")
+		got = append(got, (*load(t, o).Stacks[0].Services[0].Main().Command)[0])
+	}
+	if got[0] != got[1] {
+		t.Errorf("inline: %s\nfile: %s", got[0], got[1])
+	}
+}
+
 func TestEndlessTemplate(t *testing.T) {
 	defer func(was time.Duration) { *kubernetes.RenderTimeout = was }(*kubernetes.RenderTimeout)
 	*kubernetes.RenderTimeout = 2 * time.Second

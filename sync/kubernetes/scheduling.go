@@ -116,6 +116,7 @@ func (c *converter) readAutoscaler(o *object) {
 		if metric.get("type").str() != "Resource" {
 			metric.refuse("needs a Kubernetes metrics adapter; set autoscale with a query under services: in gitops.yaml, " +
 				"and list HorizontalPodAutoscaler under skip:")
+			metric.offerSkip(o.kind + "/" + o.name)
 			continue
 		}
 		name, target := metric.get("resource.name").oneOf("cpu", "memory"), metric.get("resource.target")
