@@ -1,6 +1,6 @@
 //go:build acceptance
 
-package kubernetes_test
+package formats_test
 
 import (
 	"context"
@@ -16,10 +16,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/gitopsd/gitopsd/cmd/internal/formats"
+	"github.com/gitopsd/gitopsd/cmd/internal/onboard"
+	"github.com/gitopsd/gitopsd/fixtures/rendertest"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
+
+func TestMain(m *testing.M) { rendertest.MainWithRenderer(m) }
 
 // corpusCharts stands in for the chart servers, with the charts of the corpus in whatever version it has.
 type corpusCharts string
@@ -75,12 +81,12 @@ func loadUnit(t *testing.T, corpus, repository, entry string) *manifest.Problem 
 	values := map[string]map[string]string{"": {}}
 	for {
 		o := render.Options{
-			Readers: readers, Root: filepath.Join(corpus, repository), Source: "corpus", Fetcher: corpusCharts(corpus),
+			Readers: formats.Readers, Root: filepath.Join(corpus, repository), Source: "corpus", Fetcher: corpusCharts(corpus),
 			Settings: []byte("discover: false\nstacks: [" + entry + "]\n"), Values: &manifest.Values{}, SkipDecryption: true,
 		}
 		before := len(manifest.Canonical(values))
 		for file, set := range values {
-			scope := manifest.VariableSet{VariableScope: manifest.VariableScope{Stack: "unit", File: file}}
+			scope := manifest.VariableSet{VariableScope: manifest.VariableScope{File: file}}
 			for name, value := range set {
 				scope.Variables = append(scope.Variables, manifest.Variable{Name: name, Value: value, Plain: file == ""})
 			}
@@ -117,14 +123,14 @@ func TestCorpus(t *testing.T) {
 	if corpus == "" {
 		t.Skip("GITOPSD_FORMATS_CORPUS names no directory of third-party files")
 	}
-	formats := map[string]string{}
+	formatOf := map[string]string{}
 	for _, row := range readCSV(t, filepath.Join(corpus, "index.csv")) {
-		formats[row[0]+" "+row[2]] = row[3]
+		formatOf[row[0]+" "+row[2]] = row[3]
 	}
 	var units, loaded, applications, loadedApplications int
 	causes := map[string]int{}
 	for _, row := range readCSV(t, filepath.Join(corpus, "needs.csv")) {
-		format, where := formats[row[0]+" "+row[1]], fmt.Sprintf("path: %q", row[1])
+		format, where := formatOf[row[0]+" "+row[1]], fmt.Sprintf("path: %q", row[1])
 		if !slices.Contains([]string{"helm", "kustomize", "flux"}, format) {
 			format = "kubernetes"
 		}
@@ -155,6 +161,64 @@ func TestCorpus(t *testing.T) {
 		t.Logf("%s: %d", rule, causes[rule])
 	}
 	if loadedApplications*100 < applications*90 {
+		t.Error("fewer than 90% of the applications load")
+	}
+}
+
+// proposedEntry also matches an entry that init has commented out for the user to choose.
+var proposedEntry = regexp.MustCompile(`(?m)^  (?:# )?- (\{name: [^,]+, path: "?([^,"]+)"?, format: (?:helm|ku|flux).*)$`)
+
+// entryFor returns the entry of a unit's directory or the nearest one above it, or else that of an overlay beside it.
+func entryFor(settings, unit string) string {
+	entries := proposedEntry.FindAllStringSubmatch(settings, -1)
+	for dir := unit + "/x"; dir != "."; {
+		dir = path.Dir(dir)
+		if i := slices.IndexFunc(entries, func(e []string) bool { return e[2] == dir }); i >= 0 {
+			return entries[i][1]
+		}
+	}
+	parent, _, _ := strings.Cut(path.Dir(unit), "/base")
+	for _, e := range entries {
+		if strings.HasPrefix(e[2], parent+"/") && !strings.Contains(e[1], "files:") {
+			return e[1]
+		}
+	}
+	return ""
+}
+
+// TestCorpusWithEntriesOfInit measures the same applications with the entries that `gitopsctl init` writes.
+func TestCorpusWithEntriesOfInit(t *testing.T) {
+	corpus := os.Getenv("GITOPSD_FORMATS_CORPUS")
+	if corpus == "" {
+		t.Skip("GITOPSD_FORMATS_CORPUS names no directory of third-party files")
+	}
+	settings := map[string]string{}
+	var applications, loaded int
+	for _, row := range readCSV(t, filepath.Join(corpus, "needs.csv")) {
+		if row[2] != "yes" || strings.Contains(row[3], "api-") {
+			continue
+		}
+		repository := strings.Replace(row[0], "/", "__", 1)
+		if settings[repository] == "" {
+			result, err := onboard.Inspect(t.Context(), render.Options{
+				Readers: formats.Readers, Root: filepath.Join(corpus, repository), Source: "corpus", Fetcher: corpusCharts(corpus),
+			}, time.Time{})
+			if err != nil {
+				t.Fatalf("%s: %v", repository, err)
+			}
+			settings[repository] = result.Files[0].Content
+		}
+		applications++
+		if entry := entryFor(settings[repository], row[1]); entry == "" {
+			t.Logf("%s %s: no entry", row[0], row[1])
+		} else if problem := loadUnit(t, corpus, repository, entry); problem != nil {
+			t.Logf("%s %s: %s: %.400s", row[0], row[1], entry, problem)
+		} else {
+			loaded++
+		}
+	}
+	t.Logf("%d of %d applications load", loaded, applications)
+	if loaded*100 < applications*90 {
 		t.Error("fewer than 90% of the applications load")
 	}
 }

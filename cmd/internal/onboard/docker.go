@@ -11,11 +11,11 @@ import (
 
 // This file proposes what replaces the programs that write to the Docker API.
 
-const dockerHeader = `These services write to the Docker API, but docker.sock is gitopsd's own API here,
+const dockerHeader = `These services may write to the Docker API, but docker.sock is gitopsd's own API here,
 which creates and removes no containers. They would start, and their calls would fail.
 `
 
-const engineAdvice = `It creates containers, so it needs a Docker engine. Choose one, and enable its
+const engineAdvice = `%s it needs a Docker engine. Choose one, and enable its
   exemption in exemptions.yaml.
   - Its own engine. Move %s to %s,
     add it to files: of the stack in gitops.yaml, and remove the mount of docker.sock.
@@ -73,10 +73,16 @@ func proposeForDockerWriters(stacks []compose.StackSurvey, updates string) (p do
 		for c := range containersOf(s) {
 			instead, isCreator := compose.DockerAlternative(c.Image)
 			switch {
-			case instead == "" || !slices.ContainsFunc(c.Mounts, manifest.Mount.IsDockerSocket):
+			case compose.DockerGrant(c.Image) != "" || !usesNodeDocker(s, c):
 				continue
-			case isCreator:
-				creators, instead = append(creators, c.Name), fmt.Sprintf(engineAdvice, engineFile, shellWord(s.Dir+"/"))
+			case isCreator, instead == "":
+				opening := "It creates containers, so"
+				if !isCreator {
+					opening = "This program is unknown here. If it only reads, or stops and starts containers,\n" +
+						"  set dockerAPI in policy.yaml, and leave it out of the engine's file.\n  If it creates containers,"
+				}
+				creators = append(creators, c.Name)
+				instead = fmt.Sprintf(engineAdvice, opening, engineFile, shellWord(s.Dir+"/"))
 			case compose.IsImageUpdater(c.Image) && updates == "":
 				instead = "Remove it; imageUpdates in gitops.yaml replaces it."
 			case compose.IsImageUpdater(c.Image):
@@ -87,7 +93,7 @@ func proposeForDockerWriters(stacks []compose.StackSurvey, updates string) (p do
 			fmt.Fprintf(&advice, "\n%s/%s\n  %s\n", s.Name, c.Name, strings.TrimSuffix(instead, "\n"))
 		}
 		if len(creators) > 0 {
-			p.addEngine(s.Name, engineFile, creators)
+			p.addEngine(s.Stack, engineFile, creators)
 		}
 	}
 	if advice.Len() > 0 {
@@ -96,8 +102,43 @@ func proposeForDockerWriters(stacks []compose.StackSurvey, updates string) (p do
 	return p
 }
 
-func (p *dockerProposal) addEngine(stack, file string, clients []string) {
+// usesNodeDocker reports whether a container mounts docker.sock, or calls a proxy of its stack that lets it write there.
+func usesNodeDocker(s *compose.StackSurvey, c *manifest.Container) bool {
+	hasSocket := func(c *manifest.Container) bool { return slices.ContainsFunc(c.Mounts, manifest.Mount.IsDockerSocket) }
+	host, _, _ := strings.Cut(strings.TrimPrefix(c.Env["DOCKER_HOST"], "tcp://"), ":")
+	for proxy := range containersOf(s) {
+		isCalled := host != "" && (host == proxy.Name || host == proxy.ContainerName)
+		if isCalled && hasSocket(proxy) && proxy.Env["POST"] == "1" {
+			return true
+		}
+	}
+	return hasSocket(c)
+}
+
+// networksOf returns the keys of the networks that the named containers are on.
+func networksOf(s *manifest.Stack, containers []string) (keys []string) {
+	used := map[string]bool{}
+	for i := range s.Services {
+		if slices.ContainsFunc(containers, func(name string) bool { return s.Services[i].Container(name) != nil }) {
+			for _, at := range s.Services[i].Networks {
+				used[at.Network] = true
+			}
+		}
+	}
+	for i := range s.Networks {
+		if used[s.Networks[i].Name] {
+			keys = append(keys, s.Networks[i].Key)
+		}
+	}
+	return keys
+}
+
+func (p *dockerProposal) addEngine(s *manifest.Stack, file string, clients []string) {
+	stack := s.Name
 	text := fmt.Sprintf(engineService, strings.Join(clients, ", "))
+	if networks := networksOf(s, clients); len(networks) > 0 { // jobs reach what their runner reaches
+		text += "    networks: [" + yamlList(networks...) + "]\n"
+	}
 	p.exemptions += fmt.Sprintf("  ## Either an engine of its own for stack %s, which is privileged; see docker.txt:\n", stack)
 	p.exemptions += fmt.Sprintf(disabledExemption, "baseline/privileged", yamlList(stack), "docker-engine", "Docker in Docker.")
 	p.exemptions += "  ## Or the node's Docker, which makes every job root on the node:\n"

@@ -37,7 +37,7 @@ func initTool(t *testing.T, tool string, settings []byte) map[string]string {
 }
 
 func TestWatchtowerBecomesRule(t *testing.T) {
-	const daily, merged = "schedule: 0 4 * * *; ", "automerge: [digest, patch]"
+	const daily, merged = "schedule: 0 4 * * *; ", "automerge: [digest]"
 	for options, want := range map[string]string{
 		"command: --cleanup --interval 30":                    daily + merged,
 		"command: [-c, -s, '0 */30 3 * * SUN']":               `schedule: "*/30 3 * * SUN"; ` + merged,
@@ -47,6 +47,12 @@ func TestWatchtowerBecomesRule(t *testing.T) {
 		"environment: [WATCHTOWER_DISABLE_CONTAINERS=rows]":   daily + merged + "; exclude: [app/db]",
 		"environment: ['WATCHTOWER_DISABLE_CONTAINERS=ro.*']": "schedule: 0 4 * * *",
 		"command: --cleanup rows":                             daily + merged + "; exclude: [app/web]",
+		"command: -R":                                         "schedule: 0 4 * * *",
+		"command: --http-api-update":                          "schedule: 0 4 * * *",
+		"environment: [WATCHTOWER_NO_RESTART=true]":           "schedule: 0 4 * * *",
+		"environment: [TZ=Australia/Sydney]":                  daily + "timezone: Australia/Sydney; " + merged,
+		"command: [-s, '0 0 3 ? * SUN']":                      "schedule: 0 3 * * SUN; " + merged,
+		"command: [-s, '@weekly']":                            `schedule: "@weekly"; ` + merged,
 		"command: --scope=a":                                  "schedule: 0 4 * * *",
 	} {
 		_, rule, _ := strings.Cut(initTool(t, "image: containrrr/watchtower, "+options, nil)[settingsFile], "all: true\n")
@@ -67,6 +73,8 @@ func TestAdviceForDockerWriters(t *testing.T) {
 		"containrrr/watchtower":  "imageUpdates:\n  - all: true",
 		"portainer/portainer-ce": "Remove it; use gitopsd's web UI",
 		"gitlab/gitlab-runner":   "Move app.engine.yaml to app/",
+		"forgejo/runner":         "Move app.engine.yaml to app/",
+		"acme/tool":              "If it creates containers",
 		"traefik":                "",
 	} {
 		files := initTool(t, "image: "+image, []byte("stacks: [{path: app}]\n"))
@@ -75,6 +83,24 @@ func TestAdviceForDockerWriters(t *testing.T) {
 		}
 		if strings.Contains(files["exemptions.yaml"], "\n  - rule") {
 			t.Errorf("%s: an exemption is enabled:\n%s", image, files["exemptions.yaml"])
+		}
+	}
+}
+
+func TestEngineJoinsTheNetworksOfItsClient(t *testing.T) {
+	files := initTool(t, "image: gitea/act_runner, networks: [ci]}\nnetworks: {ci: {}", nil)
+	if got := files["app.engine.yaml"]; !strings.Contains(got, "networks: [ci]") {
+		t.Error(got)
+	}
+}
+
+func TestEarlierWatchtowerRuleGetsWarning(t *testing.T) {
+	for comment, want := range map[string]bool{"# This replaces Watchtower, which": true, "": false} {
+		settings := comment + "\nimageUpdates: [{all: true, automerge: [digest, patch]}]"
+		b, err := compose.Load(t.Context(), compose.Options{Root: t.TempDir(), Source: "home", Settings: []byte(settings)})
+		check(t, err)
+		if strings.Contains(string(manifest.Canonical(b.Problems)), "pinned tag") != want {
+			t.Errorf("%q: %v", comment, b.Problems)
 		}
 	}
 }

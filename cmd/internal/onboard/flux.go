@@ -25,6 +25,7 @@ type fluxObject struct {
 	Metadata   struct{ Name string }
 	Spec       struct {
 		Path            string
+		Suspend         bool
 		TargetNamespace string  `yaml:"targetNamespace"`
 		SourceRef       fluxRef `yaml:"sourceRef"`
 		ChartRef        fluxRef `yaml:"chartRef"`
@@ -91,10 +92,13 @@ type fluxStack struct {
 	file, name   string
 	reached      map[string]bool
 	hasNamespace bool
+	isSuspended  bool
+	// skipped lists the Kustomizations that it builds and that are stacks of their own.
+	skipped []string
 }
 
-// stacks returns the files whose Kustomizations build workloads, apart from those that another such file builds. It
-// marks all directories that a Kustomization builds as parts.
+// stacks returns the files whose Kustomizations build workloads. It marks all directories that a Kustomization builds
+// as parts.
 func (r fluxRepository) stacks() (out []*fluxStack) {
 	byFile := map[string]*fluxStack{}
 	for _, dir := range slices.Sorted(maps.Keys(r.dirs)) {
@@ -108,8 +112,13 @@ func (r fluxRepository) stacks() (out []*fluxStack) {
 				out = append(out, byFile[o.file])
 			}
 			s, own := byFile[o.file], map[string]bool{}
-			target, _ := filepath.Rel("/"+r.base, path.Join("/", o.Spec.Path)) // both are absolute
-			r.reach(filepath.ToSlash(target), own)
+			r.reach(r.targetOf(o), own)
+			s.isSuspended = s.isSuspended || o.Spec.Suspend
+			for _, child := range r.kustomizationsIn(r.inputsOf(r.targetOf(o))) {
+				if child.file != o.file {
+					s.skipped = append(s.skipped, "Kustomization/"+child.Metadata.Name)
+				}
+			}
 			for name := range own {
 				s.reached[name], r.dirs[name].isPart = true, true
 				if (r.dirs[name].hasWorkload || r.dirs[name].hasRelease) && path.Base(name) != bootstrapName {
@@ -118,11 +127,7 @@ func (r fluxRepository) stacks() (out []*fluxStack) {
 			}
 		}
 	}
-	out = slices.DeleteFunc(out, func(s *fluxStack) bool { return s.name == "" })
-	all := slices.Clone(out)
-	return slices.DeleteFunc(out, func(s *fluxStack) bool {
-		return slices.ContainsFunc(all, func(o *fluxStack) bool { return o != s && o.reached[path.Dir(s.file)] && !s.reached[path.Dir(o.file)] })
-	})
+	return slices.DeleteFunc(out, func(s *fluxStack) bool { return s.name == "" })
 }
 
 // entry returns the keys of a stack's entry that follow its path.

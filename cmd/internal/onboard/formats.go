@@ -2,7 +2,6 @@ package onboard
 
 import (
 	"bytes"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -118,12 +117,11 @@ func contents(dirs map[string]*directory, name string, seen map[string]bool) (ha
 	return hasWorkload, hasRelease
 }
 
-// proposeOtherFormats returns the entries of gitops.yaml for the other formats, and how many of them are
-// commented out. Directories that may hold the same application, such as overlays, are left for the user to choose.
-func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStack) (text string, disabled int, err error) {
+// proposeOtherFormats returns the entries of gitops.yaml for the other formats.
+func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStack) (otherEntries, error) {
 	dirs, err := findDirectories(o)
 	if err != nil {
-		return "", 0, err
+		return nil, err
 	}
 	flux := fluxRepository{dirs, o.Path}
 	fluxStacks, formats := flux.stacks(), map[string]string{}
@@ -143,41 +141,32 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 		owner, _, _ := strings.Cut("./"+name, "/charts/")
 		return dirs[name].isPart || format == "helm" && dirs[path.Clean(owner)].inflatesCharts
 	})
+	var entries otherEntries
+	whyOff := flux.switchedOff()
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
+		if format := formats[dir]; format != "" {
+			name := stackName(application(dir), o.Source)
+			entries = append(entries, &otherEntry{name: name, dir: dir, keys: "format: " + format, disabled: whyOff(dir)})
+		}
+		for _, job := range dirs[dir].jobs {
+			keys := "format: " + job.format + ", files: [" + yamlList(job.file) + "]"
+			entries = append(entries, &otherEntry{name: plainName(job.name), dir: dir, keys: keys})
+		}
+	}
+	for _, s := range fluxStacks {
+		e := &otherEntry{name: plainName(s.name), dir: path.Dir(s.file), keys: flux.entry(s), skip: s.skipped}
+		e.disabled = whyOff(s.file)
+		if s.isSuspended {
+			e.disabled = "its Kustomization is suspended"
+		}
+		entries = append(entries, e)
+	}
 	owners := map[string]int{}
 	for _, e := range composeStacks {
 		owners[stackName(e.Path, o.Source)]++
 	}
-	for name := range formats {
-		owners[stackName(application(name), o.Source)]++
-	}
-	for _, s := range fluxStacks {
-		owners[plainName(s.name)]++
-	}
-	for _, d := range dirs {
-		for _, job := range d.jobs {
-			owners[plainName(job.name)]++
-		}
-	}
-	propose := func(name, dir, rest string) {
-		indent := "  "
-		if owners[name] > 1 {
-			indent, disabled = "  # ", disabled+1
-			text += "  ## Not enabled, because another entry may be the same application:\n"
-		}
-		text += fmt.Sprintf("%s- {name: %s, path: %s, %s}\n", indent, yamlList(name), yamlList(dir), rest)
-	}
-	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
-		if format := formats[dir]; format != "" {
-			propose(stackName(application(dir), o.Source), dir, "format: "+format)
-		}
-		for _, job := range dirs[dir].jobs {
-			propose(plainName(job.name), dir, "format: "+job.format+", files: ["+yamlList(job.file)+"]")
-		}
-	}
-	for _, s := range fluxStacks {
-		propose(plainName(s.name), path.Dir(s.file), flux.entry(s))
-	}
-	return text, disabled, nil
+	entries.disableAlternatives(owners)
+	return entries, nil
 }
 
 // application returns the directory that an overlay is a variant of, or else the directory itself.

@@ -41,26 +41,12 @@ type Result struct {
 // Inspect surveys a work tree. It proposes a gitops.yaml unless the tree or the options have one.
 func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, error) {
 	r := &Result{}
+	survey := compose.Survey
 	_, err := os.Lstat(filepath.Join(o.Root, o.Path, settingsFile))
 	if errors.Is(err, fs.ErrNotExist) && o.Settings == nil {
-		entries, err := compose.Propose(ctx, o)
-		if err != nil {
-			return nil, err
-		}
-		others, disabled := "", 0
-		if len(o.Readers) > 1 {
-			if others, disabled, err = proposeOtherFormats(o, entries); err != nil {
-				return nil, err
-			}
-		}
-		if len(entries) == 0 && others == "" {
-			return nil, errors.New("no Compose file found, and no manifest or chart; run init in the repository that holds them")
-		}
-		o.Settings = []byte(settingsText(entries, others))
-		r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
-		r.Disabled = disabled + len(slices.DeleteFunc(entries, func(e compose.ProposedStack) bool { return e.Disabled == "" }))
+		survey = r.proposeAndSurvey
 	}
-	stacks, problems, err := compose.Survey(ctx, o)
+	stacks, problems, err := survey(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -96,6 +82,33 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, er
 	}
 	r.Files = append(r.Files, docker.files...)
 	return r, nil
+}
+
+// proposeAndSurvey adds a gitops.yaml to the result, and surveys its stacks.
+func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]compose.StackSurvey, []manifest.Problem, error) {
+	entries, err := compose.Propose(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	var others otherEntries
+	if len(o.Readers) > 1 {
+		if others, err = proposeOtherFormats(o, entries); err != nil {
+			return nil, nil, err
+		}
+	}
+	if len(entries)+len(others) == 0 {
+		return nil, nil, errors.New("no Compose file found, and no manifest or chart; run init in the repository that holds them")
+	}
+	o.Settings = []byte(settingsText(entries, others.text()))
+	stacks, problems, err := compose.Survey(ctx, o)
+	if others.skipOperators(stacks) {
+		o.Settings = []byte(settingsText(entries, others.text()))
+		stacks, problems, err = compose.Survey(ctx, o)
+	}
+	r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
+	isEnabled := func(e compose.ProposedStack) bool { return e.Disabled == "" }
+	r.Disabled = others.countDisabled() + len(slices.DeleteFunc(entries, isEnabled))
+	return stacks, problems, err
 }
 
 func notEvaluated(s *compose.StackSurvey) manifest.Problem {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/cron"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -21,6 +22,8 @@ imageUpdates:
   - all: true
 `
 
+const secondsPerDay = 24 * 60 * 60
+
 var (
 	// sixFieldCron matches Watchtower's schedules, which begin with the second.
 	sixFieldCron  = regexp.MustCompile(`^\d+((?: [\d*,/-]+){3}(?: [\w*,/-]+){2})$`)
@@ -32,18 +35,21 @@ var (
 
 // watchtower has the options of an updater by their long flags, and the containers that it is limited to.
 type watchtower struct {
-	options map[string]string
-	names   []string
+	options  map[string]string
+	names    []string
+	timeZone string
 }
 
 func readWatchtower(c *manifest.Container) watchtower {
-	w := watchtower{options: map[string]string{}}
+	w := watchtower{options: map[string]string{}, timeZone: c.Env["TZ"]}
 	for name, value := range c.Env {
 		if option, ok := strings.CutPrefix(name, "WATCHTOWER_"); ok {
 			w.options[strings.ReplaceAll(strings.ToLower(option), "_", "-")] = value
 		}
 	}
-	long := map[string]string{"s": "schedule", "m": "monitor-only", "e": "label-enable", "x": "disable-containers"}
+	long := map[string]string{
+		"s": "schedule", "m": "monitor-only", "e": "label-enable", "x": "disable-containers", "R": "run-once", "i": "interval",
+	}
 	for args := *cmp.Or(c.Command, &[]string{}); len(args) > 0; args = args[1:] {
 		flag, value, hasValue := strings.Cut(args[0], "=")
 		switch {
@@ -72,6 +78,42 @@ func (w watchtower) isOn(option string) bool {
 	return w.options[option] != "" && (isOn || err != nil)
 }
 
+// updatesUnattended reports whether it pulled images and replaced containers on a schedule.
+func (w watchtower) updatesUnattended() bool {
+	awaitsRequests := w.isOn("http-api-update") && !w.isOn("http-api-periodic-polls")
+	return !awaitsRequests && !slices.ContainsFunc([]string{"monitor-only", "run-once", "no-restart", "no-pull"}, w.isOn)
+}
+
+// scheduleText returns the rule's keys schedule and timezone.
+func (w watchtower) scheduleText() (text string) {
+	schedule := "0 4 * * *"
+	own := strings.ReplaceAll(strings.Trim(w.options["schedule"], `"'`), "?", "*")
+	if fields := sixFieldCron.FindStringSubmatch(own); fields != nil {
+		own = fields[1][1:]
+	} else if fields := sixFieldCron.FindStringSubmatch(own + " *"); fields != nil { // the day of the week is optional
+		own = fields[1][1:]
+	}
+	seconds, _ := strconv.Atoi(cmp.Or(w.options["interval"], w.options["poll-interval"]))
+	switch {
+	case own != "" && cron.Check(own, "") == nil:
+		schedule = own
+	case own != "" || seconds > secondsPerDay:
+		text = "    # Watchtower's schedule could not be converted. Check this one:\n"
+	}
+	if strings.ContainsAny(schedule[:1], "*@") { // YAML reserves these
+		schedule = strconv.Quote(schedule)
+	}
+	text += "    schedule: " + schedule + "\n"
+	switch {
+	case w.timeZone == "":
+	case cron.Check("@daily", w.timeZone) == nil:
+		text += "    timezone: " + yamlList(w.timeZone) + "\n"
+	default:
+		text += "    # Set timezone to Watchtower's TZ. The default is UTC.\n"
+	}
+	return text
+}
+
 func (w watchtower) disabled() []string {
 	return strings.Fields(strings.ReplaceAll(w.options["disable-containers"], ",", " "))
 }
@@ -98,22 +140,17 @@ func proposeUpdates(stacks []compose.StackSurvey) string {
 	if len(updaters) == 0 {
 		return ""
 	}
-	w, schedule := updaters[0], "0 4 * * *"
-	if fields := sixFieldCron.FindStringSubmatch(w.options["schedule"]); fields != nil {
-		schedule = fields[1][1:]
-	}
-	if schedule[0] == '*' { // that would be an alias
-		schedule = strconv.Quote(schedule)
-	}
-	text := updatesText + "    schedule: " + schedule + "\n"
+	w := updaters[0]
+	text := updatesText + w.scheduleText()
 	isPattern := func(name string) bool { return !containerName.MatchString(name) }
 	switch {
-	case w.isOn("monitor-only"):
+	case !w.updatesUnattended():
+		text += "    # Watchtower replaced no container by itself, so each update waits for your review.\n"
 	case len(updaters) > 1 || w.options["scope"] != "" || slices.ContainsFunc(w.disabled(), isPattern):
 		text += "    # Watchtower updated only some containers. List the others under exclude, and then enable this:\n" +
-			"    # automerge: [digest, patch]\n"
+			"    # automerge: [digest]\n"
 	default:
-		text += "    automerge: [digest, patch]\n"
+		text += "    automerge: [digest]\n"
 	}
 	var excluded []string
 	for i := range stacks {

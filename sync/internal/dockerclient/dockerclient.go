@@ -34,14 +34,16 @@ type client struct {
 var clients = []client{
 	{"", useImageUpdate, "watchtower shepherd ouroboros"},
 	{"", useWebUI, "portainer dockge swarmpit komodo yacht dockhand"},
+	{"", "gitopsd deploys from Git itself", "doco-cd swarm-cd harbormaster"},
 	{"", useSchedule, "swarm-cronjob"},
 	{"", "gitopsd removes unused images by itself", "docker-gc docker-cleanup"},
 	{"", useEngine, "act_runner gitlab-runner drone-runner woodpecker-agent jenkins forgejo-runner github-runner " +
-		"actions-runner buildkite teamcity-agent jupyterhub pterodactyl"},
+		"actions-runner buildkite teamcity-agent jupyterhub pterodactyl runner"},
 	{"control", "gitopsd also restarts unhealthy tasks by itself", "autoheal deunhealth"},
 	{"control", "or " + useSchedule, "ofelia chadburn deck-chores"},
 	{"control", "or use x-gitops: backup", "docker-volume-backup nautical-backup"},
-	{"control", "", "acme-companion letsencrypt-nginx-proxy-companion traefik-certs-dumper"},
+	{"", "routes get their own certificates; run `gitopsctl init --routes`", "acme-companion letsencrypt-nginx-proxy-companion"},
+	{"control", "", "traefik-certs-dumper"},
 	{"logs", "", "dozzle promtail logspout alloy vector filebeat crowdsec"},
 	{"read", "", "traefik caddy nginx-proxy docker-gen prometheus cadvisor homepage glances netdata telegraf " +
 		"uptime-kuma diun beszel docker-socket-proxy socket-proxy dashdot flame homarr"},
