@@ -2,6 +2,7 @@ package ecs
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -73,6 +74,6 @@ func (t *task) readSecret(name string, from *fields.Node) string {
 	} else if needs := t.in.Values.Needs; needs != nil {
 		needs.Missing[name] = variables.Reference{Pos: from.Pos()}
 	}
-	from.Refuse(problem, name, t.stack.Out.Name, secret, key)
+	from.Refuse("%s", fmt.Sprintf(problem, name, t.stack.Out.Name, secret, key))
 	return ""
 }

@@ -2,10 +2,12 @@ package onboard
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file writes the entries of gitops.yaml for formats other than Compose.
@@ -17,6 +19,8 @@ type otherEntry struct {
 	skip      []string
 	disabled  string // why it is commented out
 	isReduced bool   // it skips objects that need an operator
+	// maySubstitute is set unless its files say themselves how placeholders are filled.
+	maySubstitute bool
 }
 
 type otherEntries []*otherEntry
@@ -36,19 +40,34 @@ func (entries otherEntries) disableAlternatives(owners map[string]int) {
 	}
 }
 
-// skipOperators adds the entries under skip: that the problems of the stacks offer, and reports whether there were any.
-func (entries otherEntries) skipOperators(stacks []compose.StackSurvey) (isChanged bool) {
+var placeholder = regexp.MustCompile(`\$\{\w+\}`)
+
+// amend adds the keys that the errors of the stacks call for, and reports whether there were any.
+func (entries otherEntries) amend(stacks []compose.StackSurvey) (isChanged bool) {
 	for i := range stacks {
 		at := slices.IndexFunc(entries, func(e *otherEntry) bool { return e.name == stacks[i].Name && e.disabled == "" })
 		for _, p := range stacks[i].Problems {
-			if skip, isOffered := strings.CutPrefix(p.Subject, "skip:"); isOffered && at >= 0 {
-				entries[at].skip = append(entries[at].skip, skip)
-				entries[at].isReduced = true
+			if at >= 0 && p.Severity == manifest.Error && entries[at].amend(p) {
 				isChanged = true
 			}
 		}
 	}
 	return isChanged
+}
+
+func (e *otherEntry) amend(p manifest.Problem) (isChanged bool) {
+	skip, isOffered := strings.CutPrefix(p.Subject, "skip:")
+	switch {
+	case isOffered:
+		e.skip = append(e.skip, skip)
+		e.isReduced = true
+	case e.maySubstitute && placeholder.MatchString(p.Message): // the file is invalid until something fills it in
+		e.keys += ", substitute: true"
+		e.maySubstitute = false
+	default:
+		return false
+	}
+	return true
 }
 
 func (entries otherEntries) countDisabled() (n int) {

@@ -146,11 +146,13 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 	for _, dir := range slices.Sorted(maps.Keys(dirs)) {
 		if format := formats[dir]; format != "" {
 			name := stackName(application(dir), o.Source)
-			entries = append(entries, &otherEntry{name: name, dir: dir, keys: "format: " + format, disabled: whyOff(dir)})
+			entries = append(entries, &otherEntry{
+				name: name, dir: dir, keys: "format: " + format, disabled: whyOff(dir), maySubstitute: true,
+			})
 		}
 		for _, job := range dirs[dir].jobs {
 			keys := "format: " + job.format + ", files: [" + yamlList(job.file) + "]"
-			entries = append(entries, &otherEntry{name: plainName(job.name), dir: dir, keys: keys})
+			entries = append(entries, &otherEntry{name: plainName(job.name), dir: dir, keys: keys, maySubstitute: job.format == "ecs"})
 		}
 	}
 	for _, s := range fluxStacks {

@@ -101,7 +101,7 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 	}
 	o.Settings = []byte(settingsText(entries, others.text()))
 	stacks, problems, err := compose.Survey(ctx, o)
-	if others.skipOperators(stacks) {
+	if others.amend(stacks) {
 		o.Settings = []byte(settingsText(entries, others.text()))
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
