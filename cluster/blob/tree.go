@@ -119,7 +119,11 @@ func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (strin
 	if err := s.root.Mkdir(tmp, 0o755); err != nil {
 		return "", err
 	}
-	err := s.fill(tmp, list)
+	var earlier earlierTree
+	if kind == treesDir {
+		earlier = s.findEarlierTree(list)
+	}
+	err := s.fill(tmp, list, earlier)
 	if err == nil {
 		err = s.root.Rename(tmp, at)
 	}
@@ -129,20 +133,23 @@ func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (strin
 	return full, errors.Join(s.syncDir(kind), s.root.Chtimes(at, now, now))
 }
 
-func (s *Store) fill(tmp string, list []manifest.ListingEntry) error {
+func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTree) error {
 	root, err := s.root.OpenRoot(tmp)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+	isShared := map[string]bool{}
 	for _, e := range list {
-		if err := s.place(root, e); err != nil {
+		if s.share(earlier, tmp, e) {
+			isShared[e.Path] = true
+		} else if err := s.place(root, e); err != nil {
 			return fmt.Errorf("%s: %w", e.Path, err)
 		}
 	}
 	// A folder whose name is on disk but whose files are not would pass for complete after a power cut.
 	return fs.WalkDir(root.FS(), ".", func(p string, d fs.DirEntry, err error) error {
-		if err != nil || d.Type()&fs.ModeSymlink != 0 {
+		if err != nil || d.Type()&fs.ModeSymlink != 0 || isShared[p] {
 			return err
 		}
 		f, err := root.Open(p)
@@ -171,16 +178,19 @@ func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
 		return err
 	}
 	defer r.Close()
-	mode := fs.FileMode(0o644)
-	if e.Exec {
-		mode = 0o755
-	}
 	f, err := root.OpenFile(e.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	_, err = f.ReadFrom(r)
-	return errors.Join(err, f.Chmod(mode), f.Close())
+	return errors.Join(err, f.Chmod(modeOf(e)), f.Close())
+}
+
+func modeOf(e manifest.ListingEntry) fs.FileMode {
+	if e.Exec {
+		return 0o755
+	}
+	return 0o644
 }
 
 // Listing writes a listing in the one form that ParseListing reads and that gives equal directories equal digests: sorted by path.

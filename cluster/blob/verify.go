@@ -89,14 +89,19 @@ func (s *Store) isIntact(path string, want manifest.ListingEntry) bool {
 			return stored.Size() == info.Size()
 		}
 	}
+	return hasContent(path, want.Digest, info.Size())
+}
+
+// hasContent reports whether a file of a known size has a digest.
+func hasContent(path, digest string, size int64) bool {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a container may have swapped it for a pipe
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	sum := sha256.New()
-	_, err = io.Copy(sum, io.LimitReader(f, info.Size()+1))
-	return err == nil && digestOf(sum) == want.Digest
+	_, err = io.Copy(sum, io.LimitReader(f, size+1))
+	return err == nil && digestOf(sum) == digest
 }
 
 // repair undoes the edits of a laid-out directory.

@@ -210,7 +210,7 @@ func (f *Files) fetchMount(ctx context.Context, digest string, dir bool) error {
 	}
 	want = want[:0]
 	for _, e := range entries {
-		if e.Digest != "" && !slices.Contains(want, e.Digest) {
+		if e.Digest != "" {
 			want = append(want, e.Digest)
 		}
 	}
