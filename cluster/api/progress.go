@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -43,6 +44,8 @@ type Progress struct {
 	// After a rollback, StillNew lists the services that keep the new version, and Next is the next step.
 	StillNew string `json:"stillNew,omitempty"`
 	Next     string `json:"next,omitempty"`
+	// IsWatched is set while every task of the new version is ready, and the deployment could still fail.
+	IsWatched bool `json:"watched,omitempty"`
 }
 
 // endWith copies the result of a deployment.
@@ -190,8 +193,11 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		if p.Reason.ID == reconcile.ReasonPruned { // a service is being pruned, not the stack
 			p.Reason = state.Reason{}
 		}
+		p.IsWatched = slices.ContainsFunc(st.Services, func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
 		for _, svc := range st.Services {
 			desired, updated, begun := releaseTaskCounts(v, s, svc)
+			isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && isListening(v, svc)
+			p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
 			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
 				p.End, p.Reason = EndSuspended, svc.Reason // the rollout cannot finish before a start
@@ -207,6 +213,20 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		p.StillNew = state.ListSome(st.StillNew)
 	}
 	return p
+}
+
+// isListening reports whether each task of a service listens on the ports that are published or routed to it.
+func isListening(v *state.View, svc reconcile.ServiceStatus) bool {
+	for i := range svc.Tasks {
+		t := &svc.Tasks[i]
+		isClosed := func(e converge.Entrance) bool {
+			return t.Report.Sockets == nil || !slices.Contains(t.Report.Sockets.Open, e.Port)
+		}
+		if t.Desired == state.DesiredRun && slices.ContainsFunc(converge.Entrances(v.ServiceSpec(t.Spec), &t.Report), isClosed) {
+			return false
+		}
+	}
+	return true
 }
 
 // isRestarting reports whether a restart of one of the stack's services is under way and needs no operator.

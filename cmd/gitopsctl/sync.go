@@ -171,15 +171,14 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 // await follows the stacks to their ends and chooses the exit code.
 func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
 	ends := []api.Progress{}
-	told := map[string]string{}
+	printed := progressLog{}
 	stopProgress := c.startProgress(ctx, sources, stack)
 	defer stopProgress()
 	for i, s := range sources {
 		var found []api.Progress
 		err := c.patient(ctx, func() (err error) {
 			found, err = c.daemon().WatchProgress(ctx, s, stack, results[i].Index, func(p api.Progress) error {
-				if what := progressOf(p); told[p.Stack] != what && (p.End != "" || !c.hasLiveProgress()) {
-					told[p.Stack] = what
+				if what := printed.next(p); what != "" && (p.End != "" || !c.hasLiveProgress()) {
 					c.noteWrapped(p.Stack + ": " + what)
 				}
 				return nil
@@ -355,6 +354,9 @@ func progressOf(p api.Progress) string {
 	far := fmt.Sprintf("%d of %d tasks updated, %d ready", p.Updated, p.Desired, p.Ready)
 	switch p.Reason.ID {
 	case "", reconcile.ReasonProgress, reconcile.ReasonDependency: // that much is to be expected
+		if p.IsWatched {
+			return "the new version serves; watching it for failures"
+		}
 		return far
 	}
 	return far + ": " + reason(p.Reason)
