@@ -1,6 +1,7 @@
 package kubernetes_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -49,5 +50,23 @@ func TestNeighborsGetAnAnswer(t *testing.T) {
 		if !strings.Contains(got, c.want) || c.loads != (len(b.Stacks) == 1) {
 			t.Errorf("%s\nwant %s\ngot %s", c.objects, c.want, got)
 		}
+	}
+}
+
+func TestGuideOnOperators(t *testing.T) {
+	page, err := os.ReadFile("../../docs/guides/equivalents.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	example := strings.TrimPrefix(strings.Split(string(page), "```")[1], "yaml")
+	o := manifests(t, "", `{apiVersion: velero.io/v1, kind: Schedule, metadata: {name: nightly}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: pages}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: wiki}, spec: {volumes: [{name: v, persistentVolumeClaim: {claimName: pages}}],
+ containers: [{name: a, image: a, ports: [{containerPort: 80}], volumeMounts: [{name: v, mountPath: /v}]}]}}`)
+	o.Settings = []byte(strings.Replace(example, "path: wiki", "path: app", 1))
+	if b := load(t, o); len(b.Stacks) != 1 || len(b.Problems) > 0 {
+		t.Error(problemsOf(b))
 	}
 }

@@ -2,6 +2,7 @@ package onboard
 
 import (
 	"fmt"
+	"io/fs"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ type otherEntry struct {
 	isReduced bool   // it skips objects that need an operator
 	// maySubstitute is set unless its files say themselves how placeholders are filled.
 	maySubstitute bool
+	substitutes   bool
 }
 
 type otherEntries []*otherEntry
@@ -42,32 +44,45 @@ func (entries otherEntries) disableAlternatives(owners map[string]int) {
 
 var placeholder = regexp.MustCompile(`\$\{\w+\}`)
 
-// amend adds the keys that the errors of the stacks call for, and reports whether there were any.
-func (entries otherEntries) amend(stacks []compose.StackSurvey) (isChanged bool) {
+// amend changes the entries as the errors of their stacks call for, and reports whether it did.
+func (entries otherEntries) amend(stacks []compose.StackSurvey, root fs.FS) (isChanged bool) {
 	for i := range stacks {
 		at := slices.IndexFunc(entries, func(e *otherEntry) bool { return e.name == stacks[i].Name && e.disabled == "" })
-		for _, p := range stacks[i].Problems {
-			if at >= 0 && p.Severity == manifest.Error && entries[at].amend(p) {
-				isChanged = true
-			}
+		if at >= 0 && entries[at].amend(stacks[i].Problems, root) {
+			isChanged = true
 		}
 	}
 	return isChanged
 }
 
-func (e *otherEntry) amend(p manifest.Problem) (isChanged bool) {
-	skip, isOffered := strings.CutPrefix(p.Subject, "skip:")
-	switch {
-	case isOffered:
-		e.skip = append(e.skip, skip)
-		e.isReduced = true
-	case e.maySubstitute && placeholder.MatchString(p.Message): // the file is invalid until something fills it in
-		e.keys += ", substitute: true"
-		e.maySubstitute = false
-	default:
+// amend skips what the errors offer to skip. For a file with an error and a placeholder it tries substitute, which
+// stays only if the stack then loads.
+func (e *otherEntry) amend(problems []manifest.Problem, root fs.FS) (isChanged bool) {
+	substituted := e.substitutes
+	for _, p := range problems {
+		skip, isOffered := strings.CutPrefix(p.Subject, "skip:")
+		switch {
+		case p.Severity != manifest.Error:
+		case isOffered:
+			isChanged = isChanged || !slices.Contains(e.skip, skip)
+			e.skip = append(e.skip, skip)
+			e.isReduced = true
+		case substituted:
+			e.substitutes = false
+			e.maySubstitute = false
+		case e.maySubstitute && hasPlaceholder(root, p.File):
+			e.substitutes = true
+		}
+	}
+	return isChanged || e.substitutes != substituted
+}
+
+func hasPlaceholder(root fs.FS, file string) bool {
+	if info, err := fs.Stat(root, file); err != nil || info.Size() > maxSniffed {
 		return false
 	}
-	return true
+	data, err := fs.ReadFile(root, file)
+	return err == nil && placeholder.Match(data)
 }
 
 func (entries otherEntries) countDisabled() (n int) {
@@ -91,6 +106,9 @@ func (entries otherEntries) text() string {
 			b.WriteString("  ## What this skips needs an operator. Replace it with backup or autoscale under services:.\n")
 		}
 		keys := e.keys
+		if e.substitutes {
+			keys += ", substitute: true"
+		}
 		if len(e.skip) > 0 {
 			keys += ", skip: [" + yamlList(slices.Compact(slices.Sorted(slices.Values(e.skip)))...) + "]"
 		}

@@ -101,7 +101,7 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 	}
 	o.Settings = []byte(settingsText(entries, others.text()))
 	stacks, problems, err := compose.Survey(ctx, o)
-	if others.amend(stacks) {
+	for others.amend(stacks, os.DirFS(o.Root)) {
 		o.Settings = []byte(settingsText(entries, others.text()))
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
