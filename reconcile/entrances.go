@@ -111,6 +111,29 @@ func requireEntrances(t *rollout.Task, svc *state.Service, target *manifest.Serv
 	}
 }
 
+// requireListener makes a new task count as starting while it listens on no port, although its predecessors did. The
+// wait ends well before the progress deadline, because a new version may be meant to have no port.
+func (s *serviceRun) requireListener(t *rollout.Task, svc *state.Service, target *manifest.Service) {
+	wasListening := svc.Baseline != nil && len(svc.Baseline.Open) > 0
+	isNew := svc.Step != state.StepDone && t.Done.IsZero() && t.Desired == state.DesiredRun
+	if !wasListening || !isNew || !t.Report.Running() || !t.Report.Ready() || target.Job() || target.NetworkMode != "" {
+		return
+	}
+	wait := normalStartTime
+	switch sockets := t.Report.Sockets; {
+	case sockets == nil:
+	case len(sockets.Open) > 0:
+		return
+	case len(sockets.Loopback) > 0:
+		wait = misplacedGrace
+	}
+	wait = min(wait, target.Update.Deadline.Std()/2)
+	if s.dry == nil && !s.hasPassed(t.Since.Add(wait)) {
+		t.Report.Health = state.HealthStarting
+		t.Report.Reason = reasonf(converge.ReasonStarting, "does not listen on a port yet")
+	}
+}
+
 // requireRunning makes a task of an unfinished rollout count as failed if it has exited with code 0, although its
 // predecessors listened on a port. A command that forks into the background does that.
 func requireRunning(t *rollout.Task, svc *state.Service, target *manifest.Service) {

@@ -70,6 +70,7 @@ func (s *serviceRun) gatherSlots(
 		}
 		if t.Current && !absent {
 			requireEntrances(&t, &svc, target)
+			s.requireListener(&t, &svc, target)
 			requirePublished(&t, &svc)
 			s.trackImageWait(&t, &svc)
 			requireRunning(&t, &svc, target)

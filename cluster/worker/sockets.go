@@ -37,18 +37,14 @@ type socketWatch struct {
 	stop    context.CancelFunc
 }
 
-// reportSockets adds the sockets to the reports of the running tasks of stacks with a published port or route.
+// reportSockets adds the sockets to the reports of the running tasks.
 func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment) {
 	if view.Format < state.AnswersFormat || w.cfg.ProcDir == "" {
 		return
 	}
-	isExposed := map[string]bool{}
 	for i := range assigned {
 		a := &assigned[i]
 		m, report := w.memoryOf(a.ID), w.lastReports[a.ID]
-		if _, known := isExposed[a.Stack]; !known {
-			isExposed[a.Stack] = hasEntrance(view, a.Stack)
-		}
 		var needed []string
 		for _, e := range converge.Entrances(&a.Spec, &report) {
 			needed = append(needed, e.Port)
@@ -56,7 +52,7 @@ func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view 
 		slices.Sort(needed)
 		pid := w.containersByID[containerID(a.ID, a.Service, a.Service, report.Attempt)].PID
 		isShared := a.Spec.NetworkMode != "" // the sockets of other programs would count
-		isWanted := report.Running() && pid != 0 && (len(needed) > 0 || isExposed[a.Stack] && !a.Spec.Job() && !isShared)
+		isWanted := report.Running() && pid != 0 && (len(needed) > 0 || !a.Spec.Job() && !isShared)
 		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.needed, needed)) {
 			m.stopSocketWatch()
 		}
@@ -68,16 +64,6 @@ func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view 
 		}
 		w.lastReports[a.ID] = report
 	}
-}
-
-// hasEntrance reports whether any service of a stack has a published port or a route.
-func hasEntrance(view *state.View, stack string) bool {
-	for _, svc := range view.Services.Below(stack + "/") {
-		if spec := view.Specs.Ref(svc.Value.Target); spec != nil && len(spec.Value.Service.Ports)+len(spec.Value.Service.Routes) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 func (m *taskMemory) stopSocketWatch() {
@@ -130,6 +116,8 @@ func socketPollDelay(unchanged time.Duration, needed []string, last *state.Socke
 		return min(max(unchanged/10, 20*time.Millisecond), 30*time.Second)
 	case len(needed) > 0:
 		return min(max(unchanged, time.Second), 30*time.Second)
+	case last != nil && len(last.Open) == 0: // a rollout may wait for its first port
+		return min(max(unchanged/4, 100*time.Millisecond), 5*time.Minute)
 	}
 	return min(max(unchanged/4, time.Second), 5*time.Minute)
 }

@@ -118,9 +118,9 @@ func Find(v *state.View, o Observer, key string) Service {
 		}
 		s.Tasks = append(s.Tasks, task)
 	}
+	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
-		isServedByOlder := func(o Task) bool { return o.Slot == t.Slot && o.Gen < t.Gen && o.fitness == ready && !o.listensNowhere }
-		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && slices.ContainsFunc(s.Tasks, isServedByOlder) {
+		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {
 			s.Tasks[i].fitness = starting
 		}
 	}

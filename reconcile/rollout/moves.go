@@ -276,7 +276,6 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		if m.takeDisruption(slot, cur) {
 			m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 		}
-	case cur.Report.Ready() && m.awaitsListener(cur, old):
 	case cur.Report.Ready() && len(old) > 0:
 		m.stop(slot, old, state.Reason{ID: ReasonUpdate, Message: "replaced by " + cur.ID})
 	default:
@@ -285,16 +284,6 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 			Message: "never became ready; replaced by " + cur.ID,
 		})
 	}
-}
-
-// listenerWait ends the wait for a new version that is meant to have no port.
-const listenerWait = 45 * time.Second
-
-// awaitsListener reports whether an old task keeps serving, for at most listenerWait, because it listens on a
-// port and the new one does not. Without a health check, even a task that exits at once is ready for a moment.
-func (m *machine) awaitsListener(cur *Task, old []*Task) bool {
-	listens := func(t *Task) bool { return isServing(t) && t.Report.Sockets != nil && len(t.Report.Sockets.Open) > 0 }
-	return !listens(cur) && slices.ContainsFunc(old, listens) && m.isBefore(cur.Since.Add(listenerWait))
 }
 
 // takeDisruption reports whether a slot may stop serving, and charges the disruption budget if so. Its
