@@ -235,7 +235,7 @@ func (s *stackRun) revertUnanswered() bool {
 		return false
 	case isUnfinishedRollback(s.next.Outcome): // it has waited for the failure hook
 		return s.revert(stable, s.next.Outcome.Reason)
-	case !s.answers.isBlamed || s.revertObstacle(stable) != "":
+	case !s.answers.isBlamed && !s.splitsPortChange(stable), s.revertObstacle(stable) != "":
 		return false
 	}
 	if first := s.collectResults().rolledBack; first != nil { // its failure is the cause, and the rest follows it

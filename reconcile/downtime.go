@@ -133,15 +133,24 @@ func couplingDowntime(v *state.View, stack *manifest.Stack, step, other *Step) s
 	if report.Sockets == nil {
 		return state.Reason{}
 	}
-	for _, open := range report.Sockets.Open {
-		port, _, _ := strings.Cut(open, "/")
-		if dropsNumber(step, port) && (dropsNumber(other, port) || changesFiles(other)) ||
-			changesFiles(step) && dropsNumber(other, port) {
-			return reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
-				task.Key(), port, peerTask.Key())
-		}
+	if port := movedPort(report.Sockets.Open, step, other); port != "" {
+		return reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
+			task.Key(), port, peerTask.Key())
 	}
 	return state.Reason{}
+}
+
+// movedPort returns the open port of a server that its own change and that of a caller move together, or "".
+func movedPort(open []string, server, caller *Step) string {
+	for _, socket := range open {
+		port, _, _ := strings.Cut(socket, "/")
+		isServerMoved := dropsNumber(server, port)
+		isCallerMoved := dropsNumber(caller, port)
+		if isServerMoved && (isCallerMoved || changesFiles(caller)) || isCallerMoved && changesFiles(server) {
+			return port
+		}
+	}
+	return ""
 }
 
 func sharesNetwork(a, b *manifest.Service) bool {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file returns a whole stack to its stable release, and describes what a rollback has left.
@@ -45,6 +46,34 @@ func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
 	beginDeployment(&s.next, *to, state.Trigger{}, s.now.Log)
 	s.next.Pinned = &pinned
 	return true
+}
+
+// splitsPortChange reports whether one side of a moved port was rolled back, and the other is still new. They cannot
+// reach each other, which nothing shows behind a published port.
+func (s *stackRun) splitsPortChange(stable *state.Release) bool {
+	if s.next.Outcome.Kind != "" {
+		return false
+	}
+	failed := slices.DeleteFunc(slices.Clone(s.names), func(name string) bool {
+		return s.plannedService(name).Bad != s.release.Services[name]
+	})
+	if len(failed) == 0 || s.collectResults().rolledBack == nil {
+		return false
+	}
+	changeOf := func(name string) *Step {
+		step := &Step{}
+		if old := s.index().spec(stable.Services[name]); old != nil {
+			_, step.Fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
+		}
+		return step
+	}
+	movesFor := func(server, caller string) bool {
+		before := s.plannedService(server).Baseline
+		return before != nil && movedPort(before.Open, changeOf(server), changeOf(caller)) != ""
+	}
+	return slices.ContainsFunc(stillNew(s.v, &s.next), func(kept string) bool {
+		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
+	})
 }
 
 // isUnrestored reports whether the stack was reverted, and its stable release has not served since.
