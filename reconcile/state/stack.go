@@ -116,6 +116,20 @@ type Stack struct {
 	// AsRendered is set once a release of the stack was accepted without any shim for an earlier version of gitopsd.
 	// No shim applies to it from then on.
 	AsRendered bool `json:"asRendered,omitempty" since:"7"`
+	// ClusterIPs are the addresses of its Kubernetes Services.
+	ClusterIPs []ClusterIP `json:"clusterIPs,omitempty" since:"8"`
+	// KeptClaims lists, sorted, the keys of [manifest.Stack.Claims] that were marked to be kept when last in Git.
+	KeptClaims []string `json:"keptClaims,omitempty" since:"8"`
+}
+
+// LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.
+const LifetimesFormat = 8
+
+// ClusterIP is the virtual IP of a frontend, whichever services are behind it.
+type ClusterIP struct {
+	Name    string `json:"name"`
+	Network string `json:"network"`
+	Addr    string `json:"addr"`
 }
 
 // KeepHistory is the number of earlier outcomes that a stack remembers.

@@ -40,7 +40,7 @@ type Change struct {
 // task. The same goes for less memory; see lowersMemoryLimit. A cpuset may name CPUs that the node lacks, and the CPU
 // shares of a running cgroup cannot be unset.
 var inPlacePaths = []string{
-	"backup", "standby",
+	"backup", "standby", "kind",
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn",
 	"ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain",
 	"rolloutDeadline",
@@ -52,7 +52,7 @@ var inPlacePaths = []string{
 	"containers[].restart", "allow", "srv", "containers[].logging.sink",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
-	"containers[].resources.generic", "containers[].preStop",
+	"containers[].resources.generic", "containers[].preStop", "containers[].stopDelay",
 }
 
 // Compare returns the largest effect of the changes from old to new, and the changed fields in path order. It omits the

@@ -35,6 +35,8 @@ type Container struct {
 	Startup    *Probe `json:"startup,omitempty"`
 	UsesFields bool   `json:"usesFields,omitzero"` // its variables or commands contain a field such as [FieldTaskIP]
 	NonRoot    bool   `json:"nonRoot,omitzero"`    // it must not start as root
+	// StopDelay is how long a container of a pod keeps running before it gets the stop signal.
+	StopDelay Duration `json:"stopDelay,omitzero" since:"8"`
 	// ScratchVolumes makes the VOLUME paths of the image scratch space instead of data.
 	ScratchVolumes bool `json:"scratchVolumes,omitzero"`
 

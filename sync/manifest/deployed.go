@@ -24,6 +24,10 @@ type DeployedStack struct {
 	Built []string `json:"built,omitempty"`
 	// Installs holds [Chart.Install] of the applied Helm releases that have one.
 	Installs map[string]string `json:"installs,omitempty"`
+	// Claims is [Stack.Claims] of the applied release.
+	Claims map[string]Claim `json:"claims,omitempty"`
+	// Volumes has the named volumes of an applied release that recorded no claims, and whether each is the stack's own.
+	Volumes map[string]bool `json:"volumes,omitempty"`
 }
 
 // Rules of the problems that say what stays as an earlier version deployed it.
@@ -39,6 +43,8 @@ const RuleClosed = "route-closed"
 type DeployedWorkload struct {
 	Namespace string   `json:"namespace,omitempty"` // empty if its pods do not use the cluster's DNS
 	Claims    []string `json:"claims,omitempty"`    // its volumeClaimTemplates that are local volumes
+	// HostPaths has its mounts of host paths, as TARGET:SOURCE, if its release recorded no claims.
+	HostPaths []string `json:"hostPaths,omitempty"`
 }
 
 // Workload describes a service, and reports whether it was evidently made from a Kubernetes object.
@@ -48,6 +54,9 @@ func (s *Service) Workload() (w DeployedWorkload, ok bool) {
 	}
 	for _, c := range s.Containers {
 		for _, m := range c.Mounts {
+			if m.Kind == MountBind && !s.IsPod() {
+				w.HostPaths = append(w.HostPaths, m.Target+":"+m.Source)
+			}
 			claim, isOwn := strings.CutPrefix(m.Source, s.Name+"/")
 			if m.Kind == MountAnonymous && isOwn && !slices.Contains(w.Claims, claim) {
 				w.Claims = append(w.Claims, claim)

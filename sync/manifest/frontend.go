@@ -9,9 +9,10 @@ import "strings"
 type Frontend struct {
 	Name  string         `json:"name"` // fully qualified
 	Ports []FrontendPort `json:"ports,omitempty"`
-	// Headless resolves the name to the tasks instead of the virtual IP, so ports are not translated.
+	// Headless resolves the name to the tasks instead of the virtual IP, so ports are not translated. It has no
+	// effect on a name in [Stack.ClusterIPs].
 	Headless bool `json:"headless,omitzero"`
-	NotReady bool `json:"notReady,omitzero"` // a headless name includes the tasks that are not ready
+	NotReady bool `json:"notReady,omitzero"` // the name includes the tasks that are not ready
 	Slot     int  `json:"slot,omitzero"`     // a headless name includes only this slot; 0 = all
 }
 

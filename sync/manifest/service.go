@@ -18,6 +18,8 @@ type Service struct {
 	Name     string `json:"name"`
 	Mode     Mode   `json:"mode,omitempty"`
 	Replicas int    `json:"replicas"` // not for global modes; with Autoscale, the initial number
+	// Kind is that of the Kubernetes workload that the service was made from. See [Service.IsPod].
+	Kind string `json:"kind,omitempty" since:"8"`
 
 	// Containers are those of each task, in start order. The first has the service's name; the others joined it with
 	// network_mode: service:NAME.

@@ -35,6 +35,11 @@ type Stack struct {
 	Charts []Chart `json:"charts,omitempty" since:"7"`
 	// MainContainers has the name that the main container of each service has in its Kubernetes pod, if that differs.
 	MainContainers map[string]string `json:"mainContainers,omitempty" since:"7"`
+	// ClusterIPs lists, sorted, the frontends that have an address of their own on the stack's first network. No service
+	// needs to have such a frontend.
+	ClusterIPs []string `json:"clusterIPs,omitempty" since:"8"`
+	// Claims has its Kubernetes claims by volume name. The key SERVICE/ stands for the claim templates of a StatefulSet.
+	Claims map[string]Claim `json:"claims,omitempty" since:"8"`
 
 	// Origins has the position of each field, by service and field path ("web.privileged"), or "" for the stack. It is
 	// not part of the hash.
