@@ -185,6 +185,8 @@ func (s *stackRun) prepare() {
 		return // the release arrives in a later entry
 	}
 	s.release = *rel
+	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, &rel.Stack)
+	s.next.KeptClaims = keptClaims(s.v, &s.next, &rel.Stack)
 	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && isSnapshotAwaited(s.v, &s.next)
 	s.names = rel.Names()
 	s.services = map[string]*state.Service{}

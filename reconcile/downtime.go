@@ -73,6 +73,10 @@ func takeoverDowntime(
 		withStack && outlivesRollout(v, removal, stack): // it is removed after the rollout
 		isRenamed := isNew && next.Main().Image == old.Main().Image && (!withStack || next.Name == old.Name)
 		isBackend := report.Sockets != nil && len(report.Sockets.Open) > 0 && len(next.Ports)+len(next.Routes) == 0
+		isShared := func(f manifest.Frontend) bool { return old.Frontend(f.Name) != nil }
+		if next.IsPod() && slices.ContainsFunc(next.Frontends, isShared) { // that Service switches when the new pods are ready
+			return state.Reason{}
+		}
 		if isRenamed && isBackend && !isAwaitedByCallers(stack, next) {
 			return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready; "+
 				"give it a health check, and its callers depends_on with service_healthy", key, task.Key())

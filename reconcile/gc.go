@@ -61,6 +61,11 @@ func Collect(v *state.View) Plan {
 			}
 		}
 	}
+	for _, hash := range state.Keys(releases) { // no container mounts the certificate or user list of a route
+		for _, s := range v.Releases.Ref(hash).Value.Stack.Secrets {
+			secrets[s.Name] = true
+		}
+	}
 	for name := range v.Stacks.All() {
 		secrets[manifest.RememberedName(name)] = true
 	}

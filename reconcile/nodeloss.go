@@ -189,6 +189,24 @@ func (s *serviceRun) keepOriginal(slot *rollout.Slot, away []rollout.Task, targe
 // reportGrace is how long a returned node has to refresh its reports before they are trusted.
 const reportGrace = 5 * time.Second
 
+// hasStaleMember reports whether the update of a set has waited for a node that has only just returned.
+func (s *serviceRun) hasStaleMember(svc *state.Service, target *manifest.Service, slots []rollout.Slot) bool {
+	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway
+	if !hasWaited || !rollout.UpdatesOneMember(target) || s.loss.why.ID != "" {
+		return false
+	}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			node, _ := s.v.Nodes.Get(slot.Tasks[i].Node)
+			if end := node.At.Add(reportGrace); s.now.Log.Before(end) {
+				s.plan.wakeAt(s.name, end)
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // resolveReturnedTask picks which task to stop when both the original and its replacement exist.
 // With keep-original, the replacement stops if the original is healthy within the progress
 // deadline. Otherwise the original stops, but not while it is the only one serving.
@@ -365,6 +383,9 @@ func (s *serviceRun) reportAwaitedNodes(svc *state.Service) {
 	case svc.Bad != "" || len(s.unplacedSlots) > 0 || pausedOtherwise:
 	case s.loss.why.ID != "":
 		svc.Reason = s.loss.why
+		if target := s.v.ServiceSpec(svc.Target); svc.Step != state.StepDone && rollout.UpdatesOneMember(target) {
+			svc.Reason.Message = "no other member is stopped for the update, because " + svc.Reason.Message
+		}
 		if was.ID != svc.Reason.ID || was.Message != svc.Reason.Message { // an older log stores no cause
 			s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Reason})
 		}

@@ -262,17 +262,18 @@ func (s *serviceRun) stepRollout(
 	svc *state.Service, target *manifest.Service, slots []rollout.Slot, migrated bool,
 ) rollout.Output {
 	in := rollout.Input{
-		Target:      *target,
-		Service:     *svc,
-		Slots:       slots,
-		Hold:        s.holdReason(svc, target),
-		Away:        s.loss.why,
-		Unplaced:    isPausedForPlacement(svc) && s.dry == nil,
-		CanRollBack: s.canRollBack(*svc) && !target.Job(),
-		Exclusion:   s.exclusion,
-		Migrated:    migrated,
-		Migrating:   func() string { return migratingData(s.v, svc, slots) },
-		Now:         s.now.Log,
+		Target:         *target,
+		Service:        *svc,
+		Slots:          slots,
+		Hold:           s.holdReason(svc, target),
+		Away:           s.loss.why,
+		HasStaleMember: s.hasStaleMember(svc, target, slots),
+		Unplaced:       isPausedForPlacement(svc) && s.dry == nil,
+		CanRollBack:    s.canRollBack(*svc) && !target.Job(),
+		Exclusion:      s.exclusion,
+		Migrated:       migrated,
+		Migrating:      func() string { return migratingData(s.v, svc, slots) },
+		Now:            s.now.Log,
 	}
 	in.Target.Replicas = wantedReplicas(s.v, svc, target)
 	in.SkipOverlappingSteps()

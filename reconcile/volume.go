@@ -36,7 +36,7 @@ func isPrunable(v *state.View, rel state.Release, vol state.Volume) bool {
 	})
 	ownNamed := vol.Kind == manifest.MountVolume && !external
 	managed := vol.Own && !vol.Orphan && vol.Removing == nil && RoleOf(v, vol) == ""
-	return managed && (vol.Kind == manifest.MountAnonymous || ownNamed)
+	return managed && (vol.Kind == manifest.MountAnonymous || ownNamed) && !isKeptClaim(v, &rel, vol)
 }
 
 // volumesLeftBy lists the volumes of a pruned service, or of the whole stack if service is empty.
@@ -69,6 +69,8 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			next.Own = declaresVolume(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue
+		case isClaimed(s.v, e.Value):
+			next.Orphan = true
 		case goes && (isPrunable(s.v, rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
 			item = append(item, s.requestFinalSnapshot(key, next, service, rel)...)
@@ -199,7 +201,7 @@ func appendVolumeRemovals(out []Step, v *state.View, step Step) []Step {
 		told := slices.ContainsFunc(out, func(s Step) bool {
 			return s.Volume == e.Value.Name && s.Node == e.Value.Node
 		})
-		if !goes || told || !isPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
+		if !goes || told || isClaimed(v, e.Value) || !isPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
 			continue
 		}
 		one := step
@@ -237,6 +239,8 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 		next := rel.Value
 		kept := a.rendered(vol.Value.Stack)
 		switch {
+		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return hasClaim(&s, vol.Value) }):
+			continue
 		case slices.Contains(gone, vol.Value.Stack):
 		case kept == nil || kept.PruneOff || !a.dropsVolume(vol.Value, kept, rel.Value):
 			continue

@@ -46,6 +46,7 @@ type Task struct {
 	isClosed   bool // it listens on none of its published ports
 
 	listensNowhere bool
+	isCandidate    bool // it should run, and its node is not lost
 }
 
 // ListensNowhere reports whether the task is known to have no open port yet.
@@ -109,6 +110,7 @@ func Find(v *state.View, o Observer, key string) Service {
 		t := &v.Tasks.Ref(id).Value
 		task := Task{Task: t, Manifest: spec, avoided: slices.Contains(o.Avoid, t.Node)}
 		if report, logged, isCandidate := o.reportOf(v, s.Service, t); isCandidate {
+			task.isCandidate = true
 			task.fitness = rate(s.Service, t, &report, logged.Ready())
 			task.failsCheck, task.isClosed = failsCheck(spec, &report), isClosed(spec, &report)
 			task.listensNowhere = report.Sockets != nil && len(report.Sockets.Open) == 0

@@ -54,6 +54,8 @@ func (m *machine) planMoves() {
 	}
 	if m.in.Target.Stateful {
 		waiting = m.orderStateful(waiting)
+	} else if m.in.Target.HasMembers() {
+		waiting = lastMemberFirst(waiting)
 	}
 	slices.SortStableFunc(waiting, func(a, b Slot) int { return replacementRank(a) - replacementRank(b) })
 	for _, slot := range waiting {
@@ -138,9 +140,10 @@ func Full(tasks []Task) bool {
 	return there > most
 }
 
-// scaleDown stops the tasks of a surplus slot once the disruption budget allows it.
+// scaleDown stops the tasks of a surplus slot once the disruption budget allows it, and no member of an ordered set is
+// on a lost node.
 func (m *machine) scaleDown(slot Slot) {
-	if m.spare < 0 && anyServing(slot.Tasks) && !m.in.Dry {
+	if (m.spare < 0 || m.in.Target.Stateful && lostMembers(&m.in) > 0) && anyServing(slot.Tasks) && !m.in.Dry {
 		m.spare++
 		m.needed = append(m.needed, slot.Number)
 		return
@@ -292,7 +295,7 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 	if !anyServing(slot.Tasks) {
 		return true
 	}
-	if m.awaitsGate(cur) {
+	if m.awaitsGate(cur) || m.awaitsLostMember(slot, 0) || m.awaitsUnreadyMember(cur) {
 		return false
 	}
 	if m.spare > 0 {
@@ -365,6 +368,9 @@ func (m *machine) startReplacement(slot Slot) {
 		return
 	}
 	if p := m.policy.Parallelism; p > 0 && m.busy >= p {
+		return
+	}
+	if m.awaitsLostMember(slot, m.busy) {
 		return
 	}
 	m.busy++

@@ -55,7 +55,7 @@ type Slot struct {
 	Tasks  []Task
 	// Extra slots exceed the replica count. Their tasks are stopped.
 	Extra bool
-	// Away slots wait for a lost node. The rollout handles all other slots first.
+	// Away slots wait for a lost node. The rollout handles all other slots first, unless they are members.
 	Away bool
 	// Lost slots have no task because its node is gone.
 	Lost bool
@@ -75,6 +75,8 @@ type Input struct {
 	Hold state.Reason
 	// Away explains the slots that are Away.
 	Away state.Reason
+	// HasStaleMember is set while the report of a member may be from before the loss of its node.
+	HasStaleMember bool
 	// Unplaced is set if the rollout is paused because no node fit. Placement is retried.
 	Unplaced bool
 	// CanRollBack is set if a different stable spec may run again.
@@ -253,7 +255,7 @@ func resumeIfUnblocked(in Input) state.Service {
 				(cur.TakesOver || anyServing(slot.Tasks))
 		})
 	if svc.Reason.ID == ReasonDisruption {
-		waits = Spare(&in.Target, in.Slots, svc.Aside) <= 0
+		waits = Spare(&in.Target, in.Slots, svc.Aside) <= 0 || unreadyMember(&in) != nil
 	}
 	if svc.Reason.ID == ReasonLeaving {
 		waits = slices.ContainsFunc(in.Slots, func(slot Slot) bool {
@@ -265,7 +267,7 @@ func resumeIfUnblocked(in Input) state.Service {
 		waits = slices.ContainsFunc(in.Slots, awaitsRegistry) && mayAwaitImages(&in)
 	}
 	if Awaits(svc.Reason) { // any other cause is derived again
-		waits = hasUnreachedSlot(in.Slots)
+		waits = hasUnreachedSlot(in.Slots) || lostMembers(&in) > 0 || in.HasStaleMember
 	}
 	if svc.Step != state.StepPaused || !isExternalCause(svc.Reason) || waits {
 		return svc

@@ -54,7 +54,7 @@ func (a *VIPAllocator) Assign(v *state.View, key string, svc *state.Service, tar
 			continue
 		}
 		vip := svc.VIPs[at.Network]
-		if vip == "" {
+		if vip == "" || isClusterIP(v, key, vip) {
 			vip = a.allocate(v, key+" "+at.Network)
 		}
 		if vip != "" {
@@ -80,6 +80,11 @@ func (a *VIPAllocator) allocate(v *state.View, owner string) string {
 		for _, e := range v.Services.All() {
 			for _, network := range state.Keys(e.Value.VIPs) {
 				a.used[e.Value.VIPs[network]] = true
+			}
+		}
+		for _, e := range v.Stacks.All() {
+			for _, ip := range e.Value.ClusterIPs {
+				a.used[ip.Addr] = true
 			}
 		}
 	}

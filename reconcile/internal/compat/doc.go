@@ -37,6 +37,8 @@
 //
 //   - [WithoutWrites] and [RestoreWrites]: repository mounts were read-only, and a restart discarded the container's files.
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
+//   - [deferLifetimes], [HasUnknownClaims], formerVIP in reconcile/internal/address and deployedBinding in
+//     sync/kubernetes: Services, claims and pods had no lifetimes of their own.
 //   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
 //
 // # State, files and processes that 0.1.0 left

@@ -10,7 +10,10 @@ import (
 
 // Reading numbers the ways in which releases have rendered files. A release that renders the same files to other
 // services must raise it. See [state.Source.Reading].
-const Reading = 1
+const Reading = 2
+
+// closedEntrancesReading is the first reading in which private entrances need allowFrom.
+const closedEntrancesReading = 1
 
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
 // isFirst says that no leader of this release is known to have rendered the source. A stack stays so until the commit
@@ -35,10 +38,13 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}
+		if !PredatesReading(v, old) {
+			notice.Message = correctedText
+		}
 		deployed := FindDeployed(v, found.Name).Stack
 		if i >= 0 { // otherwise it fails to render, and the notice only says that the comparison is still due
 			notice.Message += " (rendering " + manifest.Hash(&b.Stacks[i])[:12] + ")"
-			isChanged := strings.HasSuffix(held, ")") && held != notice.Message
+			isChanged := !isFirst && strings.HasSuffix(held, ")") && held != notice.Message
 			if isChanged || manifest.Hash(b.Stacks[i].Services) == manifest.Hash(deployed.Services) {
 				continue
 			}
@@ -60,12 +66,15 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 const keptText = "this version of gitopsd reads the stack's files differently; it stays as deployed until the next commit " +
 	"or a change of its values, and `gitopsctl plan .` shows what will change"
 
+// correctedText is keptText for a stack that does not predate closedEntrancesReading.
+const correctedText = "after an upgrade, " + keptText
+
 func isKeptNotice(p manifest.Problem) bool { return p.Rule == manifest.RuleKept }
 
 // PredatesReading reports whether an earlier release may have deployed what a stack exposes.
 func PredatesReading(v *state.View, s *state.Stack) bool {
 	src, _ := v.Sources.Get(s.Source)
-	return src.Value.Reading < Reading || slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
-		return isKeptNotice(p) || p.Rule == manifest.RuleExposed
+	return src.Value.Reading < closedEntrancesReading || slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
+		return isKeptNotice(p) && !strings.HasPrefix(p.Message, correctedText) || p.Rule == manifest.RuleExposed
 	})
 }

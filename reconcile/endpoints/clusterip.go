@@ -1,0 +1,83 @@
+package endpoints
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// ClusterIPs returns the addresses of all Kubernetes Services. One that is moving between stacks is listed once.
+func ClusterIPs(v *state.View) (out []state.ClusterIP) {
+	seen := map[string]bool{}
+	for _, e := range v.Stacks.All() {
+		for _, ip := range e.Value.ClusterIPs {
+			if !seen[ip.Addr] {
+				seen[ip.Addr] = true
+				out = append(out, ip)
+			}
+		}
+	}
+	return out
+}
+
+// Behind returns the services that get the connections to a cluster IP, each with only the tasks that do. A service
+// whose tasks have no open port yet is used only if there is no other.
+func Behind(ip state.ClusterIP, services []Service) (out []Service) {
+	for _, s := range services {
+		if s.Tasks = selectedTasks(ip, &s); len(s.Tasks) > 0 {
+			out = append(out, s)
+		}
+	}
+	canAnswer := func(s Service) bool {
+		return slices.ContainsFunc(s.Tasks, func(t Task) bool { return !t.listensNowhere && !t.avoided })
+	}
+	if slices.ContainsFunc(out, canAnswer) {
+		out = slices.DeleteFunc(out, func(s Service) bool { return !canAnswer(s) })
+	}
+	return out
+}
+
+// selectedTasks returns the tasks of a service that are behind a cluster IP. While a rollout adds or removes the
+// frontend, it leads to old and new tasks alike.
+func selectedTasks(ip state.ClusterIP, s *Service) []Task {
+	f := s.Manifest.Frontend(ip.Name)
+	for i := 0; f == nil && i < len(s.Tasks); i++ {
+		if s.Tasks[i].Desired == state.DesiredRun {
+			f = s.Tasks[i].Manifest.Frontend(ip.Name)
+		}
+	}
+	if f == nil {
+		return nil
+	}
+	tasks := Filter(s.Tasks, func(t Task) bool { return t.Addrs[ip.Network] != "" && (f.Slot == 0 || f.Slot == t.Slot) })
+	if f.NotReady {
+		return Filter(tasks, func(t Task) bool { return t.isCandidate && t.Ended.IsZero() })
+	}
+	return Ready(tasks)
+}
+
+// RoutedPorts returns the service whose internal routes cover a cluster IP, and maps the TCP ports of the address
+// to those of its tasks. backends is the result of [Behind]. A route leads to all tasks of one service, so it covers
+// no address that leads elsewhere.
+func RoutedPorts(ip state.ClusterIP, backends []Service) (owner Service, ports map[uint16]uint16) {
+	if len(backends) != 1 {
+		return Service{}, nil
+	}
+	owner = backends[0]
+	f := owner.Manifest.Frontend(ip.Name)
+	if f == nil || f.Slot > 0 {
+		return Service{}, nil
+	}
+	ports = map[uint16]uint16{}
+	for _, r := range owner.Manifest.Routes {
+		if r.Internal {
+			ports[r.Port] = r.Port
+		}
+	}
+	for _, p := range f.Ports {
+		if p.Protocol == "tcp" {
+			ports[p.Port] = p.Target
+		}
+	}
+	return owner, ports
+}

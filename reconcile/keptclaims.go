@@ -1,0 +1,72 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps pruning away from the data of a Kubernetes claim that is still in Git, or was marked to be kept.
+
+// claimKey returns the key that a volume would have in [manifest.Stack.Claims].
+func claimKey(vol state.Volume) string {
+	if vol.Kind == manifest.MountAnonymous {
+		return vol.Service + "/"
+	}
+	return vol.Name
+}
+
+// keptClaims returns [state.Stack.KeptClaims] for an applied release. A claim that has left Git stays listed until its
+// volumes are orphans, which are never pruned.
+func keptClaims(v *state.View, st *state.Stack, applied *manifest.Stack) (kept []string) {
+	for _, key := range state.Keys(applied.Claims) {
+		if applied.Claims[key].Keep {
+			kept = append(kept, key)
+		}
+	}
+	for _, key := range st.KeptClaims {
+		isOfClaim := func(volume string) bool { return claimKey(v.Volumes.Ref(volume).Value) == key }
+		if _, isInGit := applied.Claims[key]; !isInGit && slices.ContainsFunc(volumesLeftBy(v, st.Name, ""), isOfClaim) {
+			kept = append(kept, key)
+		}
+	}
+	slices.Sort(kept)
+	return kept
+}
+
+// isKeptClaim reports whether a volume belongs to a claim that is marked to be kept, or may have been.
+func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
+	st, _ := v.Stacks.Get(vol.Stack)
+	if _, isPreview := state.ParentSource(st.Value.Source); isPreview {
+		return false
+	}
+	isKept := slices.Contains(st.Value.KeptClaims, claimKey(vol))
+	for _, e := range v.Services.Below(vol.Stack + "/") {
+		isKept = isKept || compat.HasUnknownClaims(v.ServiceSpec(e.Value.Target))
+	}
+	return isKept || slices.ContainsFunc(applied.Names(), func(name string) bool {
+		return compat.HasUnknownClaims(v.ServiceSpec(applied.Services[name]))
+	})
+}
+
+func hasClaim(stack *manifest.Stack, vol state.Volume) bool {
+	_, isDeclared := stack.Claims[vol.Name]
+	return isDeclared && vol.Kind == manifest.MountVolume
+}
+
+// isClaimed reports whether any stack that stays has a claim for a volume.
+func isClaimed(v *state.View, vol state.Volume) bool {
+	declares := func(release string) bool {
+		e := v.Releases.Ref(release)
+		return e != nil && hasClaim(&e.Value.Stack, vol)
+	}
+	for _, e := range v.Stacks.All() {
+		st := &e.Value
+		if !st.Removing && (declares(st.Wanted.Release) || st.Applied != nil && declares(st.Applied.Release)) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,108 @@
+package reconcile_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// deployPods deploys a scenario's first stack as Kubernetes workloads, after an edit. It reports whether the plan
+// announced the deletion of a volume, and whether one began.
+func (w *world) deployPods(commit, text string, edit func(*manifest.Stack)) (isPlanned, isDeleted bool) {
+	in, err := scenario.Intake("fleet", commit, text)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	stack := &in.Bundle.Stacks[0]
+	for i := range stack.Services {
+		stack.Services[i].Kind = "Deployment"
+		stack.Services[i].DNS.Domain = "cluster.local"
+	}
+	edit(stack)
+	in.Format = w.format
+	source := w.view().Sources.Ref("fleet").Value
+	source.Approved = in.Bundle.Revision.Commit
+	w.put(state.Set("fleet", source))
+	plan, err := reconcile.Preview(w.view(), in, reconcile.Now{Log: w.now})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.propose(reconcile.Accept(w.view(), in))
+	w.rest(func(v *state.View) {
+		for _, e := range v.Volumes.All() {
+			isDeleted = isDeleted || e.Value.Removing != nil
+		}
+	})
+	return slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool { return s.Volume != "" }), isDeleted
+}
+
+func TestPruningSparesClaims(t *testing.T) {
+	const rest = "shop prune-volumes=on\n  web web:1"
+	claim := func(keep bool) func(*manifest.Stack) {
+		return func(s *manifest.Stack) { s.Claims = map[string]manifest.Claim{"shop_data": {Keep: keep}} }
+	}
+	none := func(*manifest.Stack) {}
+	for name, c := range map[string]struct {
+		first, second, last func(*manifest.Stack)
+		isDeleted           bool
+	}{
+		"removed":               {claim(false), claim(false), none, true},
+		"still in Git":          {claim(false), claim(false), claim(false), false},
+		"marked":                {claim(false), claim(true), none, false},
+		"no longer marked":      {claim(true), claim(false), none, true},
+		"removed before":        {claim(true), none, none, false},
+		"of an earlier release": {(*manifest.Stack).DropLifetimes, (*manifest.Stack).DropLifetimes, none, false},
+	} {
+		for _, next := range []string{rest, "blog\n  blog blog:1"} {
+			w := vipWorld(t, state.Format)
+			w.deployPods("c1", rest+"\n  db db:1 volume=data", c.first)
+			w.deployPods("c2", rest+"\n  db db:1 volume=data", c.second)
+			isPlanned, isDeleted := w.deployPods("c3", next, c.last)
+			if isPlanned != c.isDeleted || isDeleted != c.isDeleted || w.view().Services.Ref("shop/db") != nil {
+				t.Errorf("%s, then %q: planned %t, deleted %t", name, next, isPlanned, isDeleted)
+			}
+		}
+	}
+}
+
+func TestServiceKeepsItsAddress(t *testing.T) {
+	withService := func(s *manifest.Stack) {
+		s.ClusterIPs = []string{"api"}
+		s.Services[0].Frontends = []manifest.Frontend{{Name: "api"}}
+	}
+	w := vipWorld(t, state.LifetimesFormat-1)
+	addresses := func() []state.ClusterIP { return w.view().Stacks.Ref("shop").Value.ClusterIPs }
+	w.deployPods("c1", "shop\n  old web:1", withService)
+	want := []state.ClusterIP{{Name: "api", Network: "shop_default", Addr: w.shopVIP("old")}}
+	tasks := w.shopTasks()
+
+	w.format = state.Format
+	if w.deployPods("c1", "shop\n  old web:1", withService); addresses() != nil {
+		t.Errorf("the upgrade alone gave %v", addresses())
+	}
+	w.deployPods("c2", "shop\n  old web:1", withService)
+	if !slices.Equal(addresses(), want) || w.shopVIP("old") == want[0].Addr || !maps.Equal(tasks, w.shopTasks()) {
+		t.Errorf("the next commit gave %v, want %v; tasks %v, before %v", addresses(), want, w.shopTasks(), tasks)
+	}
+	if w.deployPods("c3", "shop\n  new web:1", withService); !slices.Equal(addresses(), want) {
+		t.Errorf("a rename gave %v, want %v", addresses(), want)
+	}
+	if w.deployPods("c4", "shop\n  new web:1", func(*manifest.Stack) {}); addresses() != nil {
+		t.Errorf("a removed Service has %v", addresses())
+	}
+}
+
+func TestCollectKeepsTheSecretOfARoute(t *testing.T) {
+	const name = manifest.SealedPrefix + "shop/shop/Secret/tls/tls.crt"
+	w := vipWorld(t, state.Format)
+	w.put(state.Set(name, state.Secret{Name: name, Stack: "shop", Ref: "one"}))
+	w.deployPods("c1", "shop\n  web web:1", func(s *manifest.Stack) { s.Secrets = []manifest.Secret{{Name: name, Ref: "one"}} })
+	if w.propose(reconcile.Collect(w.view())); w.view().Secrets.Ref(name) == nil {
+		t.Error("a secret of the applied release was deleted")
+	}
+}
