@@ -109,6 +109,16 @@ func forOlderDaemon(b *manifest.Bundle) *manifest.Bundle {
 	return &out
 }
 
+// withoutLifetimes returns a bundle without the fields of Kubernetes stacks that daemons before log format 8 refuse.
+func withoutLifetimes(b *manifest.Bundle) *manifest.Bundle {
+	out := *b
+	out.Stacks = slices.Clone(b.Stacks)
+	for i := range out.Stacks {
+		out.Stacks[i].DropLifetimes()
+	}
+	return &out
+}
+
 type wireOrigins struct {
 	Origins map[string]manifest.Pos `json:"origins"`
 	Dir     string                  `json:"dir"`
@@ -132,10 +142,14 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 	files := renderedFiles(b)
 	if len(values)+len(files) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
 		// An older daemon refuses a request with a field that it does not know.
-		if v, err := c.Version(ctx); err == nil && v.Format >= state.CausesFormat {
+		v, err := c.Version(ctx)
+		if err != nil || v.Format < state.LifetimesFormat {
+			req.Bundle = withoutLifetimes(b)
+		}
+		if err == nil && v.Format >= state.CausesFormat {
 			req.Secrets, req.Files = values, files
 		} else {
-			req.Bundle = forOlderDaemon(b)
+			req.Bundle = forOlderDaemon(req.Bundle)
 			for name, place := range req.Places {
 				place.Format = ""
 				req.Places[name] = place

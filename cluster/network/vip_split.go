@@ -19,7 +19,8 @@ type ProxiedPort struct {
 	Clients []netip.Addr
 }
 
-// Translation leads from a port of a virtual IP to a port of its backends.
+// Translation leads from a port of a virtual IP to a port of its backends. Several translations of one port share
+// its connections by their number of backends.
 type Translation struct {
 	Protocol     Protocol
 	Port, Target uint16
@@ -35,12 +36,20 @@ var proxyAddr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 	rules := vip.proxyRules(proxyPort)
 	var more []chainSpec
-	for _, t := range vip.Translated {
+	for i, t := range vip.Translated {
 		own := fmt.Sprintf("%s-%s%d", name, t.Protocol, t.Port)
-		rules = append(rules, ruleSpec{
+		rule := ruleSpec{
 			text:  fmt.Sprintf("%s port %d: its chain", t.Protocol, t.Port),
-			exprs: join(protocol(t.Protocol.number()), dport(t.Port), []expr.Any{verdict(expr.VerdictGoto, own)}),
-		})
+			exprs: join(protocol(t.Protocol.number()), dport(t.Port)),
+		}
+		if share, total := len(t.Backends), countBackends(vip.Translated[i:], t); share < total {
+			own += fmt.Sprintf("-%d", t.Target)
+			rule.text += fmt.Sprintf(" to port %d, for %d of %d connections", t.Target, share, total)
+			isInShare := compare(expr.CmpOpLt, binary.BigEndian.AppendUint32(nil, uint32(share)))
+			rule.exprs = join(rule.exprs, nextTurn(total), []expr.Any{isInShare})
+		}
+		rule.exprs = append(rule.exprs, verdict(expr.VerdictGoto, own))
+		rules = append(rules, rule)
 		more = append(more, vip.split(own, nil, t.Backends, fmt.Sprintf(", port %d", t.Target), []expr.Any{
 			&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, t.Target)},
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: 2},
@@ -48,6 +57,16 @@ func (vip VirtualIP) chains(name string, proxyPort uint16) []chainSpec {
 	}
 	translate := []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 	return append(vip.split(name, rules, vip.Backends, "", translate), more...)
+}
+
+// countBackends adds up the backends of the translations that have the port of t.
+func countBackends(all []Translation, t Translation) (total int) {
+	for _, other := range all {
+		if other.Port == t.Port && other.Protocol == t.Protocol {
+			total += len(other.Backends)
+		}
+	}
+	return total
 }
 
 // split returns a chain that balances over backends after the given rules, and that of the canary if there is one.

@@ -30,6 +30,7 @@ type layout struct {
 	node     string
 	observer endpoints.Observer
 	settings routes.IngressSettings
+	services []endpoints.Service // built on first use
 }
 
 func newLayout(v *state.View, node string, o endpoints.Observer, services []string) *layout {
@@ -139,6 +140,29 @@ func (l *layout) add(r routes.Route) {
 		}
 	}
 	l.table.Routes = append(l.table.Routes, out)
+	if r.Internal && len(r.Service.Manifest.Frontends) > 0 {
+		l.addClusterIPs(out)
+	}
+}
+
+// addClusterIPs repeats an internal route for each port of a cluster IP that leads to it.
+func (l *layout) addClusterIPs(route ingress.Route) {
+	if l.services == nil {
+		l.services = endpoints.Services(l.view, l.observer)
+	}
+	for _, ip := range endpoints.ClusterIPs(l.view) {
+		addr, err := netip.ParseAddr(ip.Addr)
+		owner, ports := endpoints.RoutedPorts(ip, endpoints.Behind(ip, l.services))
+		for _, port := range state.Keys(ports) {
+			if err == nil && owner.Key == route.Service && ports[port] == route.Port {
+				alias := route
+				alias.VIPs = []netip.Addr{addr}
+				alias.Port = port
+				l.table.Routes = append(l.table.Routes, alias)
+				l.destinations = appendNew(l.destinations, netip.AddrPortFrom(addr, port))
+			}
+		}
+	}
 }
 
 func (l *layout) addSockets(r *manifest.Route) {

@@ -144,6 +144,7 @@ func (w *Worker) ensureCheck(
 	from := state.HealthHealthy
 	switch last := a.Last; {
 	case !has:
+	case isPodLiveness(&a.Spec, a.Spec.Container(name), probe) && a.Spec.Container(name).Startup == nil:
 	case k.sidecar != "":
 		from = state.HealthStarting
 	// An adopted task keeps its health until a check changes it.
@@ -189,6 +190,12 @@ func (w *Worker) ensureCheck(
 			}
 		})
 	})
+}
+
+// isPodLiveness reports whether a probe is the liveness probe of a pod's container, which counts as alive until the
+// probe fails.
+func isPodLiveness(spec *manifest.Service, c *manifest.Container, probe *manifest.Probe) bool {
+	return spec.IsPod() && probe == c.Probe && probe != nil
 }
 
 // withMonotonicClock returns t with a monotonic reading, so that setting the clock does not affect it. Otherwise a

@@ -72,6 +72,9 @@ func (w *Worker) newPodProber(a *converge.Assignment, c *manifest.Container, pro
 		run := w.newProber(a, id, timing, p, nil)
 		return func(ctx context.Context) error {
 			if time.Since(started) < p.Delay.Std() {
+				if isPodLiveness(&a.Spec, c, p) {
+					return nil
+				}
 				return fmt.Errorf("the probe begins %s after the start", p.Delay)
 			}
 			ctx, cancel := context.WithTimeout(ctx, timing.Timeout.Std())
@@ -90,6 +93,9 @@ func (w *Worker) newPodProber(a *converge.Assignment, c *manifest.Container, pro
 				return fmt.Errorf("startup probe: %w", err)
 			}
 			isStarting = false
+			if isPodLiveness(&a.Spec, c, probe) {
+				return nil
+			}
 		}
 		if probe == c.Startup {
 			return nil

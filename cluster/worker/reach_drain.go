@@ -31,7 +31,8 @@ func (j *job) drainBalanced(ctx context.Context) bool {
 	}
 	view := j.cfg.Log.View()
 	service := endpoints.Find(view, endpoints.Observer{}, j.task.Key())
-	if len(endpoints.Ready(service.Tasks)) == 0 || j.task.Spec.Job() {
+	hasSuccessor := len(endpoints.Ready(service.Tasks)) > 0 || hasReadyFrontend(view, &j.task.Spec)
+	if !hasSuccessor || j.task.Spec.Job() {
 		return false
 	}
 	quiet, minWait := quietOnOneNode, time.Duration(0)

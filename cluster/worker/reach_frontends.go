@@ -52,7 +52,12 @@ func headlessTasks(f manifest.Frontend, tasks []endpoints.Task) []endpoints.Task
 
 // translations returns the ports of a virtual IP that lead to other ports of the serving tasks. While a rollout changes
 // a target port, the tasks that have the first one's get the connections.
-func translations(serving []endpoints.Task, id string) (out []network.Translation) {
+func translations(serving []endpoints.Task, id string) []network.Translation {
+	return withoutIdentities(frontendPorts(serving, id), len(serving))
+}
+
+// frontendPorts is like translations, but includes the ports that need none.
+func frontendPorts(serving []endpoints.Task, id string) (out []network.Translation) {
 	for _, t := range serving {
 		for _, f := range t.Manifest.Frontends {
 			for i := 0; i < len(f.Ports) && !f.Headless; i++ {
@@ -70,7 +75,12 @@ func translations(serving []endpoints.Task, id string) (out []network.Translatio
 			}
 		}
 	}
-	return slices.DeleteFunc(out, func(o network.Translation) bool {
-		return o.Port == o.Target && len(o.Backends) == len(serving)
+	return out
+}
+
+// withoutIdentities drops the translations that lead to the same port of all backends.
+func withoutIdentities(all []network.Translation, backends int) []network.Translation {
+	return slices.DeleteFunc(all, func(o network.Translation) bool {
+		return o.Port == o.Target && len(o.Backends) == backends
 	})
 }

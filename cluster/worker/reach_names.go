@@ -26,6 +26,8 @@ func (w *Worker) discovery(
 	}
 	records := map[string][]names.Record{}
 	var vips []network.VirtualIP
+	clusterIPs := w.usableClusterIPs(view)
+	reachable := map[string][]endpoints.Service{} // by network, each with its routable tasks
 	for _, s := range services {
 		for _, id := range w.localNetworksOf(s) {
 			_, isMacvlan := lanOf(view, id)
@@ -34,12 +36,18 @@ func (w *Worker) discovery(
 				hasRoute := t.Node == w.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
 				return addr.IsValid() && (hasRoute || isMacvlan)
 			})
+			if len(clusterIPs) > 0 {
+				reached := s
+				reached.Tasks = routable
+				reachable[id] = append(reachable[id], reached)
+			}
 			if !s.Balanced {
 				records[id] = append(records[id], legacyRecords(routable, id)...)
 				continue
 			}
 			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s, id)}
-			if isMacvlan { // its traffic does not pass through the node
+			isHandedOver := slices.ContainsFunc(clusterIPs, func(ip state.ClusterIP) bool { return ip.Addr == s.VIPs[id] })
+			if isMacvlan || isHandedOver { // macvlan traffic does not pass through the node
 				vip.Addr = netip.Addr{}
 			}
 			serving := endpoints.Resolve(routable)
@@ -57,6 +65,12 @@ func (w *Worker) discovery(
 			records[id] = append(records[id], groupRecords(s, serving, id)...)
 			records[id] = append(records[id], frontendRecords(s, routable, vip)...)
 		}
+	}
+	for _, ip := range clusterIPs {
+		backends := endpoints.Behind(ip, reachable[ip.Network])
+		vip := w.clusterVIP(ip, backends, services)
+		vips = append(vips, vip)
+		records[ip.Network] = withClusterIP(records[ip.Network], ip.Name, vip)
 	}
 	return records, vips
 }

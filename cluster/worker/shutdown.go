@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -33,7 +34,9 @@ type stopPlan struct {
 	Drain      manifest.Drain    `json:"drain,omitzero"`
 	Exclusive  bool              `json:"exclusive,omitzero"`
 
-	PreStop map[string][]manifest.LifecycleHook `json:"preStop,omitempty"` // by container
+	PreStop    map[string][]manifest.LifecycleHook `json:"preStop,omitempty"`    // by container
+	Delays     map[string]manifest.Duration        `json:"delays,omitempty"`     // by container
+	Concurrent []string                            `json:"concurrent,omitempty"` // see concurrentStops
 }
 
 func stopPlanFile(runDir, task string) string {
@@ -67,7 +70,8 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 	plan := stopPlan{
 		Stack: a.Stack, Service: a.Service, Stacks: stacks, Signals: map[string]string{},
 		Grace: a.Spec.StopGrace, Drain: a.Spec.Drain, Exclusive: a.Spec.Exclusive,
-		PreStop: map[string][]manifest.LifecycleHook{},
+		PreStop: map[string][]manifest.LifecycleHook{}, Delays: map[string]manifest.Duration{},
+		Concurrent: concurrentStops(&a.Spec),
 	}
 	for _, dep := range a.Spec.DependsOn {
 		plan.Services = append(plan.Services, dep.Service)
@@ -75,6 +79,7 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 	for _, c := range a.Spec.StartOrder() {
 		plan.StartOrder = append(plan.StartOrder, c.Name)
 		plan.Signals[c.Name] = c.StopSignal
+		plan.Delays[c.Name] = c.StopDelay
 		if len(manifest.Placeholders(string(manifest.Canonical(c.PreStop)))) == 0 { // only the agent can unseal them
 			plan.PreStop[c.Name] = c.PreStop
 		}
@@ -184,7 +189,7 @@ func (t *stoppingTask) schedule(ctx context.Context, rt Stopper, tasks map[strin
 	}()
 }
 
-// stop runs the drain command and stops the containers in reverse start order.
+// stop runs the drain command and stops the containers.
 func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 	grace, drain := t.plan.Grace.Std(), t.plan.Drain
 	ctx, cancel := context.WithTimeout(ctx, shutdownDrainLimit+time.Duration(2*len(t.containers))*grace+stopCallLimit)
@@ -197,21 +202,29 @@ func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 	}
 	position := func(c Container) int { return slices.Index(t.plan.StartOrder, c.Labels[labelContainer]) }
 	slices.SortFunc(t.containers, func(a, b Container) int { return position(b) - position(a) })
-	var errs []error
+	var all []containerStop
 	for _, c := range t.containers {
-		signal := t.plan.Signals[c.Labels[labelContainer]]
+		container := c.Labels[labelContainer]
+		signal := t.plan.Signals[container]
 		if signal == "" {
 			name, _, _ := strings.Cut(c.Image, "@")
 			img, _ := rt.Local(ctx, name+"@"+c.Digest, "") // without the image, the runtime sends SIGTERM
 			signal = img.Config.StopSignal
 		}
 		hooks := hookRun{exec: rt.Exec, kind: "pre_stop", container: c.ID, limit: grace}
-		_ = hooks.run(ctx, t.plan.PreStop[c.Labels[labelContainer]]) // best effort
-		err := rt.Stop(ctx, c.ID, signal, grace)
-		if err == nil {
-			err = rt.DiscardExit(ctx, c.ID)
-		}
-		errs = append(errs, err)
+		all = append(all, containerStop{
+			name: container,
+			hook: func() {
+				_ = hooks.run(ctx, t.plan.PreStop[container]) // best effort
+				_ = ctxtime.Sleep(ctx, t.plan.Delays[container].Std())
+			},
+			stop: func(left time.Duration) error {
+				if err := rt.Stop(ctx, c.ID, signal, left); err != nil {
+					return err
+				}
+				return rt.DiscardExit(ctx, c.ID)
+			},
+		})
 	}
-	return errors.Join(errs...)
+	return stopInOrder(all, t.plan.Concurrent, grace)
 }

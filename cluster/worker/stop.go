@@ -1,31 +1,48 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// stopContainers stops the task's containers in reverse start order.
+// stopContainers stops those of the task's containers that have the given IDs.
 func (j *job) stopContainers(ctx context.Context, ids []string) error {
-	var errs []error
-	for _, c := range slices.Backward(j.task.Spec.StartOrder()) {
-		id := containerID(j.task.ID, c.Name, j.task.Spec.Name, j.action.Attempt)
-		for _, have := range ids {
-			if have != id {
-				continue
-			}
-			j.preStop(ctx, c, id)
-			sig := c.StopSignal
-			if sig == "" {
-				sig = j.images[c.Name].Config.StopSignal
-			}
-			errs = append(errs, j.cfg.Runtime.Stop(ctx, id, sig, j.task.Spec.StopGrace.Std()))
+	spec := &j.task.Spec
+	var all []containerStop
+	for _, c := range slices.Backward(spec.StartOrder()) {
+		id := containerID(j.task.ID, c.Name, spec.Name, j.action.Attempt)
+		if !slices.Contains(ids, id) {
+			continue
 		}
+		signal := cmp.Or(c.StopSignal, j.images[c.Name].Config.StopSignal)
+		all = append(all, containerStop{
+			name: c.Name,
+			hook: func() {
+				j.preStop(ctx, c, id)
+				j.delayStop(ctx, c, id)
+			},
+			stop: func(grace time.Duration) error { return j.cfg.Runtime.Stop(ctx, id, signal, grace) },
+		})
 	}
-	return errors.Join(errs...)
+	return stopInOrder(all, concurrentStops(spec), spec.StopGrace.Std())
+}
+
+// delayStop waits for the stop delay of a container that still runs.
+func (j *job) delayStop(ctx context.Context, c *manifest.Container, id string) {
+	if c.StopDelay == 0 {
+		return
+	}
+	if now, err := j.cfg.Runtime.Get(ctx, id); err == nil && now.Phase == Running {
+		_ = ctxtime.Sleep(ctx, c.StopDelay.Std())
+	}
 }
 
 // remove stops and removes the task. The loop has already taken it out of DNS and published ports.

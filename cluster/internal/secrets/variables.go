@@ -135,6 +135,8 @@ func DeployedStacks(v *state.View, source string) (out []manifest.DeployedStack)
 			}
 			if d.Workloads != nil {
 				addCharts(v, &d, st)
+				applied, _ := v.Releases.Get(st.Applied.Release)
+				d.AddClaims(&applied.Value.Stack)
 			}
 			for _, earlier := range st.History { // their data may still exist
 				addRelease(v, &d, earlier.Release, false)
