@@ -18,28 +18,6 @@ type claim struct {
 
 func checkClaim(spec node) { spec.as("Claim").get("volumeMode").oneOf("Filesystem") }
 
-// matchVolumes returns the PersistentVolumes that a claim with a name could be bound to. isExplicit is set if one of
-// the two names the other.
-func (c *converter) matchVolumes(spec node, name string) (matches []*object, isExplicit bool) {
-	wanted, class := spec.get("volumeName").str(), spec.get("storageClassName").str()
-	for _, pv := range c.objects {
-		if pv.kind != "PersistentVolume" {
-			continue
-		}
-		ref := pv.top().get("spec.claimRef").whole()
-		reserved, namespace := ref.get("name").str(), ref.get("namespace").str()
-		isOfClass := pv.top().get("spec.storageClassName").str() == class
-		isForOther := c.claimExists(namespace, name) && namespace != spec.obj.namespace
-		if pv.name == wanted || wanted == "" && reserved == name && !isForOther {
-			return []*object{pv}, true
-		}
-		if wanted+reserved == "" && isOfClass && spec.get("selector").selector().matches(pv.top().get("metadata.labels").stringMap()) {
-			matches = append(matches, pv)
-		}
-	}
-	return matches, false
-}
-
 // claimExists reports whether the stack has a PersistentVolumeClaim, or a StatefulSet whose first pod may create it.
 func (c *converter) claimExists(namespace, name string) bool {
 	return slices.ContainsFunc(c.objects, func(o *object) bool {
@@ -48,20 +26,49 @@ func (c *converter) claimExists(namespace, name string) bool {
 	})
 }
 
-func (c *converter) bind(pv *object, name string) claim {
-	c.bound[pv] = true
-	return claim{c.readStorage(pv.top().get("spec"), name), pv}
+// keepsData reports whether an object's metadata tells Helm, Argo CD or Flux not to delete it.
+func keepsData(object node) bool {
+	metadata := object.get("metadata")
+	annotation := func(name string) string { return metadata.get("annotations").key(name).str() }
+	const fluxPrune = "kustomize.toolkit.fluxcd.io/prune"
+	for option := range strings.SplitSeq(annotation("argocd.argoproj.io/sync-options"), ",") {
+		if slices.Contains([]string{"Prune=false", "Delete=false", "Prune=confirm", "Delete=confirm"}, strings.TrimSpace(option)) {
+			return true
+		}
+	}
+	return strings.EqualFold(strings.TrimSpace(annotation("helm.sh/resource-policy")), "keep") ||
+		strings.EqualFold(annotation(fluxPrune), "disabled") ||
+		strings.EqualFold(metadata.get("labels").stringMap()[fluxPrune], "disabled")
 }
 
-// readClaim converts a claim to a named volume, or to the storage of the PersistentVolume that it selects.
+func (c *converter) recordClaim(key string, record manifest.Claim) {
+	if c.out.Claims == nil {
+		c.out.Claims = map[string]manifest.Claim{}
+	}
+	c.out.Claims[key] = record
+}
+
+// readRetention records whether the claims of a StatefulSet's pods outlive it, which they do by default.
+func (c *converter) readRetention(w *workload, spec node) {
+	isRetained := spec.get("persistentVolumeClaimRetentionPolicy.whenDeleted").oneOf("Retain", "Delete") == "Retain"
+	if templates := spec.get("volumeClaimTemplates").items(); len(templates) > 0 {
+		c.recordClaim(w.Name+"/", manifest.Claim{Keep: isRetained || slices.ContainsFunc(templates, keepsData)})
+	}
+}
+
+// boundClaim returns the storage of the PersistentVolume that a request was given.
+func (c *converter) boundClaim(r *claimRequest) claim {
+	c.recordClaim(r.volumeName(), manifest.Claim{BoundTo: r.pv.name})
+	return claim{c.readStorage(r.pv.top().get("spec"), r.name), r.pv}
+}
+
+// readClaim converts a claim to a named volume, or to the storage of its PersistentVolume.
 func (c *converter) readClaim(o *object) {
 	spec, key := o.top().get("spec"), o.ref("", o.name)
 	checkClaim(spec)
-	switch matches, _ := c.matchVolumes(spec, o.name); {
-	case len(matches) == 1:
-		c.claims[key] = c.bind(matches[0], o.name)
-	case len(matches) > 1:
-		spec.refuse("matches several PersistentVolumes; set volumeName")
+	switch r := c.requests[key]; {
+	case r.pv != nil:
+		c.claims[key] = c.boundClaim(r)
 	case spec.get("volumeName").str() != "":
 		m := c.declareVolume(o.top(), o.name, manifest.Volume{External: true})
 		c.claims[key] = claim{mount: m}
@@ -69,6 +76,7 @@ func (c *converter) readClaim(o *object) {
 			"exist; copy the data there, or remove volumeName to start empty", m.Source)
 	default:
 		c.claims[key] = claim{mount: c.declareVolume(o.top(), o.name, manifest.Volume{})}
+		c.recordClaim(r.volumeName(), manifest.Claim{Keep: keepsData(o.top())})
 	}
 }
 
@@ -106,6 +114,9 @@ func (c *converter) readClaimTemplate(w *workload, template node) manifest.Mount
 	for ordinal := range min(max(1, w.Replicas), maxObjects) {
 		claimName := name + "-" + w.obj.name + "-" + strconv.Itoa(ordinal)
 		existing, exists := c.claims[w.obj.ref("", claimName)]
+		if r := c.requests[w.obj.ref("", claimName)]; !exists && r != nil && r.pv != nil {
+			return w.use(c.boundClaim(r))
+		}
 		matches, isExplicit := c.matchVolumes(spec, claimName)
 		matches = slices.DeleteFunc(matches, func(pv *object) bool { return c.bound[pv] })
 		const fix = "give each pod a StatefulSet of its own, or mount the claim under volumes"
@@ -122,8 +133,6 @@ func (c *converter) readClaimTemplate(w *workload, template node) manifest.Mount
 		case w.Replicas > 1 || len(matches) > 1:
 			template.add(manifest.Warn, RuleIgnored, "gets new, empty volumes, although PersistentVolume %s matches it; "+
 				"only a single pod can use one, and only if a claim %s selects it", matches[0].name, claimName)
-		default:
-			return w.use(c.bind(matches[0], claimName))
 		}
 		break
 	}

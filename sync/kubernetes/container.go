@@ -129,6 +129,7 @@ func (c *converter) readContainer(w *workload, n node, name string) manifest.Con
 	if command := n.get("lifecycle.postStart.exec.command").strings(); command != nil {
 		k.PostStart = []manifest.LifecycleHook{{Command: command}}
 	}
+	k.StopDelay = min(n.get("lifecycle.preStop.sleep.seconds").seconds(0), w.StopGrace)
 	if command := n.get("lifecycle.preStop.exec.command").strings(); command != nil {
 		k.PreStop = []manifest.LifecycleHook{{Command: command}}
 	}

@@ -32,6 +32,7 @@ type converter struct {
 	binaryKeys map[reference][]string    // of ConfigMaps; they become files but not variables
 	claims     map[reference]claim
 	bound      map[*object]bool // the PersistentVolumes that have a claim
+	requests   map[reference]*claimRequest
 	services   map[reference]*service
 	aliases    map[string]string // the names of ExternalName Services
 }
@@ -75,6 +76,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 	deployed := l.in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == name })
 	c.deployed, c.open = deployed.Workloads, deployed.Open
 	c.nameWorkloads()
+	c.bindClaims(&deployed)
 	isConverted := map[*object]bool{}
 	for _, step := range steps {
 		for _, o := range c.objects {
@@ -218,6 +220,12 @@ func (c *converter) finish() {
 	c.stack.CheckScrapeLabels()
 	c.markHooks()
 	c.markSyncHooks()
+	for _, w := range c.workloads { // after the hooks are marked, so that an upgrade of gitopsd does not rerun them
+		s := c.out.Service(w.Name)
+		s.Kind = w.obj.kind
+		c.resolveInternalRoutes(w, s.Routes)
+	}
+	slices.Sort(c.out.ClusterIPs)
 	c.in.Seal(c.out, c.blobs)
 	c.storeMemory()
 	slices.SortFunc(c.out.Secrets, func(a, b manifest.Secret) int { return strings.Compare(a.Name, b.Name) })

@@ -37,6 +37,7 @@ func renderAfter(t *testing.T, deployed *manifest.Stack, objects ...string) (*ma
 		for i := range deployed.Services {
 			d.Workloads[deployed.Services[i].Name], _ = deployed.Services[i].Workload()
 		}
+		d.AddClaims(deployed)
 		o.Values.Deployed = func() []manifest.DeployedStack { return []manifest.DeployedStack{d} }
 	}
 	b := load(t, o)

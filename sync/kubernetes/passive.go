@@ -45,7 +45,7 @@ var passiveFields = []passive{
 		"changes nothing: pods get no token and no variables for Services"},
 	{"PodSpec.tolerations PodSpec.preemptionPolicy PodSpec.overhead PodSpec.securityContext.fsGroupChangePolicy " +
 		"PodSpec.securityContext.supplementalGroupsPolicy Container.resizePolicy Container.terminationMessagePath " +
-		"Container.terminationMessagePolicy Container.stdinOnce Container.lifecycle.preStop.sleep " +
+		"Container.terminationMessagePolicy Container.stdinOnce " +
 		"Service.spec.ipFamilyPolicy Service.spec.ipFamilies Service.spec.clusterIPs Service.spec.healthCheckNodePort " +
 		"Service.spec.allocateLoadBalancerNodePorts Service.spec.trafficDistribution Service.spec.loadBalancerSourceRanges " +
 		"Claim.resources Claim.accessModes Claim.storageClassName Claim.selector PersistentVolume.spec.capacity " +
@@ -90,8 +90,8 @@ var passiveFields = []passive{
 		"HTTPRoute.spec.rules[].timeouts.backendRequest", noticed, "has no effect"},
 	{"Service.spec.loadBalancerIP", noticed,
 		"has no effect; the ports are published on every node, and on each floating address"},
-	{"StatefulSet.spec.persistentVolumeClaimRetentionPolicy", noticed,
-		"has no effect; volumes are kept unless gitops.yaml has pruneVolumes"},
+	{"StatefulSet.spec.persistentVolumeClaimRetentionPolicy.whenScaled", noticed,
+		"has no effect; the volumes of removed pods are kept"},
 	{"Claim.dataSource Claim.dataSourceRef", refused,
 		"would fill the volume from elsewhere; to start empty, list the kind that it names under skip: in gitops.yaml"},
 	{"PodSpec.runtimeClassName", refused, "selects a runtime by a name that only Kubernetes knows; remove it"},

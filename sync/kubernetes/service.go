@@ -22,7 +22,10 @@ func (c *converter) readService(o *object) {
 	s := &service{name: serviceDomain(o.namespace, o.name), protocols: map[uint16]string{}}
 	c.services[o.ref("", o.name)] = s
 	front := manifest.Frontend{Name: s.name, Headless: spec.get("clusterIP").str() == "None"}
-	front.NotReady = spec.get("publishNotReadyAddresses").isTrue() && front.Headless
+	front.NotReady = spec.get("publishNotReadyAddresses").isTrue()
+	if !front.Headless && kind != "ExternalName" {
+		c.out.ClusterIPs = append(c.out.ClusterIPs, s.name)
+	}
 	labels := spec.get("selector").stringMap()
 	for path, usual := range map[string]string{"sessionAffinity": "None", "internalTrafficPolicy": "Cluster"} {
 		if value := spec.get(path).str(); value != "" && value != usual {
@@ -37,7 +40,7 @@ func (c *converter) readService(o *object) {
 	case kind == "ExternalName":
 		c.aliases[s.name] = strings.TrimSuffix(spec.get("externalName").str(), ".")
 	case len(labels) == 0:
-		spec.notice("has no selector, so the Service has no address")
+		spec.notice("has no selector, so nothing answers for the Service")
 	default:
 		delete(labels, podNameLabel)
 		s.backends = c.selected(o.namespace, equalLabels(labels))
@@ -49,7 +52,7 @@ func (c *converter) readService(o *object) {
 		// A job's pods match by accident when a chart gives them the labels of the application.
 		s.backends = slices.DeleteFunc(s.backends, func(w *workload) bool { return w.Job() && !front.Headless })
 		if len(s.backends) == 0 {
-			spec.get("selector").notice("matches no pod of this stack, so the Service has no address")
+			spec.get("selector").notice("matches no pod of this stack, so nothing answers for the Service")
 		}
 	}
 	c.readServicePorts(s, spec, front, kind)
@@ -118,4 +121,33 @@ func (w *workload) translated(p manifest.FrontendPort) uint16 {
 		}
 	}
 	return 0
+}
+
+// resolveInternalRoutes lets an internal route name the port of a Service instead of the container's. It warns about
+// the Services that such a route cannot cover.
+func (c *converter) resolveInternalRoutes(w *workload, routes []manifest.Route) {
+	hasInternal := false
+	for i := range routes {
+		r := &routes[i]
+		if r.Internal && !w.hasTargetPort(r.Port) {
+			r.Port = cmp.Or(w.translated(manifest.FrontendPort{Port: r.Port, Protocol: "tcp"}), r.Port)
+		}
+		hasInternal = hasInternal || r.Internal
+	}
+	for _, o := range c.objects {
+		if !hasInternal || !o.isOneOf("/Service") {
+			continue
+		}
+		if s := c.services[o.ref("", o.name)]; s != nil && len(s.backends) > 1 && slices.Contains(s.backends, w) {
+			o.top().add(manifest.Warn, RuleIgnored, "selects several workloads, so its clients bypass the internal "+
+				"route of %s; narrow its selector", w.obj)
+		}
+	}
+}
+
+// hasTargetPort reports whether a container declares a port, or a Service leads to it.
+func (w *workload) hasTargetPort(port uint16) bool {
+	isTarget := func(p manifest.FrontendPort) bool { return p.Target == port }
+	return slices.ContainsFunc(w.ports, isTarget) ||
+		slices.ContainsFunc(w.Frontends, func(f manifest.Frontend) bool { return slices.ContainsFunc(f.Ports, isTarget) })
 }

@@ -150,6 +150,7 @@ func (c *converter) readStatefulSet(w *workload, spec node) {
 	if start := spec.get("ordinals.start"); start.count(0) != 0 {
 		start.refuse("must be 0")
 	}
+	c.readRetention(w, spec)
 	for _, template := range spec.get("volumeClaimTemplates").items() {
 		w.volumes[template.get("metadata").whole().get("name").str()] = volume{mount: c.readClaimTemplate(w, template)}
 	}
