@@ -114,7 +114,10 @@ func (r *request) challenges(s *certificateStatus) []string {
 }
 
 // dueAt returns when to obtain the certificate next. Zero means now.
-func (r *request) dueAt(s *certificateStatus) time.Time {
+func (r *request) dueAt(s *certificateStatus, now time.Time) time.Time {
+	if r.mode == manifest.TLSInternal && s.Failures == 0 && s.NotBefore.After(now) { // issued while the clock was ahead
+		return time.Time{}
+	}
 	if s.Attempt == r.attempt || (s.Failures == 0 && s.Source == r.source) {
 		return s.Due
 	}
@@ -180,7 +183,7 @@ func (is *issuer) reconcile(ctx context.Context, v *state.View) (sleep time.Dura
 	for _, host := range state.Keys(requests) {
 		req := requests[host]
 		status, _ := certificates.Get(v, host)
-		switch due := req.dueAt(&status.Value); {
+		switch due := req.dueAt(&status.Value, now); {
 		case is.ordering[host]:
 		case due.After(now):
 			sleep = min(sleep, due.Sub(now))

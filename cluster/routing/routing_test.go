@@ -97,6 +97,16 @@ func (w *world) setSecret(name, value string) {
 
 const day = 24 * time.Hour
 
+func TestCertificateFromTheFutureIsReplaced(t *testing.T) {
+	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}))
+	w.settle("")
+	w.now = w.now.Add(400 * day)
+	early := w.settle("").Certificates["a.test"]
+	if w.now = w.now.Add(-400 * day); w.settle("").Certificates["a.test"] == early {
+		t.Error("a certificate that is not valid yet was kept")
+	}
+}
+
 func TestInternalCertificateLifecycle(t *testing.T) {
 	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}, manifest.Route{Internal: true, Path: "/x"}))
 	first := w.settle("").Certificates["a.test"]
