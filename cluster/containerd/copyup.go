@@ -13,6 +13,7 @@ import (
 	securejoin "github.com/cyphar/filepath-securejoin"
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
@@ -88,7 +89,13 @@ func fill(src, dst *os.Root) error {
 	if err := c.dir("."); err != nil {
 		return errors.Join(err, c.undo())
 	}
-	if err := dst.Remove(copyMark); err != nil {
+	if len(c.made) > 0 {
+		if err := durable.SyncTree(dst, "."); err != nil {
+			return errors.Join(err, c.undo())
+		}
+	}
+	// If a power cut brought the mark back, the next start would replace what the container has written.
+	if err := errors.Join(dst.Remove(copyMark), durable.SyncIn(dst, ".")); err != nil {
 		return err
 	}
 	// Removing the mark changed the directory's time.

@@ -391,7 +391,12 @@ func (r *Runtime) unpack(ctx context.Context, rec images.Image) error {
 	if err == nil && len(has) > 0 && !slices.ContainsFunc(has, match.Match) {
 		match = platforms.Only(has[0])
 	}
-	return client.NewImageWithPlatform(r.client, rec, match).Unpack(ctx, r.o.Snapshotter)
+	if err := client.NewImageWithPlatform(r.client, rec, match).Unpack(ctx, r.o.Snapshotter); err != nil {
+		return err
+	}
+	unsynced, err := r.ensureIntact(ctx, rec.Target, match)
+	r.syncLayers(unsynced, 0) // an import may exit at once
+	return err
 }
 
 // longName normalizes an image name from an archive. It returns "" for a bare tag or an invalid name.
@@ -490,6 +495,11 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 	if err := r.record(ctx, n, d); err != nil {
 		return nil, err
 	}
+	unsynced, err := r.ensureIntact(ctx, desc, match)
+	if err != nil {
+		return nil, missing(err)
+	}
+	go r.syncLayers(unsynced, syncDelay)
 	f := &imageFacts{key: key, record: record, chain: chain, config: img.facts()}
 	r.mu.Lock()
 	r.images[key] = f

@@ -117,6 +117,7 @@ type Runtime struct {
 	groups     sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU
 
 	transfers transfers
+	trust     layerTrust
 
 	helpers    sync.Map        // the *checkHelper of each container
 	closed     context.Context // ends with Close, and with it the helpers
@@ -158,6 +159,7 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 		runcSlots: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
 		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
 	layers.connect(r)
+	r.trust.since = time.Now()
 	r.closed, r.markClosed = context.WithCancel(context.WithoutCancel(ctx))
 	if err := r.open(ctx); err != nil {
 		r.Close()

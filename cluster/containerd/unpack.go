@@ -22,6 +22,8 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"google.golang.org/grpc"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 )
 
 const (
@@ -47,6 +49,19 @@ func (u *unpacker) connect(r *Runtime) {
 }
 
 func (u *unpacker) Apply(ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, opts ...diff.ApplyOpt,
+) (ocispec.Descriptor, error) {
+	applied, err := u.extract(ctx, layer, mounts, opts...)
+	if err != nil {
+		return applied, err
+	}
+	u.runtime.trust.unpacked.Store(applied.Digest, true)
+	if u.runtime.o.Snapshotter != "overlayfs" { // only its layers can be repaired later
+		err = u.runtime.withMounted(mounts, durable.SyncFileSystem)
+	}
+	return applied, err
+}
+
+func (u *unpacker) extract(ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, opts ...diff.ApplyOpt,
 ) (ocispec.Descriptor, error) {
 	dir, applyOpts := layerTarget(mounts)
 	isGzip := layer.MediaType == ocispec.MediaTypeImageLayerGzip || layer.MediaType == images.MediaTypeDockerSchema2LayerGzip

@@ -217,7 +217,13 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 	if part.InPlace { // an interruption could not be undone
 		return run(ctx)
 	}
-	return withReserve(ctx, p.work, run)
+	if err := withReserve(ctx, p.work, run); err != nil {
+		return err
+	}
+	return j.eachPlace(part, func(p *place) error { // the command may not have synced what it wrote
+		_, err := filetree.Flush(p.work)
+		return err
+	})
 }
 
 // finishRestore deletes the temporary data of a restore, and keeps the data that it replaced.

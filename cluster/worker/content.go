@@ -13,6 +13,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -188,10 +189,13 @@ func seed(src, dst string, uid, gid int) error {
 		}
 		return err
 	})
+	if err == nil {
+		err = durable.SyncTree(root, tmp)
+	}
 	if err != nil {
 		return fmt.Errorf("seed %s: %w", dst, err)
 	}
-	return root.Rename(tmp, name)
+	return errors.Join(root.Rename(tmp, name), durable.SyncIn(root, "."))
 }
 
 // copyEntry copies one directory (without its entries), symbolic link or file. Files are streamed.

@@ -25,6 +25,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -268,6 +269,9 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 		return nil, errors.Join(err, os.RemoveAll(c.dir))
 	}
 	c.dir = final
+	if err := durable.Sync(filepath.Dir(final)); err != nil {
+		return nil, err
+	}
 	return c, os.RemoveAll(c.adoptedTree())
 }
 
