@@ -16,6 +16,14 @@ import (
 // reasonNoTasks is the notice of a route whose service has no ready task.
 const reasonNoTasks = "route.no-tasks"
 
+// reasonDataMissing is given by a waiting task, and by the notice of its volume, which lists the remedies.
+const reasonDataMissing = "volume.data-missing"
+
+func (c Concern) isRestatedBy(notice Concern) bool {
+	return c.Kind == ConcernService && notice.Kind == ConcernFeature && notice.Reason == c.Reason &&
+		notice.Subject == c.Subject && notice.Severity.AtLeast(c.Severity)
+}
+
 func (c Concern) is(class state.ReasonClass) bool { return state.TraitsOf(c.Reason).Is(class) }
 
 // IsWaiting reports whether a concern is about tasks that wait for a node or are starting, and have not failed.
@@ -163,6 +171,9 @@ func WithoutAwaitedNodes(all []Concern) []Concern {
 func Causes(all []Concern) []Concern {
 	var out, effects []Concern
 	for _, c := range all {
+		if c.Reason == reasonDataMissing && slices.ContainsFunc(all, c.isRestatedBy) {
+			continue
+		}
 		if c.CausedBy == "" {
 			out = append(out, c.Described())
 		} else {
@@ -170,7 +181,9 @@ func Causes(all []Concern) []Concern {
 		}
 	}
 	for _, effect := range effects {
-		i := slices.IndexFunc(out, func(c Concern) bool { return c.Subject == effect.CausedBy && c.canCause() })
+		i := slices.IndexFunc(out, func(c Concern) bool {
+			return c.Subject == effect.CausedBy && (c.canCause() || c.Reason == reasonDataMissing)
+		})
 		if i < 0 {
 			out = append(out, effect.Described())
 		} else if effect.Severity.AtLeast(out[i].Severity) {

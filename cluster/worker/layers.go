@@ -30,6 +30,18 @@ func (w *Worker) RunningContainers() map[string]string {
 	return tasks
 }
 
+// RunningPIDs returns the main processes of a task's running containers. It may be called from any goroutine.
+func (w *Worker) RunningPIDs(task string) (pids []int) {
+	if running := w.running.Load(); running != nil {
+		for _, c := range *running {
+			if c.Labels[labelTask] == task {
+				pids = append(pids, c.PID)
+			}
+		}
+	}
+	return pids
+}
+
 // LayerSize implements [LayerSizer], if the runtime does. It may be called from any goroutine.
 func (w *Worker) LayerSize(ctx context.Context, id string) (manifest.Bytes, error) {
 	sizer, ok := w.cfg.Runtime.(LayerSizer)

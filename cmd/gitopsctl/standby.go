@@ -222,6 +222,8 @@ func describeFailover(s api.Standby) string {
 			lossless = "--switchover"
 		}
 		cost += ", and any until it stops; if " + s.From + " works, " + lossless + " would lose none"
+	} else {
+		cost += "; the result also counts the time until the old task is known to have stopped"
 	}
 	if s.BeforeRestore {
 		cost += "; the copy is from before the last restore, so this UNDOES THE RESTORE"

@@ -59,8 +59,8 @@ func identity(path, prefix string) (string, error) {
 	return id, nil
 }
 
-// count adds one to the number in a file, which is there when it returns.
-func count(path string) (uint64, error) {
+// count durably raises the number in a file by one, or to floor if that is more.
+func count(path string, floor uint64) (uint64, error) {
 	n := uint64(0)
 	text, err := os.ReadFile(path)
 	if err == nil {
@@ -69,7 +69,7 @@ func count(path string) (uint64, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("read the start counter: %w; write a number above all earlier values to %s", err, path)
 	}
-	n++
+	n = max(n+1, floor)
 	text = []byte(strconv.FormatUint(n, 10) + "\n")
 	if err := replaceFile(path, text); err != nil && overwriteFile(path, text) != nil {
 		return 0, fmt.Errorf("update the start counter: %w", err)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/network"
@@ -110,7 +111,9 @@ func (o *options) member(ctx context.Context, at addresses, self state.Node, net
 			return nil, "", err
 		}
 	}
-	if m.Incarnation, err = count(filepath.Join(o.dataDir, "incarnation")); err != nil {
+	// Peers ignore a node whose number has fallen, as a plain counter's does when its machine is reverted.
+	floor := uint64(max(0, time.Now().Unix()))
+	if m.Incarnation, err = count(filepath.Join(o.dataDir, "incarnation"), floor); err != nil {
 		return nil, "", err
 	}
 	idFile := filepath.Join(o.dataDir, "node-id")

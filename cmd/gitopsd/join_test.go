@@ -64,7 +64,7 @@ func TestCountOnAFullDisk(t *testing.T) {
 	})
 	path := filepath.Join(dir, "incarnation")
 	for want := uint64(1); want < 12; want++ { // to a number that is longer
-		if n, err := count(path); n != want || err != nil {
+		if n, err := count(path, 0); n != want || err != nil {
 			t.Fatalf("start %d is counted as %d: %v", want, n, err)
 		}
 		if want == 1 {

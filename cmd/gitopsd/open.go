@@ -29,6 +29,7 @@ func (d *daemon) open(ctx context.Context) error {
 		d.openMetrics,
 		d.openIdentity,
 		d.openStorage,
+		d.refuseClone,
 		d.openNetwork,
 		d.openRuntime,
 		d.importPreloaded,
@@ -198,8 +199,9 @@ func (d *daemon) checkRuntime(ctx context.Context) error {
 	}
 	if len(foreign) > 0 {
 		return fmt.Errorf("this machine has %d containers of another cluster or an earlier membership, which use "+
-			"the same volumes and ports; remove them with `gitopsd teardown` (data is kept), then start again",
-			len(foreign))
+			"the same volumes and ports; if %s should hold their cluster, mount its disk or correct --data-dir; "+
+			"otherwise remove them with `gitopsd teardown` (data is kept), then start again",
+			len(foreign), d.opts.dataDir)
 	}
 	return d.runtime.CheckSnapshotter(ctx)
 }

@@ -28,7 +28,8 @@ func New(host feature.Host) feature.Feature {
 
 // NewIdentities returns the feature that keeps the records and identities of volumes true to the nodes' disks.
 func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
-	watch := identityWatch{node: host.ID, disk: volumeid.Dir(dataRoot), log: host.Logger}
+	watch := newIdentityWatch(host.ID, volumeid.Dir(dataRoot), host.Logger)
+	watch.processes = host.Worker.RunningPIDs
 	host.Worker.UseDataCheck(watch.checkTask)
 	return feature.Feature{
 		Controllers: []control.Controller{
@@ -37,7 +38,8 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 		},
 		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
 		Notices: func(v *state.View) []api.Notice {
-			return append(missingNotices(v, host.Now()), unreachableNotices(v, host.Now())...)
+			now := host.Now()
+			return slices.Concat(missingNotices(v, now), unreachableNotices(v, now), cloneNotices(v, now.Wall))
 		},
 	}
 }

@@ -1,9 +1,11 @@
 package datasafety
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +28,13 @@ type identityWatch struct {
 	node string
 	disk volumeid.Disk
 	log  *slog.Logger
+	// processes returns the PIDs of a task's running containers. It is nil without real containers.
+	processes func(task string) []int
+	usages    map[string]*usage // by volume key; only surveys use it
+}
+
+func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identityWatch {
+	return identityWatch{node: node, disk: disk, log: log, usages: map[string]*usage{}}
 }
 
 func (w identityWatch) run(ctx context.Context, s control.State) error {
@@ -61,6 +70,7 @@ func (w identityWatch) survey(v *state.View) (items []state.Item) {
 			items = append(items, state.Item{records.Delete(name, e.Version)})
 		}
 	}
+	maps.DeleteFunc(w.usages, func(key string, _ *usage) bool { return v.Volumes.Ref(key) == nil })
 	var locked []string
 	for _, e := range state.Holds.All(v) {
 		locked = append(locked, e.Value.Volumes...)
@@ -101,6 +111,9 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 		} else if (!isKnown || id.ID == volumeid.Arrived) && stamped != "" {
 			id = volumeid.Identity{ID: stamped, Root: root}
 		}
+	}
+	if id.Problem == "" && id.ID != "" && id.ID != volumeid.Arrived {
+		id = w.trackUsage(v, vol, state.Entry[Identity]{Value: id, Version: cmp.Or(e.Version, v.Index)})
 	}
 	if id == e.Value {
 		return nil

@@ -36,7 +36,7 @@ const pgKey = "n1/volume/pg"
 
 func newSite(t *testing.T, format int) *site {
 	s := &site{T: t, state: state.New(), format: format}
-	s.watch = identityWatch{node: "n1", disk: volumeid.Dir(t.TempDir()), log: slog.New(slog.DiscardHandler)}
+	s.watch = newIdentityWatch("n1", volumeid.Dir(t.TempDir()), slog.New(slog.DiscardHandler))
 	s.spec = manifest.Service{Name: "db", Replicas: 1, Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{
 		{Kind: manifest.MountVolume, Source: "pg", Target: "/pg"},
 		{Kind: manifest.MountData, Source: "files", Target: "/files"},

@@ -50,6 +50,10 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or start without the data with `gitopsctl volume accept " +
 		workflow.Key(vol) + "`"
+	if e, _ := volumeid.Get(v, vol); e.Value.Elsewhere != "" {
+		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
+			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "")
+	}
 	return n
 }
 

@@ -15,6 +15,8 @@ type (
 	Identity = volumeid.Identity
 	// Disk reads and marks the volumes of one node.
 	Disk = volumeid.Disk
+	// Generation says how new a copy of a volume is.
+	Generation = volumeid.Generation
 )
 
 // Arrived is the ID of data that has been put in place, and is not marked yet.
@@ -28,7 +30,7 @@ type Rules struct {
 
 // NewRules returns the decisions of a node with a disk.
 func NewRules(node string, disk Disk) *Rules {
-	return &Rules{watch: identityWatch{node: node, disk: disk, log: slog.New(slog.DiscardHandler)}}
+	return &Rules{watch: newIdentityWatch(node, disk, slog.New(slog.DiscardHandler))}
 }
 
 // Survey returns the changes that bring the node's identities up to date.

@@ -40,6 +40,9 @@ func (s *service) sendPass(ctx context.Context, _ api.Reader, req api.StandbyPas
 	if !ok || caller == "" || sb.To != caller || sb.From() != s.ID {
 		return api.Deniedf("", "the calling node has no standby copy of this node's data")
 	}
+	if v.Index < req.Index { // a reverted machine's old log agrees with its old data
+		return api.Conflictf("the node with the original has not caught up with the cluster state")
+	}
 	if err := s.checkOriginal(sb); err != nil {
 		return api.Conflictf("%v", err)
 	}

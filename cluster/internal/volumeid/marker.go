@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -26,6 +27,20 @@ type marker struct {
 	// Inode identifies the directory that last had data. It tells a directory that its task has emptied from a new
 	// one, or from the mount point of a file system that is not mounted.
 	Inode string `json:"inode"`
+	// IsEmpty means that the directory was last seen empty, so that an empty copy of it is complete.
+	IsEmpty bool `json:"empty,omitempty"`
+
+	Generation Generation `json:"generation,omitzero"`
+	Advanced   time.Time  `json:"advanced,omitzero"`
+
+	// Former is the Inode until Replaced. It shows again if the volume's own disk is not mounted over it.
+	Former   string    `json:"former,omitempty"`
+	Replaced time.Time `json:"replaced,omitzero"`
+}
+
+// isAbandoned reports whether a directory was replaced by one that tasks have used since, and was not updated.
+func (m marker) isAbandoned(data, inode string) bool {
+	return inode == m.Former && m.Advanced.After(m.Replaced) && !hasChangedSince(data, m.Replaced)
 }
 
 // locate returns the paths of a volume and of its marker. Nothing is written to a stack's own data root.
@@ -94,7 +109,7 @@ func writeMarker(file string, m marker) error {
 func Stamp(nodeRoot, stackRoot string, vol state.Volume) (id string, err error) {
 	data, file := locate(nodeRoot, stackRoot, vol)
 	inode, isEmpty, err := inspect(data)
-	if isEmpty || errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	} else if err != nil {
 		return "", err
@@ -103,10 +118,21 @@ func Stamp(nodeRoot, stackRoot string, vol state.Volume) (id string, err error) 
 	if err != nil || m.ID == "" {
 		m = marker{ID: rand.Text()}
 	}
-	if m.Inode == inode {
-		return m.ID, nil
+	if !isEmpty {
+		id = m.ID
 	}
-	return m.ID, writeMarker(file, marker{m.ID, inode})
+	isCurrent := m.Inode == inode && m.IsEmpty == isEmpty
+	if isCurrent || isEmpty && m.Inode != inode { // an empty stand-in must not become the volume
+		return id, nil
+	}
+	if m.Inode != inode {
+		m.Former = m.Inode
+		m.Replaced = time.Now()
+		_ = durable.Sync(filepath.Dir(data)) // it may be on another disk than the marker; a file server may refuse
+	}
+	m.Inode = inode
+	m.IsEmpty = isEmpty
+	return id, writeMarker(file, m)
 }
 
 // Verify returns why the data with an identity is not at the volume's path, or "".
@@ -123,12 +149,16 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 	case err != nil:
 		return err.Error()
 	case id.ID == Arrived:
-	case isEmpty && (m.ID != id.ID || m.Inode != inode):
+	case isEmpty && (m.ID != id.ID || m.Inode != inode && !m.IsEmpty):
 		return data + " was replaced by an empty directory"
 	case markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist):
 		return "read " + file + ": " + markerErr.Error()
 	case m.ID != id.ID:
 		return data + " holds other data, or was copied without " + filepath.Dir(file)
+	case id.Elsewhere != "" && id.Elsewhere != inode:
+		return data + " is a copy, and a running task kept using the original directory"
+	case m.Generation.IsBehind(id.Generation), m.isAbandoned(data, inode):
+		return data + " holds an older copy, as after a reverted snapshot or with a disk that is not mounted"
 	}
 	return ""
 }

@@ -25,6 +25,11 @@ type Identity struct {
 	Root string `json:"root,omitempty"`
 	// Problem says why the node does not find the data. It is empty while the data is there.
 	Problem string `json:"problem,omitempty"`
+	// Generation is the newest one that the node has written to the marker.
+	Generation Generation `json:"generation,omitzero" since:"8"`
+	// Elsewhere is the inode of a directory that a task was using in place of the one at the volume's path. Only that
+	// directory counts as the data, even after the task has stopped.
+	Elsewhere string `json:"elsewhere,omitempty" since:"8"`
 }
 
 // Salvage implements [state.Salvager]. No marker matches the result.

@@ -95,6 +95,9 @@ func checkHandover(v *state.View, s *Standby) string {
 		t := v.Tasks.Ref(id).Value
 		stopped, _ := reconcile.HasStopped(v, t, reconcile.Now{})
 		if spec, _ := v.Specs.Get(t.Spec); !spec.Value.Service.Exclusive && !stopped {
+			if !s.Unwanted.IsZero() {
+				return "its standby was removed from Git, and the copy is kept only until a pass confirms the original"
+			}
 			return id + " uses the data without a lease, so it could keep writing; give its service a standby too"
 		}
 	}

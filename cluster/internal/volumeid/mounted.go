@@ -1,0 +1,59 @@
+package volumeid
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Inode identifies the directory at a volume's path. It is empty if there is none.
+func (d Dir) Inode(vol state.Volume, id Identity) string {
+	data, _ := locate(string(d), id.Root, vol)
+	inode, _, _ := inspect(data)
+	return inode
+}
+
+// MountedElsewhere returns the inode of a directory that processes have mounted in place of the one at a volume's
+// path, or "". That happens if the volume is copied, or a disk is mounted over it, while they run.
+func (d Dir) MountedElsewhere(vol state.Volume, id Identity, pids []int) (other string) {
+	data, _ := locate(string(d), id.Root, vol)
+	own := d.Inode(vol, id)
+	if info, err := os.Stat(data); err != nil || !info.IsDir() || own == "" { // editors replace single files
+		return ""
+	}
+	suffix := strings.TrimPrefix(data, string(d))
+	for _, pid := range pids {
+		for target, source := range readMounts(pid) {
+			isOnVolumeDisk := vol.Kind == manifest.MountVolume && source == "/"+filepath.Base(data)
+			if !strings.HasSuffix(source, suffix) && !isOnVolumeDisk {
+				continue
+			}
+			inode, _, err := inspect(fmt.Sprintf("/proc/%d/root%s", pid, target))
+			if inode == own {
+				return ""
+			}
+			if err == nil {
+				other = inode
+			}
+		}
+	}
+	return other
+}
+
+var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`, "//deleted", "")
+
+// readMounts maps the mount points of a process to the topmost source of each, as a path within its file system.
+func readMounts(pid int) map[string]string {
+	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid)) // the process may have exited
+	sources := map[string]string{}
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); len(fields) > 4 {
+			sources[mountEscapes.Replace(fields[4])] = mountEscapes.Replace(fields[3])
+		}
+	}
+	return sources
+}

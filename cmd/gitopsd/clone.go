@@ -1,0 +1,123 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	// cloneFile marks a data directory as a clone, so that it also stays out while the original is off.
+	cloneFile = "clone-of"
+	// cloneTimeout bounds each call to the original or to a server.
+	cloneTimeout = 3 * time.Second
+	// addressQueryTimeout is how long unreachable servers delay a start.
+	addressQueryTimeout = 500 * time.Millisecond
+)
+
+// refuseClone fails if another machine responds with this node's identity. It must run before the cluster port opens,
+// because the other address may be this machine's too.
+func (d *daemon) refuseClone(ctx context.Context) error {
+	config := &d.config
+	if config.Member.Identity == nil {
+		return nil
+	}
+	// The port never runs, and only dials.
+	port, err := trust.NewPort(trust.Options{Listener: new(net.TCPListener), Identity: config.Member.Identity})
+	if err != nil {
+		return err
+	}
+	stored, _ := config.Store.View().Nodes.Get(config.ID)
+	file := filepath.Join(d.opts.dataDir, cloneFile)
+	text, err := os.ReadFile(file)
+	original := strings.TrimSpace(string(text))
+	if err != nil {
+		original = cmp.Or(d.queryOwnAddress(ctx, port), stored.Value.Port)
+		if original == "" || original == config.Record.Port || !respondsAt(ctx, port, config.ID, original) {
+			return nil
+		}
+		err = replaceFile(file, []byte(original+"\n"))
+	}
+	d.reportClone(ctx, port)
+	return errors.Join(fmt.Errorf("this machine at %s is a clone of node %s, which was running at %s; "+
+		"to join it as a new node, run `gitopsd teardown` and move %s away; "+
+		"to use it instead, shut the other one down for good and delete %s",
+		config.Record.Port, stored.Value.Name, original, d.opts.dataDir, file), err)
+}
+
+func dialServer(port *trust.Port, id string, server state.Node) *api.Client {
+	return api.NewClientTo(server.Name, func(ctx context.Context) (net.Conn, error) {
+		return port.Dial(ctx, cluster.ProtoNode, server.Port, id)
+	})
+}
+
+// queryOwnAddress returns this node's address according to the first other server that responds, or "". It differs
+// from the stored one if a copy of this machine has started first.
+func (d *daemon) queryOwnAddress(ctx context.Context, port *trust.Port) string {
+	ctx, cancel := context.WithTimeout(ctx, addressQueryTimeout)
+	defer cancel()
+	nodes := d.config.Store.View().Nodes
+	addresses := make(chan string, nodes.Len())
+	var queries sync.WaitGroup
+	for id, e := range nodes.All() {
+		if id == d.config.ID || e.Value.Role == state.RoleWorker {
+			continue
+		}
+		queries.Go(func() {
+			server := dialServer(port, id, e.Value)
+			defer server.Close()
+			all, _ := server.Nodes(ctx) // a node must start without its servers
+			if i := slices.IndexFunc(all, func(n api.NodeInfo) bool { return n.ID == d.config.ID }); i >= 0 {
+				addresses <- all[i].Port
+				cancel()
+			}
+		})
+	}
+	queries.Wait()
+	close(addresses)
+	return <-addresses
+}
+
+// respondsAt reports whether a node presents its certificate at an address.
+func respondsAt(ctx context.Context, port *trust.Port, node, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, cloneTimeout)
+	defer cancel()
+	c, err := port.Dial(ctx, cluster.ProtoNode, address, node)
+	if err == nil {
+		_ = c.Close() // only the handshake matters
+	}
+	return err == nil
+}
+
+// reportClone tries each server until one has recorded this clone.
+func (d *daemon) reportClone(ctx context.Context, port *trust.Port) {
+	report := datasafety.ReportClone(d.config.ID, d.config.Record.Port, time.Now())
+	for id, e := range d.config.Store.View().Nodes.All() {
+		if e.Value.Role == state.RoleWorker {
+			continue
+		}
+		server := dialServer(port, id, e.Value)
+		ctx, cancel := context.WithTimeout(ctx, cloneTimeout)
+		_, err := server.Propose(ctx, state.Command{Actor: "node/" + d.config.ID, Items: []state.Item{{report}}})
+		cancel()
+		server.Close()
+		if err == nil {
+			return
+		}
+		d.log.Warn("failed to report this clone", "server", e.Value.Name, "err", err)
+	}
+}
