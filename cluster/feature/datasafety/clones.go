@@ -8,8 +8,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// reasonCloned is given for a node whose data directory is also on another machine.
-const reasonCloned = "node.cloned"
+// ReasonCloned is given for a node whose data directory is also on another machine.
+const ReasonCloned = "node.cloned"
 
 // cloneNoticeTime is how long the concern outlasts a clone's last attempt to start.
 const cloneNoticeTime = 10 * time.Minute
@@ -40,7 +40,7 @@ func cloneNotices(v *state.View, now time.Time) (out []api.Notice) {
 			out = append(out, api.Notice{
 				Node:     node.Value.Name,
 				Severity: api.SeverityCritical,
-				Reason:   state.Reason{ID: reasonCloned, Message: message},
+				Reason:   state.Reason{ID: ReasonCloned, Message: message},
 				Action:   "shut the clone down, or reset it and join it as a new node",
 			})
 		}
