@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -258,7 +259,7 @@ func wanted(v *state.View, stacks []string) (all []Standby) {
 			}
 			users := one.Services(v)
 			for _, service := range state.Keys(policies) {
-				if slices.Contains(users, state.ServiceKey(stack, service)) {
+				if slices.Contains(users, state.ServiceKey(stack, service)) && !isUnused(v, vol, stack, service) {
 					s := Standby{Stack: stack, Service: service, Policy: policies[service], Phase: Copying}
 					s.cover(v, workflow.GroupOf(v, vol))
 					all = append(all, s)
@@ -268,6 +269,18 @@ func wanted(v *state.View, stacks []string) (all []Standby) {
 		}
 	}
 	return all
+}
+
+// isUnused reports whether a named volume never had data, and only a revision that was rolled back mounts it.
+func isUnused(v *state.View, vol state.Volume, stack, service string) bool {
+	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
+	target := v.Specs.Ref(svc.Value.Target)
+	task := state.Task{Stack: stack, Service: service, Slot: vol.Slot}
+	if vol.Kind != manifest.MountVolume || target == nil || reconcile.MountsVolume(task, &target.Value.Service, vol) {
+		return false
+	}
+	_, hasData := volumeid.Get(v, vol)
+	return !hasData && len(workflow.Group{vol}.Tasks(v)) == 0
 }
 
 // cover sets the volumes and what follows from them.
