@@ -254,7 +254,8 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 // StuckMessage returns the text to show for a [state.Node.Stuck] value.
 func StuckMessage(stuck string) string {
 	if (&state.Node{Stuck: stuck}).StuckBy() == state.CauseNotReplicating {
-		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk"
+		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk, " +
+			"and restart its agent if its IP address has changed"
 	}
 	return stuck
 }

@@ -227,6 +227,10 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			key)
 	case svc.Stable != svc.Target && mustNotDowngrade(v, key, svc, &target.Value.Service):
 		why.Message += notRolledBack("abort " + key)
+		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 {
+			why.Message += "; if it cannot read the old files, as after a major upgrade, `gitopsctl volume restore " +
+				key + "` loads the last dump, without the writes since"
+		}
 	}
 	return why
 }

@@ -109,7 +109,8 @@ func CheckVolume(v *state.View, op Operation) error {
 			"or has driver options): delete its data on %s yourself, then run %s", vol.Name, on, forget)
 	case len(tasks) > 0:
 		return Conflictf("volume %s on %s is used by %s: remove the mount or the service in Git, "+
-			"and retry when those tasks have stopped", vol.Name, on, strings.Join(tasks, ", "))
+			"and retry when those tasks have stopped; to empty it instead, run `gitopsctl stop` for the service, "+
+			"and retry with --force", vol.Name, on, strings.Join(tasks, ", "))
 	case !here:
 		return Conflictf("node %s, which holds volume %s, has left the cluster: run %s", vol.Node, vol.Name, forget)
 	}

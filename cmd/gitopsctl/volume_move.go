@@ -20,7 +20,7 @@ on the new node. Volumes that the same tasks use move together. If a step fails,
 continue on the old node. The old data is kept until you run volume discard.
 
 Exit codes: 0 success, 2 error.`,
-		Example:           "  gitopsctl volume move shop/db n2",
+		Example:           "  gitopsctl volume move shop_data n2",
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: c.completeFirst(c.volumeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {

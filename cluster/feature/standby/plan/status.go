@@ -191,7 +191,8 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		if len(st.UndoneJobs) > 0 {
 			cause = ", perhaps also those of the job " + strings.Join(st.UndoneJobs, " and of ") + cause
 		}
-		return noticef(ReasonAvailable, failover, "%s has a standby copy on %s that lacks at most %s of writes%s",
+		action := "bring back " + st.From + " and its data to lose nothing, or " + failover
+		return noticef(ReasonAvailable, action, "%s has a standby copy on %s that lacks at most %s of writes%s",
 			name, st.To, countSeconds(st.Loss), cause)
 	case st.State == api.StandbyStale:
 		return noticef(ReasonStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
