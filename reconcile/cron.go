@@ -98,6 +98,7 @@ func (r *cronRun) loadRuns() {
 			r.stop(t, state.Reason{ID: rollout.ReasonUpdate, Message: "the service now runs on a schedule"})
 		case t.Report.HasFinished():
 			r.recordEnd(t)
+			r.releaseAddresses(t)
 		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && r.gateOf(t).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
 		default:
@@ -129,6 +130,14 @@ func (r *cronRun) recordEnd(t *rollout.Task) {
 	r.changed[t.ID] = true
 	if hasRunFailed(t.Task, t.Report) {
 		r.addStep(taskStep(ActFinish, CauseHeal, &t.Task, runFailureReason(t.Report)))
+	}
+}
+
+// releaseAddresses frees the addresses of a finished run once its node has detached it.
+func (r *cronRun) releaseAddresses(t *rollout.Task) {
+	if t.Report.Released && len(t.Addrs) > 0 {
+		t.Addrs = nil
+		r.changed[t.ID] = true
 	}
 }
 

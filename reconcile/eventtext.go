@@ -1,16 +1,31 @@
 package reconcile
 
 import (
+	"slices"
+	"time"
+
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // WordEvents rewords the steps of a plan that is about to be committed, whose messages become events. A step has its
-// node in a field, which an event lacks.
+// node in a field, which an event lacks. It drops the ticks of frequent jobs, which would displace all other events.
 func WordEvents(v *state.View, plan *Plan) {
+	plan.Steps = slices.DeleteFunc(plan.Steps, func(s Step) bool { return isFrequentTick(v, &s) })
 	for i := range plan.Steps {
 		if s := &plan.Steps[i]; s.Action == ActCreate && s.Reason.ID == rollout.ReasonMissing && s.Node != "" {
 			s.Reason.Message = "created on " + v.NodeName(s.Node)
 		}
 	}
+}
+
+// isFrequentTick reports whether a step starts a run less than an hour after the job's previous tick.
+func isFrequentTick(v *state.View, s *Step) bool {
+	if s.Reason.ID != ReasonTick {
+		return false
+	}
+	e, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
+	ticks := e.Value.Ticks
+	hasRun := e.Value.Gen > 0
+	return hasRun && ticks != nil && ticks.Next.Sub(ticks.Until) < time.Hour
 }

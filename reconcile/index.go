@@ -443,7 +443,7 @@ func (x *networkDemand) count(ix *Index, name string, s state.Stack, by int) {
 		if spec.Autoscale != nil {
 			_, tasks = spec.Autoscale.Bounds()
 		}
-		if spec.Schedule != nil { // finished runs keep their addresses
+		if spec.Schedule != nil { // finished runs keep their addresses before log format 8
 			tasks = spec.Schedule.History + 2
 		} else if spec.Job() {
 			tasks += maxRetainedTasks / 2 // subnet sizing doubles the count

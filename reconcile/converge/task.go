@@ -89,6 +89,9 @@ func (p *taskPlanner) plan() state.Report {
 	if p.a.Desired == state.DesiredStop {
 		return p.planRemoval(rep)
 	}
+	if p.isHistory() {
+		return p.planRelease()
+	}
 	if p.a.End.ID != "" {
 		return p.planTermination(rep)
 	}

@@ -147,6 +147,8 @@ type Report struct {
 	MemoryKills int `json:"memoryKills,omitempty" since:"7"`
 	// Credentials overrides [Task.Credentials] once a restart or a rewritten template has brought newer ones.
 	Credentials uint64 `json:"credentials,omitempty" since:"7"`
+	// Released is set once the node has removed the containers and network of a finished scheduled run.
+	Released bool `json:"released,omitempty" since:"8"`
 }
 
 // Running reports whether the task's containers run.
