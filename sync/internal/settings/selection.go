@@ -21,10 +21,13 @@ func (s *File) firstSelection() int {
 	return slices.IndexFunc(s.Stacks, func(e Stack) bool { return e.Only != nil })
 }
 
-// CheckCluster returns a fault if stacks are selected by cluster, and the file does not know this one.
+// CheckCluster returns a fault if the file lists clusters, but not this one.
 func (s *File) CheckCluster(name string) *diag.Fault {
-	if _, isKnown := s.Clusters[name]; isKnown || !s.SelectsStacks() {
+	if _, isKnown := s.Clusters[name]; isKnown {
 		return nil
+	}
+	if !s.SelectsStacks() {
+		return s.checkOverrides(name)
 	}
 	line, known := s.Line("stacks", s.firstSelection()), strings.Join(s.ClusterNames(), ", ")
 	if name == "" {
@@ -33,6 +36,26 @@ func (s *File) CheckCluster(name string) *diag.Fault {
 	}
 	return diag.Faultf(line, "settings-value", "stacks are selected by cluster, but clusters: lacks %q; add it, or "+
 		"start every server with --cluster and one of: %s", name, known)
+}
+
+// previewCluster is the entry of clusters that applies to previews, in whichever cluster they run.
+const previewCluster = "preview"
+
+// checkOverrides returns the fault of an unlisted cluster, which would deploy without its overrides.
+func (s *File) checkOverrides(name string) *diag.Fault {
+	names := slices.DeleteFunc(s.ClusterNames(), func(name string) bool { return name == previewCluster })
+	if len(names) == 0 {
+		return nil
+	}
+	line := 0
+	if key, _ := yamlfile.Entry(s.root, "clusters"); key != nil {
+		line = key.Line
+	}
+	fix := "start every server with --cluster and one of: " + strings.Join(names, ", ")
+	if name == "" {
+		return diag.Faultf(line, "settings-value", "settings differ by cluster, but this cluster has no name; %s", fix)
+	}
+	return diag.Faultf(line, "settings-value", "clusters: lacks %q; add it, or %s", name, fix)
 }
 
 // Selects reports whether a cluster runs the stack of an entry.

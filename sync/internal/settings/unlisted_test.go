@@ -1,0 +1,23 @@
+package settings
+
+import (
+	"testing"
+)
+
+func TestUnlistedClusterIsAnError(t *testing.T) {
+	for _, c := range []struct {
+		clusters, name string
+		isValid        bool
+	}{
+		{"{eu: {}, us: {}}", "us", true},
+		{"{eu: {}, us: {}}", "usa", false},
+		{"{eu: {}, us: {}}", "", false},
+		{"{preview: {}}", "", true},
+		{"{}", "us", true},
+	} {
+		file, faults := Parse("gitops.yaml", []byte("clusters: "+c.clusters), nil)
+		if fault := file.CheckCluster(c.name); len(faults) > 0 || (fault == nil) != c.isValid {
+			t.Errorf("%+v: got %v, %v", c, fault, faults)
+		}
+	}
+}
