@@ -76,12 +76,10 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			return fmt.Errorf("start containerd: %w: install containerd, or run it as a service", err)
 		}
 		if err == nil {
-			select {
-			case <-ctx.Done():
+			if s.limitLogUntil(ctx, ended, logger); ctx.Err() != nil {
 				return nil
-			case <-ended:
-				err = errors.New("process exited")
 			}
+			err = errors.New("process exited")
 		}
 		if time.Since(began) > steadyAfter {
 			pause = restartMin
@@ -225,11 +223,35 @@ func (s *Supervisor) attachOrStart() (<-chan struct{}, error) {
 	return s.start()
 }
 
-func (s *Supervisor) start() (<-chan struct{}, error) {
-	if info, err := os.Stat(s.LogFile()); err == nil && info.Size() > maxOwnLog {
-		if err := os.Truncate(s.LogFile(), 0); err != nil {
-			return nil, err
+// limitLogUntil limits the log every minute, until containerd exits or ctx ends.
+func (s *Supervisor) limitLogUntil(ctx context.Context, ended <-chan struct{}, logger *slog.Logger) {
+	tick := time.NewTicker(time.Minute)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ended:
+			return
+		case <-tick.C:
 		}
+		if err := s.limitLog(); err != nil {
+			logger.Warn("failed to truncate containerd's log", "error", err)
+		}
+	}
+}
+
+// limitLog empties a log that is too large. containerd appends, so it continues at the new end.
+func (s *Supervisor) limitLog() error {
+	if info, err := os.Stat(s.LogFile()); err == nil && info.Size() > maxOwnLog {
+		return os.Truncate(s.LogFile(), 0)
+	}
+	return nil
+}
+
+func (s *Supervisor) start() (<-chan struct{}, error) {
+	if err := s.limitLog(); err != nil {
+		return nil, err
 	}
 	log, err := os.OpenFile(s.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

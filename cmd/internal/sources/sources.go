@@ -62,6 +62,9 @@ type Sources struct {
 
 	origins map[string]map[string]stackOrigins // by source and stack; guarded by mu
 	files   map[string]map[string]stackFiles   // likewise
+
+	repositories []git.Spec // of all sources, even invalid ones; guarded by mu
+	hasUnused    bool       // a repository has lost its last source; guarded by mu
 }
 
 // Open opens or creates the store in c.Dir. Nothing is polled before Run.
@@ -149,6 +152,7 @@ func (s *Sources) Follow(list []cluster.Source) error {
 	}
 	s.mu.Lock()
 	s.invalid, s.trees = invalid, trees
+	s.setRepositories(list)
 	s.mu.Unlock()
 	select {
 	case s.news <- struct{}{}:
@@ -197,7 +201,7 @@ func (s *Sources) Tidy() error {
 	defer s.loading.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return errors.Join(s.store.Prune(nil), s.store.PruneWorktrees(context.Background(), s.trees))
+	return errors.Join(s.store.Prune(nil), s.store.PruneWorktrees(context.Background(), s.trees), s.forgetUnused())
 }
 
 // Relation implements cluster.Sources.
