@@ -451,8 +451,9 @@ func TestServerThatIsNeeded(t *testing.T) {
 			}
 			return true
 		})
-		remove(other, votes.name, "the only voter")
-		other.do(label(votes.name, "x", "1"))
+		other.stop()
+		remove(votes, votes.name, "the only voter")
+		votes.do(label(votes.name, "x", "1"))
 	})
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -53,6 +54,14 @@ func run(ctx context.Context, o *options, version string) error {
 	if err != nil {
 		return err
 	}
+	if err = runDaemon(ctx, o, version, log); errors.Is(err, errAddressChanged) && ctx.Err() == nil {
+		log.Warn("restarting the agent to announce its new address", "cause", err)
+		return restartAgent()
+	}
+	return err
+}
+
+func runDaemon(ctx context.Context, o *options, version string, log *slog.Logger) error {
 	keepHeap(workFor)
 	ctx, cancel := context.WithCancel(ctx)
 	d := &daemon{opts: o, log: log}
@@ -134,6 +143,7 @@ func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Serv
 	for _, keeper := range d.opts.lastingKeepers(d.nets, d.log) {
 		parts = append(parts, keeper.Run)
 	}
+	parts = append(parts, func(ctx context.Context) error { return watchAddress(ctx, d.replacementAddress) })
 	if d.metrics != nil {
 		parts = append(parts, d.serveMetrics)
 	}

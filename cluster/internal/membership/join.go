@@ -111,11 +111,10 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 		}
 		return trust.Admission{Node: record.UsedBy, Role: record.Role}, nil, nil
 	}
-	node, err := rg.newNode(v, c, role)
+	node, err := rg.nodeChange(v, c, role, e.Value.Restricted)
 	if err != nil {
 		return no, nil, err
 	}
-	node.Restricted = e.Value.Restricted
 	// Rewriting the cluster object serializes joins across servers, which keeps names, addresses
 	// and blocks unique.
 	cl, _ := v.Clusters.Get("cluster")
@@ -130,11 +129,28 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 	}
 	item := state.Item{
 		state.Put("cluster", cl.Version, cl.Value),
-		state.Put(c.Node, 0, node),
+		node,
 		state.Put(c.Token.ID(), e.Version, used),
 		state.Set(state.EventKey(rg.Now().Log, 0), event),
 	}
 	return trust.Admission{Node: c.Node, Role: record.Role}, []state.Item{item}, nil
+}
+
+// nodeChange returns the change that admits a candidate. A member whose certificate has expired keeps its record, and
+// so its volumes. It proves its identity with the key of its first join, from which its ID is derived.
+func (rg Registrar) nodeChange(v *state.View, c trust.Candidate, role state.Role, restricted bool) (state.Change, error) {
+	e, _ := v.Nodes.Get(c.Node)
+	if cert := e.Value.Certificate; cert == nil || rg.cfg.Now().Before(cert.Ends) {
+		node, err := rg.newNode(v, c, role)
+		node.Restricted = restricted
+		return state.Put(c.Node, 0, node), err
+	}
+	if roleOf(e.Value) != trust.Role(role) || e.Value.Restricted != restricted {
+		return state.Change{}, trust.Refuse(trust.CodeRole,
+			"node %s keeps its role; create a token with --role %s --restricted=%t",
+			e.Value.Name, roleOf(e.Value), e.Value.Restricted)
+	}
+	return state.Put(c.Node, e.Version, e.Value), nil
 }
 
 // tokenRecord converts a stored token for package trust.

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,7 +70,9 @@ func (l *Leader) RunRaftConfig(ctx context.Context, _ control.Leader) error {
 		view := l.View()
 		var next configChange
 		members, err := l.cfg.Store.Servers()
-		if err == nil {
+		if l.isHandingOver.Load() {
+			next.later = true
+		} else if err == nil {
 			var change bool
 			if next, change = nextConfigChange(view, members, l.cfg.Store.Unreached(), l.cfg.ID, l.Now().Log); change {
 				if err = l.applyConfigChange(ctx, next); err == nil {
@@ -111,6 +114,9 @@ func (l *Leader) RemoveNode(ctx context.Context, op api.Operation) (Change, erro
 	item, message, err := reconcile.RemoveNode(v, id, op.Force, l.Now())
 	if err == nil {
 		err = l.checkQuorumWithout(ctx, v, id)
+	}
+	if errors.Is(err, errOnlyVoter) {
+		return Change{}, l.handOverVote(ctx, v)
 	}
 	if err != nil {
 		return Change{}, api.Conflictf("%v", err)
@@ -165,8 +171,7 @@ func (l *Leader) checkQuorumWithout(ctx context.Context, v *state.View, id strin
 	case able > others/2:
 		return nil
 	case others == 0:
-		return fmt.Errorf("cannot remove %s: it is the only voter; join servers until there are 3, then remove it",
-			e.Value.Name)
+		return errOnlyVoter
 	case able+len(refuse) > others/2:
 		return fmt.Errorf("removing %s would lose quorum because replication to %s is failing; check disk space, "+
 			"clock and firewall there first",

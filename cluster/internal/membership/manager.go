@@ -93,6 +93,7 @@ type Manager struct {
 	ServeReplica func(context.Context, net.Listener) error
 
 	cfg           Config
+	isHandingOver atomic.Bool   // see [Leader.handOverVote]
 	admitLock     chan struct{} // serializes joins, which all change the same objects
 	portOpened    chan struct{}
 	gossipStarted chan struct{}
@@ -138,9 +139,9 @@ func (m *Manager) Gossip() *gossip.Gossip { return m.gossip.Load() }
 // GossipStarted returns a channel that is closed once Gossip is available.
 func (m *Manager) GossipStarted() <-chan struct{} { return m.gossipStarted }
 
-// expectsPeers reports whether the cluster has other nodes or a usable join token.
+// expectsPeers reports whether the cluster has other nodes, an access token or a usable join token.
 func expectsPeers(v *state.View, now time.Time) bool {
-	if v.Nodes.Len() > 1 {
+	if v.Nodes.Len() > 1 || v.Access.Len() > 0 {
 		return true
 	}
 	for _, t := range v.Tokens.All() {
