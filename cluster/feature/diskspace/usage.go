@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
 )
 
 // measureTimeout leaves time to send a partial result.
@@ -24,6 +25,7 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 		{Kind: "images", Path: n.Store.ImageDir()}, {Kind: "containers", Path: n.Store.ImageDir()},
 		{Kind: "volumes", Path: n.DataRoot}, {Kind: "logs", Path: n.LogDir}, {Kind: "state", Path: n.DataDir},
 	}
+	uses = append(uses, n.volumeDisks()...)
 	counted := []string{n.DataRoot, n.LogDir, filepath.Join(n.DataDir, "containerd")}
 	var group sync.WaitGroup
 	for i := range uses {
@@ -46,6 +48,22 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 	}
 	group.Wait()
 	return api.NodeDisk{Uses: uses}, nil
+}
+
+// volumeDisks returns an entry for each file system with volumes, other than that of the data root.
+func (n *node) volumeDisks() (uses []api.DiskUse) {
+	seen := map[uint64]bool{}
+	for _, dir := range append([]string{n.DataRoot}, volumedirs.OnNode(n.View(), n.ID)...) {
+		var stat unix.Stat_t
+		if unix.Stat(dir, &stat) != nil || seen[stat.Dev] {
+			continue
+		}
+		seen[stat.Dev] = true
+		if dir != n.DataRoot {
+			uses = append(uses, api.DiskUse{Kind: "volumes", Path: dir})
+		}
+	}
+	return uses
 }
 
 // fileSystem returns zeros for a directory that does not exist.

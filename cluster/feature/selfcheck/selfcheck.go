@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -66,9 +68,12 @@ type checker struct {
 
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
-	w, disks := host.Worker, disks(cfg.Dirs)
+	w := host.Worker
+	watched := func() disks { return slices.Concat(cfg.Dirs, volumedirs.OnNode(host.View(), host.ID)) }
+	checkFull := func(ctx context.Context) error { return watched().checkFull(ctx) }
+	checkLow := func(ctx context.Context) error { return watched().checkLow(ctx) }
 	logFault := func(ctx context.Context) error {
-		if disks.checkFull(ctx) != nil {
+		if disks(cfg.Dirs).checkFull(ctx) != nil {
 			return nil // that check names the cause
 		}
 		return cfg.LogFault()
@@ -76,18 +81,20 @@ func New(host feature.Host, cfg Config) feature.Feature {
 	c := &checker{State: host.State, node: host.ID, checks: []check{
 		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
-		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", disks.checkFull, true},
+		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", checkFull, true},
 		{api.ReasonNodeStuck, api.SeverityCritical, "is stuck", "", logFault, false},
 		{ReasonDNS, api.SeverityCritical, "does not answer the DNS queries of its tasks",
 			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
 		{reconcile.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
 		{ReasonPort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
-		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", disks.checkLow, true},
+		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
 	}}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnNode("self-check", c.run)},
-		Notices:     c.notices,
-		Metrics:     disks.emitMetrics,
+		Notices: func(v *state.View) []api.Notice {
+			return append(c.notices(v), expiredWorkers(v, c.Now().Wall)...)
+		},
+		Metrics: func(emit api.Emit) { watched().emitMetrics(emit) },
 	}
 }
 
