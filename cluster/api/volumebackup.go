@@ -277,6 +277,8 @@ type Snapshot struct {
 	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
 	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
 	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
+	// Foreign is set unless this cluster took the snapshot, or the one whose state it was restored from.
+	Foreign bool `json:"foreign,omitempty"`
 }
 
 // SnapshotVolumeName identifies a volume in a snapshot, independently of its stack and node.

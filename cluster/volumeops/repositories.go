@@ -237,5 +237,16 @@ func (s *service) readSnapshots(ctx context.Context, node string, q api.Snapshot
 	if err != nil {
 		return nil, api.Conflictf("%v", err)
 	}
+	for i := range found {
+		found[i].Foreign = isForeign(s.View(), &found[i])
+	}
 	return slices.DeleteFunc(append([]api.Snapshot{}, found...), isPreupload), nil
+}
+
+// isForeign reports whether another cluster took a snapshot. A restored cluster has a new ID, but owns what its
+// former nodes took before the restore.
+func isForeign(v *state.View, s *api.Snapshot) bool {
+	cluster, _ := v.Clusters.Get("cluster")
+	former, _ := v.Removed.Get(s.NodeID)
+	return s.Cluster != cluster.Value.ID && !s.Time.Before(former.Value.At)
 }

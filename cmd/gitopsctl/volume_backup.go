@@ -107,13 +107,16 @@ one that no longer exists.` + backupTargetHelp,
 			}
 			t := table{
 				columns: []string{"ID", "TAKEN", "SERVICE", "REPLICA", "TRIGGER", "CONSISTENCY", "SIZE", "REVISION"},
-				wide:    []string{"NODE", "IMAGE"},
+				wide:    []string{"NODE", "IMAGE", "CLUSTER"},
 			}
 			for _, s := range all {
 				t.add(s.ID, text(fmt.Sprintf("%.8s", s.ID)), text(c.when(s.Time)), text(s.Service), text(s.Replica),
 					text(s.Trigger), text(string(s.Consistency)), text(output.Size(s.Bytes)),
 					text(revision(s.Revision)),
-					text(s.Node), text(s.Images[s.Service]))
+					text(s.Node), text(s.Images[s.Service]), text(s.Cluster))
+			}
+			if i := slices.IndexFunc(all, func(s api.Snapshot) bool { return s.Foreign }); i >= 0 {
+				c.note("some snapshots are of another cluster, such as %s; -o wide shows which", cleanLine(all[i].Cluster))
 			}
 			return c.print(&t, list(all))
 		},
@@ -150,11 +153,20 @@ func volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
 type snapshotChoice struct {
 	from, repository string // overrides that need an admin
 	nodeLost         bool   // select only the volumes of lost nodes
+	node             string // if set, only those of this lost node
 
 	stack     string
 	selection api.SnapshotSelection
 	described []string
 	inPlace   bool // a selected dump is for a host path
+}
+
+func (choice *snapshotChoice) describeLoss() string {
+	loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
+	if choice.inPlace {
+		loss += ", and no copy of the current data on the host path is kept"
+	}
+	return loss
 }
 
 // chooseSnapshots resolves the arguments TARGET [SNAPSHOT].
@@ -164,7 +176,9 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 		return err
 	}
 	if choice.nodeLost {
-		backups = slices.DeleteFunc(backups, func(b api.VolumeBackup) bool { return !b.NodeLost })
+		backups = slices.DeleteFunc(backups, func(b api.VolumeBackup) bool {
+			return !b.NodeLost || choice.node != "" && b.Volumes[0].Node != choice.node
+		})
 		if len(backups) == 0 {
 			return fmt.Errorf("%s has no backed-up volume on a lost node: see `gitopsctl node ls`, "+
 				"or restore without --node-lost", args[0])
@@ -200,10 +214,11 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 
 // addNewest selects the newest snapshot of each volume, and returns the volumes without one. Unless
 // anyNode is set, a replica of a global service gets only the snapshots of its node, and no volume those
-// of a separate copy.
+// of a separate copy. Another cluster's snapshot is selected only if this cluster has none.
 func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, anyNode bool) []state.Volume {
 	node := b.Volumes[0].Node
-	for _, s := range slices.Backward(all) {
+	own := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return s.Foreign })
+	for _, s := range slices.Backward(slices.Concat(all, own)) {
 		volumes := volumesIn(s, b)
 		isSeparate := b.Replica == node || s.Replica == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
 		otherNode := !anyNode && isSeparate && s.NodeID != node
@@ -212,9 +227,13 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		}
 		use := api.SnapshotUse{Snapshot: s.ID, Service: b.Service, Volumes: volumeKeys(volumes)}
 		choice.selection.Items, choice.inPlace = append(choice.selection.Items, use), choice.inPlace || b.InPlace
+		origin := ""
+		if s.Foreign {
+			origin = cleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
+		}
 		for _, vol := range volumes {
-			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s)",
-				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision)))
+			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s%s)",
+				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision), origin))
 		}
 		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool {
 			return slices.Contains(volumes, v)
@@ -272,7 +291,7 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 func (c *cli) volumeRestoreCmd() *cobra.Command {
 	var choice snapshotChoice
 	var op api.Operation
-	var yes bool
+	var yes, all bool
 	cmd := &cobra.Command{
 		Use:   "restore TARGET [SNAPSHOT]",
 		Short: "Restore volumes from a snapshot",
@@ -281,24 +300,31 @@ use the volumes, swap the directories, and start the services. The old data is k
 volume discard. A dump of a host path is loaded over the current data instead.
 
 With --node-lost, an admin restores the volumes of a lost node on another node. The services start
-only after their data is in place.` + backupTargetHelp,
+only after their data is in place. --all instead of TARGET does so for every stack.` + backupTargetHelp,
 		Example: "  gitopsctl volume restore shop/db 4f9a01c2\n" +
 			"  gitopsctl volume restore shop --node-lost\n" +
 			"  gitopsctl volume restore staging/db --from shop",
-		Args:              cobra.RangeArgs(1, 2),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if !all {
+				return cobra.RangeArgs(1, 2)(cmd, args)
+			}
+			if len(args) > 0 || !choice.nodeLost || choice.from != "" {
+				return errors.New("--all needs --node-lost, and takes neither a target nor --from")
+			}
+			return nil
+		},
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !choice.nodeLost && (op.Node != "" || op.Force) {
 				return errors.New("--to and --force need --node-lost")
 			}
+			if all {
+				return c.recoverAll(cmd.Context(), op, choice.repository, yes)
+			}
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}
-			loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
-			if choice.inPlace {
-				loss += ", and no copy of the current data on the host path is kept"
-			}
-			if err := c.confirmDataLoss(cmd.Context(), loss, yes); err != nil {
+			if err := c.confirmDataLoss(cmd.Context(), choice.describeLoss(), yes); err != nil {
 				return err
 			}
 			action := api.RestoreVolumes
@@ -315,6 +341,7 @@ only after their data is in place.` + backupTargetHelp,
 	cmd.Flags().StringVar(&choice.repository, "repository", "", "use the repository of this `name` (admin only)")
 	cmd.Flags().BoolVar(&choice.nodeLost, "node-lost", false,
 		"restore the volumes of a lost node on another node (admin only)")
+	cmd.Flags().BoolVar(&all, "all", false, "with --node-lost, restore every stack")
 	cmd.Flags().StringVar(&op.Node, "to", "", "with --node-lost, use this `node` (default: one that fits)")
 	cmd.Flags().BoolVar(&op.Force, "force", false, "with --node-lost, let volumes without a snapshot start empty")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")

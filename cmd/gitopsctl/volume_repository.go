@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,6 +27,7 @@ Exit codes: 0 success, 2 error.`,
 
 func (c *cli) repositoryAddCmd() *cobra.Command {
 	var spec api.RepositorySpec
+	var stateKey string
 	files := []struct {
 		flag, content string
 		into          *string
@@ -64,6 +68,12 @@ Exit codes: 0 success, 2 error.`,
 				}
 				spec.Password = api.Word(strings.TrimSpace(string(password)))
 			}
+			if stateKey != "" {
+				var err error
+				if spec.StateRecipient, err = c.loadStateKey(stateKey); err != nil {
+					return fmt.Errorf("--state-key-file: %w", err)
+				}
+			}
 			spec.Name, spec.URL = args[0], args[1]
 			return c.addRepository(cmd.Context(), spec)
 		},
@@ -76,7 +86,25 @@ Exit codes: 0 success, 2 error.`,
 	cmd.Flags().StringSliceVar(&spec.Stacks, "stack", nil, "allow only these `stacks` (default all)")
 	cmd.Flags().StringVar(&spec.StateRecipient, "state-to", "",
 		"allow backups of the cluster state, encrypted to this age public `key`")
+	cmd.Flags().StringVar(&stateKey, "state-key-file", "", "like --state-to, with the key in this `file`, created if missing")
+	cmd.MarkFlagsMutuallyExclusive("state-to", "state-key-file")
 	return cmd
+}
+
+// loadStateKey returns the public key of an age key file, which it creates if there is none.
+func (c *cli) loadStateKey(path string) (string, error) {
+	var key *seal.Key
+	text, err := readFile(path, manifest.MaxSecret)
+	if err == nil {
+		key, err = seal.ParseKey(text)
+	} else if errors.Is(err, fs.ErrNotExist) {
+		key, err = seal.LoadKey(path)
+	}
+	if err != nil {
+		return "", err
+	}
+	c.note("keep a copy of %s outside the cluster; the cluster state cannot be restored without it", path)
+	return key.Public(), nil
 }
 
 func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error {

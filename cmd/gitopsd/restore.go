@@ -30,13 +30,15 @@ gitopsctl approve --restore resumes; jobs that ran after the backup may then run
 func restoreCmd(o *options) *cobra.Command {
 	var keyFile string
 	var same bool
+	var repository stateRepository
 	cmd := &cobra.Command{
 		Use:   "restore FILE --identity KEYFILE",
 		Short: "Restore a cluster on this machine from a backup",
 		Long: `Restore sources, stacks, approvals, history and secrets from a file written by gitopsctl backup.
+With --password-file, FILE is the URL of a backup repository that has the cluster state.
 
 The data directory must be empty. A backup contains no volume data: a task with a local volume
-waits for its node until you run gitopsctl volume forget.
+waits until you run gitopsctl volume restore --all --node-lost.
 
 By default this creates a new cluster with its own ID and keys, which cannot interfere with the old
 one. The old nodes are not members, and access tokens and contexts must be created again.
@@ -52,16 +54,18 @@ Use --same-cluster if all servers are lost but other nodes survive. They reconne
 			if keyFile == "" {
 				return errors.New("--identity is required: pass the age-keygen file with the backup's private key")
 			}
-			return restore(o, args[0], keyFile, same, cmd.OutOrStdout())
+			open := func() (*os.File, error) { return repository.open(cmd, args[0]) }
+			return restore(o, open, keyFile, same, cmd.OutOrStdout())
 		},
 	}
 	cmd.Flags().StringVar(&keyFile, "identity", "", "file with the age private key that decrypts the backup")
 	cmd.Flags().BoolVar(&same, "same-cluster", false, "keep the cluster's identity; only if all its servers are lost")
+	repository.addFlags(cmd)
 	return cmd
 }
 
 // restore fills the data directory. What is not whole goes again.
-func restore(o *options, file, keyFile string, same bool, out io.Writer) (err error) {
+func restore(o *options, open func() (*os.File, error), keyFile string, same bool, out io.Writer) (err error) {
 	o.logLevel = "error"
 	log, err := o.logger()
 	if err != nil {
@@ -76,7 +80,7 @@ func restore(o *options, file, keyFile string, same bool, out io.Writer) (err er
 	if err != nil {
 		return fmt.Errorf("--identity %s: %w", keyFile, err)
 	}
-	f, err := os.Open(file)
+	f, err := open()
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
@@ -161,8 +165,9 @@ func tellRestored(out io.Writer, s cluster.Restored, same bool) {
 		fmt.Fprintln(out, "  Jobs that ran after the backup will run again.")
 	}
 	if s.Data > 0 {
-		fmt.Fprintf(out, "  Volumes whose data is not in the backup: %d. Their tasks wait for their nodes; "+
-			"to start them empty, run gitopsctl volume forget.\n", s.Data)
+		fmt.Fprintf(out, "  Volumes whose data is not in the backup: %d. Their tasks wait.\n"+
+			"  To restore them once the agent runs: gitopsctl volume restore --all --node-lost\n"+
+			"  To start one empty instead: gitopsctl volume forget\n", s.Data)
 	}
 	tellMissing(out, s.Missing)
 	fmt.Fprintln(out, "Start the agent with gitopsd run or gitopsd install; --source is not needed.")

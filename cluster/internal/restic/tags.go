@@ -16,6 +16,9 @@ const markerTag = "gitopsd"
 // diskTag names the tags with the disk space of each volume.
 const diskTag = "disk"
 
+// startTag has the time at which the backup began to read. For a dump, restic's own time is that of its end.
+const startTag = "start"
+
 // storedSnapshot is an element of the output of `restic snapshots --json`.
 type storedSnapshot struct {
 	ID       string    `json:"id"`
@@ -67,6 +70,9 @@ func encodeTags(s *api.Snapshot) []string {
 	for name, bytes := range s.DiskBytes {
 		tags = append(tags, encodeTag(diskTag, name, strconv.FormatInt(bytes, 10)))
 	}
+	if !s.Time.IsZero() {
+		tags = append(tags, encodeTag(startTag, s.Time.UTC().Format(time.RFC3339Nano)))
+	}
 	slices.Sort(tags)
 	return tags
 }
@@ -87,6 +93,11 @@ func (stored storedSnapshot) decode(repository string) api.Snapshot {
 		}
 		if table := tables[fields[0]]; table != nil && len(fields) == 3 {
 			table[fields[1]] = fields[2]
+		}
+		if fields[0] == startTag && len(fields) == 2 {
+			if start, err := time.Parse(time.RFC3339Nano, fields[1]); err == nil {
+				s.Time = start
+			}
 		}
 		if fields[0] == diskTag && len(fields) == 3 {
 			if s.DiskBytes == nil {

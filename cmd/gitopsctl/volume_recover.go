@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// recoverAll restores the backed-up volumes of all lost nodes. A stack that fails does not hold up the others.
+func (c *cli) recoverAll(ctx context.Context, op api.Operation, repository string, yes bool) error {
+	if err := c.only(); err != nil {
+		return err
+	}
+	if c.request != "" {
+		return errors.New("--all takes no --request-id; repeat the command to restore what is left")
+	}
+	choices, failed := c.chooseRecoveries(ctx, repository)
+	if len(choices) == 0 {
+		return failed
+	}
+	var total snapshotChoice
+	lost := map[string]bool{}
+	for _, choice := range choices {
+		total.described = append(total.described, choice.described...)
+		total.inPlace = total.inPlace || choice.inPlace
+		lost[choice.node] = true
+	}
+	if err := c.confirmDataLoss(ctx, total.describeLoss(), yes); err != nil {
+		return errors.Join(failed, err)
+	}
+	var results []api.VolumeOperation
+	for _, choice := range choices {
+		op.Stack = choice.stack
+		done, err := c.awaitVolumeOperation(ctx, api.RecoverVolumes.With(op, choice.selection))
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", choice.stack, err))
+		}
+		for _, result := range done {
+			if result.Error == "" && !c.structured() {
+				fmt.Fprintln(c.out, cleanLine(describeVolumeResult(result)))
+			}
+		}
+		results = append(results, done...)
+	}
+	if c.structured() {
+		failed = errors.Join(failed, c.printData(list(results)))
+	}
+	return errors.Join(failed, c.checkNoVolumesOn(ctx, lost))
+}
+
+// chooseRecoveries returns a choice for each stack and lost node, and the errors of those that have none.
+func (c *cli) chooseRecoveries(ctx context.Context, repository string) (choices []snapshotChoice, failed error) {
+	limited, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	backups, err := api.ListVolumeBackups.Call(limited, c.daemon(), api.StackQuery{})
+	if err != nil {
+		return nil, err
+	}
+	seen := map[[2]string]bool{}
+	for _, b := range backups {
+		node := b.Volumes[0].Node
+		key := [2]string{b.Stack, node}
+		if !b.NodeLost || seen[key] {
+			continue
+		}
+		seen[key] = true
+		choice := snapshotChoice{repository: repository, nodeLost: true, node: node}
+		if err := c.chooseSnapshots(ctx, []string{b.Stack}, &choice); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", b.Stack, err))
+			continue
+		}
+		choices = append(choices, choice)
+	}
+	if len(seen) == 0 {
+		return nil, errors.New("no backed-up volume is on a lost node: see `gitopsctl volume ls`")
+	}
+	return choices, failed
+}
+
+// checkNoVolumesOn returns an error that names the volumes in use that are still on the given nodes.
+func (c *cli) checkNoVolumesOn(ctx context.Context, nodes map[string]bool) error {
+	ctx, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	volumes, err := c.daemon().Volumes(ctx)
+	var left []string
+	for _, vol := range volumes {
+		if nodes[vol.Node] && !vol.Orphan && !vol.Unwritten {
+			left = append(left, vol.Name)
+		}
+	}
+	if len(left) > 0 {
+		return fmt.Errorf("not restored: %s; `gitopsctl status` shows the services that still wait", state.ListSome(left))
+	}
+	return err
+}
