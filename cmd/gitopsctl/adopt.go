@@ -142,7 +142,7 @@ type surveys map[string][]compose.StackSurvey
 
 // project renders a project with the env files that Git ignores, or with all of them outside a work tree.
 func (cache surveys) project(ctx context.Context, dir string, files []string) (_ compose.StackSurvey, err error) {
-	opts := compose.Options{Readers: formats.Readers, Root: adopt.EnclosingWorkTree(dir), Source: "adopt"}
+	opts := compose.Options{Readers: formats.Readers, Root: adopt.EnclosingWorkTree(dir), Source: "adopt", AllStacks: true}
 	if opts.Root == "" {
 		opts.Root = dir
 		opts.Ignored, err = fs.Glob(os.DirFS(dir), "*.env*")

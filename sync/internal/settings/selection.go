@@ -44,7 +44,8 @@ const previewCluster = "preview"
 // checkOverrides returns the fault of an unlisted cluster, which would deploy without its overrides.
 func (s *File) checkOverrides(name string) *diag.Fault {
 	names := slices.DeleteFunc(s.ClusterNames(), func(name string) bool { return name == previewCluster })
-	if len(names) == 0 {
+	usesDefaults := name == "" && len(names) == 1 // a single entry can only differ from an unnamed cluster
+	if len(names) == 0 || usesDefaults {
 		return nil
 	}
 	line := 0
