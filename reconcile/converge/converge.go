@@ -218,7 +218,7 @@ func Next(in Input) Output {
 		assigned[a.ID] = true
 		p := taskPlanner{in: &in, out: &out, a: a, mem: in.Memory[a.ID], all: byTask[a.ID]}
 		rep := p.plan()
-		if p.isFinalReport(rep.Attempt) && rep.Phase == a.Last.Phase {
+		if p.isFinalReport(rep.Attempt) && rep.Phase == a.Last.Phase && !rep.Released {
 			rep = a.Last // a rewrite, even in other words, would change the time at which the task is shown to have ended
 		}
 		rep.Node = in.Node
