@@ -36,7 +36,7 @@ func (w *Worker) adoptNetworks(ctx context.Context) error {
 func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned []converge.Assignment) {
 	want := map[string]bool{}
 	for _, a := range assigned {
-		if a.Spec.NetworkMode != "" {
+		if a.Spec.NetworkMode != "" || a.Last.Released { // the subnet of a released run may go to another network
 			continue
 		}
 		for _, at := range a.Spec.Networks {
