@@ -43,6 +43,10 @@ func (s *service) usageOf(v *state.View, key string, l lease) usage {
 			!usesPath(v, map[string]bool{t.Value.Spec: true}, l.LeasedPath) {
 			continue
 		}
+		if node, _ := v.Nodes.Get(t.Value.Node); node.Value.Gone != nil && l.Final { // nothing more can be done for it
+			found = possible
+			continue
+		}
 		if has := state.CredentialsOf(&t.Value, &r.Value); has < replaced && (has >= granted || at == len(leases)-1) {
 			return inUse
 		}
