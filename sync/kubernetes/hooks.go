@@ -110,6 +110,10 @@ func (c *converter) markHooks() {
 		for _, w := range hooks {
 			own, last := c.out.Service(w.Name), c.out.Service(hooks[len(hooks)-1].Name)
 			own.Release, own.JobLimit.Deadline = last.Release, cmp.Or(own.JobLimit.Deadline, last.JobLimit.Deadline)
+			if w.JobLimit.Deadline == 0 && !w.obj.annotation("helm.sh/hook").exists() { // Helm has a limit too, Argo CD none
+				w.obj.top().notice("is stopped after %s, because it is a hook; set activeDeadlineSeconds for another limit",
+					own.JobLimit.Deadline)
+			}
 		}
 	}
 }
