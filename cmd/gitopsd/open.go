@@ -111,7 +111,10 @@ func (d *daemon) openIdentity(ctx context.Context) error {
 	config.Record = o.self(config.Key, config.Version)
 	config.Record.Addr, config.Record.Port, config.Record.Gossip = at.ip, at.port, at.gossip
 	config.Member, config.ID, err = o.member(ctx, at, config.Record, nets, config.Version, d.log)
-	return err
+	if err != nil {
+		return err
+	}
+	return d.rejoin(ctx, at, nets)
 }
 
 func (d *daemon) openStorage(context.Context) (err error) {
