@@ -166,6 +166,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
 		c.watches[name] = w
+		w.rise.skipInterruption(v, stack, route, c.Now().Log)
 		w.rise.observe(route, o, now)
 		hasFailed := w.observe(route, o, now)
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {

@@ -43,6 +43,34 @@ type regressionWatch struct {
 	regression *state.RouteFault
 }
 
+// skipInterruption drops the current sample if it has errors, and a restore, a move or a restart explains them.
+func (w *regressionWatch) skipInterruption(v *state.View, stack string, stats ingress.RouteStats, now time.Time) {
+	total := sampleOf(stats)
+	if w.regression == nil && w.isFinished && total.failed > w.start.failed && isInterrupted(v, stack, now) {
+		w.start = total
+	}
+}
+
+// isInterrupted reports whether a service of the stack is held, or a task has changed just now, after the deployment.
+func isInterrupted(v *state.View, stack string, now time.Time) bool {
+	deployed, _ := v.Stacks.Get(stack)
+	for key, svc := range v.Services.Below(stack + "/") {
+		if v.ServiceSpec(svc.Value.Target).Job() {
+			continue
+		}
+		if svc.Value.Hold != "" {
+			return true
+		}
+		for id := range v.TasksOf(key) {
+			r, _ := v.Reports.Get(id)
+			if !r.Value.Ready() || r.At.After(deployed.Value.Outcome.Ended) && now.Sub(r.At) < 2*idleCountInterval {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // observe adds the requests since the last call.
 func (w *regressionWatch) observe(stats ingress.RouteStats, o state.Outcome, now time.Time) {
 	total := sampleOf(stats)
