@@ -25,7 +25,7 @@ func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Ste
 		switch other := &steps[i]; {
 		case other.Service == "" || other.Volume != "":
 		case other.Action == ActRemove:
-			why = takeoverDowntime(v, stack, next, other, a.rendered(other.Stack) == nil)
+			why = a.takeoverDowntime(stack, next, other)
 		case other.Stack == step.Stack && other.Service != step.Service && step.Action == ActReplace:
 			why = couplingDowntime(v, stack, &step, other)
 		}
@@ -47,11 +47,10 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 	return nil, nil
 }
 
-// takeoverDowntime returns a warning if a removed service stops before next is ready to replace it. withStack is
-// set if its whole stack is removed.
-func takeoverDowntime(
-	v *state.View, stack *manifest.Stack, next *manifest.Service, removal *Step, withStack bool,
-) state.Reason {
+// takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
+func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Service, removal *Step) state.Reason {
+	v := a.v
+	withStack := a.rendered(removal.Stack) == nil
 	task, report := servingTask(v, removal.Stack, removal.Service)
 	if task == nil || v.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
@@ -63,6 +62,9 @@ func takeoverDowntime(
 		return at.IPv4 != "" && task.Addrs[at.Network] == at.IPv4
 	})
 	isNew := !has(v.Services, key)
+	isSuccessor := isNew && slices.ContainsFunc(a.predecessorsOf(next, stack), func(p data.User) bool {
+		return p.Stack == removal.Stack && p.Spec.Name == removal.Service
+	})
 	var taken string
 	switch {
 	case sharesData && isNew && !next.ShareData:
@@ -71,13 +73,12 @@ func takeoverDowntime(
 		taken = "its address"
 	case removal.Stack == stack.Name && (sharedPort(next, old) == 0 || startsBeside(next, old)),
 		withStack && outlivesRollout(v, removal, stack): // it is removed after the rollout
-		isRenamed := isNew && next.Main().Image == old.Main().Image && (!withStack || next.Name == old.Name)
 		isBackend := report.Sockets != nil && len(report.Sockets.Open) > 0 && len(next.Ports)+len(next.Routes) == 0
 		isShared := func(f manifest.Frontend) bool { return old.Frontend(f.Name) != nil }
 		if next.IsPod() && slices.ContainsFunc(next.Frontends, isShared) { // that Service switches when the new pods are ready
 			return state.Reason{}
 		}
-		if isRenamed && isBackend && !isAwaitedByCallers(stack, next) {
+		if isSuccessor && isBackend && !isAwaitedByCallers(stack, next) {
 			return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready; "+
 				"give it a health check, and its callers depends_on with service_healthy", key, task.Key())
 		}
@@ -86,7 +87,7 @@ func takeoverDowntime(
 		taken = "its port"
 	case sharesEntrance(next, old):
 		taken = "its route"
-	case isNew && next.Name == old.Name && next.Main().Image == old.Main().Image:
+	case isSuccessor:
 		taken = "its work"
 	default:
 		return state.Reason{}
