@@ -37,7 +37,7 @@ type fluxObject struct {
 		PostBuild struct {
 			SubstituteFrom []fluxRef `yaml:"substituteFrom"`
 		} `yaml:"postBuild"`
-		Patches []struct{ Patch string }
+		Patches []fluxPatch
 	}
 	file string
 }
@@ -60,8 +60,13 @@ func (d *directory) sniffFlux(file string, data []byte) {
 			return
 		}
 		o := &fluxObject{file: file}
-		_ = document.Decode(o) // other kinds have other types in these fields
+		_ = document.Decode(o)                                                       // other kinds have other types in these fields
+		if o.isKustomization() && o.Spec.Path == "" && o.Spec.SourceRef.Name == "" { // it is incomplete
+			d.patches = append(d.patches, fluxPatch{Target: fluxRef{o.Kind, o.Metadata.Name}, file: file})
+			continue
+		}
 		d.objects = append(d.objects, o)
+		d.addPatches(file, o.Spec.Patches)
 	}
 }
 
@@ -92,7 +97,7 @@ type fluxStack struct {
 	file, name   string
 	reached      map[string]bool
 	hasNamespace bool
-	isSuspended  bool
+	obstacle     string // see obstacleOf
 	// skipped lists the Kustomizations that it builds and that are stacks of their own.
 	skipped []string
 }
@@ -113,7 +118,7 @@ func (r fluxRepository) stacks() (out []*fluxStack) {
 			}
 			s, own := byFile[o.file], map[string]bool{}
 			r.reach(r.targetOf(o), own)
-			s.isSuspended = s.isSuspended || o.Spec.Suspend
+			s.obstacle = cmp.Or(s.obstacle, r.obstacleOf(o))
 			for _, child := range r.kustomizationsIn(r.inputsOf(r.targetOf(o))) {
 				if child.file != o.file {
 					s.skipped = append(s.skipped, "Kustomization/"+child.Metadata.Name)

@@ -27,6 +27,7 @@ func TestInitEnablesWhatFluxDeploys(t *testing.T) {
 		"cluster elsewhere":  {files{list: onlyMail, "home/all.yaml": ""}, "mail"},
 		"suspended":          {files{"apps/chat/ks.yaml": kustomization("chat", "path: apps/chat/app, suspend: true")}, "mail"},
 		"suspended parent":   {files{"home/all.yaml": kustomization("all", "path: apps, suspend: true")}, ""},
+		"patched":            {files{list: onlyMail + "- chat/ks.yaml\npatches: [{target: {kind: Kustomization, name: ch.*}}]"}, "mail"},
 		"unlisted directory": {files{"archive/old/pod.yaml": "kind: Pod"}, "chat mail"},
 		"loose workload":     {files{list: onlyMail + "- job.yaml", "apps/job.yaml": "kind: CronJob"}, "mail all-Kustomization/mail"},
 		"two clusters": {files{

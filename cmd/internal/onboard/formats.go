@@ -2,6 +2,7 @@ package onboard
 
 import (
 	"bytes"
+	"cmp"
 	"io/fs"
 	"maps"
 	"os"
@@ -40,6 +41,7 @@ type directory struct {
 	namespace                                     string // of its kustomization
 	inflatesCharts                                bool   // its kustomization has helmCharts
 	objects                                       []*fluxObject
+	patches                                       []fluxPatch
 }
 
 // jobFile is a Nomad job or an ECS task definition, each of which is a stack.
@@ -91,6 +93,7 @@ func findDirectories(o compose.Options) (map[string]*directory, error) {
 			}
 			d.hasOverlay, d.isPart, d.inflatesCharts = true, component.Match(data), helmCharts.Match(data)
 			d.hasWorkload = d.hasWorkload || d.inflatesCharts
+			d.sniffPatches(name, data)
 			for _, m := range listedPath.FindAllSubmatch(data, -1) {
 				d.listed = append(d.listed, path.Join(path.Dir(name), string(m[1])))
 			}
@@ -157,10 +160,7 @@ func proposeOtherFormats(o compose.Options, composeStacks []compose.ProposedStac
 	}
 	for _, s := range fluxStacks {
 		e := &otherEntry{name: plainName(s.name), dir: path.Dir(s.file), keys: flux.entry(s), skip: s.skipped}
-		e.disabled = whyOff(s.file)
-		if s.isSuspended {
-			e.disabled = "its Kustomization is suspended"
-		}
+		e.disabled = cmp.Or(whyOff(s.file), s.obstacle)
 		entries = append(entries, e)
 	}
 	owners := map[string]int{}
