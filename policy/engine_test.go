@@ -456,7 +456,8 @@ func TestTimeLimit(t *testing.T) {
 	}
 	for name, body := range bombs {
 		t.Run(name, func(t *testing.T) {
-			e := newEngine(t, Options{Timeout: 50 * time.Millisecond, Source: Source{Modules: []Module{module("bomb", body)}}})
+			onlyCustom := Scope{Sets: map[string]Level{"baseline": Off}} // on a busy machine, it would use up the time
+			e := newEngine(t, Options{Timeout: 50 * time.Millisecond, Source: Source{Scope: onlyCustom, Modules: []Module{module("bomb", body)}}})
 			in := Input{Gate: RevisionGate, Stack: stackOf("shop", nil), Now: now}
 			v, err := e.Review(t.Context(), in)
 			if err == nil || v.Decision != Deny || !strings.Contains(err.Error(), "the custom rules took longer than 50ms") {
