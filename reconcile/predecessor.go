@@ -27,7 +27,15 @@ func (a *acceptance) predecessorsOf(spec *manifest.Service, next *manifest.Stack
 			}
 		}
 	}
-	return a.predecessors[state.ServiceKey(next.Name, spec.Name)]
+	all := a.predecessors[state.ServiceKey(next.Name, spec.Name)]
+	sharesOnlyImage := func(old data.User) bool {
+		score := resemblance(old, next.Name, spec)
+		return score[0]+score[1] == 0
+	}
+	if related := slices.DeleteFunc(slices.Clone(all), sharesOnlyImage); len(related) > 0 {
+		return related
+	}
+	return all
 }
 
 // likeliestSuccessors returns the keys of the new services that have a removed one's image, whatever its tag, and

@@ -24,3 +24,13 @@ func TestPredecessorAmongServicesOfOneImage(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalBesideRenameIsNoPredecessor(t *testing.T) {
+	const others = "\n  a a:1\n  b b:1\n  c c:1"
+	_, run := threeNodes(t)
+	run("commit c1", "shop\n  old app:1 volume=one\n  gone app:1 volume=two"+others)
+	run("settle", "")
+	if got := run("commit c2", "shop\n  new app:1 volume=one"+others); strings.Contains(got, "data.starts-empty") {
+		t.Error(got)
+	}
+}
