@@ -82,6 +82,9 @@ func (c Container) Ends(spec *manifest.Service) bool {
 	case c.ExitCode != 0 || c.OOM || c.Name == spec.Main().Name:
 		return true
 	}
+	if own := findSpec(spec, c.Name); own != nil && own.EndsRun {
+		return !c.Init
+	}
 	return !c.Init && !spec.Job() && spec.Restart.Condition == manifest.RestartAny
 }
 

@@ -43,6 +43,7 @@ func (t *task) readContainer(n *fields.Node) manifest.Container {
 		k.Command = &words
 	}
 	k.Optional = !isEssential(n)
+	k.EndsRun = isEssential(n) && t.Restart.Condition == manifest.RestartNever
 	if restarts := n.Get("restartPolicy").Get("enabled").Bool(false); k.Optional && !restarts {
 		k.Restart = &manifest.RestartPolicy{Condition: manifest.RestartNever}
 	}

@@ -66,6 +66,8 @@ type Container struct {
 	InitContainer bool `json:"initContainer,omitzero"`
 	// Optional means that the task works without the container, so that its exit or failed check is no failure.
 	Optional bool `json:"optional,omitzero" since:"8"`
+	// EndsRun makes a clean exit of the container complete a job's task, as that of the main container does.
+	EndsRun bool `json:"endsRun,omitzero" since:"8"`
 	// DependsOn lists, sorted, the containers of the same task that it waits for. One that must complete is an init
 	// container.
 	DependsOn  []Dependency `json:"dependsOn,omitempty"`
