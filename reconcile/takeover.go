@@ -77,7 +77,7 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 		return donors
 	}
 	for _, holder := range s.board().PortHolders(s.key, target) {
-		if s.succeeds(holder, target) || s.swapsPortsWith(holder, target) {
+		if s.succeeds(holder, target) || s.yieldsInPlace(holder, target) || s.swapsPortsWith(holder, target) {
 			donors = append(donors, holder)
 		}
 	}
@@ -91,6 +91,17 @@ func (s *serviceRun) succeeds(holder string, target *manifest.Service) bool {
 		goneAfterPlan := s.dry != nil && old.stack.Name != s.name
 		return old.key == holder && old.stack.Source == s.next.Source && (goneAfterPlan || startsBeside(target, old.spec))
 	})
+}
+
+// yieldsInPlace reports whether the holder gives up the target's ports without a restart, and so at once. If the target
+// waited for that, nothing would be behind the ports meanwhile.
+func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool {
+	next := s.wantedSpec(holder)
+	if next == nil || sharedPort(target, next) != 0 || !strings.HasPrefix(holder, s.name+"/") {
+		return false
+	}
+	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
+	return known && manifest.EffectOf(current, next) == manifest.InPlace
 }
 
 // swapsPortsWith reports whether the holder gives up the target's ports, but itself waits for a port of this service,
