@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -51,16 +52,33 @@ func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
 	})
 }
 
-func hasClaim(stack *manifest.Stack, vol state.Volume) bool {
-	_, isDeclared := stack.Claims[vol.Name]
-	return isDeclared && vol.Kind == manifest.MountVolume
+// hasClaim reports whether a stack declares the claim of a volume. A claim without a namespace is named after its stack,
+// so one that has moved there has another name, and no data under it.
+func hasClaim(v *state.View, stack *manifest.Stack, vol state.Volume) bool {
+	if vol.Kind != manifest.MountVolume {
+		return false
+	}
+	if _, isDeclared := stack.Claims[vol.Name]; isDeclared {
+		return true
+	}
+	claim, isNamedAfterStack := strings.CutPrefix(vol.Name, vol.Stack+"_")
+	moved := stack.Name + "_" + claim
+	if _, isDeclared := stack.Claims[moved]; !isDeclared || !isNamedAfterStack {
+		return false
+	}
+	for node := range v.Nodes.All() {
+		if v.Volumes.Ref(state.VolumeKey(node, vol.Kind, moved)) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // isClaimed reports whether any stack that stays has a claim for a volume.
 func isClaimed(v *state.View, vol state.Volume) bool {
 	declares := func(release string) bool {
 		e := v.Releases.Ref(release)
-		return e != nil && hasClaim(&e.Value.Stack, vol)
+		return e != nil && hasClaim(v, &e.Value.Stack, vol)
 	}
 	for _, e := range v.Stacks.All() {
 		st := &e.Value

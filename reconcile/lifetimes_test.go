@@ -1,12 +1,15 @@
 package reconcile_test
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -104,5 +107,62 @@ func TestCollectKeepsTheSecretOfARoute(t *testing.T) {
 	w.deployPods("c1", "shop\n  web web:1", func(s *manifest.Stack) { s.Secrets = []manifest.Secret{{Name: name, Ref: "one"}} })
 	if w.propose(reconcile.Collect(w.view())); w.view().Secrets.Ref(name) == nil {
 		t.Error("a secret of the applied release was deleted")
+	}
+}
+
+// A claim without a namespace is named after its stack, so it has another name once it has moved.
+func TestPruningSparesAMovedClaim(t *testing.T) {
+	const other = "\nblog\n  blog blog:1"
+	claim := func(s *manifest.Stack) { s.Claims = map[string]manifest.Claim{s.Name + "_data": {}} }
+	for first, isUnrelated := range map[string]bool{other: false, other + " volume=data": true} {
+		w := vipWorld(t, state.Format)
+		w.deployPods("c1", "shop prune-volumes=on\n  web web:1\n  db db:1 volume=data"+first, claim)
+		isPlanned, isDeleted := w.deployPods("c2", first[1:]+"\nshop prune-volumes=on\n  web web:1", claim)
+		if isPlanned != isUnrelated || isDeleted != isUnrelated {
+			t.Errorf("beside %q: planned %t, deleted %t", first, isPlanned, isDeleted)
+		}
+	}
+}
+
+func TestAdviceForAClaimInAnotherStack(t *testing.T) {
+	w := vipWorld(t, state.Format)
+	w.deployPods("c1", "shop\n  web web:1\n  db db:1 volume=data", func(*manifest.Stack) {})
+	in, err := scenario.Intake("fleet", "c2", "blog\n  db db:1 volume=data\nshop\n  web web:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.Bundle.Stacks[0].Services[0].Kind = "Deployment"
+	w.propose(reconcile.Accept(w.view(), in))
+	waiting := fmt.Sprint(w.view().Sources.Ref("fleet").Value.Waiting)
+	if !strings.Contains(waiting, "set `namespace: shop` in the metadata of the claim and its workload") {
+		t.Errorf("the revision waits with %s", waiting)
+	}
+}
+
+// A Service whose selector changes takes its node port from one workload to another, and no task restarts.
+func TestPortMovesInPlaceWithoutAGap(t *testing.T) {
+	const blue, green = "shop\n  blue web:1 port=8080:80\n  green web:1", "shop\n  blue web:1\n  green web:1 port=8080:80"
+	w := vipWorld(t, state.Format)
+	w.deployPods("c0", blue, func(*manifest.Stack) {})
+	tasks := w.shopTasks()
+	for i, text := range []string{green, blue} {
+		in, err := scenario.Intake("fleet", fmt.Sprint("c", i+1), text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for k := range in.Bundle.Stacks[0].Services {
+			in.Bundle.Stacks[0].Services[k].Kind = "Deployment"
+			in.Bundle.Stacks[0].Services[k].DNS.Domain = "cluster.local"
+		}
+		w.propose(reconcile.Accept(w.view(), in))
+		w.rest(func(v *state.View) {
+			published := endpoints.Publish(v, endpoints.Services(v, endpoints.Observer{}), "n1")
+			if len(published) != 1 || len(published[0].Backends) == 0 {
+				t.Errorf("commit %d: the port leads to %+v", i+1, published)
+			}
+		})
+		if !maps.Equal(tasks, w.shopTasks()) {
+			t.Errorf("commit %d: the tasks are %v, want %v", i+1, w.shopTasks(), tasks)
+		}
 	}
 }

@@ -239,7 +239,7 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 		next := rel.Value
 		kept := a.rendered(vol.Value.Stack)
 		switch {
-		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return hasClaim(&s, vol.Value) }):
+		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return hasClaim(a.v, &s, vol.Value) }):
 			continue
 		case slices.Contains(gone, vol.Value.Stack):
 		case kept == nil || kept.PruneOff || !a.dropsVolume(vol.Value, kept, rel.Value):

@@ -111,3 +111,9 @@ func TestClaimsMarkedToBeKept(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForClaimsWithoutAWorkload(t *testing.T) {
+	if _, problems := renderAfter(t, nil, twoClaims("", "")[1]); !strings.Contains(problems, "`replicas: 0`") {
+		t.Errorf("the problems are %s", problems)
+	}
+}

@@ -187,8 +187,11 @@ func (c *converter) grantsNothing(binding *object) bool {
 // finish applies x-gitops and completes the stack.
 func (c *converter) finish() {
 	if len(c.workloads) == 0 {
-		c.report.Errorf(RuleKind, c.entryPos(), "the stack has no Deployment, StatefulSet, DaemonSet, Job, CronJob or Pod; "+
-			"check its path and values")
+		advice := "check its path and values"
+		if len(c.out.Claims) > 0 {
+			advice = "to stop its last workload and keep the claims, leave the workload in Git with `replicas: 0`"
+		}
+		c.report.Errorf(RuleKind, c.entryPos(), "the stack has no Deployment, StatefulSet, DaemonSet, Job, CronJob or Pod; %s", advice)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.entry.Services)) {
 		w := c.workloadNamed(name)

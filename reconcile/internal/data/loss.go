@@ -3,6 +3,7 @@ package data
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,6 +18,7 @@ type EmptyStart struct {
 	Target         string
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
+	isPod          bool
 }
 
 // Describe names the path and the fate of its data. deleted lists the volumes that the same revision prunes.
@@ -29,6 +31,9 @@ func (e EmptyStart) Describe(deleted []string) string {
 	}
 	switch {
 	case e.From == "" || e.From == e.Stack:
+	case e.Data.Kind == manifest.MountVolume && e.isPod: // a claim's volume is named NAMESPACE_CLAIM
+		namespace, _, _ := strings.Cut(e.Data.Name, "_")
+		fate += "; to keep it, set `namespace: " + namespace + "` in the metadata of the claim and its workload"
 	case e.Data.Kind == manifest.MountVolume:
 		fate += "; to keep it, declare the volume with `name: " + e.Data.Name + "`"
 	default:
@@ -76,7 +81,10 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 				paths = []string{m.Target}
 			}
 			for _, target := range paths {
-				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data})
+				out = append(out, EmptyStart{
+					Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data,
+					isPod: next.Spec.IsPod(),
+				})
 			}
 		}
 	}
