@@ -140,6 +140,9 @@ func (o *options) complete() error {
 // defaultPool is free of what Docker may use later. The first part is what people expect of a private network; where a host's routes cover all of 10.0.0.0/8, the others serve.
 var defaultPool = []string{"10.210.0.0/15", "172.16.0.0/16", "100.64.0.0/10"}
 
+// dataRoot is where the node keeps its volumes.
+func (o *options) dataRoot() string { return filepath.Join(o.dataDir, "data") }
+
 // stateDir is where the runtime keeps what a reboot may take.
 func (o *options) stateDir() string { return filepath.Join(o.runDir, "containers") }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -24,7 +23,7 @@ import (
 // self is what this machine says of itself.
 func (o *options) self(key *seal.Key, version string) state.Node {
 	n := state.Node{
-		Name: o.name, Platform: runtime.GOOS + "/" + runtime.GOARCH, CPU: manifest.CPU(runtime.NumCPU()) * 1e9, DataRoot: filepath.Join(o.dataDir, "data"),
+		Name: o.name, Platform: runtime.GOOS + "/" + runtime.GOARCH, CPU: manifest.CPU(runtime.NumCPU()) * 1e9, DataRoot: o.dataRoot(),
 		Version: version, Format: state.Format, SealKey: key.Public(), Role: state.RoleServer, EngineLabels: o.engineLabels, Generic: o.generic,
 	}
 	if host, err := os.Hostname(); err == nil && host != o.name {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
@@ -47,7 +48,18 @@ func stopTasks(ctx context.Context, o *options) error {
 	if err := o.floatingAddresses().ReleaseAll(); err != nil { // another node takes them when they stop answering
 		log.Warn("failed to release the floating addresses", "err", err)
 	}
-	return stopRunningTasks(ctx, o, containerd.HomeOf(o.namespace()), log)
+	if err := stopRunningTasks(ctx, o, containerd.HomeOf(o.namespace()), log); err != nil {
+		return err
+	}
+	o.recordStop(log)
+	return nil
+}
+
+// recordStop notes that no task uses a volume. If that fails, a later copy of the volume needs `volume accept`.
+func (o *options) recordStop(log *slog.Logger) {
+	if err := datasafety.RecordStop(o.dataRoot()); err != nil {
+		log.Warn("failed to record that the volumes are no longer in use", "err", err)
+	}
 }
 
 // stopRunningTasks stops the tasks of the containerd at home, which is empty if no container is running.
@@ -126,6 +138,7 @@ func (o *options) removeInstance(ctx context.Context, log *slog.Logger) error {
 		}
 		errs = append(errs, err)
 	}
+	o.recordStop(log)
 	if address == sup.Address() {
 		errs = append(errs, sup.Stop(ctx))
 	}

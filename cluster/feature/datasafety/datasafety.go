@@ -75,3 +75,6 @@ func choose(ctx context.Context, r feature.Request, _ struct{}) (api.Result, err
 	}
 	return <-results, nil
 }
+
+// RecordStop notes in a node's data root that all its tasks have stopped, so that a later copy of it is complete.
+func RecordStop(dataRoot string) error { return volumeid.Dir(dataRoot).ReleaseAll() }

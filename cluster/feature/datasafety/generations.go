@@ -26,6 +26,7 @@ type usage struct {
 	events, advancedFor string
 	written             volumeid.Generation // by the last advance
 	surveys             int
+	isReleased          bool   // its marker says that no task uses it
 	checkedMounts       string // the directory and the processes that were last found to agree
 }
 
@@ -73,9 +74,13 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 		id.Problem = w.disk.Verify(vol, id)
 		return id
 	}
+	if !isRunning {
+		w.release(u, vol, id)
+		return id
+	}
 	u.surveys++
-	isDue := u.events != u.advancedFor || u.written != id.Generation
-	if !isRunning || !isDue && (u.surveys%surveysPerScan != 0 || !disk.HasChanged(vol, id)) {
+	isDue := u.events != u.advancedFor || u.written != id.Generation || u.isReleased
+	if !isDue && (u.surveys%surveysPerScan != 0 || !disk.HasChanged(vol, id)) {
 		return id
 	}
 	next := volumeid.NextGeneration(e)
@@ -87,11 +92,19 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 	if written == next {
 		u.advancedFor = u.events
 		u.written = written
+		u.isReleased = false
 	}
 	if !written.IsBehind(id.Generation) { // the disk may have changed since it was verified
 		id.Generation = written
 	}
 	return id
+}
+
+// release records once that no task uses a volume.
+func (w identityWatch) release(u *usage, vol state.Volume, id Identity) {
+	if dir, ok := w.disk.(volumeid.Dir); ok && !u.isReleased {
+		u.isReleased = dir.Release(vol, id) == nil // the next survey tries again
+	}
 }
 
 // processesOf returns the main processes of the tasks' containers, and whether any task runs.

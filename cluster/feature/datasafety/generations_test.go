@@ -1,9 +1,11 @@
 package datasafety
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -43,7 +45,7 @@ func TestOlderCopyIsNotTheData(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.expect("")
-			s.survey() // the first one has only adopted the generation of the disk
+			s.survey()                                  // the first one has only adopted the generation of the disk
 			s.shell("rm -r volumes; mv newest volumes") // it lacks the writes since the acceptance
 			s.expect("older copy")
 		})
@@ -130,4 +132,45 @@ func TestGenerationsBeginWithTheUpgrade(t *testing.T) {
 	s.expect("")
 	s.shell("rm -r volumes; mv snapshot volumes")
 	s.expect("older copy")
+}
+
+// After a reboot, no container is left to show which directory it used.
+func TestCopyThatNoAgentSaw(t *testing.T) {
+	const copyAll, swap = "cp -a volumes copy", "mv volumes original; mv copy volumes"
+	stopTasks := func(s *site) {
+		if err := RecordStop(string(s.watch.disk.(volumeid.Dir))); err != nil {
+			s.Fatal(err)
+		}
+	}
+	for name, tt := range map[string]struct {
+		happen  func(*site)
+		problem string
+	}{
+		"power cut":      {func(*site) {}, ""},
+		"stopped first":  {func(s *site) { stopTasks(s); s.shell(copyAll + ";" + swap) }, ""},
+		"stopped later":  {func(s *site) { s.shell(copyAll); stopTasks(s); s.shell(swap) }, "was copied while"},
+		"stopped at end": {func(s *site) { s.shell(copyAll + ";" + swap); stopTasks(s) }, "was copied while"},
+		"service was stopped": {func(s *site) {
+			s.watch.processes = func(string) []int { return nil }
+			s.survey()
+			s.shell(copyAll + ";" + swap)
+		}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, state.Format)
+			tt.happen(s)
+			s.shell(`sed -i 's/"usedBy":"[^"]*"/"usedBy":"earlier"/' volumes/.gitopsd-identity/*pg`)
+			s.restartAgent()
+			s.expect(tt.problem)
+			s.expect(tt.problem)
+			if tt.problem == "" {
+				return
+			}
+			if advice := missingNotices(s.View(), reconcile.Now{})[0].Action; !strings.Contains(advice, "put the original") {
+				t.Errorf("the advice is %q", advice)
+			}
+			s.shell("mv volumes copy; mv original volumes")
+			s.expect("")
+		})
+	}
 }

@@ -104,6 +104,9 @@ func (w identityWatch) surveyVolume(v *state.View, vol state.Volume) state.Item 
 	case isKnown:
 		id.Problem = w.disk.Verify(vol, id)
 	}
+	if dir, ok := w.disk.(volumeid.Dir); ok && id.Problem != "" && id.Elsewhere == "" {
+		id.Elsewhere = dir.CopiedFrom(vol, id)
+	}
 	if id.Problem == "" { // for known data, this follows a directory that an operator has copied
 		stamped, err := w.disk.Stamp(root, vol)
 		if err != nil {

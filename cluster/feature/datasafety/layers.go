@@ -114,7 +114,7 @@ func layerNotices(v *state.View) (out []api.Notice) {
 				continue
 			}
 			reported[e.Value.Key()] = true
-			message := fmt.Sprintf("%s has written more than %s outside any volume, which a restart or update discards",
+			message := fmt.Sprintf("%s has written more than %s outside any volume, which an update discards",
 				e.Value.Key(), largeLayer)
 			out = append(out, api.Notice{
 				Stack:   e.Value.Stack,

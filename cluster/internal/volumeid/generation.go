@@ -47,7 +47,7 @@ type GenerationDisk interface {
 
 // Advance implements [GenerationDisk].
 func (d Dir) Advance(vol state.Volume, id Identity, next Generation) (Generation, error) {
-	_, file := locate(string(d), id.Root, vol)
+	data, file := locate(string(d), id.Root, vol)
 	m, err := readMarker(file)
 	if err != nil {
 		return Generation{}, err
@@ -57,6 +57,7 @@ func (d Dir) Advance(vol state.Volume, id Identity, next Generation) (Generation
 	}
 	m.Generation = next
 	m.Advanced = time.Now()
+	m.markUsed(file, data)
 	return next, writeMarker(file, m)
 }
 

@@ -36,7 +36,17 @@ type marker struct {
 	// Former is the Inode until Replaced. It shows again if the volume's own disk is not mounted over it.
 	Former   string    `json:"former,omitempty"`
 	Replaced time.Time `json:"replaced,omitzero"`
+
+	// UsedBy identifies the agent that saw a task use the volume, until that task is known to have stopped.
+	UsedBy string `json:"usedBy,omitempty"`
+	Path   string `json:"path,omitempty"` // of the volume; relative if it is below [baseOf] the marker
 }
+
+const (
+	noBirthTime      = " 0.000000000" // ends the Inode on a file system that keeps none
+	unfinishedSuffix = ".new"         // of a marker that is being written
+	copiedInUse      = " was copied while a task was running, and may lack its later writes"
+)
 
 // isAbandoned reports whether a directory was replaced by one that tasks have used since, and was not updated.
 func (m marker) isAbandoned(data, inode string) bool {
@@ -91,7 +101,7 @@ func writeMarker(file string, m marker) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	f, err := os.Create(file + ".new")
+	f, err := os.Create(file + unfinishedSuffix)
 	if err != nil {
 		return err
 	}
@@ -156,9 +166,11 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 	case m.ID != id.ID:
 		return data + " holds other data, or was copied without " + filepath.Dir(file)
 	case id.Elsewhere != "" && id.Elsewhere != inode:
-		return data + " is a copy, and a running task kept using the original directory"
+		return data + copiedInUse
 	case m.Generation.IsBehind(id.Generation), m.isAbandoned(data, inode):
 		return data + " holds an older copy, as after a reverted snapshot or with a disk that is not mounted"
+	case m.isCopiedInUse(inode):
+		return data + copiedInUse
 	}
 	return ""
 }
