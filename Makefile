@@ -5,8 +5,8 @@ export PATH := $(if $(shell .ci/check-tools 2>&1),/usr/local/go/bin:)$(PATH)
 GO        ?= go
 VERSION   ?= $(shell .ci/version)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
-# With this entry point, idle health check helpers need almost no memory: see cmd/gitops-keeper/sidecar/checks.go.
-ENTRY      = $(if $(filter amd64 arm64,$(shell $(GO) env GOARCH)),-E=keeperEntry)
+# With this entry point, idle health check helpers need almost no memory: see docs/architecture.md.
+ENTRY      = $(shell .ci/keeper-flag $$($(GO) env GOARCH))
 TESTFLAGS ?=
 # Only the command line selects a group: some shells export a GROUP of their own.
 GROUP     :=

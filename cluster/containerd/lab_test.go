@@ -23,6 +23,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/conform/runtime"
 	"github.com/gitopsd/gitopsd/fixtures/image"
+	"github.com/gitopsd/gitopsd/fixtures/keeperlink"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -75,7 +76,7 @@ func startLab() {
 	}
 	lab.dir = dir
 	lab.keeper = filepath.Join(dir, "gitops-keeper")
-	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w -E=keeperEntry", "-o", lab.keeper,
+	build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w "+keeperlink.Flag, "-o", lab.keeper,
 		"github.com/gitopsd/gitopsd/cmd/gitops-keeper")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
