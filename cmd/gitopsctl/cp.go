@@ -22,7 +22,7 @@ func (c *cli) cpCmd() *cobra.Command {
 		Short: "Copy files from or to a running task",
 		Long: `Copy a file or directory. Write one of the two arguments as TASK:PATH. If the destination is a
 directory, the source is placed inside it; end the source with /. to copy only its contents.
-Files outside volumes are lost when the task restarts. The audit trail records the path.
+Files outside volumes are lost with the next update. The audit trail records the path.
 
 ` + taskHelp + `
 
