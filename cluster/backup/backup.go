@@ -12,6 +12,9 @@
 //
 // Values of secrets are sealed a second time, each as in the log: their data keys are wrapped for the same person, under the name [Holder]. So no value is in clear in the
 // archive, in the memory of who writes it, or on the disk of who unpacks it. The data of volumes are not in a backup.
+//
+// This package is only the file format. Package internal/recovery takes and restores such backups, and package
+// volumeops backs up volumes.
 package backup
 
 import (

@@ -7,6 +7,8 @@
 // buildkitd runs only during a build, in its own network, PID and mount namespaces, with a separate
 // cache for each stack. The agent fetches the base images and serves them to it as a registry
 // mirror, so logins, mirrors, private CAs and imported images apply, and BuildKit sees no login.
+//
+// A release waits until all its build records have digests.
 package builder
 
 import (

@@ -4,6 +4,8 @@
 // their merge, runs previews, and reports the outcome of a merge. Trust decisions and previews are
 // replicated; comments are found again by a marker, so a new leader duplicates nothing. No deployment
 // waits for a reviewer.
+//
+// Each preview is a source of its own, named SOURCE#N.
 package pullrequest
 
 import (

@@ -9,6 +9,8 @@
 //
 // The value: a format byte, a nonce, and XChaCha20-Poly1305 over it with the secret's name as associated data, so that no secret passes for another.
 // The data keys: age files to X25519 recipients (age-encryption.org/v1).
+//
+// Package internal/secrets decides which nodes may open which secret.
 package seal
 
 import (

@@ -19,6 +19,8 @@
 // a line of which the last one had read a part. A record is written whole in one call, so a killed keeper leaves whole records; a torn last line, as a power cut leaves it,
 // is skipped by the reader. When the disk is full, records are dropped and counted, never waited for: a container must not stop because of its log. The first record after
 // that, of the stream [Keeper], tells how many lines are missing.
+//
+// Package internal/logs merges the logs of all nodes, and package logship sends them to other systems.
 package tasklog
 
 import (

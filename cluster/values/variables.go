@@ -3,6 +3,8 @@
 //
 // The variables of one scope are one sealed secret, so an import is atomic. A record repeats their
 // names and plain values, so that any node can list them. Admission notices a change by itself.
+//
+// Rendering sees placeholders, which sync/internal/stackvalues supplies and the node of a task substitutes.
 package values
 
 import (

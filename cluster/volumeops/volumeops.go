@@ -2,6 +2,8 @@
 //
 // Package workflow makes the decisions. This package proposes them on the leader, does each node's share
 // of the work, and serves the API. Backups are restic snapshots; a move copies from node to node.
+//
+// A state.Hold keeps services stopped during an operation, and a worker.Sandbox rehearses restores.
 package volumeops
 
 import (

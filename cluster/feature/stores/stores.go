@@ -4,6 +4,9 @@
 // sealed among the source's stored variables, so tasks never depend on a store, and a change replaces only the tasks
 // that use it. A controller reads them again, and renews, replaces and revokes leases. Leased values are no part of a
 // release: they are published as [state.Credentials], and reach whichever versions run.
+//
+// A release has markers in place of leased values. Nodes fill those in, and rollout.Rotation replaces the tasks that
+// have outdated ones.
 package stores
 
 import (
