@@ -161,7 +161,7 @@ func (s *stackRun) revertHandover() bool {
 	if stable == nil {
 		return false
 	}
-	if why := s.failedPortDonor(stable); why != nil && s.next.Pinned == nil && s.revertObstacle(stable) == "" {
+	if why := s.failedEntranceMove(stable); why != nil && s.next.Pinned == nil && s.revertObstacle(stable) == "" {
 		return s.revert(stable, *why)
 	}
 	for _, name := range s.names {

@@ -166,3 +166,28 @@ func TestPortMovesInPlaceWithoutAGap(t *testing.T) {
 		}
 	}
 }
+
+// selecting gives one workload a Service that leads from port 80 to port 8000.
+func selecting(workload int, service string) func(*manifest.Stack) {
+	return func(s *manifest.Stack) {
+		s.ClusterIPs = []string{service}
+		ports := []manifest.FrontendPort{{Port: 80, Target: 8000, Protocol: "tcp"}}
+		s.Services[workload].Frontends = []manifest.Frontend{{Name: service, Ports: ports}}
+	}
+}
+
+func TestServiceOutlivesAFailedUpdate(t *testing.T) {
+	for name, change := range map[string]func(*manifest.Stack){"switched": selecting(1, "api"), "renamed": selecting(0, "api2")} {
+		w := vipWorld(t, state.Format)
+		w.deployPods("c1", "shop\n  blue web:1\n  green web:1", selecting(0, "api"))
+		before := endpoints.ClusterIPs(w.view())
+		w.deployPods("c2", "shop\n  blue web:1\n  green crash:1 order=start-first", change)
+		after := endpoints.ClusterIPs(w.view())
+		if len(after) != 1 || after[0] != before[0] {
+			t.Fatalf("%s: the Services are %v, want %v", name, after, before)
+		}
+		if behind := endpoints.Behind(after[0], w.endpoints()); len(behind) != 1 || behind[0].Key != "shop/blue" {
+			t.Errorf("%s: %d workloads are behind it, with the outcome %+v", name, len(behind), w.outcomeOf("shop"))
+		}
+	}
+}

@@ -128,22 +128,34 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 	return slices.Contains(waiting, s.key)
 }
 
-// failedPortDonor returns the failure of a service that was rolled back to a host port which the release gives to
-// another service, or nil. Only a rollback of the whole stack returns that port.
-func (s *stackRun) failedPortDonor(stable *state.Release) *state.Reason {
+// failedEntranceMove returns the failure of a service whose rollback leaves a host port, a route or a Kubernetes Service
+// with two services or with none. Only a rollback of the whole stack corrects that. Otherwise it returns nil.
+func (s *stackRun) failedEntranceMove(stable *state.Release) *state.Reason {
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		if svc.Bad == "" {
 			continue
 		}
-		conflicts := func(hash string) bool { return sharedPort(s.v.ServiceSpec(svc.Target), s.v.ServiceSpec(hash)) != 0 }
+		restored := s.v.ServiceSpec(svc.Target)
+		failed := s.v.ServiceSpec(svc.Bad)
 		for _, other := range s.names {
-			if other != name && conflicts(s.plannedService(other).Target) && !conflicts(stable.Services[other]) {
+			before := s.v.ServiceSpec(stable.Services[other])
+			now := s.v.ServiceSpec(s.plannedService(other).Target)
+			tookItsPort := sharedPort(restored, now) != 0 && sharedPort(restored, before) == 0
+			gaveItAnEntrance := sharesEntrance(failed, before) && !sharesEntrance(failed, now)
+			if other != name && (tookItsPort || gaveItAnEntrance || slices.ContainsFunc(before.Frontends, s.isUnserved)) {
 				return stackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
 			}
 		}
 	}
 	return nil
+}
+
+// isUnserved reports whether no service of the stack is to have a frontend.
+func (s *stackRun) isUnserved(f manifest.Frontend) bool {
+	return !slices.ContainsFunc(s.names, func(name string) bool {
+		return s.v.ServiceSpec(s.plannedService(name).Target).Frontend(f.Name) != nil
+	})
 }
 
 // wantedSpec returns the spec that a service is to be updated to. It is nil if that spec failed, or binds its ports on

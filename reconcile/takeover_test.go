@@ -69,6 +69,10 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 			web + "\na\n a on-80:1 port=8081:80\nb\n b on-80:1 port=8082:80",
 			"shop\n web on-80:1 port=8081:80\na\n a on-80:1 port=8082:80\nb\n b on-80:1 port=8080:80", "b/b", false,
 		},
+		"to a neighbor": {web + "\n api on-80:1", "shop\n web on-80:1\n api on-80:1 port=8080:80", "shop/api", false},
+		"to a neighbor with a new image": {
+			web + "\n api on-80:1", "shop\n web on-80:1\n api on-80:2 port=8080:80" + first, "shop/api", false,
+		},
 		"service name":             {web, "shop\n site on-80:1 port=8080:80" + first, "shop/site", false},
 		"service name, stop-first": {web, "shop\n site on-80:1 port=8080:80", "shop/site", true},
 		"service name, data":       {web + " volume=v", "shop\n site on-80:1 port=8080:80 volume=v" + first, "shop/site", true},
@@ -130,6 +134,16 @@ func TestFailedSwapRestoresBothPorts(t *testing.T) {
 		if got := w.answerAt(8080) + " " + w.answerAt(8081); got != "shop/web shop/api" {
 			t.Errorf("%s: %q answer, with the outcome %+v", web, got, w.outcomeOf("shop"))
 		}
+	}
+}
+
+func TestFailedRecipientReturnsThePort(t *testing.T) {
+	w := newPlanWorld(t)
+	w.deployRevision("apps", "shop\n blue on-80:1 port=8080:80\n green on-80:1")
+	w.accept(w.readRevision("apps", "shop\n blue on-80:1\n green crash:1 port=8080:80 order=start-first"))
+	w.settleFor(time.Minute, false)
+	if got := w.answerAt(8080); got != "shop/blue" {
+		t.Errorf("%q answers, with the outcome %+v", got, w.outcomeOf("shop"))
 	}
 }
 

@@ -50,6 +50,11 @@ func selectedTasks(ip state.ClusterIP, s *Service) []Task {
 		return nil
 	}
 	tasks := Filter(s.Tasks, func(t Task) bool { return t.Addrs[ip.Network] != "" && (f.Slot == 0 || f.Slot == t.Slot) })
+	for i := range tasks {
+		if tasks[i].Manifest.Frontend(ip.Name) == nil && s.Manifest.Frontend(ip.Name) != nil {
+			tasks[i].Manifest = s.Manifest // its own spec has no ports for this address
+		}
+	}
 	if f.NotReady {
 		return Filter(tasks, func(t Task) bool { return t.isCandidate && t.Ended.IsZero() })
 	}

@@ -113,6 +113,9 @@ func Find(v *state.View, o Observer, key string) Service {
 			task.isCandidate = true
 			task.fitness = rate(s.Service, t, &report, logged.Ready())
 			task.failsCheck, task.isClosed = failsCheck(spec, &report), isClosed(spec, &report)
+			if len(spec.Ports) == 0 && len(s.Manifest.Ports) > 0 { // it answers only until a task of the new spec does
+				task.isClosed = true
+			}
 			task.listensNowhere = report.Sockets != nil && len(report.Sockets.Open) == 0
 		}
 		if s.IsIsolated {

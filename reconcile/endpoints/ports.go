@@ -169,7 +169,7 @@ func dropDuplicatePorts(all []Publication) []Publication {
 
 // isBackend reports whether published ports may lead to a task once it is ready.
 func isBackend(t Task) bool {
-	return len(t.Manifest.Ports) > 0 && t.Manifest.NetworkMode == "" && t.Ended.IsZero()
+	return t.Manifest.NetworkMode == "" && t.Ended.IsZero()
 }
 
 // backendAddrs returns each task's address on its first network that is not internal.
