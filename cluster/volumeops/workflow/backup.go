@@ -229,8 +229,7 @@ func CreateBackups(base Operation, parts []Part, leader string, now reconcile.No
 	all := slices.Clone(parts)
 	for i, p := range parts {
 		if p.Policy.ClusterState && (i == 0 || parts[i-1].Service != p.Service) {
-			p.Policy.Consistency = manifest.ConsistencyLive
-			all = append(all, Part{BackupOrigin: p.BackupOrigin, Node: leader, Replica: ClusterState})
+			all = append(all, statePart(p, leader))
 		}
 	}
 	for i, p := range all {
@@ -375,6 +374,7 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 	if op.Trigger == Prune {
 		return p.recordFinalSnapshot(op)
 	}
+	item = p.renewStateBackups(op)
 	current := PartsOf(p.v, op.Stack)
 	for key, e := range histories.Below(p.v, op.Stack+"/") {
 		if h := e.Value; h.addResults(op, key[len(op.Stack)+1:], current) {

@@ -1,0 +1,28 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestFirstSnapshotRenewsTheStateBackup(t *testing.T) {
+	const db = "shop\n  db db:1 anonymous=/data"
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyLive, ClusterState: true}, db)
+	w.apply(CreateBackups(Operation{ID: "first", Stack: "shop"}, PartsOf(w.view(), "shop"), "n1", w.now))
+	w.push("b", db+" replicas=2")
+	for _, c := range []struct {
+		id        string
+		snapshots int
+	}{{"new", 2}, {"known", 1}} {
+		added := PartsOf(w.view(), "shop")[1]
+		added.Policy.ClusterState = false
+		w.trace = nil
+		w.apply(CreateBackups(Operation{ID: c.id, Stack: "shop"}, []Part{added}, "n1", w.now))
+		w.run(0)
+		if got := strings.Count(strings.Join(w.trace, " "), "snapshotting"); got != c.snapshots {
+			t.Errorf("the backup of %s data took %d snapshots, want %d", c.id, got, c.snapshots)
+		}
+	}
+}
