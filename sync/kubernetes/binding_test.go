@@ -117,3 +117,17 @@ func TestAdviceForClaimsWithoutAWorkload(t *testing.T) {
 		t.Errorf("the problems are %s", problems)
 	}
 }
+
+func TestClaimsOfARetainingClassAreKept(t *testing.T) {
+	const isDefault = `, annotations: {storageclass.kubernetes.io/is-default-class: "true"}`
+	for _, c := range []struct{ metadata, policy, want string }{
+		{"", "Retain", "true false"}, {isDefault, "Retain", "true true"}, {isDefault, "Delete", "false false"},
+	} {
+		class := fmt.Sprintf("{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: fast%s}, "+
+			"provisioner: local, reclaimPolicy: %s}", c.metadata, c.policy)
+		stack, problems := renderAfter(t, nil, append(twoClaims("storageClassName: fast", "")[1:], class)...)
+		if stack == nil || fmt.Sprint(stack.Claims["shop_a"].Keep, stack.Claims["shop_b"].Keep) != c.want {
+			t.Errorf("%+v: got %+v; problems: %s", c, stack, problems)
+		}
+	}
+}

@@ -41,6 +41,21 @@ func keepsData(object node) bool {
 		strings.EqualFold(metadata.get("labels").stringMap()[fluxPrune], "disabled")
 }
 
+// isRetainedByClass reports whether the stack defines a claim's StorageClass with the reclaim policy Retain.
+func (c *converter) isRetainedByClass(claim node) bool {
+	class := claim.get("spec.storageClassName")
+	return slices.ContainsFunc(c.objects, func(o *object) bool {
+		if o.kind != "StorageClass" || o.top().get("reclaimPolicy").str() != "Retain" {
+			return false
+		}
+		isDefault := o.annotation("storageclass.kubernetes.io/is-default-class").str() == "true"
+		return o.name == class.str() || isDefault && !class.exists()
+	})
+}
+
+// isKept reports whether the data of a claim or a claim template outlives it.
+func (c *converter) isKept(claim node) bool { return keepsData(claim) || c.isRetainedByClass(claim) }
+
 func (c *converter) recordClaim(key string, record manifest.Claim) {
 	if c.out.Claims == nil {
 		c.out.Claims = map[string]manifest.Claim{}
@@ -52,7 +67,7 @@ func (c *converter) recordClaim(key string, record manifest.Claim) {
 func (c *converter) readRetention(w *workload, spec node) {
 	isRetained := spec.get("persistentVolumeClaimRetentionPolicy.whenDeleted").oneOf("Retain", "Delete") == "Retain"
 	if templates := spec.get("volumeClaimTemplates").items(); len(templates) > 0 {
-		c.recordClaim(w.Name+"/", manifest.Claim{Keep: isRetained || slices.ContainsFunc(templates, keepsData)})
+		c.recordClaim(w.Name+"/", manifest.Claim{Keep: isRetained || slices.ContainsFunc(templates, c.isKept)})
 	}
 }
 
@@ -76,7 +91,7 @@ func (c *converter) readClaim(o *object) {
 			"exist; copy the data there, or remove volumeName to start empty", m.Source)
 	default:
 		c.claims[key] = claim{mount: c.declareVolume(o.top(), o.name, manifest.Volume{})}
-		c.recordClaim(r.volumeName(), manifest.Claim{Keep: keepsData(o.top())})
+		c.recordClaim(r.volumeName(), manifest.Claim{Keep: c.isKept(o.top())})
 	}
 }
 
