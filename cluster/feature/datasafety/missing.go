@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -48,8 +49,8 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 			n.Severity = api.SeverityCritical // otherwise all are stopped on purpose
 		}
 	}
-	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or start without the data with `gitopsctl volume accept " +
-		workflow.Key(vol) + "`"
+	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
+		workflow.Key(vol) + "` to continue with what is there, even an older copy or nothing"
 	if e, _ := volumeid.Get(v, vol); e.Value.Elsewhere != "" {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
 			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "")
@@ -64,7 +65,8 @@ func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags s
 	}
 	for _, b := range workflow.Backups(v, now, vol.Stack) {
 		if b.Snapshot != "" && isAmong(vol, b.Volumes) {
-			return ways + ", or run `gitopsctl volume restore " + state.ServiceKey(b.Stack, b.Service) + restoreFlags + "`"
+			return ways + ", or run `gitopsctl volume restore " + state.ServiceKey(b.Stack, b.Service) + restoreFlags + "`" +
+				" for the backup of " + b.LastSuccess.UTC().Format(time.RFC3339)
 		}
 	}
 	return ways

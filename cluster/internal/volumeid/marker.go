@@ -46,6 +46,7 @@ const (
 	noBirthTime      = " 0.000000000" // ends the Inode on a file system that keeps none
 	unfinishedSuffix = ".new"         // of a marker that is being written
 	copiedInUse      = " was copied while a task was running, and may lack its later writes"
+	olderCopyCauses  = ", as after a reverted snapshot or with a disk that is not mounted"
 )
 
 // isAbandoned reports whether a directory was replaced by one that tasks have used since, and was not updated.
@@ -167,8 +168,10 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 		return data + " holds other data, or was copied without " + filepath.Dir(file)
 	case id.Elsewhere != "" && id.Elsewhere != inode:
 		return data + copiedInUse
+	case m.Generation.IsBehind(id.Generation) && !m.Advanced.IsZero():
+		return data + " holds an older copy, from " + m.Advanced.UTC().Format(time.RFC3339) + " or later" + olderCopyCauses
 	case m.Generation.IsBehind(id.Generation), m.isAbandoned(data, inode):
-		return data + " holds an older copy, as after a reverted snapshot or with a disk that is not mounted"
+		return data + " holds an older copy" + olderCopyCauses
 	case m.isCopiedInUse(inode):
 		return data + copiedInUse
 	}
