@@ -3,6 +3,7 @@ package git
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 )
 
@@ -90,9 +91,25 @@ func (e *Error) Unwrap() error { return e.ctx }
 
 // Hints that several errors share.
 const (
-	hintDamaged  = "if it happens again, run git fsck on the repository"
-	hintTooLarge = "remove large files from the repository, or raise gitopsd's --max-repo-size"
+	hintDamaged   = "if it happens again, run git fsck on the repository"
+	hintFewerRefs = "use a repository with fewer branches and tags"
+	hintNotFound  = "check the URL and the credentials; many servers hide private repositories"
+	hintTooLarge  = "remove large files from the repository, or raise gitopsd's --max-repo-size"
 )
+
+// Errors that several files return. They are never modified: explain copies an error before it adds the operation.
+var (
+	errNotGit      = fail(Unreachable, "the server's response does not use the Git protocol", "check the repository URL")
+	errTruncated   = fail(Unreachable, "the connection closed before the response was complete", "")
+	errTooManyRefs = fail(TooLarge, fmt.Sprintf("the repository has more than %d refs", maxRefs), hintFewerRefs)
+	errSHA256      = fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not support",
+		"use a repository with SHA-1 object names, Git's default")
+)
+
+// isClassified reports whether err has a Reason or comes from a context, so that callers pass it on unchanged.
+func isClassified(err error) bool {
+	return errors.As(err, new(*Error)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
 
 func fail(r Reason, text, wayOut string) *Error {
 	return &Error{Reason: r, Text: text, WayOut: wayOut}

@@ -30,7 +30,7 @@ type lfsObject struct {
 
 // lfsServer speaks the batch API of Git LFS with the basic transfer adapter.
 type lfsServer struct {
-	*httpRemote
+	*httpTransport
 	header  map[string]string // from git-lfs-authenticate
 	objects []lfsObject       // of the last batch
 }
@@ -63,7 +63,7 @@ func (o origin) connectLFS(ctx context.Context, configured string, limits Limits
 	if err != nil {
 		return nil, err
 	}
-	s := &lfsServer{httpRemote: r, header: link.Header}
+	s := &lfsServer{httpTransport: r, header: link.Header}
 	r.client.CheckRedirect = s.checkRedirect
 	return s, r.renewToken(ctx)
 }
@@ -78,8 +78,8 @@ func (o origin) authenticateLFS(ctx context.Context, limits Limits, link *lfsLin
 	if err := r.connect(ctx, "git-lfs-authenticate '%s' download"); err != nil {
 		return err
 	}
-	if err := json.NewDecoder(io.LimitReader(r.reading, maxLFSResponse)).Decode(link); err != nil {
-		return r.readError(ctx, err)
+	if err := json.NewDecoder(io.LimitReader(r.stdout, maxLFSResponse)).Decode(link); err != nil {
+		return r.diagnose(ctx, streamError(err))
 	}
 	return nil
 }

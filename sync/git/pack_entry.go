@@ -142,3 +142,11 @@ func checkSize(size, limit int64) error {
 	}
 	return fail(TooLarge, "the repository has an object of "+sizeText(size)+"; the limit is "+sizeText(limit), hintTooLarge)
 }
+
+// unexpected turns io.EOF into io.ErrUnexpectedEOF.
+func unexpected(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}

@@ -6,7 +6,6 @@ import (
 	"crypto/sha1"
 	"encoding/binary"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -21,12 +20,6 @@ const (
 	BranchMoved Reason = "push-moved"
 	// PushRejected means that the server refused the commit, for example on a protected branch.
 	PushRejected Reason = "push-rejected"
-)
-
-// The services of the Git protocol.
-const (
-	uploadPack  = "git-upload-pack"
-	receivePack = "git-receive-pack"
 )
 
 // NewCommit is a commit to create and push.
@@ -74,29 +67,12 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 		if err != nil {
 			return err
 		}
-		server, ok := rem.(receiver)
+		server, ok := rem.(*smartRemote)
 		if !ok {
 			return fail(InvalidSource, "cannot push to a local directory", "use an https or ssh URL")
 		}
-		return pushPack(ctx, server, c, id, e.pack())
+		return server.push(ctx, c.Branch, plumbing.NewHash(c.Parent), id, bytes.NewReader(e.pack()))
 	})
-}
-
-func pushPack(ctx context.Context, server receiver, c NewCommit, id plumbing.Hash, pack []byte) error {
-	a, err := server.startPush(ctx)
-	if err != nil {
-		return err
-	}
-	ref := "refs/heads/" + c.Branch
-	old, exists := a.refs[ref]
-	if !exists {
-		old = plumbing.ZeroHash.String()
-	} else if old != c.Parent {
-		return fail(BranchMoved, "branch "+c.Branch+" has other commits", "")
-	}
-	// The server updates the ref only if it still has the old value.
-	command := fmt.Sprintf("%s %s %s\x00report-status", old, id, ref)
-	return server.finishPush(ctx, fmt.Appendf(nil, "%04x%s0000%s", len(command)+4, command, pack))
 }
 
 func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
@@ -161,52 +137,4 @@ func (e *treeEditor) pack() []byte {
 	}
 	sum := sha1.Sum(out)
 	return append(out, sum[:]...)
-}
-
-// receiver is a remote that accepts one push.
-type receiver interface {
-	startPush(context.Context) (*advert, error)
-	finishPush(ctx context.Context, request []byte) error
-}
-
-func (r *httpRemote) startPush(ctx context.Context) (*advert, error) {
-	r.service = receivePack
-	return r.refs(ctx)
-}
-
-func (r *httpRemote) finishPush(ctx context.Context, request []byte) error {
-	res, err := r.request(ctx, http.MethodPost, "/"+receivePack, request)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	return readPushReport(newPktReader(res.Body))
-}
-
-func (r *sshRemote) startPush(ctx context.Context) (*advert, error) {
-	r.service = receivePack
-	return r.refs(ctx)
-}
-
-func (r *sshRemote) finishPush(ctx context.Context, request []byte) error {
-	if _, err := r.in.Write(request); err != nil {
-		return r.readError(ctx, err)
-	}
-	_ = r.in.Close()
-	defer r.ended() // lets the server finish its hooks
-	return readPushReport(r.out)
-}
-
-func readPushReport(r *pktReader) error {
-	for _, want := range []string{"unpack ok", "ok "} {
-		line, _, err := r.next()
-		if err != nil {
-			return streamError(err)
-		}
-		if !bytes.HasPrefix(line, []byte(want)) {
-			why := printable(strings.TrimSpace(strings.TrimPrefix(string(line), "ng ")), 300)
-			return fail(PushRejected, "the server rejected the push: "+why, "check the branch protection rules")
-		}
-	}
-	return nil
 }

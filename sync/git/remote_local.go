@@ -85,8 +85,7 @@ func (r *localRemote) supported() error {
 		for _, line := range strings.Split(strings.ToLower(string(conf)), "\n") {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 			if strings.TrimSpace(key) == "objectformat" && strings.TrimSpace(value) != "sha1" {
-				return fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not support",
-					"use a repository with SHA-1 object names, Git's default")
+				return errSHA256
 			}
 		}
 	}
@@ -111,9 +110,9 @@ func (r *localRemote) small(name string, max int64) ([]byte, error) {
 }
 
 // refs reads packed-refs and the loose refs, which win. An annotated tag is peeled with its object.
-func (r *localRemote) refs(ctx context.Context) (*advert, error) {
-	a := &advert{refs: map[string]string{}, peeled: map[string]string{}, caps: map[string]string{}}
-	packed, err := r.small("packed-refs", maxAdvert)
+func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
+	a := &advertisement{refs: map[string]string{}, peeled: map[string]string{}}
+	packed, err := r.small("packed-refs", maxAdvertisement)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, localError(err)
 	}
@@ -126,7 +125,7 @@ func (r *localRemote) refs(ctx context.Context) (*advert, error) {
 		}
 		id, name, ok := strings.Cut(line, " ")
 		last = ""
-		if ok && isHexID(id) && strings.HasPrefix(name, "refs/") && badRefName(name) == "" {
+		if ok && isHexID(id) && isValidRef(name) {
 			a.refs[name], last = id, name
 		}
 	}
@@ -139,7 +138,7 @@ func (r *localRemote) refs(ctx context.Context) (*advert, error) {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case len(a.refs) > maxRefs:
-			return fail(TooLarge, "the repository has too many refs", "use a repository with fewer branches and tags")
+			return errTooManyRefs
 		case !d.Type().IsRegular() || badRefName(name) != "":
 			return nil
 		}
@@ -317,8 +316,7 @@ func (w *localWalk) tree(id plumbing.Hash, depth int) error {
 }
 
 func localError(err error) error {
-	var own *Error
-	if errors.As(err, &own) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if isClassified(err) {
 		return err
 	}
 	return fail(Corrupt, "cannot read the repository's refs: "+printable(err.Error(), 200),

@@ -135,7 +135,7 @@ func (s *Store) Resolve(ctx context.Context, spec Spec) (tip Tip, err error) {
 }
 
 // lookup is one ls-remote.
-func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*advert, error) {
+func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*advertisement, error) {
 	r, err := openRemote(spec, loc, limits)
 	if err != nil {
 		return nil, err

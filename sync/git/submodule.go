@@ -152,7 +152,7 @@ func (c *Checkout) fetchSubmodule(ctx context.Context, repo *repository, e *entr
 		if (err != nil && i > 0) || errors.Is(err, TooLarge) {
 			return err
 		}
-		if _, servesAnyCommit := refs.caps["allow-reachable-sha1-in-want"]; servesAnyCommit && err != nil {
+		if refs.servesAnyCommit && err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ type TokenIssuer interface {
 }
 
 // renewToken takes the credentials of the next request from the issuer, if there is one.
-func (r *httpRemote) renewToken(ctx context.Context) error {
+func (r *httpTransport) renewToken(ctx context.Context) error {
 	isTrusted := r.base.Scheme == string(schemeHTTPS) || isLoopback(r.base.Hostname()) || r.spec.PlainHTTP
 	if r.spec.Auth.Issuer == nil || !isTrusted {
 		return nil

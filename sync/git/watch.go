@@ -282,7 +282,7 @@ func (g *group) look(ctx context.Context, triggered bool) {
 	}
 	look, cancel := context.WithTimeout(ctx, g.conf.Limits.Time)
 	defer cancel()
-	var a *advert
+	var a *advertisement
 	loc, err := specs[0].location()
 	if err == nil {
 		a, err = lookup(look, specs[0], loc, g.conf.Limits)

@@ -1,7 +1,6 @@
 package git
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,12 +11,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-git/go-git/v5/plumbing/format/pktline"
+	gitio "github.com/go-git/go-git/v5/utils/ioutil"
 	"golang.org/x/crypto/ssh"
 )
 
-// sshRemote speaks to git-upload-pack at the other end of an SSH session. No ssh program, agent or
-// ssh_config takes part: what a source needs is in its Spec.
-type sshRemote struct {
+// sshTransport carries a session over SSH. It uses no ssh program, agent or ssh_config: the Spec has all settings.
+type sshTransport struct {
 	loc    location
 	config *ssh.ClientConfig
 	limits Limits
@@ -25,16 +25,16 @@ type sshRemote struct {
 	conn    *watchedConn
 	client  *ssh.Client
 	session *ssh.Session
-	stop    func() bool
-	in      io.WriteCloser
-	out     *pktReader
-	reading *limitReader
-	stderr  *tailBuffer
-	advert  *advert
-	service string // empty, or git-receive-pack for a push
+	stop    func() bool // detaches conn from the context
+	stdin   io.WriteCloser
+	stdout  io.Reader
+	stderr  headBuffer
+
+	isServiceStarted bool
+	hasExited        bool
 }
 
-func openSSH(spec Spec, l location, limits Limits) (*sshRemote, error) {
+func openSSH(spec Spec, l location, limits Limits) (*sshTransport, error) {
 	signer, err := parseKey(spec.Auth)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func openSSH(spec Spec, l location, limits Limits) (*sshRemote, error) {
 		ClientVersion: "SSH-2.0-gitopsd",
 	}
 	hosts.configure(config, l.address())
-	return &sshRemote{loc: l, limits: limits, config: config}, nil
+	return &sshTransport{loc: l, limits: limits, config: config}, nil
 }
 
 func (l location) address() string {
@@ -85,7 +85,7 @@ func parseKey(a Auth) (ssh.Signer, error) {
 }
 
 // connect starts a command on the server. Its %s stands for the repository's path.
-func (r *sshRemote) connect(ctx context.Context, command string) error {
+func (r *sshTransport) connect(ctx context.Context, command string) error {
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
 		return httpError(err)
@@ -103,16 +103,14 @@ func (r *sshRemote) connect(ctx context.Context, command string) error {
 	if err != nil {
 		return r.sshError(ctx, err)
 	}
-	r.session, r.stderr = session, &tailBuffer{}
-	session.Stderr = r.stderr
-	if r.in, err = session.StdinPipe(); err != nil {
+	r.session = session
+	session.Stderr = &r.stderr
+	if r.stdin, err = session.StdinPipe(); err != nil {
 		return r.sshError(ctx, err)
 	}
-	out, err := session.StdoutPipe()
-	if err != nil {
+	if r.stdout, err = session.StdoutPipe(); err != nil {
 		return r.sshError(ctx, err)
 	}
-	r.reading = limitedRefs(ctx, out)
 	dir := r.loc.path
 	if !r.loc.scp && strings.HasPrefix(dir, "/~") {
 		dir = dir[1:] // relative to a home directory; see gitprotocol-pack(5)
@@ -124,7 +122,7 @@ func (r *sshRemote) connect(ctx context.Context, command string) error {
 	return nil
 }
 
-func (r *sshRemote) sshError(ctx context.Context, err error) error {
+func (r *sshTransport) sshError(ctx context.Context, err error) error {
 	var own *Error
 	if errors.As(err, &own) {
 		return own
@@ -139,91 +137,75 @@ func (r *sshRemote) sshError(ctx context.Context, err error) error {
 	return fail(Unreachable, "the SSH connection failed: "+printable(err.Error(), 200), "")
 }
 
-func (r *sshRemote) refs(ctx context.Context) (*advert, error) {
-	if err := r.connect(ctx, cmp.Or(r.service, uploadPack)+" '%s'"); err != nil {
+func (r *sshTransport) advertise(ctx context.Context, service string) (io.ReadCloser, error) {
+	if err := r.connect(ctx, service+" '%s'"); err != nil {
 		return nil, err
 	}
-	a, out, err := readAdvert(r.reading, false)
-	if err != nil {
-		return nil, r.readError(ctx, err)
-	}
-	r.advert, r.out = a, out
-	return a, nil
+	r.isServiceStarted = true
+	return io.NopCloser(r.stdout), nil
 }
 
-// readError prefers what the server wrote to its error stream over an answer that just ends.
-func (r *sshRemote) readError(ctx context.Context, err error) error {
+func (r *sshTransport) send(ctx context.Context, service string, request []byte) (io.ReadCloser, error) {
+	if _, err := r.stdin.Write(request); err != nil {
+		return nil, r.diagnose(ctx, streamError(err))
+	}
+	if service == uploadPack {
+		return io.NopCloser(r.stdout), nil
+	}
+	_ = r.stdin.Close()
+	return gitio.NewReadCloserWithCloser(io.NopCloser(r.stdout), func() error {
+		r.waitForExit() // lets the server finish its hooks
+		return nil
+	}), nil
+}
+
+// diagnose reports a cancellation or stall as such, and explains a truncated response with the command's stderr.
+func (r *sshTransport) diagnose(ctx context.Context, err error) error {
 	if cause := cmp.Or(ctx.Err(), r.conn.stallError()); cause != nil {
 		return cause
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		r.ended()
-		if said := r.stderr.text(); said != "" {
-			return serverSaid(said)
+	if errors.Is(err, errTruncated) {
+		r.waitForExit()
+		if message := r.stderr.text(); message != "" {
+			return serverError(message)
 		}
 	}
-	return streamError(err)
+	return err
 }
 
-// ended waits until the error stream has arrived as well: the two streams end in any order. A server
-// that keeps the session open after its answer has ended is not waited for long.
-func (r *sshRemote) ended() {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = r.session.Wait()
-	}()
-	patience := time.NewTimer(3 * time.Second)
-	defer patience.Stop()
-	select {
-	case <-done:
-	case <-patience.C:
+// waitForExit waits briefly for the command to exit, because stderr may arrive after stdout has ended. It then closes
+// the connection.
+func (r *sshTransport) waitForExit() {
+	if r.hasExited {
+		return
 	}
+	r.hasExited = true
+	timeout := time.AfterFunc(3*time.Second, func() { r.client.Close() })
+	defer timeout.Stop()
+	_ = r.session.Wait()
 	r.client.Close()
-	<-done
 }
 
-func (r *sshRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.Reader) error) ([]string, error) {
-	if r.advert == nil {
-		if _, err := r.refs(ctx); err != nil {
-			return nil, err
-		}
-	}
-	body, err := req.encode(r.advert)
-	if err != nil {
-		return nil, err
-	}
-	*r.reading = *limitedPack(ctx, r.reading.r, r.limits.Pack)
-	if _, err := io.Copy(r.in, bytes.NewReader(body)); err != nil {
-		return nil, r.readError(ctx, fmt.Errorf("send the request: %w", err))
-	}
-	shallow, err := readPack(r.out, r.advert, sink)
-	if err != nil {
-		return nil, r.readError(ctx, err)
-	}
-	return shallow, nil
-}
-
-func (r *sshRemote) close() {
+func (r *sshTransport) close() {
 	if r.stop != nil {
-		r.stop()
+		defer r.stop()
+	}
+	if r.isServiceStarted {
+		_, _ = r.stdin.Write(pktline.FlushPkt) // lets a server that waits for a request exit without an error
+		_ = r.stdin.Close()
 	}
 	if r.client != nil {
-		if r.in != nil && r.advert != nil {
-			_, _ = r.in.Write([]byte("0000")) // nothing more is wanted
-			_ = r.in.Close()
-		}
 		r.client.Close()
 	}
 }
 
-// tailBuffer keeps the first 4 KiB of a server's error stream.
-type tailBuffer struct {
+// headBuffer keeps the first 4 KiB of a server's error stream.
+type headBuffer struct {
 	mu  sync.Mutex
 	buf []byte
 }
 
-func (t *tailBuffer) Write(p []byte) (int, error) {
+func (t *headBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if room := 4096 - len(t.buf); room > 0 {
@@ -232,7 +214,7 @@ func (t *tailBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *tailBuffer) text() string {
+func (t *headBuffer) text() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return strings.TrimSpace(string(t.buf))

@@ -16,25 +16,21 @@ import (
 	"time"
 )
 
-// httpRemote speaks the smart HTTP protocol.
-type httpRemote struct {
-	base           *url.URL
-	user, password string
-	client         *http.Client
-	transport      *http.Transport
-	limits         Limits
-	advert         *advert
-	spec           Spec
-	service        string // git-upload-pack, or git-receive-pack for a push
+// httpTransport carries a session over smart HTTP; see gitprotocol-http(5).
+type httpTransport struct {
+	spec     Spec
+	base     *url.URL
+	user     string
+	password string
+	client   *http.Client
 }
 
-func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
+func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 	base, err := url.Parse(l.String())
 	if err != nil {
 		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
-	r := &httpRemote{base: base, user: l.user, password: l.password, limits: limits, spec: spec}
-	r.service = uploadPack
+	r := &httpTransport{spec: spec, base: base, user: l.user, password: l.password}
 	if spec.Auth.Token != "" {
 		r.user, r.password = cmp.Or(spec.Auth.Username, l.user), spec.Auth.Token
 	}
@@ -53,7 +49,7 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 	}
 	// One transport per conversation: a poll every 30 seconds gains little from a kept connection,
 	// and nothing stays open between polls.
-	r.transport = &http.Transport{
+	connections := &http.Transport{
 		Proxy: http.ProxyFromEnvironment,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			conn, err := dialWatched(ctx, address, limits.Stall)
@@ -67,15 +63,15 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpRemote, error) {
 		ForceAttemptHTTP2:      true,
 		MaxResponseHeaderBytes: 256 << 10,
 	}
-	r.client = &http.Client{Transport: r.transport, CheckRedirect: r.checkRedirect}
+	r.client = &http.Client{Transport: connections, CheckRedirect: r.checkRedirect}
 	return r, nil
 }
 
-func (r *httpRemote) close() { r.transport.CloseIdleConnections() }
+func (r *httpTransport) close() { r.client.CloseIdleConnections() }
 
 // checkRedirect follows redirects of the first request inside the same origin only. A renamed
 // repository is such a one. Following further would send credentials, or trust, where nobody pointed.
-func (r *httpRemote) checkRedirect(req *http.Request, via []*http.Request) error {
+func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) error {
 	to := (&url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: strings.TrimSuffix(req.URL.Path, "/info/refs")}).String()
 	switch {
 	case via[0].Method != http.MethodGet:
@@ -89,25 +85,51 @@ func (r *httpRemote) checkRedirect(req *http.Request, via []*http.Request) error
 	return nil
 }
 
-func (r *httpRemote) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+func (r *httpTransport) advertise(ctx context.Context, service string) (io.ReadCloser, error) {
+	res, err := r.request(ctx, http.MethodGet, "/info/refs?service="+service, nil)
+	if err != nil {
+		return nil, err
+	}
+	if got := mediaType(res); got != "application/x-"+service+"-advertisement" {
+		res.Body.Close()
+		return nil, fail(Unreachable, "the server responded with "+printable(got, 60)+", not with the smart Git protocol",
+			"check that the URL is a clone URL, not a web page")
+	}
+	// After a redirect, the request goes to the new path.
+	if path, ok := strings.CutSuffix(res.Request.URL.Path, "/info/refs"); ok {
+		r.base.Path = path
+		r.base.RawPath = ""
+	}
+	return res.Body, nil
+}
+
+func (r *httpTransport) send(ctx context.Context, service string, request []byte) (io.ReadCloser, error) {
+	res, err := r.request(ctx, http.MethodPost, "/"+service, request)
+	if err != nil {
+		return nil, err
+	}
+	return res.Body, nil
+}
+
+func (r *httpTransport) diagnose(_ context.Context, err error) error { return err }
+
+// request returns a response with status 200, or an error. The path of a POST is its service.
+func (r *httpTransport) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	if err := heldBy(r.spec.pollKey()); err != nil {
 		return nil, err
 	}
 	if err := r.renewToken(ctx); err != nil {
 		return nil, err
 	}
-	var rd io.Reader
-	if body != nil {
-		rd = bytes.NewReader(body)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, r.base.String()+path, rd)
+	req, err := http.NewRequestWithContext(ctx, method, r.base.String()+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
 	req.Header.Set("User-Agent", agentName)
-	if body != nil {
-		req.Header.Set("Content-Type", "application/x-"+r.service+"-request")
-		req.Header.Set("Accept", "application/x-"+r.service+"-result")
+	if method == http.MethodPost {
+		service := strings.TrimPrefix(path, "/")
+		req.Header.Set("Content-Type", "application/x-"+service+"-request")
+		req.Header.Set("Accept", "application/x-"+service+"-result")
 	}
 	if r.user != "" || r.password != "" {
 		req.SetBasicAuth(r.user, r.password)
@@ -134,7 +156,7 @@ func (r *httpRemote) request(ctx context.Context, method, path string, body []by
 }
 
 // serverMessage returns the start of a plain text response, without credentials.
-func (r *httpRemote) serverMessage(res *http.Response) string {
+func (r *httpTransport) serverMessage(res *http.Response) string {
 	if mediaType(res) != "text/plain" {
 		return ""
 	}
@@ -148,7 +170,7 @@ func mediaType(res *http.Response) string {
 	return strings.ToLower(strings.TrimSpace(name))
 }
 
-func (r *httpRemote) statusError(code int) *Error {
+func (r *httpTransport) statusError(code int) *Error {
 	given := r.user != "" || r.password != ""
 	switch code {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNonAuthoritativeInfo: // 203: a sign-in page
@@ -159,8 +181,7 @@ func (r *httpRemote) statusError(code int) *Error {
 		return fail(AuthFailed, fmt.Sprintf("the server rejected the user name and token (status %d)", code),
 			"check that the token has not expired and can read this repository; some servers also need --username")
 	case http.StatusNotFound, http.StatusGone:
-		return fail(RepositoryNotFound, fmt.Sprintf("the server has no repository at this URL (status %d)", code),
-			"check the URL and the credentials; many servers hide private repositories")
+		return fail(RepositoryNotFound, fmt.Sprintf("the server has no repository at this URL (status %d)", code), hintNotFound)
 	case http.StatusTooManyRequests:
 		return fail(Unreachable, "the server is rate limiting requests (status 429)",
 			"poll less often, or use a webhook")
@@ -200,61 +221,4 @@ func httpError(err error) error {
 			"check the URL and this machine's DNS")
 	}
 	return fail(Unreachable, printable(err.Error(), 300), "")
-}
-
-func (r *httpRemote) refs(ctx context.Context) (*advert, error) {
-	res, err := r.request(ctx, http.MethodGet, "/info/refs?service="+r.service, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	if ct := mediaType(res); ct != "application/x-"+r.service+"-advertisement" {
-		return nil, fail(Unreachable, "the server responded with "+printable(ct,
-			60)+", not with the smart Git protocol",
-			"check that the URL is a clone URL, not a web page")
-	}
-	a, _, err := readAdvert(limitedRefs(ctx, res.Body), true)
-	if err != nil {
-		return nil, streamError(err)
-	}
-	if u := res.Request.URL; strings.HasSuffix(u.Path, "/info/refs") {
-		r.base.Path = strings.TrimSuffix(u.Path, "/info/refs") // where a redirect inside the origin led
-		r.base.RawPath = ""
-	}
-	r.advert = a
-	return a, nil
-}
-
-func (r *httpRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.Reader) error) ([]string, error) {
-	if r.advert == nil {
-		if _, err := r.refs(ctx); err != nil {
-			return nil, err
-		}
-	}
-	body, err := req.encode(r.advert)
-	if err != nil {
-		return nil, err
-	}
-	res, err := r.request(ctx, http.MethodPost, "/git-upload-pack", body)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	shallow, err := readPack(newPktReader(limitedPack(ctx, res.Body, r.limits.Pack)), r.advert, sink)
-	if err != nil {
-		return nil, streamError(err)
-	}
-	return shallow, nil
-}
-
-// streamError puts a connection that broke into words, and leaves what has words already.
-func streamError(err error) error {
-	var own *Error
-	switch {
-	case errors.As(err, &own), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return err
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fail(Unreachable, "the connection closed before the response was complete", "")
-	}
-	return fail(Unreachable, "the connection failed: "+printable(err.Error(), 200), "")
 }

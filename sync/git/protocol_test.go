@@ -1,0 +1,108 @@
+package git
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// A server may lack any capability, and may acknowledge stored commits in each of three ways.
+func TestFetchWithFewerCapabilities(t *testing.T) {
+	t.Parallel()
+	for _, hidden := range []string{"multi_ack_detailed", "multi_ack_detailed multi_ack", "side-band-64k", "shallow"} {
+		t.Run(hidden, func(t *testing.T) {
+			t.Parallel()
+			b := newRepo(t)
+			backend := gitHTTP(b, nil)
+			url, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				response := httptest.NewRecorder()
+				backend.ServeHTTP(response, r)
+				body := response.Body.String()
+				for name := range strings.FieldsSeq(hidden) {
+					if r.Method == http.MethodGet {
+						body = strings.Replace(body, name+" ", strings.Repeat("x", len(name))+" ", 1)
+					}
+				}
+				w.Header().Set("Content-Type", response.Header().Get("Content-Type"))
+				io.WriteString(w, body)
+			}))
+			spec := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}}
+			s := newStore(t, Limits{})
+			for _, version := range []string{"1", "2", "3"} {
+				b.push(map[string]string{"n": version, "large": randomText(200_000) + version})
+				if got := readCheckout(t, mustPull(t, s, spec).Dir)["n"]; got != version {
+					t.Fatalf("got version %q, want %s", got, version)
+				}
+			}
+		})
+	}
+}
+
+func TestInterruptedPackIsTransient(t *testing.T) {
+	t.Parallel()
+	pack := packOf(1, packEntry(3, 5, nil, []byte("hello")))
+	url, ca := tlsServer(t, packAnswer("0008NAK\n"+string(band(pack[:20]))))
+	_, err := pull(t, newStore(t, Limits{}), Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{CA: ca}})
+	wantError(t, err, Unreachable, "closed before the response")
+}
+
+func TestAdvertisements(t *testing.T) {
+	t.Parallel()
+	id := strings.Repeat("a", 40)
+	main := id + " refs/heads/main\x00 agent=x\n"
+	for name, c := range map[string]struct {
+		lines []string
+		refs  int
+	}{
+		"empty":             {nil, 0},
+		"only capabilities": {[]string{strings.Repeat("0", 40) + " capabilities^{}\x00ofs-delta\n"}, 0},
+		"version 1":         {[]string{"version 1\n", main}, 1},
+		"shallow server":    {[]string{main, "shallow " + id + "\n"}, 1},
+		"invalid names":     {[]string{main, id + " .have\n", id + " refs/heads/../x\n"}, 1},
+	} {
+		var in bytes.Buffer
+		for _, line := range c.lines {
+			pkt(&in, line)
+		}
+		if _, _, err := readAdvert(bytes.NewReader(in.Bytes()), false); !errors.Is(err, Unreachable) {
+			t.Errorf("%s, without the final flush: %v", name, err)
+		}
+		in.WriteString("0000")
+		if a, _, err := readAdvert(&in, false); err != nil || len(a.refs) != c.refs {
+			t.Errorf("%s: got %v, %v; want %d refs", name, a, err, c.refs)
+		}
+	}
+}
+
+func TestTooManyRefs(t *testing.T) {
+	var in bytes.Buffer
+	id := strings.Repeat("a", 40)
+	pkt(&in, id+" HEAD\x00\n")
+	for i := range maxRefs + 1 {
+		pkt(&in, fmt.Sprint(id, " refs/tags/", i))
+	}
+	_, _, err := readAdvert(&in, false)
+	wantError(t, err, TooLarge, "more than 500000 refs")
+}
+
+func TestPushReports(t *testing.T) {
+	t.Parallel()
+	for report, want := range map[string]error{
+		"000eunpack ok\n000eok refs/x\n0000":      nil,
+		"000eunpack ok\n0013ng refs/x hook\n0000": PushRejected,
+		"0010unpack full\n0000":                   PushRejected,
+		"000eunpack ok\n0000":                     Unreachable,
+		"000eunpack ok\n":                         Unreachable,
+		"":                                        Unreachable,
+		"000eERR denied":                          AuthFailed,
+	} {
+		if err := decodePushReport(strings.NewReader(report)); !errors.Is(err, want) {
+			t.Errorf("%q: got %v, want %v", report, err, want)
+		}
+	}
+}
