@@ -2,7 +2,7 @@ package git
 
 import (
 	"bytes"
-	"compress/zlib"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/format/objfile"
+	"github.com/go-git/go-git/v5/storage/memory"
 )
 
 // maxEdited is the size limit of a file that is merged or edited.
@@ -37,26 +39,20 @@ func (l leaf) split() (file leaf, dir plumbing.Hash) {
 
 type fileChange struct{ old, new leaf }
 
-type newObject struct {
-	kind plumbing.ObjectType
-	data []byte
-}
-
 // treeEditor compares trees and derives new ones in memory.
 type treeEditor struct {
 	objects *objectStore
 	limits  Limits
-	created map[plumbing.Hash]newObject
+	created *memory.Storage
 	visited int // differing entries so far
 }
 
 func newTreeEditor(objects *objectStore, limits Limits) *treeEditor {
-	return &treeEditor{objects: objects, limits: limits, created: map[plumbing.Hash]newObject{}}
+	return &treeEditor{objects: objects, limits: limits, created: memory.NewStorage()}
 }
 
 func (e *treeEditor) create(kind plumbing.ObjectType, data []byte) plumbing.Hash {
-	id := plumbing.ComputeHash(kind, data)
-	e.created[id] = newObject{kind, data}
+	id, _ := e.created.SetEncodedObject(newObject(kind, data)) // fails only for an unknown type
 	return id
 }
 
@@ -186,7 +182,7 @@ func encodeTree(leaves map[string]leaf) (data []byte) {
 
 // store writes the created objects as loose objects. They are never announced to a server.
 func (e *treeEditor) store() error {
-	for id, o := range e.created {
+	for id, o := range e.created.Objects {
 		if e.objects.has(id) {
 			continue
 		}
@@ -194,18 +190,18 @@ func (e *treeEditor) store() error {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
-		content := fmt.Appendf(nil, "%s %d\x00%s", o.kind, len(o.data), o.data)
-		if err := writeFile(filepath.Join(dir, id.String()[2:]), compressObject(content)); err != nil {
+		var loose bytes.Buffer
+		w := objfile.NewWriter(&loose)
+		if err := w.WriteHeader(o.Type(), o.Size()); err != nil {
+			return err
+		}
+		_, err := w.Write(contentOf(o))
+		if err := errors.Join(err, w.Close()); err != nil {
+			return err
+		}
+		if err := writeFile(filepath.Join(dir, id.String()[2:]), loose.Bytes()); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func compressObject(data []byte) []byte {
-	var out bytes.Buffer
-	w := zlib.NewWriter(&out)
-	_, _ = w.Write(data) // a buffer cannot fail
-	_ = w.Close()
-	return out.Bytes()
 }

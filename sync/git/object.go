@@ -2,15 +2,18 @@ package git
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/object"
 )
 
 const (
@@ -18,15 +21,15 @@ const (
 	maxTree   = 32 << 20 // bytes of one tree object
 )
 
-// commit is a commit object, read strictly: what two readers could understand differently is refused.
+// commit is a decoded commit object.
 type commit struct {
 	tree       plumbing.Hash
 	parents    []plumbing.Hash
 	author     string
 	when       time.Time
 	subject    string
-	signatures []string // the armored text of each signature header
-	payload    []byte   // what a signature signs: the object without its signature headers
+	signatures []string // one for each gpgsig header, armored
+	payload    []byte   // the signed bytes: the object without its signature headers
 }
 
 // emptyTree is the id of a tree without entries. Git knows it without having it as an object.
@@ -72,95 +75,95 @@ func readCommit(objects *objectStore, id plumbing.Hash) (*commit, error) {
 	return c, nil
 }
 
-// parseCommit reads the headers in Git's order: tree, parents, author, committer, then others.
+// parseCommit decodes a commit object. Its errors complete a sentence about the commit.
 func parseCommit(raw []byte) (*commit, error) {
-	head, body, ok := bytes.Cut(raw, []byte("\n\n"))
-	if !ok {
-		head, body = bytes.TrimSuffix(raw, []byte("\n")), nil
+	header, _, _ := bytes.Cut(raw, []byte("\n\n"))
+	if bytes.IndexByte(header, 0) >= 0 {
+		return nil, errors.New("has a NUL byte in its headers")
 	}
-	if bytes.IndexByte(head, 0) >= 0 {
-		return nil, fmt.Errorf("has a NUL byte in its headers")
+	if err := checkHeaders(header, commitHeaders, "tree", "parent", "author", "committer"); err != nil {
+		return nil, err
 	}
-	c := &commit{}
-	stage := 0 // 0 tree, 1 parents or author, 2 committer, 3 the rest
-	var payload bytes.Buffer
-	lines := strings.SplitAfter(string(head)+"\n", "\n")
-	for i := 0; i < len(lines); i++ {
-		line := lines[i]
-		if line == "" {
-			continue
+	var decoded object.Commit
+	if err := decoded.Decode(newObject(plumbing.CommitObject, raw)); err != nil {
+		return nil, errors.New("is malformed")
+	}
+	subject, _, _ := strings.Cut(strings.TrimLeft(decoded.Message, "\n"), "\n")
+	c := &commit{
+		tree:    decoded.TreeHash,
+		parents: decoded.ParentHashes,
+		author:  printable(decoded.Author.String(), 200),
+		when:    dateOf(decoded.Committer),
+		subject: printable(subject, 200),
+		payload: raw,
+	}
+	if count := bytes.Count(header, []byte("\ngpgsig ")); count > 0 {
+		// go-git joins repeated headers. More than one signature is refused, so only their number matters then.
+		c.signatures = slices.Repeat([]string{decoded.PGPSignature}, count)
+		// For a decoded commit, go-git copies the original bytes instead of encoding the fields again.
+		var payload plumbing.MemoryObject
+		if err := decoded.EncodeWithoutSignature(&payload); err != nil {
+			return nil, errors.New("is malformed")
 		}
-		text := line
-		// A header goes on in lines that begin with a space.
-		for i+1 < len(lines) && strings.HasPrefix(lines[i+1], " ") {
-			i++
-			text += lines[i]
-		}
-		key, value, _ := strings.Cut(strings.TrimSuffix(text, "\n"), " ")
-		switch {
-		case stage == 0 && key == "tree" && isHexID(value):
-			c.tree, stage = plumbing.NewHash(value), 1
-		case stage == 1 && key == "parent" && isHexID(value):
-			c.parents = append(c.parents, plumbing.NewHash(value))
-		case stage == 1 && key == "author":
-			c.author, stage = value, 2
-		case stage == 2 && key == "committer":
-			// Old tools wrote dates that can't be parsed. Such a commit has no date; no signature is
-			// judged by it.
-			_, c.when, _ = parsePerson(value)
-			stage = 3
-		case stage < 3 || key == "tree" || key == "parent" || key == "author" || key == "committer":
-			return nil, fmt.Errorf("has a missing, malformed, repeated or misplaced %q header", printable(key, 20))
-		case key == "gpgsig" || key == "gpgsig-sha256":
-			if key == "gpgsig" {
-				c.signatures = append(c.signatures, strings.ReplaceAll(value, "\n ", "\n")+"\n")
-			}
-			continue
-		}
-		payload.WriteString(text)
+		c.payload = contentOf(&payload)
 	}
-	if stage != 3 {
-		return nil, fmt.Errorf("has an incomplete header")
-	}
-	if ok {
-		payload.WriteByte('\n')
-		payload.Write(body)
-	}
-	c.payload = payload.Bytes()
-	if name, _, err := parsePerson(c.author); err == nil {
-		c.author = name
-	}
-	c.author = printable(c.author, 200)
-	subject, _, _ := strings.Cut(strings.TrimLeft(string(body), "\n"), "\n")
-	c.subject = printable(subject, 200)
 	return c, nil
 }
 
-// parsePerson splits "Name <mail> 1700000000 +0100".
-func parsePerson(s string) (person string, when time.Time, err error) {
-	end := strings.LastIndexByte(s, '>')
-	fields := strings.Fields(s[end+1:])
-	if end < 0 || len(fields) != 2 {
-		return "", time.Time{}, fmt.Errorf("has an author without email or date")
+// The headers with which commits and tags must begin.
+var (
+	commitHeaders = regexp.MustCompile(`^tree [0-9a-f]{40}\n(parent [0-9a-f]{40}\n)*author .*\ncommitter .*`)
+	tagHeaders    = regexp.MustCompile(`^object [0-9a-f]{40}\ntype .*\ntag .*`)
+)
+
+// checkHeaders checks that header begins as required and has none of the keys after that. go-git ignores a repeated or
+// misplaced header, but another program might use it, and so read a signed object differently.
+func checkHeaders(header []byte, required *regexp.Regexp, keys ...string) error {
+	start := required.Find(header)
+	if start == nil {
+		return errors.New("has a missing, malformed or misplaced header")
 	}
-	sec, err := strconv.ParseInt(fields[0], 10, 64)
-	if err != nil || sec < 0 || sec > 1<<40 {
-		return "", time.Time{}, fmt.Errorf("has an invalid date")
+	for line := range strings.SplitSeq(string(header[len(start):]), "\n") {
+		if key, _, _ := strings.Cut(line, " "); slices.Contains(keys, key) {
+			return fmt.Errorf("has a repeated or misplaced %q header", key)
+		}
 	}
-	return s[:end+1], time.Unix(sec, 0).UTC(), nil
+	return nil
 }
 
-// tag is an annotated tag object.
+// dateOf returns the date of a committer or tagger. It is zero if the date is invalid, as some old tools wrote it.
+func dateOf(identity object.Signature) time.Time {
+	if seconds := identity.When.Unix(); seconds < 0 || seconds > 1<<40 {
+		return time.Time{}
+	}
+	return identity.When.UTC()
+}
+
+func newObject(kind plumbing.ObjectType, content []byte) *plumbing.MemoryObject {
+	o := &plumbing.MemoryObject{}
+	o.SetType(kind)
+	_, _ = o.Write(content) // memory cannot fail
+	return o
+}
+
+// contentOf returns the content of an object that is in memory.
+func contentOf(o plumbing.EncodedObject) []byte {
+	r, _ := o.Reader()
+	content, _ := io.ReadAll(r)
+	return content
+}
+
+// tag is a decoded annotated tag.
 type tag struct {
-	object     plumbing.Hash
-	kind       string
+	target     plumbing.Hash
+	targetType plumbing.ObjectType
 	name       string
 	when       time.Time
-	signatures []string
-	payload    []byte
+	signatures []string // armored
+	payload    []byte   // the signed bytes: everything before the first signature
 }
 
-var signatureStarts = []string{"-----BEGIN PGP SIGNATURE-----", "-----BEGIN PGP MESSAGE-----", "-----BEGIN SSH SIGNATURE-----", "-----BEGIN SIGNED MESSAGE-----"}
+var armorStart = regexp.MustCompile(`(?m)^-----BEGIN (PGP SIGNATURE|PGP MESSAGE|SSH SIGNATURE|SIGNED MESSAGE)-----`)
 
 func readTag(objects *objectStore, id plumbing.Hash) (*tag, error) {
 	raw, err := readObject(objects, plumbing.TagObject, id, maxCommit)
@@ -174,65 +177,26 @@ func readTag(objects *objectStore, id plumbing.Hash) (*tag, error) {
 	return t, nil
 }
 
-// parseTag reads a tag object. Its signature, unlike a commit's, is the end of the message.
+// parseTag decodes a tag object. Its errors complete a sentence about the tag.
 func parseTag(raw []byte) (*tag, error) {
-	head, body, _ := bytes.Cut(raw, []byte("\n\n"))
-	t := &tag{}
-	lines := strings.Split(string(head), "\n")
-	if len(lines) < 3 {
-		return nil, fmt.Errorf("has an incomplete header")
+	header, body, _ := bytes.Cut(raw, []byte("\n\n"))
+	if err := checkHeaders(header, tagHeaders, "object", "type", "tag"); err != nil {
+		return nil, err
 	}
-	for i, key := range []string{"object", "type", "tag"} {
-		value, ok := strings.CutPrefix(lines[i], key+" ")
-		if !ok {
-			return nil, fmt.Errorf("has a missing or misplaced %q header", key)
-		}
-		switch key {
-		case "object":
-			if !isHexID(value) {
-				return nil, fmt.Errorf("names no object")
-			}
-			t.object = plumbing.NewHash(value)
-		case "type":
-			t.kind = value
-		case "tag":
-			t.name = value
-		}
+	var decoded object.Tag
+	if err := decoded.Decode(newObject(plumbing.TagObject, raw)); err != nil {
+		return nil, errors.New("is malformed")
 	}
-	for _, line := range lines[3:] {
-		switch key, value, _ := strings.Cut(line, " "); key {
-		case "tagger":
-			if _, when, err := parsePerson(value); err == nil {
-				t.when = when
-			}
-		case "object", "type", "tag":
-			return nil, fmt.Errorf("has a repeated %q header", key)
-		}
+	t := &tag{target: decoded.Target, targetType: decoded.TargetType, name: decoded.Name, when: dateOf(decoded.Tagger)}
+	// Signatures end the message. go-git finds only the last one, but a tag with several must be refused.
+	for _, match := range slices.Backward(armorStart.FindAllIndex(body, -1)) {
+		signature := body[match[0]:]
+		t.signatures = append(t.signatures, string(signature))
+		body = body[:match[0]]
+		raw = raw[:len(raw)-len(signature)]
 	}
-	offset := len(raw) - len(body)
-	var starts []int
-	for at := offset; at < len(raw); {
-		for _, s := range signatureStarts {
-			if bytes.HasPrefix(raw[at:], []byte(s)) {
-				starts = append(starts, at)
-			}
-		}
-		next := bytes.IndexByte(raw[at:], '\n')
-		if next < 0 {
-			break
-		}
-		at += next + 1
-	}
-	for i, at := range starts {
-		end := len(raw)
-		if i+1 < len(starts) {
-			end = starts[i+1]
-		}
-		t.signatures = append(t.signatures, string(raw[at:end]))
-	}
-	if len(starts) > 0 {
-		t.payload = raw[:starts[0]]
-	}
+	slices.Reverse(t.signatures)
+	t.payload = raw
 	return t, nil
 }
 

@@ -49,8 +49,8 @@ type packPosition struct {
 	offset int64
 }
 
-// object is a Git object whose content has not been read yet.
-type object struct {
+// storedObject is a Git object whose content has not been read yet.
+type storedObject struct {
 	kind plumbing.ObjectType
 	size int64
 	open func() (io.ReadCloser, error)
@@ -149,7 +149,7 @@ func (s *objectStore) has(id plumbing.Hash) bool {
 }
 
 // get finds an object of the given kind, which may be plumbing.AnyObject.
-func (s *objectStore) get(kind plumbing.ObjectType, id plumbing.Hash) (object, error) {
+func (s *objectStore) get(kind plumbing.ObjectType, id plumbing.Hash) (storedObject, error) {
 	o, err := s.find(id)
 	if err == nil && kind != plumbing.AnyObject && kind != o.kind {
 		err = fmt.Errorf("expected a %s, found a %s", kind, o.kind)
@@ -157,7 +157,7 @@ func (s *objectStore) get(kind plumbing.ObjectType, id plumbing.Hash) (object, e
 	return o, err
 }
 
-func (s *objectStore) find(id plumbing.Hash) (object, error) {
+func (s *objectStore) find(id plumbing.Hash) (storedObject, error) {
 	if at, ok := s.findPacked(id); ok {
 		return s.packed(at)
 	}
@@ -170,11 +170,11 @@ func (s *objectStore) find(id plumbing.Hash) (object, error) {
 	if at, ok := s.findPacked(id); ok {
 		return s.packed(at)
 	}
-	return object{}, cmp.Or(err, plumbing.ErrObjectNotFound)
+	return storedObject{}, cmp.Or(err, plumbing.ErrObjectNotFound)
 }
 
-func (s *objectStore) loose(id plumbing.Hash) (object, error) {
-	var o object
+func (s *objectStore) loose(id plumbing.Hash) (storedObject, error) {
+	var o storedObject
 	o.open = func() (io.ReadCloser, error) {
 		name := id.String()
 		f, err := openRegular(s.root, "objects/"+name[:2]+"/"+name[2:])
@@ -199,7 +199,7 @@ func (s *objectStore) loose(id plumbing.Hash) (object, error) {
 }
 
 // packed follows the chain of deltas from an entry to a cached or whole object.
-func (s *objectStore) packed(at packPosition) (object, error) {
+func (s *objectStore) packed(at packPosition) (storedObject, error) {
 	var chain []packedObject
 	for len(chain) <= maxDeltaDepth {
 		if base, ok := s.bases[at]; ok {
@@ -208,7 +208,7 @@ func (s *objectStore) packed(at packPosition) (object, error) {
 		s.reader.seek(at.pack.file, at.offset)
 		o, err := s.reader.next()
 		if err != nil {
-			return object{}, err
+			return storedObject{}, err
 		}
 		chain = append(chain, o)
 		switch o.kind {
@@ -216,18 +216,18 @@ func (s *objectStore) packed(at packPosition) (object, error) {
 			at.offset = o.baseOffset
 		case plumbing.REFDeltaObject:
 			if at.offset, err = at.pack.index.FindOffset(o.baseID); err != nil {
-				return object{}, err
+				return storedObject{}, err
 			}
 		default:
 			return s.chained(at.pack, cachedObject{kind: o.kind}, chain), nil
 		}
 	}
-	return object{}, errDeltaDepth
+	return storedObject{}, errDeltaDepth
 }
 
 // chained is the object that results from applying chain, last entry first, to base.
-func (s *objectStore) chained(pack *packFile, base cachedObject, chain []packedObject) object {
-	o := object{kind: base.kind}
+func (s *objectStore) chained(pack *packFile, base cachedObject, chain []packedObject) storedObject {
+	o := storedObject{kind: base.kind}
 	if len(chain) == 0 {
 		o.size = base.content.size
 	} else {

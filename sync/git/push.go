@@ -3,13 +3,15 @@ package git
 import (
 	"bytes"
 	"context"
-	"crypto/sha1"
-	"encoding/binary"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/format/packfile"
+	"github.com/go-git/go-git/v5/plumbing/object"
 	"github.com/hiddeco/sshsig"
 	"golang.org/x/crypto/ssh"
 )
@@ -71,7 +73,13 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 		if !ok {
 			return fail(InvalidSource, "cannot push to a local directory", "use an https or ssh URL")
 		}
-		return server.push(ctx, c.Branch, plumbing.NewHash(c.Parent), id, bytes.NewReader(e.pack()))
+		var pack bytes.Buffer
+		ids := slices.Collect(maps.Keys(e.created.Objects))
+		const withoutDeltas = 0
+		if _, err := packfile.NewEncoder(&pack, e.created, false).Encode(ids, withoutDeltas); err != nil {
+			return err
+		}
+		return server.push(ctx, c.Branch, plumbing.NewHash(c.Parent), id, &pack)
 	})
 }
 
@@ -96,26 +104,51 @@ func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
 	if err != nil {
 		return id, err
 	}
-	person := fmt.Sprintf("%s %d +0000", c.Author, c.When.Unix())
-	header := fmt.Sprintf("tree %s\nparent %s\nauthor %s\ncommitter %[3]s\n", tree, c.Parent, person)
-	body := "\n" + strings.TrimSpace(c.Message) + "\n"
-	if c.SigningKey != "" {
-		signer, err := parseSigningKey(c.SigningKey)
-		if err != nil {
-			return id, err
-		}
-		signature, err := sshsig.Sign(strings.NewReader(header+body), signer, sshsig.HashSHA512, sshNamespace)
-		if err != nil {
-			return id, err
-		}
-		armored := strings.TrimSpace(string(sshsig.Armor(signature)))
-		header += "gpgsig " + strings.ReplaceAll(armored, "\n", "\n ") + "\n"
+	return e.commitTree(c, tree, plumbing.NewHash(c.Parent))
+}
+
+// commitTree creates a commit of tree with the author, date, message and signing key of c.
+func (e *treeEditor) commitTree(c NewCommit, tree plumbing.Hash, parents ...plumbing.Hash) (plumbing.Hash, error) {
+	author := object.Signature{When: c.When.UTC()}
+	author.Decode([]byte(c.Author))
+	created := &object.Commit{
+		TreeHash:     tree,
+		ParentHashes: parents,
+		Author:       author,
+		Committer:    author,
+		Message:      strings.TrimSpace(c.Message) + "\n",
 	}
-	return e.create(plumbing.CommitObject, []byte(header+body)), nil
+	if c.SigningKey != "" {
+		if err := signCommit(created, c.SigningKey); err != nil {
+			return plumbing.ZeroHash, err
+		}
+	}
+	var encoded plumbing.MemoryObject
+	if err := created.Encode(&encoded); err != nil {
+		return plumbing.ZeroHash, err
+	}
+	return e.created.SetEncodedObject(&encoded)
+}
+
+func signCommit(c *object.Commit, key string) error {
+	signer, err := parseSigningKey(key)
+	if err != nil {
+		return err
+	}
+	var payload plumbing.MemoryObject
+	if err := c.EncodeWithoutSignature(&payload); err != nil {
+		return err
+	}
+	signature, err := sshsig.Sign(bytes.NewReader(contentOf(&payload)), signer, sshsig.HashSHA512, sshNamespace)
+	if err != nil {
+		return err
+	}
+	c.PGPSignature = strings.TrimSpace(string(sshsig.Armor(signature))) // the header is gpgsig for every kind of key
+	return nil
 }
 
 func (e *treeEditor) verify(spec Spec, id plumbing.Hash) error {
-	c, err := parseCommit(e.created[id].data)
+	c, err := parseCommit(contentOf(e.created.Objects[id]))
 	if err != nil {
 		return err
 	}
@@ -124,17 +157,4 @@ func (e *treeEditor) verify(spec Spec, id plumbing.Hash) error {
 			"set --commit-key-file to the key of an allowed SSH signer")
 	}
 	return nil
-}
-
-// pack encodes the created objects without deltas; see gitformat-pack(5).
-func (e *treeEditor) pack() []byte {
-	out := binary.BigEndian.AppendUint32([]byte("PACK\x00\x00\x00\x02"), uint32(len(e.created)))
-	for _, o := range e.created {
-		size := uint64(len(o.data))
-		// The type sits between the low four bits of the size and the rest.
-		out = binary.AppendUvarint(out, size>>4<<7|uint64(o.kind)<<4|size&0xf)
-		out = append(out, compressObject(o.data)...)
-	}
-	sum := sha1.Sum(out)
-	return append(out, sum[:]...)
 }

@@ -218,7 +218,7 @@ func peel(objects *objectStore, id plumbing.Hash) (tags []plumbing.Hash, end plu
 			return nil, id, err
 		}
 		tags = append(tags, id)
-		id = t.object
+		id = t.target
 	}
 	return nil, id, fail(Corrupt, "tags are nested more than five levels deep", "")
 }

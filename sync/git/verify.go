@@ -55,7 +55,7 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 			printable(short, 100), printable(t.name, 100)),
 			"sign a tag of this name, or find out who moved it")
 	}
-	if t.kind != "commit" || t.object.String() != tip.Commit {
+	if t.targetType != plumbing.CommitObject || t.target.String() != tip.Commit {
 		return "", fail(BadSignature, "the signed tag "+printable(short,
 			100)+" does not point directly to this commit", "sign a tag that points to the commit")
 	}
