@@ -20,19 +20,18 @@ import (
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
-// Checkout is one commit as a directory of plain files. It is immutable: the files are read-only and
-// are never changed, and it stays until Prune is called without its Tree. For a Checkout of
-// [Store.Visit], Dir is valid only during the visit.
+// Checkout is the files of one commit in a directory. The files are read-only and never change, and they stay until
+// Prune is called without their Tree. For a Checkout of [Store.Visit], Dir is valid only during the visit.
 type Checkout struct {
 	Dir     string    // absolute path of the root of the tree (not of Spec.Path)
 	Ref     string    // the branch or tag it was found under, "main"
-	Commit  string    // the commit's id, hex
-	Tree    string    // the root tree's id, hex; it names Dir
-	Author  string    // "Name <mail>", fit to be shown
-	Subject string    // first line of the message, fit to be shown
+	Commit  string    // the commit's ID, hex
+	Tree    string    // the root tree's ID, hex; it names Dir
+	Author  string    // "Name <mail>", safe to print
+	Subject string    // first line of the message, safe to print
 	When    time.Time // the committer's date
-	Signer  string    // who signed, as the list of signers names it; "" when nothing was verified
-	// Problems are the entries that were not written, or not as they are meant, sorted by path.
+	Signer  string    // the signer, as named in the list of signers; "" when nothing was verified
+	// Problems are the entries that are missing or incomplete, sorted by path.
 	Problems []Problem
 
 	list     *listing
@@ -42,14 +41,14 @@ type Checkout struct {
 	demand   *demand // nil for an immutable checkout
 }
 
-// Problem is an entry of a commit that is not in the checkout, or not as the commit has it.
+// Problem is an entry of a commit that is not in the checkout, or is there only as an LFS pointer.
 type Problem struct {
-	Path string      // relative to the root of the tree, fit to be shown
+	Path string      // relative to the root of the tree, safe to print
 	Kind ProblemKind // the class, for callers that branch
-	Text string      // a sentence: what is the matter, and the way out
+	Text string      // the problem and a hint
 }
 
-// ProblemKind is the class of a Problem. The text is an id that may be shown and documented.
+// ProblemKind is the class of a Problem. Its text is a stable, documented ID.
 type ProblemKind string
 
 // The classes of Problem.
@@ -57,16 +56,15 @@ const (
 	ProblemSymlink   ProblemKind = "symlink"   // absolute, leaving the tree, dangling or looping; not written
 	ProblemSubmodule ProblemKind = "submodule" // mode 160000; not written until it is fetched
 	ProblemCollision ProblemKind = "collision" // differs from another name only by case; neither is written
-	ProblemLFS       ProblemKind = "lfs"       // a Git LFS pointer stands where the file should be; written as it is
+	ProblemLFS       ProblemKind = "lfs"       // a Git LFS pointer; written in place of the file
 	ProblemTooLarge  ProblemKind = "too-large" // over Limits.File; not written
 	ProblemName      ProblemKind = "name"      // control characters, a backslash, not UTF-8, too long; not written
 )
 
-// Hash is the id of a file or directory as the commit has it, "" being the root, with an x behind that
-// of an executable file; false if the commit has no such path. What has a hash and is not on disk was
-// left out, and is among the Problems. Two paths with the same hash have the same content, names, links
-// and executable bits, so what was rendered from one holds for the other. It costs one binary search.
-// Asking about a submodule or an LFS pointer requests it; see [Checkout.FetchRequested].
+// Hash returns the object ID of a file or directory, with the suffix x for an executable file, or false if the commit
+// has no such path. The root is "". A path that has a hash but is not on disk is among the Problems. Two paths with the
+// same hash have the same content, names, links and executable bits, so they render alike. It costs one binary search.
+// Calling it for a submodule or an LFS pointer requests that; see [Checkout.FetchRequested].
 func (c *Checkout) Hash(p string) (string, bool) {
 	p = strings.TrimPrefix(path.Clean("/"+p), "/")
 	if c.list == nil {
@@ -83,8 +81,8 @@ func (c *Checkout) Hash(p string) (string, bool) {
 	return e.ID + e.Object.OID + failure, true
 }
 
-// The files of one tree lie in checkouts/<tree>/files, and beside them, in index, what the tree holds.
-// Both arrive by one rename, so a tree is there whole or not at all.
+// The files of a tree are in checkouts/<tree>/files, and its listing is in checkouts/<tree>/index. One rename publishes
+// both, so a checkout is never partial.
 const (
 	filesName   = "files"
 	indexName   = "index"
@@ -95,23 +93,22 @@ const (
 // checkoutIndex is the content of an index file.
 type checkoutIndex struct {
 	Format   int
-	Limits   Limits // what a listing was judged by; under other limits it is made again
+	Limits   Limits // that the tree was validated with; other limits invalidate the checkout
 	Entries  []entry
 	Problems []Problem
 }
 
-// shelf is the directory of checkouts.
-type shelf struct {
-	root   *os.Root
-	dir    string
-	limits Limits
-	known  map[string]bool // trees that this process has written, or has read and found whole
+// checkoutCache is the directory of checkouts, by tree ID.
+type checkoutCache struct {
+	root     *os.Root
+	dir      string
+	limits   Limits
+	verified map[string]bool // trees that this process has written or verified
 }
 
-// open returns the listing of a tree that is on the shelf and whole. A tree that was written by an
-// earlier process is read once and compared with the ids in its index: a machine that lost power may
-// have kept the names of files without their content. What is damaged is removed.
-func (s *shelf) open(tree string) (*listing, bool) {
+// open returns the listing of a cached tree. A tree from an earlier process is verified once against its index, because
+// a power cut can leave files without their content. A damaged tree is removed.
+func (s *checkoutCache) open(tree string) (*listing, bool) {
 	raw, err := s.root.ReadFile(path.Join(tree, indexName))
 	if err != nil {
 		s.remove(tree)
@@ -123,18 +120,18 @@ func (s *shelf) open(tree string) (*listing, bool) {
 		return nil, false
 	}
 	l := &listing{Entries: idx.Entries, Problems: idx.Problems}
-	if !s.known[tree] {
-		if !s.whole(tree, l) {
+	if !s.verified[tree] {
+		if !s.isIntact(tree, l) {
 			s.remove(tree)
 			return nil, false
 		}
-		s.known[tree] = true
+		s.verified[tree] = true
 	}
 	return l, true
 }
 
-// whole compares every file of a tree on the shelf with its id.
-func (s *shelf) whole(tree string, l *listing) bool {
+// isIntact reports whether every entry of a cached tree matches its listing.
+func (s *checkoutCache) isIntact(tree string, l *listing) bool {
 	for _, e := range l.Entries {
 		if e.Absent {
 			continue
@@ -150,7 +147,7 @@ func (s *shelf) whole(tree string, l *listing) bool {
 				return false
 			}
 		default:
-			if !s.sameFile(name, e) {
+			if !s.isFileIntact(name, e) {
 				return false
 			}
 		}
@@ -158,7 +155,7 @@ func (s *shelf) whole(tree string, l *listing) bool {
 	return true
 }
 
-func (s *shelf) sameFile(name string, e entry) bool {
+func (s *checkoutCache) isFileIntact(name string, e entry) bool {
 	st, err := s.root.Lstat(name)
 	if err != nil || !st.Mode().IsRegular() || st.Size() != e.Size {
 		return false
@@ -173,27 +170,27 @@ func (s *shelf) sameFile(name string, e entry) bool {
 	return err == nil && hex.EncodeToString(h.Sum(nil)) == e.ID
 }
 
-// blobHash computes the id that Git gives a file of this size.
+// blobHash returns a hash that computes the object ID of a blob of this size.
 func blobHash(size int64) hash.Hash {
 	h := sha1.New()
 	fmt.Fprintf(h, "blob %d\x00", size)
 	return h
 }
 
-func (s *shelf) remove(tree string) {
-	delete(s.known, tree)
+func (s *checkoutCache) remove(tree string) {
+	delete(s.verified, tree)
 	_ = s.root.RemoveAll(tree)
 }
 
-// previous is a tree on the shelf whose files may be shared.
+// previous is an earlier tree whose listing and files may be reused.
 type previous struct {
 	tree string
 	list *listing
 }
 
-// write puts the files of l on the shelf as tree. A file that prev has too, at the same path with the
-// same content, becomes a second name of the same file (a hard link): nothing ever writes to either.
-func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l *listing, prev *previous) (err error) {
+// write adds the files of l to the cache as tree. A file that is unchanged since prev becomes a hard link, which is
+// safe because neither is ever modified.
+func (s *checkoutCache) write(ctx context.Context, objects *objectStore, tree string, l *listing, prev *previous) (err error) {
 	tmp := checkoutTmp + tree
 	_ = s.root.RemoveAll(tmp)
 	defer func() {
@@ -214,8 +211,8 @@ func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l 
 		return err
 	}
 	defer files.Close()
-	// Entries are sorted by path, so a directory comes before what it holds. Links come last: until
-	// then no name in this directory can lead anywhere else.
+	// Entries are sorted by path, so a directory precedes its content. Symbolic links come last, so nothing is written
+	// through one.
 	for i := range l.Entries {
 		e := &l.Entries[i]
 		switch {
@@ -227,7 +224,7 @@ func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l 
 				return err
 			}
 		default:
-			if s.share(tmp, e, prev) {
+			if s.hardLink(tmp, e, prev) {
 				break
 			}
 			if err := writeBlob(files, objects, e); err != nil {
@@ -235,7 +232,7 @@ func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l 
 			}
 		}
 		if e.LFS {
-			l.problem(e.Path, ProblemLFS, lfsProblem)
+			l.addProblem(e.Path, ProblemLFS, lfsProblem)
 		}
 	}
 	for _, e := range l.Entries {
@@ -256,18 +253,18 @@ func (s *shelf) write(ctx context.Context, objects *objectStore, tree string, l 
 	if err := s.root.Rename(tmp, tree); err != nil {
 		return err
 	}
-	s.known[tree] = true
+	s.verified[tree] = true
 	return nil
 }
 
-// share links e to the same file of prev and reports whether it did. Links can fail for many reasons
-// (their number per file is bounded); the content is written then.
-func (s *shelf) share(tmp string, e *entry, prev *previous) bool {
+// hardLink links e to the same file of prev, and reports whether it did. Otherwise, as when a file has too many links,
+// the caller writes the content.
+func (s *checkoutCache) hardLink(tmp string, e *entry, prev *previous) bool {
 	if prev == nil {
 		return false
 	}
 	old, ok := prev.list.find(e.Path)
-	if !ok || old.ID != e.ID || old.Mode != e.Mode || old.Absent {
+	if !ok || !isSameOnDisk(old, e) {
 		return false
 	}
 	if s.root.Link(path.Join(prev.tree, filesName, e.Path), path.Join(tmp, filesName, e.Path)) != nil {
@@ -281,16 +278,16 @@ const lfsProblem = "the file is a Git LFS pointer, whose object is fetched only 
 
 var lfsStart = []byte("version https://git-lfs.github.com/spec/")
 
-// writeBlob writes one file and checks on the way that its content has the id it goes by.
+// writeBlob writes one file and verifies its content against its object ID.
 func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 	id := plumbing.NewHash(e.ID)
 	o, err := objects.get(plumbing.BlobObject, id)
 	if err != nil {
-		return missing(id, err)
+		return objectError(id, err)
 	}
 	r, err := o.open()
 	if err != nil {
-		return missing(id, err)
+		return objectError(id, err)
 	}
 	defer r.Close()
 	perm := fs.FileMode(0o444)
@@ -308,8 +305,7 @@ func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 		return err
 	}
 	if n != e.Size || hex.EncodeToString(h.Sum(nil)) != e.ID {
-		return failPath(Corrupt, e.Path, fmt.Sprintf("file %q does not match its object ID", printable(e.Path, 200)),
-			"run git fsck on the repository")
+		return failPath(Corrupt, e.Path, fmt.Sprintf("file %q does not match its object ID", printable(e.Path, 200)), hintFsck)
 	}
 	e.LFS = e.Size < 1024 && bytes.HasPrefix(start.buf, lfsStart)
 	return nil
@@ -325,8 +321,8 @@ func (p *prefixWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// prune removes every tree that is not kept, and what a process that ended left half written.
-func (s *shelf) prune(keep map[string]bool) error {
+// prune removes every tree that is not kept, and what an interrupted process left.
+func (s *checkoutCache) prune(keep map[string]bool) error {
 	dir, err := s.root.Open(".")
 	if err != nil {
 		return err
@@ -339,7 +335,7 @@ func (s *shelf) prune(keep map[string]bool) error {
 	var errs []error
 	for _, name := range names {
 		if !keep[name] {
-			delete(s.known, name)
+			delete(s.verified, name)
 			errs = append(errs, s.root.RemoveAll(name))
 		}
 	}
@@ -347,4 +343,4 @@ func (s *shelf) prune(keep map[string]bool) error {
 }
 
 // path is the directory of a tree's files.
-func (s *shelf) path(tree string) string { return filepath.Join(s.dir, tree, filesName) }
+func (s *checkoutCache) path(tree string) string { return filepath.Join(s.dir, tree, filesName) }

@@ -90,7 +90,7 @@ func deltaSizes(delta io.ByteReader) (base, result int64, err error) {
 	return base, result, nil
 }
 
-// applyDelta writes the size bytes that delta makes of base. The format is described in gitformat-pack(5).
+// applyDelta writes the size bytes that result from applying delta to base. The format is described in gitformat-pack(5).
 func applyDelta(ctx context.Context, w io.Writer, base *spool, delta *bufio.Reader, size int64) error {
 	baseSize, left, err := deltaSizes(delta)
 	if err != nil || baseSize != base.size || left != size {
@@ -123,7 +123,7 @@ func applyDelta(ctx context.Context, w io.Writer, base *spool, delta *bufio.Read
 	return ctx.Err()
 }
 
-// copyRange reads the operands of a copy instruction. The bits of op say which of the seven bytes are present.
+// copyRange reads the operands of a copy instruction. The bits of op select which of the seven bytes are present.
 func copyRange(op byte, delta io.ByteReader) (offset, n int64, err error) {
 	var operands int64
 	for i := range 7 {

@@ -1,34 +1,39 @@
-// Package git follows Git repositories and turns one commit of one of them into an immutable
-// directory of plain files.
+// Package git follows Git repositories and writes the files of a commit to a directory.
 //
-// The flow, in the order it happens:
+//	Spec ──Watcher──> Tip ──Store.Fetch──> Checkout ──> renderer
 //
-//	Spec ──Watcher──> Tip ──Store.Fetch──> Checkout ──> whoever renders it
+// A [Spec] names a repository and a ref, and sets how commits are verified. A [Watcher] polls each repository with one
+// ls-remote per interval, and reports a new [Tip]. A [Webhook] or a change in a local repository triggers an early
+// poll. [Store.Fetch] fetches that commit, verifies its signature, validates its tree and writes a [Checkout]: the
+// read-only files of one commit. [Store.Visit] updates a work tree in place instead. [Store.Relation] reports whether a
+// new tip is a fast-forward, a rewind or a diverged history.
 //
-// A [Spec] says where a source's commits come from and how they are verified. A [Watcher] asks each
-// repository once per interval what its refs point to (one ls-remote, whatever the number of sources
-// that share it), is woken early by a [Webhook] or by a change in a local repository, and reports a
-// new [Tip]. [Store.Fetch] brings that one commit, checks its signature, judges its tree, and writes
-// the files below checkouts/<tree hash>; [Store.Visit] updates a work tree in place instead.
-// [Store.Relation] says whether a new tip follows the accepted
-// one, goes back before it, or belongs to another history.
+// # Untrusted repositories
 //
-// Nothing here trusts the repository. Submodules and LFS objects are fetched only on request
-// ([Checkout.FetchRequested]). There is no hook and no filter, and no program is started: the protocol is spoken in
-// process, over HTTPS, over SSH, or by reading the objects of a repository on this machine. A pack is
-// read under limits of size and time and is checked before any object of it is used. Trees are judged
-// entry by entry: what could write outside the checkout (a name like "..", ".git" or one with a
-// slash) refuses the whole commit, because no honest tool makes it; what a person may have meant (a
-// symbolic link that leaves the tree, a submodule, a Git LFS pointer, a name that differs only by
-// case) is a [Problem] that names the path, and the rest of the commit is used.
+// No hook, filter or other program runs. Every response has a size limit and a deadline, and a pack is verified before
+// any of its objects is used. Submodules and LFS objects are fetched only on request ([Checkout.FetchRequested]).
 //
-// Vocabulary: a tip is what a branch or tag points to now; a checkout is the files of one commit,
-// addressed by the hash of its tree, so two commits with the same content share one; a problem is one
-// entry of a commit that was not written, with the sentence that says why.
+// A tree entry that could write outside the checkout, such as ".." or ".git", rejects the whole commit, because Git
+// never creates one. An entry that a user may have intended, such as a symbolic link that leaves the tree, is a
+// [Problem] of its path, and the rest of the commit is used. A reader may follow the links of a checkout without
+// leaving it, but must not recurse through them: two directories can link to each other.
 //
-// Whoever reads a checkout may follow its links without leaving it, but must not walk a tree through
-// them: two directories can link to each other.
+// Errors have the type [*Error], with a [Reason], a message and a hint. They never contain a credential.
 //
-// Errors are of type [*Error] and carry a [Reason] to branch on, a sentence, and the way out. They
-// never hold a credential.
+// # What go-git does
+//
+// go-git encodes and decodes the wire protocol for fetches and pushes, commits, tags, loose objects and pack indexes,
+// and it writes the pack of a push. These parts are implemented here, because those of go-git v5 do not fit:
+//
+//   - The HTTP and SSH transports, which only carry bytes. go-git's sessions remove multi_ack, which Azure DevOps
+//     requires, unless a global variable is changed. They also reduce the errors of a fetch to text, and do not limit
+//     the ref advertisement. Its SSH session reads the user's ssh_config, hides its connection from deadlines and
+//     cancellation, drops most of the server's stderr and cannot run git-lfs-authenticate.
+//   - The pack indexer and the object store, which stream large objects. go-git holds each object and delta base in
+//     memory.
+//   - The checks of trees, and of the headers of commits and tags. They reject what two programs could read
+//     differently, and distinguish an unsafe commit from a problem of one path.
+//   - The reader of local repositories, which stays inside the repository's directory. go-git starts git-upload-pack,
+//     which would read the configuration of a repository that another user may own.
+//   - Three-way merges and Git LFS, which go-git lacks.
 package git

@@ -67,7 +67,7 @@ func (e *treeEditor) readTree(id plumbing.Hash) (map[string]leaf, error) {
 	}
 	leaves := make(map[string]leaf, len(entries))
 	for _, entry := range entries {
-		if kind, why := judgeName(entry.name); kind == nameHostile {
+		if kind, why := classifyName(entry.name); kind == nameUnsafe {
 			return nil, fail(Hostile, "a name in tree "+id.String()+" "+why, "")
 		}
 		leaves[entry.name] = leaf{entry.mode, entry.id}

@@ -4,30 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"unicode"
 )
 
-// Reason is the class of an Error. It is an error itself, so that a caller can ask
-// errors.Is(err, git.Unsigned). The text is an id that may be shown and documented.
+// Reason is the class of an Error. It is an error itself, so errors.Is(err, git.Unsigned) works. Its text is a stable,
+// documented ID.
 type Reason string
 
 func (r Reason) Error() string { return string(r) }
 
-// The classes of what can go wrong with a source.
+// The reasons why an operation on a source fails.
 const (
-	// InvalidSource: the Spec itself is refused; nothing was asked of the network.
+	// InvalidSource: the Spec is invalid; no request was sent.
 	InvalidSource Reason = "source-invalid"
 	// Unreachable: name lookup, connection, TLS or protocol failed; trying again may help.
 	Unreachable Reason = "source-unreachable"
 	// TimedOut: the deadline of the operation or of the caller ended it.
 	TimedOut Reason = "source-timeout"
-	// AuthFailed: the server did not accept the credentials, or wants some.
+	// AuthFailed: the server did not accept the credentials, or requires some.
 	AuthFailed Reason = "source-auth"
 	// HostKeyUnknown: known_hosts has no key for the SSH server.
 	HostKeyUnknown Reason = "source-hostkey-unknown"
-	// HostKeyMismatch: the SSH server shows another key than the one in known_hosts.
+	// HostKeyMismatch: the SSH server presents a key that differs from known_hosts.
 	HostKeyMismatch Reason = "source-hostkey-mismatch"
-	// RepositoryNotFound: the server (or the disk) has no repository there, or does not show it to us.
+	// RepositoryNotFound: the server (or the disk) has no repository there, or hides it.
 	RepositoryNotFound Reason = "source-not-found"
 	// EmptyRepository: there is no commit yet.
 	EmptyRepository Reason = "source-empty"
@@ -39,25 +41,25 @@ const (
 	Unsigned Reason = "commit-unsigned"
 	// UnknownSigner: there is a good signature of a key that is not allowed.
 	UnknownSigner Reason = "commit-unknown-signer"
-	// BadSignature: there is a signature that does not match, or that can't be judged.
+	// BadSignature: there is a signature that does not match, or that cannot be verified.
 	BadSignature Reason = "commit-bad-signature"
 	// Hostile: an entry of the tree could write outside the checkout; the commit is refused.
 	Hostile Reason = "commit-hostile"
 	// Corrupt: objects are missing, damaged or malformed; the commit is refused.
 	Corrupt Reason = "commit-corrupt"
-	// TooLarge: a limit on bytes, entries or depth was passed; the commit is refused.
+	// TooLarge: a limit on bytes, entries or depth was exceeded; the commit is refused.
 	TooLarge Reason = "commit-too-large"
-	// StoreFailed: reading or writing our own directory failed.
+	// StoreFailed: reading or writing the Store's directory failed.
 	StoreFailed Reason = "source-store"
 )
 
-// Error is what every operation of this package returns. Error() reads "fetch shop@main: sentence. way out."
+// Error is the error type of this package. Its text has the form "fetch shop@main: message. Hint".
 type Error struct {
-	Op     string // what was tried, "fetch shop@main"
+	Op     string // the operation, such as "fetch shop@main"
 	Reason Reason
-	Text   string // what is the matter, one sentence without a full stop
-	WayOut string // what a person can do, one sentence without a full stop; may be empty
-	Path   string // the entry of the tree, if it is about one
+	Text   string // the problem: one sentence without a period
+	WayOut string // a hint for the user: one sentence without a period; may be empty
+	Path   string // the tree entry concerned, if any
 
 	ctx error // context.Canceled or context.DeadlineExceeded, so that errors.Is finds them
 }
@@ -86,12 +88,13 @@ func (e *Error) Is(target error) bool {
 // IsTransient reports whether the server could not be reached or did not answer in time, which may end by itself.
 func (e *Error) IsTransient() bool { return e.Reason == Unreachable || e.Reason == TimedOut }
 
-// Unwrap gives the context's error and nothing else: the text of an error from below may hold a credential.
+// Unwrap returns only the context's error, because the text of another cause may contain a credential.
 func (e *Error) Unwrap() error { return e.ctx }
 
 // Hints that several errors share.
 const (
 	hintDamaged   = "if it happens again, run git fsck on the repository"
+	hintFsck      = "run git fsck on the repository"
 	hintFewerRefs = "use a repository with fewer branches and tags"
 	hintNotFound  = "check the URL and the credentials; many servers hide private repositories"
 	hintTooLarge  = "remove large files from the repository, or raise gitopsd's --max-repo-size"
@@ -111,16 +114,15 @@ func isClassified(err error) bool {
 	return errors.As(err, new(*Error)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-func fail(r Reason, text, wayOut string) *Error {
-	return &Error{Reason: r, Text: text, WayOut: wayOut}
+func fail(r Reason, text, hint string) *Error {
+	return &Error{Reason: r, Text: text, WayOut: hint}
 }
 
-func failPath(r Reason, path, text, wayOut string) *Error {
-	return &Error{Reason: r, Text: text, WayOut: wayOut, Path: path}
+func failPath(r Reason, path, text, hint string) *Error {
+	return &Error{Reason: r, Text: text, WayOut: hint, Path: path}
 }
 
-// explain gives err an operation and a reason, and takes the secrets out of its text.
-// Reason is used when err has none of its own.
+// explain returns err as an *Error with an operation and without secrets. reason applies if err has none.
 func explain(ctx context.Context, op string, reason Reason, err error, secrets []string) error {
 	if err == nil {
 		return nil
@@ -132,20 +134,25 @@ func explain(ctx context.Context, op string, reason Reason, err error, secrets [
 	}
 	if cause := ctxCause(ctx, err); cause != nil {
 		out.ctx = cause
-		if own == nil || own.Reason == Unreachable || own.Reason == StoreFailed || own.Reason == Corrupt {
-			out.Reason, out.Path = TimedOut, ""
+		mayResultFromCancellation := own == nil || slices.Contains([]Reason{Unreachable, StoreFailed, Corrupt}, own.Reason)
+		if mayResultFromCancellation {
+			out.Reason = TimedOut
+			out.Path = ""
 			if errors.Is(cause, context.DeadlineExceeded) {
 				out.Text = "timed out waiting for the repository"
 				out.WayOut = "check the network, or raise gitopsd's --git-timeout"
 			} else {
-				out.Text, out.WayOut = "canceled", ""
+				out.Text = "canceled"
+				out.WayOut = ""
 			}
 		}
 	}
 	if out.Op == "" {
 		out.Op = op
 	}
-	out.Op, out.Text, out.WayOut = redact(out.Op, secrets), redact(out.Text, secrets), redact(out.WayOut, secrets)
+	out.Op = redact(out.Op, secrets)
+	out.Text = redact(out.Text, secrets)
+	out.WayOut = redact(out.WayOut, secrets)
 	return out
 }
 
@@ -161,8 +168,7 @@ func ctxCause(ctx context.Context, err error) error {
 	return nil
 }
 
-// redact replaces each secret in s. Very short secrets are left: replacing one letter everywhere
-// would tell more than it hides, and nothing of that length protects anything.
+// redact replaces each secret in s. It skips very short secrets: replacing one letter everywhere would reveal it.
 func redact(s string, secrets []string) string {
 	for _, secret := range secrets {
 		if len(secret) >= 4 {
@@ -172,17 +178,23 @@ func redact(s string, secrets []string) string {
 	return s
 }
 
-// printable makes text of a stranger (a server's message, a commit's subject, a file's name) safe to show
-// on a terminal and in a log: one line, no control characters, at most max bytes.
+// layoutMarks are the invisible characters that break, reorder or hide the text around them.
+var layoutMarks = &unicode.RangeTable{R16: []unicode.Range16{
+	{Lo: 0x200b, Hi: 0x200f, Stride: 1},
+	{Lo: 0x2028, Hi: 0x202e, Stride: 1},
+	{Lo: 0x2066, Hi: 0x2069, Stride: 1},
+	{Lo: 0xfeff, Hi: 0xfeff, Stride: 1},
+}}
+
+// printable makes untrusted text, such as a server's message or a file name, safe for a terminal or a log: one line
+// without control characters, cut after max bytes.
 func printable(s string, max int) string {
 	clean := strings.Map(func(r rune) rune {
 		switch {
 		case r == '\n' || r == '\t':
 			return ' '
-		case r < 0x20, r >= 0x7f && r < 0xa0, r == 0xfffd:
+		case unicode.IsControl(r), r == unicode.ReplacementChar, unicode.Is(layoutMarks, r):
 			return '?'
-		case r >= 0x200b && r <= 0x200f, r >= 0x202a && r <= 0x202e, r >= 0x2066 && r <= 0x2069, r == 0x2028, r == 0x2029, r == 0xfeff:
-			return '?' // marks that reorder or hide the text around them
 		}
 		return r
 	}, strings.TrimSpace(s))

@@ -10,13 +10,13 @@ import (
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
-// Relation is how a new commit stands to an old one.
+// Relation is the position of a new commit relative to an old one.
 type Relation int
 
 // The relations of a new commit to the old one.
 const (
-	// Unknown: the commits that could tell are not to be had. A caller that waits for a person's
-	// word on a Rewind waits on Unknown as well.
+	// Unknown: the commits in between are not available. A caller that requires approval for a Rewind should also
+	// require it for Unknown.
 	Unknown  Relation = iota
 	Same              // the same commit
 	Forward           // old is an ancestor of new
@@ -28,11 +28,9 @@ func (r Relation) String() string {
 	return [...]string{"unknown", "same", "forward", "rewind", "diverged"}[r]
 }
 
-// Relation says how new stands to old; both were fetched for spec before. It answers from the commits
-// that are here, which is enough for a branch that moved by less than Limits.History commits in either
-// direction. Where it is not, the whole history of new is fetched, and then that of old if the remote
-// still gives it, within the limits. Going back behind what was ever fetched can then still be Unknown:
-// many servers give no commits that none of their refs can reach.
+// Relation compares two commits that were fetched for spec. The stored commits suffice if the branch moved by fewer
+// than Limits.History commits. Otherwise it fetches the whole history of new and then of old, within the limits. The
+// result can still be Unknown, because many servers do not serve unreachable commits.
 func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel Relation, err error) {
 	if old == new {
 		return Same, nil
@@ -57,7 +55,7 @@ func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel R
 	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
 	for _, commit := range []string{new, old} {
 		if len(repo.shallow) == 0 && repo.objects().has(plumbing.NewHash(commit)) {
-			continue // all of it is here
+			continue // its whole history is stored
 		}
 		tip := Tip{Commit: commit, Object: commit}
 		for _, t := range repo.tips {
@@ -77,8 +75,8 @@ func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel R
 	return Unknown, nil
 }
 
-// relate walks back from both commits at once, newest first, until one walk meets the other's start or
-// both have come to an end. A commit whose parents are not here makes its walk inconclusive.
+// relate walks the ancestors of both commits in turn, newest first, until one walk reaches the other commit or both
+// end. A missing parent makes a walk inconclusive.
 func relate(ctx context.Context, repo *repository, old, new string) (Relation, error) {
 	objects := repo.objects()
 	walkers := [2]*walker{
@@ -106,7 +104,7 @@ func relate(ctx context.Context, repo *repository, old, new string) (Relation, e
 				if objects.has(next.id) {
 					return Unknown, err
 				}
-				w.gap = true
+				w.isIncomplete = true
 				continue
 			}
 			for _, p := range c.parents {
@@ -114,22 +112,21 @@ func relate(ctx context.Context, repo *repository, old, new string) (Relation, e
 			}
 		}
 	}
-	if walkers[0].gap || walkers[1].gap {
+	if walkers[0].isIncomplete || walkers[1].isIncomplete {
 		return Unknown, nil
 	}
 	return Diverged, nil
 }
 
 type walker struct {
-	goal  plumbing.Hash
-	found Relation
-	queue walkQueue
-	seen  map[plumbing.Hash]bool
-	gap   bool
+	goal         plumbing.Hash
+	found        Relation
+	queue        walkQueue
+	seen         map[plumbing.Hash]bool
+	isIncomplete bool
 }
 
-// walkItem is a commit to visit; when is the date of the child it was found by, so that a commit need
-// not be read to be queued.
+// walkItem is a commit to visit. when is the date of its child, so a commit can be queued without being read.
 type walkItem struct {
 	id   plumbing.Hash
 	when time.Time

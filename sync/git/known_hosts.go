@@ -52,7 +52,8 @@ func readKnownHosts(text string) (*knownHosts, error) {
 		err := k.load()
 		return k, err
 	}
-	files, found := systemKnownHosts(), false
+	files := systemKnownHosts()
+	found := false
 	for _, name := range files {
 		raw, err := os.ReadFile(name)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -114,12 +115,13 @@ func (k *knownHosts) load() error {
 		return fail(StoreFailed, "cannot write a temporary file: "+err.Error(), "check the free disk space")
 	}
 	if k.check, err = knownhosts.New(f.Name()); err != nil {
-		return fail(InvalidSource, "cannot read known_hosts: "+printable(err.Error(), 200), "each line is: host key-type key")
+		return fail(InvalidSource, "cannot read known_hosts: "+printable(err.Error(), 200),
+			"each line is: host key-type key")
 	}
 	return nil
 }
 
-// probeKey asks a known_hosts callback which keys it has, by showing one that nobody has.
+// probeKey matches no entry, so a known_hosts callback returns an error that lists the keys of a host.
 type probeKey struct{}
 
 func (probeKey) Type() string                        { return "probe" }

@@ -161,7 +161,8 @@ func (c *Checkout) checkOutLFS(name string, p lfsPointer) error {
 	}
 	c.store.mu.Lock() // earlier checkouts read the listing
 	defer c.store.mu.Unlock()
-	e.LFS, e.Object = false, p
+	e.LFS = false
+	e.Object = p
 	return nil
 }
 
@@ -185,7 +186,8 @@ func (p lfsPointer) writeVerified(file string, content io.Reader, mode fs.FileMo
 }
 
 func (c *Checkout) pruneLFSCache() {
-	dir, now := c.lfsCache(), time.Now()
+	dir := c.lfsCache()
+	now := time.Now()
 	for i := range c.list.Entries {
 		if oid := c.list.Entries[i].Object.OID; oid != "" {
 			_ = os.Chtimes(filepath.Join(dir, oid), now, now)

@@ -68,7 +68,7 @@ func (o origin) connectLFS(ctx context.Context, configured string, limits Limits
 	return s, r.renewToken(ctx)
 }
 
-// authenticateLFS asks an SSH server for the address of its LFS server and a temporary token.
+// authenticateLFS requests the address of the LFS server and a temporary token over SSH.
 func (o origin) authenticateLFS(ctx context.Context, limits Limits, link *lfsLink) error {
 	r, err := openSSH(o.spec, o.loc, limits)
 	if err != nil {
@@ -127,7 +127,7 @@ func (s *lfsServer) do(ctx context.Context, method string, link lfsLink, body []
 	}
 	res, err := s.client.Do(req)
 	if err != nil {
-		return nil, httpError(err)
+		return nil, connectionError(err)
 	}
 	if res.StatusCode != http.StatusOK {
 		res.Body.Close()

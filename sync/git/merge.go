@@ -47,7 +47,7 @@ func (s *Store) VisitMerge(
 			list, err := s.updateWorktree(ctx, key, r.objects(), tree)
 			return s.worktreeDir(key), list, err
 		}
-		if c, err = s.check(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write); err == nil {
+		if c, err = s.checkOut(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write); err == nil {
 			c.Tree = tree.String()
 		}
 		return err
@@ -105,7 +105,7 @@ func (s *Store) withCommits(
 		return err
 	}
 	defer unlock()
-	if repo.packs() >= maxMergePacks {
+	if repo.countPacks() >= maxMergePacks {
 		if err := repo.reset(); err != nil {
 			return err
 		}
@@ -134,7 +134,8 @@ func (s *Store) withCommits(
 func (r *repository) ancestors(
 	start plumbing.Hash, stop map[plumbing.Hash]*commit,
 ) (reached map[plumbing.Hash]*commit, complete bool) {
-	reached, complete = map[plumbing.Hash]*commit{}, true
+	reached = map[plumbing.Hash]*commit{}
+	complete = true
 	for queue := []plumbing.Hash{start}; len(queue) > 0; queue = queue[1:] {
 		id := queue[0]
 		if reached[id] != nil {
@@ -209,7 +210,9 @@ func (r *onlineRepository) merge(ctx context.Context, base, head plumbing.Hash) 
 }
 
 func (e *treeEditor) mergeTrees(origin, base, head plumbing.Hash) (plumbing.Hash, error) {
-	ours, theirs, result := map[string]fileChange{}, map[string]fileChange{}, map[string]leaf{}
+	ours := map[string]fileChange{}
+	theirs := map[string]fileChange{}
+	result := map[string]leaf{}
 	if err := cmp.Or(e.diff("", origin, base, ours), e.diff("", origin, head, theirs)); err != nil {
 		return base, err
 	}
@@ -218,7 +221,8 @@ func (e *treeEditor) mergeTrees(origin, base, head plumbing.Hash) (plumbing.Hash
 	}
 	for _, name := range slices.Sorted(maps.Keys(theirs)) {
 		our, both := ours[name]
-		their, target := theirs[name], name
+		their := theirs[name]
+		target := name
 		switch {
 		case !both || our.new == their.new:
 			continue
@@ -253,7 +257,8 @@ func (e *treeEditor) findRename(deleted leaf, side, other map[string]fileChange)
 	for _, name := range added[:min(len(added), maxRenameCandidates)] {
 		after, _ := e.readFile(side[name].new)
 		if score := similarity(string(before), string(after)); score > bestScore {
-			best, bestScore = name, score
+			best = name
+			bestScore = score
 		}
 	}
 	return best

@@ -45,11 +45,13 @@ func diffLines(before, after string) (hunks []hunk) {
 		}
 		return out
 	}
-	at, rest := 0, slices.Collect(strings.Lines(after))
+	at := 0
+	rest := slices.Collect(strings.Lines(after))
 	for _, d := range diffmatchpatch.New().DiffMainRunes(encode(before), encode(after), false) {
 		n := utf8.RuneCountInString(d.Text)
 		if d.Type == diffmatchpatch.DiffEqual || n == 0 {
-			at, rest = at+n, rest[n:]
+			at += n
+			rest = rest[n:]
 			continue
 		}
 		if len(hunks) == 0 || hunks[len(hunks)-1].end != at {
@@ -60,7 +62,8 @@ func diffLines(before, after string) (hunks []hunk) {
 			at += n
 			h.end = at
 		} else {
-			h.text, rest = h.text+strings.Join(rest[:n], ""), rest[n:]
+			h.text += strings.Join(rest[:n], "")
+			rest = rest[n:]
 		}
 	}
 	return hunks
@@ -68,7 +71,8 @@ func diffLines(before, after string) (hunks []hunk) {
 
 // similarity returns the percentage of the longer text that consists of shared lines.
 func similarity(a, b string) int {
-	unmatched, shared := map[string]int{}, 0
+	unmatched := map[string]int{}
+	shared := 0
 	for line := range strings.Lines(a) {
 		unmatched[line]++
 	}

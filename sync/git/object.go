@@ -32,7 +32,7 @@ type commit struct {
 	payload    []byte   // the signed bytes: the object without its signature headers
 }
 
-// emptyTree is the id of a tree without entries. Git knows it without having it as an object.
+// emptyTree is the ID of a tree without entries. Git recognizes it even if it is not stored.
 var emptyTree = plumbing.NewHash("4b825dc642cb6eb9a060e54bf8d69288fbee4904")
 
 // readObject reads a whole object of the wanted kind.
@@ -42,23 +42,22 @@ func readObject(objects *objectStore, kind plumbing.ObjectType, id plumbing.Hash
 	}
 	o, err := objects.get(kind, id)
 	if err != nil {
-		return nil, missing(id, err)
+		return nil, objectError(id, err)
 	}
 	if o.size > max {
 		return nil, fail(TooLarge, fmt.Sprintf("the %s %s is larger than %s", kind, id, sizeText(max)), "")
 	}
 	r, err := o.open()
 	if err != nil {
-		return nil, missing(id, err)
+		return nil, objectError(id, err)
 	}
 	defer r.Close()
 	raw, err := io.ReadAll(io.LimitReader(r, max+1))
 	if err != nil {
-		return nil, missing(id, err)
+		return nil, objectError(id, err)
 	}
 	if int64(len(raw)) != o.size {
-		return nil, fail(Corrupt, "object "+id.String()+" does not match its declared size",
-			"run git fsck on the repository")
+		return nil, fail(Corrupt, "object "+id.String()+" does not match its declared size", hintFsck)
 	}
 	return raw, nil
 }
@@ -70,7 +69,7 @@ func readCommit(objects *objectStore, id plumbing.Hash) (*commit, error) {
 	}
 	c, err := parseCommit(raw)
 	if err != nil {
-		return nil, fail(Corrupt, "commit "+id.String()+" "+err.Error(), "run git fsck on the repository")
+		return nil, fail(Corrupt, "commit "+id.String()+" "+err.Error(), hintFsck)
 	}
 	return c, nil
 }
@@ -172,7 +171,7 @@ func readTag(objects *objectStore, id plumbing.Hash) (*tag, error) {
 	}
 	t, err := parseTag(raw)
 	if err != nil {
-		return nil, fail(Corrupt, "tag object "+id.String()+" "+err.Error(), "run git fsck on the repository")
+		return nil, fail(Corrupt, "tag object "+id.String()+" "+err.Error(), hintFsck)
 	}
 	return t, nil
 }
@@ -200,15 +199,15 @@ func parseTag(raw []byte) (*tag, error) {
 	return t, nil
 }
 
-// treeEntry is one line of a tree object.
+// treeEntry is one entry of a tree object.
 type treeEntry struct {
 	mode string
 	name string
 	id   plumbing.Hash
 }
 
-// parseTree splits a tree object. Order and uniqueness are checked as git fsck does: a tree that lists
-// a name twice means different things to different readers.
+// parseTree decodes a tree object. Like git fsck, it checks order and uniqueness, because programs disagree about a
+// tree that lists a name twice.
 func parseTree(raw []byte) ([]treeEntry, error) {
 	var entries []treeEntry
 	seen := map[string]bool{}
@@ -259,37 +258,43 @@ const (
 type nameKind int
 
 const (
-	nameFine    nameKind = iota
-	nameOdd              // a person may have meant it: a Problem
-	nameHostile          // nobody can have meant it: the commit is refused
+	nameValid       nameKind = iota
+	nameUnsupported          // a user may have intended it; it is a Problem
+	nameUnsafe               // Git never creates it; the commit is rejected
 )
 
-// judgeName judges one part of a path.
-func judgeName(s string) (nameKind, string) {
+// classifyName validates one component of a path, and returns why it is not valid.
+func classifyName(s string) (nameKind, string) {
 	switch {
 	case s == "":
-		return nameHostile, "is empty"
+		return nameUnsafe, "is empty"
 	case s == "." || s == "..":
-		return nameHostile, "is . or .."
+		return nameUnsafe, "is . or .."
 	case strings.ContainsAny(s, "/\x00"):
-		return nameHostile, "contains a slash or a NUL byte"
+		return nameUnsafe, "contains a slash or a NUL byte"
 	case isDotGit(s):
-		return nameHostile, "is read as .git by some file systems"
+		return nameUnsafe, "is read as .git by some file systems"
 	case len(s) > 255:
-		return nameOdd, "is longer than 255 bytes"
+		return nameUnsupported, "is longer than 255 bytes"
 	case !utf8.ValidString(s):
-		return nameOdd, "is not valid UTF-8"
+		return nameUnsupported, "is not valid UTF-8"
 	case strings.ContainsRune(s, '\\'):
-		return nameOdd, "contains a backslash"
+		return nameUnsupported, "contains a backslash"
 	case strings.IndexFunc(s, unicode.IsControl) >= 0:
-		return nameOdd, "contains a control character"
+		return nameUnsupported, "contains a control character"
 	}
-	return nameFine, ""
+	return nameValid, ""
 }
 
-// isDotGit reports whether some file system takes s for ".git": in another case (FAT, APFS), with dots
-// or spaces behind, as the short name git~1 or with a stream behind a colon (NTFS), or with invisible
-// characters inside (HFS+).
+var ignoredByHFS = &unicode.RangeTable{R16: []unicode.Range16{
+	{Lo: 0x200c, Hi: 0x200f, Stride: 1},
+	{Lo: 0x202a, Hi: 0x202e, Stride: 1},
+	{Lo: 0x206a, Hi: 0x206f, Stride: 1},
+	{Lo: 0xfeff, Hi: 0xfeff, Stride: 1},
+}}
+
+// isDotGit reports whether some file system treats s as ".git": in another case (FAT, APFS), with trailing dots or
+// spaces, as the short name git~1 or with a stream suffix (NTFS), or with ignorable characters (HFS+).
 func isDotGit(s string) bool {
 	s = strings.ToLower(s)
 	s, _, _ = strings.Cut(s, ":")
@@ -298,7 +303,7 @@ func isDotGit(s string) bool {
 		return true
 	}
 	s = strings.Map(func(r rune) rune {
-		if r >= 0x200c && r <= 0x200f || r >= 0x202a && r <= 0x202e || r >= 0x206a && r <= 0x206f || r == 0xfeff {
+		if unicode.Is(ignoredByHFS, r) {
 			return -1
 		}
 		return r

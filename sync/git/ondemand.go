@@ -20,7 +20,7 @@ import (
 // maxSubmodules bounds the submodules that are fetched for one commit, including nested ones.
 const maxSubmodules = 100
 
-// demand tracks what the reader of a work tree has asked for.
+// demand tracks what the reader of a work tree has requested.
 type demand struct {
 	mu         sync.Mutex
 	requested  map[string]bool
@@ -51,7 +51,7 @@ func (c *Checkout) request(name string, e *entry) string {
 	return ""
 }
 
-// FetchRequested fetches the submodules and LFS files that [Checkout.Hash] was asked about, and
+// FetchRequested fetches the submodules and LFS files that [Checkout.Hash] was called for, and
 // reports whether there were any. The caller should then read the checkout again. One that cannot be
 // fetched stays among the Problems, with the cause. It may be called only during [Store.Visit].
 func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error) {
@@ -85,7 +85,8 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 	if err != nil {
 		return false, err
 	}
-	c.list, c.Problems = list, slices.Clone(list.Problems)
+	c.list = list
+	c.Problems = slices.Clone(list.Problems)
 	for _, name := range names {
 		if e, _ := list.find(name); e.isUnfetched() && c.demand.failures[name] == "" {
 			c.recordFailure(name, "entry", errors.New("it cannot be checked out"))

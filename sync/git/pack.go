@@ -46,7 +46,7 @@ func addPack(ctx context.Context, dir string, r io.Reader, limits Limits) (err e
 	if err := f.Sync(); err != nil {
 		return fail(StoreFailed, "cannot store the pack: "+err.Error(), "check the free disk space")
 	}
-	// The index comes first: a pack without one would be an error for whoever opens the repository.
+	// The index comes first: Git reports a pack without one as an error.
 	base := filepath.Join(dir, "pack-"+plumbing.Hash(idx.PackfileChecksum).String())
 	if err := writeFile(base+".idx", text.Bytes()); err != nil {
 		return err
@@ -58,11 +58,8 @@ func addPack(ctx context.Context, dir string, r io.Reader, limits Limits) (err e
 }
 
 func packError(err error) error {
-	var own *Error
 	switch {
-	case errors.As(err, &own):
-		return own
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+	case isClassified(err):
 		return err
 	case errors.As(err, new(*fs.PathError)):
 		return fail(StoreFailed, "cannot store the pack: "+err.Error(), "check the free disk space")
@@ -98,7 +95,7 @@ func writePack(w io.Writer, objects *objectStore, ids []plumbing.Hash, max int64
 func writePackEntry(out io.Writer, zw *zlib.Writer, objects *objectStore, id plumbing.Hash, max int64) error {
 	o, err := objects.get(plumbing.AnyObject, id)
 	if err != nil {
-		return missing(id, err)
+		return objectError(id, err)
 	}
 	size := o.size
 	if err := checkSize(size, max); err != nil {
@@ -114,7 +111,7 @@ func writePackEntry(out io.Writer, zw *zlib.Writer, objects *objectStore, id plu
 	}
 	r, err := o.open()
 	if err != nil {
-		return missing(id, err)
+		return objectError(id, err)
 	}
 	defer r.Close()
 	zw.Reset(out)
@@ -124,13 +121,13 @@ func writePackEntry(out io.Writer, zw *zlib.Writer, objects *objectStore, id plu
 	return zw.Close()
 }
 
-func missing(id plumbing.Hash, err error) error {
+// objectError classifies a failure to read an object.
+func objectError(id plumbing.Hash, err error) error {
 	if errors.Is(err, TooLarge) {
 		return err
 	}
 	if errors.Is(err, plumbing.ErrObjectNotFound) {
-		return fail(Corrupt, "object "+id.String()+" is missing", "run git fsck on the repository")
+		return fail(Corrupt, "object "+id.String()+" is missing", hintFsck)
 	}
-	return fail(Corrupt, "object "+id.String()+" cannot be read: "+printable(err.Error(), 200),
-		"run git fsck on the repository")
+	return fail(Corrupt, "object "+id.String()+" cannot be read: "+printable(err.Error(), 200), hintFsck)
 }

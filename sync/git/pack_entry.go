@@ -73,7 +73,8 @@ func (p *packReader) next() (packedObject, error) {
 	if err != nil {
 		return o, unexpected(err)
 	}
-	o.kind, o.stored = plumbing.ObjectType(b>>4&7), int64(b&15)
+	o.kind = plumbing.ObjectType(b >> 4 & 7)
+	o.stored = int64(b & 15)
 	for shift := 4; b&0x80 != 0; shift += 7 {
 		if b, err = p.ReadByte(); err != nil {
 			return o, unexpected(err)
@@ -95,7 +96,8 @@ func (p *packReader) next() (packedObject, error) {
 	if err != nil {
 		return o, unexpected(err)
 	}
-	o.data, o.size = p.offset, o.stored
+	o.data = p.offset
+	o.size = o.stored
 	if err := p.inflate(); err != nil || !o.kind.IsDelta() {
 		return o, err
 	}

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// Step is one thing that Test tried.
+// Step is one check of Test.
 type Step struct {
 	Name   string // "url", "credentials", "server", "ref", "commit", "signature", "path"
 	OK     bool
-	Detail string // what was found, or what is wrong and the way out
+	Detail string // the result, or the problem and a hint
 }
 
-// Report is the answer of Test: the steps in order, up to and including the first that failed.
+// Report is the result of Test: the steps in order, up to and including the first that failed.
 type Report struct{ Steps []Step }
 
-// OK reports whether every step held.
+// OK reports whether every step passed.
 func (r Report) OK() bool { return len(r.Steps) > 0 && r.Steps[len(r.Steps)-1].OK }
 
 // String has one line for each step.
@@ -34,7 +34,7 @@ func (r Report) String() string {
 	return b.String()
 }
 
-// Test tries a source step by step and says which part of it is wrong. It fetches the tip with the
+// Test checks a source step by step and reports which step fails. It fetches the tip with the
 // default limits into a temporary directory and keeps nothing.
 func Test(ctx context.Context, spec Spec) Report {
 	return testSource(ctx, spec, Limits{}.withDefaults(), "")
@@ -55,7 +55,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 		err = explain(ctx, "", Unreachable, err, spec.secrets())
 		var own *Error
 		if errors.As(err, &own) {
-			own.Op = "" // the step's name says it
+			own.Op = "" // the step's name replaces it
 		}
 		rep.Steps = append(rep.Steps, Step{name, false, err.Error()})
 		return rep

@@ -10,15 +10,15 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
-// localRemote reads a repository on this machine. It may
-// belong to a user with fewer rights than ours, so nothing outside its directory is read on its word:
-// every path is resolved inside an os.Root, and objects that are
-// borrowed from elsewhere are refused. Its configuration is never used, its hooks never run.
+// localRemote reads a repository on this machine. A less privileged user may own it, so nothing outside its directory
+// is read: paths are resolved inside an os.Root, and alternates are rejected. Its configuration is not applied, and its
+// hooks never run.
 type localRemote struct {
 	root   *os.Root // the directory with HEAD, refs and objects
 	limits Limits
@@ -61,15 +61,15 @@ func openLocal(l location, limits Limits) (*localRemote, error) {
 		return nil, fail(RepositoryNotFound, "cannot open the repository: "+err.Error(), "")
 	}
 	r := &localRemote{root: root, limits: limits}
-	if err := r.supported(); err != nil {
+	if err := r.checkFormat(); err != nil {
 		r.close()
 		return nil, err
 	}
 	return r, nil
 }
 
-// supported refuses in words what would be read wrong.
-func (r *localRemote) supported() error {
+// checkFormat rejects repository formats that this package cannot read.
+func (r *localRemote) checkFormat() error {
 	for _, name := range []string{"objects/info/alternates", "objects/info/http-alternates"} {
 		if _, err := r.root.Lstat(name); err == nil {
 			return fail(InvalidSource, "the repository borrows objects from another one ("+name+
@@ -81,7 +81,7 @@ func (r *localRemote) supported() error {
 		return fail(InvalidSource, "the repository keeps its refs as a reftable, which gitopsd does not support",
 			"run git refs migrate --ref-format=files in it")
 	}
-	if conf, err := r.small("config", 1<<20); err == nil {
+	if conf, err := r.readFile("config", 1<<20); err == nil {
 		for _, line := range strings.Split(strings.ToLower(string(conf)), "\n") {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 			if strings.TrimSpace(key) == "objectformat" && strings.TrimSpace(value) != "sha1" {
@@ -96,23 +96,23 @@ func (r *localRemote) close() {
 	_ = r.root.Close()
 }
 
-// small reads a regular file of at most max bytes.
-func (r *localRemote) small(name string, max int64) ([]byte, error) {
+// readFile reads a regular file of at most max bytes.
+func (r *localRemote) readFile(name string, max int64) ([]byte, error) {
 	f, err := openRegular(r.root, name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err != nil || !st.Mode().IsRegular() || st.Size() > max {
-		return nil, fail(Corrupt, printable(name, 100)+" is not a file of at most "+sizeText(max), "run git fsck on the repository")
+		return nil, fail(Corrupt, printable(name, 100)+" is not a file of at most "+sizeText(max), hintFsck)
 	}
 	return io.ReadAll(io.LimitReader(f, max))
 }
 
-// refs reads packed-refs and the loose refs, which win. An annotated tag is peeled with its object.
+// refs reads packed-refs and then the loose refs, which take precedence. It peels annotated tags.
 func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 	a := &advertisement{refs: map[string]string{}, peeled: map[string]string{}}
-	packed, err := r.small("packed-refs", maxAdvertisement)
+	packed, err := r.readFile("packed-refs", maxAdvertisement)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, localError(err)
 	}
@@ -126,13 +126,14 @@ func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 		id, name, ok := strings.Cut(line, " ")
 		last = ""
 		if ok && isHexID(id) && isValidRef(name) {
-			a.refs[name], last = id, name
+			a.refs[name] = id
+			last = name
 		}
 	}
 	err = fs.WalkDir(r.root.FS(), "refs", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return nil // deleted while we look
+			return nil // deleted meanwhile
 		case err != nil:
 			return err
 		case ctx.Err() != nil:
@@ -142,9 +143,9 @@ func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 		case !d.Type().IsRegular() || badRefName(name) != "":
 			return nil
 		}
-		text, err := r.small(name, 4096)
+		text, err := r.readFile(name, 4096)
 		if err != nil {
-			return nil // deleted while we look, or not a ref
+			return nil // deleted meanwhile, or not a ref
 		}
 		if id := strings.TrimSpace(string(text)); isHexID(id) {
 			a.refs[name] = id
@@ -155,7 +156,7 @@ func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, localError(err)
 	}
-	head, err := r.small("HEAD", 4096)
+	head, err := r.readFile("HEAD", 4096)
 	if err != nil {
 		return nil, localError(err)
 	}
@@ -176,18 +177,18 @@ func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 	return a, nil
 }
 
-// fetch walks the objects itself and hands them over as a pack, so that they pass the same checks as
-// a pack of a stranger's server: each object's name is computed again from its content.
+// fetch writes the missing objects as a pack, so that they pass the same checks as those from a server: each ID is
+// computed again from the content.
 func (r *localRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.Reader) error) ([]string, error) {
 	objects := openObjects(ctx, r.root.Name(), req.tmp, r.limits.Object)
 	defer objects.close()
-	w := &localWalk{ctx: ctx, objects: objects, has: req.has, seen: map[plumbing.Hash]bool{}, max: r.limits.Object}
+	w := &localWalk{ctx: ctx, objects: objects, has: req.has, seen: map[plumbing.Hash]bool{}}
 	tags, tip, err := peel(w.objects, plumbing.NewHash(req.want))
 	if err != nil {
 		return nil, err
 	}
 	w.ids = append(w.ids, tags...)
-	shallow, err := w.commits(tip, req.depth)
+	shallow, err := w.walkCommits(tip, req.depth)
 	if err != nil {
 		return nil, err
 	}
@@ -203,12 +204,12 @@ func (r *localRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.
 	return shallow, err
 }
 
-// peel follows annotated tags to what they name in the end, and lists the tag objects on the way.
+// peel follows annotated tags to their final target, and lists the tag objects on the way.
 func peel(objects *objectStore, id plumbing.Hash) (tags []plumbing.Hash, end plumbing.Hash, err error) {
 	for range 5 {
 		o, err := objects.get(plumbing.AnyObject, id)
 		if err != nil {
-			return nil, id, missing(id, err)
+			return nil, id, objectError(id, err)
 		}
 		if o.kind != plumbing.TagObject {
 			return tags, id, nil
@@ -223,17 +224,16 @@ func peel(objects *objectStore, id plumbing.Hash) (tags []plumbing.Hash, end plu
 	return nil, id, fail(Corrupt, "tags are nested more than five levels deep", "")
 }
 
-// localWalk collects the ids of objects that are not here yet.
+// localWalk collects the IDs of the objects that the Store lacks.
 type localWalk struct {
 	ctx     context.Context
 	objects *objectStore
 	has     func(plumbing.Hash) bool
 	seen    map[plumbing.Hash]bool
 	ids     []plumbing.Hash
-	max     int64
 }
 
-// add reports whether id is new to us.
+// add collects id and reports whether it is new.
 func (w *localWalk) add(id plumbing.Hash) bool {
 	if w.seen[id] || id == emptyTree || w.has(id) {
 		return false
@@ -243,10 +243,11 @@ func (w *localWalk) add(id plumbing.Hash) bool {
 	return true
 }
 
-// commits goes back depth commits from tip, level by level, and returns those whose parents it left out.
-func (w *localWalk) commits(tip plumbing.Hash, depth int) (shallow []string, err error) {
+// walkCommits collects depth commits from tip, breadth first, and returns the shallow ones.
+func (w *localWalk) walkCommits(tip plumbing.Hash, depth int) (shallow []string, err error) {
 	visited := map[plumbing.Hash]bool{tip: true}
-	for level, d := []plumbing.Hash{tip}, 1; len(level) > 0; d++ {
+	level := []plumbing.Hash{tip}
+	for d := 1; len(level) > 0; d++ {
 		var next []plumbing.Hash
 		for _, id := range level {
 			if err := w.ctx.Err(); err != nil {
@@ -260,21 +261,22 @@ func (w *localWalk) commits(tip plumbing.Hash, depth int) (shallow []string, err
 				continue // its history was fetched with it
 			}
 			if w.add(id) {
-				if err := w.tree(c.tree, 0); err != nil {
+				if err := w.walkTree(c.tree, 0); err != nil {
 					return nil, err
 				}
 			}
 			// A parent can be missing: the repository may be a shallow clone itself.
-			cut := d >= depth && len(c.parents) > 0
-			for _, p := range c.parents {
-				_, err := w.objects.find(p)
-				cut = cut || err != nil
-			}
-			if cut {
+			lacksParent := slices.ContainsFunc(c.parents, func(parent plumbing.Hash) bool {
+				_, err := w.objects.find(parent)
+				return err != nil
+			})
+			isAtDepthLimit := d >= depth && len(c.parents) > 0
+			if lacksParent || isAtDepthLimit {
 				shallow = append(shallow, id.String())
+				continue
 			}
 			for _, p := range c.parents {
-				if !cut && !visited[p] {
+				if !visited[p] {
 					visited[p] = true
 					next = append(next, p)
 				}
@@ -285,8 +287,8 @@ func (w *localWalk) commits(tip plumbing.Hash, depth int) (shallow []string, err
 	return shallow, nil
 }
 
-// tree collects a tree and all below it. Names are judged later, when the tree is used.
-func (w *localWalk) tree(id plumbing.Hash, depth int) error {
+// walkTree collects a tree recursively. Names are validated later, when the tree is checked out.
+func (w *localWalk) walkTree(id plumbing.Hash, depth int) error {
 	if !w.add(id) {
 		return nil
 	}
@@ -299,13 +301,13 @@ func (w *localWalk) tree(id plumbing.Hash, depth int) error {
 	}
 	entries, err := parseTree(raw)
 	if err != nil {
-		return fail(Corrupt, "tree "+id.String()+" "+err.Error(), "run git fsck on the repository")
+		return fail(Corrupt, "tree "+id.String()+" "+err.Error(), hintFsck)
 	}
 	for _, e := range entries {
 		switch e.mode {
 		case modeSubmodule:
 		case modeDir:
-			if err := w.tree(e.id, depth+1); err != nil {
+			if err := w.walkTree(e.id, depth+1); err != nil {
 				return err
 			}
 		default:
@@ -319,12 +321,10 @@ func localError(err error) error {
 	if isClassified(err) {
 		return err
 	}
-	return fail(Corrupt, "cannot read the repository's refs: "+printable(err.Error(), 200),
-		"run git fsck on the repository")
+	return fail(Corrupt, "cannot read the repository's refs: "+printable(err.Error(), 200), hintFsck)
 }
 
-// refDirs are the directories in which a change of one of the refs shows, for a watcher: HEAD and
-// packed-refs lie in the first.
+// refDirs returns the directories to watch for changes of the refs. The first contains HEAD and packed-refs.
 func refDirs(gitdir string, refs []string) []string {
 	dirs := []string{gitdir}
 	seen := map[string]bool{gitdir: true}

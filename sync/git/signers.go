@@ -24,8 +24,8 @@ func (a allowedSigner) name() string {
 	return printable(a.principals, 100) + " (" + a.fingerprint + ")"
 }
 
-// parseAllowedSigners reads the text of an allowed_signers file. Every line must be understood: a line
-// that is skipped in silence is a key that somebody thinks is bounded, or allowed.
+// parseAllowedSigners parses an allowed_signers file. An invalid line is an error, because skipping it would silently
+// drop a key or its restrictions.
 func parseAllowedSigners(text string) ([]allowedSigner, error) {
 	var all []allowedSigner
 	for i, line := range strings.Split(text, "\n") {
@@ -41,7 +41,8 @@ func parseAllowedSigners(text string) ([]allowedSigner, error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, fail(InvalidSource, "verify is ssh, but no allowed signer is set", "set at least one line: mail@example.com ssh-ed25519 AAAA…")
+		return nil, fail(InvalidSource, "verify is ssh, but no allowed signer is set",
+			"set at least one line: mail@example.com ssh-ed25519 AAAA…")
 	}
 	return all, nil
 }
@@ -54,7 +55,7 @@ func parseSignerLine(line string) (allowedSigner, error) {
 	s := allowedSigner{principals: principals}
 	field, after, _ := cutField(rest)
 	if !isKeyType(field) {
-		if err := s.options(field); err != nil {
+		if err := s.parseOptions(field); err != nil {
 			return s, err
 		}
 		rest = after
@@ -70,7 +71,8 @@ func parseSignerLine(line string) (allowedSigner, error) {
 	if t := key.Type(); t == "ssh-dss" {
 		return s, fmt.Errorf("has a DSA key, which is too weak")
 	}
-	s.key, s.fingerprint = key, ssh.FingerprintSHA256(key)
+	s.key = key
+	s.fingerprint = ssh.FingerprintSHA256(key)
 	return s, nil
 }
 
@@ -92,8 +94,8 @@ func cutField(s string) (field, rest string, more bool) {
 	return strings.ReplaceAll(s, `"`, ""), "", false
 }
 
-func (s *allowedSigner) options(list string) error {
-	// Namespaces are themselves a comma-separated list, so a part without = goes on with the one before.
+func (s *allowedSigner) parseOptions(list string) error {
+	// Namespaces are themselves a comma-separated list, so a part without = continues the previous one.
 	var current string
 	for _, part := range strings.Split(list, ",") {
 		key, value, ok := strings.Cut(part, "=")
@@ -122,7 +124,7 @@ func (s *allowedSigner) options(list string) error {
 	return nil
 }
 
-// parseSignerTime reads YYYYMMDD or YYYYMMDDHHMM[SS], in UTC with a Z behind it, else in local time.
+// parseSignerTime reads YYYYMMDD or YYYYMMDDHHMM[SS], in UTC with the suffix Z, else in local time.
 func parseSignerTime(v string) (time.Time, error) {
 	loc := time.Local
 	digits, utc := strings.CutSuffix(strings.ToUpper(v), "Z")
@@ -135,29 +137,19 @@ func parseSignerTime(v string) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("has the date %q, which is not of the form YYYYMMDD or YYYYMMDDHHMM[SS], with Z for UTC", printable(v, 40))
+	return time.Time{}, fmt.Errorf("has the date %q, which is not of the form YYYYMMDD or YYYYMMDDHHMM[SS], with Z for UTC",
+		printable(v, 40))
 }
 
-// refuses says why a signature by this signer's key does not count; "" means that it does.
+// refuses returns why the signer's options reject a Git signature of this date, or "".
 func (a allowedSigner) refuses(when time.Time) string {
-	if len(a.namespaces) > 0 {
-		found := false
-		for _, n := range a.namespaces {
-			pattern, isNegated := strings.CutPrefix(n, "!")
-			if ok, err := path.Match(pattern, sshNamespace); err == nil && ok {
-				found = !isNegated
-				if isNegated {
-					break // a negation overrides all other patterns
-				}
-			}
-		}
-		if !found {
-			return "is not allowed for the namespace git"
-		}
+	if !a.allowsGitNamespace() {
+		return "is not allowed for the namespace git"
 	}
 	day := "2006-01-02"
+	hasValidityPeriod := !a.after.IsZero() || !a.before.IsZero()
 	switch {
-	case (!a.after.IsZero() || !a.before.IsZero()) && when.IsZero():
+	case hasValidityPeriod && when.IsZero():
 		return "has a validity period, and the commit has no readable date"
 	case !a.after.IsZero() && when.Before(a.after):
 		return "is valid only after " + a.after.Format(day)
@@ -165,4 +157,19 @@ func (a allowedSigner) refuses(when time.Time) string {
 		return "was valid only before " + a.before.Format(day)
 	}
 	return ""
+}
+
+func (a allowedSigner) allowsGitNamespace() bool {
+	isAllowed := len(a.namespaces) == 0
+	for _, namespace := range a.namespaces {
+		pattern, isNegated := strings.CutPrefix(namespace, "!")
+		if matches, _ := path.Match(pattern, sshNamespace); !matches {
+			continue
+		}
+		if isNegated {
+			return false // a negation overrides all other patterns
+		}
+		isAllowed = true
+	}
+	return isAllowed
 }

@@ -9,19 +9,21 @@ import (
 	"net"
 	"net/url"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
-// Spec says where a source's commits come from and how they are verified.
+// Spec describes where a source's commits come from and how they are verified.
 type Spec struct {
 	// Name is the source's name, for messages only.
 	Name string
 	// URL is https://host/path, ssh://user@host:port/path, user@host:path, an absolute path on this
 	// machine or file:///path. User and password in an https URL are taken as credentials and are
 	// never shown. Plain http:// is for this machine's own addresses; beyond them it needs PlainHTTP, or
-	// Verify and no credentials, because anyone on the way can replace what is fetched.
+	// Verify and no credentials, because commits can be modified in transit.
 	URL string
 	// PlainHTTP allows an http:// URL on any host, also with credentials.
 	PlainHTTP bool
@@ -34,9 +36,10 @@ type Spec struct {
 	Path string
 	// Auth holds the credentials.
 	Auth Auth
-	// Verify says which signature a commit needs.
+	// Verify selects the signature that a commit needs.
 	Verify Verify
-	// Interval is the time between two looks, give or take a tenth; 0 = the Watcher's. Of sources that read one repository the shortest counts.
+	// Interval is the time between polls, with 10% jitter; 0 uses the Watcher's. If several sources read one
+	// repository, the shortest applies.
 	Interval time.Duration
 }
 
@@ -46,7 +49,7 @@ type Auth struct {
 	Token      string // https: an access token or a password
 	CA         string // https: PEM certificates that are trusted beside the system's
 	PrivateKey string // ssh: a private key in PEM form
-	Passphrase string // ssh: opens PrivateKey
+	Passphrase string // ssh: decrypts PrivateKey
 	// KnownHosts is the text of a known_hosts file. If empty, ~/.ssh/known_hosts and
 	// /etc/ssh/ssh_known_hosts are used. A host that is in none of them is refused.
 	KnownHosts string
@@ -64,20 +67,19 @@ const (
 	VerifyGPG  Mode = "gpg"
 )
 
-// Verify says who may sign. In the modes ssh and gpg a tip is accepted when its commit is signed by
-// one of the signers; for a Tag source a signature of the annotated tag itself does as well, if the
-// tag object carries the name it was found under (an old signed tag under a new name is refused).
-// Only the tip is verified: whoever signs it vouches for what it contains and builds on.
+// Verify lists the allowed signers. In the modes ssh and gpg, a tip is accepted if one of them signed its commit. For a
+// Tag source, a signed annotated tag also suffices if the tag object has the name of its ref, so an old tag cannot be
+// replayed under a new name. Only the tip is verified: its signer vouches for its content and history.
 type Verify struct {
 	Mode Mode
 	// AllowedSigners is the text of an OpenSSH allowed_signers file. The options namespaces=,
-	// valid-after= and valid-before= are honoured, the dates against the commit's own date as git does.
+	// valid-after= and valid-before= are honored, the dates against the commit's own date as git does.
 	AllowedSigners string
 	// Keyring is one or more armored OpenPGP public keys.
 	Keyring string
 }
 
-// String shows which credentials are set, and none of them.
+// String lists which credentials are set, without their values.
 func (a Auth) String() string {
 	var set []string
 	for _, f := range []struct{ name, value string }{
@@ -100,8 +102,7 @@ func (a Auth) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(a.String())) }
 // LogValue implements slog.LogValuer.
 func (a Auth) LogValue() slog.Value { return slog.StringValue(a.String()) }
 
-// MarshalText makes JSON and other encodings show what String shows. An Auth can't be stored this way,
-// which is meant: who stores credentials decides where and how.
+// MarshalText returns the same text as String, so that no encoding stores credentials by accident.
 func (a Auth) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // String names the source and the ref it follows, as in "shop@main".
@@ -122,25 +123,24 @@ func (s Spec) LogValue() slog.Value { return slog.StringValue(s.String()) }
 // MarshalText makes JSON and other encodings show what String shows; a Spec can't be stored this way.
 func (s Spec) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Location is the URL without user and password, fit to be shown.
+// Location is the URL without user and password, safe to print.
 func (s Spec) Location() string {
 	l, err := parseURL(s.URL)
 	if err != nil {
-		// What can't be parsed can't be cut safely either.
+		// Credentials cannot be removed safely from a URL that does not parse.
 		return "(invalid URL)"
 	}
 	return l.String()
 }
 
-// Check says whether the Spec is usable, in words and without touching the network or the disk.
-// Resolve, Fetch and Test check it too.
+// Check validates the Spec without using the network or the disk. Resolve, Fetch and Test also do so.
 func (s Spec) Check() error {
 	_, err := s.location()
 	return explainSpec(s, err)
 }
 
-// CheckHere is Check, and looks at what is on this machine: whether the source's key, known hosts and certificates can be read, and whether a local repository is one.
-// It touches no network: a server that does not answer may do so later.
+// CheckHere is like Check, and also checks that the key, known hosts, certificates or local repository can be read. It
+// uses no network, because a server that is down may come back.
 func (s Spec) CheckHere() error {
 	l, err := s.location()
 	if err != nil {
@@ -161,7 +161,7 @@ func explainSpec(s Spec, err error) error {
 	return explain(context.Background(), "source "+printable(s.Name, 200), InvalidSource, err, s.secrets())
 }
 
-// location checks everything of the Spec and returns the parsed URL.
+// location validates the Spec and returns its parsed URL.
 func (s Spec) location() (location, error) {
 	l, err := parseURL(s.URL)
 	if err != nil {
@@ -197,14 +197,14 @@ func (s Spec) location() (location, error) {
 		return l, fail(InvalidSource, fmt.Sprintf("verify mode %q is unknown", printable(string(s.Verify.Mode), 40)),
 			"use none, ssh or gpg")
 	}
-	token := s.Auth.Token != "" || l.password != ""
-	verified := s.Verify.Mode == VerifySSH || s.Verify.Mode == VerifyGPG
+	hasToken := s.Auth.Token != "" || l.password != ""
+	isVerified := s.Verify.Mode == VerifySSH || s.Verify.Mode == VerifyGPG
 	if l.scheme == schemeHTTP && !isLoopback(l.host) && !s.PlainHTTP {
-		if token {
+		if hasToken {
 			return l, fail(InvalidSource, "credentials would be sent unencrypted over plain http",
 				"use https, or --plain-http if you trust the network")
 		}
-		if !verified {
+		if !isVerified {
 			return l, fail(InvalidSource, "commits fetched over plain http can be modified in transit",
 				"use https, --verify ssh or gpg, or --plain-http if you trust the network")
 		}
@@ -256,16 +256,18 @@ func (s Spec) secrets() []string {
 			add(line)
 		}
 	}
-	// The user and password of a URL, cut out by hand: the URL may be one that does not parse.
+	// Extract the user and password without url.Parse, because the URL may be invalid.
 	if _, rest, ok := strings.Cut(s.URL, "://"); ok {
 		if end := strings.IndexAny(rest, "/?#"); end >= 0 {
 			rest = rest[:end]
 		}
 		if at := strings.LastIndexByte(rest, '@'); at >= 0 {
-			user, pass, has := strings.Cut(rest[:at], ":")
+			user, pass, hasPassword := strings.Cut(rest[:at], ":")
+			mayBeToken := hasPassword || strings.HasPrefix(s.URL, "http")
+			isUserPublic := user == "git" || !mayBeToken
 			for _, raw := range []string{pass, user} {
-				if raw == user && (!has && !strings.HasPrefix(s.URL, "http") || user == "git") {
-					continue // ssh://git@host: a user's name, no secret
+				if raw == user && isUserPublic {
+					continue
 				}
 				add(raw)
 				if plain, err := url.PathUnescape(raw); err == nil {
@@ -279,7 +281,8 @@ func (s Spec) secrets() []string {
 
 // repoKey is the same for Specs that read the same repository; the credentials do not count.
 func (l location) repoKey() string {
-	l.user, l.password = "", ""
+	l.user = ""
+	l.password = ""
 	sum := sha256.Sum256([]byte(l.String()))
 	return hex.EncodeToString(sum[:12])
 }
@@ -287,7 +290,8 @@ func (l location) repoKey() string {
 // pollKey is the same for Specs that can share one ls-remote: same repository, same credentials.
 func (s Spec) pollKey() string {
 	h := sha256.New()
-	for _, v := range []string{s.URL, s.Auth.Username, s.Auth.Token, s.Auth.CA, s.Auth.PrivateKey, s.Auth.Passphrase, s.Auth.KnownHosts} {
+	a := s.Auth
+	for _, v := range []string{s.URL, a.Username, a.Token, a.CA, a.PrivateKey, a.Passphrase, a.KnownHosts} {
 		fmt.Fprintf(h, "%d:%s,", len(v), v)
 	}
 	if s.Auth.Issuer != nil {
@@ -305,13 +309,13 @@ const (
 	schemeLocal scheme = "file"
 )
 
-// location is a checked URL.
+// location is a validated URL.
 type location struct {
 	scheme         scheme
 	user, password string
 	host           string // without brackets
 	port           string // "" = the scheme's own
-	path           string // as the server wants it
+	path           string // decoded
 	scp            bool   // written as host:path
 }
 
@@ -337,10 +341,9 @@ func (l location) String() string {
 
 const urlForms = "use https://host/path, ssh://user@host/path, user@host:path or an absolute path on this machine"
 
-// parseURL accepts the forms that Spec.URL lists and refuses the rest in words. Its errors quote
-// nothing of the URL, which may hold a password.
+// parseURL accepts the forms that Spec.URL lists. Its errors do not quote the URL, which may contain a password.
 func parseURL(raw string) (location, error) {
-	refuse := func(text, wayOut string) (location, error) { return location{}, fail(InvalidSource, text, wayOut) }
+	refuse := func(text, hint string) (location, error) { return location{}, fail(InvalidSource, text, hint) }
 	switch {
 	case raw == "":
 		return refuse("no URL is set", urlForms)
@@ -348,7 +351,7 @@ func parseURL(raw string) (location, error) {
 		return refuse("the URL is longer than 2048 bytes", urlForms)
 	case strings.HasPrefix(raw, "-"):
 		return refuse("the URL begins with a dash and could be mistaken for an option", urlForms)
-	case strings.IndexFunc(raw, func(r rune) bool { return r <= 0x20 || r == 0x7f || r == '\\' || r == 0xfffd }) >= 0:
+	case hasControl(raw), strings.ContainsAny(raw, ` \`):
 		return refuse("the URL contains a space, a backslash or a control character",
 			"write spaces in an https path as %20")
 	}
@@ -416,7 +419,7 @@ func parseURL(raw string) (location, error) {
 
 func localLocation(p string) (location, error) {
 	trimmed := strings.TrimSuffix(p, "/")
-	if strings.IndexFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f || r == 0xfffd }) >= 0 {
+	if hasControl(p) {
 		return location{}, fail(InvalidSource, "the path of the repository contains a control character", "")
 	}
 	if trimmed == "" || path.Clean(trimmed) != trimmed {
@@ -428,11 +431,12 @@ func localLocation(p string) (location, error) {
 
 // scpLocation parses user@host:path, the short form of SSH.
 func scpLocation(raw string) (location, error) {
-	refuse := func(text, wayOut string) (location, error) { return location{}, fail(InvalidSource, text, wayOut) }
+	refuse := func(text, hint string) (location, error) { return location{}, fail(InvalidSource, text, hint) }
 	l := location{scheme: schemeSSH, scp: true}
 	rest := raw
 	if user, after, ok := strings.Cut(raw, "@"); ok {
-		l.user, rest = user, after
+		l.user = user
+		rest = after
 		if strings.ContainsAny(user, ":/") {
 			return refuse("the short form user@host:path has a : or / before the @", urlForms)
 		}
@@ -442,37 +446,46 @@ func scpLocation(raw string) (location, error) {
 		if end < 0 {
 			return refuse("the address in brackets is not closed by ]:", urlForms)
 		}
-		l.host, l.path = rest[1:end], rest[end+2:]
+		l.host = rest[1:end]
+		l.path = rest[end+2:]
 	} else {
 		host, p, ok := strings.Cut(rest, ":")
 		if !ok {
 			return refuse("this is neither a URL nor an absolute path", urlForms)
 		}
-		l.host, l.path = host, p
+		l.host = host
+		l.path = p
 	}
 	if why := badHost(l.host); why != "" {
 		return refuse("the host "+why, urlForms)
 	}
-	if why := badRemotePath("/" + l.path); why != "" || l.path == "" || strings.HasPrefix(l.path, "-") {
-		if why == "" {
-			why = "is empty or begins with a dash and could be mistaken for an option"
-		}
+	if why := badRemotePath("/" + l.path); why != "" {
 		return refuse("the path after the colon "+why, urlForms)
 	}
 	return sshUser(l)
+}
+
+// plainName matches the names of users and hosts.
+var plainName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
+
+func isASCIIControl(r rune) bool { return r < 0x20 || r == 0x7f }
+
+// hasControl reports whether s has an ASCII control character or is not valid UTF-8.
+func hasControl(s string) bool {
+	return strings.ContainsFunc(s, isASCIIControl) || strings.ContainsRune(s, utf8.RuneError)
 }
 
 func sshUser(l location) (location, error) {
 	if l.user == "" {
 		l.user = "git"
 	}
-	for _, r := range l.user {
-		if r != '-' && r != '_' && r != '.' && (r < '0' || r > '9') && (r|0x20 < 'a' || r|0x20 > 'z') {
-			return l, fail(InvalidSource, "the user name in the URL has characters other than letters, digits, dot, dash and underscore", urlForms)
-		}
+	if !plainName.MatchString(l.user) {
+		return l, fail(InvalidSource,
+			"the user name in the URL has characters other than letters, digits, dot, dash and underscore", urlForms)
 	}
 	if strings.HasPrefix(l.user, "-") {
-		return l, fail(InvalidSource, "the user name in the URL begins with a dash and could be mistaken for an option", urlForms)
+		return l, fail(InvalidSource, "the user name in the URL begins with a dash and could be mistaken for an option",
+			urlForms)
 	}
 	return l, nil
 }
@@ -485,21 +498,18 @@ func badHost(h string) string {
 		return "begins with a dash and could be mistaken for an option"
 	case net.ParseIP(strings.SplitN(h, "%", 2)[0]) != nil:
 		return ""
-	}
-	for _, r := range h {
-		if r != '-' && r != '.' && r != '_' && (r < '0' || r > '9') && (r|0x20 < 'a' || r|0x20 > 'z') {
-			return "has characters other than letters, digits, dots and dashes"
-		}
+	case !plainName.MatchString(h):
+		return "has characters other than letters, digits, dots and dashes"
 	}
 	return ""
 }
 
-// badRemotePath judges a decoded path that a server will see; over SSH it passes a shell there.
+// badRemotePath returns why a decoded path must not be sent to a server, or "". Over SSH, a shell reads it.
 func badRemotePath(p string) string {
 	switch {
 	case p == "" || p == "/":
 		return "is empty"
-	case strings.IndexFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f || r == 0xfffd }) >= 0:
+	case hasControl(p):
 		return "contains a control character"
 	case strings.ContainsAny(p, "'\"!`$\\;|&<>*?(){}"):
 		return "contains a shell metacharacter"
@@ -514,12 +524,12 @@ func badRemotePath(p string) string {
 	return ""
 }
 
-// badRefName judges a branch or tag by the rules of git check-ref-format, and refuses what reads like an option.
+// badRefName returns why a name breaks the rules of git check-ref-format or looks like an option, or "".
 func badRefName(name string) string {
 	switch {
 	case len(name) > 250:
 		return "is longer than 250 bytes"
-	case strings.IndexFunc(name, func(r rune) bool { return r <= 0x20 || r == 0x7f || r == 0xfffd || strings.ContainsRune(`~^:?*[\`, r) }) >= 0:
+	case hasControl(name), strings.ContainsAny(name, ` ~^:?*[\`):
 		return "contains a space, a control character or one of ~ ^ : ? * [ \\"
 	case strings.Contains(name, ".."):
 		return "has .. in it"
@@ -558,14 +568,14 @@ func badSubPath(p string) string {
 		if part == "." && trimmed == "." {
 			return "" // "." is the root
 		}
-		if kind, why := judgeName(part); kind != nameFine {
+		if kind, why := classifyName(part); kind != nameValid {
 			return "has a part that " + why
 		}
 	}
 	return ""
 }
 
-// cleanSubPath is a checked Spec.Path in the form that trees use.
+// cleanSubPath returns a valid Spec.Path in the form that listings use.
 func cleanSubPath(p string) string {
 	p = strings.TrimSuffix(p, "/")
 	if p == "." {

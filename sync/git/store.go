@@ -24,45 +24,38 @@ type Limits struct {
 	File    int64         // size of one file of a checkout; 64 MiB. A larger one is a Problem
 	Tree    int64         // size of all files of a checkout together; 512 MiB
 	Entries int           // files and directories of a checkout; 100,000
-	Depth   int           // directories below each other; 64
+	Depth   int           // levels of nested directories; 64
 	History int           // commits before a tip that are fetched with it; 50
 	Time    time.Duration // one operation; 2 minutes
 	Stall   time.Duration // without any data from the server; 1 minute
 }
 
 func (l Limits) withDefaults() Limits {
-	for _, f := range []struct {
-		v   *int64
-		def int64
-	}{{&l.Pack, 1 << 30}, {&l.Object, 128 << 20}, {&l.File, 64 << 20}, {&l.Tree, 512 << 20}} {
-		if *f.v <= 0 {
-			*f.v = f.def
-		}
-	}
-	for _, f := range []struct {
-		v   *int
-		def int
-	}{{&l.Entries, 100_000}, {&l.Depth, 64}, {&l.History, 50}} {
-		if *f.v <= 0 {
-			*f.v = f.def
-		}
-	}
-	if l.Time <= 0 {
-		l.Time = 2 * time.Minute
-	}
-	if l.Stall <= 0 {
-		l.Stall = time.Minute
-	}
+	setDefault(&l.Pack, 1<<30)
+	setDefault(&l.Object, 128<<20)
+	setDefault(&l.File, 64<<20)
+	setDefault(&l.Tree, 512<<20)
+	setDefault(&l.Entries, 100_000)
+	setDefault(&l.Depth, 64)
+	setDefault(&l.History, 50)
+	setDefault(&l.Time, 2*time.Minute)
+	setDefault(&l.Stall, time.Minute)
 	return l
+}
+
+func setDefault[T ~int | ~int64](value *T, fallback T) {
+	if *value <= 0 {
+		*value = fallback
+	}
 }
 
 // Store keeps the objects and checkouts of all sources below one directory:
 //
-//	repos/<key>/          a bare repository for each URL, with the last commits of what was followed
+//	repos/<key>/          a bare repository for each URL, with the recent commits of the followed refs
 //	checkouts/<tree>/     the files of one tree, shared by all sources that have it
-//	worktrees/<key>/      the files of the commit that Visit saw last under a name
+//	worktrees/<key>/      the files of the commit last visited under a name
 //
-// All of it can be deleted while no process uses it: the next Fetch brings it again. It is safe for
+// All of it can be deleted while no process uses it: the next Fetch restores it. It is safe for
 // concurrent use by one process; operations on one repository wait for each other.
 type Store struct {
 	dir    string
@@ -72,14 +65,14 @@ type Store struct {
 	worktrees map[string]*listing // what each work tree holds; absent if unknown
 	locks     map[string]chan struct{}
 
-	shelfMu sync.Mutex // guards shelf
-	shelf   *shelf
+	cacheMu sync.Mutex // guards cache
+	cache   *checkoutCache
 }
 
-// maxPacks is the number of packs after which a repository is fetched afresh. Each fetch adds one.
+// maxPacks is the number of packs after which a repository is cloned again. Each fetch adds one.
 const maxPacks = 64
 
-// Open makes dir if it is missing and returns a Store on it. Zero fields of limits take the defaults.
+// Open creates dir if it is missing and returns a Store on it. Zero fields of limits take the defaults.
 func Open(dir string, limits Limits) (*Store, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -102,40 +95,43 @@ func Open(dir string, limits Limits) (*Store, error) {
 		return nil, fmt.Errorf("open the source store: %w", err)
 	}
 	limits = limits.withDefaults()
-	// Only the limits that judge a tree belong to what was judged.
-	judged := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
+	// A checkout depends only on the limits that apply to trees.
+	treeLimits := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
 	return &Store{
-		dir: dir, limits: limits, locks: map[string]chan struct{}{}, worktrees: map[string]*listing{},
-		shelf: &shelf{root: root, dir: checkouts, limits: judged, known: map[string]bool{}},
+		dir:       dir,
+		limits:    limits,
+		locks:     map[string]chan struct{}{},
+		worktrees: map[string]*listing{},
+		cache:     &checkoutCache{root: root, dir: checkouts, limits: treeLimits, verified: map[string]bool{}},
 	}, nil
 }
 
 // Close releases the Store's directory handle.
-func (s *Store) Close() error { return s.shelf.root.Close() }
+func (s *Store) Close() error { return s.cache.root.Close() }
 
 // Tip is what a branch or tag points to.
 type Tip struct {
 	Ref    string // short name, "main" or "v1.2"
-	Commit string // the commit's id, hex
-	Object string // the annotated tag's id for an annotated tag, else the same as Commit; if empty, Fetch finds it
+	Commit string // the commit's ID, hex
+	Object string // the annotated tag's ID for an annotated tag, else the same as Commit; if empty, Fetch finds it
 }
 
-// Resolve asks the remote once what the source's ref points to, without fetching anything.
+// Resolve returns the tip of the source's ref, without fetching objects.
 func (s *Store) Resolve(ctx context.Context, spec Spec) (tip Tip, err error) {
 	ctx, done, loc, err := s.begin(ctx, "poll", spec, &err)
 	if err != nil {
 		return Tip{}, err
 	}
 	defer done()
-	a, err := lookup(ctx, spec, loc, s.limits)
+	a, err := lsRemote(ctx, spec, loc, s.limits)
 	if err != nil {
 		return Tip{}, err
 	}
 	return a.tip(spec)
 }
 
-// lookup is one ls-remote.
-func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*advertisement, error) {
+// lsRemote lists the refs of a repository in a session of its own.
+func lsRemote(ctx context.Context, spec Spec, loc location, limits Limits) (*advertisement, error) {
 	r, err := openRemote(spec, loc, limits)
 	if err != nil {
 		return nil, err
@@ -144,7 +140,7 @@ func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*adver
 	return r.refs(ctx)
 }
 
-// begin checks spec and sets the deadline; done must be deferred, it explains *err.
+// begin checks spec and sets the deadline. The caller defers done, which passes *err through explain.
 func (s *Store) begin(parent context.Context, verb string, spec Spec, err *error) (context.Context, func(), location, error) {
 	loc, specErr := spec.location()
 	if specErr != nil {
@@ -157,12 +153,11 @@ func (s *Store) begin(parent context.Context, verb string, spec Spec, err *error
 	}, loc, nil
 }
 
-// Fetch brings the commit of tip, verifies its signature as spec wants it, judges its tree and writes
-// its files. Nothing of the commit is written before its signature was verified. A commit that is here
-// already costs no network; a tree that is here already costs no writing. What refuses the commit as a
-// whole is an error; what concerns one path is among the Problems of the Checkout.
+// Fetch fetches the commit of tip, verifies its signature as spec requires, validates its tree and writes its files. No
+// file is written before the signature is verified. A stored commit needs no network, and a stored tree is not written
+// again. A fault of the whole commit is an error; a fault of one path is among the Problems of the Checkout.
 func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (*Checkout, error) {
-	return s.fetch(ctx, spec, tip, s.materialise)
+	return s.fetch(ctx, spec, tip, s.writeCheckout)
 }
 
 // treeWriter puts the files of a tree on disk and returns their directory.
@@ -198,9 +193,9 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 	if err != nil {
 		return nil, err
 	}
-	c, err = s.check(ctx, repo, spec, tip, write)
+	c, err = s.checkOut(ctx, repo, spec, tip, write)
 	if errors.Is(err, Corrupt) && reused {
-		// What was here may be damaged on our side. Fetch it afresh before the repository is blamed.
+		// The local copy may be damaged. Fetch it again before reporting the remote as corrupt.
 		if err := repo.reset(); err != nil {
 			return nil, err
 		}
@@ -208,7 +203,7 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 		if _, err := repo.ensure(ctx, remote, tip, s.limits); err != nil {
 			return nil, err
 		}
-		c, err = s.check(ctx, repo, spec, tip, write)
+		c, err = s.checkOut(ctx, repo, spec, tip, write)
 	}
 	if lookupErr != nil && errors.Is(err, Unsigned) {
 		return nil, lookupErr // the signature may be on the tag that could not be looked up
@@ -242,8 +237,8 @@ func (r *repository) tagObject(ctx context.Context, remote *lazyRemote, spec Spe
 	return commit, nil
 }
 
-// check verifies the tip and makes the checkout of its tree.
-func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
+// checkOut verifies the tip and writes the files of its tree.
+func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
 	objects := repo.objects()
 	if _, end, err := peel(objects, plumbing.NewHash(tip.Object)); err != nil {
 		return nil, err
@@ -264,8 +259,9 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip,
 	}
 	tree := commit.tree.String()
 	if p := cleanSubPath(spec.Path); p != "" {
-		if e, ok := list.find(p); !ok || e.Mode != modeDir || e.Absent {
-			return nil, failPath(PathNotFound, p, fmt.Sprintf("the commit has no directory %q", printable(p, 200)), list.nearDirs(p))
+		if e, ok := list.find(p); !ok || !e.isCheckedOutDir() {
+			return nil, failPath(PathNotFound, p, fmt.Sprintf("the commit has no directory %q", printable(p, 200)),
+				list.suggestDirs(p))
 		}
 	}
 	repo.lastTree = tree
@@ -276,16 +272,17 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip,
 	}, nil
 }
 
-func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
-	objects, dir := repo.objects(), s.shelf.path(tree.String())
-	s.shelfMu.Lock()
-	defer s.shelfMu.Unlock()
-	if list, ok := s.shelf.open(tree.String()); ok {
+func (s *Store) writeCheckout(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
+	objects := repo.objects()
+	dir := s.cache.path(tree.String())
+	s.cacheMu.Lock()
+	defer s.cacheMu.Unlock()
+	if list, ok := s.cache.open(tree.String()); ok {
 		return dir, list, nil
 	}
 	var prev *previous
 	if repo.lastTree != "" {
-		if old, ok := s.shelf.open(repo.lastTree); ok {
+		if old, ok := s.cache.open(repo.lastTree); ok {
 			prev = &previous{tree: repo.lastTree, list: old}
 		}
 	}
@@ -293,14 +290,14 @@ func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing
 	if err != nil {
 		return "", nil, err
 	}
-	if err := s.shelf.write(ctx, objects, tree.String(), list, prev); err != nil {
+	if err := s.cache.write(ctx, objects, tree.String(), list, prev); err != nil {
 		return "", nil, err
 	}
 	return dir, list, nil
 }
 
-// nearDirs names directories that the person may have meant.
-func (l *listing) nearDirs(p string) string {
+// suggestDirs returns a hint with the directories that the user may have meant by p.
+func (l *listing) suggestDirs(p string) string {
 	if e, ok := l.find(p); ok && e.Mode != modeDir && !e.Absent {
 		return "it is a file; use its directory"
 	}
@@ -318,31 +315,28 @@ func (l *listing) nearDirs(p string) string {
 	var names []string
 	for _, e := range l.Entries {
 		rest, ok := strings.CutPrefix(e.Path, parent)
-		if rest = strings.TrimPrefix(rest, "/"); ok && e.Mode == modeDir && rest != "" && !strings.Contains(rest, "/") {
-			names = append(names, printable(e.Path, 60))
+		rest = strings.TrimPrefix(rest, "/")
+		isChild := ok && rest != "" && !strings.Contains(rest, "/")
+		if isChild && e.Mode == modeDir {
+			names = append(names, e.Path)
 		}
 	}
 	if len(names) == 0 {
 		return "there is no directory at that level"
 	}
-	more := ""
-	if len(names) > 5 {
-		more = fmt.Sprintf(" and %d more", len(names)-5)
-		names = names[:5]
-	}
-	return "available: " + strings.Join(names, ", ") + more
+	return "available: " + abbreviateList(names)
 }
 
 // Prune removes the checkouts whose tree is not in keep. The caller names the trees (Checkout.Tree) of
 // every revision it may still read files of.
 func (s *Store) Prune(keep []string) error {
-	s.shelfMu.Lock()
-	defer s.shelfMu.Unlock()
+	s.cacheMu.Lock()
+	defer s.cacheMu.Unlock()
 	kept := map[string]bool{}
 	for _, t := range keep {
 		kept[t] = true
 	}
-	if err := s.shelf.prune(kept); err != nil {
+	if err := s.cache.prune(kept); err != nil {
 		return fmt.Errorf("prune checkouts: %w", err)
 	}
 	return nil
@@ -388,7 +382,7 @@ func (s *Store) lock(ctx context.Context, loc location) (*repository, func(), er
 		return nil, nil, err
 	}
 	return repo, func() {
-		repo.changed()
+		repo.closeObjects()
 		repo.save()
 		unlock()
 	}, nil
@@ -410,7 +404,7 @@ func (s *Store) lockKey(ctx context.Context, key string) (dir string, unlock fun
 	}
 }
 
-// lazyRemote opens a remote when it is first asked: a commit that is here needs none.
+// lazyRemote opens a remote on first use, because a stored commit needs none.
 type lazyRemote struct {
 	open func() (remote, error)
 	r    remote
@@ -434,26 +428,25 @@ func (l *lazyRemote) close() {
 	}
 }
 
-// repository is a bare repository of ours. Packs and their indexes are the whole of it, beside two
-// small files: tips, what was fetched, newest first; and shallow, in Git's own form, the commits that
-// are here without their parents.
+// repository is a bare repository of the Store. Besides its packs it has two files: tips lists the fetched tips, newest
+// first, and shallow lists the commits without parents, in Git's format.
 type repository struct {
 	dir      string
 	tips     []storedTip
 	shallow  []string
-	lastTree string // of the checkout made last, whose files the next one may share
+	lastTree string // of the latest checkout, whose files the next one may hard-link
 	dirty    bool
 
 	openObjects func(dir string) *objectStore
 	open        *objectStore // with its indexes and files open; nil after the packs changed
 }
 
-// storedTip is a commit that is here with its whole tree, and the object by which a server knows it.
+// storedTip is a commit that is stored with its whole tree, and the object that its ref pointed to.
 type storedTip struct{ commit, object string }
 
 const (
-	maxTips    = 64 // remembered
-	maxHaves   = 16 // told to a server
+	maxTips    = 64 // stored
+	maxHaves   = 16 // sent to a server
 	maxShallow = 4096
 )
 
@@ -488,7 +481,7 @@ func readLines(name string) []string {
 	return strings.Split(strings.TrimSpace(string(raw)), "\n")
 }
 
-// create makes the directories that make a bare repository.
+// create initializes a bare repository, unless it exists.
 func (r *repository) create(dir string) error {
 	for _, d := range []string{"objects/pack", "objects/info", "refs/heads"} {
 		if err := os.MkdirAll(filepath.Join(dir, filepath.FromSlash(d)), 0o700); err != nil {
@@ -498,7 +491,8 @@ func (r *repository) create(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "HEAD")); err == nil {
 		return nil
 	}
-	if err := writeFile(filepath.Join(dir, "config"), []byte("[core]\n\trepositoryformatversion = 0\n\tbare = true\n")); err != nil {
+	const config = "[core]\n\trepositoryformatversion = 0\n\tbare = true\n"
+	if err := writeFile(filepath.Join(dir, "config"), []byte(config)); err != nil {
 		return err
 	}
 	return writeFile(filepath.Join(dir, "HEAD"), []byte("ref: refs/heads/none\n"))
@@ -506,7 +500,7 @@ func (r *repository) create(dir string) error {
 
 func (r *repository) packDir() string { return filepath.Join(r.dir, "objects", "pack") }
 
-// objects reads the objects that are here now. What it returned before must not be used after changed.
+// objects returns the object store, which is valid until closeObjects.
 func (r *repository) objects() *objectStore {
 	if r.open == nil {
 		r.open = r.openObjects(r.dir)
@@ -514,23 +508,23 @@ func (r *repository) objects() *objectStore {
 	return r.open
 }
 
-// changed closes the packs, so that the next use lists them again.
-func (r *repository) changed() {
+// closeObjects closes the packs, so that the next use lists them again.
+func (r *repository) closeObjects() {
 	if r.open != nil {
 		r.open.close()
 		r.open = nil
 	}
 }
 
-// ensure makes sure that tip is here with its tree and some history. It tells whether that rests on
-// what was here before.
+// ensure fetches tip with its tree and recent history, unless it is stored. reused reports whether the result depends
+// on objects from earlier fetches.
 func (r *repository) ensure(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) (reused bool, err error) {
 	objects := r.objects()
 	if objects.has(plumbing.NewHash(tip.Commit)) && objects.has(plumbing.NewHash(tip.Object)) {
 		return true, nil
 	}
-	if r.packs() >= maxPacks {
-		if err := r.renew(ctx, remote, tip, limits); err == nil || ctx.Err() != nil {
+	if r.countPacks() >= maxPacks {
+		if err := r.reclone(ctx, remote, tip, limits); err == nil || ctx.Err() != nil {
 			return false, err
 		}
 		remote.close()
@@ -549,7 +543,7 @@ func (r *repository) fetchRecent(ctx context.Context, remote *lazyRemote, tip Ti
 	return err
 }
 
-// fetch brings tip and depth commits of its history.
+// fetch fetches tip and depth commits of its history.
 func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits, depth int) error {
 	rem, err := remote.get()
 	if err != nil {
@@ -575,12 +569,12 @@ func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, lim
 	return nil
 }
 
-// setShallow keeps the commits, of those known and those told, whose parents are not all here.
-func (r *repository) setShallow(told []string) {
+// setShallow records which of the known and the newly reported shallow commits still lack a parent.
+func (r *repository) setShallow(reported []string) {
 	objects := r.objects()
 	var keep []string
 	seen := map[string]bool{}
-	for _, id := range append(told, r.shallow...) {
+	for _, id := range append(reported, r.shallow...) {
 		if seen[id] || len(keep) >= maxShallow {
 			continue
 		}
@@ -596,7 +590,8 @@ func (r *repository) setShallow(told []string) {
 			}
 		}
 	}
-	r.shallow, r.dirty = keep, true
+	r.shallow = keep
+	r.dirty = true
 }
 
 func (r *repository) addTip(tip Tip) {
@@ -609,7 +604,7 @@ func (r *repository) addTip(tip Tip) {
 	r.dirty = true
 }
 
-func (r *repository) packs() (n int) {
+func (r *repository) countPacks() (n int) {
 	entries, _ := os.ReadDir(r.packDir())
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".pack") {
@@ -619,10 +614,9 @@ func (r *repository) packs() (n int) {
 	return n
 }
 
-// renew replaces many small packs by fetching the tip afresh. It is refused when the fresh repository
-// lacks the tip that was followed last: then the old one knows history that the remote may not have
-// any more, and that history is what tells a rewind from another branch.
-func (r *repository) renew(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
+// reclone replaces many small packs with a new clone of tip. It fails if the clone lacks the previous tip: the old
+// packs then hold history that the remote may have lost, which distinguishes a rewind from a diverged branch.
+func (r *repository) reclone(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
 	fresh := r.dir + ".fresh"
 	if err := os.RemoveAll(fresh); err != nil {
 		return fail(StoreFailed, err.Error(), "")
@@ -632,7 +626,7 @@ func (r *repository) renew(ctx context.Context, remote *lazyRemote, tip Tip, lim
 	if err != nil {
 		return err
 	}
-	defer n.changed()
+	defer n.closeObjects()
 	if err := n.fetchRecent(ctx, remote, tip, limits); err != nil {
 		return err
 	}
@@ -640,28 +634,32 @@ func (r *repository) renew(ctx context.Context, remote *lazyRemote, tip Tip, lim
 		return fail(StoreFailed, "the last tip is not in the fresh history", "")
 	}
 	n.lastTree = r.lastTree
-	n.changed()
+	n.closeObjects()
 	n.save()
-	r.changed()
+	r.closeObjects()
 	old := r.dir + ".old"
 	if err := errors.Join(os.RemoveAll(old), os.Rename(r.dir, old), os.Rename(fresh, r.dir), os.RemoveAll(old)); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
-	r.tips, r.shallow, r.dirty = n.tips, n.shallow, true
+	r.tips = n.tips
+	r.shallow = n.shallow
+	r.dirty = true
 	return nil
 }
 
 // reset empties the repository.
 func (r *repository) reset() error {
-	r.changed()
+	r.closeObjects()
 	if err := os.RemoveAll(r.dir); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
-	r.tips, r.shallow, r.dirty = nil, nil, true
+	r.tips = nil
+	r.shallow = nil
+	r.dirty = true
 	return r.create(r.dir)
 }
 
-// save writes tips and shallow. What can't be written costs the next fetch some bytes, nothing else.
+// save writes tips and shallow. A failure only makes the next fetch larger.
 func (r *repository) save() {
 	var b strings.Builder
 	for _, t := range r.tips {
@@ -683,7 +681,7 @@ func (r *repository) saveIfChanged(name, content string) {
 	}
 }
 
-// writeFile replaces a file as a whole.
+// writeFile replaces a file atomically.
 func writeFile(name string, content []byte) error {
 	if err := maybe.WriteFile(name, content, 0o600); err != nil {
 		return fail(StoreFailed, "cannot write a file: "+err.Error(), "check the free disk space")

@@ -26,15 +26,15 @@ const (
 	maxSearchedRefs = 20
 )
 
-// submodule lists the files of a submodule whose commit has been fetched.
-func (t *treeLister) submodule(id plumbing.Hash, dir string, depth int) error {
+// listSubmodule lists the files of a submodule whose commit has been fetched.
+func (t *treeLister) listSubmodule(id plumbing.Hash, dir string, depth int) error {
 	commit, err := readCommit(t.objects, id)
 	if err != nil {
-		t.out.problem(dir, ProblemSubmodule, "the submodule is fetched only when a stack uses its files; to deploy "+
+		t.out.addProblem(dir, ProblemSubmodule, "the submodule is fetched only when a stack uses its files; to deploy "+
 			"a stack in it, list it in gitops.yaml or add that repository as a source of its own")
 		return t.add(entry{Path: dir, Mode: modeSubmodule, ID: id.String(), Absent: true})
 	}
-	if err := t.dir(commit.tree, dir, depth+1); err != nil {
+	if err := t.listDir(commit.tree, dir, depth+1); err != nil {
 		return err
 	}
 	return t.add(entry{Path: dir + submoduleMark, Mode: modeDir, ID: id.String()})
@@ -100,7 +100,8 @@ func (o origin) at(loc location) (origin, error) {
 	auth := o.spec.Auth
 	switch {
 	case loc.isSameServer(o.loc):
-		loc.user, loc.password = o.loc.user, o.loc.password
+		loc.user = o.loc.user
+		loc.password = o.loc.password
 	case loc.scheme == schemeSSH:
 		return origin{}, fail(AuthFailed, "the source's credentials are not used for "+printable(loc.host, 100),
 			"use a public https URL, or mirror the repository on the source's server")
@@ -127,7 +128,7 @@ func (c *Checkout) fetchSubmodule(ctx context.Context, repo *repository, e *entr
 	if err != nil {
 		return err
 	}
-	refs, err := lookup(ctx, from.spec, from.loc, c.store.limits)
+	refs, err := lsRemote(ctx, from.spec, from.loc, c.store.limits)
 	if errors.Is(err, AuthFailed) && from.spec.Auth != c.spec.Auth {
 		return fail(AuthFailed, printable(from.loc.host, 100)+" requires credentials, and the source's are sent "+
 			"only to its own server", "make the repository public, or mirror it there")
@@ -174,7 +175,8 @@ var configLine = regexp.MustCompile(`^\s*(?:\[(.+)\]|([A-Za-z]+)\s*=\s*(?:"([^"]
 
 // readConfig returns the keys of a Git configuration file by section. A missing file is empty.
 func (c *Checkout) readConfig(name string) map[string]map[string]string {
-	sections, keys := map[string]map[string]string{}, map[string]string{}
+	sections := map[string]map[string]string{}
+	keys := map[string]string{}
 	for line := range strings.Lines(string(c.readStart(name, 1<<20))) {
 		switch m := configLine.FindStringSubmatch(line); {
 		case m == nil:

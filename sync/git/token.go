@@ -18,6 +18,7 @@ func (r *httpTransport) renewToken(ctx context.Context) error {
 	if err != nil {
 		return fail(AuthFailed, "cannot get an access token: "+err.Error(), "")
 	}
-	r.user, r.password = "x-access-token", token
+	r.user = "x-access-token"
+	r.password = token
 	return nil
 }

@@ -32,7 +32,8 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 	}
 	r := &httpTransport{spec: spec, base: base, user: l.user, password: l.password}
 	if spec.Auth.Token != "" {
-		r.user, r.password = cmp.Or(spec.Auth.Username, l.user), spec.Auth.Token
+		r.user = cmp.Or(spec.Auth.Username, l.user)
+		r.password = spec.Auth.Token
 	}
 	if r.user == "" && r.password != "" {
 		r.user = "git"
@@ -47,8 +48,7 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 				"include the BEGIN and END CERTIFICATE lines")
 		}
 	}
-	// One transport per conversation: a poll every 30 seconds gains little from a kept connection,
-	// and nothing stays open between polls.
+	// Each session has its own connections. Polls gain little from reusing one, and nothing stays open between them.
 	connections := &http.Transport{
 		Proxy: http.ProxyFromEnvironment,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -69,15 +69,18 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 
 func (r *httpTransport) close() { r.client.CloseIdleConnections() }
 
-// checkRedirect follows redirects of the first request inside the same origin only. A renamed
-// repository is such a one. Following further would send credentials, or trust, where nobody pointed.
+func (r *httpTransport) hasCredentials() bool { return r.user != "" || r.password != "" }
+
+// checkRedirect allows only redirects of the ref advertisement within the same origin, as for a renamed repository.
+// Others would send credentials to, or trust, a server that the user did not name.
 func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) error {
-	to := (&url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: strings.TrimSuffix(req.URL.Path, "/info/refs")}).String()
+	target := url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: strings.TrimSuffix(req.URL.Path, "/info/refs")}
+	to := printable(target.String(), 200)
 	switch {
 	case via[0].Method != http.MethodGet:
-		return fail(Unreachable, "the server redirects the fetch to "+printable(to, 200), "update the source's URL")
-	case req.URL.Scheme != r.base.Scheme || !strings.EqualFold(req.URL.Host, r.base.Host):
-		return fail(Unreachable, "the server redirects to another site, "+printable(to, 200),
+		return fail(Unreachable, "the server redirects the fetch to "+to, "update the source's URL")
+	case !isSameOrigin(req.URL, r.base):
+		return fail(Unreachable, "the server redirects to another site, "+to,
 			"check the credentials; if the repository moved, set the source's URL to it")
 	case len(via) >= 5:
 		return fail(Unreachable, "the server redirects in a loop", "check the URL")
@@ -131,12 +134,12 @@ func (r *httpTransport) request(ctx context.Context, method, path string, body [
 		req.Header.Set("Content-Type", "application/x-"+service+"-request")
 		req.Header.Set("Accept", "application/x-"+service+"-result")
 	}
-	if r.user != "" || r.password != "" {
+	if r.hasCredentials() {
 		req.SetBasicAuth(r.user, r.password)
 	}
 	res, err := r.client.Do(req)
 	if err != nil {
-		return nil, httpError(err)
+		return nil, connectionError(err)
 	}
 	if res.StatusCode == http.StatusOK {
 		return res, nil
@@ -171,10 +174,9 @@ func mediaType(res *http.Response) string {
 }
 
 func (r *httpTransport) statusError(code int) *Error {
-	given := r.user != "" || r.password != ""
 	switch code {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNonAuthoritativeInfo: // 203: a sign-in page
-		if !given {
+		if !r.hasCredentials() {
 			return fail(AuthFailed, fmt.Sprintf("the server requires credentials (status %d) and none are set", code),
 				"use --token-file with a token that can read the repository")
 		}
@@ -189,8 +191,8 @@ func (r *httpTransport) statusError(code int) *Error {
 	return fail(Unreachable, fmt.Sprintf("the server returned status %d", code), "")
 }
 
-// httpError puts what net/http says into words. The error's own text holds the URL, so only its cause is used.
-func httpError(err error) error {
+// connectionError classifies a failure to connect or to send a request. It omits the URL, which net/http includes.
+func connectionError(err error) error {
 	var own *Error
 	if errors.As(err, &own) {
 		return own
@@ -213,7 +215,8 @@ func httpError(err error) error {
 		return fail(Unreachable, "the server's certificate does not match the host name",
 			"use a host name that the certificate lists")
 	case errors.As(err, &invalid):
-		return fail(Unreachable, "the server's certificate is not valid: "+printable(invalid.Error(), 200), "renew it, or check this machine's clock")
+		return fail(Unreachable, "the server's certificate is not valid: "+printable(invalid.Error(), 200),
+			"renew it, or check this machine's clock")
 	}
 	var dns *net.DNSError
 	if errors.As(err, &dns) {

@@ -88,9 +88,9 @@ func parseKey(a Auth) (ssh.Signer, error) {
 func (r *sshTransport) connect(ctx context.Context, command string) error {
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
-		return httpError(err)
+		return connectionError(err)
 	}
-	// Closing the connection is what ends a read that waits when the context ends.
+	// Closing the connection interrupts a blocked read when the context is done.
 	r.stop = context.AfterFunc(ctx, func() { conn.Close() })
 	r.conn = conn
 	c, chans, reqs, err := ssh.NewClientConn(conn, r.loc.address(), r.config)
@@ -115,7 +115,7 @@ func (r *sshTransport) connect(ctx context.Context, command string) error {
 	if !r.loc.scp && strings.HasPrefix(dir, "/~") {
 		dir = dir[1:] // relative to a home directory; see gitprotocol-pack(5)
 	}
-	// badRemotePath refuses every character that a shell could read as its own, so the quotes can't be left.
+	// badRemotePath rejects all shell metacharacters, so the path cannot escape the quotes.
 	if err := session.Start(fmt.Sprintf(command, dir)); err != nil {
 		return r.sshError(ctx, err)
 	}
@@ -199,7 +199,7 @@ func (r *sshTransport) close() {
 	}
 }
 
-// headBuffer keeps the first 4 KiB of a server's error stream.
+// headBuffer keeps the first 4 KiB of a command's stderr.
 type headBuffer struct {
 	mu  sync.Mutex
 	buf []byte

@@ -23,7 +23,9 @@ type entry struct {
 	Object lfsPointer `json:"-"`
 }
 
-// listing is all of a commit's tree, sorted by path, with the root as "".
+func (e *entry) isCheckedOutDir() bool { return e.Mode == modeDir && !e.Absent }
+
+// listing is the recursive content of a tree, sorted by path, with the root as "".
 type listing struct {
 	Entries  []entry
 	Problems []Problem
@@ -38,20 +40,20 @@ func (l *listing) find(p string) (*entry, bool) {
 	return nil, false
 }
 
-func (l *listing) problem(p string, kind ProblemKind, text string) {
+func (l *listing) addProblem(p string, kind ProblemKind, text string) {
 	l.Problems = append(l.Problems, Problem{Path: printable(p, 300), Kind: kind, Text: text})
 }
 
-// listTree reads the trees of a commit and judges every entry, before anything is written. An error
-// refuses the commit; what concerns one path only becomes a Problem. A directory that prev has at the
-// same path with the same id was judged then and is taken over, so that a commit costs what it changes.
+// listTree lists and validates every entry of a tree, before anything is written. An error rejects the commit; a fault
+// of one path becomes a Problem. Subtrees that are unchanged since prev are reused, so the cost depends on the size of
+// the change.
 func listTree(objects *objectStore, root plumbing.Hash, limits Limits, prev *previous) (*listing, error) {
 	t := &treeLister{objects: objects, limits: limits, out: &listing{}}
 	if prev != nil {
 		t.old = prev.list
 		t.out.Entries = make([]entry, 0, len(t.old.Entries)+16)
 	}
-	if err := t.dir(root, "", 0); err != nil {
+	if err := t.listDir(root, "", 0); err != nil {
 		return nil, err
 	}
 	sort.Slice(t.out.Entries, func(i, j int) bool { return t.out.Entries[i].Path < t.out.Entries[j].Path })
@@ -68,14 +70,13 @@ type treeLister struct {
 	total   int64
 }
 
-// takeOver copies a directory of the old listing and reports whether it did. One with a problem below
-// is read again, which makes its problems again. Links are followed afresh in any case: where they
-// lead may have changed.
-func (t *treeLister) takeOver(id plumbing.Hash, dir string) (bool, error) {
+// reuseSubtree copies an unchanged directory from the old listing, and reports whether it did. One that contains a
+// problem is read again, to report it again. Links are always resolved again, because their targets may have changed.
+func (t *treeLister) reuseSubtree(id plumbing.Hash, dir string) (bool, error) {
 	if t.old == nil || dir == "" {
 		return false, nil
 	}
-	if e, ok := t.old.find(dir); !ok || e.Mode != modeDir || e.Absent || e.ID != id.String() {
+	if old, ok := t.old.find(dir); !ok || !old.isCheckedOutDir() || old.ID != id.String() {
 		return false, nil
 	}
 	shown := printable(dir, 250)
@@ -88,8 +89,8 @@ func (t *treeLister) takeOver(id plumbing.Hash, dir string) (bool, error) {
 		return false, err
 	}
 	prefix := dir + "/"
-	for i := sort.Search(len(t.old.Entries), func(i int) bool { return t.old.Entries[i].Path >= prefix }); i < len(t.old.Entries); i++ {
-		e := t.old.Entries[i]
+	first := sort.Search(len(t.old.Entries), func(i int) bool { return t.old.Entries[i].Path >= prefix })
+	for _, e := range t.old.Entries[first:] {
 		if !strings.HasPrefix(e.Path, prefix) {
 			break
 		}
@@ -97,7 +98,7 @@ func (t *treeLister) takeOver(id plumbing.Hash, dir string) (bool, error) {
 			continue
 		}
 		if e.Mode != modeDir && e.Mode != modeLink {
-			if err := t.count(e.Path, e.Size); err != nil {
+			if err := t.addSize(e.Path, e.Size); err != nil {
 				return false, err
 			}
 		}
@@ -108,12 +109,14 @@ func (t *treeLister) takeOver(id plumbing.Hash, dir string) (bool, error) {
 	return true, nil
 }
 
-func (t *treeLister) dir(id plumbing.Hash, dir string, depth int) error {
-	if done, err := t.takeOver(id, dir); done || err != nil {
+func (t *treeLister) listDir(id plumbing.Hash, dir string, depth int) error {
+	if done, err := t.reuseSubtree(id, dir); done || err != nil {
 		return err
 	}
 	if depth > t.limits.Depth {
-		return failPath(TooLarge, dir, fmt.Sprintf("directory %q is more than %d levels deep", printable(dir, 200), t.limits.Depth), "flatten the repository")
+		return failPath(TooLarge, dir,
+			fmt.Sprintf("directory %q is more than %d levels deep", printable(dir, 200), t.limits.Depth),
+			"flatten the repository")
 	}
 	raw, err := readObject(t.objects, plumbing.TreeObject, id, maxTree)
 	if err != nil {
@@ -125,7 +128,7 @@ func (t *treeLister) dir(id plumbing.Hash, dir string, depth int) error {
 		if dir != "" {
 			where = fmt.Sprintf("directory %q", printable(dir, 200))
 		}
-		return failPath(Corrupt, dir, where+" "+err.Error(), "run git fsck on the repository")
+		return failPath(Corrupt, dir, where+" "+err.Error(), hintFsck)
 	}
 	if err := t.add(entry{Path: dir, Mode: modeDir, ID: id.String()}); err != nil {
 		return err
@@ -137,17 +140,17 @@ func (t *treeLister) dir(id plumbing.Hash, dir string, depth int) error {
 	}
 	for _, e := range list {
 		full := path.Join(dir, e.name)
-		if kind, why := judgeName(e.name); kind == nameHostile {
-			full = strings.TrimPrefix(dir+"/"+e.name, "/") // Join would take .. at its word
+		if kind, why := classifyName(e.name); kind == nameUnsafe {
+			full = strings.TrimPrefix(dir+"/"+e.name, "/") // path.Join would resolve ..
 			return failPath(Hostile, printable(full, 200),
 				fmt.Sprintf("entry %q has a name that %s; Git does not create such entries", printable(full, 200), why),
 				"find out who pushed this commit, and remove the entry from it")
-		} else if kind == nameOdd {
-			t.out.problem(full, ProblemName, "the name "+why+"; rename it")
+		} else if kind == nameUnsupported {
+			t.out.addProblem(full, ProblemName, "the name "+why+"; rename it")
 			continue
 		}
 		if same := folded[foldName(e.name)]; len(same) > 1 {
-			t.out.problem(full, ProblemCollision,
+			t.out.addProblem(full, ProblemCollision,
 				fmt.Sprintf("the names %s differ only by case and collide on some file systems; rename one",
 					quoteList(same)))
 			if err := t.add(entry{Path: full, Mode: e.mode, ID: e.id.String(), Absent: true}); err != nil {
@@ -155,19 +158,19 @@ func (t *treeLister) dir(id plumbing.Hash, dir string, depth int) error {
 			}
 			continue
 		}
-		if err := t.entry(e, full, depth); err != nil {
+		if err := t.listEntry(e, full, depth); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *treeLister) entry(e treeEntry, full string, depth int) error {
+func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 	switch e.mode {
 	case modeDir:
-		return t.dir(e.id, full, depth+1)
+		return t.listDir(e.id, full, depth+1)
 	case modeSubmodule:
-		return t.submodule(e.id, full, depth)
+		return t.listSubmodule(e.id, full, depth)
 	case modeLink:
 		raw, err := readObject(t.objects, plumbing.BlobObject, e.id, 4096)
 		if err != nil {
@@ -177,7 +180,7 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	case modeFile, modeFileOld, modeExec:
 	default:
 		return failPath(Hostile, full, fmt.Sprintf("entry %q has the mode %s, which Git does not support",
-			printable(full, 200), printable(e.mode, 10)), "run git fsck on the repository")
+			printable(full, 200), printable(e.mode, 10)), hintFsck)
 	}
 	mode := e.mode
 	if mode == modeFileOld {
@@ -185,23 +188,23 @@ func (t *treeLister) entry(e treeEntry, full string, depth int) error {
 	}
 	blob, err := t.objects.get(plumbing.BlobObject, e.id)
 	if err != nil {
-		return missing(e.id, err)
+		return objectError(e.id, err)
 	}
 	size := blob.size
 	out := entry{Path: full, Mode: mode, ID: e.id.String(), Size: size}
 	if size > t.limits.File {
 		out.Absent = true
-		t.out.problem(full, ProblemTooLarge,
+		t.out.addProblem(full, ProblemTooLarge,
 			fmt.Sprintf("the file is %s and the limit is %s; raise --max-file-size, or use a volume or an image",
 				sizeText(size), sizeText(t.limits.File)))
-	} else if err := t.count(full, size); err != nil {
+	} else if err := t.addSize(full, size); err != nil {
 		return err
 	}
 	return t.add(out)
 }
 
-// count adds the size of a file that will be written.
-func (t *treeLister) count(p string, size int64) error {
+// addSize adds the size of a file that will be written.
+func (t *treeLister) addSize(p string, size int64) error {
 	if t.total += size; t.total > t.limits.Tree {
 		return failPath(TooLarge, p, "the files of the commit are larger than "+sizeText(t.limits.Tree)+" together",
 			hintTooLarge)
@@ -229,9 +232,8 @@ func quoteList(names []string) string {
 	return strings.Join(quoted, " and ")
 }
 
-// resolveLinks follows each symbolic link inside the listing, never on disk. A link is kept when it is
-// relative and ends, over however many other links, at a file or directory of this commit that is
-// written and is not a directory above the link itself.
+// resolveLinks resolves each symbolic link within the listing, never on disk. A link is kept if it is relative and
+// leads to a checked-out file or directory that is not one of the link's own ancestors.
 func (l *listing) resolveLinks() {
 	for i := range l.Entries {
 		e := &l.Entries[i]
@@ -240,14 +242,14 @@ func (l *listing) resolveLinks() {
 		}
 		if _, why := l.follow(e.Path, e.Target); why != "" {
 			e.Absent = true
-			l.problem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; replace it with the file",
+			l.addProblem(e.Path, ProblemSymlink, fmt.Sprintf("the symbolic link to %q %s; replace it with the file",
 				printable(e.Target, 200), why))
 		}
 	}
-	// A link over a link that was refused is refused by the same walk: it meets the same end.
+	// A link to a rejected link is rejected too, because it resolves to the same target.
 }
 
-// Reasons of follow for a link that is not to be delivered to a container either.
+// Results of follow for links that must not be passed to a container either.
 const (
 	notCheckedOut = ", which is not checked out"
 	unsafeTarget  = "contains a control character or a backslash"
@@ -274,10 +276,10 @@ func (l *listing) follow(p, target string) (end, why string) {
 		return "", "is empty"
 	case strings.HasPrefix(target, "/"):
 		return "", "is absolute"
-	case strings.ContainsAny(target, "\x00\\") || strings.IndexFunc(target, func(r rune) bool { return r < 0x20 || r == 0x7f }) >= 0:
+	case strings.Contains(target, `\`), strings.ContainsFunc(target, isASCIIControl):
 		return "", unsafeTarget
 	}
-	var at []string // where we are, as parts of a path without links
+	var at []string // the components of the current path, without links
 	if d := path.Dir(p); d != "." {
 		at = strings.Split(d, "/")
 	}
@@ -317,7 +319,8 @@ func (l *listing) follow(p, target string) (end, why string) {
 		}
 	}
 	end = strings.Join(at, "/")
-	if e, ok := l.find(end); !ok || e.Mode == modeDir && (end == "" || p == end || strings.HasPrefix(p, end+"/")) {
+	isAncestor := end == "" || isWithin(p, end)
+	if e, ok := l.find(end); !ok || e.Mode == modeDir && isAncestor {
 		return "", "leads to a directory that contains the link itself, which forms a loop"
 	}
 	return end, ""

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// sshNamespace is the purpose that git writes into its SSH signatures; one made for another purpose does not count.
+// sshNamespace is the namespace of Git's SSH signatures. A signature for another namespace is rejected.
 const sshNamespace = "git"
 
-// signed is something that carries a signature: a commit or an annotated tag.
+// signed is a commit or an annotated tag with its signatures.
 type signed struct {
 	what       string // "commit 2f6c…", "tag v1.2"
 	signatures []string
@@ -26,13 +26,13 @@ type signed struct {
 	when       time.Time
 }
 
-// verifyTip checks that the tip is signed as spec wants, and returns who signed.
+// verifyTip checks that the tip is signed as spec requires, and returns the signer.
 func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer string, err error) {
 	mode := spec.Verify.Mode
 	if mode == "" || mode == VerifyNone {
 		return "", nil
 	}
-	check, err := spec.Verify.checker()
+	check, err := spec.Verify.verifier()
 	if err != nil {
 		return "", err
 	}
@@ -47,8 +47,8 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 	if len(t.signatures) == 0 {
 		return verifySigned(onCommit, mode, check)
 	}
-	// The name inside is what was signed. Without this check the tag object of an old release could be
-	// pushed again under the name of a new one.
+	// The signature covers the name in the tag object, not the ref. Without this check, the tag object of an old
+	// release could be pushed under the name of a new one.
 	short := strings.TrimPrefix(spec.Tag, "refs/tags/")
 	if t.name != short {
 		return "", fail(BadSignature, fmt.Sprintf("the tag %s contains a signed tag object whose name is %q",
@@ -59,7 +59,8 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 		return "", fail(BadSignature, "the signed tag "+printable(short,
 			100)+" does not point directly to this commit", "sign a tag that points to the commit")
 	}
-	who, err := verifySigned(signed{what: "tag " + printable(short, 100), signatures: t.signatures, payload: t.payload, when: t.when}, mode, check)
+	onTag := signed{what: "tag " + printable(short, 100), signatures: t.signatures, payload: t.payload, when: t.when}
+	who, err := verifySigned(onTag, mode, check)
 	if err != nil && len(c.signatures) > 0 {
 		if who, commitErr := verifySigned(onCommit, mode, check); commitErr == nil {
 			return who, nil
@@ -68,10 +69,10 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 	return who, err
 }
 
-// checker judges one armored signature of a payload.
-type checker func(s signed, armored string) (signer string, err error)
+// verifier verifies one armored signature of a payload.
+type verifier func(s signed, armored string) (signer string, err error)
 
-func (v Verify) checker() (checker, error) {
+func (v Verify) verifier() (verifier, error) {
 	if v.Mode == VerifySSH {
 		allowed, err := parseAllowedSigners(v.AllowedSigners)
 		if err != nil {
@@ -86,7 +87,7 @@ func (v Verify) checker() (checker, error) {
 	return func(s signed, armored string) (string, error) { return checkGPG(s, armored, ring) }, nil
 }
 
-func verifySigned(s signed, mode Mode, check checker) (string, error) {
+func verifySigned(s signed, mode Mode, check verifier) (string, error) {
 	switch len(s.signatures) {
 	case 0:
 		return "", fail(Unsigned, s.what+" is not signed, and this source requires a signature ("+string(mode)+")",
@@ -125,7 +126,9 @@ func checkSSH(s signed, armored string, allowed []allowedSigner) (string, error)
 	}
 	if err := sshsig.Verify(bytes.NewReader(s.payload), sig, sig.PublicKey, sig.HashAlgorithm, sshNamespace); err != nil {
 		if errors.Is(err, sshsig.ErrNamespaceMismatch) {
-			return "", fail(BadSignature, fmt.Sprintf("%s has a signature that was made for %q, not for git", s.what, printable(sig.Namespace, 40)), "sign it with git commit -S")
+			return "", fail(BadSignature,
+				fmt.Sprintf("%s has a signature that was made for %q, not for git", s.what, printable(sig.Namespace, 40)),
+				"sign it with git commit -S")
 		}
 		return "", fail(BadSignature, s.what+" has a signature of "+shown+" that does not match its content",
 			"it was modified after signing; find out who pushed it")
@@ -143,9 +146,11 @@ func checkSSH(s signed, armored string, allowed []allowedSigner) (string, error)
 		refusal = a.name() + " " + why
 	}
 	if refusal != "" {
-		return "", fail(UnknownSigner, s.what+" is dated "+s.when.Format(time.RFC3339)+" and the key of "+refusal, "sign it with a key that is valid, or change the line in allowed signers")
+		return "", fail(UnknownSigner, s.what+" is dated "+s.when.Format(time.RFC3339)+" and the key of "+refusal,
+			"sign it with a key that is valid, or change the line in allowed signers")
 	}
-	return "", fail(UnknownSigner, s.what+" is signed by "+shown+", which is not among the allowed signers", "add the key to allowed signers, if its owner may deploy")
+	return "", fail(UnknownSigner, s.what+" is signed by "+shown+", which is not among the allowed signers",
+		"add the key to allowed signers, if its owner may deploy")
 }
 
 func readKeyring(text string) (openpgp.EntityList, error) {
@@ -154,7 +159,7 @@ func readKeyring(text string) (openpgp.EntityList, error) {
 			"pass the output of gpg --export --armor with --signers-file")
 	}
 	var ring openpgp.EntityList
-	// People paste several exports below each other; the armor reader takes one block at a time.
+	// Users concatenate exports, but the armor reader takes one block at a time.
 	const begin = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 	blocks := strings.Split(text, begin)
 	for _, block := range blocks[1:] {
@@ -178,11 +183,14 @@ func checkGPG(s signed, armored string, ring openpgp.EntityList) (string, error)
 	case err == nil:
 		return pgpName(entity), nil
 	case errors.Is(err, pgperrors.ErrUnknownIssuer):
-		return "", fail(UnknownSigner, s.what+" is signed by a GPG key that is not in the keyring", "add the key to the keyring, if its owner may deploy")
+		return "", fail(UnknownSigner, s.what+" is signed by a GPG key that is not in the keyring",
+			"add the key to the keyring, if its owner may deploy")
 	case errors.Is(err, pgperrors.ErrKeyExpired):
-		return "", fail(UnknownSigner, s.what+" is signed by "+pgpName(entity)+", whose key has expired", "sign it with a valid key, or put the renewed key in the keyring")
+		return "", fail(UnknownSigner, s.what+" is signed by "+pgpName(entity)+", whose key has expired",
+			"sign it with a valid key, or put the renewed key in the keyring")
 	case errors.Is(err, pgperrors.ErrKeyRevoked):
-		return "", fail(UnknownSigner, s.what+" is signed by "+pgpName(entity)+", whose key is revoked", "sign it with a valid key")
+		return "", fail(UnknownSigner, s.what+" is signed by "+pgpName(entity)+", whose key is revoked",
+			"sign it with a valid key")
 	case errors.Is(err, pgperrors.ErrSignatureExpired):
 		return "", fail(BadSignature, s.what+" has a signature that has expired", "sign it again")
 	}

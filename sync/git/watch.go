@@ -17,31 +17,29 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Event is what a Watcher tells about one source.
+// Event is the result of a poll for one source.
 type Event struct {
 	Spec    Spec
 	Tip     Tip   // what the ref points to; zero with Err
 	Changed bool  // the tip is not the one that was delivered last (true for the first one)
-	Err     error // of type *Error: the look failed, and is tried again with backoff
+	Err     error // of type *Error: the poll failed, and is retried with backoff
 }
 
 // WatchConfig configures a Watcher.
 type WatchConfig struct {
-	Interval time.Duration // between two looks at one repository, give or take a tenth; 30 s if zero
+	Interval time.Duration // between polls of one repository, with 10% jitter; 30 s if zero
 	MaxWait  time.Duration // the longest wait after failures; 5 min if zero
 	Limits   Limits        // Time and the sizes of what is read
-	// Deliver is told of a new tip, of a failed look, and after a Trigger also of a tip that is not
-	// new. It is called from one goroutine per repository, so what it does for one repository holds
-	// up no other. An error means that the event could not be used: the same tip is delivered again,
-	// with backoff, and another one as it comes.
+	// Deliver receives each new tip and each failed poll, and after a Trigger also an unchanged tip. Each repository
+	// calls it from its own goroutine, so one does not delay another. After an error, the same tip is delivered again
+	// with backoff, and a new tip at once.
 	Deliver func(context.Context, Event) error
 	Logger  *slog.Logger // nil: silent
 }
 
-// Watcher looks at the repositories of a set of sources once per interval, and early when it is
-// triggered or when the refs of a local repository change. Sources with the same URL and credentials
-// share one look. A repository that can't be read is looked at less often; a source that alone is at
-// fault, as one whose branch is missing, slows no other.
+// Watcher polls the repositories of a set of sources once per interval, and early after a Trigger or when the refs of a
+// local repository change. Sources with the same URL and credentials share one poll. A failing repository is polled
+// with backoff. A fault of one source, such as a missing branch, does not delay the others.
 type Watcher struct {
 	conf WatchConfig
 	set  chan struct{} // wakes Run after Set
@@ -66,9 +64,8 @@ func NewWatcher(c WatchConfig) *Watcher {
 	return &Watcher{conf: c, set: make(chan struct{}, 1), groups: map[string]*group{}, specs: map[string][]Spec{}}
 }
 
-// Set replaces the sources that are watched. One that is new, or not the same in all its settings, is
-// looked at and told of at once. It may be called before Run and while it runs. It fails, and changes
-// nothing, when a Spec is not usable or two have the same name.
+// Set replaces the watched sources. A new or changed source is polled and delivered at once. It may be called before
+// and during Run. It fails without effect if a Spec is invalid or two have the same name.
 func (w *Watcher) Set(specs []Spec) error {
 	next := map[string][]Spec{}
 	names := map[string]bool{}
@@ -96,8 +93,8 @@ func (w *Watcher) Set(specs []Spec) error {
 	return nil
 }
 
-// Trigger asks for an early look at the sources that match; nil matches all. It returns how many
-// matched and does not wait. Many triggers during one look are one more look.
+// Trigger requests an early poll of the matching sources; nil matches all. It returns their number and does not wait.
+// All triggers during one poll cause one more poll.
 func (w *Watcher) Trigger(match func(Spec) bool) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -117,7 +114,7 @@ func (w *Watcher) Trigger(match func(Spec) bool) int {
 	return n
 }
 
-// Run looks and delivers until ctx ends, and returns nil when all it started has ended.
+// Run polls and delivers until ctx is done, and returns nil after all its goroutines have stopped.
 func (w *Watcher) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	stops := map[string]context.CancelFunc{}
@@ -134,9 +131,17 @@ func (w *Watcher) Run(ctx context.Context) error {
 			if _, ok := stops[key]; ok {
 				continue
 			}
-			g := &group{conf: w.conf, specs: specs, early: make(chan struct{}, 1), changed: make(chan struct{}, 1), anew: map[string]bool{}, told: map[string]telling{}}
+			g := &group{
+				conf:      w.conf,
+				specs:     specs,
+				early:     make(chan struct{}, 1),
+				changed:   make(chan struct{}, 1),
+				updated:   map[string]bool{},
+				delivered: map[string]delivery{},
+			}
 			gctx, stop := context.WithCancel(ctx)
-			w.groups[key], stops[key] = g, stop
+			w.groups[key] = g
+			stops[key] = stop
 			wg.Go(func() { g.run(gctx) })
 		}
 		w.mu.Unlock()
@@ -161,27 +166,27 @@ type group struct {
 	early   chan struct{} // a trigger
 	changed chan struct{} // the set of sources changed
 
-	mu    sync.Mutex
-	specs []Spec
-	anew  map[string]bool // sources that were added or changed since the last look
+	mu      sync.Mutex
+	specs   []Spec
+	updated map[string]bool // sources that were added or changed since the last poll
 
 	// Only run's goroutine uses these.
-	told     map[string]telling // by source
-	failures int                // to read the repository, in a row
+	delivered map[string]delivery // by source
+	failures  int                 // consecutive failed polls
 }
 
-// telling is what was told last about a source.
-type telling struct {
-	tip      Tip       // zero where there was none
-	failures int       // to see this tip or to use it, in a row
-	again    time.Time // with failures: until then the same is not told again unasked
+// delivery is the last event that was delivered for a source.
+type delivery struct {
+	tip      Tip       // zero if there was none
+	failures int       // consecutive failures to resolve or deliver this tip
+	retryAt  time.Time // after a failure: until then, only a trigger repeats the event
 }
 
 func (g *group) setSpecs(specs []Spec) {
 	g.mu.Lock()
 	for _, s := range specs {
 		if !slices.Contains(g.specs, s) {
-			g.anew[s.Name] = true
+			g.updated[s.Name] = true
 		}
 	}
 	g.specs = specs
@@ -208,10 +213,10 @@ func (g *group) wake() {
 func (g *group) run(ctx context.Context) {
 	refs := g.watchRefs()
 	defer func() { refs.close() }()
-	// The first look is at once; later ones spread, so that many sources do not ask in step.
+	// The first poll is immediate. Later ones have jitter, so that sources do not poll in lockstep.
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var looked time.Time
+	var lastPoll time.Time
 	for {
 		triggered := false
 		select {
@@ -225,17 +230,17 @@ func (g *group) run(ctx context.Context) {
 			if strings.HasSuffix(e.Name, ".lock") {
 				continue // a ref is about to change; the lock is renamed when it has
 			}
-			if time.Since(looked) < settleTime && !refs.settle(ctx) {
+			if time.Since(lastPoll) < settleTime && !refs.settle(ctx) {
 				return
 			}
 		case err := <-refs.errors():
 			g.conf.Logger.Info("file notification failed; polling now", "error", err)
 		}
-		g.look(ctx, triggered)
+		g.poll(ctx, triggered)
 		if ctx.Err() != nil {
 			return
 		}
-		looked = time.Now()
+		lastPoll = time.Now()
 		if refs == nil {
 			refs = g.watchRefs() // the repository may have appeared
 		}
@@ -244,7 +249,7 @@ func (g *group) run(ctx context.Context) {
 	}
 }
 
-// interval is the shortest that a source of the group asks for.
+// interval returns the shortest interval of the group's sources.
 func (g *group) interval() time.Duration {
 	var d time.Duration
 	for _, s := range g.current() {
@@ -255,7 +260,7 @@ func (g *group) interval() time.Duration {
 	return cmp.Or(d, g.conf.Interval)
 }
 
-// wait is the interval, doubled for each failure in a row up to MaxWait, with a tenth of jitter either way.
+// wait returns the interval, doubled for each consecutive failure up to MaxWait, with 10% jitter.
 func (g *group) wait(failures int) time.Duration {
 	interval := g.interval()
 	d := interval
@@ -268,24 +273,24 @@ func (g *group) wait(failures int) time.Duration {
 	return d + time.Duration((rand.Float64()-0.5)*0.2*float64(d))
 }
 
-// look asks the repository once and tells every source that has news.
-func (g *group) look(ctx context.Context, triggered bool) {
+// poll lists the refs once and delivers an event for each source that has one.
+func (g *group) poll(ctx context.Context, triggered bool) {
 	g.mu.Lock()
 	specs := g.specs
-	maps.DeleteFunc(g.told, func(name string, _ telling) bool {
-		return g.anew[name] || !slices.ContainsFunc(specs, func(s Spec) bool { return s.Name == name })
+	maps.DeleteFunc(g.delivered, func(name string, _ delivery) bool {
+		return g.updated[name] || !slices.ContainsFunc(specs, func(s Spec) bool { return s.Name == name })
 	})
-	clear(g.anew)
+	clear(g.updated)
 	g.mu.Unlock()
 	if len(specs) == 0 {
 		return
 	}
-	look, cancel := context.WithTimeout(ctx, g.conf.Limits.Time)
+	pollCtx, cancel := context.WithTimeout(ctx, g.conf.Limits.Time)
 	defer cancel()
 	var a *advertisement
 	loc, err := specs[0].location()
 	if err == nil {
-		a, err = lookup(look, specs[0], loc, g.conf.Limits)
+		a, err = lsRemote(pollCtx, specs[0], loc, g.conf.Limits)
 	}
 	if ctx.Err() != nil {
 		return
@@ -297,40 +302,42 @@ func (g *group) look(ctx context.Context, triggered bool) {
 	}
 	for _, spec := range specs {
 		if !slices.Contains(g.current(), spec) {
-			continue // it was changed or removed while others were told: the next look is about to come
+			continue // changed or removed during this poll; another poll follows
 		}
 		ev := Event{Spec: spec}
 		ev.Err = err
 		if err == nil {
 			ev.Tip, ev.Err = a.tip(spec)
 		}
-		last := g.told[spec.Name]
+		last := g.delivered[spec.Name]
 		if last.tip != ev.Tip {
-			last = telling{}
+			last = delivery{}
 		}
-		known := last.tip != Tip{} && last.failures == 0
-		if err == nil && !triggered && (known || time.Now().Before(last.again)) {
+		isDelivered := last.tip != Tip{} && last.failures == 0
+		isBackingOff := time.Now().Before(last.retryAt)
+		mustDeliver := err != nil || triggered
+		if !mustDeliver && (isDelivered || isBackingOff) {
 			continue
 		}
 		if ev.Err != nil {
-			ev.Err = explain(look, "poll "+spec.String(), Unreachable, ev.Err, spec.secrets())
+			ev.Err = explain(pollCtx, "poll "+spec.String(), Unreachable, ev.Err, spec.secrets())
 			g.conf.Logger.Warn("failed to poll source", "source", spec.Name, "error", ev.Err.Error(), "failures",
 				max(g.failures, last.failures+1))
 		}
-		ev.Changed = ev.Err == nil && !known
-		unused := g.conf.Deliver(ctx, ev)
+		ev.Changed = ev.Err == nil && !isDelivered
+		deliveryErr := g.conf.Deliver(ctx, ev)
 		if err != nil {
-			// The tip is told again when it can be read, so that whoever showed the failure can take it back.
-			delete(g.told, spec.Name)
+			// Deliver the tip again after recovery, so that the receiver can clear the failure.
+			delete(g.delivered, spec.Name)
 			continue
 		}
-		now := telling{tip: ev.Tip}
-		if ev.Err != nil || unused != nil {
+		now := delivery{tip: ev.Tip}
+		if ev.Err != nil || deliveryErr != nil {
 			now.failures = last.failures + 1
-			// Looks are an interval apart, more or less: it is the one nearest to the end of the wait.
-			now.again = time.Now().Add(g.wait(now.failures) - g.interval()/2)
+			// Polls are about one interval apart. Retry with the one nearest to the end of the backoff.
+			now.retryAt = time.Now().Add(g.wait(now.failures) - g.interval()/2)
 		}
-		g.told[spec.Name] = now
+		g.delivered[spec.Name] = now
 	}
 }
 
@@ -342,7 +349,7 @@ type refWatch struct {
 	seen   map[string]bool
 }
 
-// watchRefs returns nil for a remote repository, or when watching is not possible; polling goes on anyway.
+// watchRefs returns nil for a remote repository, or when watching is not possible; polling continues.
 func (g *group) watchRefs() *refWatch {
 	specs := g.current()
 	if len(specs) == 0 {
@@ -367,8 +374,8 @@ func (g *group) watchRefs() *refWatch {
 	return r
 }
 
-// refresh adds the directories that the followed refs lie in, as far as they exist: a directory of
-// refs comes and goes with its refs.
+// refresh adds the directories of the followed refs that exist. Git creates and removes them with their
+// refs.
 func (r *refWatch) refresh(specs []Spec) {
 	if r == nil {
 		return
@@ -403,11 +410,11 @@ func (r *refWatch) events() <-chan fsnotify.Event {
 	return r.w.Events
 }
 
-// settleTime is how long a repository that changed a moment ago must be quiet before it is looked at once more. The first change of a ref is
-// looked at as it comes: it is whole, since Git renames a ref into its place after all that it names is there.
+// settleTime is how long a repository must be quiet between two polls that file events cause. The first change is
+// polled at once, because Git renames a ref into place only after its objects are stored.
 const settleTime = 50 * time.Millisecond
 
-// settle swallows the events that follow each other closely: a push may move many refs. It reports whether ctx goes on.
+// settle discards a burst of events, as from a push of many refs. It returns false if ctx is done.
 func (r *refWatch) settle(ctx context.Context) bool {
 	quiet := time.NewTimer(settleTime)
 	defer quiet.Stop()

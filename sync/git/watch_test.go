@@ -205,7 +205,7 @@ func TestBackoffGrowsToItsBound(t *testing.T) {
 // Each source has its interval; of those that read one repository the shortest counts, and of those without one the watcher's.
 func TestIntervalOfASource(t *testing.T) {
 	t.Parallel()
-	g := &group{conf: WatchConfig{Interval: 30 * time.Second, MaxWait: 5 * time.Minute}, changed: make(chan struct{}, 1), anew: map[string]bool{}}
+	g := &group{conf: WatchConfig{Interval: 30 * time.Second, MaxWait: 5 * time.Minute}, changed: make(chan struct{}, 1), updated: map[string]bool{}}
 	for _, c := range []struct{ own, other, want time.Duration }{
 		{0, 0, 30 * time.Second}, {time.Hour, time.Minute, time.Minute}, {time.Hour, 0, 30 * time.Second}, {time.Second, 0, time.Second},
 	} {
@@ -255,17 +255,17 @@ func TestOneBrokenSourceSlowsNoOther(t *testing.T) {
 	good, gone, bad := b.spec(), b.spec(), b.spec()
 	good.Name, gone.Name, bad.Name, gone.Branch = "good", "gone", "bad", "dev"
 	var told []string
-	g := &group{anew: map[string]bool{}, told: map[string]telling{}, changed: make(chan struct{}, 1), conf: NewWatcher(WatchConfig{Interval: time.Hour, MaxWait: 24 * time.Hour, Deliver: func(_ context.Context, e Event) error {
+	g := &group{updated: map[string]bool{}, delivered: map[string]delivery{}, changed: make(chan struct{}, 1), conf: NewWatcher(WatchConfig{Interval: time.Hour, MaxWait: 24 * time.Hour, Deliver: func(_ context.Context, e Event) error {
 		told = append(told, fmt.Sprint(e.Spec.Name, " ", e.Err == nil, " ", e.Changed))
 		if e.Spec.Name == "bad" {
 			return errors.New("it has no such path")
 		}
 		return e.Err
 	}}).conf, specs: []Spec{good, gone, bad}}
-	look := func(what string, triggered bool, want ...string) {
+	poll := func(what string, triggered bool, want ...string) {
 		t.Helper()
 		told = nil
-		g.look(t.Context(), triggered)
+		g.poll(t.Context(), triggered)
 		if !slices.Equal(told, want) {
 			t.Errorf("%s: told %q, want %q", what, told, want)
 		}
@@ -273,24 +273,24 @@ func TestOneBrokenSourceSlowsNoOther(t *testing.T) {
 			t.Errorf("%s: the repository is looked at less often", what)
 		}
 	}
-	look("first", false, "good true true", "gone false false", "bad true true")
-	look("at once again", false)
-	look("triggered", true, "good true false", "gone false false", "bad true true")
-	for name, was := range g.told {
+	poll("first", false, "good true true", "gone false false", "bad true true")
+	poll("at once again", false)
+	poll("triggered", true, "good true false", "gone false false", "bad true true")
+	for name, was := range g.delivered {
 		if was.failures > 0 {
-			was.again = time.Now()
-			g.told[name] = was
+			was.retryAt = time.Now()
+			g.delivered[name] = was
 		}
 	}
-	look("when the time has come", false, "gone false false", "bad true true")
+	poll("when the time has come", false, "gone false false", "bad true true")
 	b.ref("refs/heads/dev", b.commit(map[string]string{"a": "dev"}))
-	look("the branch is there", false, "gone true true")
+	poll("the branch is there", false, "gone true true")
 	b.push(map[string]string{"a": "2"})
-	look("news", false, "good true true", "bad true true")
+	poll("news", false, "good true true", "bad true true")
 	g.setSpecs([]Spec{good})
-	look("two are removed", false)
-	if len(g.told) != 1 {
-		t.Errorf("of removed sources this is left: %v", g.told)
+	poll("two are removed", false)
+	if len(g.delivered) != 1 {
+		t.Errorf("of removed sources this is left: %v", g.delivered)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestChangedWhileAnotherIsTold(t *testing.T) {
 	one, two := b.spec(), b.spec()
 	one.Name, two.Name = "one", "two"
 	var told []string
-	g := &group{anew: map[string]bool{}, told: map[string]telling{}, changed: make(chan struct{}, 1), specs: []Spec{one, two}}
+	g := &group{updated: map[string]bool{}, delivered: map[string]delivery{}, changed: make(chan struct{}, 1), specs: []Spec{one, two}}
 	g.conf = NewWatcher(WatchConfig{Deliver: func(_ context.Context, e Event) error {
 		told = append(told, e.Spec.Name+" "+e.Spec.Path)
 		if e.Spec.Name == "one" {
@@ -311,8 +311,8 @@ func TestChangedWhileAnotherIsTold(t *testing.T) {
 		}
 		return nil
 	}}).conf
-	g.look(t.Context(), false)
-	g.look(t.Context(), false)
+	g.poll(t.Context(), false)
+	g.poll(t.Context(), false)
 	if want := []string{"one ", "two deploy"}; !slices.Equal(told, want) {
 		t.Errorf("told %q, want %q", told, want)
 	}

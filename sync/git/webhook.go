@@ -24,7 +24,7 @@ type WebhookConfig struct {
 	// Secret is shared with the forge; it must have 16 characters or more. For GitLab it is either
 	// the secret token or the signing token (whsec_…); for the others it is the webhook's secret.
 	Secret string
-	// Trigger asks for an early look at the sources that match: Watcher.Trigger.
+	// Trigger requests an early poll of the matching sources; see [Watcher.Trigger].
 	Trigger func(match func(Spec) bool) int
 	Now     func() time.Time // nil: time.Now
 	Logger  *slog.Logger     // nil: silent
@@ -34,21 +34,19 @@ const (
 	maxHookBody   = 25 << 20 // as much as GitHub sends
 	maxHookParsed = 1 << 20  // of a larger body only the signature is checked, and all sources are polled
 	hookReadTime  = 10 * time.Second
-	hookBodies    = 64              // that are read at once: they are the memory that strangers can take
+	hookBodies    = 64              // read at once; bounds the memory for unauthenticated clients
 	hookPerSecond = 5.0             // requests that are accepted, on average
 	hookBurst     = 50.0            // and at once
-	hookClockSkew = 5 * time.Minute // of the time stamp in a signed GitLab request, as Standard Webhooks asks
+	hookClockSkew = 5 * time.Minute // of the time stamp in a signed GitLab request, as Standard Webhooks requires
 )
 
-// Webhook answers POST requests of a forge: it checks that the request comes from whoever holds the
-// secret, and asks for an early look at the sources whose repository the request names. Nothing of
-// the request is used for more than that: what is fetched comes from the source's own URL. A replayed
-// request therefore costs one look, and the number of looks is bounded.
+// Webhook handles the POST requests of a forge. It authenticates a request with the secret, and triggers an early poll
+// of the sources whose repository the request names. Commits always come from the source's own URL, so a replayed
+// request costs one poll, and polls are rate limited.
 //
-// It answers 202 when the signature holds, whether or not a source matched, because what sources there
-// are is no business of the sender; 401 for a missing or wrong signature, 405 for another method, 413
-// for a body over 25 MiB, 429 when asked too often, 400 when the body can't be read in time. Only what is
-// signed counts for how often: nobody else can use that up.
+// It responds with 202 to a valid signature even if no source matches, so as not to reveal the sources. Otherwise it
+// responds with 401 for a missing or wrong signature, 405 for another method, 413 for a body over 25 MiB, 429 above the
+// rate limit, and 400 if the body does not arrive in time. Only authenticated requests count toward the rate limit.
 type Webhook struct {
 	conf     WebhookConfig
 	readTime time.Duration
@@ -59,13 +57,13 @@ type Webhook struct {
 	warnings bucket // of refused requests
 }
 
-// bucket holds tokens, and fills at a steady rate.
+// bucket is a token bucket.
 type bucket struct {
 	tokens float64
 	last   time.Time
 }
 
-// NewWebhook returns a handler. It fails when the secret is too short to be one.
+// NewWebhook returns a handler. It fails when the secret is too short.
 func NewWebhook(c WebhookConfig) (*Webhook, error) {
 	if len(c.Secret) < 16 {
 		return nil, fail(InvalidSource, "the webhook's secret has fewer than 16 characters",
@@ -78,12 +76,18 @@ func NewWebhook(c WebhookConfig) (*Webhook, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	full := bucket{hookBurst, c.Now()}
-	return &Webhook{conf: c, readTime: hookReadTime, bodies: make(chan struct{}, hookBodies), accepted: full, warnings: full}, nil
+	return &Webhook{
+		conf:     c,
+		readTime: hookReadTime,
+		bodies:   make(chan struct{}, hookBodies),
+		accepted: full,
+		warnings: full,
+	}, nil
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer := func(code int, text string) {
+	respond := func(code int, text string) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.WriteHeader(code)
@@ -91,29 +95,29 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		answer(http.StatusMethodNotAllowed, "use POST")
+		respond(http.StatusMethodNotAllowed, "use POST")
 		return
 	}
 	tooMany := func() {
 		w.Header().Set("Retry-After", "1")
-		answer(http.StatusTooManyRequests, "too many requests")
+		respond(http.StatusTooManyRequests, "too many requests")
 	}
 	refuse := func() {
 		if h.take(&h.warnings) {
 			h.conf.Logger.Warn("webhook refused: no valid signature", "remote", r.RemoteAddr)
 		}
-		answer(http.StatusUnauthorized, "the signature is missing or wrong")
+		respond(http.StatusUnauthorized, "the signature is missing or wrong")
 	}
 	// Basic authentication is for forges that cannot sign. Next to a signature it belongs to a proxy, and is ignored.
 	isSigned := slices.ContainsFunc(signatures, func(name string) bool { return len(signatureValues(r.Header, name)) > 0 })
 	if _, password, _ := r.BasicAuth(); !isSigned && !h.isSecret(password) {
-		w.Header().Set("Connection", "close") // whatever its body is
+		w.Header().Set("Connection", "close") // the body is not read
 		refuse()
 		return
 	}
 	if r.ContentLength > maxHookBody {
 		w.Header().Set("Connection", "close")
-		answer(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
+		respond(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
 		return
 	}
 	select {
@@ -124,22 +128,23 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		tooMany()
 		return
 	}
-	// A sender that dribbles holds a connection for ten seconds and no longer. Test recorders and
-	// some wrappers have no deadlines; the server's own limits hold then.
+	// A slow client holds a connection for at most readTime. If the ResponseWriter has no deadlines, the server's own
+	// timeouts apply.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.readTime))
 	body, err := h.readBody(r.Header, http.MaxBytesReader(w, r.Body, maxHookBody))
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):
-		answer(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
+		respond(http.StatusRequestEntityTooLarge, "the body is larger than 25 MiB")
 		return
 	case err != nil:
-		answer(http.StatusBadRequest, "the body could not be read")
+		respond(http.StatusBadRequest, "the body could not be read")
 		return
 	}
-	sender, ok := "basic", true
+	sender := "basic"
+	ok := true
 	if isSigned {
-		sender, ok = h.authentic(r.Header, body)
+		sender, ok = h.verifySignatures(r.Header, body)
 	}
 	if !ok {
 		refuse()
@@ -152,11 +157,11 @@ func (h *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	paths := payloadPaths(r.Header.Get("Content-Type"), body.start)
 	match := func(s Spec) bool { return matchesAny(s, paths) }
 	if len(paths) == 0 {
-		match = nil // signed, but of a form that we can't read: look at everything
+		match = nil // authenticated, but in an unknown format: poll all sources
 	}
 	n := h.conf.Trigger(match)
 	h.conf.Logger.Info("webhook accepted", "sender", sender, "sources", n)
-	answer(http.StatusAccepted, "accepted")
+	respond(http.StatusAccepted, "accepted")
 }
 
 // take takes one token of a bucket, if it has one.
@@ -222,17 +227,18 @@ func (h *Webhook) readBody(head http.Header, r io.Reader) (hookBody, error) {
 
 // isSecret compares digests, so that the time taken does not depend on the length of the secret.
 func (h *Webhook) isSecret(v string) bool {
-	a, b := sha256.Sum256([]byte(v)), sha256.Sum256([]byte(h.conf.Secret))
+	a := sha256.Sum256([]byte(v))
+	b := sha256.Sum256([]byte(h.conf.Secret))
 	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
 }
 
-// authentic checks the one header that the sender uses. A request with several signatures must have
-// each of them right: a proxy that adds headers must not be a way around.
-func (h *Webhook) authentic(head http.Header, body hookBody) (sender string, ok bool) {
+// verifySignatures checks the signature headers of a request. All of them must be valid, so that a proxy that adds one
+// cannot bypass the check.
+func (h *Webhook) verifySignatures(head http.Header, body hookBody) (sender string, ok bool) {
 	sum := body.sum
 	prefixed := func(v string) bool {
 		v, ok := strings.CutPrefix(v, "sha256=")
-		return ok && sameHex(v, sum)
+		return ok && isSameDigest(v, sum)
 	}
 	for _, form := range []struct {
 		header, sender string
@@ -242,12 +248,12 @@ func (h *Webhook) authentic(head http.Header, body hookBody) (sender string, ok 
 		{headGitHub, "github", prefixed},
 		{headBitbucket, "bitbucket", prefixed},
 		// The Gitea and Forgejo documentation of webhooks: the plain hex digest.
-		{headGitea, "gitea", func(v string) bool { return sameHex(v, sum) }},
-		{headForgejo, "forgejo", func(v string) bool { return sameHex(v, sum) }},
+		{headGitea, "gitea", func(v string) bool { return isSameDigest(v, sum) }},
+		{headForgejo, "forgejo", func(v string) bool { return isSameDigest(v, sum) }},
 		// GitLab's secret token is sent as it is.
 		{headGitLabToken, "gitlab", h.isSecret},
 		// GitLab's signing token follows Standard Webhooks: HMAC over id.timestamp.body.
-		{headStandard, "gitlab", func(v string) bool { return h.standard(head, v, body.standardSum) }},
+		{headStandard, "gitlab", func(v string) bool { return h.hasStandardSignature(head, v, body.standardSum) }},
 	} {
 		values := signatureValues(head, form.header)
 		if len(values) == 0 {
@@ -264,31 +270,32 @@ func (h *Webhook) authentic(head http.Header, body hookBody) (sender string, ok 
 	return sender, ok
 }
 
-func sameHex(v string, sum []byte) bool {
+func isSameDigest(v string, sum []byte) bool {
 	got, err := hex.DecodeString(strings.TrimSpace(v))
 	return err == nil && hmac.Equal(got, sum)
 }
 
-// standard checks a signature of the Standard Webhooks form. The header can list several, for a key
-// that is being replaced; one of them must fit.
-func (h *Webhook) standard(head http.Header, value string, sum []byte) bool {
+// hasStandardSignature checks a Standard Webhooks signature. During a key rotation the header lists several, and one
+// must match.
+func (h *Webhook) hasStandardSignature(head http.Header, value string, sum []byte) bool {
 	sec, err := strconv.ParseInt(head.Get("Webhook-Timestamp"), 10, 64)
 	isFresh := err == nil && h.conf.Now().Sub(time.Unix(sec, 0)).Abs() <= hookClockSkew
 	if !isFresh || head.Get("Webhook-Id") == "" {
 		return false
 	}
-	good := false
 	for _, part := range strings.Fields(value) {
 		if enc, ok := strings.CutPrefix(part, "v1,"); ok {
 			got, err := base64.StdEncoding.DecodeString(enc)
-			good = err == nil && hmac.Equal(got, sum) || good
+			if err == nil && hmac.Equal(got, sum) {
+				return true
+			}
 		}
 	}
-	return good
+	return false
 }
 
 // payloadPaths returns the paths by which a push payload names its repository, in the fields of
-// GitHub, GitLab, Gitea and Forgejo. An empty result means that it could not be told.
+// GitHub, GitLab, Gitea and Forgejo. It returns nil for an unknown format.
 func payloadPaths(contentType string, body []byte) []string {
 	if strings.HasPrefix(contentType, "application/x-www-form-urlencoded") {
 		form, err := url.ParseQuery(string(body)) // GitHub's other form: the JSON in a field
@@ -297,7 +304,7 @@ func payloadPaths(contentType string, body []byte) []string {
 		}
 		body = []byte(form.Get("payload"))
 	}
-	if tooDeep(body, 64) {
+	if isTooDeep(body, 64) {
 		return nil
 	}
 	type addresses struct {
@@ -321,7 +328,9 @@ func payloadPaths(contentType string, body []byte) []string {
 	}
 	var paths []string
 	for _, a := range []addresses{payload.Repository, payload.Project} {
-		for _, u := range []string{a.CloneURL, a.SSHURL, a.HTMLURL, a.GitURL, a.URL, a.GitHTTPURL, a.GitSSHURL, a.WebURL, a.HTTPURL, a.Homepage} {
+		for _, u := range []string{
+			a.CloneURL, a.SSHURL, a.HTMLURL, a.GitURL, a.URL, a.GitHTTPURL, a.GitSSHURL, a.WebURL, a.HTTPURL, a.Homepage,
+		} {
 			if p := repoPath(u); p != "" {
 				paths = append(paths, p)
 			}
@@ -330,9 +339,10 @@ func payloadPaths(contentType string, body []byte) []string {
 	return paths
 }
 
-// tooDeep says whether JSON nests deeper than max. The decoder recurses.
-func tooDeep(b []byte, max int) bool {
-	depth, quoted := 0, false
+// isTooDeep reports whether JSON nests deeper than max. The decoder recurses.
+func isTooDeep(b []byte, max int) bool {
+	depth := 0
+	quoted := false
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; {
 		case quoted && c == '\\':
@@ -361,8 +371,8 @@ func repoPath(raw string) string {
 	return strings.ToLower(strings.Trim(strings.TrimSuffix(l.path, ".git"), "/"))
 }
 
-// matchesAny compares the paths and not the hosts: a forge can be known by another name inside a
-// network. The price of a match too many is one look.
+// matchesAny compares paths but not hosts, because a forge may have another name inside a network. A false match costs
+// one poll.
 func matchesAny(s Spec, paths []string) bool {
 	return slices.Contains(paths, repoPath(s.URL))
 }

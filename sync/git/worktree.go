@@ -55,7 +55,8 @@ func (s *Store) swapWorktree(key string, list *listing) *listing {
 
 // updateWorktree makes a work tree hold a tree. After a failure or a restart, it is written from scratch.
 func (s *Store) updateWorktree(ctx context.Context, key string, from *objectStore, id plumbing.Hash) (*listing, error) {
-	dir, old := s.worktreeDir(key), s.swapWorktree(key, nil)
+	dir := s.worktreeDir(key)
+	old := s.swapWorktree(key, nil)
 	if _, err := os.Stat(dir); err != nil || old == nil {
 		old = &listing{}
 		if err := cmp.Or(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
@@ -99,7 +100,9 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 			at++
 		}
 		if at < len(kept) && isSameOnDisk(e, &next.Entries[at]) {
-			kept[at], next.Entries[at].LFS, next.Entries[at].Object = true, e.LFS, e.Object
+			kept[at] = true
+			next.Entries[at].LFS = e.LFS
+			next.Entries[at].Object = e.Object
 		} else if !e.Absent {
 			if err := root.RemoveAll(e.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -122,7 +125,7 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 			return err
 		}
 		if e.LFS {
-			next.problem(e.Path, ProblemLFS, lfsProblem)
+			next.addProblem(e.Path, ProblemLFS, lfsProblem)
 		}
 	}
 	return nil
@@ -174,11 +177,11 @@ func (c *Checkout) Open(ctx context.Context, name string) (file io.ReadCloser, e
 	id := plumbing.NewHash(e.ID)
 	o, err := repo.objects().get(plumbing.BlobObject, id)
 	if err != nil {
-		return nil, missing(id, err)
+		return nil, objectError(id, err)
 	}
 	r, err := o.open()
 	if err != nil {
-		return nil, missing(id, err)
+		return nil, objectError(id, err)
 	}
 	defer r.Close()
 	content, err := newSpool(repo.dir, e.Size, maxInMemory, func(w io.Writer) error {
