@@ -280,14 +280,9 @@ var lfsStart = []byte("version https://git-lfs.github.com/spec/")
 
 // writeBlob writes one file and verifies its content against its object ID.
 func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
-	id := plumbing.NewHash(e.ID)
-	o, err := objects.get(plumbing.BlobObject, id)
+	r, err := openBlob(objects, plumbing.NewHash(e.ID))
 	if err != nil {
-		return objectError(id, err)
-	}
-	r, err := o.open()
-	if err != nil {
-		return objectError(id, err)
+		return err
 	}
 	defer r.Close()
 	perm := fs.FileMode(0o444)
@@ -299,7 +294,7 @@ func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 		return err
 	}
 	h := blobHash(e.Size)
-	start := &prefixWriter{}
+	start := &headBuffer{limit: len(lfsStart)}
 	n, err := io.Copy(io.MultiWriter(f, h, start), io.LimitReader(r, e.Size+1))
 	if err = errors.Join(err, f.Chmod(perm), f.Close()); err != nil {
 		return err
@@ -309,16 +304,6 @@ func writeBlob(files *os.Root, objects *objectStore, e *entry) error {
 	}
 	e.LFS = e.Size < 1024 && bytes.HasPrefix(start.buf, lfsStart)
 	return nil
-}
-
-// prefixWriter keeps the first bytes written.
-type prefixWriter struct{ buf []byte }
-
-func (p *prefixWriter) Write(b []byte) (int, error) {
-	if room := len(lfsStart) - len(p.buf); room > 0 {
-		p.buf = append(p.buf, b[:min(room, len(b))]...)
-	}
-	return len(b), nil
 }
 
 // prune removes every tree that is not kept, and what an interrupted process left.

@@ -57,13 +57,9 @@ func (e *treeEditor) create(kind plumbing.ObjectType, data []byte) plumbing.Hash
 }
 
 func (e *treeEditor) readTree(id plumbing.Hash) (map[string]leaf, error) {
-	raw, err := readObject(e.objects, plumbing.TreeObject, id, maxTree)
+	entries, err := readTree(e.objects, id)
 	if err != nil {
 		return nil, err
-	}
-	entries, err := parseTree(raw)
-	if err != nil {
-		return nil, fail(Corrupt, "tree "+id.String()+" "+err.Error(), hintDamaged)
 	}
 	leaves := make(map[string]leaf, len(entries))
 	for _, entry := range entries {

@@ -20,12 +20,12 @@ type File struct {
 func (s *Store) ListFiles(
 	ctx context.Context, spec Spec, commit string, paths []string, limit int,
 ) (found []File, err error) {
-	err = s.readFetched(ctx, "list files of", spec, func(objects *objectStore) error {
-		c, err := readCommit(objects, plumbing.NewHash(commit))
+	err = s.withRepository(ctx, "list files of", spec, func(_ context.Context, repo *repository) error {
+		c, err := readCommit(repo.objects, plumbing.NewHash(commit))
 		if err != nil {
 			return err
 		}
-		w := fileWalker{objects: objects, paths: paths, limit: limit}
+		w := fileWalker{objects: repo.objects, paths: paths, limit: limit}
 		err = w.walk(c.tree, "")
 		found = w.found
 		return err
@@ -35,26 +35,11 @@ func (s *Store) ListFiles(
 
 // ReadFile returns the content of a file from [Store.ListFiles]. It fails with [TooLarge] above limit bytes.
 func (s *Store) ReadFile(ctx context.Context, spec Spec, file File, limit int64) (data []byte, err error) {
-	err = s.readFetched(ctx, "read a file of", spec, func(objects *objectStore) (err error) {
-		data, err = readObject(objects, plumbing.BlobObject, file.id, limit)
+	err = s.withRepository(ctx, "read a file of", spec, func(_ context.Context, repo *repository) (err error) {
+		data, err = readObject(repo.objects, plumbing.BlobObject, file.id, limit)
 		return err
 	})
 	return data, err
-}
-
-// readFetched calls read with the objects that have been fetched for spec.
-func (s *Store) readFetched(ctx context.Context, verb string, spec Spec, read func(*objectStore) error) (err error) {
-	ctx, done, loc, err := s.begin(ctx, verb, spec, &err)
-	if err != nil {
-		return err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	return read(repo.objects())
 }
 
 type fileWalker struct {
@@ -65,11 +50,7 @@ type fileWalker struct {
 }
 
 func (w *fileWalker) walk(tree plumbing.Hash, dir string) error {
-	raw, err := readObject(w.objects, plumbing.TreeObject, tree, maxTree)
-	if err != nil {
-		return err
-	}
-	entries, err := parseTree(raw)
+	entries, err := readTree(w.objects, tree)
 	for _, e := range entries {
 		if err != nil || len(w.found) == w.limit {
 			break

@@ -1,11 +1,9 @@
 package git
 
 import (
-	"container/heap"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
 )
@@ -39,118 +37,63 @@ func (s *Store) Relation(ctx context.Context, spec Spec, old, new string) (rel R
 		return Unknown, fail(RefNotFound, fmt.Sprintf("compare commits of %s: %q and %q are not full commit IDs", spec,
 			printable(old, 60), printable(new, 60)), "")
 	}
-	ctx, done, loc, err := s.begin(ctx, "compare commits of", spec, &err)
-	if err != nil {
-		return Unknown, err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return Unknown, err
-	}
-	defer unlock()
-	if rel, err = relate(ctx, repo, old, new); rel != Unknown || err != nil {
-		return rel, err
-	}
-	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
-	for _, commit := range []string{new, old} {
-		if len(repo.shallow) == 0 && repo.objects().has(plumbing.NewHash(commit)) {
-			continue // its whole history is stored
-		}
-		tip := Tip{Commit: commit, Object: commit}
-		for _, t := range repo.tips {
-			if t.commit == commit {
-				tip.Object = t.object
+	err = s.withRepository(ctx, "compare commits of", spec, func(ctx context.Context, repo *repository) (err error) {
+		rel, err = relate(ctx, repo, old, new)
+		for _, commit := range []string{new, old} {
+			if rel != Unknown || err != nil {
+				break
+			}
+			if hasWholeHistory := len(repo.shallow) == 0 && repo.has(commit); hasWholeHistory {
+				continue
+			}
+			tip := Tip{Commit: commit, Object: commit}
+			for _, t := range repo.tips {
+				if t.commit == commit {
+					tip.Object = t.object
+				}
+			}
+			err = repo.fetch(ctx, tip, fullDepth)
+			if err == nil || errors.Is(err, TooLarge) || errors.Is(err, RefNotFound) {
+				rel, err = relate(ctx, repo, old, new)
 			}
 		}
-		err := repo.fetch(ctx, remote, tip, s.limits, fullDepth)
-		remote.close()
-		if err != nil && !errors.Is(err, TooLarge) && !errors.Is(err, RefNotFound) {
+		return err
+	})
+	return rel, err
+}
+
+// relate walks the ancestors of both commits in turn, breadth first, until one walk reaches the other commit or both
+// end. A missing parent makes the result inconclusive.
+func relate(ctx context.Context, repo *repository, old, new string) (Relation, error) {
+	type step struct {
+		id        plumbing.Hash
+		direction Relation // Forward searches from new for old, and Rewind from old for new
+	}
+	goals := map[Relation]plumbing.Hash{Forward: plumbing.NewHash(old), Rewind: plumbing.NewHash(new)}
+	seen := map[step]bool{}
+	otherwise := Diverged
+	for queue := []step{{goals[Rewind], Forward}, {goals[Forward], Rewind}}; len(queue) > 0; queue = queue[1:] {
+		at := queue[0]
+		if err := ctx.Err(); err != nil {
 			return Unknown, err
 		}
-		if rel, err = relate(ctx, repo, old, new); rel != Unknown || err != nil {
-			return rel, err
+		if at.id == goals[at.direction] {
+			return at.direction, nil
 		}
-	}
-	return Unknown, nil
-}
-
-// relate walks the ancestors of both commits in turn, newest first, until one walk reaches the other commit or both
-// end. A missing parent makes a walk inconclusive.
-func relate(ctx context.Context, repo *repository, old, new string) (Relation, error) {
-	objects := repo.objects()
-	walkers := [2]*walker{
-		{goal: plumbing.NewHash(old), found: Forward},
-		{goal: plumbing.NewHash(new), found: Rewind},
-	}
-	walkers[0].add(plumbing.NewHash(new), time.Time{})
-	walkers[1].add(plumbing.NewHash(old), time.Time{})
-	for busy := true; busy; {
-		busy = false
-		for _, w := range walkers {
-			if len(w.queue) == 0 {
-				continue
-			}
-			busy = true
-			if err := ctx.Err(); err != nil {
-				return Unknown, err
-			}
-			next := heap.Pop(&w.queue).(walkItem)
-			if next.id == w.goal {
-				return w.found, nil
-			}
-			c, err := readCommit(objects, next.id)
-			if err != nil {
-				if objects.has(next.id) {
-					return Unknown, err
-				}
-				w.isIncomplete = true
-				continue
-			}
-			for _, p := range c.parents {
-				w.add(p, c.when)
+		if !repo.objects.has(at.id) {
+			otherwise = Unknown
+			continue
+		}
+		c, err := readCommit(repo.objects, at.id)
+		if err != nil {
+			return Unknown, err
+		}
+		for _, parent := range c.parents {
+			if next := (step{parent, at.direction}); !seen[next] {
+				seen[next] = true
+				queue = append(queue, next)
 			}
 		}
 	}
-	if walkers[0].isIncomplete || walkers[1].isIncomplete {
-		return Unknown, nil
-	}
-	return Diverged, nil
-}
-
-type walker struct {
-	goal         plumbing.Hash
-	found        Relation
-	queue        walkQueue
-	seen         map[plumbing.Hash]bool
-	isIncomplete bool
-}
-
-// walkItem is a commit to visit. when is the date of its child, so a commit can be queued without being read.
-type walkItem struct {
-	id   plumbing.Hash
-	when time.Time
-}
-
-func (w *walker) add(id plumbing.Hash, when time.Time) {
-	if w.seen == nil {
-		w.seen = map[plumbing.Hash]bool{}
-	}
-	if !w.seen[id] {
-		w.seen[id] = true
-		heap.Push(&w.queue, walkItem{id, when})
-	}
-}
-
-// walkQueue is a heap with the newest first.
-type walkQueue []walkItem
-
-func (q walkQueue) Len() int           { return len(q) }
-func (q walkQueue) Less(i, j int) bool { return q[i].when.After(q[j].when) }
-func (q walkQueue) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
-func (q *walkQueue) Push(x any)        { *q = append(*q, x.(walkItem)) }
-func (q *walkQueue) Pop() any {
-	last := (*q)[len(*q)-1]
-	*q = (*q)[:len(*q)-1]
-	return last
+	return otherwise, nil
 }

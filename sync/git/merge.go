@@ -32,22 +32,22 @@ func (s *Store) VisitMerge(
 	ctx context.Context, name string, spec Spec, base, head string, visit func(*Checkout) error,
 ) error {
 	key := worktreeKey(name)
-	_, unlock, err := s.lockKey(ctx, key)
+	unlock, err := s.lock(ctx, key)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	var c *Checkout
-	err = s.withCommits(ctx, "merge", spec, []string{base, head}, func(ctx context.Context, r *onlineRepository) error {
+	err = s.withCommits(ctx, "merge", spec, []string{base, head}, func(ctx context.Context, r *repository) error {
 		tree, err := r.merge(ctx, plumbing.NewHash(base), plumbing.NewHash(head))
 		if err != nil {
 			return err
 		}
 		write := func(ctx context.Context, r *repository, _ plumbing.Hash) (string, *listing, error) {
-			list, err := s.updateWorktree(ctx, key, r.objects(), tree)
+			list, err := s.updateWorktree(ctx, key, r.objects, tree)
 			return s.worktreeDir(key), list, err
 		}
-		if c, err = s.checkOut(ctx, r.repository, spec, Tip{Commit: head, Object: head}, write); err == nil {
+		if c, err = s.checkOut(ctx, r, spec, Tip{Commit: head, Object: head}, write); err == nil {
 			c.Tree = tree.String()
 		}
 		return err
@@ -63,8 +63,8 @@ func (s *Store) VisitMerge(
 // Parent returns the first parent of a commit, or the commit itself if it has none. It may discard
 // history like [Store.VisitMerge].
 func (s *Store) Parent(ctx context.Context, spec Spec, id string) (string, error) {
-	err := s.withCommits(ctx, "fetch", spec, []string{id}, func(_ context.Context, r *onlineRepository) error {
-		c, err := readCommit(r.objects(), plumbing.NewHash(id))
+	err := s.withCommits(ctx, "fetch", spec, []string{id}, func(_ context.Context, r *repository) error {
+		c, err := readCommit(r.objects, plumbing.NewHash(id))
 		if err == nil && len(c.parents) > 0 {
 			id = c.parents[0].String()
 		}
@@ -76,58 +76,41 @@ func (s *Store) Parent(ctx context.Context, spec Spec, id string) (string, error
 // Contains reports whether a commit is tip or one of its ancestors, as far as the recent history of
 // newest and earlier fetches show. It may discard history like [Store.VisitMerge].
 func (s *Store) Contains(ctx context.Context, spec Spec, newest, tip, id string) (found bool, err error) {
-	err = s.withCommits(ctx, "fetch", spec, []string{newest}, func(_ context.Context, r *onlineRepository) error {
+	err = s.withCommits(ctx, "fetch", spec, []string{newest}, func(_ context.Context, r *repository) error {
 		reached, _ := r.ancestors(plumbing.NewHash(tip), nil)
 		found = reached[plumbing.NewHash(id)] != nil
-		return r.objects().ctx.Err()
+		return r.objects.ctx.Err()
 	})
 	return found, err
 }
 
-// onlineRepository is a locked repository together with its remote.
-type onlineRepository struct {
-	*repository
-	remote *lazyRemote
-	limits Limits
-}
-
 // withCommits fetches the commits that are missing and calls use.
 func (s *Store) withCommits(
-	ctx context.Context, verb string, spec Spec, ids []string, use func(context.Context, *onlineRepository) error,
-) (err error) {
-	ctx, done, loc, err := s.begin(ctx, verb, spec, &err)
-	if err != nil {
+	ctx context.Context, verb string, spec Spec, ids []string, use func(context.Context, *repository) error,
+) error {
+	return s.withRepository(ctx, verb, spec, func(ctx context.Context, repo *repository) error {
+		if repo.countPacks() >= maxMergePacks {
+			if err := repo.reset(); err != nil {
+				return err
+			}
+		}
+		for _, id := range ids {
+			if !isHexID(id) {
+				return fail(RefNotFound, fmt.Sprintf("%q is not a full commit ID", printable(id, 60)), "")
+			}
+			if repo.has(id) {
+				continue
+			}
+			if err := repo.fetchRecent(ctx, Tip{Commit: id, Object: id}); err != nil {
+				return err
+			}
+		}
+		err := use(ctx, repo)
+		if errors.Is(err, Corrupt) {
+			_ = repo.reset() // the damage may be local; the next attempt fetches again
+		}
 		return err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if repo.countPacks() >= maxMergePacks {
-		if err := repo.reset(); err != nil {
-			return err
-		}
-	}
-	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
-	defer remote.close()
-	for _, id := range ids {
-		if !isHexID(id) {
-			return fail(RefNotFound, fmt.Sprintf("%q is not a full commit ID", printable(id, 60)), "")
-		}
-		if repo.objects().has(plumbing.NewHash(id)) {
-			continue
-		}
-		if err := repo.fetchRecent(ctx, remote, Tip{Commit: id, Object: id}, s.limits); err != nil {
-			return err
-		}
-		remote.close() // a session serves one fetch
-	}
-	if err = use(ctx, &onlineRepository{repo, remote, s.limits}); errors.Is(err, Corrupt) {
-		_ = repo.reset() // the damage may be local; the next attempt fetches again
-	}
-	return err
+	})
 }
 
 // ancestors returns the stored commits that are reachable from start without passing one in stop.
@@ -141,7 +124,7 @@ func (r *repository) ancestors(
 		if reached[id] != nil {
 			continue
 		}
-		c, err := readCommit(r.objects(), id)
+		c, err := readCommit(r.objects, id)
 		if err != nil {
 			complete = false
 			continue
@@ -177,19 +160,18 @@ func (r *repository) mergeBase(base, head plumbing.Hash) (tree plumbing.Hash, ce
 }
 
 // merge stores the tree that results from merging head into base.
-func (r *onlineRepository) merge(ctx context.Context, base, head plumbing.Hash) (plumbing.Hash, error) {
+func (r *repository) merge(ctx context.Context, base, head plumbing.Hash) (plumbing.Hash, error) {
 	origin, certain := r.mergeBase(base, head)
 	var trees []plumbing.Hash
 	for _, id := range []plumbing.Hash{base, head} {
 		if !certain && len(r.shallow) > 0 {
 			tip := Tip{Commit: id.String(), Object: id.String()}
-			if err := r.fetch(ctx, r.remote, tip, r.limits, fullDepth); err != nil {
+			if err := r.fetch(ctx, tip, fullDepth); err != nil {
 				return origin, err
 			}
-			r.remote.close()
 			origin, certain = r.mergeBase(base, head)
 		}
-		c, err := readCommit(r.objects(), id)
+		c, err := readCommit(r.objects, id)
 		if err != nil {
 			return origin, err
 		}
@@ -201,7 +183,7 @@ func (r *onlineRepository) merge(ctx context.Context, base, head plumbing.Hash) 
 	if origin == trees[0] {
 		return trees[1], nil
 	}
-	e := newTreeEditor(r.objects(), r.limits)
+	e := newTreeEditor(r.objects, r.limits)
 	tree, err := e.mergeTrees(origin, trees[0], trees[1])
 	if err != nil {
 		return tree, err

@@ -62,6 +62,17 @@ func readObject(objects *objectStore, kind plumbing.ObjectType, id plumbing.Hash
 	return raw, nil
 }
 
+func openBlob(objects *objectStore, id plumbing.Hash) (r io.ReadCloser, err error) {
+	o, err := objects.get(plumbing.BlobObject, id)
+	if err == nil {
+		r, err = o.open()
+	}
+	if err != nil {
+		return nil, objectError(id, err)
+	}
+	return r, nil
+}
+
 func readCommit(objects *objectStore, id plumbing.Hash) (*commit, error) {
 	raw, err := readObject(objects, plumbing.CommitObject, id, maxCommit)
 	if err != nil {
@@ -204,6 +215,18 @@ type treeEntry struct {
 	mode string
 	name string
 	id   plumbing.Hash
+}
+
+func readTree(objects *objectStore, id plumbing.Hash) ([]treeEntry, error) {
+	raw, err := readObject(objects, plumbing.TreeObject, id, maxTree)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := parseTree(raw)
+	if err != nil {
+		return nil, fail(Corrupt, "tree "+id.String()+" "+err.Error(), hintFsck)
+	}
+	return entries, nil
 }
 
 // parseTree decodes a tree object. Like git fsck, it checks order and uniqueness, because programs disagree about a

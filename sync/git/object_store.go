@@ -63,6 +63,7 @@ func openObjects(ctx context.Context, dir, tmp string, limit int64) *objectStore
 	}
 }
 
+// close releases all files. A later read opens the packs again.
 func (s *objectStore) close() {
 	for _, p := range s.packs {
 		p.file.Close()
@@ -70,6 +71,7 @@ func (s *objectStore) close() {
 	if s.root != nil {
 		s.root.Close()
 	}
+	*s = *openObjects(s.ctx, s.dir, s.tmp, s.limit)
 }
 
 // openRegular opens a file below root. It refuses a FIFO or device, which could block forever.

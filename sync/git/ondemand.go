@@ -60,16 +60,13 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 	}
 	names := slices.Sorted(maps.Keys(c.demand.requested))
 	clear(c.demand.requested)
-	ctx, done, loc, err := c.store.begin(ctx, "fetch", *c.spec, &err)
-	if err != nil {
-		return false, err
-	}
-	defer done()
-	repo, unlock, err := c.store.lock(ctx, loc)
-	if err != nil {
-		return false, err
-	}
-	defer unlock()
+	err = c.store.withRepository(ctx, "fetch", *c.spec, func(ctx context.Context, repo *repository) error {
+		return c.fetchEntries(ctx, repo, names)
+	})
+	return err == nil, err
+}
+
+func (c *Checkout) fetchEntries(ctx context.Context, repo *repository, names []string) error {
 	pointers := map[string][]string{} // by the directory of their repository
 	for _, name := range names {
 		if e, _ := c.list.find(name); e.LFS {
@@ -81,9 +78,9 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 	for dir, files := range pointers {
 		c.fetchLFS(ctx, dir, files)
 	}
-	list, err := c.store.updateWorktree(ctx, c.worktree, repo.objects(), plumbing.NewHash(c.Tree))
+	list, err := c.store.updateWorktree(ctx, c.worktree, repo.objects, plumbing.NewHash(c.Tree))
 	if err != nil {
-		return false, err
+		return err
 	}
 	c.list = list
 	c.Problems = slices.Clone(list.Problems)
@@ -97,7 +94,7 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 			c.Problems[i].Text = failure
 		}
 	}
-	return true, nil
+	return nil
 }
 
 func (c *Checkout) recordFailure(name, kind string, err error) {

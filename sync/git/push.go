@@ -56,8 +56,8 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 	if why := badRefName(c.Branch); why != "" {
 		return fail(InvalidSource, fmt.Sprintf("branch name %q %s", printable(c.Branch, 100), why), "")
 	}
-	return s.withCommits(ctx, "push", spec, []string{c.Parent}, func(ctx context.Context, r *onlineRepository) error {
-		e := newTreeEditor(r.objects(), s.limits)
+	return s.withCommits(ctx, "push", spec, []string{c.Parent}, func(ctx context.Context, r *repository) error {
+		e := newTreeEditor(r.objects, s.limits)
 		id, err := e.commit(c)
 		if err == nil && c.Verify {
 			err = e.verify(spec, id)
@@ -65,10 +65,11 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 		if err != nil {
 			return err
 		}
-		rem, err := r.remote.get()
+		rem, err := openRemote(spec, r.origin.loc, s.limits)
 		if err != nil {
 			return err
 		}
+		defer rem.close()
 		server, ok := rem.(*smartRemote)
 		if !ok {
 			return fail(InvalidSource, "cannot push to a local directory", "use an https or ssh URL")

@@ -295,13 +295,9 @@ func (w *localWalk) walkTree(id plumbing.Hash, depth int) error {
 	if len(w.ids) > maxPackObjects || depth > 1000 {
 		return fail(TooLarge, "the repository has too many objects, or directories too deep", "use a smaller repository")
 	}
-	raw, err := readObject(w.objects, plumbing.TreeObject, id, maxTree)
+	entries, err := readTree(w.objects, id)
 	if err != nil {
 		return err
-	}
-	entries, err := parseTree(raw)
-	if err != nil {
-		return fail(Corrupt, "tree "+id.String()+" "+err.Error(), hintFsck)
 	}
 	for _, e := range entries {
 		switch e.mode {

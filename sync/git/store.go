@@ -118,16 +118,14 @@ type Tip struct {
 
 // Resolve returns the tip of the source's ref, without fetching objects.
 func (s *Store) Resolve(ctx context.Context, spec Spec) (tip Tip, err error) {
-	ctx, done, loc, err := s.begin(ctx, "poll", spec, &err)
-	if err != nil {
-		return Tip{}, err
-	}
-	defer done()
-	a, err := lsRemote(ctx, spec, loc, s.limits)
-	if err != nil {
-		return Tip{}, err
-	}
-	return a.tip(spec)
+	err = s.runOperation(ctx, "poll", spec, func(ctx context.Context, loc location) error {
+		a, err := lsRemote(ctx, spec, loc, s.limits)
+		if err == nil {
+			tip, err = a.tip(spec)
+		}
+		return err
+	})
+	return tip, err
 }
 
 // lsRemote lists the refs of a repository in a session of its own.
@@ -140,17 +138,36 @@ func lsRemote(ctx context.Context, spec Spec, loc location, limits Limits) (*adv
 	return r.refs(ctx)
 }
 
-// begin checks spec and sets the deadline. The caller defers done, which passes *err through explain.
-func (s *Store) begin(parent context.Context, verb string, spec Spec, err *error) (context.Context, func(), location, error) {
-	loc, specErr := spec.location()
-	if specErr != nil {
-		return nil, nil, loc, explainSpec(spec, specErr)
+// runOperation validates spec and calls run with a deadline. It returns an *Error without secrets.
+func (s *Store) runOperation(
+	ctx context.Context, verb string, spec Spec, run func(context.Context, location) error,
+) error {
+	loc, err := spec.location()
+	if err != nil {
+		return explainSpec(spec, err)
 	}
-	ctx, cancel := context.WithTimeout(parent, s.limits.Time)
-	return ctx, func() {
-		*err = explain(ctx, verb+" "+spec.String(), StoreFailed, *err, spec.secrets())
-		cancel()
-	}, loc, nil
+	ctx, cancel := context.WithTimeout(ctx, s.limits.Time)
+	defer cancel()
+	return explain(ctx, verb+" "+spec.String(), StoreFailed, run(ctx, loc), spec.secrets())
+}
+
+// withRepository is runOperation with exclusive use of the source's repository.
+func (s *Store) withRepository(
+	ctx context.Context, verb string, spec Spec, use func(context.Context, *repository) error,
+) error {
+	return s.runOperation(ctx, verb, spec, func(ctx context.Context, loc location) error {
+		unlock, err := s.lock(ctx, loc.repoKey())
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		repo, err := openRepository(ctx, filepath.Join(s.dir, "repos", loc.repoKey()), origin{spec, loc}, s.limits)
+		if err != nil {
+			return err
+		}
+		defer repo.close()
+		return use(ctx, repo)
+	})
 }
 
 // Fetch fetches the commit of tip, verifies its signature as spec requires, validates its tree and writes its files. No
@@ -172,66 +189,50 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 		return nil, fail(RefNotFound, fmt.Sprintf("fetch %s: %q is not a full commit ID", spec,
 			printable(tip.Commit, 60)), "")
 	}
-	ctx, done, loc, err := s.begin(ctx, "fetch", spec, &err)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
-	defer remote.close()
-
-	var lookupErr error
-	if needsTag {
-		tip.Object, lookupErr = repo.tagObject(ctx, remote, spec, tip.Commit)
-	}
-	reused, err := repo.ensure(ctx, remote, tip, s.limits)
-	if err != nil {
-		return nil, err
-	}
-	c, err = s.checkOut(ctx, repo, spec, tip, write)
-	if errors.Is(err, Corrupt) && reused {
-		// The local copy may be damaged. Fetch it again before reporting the remote as corrupt.
-		if err := repo.reset(); err != nil {
-			return nil, err
+	err = s.withRepository(ctx, "fetch", spec, func(ctx context.Context, repo *repository) error {
+		var lookupErr error
+		if needsTag {
+			tip.Object, lookupErr = repo.tagObject(ctx, tip.Commit)
 		}
-		remote.close()
-		if _, err := repo.ensure(ctx, remote, tip, s.limits); err != nil {
-			return nil, err
+		reused, err := repo.ensure(ctx, tip)
+		if err != nil {
+			return err
 		}
 		c, err = s.checkOut(ctx, repo, spec, tip, write)
-	}
-	if lookupErr != nil && errors.Is(err, Unsigned) {
-		return nil, lookupErr // the signature may be on the tag that could not be looked up
-	}
+		if errors.Is(err, Corrupt) && reused {
+			// The local copy may be damaged. Fetch it again before reporting the remote as corrupt.
+			if err := repo.reset(); err != nil {
+				return err
+			}
+			if _, err := repo.ensure(ctx, tip); err != nil {
+				return err
+			}
+			c, err = s.checkOut(ctx, repo, spec, tip, write)
+		}
+		if lookupErr != nil && errors.Is(err, Unsigned) {
+			return lookupErr // the signature may be on the tag that could not be resolved
+		}
+		return err
+	})
 	return c, err
 }
 
 // tagObject returns the object by which the source's tag names commit, or commit itself if there is none. SSH servers
 // only serve that object, and it may carry the signature. A stored tag is used first, so a restart needs no network.
-func (r *repository) tagObject(ctx context.Context, remote *lazyRemote, spec Spec, commit string) (string, error) {
+func (r *repository) tagObject(ctx context.Context, commit string) (string, error) {
 	for _, stored := range r.tips {
 		if stored.commit == commit && stored.object != commit {
-			t, err := readTag(r.objects(), plumbing.NewHash(stored.object))
-			if err == nil && "refs/tags/"+t.name == spec.refName() {
+			t, err := readTag(r.objects, plumbing.NewHash(stored.object))
+			if err == nil && "refs/tags/"+t.name == r.origin.spec.refName() {
 				return stored.object, nil
 			}
 		}
 	}
-	rem, err := remote.get()
+	a, err := lsRemote(ctx, r.origin.spec, r.origin.loc, r.limits)
 	if err != nil {
 		return commit, err
 	}
-	a, err := rem.refs(ctx)
-	if err != nil {
-		remote.close()
-		return commit, err
-	}
-	if now, err := a.tip(spec); err == nil && now.Commit == commit {
+	if now, err := a.tip(r.origin.spec); err == nil && now.Commit == commit {
 		return now.Object, nil
 	}
 	return commit, nil
@@ -239,7 +240,7 @@ func (r *repository) tagObject(ctx context.Context, remote *lazyRemote, spec Spe
 
 // checkOut verifies the tip and writes the files of its tree.
 func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
-	objects := repo.objects()
+	objects := repo.objects
 	if _, end, err := peel(objects, plumbing.NewHash(tip.Object)); err != nil {
 		return nil, err
 	} else if end.String() != tip.Commit {
@@ -273,7 +274,7 @@ func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip T
 }
 
 func (s *Store) writeCheckout(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
-	objects := repo.objects()
+	objects := repo.objects
 	dir := s.cache.path(tree.String())
 	s.cacheMu.Lock()
 	defer s.cacheMu.Unlock()
@@ -360,7 +361,7 @@ func (s *Store) Forget(ctx context.Context, specs []Spec) error {
 		if kept[key] {
 			continue
 		}
-		_, unlock, err := s.lockKey(ctx, key)
+		unlock, err := s.lock(ctx, key)
 		if err != nil {
 			return err
 		}
@@ -370,25 +371,8 @@ func (s *Store) Forget(ctx context.Context, specs []Spec) error {
 	return errors.Join(errs...)
 }
 
-// lock waits for the repository of loc and opens it.
-func (s *Store) lock(ctx context.Context, loc location) (*repository, func(), error) {
-	dir, unlock, err := s.lockKey(ctx, loc.repoKey())
-	if err != nil {
-		return nil, nil, err
-	}
-	repo, err := openRepository(ctx, dir, s.limits)
-	if err != nil {
-		unlock()
-		return nil, nil, err
-	}
-	return repo, func() {
-		repo.closeObjects()
-		repo.save()
-		unlock()
-	}, nil
-}
-
-func (s *Store) lockKey(ctx context.Context, key string) (dir string, unlock func(), err error) {
+// lock waits for exclusive use of a repository or work tree.
+func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s.mu.Lock()
 	l, ok := s.locks[key]
 	if !ok {
@@ -398,33 +382,9 @@ func (s *Store) lockKey(ctx context.Context, key string) (dir string, unlock fun
 	s.mu.Unlock()
 	select {
 	case l <- struct{}{}:
-		return filepath.Join(s.dir, "repos", key), func() { <-l }, nil
+		return func() { <-l }, nil
 	case <-ctx.Done():
-		return "", nil, ctx.Err()
-	}
-}
-
-// lazyRemote opens a remote on first use, because a stored commit needs none.
-type lazyRemote struct {
-	open func() (remote, error)
-	r    remote
-}
-
-func (l *lazyRemote) get() (remote, error) {
-	if l.r == nil {
-		r, err := l.open()
-		if err != nil {
-			return nil, err
-		}
-		l.r = r
-	}
-	return l.r, nil
-}
-
-func (l *lazyRemote) close() {
-	if l.r != nil {
-		l.r.close()
-		l.r = nil
+		return nil, ctx.Err()
 	}
 }
 
@@ -432,13 +392,14 @@ func (l *lazyRemote) close() {
 // first, and shallow lists the commits without parents, in Git's format.
 type repository struct {
 	dir      string
+	origin   origin
+	limits   Limits
 	tips     []storedTip
 	shallow  []string
 	lastTree string // of the latest checkout, whose files the next one may hard-link
 	dirty    bool
 
-	openObjects func(dir string) *objectStore
-	open        *objectStore // with its indexes and files open; nil after the packs changed
+	objects *objectStore
 }
 
 // storedTip is a commit that is stored with its whole tree, and the object that its ref pointed to.
@@ -451,10 +412,9 @@ const (
 )
 
 // openRepository opens or creates a repository for the operation of ctx.
-func openRepository(ctx context.Context, dir string, limits Limits) (*repository, error) {
-	r := &repository{dir: dir}
-	r.openObjects = func(dir string) *objectStore { return openObjects(ctx, dir, dir, limits.Object) }
-	if err := r.create(dir); err != nil {
+func openRepository(ctx context.Context, dir string, from origin, limits Limits) (*repository, error) {
+	r := &repository{dir: dir, origin: from, limits: limits, objects: openObjects(ctx, dir, dir, limits.Object)}
+	if err := r.create(); err != nil {
 		return nil, err
 	}
 	for _, line := range readLines(filepath.Join(dir, "tips")) {
@@ -482,85 +442,62 @@ func readLines(name string) []string {
 }
 
 // create initializes a bare repository, unless it exists.
-func (r *repository) create(dir string) error {
+func (r *repository) create() error {
 	for _, d := range []string{"objects/pack", "objects/info", "refs/heads"} {
-		if err := os.MkdirAll(filepath.Join(dir, filepath.FromSlash(d)), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Join(r.dir, filepath.FromSlash(d)), 0o700); err != nil {
 			return fail(StoreFailed, "cannot create the repository: "+err.Error(), "")
 		}
 	}
-	if _, err := os.Stat(filepath.Join(dir, "HEAD")); err == nil {
+	if _, err := os.Stat(filepath.Join(r.dir, "HEAD")); err == nil {
 		return nil
 	}
 	const config = "[core]\n\trepositoryformatversion = 0\n\tbare = true\n"
-	if err := writeFile(filepath.Join(dir, "config"), []byte(config)); err != nil {
+	if err := writeFile(filepath.Join(r.dir, "config"), []byte(config)); err != nil {
 		return err
 	}
-	return writeFile(filepath.Join(dir, "HEAD"), []byte("ref: refs/heads/none\n"))
+	return writeFile(filepath.Join(r.dir, "HEAD"), []byte("ref: refs/heads/none\n"))
 }
 
 func (r *repository) packDir() string { return filepath.Join(r.dir, "objects", "pack") }
 
-// objects returns the object store, which is valid until closeObjects.
-func (r *repository) objects() *objectStore {
-	if r.open == nil {
-		r.open = r.openObjects(r.dir)
-	}
-	return r.open
-}
-
-// closeObjects closes the packs, so that the next use lists them again.
-func (r *repository) closeObjects() {
-	if r.open != nil {
-		r.open.close()
-		r.open = nil
-	}
+func (r *repository) close() {
+	r.objects.close()
+	r.save()
 }
 
 // ensure fetches tip with its tree and recent history, unless it is stored. reused reports whether the result depends
 // on objects from earlier fetches.
-func (r *repository) ensure(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) (reused bool, err error) {
-	objects := r.objects()
-	if objects.has(plumbing.NewHash(tip.Commit)) && objects.has(plumbing.NewHash(tip.Object)) {
+func (r *repository) ensure(ctx context.Context, tip Tip) (reused bool, err error) {
+	if r.has(tip.Commit) && r.has(tip.Object) {
 		return true, nil
 	}
 	if r.countPacks() >= maxPacks {
-		if err := r.reclone(ctx, remote, tip, limits); err == nil || ctx.Err() != nil {
+		if err := r.reclone(ctx, tip); err == nil || ctx.Err() != nil {
 			return false, err
 		}
-		remote.close()
 	}
-	return len(r.tips) > 0, r.fetchRecent(ctx, remote, tip, limits)
+	return len(r.tips) > 0, r.fetchRecent(ctx, tip)
 }
+
+func (r *repository) has(id string) bool { return r.objects.has(plumbing.NewHash(id)) }
 
 // fetchRecent fetches tip with its recent history, or alone if that history exceeds the limits: a file that has been
 // deleted must not block the source.
-func (r *repository) fetchRecent(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
-	err := r.fetch(ctx, remote, tip, limits, limits.History)
-	if errors.Is(err, TooLarge) && limits.History > 1 {
-		remote.close()
-		return r.fetch(ctx, remote, tip, limits, 1)
+func (r *repository) fetchRecent(ctx context.Context, tip Tip) error {
+	err := r.fetch(ctx, tip, r.limits.History)
+	if errors.Is(err, TooLarge) && r.limits.History > 1 {
+		return r.fetch(ctx, tip, 1)
 	}
 	return err
 }
 
 // fetch fetches tip and depth commits of its history.
-func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits, depth int) error {
-	rem, err := remote.get()
-	if err != nil {
-		return err
-	}
-	req := fetchRequest{
-		want: tip.Object, shallow: r.shallow, depth: depth,
-		has: r.objects().has, tmp: r.dir,
-	}
-	for i, t := range r.tips {
-		if i == maxHaves {
-			break
-		}
+func (r *repository) fetch(ctx context.Context, tip Tip, depth int) error {
+	req := fetchRequest{want: tip.Object, shallow: r.shallow, depth: depth}
+	for _, t := range r.tips[:min(len(r.tips), maxHaves)] {
 		req.have = append(req.have, t.commit)
 	}
-	shallow, err := rem.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, r.packDir(), pack, limits) })
-	_ = r.objects().loadPacks() // a damaged pack shows when an object is read
+	shallow, err := r.fetchPack(ctx, r.origin, req)
 	if err != nil {
 		return err
 	}
@@ -569,9 +506,22 @@ func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, lim
 	return nil
 }
 
+// fetchPack adds a pack from the repository's own origin or that of a submodule, and returns the shallow commits.
+func (r *repository) fetchPack(ctx context.Context, from origin, req fetchRequest) ([]string, error) {
+	session, err := openRemote(from.spec, from.loc, r.limits)
+	if err != nil {
+		return nil, err
+	}
+	defer session.close()
+	req.has = r.objects.has
+	req.tmp = r.dir
+	shallow, err := session.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, r.packDir(), pack, r.limits) })
+	_ = r.objects.loadPacks() // a damaged pack shows when an object is read
+	return shallow, err
+}
+
 // setShallow records which of the known and the newly reported shallow commits still lack a parent.
 func (r *repository) setShallow(reported []string) {
-	objects := r.objects()
 	var keep []string
 	seen := map[string]bool{}
 	for _, id := range append(reported, r.shallow...) {
@@ -579,12 +529,12 @@ func (r *repository) setShallow(reported []string) {
 			continue
 		}
 		seen[id] = true
-		c, err := readCommit(objects, plumbing.NewHash(id))
+		c, err := readCommit(r.objects, plumbing.NewHash(id))
 		if err != nil {
 			continue
 		}
 		for _, p := range c.parents {
-			if !objects.has(p) {
+			if !r.objects.has(p) {
 				keep = append(keep, id)
 				break
 			}
@@ -616,27 +566,26 @@ func (r *repository) countPacks() (n int) {
 
 // reclone replaces many small packs with a new clone of tip. It fails if the clone lacks the previous tip: the old
 // packs then hold history that the remote may have lost, which distinguishes a rewind from a diverged branch.
-func (r *repository) reclone(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
+func (r *repository) reclone(ctx context.Context, tip Tip) error {
 	fresh := r.dir + ".fresh"
 	if err := os.RemoveAll(fresh); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
 	defer os.RemoveAll(fresh)
-	n, err := openRepository(ctx, fresh, limits)
+	n, err := openRepository(ctx, fresh, r.origin, r.limits)
 	if err != nil {
 		return err
 	}
-	defer n.closeObjects()
-	if err := n.fetchRecent(ctx, remote, tip, limits); err != nil {
+	defer n.objects.close()
+	if err := n.fetchRecent(ctx, tip); err != nil {
 		return err
 	}
-	if len(r.tips) > 0 && !n.objects().has(plumbing.NewHash(r.tips[0].commit)) {
+	if len(r.tips) > 0 && !n.has(r.tips[0].commit) {
 		return fail(StoreFailed, "the last tip is not in the fresh history", "")
 	}
 	n.lastTree = r.lastTree
-	n.closeObjects()
-	n.save()
-	r.closeObjects()
+	n.close()
+	r.objects.close()
 	old := r.dir + ".old"
 	if err := errors.Join(os.RemoveAll(old), os.Rename(r.dir, old), os.Rename(fresh, r.dir), os.RemoveAll(old)); err != nil {
 		return fail(StoreFailed, err.Error(), "")
@@ -649,14 +598,14 @@ func (r *repository) reclone(ctx context.Context, remote *lazyRemote, tip Tip, l
 
 // reset empties the repository.
 func (r *repository) reset() error {
-	r.closeObjects()
+	r.objects.close()
 	if err := os.RemoveAll(r.dir); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
 	r.tips = nil
 	r.shallow = nil
 	r.dirty = true
-	return r.create(r.dir)
+	return r.create()
 }
 
 // save writes tips and shallow. A failure only makes the next fetch larger.

@@ -142,12 +142,12 @@ func (c *Checkout) fetchSubmodule(ctx context.Context, repo *repository, e *entr
 		}
 	}
 	for i, want := range wants {
-		req := fetchRequest{want: want, depth: 1, has: repo.objects().has, tmp: repo.dir}
+		req := fetchRequest{want: want, depth: 1}
 		if i > 0 {
 			req.depth = fullDepth
 		}
-		err := from.fetchInto(ctx, repo, req, c.store.limits)
-		if repo.objects().has(plumbing.NewHash(e.ID)) {
+		_, err := repo.fetchPack(ctx, from, req)
+		if repo.has(e.ID) {
 			return nil
 		}
 		if (err != nil && i > 0) || errors.Is(err, TooLarge) {
@@ -158,17 +158,6 @@ func (c *Checkout) fetchSubmodule(ctx context.Context, repo *repository, e *entr
 		}
 	}
 	return fail(RefNotFound, printable(from.loc.String(), 200)+" has no commit "+e.ID, "push it")
-}
-
-func (o origin) fetchInto(ctx context.Context, repo *repository, req fetchRequest, limits Limits) error {
-	r, err := openRemote(o.spec, o.loc, limits)
-	if err != nil {
-		return err
-	}
-	defer r.close()
-	_, err = r.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, repo.packDir(), pack, limits) })
-	_ = repo.objects().loadPacks() // a damaged pack shows when an object is read
-	return err
 }
 
 var configLine = regexp.MustCompile(`^\s*(?:\[(.+)\]|([A-Za-z]+)\s*=\s*(?:"([^"]*)"|([^#;]*)))`)

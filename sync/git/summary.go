@@ -17,12 +17,12 @@ type Summary struct {
 
 // Summaries describes those of the commits that have been fetched for spec. It uses no network.
 func (s *Store) Summaries(ctx context.Context, spec Spec, commits []string) (found []Summary, err error) {
-	err = s.readFetched(ctx, "read commits of", spec, func(objects *objectStore) error {
+	err = s.withRepository(ctx, "read commits of", spec, func(_ context.Context, repo *repository) error {
 		for _, id := range commits {
-			if !isHexID(id) || !objects.has(plumbing.NewHash(id)) {
+			if !isHexID(id) || !repo.has(id) {
 				continue
 			}
-			c, err := readCommit(objects, plumbing.NewHash(id))
+			c, err := readCommit(repo.objects, plumbing.NewHash(id))
 			if err != nil {
 				return err
 			}

@@ -49,7 +49,7 @@ func openSSH(spec Spec, l location, limits Limits) (*sshTransport, error) {
 		ClientVersion: "SSH-2.0-gitopsd",
 	}
 	hosts.configure(config, l.address())
-	return &sshTransport{loc: l, limits: limits, config: config}, nil
+	return &sshTransport{loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
 }
 
 func (l location) address() string {
@@ -199,16 +199,17 @@ func (r *sshTransport) close() {
 	}
 }
 
-// headBuffer keeps the first 4 KiB of a command's stderr.
+// headBuffer keeps the first limit bytes that are written to it.
 type headBuffer struct {
-	mu  sync.Mutex
-	buf []byte
+	limit int
+	mu    sync.Mutex
+	buf   []byte
 }
 
 func (t *headBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if room := 4096 - len(t.buf); room > 0 {
+	if room := t.limit - len(t.buf); room > 0 {
 		t.buf = append(t.buf, p[:min(room, len(p))]...)
 	}
 	return len(p), nil

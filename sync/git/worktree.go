@@ -20,13 +20,13 @@ import (
 // one name run one at a time.
 func (s *Store) Visit(ctx context.Context, name string, spec Spec, tip Tip, visit func(*Checkout) error) error {
 	key := worktreeKey(name)
-	_, unlock, err := s.lockKey(ctx, key)
+	unlock, err := s.lock(ctx, key)
 	if err != nil {
 		return explain(ctx, "fetch "+spec.String(), TimedOut, err, spec.secrets())
 	}
 	defer unlock()
 	c, err := s.fetch(ctx, spec, tip, func(ctx context.Context, r *repository, id plumbing.Hash) (string, *listing, error) {
-		list, err := s.updateWorktree(ctx, key, r.objects(), id)
+		list, err := s.updateWorktree(ctx, key, r.objects, id)
 		return s.worktreeDir(key), list, err
 	})
 	if err != nil {
@@ -141,7 +141,7 @@ func (s *Store) PruneWorktrees(ctx context.Context, keep []string) error {
 		if slices.ContainsFunc(keep, func(name string) bool { return worktreeKey(name) == e.Name() }) {
 			continue
 		}
-		_, unlock, lockErr := s.lockKey(ctx, e.Name())
+		unlock, lockErr := s.lock(ctx, e.Name())
 		if lockErr != nil {
 			return lockErr
 		}
@@ -164,34 +164,23 @@ func (c *Checkout) Open(ctx context.Context, name string) (file io.ReadCloser, e
 	if e.Object.OID != "" {
 		return os.Open(filepath.Join(c.lfsCache(), e.Object.OID))
 	}
-	ctx, done, loc, err := c.store.begin(ctx, "read "+printable(name, 200)+" from", *c.spec, &err)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	repo, unlock, err := c.store.lock(ctx, loc)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	id := plumbing.NewHash(e.ID)
-	o, err := repo.objects().get(plumbing.BlobObject, id)
-	if err != nil {
-		return nil, objectError(id, err)
-	}
-	r, err := o.open()
-	if err != nil {
-		return nil, objectError(id, err)
-	}
-	defer r.Close()
-	content, err := newSpool(repo.dir, e.Size, maxInMemory, func(w io.Writer) error {
-		_, err := io.CopyN(w, r, e.Size)
+	verb := "read " + printable(name, 200) + " from"
+	err = c.store.withRepository(ctx, verb, *c.spec, func(_ context.Context, repo *repository) error {
+		r, err := openBlob(repo.objects, plumbing.NewHash(e.ID))
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		content, err := newSpool(repo.dir, e.Size, maxInMemory, func(w io.Writer) error {
+			_, err := io.CopyN(w, r, e.Size)
+			return err
+		})
+		if err == nil {
+			file = content.reader()
+		}
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return content.reader(), nil
+	return file, err
 }
 
 // openOnDisk opens the file in c.Dir. It returns nil if the file has been removed or replaced.
