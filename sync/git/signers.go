@@ -94,24 +94,24 @@ func cutField(s string) (field, rest string, more bool) {
 	return strings.ReplaceAll(s, `"`, ""), "", false
 }
 
-func (s *allowedSigner) parseOptions(list string) error {
+func (a *allowedSigner) parseOptions(list string) error {
 	// Namespaces are themselves a comma-separated list, so a part without = continues the previous one.
 	var current string
 	for _, part := range strings.Split(list, ",") {
 		key, value, ok := strings.Cut(part, "=")
 		if !ok && current == "namespaces" {
-			s.namespaces = append(s.namespaces, part)
+			a.namespaces = append(a.namespaces, part)
 			continue
 		}
 		current = strings.ToLower(key)
 		var err error
 		switch current {
 		case "namespaces":
-			s.namespaces = append(s.namespaces, value)
+			a.namespaces = append(a.namespaces, value)
 		case "valid-after":
-			s.after, err = parseSignerTime(value)
+			a.after, err = parseSignerTime(value)
 		case "valid-before":
-			s.before, err = parseSignerTime(value)
+			a.before, err = parseSignerTime(value)
 		case "cert-authority":
 			return fmt.Errorf("uses cert-authority, which gitopsd does not support: list the keys themselves")
 		default:
