@@ -30,7 +30,7 @@ type lfsObject struct {
 
 // lfsServer speaks the batch API of Git LFS with the basic transfer adapter.
 type lfsServer struct {
-	*httpRemote
+	*httpTransport
 	header  map[string]string // from git-lfs-authenticate
 	objects []lfsObject       // of the last batch
 }
@@ -63,12 +63,12 @@ func (o origin) connectLFS(ctx context.Context, configured string, limits Limits
 	if err != nil {
 		return nil, err
 	}
-	s := &lfsServer{httpRemote: r, header: link.Header}
+	s := &lfsServer{httpTransport: r, header: link.Header}
 	r.client.CheckRedirect = s.checkRedirect
 	return s, r.renewToken(ctx)
 }
 
-// authenticateLFS asks an SSH server for the address of its LFS server and a temporary token.
+// authenticateLFS requests the address of the LFS server and a temporary token over SSH.
 func (o origin) authenticateLFS(ctx context.Context, limits Limits, link *lfsLink) error {
 	r, err := openSSH(o.spec, o.loc, limits)
 	if err != nil {
@@ -78,8 +78,8 @@ func (o origin) authenticateLFS(ctx context.Context, limits Limits, link *lfsLin
 	if err := r.connect(ctx, "git-lfs-authenticate '%s' download"); err != nil {
 		return err
 	}
-	if err := json.NewDecoder(io.LimitReader(r.reading, maxLFSResponse)).Decode(link); err != nil {
-		return r.readError(ctx, err)
+	if err := json.NewDecoder(io.LimitReader(r.stdout, maxLFSResponse)).Decode(link); err != nil {
+		return r.diagnose(ctx, streamError(err))
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (s *lfsServer) do(ctx context.Context, method string, link lfsLink, body []
 	}
 	res, err := s.client.Do(req)
 	if err != nil {
-		return nil, httpError(err)
+		return nil, connectionError(err)
 	}
 	if res.StatusCode != http.StatusOK {
 		res.Body.Close()

@@ -20,7 +20,7 @@ import (
 // maxSubmodules bounds the submodules that are fetched for one commit, including nested ones.
 const maxSubmodules = 100
 
-// demand tracks what the reader of a work tree has asked for.
+// demand tracks what the reader of a work tree has requested.
 type demand struct {
 	mu         sync.Mutex
 	requested  map[string]bool
@@ -51,7 +51,7 @@ func (c *Checkout) request(name string, e *entry) string {
 	return ""
 }
 
-// FetchRequested fetches the submodules and LFS files that [Checkout.Hash] was asked about, and
+// FetchRequested fetches the submodules and LFS files that [Checkout.Hash] was called for, and
 // reports whether there were any. The caller should then read the checkout again. One that cannot be
 // fetched stays among the Problems, with the cause. It may be called only during [Store.Visit].
 func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error) {
@@ -60,16 +60,13 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 	}
 	names := slices.Sorted(maps.Keys(c.demand.requested))
 	clear(c.demand.requested)
-	ctx, done, loc, err := c.store.begin(ctx, "fetch", *c.spec, &err)
-	if err != nil {
-		return false, err
-	}
-	defer done()
-	repo, unlock, err := c.store.lock(ctx, loc)
-	if err != nil {
-		return false, err
-	}
-	defer unlock()
+	err = c.store.withRepository(ctx, "fetch", *c.spec, func(ctx context.Context, repo *repository) error {
+		return c.fetchEntries(ctx, repo, names)
+	})
+	return err == nil, err
+}
+
+func (c *Checkout) fetchEntries(ctx context.Context, repo *repository, names []string) error {
 	pointers := map[string][]string{} // by the directory of their repository
 	for _, name := range names {
 		if e, _ := c.list.find(name); e.LFS {
@@ -81,11 +78,12 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 	for dir, files := range pointers {
 		c.fetchLFS(ctx, dir, files)
 	}
-	list, err := c.store.updateWorktree(ctx, c.worktree, repo.objects(), plumbing.NewHash(c.Tree))
+	list, err := c.store.updateWorktree(ctx, c.worktree, repo.objects, plumbing.NewHash(c.Tree))
 	if err != nil {
-		return false, err
+		return err
 	}
-	c.list, c.Problems = list, slices.Clone(list.Problems)
+	c.list = list
+	c.Problems = slices.Clone(list.Problems)
 	for _, name := range names {
 		if e, _ := list.find(name); e.isUnfetched() && c.demand.failures[name] == "" {
 			c.recordFailure(name, "entry", errors.New("it cannot be checked out"))
@@ -96,7 +94,7 @@ func (c *Checkout) FetchRequested(ctx context.Context) (changed bool, err error)
 			c.Problems[i].Text = failure
 		}
 	}
-	return true, nil
+	return nil
 }
 
 func (c *Checkout) recordFailure(name, kind string, err error) {

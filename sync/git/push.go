@@ -3,14 +3,15 @@ package git
 import (
 	"bytes"
 	"context"
-	"crypto/sha1"
-	"encoding/binary"
 	"fmt"
-	"net/http"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/format/packfile"
+	"github.com/go-git/go-git/v5/plumbing/object"
 	"github.com/hiddeco/sshsig"
 	"golang.org/x/crypto/ssh"
 )
@@ -21,12 +22,6 @@ const (
 	BranchMoved Reason = "push-moved"
 	// PushRejected means that the server refused the commit, for example on a protected branch.
 	PushRejected Reason = "push-rejected"
-)
-
-// The services of the Git protocol.
-const (
-	uploadPack  = "git-upload-pack"
-	receivePack = "git-receive-pack"
 )
 
 // NewCommit is a commit to create and push.
@@ -61,8 +56,8 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 	if why := badRefName(c.Branch); why != "" {
 		return fail(InvalidSource, fmt.Sprintf("branch name %q %s", printable(c.Branch, 100), why), "")
 	}
-	return s.withCommits(ctx, "push", spec, []string{c.Parent}, func(ctx context.Context, r *onlineRepository) error {
-		e := newTreeEditor(r.objects(), s.limits)
+	return s.withCommits(ctx, "push", spec, []string{c.Parent}, func(ctx context.Context, r *repository) error {
+		e := newTreeEditor(r.objects, s.limits)
 		id, err := e.commit(c)
 		if err == nil && c.Verify {
 			err = e.verify(spec, id)
@@ -70,33 +65,23 @@ func (s *Store) Push(ctx context.Context, spec Spec, c NewCommit) error {
 		if err != nil {
 			return err
 		}
-		rem, err := r.remote.get()
+		rem, err := openRemote(spec, r.origin.loc, s.limits)
 		if err != nil {
 			return err
 		}
-		server, ok := rem.(receiver)
+		defer rem.close()
+		server, ok := rem.(*smartRemote)
 		if !ok {
 			return fail(InvalidSource, "cannot push to a local directory", "use an https or ssh URL")
 		}
-		return pushPack(ctx, server, c, id, e.pack())
+		var pack bytes.Buffer
+		ids := slices.Collect(maps.Keys(e.created.Objects))
+		const withoutDeltas = 0
+		if _, err := packfile.NewEncoder(&pack, e.created, false).Encode(ids, withoutDeltas); err != nil {
+			return err
+		}
+		return server.push(ctx, c.Branch, plumbing.NewHash(c.Parent), id, &pack)
 	})
-}
-
-func pushPack(ctx context.Context, server receiver, c NewCommit, id plumbing.Hash, pack []byte) error {
-	a, err := server.startPush(ctx)
-	if err != nil {
-		return err
-	}
-	ref := "refs/heads/" + c.Branch
-	old, exists := a.refs[ref]
-	if !exists {
-		old = plumbing.ZeroHash.String()
-	} else if old != c.Parent {
-		return fail(BranchMoved, "branch "+c.Branch+" has other commits", "")
-	}
-	// The server updates the ref only if it still has the old value.
-	command := fmt.Sprintf("%s %s %s\x00report-status", old, id, ref)
-	return server.finishPush(ctx, fmt.Appendf(nil, "%04x%s0000%s", len(command)+4, command, pack))
 }
 
 func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
@@ -120,93 +105,57 @@ func (e *treeEditor) commit(c NewCommit) (id plumbing.Hash, err error) {
 	if err != nil {
 		return id, err
 	}
-	person := fmt.Sprintf("%s %d +0000", c.Author, c.When.Unix())
-	header := fmt.Sprintf("tree %s\nparent %s\nauthor %s\ncommitter %[3]s\n", tree, c.Parent, person)
-	body := "\n" + strings.TrimSpace(c.Message) + "\n"
-	if c.SigningKey != "" {
-		signer, err := parseSigningKey(c.SigningKey)
-		if err != nil {
-			return id, err
-		}
-		signature, err := sshsig.Sign(strings.NewReader(header+body), signer, sshsig.HashSHA512, sshNamespace)
-		if err != nil {
-			return id, err
-		}
-		armored := strings.TrimSpace(string(sshsig.Armor(signature)))
-		header += "gpgsig " + strings.ReplaceAll(armored, "\n", "\n ") + "\n"
+	return e.commitTree(c, tree, plumbing.NewHash(c.Parent))
+}
+
+// commitTree creates a commit of tree with the author, date, message and signing key of c.
+func (e *treeEditor) commitTree(c NewCommit, tree plumbing.Hash, parents ...plumbing.Hash) (plumbing.Hash, error) {
+	author := object.Signature{When: c.When.UTC()}
+	author.Decode([]byte(c.Author))
+	created := &object.Commit{
+		TreeHash:     tree,
+		ParentHashes: parents,
+		Author:       author,
+		Committer:    author,
+		Message:      strings.TrimSpace(c.Message) + "\n",
 	}
-	return e.create(plumbing.CommitObject, []byte(header+body)), nil
+	if c.SigningKey != "" {
+		if err := signCommit(created, c.SigningKey); err != nil {
+			return plumbing.ZeroHash, err
+		}
+	}
+	var encoded plumbing.MemoryObject
+	if err := created.Encode(&encoded); err != nil {
+		return plumbing.ZeroHash, err
+	}
+	return e.created.SetEncodedObject(&encoded)
+}
+
+func signCommit(c *object.Commit, key string) error {
+	signer, err := parseSigningKey(key)
+	if err != nil {
+		return err
+	}
+	var payload plumbing.MemoryObject
+	if err := c.EncodeWithoutSignature(&payload); err != nil {
+		return err
+	}
+	signature, err := sshsig.Sign(bytes.NewReader(contentOf(&payload)), signer, sshsig.HashSHA512, sshNamespace)
+	if err != nil {
+		return err
+	}
+	c.PGPSignature = strings.TrimSpace(string(sshsig.Armor(signature))) // the header is gpgsig for every kind of key
+	return nil
 }
 
 func (e *treeEditor) verify(spec Spec, id plumbing.Hash) error {
-	c, err := parseCommit(e.created[id].data)
+	c, err := parseCommit(contentOf(e.created.Objects[id]))
 	if err != nil {
 		return err
 	}
 	if _, err := verifyTip(e.objects, spec, Tip{Commit: id.String(), Object: id.String()}, c); err != nil {
 		return fail(Unsigned, "the source would reject the commit's signature",
 			"set --commit-key-file to the key of an allowed SSH signer")
-	}
-	return nil
-}
-
-// pack encodes the created objects without deltas; see gitformat-pack(5).
-func (e *treeEditor) pack() []byte {
-	out := binary.BigEndian.AppendUint32([]byte("PACK\x00\x00\x00\x02"), uint32(len(e.created)))
-	for _, o := range e.created {
-		size := uint64(len(o.data))
-		// The type sits between the low four bits of the size and the rest.
-		out = binary.AppendUvarint(out, size>>4<<7|uint64(o.kind)<<4|size&0xf)
-		out = append(out, compressObject(o.data)...)
-	}
-	sum := sha1.Sum(out)
-	return append(out, sum[:]...)
-}
-
-// receiver is a remote that accepts one push.
-type receiver interface {
-	startPush(context.Context) (*advert, error)
-	finishPush(ctx context.Context, request []byte) error
-}
-
-func (r *httpRemote) startPush(ctx context.Context) (*advert, error) {
-	r.service = receivePack
-	return r.refs(ctx)
-}
-
-func (r *httpRemote) finishPush(ctx context.Context, request []byte) error {
-	res, err := r.request(ctx, http.MethodPost, "/"+receivePack, request)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	return readPushReport(newPktReader(res.Body))
-}
-
-func (r *sshRemote) startPush(ctx context.Context) (*advert, error) {
-	r.service = receivePack
-	return r.refs(ctx)
-}
-
-func (r *sshRemote) finishPush(ctx context.Context, request []byte) error {
-	if _, err := r.in.Write(request); err != nil {
-		return r.readError(ctx, err)
-	}
-	_ = r.in.Close()
-	defer r.ended() // lets the server finish its hooks
-	return readPushReport(r.out)
-}
-
-func readPushReport(r *pktReader) error {
-	for _, want := range []string{"unpack ok", "ok "} {
-		line, _, err := r.next()
-		if err != nil {
-			return streamError(err)
-		}
-		if !bytes.HasPrefix(line, []byte(want)) {
-			why := printable(strings.TrimSpace(strings.TrimPrefix(string(line), "ng ")), 300)
-			return fail(PushRejected, "the server rejected the push: "+why, "check the branch protection rules")
-		}
 	}
 	return nil
 }

@@ -24,45 +24,38 @@ type Limits struct {
 	File    int64         // size of one file of a checkout; 64 MiB. A larger one is a Problem
 	Tree    int64         // size of all files of a checkout together; 512 MiB
 	Entries int           // files and directories of a checkout; 100,000
-	Depth   int           // directories below each other; 64
+	Depth   int           // levels of nested directories; 64
 	History int           // commits before a tip that are fetched with it; 50
 	Time    time.Duration // one operation; 2 minutes
 	Stall   time.Duration // without any data from the server; 1 minute
 }
 
 func (l Limits) withDefaults() Limits {
-	for _, f := range []struct {
-		v   *int64
-		def int64
-	}{{&l.Pack, 1 << 30}, {&l.Object, 128 << 20}, {&l.File, 64 << 20}, {&l.Tree, 512 << 20}} {
-		if *f.v <= 0 {
-			*f.v = f.def
-		}
-	}
-	for _, f := range []struct {
-		v   *int
-		def int
-	}{{&l.Entries, 100_000}, {&l.Depth, 64}, {&l.History, 50}} {
-		if *f.v <= 0 {
-			*f.v = f.def
-		}
-	}
-	if l.Time <= 0 {
-		l.Time = 2 * time.Minute
-	}
-	if l.Stall <= 0 {
-		l.Stall = time.Minute
-	}
+	setDefault(&l.Pack, 1<<30)
+	setDefault(&l.Object, 128<<20)
+	setDefault(&l.File, 64<<20)
+	setDefault(&l.Tree, 512<<20)
+	setDefault(&l.Entries, 100_000)
+	setDefault(&l.Depth, 64)
+	setDefault(&l.History, 50)
+	setDefault(&l.Time, 2*time.Minute)
+	setDefault(&l.Stall, time.Minute)
 	return l
+}
+
+func setDefault[T ~int | ~int64](value *T, fallback T) {
+	if *value <= 0 {
+		*value = fallback
+	}
 }
 
 // Store keeps the objects and checkouts of all sources below one directory:
 //
-//	repos/<key>/          a bare repository for each URL, with the last commits of what was followed
+//	repos/<key>/          a bare repository for each URL, with the recent commits of the followed refs
 //	checkouts/<tree>/     the files of one tree, shared by all sources that have it
-//	worktrees/<key>/      the files of the commit that Visit saw last under a name
+//	worktrees/<key>/      the files of the commit last visited under a name
 //
-// All of it can be deleted while no process uses it: the next Fetch brings it again. It is safe for
+// All of it can be deleted while no process uses it: the next Fetch restores it. It is safe for
 // concurrent use by one process; operations on one repository wait for each other.
 type Store struct {
 	dir    string
@@ -72,14 +65,14 @@ type Store struct {
 	worktrees map[string]*listing // what each work tree holds; absent if unknown
 	locks     map[string]chan struct{}
 
-	shelfMu sync.Mutex // guards shelf
-	shelf   *shelf
+	cacheMu sync.Mutex // guards cache
+	cache   *checkoutCache
 }
 
-// maxPacks is the number of packs after which a repository is fetched afresh. Each fetch adds one.
+// maxPacks is the number of packs after which a repository is cloned again. Each fetch adds one.
 const maxPacks = 64
 
-// Open makes dir if it is missing and returns a Store on it. Zero fields of limits take the defaults.
+// Open creates dir if it is missing and returns a Store on it. Zero fields of limits take the defaults.
 func Open(dir string, limits Limits) (*Store, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -102,40 +95,41 @@ func Open(dir string, limits Limits) (*Store, error) {
 		return nil, fmt.Errorf("open the source store: %w", err)
 	}
 	limits = limits.withDefaults()
-	// Only the limits that judge a tree belong to what was judged.
-	judged := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
+	// A checkout depends only on the limits that apply to trees.
+	treeLimits := Limits{File: limits.File, Tree: limits.Tree, Entries: limits.Entries, Depth: limits.Depth}
 	return &Store{
-		dir: dir, limits: limits, locks: map[string]chan struct{}{}, worktrees: map[string]*listing{},
-		shelf: &shelf{root: root, dir: checkouts, limits: judged, known: map[string]bool{}},
+		dir:       dir,
+		limits:    limits,
+		locks:     map[string]chan struct{}{},
+		worktrees: map[string]*listing{},
+		cache:     &checkoutCache{root: root, dir: checkouts, limits: treeLimits, verified: map[string]bool{}},
 	}, nil
 }
 
 // Close releases the Store's directory handle.
-func (s *Store) Close() error { return s.shelf.root.Close() }
+func (s *Store) Close() error { return s.cache.root.Close() }
 
 // Tip is what a branch or tag points to.
 type Tip struct {
 	Ref    string // short name, "main" or "v1.2"
-	Commit string // the commit's id, hex
-	Object string // the annotated tag's id for an annotated tag, else the same as Commit; if empty, Fetch finds it
+	Commit string // the commit's ID, hex
+	Object string // the annotated tag's ID for an annotated tag, else the same as Commit; if empty, Fetch finds it
 }
 
-// Resolve asks the remote once what the source's ref points to, without fetching anything.
+// Resolve returns the tip of the source's ref, without fetching objects.
 func (s *Store) Resolve(ctx context.Context, spec Spec) (tip Tip, err error) {
-	ctx, done, loc, err := s.begin(ctx, "poll", spec, &err)
-	if err != nil {
-		return Tip{}, err
-	}
-	defer done()
-	a, err := lookup(ctx, spec, loc, s.limits)
-	if err != nil {
-		return Tip{}, err
-	}
-	return a.tip(spec)
+	err = s.runOperation(ctx, "poll", spec, func(ctx context.Context, loc location) error {
+		a, err := lsRemote(ctx, spec, loc, s.limits)
+		if err == nil {
+			tip, err = a.tip(spec)
+		}
+		return err
+	})
+	return tip, err
 }
 
-// lookup is one ls-remote.
-func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*advert, error) {
+// lsRemote lists the refs of a repository in a session of its own.
+func lsRemote(ctx context.Context, spec Spec, loc location, limits Limits) (*advertisement, error) {
 	r, err := openRemote(spec, loc, limits)
 	if err != nil {
 		return nil, err
@@ -144,25 +138,43 @@ func lookup(ctx context.Context, spec Spec, loc location, limits Limits) (*adver
 	return r.refs(ctx)
 }
 
-// begin checks spec and sets the deadline; done must be deferred, it explains *err.
-func (s *Store) begin(parent context.Context, verb string, spec Spec, err *error) (context.Context, func(), location, error) {
-	loc, specErr := spec.location()
-	if specErr != nil {
-		return nil, nil, loc, explainSpec(spec, specErr)
+// runOperation validates spec and calls run with a deadline. It returns an *Error without secrets.
+func (s *Store) runOperation(
+	ctx context.Context, verb string, spec Spec, run func(context.Context, location) error,
+) error {
+	loc, err := spec.location()
+	if err != nil {
+		return explainSpec(spec, err)
 	}
-	ctx, cancel := context.WithTimeout(parent, s.limits.Time)
-	return ctx, func() {
-		*err = explain(ctx, verb+" "+spec.String(), StoreFailed, *err, spec.secrets())
-		cancel()
-	}, loc, nil
+	ctx, cancel := context.WithTimeout(ctx, s.limits.Time)
+	defer cancel()
+	return explain(ctx, verb+" "+spec.String(), StoreFailed, run(ctx, loc), spec.secrets())
 }
 
-// Fetch brings the commit of tip, verifies its signature as spec wants it, judges its tree and writes
-// its files. Nothing of the commit is written before its signature was verified. A commit that is here
-// already costs no network; a tree that is here already costs no writing. What refuses the commit as a
-// whole is an error; what concerns one path is among the Problems of the Checkout.
+// withRepository is runOperation with exclusive use of the source's repository.
+func (s *Store) withRepository(
+	ctx context.Context, verb string, spec Spec, use func(context.Context, *repository) error,
+) error {
+	return s.runOperation(ctx, verb, spec, func(ctx context.Context, loc location) error {
+		unlock, err := s.lock(ctx, loc.repoKey())
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		repo, err := openRepository(ctx, filepath.Join(s.dir, "repos", loc.repoKey()), origin{spec, loc}, s.limits)
+		if err != nil {
+			return err
+		}
+		defer repo.close()
+		return use(ctx, repo)
+	})
+}
+
+// Fetch fetches the commit of tip, verifies its signature as spec requires, validates its tree and writes its files. No
+// file is written before the signature is verified. A stored commit needs no network, and a stored tree is not written
+// again. A fault of the whole commit is an error; a fault of one path is among the Problems of the Checkout.
 func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (*Checkout, error) {
-	return s.fetch(ctx, spec, tip, s.materialise)
+	return s.fetch(ctx, spec, tip, s.writeCheckout)
 }
 
 // treeWriter puts the files of a tree on disk and returns their directory.
@@ -177,74 +189,58 @@ func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter)
 		return nil, fail(RefNotFound, fmt.Sprintf("fetch %s: %q is not a full commit ID", spec,
 			printable(tip.Commit, 60)), "")
 	}
-	ctx, done, loc, err := s.begin(ctx, "fetch", spec, &err)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	repo, unlock, err := s.lock(ctx, loc)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	remote := &lazyRemote{open: func() (remote, error) { return openRemote(spec, loc, s.limits) }}
-	defer remote.close()
-
-	var lookupErr error
-	if needsTag {
-		tip.Object, lookupErr = repo.tagObject(ctx, remote, spec, tip.Commit)
-	}
-	reused, err := repo.ensure(ctx, remote, tip, s.limits)
-	if err != nil {
-		return nil, err
-	}
-	c, err = s.check(ctx, repo, spec, tip, write)
-	if errors.Is(err, Corrupt) && reused {
-		// What was here may be damaged on our side. Fetch it afresh before the repository is blamed.
-		if err := repo.reset(); err != nil {
-			return nil, err
+	err = s.withRepository(ctx, "fetch", spec, func(ctx context.Context, repo *repository) error {
+		var lookupErr error
+		if needsTag {
+			tip.Object, lookupErr = repo.tagObject(ctx, tip.Commit)
 		}
-		remote.close()
-		if _, err := repo.ensure(ctx, remote, tip, s.limits); err != nil {
-			return nil, err
+		reused, err := repo.ensure(ctx, tip)
+		if err != nil {
+			return err
 		}
-		c, err = s.check(ctx, repo, spec, tip, write)
-	}
-	if lookupErr != nil && errors.Is(err, Unsigned) {
-		return nil, lookupErr // the signature may be on the tag that could not be looked up
-	}
+		c, err = s.checkOut(ctx, repo, spec, tip, write)
+		if errors.Is(err, Corrupt) && reused {
+			// The local copy may be damaged. Fetch it again before reporting the remote as corrupt.
+			if err := repo.reset(); err != nil {
+				return err
+			}
+			if _, err := repo.ensure(ctx, tip); err != nil {
+				return err
+			}
+			c, err = s.checkOut(ctx, repo, spec, tip, write)
+		}
+		if lookupErr != nil && errors.Is(err, Unsigned) {
+			return lookupErr // the signature may be on the tag that could not be resolved
+		}
+		return err
+	})
 	return c, err
 }
 
 // tagObject returns the object by which the source's tag names commit, or commit itself if there is none. SSH servers
 // only serve that object, and it may carry the signature. A stored tag is used first, so a restart needs no network.
-func (r *repository) tagObject(ctx context.Context, remote *lazyRemote, spec Spec, commit string) (string, error) {
+func (r *repository) tagObject(ctx context.Context, commit string) (string, error) {
 	for _, stored := range r.tips {
 		if stored.commit == commit && stored.object != commit {
-			t, err := readTag(r.objects(), plumbing.NewHash(stored.object))
-			if err == nil && "refs/tags/"+t.name == spec.refName() {
+			t, err := readTag(r.objects, plumbing.NewHash(stored.object))
+			if err == nil && "refs/tags/"+t.name == r.origin.spec.refName() {
 				return stored.object, nil
 			}
 		}
 	}
-	rem, err := remote.get()
+	a, err := lsRemote(ctx, r.origin.spec, r.origin.loc, r.limits)
 	if err != nil {
 		return commit, err
 	}
-	a, err := rem.refs(ctx)
-	if err != nil {
-		remote.close()
-		return commit, err
-	}
-	if now, err := a.tip(spec); err == nil && now.Commit == commit {
+	if now, err := a.tip(r.origin.spec); err == nil && now.Commit == commit {
 		return now.Object, nil
 	}
 	return commit, nil
 }
 
-// check verifies the tip and makes the checkout of its tree.
-func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
-	objects := repo.objects()
+// checkOut verifies the tip and writes the files of its tree.
+func (s *Store) checkOut(ctx context.Context, repo *repository, spec Spec, tip Tip, write treeWriter) (*Checkout, error) {
+	objects := repo.objects
 	if _, end, err := peel(objects, plumbing.NewHash(tip.Object)); err != nil {
 		return nil, err
 	} else if end.String() != tip.Commit {
@@ -264,8 +260,9 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip,
 	}
 	tree := commit.tree.String()
 	if p := cleanSubPath(spec.Path); p != "" {
-		if e, ok := list.find(p); !ok || e.Mode != modeDir || e.Absent {
-			return nil, failPath(PathNotFound, p, fmt.Sprintf("the commit has no directory %q", printable(p, 200)), list.nearDirs(p))
+		if e, ok := list.find(p); !ok || !e.isCheckedOutDir() {
+			return nil, failPath(PathNotFound, p, fmt.Sprintf("the commit has no directory %q", printable(p, 200)),
+				list.suggestDirs(p))
 		}
 	}
 	repo.lastTree = tree
@@ -276,16 +273,17 @@ func (s *Store) check(ctx context.Context, repo *repository, spec Spec, tip Tip,
 	}, nil
 }
 
-func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
-	objects, dir := repo.objects(), s.shelf.path(tree.String())
-	s.shelfMu.Lock()
-	defer s.shelfMu.Unlock()
-	if list, ok := s.shelf.open(tree.String()); ok {
+func (s *Store) writeCheckout(ctx context.Context, repo *repository, tree plumbing.Hash) (string, *listing, error) {
+	objects := repo.objects
+	dir := s.cache.path(tree.String())
+	s.cacheMu.Lock()
+	defer s.cacheMu.Unlock()
+	if list, ok := s.cache.open(tree.String()); ok {
 		return dir, list, nil
 	}
 	var prev *previous
 	if repo.lastTree != "" {
-		if old, ok := s.shelf.open(repo.lastTree); ok {
+		if old, ok := s.cache.open(repo.lastTree); ok {
 			prev = &previous{tree: repo.lastTree, list: old}
 		}
 	}
@@ -293,14 +291,14 @@ func (s *Store) materialise(ctx context.Context, repo *repository, tree plumbing
 	if err != nil {
 		return "", nil, err
 	}
-	if err := s.shelf.write(ctx, objects, tree.String(), list, prev); err != nil {
+	if err := s.cache.write(ctx, objects, tree.String(), list, prev); err != nil {
 		return "", nil, err
 	}
 	return dir, list, nil
 }
 
-// nearDirs names directories that the person may have meant.
-func (l *listing) nearDirs(p string) string {
+// suggestDirs returns a hint with the directories that the user may have meant by p.
+func (l *listing) suggestDirs(p string) string {
 	if e, ok := l.find(p); ok && e.Mode != modeDir && !e.Absent {
 		return "it is a file; use its directory"
 	}
@@ -318,31 +316,28 @@ func (l *listing) nearDirs(p string) string {
 	var names []string
 	for _, e := range l.Entries {
 		rest, ok := strings.CutPrefix(e.Path, parent)
-		if rest = strings.TrimPrefix(rest, "/"); ok && e.Mode == modeDir && rest != "" && !strings.Contains(rest, "/") {
-			names = append(names, printable(e.Path, 60))
+		rest = strings.TrimPrefix(rest, "/")
+		isChild := ok && rest != "" && !strings.Contains(rest, "/")
+		if isChild && e.Mode == modeDir {
+			names = append(names, e.Path)
 		}
 	}
 	if len(names) == 0 {
 		return "there is no directory at that level"
 	}
-	more := ""
-	if len(names) > 5 {
-		more = fmt.Sprintf(" and %d more", len(names)-5)
-		names = names[:5]
-	}
-	return "available: " + strings.Join(names, ", ") + more
+	return "available: " + abbreviateList(names)
 }
 
 // Prune removes the checkouts whose tree is not in keep. The caller names the trees (Checkout.Tree) of
 // every revision it may still read files of.
 func (s *Store) Prune(keep []string) error {
-	s.shelfMu.Lock()
-	defer s.shelfMu.Unlock()
+	s.cacheMu.Lock()
+	defer s.cacheMu.Unlock()
 	kept := map[string]bool{}
 	for _, t := range keep {
 		kept[t] = true
 	}
-	if err := s.shelf.prune(kept); err != nil {
+	if err := s.cache.prune(kept); err != nil {
 		return fmt.Errorf("prune checkouts: %w", err)
 	}
 	return nil
@@ -366,7 +361,7 @@ func (s *Store) Forget(ctx context.Context, specs []Spec) error {
 		if kept[key] {
 			continue
 		}
-		_, unlock, err := s.lockKey(ctx, key)
+		unlock, err := s.lock(ctx, key)
 		if err != nil {
 			return err
 		}
@@ -376,25 +371,8 @@ func (s *Store) Forget(ctx context.Context, specs []Spec) error {
 	return errors.Join(errs...)
 }
 
-// lock waits for the repository of loc and opens it.
-func (s *Store) lock(ctx context.Context, loc location) (*repository, func(), error) {
-	dir, unlock, err := s.lockKey(ctx, loc.repoKey())
-	if err != nil {
-		return nil, nil, err
-	}
-	repo, err := openRepository(ctx, dir, s.limits)
-	if err != nil {
-		unlock()
-		return nil, nil, err
-	}
-	return repo, func() {
-		repo.changed()
-		repo.save()
-		unlock()
-	}, nil
-}
-
-func (s *Store) lockKey(ctx context.Context, key string) (dir string, unlock func(), err error) {
+// lock waits for exclusive use of a repository or work tree.
+func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error) {
 	s.mu.Lock()
 	l, ok := s.locks[key]
 	if !ok {
@@ -404,64 +382,39 @@ func (s *Store) lockKey(ctx context.Context, key string) (dir string, unlock fun
 	s.mu.Unlock()
 	select {
 	case l <- struct{}{}:
-		return filepath.Join(s.dir, "repos", key), func() { <-l }, nil
+		return func() { <-l }, nil
 	case <-ctx.Done():
-		return "", nil, ctx.Err()
+		return nil, ctx.Err()
 	}
 }
 
-// lazyRemote opens a remote when it is first asked: a commit that is here needs none.
-type lazyRemote struct {
-	open func() (remote, error)
-	r    remote
-}
-
-func (l *lazyRemote) get() (remote, error) {
-	if l.r == nil {
-		r, err := l.open()
-		if err != nil {
-			return nil, err
-		}
-		l.r = r
-	}
-	return l.r, nil
-}
-
-func (l *lazyRemote) close() {
-	if l.r != nil {
-		l.r.close()
-		l.r = nil
-	}
-}
-
-// repository is a bare repository of ours. Packs and their indexes are the whole of it, beside two
-// small files: tips, what was fetched, newest first; and shallow, in Git's own form, the commits that
-// are here without their parents.
+// repository is a bare repository of the Store. Besides its packs it has two files: tips lists the fetched tips, newest
+// first, and shallow lists the commits without parents, in Git's format.
 type repository struct {
 	dir      string
+	origin   origin
+	limits   Limits
 	tips     []storedTip
 	shallow  []string
-	lastTree string // of the checkout made last, whose files the next one may share
+	lastTree string // of the latest checkout, whose files the next one may hard-link
 	dirty    bool
 
-	openObjects func(dir string) *objectStore
-	open        *objectStore // with its indexes and files open; nil after the packs changed
+	objects *objectStore
 }
 
-// storedTip is a commit that is here with its whole tree, and the object by which a server knows it.
+// storedTip is a commit that is stored with its whole tree, and the object that its ref pointed to.
 type storedTip struct{ commit, object string }
 
 const (
-	maxTips    = 64 // remembered
-	maxHaves   = 16 // told to a server
+	maxTips    = 64 // stored
+	maxHaves   = 16 // sent to a server
 	maxShallow = 4096
 )
 
 // openRepository opens or creates a repository for the operation of ctx.
-func openRepository(ctx context.Context, dir string, limits Limits) (*repository, error) {
-	r := &repository{dir: dir}
-	r.openObjects = func(dir string) *objectStore { return openObjects(ctx, dir, dir, limits.Object) }
-	if err := r.create(dir); err != nil {
+func openRepository(ctx context.Context, dir string, from origin, limits Limits) (*repository, error) {
+	r := &repository{dir: dir, origin: from, limits: limits, objects: openObjects(ctx, dir, dir, limits.Object)}
+	if err := r.create(); err != nil {
 		return nil, err
 	}
 	for _, line := range readLines(filepath.Join(dir, "tips")) {
@@ -488,85 +441,63 @@ func readLines(name string) []string {
 	return strings.Split(strings.TrimSpace(string(raw)), "\n")
 }
 
-// create makes the directories that make a bare repository.
-func (r *repository) create(dir string) error {
+// create initializes a bare repository, unless it exists.
+func (r *repository) create() error {
 	for _, d := range []string{"objects/pack", "objects/info", "refs/heads"} {
-		if err := os.MkdirAll(filepath.Join(dir, filepath.FromSlash(d)), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Join(r.dir, filepath.FromSlash(d)), 0o700); err != nil {
 			return fail(StoreFailed, "cannot create the repository: "+err.Error(), "")
 		}
 	}
-	if _, err := os.Stat(filepath.Join(dir, "HEAD")); err == nil {
+	if _, err := os.Stat(filepath.Join(r.dir, "HEAD")); err == nil {
 		return nil
 	}
-	if err := writeFile(filepath.Join(dir, "config"), []byte("[core]\n\trepositoryformatversion = 0\n\tbare = true\n")); err != nil {
+	const config = "[core]\n\trepositoryformatversion = 0\n\tbare = true\n"
+	if err := writeFile(filepath.Join(r.dir, "config"), []byte(config)); err != nil {
 		return err
 	}
-	return writeFile(filepath.Join(dir, "HEAD"), []byte("ref: refs/heads/none\n"))
+	return writeFile(filepath.Join(r.dir, "HEAD"), []byte("ref: refs/heads/none\n"))
 }
 
 func (r *repository) packDir() string { return filepath.Join(r.dir, "objects", "pack") }
 
-// objects reads the objects that are here now. What it returned before must not be used after changed.
-func (r *repository) objects() *objectStore {
-	if r.open == nil {
-		r.open = r.openObjects(r.dir)
-	}
-	return r.open
+func (r *repository) close() {
+	r.objects.close()
+	r.save()
 }
 
-// changed closes the packs, so that the next use lists them again.
-func (r *repository) changed() {
-	if r.open != nil {
-		r.open.close()
-		r.open = nil
-	}
-}
-
-// ensure makes sure that tip is here with its tree and some history. It tells whether that rests on
-// what was here before.
-func (r *repository) ensure(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) (reused bool, err error) {
-	objects := r.objects()
-	if objects.has(plumbing.NewHash(tip.Commit)) && objects.has(plumbing.NewHash(tip.Object)) {
+// ensure fetches tip with its tree and recent history, unless it is stored. reused reports whether the result depends
+// on objects from earlier fetches.
+func (r *repository) ensure(ctx context.Context, tip Tip) (reused bool, err error) {
+	if r.has(tip.Commit) && r.has(tip.Object) {
 		return true, nil
 	}
-	if r.packs() >= maxPacks {
-		if err := r.renew(ctx, remote, tip, limits); err == nil || ctx.Err() != nil {
+	if r.countPacks() >= maxPacks {
+		if err := r.reclone(ctx, tip); err == nil || ctx.Err() != nil {
 			return false, err
 		}
-		remote.close()
 	}
-	return len(r.tips) > 0, r.fetchRecent(ctx, remote, tip, limits)
+	return len(r.tips) > 0, r.fetchRecent(ctx, tip)
 }
+
+func (r *repository) has(id string) bool { return r.objects.has(plumbing.NewHash(id)) }
 
 // fetchRecent fetches tip with its recent history, or alone if that history exceeds the limits: a file that has been
 // deleted must not block the source.
-func (r *repository) fetchRecent(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
-	err := r.fetch(ctx, remote, tip, limits, limits.History)
-	if errors.Is(err, TooLarge) && limits.History > 1 {
-		remote.close()
-		return r.fetch(ctx, remote, tip, limits, 1)
+func (r *repository) fetchRecent(ctx context.Context, tip Tip) error {
+	err := r.fetch(ctx, tip, r.limits.History)
+	if errors.Is(err, TooLarge) && r.limits.History > 1 {
+		return r.fetch(ctx, tip, 1)
 	}
 	return err
 }
 
-// fetch brings tip and depth commits of its history.
-func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits, depth int) error {
-	rem, err := remote.get()
-	if err != nil {
-		return err
-	}
-	req := fetchRequest{
-		want: tip.Object, shallow: r.shallow, depth: depth,
-		has: r.objects().has, tmp: r.dir,
-	}
-	for i, t := range r.tips {
-		if i == maxHaves {
-			break
-		}
+// fetch fetches tip and depth commits of its history.
+func (r *repository) fetch(ctx context.Context, tip Tip, depth int) error {
+	req := fetchRequest{want: tip.Object, shallow: r.shallow, depth: depth}
+	for _, t := range r.tips[:min(len(r.tips), maxHaves)] {
 		req.have = append(req.have, t.commit)
 	}
-	shallow, err := rem.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, r.packDir(), pack, limits) })
-	_ = r.objects().loadPacks() // a damaged pack shows when an object is read
+	shallow, err := r.fetchPack(ctx, r.origin, req)
 	if err != nil {
 		return err
 	}
@@ -575,28 +506,42 @@ func (r *repository) fetch(ctx context.Context, remote *lazyRemote, tip Tip, lim
 	return nil
 }
 
-// setShallow keeps the commits, of those known and those told, whose parents are not all here.
-func (r *repository) setShallow(told []string) {
-	objects := r.objects()
+// fetchPack adds a pack from the repository's own origin or that of a submodule, and returns the shallow commits.
+func (r *repository) fetchPack(ctx context.Context, from origin, req fetchRequest) ([]string, error) {
+	session, err := openRemote(from.spec, from.loc, r.limits)
+	if err != nil {
+		return nil, err
+	}
+	defer session.close()
+	req.has = r.objects.has
+	req.tmp = r.dir
+	shallow, err := session.fetch(ctx, req, func(pack io.Reader) error { return addPack(ctx, r.packDir(), pack, r.limits) })
+	_ = r.objects.loadPacks() // a damaged pack shows when an object is read
+	return shallow, err
+}
+
+// setShallow records which of the known and the newly reported shallow commits still lack a parent.
+func (r *repository) setShallow(reported []string) {
 	var keep []string
 	seen := map[string]bool{}
-	for _, id := range append(told, r.shallow...) {
+	for _, id := range append(reported, r.shallow...) {
 		if seen[id] || len(keep) >= maxShallow {
 			continue
 		}
 		seen[id] = true
-		c, err := readCommit(objects, plumbing.NewHash(id))
+		c, err := readCommit(r.objects, plumbing.NewHash(id))
 		if err != nil {
 			continue
 		}
 		for _, p := range c.parents {
-			if !objects.has(p) {
+			if !r.objects.has(p) {
 				keep = append(keep, id)
 				break
 			}
 		}
 	}
-	r.shallow, r.dirty = keep, true
+	r.shallow = keep
+	r.dirty = true
 }
 
 func (r *repository) addTip(tip Tip) {
@@ -609,7 +554,7 @@ func (r *repository) addTip(tip Tip) {
 	r.dirty = true
 }
 
-func (r *repository) packs() (n int) {
+func (r *repository) countPacks() (n int) {
 	entries, _ := os.ReadDir(r.packDir())
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".pack") {
@@ -619,49 +564,51 @@ func (r *repository) packs() (n int) {
 	return n
 }
 
-// renew replaces many small packs by fetching the tip afresh. It is refused when the fresh repository
-// lacks the tip that was followed last: then the old one knows history that the remote may not have
-// any more, and that history is what tells a rewind from another branch.
-func (r *repository) renew(ctx context.Context, remote *lazyRemote, tip Tip, limits Limits) error {
+// reclone replaces many small packs with a new clone of tip. It fails if the clone lacks the previous tip: the old
+// packs then hold history that the remote may have lost, which distinguishes a rewind from a diverged branch.
+func (r *repository) reclone(ctx context.Context, tip Tip) error {
 	fresh := r.dir + ".fresh"
 	if err := os.RemoveAll(fresh); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
 	defer os.RemoveAll(fresh)
-	n, err := openRepository(ctx, fresh, limits)
+	n, err := openRepository(ctx, fresh, r.origin, r.limits)
 	if err != nil {
 		return err
 	}
-	defer n.changed()
-	if err := n.fetchRecent(ctx, remote, tip, limits); err != nil {
+	defer n.objects.close()
+	if err := n.fetchRecent(ctx, tip); err != nil {
 		return err
 	}
-	if len(r.tips) > 0 && !n.objects().has(plumbing.NewHash(r.tips[0].commit)) {
+	if len(r.tips) > 0 && !n.has(r.tips[0].commit) {
 		return fail(StoreFailed, "the last tip is not in the fresh history", "")
 	}
 	n.lastTree = r.lastTree
-	n.changed()
-	n.save()
-	r.changed()
+	n.close()
+	r.objects.close()
 	old := r.dir + ".old"
 	if err := errors.Join(os.RemoveAll(old), os.Rename(r.dir, old), os.Rename(fresh, r.dir), os.RemoveAll(old)); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
-	r.tips, r.shallow, r.dirty = n.tips, n.shallow, true
+	r.tips = n.tips
+	r.shallow = n.shallow
+	r.dirty = true
 	return nil
 }
 
 // reset empties the repository.
 func (r *repository) reset() error {
-	r.changed()
+	r.objects.close()
 	if err := os.RemoveAll(r.dir); err != nil {
 		return fail(StoreFailed, err.Error(), "")
 	}
-	r.tips, r.shallow, r.dirty = nil, nil, true
-	return r.create(r.dir)
+	r.tips = nil
+	r.shallow = nil
+	r.dirty = true
+	return r.create()
 }
 
-// save writes tips and shallow. What can't be written costs the next fetch some bytes, nothing else.
+// save writes tips and shallow. A failure only makes the next fetch larger.
 func (r *repository) save() {
 	var b strings.Builder
 	for _, t := range r.tips {
@@ -683,7 +630,7 @@ func (r *repository) saveIfChanged(name, content string) {
 	}
 }
 
-// writeFile replaces a file as a whole.
+// writeFile replaces a file atomically.
 func writeFile(name string, content []byte) error {
 	if err := maybe.WriteFile(name, content, 0o600); err != nil {
 		return fail(StoreFailed, "cannot write a file: "+err.Error(), "check the free disk space")

@@ -20,13 +20,13 @@ import (
 // one name run one at a time.
 func (s *Store) Visit(ctx context.Context, name string, spec Spec, tip Tip, visit func(*Checkout) error) error {
 	key := worktreeKey(name)
-	_, unlock, err := s.lockKey(ctx, key)
+	unlock, err := s.lock(ctx, key)
 	if err != nil {
 		return explain(ctx, "fetch "+spec.String(), TimedOut, err, spec.secrets())
 	}
 	defer unlock()
 	c, err := s.fetch(ctx, spec, tip, func(ctx context.Context, r *repository, id plumbing.Hash) (string, *listing, error) {
-		list, err := s.updateWorktree(ctx, key, r.objects(), id)
+		list, err := s.updateWorktree(ctx, key, r.objects, id)
 		return s.worktreeDir(key), list, err
 	})
 	if err != nil {
@@ -55,7 +55,8 @@ func (s *Store) swapWorktree(key string, list *listing) *listing {
 
 // updateWorktree makes a work tree hold a tree. After a failure or a restart, it is written from scratch.
 func (s *Store) updateWorktree(ctx context.Context, key string, from *objectStore, id plumbing.Hash) (*listing, error) {
-	dir, old := s.worktreeDir(key), s.swapWorktree(key, nil)
+	dir := s.worktreeDir(key)
+	old := s.swapWorktree(key, nil)
 	if _, err := os.Stat(dir); err != nil || old == nil {
 		old = &listing{}
 		if err := cmp.Or(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
@@ -99,7 +100,9 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 			at++
 		}
 		if at < len(kept) && isSameOnDisk(e, &next.Entries[at]) {
-			kept[at], next.Entries[at].LFS, next.Entries[at].Object = true, e.LFS, e.Object
+			kept[at] = true
+			next.Entries[at].LFS = e.LFS
+			next.Entries[at].Object = e.Object
 		} else if !e.Absent {
 			if err := root.RemoveAll(e.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -122,7 +125,7 @@ func applyListing(ctx context.Context, root *os.Root, objects *objectStore, old,
 			return err
 		}
 		if e.LFS {
-			next.problem(e.Path, ProblemLFS, lfsProblem)
+			next.addProblem(e.Path, ProblemLFS, lfsProblem)
 		}
 	}
 	return nil
@@ -138,7 +141,7 @@ func (s *Store) PruneWorktrees(ctx context.Context, keep []string) error {
 		if slices.ContainsFunc(keep, func(name string) bool { return worktreeKey(name) == e.Name() }) {
 			continue
 		}
-		_, unlock, lockErr := s.lockKey(ctx, e.Name())
+		unlock, lockErr := s.lock(ctx, e.Name())
 		if lockErr != nil {
 			return lockErr
 		}
@@ -161,34 +164,23 @@ func (c *Checkout) Open(ctx context.Context, name string) (file io.ReadCloser, e
 	if e.Object.OID != "" {
 		return os.Open(filepath.Join(c.lfsCache(), e.Object.OID))
 	}
-	ctx, done, loc, err := c.store.begin(ctx, "read "+printable(name, 200)+" from", *c.spec, &err)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	repo, unlock, err := c.store.lock(ctx, loc)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	id := plumbing.NewHash(e.ID)
-	o, err := repo.objects().get(plumbing.BlobObject, id)
-	if err != nil {
-		return nil, missing(id, err)
-	}
-	r, err := o.open()
-	if err != nil {
-		return nil, missing(id, err)
-	}
-	defer r.Close()
-	content, err := newSpool(repo.dir, e.Size, maxInMemory, func(w io.Writer) error {
-		_, err := io.CopyN(w, r, e.Size)
+	verb := "read " + printable(name, 200) + " from"
+	err = c.store.withRepository(ctx, verb, *c.spec, func(_ context.Context, repo *repository) error {
+		r, err := openBlob(repo.objects, plumbing.NewHash(e.ID))
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		content, err := newSpool(repo.dir, e.Size, maxInMemory, func(w io.Writer) error {
+			_, err := io.CopyN(w, r, e.Size)
+			return err
+		})
+		if err == nil {
+			file = content.reader()
+		}
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return content.reader(), nil
+	return file, err
 }
 
 // openOnDisk opens the file in c.Dir. It returns nil if the file has been removed or replaced.

@@ -1,0 +1,227 @@
+package git
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// httpTransport carries a session over smart HTTP; see gitprotocol-http(5).
+type httpTransport struct {
+	spec     Spec
+	base     *url.URL
+	user     string
+	password string
+	client   *http.Client
+}
+
+func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
+	base, err := url.Parse(l.String())
+	if err != nil {
+		return nil, fail(InvalidSource, "invalid URL", urlForms)
+	}
+	r := &httpTransport{spec: spec, base: base, user: l.user, password: l.password}
+	if spec.Auth.Token != "" {
+		r.user = cmp.Or(spec.Auth.Username, l.user)
+		r.password = spec.Auth.Token
+	}
+	if r.user == "" && r.password != "" {
+		r.user = "git"
+	}
+	conf := &tls.Config{MinVersion: tls.VersionTLS12}
+	if spec.Auth.CA != "" {
+		if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
+			conf.RootCAs = x509.NewCertPool()
+		}
+		if !conf.RootCAs.AppendCertsFromPEM([]byte(spec.Auth.CA)) {
+			return nil, fail(InvalidSource, "the CA file contains no PEM certificate",
+				"include the BEGIN and END CERTIFICATE lines")
+		}
+	}
+	// Each session has its own connections. Polls gain little from reusing one, and nothing stays open between them.
+	connections := &http.Transport{
+		Proxy: http.ProxyFromEnvironment,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			conn, err := dialWatched(ctx, address, limits.Stall)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
+		},
+		TLSClientConfig:        conf,
+		TLSHandshakeTimeout:    15 * time.Second,
+		ForceAttemptHTTP2:      true,
+		MaxResponseHeaderBytes: 256 << 10,
+	}
+	r.client = &http.Client{Transport: connections, CheckRedirect: r.checkRedirect}
+	return r, nil
+}
+
+func (r *httpTransport) close() { r.client.CloseIdleConnections() }
+
+func (r *httpTransport) hasCredentials() bool { return r.user != "" || r.password != "" }
+
+// checkRedirect allows only redirects of the ref advertisement within the same origin, as for a renamed repository.
+// Others would send credentials to, or trust, a server that the user did not name.
+func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) error {
+	target := url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: strings.TrimSuffix(req.URL.Path, "/info/refs")}
+	to := printable(target.String(), 200)
+	switch {
+	case via[0].Method != http.MethodGet:
+		return fail(Unreachable, "the server redirects the fetch to "+to, "update the source's URL")
+	case !isSameOrigin(req.URL, r.base):
+		return fail(Unreachable, "the server redirects to another site, "+to,
+			"check the credentials; if the repository moved, set the source's URL to it")
+	case len(via) >= 5:
+		return fail(Unreachable, "the server redirects in a loop", "check the URL")
+	}
+	return nil
+}
+
+func (r *httpTransport) advertise(ctx context.Context, service string) (io.ReadCloser, error) {
+	res, err := r.request(ctx, http.MethodGet, "/info/refs?service="+service, nil)
+	if err != nil {
+		return nil, err
+	}
+	if got := mediaType(res); got != "application/x-"+service+"-advertisement" {
+		res.Body.Close()
+		return nil, fail(Unreachable, "the server responded with "+printable(got, 60)+", not with the smart Git protocol",
+			"check that the URL is a clone URL, not a web page")
+	}
+	// After a redirect, the request goes to the new path.
+	if path, ok := strings.CutSuffix(res.Request.URL.Path, "/info/refs"); ok {
+		r.base.Path = path
+		r.base.RawPath = ""
+	}
+	return res.Body, nil
+}
+
+func (r *httpTransport) send(ctx context.Context, service string, request []byte) (io.ReadCloser, error) {
+	res, err := r.request(ctx, http.MethodPost, "/"+service, request)
+	if err != nil {
+		return nil, err
+	}
+	return res.Body, nil
+}
+
+func (r *httpTransport) diagnose(_ context.Context, err error) error { return err }
+
+// request returns a response with status 200, or an error. The path of a POST is its service.
+func (r *httpTransport) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	if err := heldBy(r.spec.pollKey()); err != nil {
+		return nil, err
+	}
+	if err := r.renewToken(ctx); err != nil {
+		return nil, err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, r.base.String()+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, fail(InvalidSource, "invalid URL", urlForms)
+	}
+	req.Header.Set("User-Agent", agentName)
+	if method == http.MethodPost {
+		service := strings.TrimPrefix(path, "/")
+		req.Header.Set("Content-Type", "application/x-"+service+"-request")
+		req.Header.Set("Accept", "application/x-"+service+"-result")
+	}
+	if r.hasCredentials() {
+		req.SetBasicAuth(r.user, r.password)
+	}
+	res, err := r.client.Do(req)
+	if err != nil {
+		return nil, connectionError(err)
+	}
+	if res.StatusCode == http.StatusOK {
+		return res, nil
+	}
+	defer res.Body.Close()
+	failure := r.statusError(res.StatusCode)
+	if wait := retryAfter(res.Header); wait > 0 {
+		until := time.Now().Add(wait)
+		failure = fail(Unreachable, fmt.Sprintf("the server is rate limiting requests or unavailable until %s (status %d)",
+			until.UTC().Format(time.RFC3339), res.StatusCode), "poll less often, or use a webhook")
+		defer holds.Store(r.spec.pollKey(), &hold{until, failure})
+	}
+	if message := r.serverMessage(res); message != "" {
+		failure.Text += ": " + message
+	}
+	return nil, failure
+}
+
+// serverMessage returns the start of a plain text response, without credentials.
+func (r *httpTransport) serverMessage(res *http.Response) string {
+	if mediaType(res) != "text/plain" {
+		return ""
+	}
+	body, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10))
+	encoded := strings.TrimPrefix(res.Request.Header.Get("Authorization"), "Basic ")
+	return strings.TrimSuffix(printable(redact(string(body), append(r.spec.secrets(), encoded)), 300), ".")
+}
+
+func mediaType(res *http.Response) string {
+	name, _, _ := strings.Cut(res.Header.Get("Content-Type"), ";")
+	return strings.ToLower(strings.TrimSpace(name))
+}
+
+func (r *httpTransport) statusError(code int) *Error {
+	switch code {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNonAuthoritativeInfo: // 203: a sign-in page
+		if !r.hasCredentials() {
+			return fail(AuthFailed, fmt.Sprintf("the server requires credentials (status %d) and none are set", code),
+				"use --token-file with a token that can read the repository")
+		}
+		return fail(AuthFailed, fmt.Sprintf("the server rejected the user name and token (status %d)", code),
+			"check that the token has not expired and can read this repository; some servers also need --username")
+	case http.StatusNotFound, http.StatusGone:
+		return fail(RepositoryNotFound, fmt.Sprintf("the server has no repository at this URL (status %d)", code), hintNotFound)
+	case http.StatusTooManyRequests:
+		return fail(Unreachable, "the server is rate limiting requests (status 429)",
+			"poll less often, or use a webhook")
+	}
+	return fail(Unreachable, fmt.Sprintf("the server returned status %d", code), "")
+}
+
+// connectionError classifies a failure to connect or to send a request. It omits the URL, which net/http includes.
+func connectionError(err error) error {
+	var own *Error
+	if errors.As(err, &own) {
+		return own
+	}
+	var uerr *url.Error
+	if errors.As(err, &uerr) {
+		err = uerr.Err
+	}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	var unknown x509.UnknownAuthorityError
+	var host x509.HostnameError
+	var invalid x509.CertificateInvalidError
+	switch {
+	case errors.As(err, &unknown):
+		return fail(Unreachable, "the server's certificate is signed by an unknown authority",
+			"pass your CA's certificate with --ca-file")
+	case errors.As(err, &host):
+		return fail(Unreachable, "the server's certificate does not match the host name",
+			"use a host name that the certificate lists")
+	case errors.As(err, &invalid):
+		return fail(Unreachable, "the server's certificate is not valid: "+printable(invalid.Error(), 200),
+			"renew it, or check this machine's clock")
+	}
+	var dns *net.DNSError
+	if errors.As(err, &dns) {
+		return fail(Unreachable, "the name "+printable(dns.Name, 100)+" cannot be resolved",
+			"check the URL and this machine's DNS")
+	}
+	return fail(Unreachable, printable(err.Error(), 300), "")
+}
