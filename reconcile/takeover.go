@@ -101,7 +101,8 @@ func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool
 		return false
 	}
 	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
-	return known && manifest.EffectOf(current, next) == manifest.InPlace
+	awaitsPorts := len(s.board().PortHolders(holder, next)) > 0
+	return known && !awaitsPorts && manifest.EffectOf(current, next) == manifest.InPlace
 }
 
 // swapsPortsWith reports whether the holder gives up the target's ports, but itself waits for a port of this service,
