@@ -55,3 +55,21 @@ func TestKeepDeployed(t *testing.T) {
 		}
 	}
 }
+
+func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
+	for format, want := range map[string]string{"": "new", "kubernetes": "old"} {
+		w := newSourceWorld(t, state.Format)
+		w.deploysAsRendered("c1", "env.A=old", nil)
+		source := w.view().Sources.Ref("fleet").Value
+		source.Reading = 1
+		w.put(state.Set("fleet", source))
+		in, err := scenario.Intake("fleet", "c1", "shop\n  web web:1 env.A=new")
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.Bundle.Stacks[0].Format = format
+		if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+			t.Errorf("format %q: A is %s, want %s", format, got, want)
+		}
+	}
+}

@@ -15,6 +15,10 @@ const Reading = 2
 // closedEntrancesReading is the first reading in which private entrances need allowFrom.
 const closedEntrancesReading = 1
 
+// composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
+// a service that writes to a repository mount, restart nothing and must apply without a commit.
+const composeReading = 1
+
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
 // isFirst says that no leader of this release is known to have rendered the source. A stack stays so until the commit
 // changes, or its rendering does because of a new value. KeepDeployed does not modify b.
@@ -37,6 +41,10 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 			continue
 		}
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
+		isCompose := i >= 0 && b.Stacks[i].Format == ""
+		if held == "" && isCompose && src.Value.Reading >= composeReading {
+			continue
+		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}
 		if !PredatesReading(v, old) {
 			notice.Message = correctedText
