@@ -71,8 +71,16 @@ func (w *Worker) Container(ctx context.Context, task, name string) (Container, e
 
 // Exec runs a command in a container.
 func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
-	w.pauses.await(ctx, id)
-	return w.cfg.Inspector.Exec(ctx, id, req)
+	for {
+		began := time.Now()
+		w.pauses.await(ctx, id)
+		code, err := w.cfg.Inspector.Exec(ctx, id, req)
+		// A pause can begin just before the command. An attempt may have consumed input, so one with input is final.
+		metPause := errors.Is(err, ErrNotFound) && w.pauses.since(id, began) > 0
+		if !metPause || req.Stdin != nil || ctx.Err() != nil {
+			return code, err
+		}
+	}
 }
 
 // Signal sends a signal to the first process of a running container.

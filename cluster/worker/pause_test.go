@@ -37,3 +37,36 @@ func TestOnlyAPauseExcusesAFailedCheck(t *testing.T) {
 		})
 	}
 }
+
+// refusingInspector refuses its first command, after it has run a function.
+type refusingInspector struct {
+	Inspector
+	before func()
+	calls  int
+}
+
+func (r *refusingInspector) Exec(context.Context, string, ExecRequest) (int, error) {
+	if r.calls++; r.calls > 1 {
+		return 0, nil
+	}
+	r.before()
+	time.Sleep(time.Millisecond)
+	return 0, ErrNotFound
+}
+
+func TestCommandThatMeetsAPauseStartsAfterIt(t *testing.T) {
+	for _, isPaused := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &Worker{}
+			w.cfg.Inspector = &refusingInspector{before: func() {
+				if isPaused {
+					end := w.pauses.begin([]string{"c1"})
+					time.AfterFunc(time.Second, func() { end() })
+				}
+			}}
+			if _, err := w.Exec(t.Context(), "c1", ExecRequest{}); (err == nil) != isPaused {
+				t.Errorf("paused %t: got %v", isPaused, err)
+			}
+		})
+	}
+}
