@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -362,7 +363,11 @@ func smallDisk(t *testing.T, r *rig) (fill func()) {
 	}
 	t.Cleanup(func() {
 		r.stop()
-		if err := syscall.Unmount(logs, 0); err != nil {
+		unmount := func() error {
+			runtime.GC() // raft leaves a snapshot's file to its finalizer if the disk is too full to flush it
+			return syscall.Unmount(logs, 0)
+		}
+		if err := wait.Retry(10*time.Second, unmount); err != nil {
 			t.Errorf("unmount: %v", err)
 		}
 	})
