@@ -136,9 +136,6 @@ func (b *statusBuilder) addTasks(key string) {
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
-		if r.Value.Released { // the report changed again after the run had ended
-			ts.Since = t.Value.Ended
-		}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
 			ts.Image, ts.Pod = spec.Value.Service.Main().Image, podName(&spec.Value.Service, &ts.Task)
 		}

@@ -238,6 +238,9 @@ func tableOpsOf[T Object](of func(*View) *Table[T]) tableOps {
 		if err := decode(object, &e.Value); err != nil {
 			return fmt.Errorf("read %s %s: %w", name, key, err)
 		}
+		if report, ok := any(&e.Value).(*Report); ok && report.Released && t.Ref(key) != nil {
+			e.At = t.Ref(key).At // it stays the time at which the run ended
+		}
 		t.tree = t.tree.insert(key, e)
 		return nil
 	}
