@@ -186,11 +186,10 @@ func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 	if mode == modeFileOld {
 		mode = modeFile
 	}
-	blob, err := t.objects.get(plumbing.BlobObject, e.id)
+	size, err := t.fileSize(e.id, full)
 	if err != nil {
-		return objectError(e.id, err)
+		return err
 	}
-	size := blob.size
 	out := entry{Path: full, Mode: mode, ID: e.id.String(), Size: size}
 	if size > t.limits.File {
 		out.Absent = true
@@ -201,6 +200,20 @@ func (t *treeLister) listEntry(e treeEntry, full string, depth int) error {
 		return err
 	}
 	return t.add(out)
+}
+
+// fileSize reads the object only if the file has changed.
+func (t *treeLister) fileSize(id plumbing.Hash, full string) (int64, error) {
+	if t.old != nil {
+		if old, ok := t.old.find(full); ok && old.Size > 0 && old.ID == id.String() {
+			return old.Size, nil
+		}
+	}
+	blob, err := t.objects.get(plumbing.BlobObject, id)
+	if err != nil {
+		return 0, objectError(id, err)
+	}
+	return blob.size, nil
 }
 
 // addSize adds the size of a file that will be written.

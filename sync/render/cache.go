@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -37,6 +38,7 @@ type cacheEntry struct {
 	plan      Plan
 	sharedKey string
 	hashes    map[string]string // by path; empty for an absent path
+	digests   checkout.Digests
 	rendering *Rendering
 }
 
@@ -138,12 +140,17 @@ func (l *Loader) renderCached(ctx context.Context, p *Plan) (*Rendering, error) 
 		c.increment(&c.stats.Reused)
 		return e.rendering, nil
 	}
+	digests := tree.ReuseDigests(e.digests)
 	r, err := l.render(ctx, *p, tree)
 	if err != nil {
 		return nil, err
 	}
 	c.increment(&c.stats.Rendered)
-	e.plan, e.sharedKey, e.hashes, e.rendering = *p, l.sharedKey, tree.AccessedHashes(), r
+	e.plan = *p
+	e.sharedKey = l.sharedKey
+	e.hashes = tree.AccessedHashes()
+	e.digests = digests
+	e.rendering = r
 	return r, nil
 }
 

@@ -36,7 +36,7 @@ type Options struct {
 
 	// Hash returns the object hash of a file, directory or link, and whether the commit has that path. A path
 	// that has a hash but is not below Root was omitted from the checkout. Hash is called concurrently. It is nil
-	// for a work tree, which disables the cache.
+	// for a work tree, which disables the cache. The hash of a file must change with its executable bit.
 	Hash  func(path string) (string, bool)
 	Cache *Cache // keeps the results for the next load; may be nil
 

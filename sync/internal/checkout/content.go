@@ -93,13 +93,58 @@ func (t *Tree) fileTooLarge(rel string) error {
 		rel, manifest.Bytes(t.Limits.MountedFileSize), raiseFileSize)}
 }
 
-// hashFile streams a file through SHA-256. The entry has no path.
+// Digests has the mounted files that a rendering has hashed, by resolved path.
+type Digests map[string]*hashedFile
+
+type hashedFile struct {
+	entry       manifest.ListingEntry // without a path
+	object      string                // its hash in the commit; empty in a work tree
+	isEncrypted bool
+}
+
+// ReuseDigests spares a new fork from reading the files that are unchanged since an earlier rendering. It returns the
+// digests of this rendering, which grow as it reads.
+func (t *Tree) ReuseDigests(earlier Digests) Digests {
+	t.earlier = earlier
+	t.hashed = make(Digests, len(earlier))
+	return t.hashed
+}
+
+// hashFile returns the entry of a file, without a path.
 func (t *Tree) hashFile(rel string) (manifest.ListingEntry, error) {
 	resolved, err := t.Resolve(rel)
-	entry, known := t.hashed[resolved]
-	if err != nil || known {
-		return entry, err
+	if err != nil {
+		return manifest.ListingEntry{}, err
 	}
+	return t.hashResolved(rel, resolved)
+}
+
+func (t *Tree) hashResolved(rel, resolved string) (manifest.ListingEntry, error) {
+	if file := t.hashed[resolved]; file != nil {
+		return file.entry, nil
+	}
+	var object string
+	if t.hash != nil {
+		object, _ = t.hash(resolved)
+	}
+	file := t.earlier[resolved]
+	isUnchanged := file != nil && object != "" && file.object == object
+	if !isUnchanged || file.entry.Size > t.Limits.MountedFileSize {
+		entry, err := t.readEntry(rel, resolved)
+		if err != nil {
+			return entry, err
+		}
+		file = &hashedFile{entry, object, t.Encrypted[resolved]}
+	}
+	if file.isEncrypted {
+		t.Encrypted[resolved] = true
+	}
+	t.hashed[resolved] = file
+	return file.entry, nil
+}
+
+// readEntry streams a file through SHA-256.
+func (t *Tree) readEntry(rel, resolved string) (entry manifest.ListingEntry, err error) {
 	f, info, err := t.open(rel)
 	if err != nil {
 		return entry, err
@@ -126,7 +171,6 @@ func (t *Tree) hashFile(rel string) (manifest.ListingEntry, error) {
 		return entry, err
 	}
 	entry.Digest = "sha256:" + hex.EncodeToString(sum.Sum(nil))
-	t.hashed[resolved] = entry
 	return entry, nil
 }
 

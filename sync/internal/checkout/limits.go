@@ -6,7 +6,7 @@ import "cmp"
 // concerns no single stack.
 type Limits struct {
 	FileSize     int64 // bytes of a file that is parsed; default 1 MiB
-	ContentFiles int   // files of one mounted directory; default 5,000
+	ContentFiles int   // files of one mounted directory; default 25,000
 	ContentSize  int64 // bytes of one mounted directory; default 1 GiB, or MountedFileSize if that is larger
 	Stacks       int   // default 5,000
 	Services     int   // of one stack; default 500
@@ -28,7 +28,7 @@ func (l Limits) WithDefaults() Limits {
 	l.FileSize = cmp.Or(l.FileSize, 1<<20)
 	l.MountedFileSize = cmp.Or(l.MountedFileSize, DefaultMountedFileSize)
 	l.ContentSize = cmp.Or(l.ContentSize, max(1<<30, l.MountedFileSize))
-	l.ContentFiles = cmp.Or(l.ContentFiles, 5000)
+	l.ContentFiles = cmp.Or(l.ContentFiles, 25_000)
 	l.Stacks = cmp.Or(l.Stacks, 5000)
 	l.Services = cmp.Or(l.Services, 500)
 	l.Ports = cmp.Or(l.Ports, 32_768)

@@ -3,7 +3,6 @@ package checkout
 import (
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -32,15 +31,20 @@ func (w *listing) walk(dir string) error {
 	if err != nil {
 		return fmt.Errorf("list %s: %w", dir, WithoutPath(err))
 	}
-	types, spellings := map[string]fs.FileMode{}, map[string]int{}
+	types := make(map[string]fs.FileMode, len(list))
+	spellings := make(map[string]int, len(list))
+	names := make([]string, 0, len(list))
 	for _, e := range list {
 		types[e.Name()] = e.Type()
 		spellings[strings.ToLower(e.Name())]++
+		names = append(names, e.Name())
 	}
 	for name := range w.tree.links[dir] {
 		types[name] = fs.ModeSymlink
+		names = append(names, name)
 	}
-	for _, base := range slices.Sorted(maps.Keys(types)) {
+	slices.Sort(names)
+	for _, base := range slices.Compact(names) {
 		name, kind := path.Join(dir, base), types[base]
 		switch {
 		case base == ".git", w.skip != nil && w.skip(name, kind.IsDir()):
@@ -54,7 +58,7 @@ func (w *listing) walk(dir string) error {
 		case kind&fs.ModeSymlink != 0:
 			err = w.link(name)
 		default:
-			err = w.file(name)
+			err = w.file(name, name)
 		}
 		if err != nil {
 			return err
@@ -81,8 +85,8 @@ func (w *listing) add(e manifest.ListingEntry) error {
 	return nil
 }
 
-func (w *listing) file(name string) error {
-	entry, err := w.tree.hashFile(name)
+func (w *listing) file(name, resolved string) error {
+	entry, err := w.tree.hashResolved(name, resolved)
 	if err != nil {
 		return err
 	}
@@ -106,7 +110,7 @@ func (w *listing) link(name string) error {
 		}
 		if resolved, err := w.tree.Resolve(name); err == nil && !filepath.IsAbs(target) && !IsWithin(resolved, w.top) {
 			if info, err := w.tree.Stat(name); err == nil && !info.IsDir() {
-				return w.file(name)
+				return w.file(name, resolved)
 			}
 		}
 	}

@@ -34,7 +34,8 @@ type Tree struct {
 	// The remaining fields belong to one rendering; see Fork.
 	accessed  map[string]bool
 	contents  map[string]Content
-	hashed    map[string]manifest.ListingEntry
+	hashed    Digests
+	earlier   Digests // see ReuseDigests
 	bytesRead int64
 	Hidden    map[string]bool // ignored paths that were requested
 	Encrypted map[string]bool // mounted files with SOPS ciphertext
@@ -81,7 +82,7 @@ func Open(ctx context.Context, c Config) (*Tree, error) {
 func (t *Tree) Fork() *Tree {
 	fork := *t
 	fork.accessed, fork.bytesRead = map[string]bool{}, 0
-	fork.contents, fork.hashed = map[string]Content{}, map[string]manifest.ListingEntry{}
+	fork.contents, fork.hashed = map[string]Content{}, Digests{}
 	fork.Hidden, fork.Encrypted = map[string]bool{}, map[string]bool{}
 	return &fork
 }
@@ -92,7 +93,10 @@ func (t *Tree) ResetReadLimit() { t.bytesRead = 0 }
 // AccessedHashes returns the object hash of each path that was read or probed. It is empty for an absent path.
 // The tree must be that of a commit.
 func (t *Tree) AccessedHashes() map[string]string {
-	hashes := make(map[string]string, len(t.accessed))
+	hashes := make(map[string]string, len(t.accessed)+len(t.hashed))
+	for name, file := range t.hashed {
+		hashes[name] = file.object
+	}
 	for name := range t.accessed {
 		hashes[name], _ = t.hash(name)
 	}

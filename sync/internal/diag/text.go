@@ -49,15 +49,27 @@ func Suggest(key string, known []string) string {
 // Nearest returns the known word that is at most two edits away from a key, or "".
 func Nearest(key string, known []string) string {
 	best, distance := "", 3
+	lowerKey := strings.ToLower(key)
 	for _, k := range known {
-		if len(key) >= len(k)+distance {
+		word := strings.ToLower(k)
+		if len(key) >= len(k)+distance || countLacking(lowerKey, word) >= distance {
 			continue
 		}
-		if d := byteDistance(strings.ToLower(key), strings.ToLower(k)); d < distance {
+		if d := byteDistance(lowerKey, word); d < distance {
 			best, distance = k, d
 		}
 	}
 	return best
+}
+
+// countLacking returns how many bytes of a word are nowhere in a key, which is a cheap lower bound of their distance.
+func countLacking(key, word string) (count int) {
+	for i := range len(word) {
+		if strings.IndexByte(key, word[i]) < 0 {
+			count++
+		}
+	}
+	return count
 }
 
 // byteDistance is the Levenshtein distance in bytes, so that a non-ASCII letter counts as several edits.
