@@ -101,7 +101,9 @@ func (w *Worker) startAction(
 		actionCtx, m.preparing = newPreparation(ctx, w.lastReports[action.Task].Reason)
 	}
 	group.Go(func() {
+		began := time.Now()
 		out := j.perform(actionCtx)
+		w.log.Debug("task action ended", "task", action.Task, "action", string(action.Verb), "took", time.Since(began))
 		out.err = w.maskError(&j.task, out.err)
 		isCanceled := actionCtx.Err() != nil
 		if isCanceled {

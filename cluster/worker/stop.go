@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,10 +32,47 @@ func (j *job) stopContainers(ctx context.Context, ids []string) error {
 				j.preStop(ctx, c, id)
 				j.delayStop(ctx, c, id)
 			},
-			stop: func(grace time.Duration) error { return j.cfg.Runtime.Stop(ctx, id, signal, grace) },
+			stop: func(grace time.Duration) error {
+				if c.Name == spec.Main().Name {
+					defer wakeListeners(ctx, j.entranceAddrs())()
+				}
+				return j.cfg.Runtime.Stop(ctx, id, signal, grace)
+			},
 		})
 	}
 	return stopInOrder(all, concurrentStops(spec), spec.StopGrace.Std())
+}
+
+// entranceAddrs returns the TCP addresses of the task to which a published port or a route leads.
+func (j *job) entranceAddrs() (addrs []string) {
+	host := probeAddr(&j.task)
+	for _, e := range converge.Entrances(&j.task.Spec, &j.task.Last) {
+		if port, isTCP := strings.CutSuffix(e.Port, "/tcp"); isTCP && host.IsValid() && !e.InRange {
+			addrs = append(addrs, net.JoinHostPort(host.String(), port))
+		}
+	}
+	return sortedSet(addrs)
+}
+
+// wakePauses precede the connections of wakeListeners. A signal takes a moment to reach a server's worker processes.
+var wakePauses = []time.Duration{15 * time.Millisecond, 35 * time.Millisecond, 150 * time.Millisecond}
+
+// wakeListeners opens empty connections to a stopping server until it refuses them, or until stop is called.
+//
+// Some servers act on a stop signal only when their wait for a client ends, which takes gunicorn's threaded workers a
+// second. Under Docker the next client ends that wait, but a drained task gets none.
+func wakeListeners(ctx context.Context, addrs []string) (stop func()) {
+	ctx, stop = context.WithTimeout(ctx, time.Second)
+	for _, addr := range addrs {
+		go func() {
+			for _, pause := range wakePauses {
+				if !ctxtime.Sleep(ctx, pause) || probeTCP(ctx, addr) != nil {
+					return
+				}
+			}
+		}()
+	}
+	return stop
 }
 
 // delayStop waits for the stop delay of a container that still runs.
