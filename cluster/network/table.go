@@ -50,10 +50,12 @@ func (m *Manager) send(spec tableSpec) error {
 	if d.empty() {
 		return nil
 	}
-	conn, err := nftables.New(nftables.WithSockOptions(growSocketBuffers))
+	conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(growSocketBuffers))
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
 	}
+	// The new rules apply once Flush returns. Closing the socket also waits until the kernel has freed the old ones.
+	defer func() { go func() { _ = conn.CloseLasting() }() }()
 	table := conn.AddTable(m.table())
 	for _, s := range d.newSets {
 		set := s.set
