@@ -132,7 +132,7 @@ func (c *workCopy) absorbFile(old *workCopy, from, to *os.Root, name string) err
 		return err
 	}
 	owner, _ := info.Sys().(*syscall.Stat_t)
-	return errors.Join(overwrite(to, name, in), to.Lchown(name, int(owner.Uid), int(owner.Gid)), to.Chmod(name, info.Mode().Perm()))
+	return errors.Join(c.overwrite(to, name, in), to.Lchown(name, int(owner.Uid), int(owner.Gid)), to.Chmod(name, info.Mode().Perm()))
 }
 
 func haveSameContent(a, b *os.Root, name string) bool {

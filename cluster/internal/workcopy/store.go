@@ -107,7 +107,8 @@ type index struct {
 type workCopy struct {
 	index
 	dir    string
-	number int // later copies have higher ones
+	number int  // later copies have higher ones
+	isNew  bool // it is being created, and will be synced as a whole
 }
 
 // mountPath returns what containers mount. A mounted file is the only entry of its directory.
@@ -243,7 +244,7 @@ func choose(copies []*workCopy, r Request, tasks Tasks) (same *workCopy, err err
 
 // create makes a copy. It gets its number only when it is complete.
 func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
-	c := &workCopy{dir: filepath.Join(s.dirOf(r.Key), "new"), number: 1}
+	c := &workCopy{dir: filepath.Join(s.dirOf(r.Key), "new"), number: 1, isNew: true}
 	c.index = index{Key: r.Key, Owner: r.Owner, Team: r.Team, IsTemporary: r.IsTemporary, Tasks: map[string]bool{}}
 	if len(earlier) > 0 {
 		last := earlier[len(earlier)-1]
@@ -261,6 +262,9 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 	if err == nil {
 		err = c.inheritFromEarlier(earlier)
 	}
+	if err == nil {
+		err = c.syncNew()
+	}
 	final := filepath.Join(s.dirOf(r.Key), strconv.Itoa(c.number))
 	if err == nil {
 		err = os.Rename(c.dir, final)
@@ -273,6 +277,15 @@ func (s *Store) create(r Request, earlier []*workCopy) (*workCopy, error) {
 		return nil, err
 	}
 	return c, os.RemoveAll(c.adoptedTree())
+}
+
+func (c *workCopy) syncNew() error {
+	root, err := c.openFiles()
+	if err != nil {
+		return err
+	}
+	c.isNew = false
+	return errors.Join(durable.SyncTree(root, "."), root.Close())
 }
 
 // Settle gives each copy the version of its newest started task, and moves the writes of unused copies to the current

@@ -196,7 +196,7 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		return err
 	}
 	defer in.Close()
-	if err := overwrite(root, name, in); err != nil {
+	if err := c.overwrite(root, name, in); err != nil {
 		return err
 	}
 	if info != nil && info.Mode().IsRegular() && was.Exec == want.Exec { // it may be a new file by now
@@ -211,7 +211,7 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 
 // overwrite keeps the inode of an existing file, because it may be mounted. It replaces anything else, and a program
 // that is running.
-func overwrite(root *os.Root, name string, in io.Reader) error {
+func (c *workCopy) overwrite(root *os.Root, name string, in io.Reader) error {
 	out, err := openRegular(root, name, os.O_WRONLY)
 	if err != nil {
 		if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -223,8 +223,11 @@ func overwrite(root *os.Root, name string, in io.Reader) error {
 		err = errors.Join(out.Chmod(0o644), inheritOwner(root, name))
 	}
 	size, copyErr := io.Copy(out, in)
-	// After a power cut, a lost update would look like a program's write.
-	return errors.Join(err, copyErr, out.Truncate(size), out.Sync(), out.Close())
+	err = errors.Join(err, copyErr, out.Truncate(size))
+	if !c.isNew { // after a power cut, a lost update would look like a program's write
+		err = errors.Join(err, out.Sync())
+	}
+	return errors.Join(err, out.Close())
 }
 
 // inheritOwner gives a new path the owner of its directory, which the program may have changed.
@@ -373,7 +376,7 @@ func (c *workCopy) restore(root *os.Root, name string, v Version) error {
 	if c.IsDir && !slices.Contains(v.MountPoints, name) {
 		return c.moveWithJournals(aside, root, name)
 	}
-	if err := overwrite(root, name, in); err != nil {
+	if err := c.overwrite(root, name, in); err != nil {
 		return err
 	}
 	return aside.Remove(name)
