@@ -178,7 +178,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 		var found []api.Progress
 		err := c.patient(ctx, func() (err error) {
 			found, err = c.daemon().WatchProgress(ctx, s, stack, results[i].Index, func(p api.Progress) error {
-				if what := printed.next(p); what != "" && (p.End != "" || !c.hasLiveProgress()) {
+				if what := printed.next(p); what != "" && (p.End != "" || p.IsWatched || !c.hasLiveProgress()) {
 					c.noteWrapped(p.Stack + ": " + what)
 				}
 				return nil
