@@ -2,6 +2,7 @@ package api
 
 import (
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -72,8 +73,12 @@ type GeneratedStepResult struct {
 }
 
 var (
-	generatedSecretName = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62}/)?[A-Za-z0-9][\w.:-]{0,252}$`)
-	generatedKeyName    = regexp.MustCompile(`^[\w.-]{1,253}$`)
+	generatedSecretName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62}/)?[A-Za-z0-9][\w.:-]{0,252}$`)
+	})
+	generatedKeyName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[\w.-]{1,253}$`)
+	})
 )
 
 // maxGenerated leaves room for the copies of a value in its stack's memory.
@@ -84,13 +89,13 @@ func validateGenerated(isOneKey, hasValue bool) func(Operation, GeneratedKeys) e
 		switch {
 		case in.Stack == "" || len(in.Keys) == 0 || isOneKey && len(in.Keys) > 1:
 			return Invalidf("name a stack, a Secret and a key")
-		case !generatedSecretName.MatchString(in.Secret):
+		case !generatedSecretName().MatchString(in.Secret):
 			return Invalidf("invalid name of a Secret; write NAME or NAMESPACE/NAME")
 		case hasValue != (len(in.Value) > 0) || len(in.Value) > maxGenerated:
 			return Invalidf("only setting takes a value, of 1 to %d bytes", maxGenerated)
 		}
 		for _, key := range in.Keys {
-			if !generatedKeyName.MatchString(key) { // not quoted: it may be a value
+			if !generatedKeyName().MatchString(key) { // not quoted: it may be a value
 				return Invalidf("invalid key; use letters, digits, -, _ and ., and pass a value on standard input")
 			}
 		}

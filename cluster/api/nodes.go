@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -182,7 +183,9 @@ func FindGone(v *state.View, ref string) (id string, err error) {
 }
 
 // labelName is the form of a node's label, as constraints and preferences can name it.
-var labelName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]{0,126}[a-zA-Z0-9])?$`)
+var labelName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]{0,126}[a-zA-Z0-9])?$`)
+})
 
 const (
 	maxLabels = 100 // of one node
@@ -206,7 +209,7 @@ func checkLabels(op Operation) error {
 func CheckLabels(labels map[string]string) error {
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
 		switch {
-		case !labelName.MatchString(k):
+		case !labelName().MatchString(k):
 			return Invalidf("invalid label name %q: use letters, digits, ., - and _, "+
 				"starting and ending with a letter or digit", clip(k, 100))
 		case len(labels[k]) > maxLabel:

@@ -145,7 +145,7 @@ func requireSecret(op Operation) error {
 }
 
 func requireRegistry(op Operation) error {
-	return op.require(op.Secret != nil && registryName.MatchString(op.Secret.Name),
+	return op.require(op.Secret != nil && registryName().MatchString(op.Secret.Name),
 		"a registry as HOST or HOST:PORT, without https://")
 }
 

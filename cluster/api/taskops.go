@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,10 +66,12 @@ type ForwardRequest struct {
 	Port uint16 `json:"port"`
 }
 
-var stackName = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,199}$`)
+var stackName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,199}$`)
+})
 
 func validateStop(op Operation, _ struct{}) error {
-	return op.require(stackName.MatchString(op.Stack), "a stack name of lowercase letters, digits, - and _")
+	return op.require(stackName().MatchString(op.Stack), "a stack name of lowercase letters, digits, - and _")
 }
 
 // CheckTask returns an error unless the task exists and is within the caller's scope.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/policy"
@@ -134,7 +135,9 @@ const maxReason = 1000
 const maxLogin = 16 << 10
 
 // registryName is a host with or without a port, in the form of the reference of an image.
-var registryName = regexp.MustCompile(`^([a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9.-]{0,251}[a-zA-Z0-9]|\[[a-fA-F0-9:]+\])(:[0-9]{1,5})?$`)
+var registryName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9.-]{0,251}[a-zA-Z0-9]|\[[a-fA-F0-9:]+\])(:[0-9]{1,5})?$`)
+})
 
 // LoginPrefix is what the names of those secrets begin with that are logins of registries; the registry follows.
 const LoginPrefix = ".registry/"

@@ -21,8 +21,12 @@ const (
 )
 
 var (
-	commitAuthor  = regexp.MustCompile(`^[^<>\pC]{1,100} <[^<>\s\pC]{1,200}>$`)
-	previewDomain = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){0,8}[a-z][a-z0-9-]{0,62}$`)
+	commitAuthor = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^[^<>\pC]{1,100} <[^<>\s\pC]{1,200}>$`)
+	})
+	previewDomain = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){0,8}[a-z][a-z0-9-]{0,62}$`)
+	})
 )
 
 // forgeClients holds the latest client of each source, so that its token and rate limit outlive one operation.
@@ -78,7 +82,7 @@ func checkForge(src cluster.Source) error {
 	switch {
 	case len(src.Credentials.Forge) > maxForgeSettings:
 		return errors.New("the forge settings exceed 32 KiB; check the key and token files")
-	case settings.Author != "" && !commitAuthor.MatchString(settings.Author):
+	case settings.Author != "" && !commitAuthor().MatchString(settings.Author):
 		return errors.New(`invalid --commit-author; use "Name <address>"`)
 	case settings == api.ForgeSpec{Author: settings.Author, SigningKey: settings.SigningKey}:
 		return nil
@@ -88,7 +92,7 @@ func checkForge(src cluster.Source) error {
 		return fmt.Errorf("set --previews to a number from 1 to %d", maxPreviews)
 	case min(int64(previews.TTL), int64(quota.Tasks), int64(quota.CPU), int64(quota.Memory)) < 0:
 		return errors.New("the lifetime and quota of previews must be positive")
-	case previews.Domain != "" && !previewDomain.MatchString(previews.Domain):
+	case previews.Domain != "" && !previewDomain().MatchString(previews.Domain):
 		return errors.New("invalid --preview-domain; use a lowercase name such as preview.example.org")
 	}
 	_, err := forge.New(src)
