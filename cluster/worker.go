@@ -17,7 +17,11 @@ func (n *Node) newWorker(w worker.Config) *worker.Worker {
 	if n.cfg.Leases != nil {
 		w.Leases = n.cfg.Leases
 	}
-	return worker.New(w)
+	connected := worker.New(w)
+	if n.cfg.Blobs != nil {
+		n.cfg.Blobs.TrackUse(connected.MountedContent)
+	}
+	return connected
 }
 
 // workerLog implements [worker.Log].

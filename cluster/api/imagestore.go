@@ -43,6 +43,8 @@ type NodeImages struct {
 	Images []ImageInfo `json:"images"`
 	// Size is the space in bytes that removing these images frees. A shared layer counts once.
 	Size int64 `json:"size"`
+	// Files is the space that pruning with History also frees, in copies of the files that earlier revisions mounted.
+	Files int64 `json:"files,omitempty"`
 }
 
 // ImageInfo is an image on a node.

@@ -62,6 +62,13 @@ type Store struct {
 	// gc is held for writing while GC removes, for reading by whoever relies on what it found: an answer that a blob is here is true until its grace ends.
 	gc    sync.RWMutex
 	trees sync.Mutex // one layout at a time
+
+	mounted func() map[string]bool // see TrackUse; guarded by trees
+
+	// asked has the time of the last request for each blob. Writing each to disk would make a commit cost as much as all
+	// files that it mounts. A crash loses them, but the leader stores the files of a waiting revision again.
+	asked   map[string]time.Time
+	askedMu sync.Mutex
 }
 
 // Open opens or makes a store, and removes what an interrupted write left.
@@ -72,7 +79,7 @@ func Open(opts Options) (*Store, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	s := &Store{opts: opts}
+	s := &Store{opts: opts, asked: map[string]time.Time{}}
 	err := os.MkdirAll(opts.Dir, 0o700)
 	if err == nil {
 		err = os.Chmod(opts.Dir, 0o700) // the files are those of private repositories, whoever made the folder
@@ -106,7 +113,17 @@ func (s *Store) prepare() error {
 }
 
 // Close lets go of the folder.
-func (s *Store) Close() error { return s.root.Close() }
+func (s *Store) Close() error {
+	s.askedMu.Lock()
+	defer s.askedMu.Unlock()
+	for digest, at := range s.asked {
+		p, _ := place(digest)
+		if info, err := s.root.Lstat(p); err == nil && info.ModTime().Before(at) {
+			_ = s.root.Chtimes(p, at, at) // as after a crash, see Store.asked
+		}
+	}
+	return s.root.Close()
+}
 
 // Digest is the digest of the bytes.
 func Digest(data []byte) string {
@@ -258,18 +275,48 @@ func (s *Store) PutBatch(blobs [][]byte) ([]string, error) {
 	return digests, nil
 }
 
-// touch says whether a blob of that size is here, and if so begins its grace anew.
+// touch reports whether a blob of that size is here, and if so restarts its grace period. A size of -1 matches any.
 func (s *Store) touch(digest string, size int64) bool {
+	if stored := s.sizeOf(digest); stored < 0 || size >= 0 && stored != size {
+		return false
+	}
+	s.askedMu.Lock()
+	defer s.askedMu.Unlock()
+	s.asked[digest] = s.opts.Now()
+	return true
+}
+
+// sizeOf returns the size of a blob, or -1 if it is missing.
+func (s *Store) sizeOf(digest string) int64 {
 	p, err := place(digest)
 	if err != nil {
-		return false
+		return -1
 	}
-	info, err := s.root.Stat(p)
-	if err != nil || !info.Mode().IsRegular() || size >= 0 && info.Size() != size {
-		return false
+	info, err := os.Lstat(s.opts.Dir + "/" + p)
+	if err != nil || !info.Mode().IsRegular() {
+		return -1
 	}
-	now := s.opts.Now()
-	return s.root.Chtimes(p, now, now) == nil
+	return info.Size()
+}
+
+// wasAskedSince reports whether a blob was requested at or after a time.
+func (s *Store) wasAskedSince(digest string, since time.Time) bool {
+	s.askedMu.Lock()
+	defer s.askedMu.Unlock()
+	return !s.asked[digest].Before(since)
+}
+
+// forgetRequests drops the requests before a time, and frees their memory.
+func (s *Store) forgetRequests(before time.Time) {
+	s.askedMu.Lock()
+	defer s.askedMu.Unlock()
+	recent := map[string]time.Time{}
+	for digest, at := range s.asked {
+		if !at.Before(before) {
+			recent[digest] = at
+		}
+	}
+	s.asked = recent
 }
 
 // Has says whether the blob is here. Its bytes are not read. GC leaves it alone for its grace from now on.
@@ -282,12 +329,12 @@ func (s *Store) Has(digest string) bool {
 // Missing lists those of the digests that are not here, in their order, each once.
 func (s *Store) Missing(digests []string) []string {
 	var missing []string
-	asked := map[string]bool{}
+	isListed := map[string]bool{}
 	for _, d := range digests {
-		if !asked[d] && !s.Has(d) {
+		if !isListed[d] && !s.Has(d) {
 			missing = append(missing, d)
+			isListed[d] = true
 		}
-		asked[d] = true
 	}
 	return missing
 }
@@ -357,6 +404,7 @@ func (s *Store) GC(keep map[string]bool, grace time.Duration) (int, error) {
 	s.trees.Lock()
 	defer s.trees.Unlock()
 	before := s.opts.Now().Add(-grace)
+	s.forgetRequests(before)
 	removed := 0
 	var errs error
 	for _, dir := range []string{treesDir, filesDir, blobsDir} {
@@ -366,7 +414,7 @@ func (s *Store) GC(keep map[string]bool, grace time.Duration) (int, error) {
 			if keep[digest] {
 				continue
 			}
-			gone, err := s.expire(p, before)
+			gone, err := s.expire(digest, p, before)
 			if gone {
 				removed++
 			}
@@ -392,11 +440,11 @@ func (s *Store) kept(dir string) (map[string]string, error) {
 }
 
 // expire removes a path that was last asked for before the time given. Lock and look go together: whoever was told that it is here keeps it.
-func (s *Store) expire(p string, before time.Time) (bool, error) {
+func (s *Store) expire(digest, p string, before time.Time) (bool, error) {
 	s.gc.Lock()
 	defer s.gc.Unlock()
 	info, err := s.root.Lstat(p)
-	if err != nil || !info.ModTime().Before(before) {
+	if err != nil || !info.ModTime().Before(before) || s.wasAskedSince(digest, before) {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}

@@ -7,12 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -41,7 +44,7 @@ func ParseListing(data []byte) ([]manifest.ListingEntry, error) {
 	if err := d.Decode(&list); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrListing, err)
 	}
-	leaves := map[string]bool{}
+	leaves := make(map[string]bool, len(list))
 	for _, e := range list {
 		if err := checkEntry(e); err != nil {
 			return nil, fmt.Errorf("%w: %q %w", ErrListing, e.Path, err)
@@ -115,14 +118,11 @@ func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (strin
 	if info, err := s.root.Lstat(at); err == nil && info.IsDir() {
 		return full, errors.Join(s.repair(full, list), s.root.Chtimes(at, now, now))
 	}
-	tmp := tmpDir + "/" + tempName()
-	if err := s.root.Mkdir(tmp, 0o755); err != nil {
-		return "", err
-	}
 	var earlier earlierTree
 	if kind == treesDir {
-		earlier = s.findEarlierTree(list)
+		earlier = s.findEarlierTree(digest, list)
 	}
+	tmp := tmpDir + "/" + tempName()
 	err := s.fill(tmp, list, earlier)
 	if err == nil {
 		err = s.root.Rename(tmp, at)
@@ -133,43 +133,68 @@ func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (strin
 	return full, errors.Join(s.syncDir(kind), s.root.Chtimes(at, now, now))
 }
 
-func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTree) error {
+// fill creates the directory tmp with the entries of a listing. A missing blob is reported before a spare is taken.
+func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTree) (err error) {
+	var todo []manifest.ListingEntry
+	unchanged := make(map[string]manifest.ListingEntry, len(earlier.entries))
+	for _, e := range list {
+		switch {
+		case earlier.entries[e.Path] == e:
+			unchanged[e.Path] = e
+		case e.Link == "" && !s.Has(e.Digest):
+			return fmt.Errorf("%s: %w", e.Path, ErrMissing)
+		default:
+			todo = append(todo, e)
+		}
+	}
+	if earlier.isSpare {
+		err = s.root.Rename(earlier.dir, tmp)
+	} else {
+		err = s.root.Mkdir(tmp, 0o755)
+	}
+	if err != nil {
+		return err
+	}
 	root, err := s.root.OpenRoot(tmp)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	isShared := map[string]bool{}
-	for _, e := range list {
-		if s.share(earlier, tmp, e) {
-			isShared[e.Path] = true
-		} else if err := s.place(root, e); err != nil {
+	changed := map[string]bool{}
+	if _, err := (recycling{unchanged, changed}).strip(root, "."); err != nil {
+		return err
+	}
+	for _, e := range slices.AppendSeq(todo, maps.Values(unchanged)) {
+		err := makeDir(root, path.Dir(e.Path), changed)
+		if err == nil && !s.share(earlier, tmp, e) {
+			err = s.place(root, e)
+			if e.Link == "" {
+				changed[e.Path] = true
+			}
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", e.Path, err)
 		}
 	}
-	// A folder whose name is on disk but whose files are not would pass for complete after a power cut.
-	return fs.WalkDir(root.FS(), ".", func(p string, d fs.DirEntry, err error) error {
-		if err != nil || d.Type()&fs.ModeSymlink != 0 || isShared[p] {
-			return err
-		}
-		f, err := root.Open(p)
-		if err != nil {
-			return err
-		}
-		if d.IsDir() { // whatever the umask: containers run as other users
-			err = f.Chmod(0o755)
-		}
-		return errors.Join(err, f.Sync(), f.Close())
-	})
+	// A directory whose name is on disk but whose files are not would pass for complete after a power cut.
+	return errors.Join(root.Chmod(".", 0o755), durable.SyncAll(root, slices.Collect(maps.Keys(changed))))
 }
 
-// place writes one entry of a listing.
-func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
-	if dir := path.Dir(e.Path); dir != "." {
-		if err := root.MkdirAll(dir, 0o755); err != nil {
-			return err
-		}
+// makeDir creates a directory and its parents, and adds them to the paths that are known to exist and need a sync.
+func makeDir(root *os.Root, dir string, changed map[string]bool) error {
+	if changed[dir] {
+		return nil
 	}
+	changed[dir] = true
+	if _, err := root.Lstat(dir); err == nil {
+		return nil
+	}
+	// Whatever the umask: containers run as other users.
+	return errors.Join(makeDir(root, path.Dir(dir), changed), root.Mkdir(dir, 0o755), root.Chmod(dir, 0o755))
+}
+
+// place writes one entry of a listing into a directory that exists.
+func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
 	if e.Link != "" {
 		return root.Symlink(e.Link, e.Path)
 	}
@@ -183,7 +208,10 @@ func (s *Store) place(root *os.Root, e manifest.ListingEntry) error {
 		return err
 	}
 	_, err = f.ReadFrom(r)
-	return errors.Join(err, f.Chmod(modeOf(e)), f.Close())
+	if err := errors.Join(err, f.Chmod(modeOf(e)), f.Close()); err != nil {
+		return err
+	}
+	return root.Chtimes(e.Path, time.Time{}, stamped(time.Now(), e.Digest))
 }
 
 func modeOf(e manifest.ListingEntry) fs.FileMode {

@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -84,12 +86,38 @@ func (s *Store) isIntact(path string, want manifest.ListingEntry) bool {
 	if err != nil || !info.Mode().IsRegular() {
 		return false
 	}
+	if hasStamp(info, want) {
+		return true
+	}
 	if at, err := place(want.Digest); err == nil && info.Size() > maxHashed {
 		if stored, err := s.root.Stat(at); err == nil {
 			return stored.Size() == info.Size()
 		}
 	}
 	return hasContent(path, want.Digest, info.Size())
+}
+
+// stamped returns the modification time for a file that was just written: its second, with nanoseconds taken from the
+// digest. Any later write loses them, so an unedited file is recognized without reading it.
+func stamped(written time.Time, digest string) time.Time {
+	bits, _ := strconv.ParseInt(digest[len(digest)-7:], 16, 64)
+	return time.Unix(written.Unix(), bits+1) // never 0, which a file system with whole seconds has
+}
+
+func hasStamp(info fs.FileInfo, e manifest.ListingEntry) bool {
+	return e.Size > 0 && info.Size() == e.Size && info.ModTime().Equal(stamped(info.ModTime(), e.Digest))
+}
+
+// isAsWritten reports whether a file still has the content and mode that it was laid out with. One without a stamp, as
+// from an earlier release, is read and gets one.
+func isAsWritten(path string, info fs.FileInfo, e manifest.ListingEntry) bool {
+	switch {
+	case e.Link != "" || info.Mode() != modeOf(e):
+		return false
+	case hasStamp(info, e):
+		return true
+	}
+	return hasContent(path, e.Digest, info.Size()) && os.Chtimes(path, time.Time{}, stamped(info.ModTime(), e.Digest)) == nil
 }
 
 // hasContent reports whether a file of a known size has a digest.
@@ -119,7 +147,7 @@ func (s *Store) repair(dir string, list []manifest.ListingEntry) error {
 		if info, statErr := root.Lstat(e.Path); statErr == nil && info.Mode().IsRegular() && e.Digest != "" {
 			err = s.overwrite(root, e)
 		} else if err = root.RemoveAll(e.Path); err == nil && e.Digest+e.Link != "" {
-			err = s.place(root, e)
+			err = errors.Join(makeDir(root, filepath.Dir(e.Path), map[string]bool{}), s.place(root, e))
 		}
 		if err != nil {
 			return err

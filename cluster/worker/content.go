@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -66,6 +68,39 @@ func (w *Worker) removeStaleContent() {
 			w.log.Warn("failed to remove the files of a removed task", "err", err)
 		}
 	}
+}
+
+// MountedContent returns the digests of the repository files that this node's tasks mount or are about to, or nil while
+// that is unknown. It may be called from any goroutine.
+func (w *Worker) MountedContent() map[string]bool {
+	observed := w.observedSpecs.Load()
+	if observed == nil {
+		return nil
+	}
+	view := w.cfg.Log.View()
+	digests := map[string]bool{}
+	add := func(hash string) {
+		for _, digest := range reconcile.BlobsOf(view.ServiceSpec(hash)) {
+			digests[digest] = true
+		}
+	}
+	for id, t := range view.Tasks.All() {
+		if r, _ := view.Reports.Get(id); t.Value.Node == w.cfg.Node && r.Value.Phase != state.PhaseGone {
+			add(t.Value.Spec)
+		}
+	}
+	for task, createdWith := range *observed {
+		t := view.Tasks.Ref(task)
+		if t == nil {
+			return nil // the view is behind, or the containers are about to be removed
+		}
+		add(t.Value.Spec)
+		add(createdWith)
+	}
+	for digest := range w.lentContent.Range {
+		digests[digest.(string)] = true
+	}
+	return digests
 }
 
 func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {

@@ -73,12 +73,15 @@ func (w *Worker) observe(ctx context.Context) error {
 	w.dirty = false
 	clear(w.touched)
 	w.containers = w.containers[:0]
+	specs := map[string]string{}
 	for _, c := range w.containersByID {
 		if w.ownsContainer(c) {
 			w.containers = append(w.containers, toObserved(c))
+			specs[c.Labels[labelTask]] = c.Labels[labelSpec]
 		}
 	}
 	slices.SortFunc(w.containers, compareContainers)
+	w.observedSpecs.Store(&specs)
 	w.publishRunning()
 	return nil
 }

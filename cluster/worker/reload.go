@@ -154,7 +154,13 @@ func syncTree(src, dst string, pinned []string) error {
 		case e.IsDir():
 			return mkdirReadable(root, name)
 		}
-		if err := copyEntry(root, incoming, filepath.Join(src, name), e); err != nil {
+		from := filepath.Join(src, name)
+		next, _ := os.Lstat(from)
+		current, _ := root.Lstat(name)
+		if os.SameFile(next, current) {
+			return nil
+		}
+		if err := copyEntry(root, incoming, from, e); err != nil {
 			return err
 		}
 		return root.Rename(incoming, name)

@@ -30,8 +30,11 @@ type Worker struct {
 	observingSince atomic.Pointer[time.Time]
 	// running lists the containers that ran at the last observation.
 	running atomic.Pointer[[]Container]
-	health  selfCheck
-	pauses  pauses
+	// observedSpecs has the spec that each task's containers were created with, at the last observation.
+	observedSpecs atomic.Pointer[map[string]string]
+	lentContent   sync.Map // the digests that ContentPath was called for
+	health        selfCheck
+	pauses        pauses
 	// layerLock keeps a writable layer from being removed while a task claims it.
 	layerLock sync.Mutex
 	checkouts workcopy.Store

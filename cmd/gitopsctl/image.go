@@ -118,9 +118,14 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 	if err != nil {
 		return err
 	}
-	count, size, errs := 0, int64(0), []error(nil)
+	var count int
+	var size, files int64
+	var errs []error
 	for _, n := range nodes {
-		count, size, errs = count+len(n.Images), size+n.Size, append(errs, nodeError(n.Node, n.Error))
+		count += len(n.Images)
+		size += n.Size
+		files += n.Files
+		errs = append(errs, nodeError(n.Node, n.Error))
 	}
 	err = errors.Join(errs...)
 	if count > 0 || c.structured() {
@@ -133,6 +138,9 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 	freed := ""
 	if count > 0 {
 		freed = ", " + output.Size(size)
+	}
+	if files > 0 {
+		freed += ", and " + output.Size(files) + " of files that earlier revisions mounted"
 	}
 	if !c.structured() {
 		fmt.Fprintf(c.out, "%s %s%s\n", verb, report.Plural(count, "image"), freed)

@@ -63,7 +63,16 @@ func (n *node) serveImages(ctx context.Context, r api.Reader, q api.DiskQuery) (
 func (n *node) servePrune(ctx context.Context, r api.Reader, req api.PruneRequest) ([]api.NodeImages, error) {
 	ctx, cancel := context.WithTimeout(ctx, pruneTimeout)
 	defer cancel()
-	prune := func(ctx context.Context) (api.NodeImages, error) { return n.prune(ctx, req) }
+	prune := func(ctx context.Context) (api.NodeImages, error) {
+		pruned, err := n.prune(ctx, req)
+		if err != nil || !req.History {
+			return pruned, err
+		}
+		if pruned.Files, err = n.Blobs.Reclaimable(); err != nil || req.DryRun {
+			return pruned, err
+		}
+		return pruned, n.Blobs.Reclaim(false)
+	}
 	return gather(ctx, n, r, req.Node, api.PruneImages, req, prune, imagesResult)
 }
 

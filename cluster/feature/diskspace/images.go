@@ -171,6 +171,10 @@ func (n *node) run(ctx context.Context, _ control.State) error {
 			if err := n.clean(ctx, isSettled, pressure); err != nil && ctx.Err() == nil {
 				n.Logger.Warn("failed to remove unused images", "err", err)
 			}
+			keepSpares := !isUnderPressure(n.DataDir)
+			if err := n.Blobs.Reclaim(keepSpares); err != nil {
+				n.Logger.Warn("failed to remove unused copies of mounted files", "err", err)
+			}
 			cleaned = time.Now()
 		}
 	}

@@ -40,6 +40,9 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 				use.Used, use.Reclaimable = sizeOf(all), summarize(all, prunedBy(api.PruneRequest{History: true})).Size
 			case "containers":
 				use.Used, err = n.Store.WritableSize(ctx)
+			case "state":
+				use.Reclaimable, _ = n.Blobs.Reclaimable() // an unreadable directory makes the size partial too
+				fallthrough
 			default:
 				use.Used, err = treeSize(ctx, use.Path, counted)
 			}

@@ -31,7 +31,7 @@ func (rv *Reviewer) storeBlobs(loaded *Loaded) error {
 		batch, size = nil, 0
 		return nil
 	}
-	for _, digest := range rv.cfg.Blobs.Missing(slices.Sorted(maps.Keys(blobs))) {
+	for _, digest := range rv.cfg.Blobs.Missing(slices.Collect(maps.Keys(blobs))) {
 		if ref := blobs[digest]; loaded.Open != nil && ref.Size > streamThreshold {
 			r, err := loaded.Open(ref)
 			if err == nil {

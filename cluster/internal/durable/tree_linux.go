@@ -48,7 +48,15 @@ func SyncTree(root *os.Root, name string) error {
 		}
 		return err
 	})
-	if err != nil || len(names) > maxSingleSyncs {
+	if err != nil {
+		return flushIn(root, ".", syncfs)
+	}
+	return SyncAll(root, names)
+}
+
+// SyncAll flushes files and directories below a root, as far as they exist.
+func SyncAll(root *os.Root, names []string) error {
+	if len(names) > maxSingleSyncs {
 		return flushIn(root, ".", syncfs)
 	}
 	for _, path := range names {

@@ -31,10 +31,30 @@ func authorize(ctx context.Context, v *state.View, object string, uses func(*man
 	return api.Deniedf("", "restricted worker %s has no task that uses %.200s", caller, object)
 }
 
+// grant has the files of the service that a restricted worker last fetched for. It requests them one by one, and
+// reading the listings for each would take quadratic time.
+type grant struct {
+	mounted []string
+	files   map[string]bool
+}
+
 func (f *Files) authorizeBlob(ctx context.Context, digest string) error {
+	if last := f.granted.Load(); last != nil && last.files[digest] {
+		hasSameMounts := func(s *manifest.Service) bool { return slices.Equal(reconcile.BlobsOf(s), last.mounted) }
+		if authorize(ctx, f.View(), digest, hasSameMounts) == nil {
+			return nil
+		}
+	}
 	return authorize(ctx, f.View(), digest, func(s *manifest.Service) bool {
 		mounted := reconcile.BlobsOf(s)
-		return slices.Contains(mounted, digest) || f.Expand(mounted)[digest]
+		if slices.Contains(mounted, digest) {
+			return true
+		}
+		files := f.Expand(mounted)
+		if files[digest] {
+			f.granted.Store(&grant{mounted, files})
+		}
+		return files[digest]
 	})
 }
 

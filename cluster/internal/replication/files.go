@@ -15,7 +15,11 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/blob"
@@ -46,7 +50,8 @@ type Config struct {
 // Files replicates repository files. It is safe for concurrent use.
 type Files struct {
 	control.State
-	cfg Config
+	cfg     Config
+	granted atomic.Pointer[grant]
 }
 
 // NewFiles returns the file replicator of a node.
@@ -169,7 +174,9 @@ func (f *Files) Expand(digests []string) map[string]bool {
 			continue // a file, not a directory
 		}
 		for _, e := range entries {
-			keep[e.Digest] = true
+			if e.Link == "" {
+				keep[e.Digest] = true
+			}
 		}
 	}
 	return keep
@@ -189,6 +196,11 @@ func (f *Files) Blob(ctx context.Context, digest string) (io.ReadCloser, error) 
 
 // Materialise fetches a file or directory if necessary and returns a path that can be mounted.
 func (f *Files) Materialise(ctx context.Context, digest string, dir, exec bool) (string, error) {
+	if dir {
+		if path, err := f.cfg.Blobs.Materialise(digest); err == nil { // it needs only the files that changed
+			return path, nil
+		}
+	}
 	if err := f.fetchMount(ctx, digest, dir); err != nil {
 		return "", err
 	}
@@ -217,20 +229,28 @@ func (f *Files) fetchMount(ctx context.Context, digest string, dir bool) error {
 	return f.fetchAll(ctx, want)
 }
 
+// parallelFetches is how many files are fetched at once. A disk syncs several in the time of one.
+const parallelFetches = 8
+
+// fetchAll returns the first error, but one missing file does not stop the others.
 func (f *Files) fetchAll(ctx context.Context, digests []string) error {
-	var errs []error // one missing file does not stop the others
-	stalled := map[string]bool{}
+	var stalled sync.Map
+	var group errgroup.Group
+	group.SetLimit(parallelFetches)
 	for _, digest := range f.cfg.Blobs.Missing(digests) {
-		if err := f.fetchOne(ctx, digest, stalled); err != nil {
-			errs = append(errs, fmt.Errorf("fetch repository file %s: %w", digest, err))
-		}
+		group.Go(func() error {
+			if err := f.fetchOne(ctx, digest, &stalled); err != nil {
+				return fmt.Errorf("fetch repository file %s: %w", digest, err)
+			}
+			return nil
+		})
 	}
-	return errors.Join(errs...)
+	return group.Wait()
 }
 
 // fetchOne tries the leader first, then the other servers. It skips and extends the set of stalled
 // nodes.
-func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]bool) error {
+func (f *Files) fetchOne(ctx context.Context, digest string, stalled *sync.Map) error {
 	if f.cfg.Peers.IsStandalone() {
 		return nil // opening the file reports that it is missing
 	}
@@ -248,7 +268,11 @@ func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]
 	}
 	var errs []error
 	for _, id := range append(from, gone...) {
-		if id == "" || id == f.cfg.ID || stalled[id] {
+		if id == "" || id == f.cfg.ID {
+			continue
+		}
+		if _, isStalled := stalled.Load(id); isStalled {
+			errs = append(errs, peer.ErrStalled)
 			continue
 		}
 		c, err := f.cfg.Peers.Client(id)
@@ -263,11 +287,10 @@ func (f *Files) fetchOne(ctx context.Context, digest string, stalled map[string]
 		if err == nil {
 			return nil
 		}
-		stalled[id] = errors.Is(err, peer.ErrStalled)
+		if errors.Is(err, peer.ErrStalled) {
+			stalled.Store(id, true)
+		}
 		errs = append(errs, err)
-	}
-	if len(errs) == 0 && len(stalled) > 0 {
-		return peer.ErrStalled // every candidate was skipped
 	}
 	return errors.Join(errs...)
 }
