@@ -46,8 +46,8 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 				Message: "aborted: " + cmp.Or(op.Reason, "by "+op.Actor),
 			}, now)
 		case op.Kind == api.OpPause && rollout.Pause(&next, state.Reason{ID: rollout.ReasonHalted,
-			Message: fmt.Sprintf("paused: %s; run `gitopsctl promote %s` to continue",
-				cmp.Or(op.Reason, "by "+op.Actor), key)}):
+			Message: "paused: " + cmp.Or(op.Reason, "by "+op.Actor),
+		}.Advise("run `gitopsctl promote %s` to continue", key)):
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}

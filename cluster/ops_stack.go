@@ -31,10 +31,8 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
-		next.Suspended = &state.Reason{
-			ID:      reconcile.ReasonSuspended,
-			Message: "suspended: " + reason + "; run `gitopsctl resume " + op.Stack + "` to sync from Git again",
-		}
+		next.Suspended = new(state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason}.
+			Advise("run `gitopsctl resume %s` to sync from Git again", op.Stack))
 		message = op.Stack + " suspended: new commits are not applied, but failed tasks are still replaced"
 	case api.OpResume:
 		if next.Suspended == nil {
@@ -66,9 +64,9 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		if next.Applied != nil {
 			undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 		}
-		pin := fmt.Sprintf("rolled back to %s: %s; run `gitopsctl unpin %s` to sync from Git again", to.Revision,
-			reason, op.Stack)
+		pin := fmt.Sprintf("rolled back to %s: %s", to.Revision, reason)
 		item = reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)
+		next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
 		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision,
 			undone)
 	}

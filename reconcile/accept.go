@@ -221,7 +221,7 @@ func (a *acceptance) run() {
 		a.prune(gone)
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()
-	case !slices.Equal(next.Waiting, a.src.Waiting):
+	case !slices.EqualFunc(next.Waiting, a.src.Waiting, state.Reason.SameAs):
 		for _, why := range next.Waiting {
 			a.plan.Steps = append(a.plan.Steps, Step{
 				Action:   ActWait,
@@ -232,7 +232,7 @@ func (a *acceptance) run() {
 			})
 		}
 	}
-	if manifest.Hash(next) != manifest.Hash(a.src) {
+	if manifest.Hash(state.ForFormat(&next, a.v.Format)) != manifest.Hash(a.src) {
 		a.plan.Items = append(a.plan.Items, state.Item{state.Put(a.in.Source, a.version, next)})
 	}
 }
@@ -448,6 +448,10 @@ func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == Rea
 
 func sameWanted(a, b state.Wanted) bool {
 	a.Revision, b.Revision = manifest.Revision{}, manifest.Revision{}
+	if !slices.EqualFunc(a.Reasons, b.Reasons, state.Reason.SameAs) {
+		return false
+	}
+	a.Reasons = b.Reasons
 	return manifest.Hash(a) == manifest.Hash(b)
 }
 

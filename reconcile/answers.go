@@ -283,8 +283,8 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	}
 	kept := stillNew(s.v, &s.next)
 	if isUnrestored(&s.next) || rolledBack != nil && len(kept) == 0 {
-		return why.Restate("%s, even after the rollback, so the cause may be outside the stack; %s, and run "+
-			"`gitopsctl retry %s` once it answers", why.Message, state.TraitsOf(why.ID).Next(s.name), s.name)
+		return why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message).
+			Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}
 	if rolledBack != nil {
 		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
@@ -292,8 +292,7 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	if s.answers.isBlamed && stable != nil && s.revertObstacle(stable) != "" {
 		why.Message += "; not rolled back, because " + s.revertObstacle(stable)
 	}
-	why.Message += "; " + adviseOnErrors(&s.next)
-	return why
+	return why.Advise("%s", adviseOnErrors(&s.next))
 }
 
 // stacksWithChangedRouteFaults returns the stacks whose routes began or ceased to fail after an index.

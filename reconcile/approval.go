@@ -36,47 +36,39 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 	case RelationRewind:
 		why = append(why,
 			reasonf(ReasonRewind,
-				"%s is older than the deployed commit %s because %s was moved back; if this is intended, run `%s`, "+
-					"otherwise push the newer commit again",
-				rev, shortCommit(a.src.Accepted), rev.Ref, approve))
+				"%s is older than the deployed commit %s because %s was moved back",
+				rev, shortCommit(a.src.Accepted), rev.Ref).
+				Advise("if this is intended, run `%s`, otherwise push the newer commit again", approve))
 	case RelationUnknown:
 		why = append(why,
 			reasonf(ReasonRewind,
 				"cannot determine whether %s is older than the deployed commit %s: "+
-					"the commits between them are missing; review `gitopsctl plan`, then run `%s`",
-				rev, shortCommit(a.src.Accepted), approve))
+					"the commits between them are missing", rev, shortCommit(a.src.Accepted)).
+				Advise("review `gitopsctl plan`, then run `%s`", approve))
 	}
 	if r, yes := a.checkRename(gone); yes {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, hides := a.checkHiddenData(); hides {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, empties := a.checkEmptyStarts(gone); empties {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, shares := a.checkSecondWriters(); shares {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, isMissing := a.checkMissingSources(); isMissing {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, loses := a.checkGeneratedValues(); loses {
-		r.Message += "; to continue, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("to continue, run `%s`", approve))
 	}
 	if r, over := a.checkPruneBudget(gone); over {
-		r.Message += "; if this is intended, run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
 	if r, over := a.checkChangeBudget(); over {
-		r.Message += "; review `gitopsctl plan`, then run `" + approve + "`"
-		why = append(why, r)
+		why = append(why, r.Advise("review `gitopsctl plan`, then run `%s`", approve))
 	}
 	return why
 }

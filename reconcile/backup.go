@@ -16,8 +16,8 @@ const ReasonSnapshotAwaited = "rollout.snapshot-awaited"
 
 var snapshotAwaited = state.Reason{
 	ID:      ReasonSnapshotAwaited,
-	Message: "the update is waiting for a snapshot of the data; see `gitopsctl volume operations`",
-}
+	Message: "the update is waiting for a snapshot of the data",
+}.Advise("see `gitopsctl volume operations`")
 
 // AwaitedGate returns the record that lets a stack's update start, and whether it waits for one.
 func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
@@ -209,25 +209,25 @@ func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 func (s *serviceRun) recoveryHint(target *manifest.Service, first *state.Volume) string {
 	for _, e := range s.v.Volumes.Below(first.Node + "/") {
 		if data.UsesVolume(s.name, target, e.Value) && hasBackupPolicy(s.v, e.Value) {
-			return ". If the node is lost, restore the last snapshot on another node with " +
+			return "If the node is lost, restore the last snapshot on another node with " +
 				"`gitopsctl volume restore " + e.Value.Stack + " --node-lost`"
 		}
 	}
 	return ""
 }
 
-// lockedVolume returns a message if a hold locks one of the slot's volumes, or "".
-func (s *stackRun) lockedVolume(target *manifest.Service, slot int) string {
+// lockedVolume returns a reason if a hold locks one of the slot's volumes.
+func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason {
 	if s.v.Records.Len() == 0 || s.dry != nil {
-		return ""
+		return state.Reason{}
 	}
 	for _, hold := range state.Holds.All(s.v) {
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
 			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
-				return "volume " + e.Value.Name + " is locked; see `gitopsctl volume operations`"
+				return reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
 			}
 		}
 	}
-	return ""
+	return state.Reason{}
 }

@@ -146,11 +146,11 @@ func (s *stackRun) buildReason() *state.Reason {
 		e, _ := Builds.Get(s.v, BuildName(s.name, c))
 		switch b := &e.Value; {
 		case b.Phase == BuildFailed:
-			return new(reasonf(ReasonBuildFailed, "the build of %s failed: %s; see `gitopsctl build logs %s/%s`",
-				c.Name, b.Error, s.name, b.Container))
+			return new(reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+				Advise("see `gitopsctl build logs %s/%s`", s.name, b.Container))
 		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
-			return new(reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit; "+
-				"install buildkitd and buildctl in the PATH of gitopsd on a server", c.Name))
+			return new(reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
 		case b.Phase != BuildSucceeded:
 			waiting = append(waiting, c.Name)
 		}

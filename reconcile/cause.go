@@ -24,5 +24,5 @@ func ofTask(id string, why state.Reason) state.Reason {
 
 // passOn returns a reason that follows from another one. It has the same cause, and quotes it after the prefix.
 func passOn(id, prefix string, from state.Reason) state.Reason {
-	return state.Reason{ID: id, Message: prefix + from.Message, Cause: from.Cause}
+	return state.Reason{ID: id, Message: prefix, Cause: from.Cause}.Quote(from)
 }

@@ -66,7 +66,7 @@ func (s *serviceRun) rotateCredentials(
 			return st.Action == ActRefuse
 		})...)
 		svc.Unrotated = cmp.Or(svc.Unrotated, reasonf(rollout.ReasonUnrotated,
-			"a task with new credentials cannot be placed: %s", apart.Reason.Message))
+			"a task with new credentials cannot be placed: ").Quote(apart.Reason))
 	}
 	svc.Gen, s.unplacedSlots = apart.Gen, unplaced
 	svc.Watches = svc.Watches || apart.Watches || svc.Unrotated.ID != ""

@@ -359,7 +359,7 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 	}
 	run := r.activeRun()
 	r.svc.Reason = ofTask(run, reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
-		"running; set x-gitops.job.deadline to end runs that hang", first.Format(timeLayout), run))
+		"running", first.Format(timeLayout), run).Advise("set x-gitops.job.deadline to end runs that hang"))
 	r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }
 

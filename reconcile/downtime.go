@@ -79,8 +79,8 @@ func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Serv
 			return state.Reason{}
 		}
 		if isSuccessor && isBackend && !isAwaitedByCallers(stack, next) {
-			return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready; "+
-				"give it a health check, and its callers depends_on with service_healthy", key, task.Key())
+			return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready", key, task.Key()).
+				Advise("give it a health check, and its callers depends_on with service_healthy")
 		}
 		return state.Reason{}
 	case sharedPort(next, old) != 0:

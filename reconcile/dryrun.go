@@ -105,7 +105,7 @@ func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
 	for _, s := range d.plan.Steps {
 		key := state.ServiceKey(s.Stack, s.Service)
 		was, _ := before.Services.Get(key)
-		newRefusal := s.Action == ActRefuse && (changed[key] || was.Value.Reason != s.Reason)
+		newRefusal := s.Action == ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
 		switch {
 		case newRefusal, s.Action == ActStop && s.Reason.ID == ReasonPreempted:
 			steps = append(steps, s)

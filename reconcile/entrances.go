@@ -173,7 +173,8 @@ func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
 	case len(sockets.Open) > 0:
 		instead = "listens on " + trim(state.ListSome(sockets.Open))
 	}
-	why := reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s; %s", trim(e.Name), trim(e.Port), instead, fix)
+	why := reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
+		Advise("%s", fix)
 	why.Cause.Summary = "nothing listens on port " + trim(e.Port)
 	return why
 }
@@ -216,7 +217,7 @@ func (s *serviceRun) checkUpdateDowntime(svc *state.Service, target *manifest.Se
 	isCertain := r.Reason.Cause.Code == state.CauseNeverPassed || svc.Step == state.StepPaused && r.Reason.ID == ReasonPortClosed
 	if isCertain || !isBeingChecked && s.hasPassed(svc.DownSince.Add(startTime(target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
-		svc.Down = reasonf(ReasonDown, "no task is ready since the update began: %s: %s", newest.ID, why.Message)
+		svc.Down = reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
 		svc.Down.Cause = converge.Blame(newest.ID, *r)
 	}
 }

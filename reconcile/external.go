@@ -40,8 +40,9 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 			}
 		}
 		if len(withDirectory) == 0 && len(candidates) > 0 {
-			return "", reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s; put its data into "+
-				"volumes/%[2]s below the data directory of one node, or create that directory to start empty", s.key, m.Source)
+			return "", reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
+				Advise("put its data into volumes/%s below the data directory of one node, "+
+					"or create that directory to start empty", m.Source)
 		}
 		if len(withData) == 0 {
 			withData = withDirectory

@@ -54,5 +54,5 @@ func CheckStandbyServers(v *state.View, service string) state.Reason {
 	}
 	return reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
 		"if it is lost, %[1]s is killed on any node, and neither restarts nor fails over until it returns or you run "+
-		"`gitopsd recover` on another server; join servers until there are 3", service)
+		"`gitopsd recover` on another server", service).Advise("join servers until there are 3")
 }

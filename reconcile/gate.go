@@ -60,7 +60,7 @@ func (s *stackRun) passGate() bool {
 		})
 		return true
 	}
-	if st.Waits == nil || *st.Waits != *why {
+	if st.Waits == nil || !st.Waits.SameAs(*why) {
 		st.Waits = why
 		action := ActWait
 		if isBuildBlocked(st) {
@@ -103,8 +103,8 @@ func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	case opens.Equal(wall):
 		return nil, time.Time{}
 	case opens.IsZero():
-		return new(reasonf(ReasonWindow, "the sync windows never open; run %s to deploy now", approve)), time.Time{}
+		return new(reasonf(ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
 	}
-	return new(reasonf(ReasonWindow, "the next sync window opens at %s; run %s to deploy now",
-		opens.Format(timeLayout), approve)), opens
+	return new(reasonf(ReasonWindow, "the next sync window opens at %s", opens.Format(timeLayout)).
+		Advise("run %s to deploy now", approve)), opens
 }

@@ -28,8 +28,8 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	if problem == "" {
 		return moves
 	}
-	s.blockUpdate(reasonf(ReasonImageMovedData, "the new image of %s %s; to start without that data, run "+
-		"`gitopsctl approve %s`", s.key, problem, s.name))
+	s.blockUpdate(reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
+		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(moves, isHandover)
 }
 

@@ -327,5 +327,6 @@ func runFailureReason(r state.Report) state.Reason {
 	return state.Reason{
 		ID:      ReasonJobFailed,
 		Message: "run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode)),
+		Next:    r.Reason.Next,
 	}
 }

@@ -252,10 +252,13 @@ func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item,
 }
 
 // StuckMessage returns the text to show for a [state.Node.Stuck] value.
-func StuckMessage(stuck string) string {
+func StuckMessage(stuck string) string { return StuckReason(stuck).Message }
+
+// StuckReason returns that text with its next step, as a reason without an ID.
+func StuckReason(stuck string) state.Reason {
 	if (&state.Node{Stuck: stuck}).StuckBy() == state.CauseNotReplicating {
-		return "the node answers gossip but does not replicate the Raft log: check its clock, firewall and disk, " +
-			"and restart its agent if its IP address has changed"
+		const next = "check its clock, firewall and disk, and restart its agent if its IP address has changed"
+		return state.Reason{Message: "the node answers gossip but does not replicate the Raft log: " + next, Next: next}
 	}
-	return stuck
+	return state.Reason{Message: stuck}
 }

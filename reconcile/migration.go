@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 
@@ -212,7 +211,7 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
 	case why.ID == rollout.ReasonMigrating:
-		why.Message += "; wait, push a fix, or run `gitopsctl abort " + key + "` to roll back anyway"
+		why = why.Advise("wait, push a fix, or run `gitopsctl abort %s` to roll back anyway", key)
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {
@@ -221,33 +220,37 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		if svc.BadReason.Cause.Task != "" { // the first failure is the one to look at
 			why.Cause = svc.BadReason.Cause
 		}
-		why.Message = fmt.Sprintf("rollback failed: the update to %s failed first%s, "+
-			"then the previous version did (%s); "+
-			"run `gitopsctl retry %s` to deploy the update again, or push a fix", svc.BadRevision, cause, why.Message,
-			key)
+		why.Next = "" // the steps in parentheses no longer apply
+		why = why.Restate("rollback failed: the update to %s failed first%s, then the previous version did (%s)",
+			svc.BadRevision, cause, why.Message).
+			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
 	case svc.Stable != svc.Target && mustNotDowngrade(v, key, svc, &target.Value.Service):
-		why.Message += notRolledBack("abort " + key)
+		why = notRolledBack(why, "abort "+key)
 		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 {
-			why.Message += "; if it cannot read the old files, as after a major upgrade, `gitopsctl volume restore " +
-				key + "` loads the last dump, without the writes since"
+			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
+				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
 		}
 	}
 	return why
 }
 
-// explainKeptRename says why a failed, renamed service was not replaced by its predecessor.
-func (s *stackRun) explainKeptRename(name string, svc *state.Service) string {
+// explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.
+func (s *stackRun) explainKeptRename(why state.Reason, name string, svc *state.Service) state.Reason {
 	if svc.Stable != "" || s.next.Stable == nil || len(svc.Failed) == 0 {
-		return ""
+		return why
 	}
 	target, stable := s.index().spec(svc.Target), s.index().release(s.next.Stable.Release)
 	if target == nil || stable == nil || !s.migratedFromRelease(name, target, stable) {
-		return ""
+		return why
 	}
-	return notRolledBack("rollback " + s.name)
+	return notRolledBack(why, "rollback "+s.name)
 }
 
-func notRolledBack(command string) string {
-	return "; not rolled back, because the new image may have migrated local data: " +
-		"push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+func notRolledBack(why state.Reason, command string) state.Reason {
+	next := "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+	if _, earlier := why.Split(); earlier == "" {
+		why.Next = next
+	}
+	why.Message += "; not rolled back, because the new image may have migrated local data: " + next
+	return why
 }

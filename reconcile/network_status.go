@@ -30,11 +30,11 @@ type NetworkNotice struct {
 // NetworkNotices returns the notices for the whole cluster.
 func NetworkNotices(v *state.View) []NetworkNotice {
 	var out []NetworkNotice
-	notice := func(id string, services []string, problem string) {
+	notice := func(id string, services []string, problem, next string) {
 		if len(services) == 0 {
 			return
 		}
-		n := NetworkNotice{Reason: state.Reason{ID: id, Message: abbreviateList(services) + ": " + problem}}
+		n := NetworkNotice{Reason: state.Reason{ID: id, Message: abbreviateList(services) + ": " + problem}.Advise("%s", next)}
 		for _, key := range services {
 			stack, _, _ := strings.Cut(key, "/")
 			n.Stacks = append(n.Stacks, stack)
@@ -61,13 +61,13 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 	// An idle cluster raises the log format only with its next command.
 	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= state.BalancingFormat
 	if v.Format >= state.BalancingFormat || allUpgraded {
-		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off. "+
+		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off",
 			"Run `gitopsctl network enable [STACK]`; it restarts nothing and opens published ports on every node")
 	}
-	notice(ReasonNoVIP, unallocated, "no virtual IP is allocated, so DNS returns task addresses. "+
+	notice(ReasonNoVIP, unallocated, "no virtual IP is allocated, so DNS returns task addresses",
 		"If this persists, set a free range with `gitopsctl network enable --vip-range CIDR`")
 	notice(ReasonUnencrypted, findUnencrypted(v), "a network asks for encryption, but traffic between nodes is sent in "+
-		"the clear. Run all nodes with `--overlay wireguard`, or remove `encrypted` from its driver_opts")
+		"the clear", "Run all nodes with `--overlay wireguard`, or remove `encrypted` from its driver_opts")
 	shared := map[string][]string{} // ports by the services that share them
 	for _, p := range endpoints.SharedPorts(v) {
 		key := strings.Join(p.Services, " ")
@@ -75,7 +75,7 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 	}
 	for _, key := range state.Keys(shared) {
 		notice(ReasonPortShared, strings.Fields(key), fmt.Sprintf("each publishes %s and so answers only on the nodes "+
-			"that run it. Use different ports for the routing mesh, or set `mode: host`", abbreviateList(shared[key])))
+			"that run it", abbreviateList(shared[key])), "Use different ports for the routing mesh, or set `mode: host`")
 	}
 	return out
 }

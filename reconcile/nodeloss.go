@@ -278,11 +278,11 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 		return state.Reason{}
 	}
 	if vol.Kind == writtenKind {
-		return awaitNodeReason("%s", explainWrittenHome(vol, describeAbsentNode(s.v, vol.Node)))
+		return explainWrittenHome(vol, describeAbsentNode(s.v, vol.Node))
 	}
 	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, describeAbsentNode(s.v, vol.Node))
 	if !absent {
-		return awaitNodeReason("%s. See `gitopsctl node ls` for the node's problem", out)
+		return awaitNodeReason("%s", out).Advise("See `gitopsctl node ls` for the node's problem")
 	}
 	cover := coverOf(s.v, s.name, target.Name, vol.Node, slot)
 	if cover.IsFailingOver {
@@ -295,11 +295,11 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 		if cover.UndoesRestore {
 			failover += ", which UNDOES THE LAST RESTORE"
 		}
-		return awaitNodeReason("%s. To start it on its standby copy, run %s", out, failover)
+		return awaitNodeReason("%s", out).Advise("To start it on its standby copy, run %s", failover)
 	}
-	out += s.recoveryHint(target, vol)
-	return awaitNodeReason("%s. To abandon the data and start empty on another node, "+
-		"run `gitopsctl volume forget %s --force`", out, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
+	why := awaitNodeReason("%s", out).Advise("%s", s.recoveryHint(target, vol))
+	return why.Advise("To abandon the data and start empty on another node, "+
+		"run `gitopsctl volume forget %s --force`", state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }
 
 func awaitNodeReason(format string, args ...any) state.Reason {
@@ -313,14 +313,14 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 		name := s.v.NodeName(t.Node)
 		switch {
 		case e.Value.Gone != nil && e.Value.Gone.Held:
-			return awaitNodeReason("%s. Restore the connection, "+
-				"or run `gitopsctl node confirm-gone %s` if the node is down", describeHeldNodes(s.v), name)
+			return awaitNodeReason("%s", describeHeldNodes(s.v)).
+				Advise("Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", name)
 		case target.Exclusive && !s.isExclusive(t.Spec):
-			return ofTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s. "+
-				"Bring the node back, or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name))
+			return ofTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s",
+				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
-			return ofTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s. Bring the node back, "+
-				"or run `gitopsctl node rm %s`", t.ID, describeAbsentNode(s.v, t.Node), name))
+			return ofTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s",
+				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		}
 		if end := s.leaseExpiry(t.Task); !end.IsZero() {
 			s.plan.wakeAt(s.name, end)

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -114,7 +113,7 @@ func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reas
 	s.noteUnplaced(s.key, slot)
 	lost := len(s.loss.lost[slot]) > 0
 	s.loss.unplaced = s.loss.unplaced || lost
-	repeated := svc.Reason == why && s.dry == nil
+	repeated := svc.Reason.SameAs(why) && s.dry == nil
 	awaitsNode := lost && svc.Step == state.StepPaused && svc.Reason.ID == rollout.ReasonAway
 	if told || repeated || awaitsNode {
 		return
@@ -218,22 +217,24 @@ func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule
 	return s.board().Place(ask)
 }
 
-// inactiveHome explains that a slot's data is on a drained or paused node. It returns "" otherwise.
-func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) string {
+// inactiveHome explains that a slot's data is on a drained or paused node. It returns the zero Reason otherwise.
+func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	e, _ := s.v.Nodes.Get(ask.Home)
 	status := "drained"
 	if e.Value.Availability == state.Paused && !ask.Stays {
 		status = "paused"
 	} else if e.Value.Availability != state.Drained {
-		return ""
+		return state.Reason{}
 	}
 	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == writtenKind {
-		return state.SlotKey(s.key, slot) + " cannot run: " + explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status)
+		return passOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
-	why := fmt.Sprintf("%s cannot run: its volume is on %s, which is %s; run `gitopsctl node resume %[2]s`",
-		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status)
+	why := reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
+		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
+		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
 	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {
-		why += ". To start it on another node, " + hint
+		why = why.Advise("To start it on another node, %s", hint)
 	}
 	return why
 }

@@ -160,6 +160,7 @@ func (p *Plan) events(now Now) []state.Item {
 			Revision: s.Revision,
 			Reason:   s.Reason,
 		}
+		e.Reason.Next = ""  // events are printed whole
 		if s.Volume != "" { // events have no volume field
 			e.Reason.Message = fmt.Sprintf("volume %s on %s, %s", s.Volume, s.Node, s.Reason.Message)
 		}

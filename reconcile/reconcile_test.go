@@ -880,6 +880,7 @@ func (w *world) preview(d *datadriven.TestData) {
 
 func (w *world) status(stack string) {
 	for _, st := range reconcile.Statuses(w.view()) {
+		w.checkAdvice(st)
 		if stack != "" && st.Name != stack {
 			continue
 		}
@@ -916,5 +917,24 @@ func (w *world) checkIndex(when string) {
 	}
 	if differs := w.index.Differs(); differs != "" {
 		w.t.Fatalf("the index differs from the view %s: %s", when, differs)
+	}
+}
+
+// checkAdvice fails the test if a reason has lost its next step on the way to the status.
+func (w *world) checkAdvice(st reconcile.StackStatus) {
+	w.t.Helper()
+	if w.view().Format < state.Format {
+		return
+	}
+	all := append([]state.Reason{st.Outcome.Reason, st.Down}, st.Reasons...)
+	for _, svc := range st.Services {
+		all = append(all, svc.Reason, svc.Down, svc.Canary)
+	}
+	for _, why := range all {
+		_, declared := why.Split()
+		_, searched := state.Reason{Message: why.Message}.Split()
+		if searched != "" && (why.Next == "" || !strings.HasSuffix(declared, searched)) {
+			w.t.Errorf("%q declares the next step %q; use Advise or Quote", why, why.Next)
+		}
 	}
 }

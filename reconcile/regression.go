@@ -37,8 +37,8 @@ func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 			continue
 		}
 		last, _ := latestDeployment(s)
-		why := reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it; %s",
-			fault.URL, last.Change(), fault.Failed, fault.Requests, adviseOnErrors(s))
+		why := reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
+			fault.URL, last.Change(), fault.Failed, fault.Requests).Advise("%s", adviseOnErrors(s))
 		why.Cause = causeOfFault(fault)
 		return why
 	}

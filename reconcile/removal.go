@@ -195,7 +195,7 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 		return Step{}
 	}
 	why := reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
-		"which cannot be deployed; fix or remove that stack", s.Name, state.ListSome(successors))
+		"which cannot be deployed", s.Name, state.ListSome(successors)).Advise("fix or remove that stack")
 	s.Wanted = state.Wanted{
 		Revision: a.in.Bundle.Revision,
 		Decision: state.DecisionBlocked,

@@ -96,9 +96,8 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 			continue
 		}
 		if w.retained {
-			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s; "+
-				"remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Key(), m.Target,
-				w.task.Stack)
+			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", w.task.Key(), m.Target).
+				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", w.task.Stack)
 		}
 		return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s",
 			w.task.ID, m.Target)

@@ -27,7 +27,8 @@ func (s *stackRun) revertTarget() *state.Release {
 func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
 	to, back := s.next.Stable, Move(s.v, &s.next, *stable, s.now.Log)
 	if slices.ContainsFunc(back, func(c state.Change) bool {
-		return !s.v.Services.Ref(c.Key).Value.Equal(s.plannedService(strings.TrimPrefix(c.Key, s.name+"/")))
+		planned := s.plannedService(strings.TrimPrefix(c.Key, s.name+"/"))
+		return !s.v.Services.Ref(c.Key).Value.Equal(state.ForFormat(planned, s.v.Format))
 	}) {
 		return true // this plan already writes these services
 	}
@@ -41,7 +42,7 @@ func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
 		s.rolloutResult(h.OnFailure) == turnWaits {
 		return true // the failed release's hook runs first
 	}
-	pinned := state.Reason{ID: ReasonRolledBack, Message: describeRollback(s.name, *o), Cause: o.Reason.Cause}
+	pinned := describeRollback(ReasonRolledBack, s.name, *o)
 	s.relocations = back
 	beginDeployment(&s.next, *to, state.Trigger{}, s.now.Log)
 	s.next.Pinned = &pinned
@@ -118,11 +119,12 @@ func stillNew(v *state.View, s *state.Stack) (names []string) {
 }
 
 // describeRollback describes a RolledBack outcome.
-func describeRollback(stack string, o state.Outcome) string {
+func describeRollback(id, stack string, o state.Outcome) state.Reason {
+	prefix := fmt.Sprintf("%s was rolled back to %s: ", o.Revision, o.To)
 	if o.Trigger.Kind != "" {
-		return fmt.Sprintf("%s was rolled back: %s; %s", o.Trigger, o.Reason.Message, NextStep(stack, o))
+		prefix = fmt.Sprintf("%s was rolled back: ", o.Trigger)
 	}
-	return fmt.Sprintf("%s was rolled back to %s: %s; %s", o.Revision, o.To, o.Reason.Message, NextStep(stack, o))
+	return passOn(id, prefix, o.Reason).Advise("%s", NextStep(stack, o))
 }
 
 // NextStep returns the advice for a deployment that was rolled back. It depends on what changed, and on what is to

@@ -144,7 +144,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	if s.dataBlockers == nil {
 		s.dataBlockers = map[string]state.Reason{}
 	}
-	s.dataBlockers[s.service] = reasonf(why.ID, "the update waits: %s", why.Message)
+	s.dataBlockers[s.service] = reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
 		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
 	}

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -172,13 +171,13 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	if len(t.Report.Drift) > 0 {
 		if st.Drifted++; st.Drifted == 1 {
 			why := converge.DriftReason(t.Report.Drift)
-			b.drift = reasonf(why.ID, "task %d: %s", t.Slot, why.Message)
+			b.drift = reasonf(why.ID, "task %d: ", t.Slot).Quote(why)
 		}
 	}
 	exited := complete && !b.target.Job()
 	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
 	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
-		b.crashLoop = reasonf(id, "task %d: %s", t.Slot, t.Report.Reason.Message)
+		b.crashLoop = reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
 	}
 	if t.Report.MemoryKills > 0 {
 		why := converge.MemoryKillsReason(b.target, &t.Report)
@@ -189,7 +188,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
-		b.addProblem(t, reasonf(ReasonStopped, "exited with code 0 and is not restarted; run `gitopsctl restart %s`, "+
+		b.addProblem(t, reasonf(ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
 	case !ready:
 		b.addProblem(t, t.Report.Reason)
@@ -230,10 +229,10 @@ func (b *statusBuilder) addProblem(t *TaskStatus, why state.Reason) {
 	stored := b.svc.Reason
 	causedPause := b.svc.Step == state.StepPaused && !rollout.Awaits(stored) && stored.Task(t.Stack) == t.ID
 	if causedPause && !strings.Contains(stored.Message, why.Message) { // the failure has changed since
-		b.st.Reason = reasonf(why.ID, "%s: %s", t.ID, why.Message)
+		b.st.Reason = reasonf(why.ID, "%s: ", t.ID).Quote(why)
 		b.st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	}
-	b.problem = cmp.Or(b.problem, reasonf(why.ID, "task %d: %s", t.Slot, why.Message))
+	b.problem = cmp.Or(b.problem, reasonf(why.ID, "task %d: ", t.Slot).Quote(why))
 }
 
 // chooseReason selects the most useful explanation of the service's state.
@@ -251,7 +250,8 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 	if !paused && rollout.Canary(*svc, b.target) {
 		st.Canary = canaryStep(b.v, *st, *svc, b.target)
 		if awaited.ID != "" {
-			st.Canary.Message += "; " + awaited.Message
+			st.Canary.Message += "; "
+			st.Canary = st.Canary.Quote(awaited)
 		}
 	}
 	if st.Reason.ID == "" && svc.Halted != nil {
@@ -367,21 +367,18 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	case again >= 0:
 		t := &st.Tasks[again]
 		st.worsen(Degraded)
-		st.Reason = reasonf(ReasonJobFailed,
-			"run failed and will be retried: %s; see `gitopsctl job logs %s %d`",
-			t.Report.Reason.Message, t.Key(), t.Gen)
+		st.Reason = reasonf(ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
+			Advise("see `gitopsctl job logs %s %d`", t.Key(), t.Gen)
 	case waits >= 0:
 		t := &st.Tasks[waits]
 		st.worsen(Degraded)
-		st.Reason = reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: %s",
-			t.ID, t.Report.Reason.Message)
+		st.Reason = reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: ", t.ID).Quote(t.Report.Reason)
 		st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	case last != nil && hasRunFailed(last.Task, last.Report):
 		st.worsen(Degraded)
 		st.Reason = runFailureReason(last.Report)
 		if st.Reason.ID == ReasonJobFailed {
-			st.Reason.Message = fmt.Sprintf("%s; see `gitopsctl job logs %s %d`",
-				st.Reason.Message, last.Key(), last.Gen)
+			st.Reason = st.Reason.Advise("see `gitopsctl job logs %s %d`", last.Key(), last.Gen)
 		}
 	}
 }
@@ -417,13 +414,11 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	}
 	switch {
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
-		return reasonf(rollout.ReasonPromote,
-			"new version %s is ready and receives no traffic; run `gitopsctl promote %s/%s` to switch, "+
-				"or abort to discard it", svc.Revision, st.Stack, st.Name)
+		return reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
+			Advise("run `gitopsctl promote %s/%s` to switch, or abort to discard it", st.Stack, st.Name)
 	case rollout.Steps(target)[svc.Stage].Promote || waits:
 		why.ID = rollout.ReasonPromote
-		why.Message += fmt.Sprintf("; run `gitopsctl promote %s/%s` to continue, or abort to roll back",
-			st.Stack, st.Name)
+		why = why.Advise("run `gitopsctl promote %s/%s` to continue, or abort to roll back", st.Stack, st.Name)
 	case !until.IsZero():
 		at := toWallTime(v, until).UTC().Format(timeLayout)
 		older := func(t TaskStatus) bool { return t.Spec != svc.Target && t.Desired == state.DesiredRun }

@@ -332,11 +332,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	case s.Outcome.Kind == "":
 		return OutOfSync, append(why, reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
-		return OutOfSync, append(why, state.Reason{
-			ID:      cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack),
-			Message: describeRollback(s.Name, s.Outcome),
-			Cause:   s.Outcome.Reason.Cause,
-		})
+		return OutOfSync, append(why, describeRollback(cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
 }

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -54,14 +53,14 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 		prefix, why := s.subnet(where, &n, chosen)
 		addr := at.IPv4
 		switch {
-		case why != "":
+		case why.ID != "":
 		case addr == "":
 			addr, why = s.allocateAddress(where, &n, prefix, state.SlotKey(key, m.Slot), m.Ready)
 		default:
 			why = s.checkFixedAddress(where, n, prefix, key, addr)
 		}
-		if why != "" {
-			return nil, state.Reason{ID: ReasonNoAddress, Message: why}
+		if why.ID != "" {
+			return nil, why
 		}
 		nets, chosen = append(nets, n), append(chosen, address.Subnet{Prefix: prefix, Network: at.Network})
 		out[at.Network] = addr
@@ -75,7 +74,7 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 // allocateAddress picks the address of a slot's next task and advances the cursor in n.
 func (s *stackRun) allocateAddress(
 	where place, n *state.Network, prefix netip.Prefix, slot string, stopFirst bool,
-) (addr, why string) {
+) (addr string, why state.Reason) {
 	var fixed map[string]int
 	if n.Subnet != "" { // fixed addresses require ipam
 		fixed = address.ReserveLAN(s.v, n, s.index().wants().fixed[where.network])
@@ -94,11 +93,11 @@ func (s *stackRun) allocateAddress(
 		} else if n.Subnet != "" {
 			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
 		}
-		return "", fmt.Sprintf("network %s (%s) has no free address left on %s; %s",
-			where.network, prefix, s.v.NodeName(where.node), fix)
+		return "", reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
+			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
 	}
 	if s.v.Format < state.BalancingFormat {
-		return addr, ""
+		return addr, state.Reason{}
 	}
 	cursor := map[string]string{}
 	maps.Copy(cursor, n.Cursor)
@@ -109,23 +108,23 @@ func (s *stackRun) allocateAddress(
 		released = append(released, replaced)
 	}
 	n.Cursor, n.Released = cursor, released[max(0, len(released)-maxReleased):]
-	return addr, ""
+	return addr, state.Reason{}
 }
 
-// checkFixedAddress returns why a service cannot have the address that it asks for, or "".
-func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) string {
+// checkFixedAddress returns why a service cannot have the address that it asks for, or the zero Reason.
+func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) state.Reason {
 	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
-		return fmt.Sprintf("fixed address %s on network %s is in use by %s; "+
-			"restart that service or choose another address",
-			addr, where.network, holder)
+		return reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
+			addr, where.network, holder).
+			Advise("restart that service or choose another address")
 	case !address.Contains(prefix, addr):
-		return fmt.Sprintf("fixed address %s is outside subnet %s of network %s on %s; "+
-			"scale the network's services to 0 and back to apply a new subnet",
-			addr, prefix, where.network, s.v.NodeName(where.node))
+		return reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
+			addr, prefix, where.network, s.v.NodeName(where.node)).
+			Advise("scale the network's services to 0 and back to apply a new subnet")
 	}
-	return ""
+	return state.Reason{}
 }
 
 // replacedAddress returns the address of the slot's current task on the node. It returns "" if
@@ -202,22 +201,22 @@ func asDeclared(stack string, n manifest.Network) state.Network {
 
 // subnet returns the network's subnet on a node, and allocates it in n if necessary. chosen lists
 // the subnets of the task's other networks. why explains a failure.
-func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet) (p netip.Prefix, why string) {
+func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet) (p netip.Prefix, why state.Reason) {
 	have, err := netip.ParsePrefix(n.Subnets[where.node])
 	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
-		return have, ""
+		return have, state.Reason{}
 	}
 	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen),
 		func(o address.Subnet) bool { return o.Network == where.network })
 	slices.SortFunc(others, address.ByAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
-			return p, fmt.Sprintf("network %s: invalid subnet: %v", where.network, err)
+			return p, reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o address.Subnet) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, fmt.Sprintf("subnet %s of network %s overlaps %s of network %s on %s; "+
-				"change it under ipam.config",
-				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node))
+			return p, reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
+				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node)).
+				Advise("change it under ipam.config")
 		}
 	} else {
 		e, _ := d.v.Nodes.Get(where.node)
@@ -227,11 +226,11 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		}
 		switch {
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
-			return have, ""
+			return have, state.Reason{}
 		case !p.IsValid():
-			return p, fmt.Sprintf("network %s has no subnet on %s: the node's block %s is used up by %s; "+
-				"remove unused networks, or add a node with a larger block (--block-bits)",
-				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network"))
+			return p, reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
+				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network")).
+				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}
 	}
 	subnets := map[string]string{where.node: p.Masked().String()}
@@ -241,7 +240,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		}
 	}
 	n.Subnets = subnets
-	return p.Masked(), ""
+	return p.Masked(), state.Reason{}
 }
 
 // declared returns a network as its owning stack declares it. Of several owners, the last one wins.

@@ -140,8 +140,8 @@ func (s *serviceRun) createForSlot(svc *state.Service, target *manifest.Service,
 // createTask places a new task and creates it. It returns nothing if the task has to wait.
 func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m rollout.Move) state.Item {
 	s.declarations = s.stackOf(s.service, svc.Target) // a held slot uses another release
-	if why := cmp.Or(s.pendingVolumeRemoval(target, m.Slot), s.lockedVolume(target, m.Slot)); why != "" {
-		s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+	if why := cmp.Or(s.pendingVolumeRemoval(target, m.Slot), s.lockedVolume(target, m.Slot)); why.ID != "" {
+		s.recordUnplaced(svc, m.Slot, why)
 		return nil
 	}
 	ask := schedule.Ask{
@@ -182,10 +182,8 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		m.Ready = true
 	}
 	if place.Node == "" {
-		s.recordUnplaced(svc, m.Slot, state.Reason{
-			ID:      ReasonNoPlace,
-			Message: cmp.Or(s.inactiveHome(ask, m.Slot), place.Refusal),
-		})
+		refusal := state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+		s.recordUnplaced(svc, m.Slot, cmp.Or(s.inactiveHome(ask, m.Slot), refusal))
 		return nil
 	}
 	if why := s.dataInUse(place.Node, svc, target); why.ID != "" {

@@ -172,8 +172,8 @@ func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, ne
 	if !hasBegunRollback(a.v, old, last) || a.isValueReplaced(old, last, spec) {
 		return nil
 	}
-	return new(reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again; %s",
-		last.Trigger, NextStep(old.Name, last)))
+	return new(reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
+		Advise("%s", NextStep(old.Name, last)))
 }
 
 // hasBegunRollback reports whether the stack or one of its services has given up its latest deployment.

@@ -166,9 +166,8 @@ func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
 	return canceled
 }
 
-// pendingVolumeRemoval returns a message if one of the slot's volumes is still being deleted, or
-// "".
-func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) string {
+// pendingVolumeRemoval returns a reason if one of the slot's volumes is still being deleted.
+func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) state.Reason {
 	for _, c := range s.index().volumeIndex().Removing() {
 		e, _ := s.v.Volumes.Get(c.Name)
 		vol := e.Value
@@ -176,11 +175,11 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stri
 			continue
 		}
 		if data.UsesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
-			return fmt.Sprintf("volume %s on %s is being deleted, and the task starts afterwards; "+
-				"run `gitopsctl volume forget %s` to stop waiting", vol.Name, vol.Node, vol.Name)
+			return reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
+				Advise("run `gitopsctl volume forget %s` to stop waiting", vol.Name)
 		}
 	}
-	return ""
+	return state.Reason{}
 }
 
 // appendVolumeRemovals appends a step for each volume that the pruning step would delete.

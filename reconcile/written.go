@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -136,7 +135,8 @@ func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.
 const writtenKind manifest.MountKind = "written"
 
 // explainWrittenHome says why a service waits for a node, which is described by where.
-func explainWrittenHome(home *state.Volume, where string) string {
-	return fmt.Sprintf("the files that it wrote to %s are on %s. To start it elsewhere without them, "+
-		"add a placement constraint that excludes that node, or mount the path with :ro", home.Name, where)
+func explainWrittenHome(home *state.Volume, where string) state.Reason {
+	return awaitNodeReason("the files that it wrote to %s are on %s", home.Name, where).
+		Advise("To start it elsewhere without them, " +
+			"add a placement constraint that excludes that node, or mount the path with :ro")
 }

@@ -76,6 +76,7 @@ type Concern struct {
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
 
+	advice      string   // the [state.Reason.Next] of Message
 	named       []string // the stacks that Message names, if there may be several
 	isDependent bool     // it only waits for a dependency
 	awaitsStack bool     // that dependency is another stack
@@ -160,7 +161,7 @@ func Concerns(e Evidence) []Concern {
 		if IsPreviewSource(c.Source) { // a broken preview is no outage
 			c.Severity = c.Severity.atMost(SeverityError)
 		}
-		if _, advice := SplitAdvice(c.Message); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
+		if _, advice := c.splitMessage(); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
 			if c.IsCrash() {
 				c.Action = state.TraitsOf(c.Reason).Next(c.Subject)
@@ -183,7 +184,7 @@ func sortConcerns(all []Concern) {
 }
 
 func newConcern(kind ConcernKind, subject string, severity Severity, why state.Reason) Concern {
-	return Concern{Kind: kind, Subject: subject, Reason: why.ID, Severity: severity, Message: why.Message}
+	return Concern{Kind: kind, Subject: subject, Reason: why.ID, Severity: severity, Message: why.Message, advice: why.Next}
 }
 
 // ReasonRoutePending is the notice of a route whose port or certificate is not confirmed yet. It either disappears or
@@ -229,7 +230,10 @@ func OlderConcerns(st Status, stack string) []Concern {
 }
 
 // hiddenProblem replaces messages that name nodes and sources, which a scoped caller may not list.
-const hiddenProblem = "a cluster-wide problem may affect your stacks: contact an administrator"
+func hiddenProblem(id string) state.Reason {
+	const next = "contact an administrator"
+	return state.Reason{ID: id, Message: "a cluster-wide problem may affect your stacks: " + next, Next: next}
+}
 
 // selectConcerns returns the concerns that a caller may see. If the caller is scoped or asked for one stack, it
 // keeps only those that affect the listed stacks.
@@ -274,7 +278,7 @@ func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus
 		case isScoped && (c.Kind == ConcernFeature || !c.Severity.AtLeast(SeverityError)):
 			continue
 		case isScoped && c.Reason != ReasonNoLeader:
-			c = newConcern(ConcernCluster, "cluster", c.Severity, state.Reason{ID: c.Reason, Message: hiddenProblem})
+			c = newConcern(ConcernCluster, "cluster", c.Severity, hiddenProblem(c.Reason))
 			c = c.Described()
 			if slices.ContainsFunc(out, func(o Concern) bool { return o.Reason == c.Reason && o.Stack == "" }) {
 				continue

@@ -44,7 +44,7 @@ func nodeConcerns(n NodeInfo, e Evidence) []Concern {
 			return nil
 		}
 		c.Title = c.Subject + " is stuck"
-		c.Message = c.Title + ": " + reconcile.StuckMessage(n.Stuck)
+		c.quote(c.Title+": ", reconcile.StuckReason(n.Stuck))
 	default:
 		return nil
 	}
@@ -93,7 +93,8 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			c.Action = ""
 		}
 		if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
-			c.Message, c.Action = key+": "+s.Outcome.Reason.Message, ""
+			c.quote(key+": ", s.Outcome.Reason)
+			c.Action = ""
 		}
 		out = append(out, c)
 	}
@@ -156,7 +157,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			if at < 0 || reconcile.AwaitsData(why) && !slices.ContainsFunc(stated, hasID) {
 				add(ConcernDeployment, SeverityError, why)
 			} else if !slices.ContainsFunc(stated, hasID) || out[at].Reason != why.ID {
-				_, out[at].Next = SplitAdvice(ShortCommits(why.Message))
+				_, out[at].Next = SplitReason(why)
 			}
 		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome,
 			why.ID == reconcile.ReasonRolledBack: // the whole stack has gone back
@@ -263,7 +264,10 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 		if svc.Step == state.StepPaused {
 			why = svc.Reason
 		}
-		c.Severity, c.Reason, c.Task, c.Message = SeverityCritical, why.ID, why.Task(stack.Name), key+": "+why.Message
+		c.Severity = SeverityCritical
+		c.Reason = why.ID
+		c.Task = why.Task(stack.Name)
+		c.quote(key+": ", why)
 		c.Title = key + " is down"
 	case isUnhealthy, cannotStart: // a rollout that cannot start a task is Progressing until its deadline
 		if isDown {
@@ -285,7 +289,8 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+stack.Name+"`"
 	case svc.Reason.ID == reconcile.ReasonUnmeasured:
 	case svc.Down.ID != "":
-		c.Reason, c.Message = svc.Down.ID, key+": "+svc.Down.Message
+		c.Reason = svc.Down.ID
+		c.quote(key+": ", svc.Down)
 	default:
 		return Concern{}, false
 	}
@@ -378,7 +383,10 @@ func isBetterExplained(svc reconcile.ServiceStatus, r state.Report) bool {
 func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	key, r := c.Subject, t.Report
 	why, logs := cmp.Or(r.Reason, r.Ended), "see `gitopsctl logs "+key+"`"
-	c.Reason, c.Task, c.Since, c.Message = why.ID, t.ID, t.Since, key+": "+why.Message
+	c.Reason = why.ID
+	c.Task = t.ID
+	c.Since = t.Since
+	c.quote(key+": ", why)
 	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
 	switch {
 	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
@@ -390,7 +398,7 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 		case r.Ended.ID == converge.ReasonExit:
 			c.Message = fmt.Sprintf("%s keeps exiting with code %d (%s)", key, r.ExitCode, restarts)
 		default:
-			c.Message = fmt.Sprintf("%s keeps failing (%s): it %s", key, restarts, r.Ended.Message)
+			c.quote(fmt.Sprintf("%s keeps failing (%s): it ", key, restarts), r.Ended)
 		}
 	case why.ID == converge.ReasonExit, why.ID == converge.ReasonOOM, why.ID == converge.ReasonUnhealthy,
 		why.ID == converge.ReasonUnready, why.ID == converge.ReasonAttempts:

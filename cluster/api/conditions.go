@@ -78,7 +78,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 	}
 	if len(c.Stacks) > 0 {
 		for i := range conditions {
-			conditions[i].Message = hiddenProblem
+			conditions[i] = hiddenProblem(conditions[i].ID)
 		}
 		conditions = slices.Compact(conditions)
 	}

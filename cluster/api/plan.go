@@ -66,7 +66,7 @@ func UncomparedStep(source, stack string, secrets []manifest.Secret) reconcile.S
 	return reconcile.Step{
 		Action: ActUnknown, Cause: reconcile.CauseRevision, Source: source, Stack: stack,
 		Reason: state.Reason{ID: ReasonUncompared, Message: "tasks may be replaced, because these were not compared: " +
-			state.ListSome(names) + "; push to a branch and run `gitopsctl plan --revision BRANCH`"},
+			state.ListSome(names)}.Advise("push to a branch and run `gitopsctl plan --revision BRANCH`"),
 	}
 }
 

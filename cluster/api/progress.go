@@ -63,7 +63,8 @@ func (p *Progress) endWith(o state.Outcome) {
 
 // Explained returns the cause of an ending and the next step, as a concern without a title.
 func (p Progress) Explained() Concern {
-	c := Concern{Subject: p.Stack, Reason: p.Reason.ID, Message: p.Reason.Message, Hint: describeStillNew(p.Stack, p.StillNew)}
+	c := Concern{Subject: p.Stack, Reason: p.Reason.ID, Hint: describeStillNew(p.Stack, p.StillNew)}
+	c.quote("", p.Reason)
 	c = c.Described()
 	c.Title = ""
 	if c.Next == "" || p.Change != "" {

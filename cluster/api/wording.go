@@ -7,37 +7,22 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file lays out messages for people. It is the only one that reads their wording, and it decides nothing but
-// which words go on which line.
-
-// adviceStart matches a clause that tells the reader what to do.
-var adviceStart = regexp.MustCompile("^(: (push a fix|check its|contact an)|[;.] (`gitopsctl |(?i:add|bring|change|" +
-	"check|choose|commit|contact|correct|create|declare|define|delete|did you mean|enable|fix|free|give|if|increase|" +
-	"install|join|look|lower|make|mount|move|omit|pass|push|put|raise|remove|rename|replace|restart it|restore|retry|" +
-	"review|run|see|set|specify|split|start|stop|to|try|upgrade|usage:|use|wait|write)[ ,]))")
+// This file lays out messages for people. It decides nothing but which words go on which line.
 
 // SplitAdvice divides a message into what happened and what to do about it. The advice starts with the first clause
-// that is an instruction, outside of parentheses and quotes.
+// that is an instruction, outside of parentheses and quotes. For the message of a reason, use [SplitReason].
 func SplitAdvice(message string) (cause, advice string) {
-	depth, quote := 0, rune(0)
-	for i, r := range message {
-		switch {
-		case r == quote:
-			quote = 0
-		case quote != 0:
-		case r == '`', r == '"':
-			quote = r
-		case r == '(':
-			depth++
-		case r == ')':
-			depth = max(0, depth-1)
-		case depth == 0 && strings.ContainsRune(";.:", r) && adviceStart.MatchString(message[i:]):
-			return message[:i], lowerFirst(message[i+len("; "):])
-		}
-	}
-	return message, ""
+	cause, advice = state.Reason{Message: message}.Split()
+	return cause, lowerFirst(advice)
+}
+
+// SplitReason divides the message of a reason into what happened and what to do about it, with short commit IDs.
+func SplitReason(why state.Reason) (cause, advice string) {
+	cause, advice = why.Split()
+	return ShortCommits(cause), lowerFirst(ShortCommits(advice))
 }
 
 // lowerFirst starts a sentence in lower case, unless its first word is an abbreviation.
@@ -65,7 +50,7 @@ func (c Concern) Described() Concern {
 		}
 	}
 	if c.Cause == "" {
-		cause, advice := SplitAdvice(ShortCommits(c.Message))
+		cause, advice := c.splitMessage()
 		c.Cause = strings.TrimSuffix(cause, " ["+c.Reason+"]")
 		c.Cause = strings.TrimPrefix(strings.TrimPrefix(c.Cause, c.Title+": "), c.Subject+": ")
 		if c.Reason == rollout.ReasonAway && advice != "" { // the other ways give up data
@@ -74,6 +59,16 @@ func (c Concern) Described() Concern {
 		c.Next = joinAdvice(advice, c.Action, c.Next)
 	}
 	return c
+}
+
+func (c Concern) splitMessage() (cause, advice string) {
+	return SplitReason(state.Reason{Message: c.Message, Next: c.advice})
+}
+
+// quote sets the message to that of a reason, after a prefix.
+func (c *Concern) quote(prefix string, why state.Reason) {
+	c.Message = prefix + why.Message
+	c.advice = why.Next
 }
 
 // joinAdvice joins steps, without those that an earlier one includes.

@@ -232,8 +232,8 @@ func (s *server) lostSockets(v *state.View) (notices []api.Notice) {
 		if _, served := s.clients.Load(id); !served {
 			notices = append(notices, api.Notice{Stack: t.Value.Stack, Reason: state.Reason{
 				ID:      ReasonSocketLost,
-				Message: fmt.Sprintf("%s lost its Docker API socket; run `gitopsctl restart %s`", id, t.Value.Key()),
-			}})
+				Message: id + " lost its Docker API socket",
+			}.Advise("run `gitopsctl restart %s`", t.Value.Key())})
 		}
 	}
 	return notices

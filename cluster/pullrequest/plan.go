@@ -161,7 +161,7 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 	for _, s := range plan.Steps {
 		s.Places, s.Fields, s.Warnings = nil, nil, nil
 		if !s.Changes() {
-			s.Reason.Message = ""
+			s.Reason = s.Reason.Restate("")
 		}
 		if s.Stack != "" {
 			out[s.Stack] = append(out[s.Stack], s)
@@ -200,7 +200,7 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 		isStanding := step.Action == reconcile.ActWait || strings.HasPrefix(step.Reason.ID, "build.") ||
 			step.Reason.ID == rollout.ReasonAway
 		if isStanding && step.Stack != "" {
-			plan.Steps[i].Reason.Message = publicReason(step.Reason)
+			plan.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
 		}
 	}
 	return plan

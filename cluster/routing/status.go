@@ -99,12 +99,20 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 
 // addProblem adds a problem to a route and, if it has a severity, to the notices.
 func (d *describer) addProblem(info *api.RouteInfo, severity api.Severity, id, format string, args ...any) {
+	d.addReason(info, severity, reasonf(id, format, args...))
+}
+
+func reasonf(id, format string, args ...any) state.Reason {
+	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
+}
+
+// addReason is like addProblem, for a problem that may have a next step.
+func (d *describer) addReason(info *api.RouteInfo, severity api.Severity, why state.Reason) {
 	if d.origins[info.Stack] == nil {
 		e, _ := routes.Origins.Get(d.view, info.Stack)
 		d.origins[info.Stack] = e.Value
 	}
-	message := routes.Locate(d.origins[info.Stack][info.URL], "route "+info.URL+": "+fmt.Sprintf(format, args...))
-	why := state.Reason{ID: id, Message: message}
+	why.Message = routes.Locate(d.origins[info.Stack][info.URL], "route "+info.URL+": "+why.Message)
 	info.Problems = append(info.Problems, why)
 	if severity != "" {
 		d.notices = append(d.notices, api.Notice{Stack: info.Stack, Service: info.Service, Reason: why, Severity: severity})
@@ -117,13 +125,13 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 			"%s has the same route and receives its requests", r.ShadowedBy)
 	}
 	if r.Internal && len(r.Service.VIPs) == 0 {
-		d.addProblem(info, api.SeverityWarning, ReasonProxy,
-			"the service has no virtual IP; run `gitopsctl network enable %s`", r.Stack)
+		d.addReason(info, api.SeverityWarning, reasonf(ReasonProxy, "the service has no virtual IP").
+			Advise("run `gitopsctl network enable %s`", r.Stack))
 	}
 	rules, undefined := r.Rules()
 	for _, name := range undefined {
-		d.addProblem(info, api.SeverityCritical, ReasonAuth, "it admits nobody, because no deployed stack of its source "+
-			"defines the access rule %s; add it under the top-level x-gitops: accessRules", name)
+		d.addReason(info, api.SeverityCritical, reasonf(ReasonAuth, "it admits nobody, because no deployed stack of its source "+
+			"defines the access rule %s", name).Advise("add it under the top-level x-gitops: accessRules"))
 	}
 	for i := range rules {
 		if users, _ := userLists.Get(d.view, rules[i].BasicAuth); users.Value.Error != "" {
@@ -146,7 +154,7 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 
 func (d *describer) checkTasks(info *api.RouteInfo, r routes.Route, ready []endpoints.Task) {
 	if len(ready) == 0 && !info.Asleep { // the service has a concern of its own, unless it is starting or was stopped
-		d.addProblem(info, "", ReasonNoTasks, "no task is ready; see `gitopsctl status %s`", r.Stack)
+		d.addReason(info, "", reasonf(ReasonNoTasks, "no task is ready").Advise("see `gitopsctl status %s`", r.Stack))
 	}
 	d.checkPorts(info, ready, func(t endpoints.Task) uint16 { return r.On(t).Port }, "the route's port")
 }
@@ -173,7 +181,8 @@ func (d *describer) checkPorts(
 		severity = api.SeverityCritical
 	}
 	if len(lasting) > 0 {
-		d.addProblem(info, severity, ReasonUnreachable, "%s; correct %s, or make the program listen there", lasting[0], setting)
+		d.addReason(info, severity, reasonf(ReasonUnreachable, "%s", lasting[0]).
+			Advise("correct %s, or make the program listen there", setting))
 	} else if len(pending) > 0 {
 		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "%s yet", pending[0])
 	}
@@ -187,8 +196,8 @@ func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
 		}
 		for _, port := range d.settings.Ports(r.Route) {
 			if cause := status.Unbound[publicAddr(port)]; cause != "" {
-				d.addProblem(info, api.SeverityError, routes.ReasonPort,
-					"node %s cannot open port %d (%s); stop the program that uses it", node, port, clip.Bytes(cause, maxMessage))
+				why := reasonf(routes.ReasonPort, "node %s cannot open port %d (%s)", node, port, clip.Bytes(cause, maxMessage))
+				d.addReason(info, api.SeverityError, why.Advise("stop the program that uses it"))
 			}
 		}
 	}

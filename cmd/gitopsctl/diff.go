@@ -91,7 +91,7 @@ func (c *cli) unobserved(ctx context.Context, stack string) string {
 func (c *cli) writeDifferences(all []api.Difference) {
 	for i, d := range all {
 		if i == 0 || all[i-1].Stack != d.Stack {
-			cause, next := api.SplitAdvice(api.ShortCommits(d.Reason.Message))
+			cause, next := api.SplitReason(d.Reason)
 			c.textReport().Headline(bold, cleanLine(d.Stack),
 				reason(state.Reason{ID: d.Reason.ID, Message: "differs from " + cmp.Or(report.Commit(d.Git), "Git")}))
 			c.textReport().Details(report.Detail{Label: "cause", Text: cause}, report.Detail{Label: "next", Text: next})

@@ -59,6 +59,6 @@ func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 		}
 		message = fmt.Sprintf("restarted %s%s, last because it %s", state.Count(main.Streak, "time"), period, rep.Ended.Message)
 	}
-	rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: message}
+	rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: message, Next: rep.Ended.Next}
 	p.wake(until)
 }

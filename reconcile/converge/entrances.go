@@ -79,7 +79,7 @@ func MemoryKillsReason(spec *manifest.Service, r *state.Report) state.Reason {
 	if bytes := spec.Main().Resources.Memory; bytes > 0 && len(spec.Containers) == 1 {
 		limit = fmt.Sprintf(" (limit %s)", bytes)
 	}
-	why := reasonf(ReasonMemoryKills, "%s killed for lack of memory%s; raise the memory limit", killed, limit)
+	why := reasonf(ReasonMemoryKills, "%s killed for lack of memory%s", killed, limit).Advise("raise the memory limit")
 	why.Cause.Summary = "out of memory"
 	return why
 }

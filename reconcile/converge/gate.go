@@ -80,7 +80,7 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 		}
 		if r.ID != "" {
 			if why := stallReason(o.Value); why.ID != "" {
-				return dependencyFailed(state.CauseOtherStack, sentence.OtherStack+other, state.Reason{Message: why.Message})
+				return dependencyFailed(state.CauseOtherStack, sentence.OtherStack+other, state.Reason{}.Quote(why))
 			}
 			return r
 		}
@@ -93,9 +93,9 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 func stallReason(s state.Stack) state.Reason {
 	switch {
 	case s.Applied == nil && s.Wanted.Decision != state.DecisionAccepted && len(s.Wanted.Reasons) > 0:
-		return reasonf(s.Wanted.Reasons[0].ID, "is %s: %s", s.Wanted.Decision, s.Wanted.Reasons[0].Message)
+		return reasonf(s.Wanted.Reasons[0].ID, "is %s: ", s.Wanted.Decision).Quote(s.Wanted.Reasons[0])
 	case s.Applied != nil && s.Outcome.Kind == state.Stalled:
-		return state.Reason{ID: s.Outcome.Reason.ID, Message: "stalled: " + s.Outcome.Reason.Message}
+		return state.Reason{ID: s.Outcome.Reason.ID, Message: "stalled: "}.Quote(s.Outcome.Reason)
 	}
 	return state.Reason{}
 }

@@ -124,6 +124,7 @@ func (p *taskPlanner) isAwaited(name string) bool {
 // planJoined stops or renews at most one joined service of a running task, and reports those that are down.
 func (p *taskPlanner) planJoined(rep *state.Report) {
 	var failures, stopped, stops []string
+	next := "" // of the first failure that has one
 	for _, own := range p.a.Spec.Containers {
 		c := cmp.Or(p.findApart(own.Name), p.container(own.Name))
 		if c == nil || !RestartsAlone(&p.a.Spec, own.Name) {
@@ -145,8 +146,9 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 				p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart))
 			}
 		case c.Phase == Exited:
-			if problem := p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart)); problem != "" {
-				failures = append(failures, problem)
+			if problem := p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart)); problem.Message != "" {
+				failures = append(failures, problem.Message)
+				next = cmp.Or(next, problem.Next)
 			}
 		case p.failsCheck(own.Name):
 			why, _ := p.mem.checkError(own.Name)
@@ -163,6 +165,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	case len(failures) > 0:
 		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: sentence.JoinedFailure + strings.Join(failures, ", and ")}
 		rep.Reason.Cause.Code = state.CauseJoined
+		rep.Reason.Next = next
 	case len(stopped) > 0:
 		rep.Reason, rep.Stopped = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stops, "; ")}, stopped
 	}
@@ -198,7 +201,7 @@ func (p *taskPlanner) awaitedCheck(attempt int) string {
 }
 
 // planJoinedExit applies a restart policy to a joined service that has exited. It describes the problem, if any.
-func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *manifest.RestartPolicy) string {
+func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *manifest.RestartPolicy) state.Reason {
 	isFailure, problem := c.ExitCode != 0 || c.OOM, fmt.Sprintf("%s exited with code %d", c.Name, c.ExitCode)
 	if c.OOM {
 		problem = c.Name + " ran out of memory"
@@ -216,19 +219,20 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	}
 	switch {
 	case !isFailure && policy.Condition != manifest.RestartAny:
-		return ""
+		return state.Reason{}
 	case policy.Condition == manifest.RestartNever || policy.MaxAttempts > 0 && renewals > policy.MaxAttempts:
-		return fmt.Sprintf("%s and is not restarted; run `gitopsctl restart %s/%s`", problem, p.a.Stack, c.Name)
+		return reasonf(ReasonExit, "%s and is not restarted", problem).
+			Advise("run `gitopsctl restart %s/%s`", p.a.Stack, c.Name)
 	}
 	wait := backoff(c.ID, renewals-1, cmp.Or(policy.Delay, manifest.DefaultDelay).Std())
 	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
 		p.wake(at)
-		return fmt.Sprintf("%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+		return reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
 	}
 	if p.renew(rep, c, renewals); !isFailure && renewals == 1 {
-		return ""
+		return state.Reason{}
 	}
-	return problem
+	return reasonf(ReasonExit, "%s", problem)
 }
 
 func (p *taskPlanner) renew(rep *state.Report, c *Container, renewals int) {

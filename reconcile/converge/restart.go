@@ -60,7 +60,8 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 			}
 			limit = fmt.Sprintf("failed %d times (default: %d retries%s)", of+1, of, hint)
 		}
-		rep.Reason = reasonf(ReasonAttempts, "%s; %s", rep.Reason.Message, limit)
+		rep.Reason = state.Reason{ID: ReasonAttempts}.Quote(rep.Reason)
+		rep.Reason.Message += "; " + limit
 		p.stopRemaining()
 		return rep
 	}
@@ -173,11 +174,11 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 		}
 		return reasonf(ReasonOOM, "ran out of memory%s", which)
 	case killed:
-		msg := "was stopped for failing its health check" + p.mem.checkDetail()
+		why := reasonf(ReasonUnhealthy, "was stopped for failing its health check%s", p.mem.checkDetail())
 		if _, neverPassed := p.mem.checkError(""); neverPassed {
-			msg += neverPassedAdvice
+			return why.Advise(neverPassedAdvice)
 		}
-		return state.Reason{ID: ReasonUnhealthy, Message: msg}
+		return why
 	}
 	return reasonf(ReasonExit, "exited with code %d%s", c.ExitCode, which)
 }

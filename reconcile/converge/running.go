@@ -34,7 +34,7 @@ func (m *Memory) checkDetail() string {
 	return ": " + m.Why
 }
 
-const neverPassedAdvice = "; fix the check, or raise start_period and progressDeadline"
+const neverPassedAdvice = "fix the check, or raise start_period and progressDeadline"
 
 // Reasons of templates and reloads.
 const (
@@ -54,9 +54,9 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
 		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
-			rep.Reason.Message = "has never passed its health check: " + cause + neverPassedAdvice
+			rep.Reason = rep.Reason.Restate("has never passed its health check: %s", cause).Advise(neverPassedAdvice)
 			if rep.Ended.ID == ReasonUnhealthy { // an earlier attempt may have passed it for a long time
-				rep.Reason.Message = "has not passed its health check since it was restarted: " + cause
+				rep.Reason = rep.Reason.Restate("has not passed its health check since it was restarted: %s", cause)
 			}
 			rep.Reason.Cause.Code = state.CauseNeverPassed
 		}

@@ -129,7 +129,7 @@ func (m *machine) deadlineOf(t *Task) time.Time {
 func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	if !t.FailAt.IsZero() {
 		if !m.in.Now.Before(t.FailAt) {
-			return t.blame(t.Report.Reason.ID, ": "+t.Report.Reason.Message), true
+			return t.blame(t.Report.Reason.ID, ": ").Quote(t.Report.Reason), true
 		}
 		m.wakeAt(t.FailAt)
 	}
@@ -157,7 +157,7 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 			if t.Report.Phase == state.PhaseFailed && isExternalCause(why) { // a failed task does not resume by itself
 				why.ID = ReasonFailed
 			}
-			return t.blame(why.ID, ": "+why.Message), true
+			return t.blame(why.ID, ": ").Quote(why), true
 		}
 	}
 	if (watched || m.canary) && t.Report.MemoryKills > 0 && !m.isAdopted(t) && !m.in.Target.Job() {
@@ -167,17 +167,17 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	}
 	retrying := t.Report.Failures > 0 && t.Report.Phase != state.PhaseComplete && t.Desired == state.DesiredRun
 	if m.in.Target.Job() && retrying && m.isOverdue(t) {
-		return t.blame(ReasonDeadline, fmt.Sprintf(" failed %s and did not complete within %s (progressDeadline): %s",
-			state.Count(t.Report.Failures, "time"), m.policy.Deadline,
-			cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message))), true
+		return t.blame(ReasonDeadline, fmt.Sprintf(" failed %s and did not complete within %s (progressDeadline): ",
+			state.Count(t.Report.Failures, "time"), m.policy.Deadline)).Quote(cmp.Or(t.Report.Reason, t.Report.Ended)), true
 	}
 	if !t.Done.IsZero() {
 		return state.Reason{}, false
 	}
 	if t.Desired == state.DesiredRun && !t.Report.Ready() && !m.awaitsImage(t) && m.isOverdue(t) {
 		why := t.blame(ReasonDeadline, fmt.Sprintf(" did not become healthy within %s (progressDeadline)", m.policy.Deadline))
-		if r := t.Report.Reason.Message; r != "" {
-			why.Message += ": " + r
+		if t.Report.Reason.Message != "" {
+			why.Message += ": "
+			why = why.Quote(t.Report.Reason)
 		}
 		why.Cause.Summary = "did not become healthy"
 		return why, true

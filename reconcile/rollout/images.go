@@ -31,7 +31,7 @@ func (m *machine) awaitsImage(t *Task) bool {
 	}
 	if t.Report.Reason.ID == reasonRegistry {
 		if m.isOverdue(t) {
-			m.blocked = t.blame(reasonRegistry, " is waiting for its registry, and continues by itself: "+t.Report.Reason.Message)
+			m.blocked = t.blame(reasonRegistry, " is waiting for its registry, and continues by itself: ").Quote(t.Report.Reason)
 		}
 		return true
 	}

@@ -219,11 +219,11 @@ func (m *machine) recordCause(t *Task) {
 	switch {
 	case !m.isActive() || svc.Reason.ID != "":
 	case t.Done.IsZero() && converge.Gated(why): // resumes when the dependency recovers
-		svc.Reason = t.blame(converge.ReasonDependedOn, " "+why.Message)
+		svc.Reason = t.blame(converge.ReasonDependedOn, " ").Quote(why)
 	case t.Done.IsZero():
-		svc.Reason = t.blame(ReasonDeadline, " is not healthy: "+why.Message)
+		svc.Reason = t.blame(ReasonDeadline, " is not healthy: ").Quote(why)
 	default:
-		svc.Reason = t.blame(ReasonDeadline, " is no longer healthy: "+why.Message)
+		svc.Reason = t.blame(ReasonDeadline, " is no longer healthy: ").Quote(why)
 	}
 }
 
@@ -314,7 +314,7 @@ func (m *machine) awaitsGate(cur *Task) bool {
 		return false
 	}
 	if m.isOverdue(cur) {
-		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: "+cur.Gate.Message)
+		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: ").Quote(cur.Gate)
 	}
 	return true
 }

@@ -45,6 +45,6 @@ func (m *machine) checkRestartedPod(t *Task) (state.Reason, bool) {
 	if t.Report.Ready() || !m.isOverdue(t) {
 		return state.Reason{}, false
 	}
-	return t.blame(ReasonDeadline, fmt.Sprintf(" restarted and did not stay ready within %s (progressDeadline): %s",
-		m.policy.Deadline, cmp.Or(t.Report.Reason.Message, t.Report.Ended.Message))), true
+	return t.blame(ReasonDeadline, fmt.Sprintf(" restarted and did not stay ready within %s (progressDeadline): ",
+		m.policy.Deadline)).Quote(cmp.Or(t.Report.Reason, t.Report.Ended)), true
 }

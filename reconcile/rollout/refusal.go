@@ -24,7 +24,7 @@ func resumeAfterRefusal(in Input) state.Service {
 		switch cur, _ := splitCurrent(slot.Tasks); {
 		case cur == nil || !slices.Contains(svc.Failed, cur.ID):
 		case cur.Report.Ended.ID == converge.ReasonExit && cur.Report.ExitCode != 0: // the pause has another cause now
-			svc.Reason = cur.blame(converge.ReasonExit, ": "+cur.Report.Ended.Message)
+			svc.Reason = cur.blame(converge.ReasonExit, ": ").Quote(cur.Report.Ended)
 			return svc
 		case !isServing(cur) || cur.Report.Attempt > 1:
 			return svc

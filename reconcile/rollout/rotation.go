@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -206,11 +205,11 @@ func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
 	switch due := r.Rules(next.Spec).Needs.Due; {
 	case next.Gate.ID != "":
 		if r.hasPassed(due) {
-			r.report(next, "cannot start: "+next.Gate.Message)
+			r.report(next, state.Reason{Message: "cannot start: "}.Quote(next.Gate))
 		}
 	case r.Spare <= 0:
 		if r.hasPassed(due) {
-			r.report(next, "cannot start: stopping the old task would exceed the disruption budget")
+			r.report(next, state.Reason{Message: "cannot start: stopping the old task would exceed the disruption budget"})
 		}
 	case !isOtherDown || r.hasPassed(due):
 		r.Spare--
@@ -264,7 +263,8 @@ func (r *Rotation) checkProgress(next *Task) {
 		end = due
 	}
 	if hasFailed(&next.Report) || !next.Report.Ready() && r.hasPassed(end) {
-		r.report(next, "is not healthy: "+cmp.Or(next.Report.Ended.Message, next.Report.Reason.Message, "it is starting"))
+		why := cmp.Or(next.Report.Ended, next.Report.Reason, state.Reason{Message: "it is starting"})
+		r.report(next, state.Reason{Message: "is not healthy: "}.Quote(why))
 	}
 }
 
@@ -274,8 +274,8 @@ func hasFailed(r *state.Report) bool {
 		(HasCrashed(r) || r.Phase == state.PhaseFailed || r.Health == state.HealthUnhealthy)
 }
 
-func (r *Rotation) report(next *Task, problem string) {
-	r.out.Problem = cmp.Or(r.out.Problem, next.blame(ReasonUnrotated, fmt.Sprintf(" has new credentials and %s", problem)))
+func (r *Rotation) report(next *Task, problem state.Reason) {
+	r.out.Problem = cmp.Or(r.out.Problem, next.blame(ReasonUnrotated, " has new credentials and ").Quote(problem))
 }
 
 // hasPassed reports whether a time has come, and otherwise schedules a wakeup.

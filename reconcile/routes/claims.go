@@ -134,35 +134,36 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 	const portFix = "remove one of them, or move the ingress with `gitopsctl ingress set`"
 	own := newClaims(c.settings)
 	own.Add(source, stack)
-	reject := func(id, field, format string, args ...any) *state.Reason {
-		return &state.Reason{ID: id, Message: Locate(stack.Origin(field), fmt.Sprintf(format, args...))}
+	reject := func(id, field, next, format string, args ...any) *state.Reason {
+		why := state.Reason{ID: id, Message: Locate(stack.Origin(field), fmt.Sprintf(format, args...))}
+		return new(why.Advise("%s", next))
 	}
 	for i := range stack.Services {
 		s := &stack.Services[i]
 		for k := range s.Routes {
 			r, field := &s.Routes[k], manifest.RouteField(s.Name, k)
-			if conflict := c.conflict(claim{stack.Name, source, r}); conflict != "" {
-				return reject(ReasonConflict, field, "route %s %s", r.URL(s.Name), conflict)
+			if conflict, fix := c.conflict(claim{stack.Name, source, r}); conflict != "" {
+				return reject(ReasonConflict, field, fix, "route %s %s", r.URL(s.Name), conflict)
 			}
 			for _, port := range c.settings.Ports(r) {
 				if s.NetworkMode == "host" && r.Port == port {
-					const loop = "route %s leads to host port %d, which the ingress itself uses; set the route's port"
-					return reject(ReasonPort, field, loop, r.URL(s.Name), port)
+					const loop = "route %s leads to host port %d, which the ingress itself uses"
+					return reject(ReasonPort, field, "set the route's port", loop, r.URL(s.Name), port)
 				}
 				if by := cmp.Or(c.published[port], own.published[port]); by != "" {
-					return reject(ReasonPort, field, "route %s needs port %d, which stack %s publishes; %s",
-						r.URL(s.Name), port, by, portFix)
+					return reject(ReasonPort, field, portFix, "route %s needs port %d, which stack %s publishes",
+						r.URL(s.Name), port, by)
 				}
 			}
 		}
 		for _, p := range s.Ports {
 			isUIPort := p.Published == c.settings.HTTPPort || p.Published == c.settings.HTTPSPort
 			if isUIPort && c.settings.UIHost != "" && p.Proto() == "tcp" {
-				return reject(ReasonPort, s.Name+".ports", "port %d serves the web UI; %s", p.Published, portFix)
+				return reject(ReasonPort, s.Name+".ports", portFix, "port %d serves the web UI", p.Published)
 			}
 			if by := c.routed[p.Published]; by != "" && p.Proto() == "tcp" {
-				return reject(ReasonPort, s.Name+".ports", "port %d serves the routes of stack %s; %s",
-					p.Published, by, portFix)
+				return reject(ReasonPort, s.Name+".ports", portFix, "port %d serves the routes of stack %s",
+					p.Published, by)
 			}
 		}
 	}
@@ -171,10 +172,10 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 
 // conflict describes why a route cannot be claimed, or returns "". Stacks of one source may divide
 // a host among themselves. Another source may not take any request that a route already matches.
-func (c *Claims) conflict(next claim) string {
+func (c *Claims) conflict(next claim) (problem, fix string) {
 	r := next.route
 	if r.Host != "" && r.Host == c.settings.UIHost {
-		return "has the host name of the web UI; use another host, or change `gitopsctl ingress set --ui-host`"
+		return "has the host name of the web UI", "use another host, or change `gitopsctl ingress set --ui-host`"
 	}
 	isHeld := c.held(next.stack, r) != nil
 	_, domain, _ := strings.Cut(r.Host, ".")
@@ -190,13 +191,13 @@ func (c *Claims) conflict(next claim) string {
 			hidesWildcard := !sameSource && !sameHost && strings.HasPrefix(other.route.Path, r.Path+"/")
 			switch {
 			case !isHeld && (isEqual || isCovered || hidesWildcard):
-				return fmt.Sprintf("would take requests from stack %s; use another host or path", other.stack)
+				return fmt.Sprintf("would take requests from stack %s", other.stack), "use another host or path"
 			case sameHost && other.route.TLS != r.TLS:
-				return fmt.Sprintf("has other TLS settings than stack %s on that host; make them equal", other.stack)
+				return fmt.Sprintf("has other TLS settings than stack %s on that host", other.stack), "make them equal"
 			}
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // Locate prefixes a message with a position, if that is known.

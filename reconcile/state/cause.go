@@ -36,9 +36,13 @@ const (
 	CauseStorage        CauseCode = "storage"         // it cannot write or apply the log
 )
 
-// Restate returns the reason with another message. It keeps the ID and the cause.
+// Restate returns the reason with another message. It keeps the ID and the cause, and the next step if the new
+// message still has it.
 func (r Reason) Restate(format string, args ...any) Reason {
 	r.Message = fmt.Sprintf(format, args...)
+	if r.nextIndex() < 0 {
+		r.Next = ""
+	}
 	return r
 }
 

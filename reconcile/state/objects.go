@@ -67,6 +67,8 @@ type Reason struct {
 	ID      string `json:"id"`
 	Message string `json:"message"`
 	Cause   Cause  `json:"cause,omitzero" since:"7"`
+	// Next repeats the part of Message that says what to do. [Reason.Advise] sets it.
+	Next string `json:"next,omitempty" since:"8"`
 }
 
 func (r Reason) String() string {

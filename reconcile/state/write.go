@@ -124,7 +124,7 @@ func (w writer) reason(r Reason) writer {
 	if r.Cause != (Cause{}) { // valueIfSet would allocate for every reason
 		w = w.key("cause").value(r.Cause)
 	}
-	return append(w, '}')
+	return append(w.textIfSet("next", r.Next), '}')
 }
 
 func (w writer) revision(r manifest.Revision) writer {

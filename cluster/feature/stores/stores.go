@@ -256,8 +256,9 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 				l.Origin(), at, l.Error)
 		case l.Final && isRetired(v, key, l) && l.Expires.Sub(now) < l.TTL.Std()/4:
 			add(ReasonLease, l.Stack, api.SeverityError,
-				"tasks still use earlier credentials from %s, which expire at %s; see `gitopsctl status %s`",
-				l.Origin(), at, l.Stack)
+				"tasks still use earlier credentials from %s, which expire at %s", l.Origin(), at)
+			added := &all[len(all)-1]
+			added.Reason = added.Advise("see `gitopsctl status %s`", l.Stack)
 		}
 	}
 	return all

@@ -60,7 +60,8 @@ func explainOverlap(next *manifest.Service, source string) state.Reason {
 		return state.Reason{}
 	}
 	return state.Reason{ID: "start-first-data", Message: source + " has written files, so old and new tasks that overlap " +
-		"both write to it, and both see the new commit's files; use order: stop-first without a rollout, or add :ro"}
+		"both write to it, and both see the new commit's files"}.
+		Advise("use order: stop-first without a rollout, or add :ro")
 }
 
 // findCheckout returns a service's mount of the writable copy of a path, preferably one that writes, or nil.

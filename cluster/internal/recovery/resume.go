@@ -67,7 +67,7 @@ func (r *Resumer) Run(ctx context.Context, _ control.Leader) error {
 		r.survey(ctx, sv, "")
 		obstacle := r.findObstacle(ctx, sv)
 		err := r.Do(ctx, func() error {
-			if obstacle != "" {
+			if obstacle.Message != "" {
 				return r.recordObstacle(ctx, obstacle)
 			}
 			_, err := r.resume(ctx, sv, api.Operation{Actor: "leader"})
@@ -86,29 +86,28 @@ func (r *Resumer) Run(ctx context.Context, _ control.Leader) error {
 	return nil
 }
 
-// findObstacle explains why resuming could downgrade a service or repeat a job, or returns "".
-func (r *Resumer) findObstacle(ctx context.Context, sv *survivors) string {
+// findObstacle explains why resuming could downgrade a service or repeat a job, or returns the zero Reason.
+func (r *Resumer) findObstacle(ctx context.Context, sv *survivors) state.Reason {
 	const approve = "run `gitopsctl approve --restore` to continue anyway, " +
 		"which may replace running tasks and repeat jobs"
 	if name := sv.restrictedAhead(r.View()); name != "" {
-		return fmt.Sprintf("restricted worker %s has a newer state; if you trust that machine, "+
-			"adopt it with `gitopsctl approve --restore --trust %s`, or %s", name, name, approve)
+		return state.Reason{Message: "restricted worker " + name + " has a newer state"}.Advise("if you trust that machine, "+
+			"adopt it with `gitopsctl approve --restore --trust %s`, or %s", name, approve)
 	}
 	missing := sv.missingWorkers(r.View())
 	if sv.confirmed && len(missing) == 0 {
-		return ""
+		return state.Reason{}
 	}
 	// Without a complete survey, only Git can show that nothing newer was deployed.
 	problem := r.compareWithGit(ctx, sv, len(missing) > 0)
 	switch {
 	case problem == "":
-		return ""
+		return state.Reason{}
 	case len(missing) > 0:
-		return fmt.Sprintf(
-			"%s, and the state of %s could not be read; bring those nodes back with this version of gitopsd, or %s",
-			problem, strings.Join(missing, ", "), approve)
+		problem += ", and the state of " + strings.Join(missing, ", ") + " could not be read"
+		return state.Reason{Message: problem}.Advise("bring those nodes back with this version of gitopsd, or %s", approve)
 	}
-	return fmt.Sprintf("%s, and no surviving node confirms what was deployed; %s", problem, approve)
+	return state.Reason{Message: problem + ", and no surviving node confirms what was deployed"}.Advise(approve)
 }
 
 // compareWithGit describes a risky difference between Git and the latest known state, or returns "".
@@ -144,12 +143,12 @@ func (r *Resumer) compareWithGit(ctx context.Context, sv *survivors, workersMiss
 	return ""
 }
 
-func (r *Resumer) recordObstacle(ctx context.Context, obstacle string) error {
-	why := state.Reason{ID: ReasonPending, Message: "scheduling is paused after a restore: " + obstacle}
-	if recorded, paused := Pending(r.View()); !paused || recorded == why {
+func (r *Resumer) recordObstacle(ctx context.Context, obstacle state.Reason) error {
+	why := state.Reason{ID: ReasonPending, Message: "scheduling is paused after a restore: "}.Quote(obstacle)
+	if recorded, paused := Pending(r.View()); !paused || recorded.SameAs(why) {
 		return nil
 	}
-	r.cfg.Logger.Warn("cannot resume after the restore", "problem", obstacle)
+	r.cfg.Logger.Warn("cannot resume after the restore", "problem", obstacle.Message)
 	return control.ProposeAll(ctx, r, "leader", []state.Item{restoreEvent(r.Now(), "leader", r.cfg.ID, why)})
 }
 

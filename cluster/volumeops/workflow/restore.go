@@ -139,11 +139,9 @@ func (p *planner) recordRollback(op *Operation) (item state.Item) {
 		outcome, item = "code only, because the restore failed", append(item, failedRollbacks.Set(op.Stack, *op))
 	}
 	e, _ := p.v.Stacks.Get(op.Stack)
-	e.Value.Pinned = &state.Reason{
-		ID: e.Value.Pinned.ID,
-		Message: fmt.Sprintf("rolled back to %s: %s, by %s; run `gitopsctl unpin %s` to sync from Git again",
-			op.Rollback.Revision, outcome, op.Actor, op.Stack),
-	}
+	message := fmt.Sprintf("rolled back to %s: %s, by %s", op.Rollback.Revision, outcome, op.Actor)
+	e.Value.Pinned = new(state.Reason{ID: e.Value.Pinned.ID, Message: message}.
+		Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
 	return append(item, state.Put(op.Stack, e.Version, e.Value))
 }
 

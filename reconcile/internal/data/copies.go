@@ -86,15 +86,15 @@ func ExplainSplit(v *state.View, key string, nodes []string) state.Reason {
 	}
 	slices.Sort(names)
 	if IsHostPath(key) {
-		return reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran; "+
-			"add a placement constraint for the node that has its data", name, state.ListSome(names))
+		return reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
+			name, state.ListSome(names)).Advise("add a placement constraint for the node that has its data")
 	}
 	problem := "has separate copies on " + state.ListSome(names)
 	if len(AcceptedCopies(v, key, nodes)) == 0 {
 		problem = "has lost its chosen copy, and only outdated ones remain on " + state.ListSome(names)
 	}
-	return reasonf(ReasonVolumeSplit, "volume %s %s; look at them (`gitopsctl volume ls -o wide`), "+
-		"then run `gitopsctl volume choose %[1]s NODE`", name, problem)
+	return reasonf(ReasonVolumeSplit, "volume %s %s", name, problem).
+		Advise("look at them (`gitopsctl volume ls -o wide`), then run `gitopsctl volume choose %s NODE`", name)
 }
 
 // PinName is the name of the record that says which copy of the data a slot uses.

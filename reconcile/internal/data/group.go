@@ -132,9 +132,9 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 			continue
 		}
 		return reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
-			"see; add the placement constraint `node.hostname == %s`, or give it a volume of its own",
-			s.key, VolumeName(s.stack, "", 0, m), s.v.NodeName(node), users[0].key(),
-			s.cluster.Hostname(cmp.Or(home, node)))
+			"see", s.key, VolumeName(s.stack, "", 0, m), s.v.NodeName(node), users[0].key()).
+			Advise("add the placement constraint `node.hostname == %s`, or give it a volume of its own",
+				s.cluster.Hostname(cmp.Or(home, node)))
 	}
 	return state.Reason{}
 }

@@ -191,8 +191,8 @@ func explainApart(v *state.View, service string, stays, moves *state.Volume) sta
 		fix = "copy " + moves.Name + " to " + v.NodeName(stays.Node) + ", then run `gitopsctl volume forget " +
 			key + " --force`"
 	}
-	return reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node; %s",
-		service, stays.Name, v.NodeName(stays.Node), moves.Name, v.NodeName(moves.Node), fix)
+	return reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
+		service, stays.Name, v.NodeName(stays.Node), moves.Name, v.NodeName(moves.Node)).Advise("%s", fix)
 }
 
 func reasonf(id, format string, args ...any) state.Reason {

@@ -79,10 +79,11 @@ func markUndone(v *state.View, s *Standby, runs []state.Task) (item state.Item) 
 	}
 	for _, t := range runs {
 		message := fmt.Sprintf("the failover of %s may have undone its run for revision %s, which had not ended when the "+
-			"copy was made; run `gitopsctl job run %s`, or `gitopsctl standby dismiss %[3]s` if nothing is missing",
-			s.Name(), t.Revision, t.Key())
+			"copy was made", s.Name(), t.Revision)
+		why := state.Reason{ID: reconcile.ReasonJobUndone, Message: message}.
+			Advise("run `gitopsctl job run %s`, or `gitopsctl standby dismiss %[1]s` if nothing is missing", t.Key())
 		item = append(item, reconcile.UndoneJobs.Set(t.Key(), reconcile.UndoneJob{
-			Spec: t.Spec, Restart: t.Restart, Reason: state.Reason{ID: reconcile.ReasonJobUndone, Message: message},
+			Spec: t.Spec, Restart: t.Restart, Reason: why,
 		}))
 	}
 	return item
