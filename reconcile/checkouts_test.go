@@ -143,3 +143,22 @@ func TestAnImageWithoutTheOldVolumeWaits(t *testing.T) {
 		}
 	}
 }
+
+func TestAWaitForDataStallsTheStackWhateverItsDependentsAreCalled(t *testing.T) {
+	for _, dependent := range []string{"app", "web"} {
+		w, run := threeNodes(t)
+		run("commit c1", "shop\n  db db:17-vol check\n  "+dependent+" web:1 after=db:healthy")
+		run("settle", "")
+		run("commit c2", "shop\n  db db:18 check\n  "+dependent+" web:2 after=db:healthy")
+		run("settle for=30s", "")
+		stack := w.view().Stacks.Ref("shop").Value
+		if stack.Outcome.Kind != state.Stalled || stack.Outcome.Reason.ID != reconcile.ReasonImageMovedData {
+			t.Fatalf("the stack has not stalled:\n%s", run("status", ""))
+		}
+		w.put(reconcile.ApproveImageData(w.view(), &stack)...)
+		run("settle", "")
+		if w.view().Stacks.Ref("shop").Value.Outcome.Kind != state.Deployed {
+			t.Errorf("after the approval:\n%s", run("status", ""))
+		}
+	}
+}

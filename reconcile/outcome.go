@@ -21,6 +21,11 @@ type serviceResults struct {
 
 // collectResults inspects the services as they will be after this plan.
 func (s *stackRun) collectResults() (r serviceResults) {
+	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
+		if why := s.dataBlockers[name]; why.ID != "" && !s.isFailureHook(name) {
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, why)}}
+		}
+	}
 	denied, wasStalled := s.policyDenial().ID != "", s.next.Outcome.Kind == state.Stalled
 	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
@@ -49,8 +54,6 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case s.isFailureHook(name):
 		case turn == turnNever:
 			isHeldBack = true
-		case s.dataBlockers[name].ID != "":
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, s.dataBlockers[name])}}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
 				r.stalled = attributed(explainPause(s.v, state.ServiceKey(s.name, name), svc))
