@@ -361,7 +361,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		next.Waits = nil
 	}
 	held := a.freezeReason(next, spec)
-	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds()) && !a.in.approved
+	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds() || awaitsFailureHook(&old)) && !a.in.approved
 	gated := held == nil && needsGate && !isUpToDate(old, next.Wanted)
 	if endsRevert && isReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
 		next.Pinned = old.Pinned

@@ -27,9 +27,11 @@ func (s *stackRun) passGate() bool {
 		st.Pinned = nil
 	}
 	isPending := rel != nil && !isUpToDate(*st, w)
-	gated := isPending && (hasAwaitedReturn || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
+	followsHook := awaitsFailureHook(st) && !w.Removal()
+	willRevert := followsHook && s.revertTarget() != nil
+	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
-	if !gated || frozen {
+	if !gated || frozen || willRevert {
 		st.Waits = nil
 		return false
 	}

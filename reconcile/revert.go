@@ -85,6 +85,10 @@ func isUnrestored(s *state.Stack) bool {
 // isReturning reports whether the stack is on its way back to the stable release. A new change waits for that.
 func isReturning(s *state.Stack) bool { return isUnrestored(s) && s.Outcome.Kind == "" }
 
+// awaitsFailureHook reports whether the stack starts its way back once its failure hook has run. A new change waits
+// for both.
+func awaitsFailureHook(s *state.Stack) bool { return isUnfinishedRollback(s.Outcome) && !s.Removing }
+
 // hasChangedSinceRevert reports whether a reverted stack has accepted a release other than the one that failed.
 func hasChangedSinceRevert(s *state.Stack) bool {
 	isAccepted := s.Wanted.Decision == state.DecisionAccepted
