@@ -115,10 +115,12 @@ func olderProgress(s reconcile.StackStatus) Progress {
 func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
 	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone }
 	hasOwnFailure := func(s reconcile.ServiceStatus) bool { return s.Step == state.StepPaused || s.Bad.Commit != "" }
+	awaitsData := v.End == EndStalled && v.Reason.Is(state.ClassData)
+	isHeldWithStack := isRollingOut(svc) && !slices.ContainsFunc(stack.Services, hasOwnFailure)
 	switch {
 	case svc.Step == state.StepPaused:
 		return EndStalled, state.Reason{}
-	case v.End == EndStalled && v.Reason.Is(state.ClassData) && v.Reason.Cause.Service == svc.Name:
+	case awaitsData && (v.Reason.Cause.Service == svc.Name || isHeldWithStack):
 		return EndStalled, v.Reason
 	case isRollingOut(svc):
 		return "", state.Reason{}
