@@ -29,3 +29,14 @@ func TestShortCommitsKeepsImageDigests(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestAConcernTakesItsNextStepFromItsReason(t *testing.T) {
+	notice := Notice{}
+	notice.ID = ReasonDiskFull
+	notice.Message = "the disk is full"
+	notice.Reason = notice.Advise("enlarge it") // no verb that the search knows
+	c := Concerns(Evidence{Notices: []Notice{notice}})[0]
+	if c.Message != "the disk is full; enlarge it" || c.Cause != "the disk is full" || c.Next != "enlarge it" {
+		t.Errorf("got %+v", c)
+	}
+}
