@@ -27,9 +27,11 @@ func (s *stackRun) passGate() bool {
 		st.Pinned = nil
 	}
 	isPending := rel != nil && !isUpToDate(*st, w)
-	gated := isPending && (hasAwaitedReturn || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
+	followsHook := awaitsFailureHook(st) && !w.Removal()
+	willRevert := followsHook && s.revertTarget() != nil
+	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
-	if !gated || frozen {
+	if !gated || frozen || willRevert {
 		st.Waits = nil
 		return false
 	}
@@ -60,7 +62,7 @@ func (s *stackRun) passGate() bool {
 		})
 		return true
 	}
-	if st.Waits == nil || *st.Waits != *why {
+	if st.Waits == nil || !st.Waits.SameAs(*why) {
 		st.Waits = why
 		action := ActWait
 		if isBuildBlocked(st) {
@@ -103,8 +105,8 @@ func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	case opens.Equal(wall):
 		return nil, time.Time{}
 	case opens.IsZero():
-		return new(reasonf(ReasonWindow, "the sync windows never open; run %s to deploy now", approve)), time.Time{}
+		return new(reasonf(ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
 	}
-	return new(reasonf(ReasonWindow, "the next sync window opens at %s; run %s to deploy now",
-		opens.Format(timeLayout), approve)), opens
+	return new(reasonf(ReasonWindow, "the next sync window opens at %s", opens.Format(timeLayout)).
+		Advise("run %s to deploy now", approve)), opens
 }
