@@ -87,37 +87,43 @@ func readCommit(objects *objectStore, id plumbing.Hash) (*commit, error) {
 
 // parseCommit decodes a commit object. Its errors complete a sentence about the commit.
 func parseCommit(raw []byte) (*commit, error) {
-	header, _, _ := bytes.Cut(raw, []byte("\n\n"))
+	header, message, _ := bytes.Cut(raw, []byte("\n\n"))
 	if bytes.IndexByte(header, 0) >= 0 {
 		return nil, errors.New("has a NUL byte in its headers")
 	}
 	if err := checkHeaders(header, commitHeaders, "tree", "parent", "author", "committer"); err != nil {
 		return nil, err
 	}
+	// go-git gets only the required headers, because it needs quadratic time for a header with many lines.
 	var decoded object.Commit
-	if err := decoded.Decode(newObject(plumbing.CommitObject, raw)); err != nil {
+	if err := decoded.Decode(newObject(plumbing.CommitObject, commitHeaders.Find(header))); err != nil {
 		return nil, errors.New("is malformed")
 	}
-	subject, _, _ := strings.Cut(strings.TrimLeft(decoded.Message, "\n"), "\n")
+	subject, _, _ := strings.Cut(strings.TrimLeft(string(message), "\n"), "\n")
 	c := &commit{
 		tree:    decoded.TreeHash,
 		parents: decoded.ParentHashes,
 		author:  printable(decoded.Author.String(), 200),
 		when:    dateOf(decoded.Committer),
 		subject: printable(subject, 200),
-		payload: raw,
 	}
-	if count := bytes.Count(header, []byte("\ngpgsig ")); count > 0 {
-		// go-git joins repeated headers. More than one signature is refused, so only their number matters then.
-		c.signatures = slices.Repeat([]string{decoded.PGPSignature}, count)
-		// For a decoded commit, go-git copies the original bytes instead of encoding the fields again.
-		var payload plumbing.MemoryObject
-		if err := decoded.EncodeWithoutSignature(&payload); err != nil {
-			return nil, errors.New("is malformed")
-		}
-		c.payload = contentOf(&payload)
-	}
+	c.payload, c.signatures = splitSignatures(raw)
 	return c, nil
+}
+
+// signatureHeader matches a signature with its continuation lines and the line break before it.
+var signatureHeader = regexp.MustCompile(`\ngpgsig(?:-sha256)? .*(?:\n .*)*`)
+
+// splitSignatures returns the exact bytes of a commit without its signature headers, and the signatures for SHA-1.
+func splitSignatures(raw []byte) (payload []byte, signatures []string) {
+	header, _, _ := bytes.Cut(raw, []byte("\n\n"))
+	payload = signatureHeader.ReplaceAllFunc(header, func(match []byte) []byte {
+		if value, ok := strings.CutPrefix(string(match), "\ngpgsig "); ok {
+			signatures = append(signatures, strings.ReplaceAll(value, "\n ", "\n")+"\n")
+		}
+		return nil
+	})
+	return append(payload, raw[len(header):]...), signatures
 }
 
 // The headers with which commits and tags must begin.

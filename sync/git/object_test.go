@@ -2,6 +2,7 @@ package git
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -63,5 +64,20 @@ func TestCreateRepository(t *testing.T) {
 	b.run("", "fsck", "--strict")
 	if got := b.run("", "rev-parse", "HEAD"); got != want {
 		t.Errorf("HEAD is %s, want %s", got, want)
+	}
+}
+
+// go-git copies a header once for each of its lines, and no deadline can interrupt that.
+func TestLongHeadersAreDecodedInLinearSpace(t *testing.T) {
+	start := "tree " + strings.Repeat("a", 40) + "\nauthor a <a@b> 1 +0000\ncommitter a <a@b> 1 +0000\n"
+	for _, key := range []string{"gpgsig", "mergetag", "other"} {
+		raw := []byte(start + key + strings.Repeat(" x\n", 20_000) + "\nsubject\n")
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := parseCommit(raw)
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || allocated > 20<<20 {
+			t.Errorf("%s: allocated %d bytes: %v", key, allocated, err)
+		}
 	}
 }
