@@ -22,13 +22,15 @@
 //
 // # What go-git does
 //
-// go-git encodes and decodes the wire protocol for fetches and pushes, commits, tags, loose objects and pack indexes,
-// and it writes the pack of a push. These parts are implemented here, because those of go-git v5 do not fit:
+// go-git's sessions fetch and push over HTTP, through a client that adds the credentials, deadlines and size limits.
+// go-git also encodes and decodes the wire protocol over SSH, commits, tags, loose objects and pack indexes, and it
+// writes the pack of a push. These parts are implemented here, because those of go-git v5 do not fit:
 //
-//   - The HTTP and SSH transports, which only carry bytes. go-git's sessions remove multi_ack, which Azure DevOps
-//     requires, unless a global variable is changed. They also reduce the errors of a fetch to text, and do not limit
-//     the ref advertisement. Its SSH session reads the user's ssh_config, hides its connection from deadlines and
-//     cancellation, drops most of the server's stderr and cannot run git-lfs-authenticate.
+//   - The SSH session. go-git's decodes the output of the server without a hook for a limit on the refs, and keeps one
+//     line of stderr. It cannot run git-lfs-authenticate. Only process-wide settings can give its handshake a deadline,
+//     stop it from reading the user's ssh_config, and keep multi_ack, which Azure DevOps requires.
+//   - A filter in front of go-git's decoder of refs, which has no limit and rejects some advertisements that Git accepts.
+//   - Separating the signature from a commit. go-git needs quadratic time for a header with many lines.
 //   - The pack indexer and the object store, which stream large objects. go-git holds each object and delta base in
 //     memory.
 //   - The checks of trees, and of the headers of commits and tags. They reject what two programs could read

@@ -2,7 +2,6 @@ package git
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,123 +14,40 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp/sideband"
-)
-
-// The services of the Git protocol; see gitprotocol-pack(5).
-const (
-	uploadPack  = "git-upload-pack"
-	receivePack = "git-receive-pack"
+	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
 const (
-	agentName     = "git/gitopsd"
-	maxPushReport = 1 << 20
+	agentName      = "git/gitopsd"
+	maxPushReport  = 1 << 20
+	maxNegotiation = 8 << 20 // bytes of shallow and ACK lines, which go-git keeps in memory
 )
 
-// transport carries the bytes of one session with a server, over HTTP or SSH.
-type transport interface {
-	// advertise starts a service and returns its ref advertisement.
-	advertise(ctx context.Context, service string) (io.ReadCloser, error)
-	// send sends the session's only request and returns the response.
-	send(ctx context.Context, service string, request []byte) (io.ReadCloser, error)
-	// diagnose returns the cause of a failed read if the transport knows one, and otherwise err.
+// session is one use of a server over HTTP or SSH: an advertisement, then at most one request to the same service.
+type session interface {
+	advertise(ctx context.Context, service string) (*advertisement, *capability.List, error)
+	uploadPack(context.Context, *packp.UploadPackRequest, responseFilter) (*packp.UploadPackResponse, error)
+	// receivePack returns nil only if the server confirms the update of the ref.
+	receivePack(context.Context, *packp.ReferenceUpdateRequest) error
+	// diagnose returns the cause of a failure if the session knows one, and otherwise err.
 	diagnose(ctx context.Context, err error) error
 	close()
 }
 
-// smartRemote speaks version 0 of Git's smart protocol. go-git encodes and decodes all messages.
+// responseFilter wraps a response before go-git reads it.
+type responseFilter func(io.Reader) io.Reader
+
+// smartRemote speaks version 0 of Git's smart protocol; see gitprotocol-pack(5).
 type smartRemote struct {
-	transport
+	session
 	packLimit    int64
 	capabilities *capability.List // nil until the server has advertised them
 }
 
 func (r *smartRemote) refs(ctx context.Context) (*advertisement, error) {
-	return r.discover(ctx, uploadPack)
-}
-
-// discover starts a service and reads its refs and capabilities.
-func (r *smartRemote) discover(ctx context.Context, service string) (*advertisement, error) {
-	body, err := r.advertise(ctx, service)
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	_, isHTTP := r.transport.(*httpTransport)
-	a, capabilities, err := readAdvert(limitedRefs(ctx, body), isHTTP)
-	if err != nil {
-		return nil, r.diagnose(ctx, err)
-	}
+	a, capabilities, err := r.advertise(ctx, transport.UploadPackServiceName)
 	r.capabilities = capabilities
-	return a, nil
-}
-
-// readAdvert decodes a ref advertisement. Over HTTP, it begins with a line that names the service.
-func readAdvert(body io.Reader, hasServiceLine bool) (*advertisement, *capability.List, error) {
-	in := bufferResponse(body)
-	if hasServiceLine {
-		if err := skipServiceLine(in); err != nil {
-			return nil, nil, err
-		}
-	}
-	const versionLine = "000eversion 1\n" // go-git rejects it; no ref has a line of this length
-	if length, _ := in.Peek(4); string(length) == versionLine[:4] {
-		_, _ = in.Discard(len(versionLine))
-	}
-	decoded := packp.NewAdvRefs()
-	err := decoded.Decode(readerFunc(func(p []byte) (int, error) {
-		if len(decoded.References) > maxRefs {
-			return 0, errTooManyRefs
-		}
-		return in.Read(p)
-	}))
-	malformed, isMalformed := errors.AsType[*packp.ErrUnexpectedData](err)
-	if isMalformed && bytes.Contains(malformed.Data, []byte("object-format=sha256")) {
-		return nil, nil, errSHA256
-	}
-	if err != nil && !errors.Is(err, packp.ErrEmptyAdvRefs) {
-		return nil, nil, protocolError(err, "list of refs")
-	}
-	return newAdvertisement(decoded), decoded.Capabilities, nil
-}
-
-func skipServiceLine(in io.Reader) error {
-	lines := pktline.NewScanner(in)
-	hasService := lines.Scan() && bytes.HasPrefix(lines.Bytes(), []byte("# service=git-"))
-	hasFlush := hasService && lines.Scan() && len(lines.Bytes()) == 0
-	if err := lines.Err(); err != nil {
-		return protocolError(err, "list of refs")
-	}
-	if !hasFlush {
-		return errNotGit
-	}
-	return nil
-}
-
-// newAdvertisement converts go-git's advertisement, without the refs whose names are invalid.
-func newAdvertisement(decoded *packp.AdvRefs) *advertisement {
-	a := &advertisement{
-		refs:            map[string]string{},
-		peeled:          map[string]string{},
-		servesAnyCommit: decoded.Capabilities.Supports(capability.AllowReachableSHA1InWant),
-	}
-	if decoded.Head != nil {
-		a.refs["HEAD"] = decoded.Head.String()
-	}
-	for name, id := range decoded.References {
-		if name == "HEAD" || isValidRef(name) {
-			a.refs[name] = id.String()
-		}
-	}
-	for name, id := range decoded.Peeled {
-		a.peeled[name] = id.String()
-	}
-	for _, symref := range decoded.Capabilities.Get(capability.SymRef) {
-		if target, ok := strings.CutPrefix(symref, "HEAD:"); ok {
-			a.head = target
-		}
-	}
-	return a
+	return a, err
 }
 
 func (r *smartRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.Reader) error) ([]string, error) {
@@ -140,24 +56,32 @@ func (r *smartRemote) fetch(ctx context.Context, req fetchRequest, sink func(io.
 			return nil, err
 		}
 	}
-	request, err := r.encodeFetch(req)
-	if err != nil {
-		return nil, err
+	request := r.newUploadPackRequest(req)
+	if request.IsEmpty() { // the want is among the haves
+		return nil, nil
 	}
-	body, err := r.send(ctx, uploadPack, request)
+	var in, afterNegotiation io.Reader
+	response, err := r.uploadPack(ctx, request, func(body io.Reader) io.Reader {
+		afterNegotiation = bufferResponse(limitedPack(ctx, body, r.packLimit))
+		in = limitReader(ctx, afterNegotiation, maxNegotiation, "the response before the pack", "")
+		return readerFunc(func(p []byte) (int, error) { return in.Read(p) })
+	})
 	if err != nil {
-		return nil, err
+		return nil, r.diagnose(ctx, protocolError(err, "response"))
 	}
-	defer body.Close()
-	shallow, err := r.decodeFetch(limitedPack(ctx, body, r.packLimit), sink)
-	if err != nil {
+	in = afterNegotiation
+	if err := sink(r.packReader(response)); err != nil {
 		return nil, r.diagnose(ctx, err)
+	}
+	var shallow []string
+	for _, id := range response.Shallows {
+		shallow = append(shallow, id.String())
 	}
 	return shallow, nil
 }
 
-// encodeFetch encodes the wants, the haves and "done" together. Without negotiation, a fetch takes one round trip.
-func (r *smartRemote) encodeFetch(req fetchRequest) ([]byte, error) {
+// newUploadPackRequest puts the want and all haves in one request, so that a fetch takes one round trip.
+func (r *smartRemote) newUploadPackRequest(req fetchRequest) *packp.UploadPackRequest {
 	// This selects multi_ack if it is offered, which Azure DevOps requires. It only adds ACK lines to the response.
 	request := packp.NewUploadPackRequestFromCapabilities(r.capabilities)
 	request.Capabilities.Delete(capability.ThinPack) // the indexer needs every delta base in the pack
@@ -171,6 +95,7 @@ func (r *smartRemote) encodeFetch(req fetchRequest) ([]byte, error) {
 	request.Wants = parseIDs(req.want)
 	canDeepen := r.capabilities.Supports(capability.Shallow)
 	if canDeepen {
+		_ = request.Capabilities.Set(capability.Shallow)
 		request.Shallows = parseIDs(req.shallow...)
 		request.Depth = packp.DepthCommits(req.depth)
 	}
@@ -178,13 +103,7 @@ func (r *smartRemote) encodeFetch(req fetchRequest) ([]byte, error) {
 	if canDeepen || len(req.shallow) == 0 {
 		request.Haves = parseIDs(req.have...)
 	}
-	var out bytes.Buffer
-	err := errors.Join(
-		request.UploadRequest.Encode(&out),
-		request.UploadHaves.Encode(&out, false),
-		pktline.NewEncoder(&out).EncodeString("done\n"),
-	)
-	return out.Bytes(), err
+	return request
 }
 
 func parseIDs(hex ...string) (ids []plumbing.Hash) {
@@ -194,36 +113,22 @@ func parseIDs(hex ...string) (ids []plumbing.Hash) {
 	return ids
 }
 
-// decodeFetch reads the shallow commits and the acknowledgments, and streams the pack to sink.
-func (r *smartRemote) decodeFetch(body io.Reader, sink func(io.Reader) error) (shallow []string, err error) {
-	in := bufferResponse(body)
-	var update packp.ShallowUpdate
-	if r.capabilities.Supports(capability.Shallow) {
-		if err := update.Decode(in); err != nil {
-			return nil, protocolError(err, "list of shallow commits")
-		}
-	}
-	for _, id := range update.Shallows {
-		shallow = append(shallow, id.String())
-	}
-	// The decoder reads any number of ACK lines. Its flag for multi_ack only changes the text of errors.
-	if err := new(packp.ServerResponse).Decode(in, false); err != nil {
-		return nil, protocolError(err, "response")
-	}
+// packReader returns the pack in the rest of a response.
+func (r *smartRemote) packReader(response io.Reader) io.Reader {
 	if r.capabilities.Supports(capability.Sideband64k) {
-		return shallow, sink(mapErrors(sideband.NewDemuxer(sideband.Sideband64k, in), sidebandError))
+		return mapErrors(sideband.NewDemuxer(sideband.Sideband64k, response), sidebandError)
 	}
-	return shallow, sink(mapErrors(in, func(err error) error {
+	return mapErrors(response, func(err error) error {
 		if errors.Is(err, errTruncated) {
 			return io.EOF // without a sideband, the pack ends with the response
 		}
 		return err
-	}))
+	})
 }
 
 // push moves a branch from parent to commit, or creates it.
 func (r *smartRemote) push(ctx context.Context, branch string, parent, commit plumbing.Hash, pack io.Reader) error {
-	a, err := r.discover(ctx, receivePack)
+	a, _, err := r.advertise(ctx, transport.ReceivePackServiceName)
 	if err != nil {
 		return err
 	}
@@ -237,30 +142,29 @@ func (r *smartRemote) push(ctx context.Context, branch string, parent, commit pl
 	request := packp.NewReferenceUpdateRequest()
 	request.Commands = []*packp.Command{command}
 	request.Packfile = io.NopCloser(pack)
-	var out bytes.Buffer
-	if err := errors.Join(request.Capabilities.Set(capability.ReportStatus), request.Encode(&out)); err != nil {
-		return err
-	}
-	body, err := r.send(ctx, receivePack, out.Bytes())
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	if err := decodePushReport(body); err != nil {
+	_ = request.Capabilities.Set(capability.ReportStatus) // fails only for invalid arguments
+	if err := r.receivePack(ctx, request); err != nil {
 		return r.diagnose(ctx, err)
 	}
 	return nil
 }
 
-// decodePushReport returns nil only if the server confirms the update of the ref.
+func limitedPushReport(body io.Reader) io.Reader {
+	return bufferResponse(io.LimitReader(body, maxPushReport))
+}
+
 func decodePushReport(body io.Reader) error {
+	report := packp.NewReportStatus()
+	return checkPushReport(report, report.Decode(limitedPushReport(body)))
+}
+
+// checkPushReport returns nil only if the report confirms the update of the ref. err explains a missing report.
+func checkPushReport(report *packp.ReportStatus, err error) error {
 	rejected := func(why string) error {
 		return fail(PushRejected, "the server rejected the push: "+printable(why, 300), "check the branch protection rules")
 	}
-	report := packp.NewReportStatus()
-	err := report.Decode(bufferResponse(io.LimitReader(body, maxPushReport)))
 	switch {
-	case report.UnpackStatus == "":
+	case report == nil, report.UnpackStatus == "":
 		return protocolError(err, "report of the push")
 	case report.UnpackStatus != "ok":
 		return rejected("unpack " + report.UnpackStatus)

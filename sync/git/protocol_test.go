@@ -106,3 +106,81 @@ func TestPushReports(t *testing.T) {
 		}
 	}
 }
+
+// Git ignores what it cannot use in an advertisement. go-git alone rejects all of it, but accepts malformed IDs.
+func TestUnusualAdvertisements(t *testing.T) {
+	t.Parallel()
+	id := strings.Repeat("a", 40)
+	main := id + " refs/heads/main"
+	for lines, want := range map[string]error{
+		main:                                     nil,
+		main + "\x00agent= session-id= filter=x": nil,
+		main + "\x00agent=proxy agent=git":       nil,
+		main + "\x00\n" + id + " refs/heads/my draft": nil,
+		"version 1\n" + main + "\x00":                 nil,
+		"version 2\n" + main + "\x00":                 Corrupt,
+		id + " HEAD\x00\nxyz refs/heads/main":         Corrupt,
+		id + id[:24] + " HEAD\x00":                    InvalidSource,
+	} {
+		url, ca := tlsServer(t, advertise(func(w io.Writer) {
+			for line := range strings.Lines(lines) {
+				pkt(w, line)
+			}
+			io.WriteString(w, "0000")
+		}))
+		spec := Spec{Name: "shop", URL: url + "/repo.git", Branch: "main", Auth: Auth{CA: ca}}
+		if _, err := newStore(t, Limits{}).Resolve(testCtx(t), spec); !errors.Is(err, want) {
+			t.Errorf("%q: got %v, want %v", lines, err, want)
+		}
+	}
+}
+
+// go-git keeps every acknowledgment in memory.
+func TestAcknowledgmentsAreLimited(t *testing.T) {
+	t.Parallel()
+	url, ca := tlsServer(t, packAnswer(strings.Repeat("0031ACK "+strings.Repeat("a", 40)+"\n", 200_000)))
+	_, err := pull(t, newStore(t, Limits{History: 1}), Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{CA: ca}})
+	wantError(t, err, TooLarge, "before the pack")
+}
+
+// go-git's session reduces these errors to text, removes multi_ack and unescapes the path.
+func TestFetchErrorsKeepTheirReason(t *testing.T) {
+	t.Parallel()
+	refs := advertise(func(w io.Writer) {
+		pkt(w, strings.Repeat("a", 40)+" HEAD\x00multi_ack shallow\n")
+		io.WriteString(w, "0000")
+	})
+	for _, c := range []struct {
+		status int
+		body   string
+		reason Reason
+		text   string
+	}{
+		{200, "", Unreachable, "closed before the response"},
+		{200, "000eERR denied", AuthFailed, "server error: denied"},
+		{200, "0000000eERR denied", AuthFailed, "server error: denied"},
+		{200, "0000zzzz", Unreachable, "not use the Git protocol"},
+		{200, "000dshallow x", Corrupt, "malformed line"},
+		{200, "00000008junk", Corrupt, "malformed line"},
+		{200, "00000000", Corrupt, "malformed line"},
+		{403, "", AuthFailed, "status 403"},
+	} {
+		url, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/old/info/refs":
+				http.Redirect(w, r, "/c%23/info/refs", http.StatusFound)
+			case "/c#/info/refs":
+				refs(w, r)
+			default:
+				request, _ := io.ReadAll(r.Body)
+				if r.URL.Path != "/c#/git-upload-pack" || !bytes.Contains(request, []byte("multi_ack")) {
+					t.Errorf("%s received %q", r.URL, request)
+				}
+				w.WriteHeader(c.status)
+				io.WriteString(w, c.body)
+			}
+		}))
+		_, err := pull(t, newStore(t, Limits{}), Spec{Name: "shop", URL: url + "/old", Auth: Auth{CA: ca}})
+		wantError(t, err, c.reason, c.text)
+	}
+}

@@ -53,9 +53,9 @@ func openRemote(spec Spec, l location, limits Limits) (remote, error) {
 	case schemeLocal:
 		return openLocal(l, limits)
 	case schemeSSH:
-		r.transport, err = openSSH(spec, l, limits)
+		r.session, err = openSSH(spec, l, limits)
 	default:
-		r.transport, err = openHTTP(spec, l, limits)
+		r.session, err = openHTTPSession(spec, l, limits)
 	}
 	if err != nil {
 		return nil, err

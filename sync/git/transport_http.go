@@ -1,7 +1,6 @@
 package git
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -16,7 +15,7 @@ import (
 	"time"
 )
 
-// httpTransport carries a session over smart HTTP; see gitprotocol-http(5).
+// httpTransport sends the HTTP requests of Git and Git LFS, with the source's credentials, CA and deadlines.
 type httpTransport struct {
 	spec     Spec
 	base     *url.URL
@@ -88,52 +87,15 @@ func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) er
 	return nil
 }
 
-func (r *httpTransport) advertise(ctx context.Context, service string) (io.ReadCloser, error) {
-	res, err := r.request(ctx, http.MethodGet, "/info/refs?service="+service, nil)
-	if err != nil {
-		return nil, err
-	}
-	if got := mediaType(res); got != "application/x-"+service+"-advertisement" {
-		res.Body.Close()
-		return nil, fail(Unreachable, "the server responded with "+printable(got, 60)+", not with the smart Git protocol",
-			"check that the URL is a clone URL, not a web page")
-	}
-	// After a redirect, the request goes to the new path.
-	if path, ok := strings.CutSuffix(res.Request.URL.Path, "/info/refs"); ok {
-		r.base.Path = path
-		r.base.RawPath = ""
-	}
-	return res.Body, nil
-}
-
-func (r *httpTransport) send(ctx context.Context, service string, request []byte) (io.ReadCloser, error) {
-	res, err := r.request(ctx, http.MethodPost, "/"+service, request)
-	if err != nil {
-		return nil, err
-	}
-	return res.Body, nil
-}
-
-func (r *httpTransport) diagnose(_ context.Context, err error) error { return err }
-
-// request returns a response with status 200, or an error. The path of a POST is its service.
-func (r *httpTransport) request(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+// send adds the credentials to a request, and returns a response with status 200 or an error.
+func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 	if err := heldBy(r.spec.pollKey()); err != nil {
 		return nil, err
 	}
-	if err := r.renewToken(ctx); err != nil {
+	if err := r.renewToken(req.Context()); err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, r.base.String()+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, fail(InvalidSource, "invalid URL", urlForms)
-	}
 	req.Header.Set("User-Agent", agentName)
-	if method == http.MethodPost {
-		service := strings.TrimPrefix(path, "/")
-		req.Header.Set("Content-Type", "application/x-"+service+"-request")
-		req.Header.Set("Accept", "application/x-"+service+"-result")
-	}
 	if r.hasCredentials() {
 		req.SetBasicAuth(r.user, r.password)
 	}

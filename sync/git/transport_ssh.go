@@ -1,6 +1,7 @@
 package git
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,12 +13,13 @@ import (
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing/format/pktline"
-	gitio "github.com/go-git/go-git/v5/utils/ioutil"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"golang.org/x/crypto/ssh"
 )
 
-// sshTransport carries a session over SSH. It uses no ssh program, agent or ssh_config: the Spec has all settings.
-type sshTransport struct {
+// sshSession is a session over SSH. It uses no ssh program, agent or ssh_config: the Spec has all settings.
+type sshSession struct {
 	loc    location
 	config *ssh.ClientConfig
 	limits Limits
@@ -34,7 +36,7 @@ type sshTransport struct {
 	hasExited        bool
 }
 
-func openSSH(spec Spec, l location, limits Limits) (*sshTransport, error) {
+func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
 	signer, err := parseKey(spec.Auth)
 	if err != nil {
 		return nil, err
@@ -49,7 +51,7 @@ func openSSH(spec Spec, l location, limits Limits) (*sshTransport, error) {
 		ClientVersion: "SSH-2.0-gitopsd",
 	}
 	hosts.configure(config, l.address())
-	return &sshTransport{loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
+	return &sshSession{loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
 }
 
 func (l location) address() string {
@@ -85,7 +87,7 @@ func parseKey(a Auth) (ssh.Signer, error) {
 }
 
 // connect starts a command on the server. Its %s stands for the repository's path.
-func (r *sshTransport) connect(ctx context.Context, command string) error {
+func (r *sshSession) connect(ctx context.Context, command string) error {
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
 		return connectionError(err)
@@ -122,7 +124,7 @@ func (r *sshTransport) connect(ctx context.Context, command string) error {
 	return nil
 }
 
-func (r *sshTransport) sshError(ctx context.Context, err error) error {
+func (r *sshSession) sshError(ctx context.Context, err error) error {
 	var own *Error
 	if errors.As(err, &own) {
 		return own
@@ -137,30 +139,52 @@ func (r *sshTransport) sshError(ctx context.Context, err error) error {
 	return fail(Unreachable, "the SSH connection failed: "+printable(err.Error(), 200), "")
 }
 
-func (r *sshTransport) advertise(ctx context.Context, service string) (io.ReadCloser, error) {
+func (r *sshSession) advertise(ctx context.Context, service string) (*advertisement, *capability.List, error) {
 	if err := r.connect(ctx, service+" '%s'"); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	r.isServiceStarted = true
-	return io.NopCloser(r.stdout), nil
+	a, capabilities, err := readAdvert(limitedRefs(ctx, r.stdout), false)
+	if err != nil {
+		return nil, nil, r.diagnose(ctx, err)
+	}
+	return a, capabilities, nil
 }
 
-func (r *sshTransport) send(ctx context.Context, service string, request []byte) (io.ReadCloser, error) {
-	if _, err := r.stdin.Write(request); err != nil {
-		return nil, r.diagnose(ctx, streamError(err))
+func (r *sshSession) uploadPack(
+	_ context.Context, request *packp.UploadPackRequest, filter responseFilter,
+) (*packp.UploadPackResponse, error) {
+	var out bytes.Buffer
+	err := errors.Join(
+		request.UploadRequest.Encode(&out),
+		request.UploadHaves.Encode(&out, false),
+		pktline.NewEncoder(&out).EncodeString("done\n"),
+	)
+	if err != nil {
+		return nil, err
 	}
-	if service == uploadPack {
-		return io.NopCloser(r.stdout), nil
+	if _, err := out.WriteTo(r.stdin); err != nil {
+		return nil, streamError(err)
+	}
+	response := packp.NewUploadPackResponse(request)
+	return response, response.Decode(io.NopCloser(filter(r.stdout)))
+}
+
+func (r *sshSession) receivePack(_ context.Context, request *packp.ReferenceUpdateRequest) error {
+	var out bytes.Buffer
+	if err := request.Encode(&out); err != nil {
+		return err
+	}
+	if _, err := out.WriteTo(r.stdin); err != nil {
+		return streamError(err)
 	}
 	_ = r.stdin.Close()
-	return gitio.NewReadCloserWithCloser(io.NopCloser(r.stdout), func() error {
-		r.waitForExit() // lets the server finish its hooks
-		return nil
-	}), nil
+	defer r.waitForExit() // lets the server finish its hooks
+	return decodePushReport(r.stdout)
 }
 
 // diagnose reports a cancellation or stall as such, and explains a truncated response with the command's stderr.
-func (r *sshTransport) diagnose(ctx context.Context, err error) error {
+func (r *sshSession) diagnose(ctx context.Context, err error) error {
 	if cause := cmp.Or(ctx.Err(), r.conn.stallError()); cause != nil {
 		return cause
 	}
@@ -175,7 +199,7 @@ func (r *sshTransport) diagnose(ctx context.Context, err error) error {
 
 // waitForExit waits briefly for the command to exit, because stderr may arrive after stdout has ended. It then closes
 // the connection.
-func (r *sshTransport) waitForExit() {
+func (r *sshSession) waitForExit() {
 	if r.hasExited {
 		return
 	}
@@ -186,7 +210,7 @@ func (r *sshTransport) waitForExit() {
 	r.client.Close()
 }
 
-func (r *sshTransport) close() {
+func (r *sshSession) close() {
 	if r.stop != nil {
 		defer r.stop()
 	}
