@@ -2,6 +2,7 @@ package git
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -182,5 +183,69 @@ func TestFetchErrorsKeepTheirReason(t *testing.T) {
 		}))
 		_, err := pull(t, newStore(t, Limits{}), Spec{Name: "shop", URL: url + "/old", Auth: Auth{CA: ca}})
 		wantError(t, err, c.reason, c.text)
+	}
+}
+
+func TestPackHasItsOwnLimit(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	content := make([]byte, maxNegotiation+1<<20)
+	rand.Read(content)
+	b.push(map[string]string{"large": string(content)})
+	url, ca := tlsServer(t, gitHTTP(b, nil))
+	spec := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}}
+	mustPull(t, newStore(t, Limits{}), spec)
+	_, err := pull(t, newStore(t, Limits{Pack: 4 << 20, History: 1}), spec)
+	wantError(t, err, TooLarge, "the pack is larger than 4 MiB")
+}
+
+func newCommitOn(b *builder) NewCommit {
+	return NewCommit{
+		Parent: b.push(map[string]string{"f": "old"}),
+		Branch: "main",
+		Files:  map[string][]byte{"f": []byte("new")},
+		Author: "bot <bot@example.com>",
+	}
+}
+
+func TestPushOverSSH(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.run("", "config", "receive.hideRefs", "refs/heads/protected")
+	c := newCommitOn(b)
+	spec := newSSH(t, b).spec(b)
+	s := newStore(t, Limits{})
+	if err := s.Push(testCtx(t), spec, c); err != nil || b.run("", "show", "main:f") != "new" {
+		t.Fatalf("not pushed: %v", err)
+	}
+	c.Branch = "protected"
+	wantError(t, s.Push(testCtx(t), spec, c), PushRejected, "hidden ref")
+}
+
+// go-git's session alone takes an empty response, or a report without the ref, for success.
+func TestPushOverHTTPNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.run("", "config", "http.receivepack", "true")
+	c := newCommitOn(b)
+	backend := gitHTTP(b, nil)
+	for report, want := range map[string]error{
+		"":                      Unreachable,
+		"000eunpack ok\n":       Unreachable,
+		"000eunpack ok\n0000":   Unreachable,
+		"0010unpack full\n0000": PushRejected,
+		"000eERR denied":        AuthFailed,
+	} {
+		url, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/git-receive-pack") {
+				io.WriteString(w, report)
+				return
+			}
+			backend.ServeHTTP(w, r)
+		}))
+		spec := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}}
+		if err := newStore(t, Limits{}).Push(testCtx(t), spec, c); !errors.Is(err, want) {
+			t.Errorf("%q: got %v, want %v", report, err, want)
+		}
 	}
 }

@@ -64,7 +64,7 @@ func tlsServer(t *testing.T, h http.Handler) (url, ca string) {
 	return srv.URL, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw}))
 }
 
-// sshServer serves git-upload-pack for one key.
+// sshServer serves fetches and pushes for one key.
 type sshServer struct {
 	addr    string
 	hostKey ssh.Signer
@@ -135,9 +135,10 @@ func serveSSH(conn net.Conn, conf *ssh.ServerConfig, b *builder) {
 				continue
 			}
 			_ = req.Reply(true, nil)
-			path, ok := strings.CutPrefix(string(req.Payload[4:]), "git-upload-pack '")
+			service, path, _ := strings.Cut(string(req.Payload[4:]), " '")
+			ok := service == "git-upload-pack" || service == "git-receive-pack"
 			path = strings.TrimSuffix(path, "'")
-			cmd := exec.Command("git", "upload-pack", path)
+			cmd := exec.Command("git", strings.TrimPrefix(service, "git-"), path)
 			cmd.Env = append(b.env, "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*")
 			cmd.Stdout, cmd.Stderr = ch, ch.Stderr()
 			in, err := cmd.StdinPipe()
