@@ -58,7 +58,7 @@ func (f *fakeForge) user(id int) jsonObject {
 }
 
 func (f *fakeForge) encode(p *fakePull) jsonObject {
-	var labels []jsonObject
+	labels := []jsonObject{}
 	for _, name := range p.labels {
 		labels = append(labels, jsonObject{"name": name})
 	}
@@ -103,7 +103,7 @@ func (f *fakeForge) route(mux *http.ServeMux, github, gitlab string, h func(fake
 		if n, _ := strconv.Atoi(r.PathValue("n")); n > 0 {
 			request.pull = f.pulls[n-1]
 		}
-		var result any = http.StatusBadRequest
+		result := forGitLab[any](f, http.StatusUnprocessableEntity, http.StatusBadRequest)
 		if f.cannotPush && strings.HasSuffix(path, "/git/refs") {
 			result = http.StatusForbidden
 		} else if r.Method == http.MethodGet || r.Method == http.MethodDelete || len(request.body) > 0 {
@@ -112,6 +112,11 @@ func (f *fakeForge) route(mux *http.ServeMux, github, gitlab string, h func(fake
 		switch value := result.(type) {
 		case int:
 			w.WriteHeader(value)
+			return
+		case jsonObject:
+			if r.Method == http.MethodPost {
+				w.WriteHeader(http.StatusCreated)
+			}
 		case []jsonObject:
 			query := r.URL.Query()
 			page, _ := strconv.Atoi(query.Get("page"))
@@ -119,7 +124,7 @@ func (f *fakeForge) route(mux *http.ServeMux, github, gitlab string, h func(fake
 			if query.Set("page", strconv.Itoa(page+1)); 2*page < len(value) {
 				w.Header().Set("Link", fmt.Sprintf(`<http://%s%s?%s>; rel="next"`, r.Host, r.URL.Path, query.Encode()))
 			}
-			result = value[min(2*page-2, len(value)):min(2*page, len(value))]
+			result = append([]jsonObject{}, value[min(2*page-2, len(value)):min(2*page, len(value))]...)
 		}
 		_ = json.NewEncoder(w).Encode(result)
 	})
@@ -154,7 +159,7 @@ func (f *fakeForge) servePulls(mux *http.ServeMux, tip func(branch string) strin
 	f.route(mux, "POST /git/refs", "POST /repository/branches", func(fakeRequest) any { return http.StatusCreated })
 	f.route(mux, "DELETE /git/refs/heads/{b...}", "DELETE /repository/branches/{b}", func(r fakeRequest) any {
 		f.deleted = append(f.deleted, r.PathValue("b"))
-		return http.StatusOK
+		return http.StatusNoContent
 	})
 	f.route(mux, "GET /issues/{n}/events", "GET /merge_requests/{n}/resource_label_events", func(r fakeRequest) any {
 		var out []jsonObject
