@@ -12,6 +12,7 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -48,13 +49,24 @@ func deliver(ctx context.Context, to api.NotifySpec, m message) error {
 	if to.Type == api.NotifySMTP {
 		return sendMail(ctx, u, newTLSConfig(to.CA), to, m)
 	}
-	if to.Type == api.NotifyDiscord { // otherwise Discord reports success before it has stored the message
-		query := u.Query()
-		query.Set("wait", "true")
-		u.RawQuery = query.Encode()
+	if to.Type == api.NotifyDiscord {
+		completeDiscordURL(u)
 	}
 	header, body := encode(to, m)
 	return post(ctx, u.String(), newTLSConfig(to.CA), header, body)
+}
+
+var discordHost = regexp.MustCompile(`(^|\.)discord(app)?\.com$`)
+
+// completeDiscordURL adds what a webhook URL lacks as Discord hands it out.
+func completeDiscordURL(u *url.URL) {
+	query := u.Query()
+	query.Set("wait", "true") // otherwise Discord reports success before it has stored the message
+	u.RawQuery = query.Encode()
+	// Without a version, Retry-After may be in milliseconds. Compatible services need not have versions.
+	if rest, ok := strings.CutPrefix(u.Path, "/api/webhooks/"); ok && discordHost.MatchString(u.Hostname()) {
+		u.Path = "/api/v10/webhooks/" + rest
+	}
 }
 
 // PostSigned makes one attempt to send JSON to a webhook, signed as notifications are. Its errors contain no

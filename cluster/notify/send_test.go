@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/textproto"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -68,6 +69,21 @@ func TestHTTPFormats(t *testing.T) {
 			t.Fatalf("%s: %v", kind, err)
 		}
 		assertContains(t, <-requests, want...)
+	}
+}
+
+func TestDiscordURLNamesAVersion(t *testing.T) {
+	for given, want := range map[string]string{
+		"//discord.com/api/webhooks/1/t?thread_id=2": "/api/v10/webhooks/1/t?thread_id=2&wait=true",
+		"//ptb.discordapp.com/api/webhooks/1/t":      "/api/v10/webhooks/1/t?wait=true",
+		"//discord.com/api/v9/webhooks/1/t":          "/api/v9/webhooks/1/t?wait=true",
+		"//chat.example.org/api/webhooks/1/t":        "/api/webhooks/1/t?wait=true",
+	} {
+		u, _ := url.Parse(given)
+		completeDiscordURL(u)
+		if got := u.RequestURI(); got != want {
+			t.Errorf("%s: got %s, want %s", given, got, want)
+		}
 	}
 }
 
