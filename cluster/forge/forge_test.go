@@ -229,3 +229,18 @@ func TestDeleteBranchIgnoresAMissingOne(t *testing.T) {
 		}
 	}
 }
+
+func TestValidationErrorsAreQuoted(t *testing.T) {
+	for list, want := range map[string]string{
+		`[{"code": "custom", "message": "no commits"}]`:      "Validation Failed (no commits)",
+		`[{"field": "base", "code": "invalid"}, "too long"]`: "Validation Failed (base invalid, too long)",
+		`null`: "Validation Failed",
+	} {
+		_, err := serve(t, api.ForgeSpec{Kind: "github"}, func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"message": "Validation Failed", "errors": `+list+`}`, http.StatusUnprocessableEntity)
+		}).Propose(t.Context(), Proposal{})
+		if !strings.HasSuffix(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

@@ -228,10 +228,14 @@ func responseError(res *http.Response, body []byte) error {
 		Message     any
 		Description string `json:"error_description"`
 		Scope       string
+		Errors      []json.RawMessage
 	}
 	_ = json.Unmarshal(body, &details) // the details are optional
 	if details.Message != nil {
 		details.Description = fmt.Sprint(details.Message)
+	}
+	if len(details.Errors) > 0 {
+		details.Description += " (" + joinValidationErrors(details.Errors) + ")"
 	}
 	text := fmt.Sprintf("%s %s: status %d: %.300s", res.Request.Method, res.Request.URL.Path, res.StatusCode,
 		cmp.Or(details.Description, http.StatusText(res.StatusCode)))
@@ -246,6 +250,19 @@ func responseError(res *http.Response, body []byte) error {
 		text += "; update the source's URL or --forge-api"
 	}
 	return &Error{res.StatusCode, report.CleanLine(text)}
+}
+
+// joinValidationErrors returns the text of GitHub's list "errors", whose items are objects or strings.
+func joinValidationErrors(items []json.RawMessage) string {
+	texts := make([]string, len(items))
+	for i, raw := range items {
+		var item struct{ Message, Field, Code string }
+		if json.Unmarshal(raw, &item) != nil {
+			_ = json.Unmarshal(raw, &item.Message) // any other type has no text
+		}
+		texts[i] = cmp.Or(item.Message, strings.TrimSpace(item.Field+" "+item.Code))
+	}
+	return strings.Join(texts, ", ")
 }
 
 const pageSize = 100
