@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -302,8 +303,7 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 		return unavailable("registry %s does not use TLS; enable TLS there, or start gitopsd with --plain-http %[1]s", host)
 	case code == http.StatusUnauthorized, code == http.StatusForbidden, errors.Is(err, docker.ErrInvalidAuthorization),
 		strings.Contains(err.Error(), "authorization failed"):
-		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: the image does not exist or needs a login; "+
-			"run `gitopsctl registry login %[2]s` for all nodes, or `docker login %[2]s` on this one", tried, host)
+		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: %s", tried, host, r.explainDenial(ctx, err, n))
 	case errdefs.IsNotFound(err) || code == http.StatusNotFound:
 		return withKind(worker.ErrImageMissing, "image %s was not found: its registry has no such image or tag",
 			reference.FamiliarString(n))
@@ -321,3 +321,33 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 }
 
 var urlQuery = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]*`)
+
+// explainDenial returns the likely cause of a refused request, and its remedy.
+func (r *Runtime) explainDenial(ctx context.Context, err error, n reference.Named) string {
+	if server := findRefusingCDN(err, n); server != "" {
+		return "the download was redirected to " + server + ", which refused it; check that this node may use that server"
+	}
+	host := reference.Domain(n)
+	logIn := fmt.Sprintf("run `gitopsctl registry login %s` for all nodes, or `docker login %[1]s` on this one", host)
+	session := &registrySession{runtime: r, user: worker.Puller(ctx)}
+	if _, password, _ := session.credentials(host); password != "" {
+		return "it rejected the stored login, or the image does not exist; " + logIn
+	}
+	return "the image does not exist or needs a login; " + logIn
+}
+
+// authorizeFailure is how containerd's errors mark a failed request for a token.
+const authorizeFailure = "failed to authorize"
+
+// findRefusingCDN returns the host that answered 403 to a download outside the registry's API, or "".
+func findRefusingCDN(err error, n reference.Named) string {
+	status, _ := errors.AsType[remoteerrors.ErrUnexpectedStatus](err)
+	if status.StatusCode != http.StatusForbidden || strings.Contains(err.Error(), authorizeFailure) {
+		return ""
+	}
+	address, err := url.Parse(status.RequestURL)
+	if err != nil || strings.Contains(address.Path, "/"+reference.Path(n)+"/") {
+		return ""
+	}
+	return address.Host
+}

@@ -107,6 +107,38 @@ func TestRegistryErrorText(t *testing.T) {
 	}
 }
 
+func TestRegistryDenialNamesItsCause(t *testing.T) {
+	images, _ := imageProxy(t, "", 10)
+	refusing := serve(t, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+	})})
+	host := serve(t, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.Contains(r.URL.Path, "/private/"):
+			w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+refusing+`/token",service="s"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		case strings.Contains(r.URL.Path, "/blobs/"):
+			http.Redirect(w, r, "http://"+refusing+"/blob?sig="+password, http.StatusFound)
+		default:
+			images.ServeHTTP(w, r)
+		}
+	})})
+	r := registryClient(RegistryOptions{})
+	wantDenied := func(err error, text string) {
+		t.Helper()
+		if !errors.Is(err, worker.ErrImageDenied) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), password) {
+			t.Errorf("got %v, want ErrImageDenied with %q", err, text)
+		}
+	}
+	_, err := r.Tags(t.Context(), host+"/private")
+	wantDenied(err, "needs a login")
+	r.creds.files = []string{writeFile(t, fmt.Sprintf(`{"auths":{%q:{"username":"u","password":%q}}}`, host, password))}
+	_, err = r.Resolve(t.Context(), host+"/private:1", "")
+	wantDenied(err, "stored login")
+	_, err = r.Platforms(t.Context(), host+"/hostile/image:1")
+	wantDenied(err, "redirected to "+refusing)
+}
+
 func TestRegistryRetryAfterIsHonored(t *testing.T) {
 	for _, header := range []string{"3600", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)} {
 		var requests atomic.Int32

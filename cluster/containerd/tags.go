@@ -21,6 +21,8 @@ const (
 	maxTagPages = 2000
 	maxTagPage  = 16 << 20 // bytes
 
+	maxRedirects = 10
+
 	tagPageSize  = 1000
 	tagPageQuery = "n=1000"
 )
@@ -82,6 +84,19 @@ func listTags(ctx context.Context, host docker.RegistryHost, repository string) 
 
 // getAuthorized sends a GET request and answers one authentication challenge.
 func getAuthorized(ctx context.Context, host docker.RegistryHost, address string) (*http.Response, error) {
+	authorize := func(req *http.Request) error {
+		if err := host.Authorizer.Authorize(ctx, req); err != nil {
+			return fmt.Errorf("%s: %w", authorizeFailure, err)
+		}
+		return nil
+	}
+	client := *host.Client
+	client.CheckRedirect = func(req *http.Request, via []*http.Request) error {
+		if len(via) >= maxRedirects {
+			return fmt.Errorf("stopped after %d redirects", maxRedirects)
+		}
+		return authorize(req) // with the credentials of the new host, as in a pull
+	}
 	for challenged := false; ; challenged = true {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 		if err != nil {
@@ -90,10 +105,10 @@ func getAuthorized(ctx context.Context, host docker.RegistryHost, address string
 		if host.Header != nil {
 			req.Header = host.Header.Clone()
 		}
-		if err := host.Authorizer.Authorize(ctx, req); err != nil {
+		if err := authorize(req); err != nil {
 			return nil, err
 		}
-		res, err := host.Client.Do(req)
+		res, err := client.Do(req)
 		if err != nil || res.StatusCode != http.StatusUnauthorized || challenged {
 			return res, err
 		}

@@ -34,3 +34,22 @@ func TestListTagsAuthenticatesAndFollowsPages(t *testing.T) {
 		t.Errorf("tags %v, error %v", tags, err)
 	}
 }
+
+func TestTagsBehindARedirect(t *testing.T) {
+	target := serve(t, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/token":
+			fmt.Fprint(w, `{"token": "t"}`)
+		case r.Header.Get("Authorization") != "Bearer t":
+			w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+r.Host+`/token",service="s"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		default:
+			fmt.Fprint(w, `{"tags": ["1"]}`)
+		}
+	})})
+	gateway := serve(t, &http.Server{Handler: http.RedirectHandler("http://"+target+"/v2/a/b/tags/list", http.StatusFound)})
+	tags, err := registryClient(RegistryOptions{}).Tags(t.Context(), gateway+"/a/b")
+	if err != nil || !slices.Equal(tags, []string{"1"}) {
+		t.Errorf("tags %v, error %v", tags, err)
+	}
+}
