@@ -88,6 +88,9 @@ func requireEntrances(t *rollout.Task, svc *state.Service, target *manifest.Serv
 		return
 	}
 	all, sockets := converge.Entrances(target, &t.Report), t.Report.Sockets
+	if isSandboxed := hasOtherRuntime(target) && len(sockets.Open) == 0; isSandboxed {
+		return
+	}
 	for _, e := range all {
 		was := svc.Baseline.Entrances[e.Name]
 		isWorking := func(o converge.Entrance) bool { return o.Name == e.Name && slices.Contains(sockets.Open, o.Port) }
@@ -290,7 +293,12 @@ func (s *serviceRun) checkEntrances(svc *state.Service, target *manifest.Service
 
 // mayForward reports whether a task can serve a port without a socket that the host sees.
 func mayForward(spec *manifest.Service) bool {
-	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
-		return c.Runtime != "" || c.Privileged || slices.Contains(c.CapAdd, "NET_ADMIN") || slices.Contains(c.CapAdd, "ALL")
+	return hasOtherRuntime(spec) || slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return c.Privileged || slices.Contains(c.CapAdd, "NET_ADMIN") || slices.Contains(c.CapAdd, "ALL")
 	})
+}
+
+// hasOtherRuntime reports whether a task uses a runtime such as gVisor or Kata, which hides its sockets from the host.
+func hasOtherRuntime(spec *manifest.Service) bool {
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.Runtime != "" })
 }

@@ -272,3 +272,21 @@ func TestHungRunDegradesItsSchedule(t *testing.T) {
 		expect(time.Second, false)
 	}
 }
+
+// The host sees no socket of a task under gVisor or Kata.
+func TestMoveToASandboxIsDeployed(t *testing.T) {
+	const sandbox = " runtime=io.containerd.runsc.v1"
+	for next, isMistake := range map[string]bool{"on:1" + sandbox: false, "on-81:1" + sandbox: true, "on:1": true} {
+		w := newPlanWorld(t)
+		w.deployRevision("apps", "shop\n web on-80:1 port=8080:80")
+		w.accept(w.readRevision("apps", "shop\n web "+next+" port=8080:80"))
+		w.settleFor(10*time.Minute, false)
+		want := state.Deployed
+		if isMistake {
+			want = state.RolledBack
+		}
+		if got := w.outcomeOf("shop"); got.Kind != want {
+			t.Errorf("%s: got %+v, want %s", next, got, want)
+		}
+	}
+}
