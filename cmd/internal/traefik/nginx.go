@@ -14,6 +14,8 @@ import (
 
 // This file reads the variables that nginx-proxy and its ACME companion look for.
 
+const nginxProxy = "nginx-proxy"
+
 var (
 	inertForNginx = regexp.MustCompile(`docker\.sock$|^/etc/(localtime|timezone|nginx/dhparam)|^/usr/share/nginx/html|` +
 		`^/var/log|^(TZ|DEFAULT_(HOST|ROOT)|ENABLE_(IPV6|HTTP[23])|TRUST_DOWNSTREAM_PROXY|DHPARAM_\w+|LOG_\w+|` +
@@ -29,7 +31,7 @@ var (
 )
 
 func (c *converter) readNginxSites() {
-	p := c.findProxy("nginx-proxy", inertForNginx)
+	p := c.findProxy(nginxProxy, inertForNginx)
 	p.lookFor = "htpasswd files, deny and auth directives, and ca.crt files"
 	for _, s := range c.services {
 		list := cmp.Or(s.env["VIRTUAL_HOST_MULTIPORTS"], s.env["VIRTUAL_HOST"])

@@ -57,13 +57,22 @@ func (c *converter) holdBack() {
 		for _, r := range c.routers {
 			for _, other := range c.routers {
 				if r != other && r.isRouted() && c.takesRequests(r, other) {
-					r.failure = fmt.Sprintf("its route would take requests that %s gives to router %s (%s)",
-						other.proxy, other.name, other.pos.File)
+					r.failure = r.describeConflict(other)
 					hasChanged = true
 				}
 			}
 		}
 	}
+}
+
+// describeConflict returns the reason for skipping a router in favor of another.
+func (r *router) describeConflict(other *router) string {
+	isSameSite := slices.EqualFunc(r.matches, other.matches, func(a, b match) bool { return a.key() == b.key() })
+	if isSameSite && r.proxy == nginxProxy && other.proxy == nginxProxy {
+		return fmt.Sprintf("nginx-proxy balances its requests with %s (%s), but a route has one service; use replicas",
+			other.name, other.pos.File)
+	}
+	return fmt.Sprintf("its route would take requests that %s gives to router %s (%s)", other.proxy, other.name, other.pos.File)
 }
 
 func (c *converter) hasStricterNeighbor(r *router, m match) bool {

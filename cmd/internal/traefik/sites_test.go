@@ -100,6 +100,16 @@ func TestNginxProxySites(t *testing.T) {
 	}
 }
 
+func TestNginxProxyBalancesOneHost(t *testing.T) {
+	const site = "{image: app:1, environment: [VIRTUAL_HOST=a.test, VIRTUAL_PORT=81]}"
+	o := compose.Options{Root: t.TempDir(), Source: "home"}
+	writeFiles(o.Root, map[string]string{"gitops.yaml": "", "app/compose.yaml": "services:\n" +
+		"  proxy: {image: nginxproxy/nginx-proxy:1.7, ports: [80:80]}\n  a: " + site + "\n  b: " + site + "\n"})
+	if got := fmt.Sprint(must(Convert(t.Context(), o)).Routers); !strings.Contains(got, "balances its requests with b") {
+		t.Errorf("the reason for skipping a is wrong: %s", got)
+	}
+}
+
 func TestCaddySites(t *testing.T) {
 	const site = "caddy=a.test; caddy.reverse_proxy={{upstreams 81}}"
 	const api = "caddy=a.test; caddy.handle_path=/api/*; caddy.handle_path.0_reverse_proxy={{upstreams}}"
