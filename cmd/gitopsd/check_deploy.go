@@ -27,7 +27,8 @@ const trialTimeout = 4 * time.Minute
 func (o *options) checkDeployment(ctx context.Context, facts preflight.Facts) preflight.Result {
 	result := preflight.Result{Check: preflight.DeployCheck, Status: preflight.Warn}
 	if program, err := supervisor.InitProgram(o.keeper); err != nil || program != o.keeper {
-		result.Message, result.Fix = "not tested, because gitops-keeper is linked dynamically", "build with CGO_ENABLED=0"
+		result.Message = "not tested, because gitops-keeper is linked dynamically"
+		result.Fix = "build with CGO_ENABLED=0 and -buildmode=exe"
 		return result
 	}
 	trial, err := o.trialOptions(facts)

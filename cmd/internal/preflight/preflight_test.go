@@ -36,7 +36,7 @@ func TestEveryProblemNamesAFix(t *testing.T) {
 		{func(f *Facts) { f.Runtime.Running = false }, "containerd fail: install.*"},
 		{func(f *Facts) { f.Runtime.Err = broken }, "containerd fail: .*restart.*"},
 		{func(f *Facts) { f.Runtime.SnapshotterErr = broken }, "snapshotter fail: .*--snapshotter native"},
-		{func(f *Facts) { f.InitErr = broken }, "keeper warn: .*CGO_ENABLED=0"},
+		{func(f *Facts) { f.InitErr = broken }, "keeper warn: .*CGO_ENABLED=0 and -buildmode=exe"},
 		{func(f *Facts) { f.Network.InputFilters = []string{"ip filter INPUT"} }, "firewall warn: .*7440/tcp"},
 		{func(f *Facts) { f.Network.LockedChains, f.Network.LockedFix = []string{"a"}, "open" }, "firewall warn: open"},
 		{func(f *Facts) { f.Network.ForwardRisks = []string{"a"} }, "firewall warn: .*--forwarding strict.*"},

@@ -23,7 +23,7 @@ func InitProgram(keeper string) (string, error) {
 }
 
 // InitFix is the remedy for an error of InitProgram.
-const InitFix = "install gitops-init in the same directory, or rebuild with CGO_ENABLED=0"
+const InitFix = "install gitops-init in the same directory, or rebuild with CGO_ENABLED=0 and -buildmode=exe"
 
 // isDynamic reports whether a file is an ELF program that needs a dynamic loader.
 func isDynamic(path string) bool {
