@@ -180,6 +180,19 @@ func TestMatching(t *testing.T) {
 	}
 }
 
+func TestTrustedTunnelIsNotRedirected(t *testing.T) {
+	table := tableOf(manifest.Route{}, echo(t, "app"))
+	table.Routes[0].TLS.Mode = manifest.TLSInternal
+	r := newRig(t, table)
+	r.expect("308", "GET a.test/", "X-Forwarded-Proto", "https")
+
+	trusting := *table
+	trusting.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}
+	r.update(&trusting)
+	r.expect("200 app", "GET a.test/", "X-Forwarded-Proto", "https")
+	r.expect("308", "GET a.test/", "X-Forwarded-Proto", "http")
+}
+
 func TestForwardingHeaders(t *testing.T) {
 	app := echo(t, "app", "X-Real-Ip", "X-Forwarded-Proto", "X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-User")
 	sent := []string{
