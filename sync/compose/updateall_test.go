@@ -19,6 +19,7 @@ func TestOneRuleCoversAllImages(t *testing.T) {
   db: {image: db:1}
   cache: {image: cache:7}
   local: {image: local:1, pull_policy: never}
+  unpulled: {image: a:1, labels: [com.centurylinklabs.watchtower.no-pull=true]}
   skipped: {image: a:1, labels: [com.centurylinklabs.watchtower.enable=false]}`,
 		"blog/compose.yaml": "services: {db: {image: db:1}}",
 		"old/compose.yaml":  "services: {web: {image: web:1}}",
