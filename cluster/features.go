@@ -10,8 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/diff"
 	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/feature/teams"
-	"github.com/gitopsd/gitopsd/cluster/internal/checkouts"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
 	"github.com/gitopsd/gitopsd/cluster/logship"
 	"github.com/gitopsd/gitopsd/cluster/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,7 +33,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		logship.New(host),
 		netpolicy.New(host),
 		diff.New(host),
-		checkouts.New(host),
+		workcopies.New(host),
 		teams.New(host, diskspace.VolumeSizes(host)),
 	}
 }

@@ -17,7 +17,7 @@ const seedChangedRule = "seed-changed"
 // log format that all nodes read; 0 means that of this build. CarryOver is idempotent and does not
 // modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = keepCheckouts(v, b)
+	b = keepWorkCopies(v, b)
 	plain, changed := compat.WithoutWrites(v, b, format)
 	return compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
 }

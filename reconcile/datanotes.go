@@ -92,7 +92,7 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 func (a *acceptance) dataLeftBehind(stack string, lost []string) (out []DataNote) {
 	for key, e := range a.v.Volumes.All() {
 		vol := e.Value
-		isShown := vol.Kind == manifest.MountVolume || vol.Kind == manifest.MountData || vol.Kind.IsCheckout() && !vol.Unwritten
+		isShown := vol.Kind == manifest.MountVolume || vol.Kind == manifest.MountData || vol.Kind.IsWorkCopy() && !vol.Unwritten
 		if vol.Stack != stack || !isShown || slices.Contains(lost, key) {
 			continue
 		}

@@ -167,8 +167,8 @@ type stackRun struct {
 	dataBlockers map[string]state.Reason
 
 	gangs map[string]*gangPlan // built on first use
-	// checkoutNodes has, by source, the node of the first task that this plan creates with a writable repository path.
-	checkoutNodes map[string]string
+	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.
+	workCopyNodes map[string]string
 
 	answers answers
 

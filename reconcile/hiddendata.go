@@ -44,7 +44,7 @@ func (a *acceptance) hiddenMounts(applied string, next *manifest.Stack) []string
 		svc := &next.Services[i]
 		for _, c := range svc.Containers {
 			for _, m := range c.Mounts {
-				if m.Kind == manifest.MountContent && a.hidesData(&rel.Value, c.Name, m) && !a.returnsToCheckout(next.Name, m) {
+				if m.Kind == manifest.MountContent && a.hidesData(&rel.Value, c.Name, m) && !a.returnsToWorkCopy(next.Name, m) {
 					out = append(out, m.Target+" in "+state.ServiceKey(next.Name, svc.Name))
 				}
 			}
@@ -53,9 +53,9 @@ func (a *acceptance) hiddenMounts(applied string, next *manifest.Stack) []string
 	return out
 }
 
-// returnsToCheckout reports whether a mount brings back written files that the stack's last change has hidden. The data
+// returnsToWorkCopy reports whether a mount brings back written files that the stack's last change has hidden. The data
 // that took their place is kept too.
-func (a *acceptance) returnsToCheckout(stack string, m manifest.Mount) bool {
+func (a *acceptance) returnsToWorkCopy(stack string, m manifest.Mount) bool {
 	vol, st := data.WrittenCopy(a.v, data.MountKey(stack, m)), &a.v.Stacks.Ref(stack).Value
 	at := slices.IndexFunc(st.History, func(o state.Outcome) bool { return o.Release != st.Applied.Release })
 	if !m.Checkout || vol == nil || at < 0 {
@@ -94,7 +94,7 @@ func (a *acceptance) hidesData(applied *state.Release, container string, m manif
 		for _, written := range data.Mounts(&applied.Stack, &spec.Value.Service, volumes) {
 			if written.ID == source.ID {
 				hides = hides || !m.Seed // seeding keeps a directory that exists
-			} else if written.Kind != manifest.DataCheckout && written.Container == container && written.Target == m.Target {
+			} else if written.Kind != manifest.DataWorkCopy && written.Container == container && written.Target == m.Target {
 				hides = true
 			}
 		}

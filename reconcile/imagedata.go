@@ -47,7 +47,7 @@ func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
 // findMovedImageData returns a prepared task that would not find the data of its predecessor, and why.
 func findMovedImageData(v *state.View, stack *state.Stack, key string, svc *state.Service) (rollout.Task, string) {
 	_, isPreview := state.ParentSource(stack.Source)
-	if isPreview || v.Format < state.CheckoutVolumeFormat || svc.Step == state.StepRollback {
+	if isPreview || v.Format < state.WorkCopyVolumeFormat || svc.Step == state.StepRollback {
 		return rollout.Task{}, ""
 	}
 	if v.ServiceSpec(svc.Target).Job() { // no old task keeps serving from that data

@@ -292,7 +292,7 @@ func (s *serviceRun) assignTask(
 	}
 	s.board().Take(node, s.key, target)
 	s.noteCreated(t, target)
-	s.noteCheckouts(target, node)
+	s.noteWorkCopies(target, node)
 	item := append(s.recordVolumes(node, target, m.Slot), state.PutRef(t.ID, 0, t))
 	st := taskStep(ActCreate, causeOf(m.Why), t, m.Why)
 	switch {

@@ -100,7 +100,7 @@ func (s *stackRun) isPreviewData(vol state.Volume) bool {
 	isData := vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
 	isRemovable := vol.Own && strings.HasPrefix(path.Clean(vol.Name), s.name+"/")
 	_, isPreview := state.ParentSource(s.entry.Value.Source)
-	return isPreview && (isData && isRemovable || vol.Kind.IsCheckout())
+	return isPreview && (isData && isRemovable || vol.Kind.IsWorkCopy())
 }
 
 // hasPendingSibling reports whether another stack of the source has not applied its wanted release.

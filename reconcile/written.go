@@ -10,7 +10,7 @@ import (
 )
 
 // This file has the details that nodes report about written repository files, for plans and notices. What protects them
-// is their volume; see checkouts.go.
+// is their volume; see workcopies.go.
 
 // WrittenFiles says what programs on one node have written to a mounted repository path.
 type WrittenFiles struct {
@@ -58,8 +58,8 @@ func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
 	}
 }
 
-// checkoutSources returns the writable repository paths that a service mounts, or only those that it may write to.
-func checkoutSources(spec *manifest.Service, onlyWritten bool) (sources []string) {
+// workCopySources returns the writable repository paths that a service mounts, or only those that it may write to.
+func workCopySources(spec *manifest.Service, onlyWritten bool) (sources []string) {
 	for i := range spec.Containers {
 		for k := range spec.Containers[i].Mounts {
 			if m := &spec.Containers[i].Mounts[k]; m.Checkout && (!onlyWritten || !m.ReadOnly) {
@@ -70,12 +70,12 @@ func checkoutSources(spec *manifest.Service, onlyWritten bool) (sources []string
 	return sources
 }
 
-func (s *stackRun) noteCheckouts(spec *manifest.Service, node string) {
-	for _, source := range checkoutSources(spec, false) {
-		if s.checkoutNodes == nil {
-			s.checkoutNodes = map[string]string{}
+func (s *stackRun) noteWorkCopies(spec *manifest.Service, node string) {
+	for _, source := range workCopySources(spec, false) {
+		if s.workCopyNodes == nil {
+			s.workCopyNodes = map[string]string{}
 		}
-		s.checkoutNodes[source] = cmp.Or(s.checkoutNodes[source], node)
+		s.workCopyNodes[source] = cmp.Or(s.workCopyNodes[source], node)
 	}
 }
 
@@ -86,19 +86,19 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 	if svc := s.v.Services.Ref(s.key); svc != nil && svc.Value.StoppedOn[slot] != "" {
 		return svc.Value.StoppedOn[slot]
 	}
-	sources := checkoutSources(spec, false)
+	sources := workCopySources(spec, false)
 	if len(sources) == 0 || spec.Replicas > 1 || spec.Autoscale != nil {
 		return ""
 	}
 	isShared := func(source string) bool { return slices.Contains(sources, source) }
 	for _, e := range s.v.Tasks.Below(s.name + "/") {
 		other, ok := s.spec(e.Value.Spec)
-		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(checkoutSources(other, false), isShared) {
+		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(workCopySources(other, false), isShared) {
 			return e.Value.Node
 		}
 	}
 	for _, source := range sources {
-		if node := s.checkoutNodes[source]; node != "" {
+		if node := s.workCopyNodes[source]; node != "" {
 			return node
 		}
 	}
@@ -108,10 +108,10 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 // writtenHome keeps a single replica with its written files during an upgrade from 0.4.0, until the log format allows
 // their volume to be recorded.
 func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.Volume) {
-	if s.v.Format >= state.CheckoutVolumeFormat {
+	if s.v.Format >= state.WorkCopyVolumeFormat {
 		return nil
 	}
-	sources := checkoutSources(spec, true)
+	sources := workCopySources(spec, true)
 	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
 		return nil
 	}

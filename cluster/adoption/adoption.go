@@ -98,7 +98,7 @@ func (h handlers) describeWrites(ctx context.Context, v *state.View, stack strin
 	if _, err := os.Stat(out.WrittenDir); os.IsNotExist(err) {
 		return nil
 	}
-	all, err := h.Worker.SweepCheckouts(ctx)
+	all, err := h.Worker.SweepWorkCopies(ctx)
 	for _, files := range all {
 		if files.Stack == stack && len(files.Files) > 0 {
 			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path})
@@ -222,7 +222,7 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 	}
 	changes := reconcile.ResetRollouts(v, op.Stack, s.Now().Log)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
-		if e.Value.Kind.IsCheckout() && e.Value.Stack == op.Stack { // an undo has moved its files away
+		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
 			changes = append(changes, volumeid.Clear(v, e.Value)...)
 		}
 	}

@@ -298,7 +298,7 @@ func SnapshotVolumeName(vol state.Volume) string {
 func (s Snapshot) NameOf(vol state.Volume) string {
 	kinds := []manifest.MountKind{vol.Kind}
 	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
-		kinds = append(kinds, manifest.VolumeCheckout, manifest.VolumeCheckoutFile)
+		kinds = append(kinds, manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile)
 	}
 	for _, kind := range kinds {
 		vol.Kind = kind

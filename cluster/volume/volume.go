@@ -42,8 +42,8 @@ func Base(root, own string, vol state.Volume) string {
 		return filepath.Join(root, volumesDir)
 	case vol.Kind == manifest.MountAnonymous:
 		return filepath.Join(root, "anonymous")
-	case vol.Kind.IsCheckout():
-		return filepath.Join(root, checkoutsDir)
+	case vol.Kind.IsWorkCopy():
+		return filepath.Join(root, workCopiesDir)
 	case own != "" && !vol.Own:
 		return filepath.Clean(own)
 	}
@@ -71,8 +71,8 @@ func CheckUnmounted(path string) error {
 // where it is has no directory of its own; it is for the caller to know it.
 func Dir(root, own string, vol state.Volume) string {
 	switch vol.Kind {
-	case manifest.VolumeCheckout, manifest.VolumeCheckoutFile:
-		return filepath.Join(root, checkoutsDir, CheckoutPath(vol))
+	case manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile:
+		return filepath.Join(root, workCopiesDir, WorkCopyPath(vol))
 	case manifest.MountBind:
 		return vol.Name
 	case manifest.MountVolume:
@@ -139,9 +139,9 @@ func Remove(root string, vol state.Volume) (kept bool, err error) {
 		if rel = filepath.Clean(vol.Name); !strings.HasPrefix(rel, vol.Stack+"/") {
 			return false, fmt.Errorf("path %q is outside the data directory of stack %s", vol.Name, vol.Stack)
 		}
-	case manifest.VolumeCheckout, manifest.VolumeCheckoutFile:
-		base = filepath.Join(base, checkoutsDir)
-		rel = CheckoutPath(vol)
+	case manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile:
+		base = filepath.Join(base, workCopiesDir)
+		rel = WorkCopyPath(vol)
 	default:
 		return false, fmt.Errorf("cannot remove a mount of type %s", vol.Kind)
 	}

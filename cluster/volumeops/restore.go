@@ -150,7 +150,7 @@ func (j *job) stageFiles(
 	if info, err := os.Lstat(restored); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
 		return fmt.Errorf("snapshot %.8s has no file or directory at %s", s.ID, path)
 	}
-	if kind, _, _ := strings.Cut(name, ":"); manifest.MountKind(kind).IsCheckout() {
+	if kind, _, _ := strings.Cut(name, ":"); manifest.MountKind(kind).IsWorkCopy() {
 		stack, _ := j.View().Stacks.Get(vol.Stack)
 		if restored, err = workcopy.Claim(restored, vol, team.Of(stack.Value.Source)); err != nil {
 			return err

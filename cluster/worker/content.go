@@ -109,7 +109,7 @@ func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error
 }
 
 // resolveContent resolves a mount of repository files: read-only, or the writable copy of a seed. The source of a
-// checkout depends on the image's user, so the caller adds it.
+// work copy depends on the image's user, so the caller adds it.
 func (j *job) resolveContent(
 	ctx context.Context, c *manifest.Container, m manifest.Mount, h HostMount,
 ) (HostMount, error) {

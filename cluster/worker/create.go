@@ -214,7 +214,7 @@ func (j *job) start(ctx context.Context) error {
 			return &reasonError{converge.ReasonLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}
 		}
 	}
-	if err := j.settleCheckouts(ctx, true); err != nil {
+	if err := j.settleWorkCopies(ctx, true); err != nil {
 		return err
 	}
 	for _, c := range j.task.Spec.StartOrder() {

@@ -57,7 +57,7 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 			}
 			path := w.PrivateCopy(task.ID, c, m)
 			if m.Checkout {
-				path = w.checkouts.Path(checkoutKey(task.Stack, m), task.ID)
+				path = w.workCopies.Path(workCopyKey(task.Stack, m), task.ID)
 			} else if path == "" {
 				path = w.cfg.Originals.LaidOut(m.Digest, m.Dir, m.Mode&0o111 != 0)
 			}
@@ -115,7 +115,7 @@ func (w *Worker) checkEdits(ctx context.Context, group *sync.WaitGroup, view *st
 		drift := map[attemptKey][]state.Drift{}
 		for key, task := range attempts {
 			for _, f := range w.MountedFiles(view, task) {
-				if ctx.Err() == nil && !f.Mount.Checkout && check.isEdited(f) { // writes to a checkout are intended
+				if ctx.Err() == nil && !f.Mount.Checkout && check.isEdited(f) { // writes to a work copy are intended
 					drift[key] = append(drift[key], state.Drift{
 						Kind: converge.DriftFile, Path: f.Mount.Target + " in " + f.Container,
 						Have: "edited on the node", Want: "as in Git",

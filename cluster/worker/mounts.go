@@ -92,9 +92,9 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 		}
 		out = append(out, h)
 	}
-	for i, m := range c.Mounts { // last, because a checkout must know the mount points inside it
+	for i, m := range c.Mounts { // last, because a work copy must know the mount points inside it
 		if m.Checkout {
-			if out[first+i].Source, err = j.acquireCheckout(ctx, c, img, m, out); err != nil {
+			if out[first+i].Source, err = j.acquireWorkCopy(ctx, c, img, m, out); err != nil {
 				return nil, fmt.Errorf("mount %s: %w", m.Target, err)
 			}
 		}

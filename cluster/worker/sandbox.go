@@ -66,7 +66,7 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 	}
 	node, _ := view.Nodes.Get(cfg.Node)
 	s := &Sandbox{job: job{
-		Worker: &Worker{cfg: cfg, log: w.log, checkouts: workcopy.Store{Dir: workcopy.Dir(dataRoot)}},
+		Worker: &Worker{cfg: cfg, log: w.log, workCopies: workcopy.Store{Dir: workcopy.Dir(dataRoot)}},
 		action: converge.Action{Task: task.ID, Attempt: 1},
 		view:   view,
 		task:   converge.Assignment{Task: task, Spec: isolate(spec.Value.Service)},

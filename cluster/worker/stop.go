@@ -99,7 +99,7 @@ func (j *job) remove(ctx context.Context) error {
 		}
 	}
 	j.removeUnneededLayers(ctx, j.layerDir(&j.task.Task), j.task.ID)
-	if err := j.settleCheckouts(ctx, false); err != nil { // the next start or sweep tries again
+	if err := j.settleWorkCopies(ctx, false); err != nil { // the next start or sweep tries again
 		j.log.Warn("failed to update written repository files", "task", j.task.ID, "err", err)
 	}
 	return j.removeFiles(ctx)

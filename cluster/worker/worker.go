@@ -36,8 +36,8 @@ type Worker struct {
 	health        selfCheck
 	pauses        pauses
 	// layerLock keeps a writable layer from being removed while a task claims it.
-	layerLock sync.Mutex
-	checkouts workcopy.Store
+	layerLock  sync.Mutex
+	workCopies workcopy.Store
 
 	// The loop owns the remaining fields.
 	containers     []converge.Container
@@ -76,8 +76,8 @@ func New(cfg Config) *Worker {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
-		checkouts: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
-		touched:   map[string]bool{}, memoryKills: map[string]*memoryKills{},
+		workCopies: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
+		touched:    map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
 	}
 }

@@ -72,7 +72,7 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.scanCheckouts(cmd.Context())
+			c.scanWorkCopies(cmd.Context())
 			backups, err := c.findBackups(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -199,7 +199,7 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
 	for _, b := range backups {
 		for _, vol := range choice.addNewest(all, b, id != "" && len(backups) == 1) {
-			if vol.Kind.IsCheckout() { // it may have become a volume after the last backup
+			if vol.Kind.IsWorkCopy() { // it may have become a volume after the last backup
 				c.note("WARNING: left out, because it has no snapshot: %s", vol.Name)
 			} else if id == "" {
 				return fmt.Errorf("volume %s has no snapshot: select the volumes or the snapshot to use", vol.Name)

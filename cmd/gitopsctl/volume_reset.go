@@ -20,7 +20,7 @@ Exit codes: 0 success, 2 error.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.volumeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.scanCheckouts(cmd.Context())
+			c.scanWorkCopies(cmd.Context())
 			vol, err := c.findVolume(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -30,12 +30,12 @@ Exit codes: 0 success, 2 error.`,
 	}
 }
 
-// scanCheckouts makes the next list of volumes include the repository mounts that were written a moment ago.
-func (c *cli) scanCheckouts(ctx context.Context) {
+// scanWorkCopies makes the next list of volumes include the repository mounts that were written a moment ago.
+func (c *cli) scanWorkCopies(ctx context.Context) {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
 	// Older daemons lack the route, and the command's own request reports other refusals.
-	if _, err := api.ScanCheckouts.Call(ctx, c.daemon(), api.StackQuery{}); api.KindOf(err) == api.Conflict {
+	if _, err := api.ScanWorkCopies.Call(ctx, c.daemon(), api.StackQuery{}); api.KindOf(err) == api.Conflict {
 		c.note("WARNING: recent writes may be left out: %v", err)
 	}
 }

@@ -102,12 +102,12 @@ type Volume struct {
 	// failed so far.
 	Removing *Reason `json:"removing,omitempty"`
 	Stuck    *Reason `json:"stuck,omitempty"`
-	// Unwritten marks a checkout that is recorded before its first write, for a backup or a standby copy.
+	// Unwritten marks a work copy that is recorded before its first write, for a backup or a standby copy.
 	Unwritten bool `json:"unwritten,omitempty" since:"8"`
 }
 
-// CheckoutVolumeFormat is the first log format in which written repository mounts are volumes.
-const CheckoutVolumeFormat = 8
+// WorkCopyVolumeFormat is the first log format in which written repository mounts are volumes.
+const WorkCopyVolumeFormat = 8
 
 // VolumeKey is the key of a volume: data on a node.
 func VolumeKey(node string, kind manifest.MountKind, name string) string {

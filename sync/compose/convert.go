@@ -90,7 +90,7 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markCheckouts() // after Finish, like the next three, so that an upgrade does not run the hooks again
+	c.markWorkCopies() // after Finish, like the next three, so that an upgrade does not run the hooks again
 	c.applyDefaultOrder()
 	c.markContainerFiles(parts)
 	c.bridgePools()

@@ -335,7 +335,7 @@ func (c *converter) checkSeeds() {
 	}
 }
 
-// contentMount completes the mount of a repository path. Only a seed is writable at first; see markCheckouts.
+// contentMount completes the mount of a repository path. Only a seed is writable at first; see markWorkCopies.
 func (c *converter) contentMount(m manifest.Mount, name string, got checkout.Content, seed bool) manifest.Mount {
 	m.Kind, m.Source, m.Digest, m.Dir, m.Seed = manifest.MountContent, c.fromStack(name), got.Digest, got.IsDir, seed
 	if seed {

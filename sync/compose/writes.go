@@ -10,8 +10,8 @@ import (
 
 // This file decides what becomes of the files that a container writes outside volumes.
 
-// markCheckouts makes the repository mounts without :ro writable. Read-only mounts of the same path see the writes.
-func (c *converter) markCheckouts() {
+// markWorkCopies makes the repository mounts without :ro writable. Read-only mounts of the same path see the writes.
+func (c *converter) markWorkCopies() {
 	var mounts []*manifest.Mount
 	isWritten := map[string]bool{} // by source
 	for i := range c.Out.Services {
@@ -34,11 +34,11 @@ func (c *converter) markCheckouts() {
 	for _, m := range mounts {
 		m.Checkout = isWritten[m.Source]
 	}
-	c.explainSharedCheckouts()
+	c.explainSharedWorkCopies()
 }
 
-// explainSharedCheckouts reports where the writers of a repository path do not share it as they would a checkout.
-func (c *converter) explainSharedCheckouts() {
+// explainSharedWorkCopies reports where the writers of a repository path do not share it as they would a checkout.
+func (c *converter) explainSharedWorkCopies() {
 	owners := map[string]*manifest.Container{} // by source
 	for i := range c.Out.Services {
 		for _, k := range c.Out.Services[i].StartOrder() {

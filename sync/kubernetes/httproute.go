@@ -11,7 +11,7 @@ import (
 // readHTTPRoute converts an HTTPRoute or a GRPCRoute to the routes of x-gitops.
 func (c *converter) readHTTPRoute(o *object) {
 	spec := o.top().get("spec")
-	entrances := gatewayEntrances(spec.get("parentRefs"))
+	exposures := gatewayExposures(spec.get("parentRefs"))
 	hosts := spec.get("hostnames").strings()
 	if len(hosts) == 0 {
 		hosts = []string{c.entry.Host}
@@ -59,7 +59,7 @@ func (c *converter) readHTTPRoute(o *object) {
 				if isRedirect {
 					r["redirect"] = completeRedirect(redirect, r)
 				}
-				c.addRoute(r, entrances, rule, backend.get("name"), backend.get("port").str())
+				c.addRoute(r, exposures, rule, backend.get("name"), backend.get("port").str())
 			}
 		}
 	}

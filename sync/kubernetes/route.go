@@ -17,9 +17,9 @@ import (
 
 type route = map[string]any
 
-// addRoute gives a route to the workload behind a port of a Service, for the clients of its entrances. port is a number
+// addRoute gives a route to the workload behind a port of a Service, for the clients of its exposures. port is a number
 // or a name.
-func (c *converter) addRoute(r route, entrances []entrance, at, name node, port string) {
+func (c *converter) addRoute(r route, exposures []exposure, at, name node, port string) {
 	s := c.services[at.obj.ref("", name.str())]
 	switch {
 	case s == nil || len(s.backends) == 0:
@@ -51,7 +51,7 @@ func (c *converter) addRoute(r route, entrances []entrance, at, name node, port 
 		return
 	}
 	host, _ := r["host"].(string)
-	allowed := c.admit(entrances, strings.ToLower(host))
+	allowed := c.admit(exposures, strings.ToLower(host))
 	if listed, ok := r["allowFrom"].([]string); ok {
 		own, invalid := parseClients(listed)
 		allowed = allowed.intersect(own)
@@ -61,7 +61,7 @@ func (c *converter) addRoute(r route, entrances []entrance, at, name node, port 
 	}
 	delete(r, "allowFrom")
 	routes, _ := w.keys["routes"].([]any)
-	id := manifest.Hash(r) // objects of several entrances can have the same route
+	id := manifest.Hash(r) // objects of several exposures can have the same route
 	if earlier, ok := w.routes[id]; ok {
 		r, allowed = earlier.route, earlier.union(allowed)
 	} else if allowed.isNobody() {
@@ -84,14 +84,14 @@ type servedRoute struct {
 func (c *converter) readIngress(o *object) {
 	spec := o.top().get("spec")
 	base, rewrite := readAnnotations(o)
-	entrances := c.ingressEntrances(o)
+	exposures := c.ingressExposures(o)
 	add := func(host string, path, backend node) {
 		r := maps.Clone(base)
 		r["host"] = cmp.Or(host, c.entry.Host)
 		c.readTLS(r, host)
 		readIngressPath(r, path, rewrite)
 		port := backend.get("service.port")
-		c.addRoute(r, entrances, backend, backend.get("service.name"), cmp.Or(port.get("number").str(), port.get("name").str()))
+		c.addRoute(r, exposures, backend, backend.get("service.name"), cmp.Or(port.get("number").str(), port.get("name").str()))
 	}
 	for _, tls := range spec.get("tls").items() {
 		tls.get("hosts").strings()
@@ -206,7 +206,7 @@ func readAnnotations(o *object) (r route, rewrite node) {
 		case name == nginx+"affinity":
 			r["sticky"] = true
 		case name == traefikEntryPoints, name == "alb.ingress.kubernetes.io/scheme", !controllerAnnotation.MatchString(name),
-			isPrivateSwitch(name, n.str()): // see ingressEntrances
+			isPrivateSwitch(name, n.str()): // see ingressExposures
 		case guardAnnotation.MatchString(name):
 			n.refuse("may restrict access, and is not supported; set the routes under services: in gitops.yaml, and " +
 				"list the Ingress under skip:")

@@ -63,9 +63,9 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 	if spec.get("externalTrafficPolicy").oneOf("Cluster", "Local") == "Local" {
 		mode = manifest.PortModeHost
 	}
-	var way entrance
+	var way exposure
 	if kind == "NodePort" || kind == "LoadBalancer" {
-		way = serviceEntrance(spec.obj)
+		way = serviceExposure(spec.obj)
 	}
 	ports, items := map[*workload][]manifest.FrontendPort{}, spec.get("ports").items()
 	for _, n := range items {

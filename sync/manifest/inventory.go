@@ -14,7 +14,7 @@ type DataKind string
 const (
 	DataVolume    DataKind = "Volume"
 	DataDirectory DataKind = "Relative path"
-	DataCheckout  DataKind = "Written repository mount"
+	DataWorkCopy  DataKind = "Written repository mount"
 	DataHostPath  DataKind = "Host path or device"
 	DataShared    DataKind = "Shared storage"
 )
@@ -39,7 +39,7 @@ const guarded = "Yes"
 var inventory = map[DataKind]map[Guard]string{
 	DataVolume:    allGuards,
 	DataDirectory: allGuards,
-	DataCheckout:  allGuards,
+	DataWorkCopy:  allGuards,
 	DataHostPath: {
 		GuardOverlap:   guarded,
 		GuardApproval:  guarded,
@@ -70,20 +70,20 @@ func (k DataKind) Has(g Guard) bool { return inventory[k][g] == guarded }
 
 // The kinds in the volume records of [Mount.Checkout] mounts. No mount has them. Format 8.
 const (
-	VolumeCheckout     MountKind = "checkout"
-	VolumeCheckoutFile MountKind = "checkout-file"
+	VolumeWorkCopy     MountKind = "checkout"
+	VolumeWorkCopyFile MountKind = "checkout-file"
 )
 
-// IsCheckout reports whether a volume is a node's writable copy of a repository path.
-func (k MountKind) IsCheckout() bool { return k == VolumeCheckout || k == VolumeCheckoutFile }
+// IsWorkCopy reports whether a volume is a node's writable copy of a repository path.
+func (k MountKind) IsWorkCopy() bool { return k == VolumeWorkCopy || k == VolumeWorkCopyFile }
 
 // VolumeKind returns the kind in the record of the mount's data.
 func (m Mount) VolumeKind() MountKind {
 	switch {
 	case m.Checkout && m.Dir:
-		return VolumeCheckout
+		return VolumeWorkCopy
 	case m.Checkout:
-		return VolumeCheckoutFile
+		return VolumeWorkCopyFile
 	}
 	return m.Kind
 }
@@ -94,7 +94,7 @@ func (s *Stack) KindOfMount(m Mount) DataKind {
 	m.Shared = false
 	switch {
 	case m.Checkout:
-		return DataCheckout
+		return DataWorkCopy
 	case !m.Local():
 		return ""
 	case isShared:
@@ -106,8 +106,8 @@ func (s *Stack) KindOfMount(m Mount) DataKind {
 // KindOfVolume classifies the data with a record.
 func (s *Stack) KindOfVolume(kind MountKind, name string) DataKind {
 	switch {
-	case kind.IsCheckout():
-		return DataCheckout
+	case kind.IsWorkCopy():
+		return DataWorkCopy
 	case kind == MountData || kind == MountContent:
 		return DataDirectory
 	case kind == MountBind:

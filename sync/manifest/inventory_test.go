@@ -11,7 +11,7 @@ import (
 var updateGuide = flag.Bool("update", false, "write the inventory's table into the guide")
 
 func TestInventoryIsCompleteAndInTheGuide(t *testing.T) {
-	kinds := []DataKind{DataVolume, DataDirectory, DataCheckout, DataHostPath, DataShared}
+	kinds := []DataKind{DataVolume, DataDirectory, DataWorkCopy, DataHostPath, DataShared}
 	guards := []Guard{GuardOverlap, GuardApproval, GuardMigration, GuardNode, GuardBackup, GuardMove, GuardSize}
 	if len(kinds) != len(inventory) || len(guards) != len(allGuards) {
 		t.Fatal("the test does not list all kinds and guards")

@@ -78,7 +78,7 @@ type Mount struct {
 	Dir    bool   `json:"dir,omitzero"` // content is a directory
 	// Seed copies the content once into a writable directory kept like a volume (x-gitops: seed).
 	Seed bool `json:"seed,omitzero"`
-	// Checkout mounts content from the node's writable copy, which the stack's mounts of the same source share.
+	// Checkout mounts content from the node's work copy, which the stack's mounts of the same source share.
 	// It has no Digest after Git has removed the last file from a written directory.
 	Checkout bool `json:"checkout,omitzero" since:"7"`
 

@@ -14,7 +14,7 @@ func (s *Stack) CanStartFirst(service *Service) bool {
 	if len(s.Obstacles(&plain)) > 0 || isSingle || hasHostPort || hasMAC || isLimited {
 		return false
 	}
-	// Obstacles allows shared storage and checkouts, which a database cannot open twice either.
+	// Obstacles allows shared storage and work copies, which a database cannot open twice either.
 	isWritable := func(m Mount) bool { return s.KindOfMount(m).Has(GuardOverlap) && !m.ReadOnly && !service.ShareData }
 	for i := range service.Containers {
 		c := &service.Containers[i]

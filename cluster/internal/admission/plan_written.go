@@ -33,13 +33,13 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 		svc, _ := v.Services.Get(state.ServiceKey(s.Stack, s.Service))
 		running, _ := v.Specs.Get(svc.Value.Target)
 		for node, files := range reconcile.WrittenTo(v, s.Stack) {
-			was := findCheckout(&running.Value.Service, files.Source)
+			was := findWorkCopy(&running.Value.Service, files.Source)
 			if was == nil || was.ReadOnly || len(files.Files) == 0 {
 				continue
 			}
-			mount := findCheckout(next, files.Source)
+			mount := findWorkCopy(next, files.Source)
 			for k := 0; mount == nil && k < len(siblings); k++ { // as after a rename
-				mount = findCheckout(&siblings[k], files.Source)
+				mount = findWorkCopy(&siblings[k], files.Source)
 			}
 			loss := explainLoss(files, v.NodeName(node), *was, mount, open)
 			for _, why := range []state.Reason{loss, explainOverlap(next, files.Source)} {
@@ -53,7 +53,7 @@ func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundl
 
 // explainOverlap warns if a service asks for old and new tasks side by side on written files.
 func explainOverlap(next *manifest.Service, source string) state.Reason {
-	if findCheckout(next, source) == nil {
+	if findWorkCopy(next, source) == nil {
 		return state.Reason{}
 	}
 	if hasSteps := len(next.Canary) > 0 || next.BlueGreen != nil; !hasSteps && (!next.Update.StartFirst || next.ShareData) {
@@ -64,8 +64,8 @@ func explainOverlap(next *manifest.Service, source string) state.Reason {
 		Advise("use order: stop-first without a rollout, or add :ro")
 }
 
-// findCheckout returns a service's mount of the writable copy of a path, preferably one that writes, or nil.
-func findCheckout(s *manifest.Service, source string) (found *manifest.Mount) {
+// findWorkCopy returns a service's mount of the writable copy of a path, preferably one that writes, or nil.
+func findWorkCopy(s *manifest.Service, source string) (found *manifest.Mount) {
 	for i := 0; s != nil && i < len(s.Containers); i++ {
 		for k, m := range s.Containers[i].Mounts {
 			if m.Checkout && m.Source == source && (found == nil || found.ReadOnly) {

@@ -107,7 +107,7 @@ func isOwnVolume(v *state.View, node string, c state.Change) bool {
 	if old := v.Volumes.Ref(c.Key); old != nil {
 		return old.Value.Stack == vol.Stack && old.Value.Service == vol.Service && old.Value.Slot == vol.Slot
 	}
-	if vol.Kind.IsCheckout() {
+	if vol.Kind.IsWorkCopy() {
 		for _, task := range v.Tasks.Below(vol.Stack + "/") {
 			if task.Value.Node == node && reconcile.MountsVolume(task.Value, v.ServiceSpec(task.Value.Spec), vol) {
 				return true

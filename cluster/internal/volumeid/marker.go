@@ -58,8 +58,8 @@ func (m marker) isAbandoned(data, inode string) bool {
 func locate(nodeRoot, stackRoot string, vol state.Volume) (data, markerFile string) {
 	vol.Own = false // as for a task's mount, the stack's data root applies
 	name := fmt.Sprintf("%.16s-%.40s", manifest.Hash([]string{stackRoot, path.Clean(vol.Name)}), path.Base(vol.Name))
-	if vol.Kind.IsCheckout() { // cleaning its name could remove the stack's
-		name = fmt.Sprintf("%.16s-%.40s", manifest.Hash(volume.CheckoutPath(vol)), path.Base(vol.Name))
+	if vol.Kind.IsWorkCopy() { // cleaning its name could remove the stack's
+		name = fmt.Sprintf("%.16s-%.40s", manifest.Hash(volume.WorkCopyPath(vol)), path.Base(vol.Name))
 	}
 	return volume.Dir(nodeRoot, stackRoot, vol), filepath.Join(volume.Base(nodeRoot, "", vol), volume.IdentityDir, name)
 }

@@ -124,7 +124,7 @@ func (c *workCopy) save() error {
 }
 
 func (s *Store) dirOf(k Key) string {
-	return filepath.Join(s.Dir, volume.CheckoutPath(k.Volume("")))
+	return filepath.Join(s.Dir, volume.WorkCopyPath(k.Volume("")))
 }
 
 // open locks the directory of a key and returns its copies, oldest first. The caller must unlock it, even after an

@@ -27,7 +27,7 @@ func (k Key) Volume(node string) state.Volume {
 // KeyOf is the inverse of [Key.Volume].
 func KeyOf(vol state.Volume) Key {
 	stack, source, _ := strings.Cut(vol.Name, "/")
-	return Key{Stack: stack, Source: source, IsDir: vol.Kind == manifest.VolumeCheckout}
+	return Key{Stack: stack, Source: source, IsDir: vol.Kind == manifest.VolumeWorkCopy}
 }
 
 // MarkRecorded sets [Status.WasRecorded].
@@ -59,7 +59,7 @@ func Claim(dir string, vol state.Volume, team string) (string, error) {
 		c.Tasks = map[string]bool{}
 		err = errors.Join(err, c.save())
 	}
-	if err != nil || vol.Kind.IsCheckout() {
+	if err != nil || vol.Kind.IsWorkCopy() {
 		return dir, err
 	}
 	if len(copies) == 0 {

@@ -111,7 +111,7 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 			return p.Node == vol.Node && (vol.Slot == 0 || p.Slot == vol.Slot)
 		})
 		isDump := spec.Backup.Consistency == manifest.ConsistencyDump
-		if at >= 0 && isDump && vol.Kind.IsCheckout() && parts[at].Slot > 0 { // the dump is of the image's volume
+		if at >= 0 && isDump && vol.Kind.IsWorkCopy() && parts[at].Slot > 0 { // the dump is of the image's volume
 			continue
 		}
 		if at < 0 {

@@ -150,8 +150,8 @@ func TestCaddySites(t *testing.T) {
 
 // The import rules give the two packages no internal package in common.
 func TestPrivateNamesMatchThoseOfKubernetes(t *testing.T) {
-	source := string(must(os.ReadFile("../../../sync/kubernetes/entrance.go")))
+	source := string(must(os.ReadFile("../../../sync/kubernetes/exposure.go")))
 	if !strings.Contains(regexp.MustCompile("` \\+\\s+`").ReplaceAllString(source, ""), "`"+privateName.String()+"`") {
-		t.Error("privateName differs from its copy in sync/kubernetes/entrance.go")
+		t.Error("privateName differs from its copy in sync/kubernetes/exposure.go")
 	}
 }

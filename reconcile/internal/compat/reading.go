@@ -12,8 +12,8 @@ import (
 // services must raise it. See [state.Source.Reading].
 const Reading = 2
 
-// closedEntrancesReading is the first reading in which private entrances need allowFrom.
-const closedEntrancesReading = 1
+// closedExposuresReading is the first reading in which private exposures need allowFrom.
+const closedExposuresReading = 1
 
 // composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
 // a service that writes to a repository mount, restart nothing and must apply without a commit.
@@ -74,7 +74,7 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 const keptText = "this version of gitopsd reads the stack's files differently; it stays as deployed until the next commit " +
 	"or a change of its values, and `gitopsctl plan .` shows what will change"
 
-// correctedText is keptText for a stack that does not predate closedEntrancesReading.
+// correctedText is keptText for a stack that does not predate closedExposuresReading.
 const correctedText = "after an upgrade, " + keptText
 
 func isKeptNotice(p manifest.Problem) bool { return p.Rule == manifest.RuleKept }
@@ -82,7 +82,7 @@ func isKeptNotice(p manifest.Problem) bool { return p.Rule == manifest.RuleKept 
 // PredatesReading reports whether an earlier release may have deployed what a stack exposes.
 func PredatesReading(v *state.View, s *state.Stack) bool {
 	src, _ := v.Sources.Get(s.Source)
-	return src.Value.Reading < closedEntrancesReading || slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
+	return src.Value.Reading < closedExposuresReading || slices.ContainsFunc(s.Wanted.Problems, func(p manifest.Problem) bool {
 		return isKeptNotice(p) && !strings.HasPrefix(p.Message, correctedText) || p.Rule == manifest.RuleExposed
 	})
 }

@@ -28,7 +28,7 @@ func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest
 	out = b
 	for i := range b.Stacks {
 		next := &b.Stacks[i]
-		if !slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return hasContainerFiles(s) || hasCheckouts(&s) }) {
+		if !slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return hasContainerFiles(s) || hasWorkCopies(&s) }) {
 			continue
 		}
 		if canStoreWrites(format) && !predatesWrites(v, next.Name) {
@@ -100,12 +100,12 @@ func RestoreWrites(v *state.View, b, rendered *manifest.Bundle, changed []int, f
 			if want == nil {
 				continue
 			}
-			isReplaced := was == nil || hasCheckouts(was) || manifest.EffectOf(was, s) == manifest.Replace
+			isReplaced := was == nil || hasWorkCopies(was) || manifest.EffectOf(was, s) == manifest.Replace
 			if canStoreWrites(format) && isEdited {
 				s.ContainerFiles = want.ContainerFiles
 			}
 			editMounts(s, func(container string, m *manifest.Mount) {
-				switch marked := findCheckout(want, container, m); {
+				switch marked := findWorkCopy(want, container, m); {
 				case marked == nil:
 				case canStoreWrites(format) && isReplaced:
 					m.ReadOnly, m.Checkout = marked.ReadOnly, true
@@ -132,14 +132,14 @@ func readOnlyNotice(stack *manifest.Stack, container, target string, canStore bo
 	}
 }
 
-func hasCheckouts(s *manifest.Service) bool {
+func hasWorkCopies(s *manifest.Service) bool {
 	return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout })
 	})
 }
 
-// findCheckout returns the mount of s that is the marked form of plain, or nil.
-func findCheckout(s *manifest.Service, container string, plain *manifest.Mount) *manifest.Mount {
+// findWorkCopy returns the mount of s that is the marked form of plain, or nil.
+func findWorkCopy(s *manifest.Service, container string, plain *manifest.Mount) *manifest.Mount {
 	if c := s.Container(container); c != nil {
 		for i, m := range c.Mounts {
 			if m.Checkout && m.Target == plain.Target && m.Digest == plain.Digest {

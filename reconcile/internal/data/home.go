@@ -32,7 +32,7 @@ func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 			keys = append(keys, s.ExistingKeys(s.stack, m)...)
 		}
 	}
-	return append(keys, s.checkoutKeys(spec, slot)...)
+	return append(keys, s.workCopyKeys(spec, slot)...)
 }
 
 // Home is where a slot's data is.

@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [Checkouts].
+// LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [WorkCopies].
 func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
@@ -60,7 +60,7 @@ type Mount struct {
 	declared  bool   // the image declares target as VOLUME
 	Remote    bool   // every node sees the same data
 	Kind      manifest.DataKind
-	checkout  string // the home key of a checkout
+	workCopy  string // the home key of a work copy
 }
 
 // IsPerSlot reports whether each replica has its own data.
@@ -105,8 +105,8 @@ func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, 
 	}
 	out.Remote = !out.Kind.Has(manifest.GuardNode)
 	if m.Checkout {
-		out.checkout = MountKey(stack.Name, m)
-		out.ID = strings.ReplaceAll(out.checkout, "/", ":") // nested paths have separate copies
+		out.workCopy = MountKey(stack.Name, m)
+		out.ID = strings.ReplaceAll(out.workCopy, "/", ":") // nested paths have separate copies
 		return out, true
 	}
 	out.ID = Key(m.Kind, VolumeName(stack.Name, container, 0, m))

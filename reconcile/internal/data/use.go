@@ -37,7 +37,7 @@ func ServicesUsing(v *state.View, vol state.Volume) (services []string) {
 
 // StackServicesUsing lists the services of one stack that use a copy of a volume.
 func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []string {
-	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind) || vol.Kind.IsCheckout()
+	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind) || vol.Kind.IsWorkCopy()
 	if st.Removing || isPrivate && !strings.HasPrefix(vol.Name, st.Name+"/") {
 		return nil
 	}

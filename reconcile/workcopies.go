@@ -11,10 +11,10 @@ import (
 
 // This file decides when a node's writable copy of a repository path is a volume, and keeps it mounted afterward.
 
-// RecordCheckout returns the changes that make the volume table match what a node has found in a checkout. A checkout
+// RecordWorkCopy returns the changes that make the volume table match what a node has found in a work copy. A work copy
 // that wasRecorded before has been moved away or forgotten, unless a task keeps running on it.
-func RecordCheckout(v *state.View, found state.Volume, wasRecorded bool) state.Item {
-	if v.Format < state.CheckoutVolumeFormat {
+func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.Item {
+	if v.Format < state.WorkCopyVolumeFormat {
 		return nil
 	}
 	key := data.CopyKey(found)
@@ -46,7 +46,7 @@ func RecordCheckout(v *state.View, found state.Volume, wasRecorded bool) state.I
 	return nil
 }
 
-// isProtectedEarly reports whether a checkout is a volume before its first write. Backups and standby copies then
+// isProtectedEarly reports whether a work copy is a volume before its first write. Backups and standby copies then
 // include that write, and a new cluster has a volume to restore. It must not keep a service from scaling or failing over.
 func isProtectedEarly(v *state.View, vol state.Volume) bool {
 	isBackedUp, hasStandby, allExclusive := false, false, true
@@ -72,13 +72,13 @@ func hasStandbys(v *state.View, stack string) bool {
 	return data.StackOfTask(v, &state.Task{Stack: stack}).HasStandby
 }
 
-// isOutsideDump reports whether a volume is a checkout, and the service's backup is a dump of other data. A restore
+// isOutsideDump reports whether a volume is a work copy, and the service's backup is a dump of other data. A restore
 // empties what a dump stands for, so a mounted configuration must stay out of it.
 func isOutsideDump(spec *manifest.Service, vol state.Volume) bool {
-	if !vol.Kind.IsCheckout() || spec.Backup.Consistency != manifest.ConsistencyDump {
+	if !vol.Kind.IsWorkCopy() || spec.Backup.Consistency != manifest.ConsistencyDump {
 		return false
 	}
-	return vol.Kind == manifest.VolumeCheckoutFile || slices.ContainsFunc(spec.Main().Mounts, func(m manifest.Mount) bool {
+	return vol.Kind == manifest.VolumeWorkCopyFile || slices.ContainsFunc(spec.Main().Mounts, func(m manifest.Mount) bool {
 		return m.Local() && !m.ReadOnly && !slices.Contains(spec.Backup.Exclude, m.Target)
 	})
 }
@@ -98,17 +98,17 @@ func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Serv
 	return paths
 }
 
-// keepCheckouts returns the bundle with each written checkout still mounted where its path has become a data directory
+// keepWorkCopies returns the bundle with each written work copy still mounted where its path has become a data directory
 // or a seed. It does not modify b.
-func keepCheckouts(v *state.View, b *manifest.Bundle) *manifest.Bundle {
+func keepWorkCopies(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	for _, e := range v.Volumes.All() {
 		vol := e.Value
-		if !vol.Kind.IsCheckout() || vol.Unwritten || vol.Removing != nil {
+		if !vol.Kind.IsWorkCopy() || vol.Unwritten || vol.Removing != nil {
 			continue
 		}
 		at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == vol.Stack })
 		for i := 0; at >= 0 && i < len(b.Stacks[at].Services); i++ {
-			if kept, isChanged := keepCheckout(v, b.Stacks[at].Services[i], vol); isChanged {
+			if kept, isChanged := keepWorkCopy(v, b.Stacks[at].Services[i], vol); isChanged {
 				b = new(*b)
 				b.Stacks = slices.Clone(b.Stacks)
 				b.Stacks[at].Services = slices.Clone(b.Stacks[at].Services)
@@ -119,7 +119,7 @@ func keepCheckouts(v *state.View, b *manifest.Bundle) *manifest.Bundle {
 	return b
 }
 
-func keepCheckout(v *state.View, spec manifest.Service, vol state.Volume) (_ manifest.Service, isChanged bool) {
+func keepWorkCopy(v *state.View, spec manifest.Service, vol state.Volume) (_ manifest.Service, isChanged bool) {
 	source := strings.TrimPrefix(vol.Name, vol.Stack+"/")
 	asData := strings.ReplaceAll(source, "../", "up/") // data stays below its stack's directory
 	for i := range spec.Containers {
@@ -128,11 +128,11 @@ func keepCheckout(v *state.View, spec manifest.Service, vol state.Volume) (_ man
 				continue
 			}
 			kept := manifest.Mount{
-				Kind: manifest.MountContent, Checkout: true, Source: source, Dir: vol.Kind == manifest.VolumeCheckout,
+				Kind: manifest.MountContent, Checkout: true, Source: source, Dir: vol.Kind == manifest.VolumeWorkCopy,
 				Target: m.Target, ReadOnly: m.ReadOnly, Relabel: m.Relabel,
 			}
 			if m.Seed || !kept.Dir { // these no longer follow Git; a directory without a digest has no committed files
-				frozen := deployedCheckout(v, vol, m)
+				frozen := deployedWorkCopy(v, vol, m)
 				kept.Digest = frozen.Digest
 				kept.Mode = frozen.Mode
 			}
@@ -150,10 +150,10 @@ func hasDataDirectory(v *state.View, stack, source string) bool {
 		data.WrittenCopy(v, data.Key(manifest.MountContent, stack+"/"+source)) != nil
 }
 
-// deployedCheckout returns a mount of the checkout that a service has, or else the fallback.
-func deployedCheckout(v *state.View, vol state.Volume, fallback manifest.Mount) manifest.Mount {
+// deployedWorkCopy returns a mount of the work copy that a service has, or else the fallback.
+func deployedWorkCopy(v *state.View, vol state.Volume, fallback manifest.Mount) manifest.Mount {
 	for _, e := range v.Services.Below(vol.Stack + "/") {
-		for _, m := range data.Checkouts(v.ServiceSpec(e.Value.Target)) {
+		for _, m := range data.WorkCopies(v.ServiceSpec(e.Value.Target)) {
 			if data.MountKey(vol.Stack, m) == data.HomeKey(vol) {
 				return m
 			}

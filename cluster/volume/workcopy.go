@@ -10,19 +10,19 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-const checkoutsDir = "checkouts"
+const workCopiesDir = "checkouts"
 
-// AdoptedDir is a tree in a checkout's directory whose owners, modes and directories the first copy takes over.
+// AdoptedDir is a tree in a work copy's directory whose owners, modes and directories the first copy takes over.
 const AdoptedDir = "adopted"
 
-// CheckoutPath returns the directory of a checkout, relative to its [Base]. It holds the files together with the list
+// WorkCopyPath returns the directory of a work copy, relative to its [Base]. It holds the files together with the list
 // of those that are committed, so that a later commit can update them after a restore or move.
-func CheckoutPath(vol state.Volume) string {
+func WorkCopyPath(vol state.Volume) string {
 	key := struct {
 		Stack  string `json:"stack"`
 		Source string `json:"source"`
 		IsDir  bool   `json:"dir"`
-	}{IsDir: vol.Kind == manifest.VolumeCheckout}
+	}{IsDir: vol.Kind == manifest.VolumeWorkCopy}
 	key.Stack, key.Source, _ = strings.Cut(vol.Name, "/")
 	name := url.PathEscape(path.Base(path.Join("/repository", key.Source)))
 	return filepath.Join(key.Stack, name[:min(len(name), 64)]+"-"+manifest.Hash(key)[:8])

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/checkouts"
+	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -32,7 +32,7 @@ func (n *Node) refreshWritesOf(ctx context.Context, source string) {
 
 // refreshWrites does not fail, because a broken node must not prevent its own drain, or the commit that repairs it.
 func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool) {
-	if err := checkouts.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
+	if err := workcopies.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
 		n.log.Warn("using the last report of written repository mounts", "err", err)
 	}
 }

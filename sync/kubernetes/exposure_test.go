@@ -38,7 +38,7 @@ func manifests(t *testing.T, entry, objects string) render.Options {
 
 const toWeb = "backendRefs: [{name: web, port: 80}]"
 
-func TestEntrances(t *testing.T) {
+func TestExposures(t *testing.T) {
 	const (
 		internal   = `service.beta.kubernetes.io/azure-load-balancer-internal: "true"`
 		otherPorts = "{ports: [1-79/tcp, 81-65535/tcp, 1-65535/udp, 1-65535/sctp]}"

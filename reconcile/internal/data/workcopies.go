@@ -8,11 +8,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// A checkout is a node's writable copy of a repository path. It differs from other volumes in one way: its record is
+// A work copy is a node's writable copy of a repository path. It differs from other volumes in one way: its record is
 // created by the first write, not with the first task.
 
-// Checkouts yields the mounts of checkouts, with their containers.
-func Checkouts(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
+// WorkCopies yields the mounts of work copies, with their containers.
+func WorkCopies(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
@@ -50,10 +50,10 @@ func (l *Locator) writtenCopy(key string) *state.Volume {
 	return nil
 }
 
-// Stored is [Mounts] without the checkouts to which nothing was written.
+// Stored is [Mounts] without the work copies to which nothing was written.
 func Stored(v *state.View, stack *manifest.Stack, spec *manifest.Service, imageVolumes map[string][]string) []Mount {
 	return slices.DeleteFunc(Mounts(stack, spec, imageVolumes), func(m Mount) bool {
-		return m.Kind == manifest.DataCheckout && WrittenCopy(v, m.checkout) == nil
+		return m.Kind == manifest.DataWorkCopy && WrittenCopy(v, m.workCopy) == nil
 	})
 }
 
@@ -66,9 +66,9 @@ func MaxReplicas(spec *manifest.Service) int {
 	return most
 }
 
-// checkoutKeys returns the home keys of the checkouts that tie a slot to a node.
-func (s Service) checkoutKeys(spec *manifest.Service, slot int) (keys []string) {
-	for _, m := range Checkouts(spec) {
+// workCopyKeys returns the home keys of the work copies that tie a slot to a node.
+func (s Service) workCopyKeys(spec *manifest.Service, slot int) (keys []string) {
+	for _, m := range WorkCopies(spec) {
 		key := MountKey(s.stack, m)
 		nodes := s.copiesOf(key)
 		isProtected := (spec.Backup != nil || spec.Standby != nil) && MaxReplicas(spec) <= 1

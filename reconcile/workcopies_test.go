@@ -10,13 +10,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func checkoutOn(node, source string) state.Volume {
-	return state.Volume{Kind: manifest.VolumeCheckout, Name: "shop/" + source, Stack: "shop", Node: node, Own: true}
+func workCopyOn(node, source string) state.Volume {
+	return state.Volume{Kind: manifest.VolumeWorkCopy, Name: "shop/" + source, Stack: "shop", Node: node, Own: true}
 }
 
-// writeTo has a node find a write in a checkout of the stack shop.
+// writeTo has a node find a write in a work copy of the stack shop.
 func (w *world) writeTo(node, source string) {
-	w.put(reconcile.RecordCheckout(w.view(), checkoutOn(node, source), false)...)
+	w.put(reconcile.RecordWorkCopy(w.view(), workCopyOn(node, source), false)...)
 }
 
 func TestCommitsThatPutDataAtRiskWait(t *testing.T) {
@@ -89,14 +89,14 @@ func TestReplicasThatWriteOnSeveralNodesStayThere(t *testing.T) {
 	}
 }
 
-func TestOnlyABackedUpCheckoutIsAVolumeBeforeItsFirstWrite(t *testing.T) {
+func TestOnlyABackedUpWorkCopyIsAVolumeBeforeItsFirstWrite(t *testing.T) {
 	w, run := threeNodes(t)
-	found := checkoutOn("n1", "conf")
+	found := workCopyOn("n1", "conf")
 	found.Unwritten = true
 	for i, words := range []string{"", "backup", "backup replicas=2"} {
 		run("commit c"+string(rune('1'+i)), "shop\n  web web:1 checkout=conf "+words)
 		run("settle", "")
-		w.put(reconcile.RecordCheckout(w.view(), found, false)...)
+		w.put(reconcile.RecordWorkCopy(w.view(), found, false)...)
 		if got := w.view().Volumes.Len(); (got == 1) != (words == "backup") {
 			t.Errorf("%q: %d volumes", words, got)
 		}

@@ -1,6 +1,6 @@
-// Package checkouts tells the cluster what programs have written to mounts from the repository: periodically, and on
+// Package workcopies tells the cluster what programs have written to mounts from the repository: periodically, and on
 // request before a decision that could lose those writes.
-package checkouts
+package workcopies
 
 import (
 	"context"
@@ -24,7 +24,7 @@ const askTimeout = 5 * time.Second
 // New returns the feature.
 func New(host feature.Host) feature.Feature {
 	r := recorder{host}
-	serveNode := func(ctx context.Context, _ api.Reader, req api.CheckoutRequest) (api.Result, error) {
+	serveNode := func(ctx context.Context, _ api.Reader, req api.WorkCopyRequest) (api.Result, error) {
 		return r.serve(ctx, req)
 	}
 	scan := func(ctx context.Context, reader api.Reader, q api.StackQuery) (api.Result, error) {
@@ -38,7 +38,7 @@ func New(host feature.Host) feature.Feature {
 		return api.Result{Index: host.View().Index}, nil
 	}
 	return feature.Feature{
-		Routes:      []api.Route{api.NodeCheckouts.Handle(serveNode), api.ScanCheckouts.Handle(scan)},
+		Routes:      []api.Route{api.NodeWorkCopies.Handle(serveNode), api.ScanWorkCopies.Handle(scan)},
 		Operations:  []feature.Operation{feature.On(api.ResetVolume, r.reset)},
 		Controllers: []control.Controller{control.OnNode("written-files", r.run)},
 		Notices:     writtenNotices,
@@ -48,7 +48,7 @@ func New(host feature.Host) feature.Feature {
 // Refresh has the reachable nodes of the matching tasks record their writes, and waits until this node has the records.
 func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) bool) error {
 	v, nodes := host.View(), map[string]bool{}
-	if v.Format < state.CheckoutVolumeFormat {
+	if v.Format < state.WorkCopyVolumeFormat {
 		return nil
 	}
 	mayWrite := func(c manifest.Container) bool {
@@ -64,7 +64,7 @@ func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) b
 	var group sync.WaitGroup
 	for i, node := range state.Keys(nodes) {
 		group.Go(func() {
-			if _, err := (recorder{host}).ask(ctx, node, api.CheckoutRequest{}); err != nil {
+			if _, err := (recorder{host}).ask(ctx, node, api.WorkCopyRequest{}); err != nil {
 				errs[i] = fmt.Errorf("ask %s for its written repository mounts: %w", v.NodeName(node), err)
 			}
 		})
@@ -73,7 +73,7 @@ func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) b
 	return errors.Join(errs...)
 }
 
-func (r recorder) ask(ctx context.Context, node string, req api.CheckoutRequest) (api.Result, error) {
+func (r recorder) ask(ctx context.Context, node string, req api.WorkCopyRequest) (api.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	if node == r.ID || r.Peers.IsStandalone() {
@@ -83,18 +83,18 @@ func (r recorder) ask(ctx context.Context, node string, req api.CheckoutRequest)
 	if err != nil {
 		return api.Result{}, err
 	}
-	res, err := api.NodeCheckouts.Call(ctx, client, req)
+	res, err := api.NodeWorkCopies.Call(ctx, client, req)
 	control.Await(ctx, r, res.Index)
 	return res, err
 }
 
-func (r recorder) serve(request context.Context, req api.CheckoutRequest) (res api.Result, err error) {
+func (r recorder) serve(request context.Context, req api.WorkCopyRequest) (res api.Result, err error) {
 	// The records are this node's own proposals. In the context of another node's request, they would not be forwarded.
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	defer context.AfterFunc(request, cancel)()
 	if req.Reset != "" {
-		count, err := r.Worker.ResetCheckout(ctx, req.Reset)
+		count, err := r.Worker.ResetWorkCopy(ctx, req.Reset)
 		if err != nil {
 			return res, api.Conflictf("%v", err)
 		}
@@ -108,13 +108,13 @@ func (r recorder) serve(request context.Context, req api.CheckoutRequest) (res a
 func (r recorder) reset(ctx context.Context, req feature.Request, _ struct{}) (api.Result, error) {
 	v := r.View()
 	e, _ := v.Volumes.Get(req.Volume)
-	if !e.Value.Kind.IsCheckout() {
+	if !e.Value.Kind.IsWorkCopy() {
 		return api.Result{}, api.Invalidf("only a volume of the kind checkout has committed files; see `gitopsctl volume ls`")
 	}
 	if c := reconcile.FindConflict(v, reconcile.VolumeChoose, "", e.Value); c != nil {
 		return api.Result{}, api.Conflictf("volume %s is busy: %s", e.Value.Name, c)
 	}
-	res, err := r.ask(ctx, e.Value.Node, api.CheckoutRequest{Reset: req.Volume})
+	res, err := r.ask(ctx, e.Value.Node, api.WorkCopyRequest{Reset: req.Volume})
 	if err != nil {
 		return api.Result{}, err
 	}

@@ -1,4 +1,4 @@
-package checkouts
+package workcopies
 
 import (
 	"context"
@@ -45,10 +45,10 @@ func (r recorder) run(ctx context.Context, _ control.State) error {
 	}
 }
 
-// record sweeps the node's checkouts and proposes the result. It returns the duration of the sweep.
+// record sweeps the node's work copies and proposes the result. It returns the duration of the sweep.
 func (r recorder) record(ctx context.Context) (took time.Duration, err error) {
 	began, index := time.Now(), r.View().Index
-	all, err := r.Worker.SweepCheckouts(ctx)
+	all, err := r.Worker.SweepWorkCopies(ctx)
 	if !control.TablesChanged(r.View(), index, "volumes") { // otherwise it may have waited for the log
 		took = time.Since(began)
 	}
@@ -129,11 +129,11 @@ func volumeOf(v *state.View, node string, files reconcile.WrittenFiles) (ref str
 			continue
 		}
 		namesakes++
-		if e.Value.Node == node && e.Value.Kind.IsCheckout() {
+		if e.Value.Node == node && e.Value.Kind.IsWorkCopy() {
 			ref = key
 		}
 	}
-	if ref != "" && namesakes == 1 || v.Format < state.CheckoutVolumeFormat {
+	if ref != "" && namesakes == 1 || v.Format < state.WorkCopyVolumeFormat {
 		return name
 	}
 	return ref
@@ -143,7 +143,7 @@ func volumeOf(v *state.View, node string, files reconcile.WrittenFiles) (ref str
 func usersOf(v *state.View, node string, files reconcile.WrittenFiles) (here, away []string) {
 	for id, e := range v.Tasks.Below(files.Stack + "/") {
 		t := &e.Value
-		if r, _ := v.Reports.Get(id); t.Desired != state.DesiredRun || !r.Value.Running() || !hasCheckout(v, t.Spec, files.Source) {
+		if r, _ := v.Reports.Get(id); t.Desired != state.DesiredRun || !r.Value.Running() || !hasWorkCopy(v, t.Spec, files.Source) {
 			continue
 		}
 		if t.Node == node {
@@ -157,14 +157,14 @@ func usersOf(v *state.View, node string, files reconcile.WrittenFiles) (here, aw
 
 func mountsSource(v *state.View, files reconcile.WrittenFiles) bool {
 	for _, e := range v.Services.Below(files.Stack + "/") {
-		if hasCheckout(v, e.Value.Target, files.Source) {
+		if hasWorkCopy(v, e.Value.Target, files.Source) {
 			return true
 		}
 	}
 	return false
 }
 
-func hasCheckout(v *state.View, hash, source string) bool {
+func hasWorkCopy(v *state.View, hash, source string) bool {
 	spec, _ := v.Specs.Get(hash)
 	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout && m.Source == source })

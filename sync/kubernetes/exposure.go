@@ -16,8 +16,8 @@ import (
 // In Kubernetes, an ingress class, a gateway or a load balancer decides who can connect. Here every node serves
 // everything, so this file gives each of them the clients that allowFrom in gitops.yaml lists for it.
 
-// entrance is one way in which clients reach a route or a port.
-type entrance struct {
+// exposure is an ingress class, gateway or load balancer through which clients reach a route or a port.
+type exposure struct {
 	name     string // its key under allowFrom
 	at       node
 	isPublic bool // evidently, so that it needs no key
@@ -36,8 +36,8 @@ func isPublic(name string) bool {
 	return publicName.MatchString(name) && !privateName.MatchString(name)
 }
 
-// ingressEntrances returns the entrances of an Ingress.
-func (c *converter) ingressEntrances(o *object) (out []entrance) {
+// ingressExposures returns the exposures of an Ingress.
+func (c *converter) ingressExposures(o *object) (out []exposure) {
 	class := o.top().get("spec.ingressClassName")
 	if class.str() == "" {
 		class = o.annotation("kubernetes.io/ingress.class")
@@ -49,41 +49,41 @@ func (c *converter) ingressEntrances(o *object) (out []entrance) {
 		}
 	}
 	scheme, points := o.annotation("alb.ingress.kubernetes.io/scheme"), o.annotation(traefikEntryPoints)
-	e := entrance{class.str(), class, class.str() == "" || controllerName.MatchString(class.str()) || isPublic(class.str())}
+	e := exposure{class.str(), class, class.str() == "" || controllerName.MatchString(class.str()) || isPublic(class.str())}
 	if scheme.exists() {
-		e = entrance{scheme.str(), scheme, isPublic(scheme.str())}
+		e = exposure{scheme.str(), scheme, isPublic(scheme.str())}
 	}
 	for _, name := range o.top().get("metadata.annotations").keys() {
 		if n := o.annotation(name); e.isPublic && controllerAnnotation.MatchString(name) && isPrivateSwitch(name, n.str()) {
-			e = entrance{name: "private", at: n}
+			e = exposure{name: "private", at: n}
 		}
 	}
 	for name := range strings.FieldsFuncSeq(points.str(), func(r rune) bool { return r == ',' || r == ' ' }) {
 		if !e.isPublic || isPublic(name) || slices.Contains([]string{"web", "websecure", "http", "https"}, name) {
 			out = append(out, e)
 		} else {
-			out = append(out, entrance{name: name, at: points})
+			out = append(out, exposure{name: name, at: points})
 		}
 	}
 	if out == nil {
-		return []entrance{e}
+		return []exposure{e}
 	}
 	return out
 }
 
 const traefikEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints"
 
-// gatewayEntrances returns the entrances of an HTTPRoute. One without a parent has only the default one.
-func gatewayEntrances(parents node) (out []entrance) {
+// gatewayExposures returns the exposures of an HTTPRoute. One without a parent has only the default one.
+func gatewayExposures(parents node) (out []exposure) {
 	for _, parent := range parents.whole().items() {
 		name := parent.get("name").str()
 		if section := parent.get("sectionName").str(); privateName.MatchString(section) && !privateName.MatchString(name) {
 			name += "/" + section
 		}
-		out = append(out, entrance{name, parent, isPublic(name)})
+		out = append(out, exposure{name, parent, isPublic(name)})
 	}
 	if out == nil {
-		return []entrance{{isPublic: true}}
+		return []exposure{{isPublic: true}}
 	}
 	return out
 }
@@ -106,9 +106,9 @@ func isPrivateSwitch(name, value string) bool {
 	return privateSwitch.MatchString(name) && value != "false"
 }
 
-// serviceEntrance returns the entrance of a Service that publishes its ports.
-func serviceEntrance(o *object) entrance {
-	e := entrance{"Service/" + o.name, o.top().get("spec.type"), true}
+// serviceExposure returns the exposure of a Service that publishes its ports.
+func serviceExposure(o *object) exposure {
+	e := exposure{"Service/" + o.name, o.top().get("spec.type"), true}
 	class, controller := o.top().get("spec.loadBalancerClass"), o.annotation(awsAnnotation+"type")
 	isInternalByDefault := !o.annotation(awsAnnotation + "scheme").exists() // for AWS's own controller
 	if privateName.MatchString(class.str()) || isInternalByDefault && class.str() == "service.k8s.aws/nlb" {
@@ -204,10 +204,10 @@ func (c clients) texts() (out []string) {
 	return out
 }
 
-// admit returns the clients that reach a host or a published port through any of its entrances.
-func (c *converter) admit(entrances []entrance, what string) (out clients) {
-	var unmapped []entrance
-	for _, e := range entrances {
+// admit returns the clients that reach a host or a published port through any of its exposures.
+func (c *converter) admit(exposures []exposure, what string) (out clients) {
+	var unmapped []exposure
+	for _, e := range exposures {
 		switch listed, isMapped := c.in.Settings.AllowFrom(e.name); {
 		case isMapped:
 			own, _ := parseClients(listed) // gitops.yaml is valid
@@ -238,10 +238,10 @@ type guardedPort struct {
 	at node
 }
 
-// publishFor publishes a port of a Service for the clients of its entrance, if there are any.
-func (c *converter) publishFor(w *workload, p manifest.Port, e entrance) {
+// publishFor publishes a port of a Service for the clients of its exposure, if there are any.
+func (c *converter) publishFor(w *workload, p manifest.Port, e exposure) {
 	o := e.at.obj
-	allowed, ranges := c.admit([]entrance{e}, fmt.Sprintf("%d/%s", p.Published, p.Proto())), o.top().get("spec.loadBalancerSourceRanges")
+	allowed, ranges := c.admit([]exposure{e}, fmt.Sprintf("%d/%s", p.Published, p.Proto())), o.top().get("spec.loadBalancerSourceRanges")
 	listed := ranges.strings()
 	if len(listed) == 0 {
 		ranges = o.annotation(sourceRangesAnnotation)

@@ -19,12 +19,12 @@ import (
 
 // This file connects tasks to the writable copies of repository files, which package workcopy keeps.
 
-func checkoutKey(stack string, m manifest.Mount) workcopy.Key {
+func workCopyKey(stack string, m manifest.Mount) workcopy.Key {
 	return workcopy.Key{Stack: stack, Source: m.Source, IsDir: m.Dir}
 }
 
-// acquireCheckout returns the path of the copy that a new container mounts. all are the container's mounts.
-func (j *job) acquireCheckout(
+// acquireWorkCopy returns the path of the copy that a new container mounts. all are the container's mounts.
+func (j *job) acquireWorkCopy(
 	ctx context.Context, c *manifest.Container, img Image, m manifest.Mount, all []HostMount,
 ) (string, error) {
 	beginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
@@ -42,7 +42,7 @@ func (j *job) acquireCheckout(
 		})
 	}
 	request := workcopy.Request{
-		Key: checkoutKey(j.task.Stack, m), Task: j.task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
+		Key: workCopyKey(j.task.Stack, m), Task: j.task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
 		Team: team.Of(j.source), Service: j.task.Service, IsWriter: isWriter,
 		IsPeer: func(task string) bool {
 			t, _ := j.view.Tasks.Get(task)
@@ -60,7 +60,7 @@ func (j *job) acquireCheckout(
 			return "", err
 		}
 	}
-	return j.checkouts.Acquire(request, j.checkoutTasks(ctx, request.Key, ""))
+	return j.workCopies.Acquire(request, j.workCopyTasks(ctx, request.Key, ""))
 }
 
 func (w *Worker) versionOf(ctx context.Context, c *manifest.Container, m manifest.Mount) workcopy.Version {
@@ -84,8 +84,8 @@ func (w *Worker) versionOf(ctx context.Context, c *manifest.Container, m manifes
 	return v
 }
 
-// checkoutTasks describes the users of a mounted path. leaving is a task whose containers were just removed, or "".
-func (w *Worker) checkoutTasks(ctx context.Context, key workcopy.Key, leaving string) workcopy.Tasks {
+// workCopyTasks describes the users of a mounted path. leaving is a task whose containers were just removed, or "".
+func (w *Worker) workCopyTasks(ctx context.Context, key workcopy.Key, leaving string) workcopy.Tasks {
 	isLive := func(id string) bool {
 		view := w.cfg.Log.View()
 		t, isKnown := view.Tasks.Get(id)
@@ -113,7 +113,7 @@ func (w *Worker) checkoutTasks(ctx context.Context, key workcopy.Key, leaving st
 		stack, _ := view.Stacks.Get(last.Stack)
 		for _, c := range spec.Value.Service.StartOrder() {
 			for _, m := range c.Mounts {
-				if m.Checkout && checkoutKey(last.Stack, m) == key {
+				if m.Checkout && workCopyKey(last.Stack, m) == key {
 					v, found = w.versionOf(ctx, c, m), true
 					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec || stack.Value.Pinned != nil
 				}
@@ -124,8 +124,8 @@ func (w *Worker) checkoutTasks(ctx context.Context, key workcopy.Key, leaving st
 	return workcopy.Tasks{IsLive: isLive, Newest: newest}
 }
 
-// settleCheckouts brings the task's copies up to date before it starts, or after it was removed.
-func (j *job) settleCheckouts(ctx context.Context, isStarting bool) error {
+// settleWorkCopies brings the task's copies up to date before it starts, or after it was removed.
+func (j *job) settleWorkCopies(ctx context.Context, isStarting bool) error {
 	starting, leaving := j.task.ID, ""
 	if !isStarting {
 		starting, leaving = leaving, starting
@@ -133,8 +133,8 @@ func (j *job) settleCheckouts(ctx context.Context, isStarting bool) error {
 	var errs []error
 	for i := range j.task.Spec.Containers {
 		for _, m := range j.task.Spec.Containers[i].Mounts {
-			if key := checkoutKey(j.task.Stack, m); m.Checkout {
-				if err := j.checkouts.Settle(key, starting, j.checkoutTasks(ctx, key, leaving)); err != nil {
+			if key := workCopyKey(j.task.Stack, m); m.Checkout {
+				if err := j.workCopies.Settle(key, starting, j.workCopyTasks(ctx, key, leaving)); err != nil {
 					errs = append(errs, fmt.Errorf("mount %s: %w", m.Target, err))
 				}
 				j.recordFirstWrite(ctx, key)
@@ -144,10 +144,10 @@ func (j *job) settleCheckouts(ctx context.Context, isStarting bool) error {
 	return errors.Join(errs...)
 }
 
-// recordTimeout limits how long the record of a checkout delays a task.
+// recordTimeout limits how long the record of a work copy delays a task.
 const recordTimeout = 2 * time.Second
 
-// recordFirstWrite records a checkout before the leader learns that its task has stopped or starts again. Failures are
+// recordFirstWrite records a work copy before the leader learns that its task has stopped or starts again. Failures are
 // left to the next sweep.
 func (j *job) recordFirstWrite(ctx context.Context, key workcopy.Key) {
 	if !j.cfg.Log.Settled() || j.running.Load() == nil {
@@ -156,31 +156,31 @@ func (j *job) recordFirstWrite(ctx context.Context, key workcopy.Key) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	view := j.cfg.Log.View()
-	if status, err := j.checkouts.Inspect(key); err == nil && status.Path != "" {
-		_ = j.recordCheckout(ctx, view, status)
+	if status, err := j.workCopies.Inspect(key); err == nil && status.Path != "" {
+		_ = j.recordWorkCopy(ctx, view, status)
 	}
 }
 
-// recordCheckout updates the volume record of a checkout. The view must be older than the status.
-func (w *Worker) recordCheckout(ctx context.Context, view *state.View, s workcopy.Status) error {
+// recordWorkCopy updates the volume record of a work copy. The view must be older than the status.
+func (w *Worker) recordWorkCopy(ctx context.Context, view *state.View, s workcopy.Status) error {
 	vol := s.Volume(w.cfg.Node)
 	vol.Unwritten = len(s.Written) == 0
-	item := reconcile.RecordCheckout(view, vol, s.WasRecorded)
+	item := reconcile.RecordWorkCopy(view, vol, s.WasRecorded)
 	if len(item) > 0 {
 		if err := w.cfg.Log.Report(ctx, []state.Item{item}, nil); err != nil {
 			return err
 		}
 	}
 	if !s.WasRecorded && (len(item) > 0 || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil) {
-		return w.checkouts.MarkRecorded(s.Key)
+		return w.workCopies.MarkRecorded(s.Key)
 	}
 	return nil
 }
 
-func (w *Worker) useOfCheckout(key workcopy.Key) workcopy.Use {
+func (w *Worker) useOfWorkCopy(key workcopy.Key) workcopy.Use {
 	view, vol := w.cfg.Log.View(), key.Volume(w.cfg.Node)
 	isMounted := slices.ContainsFunc(mountsOfStack(view, key.Stack), func(m manifest.Mount) bool {
-		return m.Checkout && checkoutKey(key.Stack, m) == key
+		return m.Checkout && workCopyKey(key.Stack, m) == key
 	})
 	return workcopy.Use{
 		HasStack: view.Stacks.Ref(key.Stack) != nil,
@@ -189,19 +189,19 @@ func (w *Worker) useOfCheckout(key workcopy.Key) workcopy.Use {
 	}
 }
 
-// ResetCheckout undoes the edits to the committed files of a volume, and returns their number. A checkout without other
+// ResetWorkCopy undoes the edits to the committed files of a volume, and returns their number. A work copy without other
 // writes is no longer data afterward. It may be called from any goroutine.
-func (w *Worker) ResetCheckout(ctx context.Context, volume string) (int, error) {
+func (w *Worker) ResetWorkCopy(ctx context.Context, volume string) (int, error) {
 	e, _ := w.cfg.Log.View().Volumes.Get(volume)
-	if !e.Value.Kind.IsCheckout() || e.Value.Node != w.cfg.Node {
-		return 0, errors.New("the node has no such checkout")
+	if !e.Value.Kind.IsWorkCopy() || e.Value.Node != w.cfg.Node {
+		return 0, errors.New("the node has no such work copy")
 	}
 	key := workcopy.KeyOf(e.Value)
-	count, err := w.checkouts.Reset(key, w.checkoutTasks(ctx, key, ""))
+	count, err := w.workCopies.Reset(key, w.workCopyTasks(ctx, key, ""))
 	if err != nil {
 		return count, err
 	}
-	status, err := w.checkouts.Inspect(key)
+	status, err := w.workCopies.Inspect(key)
 	if err != nil || status.Path == "" || len(status.Written) > 0 {
 		return count, err
 	}
@@ -212,18 +212,18 @@ func (w *Worker) ResetCheckout(ctx context.Context, volume string) (int, error) 
 // maxEdited limits [reconcile.WrittenFiles.Edited].
 const maxEdited = 3
 
-// SweepCheckouts maintains the node's writable copies of repository files and their volume records, and describes those
+// SweepWorkCopies maintains the node's writable copies of repository files and their volume records, and describes those
 // with writes. The result is incomplete after an error. It may be called from any goroutine.
-func (w *Worker) SweepCheckouts(ctx context.Context) (out []reconcile.WrittenFiles, err error) {
+func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFiles, err error) {
 	if !w.cfg.Log.Settled() || w.running.Load() == nil {
 		return nil, ErrUnavailable
 	}
 	view := w.cfg.Log.View()
-	all, err := w.checkouts.Sweep(reconcile.MaxWrittenFiles,
-		func(key workcopy.Key) workcopy.Tasks { return w.checkoutTasks(ctx, key, "") },
-		w.useOfCheckout)
+	all, err := w.workCopies.Sweep(reconcile.MaxWrittenFiles,
+		func(key workcopy.Key) workcopy.Tasks { return w.workCopyTasks(ctx, key, "") },
+		w.useOfWorkCopy)
 	for _, s := range all {
-		err = errors.Join(err, w.recordCheckout(ctx, view, s))
+		err = errors.Join(err, w.recordWorkCopy(ctx, view, s))
 		if len(s.Written) == 0 && s.Replaced == "" {
 			continue
 		}
@@ -256,4 +256,11 @@ func mountsOfStack(view *state.View, stack string) (mounts []manifest.Mount) {
 		}
 	}
 	return mounts
+}
+
+// SweepCheckouts calls [Worker.SweepWorkCopies].
+//
+// Deprecated: Use [Worker.SweepWorkCopies].
+func (w *Worker) SweepCheckouts(ctx context.Context) ([]reconcile.WrittenFiles, error) {
+	return w.SweepWorkCopies(ctx)
 }
