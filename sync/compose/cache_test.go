@@ -247,3 +247,17 @@ func TestCachedDiscoveryFollowsChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyChangedMountedFilesAreRead(t *testing.T) {
+	t.Parallel()
+	root := bigTree(t, 1)
+	cache := &Cache{}
+	load(t, Options{Root: root, Hash: hasher(t, root), Cache: cache})
+	put(t, root, "group0/stack0/conf/more.conf", "new")
+	hashes := hasher(t, root)
+	want := bundleBytes(load(t, Options{Root: root}))
+	put(t, root, "group0/stack0/conf/app.conf", "reading this would change the digest")
+	if got := bundleBytes(load(t, Options{Root: root, Hash: hashes, Cache: cache})); !slices.Equal(got, want) {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
