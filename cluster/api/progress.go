@@ -197,7 +197,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		p.IsWatched = slices.ContainsFunc(st.Services, func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
 		for _, svc := range st.Services {
 			desired, updated, begun := releaseTaskCounts(v, s, svc)
-			isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && isListening(v, svc)
+			isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(v, svc)
 			p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
 			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
@@ -216,14 +216,19 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	return p
 }
 
-// isListening reports whether each task of a service listens on the ports that are published or routed to it.
-func isListening(v *state.View, svc reconcile.ServiceStatus) bool {
+// servesTarget reports whether the node of each task has applied its spec, as by a reload, and sees it listen on the ports
+// that are published or routed to it.
+func servesTarget(v *state.View, svc reconcile.ServiceStatus) bool {
 	for i := range svc.Tasks {
 		t := &svc.Tasks[i]
 		isClosed := func(e converge.Entrance) bool {
 			return t.Report.Sockets == nil || !slices.Contains(t.Report.Sockets.Open, e.Port)
 		}
-		if t.Desired == state.DesiredRun && slices.ContainsFunc(converge.Entrances(v.ServiceSpec(t.Spec), &t.Report), isClosed) {
+		if t.Desired != state.DesiredRun {
+			continue
+		}
+		isApplied := t.Over() || t.Report.Spec == t.Spec && t.Report.Reason.ID != converge.ReasonReload
+		if !isApplied || slices.ContainsFunc(converge.Entrances(v.ServiceSpec(t.Spec), &t.Report), isClosed) {
 			return false
 		}
 	}

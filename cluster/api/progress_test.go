@@ -1,0 +1,24 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestAChangeInPlaceServesOnceItsNodeConfirmsIt(t *testing.T) {
+	for name, report := range map[string]state.Report{
+		"confirmed":     {Spec: "new"},
+		"unconfirmed":   {Spec: "old"},
+		"failed reload": {Spec: "new", Reason: state.Reason{ID: converge.ReasonReload}},
+	} {
+		report.Phase = state.PhaseRunning
+		task := reconcile.TaskStatus{Task: state.Task{Spec: "new", Desired: state.DesiredRun}, Report: report}
+		got := servesTarget(&state.View{}, reconcile.ServiceStatus{Tasks: []reconcile.TaskStatus{task}})
+		if got != (name == "confirmed") {
+			t.Errorf("%s: serves = %v", name, got)
+		}
+	}
+}
