@@ -90,11 +90,11 @@ func (s *httpSession) receivePack(ctx context.Context, request *packp.ReferenceU
 // RoundTrip sends a request of go-git. The response has only a filtered body, so go-git sees no redirect or error page.
 func (s *httpSession) RoundTrip(req *http.Request) (*http.Response, error) {
 	_ = s.body.Close()
-	res, err := s.server.send(req.Clone(req.Context())) //nolint:bodyclose // closed by the next request or by close
+	res, err := s.server.send(req.Clone(req.Context()))
 	if err != nil {
 		return nil, s.recordFailure(err)
 	}
-	s.body = res.Body
+	s.body = res.Body // closed by the next request or by close
 	if service := req.URL.Query().Get("service"); service != "" {
 		if got := mediaType(res); got != "application/x-"+service+"-advertisement" {
 			return nil, s.recordFailure(fail(Unreachable,

@@ -167,7 +167,8 @@ func (r *sshSession) uploadPack(
 		return nil, streamError(err)
 	}
 	response := packp.NewUploadPackResponse(request)
-	return response, response.Decode(io.NopCloser(filter(r.stdout)))
+	decodeErr := response.Decode(io.NopCloser(filter(r.stdout)))
+	return response, decodeErr
 }
 
 func (r *sshSession) receivePack(_ context.Context, request *packp.ReferenceUpdateRequest) error {

@@ -170,7 +170,7 @@ func (d openAPI) validateExchange(r *http.Request, body []byte, status int, answ
 	bodyErr := d.validateBody(d.lookup(operation, "requestBody"), body, false)
 	if isProbe := string(body) == "{}"; isProbe {
 		if bodyErr == nil || status != http.StatusUnprocessableEntity {
-			return fmt.Errorf("a permission probe must be invalid and get status 422: %v, status %d", bodyErr, status)
+			return fmt.Errorf("a permission probe must be invalid and get status 422: %w, status %d", bodyErr, status)
 		}
 		return nil
 	}
