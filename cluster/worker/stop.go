@@ -43,11 +43,15 @@ func (j *job) stopContainers(ctx context.Context, ids []string) error {
 	return stopInOrder(all, concurrentStops(spec), spec.StopGrace.Std())
 }
 
-// entranceAddrs returns the TCP addresses of the task to which a published port or a route leads.
+// entranceAddrs returns the listening TCP sockets of the task to which a published port or a route leads.
 func (j *job) entranceAddrs() (addrs []string) {
 	host := probeAddr(&j.task)
+	sockets := j.task.Last.Sockets
+	if !host.IsValid() || sockets == nil {
+		return nil
+	}
 	for _, e := range converge.Entrances(&j.task.Spec, &j.task.Last) {
-		if port, isTCP := strings.CutSuffix(e.Port, "/tcp"); isTCP && host.IsValid() && !e.InRange {
+		if port, isTCP := strings.CutSuffix(e.Port, "/tcp"); isTCP && slices.Contains(sockets.Open, e.Port) {
 			addrs = append(addrs, net.JoinHostPort(host.String(), port))
 		}
 	}
