@@ -622,6 +622,9 @@ func TestSecretOfAStackThatIsPinned(t *testing.T) {
 	}
 	set("new") // nobody uses it yet
 	gets("old")
+	r.put(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{Release: "r1"}}))
+	set("untried") // a stack that only waits, as for an approval, deploys it later and may have to go back
+	gets("old")
 	r.put(state.Set("shop", state.Stack{Name: "shop", Pinned: &state.Reason{ID: "pinned"}, Applied: &state.Applied{Release: "r1"}}))
 	set("newest")
 	gets("newest")

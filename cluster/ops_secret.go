@@ -95,13 +95,20 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 	return value, found
 }
 
+// isFrozenByUser reports whether a user has pinned or suspended a stack, by a command or in Git.
+func isFrozenByUser(st state.Stack) bool {
+	isSuspension := func(why state.Reason) bool { return why.ID == reconcile.ReasonSuspended }
+	isSuspended := st.Suspended != nil || slices.ContainsFunc(st.Wanted.Reasons, isSuspension)
+	return (isSuspended || st.Pinned != nil) && !reconcile.WentBack(st)
+}
+
 // dropFormerValues deletes the old values that pinned or suspended stacks still refer to. Their
 // tasks get the new value at the next start, so the old one can be revoked.
 func (l *leader) dropFormerValues(ctx context.Context, op api.Operation, ref string) error {
 	v := l.View()
 	var item state.Item
 	for _, st := range v.Stacks.All() {
-		if reconcile.WentBack(st.Value) { // it needs the value that works
+		if !isFrozenByUser(st.Value) { // it needs the value that works until it has deployed another
 			continue
 		}
 		for _, s := range admission.AppliedSpec(v, st.Value).Secrets {
