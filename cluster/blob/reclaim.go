@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"syscall"
 )
 
 // This file removes the laid-out files and directories that no task needs. A rollback lays them out again.
@@ -72,14 +71,15 @@ func (s *Store) measure(dirs ...string) (own, shared int64) {
 			if err != nil || info.IsDir() {
 				return err
 			}
-			stat, _ := info.Sys().(*syscall.Stat_t)
-			links[stat.Ino]++
-			if links[stat.Ino] == 1 {
-				shared += stat.Blocks * 512
+			inode, linkCount, size := allocationOf(info)
+			links[inode]++
+			if links[inode] == 1 {
+				shared += size
 			}
-			if links[stat.Ino] == int(stat.Nlink) {
-				shared -= stat.Blocks * 512
-				own += stat.Blocks * 512
+			if links[inode] == linkCount {
+				shared -= size
+				own += size
+				delete(links, inode)
 			}
 			return nil
 		})

@@ -135,7 +135,7 @@ func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (strin
 
 // fill creates the directory tmp with the entries of a listing. A missing blob is reported before a spare is taken.
 func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTree) (err error) {
-	var todo []manifest.ListingEntry
+	var pending []manifest.ListingEntry
 	unchanged := make(map[string]manifest.ListingEntry, len(earlier.entries))
 	for _, e := range list {
 		switch {
@@ -144,7 +144,7 @@ func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTr
 		case e.Link == "" && !s.Has(e.Digest):
 			return fmt.Errorf("%s: %w", e.Path, ErrMissing)
 		default:
-			todo = append(todo, e)
+			pending = append(pending, e)
 		}
 	}
 	if earlier.isSpare {
@@ -164,7 +164,7 @@ func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTr
 	if _, err := (recycling{unchanged, changed}).strip(root, "."); err != nil {
 		return err
 	}
-	for _, e := range slices.AppendSeq(todo, maps.Values(unchanged)) {
+	for _, e := range slices.AppendSeq(pending, maps.Values(unchanged)) {
 		err := makeDir(root, path.Dir(e.Path), changed)
 		if err == nil && !s.share(earlier, tmp, e) {
 			err = s.place(root, e)
