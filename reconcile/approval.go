@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -115,16 +116,12 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 	for _, name := range gone {
 		old, _ := a.v.Stacks.Get(name)
 		for _, f := range a.in.Bundle.Found {
-			next := a.rendered(f.Name)
 			isNew := !has(a.v.Stacks, f.Name) || slices.Contains(old.Value.Successors, f.Name)
-			if !isNew || (f.Dir != old.Value.Dir && !a.looksLike(old.Value, next)) {
+			if !isNew || (f.Dir != old.Value.Dir && !a.looksLike(old.Value, a.rendered(f.Name))) {
 				continue
 			}
 			for _, vol := range a.v.Volumes.All() {
-				follows := vol.Value.Kind == manifest.MountVolume && next != nil &&
-					slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Value.Name })
-				if vol.Value.Stack == name && vol.Value.Kind != manifest.MountBind && !follows &&
-					!vol.Value.Unwritten && (a.prunesVolumes(old.Value) || !a.hasDataAs(f.Name, vol.Value)) {
+				if vol.Value.Stack == name && a.isLostByRename(vol.Value, &old.Value, f.Name) {
 					stay := "stays under the old name"
 					if a.prunesVolumes(old.Value) {
 						stay = "would be deleted with the old stack"
@@ -140,11 +137,31 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 	return state.Reason{}, false
 }
 
-// hasDataAs reports whether a volume also exists under another stack's name, as when a rename is reverted.
-func (a *acceptance) hasDataAs(stack string, vol state.Volume) bool {
-	rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack)
-	other := a.v.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, stack+rest))
-	return isDerived && other != nil && other.Value.Removing == nil && !other.Value.Unwritten
+// isLostByRename reports whether a stack under its new name would lack the data of one of its volumes.
+func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name string) bool {
+	next := a.rendered(name)
+	follows := vol.Kind == manifest.MountVolume && next != nil &&
+		slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Name })
+	if follows || vol.Kind == manifest.MountBind || vol.Unwritten {
+		return false
+	}
+	if a.prunesVolumes(*old) {
+		return true
+	}
+	renamed := vol
+	if rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack); isDerived {
+		renamed.Stack = name
+		renamed.Name = name + rest
+		other := a.v.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, renamed.Name))
+		if other != nil && other.Value.Removing == nil && !other.Value.Unwritten { // a rename is reverted
+			return false
+		}
+	}
+	if old.Removing || next == nil { // its use is unknown
+		return true
+	}
+	return len(data.StackServicesUsing(a.v, old, vol)) > 0 ||
+		slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return data.UsesVolume(name, &s, renamed) })
 }
 
 // looksLike reports whether a new stack has the same services and volumes as an old one. A stack
