@@ -28,6 +28,10 @@ const (
 	reportDelay  = time.Second      // between an error and its record, during a deployment
 )
 
+// interruptionLimit is how long after the stack's tasks last changed an interruption still extends the watch, so that an
+// agent that keeps restarting cannot hold a deployment.
+const interruptionLimit = time.Minute
+
 // minFailedRequests is the number of errors in a row that can fail a deployment.
 const minFailedRequests = 5
 
@@ -54,7 +58,7 @@ func (s *stackRun) checkRoutes() {
 	if o.Kind == "" && s.answers.isPruning && s.v.Format >= state.AnswersFormat {
 		s.next.Pruned = s.now.Log
 	}
-	if o.Kind == "" && (!s.hasPassed(s.next.Pruned.Add(changeWatch)) || s.hasJustUpdated()) {
+	if o.Kind == "" && (!s.hasPassed(s.next.Pruned.Add(changeWatch)) || s.hasJustUpdated() || s.wasJustInterrupted()) {
 		s.answers.isPending = true
 	}
 	e, found := s.newestRouteFault()
@@ -70,7 +74,10 @@ func (s *stackRun) checkRoutes() {
 	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
 		// Whether they end shows only a few seconds after all services run again.
 		isHeld := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Hold != "" })
-		if o.Kind == "" && s.answers.hasBroken && (isHeld || isRunning && !s.hasPassed(settled.Add(changeWatch))) {
+		if !isRunning {
+			settled = e.At
+		}
+		if o.Kind == "" && s.answers.hasBroken && (isHeld || !s.hasPassed(settled.Add(changeWatch))) {
 			s.answers.isPending = true
 		}
 		return
@@ -101,6 +108,21 @@ func (s *stackRun) hasJustUpdated() bool {
 		}
 		return e.Value.Step != state.StepDone || !s.hasPassed(e.At.Add(finalWatch))
 	})
+}
+
+// wasJustInterrupted reports whether errors may have gone unreported until a moment ago: the leader is new, or the record
+// of a node has changed, as it does when its agent is lost or starts.
+func (s *stackRun) wasJustInterrupted() bool {
+	settled, _, _ := s.lastChange()
+	isRecent := func(at time.Time) bool {
+		return at.After(s.next.Outcome.Started) && at.Before(settled.Add(interruptionLimit)) && !s.hasPassed(at.Add(errorSilence))
+	}
+	for _, node := range s.v.Nodes.All() {
+		if isRecent(node.At) {
+			return true
+		}
+	}
+	return isRecent(s.now.Led)
 }
 
 // graceFor returns how long after the last change of the stack's tasks a route may fail.
