@@ -173,7 +173,9 @@ func (h history) problem(key string, now reconcile.Now) state.Reason {
 		r := h.Results[replica]
 		if r.Error != "" {
 			subject := strings.TrimSpace(key + " " + replica)
-			return state.Reason{ID: ReasonBackup, Message: fmt.Sprintf("the backup of %s failed: %s", subject, r.Error)}
+			stack, _, _ := strings.Cut(key, "/")
+			why := state.Reason{ID: ReasonBackup, Message: fmt.Sprintf("the last backup of %s failed: %s", subject, r.Error)}
+			return why.Advise("once the cause is gone, run `gitopsctl volume backup %s`", stack)
 		}
 		times = append(times, r.LastSuccess)
 	}

@@ -428,3 +428,13 @@ func TestExpired(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedBackupSaysHowToEndItsNotice(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	w.fails = Preparing
+	w.start(Operation{Kind: Backup})
+	w.expect("preparing", reconcile.Healthy)
+	if got := Notices(w.view(), w.now)[0]; !strings.Contains(got.Next, "`gitopsctl volume backup shop`") {
+		t.Errorf("got %v", got)
+	}
+}

@@ -455,3 +455,16 @@ func TestLastCopyOutlivesAPruneButNotARemoval(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyALostNodeIsSaidToReturn(t *testing.T) {
+	for _, gone := range []*state.Gone{nil, {}} {
+		w := newWorld(t)
+		s := w.standby()
+		s.Phase = Retiring
+		w.put(state.Set("n1", state.Node{Name: "n1", Gone: gone}))
+		got := s.notice(w.View(), w.now)
+		if got.ID != ReasonFailedOver || strings.Contains(got.Message, "when it returns") != (gone != nil) {
+			t.Errorf("gone %v: got %v", gone, got)
+		}
+	}
+}

@@ -140,6 +140,8 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			v.NodeName(s.Worker()), name, cause)
 	case s.Phase == Retiring && st.Switch && !st.FromLost:
 		return api.Notice{}
+	case s.Phase == Retiring && !st.FromLost:
+		return noticef(ReasonFailedOver, "", "%s; %s is setting its old data aside", describeFailover(v, s), st.From)
 	case s.Phase == Retiring:
 		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
 	case s.Phase == Retired && len(st.OldData) == 0:
