@@ -123,7 +123,30 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return slices.Concat(notices, strandedNotices(v), retiredNotices(v), failedRestores(v, now))
+	return slices.Concat(blockedUpdates(v), notices, strandedNotices(v), retiredNotices(v), failedRestores(v, now))
+}
+
+// blockedUpdates reports the updates that wait for a snapshot of data on a lost node.
+func blockedUpdates(v *state.View) (notices []api.Notice) {
+	for name, stack := range v.Stacks.All() {
+		if _, isAwaited := reconcile.AwaitedGate(v, stack.Value); !isAwaited {
+			continue
+		}
+		for _, part := range PartsOf(v, name) {
+			if !part.Policy.BeforeUpdate || len(part.Volumes) == 0 || IsReachable(v, part.Node) {
+				continue
+			}
+			node := nodeName(v, part.Node)
+			vol := part.Volumes[0]
+			message := fmt.Sprintf("the update waits for a snapshot of %s, whose node %s is unreachable", vol.Name, node)
+			notices = append(notices, api.Notice{
+				Stack: name, Service: part.Service, Reason: state.Reason{ID: ReasonBackup, Message: message},
+				Action: fmt.Sprintf("bring %s back; if it is lost, run `gitopsctl volume restore %s --node-lost`, "+
+					"or give the data up with `gitopsctl volume forget %s --force`", node, name, Key(vol)),
+			})
+		}
+	}
+	return notices
 }
 
 // failedRestoreTime is how long a failed restore stays a notice, unless another one follows.

@@ -108,3 +108,15 @@ func TestDrainDoesNotStallARestore(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUpdateThatWaitsForALostNodeNamesTheWaysOut(t *testing.T) {
+	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	w.setGone(PartsOf(w.view(), "shop")[0].Node, &state.Gone{})
+	if got := blockedUpdates(w.view()); len(got) > 0 {
+		t.Errorf("without an update, got %v", got)
+	}
+	w.push("b", strings.ReplaceAll(shop, "web:1", "web:2"))
+	if got := Notices(w.view(), w.now)[0]; !strings.Contains(got.Action, "`gitopsctl volume restore shop --node-lost`") {
+		t.Errorf("got %v", got)
+	}
+}
