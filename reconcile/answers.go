@@ -28,9 +28,9 @@ const (
 	reportDelay  = time.Second      // between an error and its record, during a deployment
 )
 
-// interruptionLimit is how long after the stack's tasks last changed an interruption still extends the watch, so that an
-// agent that keeps restarting cannot hold a deployment.
-const interruptionLimit = time.Minute
+// watchLimit is how long after the stack's tasks last changed something outside it may extend the watch, such as an agent
+// that keeps restarting.
+const watchLimit = time.Minute
 
 // minFailedRequests is the number of errors in a row that can fail a deployment.
 const minFailedRequests = 5
@@ -52,37 +52,21 @@ func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
 func (s *stackRun) checkRoutes() {
 	o, was := &s.next.Outcome, s.next.Down
 	s.next.Down = state.Reason{}
-	if !s.answers.hasRoutes || s.dry != nil {
+	if s.dry != nil {
 		return
 	}
-	if o.Kind == "" && s.answers.isPruning && s.v.Format >= state.AnswersFormat {
-		s.next.Pruned = s.now.Log
+	if !s.answers.hasRoutes {
+		s.checkFrontends()
+		return
 	}
-	if o.Kind == "" && (!s.hasPassed(s.next.Pruned.Add(changeWatch)) || s.hasJustUpdated() || s.wasJustInterrupted()) {
-		s.answers.isPending = true
-	}
+	s.awaitReports()
 	e, found := s.newestRouteFault()
 	if !found {
 		return
 	}
 	fault := e.Value
-	settled, starting, isRunning := s.lastChange()
 	s.answers.hasBroken = fault.HasAnswered && (s.beganInDeployment(fault) || isUnrestored(&s.next))
-	isLasting := fault.Lasted >= errorSilence && fault.Failed >= minFailedRequests
-	switch {
-	case was.ID != "" && (isRunning || o.Reason.ID == ReasonRouteErrors):
-	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
-		// Whether they end shows only a few seconds after all services run again.
-		isHeld := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Hold != "" })
-		if !isRunning {
-			settled = e.At
-		}
-		if o.Kind == "" && s.answers.hasBroken && (isHeld || !s.hasPassed(settled.Add(changeWatch))) {
-			s.answers.isPending = true
-		}
-		return
-	case !isLasting || e.At.Before(settled.Add(s.graceFor(fault, starting))):
-		s.answers.isPending = s.answers.isPending || o.Kind == "" && !s.hasPassed(e.At.Add(errorSilence))
+	if !s.isFailing(e, was.ID != "") {
 		return
 	}
 	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
@@ -96,7 +80,46 @@ func (s *stackRun) checkRoutes() {
 	if s.endedWithoutRequests(e) {
 		transition(o, result{}, s.now.Log)
 	}
+	_, starting, _ := s.lastChange()
 	s.answers.isBlamed = o.Kind == "" && !wasDeployed && s.answers.hasBroken && starting == nil
+}
+
+// awaitReports keeps a deployment open until the proxies have had time to report errors.
+func (s *stackRun) awaitReports() {
+	if s.next.Outcome.Kind != "" {
+		return
+	}
+	if s.answers.isPruning && s.v.Format >= state.AnswersFormat {
+		s.next.Pruned = s.now.Log
+	}
+	if !s.hasPassed(s.next.Pruned.Add(changeWatch)) || s.hasJustUpdated() || s.wasJustInterrupted() {
+		s.answers.isPending = true
+	}
+}
+
+// isFailing reports whether errors have outlasted the changes of the stack's tasks. It keeps a deployment open while
+// that is unknown.
+func (s *stackRun) isFailing(e state.Entry[state.RouteFault], wasFailing bool) bool {
+	o := &s.next.Outcome
+	settled, starting, isRunning := s.lastChange()
+	isLasting := e.Value.Lasted >= errorSilence && e.Value.Failed >= minFailedRequests
+	switch {
+	case wasFailing && (isRunning || o.Reason.ID == ReasonRouteErrors):
+	case !isRunning || e.At.Before(settled.Add(reportDelay)): // the errors have an explanation
+		// Whether they end shows only a few seconds after all services run again.
+		isHeld := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Hold != "" })
+		if !isRunning {
+			settled = e.At
+		}
+		if o.Kind == "" && s.answers.hasBroken && (isHeld || !s.hasPassed(settled.Add(changeWatch))) {
+			s.answers.isPending = true
+		}
+		return false
+	case !isLasting || e.At.Before(settled.Add(s.graceFor(e.Value, starting))):
+		s.answers.isPending = s.answers.isPending || o.Kind == "" && !s.hasPassed(e.At.Add(errorSilence))
+		return false
+	}
+	return true
 }
 
 // hasJustUpdated reports whether an update has ended too recently for the proxies to report what the new tasks answer.
@@ -115,7 +138,7 @@ func (s *stackRun) hasJustUpdated() bool {
 func (s *stackRun) wasJustInterrupted() bool {
 	settled, _, _ := s.lastChange()
 	isRecent := func(at time.Time) bool {
-		return at.After(s.next.Outcome.Started) && at.Before(settled.Add(interruptionLimit)) && !s.hasPassed(at.Add(errorSilence))
+		return at.After(s.next.Outcome.Started) && at.Before(settled.Add(watchLimit)) && !s.hasPassed(at.Add(errorSilence))
 	}
 	for _, node := range s.v.Nodes.All() {
 		if isRecent(node.At) {
@@ -166,7 +189,7 @@ func (s *stackRun) endedWithoutRequests(e state.Entry[state.RouteFault]) bool {
 		return false
 	}
 	isPartial := o.Kind == state.RolledBack && s.answers.hasBroken && len(stillNew(s.v, &s.next)) > 0
-	return o.Kind == state.Deployed || isPartial
+	return (o.Kind == state.Deployed || isPartial) && !s.hasNewerBackend()
 }
 
 // beganInDeployment reports whether errors began in the applied revision, or in an unfinished one that it replaced.
@@ -317,7 +340,8 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	return why.Advise("%s", adviseOnErrors(&s.next))
 }
 
-// stacksWithChangedRouteFaults returns the stacks whose routes began or ceased to fail after an index.
+// stacksWithChangedRouteFaults returns the stacks whose routes began or ceased to fail after an index, and those
+// that may be behind them.
 func stacksWithChangedRouteFaults(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
@@ -325,6 +349,14 @@ func stacksWithChangedRouteFaults(v *state.View, after uint64) (stacks []string)
 		if name, isFault := strings.CutPrefix(key, state.RouteFaults.OnNode(node).Key("")); isFault {
 			stack, _, _ := strings.Cut(name, "/")
 			stacks = append(stacks, stack)
+		}
+	}
+	if len(stacks) == 0 {
+		return nil
+	}
+	for name, e := range v.Stacks.All() {
+		if awaitsAnswers(&e.Value.Outcome) {
+			stacks = append(stacks, name)
 		}
 	}
 	return stacks

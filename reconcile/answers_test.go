@@ -20,6 +20,7 @@ import (
 //	errors STACK/SERVICE for=D [never] [proven]   its route fails every request for that long, or until a rollback.
 //	                                              It has answered before, unless never; proven: since the deployment.
 //	                                              With same, they continue those of an earlier revision; unavailable: 503
+//	                                              With after=D, they have already lasted that long
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
 //	kills TASK N                                  processes of the task were killed for memory
@@ -45,6 +46,10 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		started := fault.Deployment
 		if e, _ := faults.Get(w.view(), arg(0)); d.HasArg("same") {
 			fault.Deployment = e.Value.Deployment
+		}
+		if d.MaybeScanArgs(w.t, "after", &text) {
+			fault.Lasted, _ = time.ParseDuration(text)
+			span += fault.Lasted
 		}
 		for ; fault.Lasted < span && outcome().Started.Equal(started); fault.Lasted += time.Second {
 			fault.Failed, fault.Requests = fault.Failed+5, fault.Requests+5

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -42,6 +43,7 @@ type Index struct {
 	demand    *networkDemand
 	services  *servicesIndex
 	volumes   *data.Index
+	routed    routes.Index
 }
 
 // NewIndex makes an index of a view.

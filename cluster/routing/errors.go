@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +37,7 @@ type routeWatch struct {
 	// startedDeployed is set if the stack was Deployed or RolledBack at that start.
 	startedDeployed bool
 
+	isFrontend  bool // of a stack that is being deployed
 	hasAnswered bool
 	proven      time.Time // Outcome.Started of the last deployment after which it answered
 
@@ -62,7 +64,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 		failed += stats.Unanswered - w.counted.Unanswered
 	}
 	enough := uint64(minSample)
-	if o.Kind == "" { // a single error delays the outcome; the leader waits for more
+	if o.Kind == "" || w.isFrontend { // a single error delays the outcome; the leader waits for more
 		enough = 1
 	}
 	if requests > 0 && requests < enough && now.Sub(w.since) < sampleLifetime {
@@ -125,6 +127,9 @@ func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Du
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
 	for ctxtime.Sleep(ctx, busyCountInterval) {
+		if now := c.View(); now.Index != v.Index && len(c.watchedFrontends(now)) > 0 {
+			return
+		}
 		for name, w := range c.watches {
 			stack, _, _ := strings.Cut(name, "/")
 			if e := c.View().Stacks.Ref(stack); e != nil && !e.Value.Outcome.Started.Equal(w.rise.deployment) {
@@ -132,6 +137,16 @@ func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Du
 			}
 		}
 	}
+}
+
+// watchedFrontends returns the stacks whose routes decide the deployment of another.
+func (c *errorCounter) watchedFrontends(v *state.View) (names []string) {
+	for _, e := range v.Stacks.All() {
+		if e.Value.Outcome.Kind == "" {
+			names = append(names, c.routed.Frontends(v, &e.Value)...)
+		}
+	}
+	return names
 }
 
 // count reads the proxy's counters and stores the faults. It returns when to count again, or 0 without routes.
@@ -142,6 +157,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		return 0
 	}
 	var stats ingress.Stats
+	var frontends []string
 	interval := time.Duration(0)
 	if len(c.routed.Services(v)) > 0 {
 		var err error
@@ -149,6 +165,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			return checkInterval // the node's loop reports a proxy that does not answer
 		}
 		interval = idleCountInterval
+		frontends = c.watchedFrontends(v)
 	}
 	records, now, old := state.RouteFaults.OnNode(c.ID), c.Now().Wall, c.watches
 	c.watches = make(map[string]*routeWatch, len(stats.Routes))
@@ -166,20 +183,22 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
 		c.watches[name] = w
+		w.isFrontend = slices.Contains(frontends, stack)
+		isDeciding := o.Kind == "" || w.isFrontend
 		w.rise.skipInterruption(v, stack, route, c.Now().Log)
 		w.rise.observe(route, o, now)
 		hasFailed := w.observe(route, o, now)
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {
 			w.fault = nil
 		}
-		if o.Kind == "" || w.fault != nil {
+		if isDeciding || w.fault != nil {
 			interval = busyCountInterval
 		}
 		if w.fault != nil {
 			faults++
 		}
 		// The leader needs every sample only while it decides.
-		isAwaited := hasFailed && (o.Kind == "" || e.Value.Down.ID == "" && w.fault.Lasted < time.Minute)
+		isAwaited := hasFailed && (isDeciding || e.Value.Down.ID == "" && w.fault.Lasted < time.Minute)
 		if hasFailed && faults <= maxRouteFaults && (isAwaited || now.Sub(w.wrote) > refreshInterval) {
 			w.wrote, changes = now, append(changes, records.Set(name, *w.fault))
 		}
