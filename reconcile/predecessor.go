@@ -42,13 +42,14 @@ func (a *acceptance) predecessorsOf(spec *manifest.Service, next *manifest.Stack
 // resemble it most.
 func (a *acceptance) likeliestSuccessors(old data.User) (keys []string) {
 	var best []int
+	needsSameName := a.isBroken(old.Stack)
 	for i := range a.in.Bundle.Stacks {
 		stack := &a.in.Bundle.Stacks[i]
 		applied := a.appliedRelease(stack.Name)
 		for k := range stack.Services {
 			spec := &stack.Services[k]
 			isNew := applied == nil || applied.Services[spec.Name] == ""
-			if !isNew || repositoryOf(spec) != repositoryOf(old.Spec) {
+			if !isNew || repositoryOf(spec) != repositoryOf(old.Spec) || needsSameName && spec.Name != old.Spec.Name {
 				continue
 			}
 			score := resemblance(old, stack.Name, spec)
@@ -94,7 +95,8 @@ func (a *acceptance) appliedRelease(stack string) *state.Release {
 	return nil
 }
 
-// removedServices lists the applied services of the source that the revision lacks.
+// removedServices lists the applied services of the source that the revision lacks. It may also lack those of a stack
+// that it breaks, as when a directory is renamed without its entry in gitops.yaml.
 func (a *acceptance) removedServices() (removed []data.User) {
 	for name, e := range a.v.Stacks.All() {
 		applied := a.appliedRelease(name)
@@ -102,8 +104,9 @@ func (a *acceptance) removedServices() (removed []data.User) {
 			continue
 		}
 		next := a.rendered(name)
-		isFound := slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
-		if next == nil && (isFound || e.Value.Unlisted || e.Value.Removing) { // it is broken, or left Git earlier
+		wasBroken := a.isBroken(name) && e.Value.Wanted.Decision == state.DecisionFailed
+		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing)
+		if wasBroken || hasLeftEarlier {
 			continue
 		}
 		for _, service := range applied.Names() {
@@ -113,6 +116,12 @@ func (a *acceptance) removedServices() (removed []data.User) {
 		}
 	}
 	return removed
+}
+
+// isBroken reports whether the revision has a stack, but cannot render it.
+func (a *acceptance) isBroken(name string) bool {
+	return a.rendered(name) == nil &&
+		slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
 }
 
 func repositoryOf(spec *manifest.Service) string {
