@@ -71,6 +71,9 @@ func (s *serviceRun) decideService() {
 	if known && svc.Target != e.Value.Target {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
+	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && svc.Baseline == nil {
+		svc.Baseline = s.currentBaseline()
+	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
 	s.vips.Assign(s.v, s.key, &svc, target)
