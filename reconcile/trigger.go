@@ -34,10 +34,18 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
-	case hasUndeployedCommit(old, last):
-		return state.Trigger{}
 	}
 	before, _ := a.v.Rendered(last.Release)
+	if hasUndeployedCommit(old, last) {
+		if old.Stable == nil {
+			return state.Trigger{}
+		}
+		before, _ = a.v.Rendered(old.Stable.Release)
+		isReverted := a.src.Accepted != a.in.Bundle.Revision && differsOnlyInValues(&before, spec)
+		if !isReverted || len(changedSecrets(&before, spec)) == 0 {
+			return state.Trigger{}
+		}
+	}
 	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
 	if isNewCommit && !differsOnlyInValues(&before, spec) {
 		return state.Trigger{}
