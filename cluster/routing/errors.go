@@ -185,7 +185,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		c.watches[name] = w
 		w.isFrontend = slices.Contains(frontends, stack)
 		isDeciding := o.Kind == "" || w.isFrontend
-		w.rise.skipInterruption(v, stack, route, c.Now().Log)
+		w.rise.skipInterruption(route, func() bool { return c.isSiteInterrupted(v, stack) })
 		w.rise.observe(route, o, now)
 		hasFailed := w.observe(route, o, now)
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {

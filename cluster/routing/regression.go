@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -44,11 +45,22 @@ type regressionWatch struct {
 }
 
 // skipInterruption drops the current sample if it has errors, and a restore, a move or a restart explains them.
-func (w *regressionWatch) skipInterruption(v *state.View, stack string, stats ingress.RouteStats, now time.Time) {
+func (w *regressionWatch) skipInterruption(stats ingress.RouteStats, isExplained func() bool) {
 	total := sampleOf(stats)
-	if w.regression == nil && w.isFinished && total.failed > w.start.failed && isInterrupted(v, stack, now) {
+	if w.regression == nil && w.isFinished && total.failed > w.start.failed && isExplained() {
 		w.start = total
 	}
+}
+
+// isSiteInterrupted reports whether a stack is interrupted, or one behind its routes.
+func (c *errorCounter) isSiteInterrupted(v *state.View, stack string) bool {
+	now := c.Now().Log
+	for name, e := range v.Stacks.All() {
+		if isInterrupted(v, name, now) && (name == stack || slices.Contains(c.routed.Frontends(v, &e.Value), stack)) {
+			return true
+		}
+	}
+	return false
 }
 
 // isInterrupted reports whether a service of the stack is held, or a task has changed just now, after the deployment.
