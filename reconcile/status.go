@@ -248,6 +248,9 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 			why = "kept because pruning is off"
 		}
 		st := serviceStatus(v, s, name, e.Value.Target)
+		if st.Step != state.StepPaused {
+			st.Step = state.StepDone // nothing continues its rollout
+		}
 		st.Reason = ofService(name, reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
 		out = append(out, st)
 	}
