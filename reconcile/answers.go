@@ -280,7 +280,7 @@ func (s *stackRun) revertUnanswered() bool {
 		return false
 	case isUnfinishedRollback(s.next.Outcome): // it has waited for the failure hook
 		return s.revert(stable, s.next.Outcome.Reason)
-	case !s.answers.isBlamed && !s.splitsPortChange(stable), s.revertObstacle(stable) != "":
+	case !s.answers.isBlamed && !s.splitsChange(stable), s.revertObstacle(stable) != "":
 		return false
 	}
 	if first := s.collectResults().rolledBack; first != nil { // its failure is the cause, and the rest follows it
@@ -293,7 +293,8 @@ func (s *stackRun) revertUnanswered() bool {
 func (s *stackRun) revertObstacle(stable *state.Release) string {
 	for _, name := range stable.Names() {
 		old := s.index().spec(stable.Services[name])
-		if old != nil && s.release.Services[name] == "" && !old.Job() && len(data.Stored(s.v, &stable.Stack, old, nil)) > 0 {
+		isRemoved := old != nil && s.release.Services[name] == "" && !old.Job()
+		if isRemoved && len(data.Stored(s.v, &stable.Stack, old, nil)) > 0 && !s.canTakeBack(stable, name) {
 			return "the removed service " + name + " had data"
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -49,9 +50,9 @@ func (s *stackRun) revert(stable *state.Release, why state.Reason) bool {
 	return true
 }
 
-// splitsPortChange reports whether one side of a moved port was rolled back, and the other is still new. They cannot
-// reach each other, which nothing shows behind a published port.
-func (s *stackRun) splitsPortChange(stable *state.Release) bool {
+// splitsChange reports whether a rollback has left services that cannot reach each other, which nothing shows behind a
+// published port: one side of a moved port is still new, or a name of the stable release is gone.
+func (s *stackRun) splitsChange(stable *state.Release) bool {
 	if s.next.Outcome.Kind != "" {
 		return false
 	}
@@ -60,6 +61,9 @@ func (s *stackRun) splitsPortChange(stable *state.Release) bool {
 	})
 	if len(failed) == 0 || s.collectResults().rolledBack == nil {
 		return false
+	}
+	if slices.ContainsFunc(stable.Names(), func(name string) bool { return s.canTakeBack(stable, name) }) {
+		return true
 	}
 	changeOf := func(name string) *Step {
 		step := &Step{}
@@ -74,6 +78,29 @@ func (s *stackRun) splitsPortChange(stable *state.Release) bool {
 	}
 	return slices.ContainsFunc(stillNew(s.v, &s.next), func(kept string) bool {
 		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
+	})
+}
+
+// canTakeBack reports whether a removed service was stopped for a successor that has all its data, and has run no new
+// image on it.
+func (s *stackRun) canTakeBack(stable *state.Release, name string) bool {
+	old := s.index().spec(stable.Services[name])
+	e := s.v.Services.Ref(state.ServiceKey(s.name, name))
+	if old == nil || e == nil || s.release.Services[name] != "" || !wasHandedOver(&e.Value) {
+		return false
+	}
+	for _, vol := range s.v.Volumes.All() {
+		if vol.Value.Kind == manifest.MountAnonymous && data.UsesVolume(s.name, old, vol.Value) {
+			return false
+		}
+	}
+	stored := data.Stored(s.v, &stable.Stack, old, nil)
+	return slices.ContainsFunc(s.names, func(successor string) bool {
+		spec := s.v.ServiceSpec(s.release.Services[successor])
+		mounts := data.Mounts(&s.release.Stack, spec, nil)
+		isLeftBehind := func(m data.Mount) bool { return !slices.ContainsFunc(mounts, m.Overlaps) }
+		return stable.Services[successor] == "" && s.handedOverTo(name, stable.Services[name], spec) &&
+			!slices.ContainsFunc(stored, isLeftBehind) && !s.migratedFromRelease(successor, spec, stable)
 	})
 }
 
