@@ -17,7 +17,7 @@ import (
 // converged is a cluster of one node at rest: stacks of five services each, one task a service, all ready. Further revisions change the services.
 func converged(tb testing.TB, stacks int, revisions ...func(*manifest.Service)) (*state.View, reconcile.Now) {
 	tb.Helper()
-	s := state.New()
+	s := newCurrentState()
 	now := reconcile.Now{Log: time.Unix(1_700_000_000, 0).UTC(), Wall: time.Unix(1_700_000_000, 0).UTC()}
 	apply := func(items ...state.Item) {
 		tb.Helper()
@@ -141,7 +141,7 @@ var fleet = sync.OnceValue(func() *world { return newFleet(500, 1000, 10) })
 
 // newFleet is a cluster of nodes with stacks of five services of so many replicas each, all ready, and each stack on a network of its own.
 func newFleet(nodes, stacks, replicas int) *world {
-	w := &world{state: state.New(), now: time.Unix(1_700_000_000, 0).UTC()}
+	w := &world{state: newCurrentState(), now: time.Unix(1_700_000_000, 0).UTC()}
 	try := func(items ...state.Item) {
 		w.now = w.now.Add(time.Second)
 		if res, err := w.state.Try(w.now, items); err != nil || len(res.Refused) > 0 {
@@ -319,4 +319,11 @@ func BenchmarkDecideAll(b *testing.B) {
 			b.Fatalf("%+v", p.Steps[:min(3, len(p.Steps))])
 		}
 	}
+}
+
+// newCurrentState returns an empty state in the current log format. An older one costs a check of every object's fields.
+func newCurrentState() *state.State {
+	v := *state.New().View()
+	v.Format = state.Format
+	return state.Fork(&v)
 }
