@@ -39,7 +39,7 @@ var setNames = []string{Baseline, Restricted, Custom}
 // setDefaults are the levels of sets that nobody set.
 var setDefaults = map[string]Level{Baseline: Enforce, Restricted: Off, Custom: Enforce}
 
-// DefaultTimeout is how long the custom rules of one review may take when [Options] say nothing else.
+// DefaultTimeout is how long one review may take when [Options] say nothing else. The built-in sets take well under a thousandth of it.
 const DefaultTimeout = 2 * time.Second
 
 // MaxFindings is how many findings a verdict holds, the worst first. The decision counts them all.
@@ -57,7 +57,7 @@ type Options struct {
 	Source Source
 	// Private are the agent's own directories: its keys, the cluster's log and the data of all stacks. They are sensitive wherever they are.
 	Private []string
-	// Timeout is the time limit of the custom rules in one review; 0 is DefaultTimeout.
+	// Timeout is the time limit of one review; 0 is DefaultTimeout.
 	Timeout time.Duration
 }
 
@@ -485,18 +485,10 @@ func concerns(f Finding, s *manifest.Stack, starts map[string]bool) bool {
 	return slices.ContainsFunc(s.Services, func(svc manifest.Service) bool { return starts[svc.Name] })
 }
 
-// builtInTimeout is generous, because a built-in set is slow only on a stalled machine, which is no reason to block a stack.
-const builtInTimeout = 30 * time.Second
-
-func (e *Engine) timeoutOf(set string) time.Duration {
-	if set == Custom {
-		return e.opts.Timeout
-	}
-	return max(e.opts.Timeout, builtInTimeout)
-}
-
 // ask evaluates the sets that are on for the stack.
 func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) ([]Finding, error) {
+	limited, cancel := context.WithTimeout(ctx, e.opts.Timeout)
+	defer cancel()
 	var out []Finding
 	var val ast.Value
 	for _, set := range setNames {
@@ -510,17 +502,14 @@ func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) 
 				return nil, err
 			}
 		}
-		limited, cancel := context.WithTimeout(ctx, e.timeoutOf(set))
 		fs, err := e.eval(limited, set, val)
-		isLate := limited.Err() != nil
-		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: %w", in.Stack.Name, ctx.Err())
-		case isLate:
+		case limited.Err() != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: the %s rules took longer than %s, "+
 				"so the stack is blocked; simplify the rules (nested loops are the usual cause)",
-				in.Stack.Name, set, e.timeoutOf(set))
+				in.Stack.Name, set, e.opts.Timeout)
 		case err != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: %s rules: %w", in.Stack.Name, set, err)
 		}

@@ -652,10 +652,3 @@ func TestConcurrentReviews(t *testing.T) {
 	}
 	g.Wait()
 }
-
-func TestTheTimeoutOfCustomRulesSparesTheBuiltInOnes(t *testing.T) {
-	e := newEngine(t, Options{Timeout: time.Nanosecond})
-	if _, err := e.Review(t.Context(), Input{Gate: RevisionGate, Stack: stackOf("shop", nil), Now: now}); err != nil {
-		t.Error(err)
-	}
-}
