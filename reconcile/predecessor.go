@@ -96,7 +96,7 @@ func (a *acceptance) appliedRelease(stack string) *state.Release {
 }
 
 // removedServices lists the applied services of the source that the revision lacks. It may also lack those of a stack
-// that it breaks, as when a directory is renamed without its entry in gitops.yaml.
+// that does not render, as when a directory is renamed without its entry in gitops.yaml.
 func (a *acceptance) removedServices() (removed []data.User) {
 	for name, e := range a.v.Stacks.All() {
 		applied := a.appliedRelease(name)
@@ -104,9 +104,7 @@ func (a *acceptance) removedServices() (removed []data.User) {
 			continue
 		}
 		next := a.rendered(name)
-		wasBroken := a.isBroken(name) && e.Value.Wanted.Decision == state.DecisionFailed
-		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing)
-		if wasBroken || hasLeftEarlier {
+		if next == nil && (e.Value.Unlisted || e.Value.Removing) { // it left Git earlier
 			continue
 		}
 		for _, service := range applied.Names() {
