@@ -40,6 +40,10 @@ func (s *stackRun) checkFrontends() {
 }
 
 func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.RouteFault]) {
+	svc, _ := s.v.Services.Get(state.ServiceKey(frontend.Name, e.Value.Service))
+	if spec := s.index().spec(svc.Value.Target); spec == nil || spec.IgnoresAnswers {
+		return
+	}
 	s.answers.hasBroken = true
 	isStalled := isStalledByErrors(&s.next.Outcome)
 	if !s.isFailing(e, isStalled) {
