@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -171,6 +172,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 	c.watches = make(map[string]*routeWatch, len(stats.Routes))
 	var changes []state.Change
 	faults := 0
+	interrupted := sync.OnceValue(func() []string { return c.interruptedStacks(v) })
 	for _, route := range stats.Routes {
 		stack, _, _ := strings.Cut(route.Service, "/")
 		name := fmt.Sprintf("%s/%.16s", stack, manifest.Hash([]string{route.Service, route.URL}))
@@ -185,7 +187,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		c.watches[name] = w
 		w.isFrontend = slices.Contains(frontends, stack)
 		isDeciding := o.Kind == "" || w.isFrontend
-		w.rise.skipInterruption(route, func() bool { return c.isSiteInterrupted(v, stack) })
+		w.rise.skipInterruption(route, func() bool { return slices.Contains(interrupted(), stack) })
 		w.rise.observe(route, o, now)
 		hasFailed := w.observe(route, o, now)
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {

@@ -1,7 +1,6 @@
 package routing
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -52,15 +51,15 @@ func (w *regressionWatch) skipInterruption(stats ingress.RouteStats, isExplained
 	}
 }
 
-// isSiteInterrupted reports whether a stack is interrupted, or one behind its routes.
-func (c *errorCounter) isSiteInterrupted(v *state.View, stack string) bool {
+// interruptedStacks returns the stacks that are interrupted, and those whose routes may lead to them.
+func (c *errorCounter) interruptedStacks(v *state.View) (names []string) {
 	now := c.Now().Log
 	for name, e := range v.Stacks.All() {
-		if isInterrupted(v, name, now) && (name == stack || slices.Contains(c.routed.Frontends(v, &e.Value), stack)) {
-			return true
+		if isInterrupted(v, name, now) {
+			names = append(append(names, name), c.routed.Frontends(v, &e.Value)...)
 		}
 	}
-	return false
+	return names
 }
 
 // isInterrupted reports whether a service of the stack is held, or a task has changed just now, after the deployment.
