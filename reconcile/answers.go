@@ -44,6 +44,8 @@ type answers struct {
 	failure   state.Reason // it does not
 	hasBroken bool         // a route that worked before this deployment has errors
 	isBlamed  bool         // they justify a rollback
+	// otherSuspects are the stacks that were also changing when the errors began.
+	otherSuspects []string
 }
 
 func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
@@ -76,6 +78,7 @@ func (s *stackRun) checkRoutes() {
 	}
 	s.next.Down = why
 	s.answers.failure = cmp.Or(s.answers.failure, why)
+	s.answers.otherSuspects = s.otherSuspects(&s.next, e)
 	wasDeployed := o.Kind == state.Deployed
 	if s.endedWithoutRequests(e) {
 		transition(o, result{}, s.now.Log)
@@ -337,6 +340,10 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	}
 	if s.answers.isBlamed && stable != nil && s.revertObstacle(stable) != "" {
 		why.Message += "; not rolled back, because " + s.revertObstacle(stable)
+	}
+	if others := s.answers.otherSuspects; len(others) > 0 { // no command for one stack is known to help
+		why.Message += "; also changed at that time: " + state.ListSome(others)
+		return why.Advise("see `gitopsctl logs STACK` for each of these stacks, and correct or revert their changes")
 	}
 	return why.Advise("%s", adviseOnErrors(&s.next))
 }

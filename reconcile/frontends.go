@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -28,11 +27,9 @@ func (s *stackRun) checkFrontends() {
 		return
 	}
 	s.awaitReports()
-	since := s.unprovenSince()
 	for _, name := range names {
 		for _, e := range trustedFaults(s.v, state.RouteFaults, name) {
-			isNew := e.Value.HasAnswered && !e.At.Add(reportDelay-e.Value.Lasted).Before(since)
-			if isNew && e.Value.Deployment.Before(since) { // otherwise the frontend has changed too, and answers for it
+			if isSuspect(&s.next, e) {
 				s.checkFrontend(&s.v.Stacks.Ref(name).Value, e)
 			}
 		}
@@ -44,25 +41,41 @@ func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.Rout
 	if spec := s.index().spec(svc.Value.Target); spec == nil || spec.IgnoresAnswers {
 		return
 	}
+	isDeploying := frontend.Outcome.Kind == ""
+	if isDeploying && s.next.Stable == nil { // with dependsOn, it waits for this first deployment
+		return
+	}
 	s.answers.hasBroken = true
 	isStalled := isStalledByErrors(&s.next.Outcome)
 	if !s.isFailing(e, isStalled) {
 		return
 	}
-	if mayBeItsOwn := frontend.Down.ID == "" || frontend.Outcome.Kind == ""; mayBeItsOwn && !isStalled {
+	if mayBeItsOwn := frontend.Down.ID == "" || isDeploying; mayBeItsOwn && !isStalled {
+		limit := watchLimit
+		if isDeploying { // its rollout or its rollback may end the errors
+			limit = AnswerWatch
+		}
 		settled, _, _ := s.lastChange()
-		s.answers.isPending = s.answers.isPending || !s.hasPassed(settled.Add(watchLimit))
+		s.answers.isPending = s.answers.isPending || !s.hasPassed(settled.Add(limit))
 		return
 	}
-	why := reasonf(ReasonRouteErrors, "route %s of stack %s began to fail during this deployment", e.Value.URL, frontend.Name)
-	s.answers.failure = cmp.Or(s.answers.failure, why)
+	if s.answers.failure.ID == "" {
+		s.answers.failure = reasonf(ReasonRouteErrors, "route %s of stack %s began to fail during this deployment", e.Value.URL, frontend.Name)
+		s.answers.otherSuspects = s.otherSuspects(frontend, e)
+	}
+}
+
+// isSuspect reports whether errors began during a deployment of the stack that has not been seen to work since.
+func isSuspect(s *state.Stack, e state.Entry[state.RouteFault]) bool {
+	began := e.At.Add(reportDelay - e.Value.Lasted)
+	return s.Applied != nil && awaitsAnswers(&s.Outcome) && !began.Before(unprovenSince(s))
 }
 
 // unprovenSince returns the start of the deployment, or of the earliest before it that ended without answers.
-func (s *stackRun) unprovenSince() time.Time {
-	since := s.next.Outcome.Started
-	for i := range s.next.History {
-		o := &s.next.History[i]
+func unprovenSince(s *state.Stack) time.Time {
+	since := s.Outcome.Started
+	for i := range s.History {
+		o := &s.History[i]
 		if o.Kind != state.Superseded && !isStalledByErrors(o) {
 			break
 		}
@@ -71,12 +84,26 @@ func (s *stackRun) unprovenSince() time.Time {
 	return since
 }
 
+// otherSuspects returns the other stacks whose deployments may have caused the errors of a frontend.
+func (s *stackRun) otherSuspects(frontend *state.Stack, fault state.Entry[state.RouteFault]) (names []string) {
+	for name, e := range s.v.Stacks.All() {
+		other := &e.Value
+		if name == s.name || !isSuspect(other, fault) || WentBack(*other) {
+			continue
+		}
+		if name == frontend.Name || slices.Contains(s.index().routed.Frontends(s.v, other), frontend.Name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // hasNewerBackend reports whether the errors of the stack's routes count against a later deployment behind them.
 func (s *stackRun) hasNewerBackend() bool {
 	for _, e := range s.v.Stacks.All() {
 		o := &e.Value.Outcome
-		isSuspect := (o.Kind == "" || o.Kind == state.Stalled) && o.Started.After(s.next.Outcome.Started)
-		if isSuspect && slices.Contains(s.index().routed.Frontends(s.v, &e.Value), s.name) {
+		isNewer := (o.Kind == "" || o.Kind == state.Stalled) && o.Started.After(s.next.Outcome.Started)
+		if isNewer && slices.Contains(s.index().routed.Frontends(s.v, &e.Value), s.name) {
 			return true
 		}
 	}

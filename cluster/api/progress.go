@@ -6,6 +6,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -175,6 +176,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	case s.Applied != nil && s.Applied.Release != j.targets[name] && (isPinned(&s) || s.Wanted.Release != j.targets[name]):
 		j.superseded(s, name, &p)
 	case reconcile.WentBack(s) && st.Undecided: // it follows once the stable release is back
+	case (atTarget || reconcile.WentBack(s)) && awaitsOtherStack(v, &s):
 	case reconcile.WentBack(s) && st.Outcome.Kind == state.Deployed: // releases up to 0.4.0 kept no outcome of a value
 		p.End, p.Reason = EndRolledBack, *s.Pinned
 	case reconcile.WentBack(s):
@@ -214,6 +216,26 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		p.StillNew = state.ListSome(st.StillNew)
 	}
 	return p
+}
+
+// awaitsOtherStack reports whether a stack's result rests on the errors of a route, which the deployment of another stack
+// behind that route may be about to end.
+func awaitsOtherStack(v *state.View, s *state.Stack) bool {
+	isStalled := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == reconcile.ReasonRouteErrors
+	isFailing := s.Outcome.Kind == state.Deployed && s.Down.ID != ""
+	if !isStalled && !isFailing {
+		return false
+	}
+	var routed routes.Index
+	frontends := append(routed.Frontends(v, s), s.Name)
+	isFrontend := func(name string) bool { return slices.Contains(frontends, name) }
+	for name, e := range v.Stacks.All() {
+		isDeploying := e.Value.Applied != nil && e.Value.Outcome.Kind == ""
+		if isDeploying && (isFrontend(name) || slices.ContainsFunc(routed.Frontends(v, &e.Value), isFrontend)) {
+			return true
+		}
+	}
+	return false
 }
 
 // servesTarget reports whether the node of each task has applied its spec, as by a reload, and sees it listen on the ports

@@ -58,7 +58,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 		return n
 	}
 	if total(stats) < total(w.counted) { // the proxy has restarted
-		w.counted = ingress.RouteStats{}
+		w.counted = ingress.RouteStats{Service: stats.Service, URL: stats.URL}
 	}
 	requests, failed := total(stats)-total(w.counted), stats.Responses[4]-w.counted.Responses[4]
 	if w.hasAnswered { // otherwise it may be normal for clients to leave, as with long polling
@@ -178,9 +178,11 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		name := fmt.Sprintf("%s/%.16s", stack, manifest.Hash([]string{route.Service, route.URL}))
 		e, _ := v.Stacks.Get(stack)
 		o, w := e.Value.Outcome, old[name]
+		hasInherited := false
 		if w == nil {
 			stored, _ := records.Get(v, name)
 			w = newRouteWatch(route, stored, now)
+			hasInherited = w.inherit(old, stats.Routes)
 			risen, _ := state.RouteRegressions.OnNode(c.ID).Get(v, name)
 			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
@@ -189,7 +191,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		isDeciding := o.Kind == "" || w.isFrontend
 		w.rise.skipInterruption(route, func() bool { return slices.Contains(interrupted(), stack) })
 		w.rise.observe(route, o, now)
-		hasFailed := w.observe(route, o, now)
+		hasFailed := w.observe(route, o, now) || hasInherited && w.fault != nil
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {
 			w.fault = nil
 		}
@@ -227,4 +229,26 @@ func newRouteWatch(stats ingress.RouteStats, stored state.Entry[state.RouteFault
 		w.fault, w.failingSince, w.failed = &stored.Value, now.Add(-stored.Value.Lasted), now
 	}
 	return w
+}
+
+// inherit continues the watch of the service that had this URL until now, as before a rename. Clients see one route.
+func (w *routeWatch) inherit(watches map[string]*routeWatch, served []ingress.RouteStats) bool {
+	for _, former := range watches {
+		isFormerRoute := func(r ingress.RouteStats) bool {
+			return r.Service == former.counted.Service && r.URL == former.counted.URL
+		}
+		if former.counted.URL != w.counted.URL || slices.ContainsFunc(served, isFormerRoute) {
+			continue
+		}
+		w.hasAnswered = w.hasAnswered || former.hasAnswered
+		if former.fault != nil {
+			fault := *former.fault
+			_, fault.Service, _ = strings.Cut(w.counted.Service, "/")
+			w.fault = &fault
+			w.failingSince = former.failingSince
+			w.failed = former.failed
+		}
+		return true
+	}
+	return false
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Each word is one second. Its characters are requests: the class of their status, or h for one that hangs. The words
-// "deploying" and "deployed" set the stack's outcome.
+// "deploying" and "deployed" set the stack's outcome, and "renamed" gives the route to another service.
 func TestRouteFaults(t *testing.T) {
 	for requests, want := range map[string]string{
 		"22222 44444 33333":                   "",
@@ -28,6 +28,9 @@ func TestRouteFaults(t *testing.T) {
 		"22222 deploying 22 deployed 55555":   "5 of 5, answered", // the old tasks may have given those answers
 		"deploying deployed - 22222 55555 -":  "5 of 5, answered, proven",
 		"22222 deploying deployed 22222 5555": "",
+		"22222 deploying renamed 5":           "1 of 1, answered",
+		"22222 deploying 55 renamed":          "2 of 2, answered",
+		"22222 deploying 55 renamed 2":        "",
 	} {
 		now := time.Unix(1e9, 0)
 		stats, o := ingress.RouteStats{Service: "s/web"}, state.Outcome{Kind: state.Deployed, Started: now}
@@ -39,6 +42,12 @@ func TestRouteFaults(t *testing.T) {
 			case "deploying":
 				o = state.Outcome{Started: now}
 				w.observe(stats, o, now)
+				continue
+			case "renamed":
+				former := w
+				stats = ingress.RouteStats{Service: "s/proxy"}
+				w = newRouteWatch(stats, state.Entry[state.RouteFault]{}, now)
+				w.inherit(map[string]*routeWatch{"web": former}, []ingress.RouteStats{stats})
 				continue
 			case "deployed":
 				o.Kind = state.Deployed
