@@ -506,6 +506,9 @@ func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) 
 		switch {
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: %w", in.Stack.Name, ctx.Err())
+		case limited.Err() != nil && set != Custom:
+			return nil, fmt.Errorf("evaluate policy for stack %s: the built-in rules took longer than %s, "+
+				"so the stack is blocked; check whether the machine is overloaded", in.Stack.Name, e.opts.Timeout)
 		case limited.Err() != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: the %s rules took longer than %s, "+
 				"so the stack is blocked; simplify the rules (nested loops are the usual cause)",

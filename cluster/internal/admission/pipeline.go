@@ -26,7 +26,7 @@ type revision struct {
 
 	images     map[string]map[string]imageInfo // registry results by stack and image reference
 	lookedUpAt time.Time
-	unresolved bool // some lookups that policy needs have failed
+	unresolved bool // a review, or a lookup that it needs, has failed
 
 	access           map[privateImage]error // what registries answered to each stack's own login
 	hasRefusedImages bool

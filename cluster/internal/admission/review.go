@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -64,10 +65,15 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 		review.Findings = append(review.Findings, notices[st.Name]...)
 		in.reviews[st.Name] = review
 		_, _, unresolved := rv.imageUsers(ctx, engine, st, images)
-		in.unresolved = in.unresolved || len(unresolved) > 0
+		in.unresolved = in.unresolved || len(unresolved) > 0 || slices.ContainsFunc(review.Findings, isPolicyError)
 	}
 	return nil
 }
+
+// rulePolicyError marks a review that decided nothing, as when a stalled machine exceeds the time limit.
+const rulePolicyError = "policy/error"
+
+func isPolicyError(p manifest.Problem) bool { return p.Rule == rulePolicyError }
 
 // evaluate runs the policy once. A rule that fails counts as a denial; the only error is the
 // context's.
@@ -99,7 +105,7 @@ func (rv *Reviewer) evaluate(
 	if err != nil {
 		r.Findings = append(r.Findings, manifest.Problem{
 			Severity: manifest.Error,
-			Rule:     "policy/error",
+			Rule:     rulePolicyError,
 			Stack:    in.Stack.Name,
 			Message:  err.Error(),
 		})
