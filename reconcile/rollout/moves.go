@@ -148,6 +148,9 @@ func (m *machine) scaleDown(slot Slot) {
 		m.needed = append(m.needed, slot.Number)
 		return
 	}
+	if anyServing(slot.Tasks) && m.isServedOnlyBySurplus() {
+		return
+	}
 	for _, t := range slot.Tasks {
 		if t.Desired != state.DesiredStop {
 			m.addMove(Move{
@@ -161,6 +164,28 @@ func (m *machine) scaleDown(slot Slot) {
 			})
 		}
 	}
+}
+
+// isServedOnlyBySurplus reports whether replacements that are under way take down all the slots that stay.
+func (m *machine) isServedOnlyBySurplus() bool {
+	if !m.isActive() || m.in.Dry || m.dataHolder != nil || m.in.Target.Job() {
+		return false
+	}
+	isReplacing := false
+	for _, slot := range m.in.Slots {
+		cur, _ := splitCurrent(slot.Tasks)
+		isSuccessor := cur != nil && cur.Why.ID == ReasonUpdate && !slices.Contains(m.out.Service.Failed, cur.ID)
+		switch {
+		case slot.Extra || slot.Away:
+		case isSuccessor && cur.Desired == state.DesiredReady:
+			isReplacing = true
+		case anyServing(slot.Tasks):
+			return false
+		case isSuccessor && cur.Done.IsZero():
+			isReplacing = true
+		}
+	}
+	return isReplacing
 }
 
 // settleSlot handles a slot whose current task has no old task left to replace. It reports whether
