@@ -83,8 +83,9 @@ func (s *stackRun) checkRoutes() {
 	if s.endedWithoutRequests(e) {
 		transition(o, result{}, s.now.Log)
 	}
-	_, starting, _ := s.lastChange()
-	s.answers.isBlamed = o.Kind == "" && !wasDeployed && s.answers.hasBroken && starting == nil
+	_, starting, isRunning := s.lastChange()
+	isUnexplained := isRunning && starting == nil
+	s.answers.isBlamed = o.Kind == "" && !wasDeployed && s.answers.hasBroken && isUnexplained
 }
 
 // awaitReports keeps a deployment open until the proxies have had time to report errors.
@@ -114,7 +115,12 @@ func (s *stackRun) isFailing(e state.Entry[state.RouteFault], wasFailing bool) b
 		if !isRunning {
 			settled = e.At
 		}
-		if o.Kind == "" && s.answers.hasBroken && (isHeld || !s.hasPassed(settled.Add(changeWatch))) {
+		isAwaited := o.Kind == "" && s.answers.hasBroken
+		isOverdue := !isRunning && !isHeld && e.Value.Lasted >= AnswerWatch
+		if isAwaited && isOverdue && !s.collectResults().pending {
+			return true
+		}
+		if isAwaited && (isHeld || !s.hasPassed(settled.Add(changeWatch))) {
 			s.answers.isPending = true
 		}
 		return false

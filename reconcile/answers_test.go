@@ -23,6 +23,7 @@ import (
 //	                                              With after=D, they have already lasted that long
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
+//	unready [TASK]                                the task fails its readiness check from now on; without one, none does
 //	kills TASK N                                  processes of the task were killed for memory
 //	down                                          lists what clients cannot reach
 //
@@ -62,6 +63,11 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		w.put(faults.Delete(arg(0), e.Version))
 	case "listen":
 		w.sockets = map[string]string{arg(0): arg(1)}
+	case "unready":
+		w.unready = ""
+		if len(d.CmdArgs) > 0 {
+			w.unready = arg(0)
+		}
 	case "kills":
 		n, _ := strconv.Atoi(arg(1))
 		w.kills = map[string]int{arg(0): n}
@@ -85,6 +91,9 @@ func (w *world) describeSockets(r *state.Report, t state.Task) {
 	name, _, _ := strings.Cut(w.image(t.Spec), ":")
 	if !r.Running() || name != "on" && !strings.HasPrefix(name, "on-") {
 		return
+	}
+	if t.ID == w.unready {
+		r.Health = state.HealthStarting
 	}
 	r.Spec, r.Sockets, r.MemoryKills = t.Spec, &state.Sockets{}, w.kills[t.ID]
 	for _, port := range strings.Split(cmp.Or(w.sockets[t.ID], name), "-")[1:] {

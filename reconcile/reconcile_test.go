@@ -99,6 +99,7 @@ type world struct {
 
 	sockets map[string]string // by task; see describeSockets
 	kills   map[string]int    // by task
+	unready string            // a task
 
 	badLeases map[uint64]bool   // by log index
 	renewed   map[string]uint64 // see state.Report.Credentials, by task
@@ -424,7 +425,7 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 			}
 		}
 		w.propose(p)
-	case "errors", "answers", "listen", "kills", "down":
+	case "errors", "answers", "listen", "unready", "kills", "down":
 		w.runAnswersCommand(d, arg)
 	case "lease", "renewed":
 		w.runCredentialsCommand(d, arg)
