@@ -71,8 +71,7 @@ func (s *stackRun) checkRoutes() {
 	if !s.isFailing(e, was.ID != "") {
 		return
 	}
-	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
-	why.Cause = causeOfFault(fault)
+	why := describeFault(fault)
 	if was.ID != "" && was.Cause.Service == fault.Service {
 		why = was // new counts are no news
 	}

@@ -42,7 +42,8 @@ func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.Rout
 		return
 	}
 	isDeploying := frontend.Outcome.Kind == ""
-	if isDeploying && s.next.Stable == nil { // with dependsOn, it waits for this first deployment
+	release := s.index().applied(*frontend)
+	if isDeploying && s.next.Stable == nil && len(release.Stack.DependsOn) > 0 { // it may wait for this first deployment
 		return
 	}
 	s.answers.hasBroken = true
@@ -65,10 +66,11 @@ func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.Rout
 	}
 }
 
-// isSuspect reports whether errors began during a deployment of the stack that has not been seen to work since.
+// isSuspect reports whether errors began during the stack's latest deployment.
 func isSuspect(s *state.Stack, e state.Entry[state.RouteFault]) bool {
 	began := e.At.Add(reportDelay - e.Value.Lasted)
-	return s.Applied != nil && awaitsAnswers(&s.Outcome) && !began.Before(unprovenSince(s))
+	wasOpen := awaitsAnswers(&s.Outcome) || began.Before(s.Outcome.Ended)
+	return s.Applied != nil && wasOpen && !began.Before(unprovenSince(s))
 }
 
 // unprovenSince returns the start of the deployment, or of the earliest before it that ended without answers.

@@ -45,6 +45,30 @@ func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 	return state.Reason{}
 }
 
+// unlistedRouteFailure returns a reason if a route fails whose service has left the release, but still serves it.
+func unlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
+	if s.Outcome.Kind == "" || s.Removing || v.Records.Len() == 0 {
+		return state.Reason{}
+	}
+	for _, e := range trustedFaults(v, state.RouteFaults, s.Name) {
+		fault := e.Value
+		svc := v.Services.Ref(state.ServiceKey(s.Name, fault.Service))
+		if svc == nil || rel.Services[fault.Service] != "" || v.ServiceSpec(svc.Value.Target).IgnoresAnswers {
+			continue
+		}
+		if fault.Lasted >= errorGrace && fault.Failed >= minFailedRequests && !svc.Value.Removing {
+			return describeFault(fault)
+		}
+	}
+	return state.Reason{}
+}
+
+func describeFault(fault state.RouteFault) state.Reason {
+	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
+	why.Cause = causeOfFault(fault)
+	return why
+}
+
 func causeOfFault(fault state.RouteFault) state.Cause {
 	return state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
 }

@@ -183,6 +183,9 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		st.Services = append(st.Services, one)
 	}
 	st.Suspended = s.Suspended != nil || suspendedInGit(s.Wanted)
+	if st.Down.ID == "" {
+		st.Down = unlistedRouteFailure(v, &s, &rel)
+	}
 	if st.Down.ID != "" {
 		st.DownSince = failingSince(v, name)
 	} else if stackHealth(s, st) == Healthy { // otherwise the errors have an explanation

@@ -13,8 +13,9 @@ import (
 func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
 	var routed []string
 	for _, key := range x.Services(v) {
-		name, _, _ := strings.Cut(key, "/")
-		routed = append(routed, name)
+		if name, _, _ := strings.Cut(key, "/"); !isBeingRemoved(v, key) {
+			routed = append(routed, name)
+		}
 	}
 	if slices.Contains(routed, stack.Name) {
 		return nil
