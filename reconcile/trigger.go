@@ -36,17 +36,23 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return last.Trigger
 	}
 	before, _ := a.v.Rendered(last.Release)
+	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
+	editedAfter := a.unrenderedSince(last, isNewCommit)
 	if hasUndeployedCommit(old, last) {
 		if old.Stable == nil {
 			return state.Trigger{}
 		}
 		before, _ = a.v.Rendered(old.Stable.Release)
-		isReverted := a.src.Accepted != a.in.Bundle.Revision && differsOnlyInValues(&before, spec)
+		isReverted := isNewCommit && differsOnlyInValues(&before, spec)
 		if !isReverted || len(changedSecrets(&before, spec)) == 0 {
 			return state.Trigger{}
 		}
+		for _, o := range Deployments(*old) { // the oldest one, because a rollback deploys that release again
+			if o.Release == old.Stable.Release {
+				editedAfter = o.Started
+			}
+		}
 	}
-	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
 	if isNewCommit && !differsOnlyInValues(&before, spec) {
 		return state.Trigger{}
 	}
@@ -59,7 +65,7 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		}
 	}
 	trigger := newTrigger(state.TriggerValues, services)
-	variables := latestEdits(variableEdits(a.v, old), a.unrenderedSince(last, isNewCommit))
+	variables := latestEdits(variableEdits(a.v, old), editedAfter)
 	switch {
 	case slices.ContainsFunc(secrets, a.isSetByUser):
 		trigger = newTrigger(state.TriggerSecret, secrets)
