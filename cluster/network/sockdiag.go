@@ -3,6 +3,7 @@ package network
 import (
 	"encoding/binary"
 	"fmt"
+	"net/netip"
 	"os"
 
 	"github.com/vishvananda/netlink/nl"
@@ -16,38 +17,61 @@ const (
 	diagV6Only      = 11 // INET_DIAG_SKV6ONLY
 )
 
-// IPv6OnlyPorts returns the ports on which the IPv6 listeners of a process's network namespace refuse IPv4. The tables
-// in /proc do not show that option.
-func IPv6OnlyPorts(pid int, protocol Protocol) (map[uint16]bool, error) {
-	query := make([]byte, diagRequestSize)
-	query[0] = unix.AF_INET6
-	query[1] = protocol.number()
-	binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_LISTEN)
-	if protocol == UDP {
-		binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_CLOSE) // not connected
-	}
+// Listener is a socket that waits for any client.
+type Listener struct {
+	Addr       netip.AddrPort
+	IsIPv6Only bool // it refuses IPv4
+}
+
+// Listeners returns the listeners of a process's network namespace, those of IPv4 first. The tables in /proc do not show
+// which refuse IPv4, and reading one of TCP walks the connection hash table of the whole machine.
+func Listeners(pid int, protocol Protocol) ([]Listener, error) {
 	var sockets [][]byte
-	err := inNamespace(fmt.Sprintf("/proc/%d/ns/net", pid), false, func(_, _ *os.File) (err error) {
-		request := nl.NewNetlinkRequest(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP)
-		request.AddRawData(query)
-		sockets, err = request.Execute(unix.NETLINK_INET_DIAG, nl.SOCK_DIAG_BY_FAMILY)
-		return err
+	err := inNamespace(fmt.Sprintf("/proc/%d/ns/net", pid), false, func(_, _ *os.File) error {
+		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+			found, err := dumpListeners(family, protocol)
+			if err != nil {
+				return err
+			}
+			sockets = append(sockets, found...)
+		}
+		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list IPv6 sockets: %w", err)
+		return nil, fmt.Errorf("list sockets: %w", err)
 	}
-	ports := map[uint16]bool{}
+	var all []Listener
 	for _, socket := range sockets {
 		if len(socket) < diagMessageSize {
 			continue
 		}
 		attributes, err := nl.ParseRouteAttrAsMap(socket[diagMessageSize:])
 		if err != nil {
-			return nil, fmt.Errorf("list IPv6 sockets: %w", err)
+			return nil, fmt.Errorf("list sockets: %w", err)
 		}
-		if option := attributes[diagV6Only].Value; len(option) > 0 && option[0] != 0 {
-			ports[binary.BigEndian.Uint16(socket[4:])] = true
+		addr := netip.AddrFrom16([16]byte(socket[8:])).Unmap()
+		if socket[0] == unix.AF_INET {
+			addr = netip.AddrFrom4([4]byte(socket[8:]))
 		}
+		option := attributes[diagV6Only].Value
+		all = append(all, Listener{
+			Addr:       netip.AddrPortFrom(addr, binary.BigEndian.Uint16(socket[4:])),
+			IsIPv6Only: len(option) > 0 && option[0] != 0,
+		})
 	}
-	return ports, nil
+	return all, nil
+}
+
+// dumpListeners returns one struct inet_diag_msg with its attributes for each listener in the thread's namespace.
+func dumpListeners(family byte, protocol Protocol) ([][]byte, error) {
+	query := make([]byte, diagRequestSize)
+	query[0] = family
+	query[1] = protocol.number()
+	binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_LISTEN)
+	if protocol == UDP {
+		binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_CLOSE) // not connected
+	}
+	request := nl.NewNetlinkRequest(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP)
+	request.AddRawData(query)
+	return request.Execute(unix.NETLINK_INET_DIAG, nl.SOCK_DIAG_BY_FAMILY)
 }

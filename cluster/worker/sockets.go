@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -79,11 +78,8 @@ func (w *Worker) watchSockets(
 ) *socketWatch {
 	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
 	counts, read := countSockets(dir), time.Now()
-	ipv6Only := func(protocol string) map[uint16]bool {
-		ports, _ := network.IPv6OnlyPorts(pid, network.Protocol(protocol)) // without an answer, a listener counts as open
-		return ports
-	}
-	last := readSockets(dir, needed, onlyNeeded, ipv6Only)
+	query := func(protocol string) ([]network.Listener, error) { return network.Listeners(pid, network.Protocol(protocol)) }
+	last := readSockets(dir, needed, onlyNeeded, query)
 	ctx, stop := context.WithCancel(ctx)
 	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
 	group.Go(func() {
@@ -99,7 +95,7 @@ func (w *Worker) watchSockets(
 			}
 			counts, read = current, time.Now()
 			// A process that has exited has no tables, which is no evidence about its sockets.
-			if now := readSockets(dir, needed, onlyNeeded, ipv6Only); now != nil && !reflect.DeepEqual(now, last) {
+			if now := readSockets(dir, needed, onlyNeeded, query); now != nil && !reflect.DeepEqual(now, last) {
 				last, changed = now, time.Now()
 				w.post(ctx, func() { watch.sockets = now })
 			}
@@ -122,28 +118,28 @@ func socketPollDelay(unchanged time.Duration, needed []string, last *state.Socke
 	return min(max(unchanged/4, time.Second), 5*time.Minute)
 }
 
-// readSockets returns the sockets in a /proc/PID/net directory, or nil if it cannot be read.
-func readSockets(dir string, needed []string, onlyNeeded bool, ipv6Only func(protocol string) map[uint16]bool) *state.Sockets {
+// readSockets returns the sockets of the process with a /proc/PID/net directory, or nil if it has exited. It reads the
+// tables there if the kernel does not answer the query.
+func readSockets(
+	dir string, needed []string, onlyNeeded bool, query func(protocol string) ([]network.Listener, error),
+) *state.Sockets {
 	protocols := []string{"tcp"}
 	if slices.ContainsFunc(needed, func(port string) bool { return strings.HasSuffix(port, "/udp") }) {
 		protocols = append(protocols, "udp")
 	}
-	counts := countSockets(dir)
-	read := func(table string) []netip.AddrPort {
-		if counts[table] == "0" {
-			return nil
-		}
-		return listeners(filepath.Join(dir, table))
-	}
 	var open, loopback, otherOpen, otherLoopback, ipv6 []string
 	for _, protocol := range protocols {
-		refusesIPv4 := sync.OnceValue(func() map[uint16]bool { return ipv6Only(protocol) })
-		for _, at := range slices.Concat(read(protocol), read(protocol+"6")) {
+		all, err := query(protocol)
+		if err != nil {
+			all = listenersInTables(dir, protocol)
+		}
+		for _, listener := range all {
+			at := listener.Addr
 			port := fmt.Sprintf("%d/%s", at.Port(), protocol)
 			switch isNeeded := slices.Contains(needed, port); {
 			case isNeeded && at.Addr().IsLoopback():
 				loopback = append(loopback, port)
-			case isNeeded && at.Addr().Is6() && !slices.Contains(open, port) && refusesIPv4()[at.Port()]:
+			case isNeeded && listener.IsIPv6Only:
 				ipv6 = append(ipv6, port)
 			case isNeeded:
 				open = append(open, port)
@@ -167,8 +163,22 @@ func readSockets(dir string, needed []string, onlyNeeded bool, ipv6Only func(pro
 	}
 }
 
+// listenersInTables cannot tell which listeners refuse IPv4, so all count as open.
+func listenersInTables(dir, protocol string) (all []network.Listener) {
+	counts := countSockets(dir)
+	for _, table := range []string{protocol, protocol + "6"} {
+		if counts[table] == "0" {
+			continue
+		}
+		for _, at := range listeners(filepath.Join(dir, table)) {
+			all = append(all, network.Listener{Addr: at})
+		}
+	}
+	return all
+}
+
 // countSockets returns the number of sockets in each table of a /proc/PID/net directory, if it is known. That is
-// cheap, whereas reading a TCP table walks the connection hash table of the whole machine.
+// cheaper than listing them.
 func countSockets(dir string) map[string]string {
 	counts := map[string]string{}
 	for _, name := range []string{"sockstat", "sockstat6"} {

@@ -1,16 +1,21 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
 )
 
 func TestReadSockets(t *testing.T) {
 	dir := t.TempDir()
-	ipv6Only := func(string) map[uint16]bool { return map[uint16]bool{80: true, 82: true} }
-	if got := readSockets(dir, nil, false, ipv6Only); got != nil {
+	unsupported := func(string) ([]network.Listener, error) { return nil, errors.ErrUnsupported }
+	if got := readSockets(dir, nil, false, unsupported); got != nil {
 		t.Errorf("a process without tables has the sockets %v", got)
 	}
 	for name, rows := range map[string]string{
@@ -32,17 +37,46 @@ func TestReadSockets(t *testing.T) {
 	}{
 		{nil, false, "&{[80/tcp 82/tcp 9090/tcp] [81/tcp] []}"},
 		{[]string{"53/udp", "54/udp", "83/tcp"}, false, "&{[53/udp 80/tcp 82/tcp 9090/tcp] [81/tcp] []}"},
-		{[]string{"80/tcp", "82/tcp"}, true, "&{[80/tcp] [82/tcp] [82/tcp]}"},
+		{[]string{"80/tcp", "82/tcp"}, true, "&{[80/tcp 82/tcp] [] []}"},
 		{[]string{"36864/tcp", "80/tcp"}, true, "&{[80/tcp] [36864/tcp] []}"},
 	} {
-		if got := fmt.Sprint(readSockets(dir, c.needed, c.onlyNeeded, ipv6Only)); got != c.want {
+		if got := fmt.Sprint(readSockets(dir, c.needed, c.onlyNeeded, unsupported)); got != c.want {
 			t.Errorf("%v: got %s, want %s", c.needed, got, c.want)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, "sockstat6"), []byte("TCP6: inuse 0\nUDP6: inuse 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(readSockets(dir, nil, false, ipv6Only)); got != "&{[80/tcp 9090/tcp] [81/tcp 82/tcp] []}" {
+	if got := fmt.Sprint(readSockets(dir, nil, false, unsupported)); got != "&{[80/tcp 9090/tcp] [81/tcp 82/tcp] []}" {
 		t.Errorf("got %s, although the IPv6 table is counted as empty", got)
+	}
+}
+
+func TestKernelReportsSockets(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("entering a network namespace needs root")
+	}
+	listen := func(family, address string) string {
+		l, err := net.Listen(family, address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		return fmt.Sprintf("%d/tcp", l.Addr().(*net.TCPAddr).Port)
+	}
+	open := []string{listen("tcp4", ":0"), listen("tcp", ":0")}
+	loopback := []string{listen("tcp4", "127.0.0.1:0")}
+	ipv6 := []string{listen("tcp6", ":0")}
+	query := func(protocol string) ([]network.Listener, error) {
+		all, err := network.Listeners(os.Getpid(), network.Protocol(protocol))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return all, nil
+	}
+	got := readSockets("/proc/self/net", slices.Concat(open, loopback, ipv6), true, query)
+	slices.Sort(open)
+	if !slices.Equal(got.Open, open) || !slices.Equal(got.Loopback, loopback) || !slices.Equal(got.IPv6Only, ipv6) {
+		t.Errorf("got %v, want %v, %v and %v", got, open, loopback, ipv6)
 	}
 }
