@@ -59,6 +59,9 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 	if r, shares := a.checkSecondWriters(); shares {
 		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}
+	if r, splits := a.checkEmptyReplicas(); splits {
+		why = append(why, r.Advise("if this is intended, run `%s`", approve))
+	}
 	if r, isMissing := a.checkMissingSources(); isMissing {
 		why = append(why, r.Advise("if this is intended, run `%s`", approve))
 	}

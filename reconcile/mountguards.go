@@ -8,7 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds a revision that gives data a second writer, or a read-only mount no files.
+// This file holds a revision that gives data a second writer, a replica no data, or a read-only mount no files.
 
 // Reasons why a change to the mounts of a deployed service needs approval.
 const (
@@ -43,9 +43,7 @@ func (a *acceptance) findInUpdates(find func(old, next data.User) []string) (fou
 // checkSecondWriters reports whether the revision adds replicas on the data of a single one.
 func (a *acceptance) checkSecondWriters() (state.Reason, bool) {
 	found := a.findInUpdates(func(old, next data.User) (paths []string) {
-		wasSingle := !old.Spec.IsGlobal() && data.MaxReplicas(old.Spec) == 1
-		isScaled := !next.Spec.IsGlobal() && data.MaxReplicas(next.Spec) > 1
-		if !wasSingle || !isScaled || next.Spec.ShareData || next.Spec.Job() {
+		if !getsSecondReplica(old.Spec, next.Spec) {
 			return nil
 		}
 		had := data.Stored(a.v, old.Declarations, old.Spec, nil)
@@ -58,6 +56,33 @@ func (a *acceptance) checkSecondWriters() (state.Reason, bool) {
 	})
 	return reasonf(ReasonSecondWriter, "several replicas would write to the data at %s, which corrupts a database: "+
 		"set `x-gitops: {shareData: true}` if the program supports that", state.ListSome(found)), len(found) > 0
+}
+
+// checkEmptyReplicas reports whether the revision adds replicas with their own, empty volumes beside a single one that has
+// data. They share its name, so clients would get that data only some of the time.
+func (a *acceptance) checkEmptyReplicas() (state.Reason, bool) {
+	found := a.findInUpdates(func(old, next data.User) (names []string) {
+		if !getsSecondReplica(old.Spec, next.Spec) || next.Spec.Stateful {
+			return nil
+		}
+		for _, e := range a.v.Volumes.All() {
+			vol := &e.Value
+			isOwn := vol.Kind == manifest.MountAnonymous && vol.Stack == old.Stack && vol.Service == old.Spec.Name
+			if isOwn && vol.Slot <= 1 && !vol.Orphan {
+				names = append(names, vol.Name)
+			}
+		}
+		return names
+	})
+	return reasonf(ReasonStartsEmpty, "new replicas would answer without the data of the first, because each gets its own "+
+		"copy of the volume %s", state.ListSome(found)), len(found) > 0
+}
+
+// getsSecondReplica reports whether a single replica becomes several, and does not set shareData.
+func getsSecondReplica(old, next *manifest.Service) bool {
+	wasSingle := !old.IsGlobal() && data.MaxReplicas(old) == 1
+	isScaled := !next.IsGlobal() && data.MaxReplicas(next) > 1
+	return wasSingle && isScaled && !next.ShareData && !next.Job()
 }
 
 // checkMissingSources reports whether a read-only mount of repository files would become an empty directory.
