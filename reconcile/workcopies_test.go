@@ -40,7 +40,8 @@ func TestCommitsThatPutDataAtRiskWait(t *testing.T) {
 		{"volume=data", false, "shop\n  db db:1 volume=data replicas=2", "[data.second-writer]"},
 		{"volume=data", false, "shop\n  db db:1 volume=data replicas=2 share-data", ""},
 		{"volume=data replicas=2", false, "shop\n  db db:1 volume=data replicas=3", ""},
-		{"anonymous=/data", false, "shop\n  db db:1 anonymous=/data replicas=2", ""},
+		{"anonymous=/data", false, "shop\n  db db:1 anonymous=/data replicas=2", "[data.starts-empty]"},
+		{"anonymous=/data", false, "shop\n  db db:1 anonymous=/data replicas=2 share-data", ""},
 		{"checkout=data", true, "shop\n  db db:1 checkout=data replicas=2", "[data.second-writer]"},
 		{"checkout=data", false, "shop\n  db db:1 checkout=data replicas=2", ""},
 	} {

@@ -70,10 +70,10 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 	return nil
 }
 
-// rulePolicyError marks a review that decided nothing, as when a stalled machine exceeds the time limit.
-const rulePolicyError = "policy/error"
+// RulePolicyError marks a review that decided nothing, as when a stalled machine exceeds the time limit.
+const RulePolicyError = "policy/error"
 
-func isPolicyError(p manifest.Problem) bool { return p.Rule == rulePolicyError }
+func isPolicyError(p manifest.Problem) bool { return p.Rule == RulePolicyError }
 
 // evaluate runs the policy once. A rule that fails counts as a denial; the only error is the
 // context's.
@@ -105,7 +105,7 @@ func (rv *Reviewer) evaluate(
 	if err != nil {
 		r.Findings = append(r.Findings, manifest.Problem{
 			Severity: manifest.Error,
-			Rule:     rulePolicyError,
+			Rule:     RulePolicyError,
 			Stack:    in.Stack.Name,
 			Message:  err.Error(),
 		})
