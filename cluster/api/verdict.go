@@ -115,6 +115,11 @@ func olderProgress(s reconcile.StackStatus) Progress {
 func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
 	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone }
 	hasOwnFailure := func(s reconcile.ServiceStatus) bool { return s.Step == state.StepPaused || s.Bad.Commit != "" }
+	hasLeftGit := func(s reconcile.ServiceStatus) bool { return s.Reason.ID == reconcile.ReasonPruned }
+	if hasLeftGit(svc) { // its own failures belong to earlier revisions
+		svc = reconcile.ServiceStatus{Name: svc.Name, Step: state.StepDone}
+	}
+	stack.Services = slices.DeleteFunc(slices.Clone(stack.Services), hasLeftGit)
 	awaitsData := v.End == EndStalled && v.Reason.Is(state.ClassData)
 	isHeldWithStack := isRollingOut(svc) && !slices.ContainsFunc(stack.Services, hasOwnFailure)
 	switch {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
@@ -17,6 +18,22 @@ func TestAWaitForDataEndsTheRolloutsBehindIt(t *testing.T) {
 	for _, svc := range stack.Services {
 		if end, got := verdict.OfService(stack, svc); end != EndStalled || got != why {
 			t.Errorf("%s: got %q and %v", svc.Name, end, got)
+		}
+	}
+}
+
+func TestAServiceThatLeftGitFailsNoRollout(t *testing.T) {
+	pruned := state.Reason{ID: reconcile.ReasonPruned}
+	stack := reconcile.StackStatus{Services: []reconcile.ServiceStatus{
+		{Name: "web", Step: state.StepDone},
+		{Name: "paused", Step: state.StepPaused, Reason: pruned},
+		{Name: "reverted", Step: state.StepDone, Reason: pruned, Bad: manifest.Revision{Commit: "c1"}},
+	}}
+	for _, want := range []Ending{EndDeployed, EndStalled} {
+		for _, svc := range stack.Services {
+			if got, _ := (Verdict{Progress: Progress{End: want}}).OfService(stack, svc); got != want {
+				t.Errorf("%s: got %q, want %q", svc.Name, got, want)
+			}
 		}
 	}
 }
