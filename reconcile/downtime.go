@@ -20,14 +20,16 @@ func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Ste
 	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
 		return nil
 	}
+	neighbors := a.neighborsOf(stack)
 	for i := range steps {
 		var why state.Reason
 		switch other := &steps[i]; {
 		case other.Service == "" || other.Volume != "":
 		case other.Action == ActRemove:
 			why = a.takeoverDowntime(stack, next, other)
-		case other.Stack == step.Stack && other.Service != step.Service && step.Action == ActReplace:
-			why = couplingDowntime(v, stack, &step, other)
+		case other.Stack == step.Stack && other.Service == step.Service:
+		case step.Action == ActReplace && neighbors[other.Stack] != nil:
+			why = couplingDowntime(v, &step, other, next, neighbors[other.Stack].Service(other.Service))
 		}
 		if why.ID != "" {
 			why.Cause.Service = steps[i].Service
@@ -35,6 +37,20 @@ func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Ste
 		}
 	}
 	return nil
+}
+
+// neighborsOf returns a stack and those of the revision that share a network with it, by name.
+func (a *acceptance) neighborsOf(stack *manifest.Stack) map[string]*manifest.Stack {
+	isShared := func(n manifest.Network) bool {
+		return slices.ContainsFunc(stack.Networks, func(own manifest.Network) bool { return own.Name == n.Name })
+	}
+	all := map[string]*manifest.Stack{stack.Name: stack}
+	for i := range a.in.Bundle.Stacks {
+		if other := &a.in.Bundle.Stacks[i]; other.Name != stack.Name && slices.ContainsFunc(other.Networks, isShared) {
+			all[other.Name] = other
+		}
+	}
+	return all
 }
 
 // servingTask returns a ready task of a service with its report, or nil.
@@ -119,14 +135,12 @@ func outlivesRollout(v *state.View, removal *Step, next *manifest.Stack) bool {
 }
 
 // couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
-func couplingDowntime(v *state.View, stack *manifest.Stack, step, other *Step) state.Reason {
+func couplingDowntime(v *state.View, step, other *Step, next, nextPeer *manifest.Service) state.Reason {
 	task, report := servingTask(v, step.Stack, step.Service)
 	peerTask, _ := servingTask(v, other.Stack, other.Service)
-	nextPeer := stack.Service(other.Service)
 	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {
 		return state.Reason{}
 	}
-	next := stack.Service(step.Service)
 	oldPeer := v.ServiceSpec(peerTask.Spec)
 	if !sharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !sharesNetwork(next, nextPeer) {
 		return state.Reason{}
