@@ -78,7 +78,9 @@ func (w *Worker) watchSockets(
 ) *socketWatch {
 	dir := filepath.Join(w.cfg.ProcDir, strconv.Itoa(pid), "net")
 	counts, read := countSockets(dir), time.Now()
-	query := func(protocol string) ([]network.Listener, error) { return network.Listeners(pid, network.Protocol(protocol)) }
+	query := func(protocol string) ([]network.Listener, error) {
+		return network.Listeners(pid, network.Protocol(protocol))
+	}
 	last := readSockets(dir, needed, onlyNeeded, query)
 	ctx, stop := context.WithCancel(ctx)
 	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
