@@ -46,6 +46,7 @@ type answers struct {
 	isBlamed  bool         // they justify a rollback
 	// otherSuspects are the stacks that were also changing when the errors began.
 	otherSuspects []string
+	backends      []*stackRun // those of them whose changes count like the stack's own
 }
 
 func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
@@ -68,6 +69,8 @@ func (s *stackRun) checkRoutes() {
 	}
 	fault := e.Value
 	s.answers.hasBroken = fault.HasAnswered && (s.beganInDeployment(fault) || isUnrestored(&s.next))
+	s.answers.otherSuspects = s.otherSuspects(&s.next, e)
+	hasFailedBackend := s.awaitBackends()
 	if !s.isFailing(e, was.ID != "") {
 		return
 	}
@@ -77,13 +80,12 @@ func (s *stackRun) checkRoutes() {
 	}
 	s.next.Down = why
 	s.answers.failure = cmp.Or(s.answers.failure, why)
-	s.answers.otherSuspects = s.otherSuspects(&s.next, e)
 	wasDeployed := o.Kind == state.Deployed
 	if s.endedWithoutRequests(e) {
 		transition(o, result{}, s.now.Log)
 	}
 	_, starting, isRunning := s.lastChange()
-	isUnexplained := isRunning && starting == nil
+	isUnexplained := isRunning && starting == nil && !hasFailedBackend
 	s.answers.isBlamed = o.Kind == "" && !wasDeployed && s.answers.hasBroken && isUnexplained
 }
 
@@ -239,6 +241,14 @@ func (s *stackRun) lastChange() (at time.Time, starting *manifest.Service, isRun
 		}
 	}
 	advance(s.next.Pruned)
+	for _, backend := range s.answers.backends {
+		changed, opening, isUp := backend.lastChange()
+		advance(changed)
+		starting = cmp.Or(starting, opening)
+		if !isUp {
+			return at, nil, false
+		}
+	}
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		spec := s.index().spec(svc.Target)

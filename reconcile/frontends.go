@@ -66,10 +66,10 @@ func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.Rout
 	}
 }
 
-// isSuspect reports whether errors began during the stack's latest deployment.
+// isSuspect reports whether errors began during the stack's latest deployment, or just after it.
 func isSuspect(s *state.Stack, e state.Entry[state.RouteFault]) bool {
 	began := e.At.Add(reportDelay - e.Value.Lasted)
-	wasOpen := awaitsAnswers(&s.Outcome) || began.Before(s.Outcome.Ended)
+	wasOpen := awaitsAnswers(&s.Outcome) || began.Before(s.Outcome.Ended.Add(errorSilence))
 	return s.Applied != nil && wasOpen && !began.Before(unprovenSince(s))
 }
 
@@ -98,6 +98,28 @@ func (s *stackRun) otherSuspects(frontend *state.Stack, fault state.Entry[state.
 		}
 	}
 	return names
+}
+
+// awaitBackends makes the rollouts of the other suspects explain errors during a frontend's deployment, as its own do. It
+// reports whether one of them has stalled for a failure of its own.
+func (s *stackRun) awaitBackends() (hasFailed bool) {
+	for _, name := range s.answers.otherSuspects {
+		backend := &stackRun{decision: s.decision, name: name, next: s.v.Stacks.Ref(name).Value}
+		if o := &backend.next.Outcome; o.Kind == state.Stalled && !isStalledByErrors(o) {
+			hasFailed = true
+			continue
+		}
+		if s.next.Outcome.Kind != "" {
+			continue
+		}
+		backend.names = s.index().applied(backend.next).Names()
+		backend.services = map[string]*state.Service{}
+		for key, e := range s.v.Services.Below(name + "/") {
+			backend.services[key[len(name)+1:]] = &e.Value
+		}
+		s.answers.backends = append(s.answers.backends, backend)
+	}
+	return hasFailed
 }
 
 // hasNewerBackend reports whether the errors of the stack's routes count against a later deployment behind them.
