@@ -108,7 +108,7 @@ func BenchmarkDecideRollouts(b *testing.B) {
 		items        int
 	}{
 		{"wait", waits, now, 1, 0, 0},
-		{"begin", begin.View(), began, 0, 1, 1000},
+		{"begin", begin.View(), began, 0, 1, 1200}, // also the address cursor of each network
 		{"next", waits, later, 2, 0, 1000},
 	} {
 		b.Run(c.name, func(b *testing.B) {
