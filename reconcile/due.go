@@ -30,7 +30,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	addStacksWithChangedBuilds(v, decided, set)
-	addStacksWithChangedSuccessors(v, decided, set)
+	ix.addStacksWithChangedSuccessors(decided, set)
 	nodes, _ := v.Since(decided, "nodes")
 	all = all || len(nodes) > 0 || team.Published.Changed(v, decided) || haveFoundVolumesChanged(v, decided)
 	all = all || state.Credentials.Changed(v, decided) // another stack can use a secret with leased credentials

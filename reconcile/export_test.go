@@ -20,6 +20,7 @@ func (ix *Index) Whole() {
 	ix.addresses()
 	ix.parts("")
 	ix.wants()
+	ix.removingStacks()
 	ix.serviceIndex()
 	ix.volumeIndex()
 }
@@ -60,6 +61,9 @@ func (ix *Index) Differs() string {
 	}
 	if ix.demand != nil {
 		check("wants", *ix.demand, *fresh.demand)
+	}
+	if ix.removing != nil {
+		check("removing stacks", ix.removing, fresh.removing)
 	}
 	if ix.services != nil {
 		check("ports", ix.services.ports, fresh.services.ports)

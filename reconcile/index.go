@@ -41,6 +41,7 @@ type Index struct {
 	addrs     *addressIndex
 	subnets   map[string][]address.Subnet // by node, in order of their addresses
 	demand    *networkDemand
+	removing  map[string]bool // stacks
 	services  *servicesIndex
 	volumes   *data.Index
 	routed    routes.Index
@@ -473,6 +474,22 @@ func (ix *Index) changeStack(name string, old, now state.Stack) {
 		ix.demand.count(ix, name, old, -1)
 		ix.demand.count(ix, name, now, 1)
 	}
+	if old.Removing != now.Removing {
+		ix.removing = nil
+	}
+}
+
+// removingStacks returns the names of the stacks that are being removed.
+func (ix *Index) removingStacks() map[string]bool {
+	if ix.removing == nil {
+		ix.removing = map[string]bool{}
+		for name, e := range ix.v.Stacks.All() {
+			if e.Value.Removing {
+				ix.removing[name] = true
+			}
+		}
+	}
+	return ix.removing
 }
 
 // servicesIndex aggregates over all services.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -234,7 +235,8 @@ func (s *stackRun) servesForSuccessor() bool {
 }
 
 // addStacksWithChangedSuccessors adds the removed stacks to a set if servesForSuccessor may have another result.
-func addStacksWithChangedSuccessors(v *state.View, after uint64, set map[string]bool) {
+func (ix *Index) addStacksWithChangedSuccessors(after uint64, set map[string]bool) {
+	v := ix.v
 	stacks, _ := v.Since(after, "stacks")
 	services, _ := v.Since(after, "services")
 	lacksRoom := func(key string) bool {
@@ -244,9 +246,5 @@ func addStacksWithChangedSuccessors(v *state.View, after uint64, set map[string]
 	if len(stacks) == 0 && !slices.ContainsFunc(services, lacksRoom) {
 		return
 	}
-	for name, e := range v.Stacks.All() {
-		if e.Value.Removing {
-			set[name] = true
-		}
-	}
+	maps.Copy(set, ix.removingStacks())
 }
