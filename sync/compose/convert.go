@@ -70,6 +70,7 @@ func (c *converter) convertStack() bool {
 	c.resolveSharing(parts)
 	c.join(parts)
 	awaited := findAwaited(parts)
+	c.Out.Services = slices.Grow(c.Out.Services, len(parts)) // spare capacity would stay in the render cache
 	for _, name := range sortedKeys(parts) {
 		if parts[name].join == "" {
 			c.Out.Services = append(c.Out.Services, parts[name].service)
