@@ -116,10 +116,10 @@ func (a *acceptance) removedServices() (removed []data.User) {
 	return removed
 }
 
-// isBroken reports whether the revision has a stack, but cannot render it.
+// isBroken reports whether the revision has the files of a stack, but cannot render them.
 func (a *acceptance) isBroken(name string) bool {
-	return a.rendered(name) == nil &&
-		slices.ContainsFunc(a.in.Bundle.Found, func(f manifest.FoundStack) bool { return f.Name == name })
+	hasFiles := func(f manifest.FoundStack) bool { return f.Name == name && len(f.Files) > 0 }
+	return a.rendered(name) == nil && slices.ContainsFunc(a.in.Bundle.Found, hasFiles)
 }
 
 func repositoryOf(spec *manifest.Service) string {
