@@ -102,7 +102,9 @@ const (
 
 // Errors that several files return. They are never modified: explain copies an error before it adds the operation.
 var (
-	errNotGit      = fail(Unreachable, "the server's response does not use the Git protocol", "check the repository URL")
+	errNotGit   = fail(Unreachable, "the server's response does not use the Git protocol", "check the repository URL")
+	errNoAnswer = fail(Unreachable, "the server closed the connection without an answer",
+		"check that the Git server is running, and the URL's scheme and port")
 	errTruncated   = fail(Unreachable, "the connection closed before the response was complete", "")
 	errTooManyRefs = fail(TooLarge, fmt.Sprintf("the repository has more than %d refs", maxRefs), hintFewerRefs)
 	errSHA256      = fail(InvalidSource, "the repository uses SHA-256 object names, which gitopsd does not support",

@@ -170,6 +170,8 @@ func connectionError(err error) error {
 	var host x509.HostnameError
 	var invalid x509.CertificateInvalidError
 	switch {
+	case errors.Is(err, io.EOF):
+		return errNoAnswer
 	case errors.As(err, &unknown):
 		return fail(Unreachable, "the server's certificate is signed by an unknown authority",
 			"pass your CA's certificate with --ca-file")

@@ -132,6 +132,9 @@ func (r *sshSession) sshError(ctx context.Context, err error) error {
 	if cause := cmp.Or(ctx.Err(), r.conn.stallError()); cause != nil {
 		return cause
 	}
+	if r.client == nil && errors.Is(err, io.EOF) {
+		return errNoAnswer
+	}
 	if strings.Contains(err.Error(), "unable to authenticate") {
 		return fail(AuthFailed, "the server rejected the key for user "+r.loc.user,
 			"give the public key read access to the repository, and check the user name in the URL")
