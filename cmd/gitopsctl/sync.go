@@ -29,6 +29,8 @@ const (
 	exitTimeout    = 5
 )
 
+var errSyncUnanswered = errors.New("timed out while the commit was being fetched and checked; see `gitopsctl source ls`")
+
 // lookLimit is how long the daemon is asked what is left, once time is up.
 const lookLimit = 5 * time.Second
 
@@ -76,6 +78,9 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 	defer cancel()
 	err := c.syncAll(limited, o)
 	if o.wait && limited.Err() != nil && ctx.Err() == nil {
+		if errors.Is(err, errSyncUnanswered) {
+			return exitCode{exitTimeout, err}
+		}
 		c.unfinished(ctx, o.target)
 		return exitCode{exitTimeout, errors.New("timed out; the rollout continues: see `gitopsctl status`")}
 	}
@@ -147,6 +152,9 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		})
 		if stack != "" && api.KindOf(err) == api.NotFound && len(st.Only) == 0 {
 			return c.unknown(ctx, o)
+		}
+		if err != nil && o.wait && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			err = errSyncUnanswered
 		}
 		if err != nil {
 			return fmt.Errorf("sync %s: %w", cmp.Or(s, stack), err)

@@ -31,6 +31,7 @@ var scriptNow = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 //	inspect JSON       the runtime's record           exec JSON      what a command does: {"stdout", "stderr", "code"}
 //	preview JSON       the answer to plan             report JSON    the answer to source test
 //	refuse KIND TEXT   the answer to every operation
+//	hang               no operation returns
 //	age TIME           how long ago it heard of a leader
 //	== sync            what follows is what a sync changes before it returns
 //	== later           what follows happens after that, or after job run, whose id is $REQUEST; it may be there several times
@@ -44,7 +45,8 @@ type world struct {
 	onSync  []state.Item
 	done    map[string]api.Result
 	onStart []state.Item // what happened when it is back
-	watched bool         // somebody waits for a change
+	hangs   bool
+	watched bool // somebody waits for a change
 
 	drift   []api.TaskDrift
 	usage   []api.ContainerUse
@@ -131,6 +133,9 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		var err error
 		w.age, err = time.ParseDuration(rest)
 		return err
+	case "hang":
+		w.hangs = true
+		return nil
 	case "refuse":
 		kind, text, _ := strings.Cut(rest, " ")
 		switch kind {
@@ -222,7 +227,11 @@ func (w *world) Changed(after uint64) <-chan struct{} {
 	return w.changed
 }
 
-func (w *world) Operate(_ context.Context, op api.Operation) (api.Result, error) {
+func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, error) {
+	if w.hangs {
+		<-ctx.Done()
+		return api.Result{}, ctx.Err()
+	}
 	if err := w.refuse; err != nil {
 		if api.KindOf(err) == api.NotFound {
 			w.refuse = nil
