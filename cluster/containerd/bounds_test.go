@@ -236,6 +236,10 @@ func TestDeviceNodeOfALayerOpensNothing(t *testing.T) {
 
 // A layer of some MiB that expands to fill the disk is stopped before it has, on import and on pull, and what it wrote goes.
 func TestLayerThatFillsTheDisk(t *testing.T) {
+	// On an emulated CPU, hashing the layer would use up the deadline that newNode starts.
+	h := hostile{zeros: 1 << 30}
+	bomb := h.archive(t, "docker.io/hostile/bomb:1")
+	ref, d := h.registry(t)
 	n := newNode(t)
 	if n.root == "" {
 		t.Fatal("containerd does not say where it unpacks images")
@@ -257,9 +261,6 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 	}
 	const some = 128 << 20
 	before := unpacked()
-	h := hostile{zeros: 1 << 30}
-	bomb := h.archive(t, "docker.io/hostile/bomb:1")
-	ref, d := h.registry(t)
 	for what, bring := range map[string]func() error{
 		"import": func() error { _, err := n.Import(n.ctx, bomb); return err },
 		"pull":   func() error { _, err := n.Ensure(n.ctx, ref, d, ""); return err },
