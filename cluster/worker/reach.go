@@ -24,7 +24,7 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	ports := endpoints.Publish(view, services, w.cfg.Node)
 	published, exposed := publications(view, ports)
 	routed, routedRemote := w.routedServices(view)
-	exposed = append(exposed, routed...)
+	exposed = w.reach.exposures.update(append(exposed, routed...), assigned, time.Now())
 	w.redirectToProxy(services, vips)
 	w.addMeshHosts(view, append(routedRemote, published...), peers)
 	self, _ := view.Nodes.Get(w.cfg.Node)

@@ -31,6 +31,7 @@ type reachState struct {
 	ipv6         *network.IPv6 // last passed to the network
 	ipv6Err      string
 	publishedAt  time.Time
+	exposures    exposures
 	avoid        []string // node IDs
 	unreachable  atomic.Pointer[[]string]
 
