@@ -6,7 +6,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,8 +58,7 @@ func (p *plan) copyAttributes(from, to string) error {
 		if err != nil {
 			return err
 		}
-		stat, _ := info.Sys().(*syscall.Stat_t)
-		return errors.Join(os.Lchown(copied, int(stat.Uid), int(stat.Gid)), os.Chmod(copied, info.Mode()))
+		return errors.Join(copyOwner(info, copied), os.Chmod(copied, info.Mode()))
 	})
 }
 

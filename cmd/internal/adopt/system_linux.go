@@ -106,3 +106,8 @@ func isSameDevice(a, b string) bool {
 	var first, second syscall.Stat_t
 	return syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil || first.Dev == second.Dev
 }
+
+func copyOwner(from fs.FileInfo, to string) error {
+	stat, _ := from.Sys().(*syscall.Stat_t)
+	return os.Lchown(to, int(stat.Uid), int(stat.Gid))
+}

@@ -5,6 +5,7 @@ package adopt
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os/exec"
 )
 
@@ -15,6 +16,7 @@ func lockDir(string) (func(), error)                 { return nil, errors.ErrUns
 func copyTree(context.Context, string, string) error { return errors.ErrUnsupported }
 func writeDurably(string, []byte) error              { return errors.ErrUnsupported }
 func moveDurably(string, string) error               { return errors.ErrUnsupported }
+func copyOwner(fs.FileInfo, string) error            { return errors.ErrUnsupported }
 func diskUsage(string) int64                         { return 0 }
 func checkSpace([]transfer) error                    { return errors.ErrUnsupported }
 func isSameDevice(string, string) bool               { return true }
