@@ -24,7 +24,12 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	})
 	b.Found, b.Stacks = slices.Grow(b.Found, len(kept)), slices.Grow(b.Stacks, len(kept))
 	for _, r := range kept {
-		b.Found, b.Incomplete = append(b.Found, r.Found), b.Incomplete || r.isIncomplete
+		found := r.Found
+		if r.Stack == nil { // its entry may list files that have moved
+			found.Files = slices.DeleteFunc(slices.Clone(found.Files), l.tree.IsAbsent)
+		}
+		b.Found = append(b.Found, found)
+		b.Incomplete = b.Incomplete || r.isIncomplete
 		if p, ok := duplicates[r]; ok {
 			problems = append(problems, p)
 		} else if !l.hasBadSettings { // without its settings, a stack's problems may be false

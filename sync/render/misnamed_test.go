@@ -53,3 +53,29 @@ func TestMisnamedFiles(t *testing.T) {
 		}
 	}
 }
+
+// The guard for renamed services relies on this to tell a stack that has moved from one that is only broken.
+func TestFoundFilesOfABrokenEntryExist(t *testing.T) {
+	for entry, want := range map[string]string{
+		"{name: jobs, path: gone}":                              "[]",
+		"{name: jobs, path: gone, files: [compose.yaml]}":       "[]",
+		"{name: jobs, files: [gone/compose.yaml]}":              "[]",
+		"{name: jobs, path: batch, files: [main.yaml, x.yaml]}": "[batch/main.yaml]",
+	} {
+		o := render.Options{Readers: bothFormats[:1], Root: t.TempDir()}
+		err := os.CopyFS(o.Root, fstest.MapFS{
+			"gitops.yaml":     {Data: []byte("stacks: [" + entry + "]")},
+			"batch/main.yaml": {Data: []byte("services: {web: {image: a}}")},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, err := render.Load(t.Context(), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(b.Stacks) != 0 || len(b.Found) != 1 || fmt.Sprint(b.Found[0].Files) != want {
+			t.Errorf("%s: found %v and rendered %d stacks, want a broken stack with files %s", entry, b.Found, len(b.Stacks), want)
+		}
+	}
+}
