@@ -176,5 +176,7 @@ func (c *config) certificate(hello *tls.ClientHelloInfo) *tls.Certificate {
 	if slices.Contains(hello.SupportedProtos, acmeProtocol) {
 		return c.keyPairs[c.ALPNChallenges[host]]
 	}
-	return c.keyPairs[cmp.Or(c.Certificates[host], c.Certificates[wildcardOf(host)])]
+	// A proxy in front may send the HTTP-01 challenge over HTTPS. Until the host has a certificate, the self-signed one of
+	// the pending order lets that request through.
+	return c.keyPairs[cmp.Or(c.Certificates[host], c.Certificates[wildcardOf(host)], c.ALPNChallenges[host])]
 }
