@@ -104,6 +104,11 @@ func (t Text) Concern(c api.Concern) {
 	t.Details(Details(c)...)
 }
 
+// isInQuotes reports whether a position of a text is between backticks or double quotes.
+func isInQuotes(text string, at int) bool {
+	return strings.Count(text[:at], "`")%2 == 1 || strings.Count(text[:at], `"`)%2 == 1
+}
+
 // Error writes an error after a label. One that is too long for a line is divided into a headline, its cause and the
 // next step.
 func (t Text) Error(label, message string) {
@@ -116,7 +121,7 @@ func (t Text) Error(label, message string) {
 		headline, next := api.SplitAdvice(message)
 		cause := ""
 		for at := len(headline); !fits(headline) && at > 0; {
-			if at = strings.LastIndex(headline[:at], ": "); at > 0 && fits(headline[:at]) {
+			if at = strings.LastIndex(headline[:at], ": "); at > 0 && fits(headline[:at]) && !isInQuotes(headline, at) {
 				headline, cause = headline[:at], headline[at+len(": "):]
 			}
 		}

@@ -26,6 +26,19 @@ func TestLongErrorsAreDivided(t *testing.T) {
 	}
 }
 
+func TestErrorIsNotDividedInsideAQuotation(t *testing.T) {
+	for quoted, message := range map[string]string{
+		"`x-gitops: backup`": "shop has no such volume that is backed up; " + api.NoBackupHint,
+		`"a: b"`:             `the stack has no service "a: b", ` + strings.Repeat("nor one like it, ", 6),
+	} {
+		var out strings.Builder
+		Text{Out: &out}.Error("gitopsctl:", message)
+		if !strings.Contains(out.String(), quoted) || strings.Contains(out.String(), "cause:") {
+			t.Errorf("%s is divided:\n%s", quoted, &out)
+		}
+	}
+}
+
 func TestSeveritiesDifferWithoutColor(t *testing.T) {
 	seen := map[string]bool{}
 	for _, severity := range []api.Severity{api.SeverityCritical, api.SeverityError, api.SeverityWarning, api.SeverityInfo} {
