@@ -692,11 +692,6 @@ func TestFiftyAtOnce(t *testing.T) {
 	if len(list) != count {
 		t.Errorf("%d containers", len(list))
 	}
-	var anon int
-	for _, kb := range keepers(n.logs) {
-		anon += kb
-	}
-	t.Logf("memory of %d keepers: RssAnon %d KiB in all", count, anon)
 	n.all(count, func(i int) error { return n.Remove(n.ctx, specs[i].ID) })
 }
 
@@ -712,24 +707,4 @@ func (n *node) all(count int, fn func(int) error) {
 		})
 	}
 	wg.Wait()
-}
-
-// keepers returns the anonymous memory in KiB of each keeper that writes below dir.
-func keepers(dir string) []int {
-	var out []int
-	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, file := range files {
-		cmd, err := os.ReadFile(file)
-		if err != nil || !strings.Contains(string(cmd), dir) {
-			continue
-		}
-		status, _ := os.ReadFile(filepath.Join(filepath.Dir(file), "status"))
-		for line := range strings.Lines(string(status)) {
-			if v, ok := strings.CutPrefix(line, "RssAnon:"); ok {
-				kb, _ := strconv.Atoi(strings.Fields(v)[0])
-				out = append(out, kb)
-			}
-		}
-	}
-	return out
 }

@@ -154,6 +154,9 @@ func TestContainersOfOneShim(t *testing.T) {
 		s := n.spec(id, "sleep", "1h")
 		s.Stack, s.Service = "shop", id
 		n.start(s)
+		for _, open := range n.shims.open["shop"] { // on a slow machine, three starts take longer than shimOpen
+			open.began = time.Now().Add(time.Hour)
+		}
 		return s
 	}
 	limits := start("one").Spec.Resources

@@ -169,7 +169,7 @@ func TestLabTeardownKeepsForwardingForOthers(t *testing.T) {
 	base := newLab(t)
 	for _, c := range []struct{ later, want string }{
 		{"ip link add docker0 type bridge", "1"},
-		{"iptables-nft -A FORWARD -i wg0 -j ACCEPT", "1"},
+		{needTool(t, "iptables-nft") + " -A FORWARD -i wg0 -j ACCEPT", "1"},
 		{"true", "0"}, // both were there before
 	} {
 		check(t, writeSysctl(forwardKey, "0"))

@@ -276,8 +276,12 @@ func testMesh(t *testing.T, mode Overlay) {
 		check(t, err)
 		const size = 50 << 20
 		go c.Write(make([]byte, size))
-		if n, err := io.CopyN(io.Discard, c, size); err != nil {
-			t.Errorf("%d of %d bytes came back: %v", n, size, err)
+		const step = 1 << 20 // each has its own deadline, so that only a stall fails
+		for received := int64(0); received < size; received += step {
+			check(t, c.SetDeadline(time.Now().Add(patient)))
+			if n, err := io.CopyN(io.Discard, c, step); err != nil {
+				t.Fatalf("%d of %d bytes came back: %v", received+n, size, err)
+			}
 		}
 	})
 	t.Run("a closed overlay port is detected", func(t *testing.T) {
