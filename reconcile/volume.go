@@ -246,14 +246,28 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 		default:
 			next.Stack = *kept
 		}
-		if prunesVolumes(next, a.in.Bundle.Settings.PruneVolumes) &&
-			!slices.ContainsFunc(data.ServicesUsing(a.v, vol.Value), func(user string) bool {
-				return !strings.HasPrefix(user, vol.Value.Stack+"/")
-			}) {
+		if prunesVolumes(next, a.in.Bundle.Settings.PruneVolumes) && !a.isKeptByAnotherStack(vol.Value, gone) {
 			lost = append(lost, key)
 		}
 	}
 	return lost, of
+}
+
+// isKeptByAnotherStack reports whether a stack other than a volume's own uses it after the revision.
+func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool {
+	for i := range a.in.Bundle.Stacks {
+		stack := &a.in.Bundle.Stacks[i]
+		usesVolume := func(svc manifest.Service) bool { return data.UsesVolume(stack.Name, &svc, vol) }
+		if stack.Name != vol.Stack && slices.ContainsFunc(stack.Services, usesVolume) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
+		stack, _, _ := strings.Cut(user, "/")
+		next := a.rendered(stack)
+		keepsItsServices := next == nil && !slices.Contains(gone, stack) || next != nil && next.PruneOff
+		return stack != vol.Stack && keepsItsServices
+	})
 }
 
 // dropsVolume reports whether only services that the revision removes use the volume.
