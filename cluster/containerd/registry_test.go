@@ -171,9 +171,11 @@ func TestRegistryThatNeverAnswers(t *testing.T) {
 
 func TestStalledPullResumesOrEnds(t *testing.T) {
 	n := newNode(t)
-	n.o.Registries.StallTimeout = time.Second
 	for _, stalls := range []int32{pullAttempts, 1} {
+		began := time.Now()
 		handler, dgst := imageProxy(t, fmt.Sprint(stalls), 8<<20)
+		// The server buffers the layer before it answers. That must not count as a stall on a slow machine.
+		n.o.Registries.StallTimeout = min(max(time.Since(began), time.Second), 10*time.Second)
 		var requests, resumed atomic.Int32
 		host := serve(t, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			rec := httptest.NewRecorder()
