@@ -1,7 +1,8 @@
 // Package compat has the shims that keep an upgrade from changing what is deployed, and lists those of all other
 // packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
-// format 4), 0.2.0 (commit 240162b6, log format 5) or 0.3.0 (commit da8b22c9, log format 6). A stack or node keeps such
-// data across later releases until it changes, so a shim is still needed after its release has been replaced everywhere.
+// format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6) or 0.4.0 (commit 8b5a1ea4, log
+// format 7). 0.5.0 (commit 99d183ac, log format 8) needs none. A stack or node keeps such data across later releases
+// until it changes, so a shim is still needed after its release has been replaced everywhere.
 //
 // A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
 // leaves, such as its notice, or it must skip the stacks that [IsAsRendered] has marked.
@@ -33,13 +34,22 @@
 //   - Home records and slot pins in reconcile/internal/data: a volume could get copies on several nodes, and a hold
 //     stopped a slot without recording its node.
 //
-// # Stacks that any earlier release deployed
+// # Stacks that 0.3.0 deployed
 //
 //   - [WithoutWrites] and [RestoreWrites]: repository mounts were read-only, and a restart discarded the container's files.
-//   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
+//
+// # Stacks that 0.4.0 deployed
+//
 //   - [deferLifetimes], [HasUnknownClaims], formerVIP in reconcile/internal/address and deployedBinding in
 //     sync/kubernetes: Services, claims and pods had no lifetimes of their own.
 //   - [PredatesReading]: a route or port of a private ingress class, gateway or load balancer keeps serving everyone.
+//   - writtenHome in reconcile: a written repository mount was no volume, yet its single replica stays with the files.
+//   - cluster/worker/stoporder.go: a pod is recognized by its DNS domain, because its service has no kind.
+//   - sync/internal/settings: warnAboutWatchtowerRule reports the rule that init wrote in place of Watchtower.
+//
+// # Stacks that any earlier release deployed
+//
+//   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
 //
 // # State, files and processes that 0.1.0 left
 //
@@ -61,13 +71,23 @@
 //   - cmd/internal/adopt: a journal may lack its stacks.
 //   - cmd/internal/supervisor: a keeper or proxy that runs another binary is replaced, except for the log keeper.
 //
+// # State and files that 0.4.0 left
+//
+//   - reconcile: hasRevertEntry tells a history that lacks the entry of a reverted deployment, and the index counts the
+//     addresses that finished runs kept.
+//   - cluster/api: progress reads the rollback of a value that has no outcome.
+//   - cluster/internal/workcopy: a copy may lack its OwnerService and MountPoints.
+//   - cluster/internal/volumeid: an identity or marker may lack its generation.
+//
 // # Nodes and clients of an earlier release
 //
-//   - Log formats 2 to 6: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
+//   - Log formats 2 to 8: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
 //     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
 //   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
 //   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and
 //     parses them.
+//   - Up to 0.4.0, reasons did not declare their next step, which package sentence finds in their text. Daemons sent no
+//     verdict (api.VerdictOf), and refuse a plan with lifetimes (withoutLifetimes in cluster/api).
 //   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/internal/secrets), and its leader seals
 //     only that value for a new node (the fallback in the worker).
 //   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/internal/membership).
