@@ -13,7 +13,8 @@ package state
 //	6  restore rehearsals, dumps of host paths, restores after the loss of a node
 //	7  cause codes, evidence that clients get answers
 //	8  written repository mounts as volumes, deployments without a commit
-const Format = 8
+//	9  unreleased
+const Format = 9
 
 // The features that log format 7 added.
 const (
