@@ -27,6 +27,7 @@ import (
 
 // A shim that does not answer says nothing of its container.
 func TestShimThatDoesNotAnswer(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("paused", "sleep", "600"))
 	n.must(n.pause(n.ctx, "paused"))
@@ -80,6 +81,7 @@ func (n *node) shim(id string) int {
 
 // A command whose time is over before it has started is ended all the same.
 func TestCommandThatTimesOutWhileItStarts(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
 	for _, limit := range []int{1, 5, 10, 20, 40, 80} {
@@ -132,6 +134,7 @@ func (n *node) collect(d digest.Digest) {
 
 // Numbers of processes are used again: a signal that is for a container must not reach who has the number now.
 func TestSignalReachesNoStranger(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "infinity"))
 	stranger := exec.Command("sleep", "600")

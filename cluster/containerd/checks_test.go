@@ -38,6 +38,7 @@ func (n *node) processesOf(id, text string) (pids []int) {
 }
 
 func TestCheckHelperConfinesLikeRunc(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	for id, change := range map[string]func(*manifest.Container){
 		"root": func(c *manifest.Container) { c.CapDrop, c.Env = []string{"CHOWN"}, map[string]string{"HOME": "/data"} },
@@ -74,6 +75,7 @@ func TestCheckHelperConfinesLikeRunc(t *testing.T) {
 }
 
 func TestCheckHelperSurvivesFaults(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("c", "sleep", "600")
 	s.Spec.Health = &manifest.Health{}
@@ -210,6 +212,7 @@ func TestRelabel(t *testing.T) {
 }
 
 func TestCanceledCheckFinishes(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("c", "sleep", "600")
 	s.Spec.Health = &manifest.Health{}

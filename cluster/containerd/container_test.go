@@ -24,6 +24,7 @@ import (
 )
 
 func TestProcessIsWhatImageAndSpecSay(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("app")
 	s.Domain = "example.org"
@@ -56,6 +57,7 @@ func capMask(numbers ...int) string {
 }
 
 func TestHardeningIsDockersAndCanBeChanged(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	dockers := capMask(unix.CAP_CHOWN, unix.CAP_DAC_OVERRIDE, unix.CAP_FSETID, unix.CAP_FOWNER, unix.CAP_MKNOD, unix.CAP_NET_RAW,
 		unix.CAP_SETGID, unix.CAP_SETUID, unix.CAP_SETFCAP, unix.CAP_SETPCAP, unix.CAP_NET_BIND_SERVICE, unix.CAP_SYS_CHROOT,
@@ -92,6 +94,7 @@ func TestHardeningIsDockersAndCanBeChanged(t *testing.T) {
 // A profile of the repository holds in place of the default one, also where the container is privileged, and its conditions are about the
 // container's own capabilities.
 func TestOwnSeccompProfileHolds(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "profile.json")
 	n.must(os.WriteFile(file, []byte(`{"defaultAction": "SCMP_ACT_ALLOW", "archMap": [
@@ -128,6 +131,7 @@ func TestOwnSeccompProfileHolds(t *testing.T) {
 }
 
 func TestReadOnlyRootLeavesItsMountsWritable(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	volume := t.TempDir()
 	s := n.spec("app", "sh", "-c", "touch /x; touch /data/x; touch /volume/x && echo volume; touch /scratch/x && echo scratch; touch /ro/x")
@@ -150,6 +154,7 @@ func TestReadOnlyRootLeavesItsMountsWritable(t *testing.T) {
 
 // What is mounted below a read-only directory is read-only too, unless the file says otherwise. A mount of the container's own below it stays as writable as it says.
 func TestReadOnlyWithWhatIsMountedBelow(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	if !n.host.readOnlyBelow {
 		t.Skip("this kernel has no mount_setattr")
@@ -179,6 +184,7 @@ func TestReadOnlyWithWhatIsMountedBelow(t *testing.T) {
 
 // A tmpfs takes the mode that it asks for although the image has a narrower directory there, so that any user can write.
 func TestTmpfsModeWinsOverTheImages(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("app", "sh", "-c", "touch /narrow/x && ls -d /narrow; ls /narrow")
 	s.Spec.User = "app"
@@ -200,6 +206,7 @@ func TestTmpfsModeWinsOverTheImages(t *testing.T) {
 }
 
 func TestEmptyVolumeIsFilledFromTheImage(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	volume, used := t.TempDir(), t.TempDir()
 	n.must(os.WriteFile(filepath.Join(used, "mine"), []byte("mine"), 0o600))
@@ -237,6 +244,7 @@ func TestEmptyVolumeIsFilledFromTheImage(t *testing.T) {
 }
 
 func TestTerminalAndEndlessInput(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	tty := n.spec("tty", "sh", "-c", "test -t 0 && echo a terminal; env TERM")
 	tty.Spec.TTY = true
@@ -268,6 +276,7 @@ func TestTerminalAndEndlessInput(t *testing.T) {
 }
 
 func TestInitReapsAndPassesSignalsOn(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("app", "sleep", "600")
 	s.Spec.Init = true
@@ -305,6 +314,7 @@ func TestInitReapsAndPassesSignalsOn(t *testing.T) {
 
 // An agent that goes on with another one's stop does not signal again, nor does the grace begin anew: a second signal tells many programs to drop their work.
 func TestAStopThatIsTakenUpAgain(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("app", "stubborn")
 	n.start(s)
@@ -327,6 +337,7 @@ func TestAStopThatIsTakenUpAgain(t *testing.T) {
 }
 
 func TestMistakesArePermanentAndSayTheWayOut(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	tests := []struct {
 		name, want string
@@ -377,6 +388,7 @@ func TestMistakesArePermanentAndSayTheWayOut(t *testing.T) {
 }
 
 func TestImagesVolumesHealthAndConfigAreRead(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	ref, digest := n.image(image.Spec{
 		Name: "lab/config:2", Entrypoint: []string{"/app"}, Cmd: []string{"serve"}, User: "app:video",
@@ -405,6 +417,7 @@ func TestImagesVolumesHealthAndConfigAreRead(t *testing.T) {
 }
 
 func TestNetworkNamespaceIsJoinedAndSysctlsSet(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	// Any namespace will do: that of a process with one of its own.
 	cmd := exec.Command("sleep", "600")
@@ -439,6 +452,7 @@ func TestNetworkNamespaceIsJoinedAndSysctlsSet(t *testing.T) {
 
 // Logs go on while the agent and containerd are dead, and nothing is missing.
 func TestContainersAndLogsOutliveTheAgentAndContainerd(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("kills containerd")
 	}
@@ -534,6 +548,7 @@ func TestContainersAndLogsOutliveTheAgentAndContainerd(t *testing.T) {
 
 // Watch ends when containerd goes away, and the same runtime works again when it is back.
 func TestConnectionComesBack(t *testing.T) {
+	t.Parallel()
 	needLab(t)
 	sup := &Supervisor{Dir: filepath.Join(t.TempDir(), "own")}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*patience)
@@ -594,6 +609,7 @@ func TestOpenSaysWhatIsMissing(t *testing.T) {
 }
 
 func TestExecTakesUserEnvironmentAndTerminal(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
 	run := func(req worker.ExecRequest) string {
@@ -629,6 +645,7 @@ func TestExecTakesUserEnvironmentAndTerminal(t *testing.T) {
 
 // A command that is to run once goes on when the agent ends, and the next agent waits for it, whether it ended meanwhile or not.
 func TestCommandThatRunsOnce(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
 	script := "echo begun; echo x >>/runs; sleep 1; echo more; exit 3"

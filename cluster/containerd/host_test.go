@@ -25,6 +25,7 @@ func mountForTest(t *testing.T, kind, options string) string {
 }
 
 func TestSharedBindJoinsTheHostPeerGroup(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	dir := mountForTest(t, "tmpfs", "")
 	s := n.spec("shared", "info")
@@ -46,6 +47,7 @@ func TestSharedBindJoinsTheHostPeerGroup(t *testing.T) {
 
 // overlayfs cannot be stacked on itself, as when the agent runs in a container. The native snapshotter can.
 func TestSnapshotterOnOverlay(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	n.must(n.CheckSnapshotter(n.ctx))
 

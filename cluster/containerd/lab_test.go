@@ -30,6 +30,9 @@ import (
 
 // The tests below run real containers in a private containerd, which all tests of this process share; each test has a namespace, a cgroup and
 // a state directory of its own, and checks at its end that nothing of it is left.
+//
+// They run in parallel, with these exceptions. Tests of images count downloads and disk space, and containerd shares
+// blobs between namespaces. Others inspect the goroutines of this process, or need the processors to themselves.
 
 const patience = 60 * time.Second
 
@@ -344,6 +347,7 @@ func (n *node) pause(ctx context.Context, id string) error {
 }
 
 func TestRuntimeKeepsItsContract(t *testing.T) {
+	t.Parallel()
 	needLab(t)
 	runtime.Run(t, func(t *testing.T) runtime.World {
 		n := newNode(t)

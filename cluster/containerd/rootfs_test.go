@@ -40,6 +40,7 @@ func device(t *testing.T) string {
 // A volume with a file system of its own is mounted by the host, whatever networks the container has, and shared by all that mount it, each as writable
 // as it says. The host has no mount of it left once a container is made, and what a container has stays.
 func TestVolumeWithAFileSystemOfItsOwn(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	dev := device(t)
 	on := func(id, access string, command ...string) worker.ContainerSpec {
@@ -70,6 +71,7 @@ func TestVolumeWithAFileSystemOfItsOwn(t *testing.T) {
 
 // What policy knows as it is, is mounted as it is: a link that was put there since is not followed.
 func TestALinkThatWasPutIntoAMount(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	dir, secret := t.TempDir(), t.TempDir()
 	n.must(os.WriteFile(filepath.Join(dir, "file"), []byte("mine"), 0o644))
@@ -170,6 +172,7 @@ func TestADirectoryOfAShareIsLookedAt(t *testing.T) {
 }
 
 func TestMountErrorsTellTheWayOutAndNoPassword(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	for _, test := range []struct {
 		from      worker.FileSystem
@@ -195,6 +198,7 @@ func TestMountErrorsTellTheWayOutAndNoPassword(t *testing.T) {
 
 // `gitopsd import` connects beside the agent: a view of an image that is in use then stays, and one that a killed agent left goes with the next agent.
 func TestAGuestLeavesViewsAlone(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	ref, digest := n.image(workload)
 	img, err := n.Runtime.facts(n.in(n.ctx), ref, digest, "")

@@ -20,6 +20,7 @@ import (
 
 // A container whose runtime the node lacks does not quietly run in another one.
 func TestARuntimeThatTheNodeLacks(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	s := n.spec("elsewhere", "/app", "true")
 	s.Spec.Runtime = "io.containerd.nowhere.v1"
@@ -141,6 +142,7 @@ func TestWhoBeginsAShimIsAlone(t *testing.T) {
 
 // The containers of one shim live and die each for itself, also when the one that it was started for goes first.
 func TestContainersOfOneShim(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	parent := func(id string) int {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.get(id).PID))
