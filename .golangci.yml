@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 15m
+  timeout: 30m
   build-tags: [acceptance]
 
 issues:

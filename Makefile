@@ -10,7 +10,7 @@ ENTRY      = $(shell .ci/keeper-flag $$($(GO) env GOARCH))
 TESTFLAGS ?=
 # Only the command line selects a group: some shells export a GROUP of their own.
 GROUP     :=
-# Directories of packages that `make test` leaves out, because the caller has tested them.
+# Directories of packages that `make test` and `make lab` leave out, because the caller has tested them.
 EXCEPT    :=
 FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
@@ -23,14 +23,16 @@ export GOFLAGS := $(sort $(GOFLAGS) -trimpath -buildvcs=false)
 export RAPID_SEED ?= 1
 
 folders   := $(wildcard cmd sync reconcile cluster policy fixtures)
-# What needs root and containerd, and takes its time.
-lab       := $(wildcard fixtures/lab cluster/containerd cluster/network)
+# Packages whose long tests need root. `make test` runs their short tests, and `make lab` all of them.
+as-root   := cluster/containerd cluster/network
 sim       := $(wildcard fixtures/sim)
 # What runs the built programs: go test can't see that they changed, so its cache must not answer. Each keeps two cores busy.
 whole     := /fixtures/(lab|demo/tour)$$
-# The lab tests of `make test`. All others run in `make acceptance`.
+# The core of the lab. `make test` runs the deployment, and `make lab` the rest. All others run in `make acceptance`.
 lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|SecretsStayHidden|Volumes|Nodes)$$
-as-tree    = $(patsubst %,./%/...,$(1))
+deployment := ^TestAgentKilled$$
+# Expands to a command that tests the packages $(2), apart from those of EXCEPT, with the flags $(1).
+test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),.ci/test $(1) $(TESTFLAGS) $(addprefix ./,$(filter-out $(EXCEPT),$(2))),true)
 
 .DEFAULT_GOAL := help
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
@@ -61,13 +63,20 @@ unit: check ## run the quick tests; needs no root and installs nothing
 	@GO=$(GO) GOGC=400 .ci/test -short -timeout 5m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
 
-test: check ## run the package tests, a short simulation and, as root, the core of the lab
+test: check ## run the package tests, a short simulation and, as root, one real deployment
 	@.ci/deps --optional
 	@export GO=$(GO); failed=0; \
 	.ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
-		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(EXCEPT))) || failed=1; \
-	$(if $(filter $(sim),$(EXCEPT)),,.ci/test -short $(TESTFLAGS) ./$(sim) || failed=1;) \
-	.ci/test -count=1 -timeout 15m -run '$(lab-core)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
+		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) || failed=1; \
+	$(call test-dirs,-short,$(sim) $(as-root)) || failed=1; \
+	.ci/test -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
+	exit $$failed
+
+lab: check deps ## run the tests of containers and networks, and the core of the lab; needs root
+	@.ci/deps --optional
+	@export GO=$(GO); failed=0; \
+	$(call test-dirs,-count=1 -timeout 15m,$(as-root)) || failed=1; \
+	.ci/test -count=1 -timeout 15m -run '$(lab-core)' -skip '$(deployment)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
 	exit $$failed
 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios, or one GROUP; needs root
@@ -117,11 +126,8 @@ histories: ## try new seeds of generated commit histories on real nodes for HIST
 dist: check ## build release archives and packages into ./dist
 	@VERSION=$(VERSION) .ci/dist
 
-lab: check deps ## run the tests against real containerd only, without the test cache
-	@GO=$(GO) .ci/test -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(lab))
-
 sim: check ## run SIM_SEEDS seeds of the simulation
-	@GO=$(GO) SIM_SEEDS=$(SIM_SEEDS) .ci/test -count=1 -timeout 30m $(TESTFLAGS) $(call as-tree,$(sim))
+	@GO=$(GO) SIM_SEEDS=$(SIM_SEEDS) .ci/test -count=1 -timeout 30m $(TESTFLAGS) ./$(sim)/...
 
 race: race-check ## run the race detector on the packages that have concurrency
 	@.ci/race $(TESTFLAGS)

@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  timeout: 15m
+  timeout: 30m
   build-tags: [acceptance]
   relative-path-mode: wd
 

@@ -34,7 +34,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test, race-all]
+        target: [test, lab, race-all]
     steps:
       - uses: actions/checkout@v4
         with:
