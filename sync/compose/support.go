@@ -163,7 +163,7 @@ var supportTable = []support{
 	{"services.*.tty", works, "", ""},
 	{"services.*.ulimits", works, "* *.soft *.hard", ""},
 	{"services.*.umask", works, "", ""},
-	{"services.*.use_api_socket", refused, "", "gitopsd does not serve the Docker API; remove the key"},
+	{"services.*.use_api_socket", refused, "", "remove the key; mount /var/run/docker.sock for a read-only Docker API"},
 	{"services.*.user", works, "", ""},
 	{"services.*.userns_mode", works, "", "host, which is the default"},
 	{"services.*.uts", works, "", "host, subject to policy"},
