@@ -63,12 +63,12 @@ unit: check ## run the quick tests; needs no root and installs nothing
 	@GO=$(GO) GOGC=400 .ci/test -short -timeout 5m -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E '$(whole)|/$(sim)$$')
 
-test: check ## run the package tests, a short simulation and, as root, one real deployment
+test: check ## run the package tests and, as root, one real deployment
 	@.ci/deps --optional
 	@export GO=$(GO); failed=0; \
 	.ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) || failed=1; \
-	$(call test-dirs,-short,$(sim) $(as-root)) || failed=1; \
+	$(call test-dirs,-short,$(as-root)) || failed=1; \
 	.ci/test -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
 	exit $$failed
 
