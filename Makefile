@@ -98,9 +98,10 @@ vuln: check ## check both modules for known vulnerabilities; needs the online da
 	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
 	exit $$failed
 
-soak: check ## run 5000 simulation seeds, random property tests, strict concern tests, soak-data, histories, then each fuzz target for FUZZTIME
+soak: check ## run 5000 simulation seeds, random property tests, strict index and concern tests, soak-data, histories, then each fuzz target for FUZZTIME
 	SIM_DATA=2000 SIM_CONCERNS=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
 	RAPID_SEED=0 RAPID_CHECKS=2000 $(MAKE) unit TESTFLAGS='-count=1 -timeout 3h'
+	GO=$(GO) INDEX_SOAK=1 .ci/test -count=1 -timeout 3h ./reconcile
 	CONCERN_SOAK=10m $(MAKE) acceptance TESTFLAGS='-run Concern -parallel 1'
 	$(MAKE) soak-data histories
 	git grep -o '^func Fuzz[A-Za-z0-9]*' -- '*_test.go' | while IFS=': ' read -r file _ name; do \

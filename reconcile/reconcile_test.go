@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -75,7 +76,12 @@ func TestReconcile(t *testing.T) {
 			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
 			w.format = format
-			datadriven.RunTest(t, path, w.run)
+			w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
+			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
+				out := w.run(t, d)
+				w.checkIndexIfDue("after " + d.Pos)
+				return out
+			})
 		}
 	})
 }
@@ -94,6 +100,9 @@ type world struct {
 	last   map[string]reconcile.Intake // by source
 	from   string                      // source of the last commit
 	out    strings.Builder
+
+	defersIndexCheck bool // see checkIndex
+	isIndexCheckDue  bool
 
 	memory map[string]autoscale.Memory // by service
 
@@ -909,13 +918,22 @@ func step(s state.Step) string {
 	return ", " + string(s)
 }
 
-// checkIndex compares the index with a new one. That takes most of a test's time, so short mode
-// relies on the comparison of the plans.
+// checkIndex compares the index with a new one. That is slow, so scenario files defer it to the end of each command,
+// unless INDEX_SOAK is set, as in `make soak`. Short mode relies on the comparison of the plans.
 func (w *world) checkIndex(when string) {
 	w.t.Helper()
-	if testing.Short() {
+	w.isIndexCheckDue = !testing.Short()
+	if !w.defersIndexCheck {
+		w.checkIndexIfDue(when)
+	}
+}
+
+func (w *world) checkIndexIfDue(when string) {
+	w.t.Helper()
+	if !w.isIndexCheckDue {
 		return
 	}
+	w.isIndexCheckDue = false
 	if differs := w.index.Differs(); differs != "" {
 		w.t.Fatalf("the index differs from the view %s: %s", when, differs)
 	}
